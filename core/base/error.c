@@ -1,4 +1,4 @@
-/* error.c - see error.h. */
+/* This file implements error messages and assertion failures (see error.h). */
 #include "core/base/error.h"
 
 #include <stdarg.h>
@@ -38,8 +38,8 @@ const char *error_name(int code)
 {
     switch (code) {
     case 0: return "success";
-#define X(name, number, sentence)                                                                  \
-    case number: return sentence;
+#define X(name, number, description)                                                               \
+    case number: return description;
         LOOM_ERROR_MAP(X)
 #undef X
     default: return "unknown error";

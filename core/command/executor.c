@@ -1,4 +1,4 @@
-/* executor.c - an executor's beginning and end; see execute.h. */
+/* This file creates and destroys executors (see execute.h). */
 #include "core/base/mem.h"
 #include "core/command/execute.h"
 #include "core/command/script_host.h"
@@ -12,17 +12,18 @@ int executor_open(struct executor *x, struct store *store, struct error *error)
     x->slow_ns = UINT64_MAX;
     x->stats = mem_zalloc(MEM_METRIC, n * sizeof *x->stats);
     if (x->stats == NULL)
-        return error_set(error, LOOM_E_NOMEM, "no memory for the statistics of %zu commands", n);
+        return error_set(error, LOOM_E_NOMEM,
+                         "out of memory allocating statistics for %zu commands", n);
     return 0;
 }
 
 bool executor_keys(struct executor *x, uint32_t n)
 {
-    if (n <= x->keys_room) return true;
+    if (n <= x->keys_capacity) return true;
     void *to = mem_realloc(MEM_BUFFER, x->keys, n * sizeof *x->keys);
     if (to == NULL) return false;
     x->keys = to;
-    x->keys_room = n;
+    x->keys_capacity = n;
     return true;
 }
 
@@ -36,5 +37,5 @@ void executor_close(struct executor *x)
     x->script = NULL;
     x->stats = NULL;
     x->keys = NULL;
-    x->keys_room = 0;
+    x->keys_capacity = 0;
 }

@@ -1,4 +1,5 @@
-/* session.c - a client's state comes and goes; see session.h.  Its transaction is transaction.c. */
+/* This file initializes, resets and closes sessions. transaction.c manages a session's
+ * transaction. */
 #include "core/command/session.h"
 
 #include "core/base/mem.h"
@@ -7,7 +8,7 @@
 void session_init(struct session *session, uint64_t id)
 {
     *session = (struct session){
-        .id = id, .unjudged_until_ns = UINT64_MAX, .proto = 2, .last_command = UINT16_MAX};
+        .id = id, .authorize_from_ns = UINT64_MAX, .proto = 2, .last_command = UINT16_MAX};
 }
 
 void session_close(struct session *session)

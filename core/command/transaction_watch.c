@@ -1,51 +1,53 @@
-/* transaction_watch.c - WATCH and UNWATCH: keys that must not change before EXEC. */
+/* This file implements WATCH and UNWATCH, and the set of keys that must not change before EXEC. */
 #include "core/base/mem.h"
 #include "core/command/transaction.h"
 #include "core/store/versions.h"
 
-#define PLACES_MIN 8u
+#define SLOTS_MIN 8u
 
 /* ---- the set -------------------------------------------------------------------------------- */
 
-/* The place of this watch, or the free one where it would be put. */
-static struct watched *place_of(const struct watched_set *set, const struct watch *watch)
+/* watched_slot() returns the slot that holds this watch, or the free slot in which it would be
+ * inserted. */
+static struct watched *watched_slot(const struct watched_set *set, const struct watch *watch)
 {
-    uint32_t i = (uint32_t)watch_hash(watch) & (set->room - 1);
+    uint32_t i = (uint32_t)watch_hash(watch) & (set->capacity - 1);
 
-    while (set->places[i].watch != NULL && set->places[i].watch != watch)
-        i = (i + 1) & (set->room - 1);
-    return &set->places[i];
+    while (set->slots[i].watch != NULL && set->slots[i].watch != watch)
+        i = (i + 1) & (set->capacity - 1);
+    return &set->slots[i];
 }
 
-static bool make_room(struct watched_set *set)
+static bool watched_reserve(struct watched_set *set)
 {
     struct watched_set to = *set;
 
-    if (2 * (set->n + 1) <= set->room) return true;
-    to.room = set->room != 0 ? set->room * 2 : PLACES_MIN;
-    to.places = mem_zalloc(MEM_CONN, to.room * sizeof *to.places);
-    if (to.places == NULL) return false;
-    for (uint32_t i = 0; i < set->room; i++)
-        if (set->places[i].watch != NULL) *place_of(&to, set->places[i].watch) = set->places[i];
-    mem_free(MEM_CONN, set->places);
+    if (2 * (set->n + 1) <= set->capacity) return true;
+    to.capacity = set->capacity != 0 ? set->capacity * 2 : SLOTS_MIN;
+    to.slots = mem_zalloc(MEM_CONN, to.capacity * sizeof *to.slots);
+    if (to.slots == NULL) return false;
+    for (uint32_t i = 0; i < set->capacity; i++)
+        if (set->slots[i].watch != NULL) *watched_slot(&to, set->slots[i].watch) = set->slots[i];
+    mem_free(MEM_CONN, set->slots);
     *set = to;
     return true;
 }
 
-/* watched_add - a key whose partition is locked; as: its kind, db and expiry.  LOOM_E_NOMEM,
- * LOOM_E_LIMIT. */
+/* watched_add() adds a key to the set. The caller holds the lock of its partition. `as` supplies
+ * the kind, the database and the expiry. The function returns 0, LOOM_E_NOMEM or LOOM_E_LIMIT. */
 static int watched_add(struct watched_set *set, const struct store_key *key, struct watched as)
 {
-    struct watched *place;
+    struct watched *slot;
     struct watch *watch;
 
-    if (!make_room(set)) return LOOM_E_NOMEM;
+    if (!watched_reserve(set)) return LOOM_E_NOMEM;
     watch = partition_watch(key);
     if (watch == NULL) return LOOM_E_NOMEM;
-    place = place_of(set, watch);
-    if (place->watch != NULL) { /* as it was at the first WATCH counts */
-        if (place->kind == WATCHED_LOGGED && place->db != as.db)
-            place->version = VERSIONS_NEVER; /* a SWAPDB came between the two */
+    slot = watched_slot(set, watch);
+    /* The key is already watched, and its state at the first WATCH applies. */
+    if (slot->watch != NULL) {
+        if (slot->kind == WATCHED_LOGGED && slot->db != as.db)
+            slot->version = VERSIONS_NEVER; /* A SWAPDB ran between the two WATCH commands. */
         partition_unwatch(key->partition, watch);
         return 0;
     }
@@ -57,7 +59,7 @@ static int watched_add(struct watched_set *set, const struct store_key *key, str
     as.watch = watch;
     as.partition = key->partition;
     as.version = as.kind == WATCHED_LOCAL ? watch_version(watch) : VERSIONS_NEVER;
-    *place = as;
+    *slot = as;
     set->n++;
     set->name_bytes += key->key.bytes;
     return 0;
@@ -65,8 +67,8 @@ static int watched_add(struct watched_set *set, const struct store_key *key, str
 
 bool watched_changed(const struct watched_set *set, uint64_t now_ms)
 {
-    for (uint32_t i = 0; i < set->room; i++) {
-        const struct watched *w = &set->places[i];
+    for (uint32_t i = 0; i < set->capacity; i++) {
+        const struct watched *w = &set->slots[i];
 
         if (w->watch == NULL) continue;
         if (w->kind == WATCHED_LOCAL ? w->version != watch_version(w->watch)
@@ -79,8 +81,8 @@ bool watched_changed(const struct watched_set *set, uint64_t now_ms)
 
 void watched_partitions(const struct watched_set *set, struct partition_set *ret)
 {
-    for (uint32_t i = 0; i < set->room; i++)
-        if (set->places[i].watch != NULL) partition_set_add(ret, set->places[i].partition->index);
+    for (uint32_t i = 0; i < set->capacity; i++)
+        if (set->slots[i].watch != NULL) partition_set_add(ret, set->slots[i].partition->index);
 }
 
 bool watched_changed_now(const struct watched_set *set, struct store *store, uint64_t now_ms)
@@ -97,22 +99,23 @@ bool watched_changed_now(const struct watched_set *set, struct store *store, uin
 
 void watched_clear(struct watched_set *set, uint64_t now_ms, bool locked)
 {
-    for (uint32_t i = 0; i < set->room; i++) {
-        struct watched *w = &set->places[i];
+    for (uint32_t i = 0; i < set->capacity; i++) {
+        struct watched *w = &set->slots[i];
 
         if (w->watch == NULL) continue;
         if (!locked) partition_lock(w->partition, now_ms);
         partition_unwatch(w->partition, w->watch);
         if (!locked) partition_unlock(w->partition);
     }
-    mem_free(MEM_CONN, set->places);
+    mem_free(MEM_CONN, set->slots);
     *set = (struct watched_set){0};
 }
 
 /* ---- the commands --------------------------------------------------------------------------- */
 
-/* watch_keys - add the call's keys to its session's.  false: the reply says why not; keys before
- * the one that failed stay watched, and EXEC at worst refuses. */
+/* watch_keys() adds the call's keys to the watched keys of its session. On failure, it writes an
+ * error reply and returns false. Keys before the failed one stay watched, which at worst aborts the
+ * next EXEC. */
 static bool watch_keys(struct call *call, enum watched_kind kind)
 {
     struct transaction *t = transaction_get(call->session);
@@ -120,7 +123,7 @@ static bool watch_keys(struct call *call, enum watched_kind kind)
     int rc = t != NULL ? 0 : LOOM_E_NOMEM;
 
     for (uint32_t i = 1; rc == 0 && i < call->argc; i++) {
-        if (kind == WATCHED_LOCAL) { /* the executor has made and locked the keys */
+        if (kind == WATCHED_LOCAL) { /* The executor has already hashed and locked the keys. */
             const loom_entry *e = partition_find(&call->keys[i - 1], STORE_PEEK);
 
             as.expires_ms = e != NULL ? loom_entry_expires_ms(e) : 0;
@@ -142,23 +145,23 @@ static bool watch_keys(struct call *call, enum watched_kind kind)
     return rc == 0;
 }
 
-bool transaction_watch_ask(struct call *call) { return watch_keys(call, WATCHED_ASKED); }
+bool transaction_watch_begin(struct call *call) { return watch_keys(call, WATCHED_PENDING); }
 
-void transaction_watch_answer(struct session *session, uint64_t version)
+void transaction_watch_complete(struct session *session, uint64_t version)
 {
     const struct transaction *t = session->transaction;
 
-    for (uint32_t i = 0; t != NULL && i < t->watched.room; i++) {
-        struct watched *w = &t->watched.places[i];
+    for (uint32_t i = 0; t != NULL && i < t->watched.capacity; i++) {
+        struct watched *w = &t->watched.slots[i];
 
-        if (w->watch == NULL || w->kind != WATCHED_ASKED) continue;
+        if (w->watch == NULL || w->kind != WATCHED_PENDING) continue;
         w->kind = WATCHED_LOGGED;
         w->version = version;
     }
 }
 
-/* watch_apply - a WATCH out of a cluster's log, whose keys are of one group.  The reply is their
- * version, for the client's node. */
+/* watch_apply() applies a WATCH from a cluster's Raft log. All its keys belong to one Raft group.
+ * It replies with their version, which the client's node uses internally. */
 static void watch_apply(struct call *call)
 {
     struct versions *versions = call->keys[0].partition->versions;
@@ -178,7 +181,8 @@ void transaction_run_watch(struct call *call)
     else if (watch_keys(call, WATCHED_LOCAL)) reply_ok(call->reply);
 }
 
-/* Inside EXEC there is nothing left to forget: the watches have been looked at and let go. */
+/* Inside EXEC, UNWATCH has nothing to do, because EXEC has already checked and released the
+ * watches. */
 void transaction_run_unwatch(struct call *call)
 {
     struct transaction *t = call->session->transaction;

@@ -1,4 +1,5 @@
-/* config_plugins.c - which plugins the settings choose, and the keys of each that is loaded. */
+/* This file loads the plugins that the settings select, and creates configuration keys for the
+ * options of each loaded plugin. */
 #include <string.h>
 #include <strings.h>
 
@@ -6,7 +7,7 @@
 #include "core/base/metric.h"
 #include "core/config/config_private.h"
 #include "core/plugin/host.h"
-#include "core/plugin/trial.h"
+#include "core/plugin/preflight.h"
 
 #define VOLATILE "volatile-"
 #define ALLKEYS "allkeys-"
@@ -16,13 +17,16 @@
 static int adopt_key(struct config *config, const struct plugin *plugin, struct config_plugin *own,
                      const struct loom_option *option, struct error *error)
 {
-    const struct config_row row = {.section = plugin->section,
+    const struct config_def def = {.section = plugin->section,
                                    .option = *option,
                                    .secret = (option->flags & LOOM_SECRET) != 0};
-    struct config_key *key = config_insert_key(config->state, config->state->n_keys, &row);
+    struct config_key *key = config_insert_key(config->state, config->state->n_keys, &def);
 
     if (key == NULL)
-        return error_set(error, LOOM_E_LIMIT, "more than %d settings in all", CONFIG_KEYS_MAX);
+        return error_set(
+            error, LOOM_E_LIMIT,
+            "too many settings: the core and the plugins together exceed the limit of %d",
+            CONFIG_KEYS_MAX);
     key->plugin = plugin;
     int rc = config_load_key(key, &config->state->sources, error);
 
@@ -67,12 +71,12 @@ const struct option_setting *config_settings(const struct config *config, enum p
     for (size_t i = 0; own != NULL && i < own->n_keys; i++) {
         const struct config_key *key = &state->keys[own->first_key + i];
         const struct ini_entry *entry =
-            ini_find(&state->sources, key->row.section, key->row.option.key);
+            ini_find(&state->sources, key->def.section, key->def.option.key);
 
         if (key->origin == CONFIG_FROM_DEFAULT) continue;
         own->settings[(*ret_n)++] = (struct option_setting){
-            key->row.option.key, key->text,
-            entry != NULL && key->origin != CONFIG_FROM_CLIENT ? entry->place : "at run time"};
+            key->def.option.key, key->text,
+            entry != NULL && key->origin != CONFIG_FROM_CLIENT ? entry->location : "at run time"};
     }
     return *ret_n > 0 ? own->settings : NULL;
 }
@@ -106,7 +110,8 @@ int config_load_plugin(struct config *config, enum plugin_kind kind, const char 
 {
     int rc = registry_find(config->registry, kind, name, ret, error);
 
-    /* At the start the keys come last, when the environment has had its say. */
+    /* During startup the keys are created later, after the plugins' environment variables have been
+     * read. */
     return rc == 0 && config->state->is_loaded ? config_adopt_plugins(config, error) : rc;
 }
 
@@ -118,7 +123,7 @@ int config_load_file(struct config *config, const char *file, struct error *erro
 
     snprintf(files, sizeof files, "%s%s%s", key->text, *key->text ? ", " : "", file);
     if (!option_lists_word(key->text, file) && config_stage(key, files, &change, error) != 0)
-        return error_wrap(error, "%s cannot be added to [plugins] load", file);
+        return error_wrap(error, "cannot add %s to [plugins] load", file);
     int rc = registry_load(config->registry, file, error);
 
     if (rc == 0) rc = config_adopt_plugins(config, error);
@@ -193,14 +198,16 @@ static int choose_list(struct config *config, enum plugin_kind kind, const char 
     return 0;
 }
 
-/* vet_node_wide - one that is not in use yet is tried in a process of its own. */
-static int vet_node_wide(const struct config *c, const struct plugin *plugin, struct error *error)
+/* validate_node_wide() calls the plugin's check(). If the plugin is not in use yet, it also runs
+ * the pre-flight check in a separate process. */
+static int validate_node_wide(const struct config *c, const struct plugin *plugin,
+                              struct error *error)
 {
     size_t n;
     const struct option_setting *settings = config_settings(c, plugin->kind, plugin->name, &n);
     int rc = plugin_check(plugin, settings, n, error);
 
-    return rc != 0 || config_uses(c, plugin) ? rc : trial_run(plugin, settings, n, error);
+    return rc != 0 || config_uses(c, plugin) ? rc : preflight_run(plugin, settings, n, error);
 }
 
 int config_choose_node_wide(struct config *c, struct error *error)
@@ -209,11 +216,11 @@ int config_choose_node_wide(struct config *c, struct error *error)
     size_t n;
     int rc = config_load_plugin(c, PLUGIN_DISCOVERY, c->discovery.plugin, &discovery, error);
 
-    if (rc == 0) rc = vet_node_wide(c, discovery, error);
+    if (rc == 0) rc = validate_node_wide(c, discovery, error);
     if (rc == 0)
         rc = choose_list(c, PLUGIN_EXPORTER, c->exporter.plugins, CONFIG_EXPORTERS_MAX, exporters,
                          &n, error);
-    for (size_t i = 0; rc == 0 && i < n; i++) rc = vet_node_wide(c, exporters[i], error);
+    for (size_t i = 0; rc == 0 && i < n; i++) rc = validate_node_wide(c, exporters[i], error);
     if (rc != 0) return rc;
     c->discovery_plugin = discovery;
     c->n_exporters = n;
@@ -227,24 +234,24 @@ int config_choose_plugins(struct config *c, struct error *error)
     char file[PATH_MAX];
     int rc = registry_create(c->plugins.path, &c->registry, error);
 
-    if (rc == LOOM_E_CONFIG) return config_blame(c, "plugins.path", rc, error);
+    if (rc == LOOM_E_CONFIG) return config_wrap_error(c, "plugins.path", rc, error);
     while (rc == 0 && option_next_word(&files, file, sizeof file))
-        rc = config_blame(c, "plugins.load", registry_load(c->registry, file, error), error);
+        rc = config_wrap_error(c, "plugins.load", registry_load(c->registry, file, error), error);
     if (rc != 0) return rc;
     if (strcmp(c->storage.backend, "memory") != 0 &&
         (rc = config_load_plugin(c, PLUGIN_STORAGE, c->storage.backend, &c->storage_plugin, error)))
-        return config_blame(c, "storage.backend", rc, error);
+        return config_wrap_error(c, "storage.backend", rc, error);
     if ((rc = config_find_policy(c, &c->eviction_plugin, &c->only_expiring, error)))
-        return config_blame(c, "eviction.policy", rc, error);
+        return config_wrap_error(c, "eviction.policy", rc, error);
     if ((rc = config_load_plugin(c, PLUGIN_DISCOVERY, c->discovery.plugin, &c->discovery_plugin,
                                  error)))
-        return config_blame(c, "discovery.plugin", rc, error);
+        return config_wrap_error(c, "discovery.plugin", rc, error);
     if ((rc = choose_list(c, PLUGIN_EXPORTER, c->exporter.plugins, CONFIG_EXPORTERS_MAX,
                           c->exporter_plugins, &c->n_exporters, error)))
-        return config_blame(c, "exporter.plugins", rc, error);
+        return config_wrap_error(c, "exporter.plugins", rc, error);
     rc = choose_list(c, PLUGIN_COMMAND, c->plugins.commands, CONFIG_COMMANDS_MAX,
                      c->command_plugins, &c->n_commands, error);
-    return config_blame(c, "plugins.commands", rc, error);
+    return config_wrap_error(c, "plugins.commands", rc, error);
 }
 
 int config_check_chosen(const struct config *config, struct error *error)

@@ -1,4 +1,5 @@
-/* config_reload.c - SIGHUP: the file is read again, and what differs is applied or reported. */
+/* This file reloads the configuration file on SIGHUP. Each changed setting is applied, or is
+ * reported as needing a restart. */
 #include <string.h>
 
 #include "core/base/mem.h"
@@ -6,74 +7,81 @@
 
 struct reload {
     struct config *config;
-    struct ini sources; /* the file as it is now, the rest as it was at the start */
-    struct config_change changes[CONFIG_KEYS_MAX]; /* keys that the sources give another value */
+    /* The current file, plus the environment and command line from startup. */
+    struct ini sources;
+    /* The keys that have a different value in these sources. */
+    struct config_change changes[CONFIG_KEYS_MAX];
     enum config_origin origins[CONFIG_KEYS_MAX];
     size_t n;
-    void (*said)(void *arg, enum loom_log_level level, const char *sentence);
+    void (*report)(void *arg, enum loom_log_level level, const char *message);
     void *arg;
 };
 
-/* All live changes together must make sense before the first is applied. */
+/* reload_stage() collects the changed keys. It validates all live changes together before any of
+ * them is applied. */
 static int reload_stage(struct reload *r, struct error *error)
 {
-    struct config_change live[CONFIG_ROWS_MAX];
+    struct config_change live[CONFIG_DEFS_MAX];
     size_t n_live = 0;
 
     const struct config_state *state = r->config->state;
 
-    /* From the plugins' keys on: a plugin that is chosen anew starts with its new settings. */
+    /* Start with the plugins' keys, so that a newly selected plugin starts with its new options. */
     for (size_t i = 0; i < state->n_keys; i++) {
-        struct config_key *key = &r->config->state->keys[(state->n_rows + i) % state->n_keys];
-        if (key->row.section == NULL) continue;
+        struct config_key *key = &r->config->state->keys[(state->n_defs + i) % state->n_keys];
+        if (key->def.section == NULL) continue;
         struct config_change *change = &r->changes[r->n];
-        const char *text = config_source_text(&r->sources, &key->row, &r->origins[r->n]);
+        const char *text = config_source_text(&r->sources, &key->def, &r->origins[r->n]);
         int rc = config_stage(key, text, change, error);
         if (rc != 0) return rc;
         if (strcmp(change->text, key->loaded) == 0) {
-            /* A required option may be given the very value of its example. */
+            /* Record the origin even though the value is unchanged. A required option may be set to
+             * exactly its example value, and must then count as set. */
             if (key->plugin != NULL && key->origin == CONFIG_FROM_DEFAULT)
                 key->origin = r->origins[r->n];
             mem_free(MEM_CONFIG, change->text);
             continue;
         }
-        if (key->row.apply != NULL) live[n_live++] = *change;
+        if (key->def.apply != NULL) live[n_live++] = *change;
         r->n++;
     }
     return config_verify(r->config, live, n_live, error);
 }
 
-/* How many changes, from this one on, make sense only together: a certificate and its key. */
+/* reload_span() returns the number of changes, starting at `first`, that must be applied together,
+ * such as a certificate and its private key. */
 static size_t reload_span(const struct reload *r, size_t first)
 {
     size_t end = first;
 
-    while (end < r->n && r->changes[end].key->row.with_section) end++;
+    while (end < r->n && r->changes[end].key->def.with_section) end++;
     return end > first ? end - first : 1;
 }
 
-/* LOOM_E_NOMEM only: a refusal is reported, and the next reload tries again. */
+/* reload_apply() applies n changes together and reports the outcome. It fails only with
+ * LOOM_E_NOMEM. A refused change is only reported, and the next reload tries it again. */
 static int reload_apply(struct reload *r, size_t first, size_t n, struct error *error)
 {
     struct config_change *changes = &r->changes[first];
     enum loom_log_level level = LOOM_LOG_WARN;
-    const char *outcome = "needs a restart";
+    const char *outcome = "cannot be applied without a restart";
     struct error why = {0};
-    char sentence[768];
+    char message[768];
     size_t at;
 
     if (config_is_live(r->config, changes->key)) {
         int rc = config_commit(r->config, changes, n, r->origins[first], &at, &why);
         level = rc == 0 ? LOOM_LOG_INFO : LOOM_LOG_ERROR;
-        outcome = rc == 0 ? "is applied" : "is not applied: ";
+        outcome = rc == 0 ? "was applied" : "cannot be applied:";
     }
     for (size_t i = 0; i < n; i++) {
         struct config_key *key = changes[i].key;
         const char *text = level == LOOM_LOG_INFO ? key->text : changes[i].text;
 
-        snprintf(sentence, sizeof sentence, "[%s] %s = %.200s %s%.300s", key->row.section,
-                 key->row.option.key, key->row.secret ? "***" : text, outcome, why.text);
-        r->said(r->arg, level, sentence);
+        snprintf(message, sizeof message, "configuration reload: [%s] %s = %.200s %s%.300s",
+                 key->def.section, key->def.option.key, key->def.secret ? "***" : text, outcome,
+                 why.text);
+        r->report(r->arg, level, message);
         if (level != LOOM_LOG_INFO) continue;
         char *loaded = mem_strdup(MEM_CONFIG, text);
 
@@ -90,11 +98,11 @@ void config_on_reload(struct config *config, struct server *server)
 }
 
 int config_reload(struct config *config,
-                  void (*said)(void *arg, enum loom_log_level level, const char *sentence),
+                  void (*report)(void *arg, enum loom_log_level level, const char *message),
                   void *arg, struct error *error)
 {
     const struct ini *at_start = &config->state->sources;
-    struct reload r = {.config = config, .said = said, .arg = arg};
+    struct reload r = {.config = config, .report = report, .arg = arg};
     int rc;
 
     config_lock(config);
@@ -104,7 +112,7 @@ int config_reload(struct config *config,
             at_start->entries[i].line != CONFIG_SECRET_LINE)
             rc = ini_add(&r.sources, &at_start->entries[i], error);
     if (rc == 0) rc = config_read_secrets(config, &r.sources, error);
-    if (rc == 0) rc = config_check_rows(config, &r.sources, error);
+    if (rc == 0) rc = config_check_entries(config, &r.sources, error);
     if (rc == 0) rc = config_check_plugins(config, &r.sources, error);
     if (rc == 0) rc = config_adopt_plugins(config, error);
     if (rc == 0) rc = reload_stage(&r, error);
@@ -116,7 +124,7 @@ int config_reload(struct config *config,
 
         if (table->reloaded != NULL && config->state->server != NULL &&
             table->reloaded(config->state->server, &r.sources, &why) != 0)
-            said(arg, LOOM_LOG_ERROR, why.text);
+            report(arg, LOOM_LOG_ERROR, why.text);
     }
     config_unlock(config);
     for (size_t i = 0; i < r.n; i++) mem_free(MEM_CONFIG, r.changes[i].text);

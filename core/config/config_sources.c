@@ -1,5 +1,6 @@
-/* config_sources.c - what the file, the environment and the command line say: one list of texts,
- * each with its place and rank.  Outranked entries are checked too: an override may go away. */
+/* This file reads the configuration file, the environment and the command line into one list of
+ * entries. Each entry has a value as text, a source location and a rank of precedence. Overridden
+ * entries are validated too, because the override may be removed later. */
 #include <ctype.h>
 #include <string.h>
 
@@ -8,67 +9,72 @@
 #define PREFIX "LOOMCACHE_"
 #define STARTS(text, literal) (strncmp(text, literal, sizeof literal - 1) == 0)
 
-const char *config_source_text(const struct ini *sources, const struct config_row *row,
+const char *config_source_text(const struct ini *sources, const struct config_def *def,
                                enum config_origin *ret_origin)
 {
-    const struct ini_entry *entry = ini_find(sources, row->section, row->option.key);
+    const struct ini_entry *entry = ini_find(sources, def->section, def->option.key);
 
     *ret_origin = entry ? (enum config_origin)entry->rank : CONFIG_FROM_DEFAULT;
-    return entry ? entry->value : row->option.preset;
+    return entry ? entry->value : def->option.preset;
 }
 
 const struct ini *config_sources(const struct config *config) { return &config->state->sources; }
 
-int config_imply(struct config *config, const char *name, const char *value, const char *place,
+int config_imply(struct config *config, const char *name, const char *value, const char *location,
                  struct error *error)
 {
-    const struct config_row *row = &config_find(config, name)->row;
-    struct ini_entry entry = {row->section, row->option.key, value, place, CONFIG_FROM_DEFAULT, 0};
+    const struct config_def *def = &config_find(config, name)->def;
+    struct ini_entry entry = {def->section, def->option.key,     value,
+                              location,     CONFIG_FROM_DEFAULT, 0};
 
     return ini_add(&config->state->sources, &entry, error);
 }
 
-int config_blame(const struct config *config, const char *name, int rc, struct error *error)
+int config_wrap_error(const struct config *config, const char *name, int rc, struct error *error)
 {
     const struct config_key *key = config_find(config, name);
-    const char *section = key->row.section, *own = key->row.option.key;
+    const char *section = key->def.section, *own = key->def.option.key;
     const struct ini_entry *entry = ini_find(&config->state->sources, section, own);
 
-    if (rc != 0) option_wrap(error, entry ? entry->place : "default", section, own, key->text);
+    if (rc != 0) option_wrap(error, entry ? entry->location : "default", section, own, key->text);
     return rc;
 }
 
 /* --- the environment -------------------------------------------------------------------------- */
 
 struct variable {
-    char name[CONFIG_NAME_MAX], place[CONFIG_NAME_MAX + 16];
+    char name[CONFIG_NAME_MAX], location[CONFIG_NAME_MAX + 16];
     const char *value;
-    bool service_link;            /* "tcp://...", which Kubernetes sets for some Service */
-    const struct config_row *row; /* NULL: it sets no row */
-    char key[OPTION_KEY_MAX + 8]; /* the row's, or that of its file: config_secret.c */
+    bool service_link; /* True for a "tcp://..." value, which Kubernetes sets for a Service. */
+    /* The setting that the variable sets, or NULL if it matches none. */
+    const struct config_def *def;
+    /* The setting's key, with "_file" appended if the variable names a secret's file
+     * (config_secret.c). */
+    char key[OPTION_KEY_MAX + 8];
 };
 
-/* false: not a variable of the configuration. */
+/* variable_parse() parses one NAME=value string of the environment. It returns false if the
+ * variable is not a LoomCache configuration variable. */
 static bool variable_parse(const struct config_state *state, const char *text, struct variable *ret)
 {
     const char *equals = strchr(text, '=');
     char name[CONFIG_NAME_MAX];
 
     if (equals == NULL || !STARTS(text, PREFIX)) return false;
-    /* Kubernetes sets these for a Service named loomcache. */
+    /* Kubernetes sets these variables if a Service is named loomcache. */
     if (STARTS(text, PREFIX "SERVICE_") || STARTS(text, PREFIX "PORT")) return false;
     *ret = (struct variable){.value = equals + 1, .service_link = STARTS(equals, "=tcp://")};
     snprintf(ret->name, sizeof ret->name, "%.*s", (int)(equals - text), text);
-    snprintf(ret->place, sizeof ret->place, "environment %.*s", (int)(equals - text), text);
-    for (size_t i = 0; i < state->n_rows && !ret->service_link; i++) {
-        const struct config_row *row = &state->keys[i].row;
-        option_env_name(row->section, row->option.key, name, sizeof name);
+    snprintf(ret->location, sizeof ret->location, "environment %.*s", (int)(equals - text), text);
+    for (size_t i = 0; i < state->n_defs && !ret->service_link; i++) {
+        const struct config_def *def = &state->keys[i].def;
+        option_env_name(def->section, def->option.key, name, sizeof name);
         if (strncmp(name, ret->name, strlen(name)) != 0) continue;
         const char *rest = ret->name + strlen(name);
 
-        if (*rest != '\0' && !(row->secret && strcmp(rest, "_FILE") == 0)) continue;
-        ret->row = row;
-        snprintf(ret->key, sizeof ret->key, "%s%s", row->option.key, *rest != '\0' ? "_file" : "");
+        if (*rest != '\0' && !(def->secret && strcmp(rest, "_FILE") == 0)) continue;
+        ret->def = def;
+        snprintf(ret->key, sizeof ret->key, "%s%s", def->option.key, *rest != '\0' ? "_file" : "");
     }
     return true;
 }
@@ -76,34 +82,35 @@ static bool variable_parse(const struct config_state *state, const char *text, s
 static int variable_add(struct config *config, const struct variable *var, const char *section,
                         const char *key, struct error *error)
 {
-    struct ini_entry entry = {section, key, var->value, var->place, CONFIG_FROM_ENVIRONMENT, 0};
+    struct ini_entry entry = {section, key, var->value, var->location, CONFIG_FROM_ENVIRONMENT, 0};
 
     return ini_add(&config->state->sources, &entry, error);
 }
 
 static void variable_warn_unknown(struct config *config, const char *unknown)
 {
-    char name[CONFIG_NAME_MAX], near[CONFIG_NAME_MAX] = "";
+    char name[CONFIG_NAME_MAX], suggestion[CONFIG_NAME_MAX] = "";
 
-    for (size_t i = 0; i < config->state->n_rows; i++) {
-        const struct config_row *row = &config->state->keys[i].row;
-        option_env_name(row->section, row->option.key, name, sizeof name);
-        bytes_suggest(unknown, name, near, sizeof near);
+    for (size_t i = 0; i < config->state->n_defs; i++) {
+        const struct config_def *def = &config->state->keys[i].def;
+        option_env_name(def->section, def->option.key, name, sizeof name);
+        bytes_suggest(unknown, name, suggestion, sizeof suggestion);
     }
     for (size_t i = 0; i < registry_count(config->registry); i++) {
         const struct plugin *plugin = registry_at(config->registry, i);
         for (const struct loom_option *o = plugin->options; o != NULL && o->key != NULL; o++)
             bytes_suggest(unknown, option_env_name(plugin->section, o->key, name, sizeof name),
-                          near, sizeof near);
+                          suggestion, sizeof suggestion);
     }
-    bytes_suggest(unknown, PREFIX "NODES", near, sizeof near);
-    bytes_suggest(unknown, PREFIX "SEEDS", near, sizeof near);
-    config_warn(config, "the environment variable %s is not known and is ignored%s%s%s", unknown,
-                DID_YOU_MEAN(near));
+    bytes_suggest(unknown, PREFIX "NODES", suggestion, sizeof suggestion);
+    bytes_suggest(unknown, PREFIX "SEEDS", suggestion, sizeof suggestion);
+    config_warn(config, "unknown environment variable %s is ignored%s%s%s", unknown,
+                DID_YOU_MEAN(suggestion));
 }
 
-/* EVICTION_LRU_SAMPLED_SAMPLES: which of its underscores ends the plugin's name?  The one where
- * there is a plugin that has the rest as a key. */
+/* variable_add_for_plugin() maps a variable such as LOOMCACHE_EVICTION_LRU_SAMPLED_SAMPLES to a
+ * plugin's option. Both plugin names and keys may contain underscores. It therefore tries each
+ * underscore as the separator, until it finds a plugin that has the remainder as a key. */
 static int variable_add_for_plugin(struct config *config, const struct variable *var,
                                    struct error *error)
 {
@@ -121,7 +128,7 @@ static int variable_add_for_plugin(struct config *config, const struct variable 
         if (registry_has(config->registry, kind, name)) {
             int rc = registry_find(config->registry, kind, name, &plugin, error);
             if (rc != 0) {
-                error_wrap(error, "%s", var->place);
+                error_wrap(error, "%s", var->location);
                 return rc;
             }
             if (options_find(plugin->options, key) != NULL || config_names_secret_file(plugin, key))
@@ -141,11 +148,11 @@ int config_read_bundled_variables(struct config *config, char *const *environmen
 
     for (; *environment != NULL && rc == 0; environment++) {
         if (!variable_parse(config->state, *environment, &var) || var.service_link) continue;
-        if (var.row == NULL && *var.value != '\0')
+        if (var.def == NULL && *var.value != '\0')
             rc = config_check_disabled_variable(config, var.name, error);
-        else if (var.row != NULL &&
-                 config_find_in(config, var.row->section, var.row->option.key)->values != config)
-            rc = variable_add(config, &var, var.row->section, var.key, error);
+        else if (var.def != NULL &&
+                 config_find_in(config, var.def->section, var.def->option.key)->values != config)
+            rc = variable_add(config, &var, var.def->section, var.key, error);
     }
     return rc;
 }
@@ -157,24 +164,25 @@ int config_read_plugin_variables(struct config *config, char *const *environment
     int rc = 0;
 
     for (; *environment != NULL && rc == 0; environment++) {
-        if (!variable_parse(config->state, *environment, &var) || var.row != NULL) continue;
+        if (!variable_parse(config->state, *environment, &var) || var.def != NULL) continue;
         if (STARTS(*environment, PREFIX "NODES=") || STARTS(*environment, PREFIX "SEEDS="))
-            continue; /* The env discovery plugin reads them itself. */
-        if (config_disabled_owner(var.name) != NULL) continue; /* It is empty or optional. */
+            continue; /* The env discovery plugin reads these two variables itself. */
+        /* A disabled plugin's variable gets here only if it is empty or optional. */
+        if (config_disabled_owner(var.name) != NULL) continue;
         if (!var.service_link) rc = variable_add_for_plugin(config, &var, error);
         else
             config_warn(config,
-                        "the environment variable %s is ignored: its value is what Kubernetes sets "
-                        "for a Service; name the Service otherwise, or set enableServiceLinks: "
-                        "false",
+                        "ignoring environment variable %s: its value looks like a Kubernetes "
+                        "service link. Rename the Service, or set enableServiceLinks: false",
                         var.name);
     }
     return rc;
 }
 
-/* --- all three -------------------------------------------------------------------------------- */
+/* --- reading all sources ---------------------------------------------------------------------- */
 
-/* "eviction.s3fifo.small_ratio=0.1": the key is what stands behind the last dot. */
+/* config_read_set() parses an argument of --set, such as "eviction.s3fifo.small_ratio=0.1". The key
+ * is the part of the name after its last dot. */
 static int config_read_set(struct ini *sources, const char *set, struct error *error)
 {
     const char *equals = strchr(set, '=');
@@ -184,7 +192,7 @@ static int config_read_set(struct ini *sources, const char *set, struct error *e
     if (dot == NULL || dot == set || equals == dot + 1 || (size_t)(dot - set) >= sizeof section ||
         equals - dot > OPTION_KEY_MAX)
         return error_set(error, LOOM_E_CONFIG,
-                         "command line: --set %s: expected section.key=value, such as "
+                         "invalid command line: --set %s: expected section.key=value, such as "
                          "--set server.port=7654",
                          PRINTABLE(64, set));
     snprintf(section, sizeof section, "%.*s", (int)(dot - set), set);
@@ -202,8 +210,8 @@ int config_read_sources(struct config *config, const struct config_args *args,
     struct variable var;
 
     for (; *environment != NULL && rc == 0; environment++)
-        if (variable_parse(config->state, *environment, &var) && var.row != NULL)
-            rc = variable_add(config, &var, var.row->section, var.key, error);
+        if (variable_parse(config->state, *environment, &var) && var.def != NULL)
+            rc = variable_add(config, &var, var.def->section, var.key, error);
     for (size_t i = 0; i < args->n_sets && rc == 0; i++)
         rc = config_read_set(&config->state->sources, args->sets[i], error);
     return rc;
@@ -224,25 +232,26 @@ const char *config_section_plugin(const char *section, enum plugin_kind *ret_kin
 static int section_unknown(const struct config_state *state, const struct ini_entry *entry,
                            struct error *error)
 {
-    char shown[64], near[CONFIG_NAME_MAX] = "";
+    char shown[64], suggestion[CONFIG_NAME_MAX] = "";
 
-    for (size_t i = 0; i < state->n_rows; i++)
-        bytes_suggest(entry->section, state->keys[i].row.section, near, sizeof near);
+    for (size_t i = 0; i < state->n_defs; i++)
+        bytes_suggest(entry->section, state->keys[i].def.section, suggestion, sizeof suggestion);
     option_printable(entry->section, shown, sizeof shown);
-    if (*near != '\0')
+    if (*suggestion != '\0')
         return error_set(error, LOOM_E_CONFIG, "%.200s: unknown section [%s]; did you mean [%s]?",
-                         entry->place, shown, near);
-    return error_set(error, LOOM_E_CONFIG,
-                     "%.200s: unknown section [%s]; a plugin's is [eviction.<name>], "
-                     "[storage.<name>], [discovery.<name>], [exporter.<name>] or [command.<name>]",
-                     entry->place, shown);
+                         entry->location, shown, suggestion);
+    return error_set(
+        error, LOOM_E_CONFIG,
+        "%.200s: unknown section [%s]. A plugin's section must be named [eviction.<name>], "
+        "[storage.<name>], [discovery.<name>], [exporter.<name>] or [command.<name>]",
+        entry->location, shown);
 }
 
 static int config_check_entry(const struct config_state *state, const struct ini_entry *entry,
                               struct error *error)
 {
-    const struct config_row *found = NULL;
-    char near[CONFIG_NAME_MAX] = "";
+    const struct config_def *found = NULL;
+    char suggestion[CONFIG_NAME_MAX] = "";
     struct option_value value;
     bool has_section = false;
 
@@ -252,28 +261,29 @@ static int config_check_entry(const struct config_state *state, const struct ini
         if (table->open_section == NULL || strcmp(table->open_section, entry->section) != 0)
             continue;
         if (table->check_entry(entry, error) == 0) return 0;
-        option_wrap(error, entry->place, entry->section, entry->key, "***");
+        option_wrap(error, entry->location, entry->section, entry->key, "***");
         return LOOM_E_CONFIG;
     }
-    for (size_t i = 0; i < state->n_rows; i++) {
-        const struct config_row *row = &state->keys[i].row;
-        if (strcmp(row->section, entry->section) != 0) continue;
+    for (size_t i = 0; i < state->n_defs; i++) {
+        const struct config_def *def = &state->keys[i].def;
+        if (strcmp(def->section, entry->section) != 0) continue;
         has_section = true;
-        if (strcmp(row->option.key, entry->key) == 0) found = row;
-        else bytes_suggest(entry->key, row->option.key, near, sizeof near);
+        if (strcmp(def->option.key, entry->key) == 0) found = def;
+        else bytes_suggest(entry->key, def->option.key, suggestion, sizeof suggestion);
     }
     if (!has_section) return section_unknown(state, entry, error);
-    if (found == NULL && *near != '\0')
-        error_set(error, LOOM_E_CONFIG, "unknown key; did you mean %s?", near);
+    if (found == NULL && *suggestion != '\0')
+        error_set(error, LOOM_E_CONFIG, "unknown key; did you mean %s?", suggestion);
     else if (found == NULL)
-        error_set(error, LOOM_E_CONFIG, "unknown key; `loomcache --describe` lists all of them");
-    else if (config_row_parse(found, entry->value, &value, error) == 0) return 0;
-    option_wrap(error, entry->place, entry->section, entry->key,
+        error_set(error, LOOM_E_CONFIG, "unknown key; `loomcache --describe` lists all keys");
+    else if (config_def_parse(found, entry->value, &value, error) == 0) return 0;
+    option_wrap(error, entry->location, entry->section, entry->key,
                 found != NULL && found->secret ? "***" : entry->value);
     return LOOM_E_CONFIG;
 }
 
-int config_check_rows(const struct config *config, const struct ini *sources, struct error *error)
+int config_check_entries(const struct config *config, const struct ini *sources,
+                         struct error *error)
 {
     enum plugin_kind kind;
     int rc = 0;
@@ -296,12 +306,12 @@ int config_check_plugins(const struct config *config, const struct ini *sources,
 
     for (size_t i = 0; i < sources->n && rc == 0; i++) {
         const struct ini_entry *entry = &sources->entries[i];
-        const struct option_setting setting = {entry->key, entry->value, entry->place};
+        const struct option_setting setting = {entry->key, entry->value, entry->location};
         const char *name = config_section_plugin(entry->section, &kind);
         if (name == NULL || config_is_secret_file(config, entry)) continue;
         rc = registry_find(config->registry, kind, name, &plugin, error);
         if (rc == 0) rc = options_apply(plugin->options, entry->section, &setting, 1, NULL, error);
-        else error_wrap(error, "%.200s: [%.100s]", entry->place, entry->section);
+        else error_wrap(error, "%.200s: [%.100s]", entry->location, entry->section);
     }
     return rc;
 }

@@ -1,10 +1,10 @@
-/* conn.c - see conn.h.
+/* This file implements reading, serving and closing client connections (see conn.h).
  *
- * A turn: the loop reads from every connection that has something, then serves them one after the
- * other, their keys prefetched together.  What one has sent is parsed into a batch of commands, the
- * batch is executed into the thread's reply, and the reply leaves in one write.  What the socket
- * does not take moves into an output of the connection's own (conn_output.h).
- */
+ * In each event-loop iteration, the loop first reads from every readable connection. It then
+ * prefetches their keys together and serves the connections one by one. A connection's input is
+ * parsed into a batch of commands. The batch is executed into the thread's reply buffer, which is
+ * sent with one write. Bytes that the socket does not accept move to the connection's own output
+ * buffer (conn_output.h). */
 #include "core/server/conn.h"
 
 #include <inttypes.h>
@@ -15,7 +15,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-#include "core/base/loan.h"
+#include "core/base/buffer_poison.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/command/stats.h"
@@ -24,12 +24,14 @@
 #include "core/server/conn_filter.h"
 #include "core/server/conn_output.h"
 #include "core/server/conn_requests.h"
-#include "core/server/conn_stranger.h"
+#include "core/server/conn_unauth.h"
 #include "core/server/listen.h"
 #include "core/server/login.h"
 #include "core/server/module.h"
 
-#define WRITE_ROUNDS 16 /* direct writes of one turn; a slow reader's rest goes the slow way */
+/* The maximum number of direct writes per flush. Any remainder goes to the connection's output
+ * buffer. */
+#define WRITE_ROUNDS 16
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
@@ -37,19 +39,20 @@ static void unlink_conn(struct conn *conn)
 {
     struct loop *loop = conn->loop;
 
-    /* Before the lock: it gives up WATCHes, which locks partitions, and CLIENT LIST inside EXEC
-     * takes the two the other way round. */
+    /* The transaction is freed before conns_lock is taken. Dropping its WATCHes locks partitions,
+     * and CLIENT LIST inside EXEC takes the two locks in the opposite order. */
     transaction_free(&conn->session);
     requests_drop(conn);
-    if (conn->session.subscriber != NULL) MODULES_TELL(subscriber_ended, conn);
-    MODULES_TELL(client_closed, loop->server, conn->session.id);
+    if (conn->session.subscriber != NULL) MODULES_NOTIFY(subscriber_ended, conn);
+    MODULES_NOTIFY(client_closed, loop->server, conn->session.id);
     login_end(conn);
     pthread_mutex_lock(&loop->conns_lock);
     if (loop->idle_cursor == conn) loop->idle_cursor = LIST_NEXT(conn, link);
     LIST_REMOVE(conn, link);
     session_close(&conn->session);
     pthread_mutex_unlock(&loop->conns_lock);
-    if (conn->tracker != NULL) MODULES_TELL(tracker_ended, conn); /* no thread gives it one now */
+    /* The connection is unlinked, so no other thread can give it a tracker any more. */
+    if (conn->tracker != NULL) MODULES_NOTIFY(tracker_ended, conn);
 }
 
 static void on_closed(uv_handle_t *handle)
@@ -65,13 +68,13 @@ static void on_closed(uv_handle_t *handle)
 
 static void start_reading(struct conn *conn);
 
-void conn_close(struct conn *conn, const char *why)
+void conn_close(struct conn *conn, const char *reason)
 {
     if (conn->closing == CONN_CLOSED) return;
-    LOG_DEBUG("server", "client %" PRIu64 " closed: %s", conn->session.id, why);
+    LOG_DEBUG("server", "client connection closed: id %" PRIu64 ": %s", conn->session.id, reason);
     conn->closing = CONN_CLOSED;
     if (conn->filter != NULL) filter_of(conn)->close(conn);
-    stranger_remove(conn);
+    unauth_remove(conn);
     unlink_conn(conn);
     METRIC_ADD(conn->loop->stats.query_buffer_bytes, 0 - (uint64_t)conn->pending_bytes);
     conn->pending_bytes = 0;
@@ -79,7 +82,7 @@ void conn_close(struct conn *conn, const char *why)
     uv_close((uv_handle_t *)&conn->tcp, on_closed);
 }
 
-/* is_delivered - has the peer's kernel everything that was written? */
+/* is_delivered() returns true if the peer has acknowledged every byte that was written. */
 static bool is_delivered(const struct conn *conn)
 {
     int n = 0;
@@ -93,7 +96,7 @@ static void end_sending(struct conn *conn)
     shutdown(conn->fd, SHUT_WR);
 }
 
-/* linger - the peer learns that nothing follows, and what it still sends is read and dropped. */
+/* linger() sends a FIN to the peer, and then reads and discards any further input. */
 static void linger(struct conn *conn)
 {
     conn->closing = CONN_LINGERING;
@@ -105,28 +108,30 @@ static void linger(struct conn *conn)
 void conn_finish(struct conn *conn)
 {
     if (conn->closing >= CONN_LINGERING) return;
-    if (blocked_is_parked(conn)) requests_drop(conn); /* that answer may never come */
+    /* A blocked client's reply may never come, so do not wait for it. */
+    if (blocked_is_parked(conn)) requests_drop(conn);
     if (conn->output != NULL || conn_has_requests(conn)) conn->closing = CONN_FINISHING;
     else if (!conn->ended && !is_delivered(conn)) linger(conn);
     else {
-        /* What the peer still sends would make a reset of the close, and that may come in the place
-         * of the end: so the end goes first. */
+        /* If the peer is still sending, close() causes a TCP reset, which the peer might see
+         * instead of the end of the stream. The FIN is therefore sent first. */
         end_sending(conn);
         conn_close(conn, "finished");
     }
 }
 
-void conn_leave(struct conn *conn)
+void conn_close_after_next_reply(struct conn *conn)
 {
-    if (conn->closing == CONN_OPEN) conn->leaving = true;
+    if (conn->closing == CONN_OPEN) conn->draining = true;
 }
 
-/* is_last - nothing was asked that would stay unanswered, or half done, if it ended here. */
-static bool is_last(const struct conn *conn)
+/* can_finish_draining() returns true if a draining connection can close: it has no unread input,
+ * pending request, incomplete command or open transaction. */
+static bool can_finish_draining(const struct conn *conn)
 {
     int n = 0;
 
-    return conn->leaving && conn->closing == CONN_OPEN && !conn->queued &&
+    return conn->draining && conn->closing == CONN_OPEN && !conn->queued &&
            !conn_has_requests(conn) && conn->pending == NULL && conn->session.transaction == NULL &&
            ioctl(conn->fd, SIOCINQ, &n) == 0 && n == 0;
 }
@@ -135,7 +140,7 @@ void conn_sweep(struct conn *conn, uint64_t quiet_ms)
 {
     if (conn->closing == CONN_LINGERING && is_delivered(conn)) conn_close(conn, "finished");
     else if ((conn->http || conn->closing == CONN_LINGERING) && quiet_ms > CONN_LINGER_MS)
-        conn_close(conn, "it lingers");
+        conn_close(conn, "the peer did not close in time");
     else if (conn->filter != NULL) filter_of(conn)->sweep(conn, quiet_ms);
 }
 
@@ -149,10 +154,10 @@ static void flush(struct conn *conn)
     if (reply->failed) {
         METRIC_ADD(conn->loop->stats.output_overruns, 1);
         LOG_WARN("server",
-                 "client %" PRIu64 ": a reply beyond server.output_buffer_max, or no memory "
-                 "for it: closed",
+                 "client disconnected: id %" PRIu64
+                 ": cannot buffer a reply. It exceeded server.output_buffer_max, or memory ran out",
                  conn->session.id);
-        conn_close(conn, "reply over the output limit");
+        conn_close(conn, "reply exceeded the output buffer limit");
         return;
     }
     if (total == 0) return;
@@ -161,9 +166,9 @@ static void flush(struct conn *conn)
         return;
     }
     for (int i = 0; conn->output == NULL && written < total && i < WRITE_ROUNDS; i++) {
-        struct iovec pieces[OUTPUT_PIECES];
-        size_t n = reply_iovecs(reply, written, pieces, OUTPUT_PIECES);
-        int rc = uv_try_write((uv_stream_t *)&conn->tcp, (uv_buf_t *)(void *)pieces, (unsigned)n);
+        struct iovec iovecs[OUTPUT_IOVECS_MAX];
+        size_t n = reply_iovecs(reply, written, iovecs, OUTPUT_IOVECS_MAX);
+        int rc = uv_try_write((uv_stream_t *)&conn->tcp, (uv_buf_t *)(void *)iovecs, (unsigned)n);
 
         if (rc == UV_EAGAIN) break;
         if (rc < 0) {
@@ -180,38 +185,42 @@ bool conn_begin_reply(struct conn *conn)
 {
     uint64_t limit = METRIC_READ(conn->loop->server->limits.output_buffer_max);
 
-    conn->loop->addressed = conn;
+    conn->loop->reply_target = conn;
     reply_begin(&conn->loop->reply, conn->session.proto, limit);
     bool has_tracker = METRIC_READ(conn->tracker) != NULL;
 
     if (__builtin_expect(!has_tracker && conn->session.subscriber == NULL, 1)) return true;
-    if (conn->session.subscriber != NULL) MODULES_TELL(subscriber_addressed, conn);
-    if (has_tracker) MODULES_TELL(tracker_addressed, conn);
-    if (conn->closing != CONN_CLOSED) flush(conn); /* by themselves: the replies may have to wait */
+    if (conn->session.subscriber != NULL) MODULES_NOTIFY(subscriber_before_reply, conn);
+    if (has_tracker) MODULES_NOTIFY(tracker_before_reply, conn);
+    /* Send the push messages separately, because the replies may be delayed. */
+    if (conn->closing != CONN_CLOSED) flush(conn);
     reply_begin(&conn->loop->reply, conn->session.proto, limit);
     return conn->closing != CONN_CLOSED;
 }
 
 void conn_send_reply(struct conn *conn, bool close)
 {
-    if (!close && is_last(conn)) {
+    if (!close && can_finish_draining(conn)) {
         int on = 1;
 
-        close = true; /* and the kernel keeps the reply until the end can go with it */
+        /* TCP_CORK makes the kernel hold the reply and send it together with the FIN. */
+        close = true;
         setsockopt(conn->fd, IPPROTO_TCP, TCP_CORK, &on, sizeof on);
     }
     flush(conn);
-    conn->loop->addressed = NULL;
+    conn->loop->reply_target = NULL;
     if (conn->closing == CONN_FINISHING || (close && conn->closing == CONN_OPEN)) conn_finish(conn);
-    /* What no client reads, up to the output limit of it, must not wait for the next command. */
+    /* If the connection was closed, release its unsent reply now instead of at the next command.
+     * The reply can be as large as the output buffer limit. */
     if (conn->closing == CONN_CLOSED) reply_begin(&conn->loop->reply, 2, 0);
 }
 
 /* ---- HTTP on the client port ----------------------------------------------------------------- */
 
-/* answer_http - one answer to the request line alone, then the connection ends.  What follows the
- * line is read and dropped until the peer closes (or the sweep does): closing at once would reset
- * the connection under the answer. */
+/* answer_http() responds to an HTTP request based on its request line alone, and ends the
+ * connection. The rest of the request is read and discarded until the peer closes or conn_sweep()
+ * gives up. Closing immediately would reset the connection, and the client could lose the
+ * response. */
 static void answer_http(struct conn *conn, struct slice line)
 {
     conn_write_page(conn, line);
@@ -244,12 +253,14 @@ static void run_batch(struct conn *conn, struct execute_item *items, size_t *n)
     METRIC_ADD(loop->stats.commands, *n);
     execute_batch(&loop->executor, &conn->session, &loop->reply, items, *n, loop->now_ms);
     resp_release(&loop->batch);
-    if (conn->stranger.listed) stranger_ran(conn);
+    if (conn->unauth.listed) unauth_count_command(conn);
     *n = 0;
 }
 
-/* take - parse and execute everything in the input.  Returns how parsing ended. */
-static enum resp_result take(struct conn *conn, struct slice *input, struct slice *ret_http)
+/* parse_and_execute() parses and executes all commands in the input. It returns the parser's last
+ * result. */
+static enum resp_result parse_and_execute(struct conn *conn, struct slice *input,
+                                          struct slice *ret_http)
 {
     struct execute_item items[EXECUTE_BATCH];
     struct loop *loop = conn->loop;
@@ -264,7 +275,8 @@ static enum resp_result take(struct conn *conn, struct slice *input, struct slic
 
         if (result == RESP_COMMAND) {
             items[n++] = (struct execute_item){command.argc, command.argv, command.blobs};
-            /* Before AUTH one at a time: the limits of what follows depend on it. */
+            /* Before AUTH, commands run one at a time, because a successful AUTH changes the
+             * parser's limits for the next command. */
             if (n < EXECUTE_BATCH && conn->session.authenticated) continue;
         }
         if (n > 0) run_batch(conn, items, &n);
@@ -275,12 +287,13 @@ static enum resp_result take(struct conn *conn, struct slice *input, struct slic
     }
 }
 
-/* last_words - an error that ends the connection: in its place behind what is still under way. */
-static void last_words(struct conn *conn, const char *error)
+/* reply_fatal_error() sends an error and then closes the connection. The error is queued after the
+ * replies of any pending requests. */
+static void reply_fatal_error(struct conn *conn, const char *error)
 {
     stats_count_error(&conn->loop->executor, NULL, slice_of_text(error));
     if (conn_has_requests(conn)) {
-        requests_last_words(conn, error);
+        requests_queue_fatal_error(conn, error);
         return;
     }
     reply_error(&conn->loop->reply, "%s", error);
@@ -296,17 +309,17 @@ static void serve(struct conn *conn, struct slice input)
 
     if (!conn_begin_reply(conn)) return;
     METRIC_SET(conn->active_ms, loop->now_ms);
-    if (conn->session.subscriber != NULL && !had_requests) MODULES_TELL(subscriber_served, conn);
-    switch (take(conn, &input, &http)) {
+    if (conn->session.subscriber != NULL && !had_requests) MODULES_NOTIFY(subscriber_served, conn);
+    switch (parse_and_execute(conn, &input, &http)) {
     case RESP_HTTP: answer_http(conn, http); return;
     case RESP_ERROR:
         METRIC_ADD(loop->stats.protocol_errors, 1);
         snprintf(text, sizeof text, "ERR %s", loop->batch.error);
-        last_words(conn, text);
+        reply_fatal_error(conn, text);
         close = true;
         break;
     case RESP_NOMEM:
-        last_words(conn, "OOM out of memory while reading the command");
+        reply_fatal_error(conn, "OOM out of memory while reading the command");
         close = true;
         break;
     default: break;
@@ -321,7 +334,8 @@ static void serve(struct conn *conn, struct slice input)
 static void serve_counted(struct conn *conn, struct slice input)
 {
     serve(conn, input);
-    loan_end((char *)(uintptr_t)input.at, input.bytes); /* a part of the loop's read buffer */
+    /* The input is in the loop's read buffer, and must not be used after this point. */
+    buffer_poison((char *)(uintptr_t)input.at, input.bytes);
     if (conn->closing == CONN_CLOSED) return;
     if (conn->pending != NULL || conn->pending_bytes != 0) {
         size_t held = resp_pending_bytes(conn->pending);
@@ -329,12 +343,12 @@ static void serve_counted(struct conn *conn, struct slice input)
         METRIC_ADD(conn->loop->stats.query_buffer_bytes, (uint64_t)held - conn->pending_bytes);
         METRIC_SET(conn->pending_bytes, held);
     }
-    if (conn->stranger.listed) stranger_weigh(conn, input.bytes);
+    if (conn->unauth.listed) unauth_check_limits(conn, input.bytes);
 }
 
-/* hint - start fetching what the connections of this turn probably ask for, all at once: with one
- * command each, their cache misses would otherwise be waited for one after the other. */
-static void hint(struct loop *loop)
+/* prefetch_keys() guesses the key of each queued read and prefetches all of these keys together.
+ * With one command per connection, their cache misses would otherwise occur one after another. */
+static void prefetch_keys(struct loop *loop)
 {
     struct store *store = loop->server->store;
 
@@ -342,19 +356,19 @@ static void hint(struct loop *loop)
         struct loop_read *read = &loop->reads[i];
         struct slice name;
 
-        read->hinted = resp_peek_key(read->input, &name) && name.bytes <= STORE_KEY_MAX;
-        if (!read->hinted) continue;
+        read->has_key = resp_peek_key(read->input, &name) && name.bytes <= STORE_KEY_MAX;
+        if (!read->has_key) continue;
         store_key_make(store, name, read->conn->session.db, &read->key);
         store_prefetch(&read->key, 0);
     }
     for (int stage = 1; stage <= 2; stage++)
         for (uint32_t i = 0; i < loop->n_reads; i++)
-            if (loop->reads[i].hinted) store_prefetch(&loop->reads[i].key, stage);
+            if (loop->reads[i].has_key) store_prefetch(&loop->reads[i].key, stage);
 }
 
-void conn_serve_turn(struct loop *loop)
+void conn_serve_reads(struct loop *loop)
 {
-    if (loop->n_reads > 1) hint(loop);
+    if (loop->n_reads > 1) prefetch_keys(loop);
     for (uint32_t i = 0; i < loop->n_reads; i++) {
         struct conn *conn = loop->reads[i].conn;
 
@@ -363,29 +377,30 @@ void conn_serve_turn(struct loop *loop)
     }
     loop->n_reads = 0;
     loop->read_used = 0;
-    if (loop->queue != NULL) requests_turn(loop);
+    if (loop->queue != NULL) requests_process(loop);
 }
 
-void conn_on_turn_end(uv_check_t *check) { conn_serve_turn(check->data); }
+void conn_on_iteration_end(uv_check_t *check) { conn_serve_reads(check->data); }
 
-static void on_room(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
+static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
 {
     struct conn *conn = handle->data;
     struct loop *loop = conn->loop;
-    size_t room;
+    size_t capacity;
 
     (void)suggested;
-    if (conn->pending != NULL && resp_room(conn->pending, &ret->base, &room)) {
-        ret->len = room;
+    if (conn->pending != NULL && resp_read_buffer(conn->pending, &ret->base, &capacity)) {
+        ret->len = capacity;
         return;
     }
     ret->base = loop->read_buffer + loop->read_used;
     ret->len = LOOP_READ_BYTES;
 }
 
-/* on_read - small reads wait for the end of the turn, where they are served together.  What belongs
- * to an unfinished command, or fills the room (there may be more), is served now: a connection is
- * in the turn once at most, so its bytes stay in order. */
+/* on_read() queues a small read until the end of the event-loop iteration, when all such reads are
+ * served together. It serves the input immediately if it continues an incomplete command, or if it
+ * fills the buffer (more may follow). A connection is therefore queued at most once, and its bytes
+ * stay in order. */
 static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
 {
     struct conn *conn = stream->data;
@@ -393,19 +408,19 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
 
     if (n == 0 || conn->closing == CONN_CLOSED) return;
     if (n < 0) {
-        conn_serve_turn(loop); /* it may have sent a last command and closed */
+        conn_serve_reads(loop); /* The client may have sent a last command before closing. */
         if (n == UV_EOF && conn->closing != CONN_CLOSED &&
             (conn_has_requests(conn) || conn->output != NULL)) {
-            uv_read_stop(stream); /* its answers are still owed */
+            uv_read_stop(stream); /* Replies are still outstanding, so close gracefully. */
             conn->ended = true;
             conn_finish(conn);
         } else {
-            conn_close(conn, n == UV_EOF ? "by the client" : uv_strerror((int)n));
+            conn_close(conn, n == UV_EOF ? "the client closed it" : uv_strerror((int)n));
         }
         return;
     }
     METRIC_ADD(loop->stats.bytes_in, (uint64_t)n);
-    if (conn->http || conn->closing != CONN_OPEN) return; /* dropped */
+    if (conn->http || conn->closing != CONN_OPEN) return; /* Discard the input. */
     loop_time(loop);
     if (buffer->base != loop->read_buffer + loop->read_used) {
         resp_filled(conn->pending, (size_t)n);
@@ -420,26 +435,29 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
         (struct loop_read){.conn = conn, .input = slice_of(buffer->base, (size_t)n)};
     conn->queued = true;
     loop->read_used += ((uint32_t)n + 63) & ~63u;
-    if (loop->n_reads == LOOP_TURN || LOOP_BUFFER_BYTES - loop->read_used < LOOP_READ_BYTES)
-        conn_serve_turn(loop);
+    if (loop->n_reads == LOOP_READS_MAX || LOOP_BUFFER_BYTES - loop->read_used < LOOP_READ_BYTES)
+        conn_serve_reads(loop);
 }
 
-void conn_room(struct conn *conn, uv_buf_t *ret) { on_room((uv_handle_t *)&conn->tcp, 0, ret); }
-
-void conn_received(struct conn *conn, ssize_t n, const uv_buf_t *room)
+void conn_read_buffer(struct conn *conn, uv_buf_t *ret)
 {
-    on_read((uv_stream_t *)&conn->tcp, n, room);
+    on_alloc((uv_handle_t *)&conn->tcp, 0, ret);
+}
+
+void conn_received(struct conn *conn, ssize_t n, const uv_buf_t *buffer)
+{
+    on_read((uv_stream_t *)&conn->tcp, n, buffer);
 }
 
 void conn_pause_reading(struct conn *conn) { uv_read_stop((uv_stream_t *)&conn->tcp); }
 
-/* start_reading - or go on with it. */
+/* start_reading() starts or resumes reading from the socket. */
 static void start_reading(struct conn *conn)
 {
     int rc = conn->filter != NULL ? filter_of(conn)->start_reading(conn)
-                                  : uv_read_start((uv_stream_t *)&conn->tcp, on_room, on_read);
+                                  : uv_read_start((uv_stream_t *)&conn->tcp, on_alloc, on_read);
 
-    if (rc != 0 && rc != UV_EALREADY) conn_close(conn, "cannot be read");
+    if (rc != 0 && rc != UV_EALREADY) conn_close(conn, "cannot start reading from the socket");
 }
 
 void conn_resume_reading(struct conn *conn)
@@ -465,17 +483,17 @@ struct conn *conn_open(struct loop *loop, int fd)
     session_init(&conn->session, __atomic_add_fetch(&server->next_client_id, 1, __ATOMIC_RELAXED));
     login_begin(conn);
     conn->created_ms = conn->active_ms = loop->now_ms;
-    conn->leaving = METRIC_READ(server->stopping);
+    conn->draining = METRIC_READ(server->stopping);
     pthread_mutex_lock(&loop->conns_lock);
     LIST_INSERT_HEAD(&loop->conns, conn, link);
     pthread_mutex_unlock(&loop->conns_lock);
-    stranger_add(conn);
+    unauth_add(conn);
     if (uv_tcp_open(&conn->tcp, fd) != 0) {
-        conn_close(conn, "cannot be watched");
+        conn_close(conn, "cannot add the socket to the event loop");
         close(fd);
         return NULL;
     }
     if (server->filter == NULL || server->filter->open(conn)) start_reading(conn);
-    else conn_close(conn, "its port is closed, or there is no memory for TLS");
+    else conn_close(conn, "the TLS filter refused it (closed port, or out of memory)");
     return conn->closing != CONN_CLOSED ? conn : NULL;
 }

@@ -1,4 +1,5 @@
-/* module.c - see module.h. */
+/* This file keeps the list of modules and their states, and runs their startup and shutdown steps
+ * (see module.h). */
 #include "core/server/module.h"
 
 #include "core/base/mem.h"
@@ -25,7 +26,8 @@ int modules_create(struct server *server, struct error *error)
         void *state = mem_zalloc(MEM_OTHER, module->state_bytes);
 
         if (state == NULL)
-            return error_set(error, LOOM_E_NOMEM, "no memory for the module %s", module->name);
+            return error_set(error, LOOM_E_NOMEM, "cannot allocate memory for module %s",
+                             module->name);
         LOOM_ASSERT(server->n_modules < SERVER_MODULES_MAX);
         server->module_states[server->n_modules++] = state;
     }

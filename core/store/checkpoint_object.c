@@ -1,5 +1,6 @@
-/* checkpoint_object.c - objects in a checkpoint: held under the lock in O(1), and encoded without
- * it, a piece to a record.  A command that changes one meanwhile gets a copy (object.h). */
+/* This file writes objects to a checkpoint. A reference to the object is taken under the
+ * partition's lock in O(1). The object is then encoded without the lock, one chunk per record. A
+ * command that changes the object in the meantime works on a copy (object.h). */
 #include <string.h>
 
 #include "core/base/mem.h"
@@ -11,7 +12,8 @@ struct checkpoint_object {
     struct checkpoint_object *next;
     struct object *object;
     uint64_t cursor;
-    struct checkpoint_record record; /* but for its value */
+    /* All members are set except the value, which is filled in per chunk. */
+    struct checkpoint_record record;
     char key[];
 };
 
@@ -55,23 +57,23 @@ void checkpoint_objects_free(struct checkpoint_object *list)
 int checkpoint_objects_write(struct checkpoint_object **list, struct checkpoint_records *records,
                              size_t until_bytes)
 {
-    struct object_buffer piece = OBJECT_BUFFER;
+    struct object_buffer chunk = OBJECT_BUFFER;
     int rc = 0;
 
     while (*list != NULL && records->bytes < until_bytes) {
         struct checkpoint_object *held = *list;
 
-        piece.bytes = 0;
-        held->object->type->encode(held->object->data, &held->cursor, &piece.writer);
-        held->record.value = slice_of(piece.at, piece.bytes);
-        rc = piece.failed
+        chunk.bytes = 0;
+        held->object->type->encode(held->object->data, &held->cursor, &chunk.writer);
+        held->record.value = slice_of(chunk.at, chunk.bytes);
+        rc = chunk.failed
                  ? LOOM_E_NOMEM
                  : checkpoint_records_reserve(records, checkpoint_record_bytes(&held->record));
         if (rc != 0) break;
         checkpoint_records_add(records, &held->record);
-        held->record.kind = CHECKPOINT_PIECE;
+        held->record.kind = CHECKPOINT_OBJECT_CHUNK;
         if (held->cursor == 0) checkpoint_object_pop(list);
     }
-    mem_free(MEM_BUFFER, piece.at);
+    mem_free(MEM_BUFFER, chunk.at);
     return rc;
 }

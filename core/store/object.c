@@ -1,4 +1,5 @@
-/* object.c - see object.h. */
+/* This file implements objects: their heap, copy-on-write and incremental freeing (see
+ * object.h). */
 #include "core/store/object.h"
 
 #include <inttypes.h>
@@ -11,11 +12,13 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
-#define RELEASE_AT_ONCE 256u    /* allocations, freed where the last hold goes: under a lock */
-#define RECLAIM_WAITING_MAX 16u /* beyond so many, who lets go of an object frees all of it */
-#define GENERATION_BITS 20      /* changes per millisecond before two generations could meet */
+/* Dropping the last reference frees at most this many allocations, because a lock may be held. */
+#define RELEASE_INLINE_MAX 256u
+/* If this many objects are waiting, the thread that drops an object frees all of it. */
+#define RECLAIM_WAITING_MAX 16u
+#define GENERATION_BITS 20 /* Generations stay unique for up to 2^20 writes per millisecond. */
 
-/* ---- its heap -------------------------------------------------------------------------------- */
+/* ---- the object heap ------------------------------------------------------------------------- */
 
 static struct object *heap_owner(struct loom_heap *heap)
 {
@@ -47,13 +50,14 @@ static void heap_free(struct loom_heap *heap, void *at, size_t bytes)
     mem_free(MEM_BLOB, at);
 }
 
-/* ---- coming and going ------------------------------------------------------------------------ */
+/* ---- creation and release -------------------------------------------------------------------- */
 
-/* Of the process, not of a store: the last hold may be a snapshot's, on a thread of its own. */
+/* This list of objects to be freed belongs to the process, not to a store, because a snapshot
+ * thread may drop the last reference. */
 static struct {
     pthread_mutex_t lock;
     struct object *first;
-    uint32_t n; /* those that are being worked on, too */
+    uint32_t n; /* Number of objects, including any that are being freed right now. */
 } waiting = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 static bool object_release(struct object *object, uint32_t budget)
@@ -64,7 +68,8 @@ static bool object_release(struct object *object, uint32_t budget)
     if (!is_done) return false;
     if (object->type->share == NULL &&
         object->heap_bytes != mem_charge_of(sizeof *object + object->type->object_size))
-        LOG_WARN("plugin", "a value of the type %s has left %" PRIu64 " bytes behind",
+        LOG_WARN("plugin",
+                 "memory leak detected: a value of type %s failed to free %" PRIu64 " bytes",
                  object->type->name,
                  object->heap_bytes - mem_charge_of(sizeof *object + object->type->object_size));
     mem_free(MEM_BLOB, object);
@@ -83,7 +88,7 @@ static void object_destroy(struct loom_blob *blob)
 {
     struct object *object = (struct object *)(void *)blob;
 
-    if (object_release(object, RELEASE_AT_ONCE)) return;
+    if (object_release(object, RELEASE_INLINE_MAX)) return;
     if (METRIC_READ(waiting.n) >= RECLAIM_WAITING_MAX) {
         while (!object_release(object, UINT32_MAX)) continue;
         return;
@@ -129,27 +134,28 @@ struct object *object_in(const struct loom_blob *blob)
 
 struct object *object_of(loom_entry *e) { return (struct object *)(void *)entry_value(e).blob; }
 
-/* ---- as bytes -------------------------------------------------------------------------------- */
+/* ---- encoding and hashing -------------------------------------------------------------------- */
 
 void object_buffer_write(struct loom_writer *to, const void *at, size_t bytes)
 {
     struct object_buffer *b = (struct object_buffer *)(void *)to;
 
     if (b->failed || bytes == 0) return;
-    if (bytes > b->room - b->bytes) {
-        size_t room = b->bytes + bytes + b->bytes / 2 + 256;
-        char *grown = mem_realloc(MEM_BUFFER, b->at, room);
+    if (bytes > b->capacity - b->bytes) {
+        size_t capacity = b->bytes + bytes + b->bytes / 2 + 256;
+        char *grown = mem_realloc(MEM_BUFFER, b->at, capacity);
 
         b->failed = grown == NULL;
         if (b->failed) return;
         b->at = grown;
-        b->room = room;
+        b->capacity = capacity;
     }
     memcpy(b->at + b->bytes, at, bytes);
     b->bytes += bytes;
 }
 
-/* As a stream: where a type's writes begin and end may differ between replicas. */
+/* The encoded bytes are hashed as one stream, because the boundaries between a type's write() calls
+ * may differ between replicas. */
 struct hashing {
     XXH3_state_t state;
     struct loom_writer writer;
@@ -164,7 +170,7 @@ static void hashing_write(struct loom_writer *to, const void *at, size_t bytes)
     h->bytes += bytes;
 }
 
-size_t object_hash_piece(const struct object *object, uint64_t *cursor, uint64_t *hash)
+size_t object_hash_chunk(const struct object *object, uint64_t *cursor, uint64_t *hash)
 {
     struct hashing h = {.writer = {sizeof h.writer, hashing_write}};
 
@@ -176,33 +182,33 @@ size_t object_hash_piece(const struct object *object, uint64_t *cursor, uint64_t
     return h.bytes;
 }
 
-uint64_t object_print(const struct object *object)
+uint64_t object_fingerprint(const struct object *object)
 {
     uint64_t fingerprint = object->type->fingerprint ? object->type->fingerprint(object->data) : 0;
 
     return XXH3_64bits_withSeed(&fingerprint, sizeof fingerprint, object->generation);
 }
 
-/* ---- changing -------------------------------------------------------------------------------- */
+/* ---- copy-on-write --------------------------------------------------------------------------- */
 
-int object_copy_by_pieces(const struct object *from, struct object *to)
+int object_copy_by_chunks(const struct object *from, struct object *to)
 {
-    struct object_buffer piece = OBJECT_BUFFER;
+    struct object_buffer chunk = OBJECT_BUFFER;
     uint64_t cursor = 0;
     int rc;
 
     do {
-        piece.bytes = 0;
-        from->type->encode(from->data, &cursor, &piece.writer);
-        rc = piece.failed ? LOOM_E_NOMEM
+        chunk.bytes = 0;
+        from->type->encode(from->data, &cursor, &chunk.writer);
+        rc = chunk.failed ? LOOM_E_NOMEM
                           : from->type->decode(to->data, &to->heap,
-                                               (struct loom_span){piece.at, piece.bytes});
+                                               (struct loom_span){chunk.at, chunk.bytes});
     } while (rc == 0 && cursor != 0);
-    mem_free(MEM_BUFFER, piece.at);
+    mem_free(MEM_BUFFER, chunk.at);
     return rc;
 }
 
-/* unshare_object - a copy takes the place of e's object. */
+/* unshare_object() replaces the object of *e with a private copy. */
 static int unshare_object(const struct store_key *key, loom_entry **e, struct object **object)
 {
     const struct object *from = *object;
@@ -214,7 +220,7 @@ static int unshare_object(const struct store_key *key, loom_entry **e, struct ob
         from->type->share(from->data, copy->data);
         copy->heap_bytes = from->heap_bytes;
     } else {
-        rc = object_copy_by_pieces(from, copy);
+        rc = object_copy_by_chunks(from, copy);
     }
     copy->charge = copy->heap_bytes;
     copy->generation = from->generation;
@@ -223,7 +229,7 @@ static int unshare_object(const struct store_key *key, loom_entry **e, struct ob
     const struct loom_value v = {
         .blob = &copy->blob, .type = LOOM_TYPE_OBJECT, .expires_ms = loom_entry_expires_ms(*e)};
 
-    if (rc == 0) rc = partition_install(key, *e, &v, ROOM_BORROW, e);
+    if (rc == 0) rc = partition_install(key, *e, &v, QUOTA_BORROW, e);
     if (rc == 0) *object = copy;
     loom_blob_drop(&copy->blob);
     return rc;
@@ -235,7 +241,8 @@ int object_own(const struct store_key *key, loom_entry **e, struct object **ret)
 
     *ret = object_of(*e);
     partition_revive(p, *e);
-    checkpoint_keep(p, *e); /* perhaps by taking a hold */
+    /* The checkpoint may take a reference, which forces the copy below. */
+    checkpoint_keep(p, *e);
     if (__atomic_load_n(&(*ret)->blob.refs, __ATOMIC_ACQUIRE) == 1) return 0;
     return unshare_object(key, e, ret);
 }
@@ -266,10 +273,10 @@ void object_recharge(struct partition *p, struct object *object)
 void partition_settle(struct partition *p, struct object *object)
 {
     object_recharge(p, object);
-    if (p->checksum != NULL) *p->checksum += object_print(object);
+    if (p->checksum != NULL) *p->checksum += object_fingerprint(object);
 }
 
-/* ---- an end of its own ----------------------------------------------------------------------- */
+/* ---- objects that expire by themselves ------------------------------------------------------- */
 
 uint64_t value_expiry(loom_entry *e)
 {
@@ -287,7 +294,9 @@ static int set_both_times(const struct store_key *key, loom_entry **e, uint64_t 
     int rc = sooner_ms != loom_entry_expires_ms(*e) ? entry_expire(key, *e, sooner_ms, e) : 0;
 
     if (rc != 0 && sooner_ms != 0) return rc;
-    if (rc != 0) { /* no memory for a smaller entry: its old time must not end the key */
+    /* There is no memory for an entry without the expiry field. Set an infinite expiry time, so
+     * that the old time does not remove the key. */
+    if (rc != 0) {
         ends_ms = INT64_MAX;
         entry_expire(key, *e, ends_ms, e);
     }

@@ -1,4 +1,5 @@
-/* partition.c - what may be done to a key, with its partition's lock held.  See store.h. */
+/* This file implements the operations on keys. The caller holds the partition's lock (see
+ * store.h). */
 #include <string.h>
 
 #include "core/base/clock.h"
@@ -6,16 +7,18 @@
 #include "core/store/object.h"
 #include "core/store/tier_private.h"
 
-#define RECLAIM_BUDGET 16 /* allocations that one tick frees; a server's threads do the rest */
+/* One tick frees this many allocations of dropped objects. The server's threads free the rest. */
+#define RECLAIM_BUDGET 16
 
-#define TOUCH_TRACKED 0x80u /* in touch_kind, so that an untracked hit has no more to ask */
-#define TOUCH_TIERED 0x20u  /* likewise */
+/* This bit of touch_kind enables access tracking. Storing it there saves a branch on each hit. */
+#define TOUCH_TRACKED 0x80u
+#define TOUCH_TIERED 0x20u /* This bit of touch_kind is set if the store has a storage tier. */
 
-static void tell_policy(struct partition *p, loom_entry *e, uint64_t hash)
+static void notify_policy(struct partition *p, loom_entry *e, uint64_t hash)
 {
     uint8_t kind = p->touch_kind & ~(TOUCH_TRACKED | TOUCH_TIERED);
 
-    if (p->touch_kind & TOUCH_TRACKED) access_note(p, e);
+    if (p->touch_kind & TOUCH_TRACKED) access_record(p, e);
     if (entry_is_cold(e)) cold_promote(p, e);
     else if (kind == LOOM_TOUCH_STAMP) e->word.mark.stamp = p->clock;
     else if (kind == TOUCH_EACH) policy_touch(p, e, hash);
@@ -25,7 +28,7 @@ void partition_touch(struct partition *p, loom_entry *e, uint64_t hash)
 {
     p->clock++;
     if ((e->touch & LOOM_TOUCH_COUNT_MASK) < p->touch_max) e->touch++;
-    if (p->touch_kind > LOOM_TOUCH_COUNT) tell_policy(p, e, hash);
+    if (p->touch_kind > LOOM_TOUCH_COUNT) notify_policy(p, e, hash);
 }
 
 void partition_quiet(struct partition *p, bool quiet)
@@ -37,11 +40,11 @@ void partition_quiet(struct partition *p, bool quiet)
     /* Hits are counted under every policy, for OBJECT FREQ. */
     if (p->touch_kind == LOOM_TOUCH_COUNT) p->touch_max = ops->touch.max;
     else p->touch_max = quiet || by_entry ? 0 : LOOM_TOUCH_COUNT_MASK;
-    if (p->tracks && !quiet) p->touch_kind |= TOUCH_TRACKED;
+    if (p->tracks_access && !quiet) p->touch_kind |= TOUCH_TRACKED;
     if (p->store->tier != NULL && !quiet) p->touch_kind |= TOUCH_TIERED;
 }
 
-static void missed(const struct store_key *key, enum store_look look)
+static void missed(const struct store_key *key, enum store_lookup_mode look)
 {
     struct partition *p = key->partition;
 
@@ -51,7 +54,7 @@ static void missed(const struct store_key *key, enum store_look look)
     policy_miss(p, key->key.hash);
 }
 
-loom_entry *partition_find(const struct store_key *key, enum store_look look)
+loom_entry *partition_find(const struct store_key *key, enum store_lookup_mode look)
 {
     struct partition *p = key->partition;
     loom_entry *e = key_index_find(&p->keys, &key->key);
@@ -72,7 +75,7 @@ loom_entry *partition_find(const struct store_key *key, enum store_look look)
     return e;
 }
 
-/* ---- leaving --------------------------------------------------------------------------------- */
+/* ---- removal --------------------------------------------------------------------------------- */
 
 static void count_items(struct partition *p, const loom_entry *e, int sign)
 {
@@ -89,12 +92,12 @@ static void count_items(struct partition *p, const loom_entry *e, int sign)
 static void use_entry(struct partition *p, int64_t bytes, int64_t items)
 {
     p->entry_bytes += bytes;
-    room_use(p, bytes, items);
+    quota_account(p, bytes, items);
 }
 
 void partition_recharge(struct partition *p, int64_t bytes)
 {
-    if (bytes > 0) room_make(p, bytes, 0, ROOM_BORROW);
+    if (bytes > 0) quota_acquire(p, bytes, 0, QUOTA_BORROW);
     use_entry(p, bytes, 0);
 }
 
@@ -112,7 +115,8 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     if ((e->size_flags & LOOM_ENTRY_CLAIMED) && why != LOOM_EVICTED) partition_unclaim(p, e);
     if (__builtin_expect(entry_is_cold(e), 0)) cold_remove(p, e);
     else policy_remove(p, e, hash, why);
-    if (why == LOOM_CLEARED) watch_tell(p, e, hash, true); /* observer_changed_all() */
+    /* The caller notifies the observer once, with observer_changed_all(). */
+    if (why == LOOM_CLEARED) watch_notify(p, e, hash, true);
     else watch_changed(p, e, hash, true);
     value_account(p, e, -1);
     count_items(p, e, -1);
@@ -130,16 +134,17 @@ void partition_remove(const struct store_key *key, loom_entry *e)
     METRIC_ADD(key->partition->stats.deletes, 1);
 }
 
-/* remove_lapsed - it has expired or is evicted: that is not the doing of the client at work. */
+/* remove_lapsed() removes an expired or evicted entry. The removal is not attributed to the current
+ * client. */
 static void remove_lapsed(struct partition *p, loom_entry *e, uint64_t hash, enum loom_removal why)
 {
     uint32_t event_class = why == LOOM_EXPIRED ? EVENT_EXPIRED : EVENT_EVICTED;
     uint64_t client = store_writer.client;
 
-    if (observer_wants(p, event_class)) {
+    if (observer_is_enabled(p, event_class)) {
         const struct loom_key key = {loom_entry_key(e), hash, e->key_bytes, loom_entry_db(e)};
 
-        observer_tell_event(p, &key, event_class, why == LOOM_EXPIRED ? "expired" : "evicted");
+        observer_notify_event(p, &key, event_class, why == LOOM_EXPIRED ? "expired" : "evicted");
     }
     store_writer.client = 0;
     remove_hashed(p, e, hash, why);
@@ -148,10 +153,11 @@ static void remove_lapsed(struct partition *p, loom_entry *e, uint64_t hash, enu
 
 void partition_evict(struct partition *p, loom_entry *e, uint64_t hash)
 {
-    bool given = (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)) == LOOM_ENTRY_CLAIMED;
+    bool from_policy =
+        (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) == LOOM_ENTRY_CLAIMED;
 
-    if (given && p->logged) partition_claim_over(p, e);
-    remove_lapsed(p, e, hash, given ? LOOM_EVICTED : LOOM_DELETED);
+    if (from_policy && p->logged) partition_claim_over(p, e);
+    remove_lapsed(p, e, hash, from_policy ? LOOM_EVICTED : LOOM_DELETED);
     METRIC_ADD(p->stats.evictions, 1);
 }
 
@@ -163,7 +169,7 @@ void partition_remove_expired(void *arg, loom_entry *e)
     METRIC_ADD(p->stats.expired, 1);
 }
 
-/* ---- coming and changing --------------------------------------------------------------------- */
+/* ---- insertion and update -------------------------------------------------------------------- */
 
 static int insert(const struct store_key *key, const struct loom_value *v, int64_t charge,
                   loom_entry **ret)
@@ -178,7 +184,8 @@ static int insert(const struct store_key *key, const struct loom_value *v, int64
     }
     e->size_flags |= p->checkpoint_mark | p->digest_mark;
     p->clock++;
-    if (__builtin_expect(p->tracks, 0)) access_set(p, e, (struct access){0, ACCESS_COUNT_NEW});
+    if (__builtin_expect(p->tracks_access, 0))
+        access_set(p, e, (struct access){0, ACCESS_COUNT_NEW});
     policy_insert(p, e, key->key.hash);
     METRIC_ADD(p->stats.inserts, 1);
     count_items(p, e, 1);
@@ -195,16 +202,16 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
 
     if (e == NULL) return LOOM_E_NOMEM;
     checkpoint_keep(p, old);
-    bool anew = policy_minds_expiry(p, old, v->expires_ms);
+    bool reinsert = policy_needs_reinsert(p, old, v->expires_ms);
 
-    if (anew) policy_remove(p, old, key->key.hash, LOOM_DELETED);
+    if (reinsert) policy_remove(p, old, key->key.hash, LOOM_DELETED);
     if (old == p->refused) METRIC_SET(p->refused, e);
     e->word = old->word;
     e->touch = old->touch;
-    if (__builtin_expect(p->tracks, 0)) access_set(p, e, access_get(p, old));
+    if (__builtin_expect(p->tracks_access, 0)) access_set(p, e, access_get(p, old));
     e->size_flags |= p->checkpoint_mark | p->digest_mark | (old->size_flags & ENTRY_SIDE);
     key_index_replace(&p->keys, old, e, key->key.hash);
-    if (anew) policy_insert(p, e, key->key.hash);
+    if (reinsert) policy_insert(p, e, key->key.hash);
     else policy_move(p, old, e);
     value_account(p, old, -1);
     count_items(p, old, -1);
@@ -216,7 +223,7 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
 }
 
 int partition_install(const struct store_key *key, loom_entry *old, const struct loom_value *v,
-                      enum room_mode mode, loom_entry **ret)
+                      enum quota_mode mode, loom_entry **ret)
 {
     struct partition *p = key->partition;
     int64_t charge = (int64_t)entry_charge_of(key->key.bytes, v);
@@ -225,35 +232,36 @@ int partition_install(const struct store_key *key, loom_entry *old, const struct
     if (old != NULL) {
         int64_t grown = charge - (int64_t)entry_charge(old);
 
-        /* Before anything is evicted for what cannot be kept in the end. */
-        if (grown > 0 && !room_fits(p, charge, mode)) return room_make(p, charge, 0, mode);
+        /* Fail before evicting anything for a value that can never fit. */
+        if (grown > 0 && !quota_can_fit(p, charge, mode)) return quota_acquire(p, charge, 0, mode);
         p->pinned = old;
-        rc = grown > 0 ? room_make(p, grown, 0, mode) : 0;
+        rc = grown > 0 ? quota_acquire(p, grown, 0, mode) : 0;
         bool still = p->pinned == old;
 
         p->pinned = NULL;
         if (rc != 0) return rc;
         if (still) return replace(key, old, v, grown, ret);
-    } /* else the entry itself was the victim: it is an insert now */
-    struct loom_room room = {.struct_size = sizeof room,
-                             .refusable = !p->policy->only_expiring || v->expires_ms != 0,
-                             .newcomer_hash = key->key.hash,
-                             .newcomer_bytes = (uint64_t)charge};
+    } /* Otherwise the old entry itself was evicted, and the write becomes an insert. */
+    struct loom_room request = {.struct_size = sizeof request,
+                                .refusable = !p->policy->only_expiring || v->expires_ms != 0,
+                                .newcomer_hash = key->key.hash,
+                                .newcomer_bytes = (uint64_t)charge};
 
-    rc = room_make_for(p, charge, 1, mode, &room);
+    rc = quota_acquire_for(p, charge, 1, mode, &request);
     if (rc == 0) rc = insert(key, v, charge, ret);
-    if (rc == 0 && room.refuse) METRIC_SET(p->refused, *ret);
+    if (rc == 0 && request.refuse) METRIC_SET(p->refused, *ret);
     return rc;
 }
 
-/* overwrite - the new value into the old one's place, when it fits the same size class. */
+/* overwrite() stores the new value in the existing entry if the size class stays the same. It
+ * returns false if it cannot. */
 static bool overwrite(struct partition *p, loom_entry *e, const struct loom_value *v)
 {
     bool expires = v->expires_ms != 0;
 
     if (v->blob != NULL || (e->size_flags & LOOM_ENTRY_OUTLINE)) return false;
     if (expires != ((e->size_flags & LOOM_ENTRY_EXPIRES) != 0)) return false;
-    if (expires && policy_minds_expiry(p, e, v->expires_ms)) return false;
+    if (expires && policy_needs_reinsert(p, e, v->expires_ms)) return false;
     uint32_t bytes = loom_entry_bytes(e);
     uint32_t bytes_now = bytes - loom_entry_value_bytes(e) + (uint32_t)v->bytes;
 
@@ -288,14 +296,15 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
     if (e != NULL) partition_revive(p, e);
     v.expires_ms = expires_ms;
     if (e == NULL || !overwrite(p, e, &v))
-        rc = partition_install(key, e, &v, put->borrow ? ROOM_BORROW : ROOM_EVICT, &e);
+        rc = partition_install(key, e, &v, put->borrow ? QUOTA_BORROW : QUOTA_EVICT, &e);
     if (rc == 0) {
         value_account(p, e, 1);
         if (p->checksum != NULL) digest_add_change(p, e, put->value, DIGEST_PUT);
         if (put->old != NULL) {
             METRIC_ADD(p->stats.overwrites, 1);
             if (put->kind == LOOM_TYPE_STRING)
-                partition_touch(p, e, key->key.hash); /* others looked */
+                /* For other types, the command's lookup already counted the access. */
+                partition_touch(p, e, key->key.hash);
         } else {
             observer_event(key, EVENT_NEW, "new");
         }
@@ -314,38 +323,39 @@ int partition_reserve(const struct store_key *key, uint64_t bytes)
         dry_run_grow(key, partition_find(key, STORE_PEEK), bytes);
         return 0;
     }
-    if (p->logged) return 0; /* its proposal has */
+    if (p->logged) return 0; /* The space was reserved when the write was proposed. */
     bool is_new = store_max_items(p->store) != 0 && partition_find(key, STORE_PEEK) == NULL;
 
-    return room_make(p, (int64_t)bytes, is_new, ROOM_EVICT);
+    return quota_acquire(p, (int64_t)bytes, is_new, QUOTA_EVICT);
 }
 
 static int expire_in_place(const struct store_key *key, loom_entry *e, uint64_t expires_ms)
 {
     struct partition *p = key->partition;
-    bool anew = policy_minds_expiry(p, e, expires_ms);
-    bool has = (e->size_flags & LOOM_ENTRY_EXPIRES) != 0, wants = expires_ms != 0;
+    bool reinsert = policy_needs_reinsert(p, e, expires_ms);
+    bool has = (e->size_flags & LOOM_ENTRY_EXPIRES) != 0, needs_expiry = expires_ms != 0;
     uint32_t bytes = loom_entry_bytes(e);
-    uint32_t bytes_now = bytes + (wants ? 8 : 0) - (has ? 8 : 0);
+    uint32_t bytes_now = bytes + (needs_expiry ? 8 : 0) - (has ? 8 : 0);
 
     if (arena_charge(bytes) != arena_charge(bytes_now)) return LOOM_E_UNSUPPORTED;
     checkpoint_keep(p, e);
     count_items(p, e, -1);
-    if (anew) policy_remove(p, e, key->key.hash, LOOM_DELETED);
-    if (has != wants) {
+    if (reinsert) policy_remove(p, e, key->key.hash, LOOM_DELETED);
+    if (has != needs_expiry) {
         const char *from = loom_entry_key(e);
         uint32_t rest = e->key_bytes + loom_entry_value_bytes(e);
 
-        memmove((char *)e + sizeof *e + (wants ? 8 : 0), from, rest);
+        memmove((char *)e + sizeof *e + (needs_expiry ? 8 : 0), from, rest);
         e->size_flags ^= LOOM_ENTRY_EXPIRES;
     }
-    if (wants) memcpy(e + 1, &expires_ms, sizeof expires_ms);
-    if (anew) policy_insert(p, e, key->key.hash);
+    if (needs_expiry) memcpy(e + 1, &expires_ms, sizeof expires_ms);
+    if (reinsert) policy_insert(p, e, key->key.hash);
     count_items(p, e, 1);
     return 0;
 }
 
-/* expire_rebuilding - of an entry with a locator, whose value stays where it is. */
+/* expire_rebuilding() changes the expiry time of an entry that has a locator by reallocating the
+ * entry. The value itself does not move. */
 static int expire_rebuilding(const struct store_key *key, loom_entry **e, uint64_t expires_ms)
 {
     struct partition *p = key->partition;
@@ -371,12 +381,12 @@ int entry_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms
     rc = expire_in_place(key, e, expires_ms);
     if (entry_locator(e) != NULL) {
         if (rc != 0 && (rc = expire_rebuilding(key, &e, expires_ms)) != 0) return rc;
-        entry_locator(e)->is_mislabelled = true;
+        entry_locator(e)->has_stale_label = true;
     } else if (rc != 0) {
         struct loom_value v = entry_value(e);
 
         v.expires_ms = expires_ms;
-        rc = partition_install(key, e, &v, ROOM_BORROW, &e);
+        rc = partition_install(key, e, &v, QUOTA_BORROW, &e);
         if (rc != 0) return rc;
         value_account(p, e, 1);
     }
@@ -397,17 +407,18 @@ int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expire
     return rc;
 }
 
-/* ---- many ------------------------------------------------------------------------------------ */
+/* ---- clearing and scanning ------------------------------------------------------------------- */
 
 #define COLLECT_MAX 256
 
-/* Entries of one place of the index, which may be removed once the scan has left it. */
+/* This struct collects the entries at one scan position, so that they can be removed after
+ * key_index_scan() returns. */
 struct collect {
-    int db;                 /* < 0: any */
-    const uint64_t *now_ms; /* not NULL: only what has expired by then */
+    int db;                 /* Database to match, or negative for all. */
+    const uint64_t *now_ms; /* If not NULL, only entries expired by this time match. */
     uint64_t n_seen, n_expiring, n_wanted;
     uint32_t n;
-    bool more; /* some did not fit: visit the same place again */
+    bool more; /* True if some entries did not fit, so the position must be scanned again. */
     loom_entry *entries[COLLECT_MAX];
 };
 
@@ -424,8 +435,8 @@ static void collect_each(void *arg, loom_entry *e)
     else c->more = true;
 }
 
-/* collect_place - returns the next cursor. */
-static uint64_t collect_place(struct partition *p, uint64_t cursor, struct collect *c)
+/* collect_bucket() collects the matching entries at cursor and returns the next cursor. */
+static uint64_t collect_bucket(struct partition *p, uint64_t cursor, struct collect *c)
 {
     c->n = 0;
     c->more = false;
@@ -438,7 +449,7 @@ static void clear_each(struct partition *p, int db)
     uint64_t cursor = 0;
 
     do {
-        uint64_t next = collect_place(p, cursor, &c);
+        uint64_t next = collect_bucket(p, cursor, &c);
 
         for (uint32_t i = 0; i < c.n; i++)
             remove_hashed(p, c.entries[i], entry_hash(p, c.entries[i]), LOOM_CLEARED);
@@ -524,7 +535,7 @@ loom_entry *partition_random(struct partition *p, uint8_t db)
     return NULL;
 }
 
-/* ---- housekeeping ---------------------------------------------------------------------------- */
+/* ---- periodic maintenance -------------------------------------------------------------------- */
 
 uint64_t partition_expired(struct partition *p, uint32_t budget_us, uint64_t n_most,
                            void (*each)(void *arg, loom_entry *e), void *arg)
@@ -533,7 +544,7 @@ uint64_t partition_expired(struct partition *p, uint32_t budget_us, uint64_t n_m
     uint64_t end_ns = clock_monotonic_ns() + budget_us * 1000ull, n = 0;
 
     for (uint64_t steps = 1; budget_us > 0 && p->stats.n_expiring > 0 && n < n_most; steps++) {
-        uint64_t next = collect_place(p, p->expire_cursor, &c);
+        uint64_t next = collect_bucket(p, p->expire_cursor, &c);
         uint32_t i = 0;
 
         for (; i < c.n && n < n_most; i++, n++) each(arg, c.entries[i]);
@@ -541,15 +552,15 @@ uint64_t partition_expired(struct partition *p, uint32_t budget_us, uint64_t n_m
         p->expire_cursor = next;
         if (next == 0 || (steps % 16 == 0 && clock_monotonic_ns() > end_ns)) break;
     }
-    /* Behind: a tenth of the keys that expire are dead, as Redis has it, and they are worth the
-     * walk over the others.  The end of a round is a rest: the next would find what this one has
-     * found. */
+    /* Active expiry is behind if more than a tenth of the keys with a TTL have expired (the
+     * threshold of Redis), and they are over 1 % of all keys scanned. It is never behind at the end
+     * of a full scan, because another scan would find nothing new. */
     METRIC_SET(p->expire_behind, p->expire_cursor != 0 && c.n_wanted * 10 > c.n_expiring &&
                                      c.n_wanted * 100 > c.n_seen);
     return n;
 }
 
-void partition_held(struct partition *p, uint64_t start_ns)
+void partition_record_lock_time(struct partition *p, uint64_t start_ns)
 {
     uint64_t held_ns = clock_monotonic_ns() - start_ns;
 
@@ -567,8 +578,8 @@ uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, ui
     if (!p->logged)
         removed = partition_expired(p, budget_us, UINT64_MAX, partition_remove_expired, p);
     proxies_sweep(p, now_ms);
-    room_return(p);
-    partition_held(p, start_ns);
+    quota_release(p);
+    partition_record_lock_time(p, start_ns);
     partition_unlock(p);
     store_rebalance(store, now_ms);
     objects_reclaim(RECLAIM_BUDGET);

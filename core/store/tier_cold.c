@@ -1,25 +1,28 @@
-/* tier_cold.c - the entries that policies have given up, and the balance between hot, cold and
- * gone.  See tier.h.
+/* This file manages the cold entries, which the eviction policy no longer tracks. It decides when
+ * to demote hot entries and when to evict cold entries (see tier.h). The amount of memory to free
+ * is:
  *
- *   shortfall = headroom - pool - what queued writes will free - what the log is about to evict
- */
+ *   shortfall = headroom - pool - memory that queued writes will free - size of claimed victims */
 #include "core/base/clock.h"
 #include "core/store/tier_private.h"
 
 #define HEADROOM_MAX_BYTES (32 << 20)
-#define AHEAD_MAX_BYTES                                                                            \
-    (256 << 10)             /* demoted beyond the shortfall, so that writes come in batches */
-#define VALUE_MIN_BYTES 64u /* a smaller one is hardly larger than its locator */
+/* This much is demoted beyond the shortfall, so that backend writes are batched. */
+#define AHEAD_MAX_BYTES (256 << 10)
+/* A smaller value stays in memory, because it is hardly larger than its locator. */
+#define VALUE_MIN_BYTES 64u
 #define STEPS_PER_HOLD 64u
 #define STEPS_PER_CALL 1024u
-#define PASSED_MAX 64u   /* cold entries that may not be evicted, in one search */
-#define CLOCK_BUCKETS 16 /* of the index, in one step */
-#define REST_MS 50u
+/* One search for a victim skips at most this many cold entries that may not be evicted. */
+#define PASSED_MAX 64u
+#define CLOCK_BUCKETS 16 /* Number of index buckets that the CLOCK hand visits per step. */
+#define PAUSE_MS 50u
 #define CATCH_UP_MS 50u
 
-/* ---- the list -------------------------------------------------------------------------------- */
+/* ---- the cold list --------------------------------------------------------------------------- */
 
-/* cold_charge - a value that is still being written does not count: so this never changes. */
+/* cold_charge() returns the memory that a cold entry counts for. It excludes a value that is still
+ * being written, so the result stays constant while the entry is cold. */
 static int64_t cold_charge(const loom_entry *e)
 {
     return (int64_t)(entry_locator(e) != NULL ? arena_charge(loom_entry_bytes(e))
@@ -28,7 +31,7 @@ static int64_t cold_charge(const loom_entry *e)
 
 void cold_add(struct partition *p, loom_entry *e)
 {
-    e->size_flags |= ENTRY_DRAWN;
+    e->size_flags |= ENTRY_UNTRACKED;
     loom_list_push(&p->space, &p->tier.cold, e);
     METRIC_ADD(p->tier.n_cold, 1);
     METRIC_ADD(p->tier.cold_bytes, cold_charge(e));
@@ -36,7 +39,7 @@ void cold_add(struct partition *p, loom_entry *e)
 
 void cold_remove(struct partition *p, loom_entry *e)
 {
-    e->size_flags &= ~ENTRY_DRAWN;
+    e->size_flags &= ~ENTRY_UNTRACKED;
     loom_list_remove(&p->space, &p->tier.cold, e);
     METRIC_ADD(p->tier.n_cold, -1);
     METRIC_ADD(p->tier.cold_bytes, -cold_charge(e));
@@ -56,7 +59,8 @@ loom_entry *cold_victim(struct partition *p)
         loom_entry *e = loom_at(&p->space, p->tier.cold.oldest);
 
         if ((!policy->only_expiring || (e->size_flags & LOOM_ENTRY_EXPIRES)) &&
-            !(spared_any(p->store, p->now_ms) && spared_has(p->store, entry_hash(p, e)))) {
+            !(protected_keys_active(p->store, p->now_ms) &&
+              protected_keys_has(p->store, entry_hash(p, e)))) {
             cold_promote(p, e);
             return e;
         }
@@ -66,7 +70,7 @@ loom_entry *cold_victim(struct partition *p)
     return NULL;
 }
 
-/* ---- sums ------------------------------------------------------------------------------------ */
+/* ---- totals ---------------------------------------------------------------------------------- */
 
 int64_t tier_headroom_bytes(const struct store *store)
 {
@@ -79,7 +83,7 @@ static int64_t shortfall_bytes(const struct store *store)
 {
     if (store_max_memory(store) == 0) return INT64_MIN / 2;
     return tier_headroom_bytes(store) - METRIC_READ(store->pool_bytes) -
-           METRIC_READ(store->tier->writing_bytes) - METRIC_READ(store->flight_bytes.claimed);
+           METRIC_READ(store->tier->writing_bytes) - METRIC_READ(store->in_flight_bytes.claimed);
 }
 
 static bool is_far_over(const struct store *store)
@@ -88,7 +92,8 @@ static bool is_far_over(const struct store *store)
            METRIC_READ(store->pool_bytes) < -tier_headroom_bytes(store);
 }
 
-/* cold_excess_bytes - beyond two thirds of the memory. */
+/* cold_excess_bytes() returns the amount by which cold entries exceed two thirds of the memory
+ * limit. */
 static int64_t cold_excess_bytes(const struct store *store)
 {
     int64_t bytes = -METRIC_READ(store->max_memory) / 3 * 2;
@@ -98,7 +103,8 @@ static int64_t cold_excess_bytes(const struct store *store)
     return bytes;
 }
 
-/* stored_excess_bytes - beyond all of the backend but for this part. */
+/* stored_excess_bytes() returns the amount by which the stored data exceeds the backend's capacity
+ * minus a reserve of 1/part. */
 static int64_t stored_excess_bytes(const struct tier *tier, int64_t part)
 {
     int64_t capacity = METRIC_READ(tier->capacity_bytes);
@@ -160,36 +166,39 @@ struct hand {
     loom_entry *found;
 };
 
-/* CLOCK (Corbato, 1968), over the index, for entries that no policy would give. */
+/* pass_hand() implements CLOCK (Corbato, 1968) over the index. It finds entries to demote when the
+ * eviction policy supplies none. */
 static void pass_hand(void *arg, loom_entry *e)
 {
     struct hand *hand = arg;
     uint8_t count = e->touch & LOOM_TOUCH_COUNT_MASK;
 
-    if (hand->found != NULL || (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN))) return;
+    if (hand->found != NULL || (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED))) return;
     const struct policy *policy = policy_of(hand->p, e);
 
     if (count == 0 || (policy != NULL && policy->ops.evict != NULL)) hand->found = e;
     else e->touch = (uint8_t)(e->touch - count + count / 2);
 }
 
-/* give_up - take a hot entry from its policy.  NULL: none was found in this step. */
-static loom_entry *give_up(struct partition *p)
+/* take_hot_victim() selects a hot entry to demote and removes it from its policy. It returns NULL
+ * if this step found none. */
+static loom_entry *take_hot_victim(struct partition *p)
 {
-    struct loom_room room = {.struct_size = sizeof room, .items = 1};
+    struct loom_room request = {.struct_size = sizeof request, .items = 1};
     uint64_t n_known = p->policy->n_items + (p->former != NULL ? p->former->n_items : 0), hash;
     struct hand hand = {p, NULL};
-    bool drawn = true;
+    bool is_fallback = true;
 
-    /* Under volatile-* those with and without an expiry leave in proportion. */
+    /* Under a volatile-* policy, keys with and without a TTL are demoted in proportion to their
+     * numbers. */
     if (random_below(&p->random, p->stats.n_items - p->tier.cold.n) < n_known)
-        hand.found = policy_victim(p, &room, &hash, &drawn);
-    if (hand.found == NULL) drawn = true;
+        hand.found = policy_victim(p, &request, &hash, &is_fallback);
+    if (hand.found == NULL) is_fallback = true;
     for (int n = 0; hand.found == NULL && n < CLOCK_BUCKETS; n++)
         p->tier.cursor = key_index_scan(&p->keys, p->tier.cursor, pass_hand, &hand);
     if (hand.found != NULL)
         policy_remove(p, hand.found, entry_hash(p, hand.found),
-                      drawn ? LOOM_DELETED : LOOM_EVICTED);
+                      is_fallback ? LOOM_DELETED : LOOM_EVICTED);
     return hand.found;
 }
 
@@ -204,10 +213,10 @@ static void demote(struct partition *p, loom_entry *e)
     cold_add(p, e);
 }
 
-bool cold_spare(struct partition *p, loom_entry *e, uint64_t hash, bool drawn)
+bool cold_demote_stored(struct partition *p, loom_entry *e, uint64_t hash, bool is_fallback)
 {
     if (entry_locator(e)->place == 0 || e == p->pinned) return false;
-    policy_remove(p, e, hash, drawn ? LOOM_DELETED : LOOM_EVICTED);
+    policy_remove(p, e, hash, is_fallback ? LOOM_DELETED : LOOM_EVICTED);
     demote(p, e);
     return true;
 }
@@ -219,13 +228,15 @@ static bool may_demote(const struct tier *tier)
     if (stored_excess_bytes(tier, 64) >= 0 || tier_hangs(tier, &tier->writer_since_ms) ||
         clock_boot_ms() < METRIC_READ(tier->paused_until_ms))
         return false;
-    /* The log evicts later: meanwhile small values must not all be taken from the policy. */
+    /* In a logged store, cold entries are evicted later, through the Raft log. Until then, demotion
+     * must not take all the small values away from the policy. */
     return !store->logged || !store_evicts(store) || is_far_over(store) ||
            cold_excess_bytes(store) < tier_headroom_bytes(store);
 }
 
-/* wants_more - of a shortfall that has been found; the queue is bounded. */
-static bool wants_more(const struct tier *tier)
+/* should_demote_more() returns true if demotion should continue once a shortfall has been found. It
+ * keeps the write queue bounded. */
+static bool should_demote_more(const struct tier *tier)
 {
     int64_t headroom = tier_headroom_bytes(tier->store);
     int64_t ahead = headroom / 4 < AHEAD_MAX_BYTES ? headroom / 4 : AHEAD_MAX_BYTES;
@@ -239,9 +250,10 @@ static int64_t hot_bytes(const struct partition *p)
     return p->entry_bytes - p->tier.cold_bytes - p->tier.writing_bytes;
 }
 
-/* pardon - once, a value whose command is still to be woken.  A large one would be the next again,
- * so its partition rests. */
-static bool pardon(struct partition *p, loom_entry *e)
+/* keep_awaited() keeps a fetched value hot, once, if the command that waits for it has not run yet.
+ * It returns true if it did so. A large value would immediately be selected again, so demotion in
+ * its partition pauses briefly. */
+static bool keep_awaited(struct partition *p, loom_entry *e)
 {
     struct locator *locator = entry_locator(e);
 
@@ -249,36 +261,38 @@ static bool pardon(struct partition *p, loom_entry *e)
     locator->is_awaited = false;
     policy_insert(p, e, entry_hash(p, e));
     if (locator->bytes >= hot_bytes(p) / 8)
-        METRIC_SET(p->tier.rests_until_ms, clock_boot_ms() + REST_MS);
+        METRIC_SET(p->tier.paused_until_ms, clock_boot_ms() + PAUSE_MS);
     return true;
 }
 
-static bool rests(const struct partition *p)
+static bool is_paused(const struct partition *p)
 {
-    uint64_t until_ms = METRIC_READ(p->tier.rests_until_ms);
+    uint64_t until_ms = METRIC_READ(p->tier.paused_until_ms);
 
     return until_ms != 0 && clock_boot_ms() < until_ms;
 }
 
-/* demote_some - returns the steps that it counts as; 0: nothing hot is worth a search. */
+/* demote_some() demotes a batch of entries of p and returns the number of steps to count. It
+ * returns 0 if p has too little hot data to be worth searching. */
 static uint32_t demote_some(struct tier *tier, struct partition *p, uint64_t now_ms)
 {
     uint32_t n = 0;
 
     partition_lock(p, now_ms);
     uint64_t n_hot = p->stats.n_items - p->tier.cold.n - (uint64_t)p->claimed_items;
-    uint64_t n_most = n_hot / 16 + 1; /* then another partition may be the hottest */
+    /* After this many entries, another partition may have the most hot data. */
+    uint64_t n_most = n_hot / 16 + 1;
 
-    while (n_hot > 0 && n < STEPS_PER_HOLD && n < n_most && !rests(p) &&
-           (n == 0 || wants_more(tier))) {
-        loom_entry *e = give_up(p);
+    while (n_hot > 0 && n < STEPS_PER_HOLD && n < n_most && !is_paused(p) &&
+           (n == 0 || should_demote_more(tier))) {
+        loom_entry *e = take_hot_victim(p);
 
         if (e == NULL) {
             if (hot_bytes(p) > p->entry_bytes / 64) n += STEPS_PER_HOLD;
             break;
         }
-        if (!pardon(p, e)) demote(p, e);
-        room_return_all(p);
+        if (!keep_awaited(p, e)) demote(p, e);
+        quota_release_all(p);
         n++;
     }
     partition_unlock(p);
@@ -296,7 +310,7 @@ static uint32_t evict_some(struct partition *p, uint64_t now_ms)
                         (n == 0 || tier_has_surplus(p->store)) && (e = cold_victim(p)) != NULL;
          n++) {
         partition_evict(p, e, entry_hash(p, e));
-        room_return_all(p);
+        quota_release_all(p);
     }
     partition_unlock(p);
     return n;
@@ -308,32 +322,34 @@ static void shed_each(void *arg, loom_entry *e)
 {
     struct partition *p = arg;
 
-    if (entry_locator(e) != NULL && !(e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_DRAWN)) &&
+    if (entry_locator(e) != NULL && !(e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) &&
         is_far_over(p->store))
-        cold_spare(p, e, entry_hash(p, e), true);
+        cold_demote_stored(p, e, entry_hash(p, e), true);
 }
 
-/* shed - values that were fetched leave again, or reads alone would fill the memory. */
+/* shed() drops fetched values from memory again. Without it, reads alone would fill the memory
+ * while the backend accepts no writes. */
 static void shed(struct store *store, uint64_t now_ms)
 {
     struct partition *p = hottest(store, &(struct partition_set){{0}});
 
     partition_lock(p, now_ms);
-    room_return_all(p);
+    quota_release_all(p);
     for (uint32_t n = 0; n < STEPS_PER_CALL && is_far_over(store); n++)
         p->tier.cursor = key_index_scan(&p->keys, p->tier.cursor, shed_each, p);
     partition_unlock(p);
 }
 
-/* ---- the balance ----------------------------------------------------------------------------- */
+/* ---- balancing ------------------------------------------------------------------------------- */
 
-/* work_off - false: it is short of memory, and cannot go on. */
-static bool work_off(struct tier *tier, uint64_t now_ms, uint32_t *n_steps)
+/* free_memory() evicts surplus cold entries and demotes hot entries. It returns false if memory is
+ * still short and it cannot make progress. */
+static bool free_memory(struct tier *tier, uint64_t now_ms, uint32_t *n_steps)
 {
     struct store *store = tier->store;
     struct partition_set no_hot = {{0}}, no_cold = {{0}};
     bool is_short = shortfall_bytes(store) > 0, evicts = !store->logged && store_evicts(store);
-    bool any_rests = false;
+    bool any_paused = false;
 
     for (uint32_t n; *n_steps < STEPS_PER_CALL; *n_steps += n) {
         struct partition *p = evicts && tier_has_surplus(store)
@@ -346,10 +362,10 @@ static bool work_off(struct tier *tier, uint64_t now_ms, uint32_t *n_steps)
         }
         if (!is_short) break;
         if (!may_demote(tier) || (p = hottest(store, &no_hot)) == NULL)
-            return shortfall_bytes(store) <= 0 || any_rests;
-        if (!wants_more(tier)) break;
+            return shortfall_bytes(store) <= 0 || any_paused;
+        if (!should_demote_more(tier)) break;
         if ((n = demote_some(tier, p, now_ms)) == 0) partition_set_add(&no_hot, p->index);
-        any_rests |= rests(p);
+        any_paused |= is_paused(p);
     }
     return true;
 }
@@ -361,19 +377,21 @@ bool tier_balance(struct tier *tier, uint64_t now_ms)
     uint32_t n_steps = 0;
 
     if (shortfall_bytes(store) > 0 || stored_excess_bytes(tier, 16) > 0)
-        is_able = work_off(tier, now_ms, &n_steps);
-    bool covers = (is_able || METRIC_READ(tier->writing_bytes) > 0) &&
-                  METRIC_READ(tier->counts.write_failure) == 0 &&
-                  !tier_hangs(tier, &tier->writer_since_ms);
+        is_able = free_memory(tier, now_ms, &n_steps);
+    bool handles_limit = (is_able || METRIC_READ(tier->writing_bytes) > 0) &&
+                         METRIC_READ(tier->counts.write_failure) == 0 &&
+                         !tier_hangs(tier, &tier->writer_since_ms);
 
-    if (covers != tier_covers(store)) METRIC_SET(store->is_covered, covers);
-    if (!covers && is_far_over(store)) shed(store, now_ms);
+    if (handles_limit != tier_handles_limit(store))
+        METRIC_SET(store->tier_handles_limit, handles_limit);
+    if (!handles_limit && is_far_over(store)) shed(store, now_ms);
     if (was_behind && !tier_is_behind(store) && !METRIC_READ(tier->stopping))
         tier->settings.woken(tier->settings.arg);
     return n_steps >= STEPS_PER_CALL;
 }
 
-/* What comes out of a log has no client that could be held back: its thread waits instead. */
+/* A write from the Raft log has no client that could be throttled, so the applying thread waits for
+ * the tier's writer instead. */
 void tier_rebalance(struct store *store, uint64_t now_ms)
 {
     struct tier *tier = store->tier;
@@ -386,6 +404,6 @@ void tier_rebalance(struct store *store, uint64_t now_ms)
         pthread_mutex_lock(&tier->lock);
         tier_wait(tier, &tier->written, 5);
         pthread_mutex_unlock(&tier->lock);
-        stall_goes_on();
+        stall_report_progress();
     }
 }

@@ -1,4 +1,5 @@
-/* watch.c - watched keys of a partition: a version per key, counted.  Lock held throughout. */
+/* This file implements the watched keys of a partition, each with a version and a reference count.
+ * The caller holds the partition's lock. */
 #include <string.h>
 
 #include "core/base/mem.h"
@@ -68,7 +69,7 @@ void watch_bump(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
 
     if (w == NULL) return;
     w->version++;
-    if (w->lines != NULL) waiters_wake(w, leaving ? NULL : value_type(e));
+    if (w->queues != NULL) waiters_wake(w, leaving ? NULL : value_type(e));
 }
 
 void watch_bump_all(struct partition *p, int db)

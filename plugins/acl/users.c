@@ -1,4 +1,4 @@
-/* users.c - see users.h. */
+/* This file implements sorted sets of users, their replicated text format, and the ACL file. */
 #include "plugins/acl/users.h"
 
 #include <errno.h>
@@ -11,18 +11,18 @@
 #include "core/base/mem.h"
 #include "core/plugin/ini.h"
 
-/* users_place - where the name is, or would be. */
-static uint32_t users_place(const struct users *users, struct slice name)
+/* users_lower_bound() returns the index at which the name is stored or would be inserted. */
+static uint32_t users_lower_bound(const struct users *users, struct slice name)
 {
     uint32_t low = 0, high = users->n;
 
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
-        struct slice there = user_name(users->all[middle]);
-        size_t bytes = there.bytes < name.bytes ? there.bytes : name.bytes;
-        int order = bytes > 0 ? memcmp(there.at, name.at, bytes) : 0;
+        struct slice candidate = user_name(users->all[middle]);
+        size_t bytes = candidate.bytes < name.bytes ? candidate.bytes : name.bytes;
+        int order = bytes > 0 ? memcmp(candidate.at, name.at, bytes) : 0;
 
-        if (order < 0 || (order == 0 && there.bytes < name.bytes)) low = middle + 1;
+        if (order < 0 || (order == 0 && candidate.bytes < name.bytes)) low = middle + 1;
         else high = middle;
     }
     return low;
@@ -30,24 +30,24 @@ static uint32_t users_place(const struct users *users, struct slice name)
 
 struct user *users_find(const struct users *users, struct slice name)
 {
-    uint32_t at = users_place(users, name);
+    uint32_t at = users_lower_bound(users, name);
 
     return at < users->n && slice_equal(user_name(users->all[at]), name) ? users->all[at] : NULL;
 }
 
 int users_put(struct users *users, struct user *user)
 {
-    if (users->n == users->room) {
-        uint32_t room = users->room != 0 ? 2 * users->room : 8;
-        void *to = mem_realloc(MEM_CONFIG, users->all, room * sizeof(struct user *));
+    if (users->n == users->capacity) {
+        uint32_t capacity = users->capacity != 0 ? 2 * users->capacity : 8;
+        void *to = mem_realloc(MEM_CONFIG, users->all, capacity * sizeof(struct user *));
 
         if (to == NULL) return LOOM_E_NOMEM;
         users->all = to;
-        users->room = room;
+        users->capacity = capacity;
     }
     user_hold(user);
     users_remove(users, user_name(user));
-    uint32_t at = users_place(users, user_name(user));
+    uint32_t at = users_lower_bound(users, user_name(user));
 
     memmove(users->all + at + 1, users->all + at, (users->n++ - at) * sizeof(struct user *));
     users->all[at] = user;
@@ -64,7 +64,7 @@ int users_put_all(struct users *users, const struct users *from)
 
 bool users_remove(struct users *users, struct slice name)
 {
-    uint32_t at = users_place(users, name);
+    uint32_t at = users_lower_bound(users, name);
 
     if (at == users->n || !slice_equal(user_name(users->all[at]), name)) return false;
     user_drop(users->all[at]);
@@ -79,18 +79,20 @@ void users_free(struct users *users)
     *users = (struct users){0};
 }
 
-/* ---- the log's text -------------------------------------------------------------------------- */
+/* ---- replicated format ----------------------------------------------------------------------- */
 
 void users_write(const struct users *users, struct text *to)
 {
     for (uint32_t i = 0; i < users->n; i++) {
         const struct user *user = users->all[i];
 
-        text_add(to, "%" PRIu64 " %.*s\n", user->born, (int)user->line.bytes, user->line.at);
+        text_add(to, "%" PRIu64 " %.*s\n", user->created_version, (int)user->line.bytes,
+                 user->line.at);
     }
 }
 
-/* cut_word - off the front of a line, with the blanks behind it. */
+/* cut_word() removes the first word and the whitespace after it from *line, and returns the
+ * word. */
 static struct slice cut_word(struct slice *line)
 {
     struct slice word = slice_of(line->at, 0);
@@ -108,22 +110,25 @@ int users_read(struct slice text, const struct users *known, struct users *ret)
 
     while (rc == 0 && text.bytes > 0) {
         struct slice line = ini_take_line(&text);
-        uint64_t born;
+        uint64_t created_version;
 
-        if (!bytes_to_u64(cut_word(&line), &born)) return LOOM_E_INVALID;
+        if (!bytes_to_u64(cut_word(&line), &created_version)) return LOOM_E_INVALID;
         struct user *user = users_find(known, cut_word(&(struct slice){line.at, line.bytes}));
 
-        if (user != NULL && user->born == born && slice_equal(user->line, line)) user_hold(user);
-        else if ((rc = user_parse(line, born, &user)) != 0) return rc;
+        if (user != NULL && user->created_version == created_version &&
+            slice_equal(user->line, line))
+            user_hold(user);
+        else if ((rc = user_parse(line, created_version, &user)) != 0) return rc;
         rc = users_put(ret, user);
         user_drop(user);
     }
     return rc;
 }
 
-/* ---- the file -------------------------------------------------------------------------------- */
+/* ---- ACL file -------------------------------------------------------------------------------- */
 
-#define FILE_MAX (2 * USERS_TEXT_MAX) /* whatever was saved can be loaded */
+/* The limit is large enough to load any file that ACL SAVE writes. */
+#define FILE_MAX (2 * USERS_TEXT_MAX)
 
 static int load_line(const struct users_file *file, struct slice line, struct users *users,
                      struct error *error)
@@ -139,21 +144,25 @@ static int load_line(const struct users_file *file, struct slice line, struct us
     const struct user *known = users_find(file->known, rules.name);
     struct user *user = NULL;
 
-    rules.born = known != NULL ? known->born : file->born;
+    rules.created_version = known != NULL ? known->created_version : file->created_version;
     int rc = user_declare(&rules, line, &user, error);
 
     if (rc != 0) return rc;
     if (users_find(users, rules.name) != NULL)
         rc = error_set(error, LOOM_E_INVALID, "Duplicate user '%s' found", user->name);
-    else if (users_find(file->own, rules.name) != NULL)
-        rc =
-            error_set(error, LOOM_E_INVALID, "Duplicate user '%s': [users] has it too", user->name);
-    else if (users_put(users, user) != 0) rc = error_set(error, LOOM_E_NOMEM, "no memory");
+    else if (users_find(file->local, rules.name) != NULL)
+        rc = error_set(
+            error, LOOM_E_INVALID,
+            "Duplicate user '%s': it is also defined in [users]. Remove one of the definitions",
+            user->name);
+    else if (users_put(users, user) != 0)
+        rc = error_set(error, LOOM_E_NOMEM, "cannot add the user: out of memory");
     user_drop(user);
     return rc;
 }
 
-/* read_whole - up to one byte more than a file may have; its bytes, or -errno. */
+/* read_whole() reads up to FILE_MAX + 1 bytes, so that the caller can detect an oversized file. It
+ * returns the number of bytes read, or -errno. */
 static ssize_t read_whole(const char *path, char *to)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);

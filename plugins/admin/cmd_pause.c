@@ -1,19 +1,21 @@
-/* cmd_pause.c - CLIENT PAUSE and UNPAUSE: the commands of this node's clients wait, unread and in
- * their order.  What has been let through before goes on, also a command that blocks. */
+/* This file implements CLIENT PAUSE and CLIENT UNPAUSE. During a pause, new commands from this
+ * node's clients wait in order. Commands that have already started continue, including blocking
+ * commands. */
 #include "core/command/transaction.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/conn_requests.h"
 #include "plugins/admin/admin.h"
 
-#define CHANGES (COMMAND_WRITE | COMMAND_PUBLISHES)
+#define WRITE_FLAGS (COMMAND_WRITE | COMMAND_PUBLISHES)
 
 static struct pause *pause_of(const struct server *server)
 {
     return module_state(server, &admin_module);
 }
 
-/* pause_set - until_ms 0: it ends, if force or its time is over.  A longer or stricter one stays.
- * */
+/* pause_set() starts, extends or ends a pause. An active pause is never shortened or weakened
+ * unless force is set. If until_ms is 0, the pause ends when force is set or its deadline has
+ * passed. */
 static void pause_set(struct server *server, uint64_t until_ms, bool all, bool force)
 {
     struct pause *pause = pause_of(server);
@@ -27,7 +29,7 @@ static void pause_set(struct server *server, uint64_t until_ms, bool all, bool f
     }
     METRIC_SET(pause->all, all);
     METRIC_SET(server->paused_until_ms, until_ms);
-    server_attend(server, ATTEND_PAUSE, until_ms != 0);
+    server_set_intercept(server, INTERCEPT_PAUSE, until_ms != 0);
     pthread_mutex_unlock(&pause->lock);
     if (until_ms == 0) requests_wake(server);
 }
@@ -38,7 +40,7 @@ void pause_tick(struct server *server, uint64_t every_ms)
     if (METRIC_READ(server->paused_until_ms) != 0) pause_set(server, 0, false, false);
 }
 
-bool pause_lets_through(struct call *call, bool again)
+bool pause_admits(struct call *call, bool again)
 {
     const struct server *server = server_of(call);
     uint64_t until_ms = METRIC_READ(server->paused_until_ms);
@@ -47,7 +49,7 @@ bool pause_lets_through(struct call *call, bool again)
     if (until_ms == 0 || again || clock_boot_ms() >= until_ms || METRIC_READ(server->stopping))
         return true;
     if (strcmp(call->command->name, "exec") == 0) flags = transaction_flags(call->session);
-    return !METRIC_READ(pause_of(server)->all) && !(flags & CHANGES);
+    return !METRIC_READ(pause_of(server)->all) && !(flags & WRITE_FLAGS);
 }
 
 void client_pause(struct call *call)

@@ -1,4 +1,5 @@
-/* stream.c - adds, finds and removes entries, chunk by chunk. */
+/* This file appends, finds, deletes and trims the entries of a stream, which are stored in
+ * chunks. */
 #include "plugins/command_streams/stream.h"
 
 #include <string.h>
@@ -52,7 +53,8 @@ int stream_save(struct stream *s)
 
 /* ---- walking -------------------------------------------------------------------------------- */
 
-/* To the chunk in which the id would be, or to the first one. */
+/* seek_chunk() positions *ret at the chunk that would contain the ID, or at the first chunk if the
+ * ID is lower than all chunks. */
 static bool seek_chunk(struct stream *s, struct stream_id id, struct cursor *ret)
 {
     char raw[ID_RAW_BYTES];
@@ -64,15 +66,15 @@ static bool seek_chunk(struct stream *s, struct stream_id id, struct cursor *ret
 
 static void enter_chunk(struct walk *walk)
 {
-    walk->n_places = 0;
+    walk->n_entry_starts = 0;
     walk->rest = span_of("", 0);
     if (!walk->cursor.valid) return;
     chunk_read(&walk->cursor.element, &walk->chunk);
     walk->rest = walk->chunk.entries;
-    while (walk->reverse && walk->n_places < CHUNK_ENTRIES &&
+    while (walk->reverse && walk->n_entry_starts < CHUNK_ENTRIES &&
            chunk_next(&walk->chunk, &walk->rest, &walk->entry) &&
            stream_id_compare(walk->entry.id, walk->end) <= 0)
-        walk->places[walk->n_places++] = walk->entry.whole.at;
+        walk->entry_starts[walk->n_entry_starts++] = walk->entry.whole.at;
 }
 
 void stream_walk_begin(struct walk *walk, struct stream *s, struct stream_id start,
@@ -87,11 +89,11 @@ void stream_walk_begin(struct walk *walk, struct stream *s, struct stream_id sta
 
 static bool walk_back(struct walk *walk)
 {
-    while (!walk->n_places) {
+    while (!walk->n_entry_starts) {
         if (!walk->cursor.valid || !cursor_previous(&walk->cursor)) return false;
         enter_chunk(walk);
     }
-    const char *at = walk->places[--walk->n_places];
+    const char *at = walk->entry_starts[--walk->n_entry_starts];
     walk->rest = span_of(at, (size_t)(walk->chunk.entries.at + walk->chunk.entries.bytes - at));
     chunk_next(&walk->chunk, &walk->rest, &walk->entry);
     return stream_id_compare(walk->entry.id, walk->start) >= 0;
@@ -122,18 +124,19 @@ struct stream_id stream_edge(struct stream *s, bool last)
     return stream_walk_next(&walk) ? walk.entry.id : ID_ZERO;
 }
 
-void stream_walk_reply(struct loom_call *call, struct walk *walk, uint64_t most)
+void stream_walk_reply(struct loom_call *call, struct walk *walk, uint64_t max_count)
 {
-    size_t place = loom_reply_later(call);
+    size_t deferred = loom_reply_later(call);
     uint64_t n = 0;
-    for (; (!most || n < most) && stream_walk_next(walk) && !loom_reply_full(call); n++)
+    for (; (!max_count || n < max_count) && stream_walk_next(walk) && !loom_reply_full(call); n++)
         entry_reply(call, &walk->chunk, &walk->entry);
-    loom_reply_end(call, place, LOOM_ARRAY, n);
+    loom_reply_end(call, deferred, LOOM_ARRAY, n);
 }
 
 /* ---- changing ------------------------------------------------------------------------------- */
 
-/* One buffer for all the chunks that a command rewrites.  NULL: the error has been written. */
+/* buffer_of() returns a scratch buffer of at least `bytes` bytes, which is reused for all chunks
+ * that a command rewrites. It returns NULL after an error reply. */
 static char *buffer_of(struct stream *s, size_t bytes)
 {
     if (bytes > s->buffer_bytes) {
@@ -170,12 +173,14 @@ static int append_entry(struct stream *s, struct stream_id id, struct words word
     if (chunk.added >= CHUNK_ENTRIES || chunk.entries.bytes + bytes > CHUNK_ENTRIES_BYTES)
         return begin_chunk(s, id, words);
     char *in_place = NULL;
-    /* A damaged chunk may be too short for its counts. */
+    /* If a corrupt chunk is too short for its counts, chunk.whole points to a substitute and cannot
+     * be extended in place. */
     int rc = chunk.whole.at == at.element.value.at ? cursor_extend_value(&at, bytes, &in_place) : 0;
     char *to = rc || in_place ? in_place : buffer_of(s, chunk.whole.bytes + bytes);
     if (!to) return rc ? rc : LOOM_E_NOMEM;
     if (!in_place) {
-        chunk_read(&at.element, &chunk); /* its leaf may have been copied */
+        /* Decode the chunk again, because its leaf may have been copied. */
+        chunk_read(&at.element, &chunk);
         memcpy(to, chunk.whole.at, chunk.whole.bytes);
     }
     chunk_write_entry(to + chunk.whole.bytes, chunk.id, id, words, own_names);
@@ -184,8 +189,10 @@ static int append_entry(struct stream *s, struct stream_id id, struct words word
     return in_place ? 0 : cursor_set_value(&at, span_of(to, chunk.whole.bytes + bytes));
 }
 
-/* The header is written first: if there is no memory for the rest, the old one still fits. */
-static int settle_header(struct stream *s, const struct stream_header *old, int rc)
+/* undo_header_on_error() restores the old header if rc is an error, and returns rc. Callers save
+ * the new header before they change the entries, so that restoring the old header needs no
+ * memory. */
+static int undo_header_on_error(struct stream *s, const struct stream_header *old, int rc)
 {
     if (!rc) return 0;
     s->header = *old;
@@ -200,10 +207,11 @@ int stream_append(struct stream *s, struct stream_id id, struct words words)
     s->header.added++;
     s->header.last = id;
     int rc = stream_save(s);
-    return rc ? rc : settle_header(s, &old, append_entry(s, id, words));
+    return rc ? rc : undo_header_on_error(s, &old, append_entry(s, id, words));
 }
 
-/* Cuts out so many bytes at an offset, which are n entries, from the chunk of this rank. */
+/* cut_entries() removes n entries, which occupy `bytes` bytes at `offset`, from the chunk at this
+ * rank. */
 static int cut_entries(struct stream *s, uint64_t rank, size_t offset, size_t bytes, unsigned n)
 {
     struct cursor at;
@@ -230,10 +238,11 @@ int stream_delete(struct stream *s, struct stream_id id)
     int rc = stream_save(s);
     if (rc) return rc;
     rc = cut_entries(s, walk.cursor.rank, offset, walk.entry.whole.bytes, 1);
-    return settle_header(s, &old, rc) ? rc : 1;
+    return undo_header_on_error(s, &old, rc) ? rc : 1;
 }
 
-/* How many of a chunk's first entries a trim would have go, and their bytes. */
+/* count_unwanted() returns how many leading entries of a chunk the trim would remove, and stores
+ * their size in *ret_bytes. */
 static unsigned count_unwanted(const struct chunk *chunk, const struct trim *trim, uint64_t length,
                                size_t *ret_bytes)
 {
@@ -263,13 +272,13 @@ static int remove_chunks(struct stream *s, uint64_t n_chunks, uint64_t n_entries
     int rc = stream_save(s);
     if (rc) return rc;
     collection_seek(&s->data, STREAM_CHUNKS, 0, &at);
-    return settle_header(s, &old, cursor_remove(&at, n_chunks));
+    return undo_header_on_error(s, &old, cursor_remove(&at, n_chunks));
 }
 
 int64_t stream_trim(struct stream *s, const struct trim *trim)
 {
     uint64_t removed = 0, n_chunks = 0;
-    unsigned n = 0; /* of the first chunk that stays */
+    unsigned n = 0; /* Number of entries to remove from the first chunk that is kept. */
     size_t offset = 0, bytes = 0;
     struct cursor at;
     int rc;
@@ -291,7 +300,8 @@ int64_t stream_trim(struct stream *s, const struct trim *trim)
     if (!n) return (int64_t)removed;
     struct stream_header old = s->header;
     s->header.length -= n;
-    if ((rc = stream_save(s)) || (rc = settle_header(s, &old, cut_entries(s, 0, offset, bytes, n))))
+    if ((rc = stream_save(s)) ||
+        (rc = undo_header_on_error(s, &old, cut_entries(s, 0, offset, bytes, n))))
         return rc;
     return (int64_t)(removed + n);
 }

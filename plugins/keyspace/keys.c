@@ -1,18 +1,18 @@
-/* keys.c - whole keys: whether they exist, what they are, under which name, in which database.
+/* This file implements the commands that delete, test, rename, copy and move keys, and the commands
+ * on whole databases.
  *
- * Walking over all keys is scan.c; how long they live is expire.c.
- */
+ * Iteration is in scan.c, and expiry is in expire.c. */
 #include "core/base/mem.h"
-#include "core/command/allowance.h"
+#include "core/command/build_quota.h"
 #include "core/command/call.h"
 #include "core/command/session.h"
 #include "core/store/types.h"
 #include "core/store/versions.h"
 #include "plugins/keyspace/keyspace.h"
 
-#define CARRY_SMALL_BYTES 256
+#define COPY_SMALL_BYTES 256
 
-/* ---- being there ---------------------------------------------------------------------------- */
+/* ---- DEL, EXISTS, TOUCH and TYPE ------------------------------------------------------------- */
 
 static void run_del(struct call *call)
 {
@@ -28,7 +28,7 @@ static void run_del(struct call *call)
     reply_int(call->reply, n);
 }
 
-static void count_found(struct call *call, enum store_look look)
+static void count_found(struct call *call, enum store_lookup_mode look)
 {
     int64_t n = 0;
 
@@ -50,16 +50,17 @@ static void run_type(struct call *call)
     reply_simple(call->reply, e != NULL ? value_type_name(e) : "none");
 }
 
-/* ---- other names, other databases ----------------------------------------------------------- */
+/* ---- RENAME, COPY and MOVE ------------------------------------------------------------------- */
 
-/* carry - e's value, with its expiry, takes the place of what another key holds: RENAME, COPY,
- * MOVE.  borrow as in struct store_put.  Errors as value_read() and partition_put().
+/* copy_value() stores e's value and expiry under another key, for RENAME, COPY and MOVE. borrow has
+ * the same meaning as in struct store_put. The errors are the same as for value_read() and
+ * partition_put().
  *
- * What an entry holds may move or leave as soon as anything is put into its partition, so a small
- * value is copied.  A large one (a blob, an object) is held and travels without a copy. */
-static int carry(struct partition *p, loom_entry *e, const struct store_key *to, bool borrow)
+ * Any write to a partition may move or evict e, so a small value is copied to a temporary buffer
+ * first. A large value (a blob or an object) is shared by reference instead. */
+static int copy_value(struct partition *p, loom_entry *e, const struct store_key *to, bool borrow)
 {
-    char small[CARRY_SMALL_BYTES], *copy = small;
+    char small[COPY_SMALL_BYTES], *copy = small;
     struct value_view view;
     int rc = value_read(p, e, &view);
 
@@ -70,7 +71,8 @@ static int carry(struct partition *p, loom_entry *e, const struct store_key *to,
                             .borrow = borrow,
                             .kind = call_is_string(e) ? LOOM_TYPE_STRING : loom_entry_type(e)};
 
-    if (view.blob == NULL && view.unpacked == NULL) { /* it lies in the entry */
+    /* The value is stored inline in the entry. */
+    if (view.blob == NULL && view.unpacked == NULL) {
         if (view.bytes > sizeof small) copy = mem_alloc(MEM_OTHER, view.bytes);
         if (copy == NULL) return LOOM_E_NOMEM;
         put.value.at = memcpy(copy, view.at, view.bytes);
@@ -83,13 +85,14 @@ static int carry(struct partition *p, loom_entry *e, const struct store_key *to,
     return rc;
 }
 
-/* Take e away from one key and put it at another.  For a moment it is there twice, over this
- * partition's limit if need be: the node holds no more afterwards, so nothing is pushed out for it.
- * On failure nothing has changed.  events: the names of what happens to the two. */
+/* move_entry() moves e from one key to another, and changes nothing on failure. The value briefly
+ * exists twice, which may exceed the partition's limit. Nothing is evicted for that, because the
+ * node's total is unchanged afterwards. events names the keyspace events for the source and the
+ * destination. */
 static int move_entry(const struct store_key *from, loom_entry *e, const struct store_key *to,
                       const char *const events[2])
 {
-    int rc = carry(from->partition, e, to, true);
+    int rc = copy_value(from->partition, e, to, true);
 
     if (rc != 0) return rc;
     e = partition_find(from, STORE_PEEK);
@@ -125,7 +128,8 @@ static void rename_key(struct call *call, bool only_new)
 static void run_rename(struct call *call) { rename_key(call, false); }
 static void run_renamenx(struct call *call) { rename_key(call, true); }
 
-/* A database's number.  not_a_number: the sentence, NULL for the usual two. */
+/* parse_db() parses a database number. not_a_number is the error message for invalid text, or NULL
+ * for the default messages. */
 static bool parse_db(struct call *call, uint32_t arg, const char *not_a_number, uint8_t *ret)
 {
     int64_t n;
@@ -142,12 +146,12 @@ static bool parse_db(struct call *call, uint32_t arg, const char *not_a_number, 
     return true;
 }
 
-/* one_db - true: members of the release before may apply this entry too, and they refuse to reach
- * into another database.  The reply has been written. */
-static bool one_db(struct call *call, const char *what)
+/* one_db() replies with an error and returns true if members of the previous release may also apply
+ * this entry, because they refuse commands across databases. */
+static bool one_db(struct call *call, const char *operation)
 {
     if (!call->session->one_db) return false;
-    call_error(call, "%s is not allowed until all nodes of the cluster are upgraded", what);
+    call_error(call, "%s is not allowed until all nodes of the cluster are upgraded", operation);
     return true;
 }
 
@@ -186,17 +190,18 @@ static void run_copy(struct call *call)
         same_objects(call);
         return;
     }
-    /* The same slot in every database, hence a partition that is locked. */
+    /* A key has the same slot in every database, so the destination's partition is locked. */
     store_key_make(call->store, call->argv[2], db, &to);
     e = partition_find(&call->keys[0], STORE_READ);
     if (e == NULL || (partition_find(&to, STORE_PEEK) != NULL && !replace)) {
         reply_int(call->reply, 0);
         return;
     }
-    /* A string's copy becomes a whole one at its first change; an object's shares the rest. */
-    if (call_is_string(e) && !allowance_admits(call)) return;
-    if (call_is_string(e)) allowance_spend(call, value_bytes(e));
-    rc = carry(call->keys[0].partition, e, &to, false);
+    /* A copied string is duplicated in full at its first change. A copied object keeps sharing its
+     * unchanged parts. */
+    if (call_is_string(e) && !build_quota_check(call)) return;
+    if (call_is_string(e)) build_quota_spend(call, value_bytes(e));
+    rc = copy_value(call->keys[0].partition, e, &to, false);
     if (rc == 0) observer_event(&to, LOOM_EVENT_GENERIC, "copy_to");
     if (rc != 0) call_failed(call, rc);
     else reply_int(call->reply, 1);
@@ -236,8 +241,8 @@ static void run_select(struct call *call)
     reply_ok(call->reply);
 }
 
-/* forget_versions - a whole database changes.  Only a cluster has versions, and there a call is
- * about one group. */
+/* forget_versions() invalidates the WATCH versions of a whole database. Only a cluster keeps
+ * versions, and there a call covers one Raft group. */
 static void forget_versions(const struct call *call, int db, bool absent_too)
 {
     struct versions *versions = store_partition(call->store, call_first(call))->versions;
@@ -261,7 +266,7 @@ static void run_swapdb(struct call *call)
     reply_ok(call->reply);
 }
 
-/* ASYNC and SYNC are the same here: an entry is given back in well under a microsecond. */
+/* ASYNC and SYNC behave the same, because freeing an entry takes well under a microsecond. */
 static void flush(struct call *call, int db)
 {
     if (call->argc > 2 || (call->argc == 2 && !slice_is(call->argv[1], "async") &&
@@ -284,45 +289,46 @@ static void run_flushall(struct call *call) { flush(call, -1); }
 
 /* ---- the table ------------------------------------------------------------------------------ */
 
-const struct command command_rows_keys[] = {
-    CMD_ROW("del", run_del, -2, COMMAND_WRITE | COMMAND_BLIND, "generic", "1.0.0", "key [key ...]",
-            "Removes keys; replies how many there were.", CMD_KEYS(1, -1, 1),
+const struct command keyspace_key_commands[] = {
+    CMD_DEF("del", run_del, -2, COMMAND_WRITE | COMMAND_BLIND, "generic", "1.0.0", "key [key ...]",
+            "Deletes keys, and returns the number that existed.", CMD_KEYS(1, -1, 1),
             LOOM_USES(LOOM_USE_WRITE)),
-    CMD_ROW("unlink", run_del, -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND, "generic", "4.0.0",
-            "key [key ...]", "The same as DEL.", CMD_KEYS(1, -1, 1), LOOM_USES(LOOM_USE_WRITE)),
-    CMD_ROW("exists", run_exists, -2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic",
+    CMD_DEF("unlink", run_del, -2, COMMAND_WRITE | COMMAND_FAST | COMMAND_BLIND, "generic", "4.0.0",
+            "key [key ...]", "Deletes keys, in the same way as DEL.", CMD_KEYS(1, -1, 1),
+            LOOM_USES(LOOM_USE_WRITE)),
+    CMD_DEF("exists", run_exists, -2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic",
             "1.0.0", "key [key ...]",
-            "Counts those of the keys that exist; a key named twice counts twice.",
+            "Returns the number of given keys that exist. A key given twice counts twice.",
             CMD_KEYS(1, -1, 1), LOOM_USES(LOOM_USE_METADATA)),
-    CMD_ROW("touch", run_touch, -2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", "3.2.1",
-            "key [key ...]", "Counts those of the keys that exist, and is an access of each.",
+    CMD_DEF("touch", run_touch, -2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", "3.2.1",
+            "key [key ...]", "Marks keys as accessed, and returns the number that exist.",
             CMD_KEYS(1, -1, 1), LOOM_USES(LOOM_USE_METADATA), .always_touches = true),
-    CMD_ROW("type", run_type, 2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", "1.0.0",
-            "key", "Replies what kind of value a key holds, or none.", CMD_KEYS(1, 1, 1),
+    CMD_DEF("type", run_type, 2, COMMAND_READ | COMMAND_FAST | COMMAND_BLIND, "generic", "1.0.0",
+            "key", "Returns the type of a key's value, or none.", CMD_KEYS(1, 1, 1),
             LOOM_USES(LOOM_USE_METADATA)),
-    CMD_ROW("rename", run_rename, 3, COMMAND_WRITE, "generic", "1.0.0", "key newkey",
-            "Gives a key another name, overwriting what had it.", CMD_KEYS(1, 2, 1),
+    CMD_DEF("rename", run_rename, 3, COMMAND_WRITE, "generic", "1.0.0", "key newkey",
+            "Renames a key, and overwrites any key with the new name.", CMD_KEYS(1, 2, 1),
             LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)),
-    CMD_ROW("renamenx", run_renamenx, 3, COMMAND_WRITE | COMMAND_FAST, "generic", "1.0.0",
-            "key newkey", "Gives a key another name, unless something has it.", CMD_KEYS(1, 2, 1),
-            LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)),
-    CMD_ROW("copy", run_copy, -3, COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS, "generic",
+    CMD_DEF("renamenx", run_renamenx, 3, COMMAND_WRITE | COMMAND_FAST, "generic", "1.0.0",
+            "key newkey", "Renames a key, unless a key with the new name exists.",
+            CMD_KEYS(1, 2, 1), LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)),
+    CMD_DEF("copy", run_copy, -3, COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS, "generic",
             "6.2.0", "source destination [DB destination-db] [REPLACE]",
             "Copies a value and its expiry to another key.", CMD_KEYS(1, 2, 1),
             LOOM_USES_KEYS(LOOM_USE_READ, LOOM_USE_WRITE), .shape = SHAPE_DB_OPTION),
-    CMD_ROW("move", run_move, 3, COMMAND_WRITE | COMMAND_FAST, "generic", "1.0.0", "key db",
-            "Moves a key to another database, unless it is there already.", CMD_KEYS(1, 1, 1),
+    CMD_DEF("move", run_move, 3, COMMAND_WRITE | COMMAND_FAST, "generic", "1.0.0", "key db",
+            "Moves a key to another database, unless it already exists there.", CMD_KEYS(1, 1, 1),
             .shape = SHAPE_TARGET_DB),
-    CMD_ROW("select", run_select, 2, COMMAND_FAST | COMMAND_LOADING, "connection", "1.0.0", "index",
-            "Chooses the database, 0 to 15, of this connection.", .shape = SHAPE_CHOOSES_DB),
-    CMD_ROW("swapdb", run_swapdb, 3, COMMAND_WRITE | COMMAND_FAST | COMMAND_ALL_KEYS, "server",
-            "4.0.0", "index1 index2", "Exchanges two databases for every connection.",
+    CMD_DEF("select", run_select, 2, COMMAND_FAST | COMMAND_LOADING, "connection", "1.0.0", "index",
+            "Selects this connection's database, from 0 to 15.", .shape = SHAPE_CHOOSES_DB),
+    CMD_DEF("swapdb", run_swapdb, 3, COMMAND_WRITE | COMMAND_FAST | COMMAND_ALL_KEYS, "server",
+            "4.0.0", "index1 index2", "Swaps two databases for all connections.",
             .acl.categories = LOOM_CATEGORY_DANGEROUS, .shape = SHAPE_TWO_DBS, .swaps_dbs = true),
-    CMD_ROW("flushdb", run_flushdb, -1, COMMAND_WRITE | COMMAND_ALL_KEYS, "server", "1.0.0",
-            "[ASYNC | SYNC]", "Removes every key of the chosen database.",
+    CMD_DEF("flushdb", run_flushdb, -1, COMMAND_WRITE | COMMAND_ALL_KEYS, "server", "1.0.0",
+            "[ASYNC | SYNC]", "Deletes all keys of the selected database.",
             .acl.categories = LOOM_CATEGORY_DANGEROUS),
-    CMD_ROW("flushall", run_flushall, -1, COMMAND_WRITE | COMMAND_ALL_KEYS, "server", "1.0.0",
-            "[ASYNC | SYNC]", "Removes every key of every database.",
+    CMD_DEF("flushall", run_flushall, -1, COMMAND_WRITE | COMMAND_ALL_KEYS, "server", "1.0.0",
+            "[ASYNC | SYNC]", "Deletes all keys of all databases.",
             .acl.categories = LOOM_CATEGORY_DANGEROUS, .shape = SHAPE_ALL_DBS),
     {.name = NULL},
 };

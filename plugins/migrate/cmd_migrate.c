@@ -1,32 +1,33 @@
-/* cmd_migrate.c - MIGRATE: its arguments, its thread and its reply. */
+/* This file parses MIGRATE, runs the migration on its own thread, and sends the reply. */
 #include <stdio.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "core/base/mem.h"
 #include "core/command/arguments.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/conn_requests.h"
 #include "plugins/migrate/migration.h"
 
 #define MIGRATIONS_MAX 16u
 #define TIMEOUT_DEFAULT_MS 1000
-#define LOOK_MS 1 /* whether the thread has ended */
+#define POLL_INTERVAL_MS 1 /* Interval for checking whether the thread has ended. */
 
 struct migrator {
     struct migration migration;
     struct loop *loop;
-    struct promise *request;
+    struct pending_reply *request;
     pthread_t thread;
-    uv_timer_t timer; /* keeps the loop from ending before the thread, which a stop cancels */
-    bool ended;       /* atomic */
+    /* The timer keeps the event loop alive until the thread ends. A shutdown cancels the thread. */
+    uv_timer_t timer;
+    bool ended; /* Accessed atomically. */
     char own_db[4];
     uint32_t argc;
     struct loom_blob **blobs;
-    struct slice argv[]; /* copies */
+    struct slice argv[]; /* Copies of the command's arguments. */
 };
 
-static uint32_t n_migrations; /* atomic; of the process */
+static uint32_t n_migrations; /* Migrations running in this process; atomic. */
 
 /* ---- arguments ------------------------------------------------------------------------------- */
 
@@ -70,7 +71,7 @@ static bool parse_migration(struct call *call, const struct slice *argv, struct 
 
 static void migrator_free(struct migrator *g)
 {
-    const struct dialogue *target = &g->migration.target;
+    const struct resp_client *target = &g->migration.target;
 
     arguments_drop(g->argc, g->blobs);
     mem_free(MEM_CONN, g->migration.sent);
@@ -132,7 +133,7 @@ static void on_migrator_timer(uv_timer_t *timer)
     uv_close((uv_handle_t *)timer, on_migrator_closed);
 }
 
-/* migrator_start - false: nothing runs. */
+/* migrator_start() starts the thread, and returns false if it could not. */
 static bool migrator_start(struct migrator *g, struct call *call)
 {
     int pair[2];
@@ -154,7 +155,7 @@ static bool migrator_start(struct migrator *g, struct call *call)
     conn_open_trusted(g->loop, pair[1]);
     uv_timer_init(&g->loop->uv, &g->timer);
     g->timer.data = g;
-    uv_timer_start(&g->timer, on_migrator_timer, LOOK_MS, LOOK_MS);
+    uv_timer_start(&g->timer, on_migrator_timer, POLL_INTERVAL_MS, POLL_INTERVAL_MS);
     return true;
 }
 
@@ -172,21 +173,22 @@ static void run_migrate(struct call *call)
         goto out;
     }
     if (__atomic_add_fetch(&n_migrations, 1, __ATOMIC_RELAXED) > MIGRATIONS_MAX)
-        reply_error(call->reply, "TRYAGAIN %u migrations are under way already", MIGRATIONS_MAX);
+        reply_error(call->reply, "TRYAGAIN too many migrations in progress (the limit is %u)",
+                    MIGRATIONS_MAX);
     else if (migrator_start(g, call)) return;
-    else call_error(call, "no thread, socket or memory for a migration");
+    else call_error(call, "cannot start the migration: out of threads, sockets or memory");
     __atomic_fetch_sub(&n_migrations, 1, __ATOMIC_RELAXED);
 out:
     migrator_free(g);
 }
 
-const struct command command_rows_migrate[] = {
-    CMD_ROW("migrate", run_migrate, -6,
+const struct command migrate_commands[] = {
+    CMD_DEF("migrate", run_migrate, -6,
             COMMAND_ADMIN | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT | COMMAND_NO_SLOWLOG, "generic",
             "2.6.0",
             "host port key destination-db timeout [COPY] [REPLACE] [AUTH password | "
             "AUTH2 username password] [KEYS key [key ...]]",
-            "Moves keys to another server; only this client waits meanwhile.",
+            "Moves keys to another server. Only the calling client waits for the transfer.",
             .acl.categories = LOOM_CATEGORY_WRITE, .excluded_categories = LOOM_CATEGORY_ADMIN,
             .shape = SHAPE_KEYS_OPTION),
     CMD_END,

@@ -1,17 +1,21 @@
-/* nodes.c - invalidations between nodes; see tracking.h and README.md.
+/* This file passes invalidations between nodes. See tracking.h and README.md.
  *
- * BROADCAST_TRACKING; each message begins with u8 what | u64 the sender's id.
+ * Each BROADCAST_TRACKING message begins with: u8 type | u64 id of the sender. The rest is:
  *
- *   ASK     u64 time | u32 lease          a node that has readers, to all, eight times a lease
- *   ANSWER  series | u64 that time        behind all changes that were told before
- *   CHANGE  series | u64 client | u8 all | key      from where the write is applied for its client
- *   ACK     u64 session | u64 ticket      its notices have been written
+ *   ASK     u64 time | u32 lease
+ *           A node that has readers sends this to all nodes, eight times per lease period.
+ *   ANSWER  series | u64 the time from the ASK
+ *           It is ordered after all CHANGE messages that were sent earlier.
+ *   CHANGE  series | u64 client | u8 all keys | key
+ *           The node that applies a write for its client sends this invalidation.
+ *   ACK     u64 session | u64 fence sequence number
+ *           The sender has written the invalidations up to this number to its clients.
  *
- *   series: u64 session | u64 how many changes it has had | u64 the newest ticket told
+ *   series: u64 session | u64 number of CHANGE messages in it | u64 newest fence sequence number
  *
- * A node that has sent ASK at a time, and got the ANSWER with no change missing, relies on that
- * sender for a lease from that time.  The sender waits for its ACKs a quarter longer.
- */
+ * Suppose that a node sends ASK at some time and receives the ANSWER with no CHANGE missing. It
+ * then holds a lease from the answering node, counted from that time. The answering node waits for
+ * ACKs for a quarter longer than the lease. */
 #include "core/base/pack.h"
 #include "core/server/conn_requests.h"
 #include "plugins/tracking/tracking.h"
@@ -24,11 +28,11 @@ enum { NODES_ASK = 1, NODES_ANSWER, NODES_CHANGE, NODES_ACK };
 
 static uint64_t with_margin(uint64_t lease_ms) { return lease_ms + lease_ms / 4; }
 
-static struct pack message_begin(const struct tracking *t, char at[HEAD_BYTES], uint8_t what)
+static struct pack message_begin(const struct tracking *t, char at[HEAD_BYTES], uint8_t type)
 {
     struct pack p = pack_into(at, HEAD_BYTES);
 
-    pack_u8(&p, what);
+    pack_u8(&p, type);
     pack_u64(&p, t->server->broadcast->self(t->server->cluster));
     return p;
 }
@@ -47,82 +51,84 @@ static struct tracking_node *node_find(struct tracking *t, uint64_t id)
     return NULL;
 }
 
-/* node_get - in the place of one that has been silent for longer than any lease.  NULL: no room. */
+/* node_get() finds or allocates the slot for a node. It may reuse the slot of a node that has been
+ * unresponsive for longer than any lease. It returns NULL if no slot is available. */
 static struct tracking_node *node_get(struct tracking *t, uint64_t id, uint64_t now_ms)
 {
     struct tracking_node *node = node_find(t, id);
 
     for (uint32_t i = 0; node == NULL && i < CLUSTER_NODES_MAX; i++) {
-        if (i < t->n_nodes &&
-            (t->nodes[i].audience.session != 0 || now_ms < t->nodes[i].heard_ms + 2 * LEASE_MAX_MS))
+        if (i < t->n_nodes && (t->nodes[i].outbound.session != 0 ||
+                               now_ms < t->nodes[i].received_ms + 2 * LEASE_MAX_MS))
             continue;
         t->nodes[i] = (struct tracking_node){.id = id};
         node = &t->nodes[i];
         if (i == t->n_nodes) t->n_nodes++;
     }
-    if (node != NULL) node->heard_ms = now_ms;
+    if (node != NULL) node->received_ms = now_ms;
     return node;
 }
 
-/* ---- telling --------------------------------------------------------------------------------- */
+/* ---- sending --------------------------------------------------------------------------------- */
 
-static void pack_series(struct pack *p, const struct audience *audience)
+static void pack_series(struct pack *p, const struct tracking_outbound *outbound)
 {
-    pack_u64(p, audience->session);
-    pack_u64(p, audience->n_told);
-    pack_u64(p, audience->told_ticket);
+    pack_u64(p, outbound->session);
+    pack_u64(p, outbound->n_sent);
+    pack_u64(p, outbound->sent_seq);
 }
 
-void nodes_tell(struct tracking *t, const struct slice *key)
+void nodes_send_invalidation(struct tracking *t, const struct slice *key)
 {
-    if (t->n_audiences == 0) return;
-    uint64_t ticket = fence_raise(t);
+    if (t->n_outbound == 0) return;
+    uint64_t seq = fence_raise(t);
 
     for (struct tracking_node *node = t->nodes; node < t->nodes + t->n_nodes; node++) {
-        struct audience *audience = &node->audience;
+        struct tracking_outbound *outbound = &node->outbound;
         char at[HEAD_BYTES];
         struct pack p = message_begin(t, at, NODES_CHANGE);
 
-        if (audience->session == 0) continue;
-        if (audience->acked_ticket >= audience->told_ticket) audience->acked_ticket = ticket - 1;
-        audience->told_ticket = ticket;
-        audience->n_told++; /* also if it is dropped: the next message shows the gap */
-        pack_series(&p, audience);
+        if (outbound->session == 0) continue;
+        if (outbound->acked_seq >= outbound->sent_seq) outbound->acked_seq = seq - 1;
+        outbound->sent_seq = seq;
+        /* Count the message even if it is dropped, so that the next message reveals the gap. */
+        outbound->n_sent++;
+        pack_series(&p, outbound);
         pack_u64(&p, store_writer.node == node->id ? store_writer.client : 0);
         pack_u8(&p, key == NULL);
         message_send(t, node, &p, key != NULL ? *key : slice_of("", 0));
     }
 }
 
-static void ask_heard(struct tracking *t, struct tracking_node *node, struct unpack *u)
+static void receive_ask(struct tracking *t, struct tracking_node *node, struct unpack *u)
 {
-    struct audience *audience = &node->audience;
+    struct tracking_outbound *outbound = &node->outbound;
     uint64_t asked_ms = unpack_u64(u), lease_ms = unpack_u32(u);
     char at[HEAD_BYTES];
     struct pack p = message_begin(t, at, NODES_ANSWER);
 
     if (lease_ms > LEASE_MAX_MS) u->bad = true;
     if (u->bad) return;
-    if (audience->session == 0) {
-        *audience = (struct audience){0};
-        random_entropy(&audience->session, sizeof audience->session);
-        audience->session |= 1;
-        t->n_audiences++;
+    if (outbound->session == 0) {
+        *outbound = (struct tracking_outbound){0};
+        random_entropy(&outbound->session, sizeof outbound->session);
+        outbound->session |= 1;
+        t->n_outbound++;
         tracking_observe(t);
     }
-    audience->wait_ms = with_margin(lease_ms);
-    audience->until_ms = node->heard_ms + audience->wait_ms;
-    pack_series(&p, audience);
+    outbound->wait_ms = with_margin(lease_ms);
+    outbound->until_ms = node->received_ms + outbound->wait_ms;
+    pack_series(&p, outbound);
     pack_u64(&p, asked_ms);
     message_send(t, node, &p, slice_of("", 0));
 }
 
-static void ack_heard(struct audience *audience, struct unpack *u)
+static void receive_ack(struct tracking_outbound *outbound, struct unpack *u)
 {
-    uint64_t session = unpack_u64(u), ticket = unpack_u64(u);
+    uint64_t session = unpack_u64(u), seq = unpack_u64(u);
 
-    if (!u->bad && session == audience->session && ticket > audience->acked_ticket)
-        audience->acked_ticket = ticket;
+    if (!u->bad && session == outbound->session && seq > outbound->acked_seq)
+        outbound->acked_seq = seq;
 }
 
 uint64_t nodes_wait_ms(const struct tracking *t)
@@ -130,53 +136,53 @@ uint64_t nodes_wait_ms(const struct tracking *t)
     uint64_t ms = with_margin(t->lease_ms);
 
     for (uint32_t i = 0; i < t->n_nodes; i++)
-        if (t->nodes[i].audience.session != 0 && t->nodes[i].audience.wait_ms > ms)
-            ms = t->nodes[i].audience.wait_ms;
+        if (t->nodes[i].outbound.session != 0 && t->nodes[i].outbound.wait_ms > ms)
+            ms = t->nodes[i].outbound.wait_ms;
     return ms;
 }
 
-uint64_t nodes_acknowledge(struct tracking *t, uint64_t sent_ticket)
+uint64_t nodes_acknowledge(struct tracking *t, uint64_t sent_seq)
 {
     uint64_t acked = UINT64_MAX;
 
     for (struct tracking_node *node = t->nodes; node < t->nodes + t->n_nodes; node++) {
-        const struct audience *audience = &node->audience;
-        struct feed *feed = &node->feed;
+        const struct tracking_outbound *outbound = &node->outbound;
+        struct tracking_inbound *inbound = &node->inbound;
 
-        while (feed->owed.ticket != 0 && feed->owed.own_ticket <= sent_ticket) {
+        while (inbound->ack.peer_seq != 0 && inbound->ack.local_seq <= sent_seq) {
             char at[HEAD_BYTES];
             struct pack p = message_begin(t, at, NODES_ACK);
 
-            pack_u64(&p, feed->session);
-            pack_u64(&p, feed->owed.ticket);
+            pack_u64(&p, inbound->session);
+            pack_u64(&p, inbound->ack.peer_seq);
             message_send(t, node, &p, slice_of("", 0));
-            feed->owed = feed->owed_next;
-            feed->owed_next = (struct owed){0};
+            inbound->ack = inbound->next_ack;
+            inbound->next_ack = (struct pending_ack){0};
         }
-        if (audience->session != 0 && audience->acked_ticket < audience->told_ticket &&
-            audience->acked_ticket < acked)
-            acked = audience->acked_ticket;
+        if (outbound->session != 0 && outbound->acked_seq < outbound->sent_seq &&
+            outbound->acked_seq < acked)
+            acked = outbound->acked_seq;
     }
     return acked;
 }
 
-/* ---- being sure ------------------------------------------------------------------------------ */
+/* ---- the lease ------------------------------------------------------------------------------- */
 
 static void caches_drop(struct tracking *t)
 {
     METRIC_ADD(t->n_drops, t->n_readers > 0);
     table_invalidate(t, NULL, 0);
-    notices_wake(t);
+    invalidations_wake(t);
 }
 
-bool nodes_are_heard(struct tracking *t)
+bool nodes_check_lease(struct tracking *t)
 {
     if (t->server->cluster == NULL) return true;
-    if (t->is_sure && clock_boot_ms() >= t->sure_until_ms) {
-        t->is_sure = false;
+    if (t->has_lease && clock_boot_ms() >= t->lease_expiry_ms) {
+        t->has_lease = false;
         caches_drop(t);
     }
-    return t->is_sure;
+    return t->has_lease;
 }
 
 static uint64_t node_until_ms(struct tracking *t, uint64_t id)
@@ -184,11 +190,12 @@ static uint64_t node_until_ms(struct tracking *t, uint64_t id)
     const struct tracking_node *node = node_find(t, id);
 
     if (id == t->server->broadcast->self(t->server->cluster)) return UINT64_MAX;
-    return node != NULL ? node->feed.until_ms : 0;
+    return node != NULL ? node->inbound.until_ms : 0;
 }
 
-/* group_until_ms - its leader must be heard; and a majority of its voters, or they could have
- * another leader that this node knows nothing of. */
+/* group_until_ms() returns when this node's lease for one Raft group expires. It needs a lease from
+ * the leader and from a majority of the voters. Without the majority, the voters could have elected
+ * a leader that is unknown here. */
 static uint64_t group_until_ms(struct tracking *t, const struct broadcast_group *group)
 {
     uint64_t majority_ms = 0, leader_ms = node_until_ms(t, group->leader);
@@ -204,11 +211,12 @@ static uint64_t group_until_ms(struct tracking *t, const struct broadcast_group 
     return majority_ms < leader_ms ? majority_ms : leader_ms;
 }
 
-/* nodes_judge - without the lock: groups are locked to be looked at.  The last leader may have
- * applied what it could not tell any more, so a new term drops the caches too. */
-static void nodes_judge(struct tracking *t)
+/* update_lease() recomputes this node's lease over all Raft groups. Call it without the lock,
+ * because it locks the groups. A new term also invalidates all caches, because the old leader may
+ * have applied writes without sending their invalidations. */
+static void update_lease(struct tracking *t)
 {
-    uint64_t until_ms = UINT64_MAX, print = 0, leaders = 0;
+    uint64_t until_ms = UINT64_MAX, fingerprint = 0, leaders = 0;
     struct broadcast_group group = {0};
 
     for (uint32_t i = 0; !group.is_last; i++) {
@@ -220,22 +228,24 @@ static void nodes_judge(struct tracking *t)
         if (leader != NULL) leaders |= 1ull << (leader - t->nodes);
         pthread_mutex_unlock(&t->lock);
         until_ms = ms < until_ms ? ms : until_ms;
-        print = hash_key((uint64_t[]){group.term, group.leader}, 2 * sizeof(uint64_t), 0, print);
+        fingerprint =
+            hash_key((uint64_t[]){group.term, group.leader}, 2 * sizeof(uint64_t), 0, fingerprint);
     }
     pthread_mutex_lock(&t->lock);
-    bool was_sure = nodes_are_heard(t), is_sure = clock_boot_ms() < until_ms;
+    bool had_lease = nodes_check_lease(t), has_lease = clock_boot_ms() < until_ms;
 
-    for (uint32_t i = 0; i < t->n_nodes; i++) t->nodes[i].feed.leads = leaders >> i & 1;
-    if (was_sure != is_sure || (is_sure && print != t->leaders_print)) caches_drop(t);
-    t->is_sure = is_sure;
-    t->sure_until_ms = until_ms;
-    t->leaders_print = print;
+    for (uint32_t i = 0; i < t->n_nodes; i++) t->nodes[i].inbound.leads = leaders >> i & 1;
+    if (had_lease != has_lease || (has_lease && fingerprint != t->leaders_fingerprint))
+        caches_drop(t);
+    t->has_lease = has_lease;
+    t->lease_expiry_ms = until_ms;
+    t->leaders_fingerprint = fingerprint;
     pthread_mutex_unlock(&t->lock);
-    if (is_sure && !was_sure) requests_wake(t->server);
+    if (has_lease && !had_lease) requests_wake(t->server);
 }
-LOOM_STATIC_ASSERT(CLUSTER_NODES_MAX <= 64, "nodes_judge() has a bit for each");
+LOOM_STATIC_ASSERT(CLUSTER_NODES_MAX <= 64, "update_lease() uses one bit of a uint64_t per node");
 
-static void nodes_ask(struct tracking *t, uint64_t now_ms)
+static void broadcast_ask(struct tracking *t, uint64_t now_ms)
 {
     char at[HEAD_BYTES];
     struct pack p = message_begin(t, at, NODES_ASK);
@@ -248,16 +258,16 @@ static void nodes_ask(struct tracking *t, uint64_t now_ms)
                                  (struct slice[]){packed(&p)}, 1);
 }
 
-bool nodes_greet(struct tracking *t)
+bool nodes_request_lease(struct tracking *t)
 {
     uint64_t now_ms = clock_boot_ms();
 
-    if (nodes_are_heard(t) ||
+    if (nodes_check_lease(t) ||
         !t->server->broadcast->carries(t->server->cluster, BROADCAST_TRACKING))
         return true;
-    if (now_ms >= t->wanted_ms + 2 * t->lease_ms) t->wanted_ms = now_ms;
-    nodes_ask(t, now_ms);
-    return now_ms >= t->wanted_ms + t->lease_ms;
+    if (now_ms >= t->waiting_since_ms + 2 * t->lease_ms) t->waiting_since_ms = now_ms;
+    broadcast_ask(t, now_ms);
+    return now_ms >= t->waiting_since_ms + t->lease_ms;
 }
 
 void nodes_tick(struct tracking *t)
@@ -265,68 +275,71 @@ void nodes_tick(struct tracking *t)
     uint64_t now_ms = clock_boot_ms();
 
     pthread_mutex_lock(&t->lock);
-    bool asks = t->n_readers > 0 || now_ms < t->wanted_ms + t->lease_ms;
+    bool asks = t->n_readers > 0 || now_ms < t->waiting_since_ms + t->lease_ms;
 
     for (uint32_t i = 0; i < t->n_nodes; i++) {
-        struct audience *audience = &t->nodes[i].audience;
+        struct tracking_outbound *outbound = &t->nodes[i].outbound;
 
-        if (audience->session == 0 || now_ms < audience->until_ms) continue;
-        METRIC_ADD(t->n_given_up, audience->acked_ticket < audience->told_ticket);
-        audience->session = 0;
-        t->n_audiences--;
+        if (outbound->session == 0 || now_ms < outbound->until_ms) continue;
+        METRIC_ADD(t->n_timeouts, outbound->acked_seq < outbound->sent_seq);
+        outbound->session = 0;
+        t->n_outbound--;
     }
-    if (asks) nodes_ask(t, now_ms);
-    else t->is_sure = false; /* it does not follow the leaders any more */
+    if (asks) broadcast_ask(t, now_ms);
+    else t->has_lease = false; /* Without readers, this node stops renewing its lease. */
     pthread_mutex_unlock(&t->lock);
-    if (asks) nodes_judge(t);
+    if (asks) update_lease(t);
 }
 
-/* ---- hearing --------------------------------------------------------------------------------- */
+/* ---- receiving ------------------------------------------------------------------------------- */
 
-/* feed_heard - an ANSWER or a CHANGE.  A gap in what a node says that leads nothing, as far as is
- * known here, is made up for when its term becomes known. */
-static void feed_heard(struct tracking *t, struct feed *feed, bool is_change, struct unpack *u)
+/* receive_inbound() processes an ANSWER or a CHANGE, and invalidates all caches if messages were
+ * lost. A new, empty session from a node that is not known to be a leader is exempt. If that node
+ * has become a leader, the caches are invalidated when its term becomes known. */
+static void receive_inbound(struct tracking *t, struct tracking_inbound *inbound, bool is_change,
+                            struct unpack *u)
 {
-    uint64_t session = unpack_u64(u), n_told = unpack_u64(u), ticket = unpack_u64(u);
+    uint64_t session = unpack_u64(u), n_sent = unpack_u64(u), seq = unpack_u64(u);
     uint64_t number = unpack_u64(u);
     bool is_all = is_change && unpack_u8(u) != 0;
     const struct slice key = unpack_rest(u);
 
     if (key.bytes > STORE_KEY_MAX || (!is_change && number > clock_boot_ms())) u->bad = true;
     if (u->bad) return;
-    if (session != feed->session) feed->owed = feed->owed_next = (struct owed){0};
-    if ((session != feed->session || n_told != feed->n_heard + is_change) && t->is_sure &&
-        (feed->leads || n_told > 0))
+    if (session != inbound->session) inbound->ack = inbound->next_ack = (struct pending_ack){0};
+    if ((session != inbound->session || n_sent != inbound->n_received + is_change) &&
+        t->has_lease && (inbound->leads || n_sent > 0))
         caches_drop(t);
-    feed->session = session;
-    feed->n_heard = n_told;
+    inbound->session = session;
+    inbound->n_received = n_sent;
     if (is_change) table_invalidate(t, is_all ? NULL : &key, number);
-    else feed->until_ms = number + t->lease_ms;
-    notices_wake(t);
-    *(feed->owed.ticket == 0 ? &feed->owed : &feed->owed_next) =
-        (struct owed){ticket, METRIC_READ(t->fence->raised)};
+    else inbound->until_ms = number + t->lease_ms;
+    invalidations_wake(t);
+    *(inbound->ack.peer_seq == 0 ? &inbound->ack : &inbound->next_ack) =
+        (struct pending_ack){seq, METRIC_READ(t->fence->raised)};
 }
 
-int nodes_heard(void *arg, struct slice payload)
+int nodes_receive(void *arg, struct slice payload)
 {
     struct tracking *t = arg;
     struct unpack u = unpack_of(payload);
-    uint8_t what = unpack_u8(&u);
+    uint8_t type = unpack_u8(&u);
     uint64_t id = unpack_u64(&u);
 
     if (u.bad || id == 0) return LOOM_E_INVALID;
     pthread_mutex_lock(&t->lock);
     struct tracking_node *node = node_get(t, id, clock_boot_ms());
 
-    if (node == NULL) what = 0; /* it gets no answer, and so does not rely on this node */
-    if (what == NODES_ASK) ask_heard(t, node, &u);
-    if (what == NODES_ACK) ack_heard(&node->audience, &u);
-    if (what == NODES_ANSWER || what == NODES_CHANGE)
-        feed_heard(t, &node->feed, what == NODES_CHANGE, &u);
+    /* Ignore the message. The sender gets no answer and therefore no lease from this node. */
+    if (node == NULL) type = 0;
+    if (type == NODES_ASK) receive_ask(t, node, &u);
+    if (type == NODES_ACK) receive_ack(&node->outbound, &u);
+    if (type == NODES_ANSWER || type == NODES_CHANGE)
+        receive_inbound(t, &node->inbound, type == NODES_CHANGE, &u);
     fence_advance(t);
-    bool may_be_sure = what == NODES_ANSWER && !t->is_sure;
+    bool may_gain_lease = type == NODES_ANSWER && !t->has_lease;
 
     pthread_mutex_unlock(&t->lock);
-    if (may_be_sure) nodes_judge(t);
+    if (may_gain_lease) update_lease(t);
     return u.bad ? LOOM_E_INVALID : 0;
 }

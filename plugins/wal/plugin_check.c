@@ -1,11 +1,12 @@
-/* plugin_check.c - see plugin_check.h. */
+/* This file refuses a start if recovery would need a disabled or replaced plugin. See
+ * plugin_check.h. */
 #include "plugins/wal/plugin_check.h"
 
 #include <limits.h>
 #include <strings.h>
 #include <unistd.h>
 
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/plugin/bundled.h"
 #include "core/server/module.h"
 #include "plugins/wal/options.h"
@@ -25,8 +26,10 @@ static bool is_replaced(const struct config *config, const struct bundled_entry 
 
 /* ---- the configuration ----------------------------------------------------------------------- */
 
-/* A call that failed for want of its plugin would succeed in a later recovery with that plugin.
- * A replacement is safe, because each log entry names the third-party plugins of its writer. */
+/* check_callee() fails if the plugin caller is enabled while callee, which it can call, is
+ * disabled. A call that failed because callee was missing would succeed in a later recovery with
+ * callee enabled. A replaced callee is safe, because each log entry lists the third-party plugins
+ * of the node that wrote it. */
 static int check_callee(const struct config *config, const char *caller,
                         const struct bundled_entry *callee, struct error *error)
 {
@@ -34,9 +37,9 @@ static int check_callee(const struct config *config, const char *caller,
         is_replaced(config, callee))
         return 0;
     return error_set(error, LOOM_E_CONFIG,
-                     "with persistence, plugin %s needs plugin %s (%s), which is disabled: its "
-                     "commands are run again at recovery and must have the same result. Disable %s "
-                     "too, or remove %s from [plugins] disable",
+                     "invalid plugin selection: with persistence, plugin %s needs plugin %s (%s), "
+                     "which is disabled. Its commands run again during recovery and must have the "
+                     "same result. Disable %s too, or remove %s from [plugins] disable",
                      caller, callee->name, callee->file, caller, callee->name);
 }
 
@@ -45,7 +48,7 @@ int plugin_check_config(const struct config *config, struct error *error)
     if (!config->server.persistence_enabled) return 0;
     BUNDLED_EACH (entry)
         if (check_callee(config, "scripting", entry, error) != 0) return LOOM_E_CONFIG;
-    /* SORT reads only types that have values, but SORT ... STORE creates a list. */
+    /* SORT can read only types that are loaded, but SORT ... STORE creates a list. */
     return check_callee(config, "sort", bundled_find("lists"), error);
 }
 
@@ -58,7 +61,7 @@ static bool command_plugin_provides(const struct loom_command_ops *ops,
         return ops->type != NULL && strcmp(ops->type->name, need->name) == 0;
     for (size_t i = 0; ops->commands != NULL && ops->commands[i] != NULL; i++)
         for (const struct loom_command *command = ops->commands[i]; command->name != NULL;
-             command = door_next_row(ops, command))
+             command = command_api_next_def(ops, command))
             if (strcasecmp(command->name, need->name) == 0) return true;
     return false;
 }
@@ -72,7 +75,8 @@ static bool module_provides(const struct module *module, const struct plugin_nee
     return false;
 }
 
-/* NULL: the plugin is a third party's, or its file cannot be loaded. */
+/* find_provider() returns the disabled or replaced bundled plugin that provides need. It returns
+ * NULL if the provider is a third-party plugin or its file cannot be loaded. */
 static const struct bundled_entry *find_provider(const struct config *config,
                                                  const struct plugin_need *need)
 {
@@ -100,9 +104,9 @@ static int refuse_directory(const struct config *config, const struct bundled_en
     bool replaced = is_replaced(config, needed);
 
     return error_set(error, LOOM_E_CONFIG,
-                     "data directory %.160s needs plugin %s (%s), which is %s: %s. Remove %s from "
-                     "[plugins] %s, or use another directory. Nothing was changed",
-                     durable_config(config)->persistence.dir, needed->name, needed->file,
+                     "cannot start: data directory %.160s needs plugin %s (%s), which is %s: %s. "
+                     "Remove %s from [plugins] %s, or use another directory. Nothing was changed",
+                     wal_config(config)->persistence.dir, needed->name, needed->file,
                      replaced ? "replaced by a third-party plugin" : "disabled", evidence,
                      needed->name, replaced ? "commands" : "disable");
 }
@@ -110,11 +114,11 @@ static int refuse_directory(const struct config *config, const struct bundled_en
 static int refuse_without_provider(const struct config *config, const char *evidence,
                                    struct error *error)
 {
-    return error_set(error, LOOM_E_CONFIG,
-                     "data directory %.120s needs a plugin that is not loaded: %s. Install the "
-                     "plugin, and check [plugins] commands and [plugins] disable = %.120s. Nothing "
-                     "was changed",
-                     durable_config(config)->persistence.dir, evidence, config->plugins.disable);
+    return error_set(
+        error, LOOM_E_CONFIG,
+        "cannot start: data directory %.120s needs a plugin that is not loaded: %s. Install the "
+        "plugin, and check [plugins] commands and [plugins] disable = %.120s. Nothing was changed",
+        wal_config(config)->persistence.dir, evidence, config->plugins.disable);
 }
 
 static int check_membership(const struct config *config, const char *dir, struct error *error)
@@ -136,7 +140,7 @@ static bool lacks_logged_plugin(void)
 
 int plugin_check_directory(const struct config *config, struct error *error)
 {
-    const char *dir = durable_config(config)->persistence.dir;
+    const char *dir = wal_config(config)->persistence.dir;
     struct plugin_need need;
 
     if (!config->server.persistence_enabled) return 0;

@@ -1,4 +1,5 @@
-/* transaction_log.c - see transaction_log.h. */
+/* This file encodes, decodes and applies transactions that pass through the Raft log. See
+ * transaction_log.h. */
 #include "plugins/wal/transaction_log.h"
 
 #include <string.h>
@@ -11,64 +12,71 @@
 #include "core/store/types.h"
 #include "core/store/versions.h"
 
-#define PRINT_ABSENT 0u
-#define RUN_AT_APPLY (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES) /* others: run_sides() */
+#define FINGERPRINT_ABSENT 0u
+/* Commands with one of these flags run when the entry is applied. run_sides() runs the others
+ * earlier. */
+#define RUN_AT_APPLY (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES)
 
-/* print_of - the key's partition is locked. */
-static uint64_t print_of(const struct call *exec, const struct store_key *key)
+/* fingerprint_of() returns a hash of the key's value and expiry time, or FINGERPRINT_ABSENT if the
+ * key does not exist. The caller holds the partition's lock. */
+static uint64_t fingerprint_of(const struct call *exec, const struct store_key *key)
 {
     loom_entry *e = partition_find(key, STORE_PEEK);
-    uint64_t print;
+    uint64_t fingerprint;
 
-    if (e == NULL) return PRINT_ABSENT;
+    if (e == NULL) return FINGERPRINT_ABSENT;
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
-        print = object_print(object_of(e)) + loom_entry_expires_ms(e);
-    } else if (value_hash(key->partition, e, loom_entry_expires_ms(e), &print) != 0) {
+        fingerprint = object_fingerprint(object_of(e)) + loom_entry_expires_ms(e);
+    } else if (value_hash(key->partition, e, loom_entry_expires_ms(e), &fingerprint) != 0) {
         exec->executor->n_nomem++;
-        return PRINT_ABSENT;
+        return FINGERPRINT_ABSENT;
     }
-    return print == PRINT_ABSENT ? 1 : print;
+    return fingerprint == FINGERPRINT_ABSENT ? 1 : fingerprint;
 }
 
 /* ---- from the session ------------------------------------------------------------------------ */
 
-static struct watched_print print_of_watch(const struct call *exec, const struct watched *w)
+static struct watched_fingerprint fingerprint_of_watch(const struct call *exec,
+                                                       const struct watched *w)
 {
     uint8_t physical;
-    struct watched_print print = {watch_key(w->watch, &physical), w->version, w->db,
-                                  w->kind != WATCHED_LOCAL};
+    struct watched_fingerprint fingerprint = {watch_key(w->watch, &physical), w->version, w->db,
+                                              w->kind != WATCHED_LOCAL};
     struct store_key key;
 
-    if (print.by_version) return print;
-    print.db = store_db_logical(exec->store, physical);
-    store_key_make(exec->store, print.key, print.db, &key);
-    print.print = print_of(exec, &key);
-    return print;
+    if (fingerprint.by_version) return fingerprint;
+    fingerprint.db = store_db_logical(exec->store, physical);
+    store_key_make(exec->store, fingerprint.key, fingerprint.db, &key);
+    fingerprint.fingerprint = fingerprint_of(exec, &key);
+    return fingerprint;
 }
 
-/* add_print - t->prints has room for it.  The name is borrowed, from a watch or from a message, and
- * the transaction outlives both. */
-static int add_print(struct transaction *t, struct watched_print print)
+/* add_fingerprint() appends a watched key to the transaction's array, which must have a free
+ * element. It copies the key's name, because the transaction outlives the watch or the message that
+ * owns the name. */
+static int add_fingerprint(struct transaction *t, struct watched_fingerprint fingerprint)
 {
-    char *name = scratch_take(&t->scratch, print.key.bytes + 1);
+    char *name = scratch_take(&t->scratch, fingerprint.key.bytes + 1);
 
     if (name == NULL) return LOOM_E_NOMEM;
-    print.key.at = memcpy(name, print.key.at, print.key.bytes);
-    t->prints[t->n_prints++] = print;
+    fingerprint.key.at = memcpy(name, fingerprint.key.at, fingerprint.key.bytes);
+    t->fingerprints[t->n_fingerprints++] = fingerprint;
     return 0;
 }
 
-/* keep_prints - of every watched key, names copied; the watched partitions are locked. */
-static int keep_prints(const struct call *exec, struct transaction *t)
+/* keep_fingerprints() records the fingerprint or version of every watched key in t. The caller
+ * holds the locks of the watched partitions. */
+static int keep_fingerprints(const struct call *exec, struct transaction *t)
 {
     const struct watched_set *set = &t->watched;
 
     if (set->n == 0) return 0;
-    t->prints = scratch_take(&t->scratch, set->n * sizeof *t->prints);
-    if (t->prints == NULL) return LOOM_E_NOMEM;
-    for (uint32_t i = 0; i < set->room; i++) {
-        if (set->places[i].watch == NULL) continue;
-        if (add_print(t, print_of_watch(exec, &set->places[i])) != 0) return LOOM_E_NOMEM;
+    t->fingerprints = scratch_take(&t->scratch, set->n * sizeof *t->fingerprints);
+    if (t->fingerprints == NULL) return LOOM_E_NOMEM;
+    for (uint32_t i = 0; i < set->capacity; i++) {
+        if (set->slots[i].watch == NULL) continue;
+        if (add_fingerprint(t, fingerprint_of_watch(exec, &set->slots[i])) != 0)
+            return LOOM_E_NOMEM;
     }
     return 0;
 }
@@ -78,23 +86,26 @@ void transaction_partitions(const struct call *exec, struct partition_set *ret)
     const struct transaction *t = exec->session->transaction;
 
     *ret = t->partitions;
-    if (t->wide_data) partition_set_all(ret, exec->store);
+    if (t->accesses_all) partition_set_all(ret, exec->store);
     watched_partitions(&t->watched, ret);
     if (!(t->flags & COMMAND_SCRIPT)) return;
-    /* A script may touch any key: of this node, or in a cluster of the group that the keys name. */
+    /* A script may touch any key of a standalone node. In a cluster it may touch any key of the
+     * Raft group that its declared keys belong to. */
     if (!exec->executor->propose_reads) partition_set_all(ret, exec->store);
     else if (memcmp(ret, &(struct partition_set){{0}}, sizeof *ret) == 0) partition_set_add(ret, 0);
 }
 
-/* run_sides - what touches no data (SELECT, PING, CLIENT, INFO) runs now, on its own session:
- * later, the session may be gone, or another thread's. */
+/* run_sides() immediately runs the queued commands that touch no data, such as SELECT, PING, CLIENT
+ * and INFO. They need the client's session, which may be closed or belong to another thread when
+ * the entry is applied. */
 static int run_sides(struct call *exec, struct transaction *t)
 {
     int rc = 0;
 
     for (struct queued *q = t->first; rc == 0 && q != NULL; q = q->next) {
         q->db = exec->session->db;
-        if (!q->said && !(q->command->flags & RUN_AT_APPLY)) rc = transaction_run_side(exec, t, q);
+        if (!q->has_reply && !(q->command->flags & RUN_AT_APPLY))
+            rc = transaction_run_early(exec, t, q);
     }
     return rc;
 }
@@ -110,15 +121,16 @@ struct transaction *transaction_take(struct call *exec, struct partition_set *re
     watched_partitions(&t->watched, &watched);
     partition_set_lock(&watched, exec->store, exec->now_ms);
     changed = watched_changed(&t->watched, exec->now_ms);
-    if (!changed) rc = keep_prints(exec, t);
+    if (!changed) rc = keep_fingerprints(exec, t);
     watched_clear(&t->watched, exec->now_ms, true);
     partition_set_unlock(&watched, exec->store);
-    METRIC_SET(exec->session->transaction, NULL); /* its commands see a session outside MULTI */
+    /* The queued commands must run outside MULTI. */
+    METRIC_SET(exec->session->transaction, NULL);
     if (!changed && rc == 0) rc = run_sides(exec, t);
     if (changed) reply_null_array(exec->reply);
     else if (rc != 0) call_failed(exec, rc);
     if (changed || rc != 0) {
-        transaction_forget(t);
+        transaction_destroy(t);
         return NULL;
     }
     t->in_multi = false;
@@ -135,27 +147,28 @@ uint32_t transaction_flags_of(const struct transaction *t) { return t->flags; }
 
 bool transaction_swaps(const struct transaction *t)
 {
-    for (const struct queued *q = t->wide ? t->first : NULL; q != NULL; q = q->next)
+    for (const struct queued *q = t->locks_all ? t->first : NULL; q != NULL; q = q->next)
         if (q->command->swaps_dbs) return true;
     return false;
 }
 
-/* ---- as bytes -------------------------------------------------------------------------------- */
+/* ---- encoding and decoding ------------------------------------------------------------------- */
 
-/* Only what changes something: the rest of the queue is of interest to its client alone. */
+/* logged() returns true for the write commands. The other commands matter only to the client, so
+ * they are not logged. */
 static bool logged(const struct queued *q)
 {
-    return !q->said && (q->command->flags & COMMAND_WRITE);
+    return !q->has_reply && (q->command->flags & COMMAND_WRITE);
 }
 
 static void encode_watched(const struct transaction *t, struct record_buffer *b)
 {
-    record_exec(b, t->n_prints);
-    for (uint32_t i = 0; i < t->n_prints; i++) {
-        const struct watched_print *w = &t->prints[i];
+    record_exec(b, t->n_fingerprints);
+    for (uint32_t i = 0; i < t->n_fingerprints; i++) {
+        const struct watched_fingerprint *w = &t->fingerprints[i];
 
         record_watched(b, (uint8_t)(w->db | (w->by_version ? RECORD_BY_VERSION : 0)), w->key,
-                       w->print);
+                       w->fingerprint);
     }
 }
 
@@ -170,13 +183,13 @@ void transaction_encode(const struct transaction *t, struct record_buffer *b)
         if (logged(q)) record_inner(b, q->db, q->argc, q->argv);
 }
 
-/* What has been said already stands as a command without a name. */
+/* A command that has already run is encoded as an empty command name followed by its reply. */
 void transaction_encode_whole(const struct transaction *t, struct record_buffer *b)
 {
     encode_watched(t, b);
     record_commands(b, t->n_commands);
     for (const struct queued *q = t->first; q != NULL; q = q->next)
-        if (q->said) record_inner(b, q->db, 2, (struct slice[]){slice_of("", 0), q->argv[0]});
+        if (q->has_reply) record_inner(b, q->db, 2, (struct slice[]){slice_of("", 0), q->argv[0]});
         else record_inner(b, q->db, q->argc, q->argv);
 }
 
@@ -184,38 +197,41 @@ static int decode_watched(struct record_reader *r, uint32_t n, struct call *exec
                           struct transaction *t, struct error *error)
 {
     if (n == 0) return 0;
-    t->prints = scratch_take(&t->scratch, n * sizeof *t->prints);
-    if (t->prints == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for a transaction");
-    while (t->n_prints < n) {
-        struct watched_print print;
-        int rc = record_read_watched(r, &print.db, &print.key, &print.print, error);
+    t->fingerprints = scratch_take(&t->scratch, n * sizeof *t->fingerprints);
+    if (t->fingerprints == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot decode a transaction: out of memory");
+    while (t->n_fingerprints < n) {
+        struct watched_fingerprint fingerprint;
+        int rc = record_read_watched(r, &fingerprint.db, &fingerprint.key, &fingerprint.fingerprint,
+                                     error);
         struct store_key key;
 
         if (rc != 0) return rc;
-        print.by_version = print.db & RECORD_BY_VERSION;
-        print.db &= (uint8_t)~RECORD_BY_VERSION;
-        if (print.db >= STORE_DBS || print.key.bytes > STORE_KEY_MAX)
-            return error_set(error, LOOM_E_CORRUPT, "log entry: an impossible watched key");
-        if (add_print(t, print) != 0)
-            return error_set(error, LOOM_E_NOMEM, "no memory for a transaction");
-        store_key_make(exec->store, print.key, print.db, &key);
+        fingerprint.by_version = fingerprint.db & RECORD_BY_VERSION;
+        fingerprint.db &= (uint8_t)~RECORD_BY_VERSION;
+        if (fingerprint.db >= STORE_DBS || fingerprint.key.bytes > STORE_KEY_MAX)
+            return error_set(error, LOOM_E_CORRUPT, "corrupt log entry: invalid watched key");
+        if (add_fingerprint(t, fingerprint) != 0)
+            return error_set(error, LOOM_E_NOMEM, "cannot decode a transaction: out of memory");
+        store_key_make(exec->store, fingerprint.key, fingerprint.db, &key);
         partition_set_add(&t->partitions, key.partition->index);
     }
     return 0;
 }
 
-/* add_said - a command that has run where the transaction comes from. */
-static int add_said(struct transaction *t, struct call *call, const struct record *inner,
-                    struct error *error)
+/* add_executed() queues the stored reply of a command that already ran on the client's node. */
+static int add_executed(struct transaction *t, struct call *call, const struct record *inner,
+                        struct error *error)
 {
-    static const struct slice nobody[] = {{"multi", 5}}; /* any row without keys: it is not run */
+    /* Any command without keys will do as a placeholder, because it is never run. */
+    static const struct slice placeholder[] = {{"multi", 5}};
 
-    call->command = command_find(nobody[0]);
+    call->command = command_find(placeholder[0]);
     call->argc = 1;
     call->argv = &inner->argv[1];
     if (inner->argc != 2 || transaction_add(t, call) != 0)
-        return error_set(error, LOOM_E_NOMEM, "no memory for a transaction");
-    t->last->said = true;
+        return error_set(error, LOOM_E_NOMEM, "cannot decode a transaction: out of memory");
+    t->last->has_reply = true;
     return 0;
 }
 
@@ -227,24 +243,25 @@ static int decode_command(struct record_reader *r, struct call *exec, struct tra
     struct call call = {.store = exec->store, .session = exec->session, .reply = exec->reply};
 
     if (rc != 0) return rc;
-    if (whole && inner.argv[0].bytes == 0) return add_said(t, &call, &inner, error);
+    if (whole && inner.argv[0].bytes == 0) return add_executed(t, &call, &inner, error);
     call.argc = inner.argc;
     call.argv = inner.argv;
     call.command = command_resolve(inner.argc, inner.argv);
     if (call.command == NULL || inner.db >= STORE_DBS ||
         !(call.command->flags & (whole ? RUN_AT_APPLY : COMMAND_WRITE))) {
-        t->spoiled = true;
+        t->aborted = true;
         rc = error_set(
-            error, LOOM_E_CORRUPT, "%sa transaction with the unknown or impossible command '%.*s'",
-            whole ? "" : "log entry: ", (int)(inner.argv[0].bytes < 64 ? inner.argv[0].bytes : 64),
-            inner.argv[0].at);
-        return whole ? 0 : rc; /* other clients' commands follow in the message */
+            error, LOOM_E_CORRUPT, "%sa transaction contains the unknown or invalid command '%.*s'",
+            whole ? "" : "corrupt log entry: ",
+            (int)(inner.argv[0].bytes < 64 ? inner.argv[0].bytes : 64), inner.argv[0].at);
+        /* Keep decoding, because commands of other clients follow in the message. */
+        return whole ? 0 : rc;
     }
-    exec->session->db = inner.db; /* where the queue takes it from */
+    exec->session->db = inner.db; /* transaction_add() takes the database from the session. */
     rc = transaction_add(t, &call);
     if (rc == 0) return 0;
     return error_set(error, rc == LOOM_E_NOMEM ? rc : LOOM_E_CORRUPT,
-                     "log entry: a transaction that cannot be queued: %s", error_name(rc));
+                     "cannot queue the transaction of a log entry: %s", error_name(rc));
 }
 
 static int decode(struct record_reader *r, const struct record *head, struct call *exec, bool whole,
@@ -254,16 +271,17 @@ static int decode(struct record_reader *r, const struct record *head, struct cal
     uint32_t n;
     int rc;
 
-    if (t == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for a transaction");
+    if (t == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot decode a transaction: out of memory");
     rc = decode_watched(r, head->n_watched, exec, t, error);
     if (rc == 0) rc = record_read_count(r, &n, error);
     for (uint32_t i = 0; rc == 0 && i < n; i++) rc = decode_command(r, exec, t, whole, error);
-    if (rc == 0 && t->spoiled) rc = LOOM_E_UNSUPPORTED;
+    if (rc == 0 && t->aborted) rc = LOOM_E_UNSUPPORTED;
     if (rc != 0) {
-        transaction_forget(t);
+        transaction_destroy(t);
         return rc;
     }
-    if (t->wide_data) partition_set_all(&t->partitions, exec->store);
+    if (t->accesses_all) partition_set_all(&t->partitions, exec->store);
     *ret = t;
     return 0;
 }
@@ -282,35 +300,37 @@ int transaction_decode_whole(struct record_reader *r, const struct record *head,
 
 /* ---- applying -------------------------------------------------------------------------------- */
 
-static bool version_is_lost(const struct store *store, const struct watched_print *w)
+static bool version_is_lost(const struct store *store, const struct watched_fingerprint *w)
 {
     const struct versions *versions =
         store_partition_of_slot(store, hash_slot(w->key.at, w->key.bytes))->versions;
 
-    return versions == NULL || !versions_unchanged(versions, w->key, w->db, w->print);
+    return versions == NULL || !versions_unchanged(versions, w->key, w->db, w->fingerprint);
 }
 
 bool transaction_is_doomed(const struct store *store, const struct transaction *t)
 {
-    for (uint32_t i = 0; i < t->n_prints; i++)
-        if (t->prints[i].by_version && version_is_lost(store, &t->prints[i])) return true;
+    for (uint32_t i = 0; i < t->n_fingerprints; i++)
+        if (t->fingerprints[i].by_version && version_is_lost(store, &t->fingerprints[i]))
+            return true;
     return false;
 }
 
-static bool key_changed(const struct call *exec, const struct watched_print *watched)
+static bool key_changed(const struct call *exec, const struct watched_fingerprint *watched)
 {
     struct store_key key;
 
     store_key_make(exec->store, watched->key, watched->db, &key);
-    if (!watched->by_version) return print_of(exec, &key) != watched->print;
-    partition_find(&key, STORE_PEEK); /* removes it if it has expired, which is a change */
+    if (!watched->by_version) return fingerprint_of(exec, &key) != watched->fingerprint;
+    /* The lookup removes the key if it has expired, which changes its version. */
+    partition_find(&key, STORE_PEEK);
     return version_is_lost(exec->store, watched);
 }
 
 static bool changed(const struct call *exec, const struct transaction *t)
 {
-    for (uint32_t i = 0; i < t->n_prints; i++)
-        if (key_changed(exec, &t->prints[i])) return true;
+    for (uint32_t i = 0; i < t->n_fingerprints; i++)
+        if (key_changed(exec, &t->fingerprints[i])) return true;
     return false;
 }
 

@@ -1,10 +1,10 @@
-/* archive.c - writing an archive, and what its members may be called. */
+/* This file writes archives and validates the names of their members. */
 #include "tools/loomctl/archive.h"
 
 #include "core/base/crc32c.h"
 #include "tools/loomctl/archive_private.h"
 
-bool archive_name_good(struct slice name)
+bool archive_name_is_valid(struct slice name)
 {
     static const char letters[] = "abcdefghijklmnopqrstuvwxyz0123456789";
     static const char *const ends[] = {".dat", ".snap", ".manifest", ".id", ".ini"};
@@ -36,49 +36,49 @@ static int put(struct archive_writer *w, const void *at, size_t bytes, struct er
 int archive_begin(struct archive_writer *w, const struct archive_sink *sink, uint32_t n_members,
                   uint64_t bytes, struct error *error)
 {
-    uint8_t head[ARCHIVE_HEAD_BYTES];
+    uint8_t header[ARCHIVE_HEADER_BYTES];
 
     LOOM_ASSERT(n_members <= ARCHIVE_MEMBERS_MAX);
-    *w = (struct archive_writer){.sink = *sink, .n_announced = n_members, .bytes_announced = bytes};
-    memcpy(head, ARCHIVE_MARK, 8);
-    le_put(head + 8, ARCHIVE_VERSION, 4);
-    le_put(head + 12, n_members, 4);
-    le_put(head + 16, bytes, 8);
-    w->crc = crc32c(0, head, 24);
-    le_put(head + 24, w->crc, 4);
-    return put(w, head, sizeof head, error);
+    *w = (struct archive_writer){.sink = *sink, .n_declared = n_members, .declared_bytes = bytes};
+    memcpy(header, ARCHIVE_MAGIC, 8);
+    le_put(header + 8, ARCHIVE_VERSION, 4);
+    le_put(header + 12, n_members, 4);
+    le_put(header + 16, bytes, 8);
+    w->crc = crc32c(0, header, 24);
+    le_put(header + 24, w->crc, 4);
+    return put(w, header, sizeof header, error);
 }
 
 int archive_member(struct archive_writer *w, const char *name, uint64_t bytes, struct error *error)
 {
-    uint8_t head[ARCHIVE_MEMBER_HEAD_BYTES + ARCHIVE_NAME_BYTES + 4];
-    size_t name_bytes = strlen(name), head_bytes = ARCHIVE_MEMBER_HEAD_BYTES + name_bytes;
+    uint8_t header[ARCHIVE_MEMBER_HEADER_BYTES + ARCHIVE_NAME_BYTES + 4];
+    size_t name_bytes = strlen(name), header_bytes = ARCHIVE_MEMBER_HEADER_BYTES + name_bytes;
 
-    LOOM_ASSERT(w->member_left == 0 && w->n_members < w->n_announced);
-    LOOM_ASSERT(bytes <= w->bytes_announced - w->bytes);
-    if (!archive_name_good(slice_of(name, name_bytes)))
-        return error_set(error, LOOM_E_INVALID, "\"%.100s\" is no name for a member of a backup",
+    LOOM_ASSERT(w->member_left == 0 && w->n_members < w->n_declared);
+    LOOM_ASSERT(bytes <= w->declared_bytes - w->bytes);
+    if (!archive_name_is_valid(slice_of(name, name_bytes)))
+        return error_set(error, LOOM_E_INVALID, "invalid name for a file in a backup: \"%.100s\"",
                          name);
-    le_put(head, ARCHIVE_MEMBER_MARK, 4);
-    le_put(head + 4, (uint32_t)name_bytes, 4);
-    le_put(head + 8, bytes, 8);
-    memcpy(head + ARCHIVE_MEMBER_HEAD_BYTES, name, name_bytes);
-    w->crc = crc32c(w->crc, head, head_bytes);
-    le_put(head + head_bytes, w->crc, 4);
+    le_put(header, ARCHIVE_MEMBER_MAGIC, 4);
+    le_put(header + 4, (uint32_t)name_bytes, 4);
+    le_put(header + 8, bytes, 8);
+    memcpy(header + ARCHIVE_MEMBER_HEADER_BYTES, name, name_bytes);
+    w->crc = crc32c(w->crc, header, header_bytes);
+    le_put(header + header_bytes, w->crc, 4);
     w->n_members++;
     w->member_left = bytes;
-    return put(w, head, head_bytes + 4, error);
+    return put(w, header, header_bytes + 4, error);
 }
 
-static int put_piece(struct archive_writer *w, const void *at, uint32_t bytes, struct error *error)
+static int put_chunk(struct archive_writer *w, const void *at, uint32_t bytes, struct error *error)
 {
-    uint8_t head[ARCHIVE_PIECE_HEAD_BYTES];
+    uint8_t header[ARCHIVE_CHUNK_HEADER_BYTES];
     int rc;
 
-    le_put(head, bytes, 4);
-    w->crc = crc32c(crc32c(w->crc, head, 4), at, bytes);
-    le_put(head + 4, w->crc, 4);
-    rc = put(w, head, sizeof head, error);
+    le_put(header, bytes, 4);
+    w->crc = crc32c(crc32c(w->crc, header, 4), at, bytes);
+    le_put(header + 4, w->crc, 4);
+    rc = put(w, header, sizeof header, error);
     if (rc == 0) rc = put(w, at, bytes, error);
     return rc;
 }
@@ -90,9 +90,9 @@ int archive_data(struct archive_writer *w, const void *at, size_t bytes, struct 
 
     LOOM_ASSERT(bytes <= w->member_left);
     while (bytes > 0 && rc == 0) {
-        uint32_t n = bytes < ARCHIVE_PIECE_BYTES ? (uint32_t)bytes : ARCHIVE_PIECE_BYTES;
+        uint32_t n = bytes < ARCHIVE_CHUNK_BYTES ? (uint32_t)bytes : ARCHIVE_CHUNK_BYTES;
 
-        rc = put_piece(w, from, n, error);
+        rc = put_chunk(w, from, n, error);
         from += n;
         bytes -= n;
         w->member_left -= n;
@@ -103,12 +103,12 @@ int archive_data(struct archive_writer *w, const void *at, size_t bytes, struct 
 
 int archive_end(struct archive_writer *w, struct archive_totals *ret, struct error *error)
 {
-    uint8_t end[ARCHIVE_END_BYTES];
+    uint8_t end[ARCHIVE_TRAILER_BYTES];
     int rc;
 
     LOOM_ASSERT(w->member_left == 0);
-    LOOM_ASSERT(w->n_members == w->n_announced && w->bytes == w->bytes_announced);
-    le_put(end, ARCHIVE_END_MARK, 4);
+    LOOM_ASSERT(w->n_members == w->n_declared && w->bytes == w->declared_bytes);
+    le_put(end, ARCHIVE_TRAILER_MAGIC, 4);
     le_put(end + 4, w->n_members, 4);
     le_put(end + 8, w->bytes, 8);
     w->crc = crc32c(w->crc, end, 16);

@@ -1,4 +1,5 @@
-/* files.c - `loomctl wal verify`, and what the commands about a folder share. */
+/* This file implements `loomctl wal verify`, and the helpers that the `loomctl wal` commands
+ * share. */
 #include "tools/loomctl/files.h"
 
 #include <errno.h>
@@ -12,15 +13,15 @@
 
 #include "core/base/bytes.h"
 #include "core/base/mem.h"
-#include "plugins/wal/journal/recover.h"
-#include "plugins/wal/journal/segment.h"
-#include "plugins/wal/journal/snapshot.h"
+#include "plugins/wal/files/recover.h"
+#include "plugins/wal/files/segment.h"
+#include "plugins/wal/files/snapshot.h"
 #include "tools/loomctl/backup_check.h"
-#include "tools/loomctl/meter.h"
 #include "tools/loomctl/print.h"
+#include "tools/loomctl/progress_bar.h"
 #include "tools/loomctl/scan.h"
 
-/* ---- what they share ------------------------------------------------------------------------- */
+/* ---- shared helpers -------------------------------------------------------------------------- */
 
 const char *files_dir(const struct ctl_args *args)
 {
@@ -29,7 +30,7 @@ const char *files_dir(const struct ctl_args *args)
     return dir != NULL && *dir != '\0' ? dir : "./data";
 }
 
-/* Digits of a segment's number, as in its file's name: hexadecimal. */
+/* take_segment() parses a segment number, which is hexadecimal as in the segment's file name. */
 static bool take_segment(const char *text, size_t bytes, uint64_t *ret)
 {
     if (bytes > 4 && memcmp(text + bytes - 4, ".dat", 4) == 0) bytes -= 4;
@@ -38,7 +39,8 @@ static bool take_segment(const char *text, size_t bytes, uint64_t *ret)
     return true;
 }
 
-int files_place(const char *text, uint64_t *ret_segment, uint64_t *ret_offset, struct error *error)
+int files_parse_position(const char *text, uint64_t *ret_segment, uint64_t *ret_offset,
+                         struct error *error)
 {
     const char *colon = strchr(text, ':');
     uint64_t segment, offset;
@@ -46,7 +48,7 @@ int files_place(const char *text, uint64_t *ret_segment, uint64_t *ret_offset, s
     if (colon == NULL || !take_segment(text, (size_t)(colon - text), &segment) ||
         !bytes_to_u64(slice_of_text(colon + 1), &offset))
         return error_set(error, LOOM_E_CONFIG,
-                         "expected SEGMENT:OFFSET, such as "
+                         "invalid WAL position: expected SEGMENT:OFFSET, such as "
                          "0000000000000004.dat:8192 or 4:8192, not %.60s",
                          text);
     *ret_segment = segment;
@@ -59,42 +61,47 @@ int files_lock(const char *dir, struct error *error)
     int pid = 0, fd;
 
     if (access(dir, F_OK) != 0)
-        return error_set(error, LOOM_E_IO, "%.300s: there is no such folder", dir);
+        return error_set(error, LOOM_E_IO, "cannot open %.300s: no such directory", dir);
     fd = disk_lock(dir, &pid);
     if (fd == -EWOULDBLOCK)
-        return error_set(error, LOOM_E_BUSY, "%.300s is in use by process %d: stop that node first",
+        return error_set(error, LOOM_E_BUSY,
+                         "cannot lock %.300s: it is in use by process %d. Stop that node first",
                          dir, pid);
-    if (fd < 0)
-        return error_set(error, LOOM_E_IO, "%.300s: cannot be locked: %s", dir, strerror(-fd));
+    if (fd < 0) return error_set(error, LOOM_E_IO, "cannot lock %.300s: %s", dir, strerror(-fd));
     return fd;
 }
 
 /* ---- verify ---------------------------------------------------------------------------------- */
 
-/* What is said last, and with what to do, is the gravest; of equals the first. */
-enum gravity { SOUND, COVERED /* a start steps over it */, SNAPSHOT_OR_FOLDER, LOG };
+/* The final error message reports the first fault of the highest severity. */
+enum damage_severity {
+    SEVERITY_NONE,
+    SEVERITY_SKIPPED /* Recovery skips this damage. */,
+    SEVERITY_SNAPSHOT,
+    SEVERITY_WAL
+};
 
 struct verify {
-    struct meter meter; /* first: for meter_progress() */
+    struct progress_bar progress; /* progress_bar_callback() needs this to be the first member. */
     struct disk *disk;
     const char *dir;
     bool json;
-    enum gravity gravity;
-    struct error gravest;
+    enum damage_severity severity;
+    struct error worst;
     uint32_t n_lines;
-    uint64_t snapshot_position; /* of the newest sound one */
-    uint64_t log_end;           /* 0: not known */
-    uint64_t *segments;         /* their numbers, rising */
+    uint64_t snapshot_position; /* WAL position of the newest valid snapshot. */
+    uint64_t wal_end_position;  /* WAL position of the end, or 0 if unknown. */
+    uint64_t *segments;         /* Segment numbers in ascending order. */
     size_t n_segments;
     bool has_snapshot;
 };
 
-/* "file: text" */
-static void say(struct verify *verify, const char *line)
+/* print_file_line() prints a line of the form "file: text", as it is or as JSON. */
+static void print_file_line(struct verify *verify, const char *line)
 {
     const char *colon = strstr(line, ": ");
 
-    meter_clear(&verify->meter);
+    progress_bar_clear(&verify->progress);
     verify->n_lines++;
     if (!verify->json) {
         puts(line);
@@ -105,29 +112,30 @@ static void say(struct verify *verify, const char *line)
     puts("}");
 }
 
-static void damaged(struct verify *verify, enum gravity gravity, const struct error *error)
+static void damaged(struct verify *verify, enum damage_severity severity, const struct error *error)
 {
-    if (gravity <= verify->gravity) return;
-    verify->gravest = *error;
-    verify->gravity = gravity;
+    if (severity <= verify->severity) return;
+    verify->worst = *error;
+    verify->severity = severity;
 }
 
-/* report_fault - of a snapshot or the folder: a line now, and perhaps the last word. */
+/* report_fault() prints a fault in a snapshot or in the directory, and records it for the final
+ * error. */
 static void report_fault(struct verify *verify, const struct error *why)
 {
-    say(verify, why->text);
-    damaged(verify, SNAPSHOT_OR_FOLDER, why);
+    print_file_line(verify, why->text);
+    damaged(verify, SEVERITY_SNAPSHOT, why);
 }
 
-static void on_line(void *arg, const char *line) { say(arg, line); }
+static void on_line(void *arg, const char *line) { print_file_line(arg, line); }
 
-static void on_bad_manifest(void *arg, const char *sentence)
+static void on_bad_manifest(void *arg, const char *message)
 {
     struct error error = {0};
 
-    error_set(&error, LOOM_E_CORRUPT, "%s; a start takes an older snapshot", sentence);
-    say(arg, sentence);
-    damaged(arg, SNAPSHOT_OR_FOLDER, &error);
+    error_set(&error, LOOM_E_CORRUPT, "%s; recovery will use an older snapshot", message);
+    print_file_line(arg, message);
+    damaged(arg, SEVERITY_SNAPSHOT, &error);
 }
 
 static int verify_snapshot(struct verify *verify, const struct snapshot_found *found,
@@ -135,7 +143,7 @@ static int verify_snapshot(struct verify *verify, const struct snapshot_found *f
 {
     char line[640];
     struct error why = {0};
-    int rc = snapshot_verify(verify->disk, verify->dir, found, meter_progress, verify, &why);
+    int rc = snapshot_verify(verify->disk, verify->dir, found, progress_bar_callback, verify, &why);
 
     if (rc != 0 && rc != LOOM_E_CORRUPT && rc != LOOM_E_IO)
         return error_set(error, rc, "%s", why.text);
@@ -145,14 +153,13 @@ static int verify_snapshot(struct verify *verify, const struct snapshot_found *f
         return 0;
     }
     snprintf(line, sizeof line,
-             "%s: %" PRIu32 " groups, %" PRIu64 " items, %s, taken %s, "
-             "position %" PRIu64,
+             "%s: %" PRIu32 " groups, %" PRIu64 " keys, %s, taken %s, position %" PRIu64,
              found->name, found->cut.n_groups, found->totals.n_records,
              print_bytes(found->totals.disk_bytes).text, print_time(found->taken_ms).text,
              found->cut.position);
     if (!verify->has_snapshot) verify->snapshot_position = found->cut.position;
     verify->has_snapshot = true;
-    say(verify, line);
+    print_file_line(verify, line);
     return 0;
 }
 
@@ -164,25 +171,25 @@ static int verify_snapshots(struct verify *verify, struct error *error)
 
     for (size_t i = 0; i < n; i++) {
         if (rc == 0) rc = verify_snapshot(verify, &found[i], error);
-        snapshot_forget(&found[i]);
+        snapshot_found_free(&found[i]);
     }
     return rc;
 }
 
-static int verify_log(struct verify *verify, struct error *error)
+static int verify_wal(struct verify *verify, struct error *error)
 {
     struct error why = {0};
-    int rc = log_verify(verify->disk, verify->dir, verify->snapshot_position, on_line,
-                        meter_progress, verify, &verify->log_end, &why);
+    int rc = wal_verify(verify->disk, verify->dir, verify->snapshot_position, on_line,
+                        progress_bar_callback, verify, &verify->wal_end_position, &why);
 
     if (rc == LOOM_E_CORRUPT) {
-        damaged(verify, verify->log_end != 0 ? COVERED : LOG, &why);
+        damaged(verify, verify->wal_end_position != 0 ? SEVERITY_SKIPPED : SEVERITY_WAL, &why);
         return 0;
     }
     return rc == 0 ? 0 : error_set(error, rc, "%s", why.text);
 }
 
-/* Does the log begin where the newest snapshot ends, or before? */
+/* verify_begin() checks that the WAL begins at or before the position of the newest snapshot. */
 static void verify_begin(struct verify *verify)
 {
     struct error why = {0};
@@ -193,43 +200,45 @@ static void verify_begin(struct verify *verify)
         first <= verify->snapshot_position)
         return;
     error_set(&why, LOOM_E_CORRUPT,
-              "%016" PRIx64 ".dat: the log begins at position %" PRIu64
-              ", but is needed from %" PRIu64 " on: an older segment or a snapshot is missing; "
-              "bring it back, or restore a backup",
+              "%016" PRIx64
+              ".dat: WAL segment or snapshot missing: the WAL begins at position %" PRIu64
+              ", but recovery needs it from position %" PRIu64
+              ". Put the missing file back, or restore a backup",
               verify->segments[0], first, verify->snapshot_position);
     report_fault(verify, &why);
 }
 
-/* Does it reach that far? */
+/* verify_end() checks that the WAL reaches the position of the newest snapshot. */
 static void verify_end(struct verify *verify)
 {
     struct error why = {0};
 
-    if (verify->n_segments == 0 || verify->log_end == 0 ||
-        verify->log_end >= verify->snapshot_position)
+    if (verify->n_segments == 0 || verify->wal_end_position == 0 ||
+        verify->wal_end_position >= verify->snapshot_position)
         return;
-    recover_short(verify->dir, verify->segments[verify->n_segments - 1], verify->log_end,
+    recover_short(verify->dir, verify->segments[verify->n_segments - 1], verify->wal_end_position,
                   verify->snapshot_position, &why);
     report_fault(verify, &why);
 }
 
-/* Nothing can be started without the file that says whose log it is. */
+/* verify_owner() checks for the node identity file, without which a node cannot start. */
 static void verify_owner(struct verify *verify)
 {
     char path[SEGMENT_PATH_BYTES];
     struct error why = {0};
 
-    if (verify->log_end == 0 ||
+    if (verify->wal_end_position == 0 ||
         snprintf(path, sizeof path, "%s/node", verify->dir) >= (int)sizeof path ||
         access(path, F_OK) == 0)
         return;
     error_set(&why, LOOM_E_CORRUPT,
-              "node: the file is missing, which says whose log this is: put back the one of a copy "
-              "of this folder, or restore a backup into an empty one");
+              "node: the node identity file is missing. Copy it back from a copy of this data "
+              "directory, or restore a backup into an empty directory");
     report_fault(verify, &why);
 }
 
-/* Looking on while a node writes: what changes meanwhile is no damage. */
+/* warn_if_used() warns and returns true if a node is using the directory, because concurrent writes
+ * can look like damage. */
 static bool warn_if_used(const char *dir)
 {
     char path[SEGMENT_PATH_BYTES];
@@ -241,26 +250,26 @@ static bool warn_if_used(const char *dir)
     if (fd >= 0) disk_unlock(fd);
     if (fd == -EWOULDBLOCK)
         fprintf(stderr,
-                "process %d uses this folder: what it changes meanwhile may look like "
-                "damage\n",
+                "warning: process %d is using this data directory, so concurrent writes may be "
+                "reported as damage\n",
                 pid);
     return fd == -EWOULDBLOCK;
 }
 
-static int verdict(struct verify *verify, struct error *error)
+static int report_result(struct verify *verify, struct error *error)
 {
-    if (verify->gravity != SOUND)
-        return error_set(error, LOOM_E_CORRUPT, "damaged: %s", verify->gravest.text);
+    if (verify->severity != SEVERITY_NONE)
+        return error_set(error, LOOM_E_CORRUPT, "verification failed: %s", verify->worst.text);
     if (verify->n_lines == 0)
         return error_set(error, LOOM_E_INVALID,
-                         "%.300s holds neither segments nor snapshots: is "
-                         "it the persistence.dir of a node?",
+                         "no WAL segments or snapshots found in %.300s. Check that it is a node's "
+                         "persistence.dir",
                          verify->dir);
-    if (!verify->json) printf("%s: sound\n", verify->dir);
+    if (!verify->json) printf("%s: no damage found\n", verify->dir);
     return 0;
 }
 
-/* A backup is verified as it is restored, but for the writing. */
+/* verify_backup() runs the same checks as a restore, but writes nothing. */
 static int verify_backup(struct verify *verify, struct error *error)
 {
     char line[640];
@@ -268,19 +277,17 @@ static int verify_backup(struct verify *verify, struct error *error)
     int fd = open(verify->dir, O_RDONLY | O_CLOEXEC), rc;
 
     if (fd < 0)
-        return error_set(error, LOOM_E_IO, "%.300s: cannot be read: %s", verify->dir,
-                         strerror(errno));
+        return error_set(error, LOOM_E_IO, "cannot read %.300s: %s", verify->dir, strerror(errno));
     rc = backup_check(fd, verify->dir, &found, error);
     close(fd);
     if (rc != 0) return rc;
     snprintf(line, sizeof line,
-             "%.300s: a backup of %" PRIu64 " items in %" PRIu32 " groups, %s, "
-             "the node as of %s",
+             "%.300s: a backup of %" PRIu64 " keys in %" PRIu32 " groups, %s, taken at %s",
              verify->dir, found.totals.n_records, found.cut.n_groups,
              print_bytes(found.totals.disk_bytes).text, print_time(found.taken_ms).text);
-    snapshot_forget(&found);
-    say(verify, line);
-    return verdict(verify, error);
+    snapshot_found_free(&found);
+    print_file_line(verify, line);
+    return report_result(verify, error);
 }
 
 int files_verify(struct link *link, const struct ctl_args *args, struct error *error)
@@ -292,21 +299,24 @@ int files_verify(struct link *link, const struct ctl_args *args, struct error *e
 
     (void)link;
     if (stat(verify.dir, &about) != 0)
-        return error_set(error, LOOM_E_IO, "%.300s: there is no such folder", verify.dir);
+        return error_set(error, LOOM_E_IO, "cannot open %.300s: no such file or directory",
+                         verify.dir);
     if (S_ISREG(about.st_mode)) return verify_backup(&verify, error);
     used = warn_if_used(verify.dir);
-    meter_begin(&verify.meter, "verifying snapshots"); /* first: what they hold, the log need not */
+    /* Snapshots come first, because damage in the WAL before a valid snapshot is harmless. */
+    progress_bar_begin(&verify.progress, "verifying snapshots");
     rc = verify_snapshots(&verify, error);
-    meter_clear(&verify.meter);
+    progress_bar_clear(&verify.progress);
     if (rc == 0)
         rc = segment_list(verify.disk, verify.dir, &verify.segments, &verify.n_segments, error);
     if (rc == 0) verify_begin(&verify);
-    meter_begin(&verify.meter, "verifying the log");
-    if (rc == 0) rc = verify_log(&verify, error);
-    meter_clear(&verify.meter);
-    if (used) verify.log_end = 0; /* a start would find another one */
+    progress_bar_begin(&verify.progress, "verifying the WAL");
+    if (rc == 0) rc = verify_wal(&verify, error);
+    progress_bar_clear(&verify.progress);
+    if (used)
+        verify.wal_end_position = 0; /* The end moves while the node runs, so it is not checked. */
     if (rc == 0) verify_end(&verify);
     if (rc == 0) verify_owner(&verify);
     mem_free(MEM_BUFFER, verify.segments);
-    return rc != 0 ? rc : verdict(&verify, error);
+    return rc != 0 ? rc : report_result(&verify, error);
 }

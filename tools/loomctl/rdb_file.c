@@ -1,4 +1,5 @@
-/* rdb_file.c - see rdb_file.h.  The first failure stays in rc; every later read gives 0. */
+/* This file implements the RDB reader of rdb_file.h. The first error is kept in rc, and every later
+ * read returns 0. */
 #include "tools/loomctl/rdb_file.h"
 
 #include <inttypes.h>
@@ -11,34 +12,35 @@
 
 #define REDIS_VERSION_MAX 14
 #define FIRST_CHECKSUMMED_VERSION 5
-#define PIECE_BYTES (1u << 20)
-#define ID_BYTES 16 /* of a stream's entry */
+#define CHUNK_BYTES (1u << 20)
+#define ID_BYTES 16 /* Size of a stream entry's ID. */
 
 enum { TYPE_MODULE = 7, TYPE_HASH_EXPIRING = 22, TYPE_HASH_DRAFT = 23, TYPE_ARRAY = 28 };
 enum { PACKED_INT_32 = 2, PACKED_LZF = 3 };
 
 /* ---- numbers and strings --------------------------------------------------------------------- */
 
-static void note_damage(struct rdb_file *f, const char *what)
+static void note_damage(struct rdb_file *f, const char *reason)
 {
-    if (f->rc == 0) f->rc = error_set(f->error, LOOM_E_CORRUPT, "it is damaged: %s", what);
+    if (f->rc == 0) f->rc = error_set(f->error, LOOM_E_CORRUPT, "invalid RDB data: %s", reason);
 }
 
-/* Lets go of what has been read. */
-static void sum_up(struct rdb_file *f)
+/* consume_raw() adds the buffered bytes to the checksum, and discards them. */
+static void consume_raw(struct rdb_file *f)
 {
     if (f->raw.used > 0) f->crc = rdb_crc64(f->crc, f->raw.at, f->raw.used);
     f->raw.used = 0;
 }
 
-/* Up to PIECE_BYTES lie together at the end of raw afterwards. */
+/* pass_bytes() reads bytes into raw. If there are at most CHUNK_BYTES, they are contiguous at the
+ * end of raw afterwards. */
 static void pass_bytes(struct rdb_file *f, uint64_t bytes)
 {
     while (f->rc == 0 && bytes > 0) {
-        uint64_t n = bytes < PIECE_BYTES ? bytes : PIECE_BYTES;
+        uint64_t n = bytes < CHUNK_BYTES ? bytes : CHUNK_BYTES;
 
         if (f->raw.used + n + RDB_TAIL_BYTES > STORE_VALUE_MAX) f->oversized = true;
-        if (f->oversized) sum_up(f);
+        if (f->oversized) consume_raw(f);
         f->rc = input_take(f->input, n, &f->raw, f->error);
         bytes -= n;
     }
@@ -87,11 +89,12 @@ static struct string_head read_string_head(struct rdb_file *f)
     return head;
 }
 
-/* The next string into text; of one that is longer than a key may be, the beginning or nothing. */
+/* read_text() reads the next string into text. If the string is longer than a key may be, text
+ * holds a prefix or nothing. */
 static void read_text(struct rdb_file *f)
 {
     struct string_head head = read_string_head(f);
-    uint64_t n = head.stored_bytes < PIECE_BYTES ? head.stored_bytes : PIECE_BYTES;
+    uint64_t n = head.stored_bytes < CHUNK_BYTES ? head.stored_bytes : CHUNK_BYTES;
 
     f->text.used = 0;
     f->text_cut = head.bytes > STORE_KEY_MAX || n < head.stored_bytes;
@@ -109,11 +112,11 @@ static void read_text(struct rdb_file *f)
 
     if (head.form == STRING_PLAIN) {
         text_add_bytes(&f->text, stored.at, stored.bytes);
-    } else if (head.bytes <= PIECE_BYTES && n == head.stored_bytes) {
+    } else if (head.bytes <= CHUNK_BYTES && n == head.stored_bytes) {
         char *to = text_extend(&f->text, head.bytes);
 
         if (to != NULL && lzf_unpack(stored, to, head.bytes) != 0)
-            note_damage(f, "a name cannot be unpacked");
+            note_damage(f, "cannot decompress a key");
     }
     pass_bytes(f, head.stored_bytes - n);
 }
@@ -136,7 +139,8 @@ static void pass_score_text(struct rdb_file *f)
 {
     unsigned bytes = read_byte(f);
 
-    if (bytes < 253) pass_bytes(f, bytes); /* the others are NaN and the infinities */
+    /* The values from 253 up encode NaN and the infinities. */
+    if (bytes < 253) pass_bytes(f, bytes);
 }
 
 static const char *closing_bracket(const char *open)
@@ -147,10 +151,11 @@ static const char *closing_bracket(const char *open)
     }
 }
 
-/* A shape has a letter for each part:
- *   s a string    l a length    1, 4, 8 so many bytes    i a stream's ID    d a score as text
- *   m a module's data    ( ) a count, and so many times what is within
- * Returns at the end of the shape or of its brackets; only the shapes' own depth recurses. */
+/* pass_shape() skips a value whose layout is given by shape, which has one character for each part:
+ *   s a string    l a length    1, 4, 8 that many bytes    i a stream ID    d a score as text
+ *   m module data    ( ) a count, followed by that many repetitions of the enclosed parts
+ * It returns at the end of the shape or at a closing bracket. The depth of the recursion depends
+ * only on the shape, not on the input. */
 static void pass_shape(struct rdb_file *f, const char *shape)
 {
     for (; *shape != '\0' && *shape != ')' && f->rc == 0; shape++) {
@@ -174,7 +179,8 @@ static void pass_array(struct rdb_file *f)
     enum { STRING, INTEGER, DOUBLE, SHORT_STRING };
     uint64_t n = read_length(f);
 
-    if (read_length(f) != 0) read_length(f); /* where the next insertion goes, if that is set */
+    /* The next insertion index follows, if one is set. */
+    if (read_length(f) != 0) read_length(f);
     for (; n > 0 && f->rc == 0; n--) {
         read_length(f);
         uint64_t tag = read_length(f);
@@ -185,7 +191,8 @@ static void pass_array(struct rdb_file *f)
     }
 }
 
-/* Nodes; length and IDs; groups, with their pending entries and consumers. */
+/* A stream has its nodes, its length and IDs, and its groups with their pending entries and
+ * consumers. */
 #define STREAM_3 "(ss)llllllll(slll(i8l)(s88(i))"
 #define STREAM_PRODUCERS "ll(s(sll))ll"
 
@@ -196,7 +203,7 @@ static const char *const shapes[] = {
     [3] = "(sd)",                            /* sorted set */
     [4] = "(ss)",                            /* hash */
     [5] = "(s8)",                            /* sorted set */
-    [TYPE_MODULE] = "lm",                    /* its ID first */
+    [TYPE_MODULE] = "lm",                    /* module value, starting with its ID */
     [9] = "s",                               /* hash, zipmap */
     [10] = "s",                              /* list, ziplist */
     [11] = "s",                              /* set, intset */
@@ -210,15 +217,16 @@ static const char *const shapes[] = {
     [19] = "(ss)llllllll(slll(i8l)(s8(i)))", /* stream of 7.0 */
     [20] = "s",                              /* set, listpack */
     [21] = STREAM_3 ")",                     /* stream of 7.2 */
-    [TYPE_HASH_EXPIRING] = "(lss)",          /* Redis' draft; Valkey's is another */
-    [TYPE_HASH_DRAFT] = "s",                 /* the same, listpack */
+    [TYPE_HASH_EXPIRING] = "(lss)",          /* Redis 7.4 release candidates only */
+    [TYPE_HASH_DRAFT] = "s",                 /* the same, as a listpack */
     [24] = "8(lss)",                         /* hash with expiring fields */
-    [25] = "8s",                             /* the same, listpack */
+    [25] = "8s",                             /* the same, as a listpack */
     [26] = STREAM_3 ")" STREAM_PRODUCERS,    /* stream of 8.6 */
     [27] = STREAM_3 "(i))" STREAM_PRODUCERS, /* stream of 8.8 */
 };
 
-/* Returns what is foreign about the type, or NULL. */
+/* pass_value() skips a value. It returns a description if LoomCache does not support the type, and
+ * otherwise NULL. */
 static const char *pass_value(struct rdb_file *f, unsigned type)
 {
     const char *shape = type < sizeof shapes / sizeof *shapes ? shapes[type] : NULL;
@@ -232,7 +240,7 @@ static const char *pass_value(struct rdb_file *f, unsigned type)
     if (shape != NULL) pass_shape(f, shape);
     else if (f->rc == 0)
         f->rc = error_set(f->error, LOOM_E_UNSUPPORTED,
-                          "type %u is unknown, so the end of its value cannot be found", type);
+                          "unknown RDB value type %u: the rest of the file cannot be parsed", type);
     if (!valkey && (type == TYPE_HASH_EXPIRING || type == TYPE_HASH_DRAFT))
         return "a hash in the format of a release candidate of Redis 7.4";
     return type == TYPE_MODULE ? "a value of a module" : NULL;
@@ -240,12 +248,13 @@ static const char *pass_value(struct rdb_file *f, unsigned type)
 
 /* ---- records --------------------------------------------------------------------------------- */
 
-/* The type takes the place of the key's last byte, so the value becomes a payload where it lies. */
+/* The type overwrites the key's last byte, so that the value becomes a RESTORE payload without
+ * being copied. */
 static void seal_payload(struct rdb_file *f, unsigned type, size_t value_at, struct rdb_record *ret)
 {
     size_t bytes = f->raw.used - value_at + 1;
 
-    sum_up(f);
+    consume_raw(f);
     if (text_extend(&f->raw, value_at - 1 + bytes + RDB_TAIL_BYTES) == NULL) return;
     char *at = f->raw.at + value_at - 1;
 
@@ -261,11 +270,11 @@ static void read_key(struct rdb_file *f, unsigned type, struct rdb_record *ret)
     size_t value_at = f->raw.used;
 
     ret->key = text_bytes(&f->text);
-    ret->what = pass_value(f, type);
-    if (f->oversized) ret->what = "a value that is too large";
-    if (f->text_cut) ret->what = "a key of more than 65535 bytes";
-    if (f->db >= RDB_FILE_DATABASES) ret->what = "a database above 15";
-    if (f->rc == 0 && ret->what == NULL) seal_payload(f, type, value_at, ret);
+    ret->unsupported = pass_value(f, type);
+    if (f->oversized) ret->unsupported = "a value that is too large";
+    if (f->text_cut) ret->unsupported = "a key of more than 65535 bytes";
+    if (f->db >= RDB_FILE_DATABASES) ret->unsupported = "a database above 15";
+    if (f->rc == 0 && ret->unsupported == NULL) seal_payload(f, type, value_at, ret);
 }
 
 static void read_aux(struct rdb_file *f)
@@ -281,13 +290,13 @@ static void read_aux(struct rdb_file *f)
 
 static void read_end(struct rdb_file *f)
 {
-    sum_up(f);
-    uint64_t said = f->version >= FIRST_CHECKSUMMED_VERSION ? read_little_endian(f, 8) : 0;
+    consume_raw(f);
+    uint64_t stored_crc = f->version >= FIRST_CHECKSUMMED_VERSION ? read_little_endian(f, 8) : 0;
 
-    if (said != 0 && said != f->crc) note_damage(f, "the checksum is wrong");
+    if (stored_crc != 0 && stored_crc != f->crc) note_damage(f, "the checksum is wrong");
 }
 
-/* 0 stands for never, and what is before 1970 has expired like all that is past. */
+/* An expiry of 0 means none, so a time before 1970 becomes 1, which has also passed. */
 static int64_t expiry_of(int64_t unix_ms) { return unix_ms > 0 ? unix_ms : 1; }
 
 static void read_opcode(struct rdb_file *f, unsigned opcode, struct rdb_record *ret)
@@ -295,18 +304,18 @@ static void read_opcode(struct rdb_file *f, unsigned opcode, struct rdb_record *
     switch (opcode) {
     case RDB_OPCODE_KEY_META:
         pass_shape(f, f->version >= RDB_FILE_VALKEY ? "s(ll)" : "(4m)");
-        ret->what = f->version >= RDB_FILE_VALKEY ? "a migration of slots that is under way"
-                                                  : "a module's notes on the next key";
+        ret->unsupported = f->version >= RDB_FILE_VALKEY ? "a slot migration in progress"
+                                                         : "module metadata for the next key";
         break;
     case RDB_OPCODE_SLOT_INFO: pass_shape(f, "lll"); break;
     case RDB_OPCODE_FUNCTION:
         pass_shape(f, "s");
-        if (f->oversized) ret->what = "a library that is too large";
+        if (f->oversized) ret->unsupported = "a library that is too large";
         else if (f->rc == 0) seal_payload(f, opcode, 1, ret);
         break;
     case RDB_OPCODE_MODULE_AUX:
         pass_shape(f, "lm");
-        ret->what = "a module's own data";
+        ret->unsupported = "auxiliary data of a module";
         break;
     case RDB_OPCODE_IDLE: pass_shape(f, "l"); break;
     case RDB_OPCODE_FREQUENCY: pass_shape(f, "1"); break;
@@ -322,18 +331,18 @@ static void read_opcode(struct rdb_file *f, unsigned opcode, struct rdb_record *
     case RDB_OPCODE_END: read_end(f); break;
     default:
         f->rc = error_set(f->error, LOOM_E_UNSUPPORTED,
-                          "functions in the format of a release candidate of Redis 7.0");
+                          "unsupported function format of a Redis 7.0 release candidate");
     }
 }
 
 int rdb_file_next(struct rdb_file *f, struct rdb_record *ret)
 {
-    char place[RDB_PLACE_BYTES];
+    char description[RDB_DESCRIPTION_BYTES];
     unsigned first;
 
     *ret = (struct rdb_record){.expires_ms = f->expires_ms};
     do {
-        sum_up(f);
+        consume_raw(f);
         f->oversized = false;
         ret->offset = f->input->offset - f->origin;
         ret->db = f->db;
@@ -342,12 +351,13 @@ int rdb_file_next(struct rdb_file *f, struct rdb_record *ret)
         else read_key(f, first, ret);
         if (f->rc == 0 && (f->raw.failed || f->text.failed))
             f->rc = error_set(f->error, LOOM_E_NOMEM, "out of memory");
-    } while (f->rc == 0 && ret->key.at == NULL && ret->what == NULL && first != RDB_OPCODE_END &&
-             first != RDB_OPCODE_FUNCTION);
-    if (f->rc != 0) return error_wrap(f->error, "%s", rdb_record_place(ret, place));
-    f->expires_ms = ret->key.at == NULL ? ret->expires_ms : 0; /* its key is still to come */
+    } while (f->rc == 0 && ret->key.at == NULL && ret->unsupported == NULL &&
+             first != RDB_OPCODE_END && first != RDB_OPCODE_FUNCTION);
+    if (f->rc != 0) return error_wrap(f->error, "%s", rdb_record_describe(ret, description));
+    /* An expiry applies to the next key. */
+    f->expires_ms = ret->key.at == NULL ? ret->expires_ms : 0;
     if (first == RDB_OPCODE_END) ret->kind = RDB_RECORD_END;
-    else if (ret->what != NULL) ret->kind = RDB_RECORD_FOREIGN;
+    else if (ret->unsupported != NULL) ret->kind = RDB_RECORD_UNSUPPORTED;
     else ret->kind = first == RDB_OPCODE_FUNCTION ? RDB_RECORD_LIBRARY : RDB_RECORD_KEY;
     return 0;
 }
@@ -355,20 +365,23 @@ int rdb_file_next(struct rdb_file *f, struct rdb_record *ret)
 int rdb_file_open(struct rdb_file *f, struct input *input, struct error *error)
 {
     *f = (struct rdb_file){.input = input, .error = error, .origin = input->offset};
-    pass_bytes(f, RDB_FILE_HEAD_BYTES);
+    pass_bytes(f, RDB_FILE_HEADER_BYTES);
     if (f->rc != 0) return error_wrap(error, "offset 0");
     bool valkey = memcmp(f->raw.at, "VALKEY", 6) == 0;
     bool known = valkey || memcmp(f->raw.at, "REDIS", 5) == 0;
 
-    for (size_t i = valkey ? 6 : 5; known && i < RDB_FILE_HEAD_BYTES; i++) {
+    for (size_t i = valkey ? 6 : 5; known && i < RDB_FILE_HEADER_BYTES; i++) {
         known = f->raw.at[i] >= '0' && f->raw.at[i] <= '9';
         f->version = f->version * 10 + (unsigned)(f->raw.at[i] - '0');
     }
-    if (!known) return error_set(error, LOOM_E_CORRUPT, "offset 0: it is no RDB file");
+    if (!known)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "invalid header at offset 0: the file is not an RDB file");
     if (valkey ? f->version != RDB_FILE_VALKEY : f->version == 0 || f->version > REDIS_VERSION_MAX)
-        return error_set(error, LOOM_E_UNSUPPORTED,
-                         "offset 0: it is of version %u; known are Redis' 1 to %d and Valkey's %d",
-                         f->version, REDIS_VERSION_MAX, RDB_FILE_VALKEY);
+        return error_set(
+            error, LOOM_E_UNSUPPORTED,
+            "unsupported RDB version %u at offset 0: expected 1 to %d (Redis) or %d (Valkey)",
+            f->version, REDIS_VERSION_MAX, RDB_FILE_VALKEY);
     return 0;
 }
 
@@ -378,11 +391,12 @@ void rdb_file_close(struct rdb_file *f)
     text_free(&f->text);
 }
 
-char *rdb_record_place(const struct rdb_record *record, char at[RDB_PLACE_BYTES])
+char *rdb_record_describe(const struct rdb_record *record, char at[RDB_DESCRIPTION_BYTES])
 {
-    if (record->key.at == NULL) snprintf(at, RDB_PLACE_BYTES, "offset %" PRIu64, record->offset);
+    if (record->key.at == NULL)
+        snprintf(at, RDB_DESCRIPTION_BYTES, "offset %" PRIu64, record->offset);
     else
-        snprintf(at, RDB_PLACE_BYTES, "offset %" PRIu64 ", database %" PRIu64 ", key \"%s\"",
+        snprintf(at, RDB_DESCRIPTION_BYTES, "offset %" PRIu64 ", database %" PRIu64 ", key \"%s\"",
                  record->offset, record->db, PLAIN(80, record->key));
     return at;
 }

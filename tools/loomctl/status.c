@@ -1,4 +1,4 @@
-/* status.c - made from INFO and two keys of CONFIG GET, in one round trip each. */
+/* This file implements `loomctl status` and `loomctl watch`, using one INFO and one CONFIG GET. */
 #include "tools/loomctl/commands.h"
 
 #include <inttypes.h>
@@ -13,16 +13,16 @@
 #define WATCH_MAX_S 86400
 
 struct status {
-    struct slice node, version, policy; /* borrowed from the replies */
-    struct slice sync, refusal;         /* the same; sync is empty: nothing is kept on disk */
-    struct slice loaded;                /* per cent; empty: the data are there */
+    struct slice node, version, policy; /* All slices are borrowed from the replies. */
+    struct slice sync, refusal;         /* sync is empty if the node has no persistence. */
+    struct slice loaded; /* Loading progress in percent, or empty once loading has finished. */
     uint64_t uptime_s, items, used_bytes, limit_bytes, rss_bytes, hits, misses, ops_per_s, clients,
         max_clients, evictions, expired, recovery_ms;
     bool snapshot_failed;
     redisReply *info, *config;
 };
 
-/* --- reading it ------------------------------------------------------------------------------- */
+/* ---- reading --------------------------------------------------------------------------------- */
 
 static uint64_t number(struct slice info, const char *name)
 {
@@ -31,7 +31,7 @@ static uint64_t number(struct slice info, const char *name)
     return bytes_to_u64(link_info_field(info, name), &value) ? value : 0;
 }
 
-/* The sum over "dbN:keys=5,expires=0,..." */
+/* items_of() sums the key counts in the lines "dbN:keys=5,expires=0,...". */
 static uint64_t items_of(struct slice info)
 {
     uint64_t sum = 0, n;
@@ -45,7 +45,7 @@ static uint64_t items_of(struct slice info)
     return sum;
 }
 
-/* The two replies are the caller's, also after a failure. */
+/* status_read() queries the node. The caller frees the two replies, even after a failure. */
 static int status_read(struct link *link, struct status *s, struct error *error)
 {
     struct slice info;
@@ -58,7 +58,8 @@ static int status_read(struct link *link, struct status *s, struct error *error)
     info = bulk_of(s->info);
     if (s->info->type != REDIS_REPLY_STRING || s->config->type != REDIS_REPLY_ARRAY ||
         link_info_field(info, "loomcache_version").bytes == 0)
-        return error_set(error, LOOM_E_INVALID, "%s: what answers is not a LoomCache node",
+        return error_set(error, LOOM_E_INVALID,
+                         "unexpected reply from %s: the server is not a LoomCache node",
                          link->where);
     s->node = link_text(s->config, "node.id");
     s->policy = link_text(s->config, "eviction.policy");
@@ -83,7 +84,7 @@ static int status_read(struct link *link, struct status *s, struct error *error)
     return 0;
 }
 
-/* --- showing it ------------------------------------------------------------------------------- */
+/* ---- printing -------------------------------------------------------------------------------- */
 
 static void print_status_json(const struct status *s)
 {
@@ -144,15 +145,15 @@ static void print_memory(const struct status *s)
 static void print_disk(const struct status *s)
 {
     if (s->sync.bytes == 0) {
-        puts("disk         nothing is kept there (server.persistence_enabled = false)");
+        puts("disk         persistence is disabled (server.persistence_enabled = false)");
     } else if (s->loaded.bytes > 0) {
-        printf("disk         the data are being read from it: %s %%\n", PLAIN(512, s->loaded));
+        printf("disk         loading data: %s %%\n", PLAIN(512, s->loaded));
     } else {
-        printf("disk         sync %s; the last start took %.1f s%s\n", PLAIN(512, s->sync),
+        printf("disk         sync %s; recovery took %.1f s%s\n", PLAIN(512, s->sync),
                (double)s->recovery_ms / 1000,
                s->snapshot_failed ? "; THE LAST SNAPSHOT FAILED: see the node's log" : "");
         if (s->refusal.bytes > 0)
-            printf("             CHANGES ARE REFUSED: %s\n", PLAIN(512, s->refusal));
+            printf("             WRITES ARE REFUSED: %s\n", PLAIN(512, s->refusal));
     }
 }
 
@@ -164,7 +165,7 @@ static void print_status_text(const struct status *s)
     print_line("policy", s->policy);
     printf("items        %" PRIu64 "\n", s->items);
     print_memory(s);
-    if (s->hits + s->misses == 0) puts("hit ratio    - (nothing was asked for yet)");
+    if (s->hits + s->misses == 0) puts("hit ratio    - (no reads yet)");
     else
         printf("hit ratio    %.2f%%  (%" PRIu64 " hits, %" PRIu64 " misses)\n",
                100 * (double)s->hits / (double)(s->hits + s->misses), s->hits, s->misses);
@@ -186,7 +187,7 @@ int status_run(struct link *link, const struct ctl_args *args, struct error *err
     return rc;
 }
 
-/* --- again and again -------------------------------------------------------------------------- */
+/* ---- watch ----------------------------------------------------------------------------------- */
 
 int status_watch(struct link *link, const struct ctl_args *args, struct error *error)
 {
@@ -197,14 +198,15 @@ int status_watch(struct link *link, const struct ctl_args *args, struct error *e
     if (word != NULL &&
         (!bytes_to_u64(slice_of_text(word), &every_s) || every_s < 1 || every_s > WATCH_MAX_S))
         return error_set(error, LOOM_E_CONFIG,
-                         "watch: expected whole seconds from 1 to %d, not %.40s", WATCH_MAX_S,
-                         word);
+                         "invalid interval for watch: expected 1 to %d seconds, not %.40s",
+                         WATCH_MAX_S, word);
     for (uint32_t n = 1;; n++) {
         int rc;
         if (screen) fputs("\033[H\033[2J", stdout);
         rc = status_run(link, args, error);
         if (rc != 0) return rc;
-        if (fflush(stdout) != 0) return 0; /* the reader has gone, say head; main() knows */
+        /* The reader has closed the pipe. main() reports the error. */
+        if (fflush(stdout) != 0) return 0;
         if (args->count != 0 && n == args->count) return 0;
         sleep((unsigned)every_s);
         if (!screen && !args->json) putchar('\n');

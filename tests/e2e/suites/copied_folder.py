@@ -1,13 +1,13 @@
-"""A folder copied with tar while the node runs and is written to starts plainly somewhere else.
+"""This suite tests that a data directory copied with tar under write load starts normally on another node.
 
-What the copy holds must be a moment of the original's past (a prefix of its log), and one not older
-than the beginning of the copying.  Scribes write what makes a prefix visible:
+The copy must contain a past state of the original (a prefix of its WAL) that is not older than the start of the copy.
+Writer threads use four patterns that reveal any other state:
 
-chain    number after number, each after the reply to the one before it, over many keys in different
-         slots and several connections: there is a last one, and all those directly below it
-pairs    keys in different slots, written by one transaction or one MSET: always equal
-counter  increased, and only then written down elsewhere: never behind
-tokens   a new one is made before the old one is deleted: one or two of them, never none
+chain    Consecutive numbers are written, each after the reply to the previous one, to many keys in different
+         slots over several connections. The numbers directly below the highest one must all exist.
+pairs    One transaction or MSET writes keys in different slots. Their values must be equal.
+counter  A counter is incremented and then copied to another key. The counter must not be less than its copy.
+tokens   A new token is created before the old one is deleted. One or two tokens must exist.
 """
 import os
 import subprocess
@@ -24,7 +24,7 @@ N_COPIES, LONG_COPIES, N_CHAIN = 20, 200, 64
 
 
 def text(n):
-    """A value of some size that carries a number."""
+    """Returns a medium-sized value that encodes the number n."""
     return (b"%d " % n) * 40
 
 
@@ -36,7 +36,7 @@ def number(value):
 
 
 class Scribe(threading.Thread):
-    """Writes until it is told to stop; n is the last number of which every reply has come."""
+    """A Scribe writes numbered values until it is stopped. n is the last number that was fully acknowledged."""
 
     n_wires = 1
 
@@ -69,7 +69,7 @@ class Scribe(threading.Thread):
         raise NotImplementedError
 
     def last(self, values):
-        """The last number in {key: value}, all of which must belong to one prefix."""
+        """Returns the last number in {key: value}, and asserts that all values belong to one prefix of the WAL."""
         raise NotImplementedError
 
 
@@ -128,9 +128,9 @@ class Tokens(Scribe):
 
 
 def copy(durable, to):
-    """tar of the folder as it is, unpacked elsewhere."""
+    """Archives the live data directory with tar and unpacks it at `to`."""
     archive = to.with_suffix(".tar.gz")
-    # 1: a file changed or went away meanwhile, which is what this is about
+    # tar exits with 1 if a file changed or was removed during the copy, which is expected here.
     done = subprocess.run(["tar", "-I", "gzip -1", "-cf", archive, "-C", durable.folder, "."], capture_output=True,
                           text=True, timeout=60, check=False)
     assert done.returncode in (0, 1), done.stderr
@@ -199,7 +199,7 @@ def test_tar_long(scene):
 
 
 def test_no_prefix_is_noticed(scene):
-    """The scribes' rules can fail: they are shown what no prefix of a log can hold."""
+    """The checks of the writer threads must reject states that no prefix of a WAL can produce."""
     del scene
     good = {Chain: {b"chain:%d" % (i % N_CHAIN): text(i) for i in range(37, 101)},
             Pairs: {b"pair:%d:%s" % (i % 5, x): text(i) for i in range(6, 11) for x in (b"a", b"b")},

@@ -1,4 +1,5 @@
-"""hardening.py - what the program, the process and its files do so that a fault elsewhere does little harm."""
+"""This suite tests the hardening of the executable, the process and its files, which limits the damage of other bugs.
+"""
 import json
 import os
 import re
@@ -17,7 +18,7 @@ from kit.wire import Wire
 from suites.loomctl import ctl
 from suites.plugins_wrong import fixture
 
-STRANGER = 54321  # a user and a group that are nobody's
+STRANGER = 54321  # No user or group has this id.
 
 
 def refusal(scene, code=2, **options):
@@ -70,19 +71,19 @@ def test_secrets_come_from_files(scene):
         with node.wire() as wire:
             assert wire.ask("PING").startswith("NOAUTH") and wire.ask("AUTH", "hush-1") == "OK"
             assert wire.ask("CONFIG", "SET", "server.requirepass_file", "/etc/hostname").startswith("ERR")
-            for text, words in (("hush-2", "requirepass = *** is applied"), ("", "it is empty; nothing was changed")):
+            for text, words in (("hush-2", "requirepass = *** was applied"), ("", "the file is empty. Nothing was changed")):
                 password.write_text(text)
                 node.process.send_signal(signal.SIGHUP)
                 node.wait_log(words)
                 assert wire.ask("AUTH", "hush-2") == "OK"
-        assert "hush" not in node.log() and "not known" not in node.log()
+        assert "hush" not in node.log() and "unknown environment variable" not in node.log()
         node.stop()
-    for text, words in (("hush\nhush\n", "one line of text"), ("hush" * 200, "= ***"), ("\n", "it is empty")):
+    for text, words in (("hush\nhush\n", "one line of text"), ("hush" * 200, "= ***"), ("\n", "the file is empty")):
         password.write_text(text)
         assert words in (log := refusal(scene, cluster__secret_file=password)) and "hush" not in log, log
     assert "No such file" in refusal(scene, server__requirepass_file="absent")
     assert "unknown key" in refusal(scene, server__bind_file=password)
-    password.write_text("!hush")  # which the plugin refuses: so it has got it
+    password.write_text("!hush")  # The plugin refuses this value, which proves that it was read.
     plugin = {"plugins__load": fixture("wrong"), "eviction__policy": "wrong", "eviction_DOT_wrong__how": "nothing"}
     for how in ({"eviction_DOT_wrong__secret_file": password},
                 {"env": {"LOOMCACHE_EVICTION_WRONG_SECRET_FILE": str(password)}}):
@@ -95,10 +96,10 @@ def test_a_plugin_that_others_could_change_is_refused(scene):
     file = folder / "toy.so"
     shutil.copy(fixture("toy"), file)
     (link := scene.folder / "link.so").symlink_to(file)
-    cases = [(file, 0o757, -1, -1, "others may write"), (folder, 0o777, -1, -1, "others may write")]
+    cases = [(file, 0o757, -1, -1, "other users can write"), (folder, 0o777, -1, -1, "other users can write")]
     if os.geteuid() == 0:
         cases += [(file, 0o755, STRANGER, -1, "belongs to user"), (folder, 0o755, STRANGER, -1, "belongs to user"),
-                  (file, 0o775, -1, STRANGER, "others may write")]
+                  (file, 0o775, -1, STRANGER, "other users can write")]
     for path, mode, user, group, words in cases:
         os.chown(path, user, group)
         path.chmod(mode)
@@ -123,9 +124,10 @@ def test_the_admin_socket(scene):
     with node.wire() as wire:
         assert wire.ask("AUTH", "secret") == "OK" and wire.ask("SET", "k", "v") == "OK"
         for words in (["CONFIG", "GET", "*"], ["SHUTDOWN"], ["DEBUG", "SLEEP", 0], ["MONITOR"]):
-            assert "server.admin_socket only" in wire.ask(*words), words
+            assert "allowed only on server.admin_socket" in wire.ask(*words), words
         ctl(node, "-h", path, "ping", code=1)
-        ctl(node, "-h", path, "-a", "secret", "config", "set", "timeout", 99)  # though the node is full
+        # This works although the node has reached its client limit.
+        ctl(node, "-h", path, "-a", "secret", "config", "set", "timeout", 99)
         assert f"unix/uid={os.geteuid()}/pid=" in node.log()
     with socket.socket(socket.AF_UNIX) as local:
         local.connect(str(path))
@@ -135,7 +137,7 @@ def test_the_admin_socket(scene):
     assert not path.exists()
     path.write_text("mine")
     assert "Address already in use" in refusal(scene, 1, **options) and path.read_text() == "mine"
-    assert "needs [server] admin_socket" in refusal(scene, server__admin_socket_only="true")
+    assert "requires a path in [server] admin_socket" in refusal(scene, server__admin_socket_only="true")
 
 
 def test_a_stranger_has_its_time(scene):
@@ -155,7 +157,7 @@ def test_a_stranger_has_its_time(scene):
 
 
 def test_a_stranger_cannot_have_one_node_answer_for_another(scene):
-    """It connects to two nodes that have not met, and hands each what the other says."""
+    """An attacker connects to two nodes that have never met and relays their handshakes. This must fail."""
     apart = [Cluster(scene, 1, scene.folder / name, cluster__secret="hush", node__id=name) for name in "ab"]
     for cluster in apart:
         cluster.folder.mkdir()
@@ -167,7 +169,7 @@ def test_a_stranger_cannot_have_one_node_answer_for_another(scene):
             heard[sock] = heard.get(sock, b"") + data
             other[sock].sendall(data)
             assert len(heard[sock]) <= 8 + int.from_bytes(heard[sock][:4], "little"), "more than a hello"
-    assert len(heard) == 2 and not any("is there" in node.log() for node in nodes)
+    assert len(heard) == 2 and not any("peer connected" in node.log() for node in nodes)
 
 
 def test_an_open_address_is_refused(scene):

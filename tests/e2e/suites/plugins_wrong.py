@@ -1,4 +1,4 @@
-"""Plugins that misbehave are named, by the node and by loomcache-check; tests/abi/fixtures/wrong.c has them."""
+"""This suite tests that the node and loomcache-check identify misbehaving plugins (tests/abi/fixtures/wrong.c)."""
 import contextlib
 import re
 import signal
@@ -55,7 +55,7 @@ def test_an_endless_loop_fails_the_probes_and_ends_the_node(scene):
         until(lambda: node.http("/livez")[0] == 503, "/livez to fail", limit_s=60)
         status, body = node.http("/readyz")
         assert status == 503 and "evict() of eviction policy wrong" in body, body
-        assert node.ended(120) == 4 and "the node ends (plugins.watchdog)" in node.log()
+        assert node.ended(120) == 4 and "plugin call exceeded plugins.watchdog" in node.log()
 
 
 def test_slow_calls_are_counted_and_named(scene):
@@ -66,14 +66,15 @@ def test_slow_calls_are_counted_and_named(scene):
         return node.metrics().get(f'loomcache_plugin_slow_total{{kind="{kind}",plugin="{name}"}}')
 
     with node.wire() as wire:
-        wire.send(command("WRONG.BRISK", "k") * 500)  # a long turn of the loop, but of short calls
+        wire.send(command("WRONG.BRISK", "k") * 500)  # This is one long event-loop iteration of short calls.
         assert {wire.reply() for _ in range(500)} == {"OK"}
-        n_stolen = n_slow("command", "slow")  # a virtual machine takes stolen time for its own
+        n_stolen = n_slow("command", "slow")  # A virtual machine counts steal time as CPU time.
         assert n_stolen <= 2
         assert all(wire.ask("WRONG.SLOW", "k") == "OK" for _ in range(3)) and n_slow("command", "slow") == n_stolen + 3
         assert set(fill(wire, 14)) == {"OK"}
         n_evictions = n_slow("eviction", "wrong")
-        assert 3 <= n_evictions <= 5, n_evictions  # of four: on a busy machine the timer is late, or time is stolen
+        # Four are expected, but timers can be late and time can be stolen on a busy machine.
+        assert 3 <= n_evictions <= 5, n_evictions
         assert wire.ask("CONFIG", "SET", "exporter.plugins", "prometheus, slow") == "OK"
         node.wait_log("a callback of exporter slow (dawdling.so+0x")
         assert n_slow("exporter", "slow") == 1
@@ -84,7 +85,7 @@ def test_slow_calls_are_counted_and_named(scene):
         about = wire.ask("PLUGIN", "INFO", "eviction.wrong")
         assert about[about.index(b"slow-calls") + 1] == n_evictions and n_slow("command", "rude") == 0
     log = node.log()
-    assert "evict() of eviction policy wrong (wrong.so+0x" in log and "longer than plugins.slow" in log, log
+    assert "evict() of eviction policy wrong (wrong.so+0x" in log and "CPU time limit plugins.slow" in log, log
     assert n_stolen or "wrong.slow() of command plugin slow (wrong.so+0x" in log, log
     assert log.count("of command plugin slow") == 1, "once a minute"
 
@@ -96,7 +97,7 @@ def test_nonsense_and_nothing_do_not_stop_the_node(scene):
             assert set(fill(wire, 300)) == {"OK"} and wire.ask("DBSIZE") == 10
             faults = node.metrics()['loomcache_plugin_faults_total{kind="eviction",plugin="wrong"}']
             assert faults == (100 if how == "nonsense" else 0)
-            assert ("it is not asked any more" in node.log()) == (how == "nonsense")
+            assert ("eviction policy disabled" in node.log()) == (how == "nonsense")
             assert wire.ask("PLUGIN", "SWAP", "eviction", "lru") == "OK" and set(fill(wire, 30)) == {"OK"}
 
 
@@ -106,34 +107,34 @@ def test_a_leak_is_named(scene):
     node = wrong_node(scene, "leak")
     with node.wire() as wire:
         assert wire.ask("PLUGIN", "SWAP", "eviction", "lru") == "OK"
-        until(lambda: re.search(r"eviction.wrong kept \d+ bytes after fini", node.log()), "the leak to be named")
+        until(lambda: re.search(r"eviction.wrong failed to free \d+ bytes", node.log()), "the leak to be named")
     node = scene.node(plugins__load=fixture("stack_leaky"), plugins__commands="stack")
     with node.wire() as wire:
         assert wire.ask("STACK.PUSH", "s", 7) == 7 and wire.ask("DEL", "s") == 1
-        node.wait_log("a value of the type stack has left")
+        node.wait_log("a value of type stack failed to free")
 
 
 def test_a_refused_newcomer_serves_its_transaction(scene):
     with wrong_node(scene, "refuse").wire() as wire:
         assert set(fill(wire, 50)) == {"OK"} and wire.ask("EXISTS", *range(10)) == wire.ask("DBSIZE") == 10
         assert wire.ask("INCR", "new") == 1 and wire.ask("GET", "new") is None
-        assert wire.ask("CONFIG", "SET", "eviction.wrong.how", "nothing") == "OK"  # a live option
+        assert wire.ask("CONFIG", "SET", "eviction.wrong.how", "nothing") == "OK"  # This option can change at run time.
         assert wire.ask("INCR", "new") == 1 and wire.ask("GET", "new") == b"1"
 
 
 def test_a_swap_to_what_fails_its_trial_leaves_the_old_one(scene):
     without_sanitizer()
     node = scene.node(plugins__load=fixture("wrong"), storage__max_items=100)
-    with node.wire(limit_s=120) as wire:  # the one that loops is given processor time, not the clock's
+    with node.wire(limit_s=120) as wire:  # The limit for a looping plugin is in CPU time, not wall-clock time.
         fill(wire, 100)
         for how, why in (("crash", "SIGSEGV; on the stack: evict()"), ("loop", "does not end"),
                          ("nonsense", "not its own"),
                          ("leak", "bytes after fini()")):
             assert why in (said := wire.ask("PLUGIN", "SWAP", "eviction", "wrong", "how", how)), said
-        assert "how is not set" in wire.ask("CONFIG", "SET", "eviction.policy", "wrong")
+        assert "missing required setting [eviction.wrong] how" in wire.ask("CONFIG", "SET", "eviction.policy", "wrong")
         assert wire.ask("CONFIG", "GET", "eviction.policy")[1] == b"wtinylfu" and set(fill(wire, 200)) == {"OK"}
         assert "SIGSEGV; on the stack: init() of exporter" in wire.ask("PLUGIN", "SWAP", "exporter", "dying")
-        assert wire.ask("PLUGIN", "SWAP", "exporter", "wrong") == "OK"  # only its init() refuses
+        assert wire.ask("PLUGIN", "SWAP", "exporter", "wrong") == "OK"  # Only its init() fails.
         until(lambda: wire.ask("CONFIG", "GET", "exporter.plugins")[1] == b"prometheus", "the swap to be taken back")
         assert "it does not like it here" in node.log() and node.metrics()
 
@@ -144,7 +145,7 @@ def test_check_config_names_file_line_and_option_but_no_secret(scene):
                        "node.ini:7: [eviction.wrong] secret = ***: it must not begin"),
                       ("[eviction.wrong]\nhow = well\n",
                        "node.ini:4: [eviction.wrong] how = well: expected crash, abort"),
-                      ("commands = taken\n", "the row of get has the name of a command that is there already"),
+                      ("commands = taken\n", "invalid command 'get': another command with this name already exists"),
                       ("[discovery.static]\nnodes = a=b=c\n", "node.ini:4: [discovery.static] nodes = a=b=c: ")):
         node = scene.bare("--check-config", scene.file("node.ini", start + text))
         assert node.ended() == 2 and why in node.log() and "hush" not in node.log(), node.log()
@@ -155,10 +156,10 @@ def test_check_config_names_file_line_and_option_but_no_secret(scene):
 def test_commands_that_break_the_rules_get_one_error(scene):
     with scene.node(plugins__load=fixture("wrong"), plugins__commands="rude").wire() as wire:
         assert wire.ask("SET", "k", "v") == "OK"
-        for name, why in (("twice", "more than one reply"), ("short", "unfinished"), ("sneak", "declares as read"),
-                          ("beyond", "does not declare"), ("after", "ERR first"),
-                          ("edit", "without LOOM_CMD_STRINGS"), ("stray", "does not have"),
-                          ("meddle", "while it built")):
+        for name, why in (("twice", "more than one reply"), ("short", "did not complete its reply"),
+                          ("sneak", "declares as read"), ("beyond", "does not declare"), ("after", "ERR first"),
+                          ("edit", "without LOOM_CMD_STRINGS"), ("stray", "out of range"),
+                          ("meddle", "inside the fill() callback")):
             assert why in wire.ask(f"WRONG.{name}", "k") and wire.ask("GET", "k") == b"v", name
 
 

@@ -1,4 +1,4 @@
-"""Plugins are swapped on a running node, options change, and Redis' names of policies mean what they do there."""
+"""This suite tests replacing plugins and changing their options at run time, and Redis' eviction policy names."""
 import subprocess
 
 from kit import where
@@ -38,7 +38,7 @@ def test_through_every_policy_under_writes(scene):
     assert len(names) >= 16
     with scene.node(storage__partitions=4).wire() as wire:
         fill(wire, range(5000))
-        for i, name in enumerate(names):  # without waiting: one follows the other
+        for i, name in enumerate(names):  # The swaps follow each other without a pause.
             assert wire.ask("CONFIG", "SET", "eviction.policy", name) == "OK"
             fill(wire, range(i * 100, i * 100 + 300), "EX", 1000)
         swap(wire, "s3fifo", "small_ratio", "0.2")
@@ -100,7 +100,7 @@ def test_refusals_change_nothing_and_the_file_follows(scene):
         for words, why in ((("eviction", "siev"), "did you mean sieve"), (("eviction", "lfu", "samples", 0),
                                                                           "expected"),
                            (("eviction", "../x"), "no name"), (("storage", "memory"), "cannot be swapped"),
-                           (("discovery", "dns"), "name is not set")):
+                           (("discovery", "dns"), "missing required setting [discovery.dns] name")):
             assert why in wire.ask("PLUGIN", "SWAP", *words), words
         assert "no name" in wire.ask("PLUGIN", "LOAD", "/lib/x.so")
         assert wire.ask("PLUGIN", "LOAD", "eviction_arc.so") == "OK"
@@ -139,12 +139,12 @@ def test_a_cluster_node_after_node(scene):
     with cluster.calm().nodes[0].wire() as wire:
         assert set(fill(wire, range(1000))) == {"OK"}
         first = as_map(wire.ask("LOOM.CLUSTER", "MEMBERS")[0])["port"]
-        for node in (node for node in cluster.nodes if node.port != first):  # these would take it
+        for node in (node for node in cluster.nodes if node.port != first):  # These nodes would accept the change.
             with node.wire() as other:
                 assert other.ask("CONFIG", "SET", "eviction.wrong.how", "nothing") == "OK"
         done = swap_all(cluster, "eviction", "wrong")
         assert done.returncode != 0 and "not its own" in done.stderr, done
-        assert not any("policy is wrong now" in node.log() for node in cluster.nodes)
+        assert not any("eviction policy changed: now wrong" in node.log() for node in cluster.nodes)
         done = swap_all(cluster, "exporter", "wrong")
         assert done.returncode != 0 and "has not started" in done.stderr, done
         assert sum("does not like it here" in node.log() for node in cluster.nodes) == 1

@@ -1,5 +1,6 @@
-"""TLS between nodes: who is let in, and how a running cluster gets there."""
+"""This suite tests TLS between nodes: which peers are accepted, and how a running cluster switches to TLS."""
 import contextlib
+import re
 import socket
 import ssl
 
@@ -12,13 +13,13 @@ from kit.wire import Refused
 
 
 def ask(node, *words):
-    """Again while a group has no leader."""
+    """Sends a command, and retries while a Raft group has no leader."""
     with node.wire() as wire:
         return until(lambda: [said for said in [wire.ask(*words)] if not isinstance(said, Refused)], words[0])[0]
 
 
 def has_met(node, name):
-    return f"'{name}' (" in node.log()
+    return f"peer connected: {name} (" in node.log()
 
 
 @lasting(120)
@@ -42,12 +43,12 @@ def test_only_an_enrolled_node_with_its_own_certificate_is_let_in(scene):
     knock("certificate has expired", ca.issue("node-3", days=-1))
     knock("certificate revoked", revoked)
     knock("self-signed certificate", Certificate(scene, "node-3"))
-    knock("is not for the name 'node-3'", ca.issue("app"))
-    knock("for a client only", ca.issue("node-3", uses=["client"]))
-    knock("it speaks none", ca.issue("node-3"), tls__peers="off")
-    knock("does not know cluster.secret", ca.issue("node-3"), cluster__secret="wrong")
-    for name, host, why in (("app", "app", "'app' is not enrolled"),
-                            ("extra-1", "*.example.com", "is not for the name 'extra-1'")):
+    knock("matches neither its node name 'node-3'", ca.issue("app"))
+    knock("valid only for clients", ca.issue("node-3", uses=["client"]))
+    knock("does not use TLS", ca.issue("node-3"), tls__peers="off")
+    knock("has a different cluster.secret", ca.issue("node-3"), cluster__secret="wrong")
+    for name, host, why in (("app", "app", "'app' is not authorized"),
+                            ("extra-1", "*.example.com", "matches neither its node name 'extra-1'")):
         knock(why, ca.issue("x", hosts=[host]), node__id=name, cluster__host=f"{name}.example.com",
               persistence__dir=scene.folder / name)
     assert sorted(cluster.status(0)["nodes"]) == ["node-1", "node-2"]
@@ -60,14 +61,15 @@ def test_only_an_enrolled_node_with_its_own_certificate_is_let_in(scene):
     until(lambda: has_met(first, "extra-2"), "a node of tls.peer_names to be let in")
     cluster.kill(2)
     replace(crl, ca.crl(second))
-    first.wait_log("is gone: TLS: certificate revoked")
+    until(lambda: re.search(r"peer connection lost: .*: TLS error: certificate revoked", first.log()),
+          "the connection to be closed")
     for i in 0, 1:
         cluster.kill(i)
 
 
 @lasting(120)
 def test_a_running_cluster_moves_to_tls(scene):
-    """As docs/tls.md says it, node by node, without a restart, while clients write."""
+    """The documented procedure enables TLS node by node, without a restart, while clients write."""
     ca = Authority(scene)
     cluster = Cluster(scene, cluster__groups=2, server__threads=1).start_all()
     with Clients(cluster, n=2) as clients:
@@ -91,7 +93,7 @@ def test_a_running_cluster_moves_to_tls(scene):
 
 
 def test_optional_links_with_a_node_that_has_none(scene):
-    """It is the one with TLS that dials: the other does not know it."""
+    """The node with TLS initiates the connection, because the other node does not have its address."""
     cluster = Cluster(scene, 2, cluster__expect=1, cluster__replicas=1, cluster__groups=1, server__threads=1)
     plain = cluster.start(0, discovery_DOT_static__nodes=f"node-1=localhost:{cluster.ports[0]}")
     cluster.ready()

@@ -1,10 +1,10 @@
-/* check_evidence.c - what the self-check has found.  A damaged value may be in the node's own
- * snapshot, so a quarantine outlasts a restart: in the file `divergence`, made when first needed.
+/* This file records the findings (the evidence) of the consistency check. A corrupt value may also
+ * be in the node's own snapshot, so a quarantine must survive a restart. The state is saved in the
+ * file `divergence`, which is created when it is first needed:
  *
  *   version 1
  *   quarantined GROUP INDEX      or: disputed GROUP INDEX
- *   evidence TEXT
- */
+ *   evidence TEXT */
 #include "plugins/wal/replica/check/check_private.h"
 
 #include <errno.h>
@@ -47,7 +47,7 @@ void evidence_add(struct check *check, const char *format, ...)
     va_end(args);
     for (char *at = line; *at != '\0'; at++)
         if (*at < ' ' || *at > '~') *at = '?';
-    if (check->state == CHECK_SOUND) LOG_INFO("check", "%s", line + time_bytes);
+    if (check->state == CHECK_CONSISTENT) LOG_INFO("check", "%s", line + time_bytes);
     else LOG_ERROR("check", "%s", line + time_bytes);
     evidence_keep(check->all, line);
     __atomic_store_n(&check->all->unsaved, true, __ATOMIC_RELEASE);
@@ -56,13 +56,13 @@ void evidence_add(struct check *check, const char *format, ...)
 bool check_evidence(struct cluster *c, uint32_t i, char ret[CHECK_EVIDENCE_BYTES])
 {
     struct checks *all = c->checks;
-    bool there;
+    bool exists;
 
     pthread_mutex_lock(&all->lock);
-    there = i < all->n_evidence;
-    if (there) memcpy(ret, all->evidence[i], CHECK_EVIDENCE_BYTES);
+    exists = i < all->n_evidence;
+    if (exists) memcpy(ret, all->evidence[i], CHECK_EVIDENCE_BYTES);
     pthread_mutex_unlock(&all->lock);
-    return there;
+    return exists;
 }
 
 /* ---- the file -------------------------------------------------------------------------------- */
@@ -76,7 +76,7 @@ static size_t evidence_print(struct checks *all, char *text)
         const struct check *check = &all->groups[i];
 
         stall_lock(&check->group->lock);
-        if (check->state != CHECK_SOUND)
+        if (check->state != CHECK_CONSISTENT)
             n += (size_t)snprintf(text + n, FILE_BYTES - n, "%s %u %" PRIu64 "\n",
                                   check->state == CHECK_DISPUTED ? "disputed" : "quarantined", i,
                                   check->differs_index);
@@ -100,7 +100,7 @@ void evidence_save(struct checks *all, uint64_t now_ms)
         rc = disk_replace(r->disk, r->dir, FILE_NAME, text, evidence_print(all, text), NULL);
     mem_free(MEM_OTHER, text);
     if (rc == 0) return;
-    LOG_WARN("check", "%s/" FILE_NAME ": cannot be written: %s", r->dir, strerror(-rc));
+    LOG_WARN("check", "cannot write %s/" FILE_NAME ": %s", r->dir, strerror(-rc));
     METRIC_SET(all->unsaved, true);
     all->save_ms = now_ms + SAVE_AGAIN_MS;
 }
@@ -122,7 +122,10 @@ static bool evidence_parse_line(struct checks *all, const char *line)
     else if (strcmp(word, "quarantined") == 0) all->groups[group].state = CHECK_QUARANTINED;
     else return false;
     all->groups[group].differs_index = index;
-    LOG_WARN("check", "group %u is still %s: loomctl cluster check", group, word);
+    LOG_WARN("check",
+             "consistency check failed before the restart: group %u is still %s. Run 'loomctl "
+             "cluster check' for details",
+             group, word);
     return true;
 }
 
@@ -135,8 +138,8 @@ static int evidence_parse(struct checks *all, const char *path, char *text, stru
                         : *line == '\0' || evidence_parse_line(all, line))
             continue;
         return error_set(error, LOOM_E_CORRUPT,
-                         "%s: line %u is not understood; remove the file, start the node and run "
-                         "loomctl cluster scrub",
+                         "cannot parse %s: line %u is invalid. Remove the file, start the node and "
+                         "run 'loomctl cluster scrub'",
                          path, number);
     }
     return 0;
@@ -152,7 +155,7 @@ int evidence_load(struct checks *all, struct error *error)
     snprintf(path, sizeof path, "%.4000s/" FILE_NAME, all->c->replica->dir);
     if (bytes >= 0) rc = evidence_parse(all, path, text, error);
     else if (bytes != -ENOENT)
-        rc = error_set(error, LOOM_E_IO, "%s: cannot be read: %s", path, strerror((int)-bytes));
+        rc = error_set(error, LOOM_E_IO, "cannot read %s: %s", path, strerror((int)-bytes));
     mem_free(MEM_OTHER, text);
     return rc;
 }

@@ -1,24 +1,26 @@
-/* hello.c - the first words on a connection between two nodes: who is there, may we talk, and which
- * of two connections stays.
+/* This file implements the handshake on a connection between two nodes. The handshake identifies
+ * the peer, checks that it is compatible, and decides which of two duplicate connections is kept.
  *
  *   LINK_HELLO  "LOOM" | u16 version | u16 oldest | u16 flags | u64 id | uuid[16] |
  *               cluster id[16] | u8 formed | u16 groups | u16 replicas | u16 peer port |
  *               u16 client port | u32 election_ms | u32 heartbeat_ms | nonce[16] | name | host |
- *               u8 n | n x u64 ids it is connected to | command plugins (agreement.c)
- *   version:    the newest it speaks, and the oldest: between two nodes it is the newest that both
- *               do, so that a cluster can be updated one node after the other.  What stands before
- *               flags never changes; what a later version adds comes behind the rest
- *   flags:      1 it has a secret, 2 it reads by leases, 4 its folder is empty, 8 it was removed
- *               from its cluster, and knows it
+ *               u8 n | n x u64 id of a connected peer | command plugins (agreement.c)
+ *   flags:      1 the node has a secret, 2 it uses lease reads, 4 its data directory is empty,
+ *               8 it has learned that it was removed from its cluster
  *
- * Where there is a secret, both sides then prove that they know it (a challenge and an answer,
- * after ISO 9798-4): the answer to a hello's nonce is HMAC-SHA-256 of the secret over who proves,
- * to whom, and that nonce.  Each nonce is good for one answer, so an answer that was overheard is
- * worth nothing.  Until then nothing else is believed, and nothing else is said.  Who has dialled
- * answers first (cluster_vet()), or a stranger could have one node answer another's nonce.  Without
- * TLS, what follows is neither encrypted nor authenticated: the secret keeps strangers out, not
- * who sits on the wire.
- */
+ * `version` and `oldest` are the newest and oldest protocol versions that the sender accepts. Two
+ * nodes use the newest version that both support, which allows rolling upgrades. The fields before
+ * `flags` never change, and later versions add fields only at the end.
+ *
+ * If cluster.secret is set, both sides then authenticate by challenge and response, following ISO
+ * 9798-4. The response, called the proof, is an HMAC-SHA-256 keyed with the secret over the
+ * sender's id, the receiver's id and the nonce of the receiver's hello. Each nonce is accepted
+ * once, so a captured proof cannot be replayed. No other message is sent or accepted before
+ * authentication. The node that opened the connection sends its proof first (cluster_validate_hello()).
+ * Otherwise an attacker could make one node answer the nonce of another.
+ *
+ * Without TLS, later messages are neither encrypted nor authenticated. The secret keeps out
+ * unauthorized nodes, but not an attacker on the network path. */
 #include "plugins/wal/replica/membership/membership.h"
 
 #include <inttypes.h>
@@ -30,41 +32,42 @@
 #define FLAG_SECRET 1u
 #define FLAG_LEASE 2u
 #define FLAG_EMPTY 4u
-#define FLAG_GONE 8u
+#define FLAG_REMOVED 8u
 #define PROOF_BYTES 32u
 #define PROOF_LABEL "loomcache peer 1"
-#define SETTLED_MS 3000u /* a connection so old is none of two that were begun at the same time */
+/* A connection of this age cannot be one of two that were opened simultaneously. */
+#define SETTLED_MS 3000u
 #define YOUNG_MS 1000u
 
 struct hello {
-    uint16_t version, flags; /* version: the one to speak */
+    uint16_t version, flags; /* `version` is the negotiated protocol version. */
     uint64_t id;
     uint8_t uuid[16], cluster_id[16], nonce[16];
     uint8_t bootstrap;
     uint16_t n_groups, replicas, peer_port, client_port;
     uint32_t election_ms, heartbeat_ms;
     char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
-    uint16_t protocol; /* that is in force in its cluster */
+    uint16_t protocol; /* Protocol version that is active in the sender's cluster. */
     struct peer_epochs epochs;
-    struct slice plugins; /* borrowed */
-    bool has_us;          /* it is connected to this node, it says */
+    struct slice plugins; /* The plugin list, borrowed from the payload. */
+    bool has_us; /* True if the sender reports that it is already connected to this node. */
 };
 
-/* ---- ours ------------------------------------------------------------------------------------ */
+/* ---- sending the hello ----------------------------------------------------------------------- */
 
 static void remember_nonce(struct cluster *c, const uint8_t nonce[16])
 {
     memcpy(c->nonces[c->next_nonce++ % (sizeof c->nonces / sizeof c->nonces[0])], nonce, 16);
 }
 
-size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_t room)
+size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_t capacity)
 {
     const struct cluster_settings *s = &c->settings;
     const struct replica *r = c->replica;
     uint32_t flags = (s->secret != NULL ? FLAG_SECRET : 0) | (s->lease ? FLAG_LEASE : 0) |
                      (METRIC_READ(c->pristine) ? FLAG_EMPTY : 0) |
-                     (cluster_is_removed(c) ? FLAG_GONE : 0);
-    struct pack p = pack_into(at, room);
+                     (cluster_is_removed(c) ? FLAG_REMOVED : 0);
+    struct pack p = pack_into(at, capacity);
 
     remember_nonce(c, nonce);
     pack_bytes(&p, MAGIC, 4);
@@ -94,7 +97,7 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
     return packed(&p).bytes;
 }
 
-/* ---- theirs ---------------------------------------------------------------------------------- */
+/* ---- checking the peer's hello --------------------------------------------------------------- */
 
 static int hello_parse(const struct cluster *c, struct slice payload, struct hello *ret,
                        struct error *error)
@@ -108,12 +111,13 @@ static int hello_parse(const struct cluster *c, struct slice payload, struct hel
     newest = unpack_u16(&u);
     oldest = unpack_u16(&u);
     if (u.bad || memcmp(magic, MAGIC, 4) != 0)
-        return error_set(error, LOOM_E_INVALID, "the other end is no node of loomcache");
+        return error_set(error, LOOM_E_INVALID,
+                         "invalid hello message: the remote side is not a LoomCache node");
     ret->version = newest < PROTOCOL_NEWEST ? newest : PROTOCOL_NEWEST;
     if (ret->version < METRIC_READ(c->protocol) || ret->version < oldest)
         return error_set(error, LOOM_E_INVALID,
-                         "it speaks versions %u to %u of the peer protocol, this node %u to %u: "
-                         "update one release at a time",
+                         "incompatible peer protocol: the peer supports versions %u to %u, and "
+                         "this node supports %u to %u. Upgrade one release at a time",
                          oldest, newest, METRIC_READ(c->protocol), PROTOCOL_NEWEST);
     ret->protocol = oldest;
     ret->flags = unpack_u16(&u);
@@ -132,13 +136,15 @@ static int hello_parse(const struct cluster *c, struct slice payload, struct hel
     unpack_text(&u, ret->host, sizeof ret->host);
     for (uint32_t n = unpack_u8(&u); n > 0 && !u.bad; n--)
         if (unpack_u64(&u) == c->replica->self) ret->has_us = true;
-    for (const char *at = ret->host; *at != '\0'; at++) u.bad |= *at & 0x80; /* as the registry */
+    /* Like the membership table, accept only ASCII in the host. */
+    for (const char *at = ret->host; *at != '\0'; at++) u.bad |= *at & 0x80;
     ret->plugins = unpack_rest(&u);
     if (newest >= PROTOCOL_3 && ret->plugins.bytes == 0) u.bad = true;
     if (!u.bad && ret->id != 0 && ret->name[0] != '\0' && ret->host[0] != '\0' &&
         ret->peer_port != 0 && ret->bootstrap <= BOOTSTRAP_FORMED)
-        return 0; /* what a later version adds comes behind */
-    return error_set(error, LOOM_E_INVALID, "its hello of %zu bytes is damaged", payload.bytes);
+        return 0; /* Trailing bytes are allowed, because later versions add fields at the end. */
+    return error_set(error, LOOM_E_INVALID, "invalid hello message: it is malformed (%zu bytes)",
+                     payload.bytes);
 }
 
 int cluster_hello_name(const struct cluster *c, struct slice payload, char ret[CLUSTER_NAME_BYTES],
@@ -159,20 +165,20 @@ static int check_settings(const struct cluster *c, const struct hello *h, struct
 
     if (((h->flags & FLAG_SECRET) != 0) != (s->secret != NULL))
         return error_set(error, LOOM_E_INVALID,
-                         "'%s' has %s cluster.secret, and this node has %s: it must be the same on "
-                         "all nodes",
+                         "cluster.secret mismatch: peer '%s' has %s secret, but this node has %s. "
+                         "The setting must be the same on all nodes",
                          h->name, s->secret != NULL ? "no" : "a",
                          s->secret != NULL ? "one" : "none");
     if (h->election_ms != s->election_ms && (s->lease || (h->flags & FLAG_LEASE)))
-        return error_set(
-            error, LOOM_E_INVALID,
-            "'%s' has an election timeout of %u ms, this node one of %u ms: with reads "
-            "by lease it must be the same on all nodes",
-            h->name, h->election_ms, s->election_ms);
+        return error_set(error, LOOM_E_INVALID,
+                         "election timeout mismatch: peer '%s' uses %u ms, but this node uses %u "
+                         "ms. With cluster.lease the timeout must be the same on all nodes",
+                         h->name, h->election_ms, s->election_ms);
     return 0;
 }
 
-/* Is this the node that it says it is, as far as can be seen from here? */
+/* check_name() checks the peer's id and name against the membership table. The caller holds
+ * c->lock. */
 static int check_name(struct cluster *c, const struct hello *h, struct error *error)
 {
     const struct members_node *named = members_named(c->members, h->name);
@@ -180,28 +186,30 @@ static int check_name(struct cluster *c, const struct hello *h, struct error *er
         named != NULL && named->id != h->id ? peer_of_id(c, named->id) : NULL;
 
     if (members_state(c->members, h->id) == MEMBER_REMOVED) {
-        /* It was down when that happened: it is let in, and told so (gossip.c). */
-        if (h->bootstrap == BOOTSTRAP_FORMED && !(h->flags & FLAG_GONE)) return 0;
+        /* The node was down when it was removed. Accept it, so that it learns of its removal
+         * (gossip.c). */
+        if (h->bootstrap == BOOTSTRAP_FORMED && !(h->flags & FLAG_REMOVED)) return 0;
         return error_set(error, LOOM_E_INVALID,
-                         "'%s' (%016" PRIx64
-                         ") was removed from this cluster, its disk was retired: "
-                         "wipe its folder, and it may join as a new node",
+                         "peer refused: '%s' (id %016" PRIx64
+                         ") was removed from this cluster. Empty its data directory to let it join "
+                         "as a new node",
                          h->name, h->id);
     }
     if (peer_is_linked(holder) && named->state != MEMBER_LEAVING)
         return error_set(error, LOOM_E_INVALID,
-                         "two nodes are called '%s': %016" PRIx64
-                         " at %s, which is a member and is "
-                         "there, and %016" PRIx64 " at %s:%u; give one another name",
+                         "duplicate node name '%s': it is used by the connected member %016" PRIx64
+                         " at %s and by node %016" PRIx64
+                         " at %s:%u. Change node.id on one of them",
                          h->name, named->id, named->peer, h->id, h->host, h->peer_port);
     return 0;
 }
 
-/* hello_check - parse it, and judge it. */
+/* hello_check() parses a hello message into *h and returns 0 if the sender is acceptable as a
+ * peer. */
 static int hello_check(struct cluster *c, struct slice payload, struct hello *h,
                        struct error *error)
 {
-    char ours[ID_TEXT_BYTES], theirs[ID_TEXT_BYTES];
+    char local_id[ID_TEXT_BYTES], remote_id[ID_TEXT_BYTES];
     int rc = hello_parse(c, payload, h, error);
 
     if (rc != 0) return rc;
@@ -209,56 +217,59 @@ static int hello_check(struct cluster *c, struct slice payload, struct hello *h,
         return error_set(error, LOOM_E_INVALID,
                          memcmp(h->uuid, c->replica->uuid, 16) == 0 &&
                                  strcmp(h->name, c->replica->node_id) == 0
-                             ? "this is the node itself"
-                             : "another node has this node's id: a folder was copied");
+                             ? "peer refused: the connection leads back to this node"
+                             : "duplicate node id: another node was started from a copy of this "
+                               "node's data directory");
     if (cluster_is_removed(c)) return error_set(error, LOOM_E_INVALID, "%s", CLUSTER_REMOVED);
     if (strcmp(h->name, c->replica->node_id) == 0)
         return error_set(error, LOOM_E_INVALID,
-                         "two nodes are called '%s': this one and the one at %s:%u; give one "
-                         "another name",
+                         "duplicate node name '%s': it is used by this node and by the node at "
+                         "%s:%u. Change node.id on one of them",
                          h->name, h->host, h->peer_port);
     if (cluster_belongs(c) && h->bootstrap == BOOTSTRAP_FORMED &&
         memcmp(c->id, h->cluster_id, 16) != 0) {
-        id_text(c->id, ours);
-        id_text(h->cluster_id, theirs);
-        return error_set(
-            error, LOOM_E_INVALID,
-            "'%s' belongs to the cluster %s, this node to %s: two clusters never become "
-            "one; wipe the folder of the node that is wrong here",
-            h->name, theirs, ours);
+        id_text(c->id, local_id);
+        id_text(h->cluster_id, remote_id);
+        return error_set(error, LOOM_E_INVALID,
+                         "cluster id mismatch: peer '%s' is in cluster %s, but this node is in "
+                         "cluster %s. Clusters cannot be merged. Empty the data directory of the "
+                         "node that is in the wrong cluster",
+                         h->name, remote_id, local_id);
     }
     rc = check_settings(c, h, error);
     if (rc != 0) return rc;
     pthread_mutex_lock(&c->lock);
     rc = check_name(c, h, error);
     pthread_mutex_unlock(&c->lock);
-    return rc != 0 ? rc : agreement_meet(c, h->name, h->plugins, &h->epochs, error);
+    return rc != 0 ? rc : agreement_receive(c, h->name, h->plugins, &h->epochs, error);
 }
 
-int cluster_vet(struct cluster *c, struct slice payload, struct error *error)
+int cluster_validate_hello(struct cluster *c, struct slice payload, struct error *error)
 {
     return hello_check(c, payload, &(struct hello){0}, error);
 }
 
-/* ---- two connections ------------------------------------------------------------------------- */
+/* ---- duplicate connections ------------------------------------------------------------------- */
 
-/* new_link_wins - is the new connection better than the one there is?  Both sides must come to the
- * same answer, each from what it knows, or both connections are closed. */
+/* new_link_wins() returns true if a new connection should replace the existing connection to the
+ * peer. Both nodes must reach the same result from their local information, or both connections are
+ * closed. */
 static bool new_link_wins(const struct cluster *c, const struct peer *peer, const struct hello *h,
-                          bool dialled, uint64_t now_ms)
+                          bool outbound, uint64_t now_ms)
 {
     uint64_t age_ms = now_ms - peer->connected_ms;
 
-    if (dialled == peer->dialled) {
-        if (dialled) return false; /* two addresses of one node */
-        /* It dials again: is the old one dead, or has it not noticed who it is? */
+    if (outbound == peer->outbound) {
+        if (outbound) return false; /* This node reached the same peer at two addresses. */
+        /* The peer connected again. Either the old connection is dead, or the peer has not yet
+         * identified this node on it. */
         return !h->has_us && age_ms >= YOUNG_MS;
     }
-    if (dialled == (c->replica->self < peer->id)) return !(h->has_us && age_ms >= SETTLED_MS);
+    if (outbound == (c->replica->self < peer->id)) return !(h->has_us && age_ms >= SETTLED_MS);
     return !h->has_us && age_ms >= SETTLED_MS;
 }
 
-static void hello_record(struct cluster *c, struct peer *peer, const struct hello *h, bool dialled)
+static void hello_record(struct cluster *c, struct peer *peer, const struct hello *h, bool outbound)
 {
     pthread_mutex_lock(&c->lock);
     memcpy(peer->uuid, h->uuid, 16);
@@ -275,33 +286,36 @@ static void hello_record(struct cluster *c, struct peer *peer, const struct hell
     peer->pristine = (h->flags & FLAG_EMPTY) != 0;
     peer->n_groups = h->n_groups;
     peer->replicas = h->replicas;
-    peer->dialled = dialled;
+    peer->outbound = outbound;
     pthread_mutex_unlock(&c->lock);
 }
 
-enum cluster_meeting cluster_meet(struct cluster *c, struct slice payload, bool dialled,
-                                  uint64_t now_ms, uint32_t *ret_peer, struct error *error)
+enum cluster_hello_result cluster_accept_hello(struct cluster *c, struct slice payload,
+                                               bool outbound, uint64_t now_ms, uint32_t *ret_peer,
+                                               struct error *error)
 {
     struct hello h;
     struct peer *peer;
 
-    if (hello_check(c, payload, &h, error) != 0) return CLUSTER_MEET_REFUSED;
-    peer = peer_place(c, h.id, now_ms);
+    if (hello_check(c, payload, &h, error) != 0) return CLUSTER_HELLO_REFUSED;
+    peer = peer_find_or_add(c, h.id, now_ms);
     if (peer == NULL) {
-        error_set(error, LOOM_E_LIMIT, "'%s' is one node too many: the limit is %u", h.name,
+        error_set(error, LOOM_E_LIMIT,
+                  "peer limit exceeded: cannot accept '%s', the limit is %u nodes", h.name,
                   CLUSTER_NODES_MAX);
-        return CLUSTER_MEET_REFUSED;
+        return CLUSTER_HELLO_REFUSED;
     }
     *ret_peer = peer->index;
-    if (peer->link != PEER_DOWN && !new_link_wins(c, peer, &h, dialled, now_ms))
-        return CLUSTER_MEET_SECOND;
-    hello_record(c, peer, &h, dialled);
-    return CLUSTER_MEET_KEEP;
+    if (peer->link != PEER_DOWN && !new_link_wins(c, peer, &h, outbound, now_ms))
+        return CLUSTER_HELLO_DUPLICATE;
+    hello_record(c, peer, &h, outbound);
+    return CLUSTER_HELLO_ACCEPTED;
 }
 
 /* ---- the secret ------------------------------------------------------------------------------ */
 
-/* compute_proof - false: the library has no memory, or no SHA-256.  Then no peer is believed. */
+/* compute_proof() computes the proof that node `from` sends to node `to`. It returns false if
+ * OpenSSL is out of memory or lacks SHA-256, in which case no peer can authenticate. */
 static bool compute_proof(const struct cluster *c, uint64_t from, uint64_t to,
                           const uint8_t nonce[16], uint8_t ret[PROOF_BYTES])
 {
@@ -317,27 +331,27 @@ static bool compute_proof(const struct cluster *c, uint64_t from, uint64_t to,
                 packed(&p).bytes, ret, NULL) != NULL;
 }
 
-/* is_proof - the message is that node's answer to our nonce. */
+/* is_proof() returns true if `message` is the correct response of node `from` to our nonce. */
 static bool is_proof(const struct cluster *c, uint64_t from, const uint8_t nonce[16],
                      struct slice message)
 {
-    uint8_t right[1 + PROOF_BYTES] = {BOOTSTRAP_SAYS_PROOF};
+    uint8_t expected[1 + PROOF_BYTES] = {BOOTSTRAP_MSG_PROOF};
 
-    return compute_proof(c, from, c->replica->self, nonce, right + 1) &&
-           bytes_equal_secret(message, slice_of(right, sizeof right));
+    return compute_proof(c, from, c->replica->self, nonce, expected + 1) &&
+           bytes_equal_secret(message, slice_of(expected, sizeof expected));
 }
 
 void hello_prove(struct cluster *c, struct peer *peer)
 {
-    uint8_t proof[1 + PROOF_BYTES] = {BOOTSTRAP_SAYS_PROOF};
+    uint8_t proof[1 + PROOF_BYTES] = {BOOTSTRAP_MSG_PROOF};
     const struct slice message = slice_of(proof, sizeof proof);
 
     compute_proof(c, c->replica->self, peer->id, peer->nonce, proof + 1);
-    link_put(peer->out, LINK_BOOTSTRAP, LINK_STREAM_CONTROL, &message, 1);
+    link_put(peer->out, LINK_BOOTSTRAP, LINK_CHANNEL_CONTROL, &message, 1);
 }
 
-int hello_proof_heard(struct cluster *c, struct peer *peer, struct slice message, uint64_t now_ms,
-                      struct error *error)
+int hello_receive_proof(struct cluster *c, struct peer *peer, struct slice message, uint64_t now_ms,
+                        struct error *error)
 {
     static const uint8_t spent[16];
 
@@ -349,21 +363,26 @@ int hello_proof_heard(struct cluster *c, struct peer *peer, struct slice message
         hello_accept(c, peer, now_ms);
         return 0;
     }
-    return error_set(error, LOOM_E_INVALID, "'%s' does not know cluster.secret", peer->name);
+    return error_set(error, LOOM_E_INVALID,
+                     "peer authentication failed: '%s' has a different cluster.secret", peer->name);
 }
 
-int cluster_vet_proof(struct cluster *c, struct slice hello, const uint8_t nonce[16], uint8_t kind,
-                      struct slice payload, struct error *error)
+int cluster_validate_proof(struct cluster *c, struct slice hello, const uint8_t nonce[16],
+                           uint8_t kind, struct slice payload, struct error *error)
 {
     struct hello h;
 
     if (hello_parse(c, hello, &h, error) != 0) return LOOM_E_INVALID;
     if (kind != LINK_BOOTSTRAP)
-        return error_set(error, LOOM_E_INVALID, "'%s' has not proven that it knows cluster.secret",
-                         h.name);
+        return error_set(
+            error, LOOM_E_INVALID,
+            "peer authentication failed: '%s' sent another message before proving cluster.secret",
+            h.name);
     if (!is_proof(c, h.id, nonce, payload))
-        return error_set(error, LOOM_E_INVALID, "'%s' does not know cluster.secret", h.name);
-    /* The hellos to a crowd of strangers may have pushed it out. */
+        return error_set(error, LOOM_E_INVALID,
+                         "peer authentication failed: '%s' has a different cluster.secret", h.name);
+    /* Hello messages to many unauthenticated connections may have evicted the nonce from the
+     * table. */
     for (size_t i = 0; i < sizeof c->nonces / sizeof c->nonces[0]; i++)
         if (memcmp(c->nonces[i], nonce, 16) == 0) return 0;
     remember_nonce(c, nonce);
@@ -385,10 +404,10 @@ void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms)
     pthread_mutex_unlock(&peer->forward_lock);
     METRIC_SET(peer->suspected, false);
     peer_set_link(peer, PEER_LINKED);
-    LOG_INFO("cluster", "'%s' (%016" PRIx64 ") is there, at %s:%u", peer->name, peer->id,
+    LOG_INFO("cluster", "peer connected: %s (id %016" PRIx64 ") at %s:%u", peer->name, peer->id,
              peer->host, peer->peer_port);
     log_loss_remember(c, peer);
-    if (c->log_known) log_loss_say(c, peer);
+    if (c->wal_examined) log_loss_send_state(c, peer);
     __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
     cluster_wake(c);
 }

@@ -1,15 +1,15 @@
-/* reconciler.c - what this node knows of all groups, and says of those it leads; see reconciler.h.
+/* This file runs the reconciler (reconciler.h). It collects the status reports for all groups and
+ * sends reports for the groups that this node leads.
  *
- * Everything here is retried: a step that the engine refuses, a message that is lost, a leader that
- * is gone.  What is decided follows from the registry and from the groups' own configurations, so
- * the next leader goes on where the last one stopped.
- */
+ * Every action is retried, whether the Raft engine refused a step, a message was lost or a leader
+ * failed. All decisions follow from the membership table and the Raft configurations of the groups,
+ * so a new leader continues where its predecessor stopped. */
 #include "plugins/wal/replica/membership/reconciler.h"
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
 
-#define TURN_EVERY_MS 200u
+#define TICK_INTERVAL_MS 200u
 #define REPORT_EVERY_MS 1000u
 #define REMOVED_EVERY_MS 10000u
 #define HOLD_MS 600000u
@@ -19,19 +19,21 @@ int reconciler_open(struct cluster *c, struct error *error)
 {
     struct reconciler *s = c->reconciler = mem_zalloc(MEM_OTHER, sizeof *s);
 
-    if (s == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the cluster's members");
+    if (s == NULL)
+        return error_set(error, LOOM_E_NOMEM,
+                         "cannot allocate the membership table: out of memory");
     c->members = &s->newest;
     c->applied_members = &s->applied;
-    registry_read(c);
-    metadata_changed(c);
+    membership_table_read(c);
+    membership_table_changed(c);
     return 0;
 }
 
 void reconciler_close(struct cluster *c) { mem_free(MEM_OTHER, c->reconciler); }
 
-/* ---- where groups belong --------------------------------------------------------------------- */
+/* ---- placement ------------------------------------------------------------------------------- */
 
-/* place_groups - once for each registry. */
+/* place_groups() recomputes the hash ring if the membership table has changed. */
 static void place_groups(struct cluster *c)
 {
     struct reconciler *s = c->reconciler;
@@ -47,7 +49,8 @@ static void place_groups(struct cluster *c)
     pthread_mutex_unlock(&c->lock);
 }
 
-/* is_fresh - no linked peer knows a newer registry, and it is not still being made. */
+/* is_fresh() returns true if the placement can be acted on: no connected peer has a newer
+ * membership table, and all nodes expected for the bootstrap have joined. */
 static bool is_fresh(struct cluster *c)
 {
     for (const struct peer *peer = c->peers; peer < c->peers + cluster_n_peers(c); peer++)
@@ -57,21 +60,22 @@ static bool is_fresh(struct cluster *c)
     return c->reconciler->placed_epoch > 0 && bootstrap_has_all(c);
 }
 
-/* ---- the turn -------------------------------------------------------------------------------- */
+/* ---- periodic work --------------------------------------------------------------------------- */
 
-static void note_report(struct cluster *c, struct unpack *u, uint64_t now_ms)
+static void receive_report(struct cluster *c, struct unpack *u, uint64_t now_ms)
 {
     uint64_t epoch = unpack_u64(u);
     uint32_t n = unpack_u16(u);
     struct unpack plans = *u;
 
-    for (uint32_t i = 0; i < n; i++) { /* they stand behind all groups */
+    /* Skip the group records to find the plans, which follow them. */
+    for (uint32_t i = 0; i < n; i++) {
         unpack_slice(&plans, 11);
         unpack_slice(&plans, 8u * unpack_u8(&plans));
     }
     pthread_mutex_lock(&c->lock);
     for (; n > 0 && !u->bad; n--) {
-        struct report report = {.heard_ms = now_ms, .epoch = epoch};
+        struct report report = {.received_ms = now_ms, .epoch = epoch};
         uint32_t group = unpack_u16(u), step = unpack_u8(&plans);
 
         report.term = unpack_u64(u);
@@ -122,68 +126,70 @@ static void send_report(struct cluster *c, uint64_t now_ms)
     struct pack p = pack_into(at, REPORT_BYTES);
 
     pack_report(c, &p);
-    note_report(c, &(struct unpack){at + 1, p.at, false}, now_ms);
-    peers_tell_all(c, LINK_RECONCILE, packed(&p));
+    receive_report(c, &(struct unpack){at + 1, p.at, false}, now_ms);
+    peers_send_control_all(c, LINK_RECONCILE, packed(&p));
     mem_free(MEM_BUFFER, at);
     c->reconciler->next_report_ms = now_ms + REPORT_EVERY_MS;
 }
 
-/* check_file - what was read at the start may be of another cluster, if files were copied. */
+/* check_file() discards the membership table that was loaded at startup if it belongs to another
+ * cluster. That can happen if files were copied. */
 static void check_file(struct cluster *c)
 {
     c->reconciler->checked = true;
     pthread_mutex_lock(&c->lock);
     if (memcmp(c->members->cluster, c->id, 16) != 0 && c->members->epoch > 0)
         *c->members = *c->applied_members;
-    metadata_changed(c);
+    membership_table_changed(c);
     pthread_mutex_unlock(&c->lock);
 }
 
-/* say_removed - so that an operator who reads this node's log understands it. */
-static void say_removed(struct cluster *c, uint64_t now_ms)
+/* log_if_removed() periodically logs that this node was removed from the cluster, so that an
+ * operator can see why it serves no clients. */
+static void log_if_removed(struct cluster *c, uint64_t now_ms)
 {
     if (now_ms < c->reconciler->next_removed_ms || !cluster_is_removed(c)) return;
     c->reconciler->next_removed_ms = now_ms + REMOVED_EVERY_MS;
-    LOG_ERROR("cluster", "%s: %s", c->replica->dir, CLUSTER_REMOVED);
+    LOG_ERROR("cluster", "cannot use data directory %s: %s", c->replica->dir, CLUSTER_REMOVED);
 }
 
-void reconciler_turn(struct cluster *c, uint64_t now_ms)
+void reconciler_tick(struct cluster *c, uint64_t now_ms)
 {
     struct reconciler *s = c->reconciler;
 
     if (!cluster_belongs(c)) return;
     if (!s->checked) check_file(c);
-    registry_turn(c, now_ms);
+    membership_table_tick(c, now_ms);
     if (now_ms < s->next_ms) return;
-    s->next_ms =
-        now_ms + (bootstrap_state(c) == BOOTSTRAP_FORMED ? TURN_EVERY_MS : RECONCILE_HURRY_MS);
+    s->next_ms = now_ms + (bootstrap_state(c) == BOOTSTRAP_FORMED ? TICK_INTERVAL_MS
+                                                                  : RECONCILE_BOOTSTRAP_TICK_MS);
     place_groups(c);
     bool fresh = is_fresh(c);
 
-    if (membership_turn(c, fresh, now_ms) || now_ms >= s->next_report_ms) send_report(c, now_ms);
-    if (fresh) membership_forget(c, now_ms);
-    registry_save(c, now_ms);
-    say_removed(c, now_ms);
+    if (membership_tick(c, fresh, now_ms) || now_ms >= s->next_report_ms) send_report(c, now_ms);
+    if (fresh) membership_query_stale(c, now_ms);
+    membership_table_save(c, now_ms);
+    log_if_removed(c, now_ms);
 }
 
-/* ---- what others say ------------------------------------------------------------------------- */
+/* ---- incoming messages ----------------------------------------------------------------------- */
 
-int reconciler_members_heard(struct cluster *c, struct peer *peer, struct slice payload,
-                             struct error *error)
+int reconciler_receive_members(struct cluster *c, struct peer *peer, struct slice payload,
+                               struct error *error)
 {
     struct members *m = &c->reconciler->incoming;
-    const uint8_t *ours = cluster_belongs(c) ? c->id : peer->cluster_id;
+    const uint8_t *cluster_id = cluster_belongs(c) ? c->id : peer->cluster_id;
 
     if (peer->bootstrap == BOOTSTRAP_NONE) return 0;
     if (members_decode(payload, m, error) != 0) {
         error->code = LOOM_E_INVALID;
         return LOOM_E_INVALID;
     }
-    if (memcmp(m->cluster, ours, 16) != 0) return 0;
+    if (memcmp(m->cluster, cluster_id, 16) != 0) return 0;
     pthread_mutex_lock(&c->lock);
     if (m->epoch > c->members->epoch || memcmp(m->cluster, c->members->cluster, 16) != 0) {
         *c->members = *m;
-        metadata_changed(c);
+        membership_table_changed(c);
     }
     pthread_mutex_unlock(&c->lock);
     return 0;
@@ -193,40 +199,47 @@ static void set_drained(struct cluster *c, bool on)
 {
     if (METRIC_READ(c->reconciler->drained) != on)
         LOG_INFO("cluster",
-                 on ? "this node is to lead nothing" : "this node may lead groups again");
+                 on ? "draining: transferring leadership of all Raft groups to other nodes"
+                    : "drain ended: this node may lead Raft groups again");
     METRIC_SET(c->reconciler->drained, on);
     __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
 }
 
-void reconciler_heard(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms)
+void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms)
 {
     uint8_t kind = unpack_u8(u);
     struct members_command command;
     uint32_t group;
 
     switch (kind) {
-    case RECONCILE_PROPOSE: /* never passed on: two nodes may take each other for the leader */
+    /* A proposal is never forwarded again, because two nodes may each regard the other as the
+     * leader. */
+    case RECONCILE_PROPOSE:
         if (leader_of(c, c->replica->n_groups) == c->replica->self &&
             members_command_decode(unpack_rest(u), &command, NULL) == 0)
-            registry_propose(c, &command, NULL);
+            membership_table_propose(c, &command, NULL);
         return;
-    case RECONCILE_REPORT: note_report(c, u, now_ms); return;
+    case RECONCILE_REPORT: receive_report(c, u, now_ms); return;
     case RECONCILE_DRAIN: set_drained(c, unpack_u8(u) != 0); return;
     case RECONCILE_REBALANCE: METRIC_SET(c->reconciler->rebalance, 1); return;
-    case RECONCILE_LOG_ENDS: force_heard(c, peer, u, now_ms); return;
+    case RECONCILE_LOG_ENDS: force_receive_log_ends(c, peer, u, now_ms); return;
     default: break;
     }
     group = unpack_u16(u);
     if (u->bad || group >= c->n_all) return;
     switch (kind) {
-    case RECONCILE_BARRIER: barrier_asked(c, peer, group, unpack_u64(u)); break;
-    case RECONCILE_BARRIER_AT: barrier_heard(c, group, u); break;
-    case RECONCILE_ASK: membership_asked(c, peer, group, unpack_u64(u)); break;
-    case RECONCILE_GONE: membership_gone(c, group, unpack_u64(u), now_ms); break;
-    case RECONCILE_TRANSFER: METRIC_SET(c->reconciler->changes[group].asked, unpack_u64(u)); break;
+    case RECONCILE_BARRIER: barrier_receive_request(c, peer, group, unpack_u64(u)); break;
+    case RECONCILE_BARRIER_REPLY: barrier_receive_reply(c, group, u); break;
+    case RECONCILE_QUERY_MEMBER: membership_receive_query(c, peer, group, unpack_u64(u)); break;
+    case RECONCILE_NOT_MEMBER:
+        membership_receive_not_member(c, group, unpack_u64(u), now_ms);
+        break;
+    case RECONCILE_TRANSFER:
+        METRIC_SET(c->reconciler->changes[group].requested_leader, unpack_u64(u));
+        break;
     case RECONCILE_HOLD:
         METRIC_SET(c->reconciler->changes[group].hold_until_ms, now_ms + HOLD_MS);
         break;
-    default: break; /* of a later version */
+    default: break; /* Ignore message kinds of later versions. */
     }
 }

@@ -1,17 +1,18 @@
-/* replicated.c - the sequencer of a cluster's node: a command goes to the leader of its group
- * (stream/route.h), and Raft decides the order (group/member.h). */
+/* This file implements the sequencer of a cluster node. A command goes to the leader of its group
+ * (forwarding/route.h), and Raft decides the order (group/member.h). */
 #include <stdio.h>
 
 #include "core/command/transaction.h"
 #include "plugins/wal/replica/check/check.h"
+#include "plugins/wal/replica/forwarding/batch.h"
+#include "plugins/wal/replica/forwarding/route.h"
+#include "plugins/wal/replica/forwarding/scatter.h"
+#include "plugins/wal/replica/forwarding/upload.h"
 #include "plugins/wal/replica/snapshot/trailing.h"
-#include "plugins/wal/replica/stream/batch.h"
-#include "plugins/wal/replica/stream/route.h"
-#include "plugins/wal/replica/stream/scatter.h"
-#include "plugins/wal/replica/stream/upload.h"
 #include "plugins/wal/transaction_log.h"
 
-#define READS_IN_NO_BATCH 2u /* session->reads_batch; a batch's is odd */
+/* A value of session->reads_batch that matches no batch, because batch ids are odd. */
+#define READS_IN_NO_BATCH 2u
 
 /* ---- entries --------------------------------------------------------------------------------- */
 
@@ -32,7 +33,7 @@ static int replicated_append(struct group *group, struct entry *entry)
     return member_submit(group, slice_of(group->buffer.at, group->buffer.bytes), entry);
 }
 
-/* They are left where every change was refused. */
+/* An entry contains only reads if all of its writes were refused. */
 static void replicated_append_reads(struct submit_queue *queue, struct group *group,
                                     struct entry *entry)
 {
@@ -47,10 +48,10 @@ static void replicated_advance(struct submit_queue *queue, struct group *group,
     member_advance(queue, group);
 }
 
-/* ---- here, there, or not at all -------------------------------------------------------------- */
+/* ---- choosing where a command runs ----------------------------------------------------------- */
 
 static bool redirect_client(struct submit_queue *queue, const struct call *call,
-                            struct group *group, char *why, size_t room)
+                            struct group *group, char *why, size_t capacity)
 {
     struct cluster *c = queue->replica->cluster;
     bool wants = c->settings.redirect || call->session->cluster_client;
@@ -63,13 +64,14 @@ static bool redirect_client(struct submit_queue *queue, const struct call *call,
     struct slice key = call->argv[few[0]];
 
     pthread_mutex_lock(&c->lock);
-    snprintf(why, room, "MOVED %u %s:%u", hash_slot(key.at, key.bytes), peer->host,
+    snprintf(why, capacity, "MOVED %u %s:%u", hash_slot(key.at, key.bytes), peer->host,
              peer->client_port);
     pthread_mutex_unlock(&c->lock);
     return true;
 }
 
-/* stale_read - a READONLY connection may read what this member has, if that is not too old. */
+/* stale_read() returns true if a READONLY connection may read this member's data, which must not be
+ * older than cluster.max_staleness. */
 static bool stale_read(const struct submit_queue *queue, const struct call *call,
                        const struct group *group, uint64_t now_ms)
 {
@@ -82,32 +84,33 @@ static bool stale_read(const struct submit_queue *queue, const struct call *call
                now_ms;
 }
 
-enum route_look {
-    ROUTE_ON,      /* a request, on its way */
-    ROUTE_NOW,     /* read it here, now */
-    ROUTE_SCATTER, /* it is for several groups */
-    ROUTE_REFUSED  /* with what why says */
+enum route_choice {
+    ROUTE_ON,      /* The command becomes a request and is routed to the leader. */
+    ROUTE_NOW,     /* The command is a read that runs locally and immediately. */
+    ROUTE_SCATTER, /* The command spans several groups and must be split. */
+    ROUTE_REFUSED  /* The command is refused with the error in `why`. */
 };
 
-/* route_look - what becomes of a command for this group; NULL: for several.  exec: it is EXEC or
- * WATCH, which belong to their connection and are never redirected. */
-static enum route_look route_look(struct submit_queue *queue, const struct call *call, bool exec,
-                                  struct group *group, char *why, size_t room)
+/* choose_route() decides where a command for a group runs. group is NULL if the command spans
+ * several groups. exec is true for EXEC and WATCH, which are bound to their connection and are
+ * never redirected. */
+static enum route_choice choose_route(struct submit_queue *queue, const struct call *call,
+                                      bool exec, struct group *group, char *why, size_t capacity)
 {
     struct cluster *c = queue->replica->cluster;
-    /* A script needs a request, which confines it to its group. */
+    /* A script always needs a request, which restricts it to its group. */
     bool reads = !exec && (call->command->flags & (COMMAND_READ | COMMAND_SCRIPT)) == COMMAND_READ;
     uint64_t now_ms = clock_boot_ms();
 
     if (bootstrap_state(c) != BOOTSTRAP_FORMED) {
-        snprintf(why, room,
-                 "CLUSTERDOWN the cluster has not formed yet: this node waits for %u "
-                 "members that see each other",
+        snprintf(why, capacity,
+                 "CLUSTERDOWN the cluster has not formed yet: this node is waiting for %u nodes to "
+                 "connect to each other",
                  c->settings.expect);
         return ROUTE_REFUSED;
     }
     if (cluster_is_removed(c)) {
-        snprintf(why, room, "CLUSTERDOWN %s", CLUSTER_REMOVED);
+        snprintf(why, capacity, "CLUSTERDOWN %s", CLUSTER_REMOVED);
         return ROUTE_REFUSED;
     }
     if (group == NULL) return ROUTE_SCATTER;
@@ -116,16 +119,16 @@ static enum route_look route_look(struct submit_queue *queue, const struct call 
         if (call->session->readonly == 0) METRIC_ADD(queue->n_reads_lease, 1);
         return ROUTE_NOW;
     }
-    if (!exec && redirect_client(queue, call, group, why, room)) return ROUTE_REFUSED;
+    if (!exec && redirect_client(queue, call, group, why, capacity)) return ROUTE_REFUSED;
     return ROUTE_ON;
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-/* propose_request - a command or an EXEC of one group. */
-static enum execute_way propose_request(struct submit_queue *queue, struct call *call,
-                                        const struct store_key *key, uint32_t group,
-                                        struct request **ret)
+/* propose_request() creates and submits the request for a command or an EXEC within one group. */
+static enum execute_action propose_request(struct submit_queue *queue, struct call *call,
+                                           const struct store_key *key, uint32_t group,
+                                           struct request **ret)
 {
     struct group_set groups;
     struct request *request = call_is_exec(call) ? submit_queue_exec(queue, call, &groups)
@@ -139,64 +142,69 @@ static enum execute_way propose_request(struct submit_queue *queue, struct call 
     return EXECUTE_TAKEN;
 }
 
-/* propose_watch - refusal: why it cannot go into the log, or NULL. */
-static enum execute_way propose_watch(struct submit_queue *queue, struct call *call, uint32_t group,
-                                      const char *refusal, struct request **ret)
+/* propose_watch() submits a WATCH. refusal is the error reply if the WATCH cannot be logged, or
+ * NULL. */
+static enum execute_action propose_watch(struct submit_queue *queue, struct call *call,
+                                         uint32_t group, const char *refusal, struct request **ret)
 {
     struct cluster *c = queue->replica->cluster;
     char why[400];
 
     if (session_in_multi(call->session) ||
-        (bootstrap_state(c) == BOOTSTRAP_FORMED && !protocol_in_force(c, PROTOCOL_2)))
+        (bootstrap_state(c) == BOOTSTRAP_FORMED && !protocol_is_active(c, PROTOCOL_2)))
         return EXECUTE_NOW;
     if (refusal == NULL && METRIC_READ(call->executor->loading))
         refusal = "LOADING LoomCache is loading the dataset in memory";
-    if (refusal == NULL &&
-        route_look(queue, call, true, cluster_group_at(c, group), why, sizeof why) == ROUTE_REFUSED)
+    if (refusal == NULL && choose_route(queue, call, true, cluster_group_at(c, group), why,
+                                        sizeof why) == ROUTE_REFUSED)
         refusal = why;
-    if (transaction_watch_ask(call)) {
+    if (transaction_watch_begin(call)) {
         if (refusal != NULL) submit_queue_refuse(queue, call, refusal, ret);
         else propose_request(queue, call, NULL, group, ret);
     }
     if (*ret != NULL) (*ret)->concludes = true;
-    else transaction_watch_answer(call->session, VERSIONS_NEVER);
+    else transaction_watch_complete(call->session, VERSIONS_NEVER);
     return EXECUTE_TAKEN;
 }
 
-/* is_in_force - if not, a member may still run a release that could not apply it.  What waits for
- * a cluster to form waits for one of this release, but not for one with the same plugins. */
-static bool is_in_force(struct cluster *c, const struct command *command)
+/* is_supported_by_all() returns true if every member can apply the command. Otherwise a member may
+ * still run an older release. Before the cluster has formed, only built-in commands qualify. The
+ * future members will run this release, but they may have different plugins. */
+static bool is_supported_by_all(struct cluster *c, const struct command *command)
 {
     if (bootstrap_state(c) != BOOTSTRAP_FORMED) return command->set == EPOCH_OWN_SET;
-    return command_in_force(command, &c->replica->epochs) &&
-           (!(command->flags & COMMAND_PROTOCOL_2) || protocol_in_force(c, PROTOCOL_2));
+    return command_is_active(command, &c->replica->epochs) &&
+           (!(command->flags & COMMAND_PROTOCOL_2) || protocol_is_active(c, PROTOCOL_2));
 }
 
 static bool is_too_new(struct cluster *c, const struct call *call)
 {
-    if (rights_to_carry(call) != NULL && bootstrap_state(c) == BOOTSTRAP_FORMED &&
-        !protocol_in_force(c, PROTOCOL_4))
+    if (permissions_to_attach(call) != NULL && bootstrap_state(c) == BOOTSTRAP_FORMED &&
+        !protocol_is_active(c, PROTOCOL_4))
         return true;
-    if (dedup_is_command(call->command)) return !is_in_force(c, command_find(call->argv[2]));
-    if (!call_is_exec(call)) return !is_in_force(c, call->command);
+    if (dedup_is_command(call->command))
+        return !is_supported_by_all(c, command_find(call->argv[2]));
+    if (!call_is_exec(call)) return !is_supported_by_all(c, call->command);
     for (const struct queued *q = call->session->transaction->first; q != NULL; q = q->next)
-        if (!is_in_force(c, q->command)) return true;
+        if (!is_supported_by_all(c, q->command)) return true;
     return false;
 }
 
-/* keeps_places - may blocking commands have tickets?  A node that is no member of the group would
- * not know when it is its clients' turn. */
-static bool keeps_places(const struct submit_queue *queue, uint32_t group)
+/* supports_wait_ids() returns true if blocking commands for this group may have wait ids, which
+ * preserve the order of blocked clients. A node that is not a member of the group could not
+ * determine when its client is next. */
+static bool supports_wait_ids(const struct submit_queue *queue, uint32_t group)
 {
     struct replica *r = queue->replica;
 
     return bootstrap_state(r->cluster) == BOOTSTRAP_FORMED &&
-           protocol_in_force(r->cluster, PROTOCOL_3) && replicated_applies(&r->groups[group]);
+           protocol_is_active(r->cluster, PROTOCOL_3) && replicated_applies(&r->groups[group]);
 }
 
-/* may_follow - a read that is repeated after a failover must not see a change that its client sent
- * behind it.  In one batch with the change it is not repeated, but logged (route.c); if it has gone
- * ahead, or cannot be logged, the change waits for its answer. */
+/* may_follow() returns false if a write must wait for its client's earlier reads. A read that is
+ * sent again after a failover must not see a write that its client sent later. If the read is in
+ * the same batch as the write, it is logged instead of being sent again (route.c). If it was in an
+ * earlier batch or cannot be logged, the write waits for its reply. */
 static bool may_follow(struct submit_queue *queue, const struct call *call, bool scattered)
 {
     struct session *session = call->session;
@@ -210,12 +218,13 @@ static bool may_follow(struct submit_queue *queue, const struct call *call, bool
     if (session->reads_batch == 0) return true;
     if (session->reads_batch != queue->batch) return false;
     queue->mixed = true;
-    if (queue->replica->n_groups == 1) session->reads_batch = 0; /* all of them are before it */
+    /* With one group, all of the client's reads precede this write in the same batch. */
+    if (queue->replica->n_groups == 1) session->reads_batch = 0;
     return true;
 }
 
-static enum execute_way replicated_propose(struct submit_queue *queue, struct call *call,
-                                           const struct store_key *key, struct request **ret)
+static enum execute_action replicated_propose(struct submit_queue *queue, struct call *call,
+                                              const struct store_key *key, struct request **ret)
 {
     struct replica *r = queue->replica;
     bool strict = call->session->cluster_client || r->cluster->settings.redirect;
@@ -225,22 +234,22 @@ static enum execute_way replicated_propose(struct submit_queue *queue, struct ca
     char why[400];
 
     if (key != NULL) group = group_of_partition(r, key->partition->index)->index;
-    else where = scatter_look(r, call, strict, &group, &error);
+    else where = scatter_classify(r, call, strict, &group, &error);
     if (where == SCATTER_NOWHERE) return here_or_held(call);
     if (call->command->flags & COMMAND_WATCHES)
         return propose_watch(queue, call, group, error, ret);
     if (where == SCATTER_REFUSED) return submit_queue_refuse(queue, call, error, ret);
     if (is_too_new(r->cluster, call)) return submit_queue_refuse(queue, call, COMMAND_TOO_NEW, ret);
-    if (call->ticket != 0 && (where != SCATTER_ONE || !keeps_places(queue, group)))
-        call->ticket = 0;
-    enum route_look look =
-        route_look(queue, call, call_is_exec(call), where == SCATTER_ONE ? &r->groups[group] : NULL,
-                   why, sizeof why);
+    if (call->wait_id != 0 && (where != SCATTER_ONE || !supports_wait_ids(queue, group)))
+        call->wait_id = 0;
+    enum route_choice choice =
+        choose_route(queue, call, call_is_exec(call),
+                     where == SCATTER_ONE ? &r->groups[group] : NULL, why, sizeof why);
 
-    if (look == ROUTE_NOW) return EXECUTE_NOW;
-    if (look == ROUTE_REFUSED) return submit_queue_refuse(queue, call, why, ret);
-    if (!may_follow(queue, call, look == ROUTE_SCATTER)) return EXECUTE_HOLD;
-    if (look == ROUTE_SCATTER) return scatter_propose(queue, call, strict, ret);
+    if (choice == ROUTE_NOW) return EXECUTE_NOW;
+    if (choice == ROUTE_REFUSED) return submit_queue_refuse(queue, call, why, ret);
+    if (!may_follow(queue, call, choice == ROUTE_SCATTER)) return EXECUTE_HOLD;
+    if (choice == ROUTE_SCATTER) return scatter_propose(queue, call, strict, ret);
     return propose_request(queue, call, key, group, ret);
 }
 
@@ -253,4 +262,4 @@ const struct sequencer sequencer_replicated = {.propose = replicated_propose,
                                                .advance = replicated_advance,
                                                .position = trailing_position,
                                                .checkpointed = trailing_trim,
-                                               .log_needed = trailing_log_needed};
+                                               .wal_needed = trailing_wal_needed};

@@ -1,12 +1,12 @@
-/* breaker.c - see breaker.h. */
+/* This file implements the circuit breaker for a peer (breaker.h). */
 #include "plugins/wal/replica/transport/breaker.h"
 
-#define FAILURES 5u            /* in a row open it */
-#define PROBES 3u              /* in a row close it */
-#define RECOVERY_MS 1000u      /* before the first probe */
-#define RECOVERY_MAX_MS 30000u /* what that is doubled up to */
+#define FAILURES 5u            /* This many consecutive failures open the breaker. */
+#define PROBES 3u              /* This many consecutive successful probes close it. */
+#define RECOVERY_MS 1000u      /* Initial delay before the first probe. */
+#define RECOVERY_MAX_MS 30000u /* Upper limit for the doubled delay. */
 
-static bool is_over(const struct breaker *breaker, uint64_t now_ms)
+static bool recovery_elapsed(const struct breaker *breaker, uint64_t now_ms)
 {
     return now_ms > breaker->since_ms && now_ms - breaker->since_ms >= breaker->recovery_ms;
 }
@@ -23,13 +23,13 @@ bool breaker_allows(struct breaker *breaker, uint64_t now_ms)
     switch (breaker->state) {
     case BREAKER_CLOSED: return true;
     case BREAKER_OPEN:
-        if (!is_over(breaker, now_ms)) return false;
+        if (!recovery_elapsed(breaker, now_ms)) return false;
         breaker_enter(breaker, BREAKER_HALF_OPEN, now_ms);
         break;
     case BREAKER_HALF_OPEN:
         if (breaker->n_successes + breaker->n_probes < PROBES) break;
-        if (!is_over(breaker, now_ms)) return false;
-        breaker->n_probes = 0; /* those on their way are given up */
+        if (!recovery_elapsed(breaker, now_ms)) return false;
+        breaker->n_probes = 0; /* Treat the probes in flight as lost. */
         break;
     }
     breaker->n_probes++;

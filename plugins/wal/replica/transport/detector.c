@@ -1,26 +1,27 @@
-/* detector.c - see detector.h. */
+/* This file implements the phi accrual failure detector (detector.h). */
 #include "plugins/wal/replica/transport/detector.h"
 
 #include <math.h>
 
-#define SUSPECT_PHI 8.0         /* suspected from this on */
-#define FIRST_MS 500u           /* taken for usual until intervals have been seen */
-#define DEVIATION_MIN_MS 50u    /* the standard deviation is at least that */
-#define PAUSE_MS 300u           /* a peer may be late by that much for no reason */
-#define INTERVAL_MAX_MS 600000u /* 200 squares of it fit easily */
+#define SUSPECT_PHI 8.0      /* A peer is suspected when phi reaches this value. */
+#define FIRST_MS 500u        /* Mean interval assumed before any is measured. */
+#define DEVIATION_MIN_MS 50u /* Lower limit for the standard deviation. */
+#define PAUSE_MS 300u        /* A heartbeat may be this late without counting as delayed. */
+/* Intervals are capped so that the sum of 200 squares cannot overflow. */
+#define INTERVAL_MAX_MS 600000u
 
 static void detector_learn(struct detector *detector, uint64_t interval_ms)
 {
-    uint32_t *place = &detector->intervals_ms[detector->next];
+    uint32_t *slot = &detector->intervals_ms[detector->next];
     uint64_t new = interval_ms < INTERVAL_MAX_MS ? interval_ms : INTERVAL_MAX_MS;
 
     if (detector->n == DETECTOR_WINDOW) {
-        detector->sum -= *place;
-        detector->sum_squares -= (uint64_t)*place * *place;
+        detector->sum -= *slot;
+        detector->sum_squares -= (uint64_t)*slot * *slot;
     } else {
         detector->n++;
     }
-    *place = (uint32_t)new;
+    *slot = (uint32_t)new;
     detector->sum += new;
     detector->sum_squares += new *new;
     detector->next = (detector->next + 1) % DETECTOR_WINDOW;
@@ -33,7 +34,8 @@ double detector_mean_ms(const struct detector *detector)
 
 static double deviation_ms(const struct detector *detector)
 {
-    /* n * sum of squares - square of the sum: exact, and never negative. */
+    /* The value n * (sum of squares) - (square of the sum) is exact in integers and never
+     * negative. */
     uint64_t spread = detector->n * detector->sum_squares - detector->sum * detector->sum;
     double deviation = sqrt((double)spread) / detector->n;
 
@@ -42,8 +44,9 @@ static double deviation_ms(const struct detector *detector)
 
 void detector_heartbeat(struct detector *detector, uint64_t now_ms)
 {
-    if (!detector->heard) { /* as Akka does: two that make the mean, and a quarter of it around */
-        detector->heard = true;
+    /* Like Akka, seed the window with two intervals: FIRST_MS plus and minus one quarter. */
+    if (!detector->started) {
+        detector->started = true;
         detector_learn(detector, FIRST_MS - FIRST_MS / 4);
         detector_learn(detector, FIRST_MS + FIRST_MS / 4);
     } else {
@@ -61,11 +64,12 @@ void detector_heartbeat(struct detector *detector, uint64_t now_ms)
 
 double detector_phi(const struct detector *detector, uint64_t now_ms)
 {
-    if (!detector->heard || now_ms <= detector->last_ms) return 0;
+    if (!detector->started || now_ms <= detector->last_ms) return 0;
 
     double usual_ms = detector_mean_ms(detector) + PAUSE_MS;
     double y = ((double)(now_ms - detector->last_ms) - usual_ms) / deviation_ms(detector);
-    /* P(later) = 1 / (1 + e^x), so phi = -log10 P(later) = log10(1 + e^x). */
+    /* The probability of an even later heartbeat is P = 1 / (1 + e^x), so phi = -log10 P = log10(1
+     * + e^x). */
     double x = y * (1.5976 + 0.070566 * y * y);
     double phi = (x > 700 ? x : log1p(exp(x))) / 2.302585092994046;
 

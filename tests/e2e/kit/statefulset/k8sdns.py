@@ -1,13 +1,13 @@
 #!/usr/bin/env python3
-"""Tiny authoritative DNS for tests: the records CoreDNS' kubernetes plugin gives for a headless Service.
+"""This module is a small authoritative DNS server that returns CoreDNS' records for a headless Kubernetes Service.
 
-Serves A, AAAA, SRV, PTR, SOA, NS over UDP and TCP, from a Zone object or from a JSON file that is re-read on change:
+It serves A, AAAA, SRV, PTR, SOA and NS over UDP and TCP, from a Zone object or a JSON file that is re-read on change:
   {"domain":"cluster.local","ttl":5,"upstream":null,
    "services":[{"name":"loomcache-headless","namespace":"default","headless":true,"publish_not_ready":true,
      "ports":[{"name":"cache","protocol":"tcp","port":7654}],
      "endpoints":[{"hostname":"loomcache-0","ip":"10.0.0.2","ready":true}]}]}
 Standalone: k8sdns.py --listen 127.0.0.1:5353 --file zone.json (faults: "fault":"drop"|"servfail"|"truncate"|"delay:ms")
-Standard library only."""
+It needs only the standard library."""
 import argparse, ipaddress, json, os, random, socket, socketserver, struct, sys, threading, time
 
 A, NS, SOA, PTR, AAAA, SRV, OPT, ANY = 1, 2, 6, 12, 28, 33, 41, 255
@@ -52,11 +52,11 @@ class Zone:
                         c = json.load(f)
                     self.cfg, self.mtime = c, m
             except (OSError, ValueError):
-                pass  # keep the last good zone
+                pass  # Keep the last valid zone.
         return self.cfg
 
     def lookup(self, qname, qtype):
-        """-> (rcode, authoritative, answers, additional); a record is (name, type, ttl, rdata)"""
+        """Returns (rcode, authoritative, answers, additional). A record is (name, type, ttl, rdata)."""
         cfg = self.current()
         dom = cfg.get("domain", "cluster.local")
         ttl = int(cfg.get("ttl", 5))
@@ -95,7 +95,7 @@ class Zone:
             eps = [e for e in s["endpoints"] if e.get("ready", True) or s.get("publish_not_ready")]
             ips = lambda e: e.get("ips") or [e["ip"]]
             if q == base:
-                # CoreDNS: a headless service with no endpoint is NXDOMAIN-free (NODATA) while the Service exists
+                # As in CoreDNS, an existing headless Service without endpoints yields NODATA, not NXDOMAIN.
                 exists = True
                 for e in eps:
                     for ip in ips(e):
@@ -132,7 +132,7 @@ class Zone:
                                         )
                                     )
                                     add += [ip_rr(t, ip) for ip in ips(e)]
-        random.shuffle(ans)  # CoreDNS' loadbalance plugin: never rely on the order
+        random.shuffle(ans)  # CoreDNS' loadbalance plugin also shuffles the answers.
         return (0 if exists else 3), True, ans, add
 
     def answer(self, pkt, tcp=False):
