@@ -1,7 +1,7 @@
 /* A node shuts down in phases. Each phase has a time limit and writes one line to the log.
  *
  * The server has three phases of its own. The modules declare further phases between them, and
- * server_close() is the last phase. docs/operations.md lists all phases of the program loomcache.
+ * server_close() is the last phase. docs/guides/installation.md lists all phases.
  *
  * A phase never blocks the control thread. It either polls from the event loop or runs on libuv's
  * thread pool. A second signal is therefore handled at any time, and the health and metrics ports
