@@ -19,6 +19,8 @@ def findings(document, text, files):
         if not (document.parent / match[1]).exists():
             yield match.start(), f"there is no {match[1]}"
     for match in SOURCE.finditer(text):
+        if f'title="{match[1]}"' in text:
+            continue  # The page itself contains this file, in a fenced block.
         named = [file for file in files if str(file).endswith("/" + match[1])]
         if not named:
             yield match.start(), f"there is no {match[1]}"
