@@ -1,4 +1,4 @@
-/* blob.c - see blob.h. */
+/* This file allocates and resizes reference-counted blobs (see blob.h). */
 #include "core/base/blob.h"
 
 #include <malloc.h>
@@ -16,7 +16,7 @@ struct loom_blob *blob_new(uint64_t bytes)
     return blob;
 }
 
-uint64_t blob_room(const struct loom_blob *blob)
+uint64_t blob_capacity(const struct loom_blob *blob)
 {
     return malloc_usable_size((void *)(uintptr_t)blob) - sizeof *blob;
 }

@@ -1,4 +1,5 @@
-/* disk.c - see disk.h: the machine's own file system, and what every disk has in common. */
+/* This file implements the disk operations on the real file system, and the helpers that work with
+ * any struct disk (see disk.h). */
 #include "core/base/disk.h"
 
 #include <dirent.h>
@@ -14,15 +15,15 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#define FILE_MODE 0600 /* clients' data: not for other users */
+#define FILE_MODE 0600 /* The files hold clients' data, so other users may not read them. */
 #define DIR_MODE 0700
 
-static int real_open(struct disk *disk, const char *path, enum disk_how how)
+static int real_open(struct disk *disk, const char *path, enum disk_open_mode how)
 {
     static const int flags[] = {[DISK_READ] = O_RDONLY,
                                 [DISK_WRITE] = O_RDWR,
                                 [DISK_CREATE] = O_RDWR | O_CREAT | O_EXCL,
-                                [DISK_FOLDER] = O_RDONLY | O_DIRECTORY};
+                                [DISK_DIRECTORY] = O_RDONLY | O_DIRECTORY};
     int fd;
 
     (void)disk;
@@ -62,10 +63,11 @@ static int real_sync(struct disk *disk, int fd)
 static void real_start(struct disk *disk, int fd, uint64_t at, uint64_t bytes)
 {
     (void)disk;
-    sync_file_range(fd, (off_t)at, (off_t)bytes, SYNC_FILE_RANGE_WRITE); /* sync() has the errors */
+    /* Any error is reported by the later sync(). */
+    sync_file_range(fd, (off_t)at, (off_t)bytes, SYNC_FILE_RANGE_WRITE);
 }
 
-static int real_sync_names(struct disk *disk, int fd)
+static int real_sync_dir_fd(struct disk *disk, int fd)
 {
     (void)disk;
     return fsync(fd) != 0 ? -errno : 0;
@@ -73,7 +75,7 @@ static int real_sync_names(struct disk *disk, int fd)
 
 static int real_sync_dir(struct disk *disk, const char *dir)
 {
-    int fd = real_open(disk, dir, DISK_FOLDER), rc = fd < 0 ? fd : real_sync_names(disk, fd);
+    int fd = real_open(disk, dir, DISK_DIRECTORY), rc = fd < 0 ? fd : real_sync_dir_fd(disk, fd);
 
     if (fd >= 0) close(fd);
     return rc;
@@ -118,18 +120,18 @@ static int real_make_dir(struct disk *disk, const char *dir)
 static int real_list(struct disk *disk, const char *dir, int (*each)(void *arg, const char *name),
                      void *arg)
 {
-    DIR *folder = opendir(dir);
+    DIR *stream = opendir(dir);
     struct dirent *entry;
     int rc = 0;
 
     (void)disk;
-    if (folder == NULL) return -errno;
-    /* cppcheck-suppress readdirCalled ; one thread per stream is fine */
-    for (errno = 0; rc == 0 && (entry = readdir(folder)) != NULL; errno = 0)
+    if (stream == NULL) return -errno;
+    /* cppcheck-suppress readdirCalled ; Only one thread uses this directory stream. */
+    for (errno = 0; rc == 0 && (entry = readdir(stream)) != NULL; errno = 0)
         if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)
             rc = each(arg, entry->d_name);
     if (rc == 0 && errno != 0) rc = -errno;
-    closedir(folder);
+    closedir(stream);
     return rc;
 }
 
@@ -144,7 +146,7 @@ static int64_t real_free_bytes(struct disk *disk, const char *dir)
     return bytes > INT64_MAX ? INT64_MAX : (int64_t)bytes;
 }
 
-/* An inode's number is used again after it is gone; its birth is not repeated. */
+/* An inode number can be reused after a file is deleted, so the creation time is included. */
 static uint64_t real_identity(struct disk *disk, int fd)
 {
     struct statx st;
@@ -166,7 +168,7 @@ static const struct disk_ops real_ops = {
     .sync = real_sync,
     .start = real_start,
     .sync_dir = real_sync_dir,
-    .sync_names = real_sync_names,
+    .sync_dir_fd = real_sync_dir_fd,
     .size = real_size,
     .resize = real_resize,
     .rename = real_rename,
@@ -216,7 +218,8 @@ ssize_t disk_read_all(struct disk *disk, int fd, uint64_t at, void *to, size_t b
     return (ssize_t)done;
 }
 
-ssize_t disk_read_file(struct disk *disk, const char *dir, const char *name, char *to, size_t room)
+ssize_t disk_read_file(struct disk *disk, const char *dir, const char *name, char *to,
+                       size_t capacity)
 {
     char path[4096];
 
@@ -224,7 +227,7 @@ ssize_t disk_read_file(struct disk *disk, const char *dir, const char *name, cha
     int fd = disk->ops->open(disk, path, DISK_READ);
 
     if (fd < 0) return fd;
-    ssize_t bytes = to != NULL ? disk_read_all(disk, fd, 0, to, room) : -ENOMEM;
+    ssize_t bytes = to != NULL ? disk_read_all(disk, fd, 0, to, capacity) : -ENOMEM;
 
     disk->ops->close(disk, fd);
     return bytes;
@@ -254,7 +257,7 @@ static int write_new(struct disk *disk, const char *path, const void *at, size_t
 {
     int fd, rc;
 
-    disk->ops->unlink(disk, path); /* what a crash has left */
+    disk->ops->unlink(disk, path); /* Remove any temporary file left by a crash. */
     fd = disk->ops->open(disk, path, DISK_CREATE);
     if (fd < 0) return fd;
     rc = disk_write_all(disk, fd, 0, at, bytes);
@@ -283,15 +286,15 @@ int disk_replace(struct disk *disk, const char *dir, const char *name, const voi
 
 int disk_rewrite(const char *path, const void *at, size_t bytes, const char **ret_step)
 {
-    char real[PATH_MAX], beside[PATH_MAX + 8];
+    char real[PATH_MAX], temp_path[PATH_MAX + 8];
     struct stat old;
 
     if (realpath(path, real) == NULL) snprintf(real, sizeof real, "%s", path);
-    snprintf(beside, sizeof beside, "%s.XXXXXX", real);
-    int fd = mkostemp(beside, O_CLOEXEC);
+    snprintf(temp_path, sizeof temp_path, "%s.XXXXXX", real);
+    int fd = mkostemp(temp_path, O_CLOEXEC);
     int rc = fd < 0 ? -errno : disk_write_all(disk_real(), fd, 0, at, bytes);
 
-    *ret_step = "write beside";
+    *ret_step = "write a temporary file next to";
     if (fd < 0) return rc;
     if (rc == 0 && stat(real, &old) == 0 &&
         ((fchown(fd, old.st_uid, old.st_gid) != 0 && errno != EPERM) ||
@@ -300,12 +303,13 @@ int disk_rewrite(const char *path, const void *at, size_t bytes, const char **re
     if (rc == 0 && fsync(fd) != 0) rc = -errno;
     close(fd);
     if (rc == 0) *ret_step = "replace";
-    if (rc == 0 && rename(beside, real) != 0) rc = -errno;
+    if (rc == 0 && rename(temp_path, real) != 0) rc = -errno;
     if (rc != 0) {
-        unlink(beside);
+        unlink(temp_path);
         return rc;
     }
-    *ret_step = "write the folder of"; /* the rename is on disk only when that is */
+    /* The rename is durable only after the directory is synced. */
+    *ret_step = "sync the directory of";
     return real_sync_dir(disk_real(), dirname(real));
 }
 

@@ -1,35 +1,38 @@
-/* mem.c - see mem.h.  The allocator is whatever malloc() is: jemalloc in the shipped binary, the
- * sanitizers' own in their builds. */
+/* This file implements the counted heap (see mem.h) on top of malloc(). That is jemalloc in the
+ * released binary, and the sanitizer's allocator in sanitizer builds. */
 #include "core/base/mem.h"
 
 #include <malloc.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/base/loan.h"
+#include "core/base/buffer_poison.h"
 
-/* jemalloc's, when it is linked in: the size class of a request without allocating it. */
+/* jemalloc provides this function if it is linked in. It returns the size class of a request
+ * without allocating. */
 extern size_t nallocx(size_t bytes, int flags) __attribute__((weak));
 
-/* jemalloc reads it before main(), and MALLOC_CONF after it.  A thread of its own gives memory back
- * to the kernel.  That interrupts all processors; an allocating thread would do it, and wait,
- * perhaps with a partition locked: 7 ms were seen in a virtual machine. */
+/* jemalloc reads this string before main(), and then the MALLOC_CONF environment variable. It
+ * enables a background thread that returns memory to the kernel. Returning memory interrupts all
+ * processors. Otherwise an allocating thread would do it, possibly with a partition locked, and
+ * delays of 7 ms were measured in a virtual machine. */
 extern const char *malloc_conf;
 const char *malloc_conf = "background_thread:true,max_background_threads:1";
 
-/* One line per purpose: two threads that count connections and buffers do not share one. */
+/* Each counter has its own cache line, so that threads that count different purposes do not
+ * contend. */
 static struct {
     int64_t bytes;
 } __attribute__((aligned(64))) used[MEM_PURPOSES];
 
-static uint64_t fail_at; /* 0 unless a test counts */
-static uint64_t asked;
+static uint64_t fail_at; /* This is 0 unless a test injects a failure. */
+static uint64_t n_requests;
 static int counting;
 
 bool mem_refuse(void)
 {
     if (__builtin_expect(!__atomic_load_n(&counting, __ATOMIC_RELAXED), 1)) return false;
-    uint64_t k = __atomic_add_fetch(&asked, 1, __ATOMIC_RELAXED);
+    uint64_t k = __atomic_add_fetch(&n_requests, 1, __ATOMIC_RELAXED);
     return k == __atomic_load_n(&fail_at, __ATOMIC_RELAXED);
 }
 
@@ -69,7 +72,7 @@ void mem_free(enum mem_purpose purpose, void *at)
     size_t bytes = malloc_usable_size(at);
 
     count(purpose, -(int64_t)bytes);
-    loan_free(at, bytes);
+    buffer_poison_freed(at, bytes);
     free(at);
 }
 
@@ -106,9 +109,9 @@ const char *mem_purpose_name(enum mem_purpose purpose)
 
 void mem_fail_at(uint64_t k)
 {
-    __atomic_store_n(&asked, 0, __ATOMIC_RELAXED);
+    __atomic_store_n(&n_requests, 0, __ATOMIC_RELAXED);
     __atomic_store_n(&fail_at, k, __ATOMIC_RELAXED);
     __atomic_store_n(&counting, 1, __ATOMIC_RELAXED);
 }
 
-uint64_t mem_count(void) { return __atomic_load_n(&asked, __ATOMIC_RELAXED); }
+uint64_t mem_count(void) { return __atomic_load_n(&n_requests, __ATOMIC_RELAXED); }

@@ -1,13 +1,14 @@
-/* call.c - what run functions have in common: arguments read, errors written.
+/* This file implements the helpers that command functions use to parse arguments and write error
+ * replies.
  *
- * The words of an error are part of the protocol: clients and their test suites match them, so
- * they are Redis', to the letter. */
+ * Clients and their test suites match on error texts, so these texts are exactly the same as in
+ * Redis. */
 #include "core/command/call.h"
 
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "core/command/promise.h"
+#include "core/command/pending_reply.h"
 
 bool call_error(struct call *call, const char *format, ...)
 {

@@ -1,4 +1,4 @@
-/* config.c - the configuration of a running node: CONFIG GET, CONFIG SET, the lock. */
+/* This file implements CONFIG GET, CONFIG SET and the lock of the configuration. */
 #include <inttypes.h>
 #include <string.h>
 #include <strings.h>
@@ -12,7 +12,7 @@
 void config_lock(struct config *config) { pthread_mutex_lock(&config->state->lock); }
 void config_unlock(struct config *config) { pthread_mutex_unlock(&config->state->lock); }
 const char *config_file(const struct config *config) { return config->state->sources.file; }
-const char *config_folder(const struct config *config) { return config->state->folder; }
+const char *config_working_dir(const struct config *config) { return config->state->working_dir; }
 
 void config_on_change(struct config *config,
                       int (*on_change)(void *arg, const struct config_key *key,
@@ -31,10 +31,10 @@ void config_get_plain(const struct config *config, const struct config_key *key,
 {
     (void)config;
     switch (key->value.type) {
-    case LOOM_OPT_BOOL: strcpy(ret, key->value.as.truth ? "yes" : "no"); break;
+    case LOOM_OPT_BOOL: strcpy(ret, key->value.as.boolean ? "yes" : "no"); break;
     case OPTION_US: snprintf(ret, OPTION_TEXT_MAX, "%" PRId64, key->value.as.us); break;
     case LOOM_OPT_SIZE:
-    case LOOM_OPT_MS: snprintf(ret, OPTION_TEXT_MAX, "%" PRIu64, key->value.as.whole); break;
+    case LOOM_OPT_MS: snprintf(ret, OPTION_TEXT_MAX, "%" PRIu64, key->value.as.integer); break;
     default: snprintf(ret, OPTION_TEXT_MAX, "%s", key->text);
     }
 }
@@ -46,10 +46,11 @@ static bool config_name_matches(struct glob *glob, const char *name)
 
 #define HIDDEN "******"
 
-/* Redis shows the clients' password, so we do; no other secret. */
+/* is_hidden() returns true if CONFIG GET must mask the value. All secrets are masked except
+ * requirepass, which Redis shows too. */
 static bool is_hidden(const struct config_key *key)
 {
-    return key->row.secret && *key->text != '\0' && strcmp(key->name, "server.requirepass") != 0;
+    return key->def.secret && *key->text != '\0' && strcmp(key->name, "server.requirepass") != 0;
 }
 
 int config_get(struct config *config, struct slice glob,
@@ -67,11 +68,11 @@ int config_get(struct config *config, struct slice glob,
             each(arg, key->name, is_hidden(key) ? HIDDEN : key->text);
     }
     for (const struct config_key *key = first; key < end; key++) {
-        const char *const names[] = {key->row.redis, key->row.redis_before};
+        const char *const names[] = {key->def.redis, key->def.redis_old_name};
 
         for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
             if (!config_name_matches(wanted, names[i])) continue;
-            (key->row.get ? key->row.get : config_get_plain)(config, key, value);
+            (key->def.get ? key->def.get : config_get_plain)(config, key, value);
             each(arg, names[i], is_hidden(key) ? HIDDEN : value);
         }
     }
@@ -82,54 +83,59 @@ int config_get(struct config *config, struct slice glob,
 
 /* --- CONFIG SET ------------------------------------------------------------------------------- */
 
-/* The changes of one command, each with the pair that asked for it. */
+/* The changes of one CONFIG SET command. pair_of maps each change to the index of its name-value
+ * pair. */
 struct config_batch {
-    struct config_change changes[CONFIG_ROWS_MAX];
-    size_t pair_of[CONFIG_ROWS_MAX], n;
+    struct config_change changes[CONFIG_DEFS_MAX];
+    size_t pair_of[CONFIG_DEFS_MAX], n;
 };
 
-/* Redis' name and value to ours.  *ret_key is untouched where a read-only name keeps its value. */
+/* config_translate() converts a Redis name and value to a LoomCache key and value. It leaves
+ * *ret_key unchanged, and succeeds, if the name is read-only and the request has no effect. */
 static int config_translate(const struct config *config, const char *name, const char *value,
                             struct config_key **ret_key, struct config_translation *ret,
                             struct error *error)
 {
-    char near[CONFIG_NAME_MAX] = "";
+    char suggestion[CONFIG_NAME_MAX] = "";
 
     for (size_t i = 0; i < config->state->n_keys; i++) {
         struct config_key *key = &config->state->keys[i];
-        const struct config_row *row = &key->row;
-        bool is_old_name = row->redis_before != NULL && strcasecmp(row->redis_before, name) == 0;
+        const struct config_def *def = &key->def;
+        bool is_old_name =
+            def->redis_old_name != NULL && strcasecmp(def->redis_old_name, name) == 0;
 
-        if (!is_old_name && (row->redis == NULL || strcasecmp(row->redis, name) != 0)) continue;
-        if (row->get == NULL || (row->set && (row->settable == NULL || row->settable(config)))) {
+        if (!is_old_name && (def->redis == NULL || strcasecmp(def->redis, name) != 0)) continue;
+        if (def->get == NULL || (def->set && (def->settable == NULL || def->settable(config)))) {
             *ret_key = key;
-            return row->set ? row->set(value, ret, error) : 0;
+            return def->set ? def->set(value, ret, error) : 0;
         }
-        row->get(config, key, ret->text);
-        if (row->advice || strcasecmp(ret->text, value) == 0) return 0;
+        def->get(config, key, ret->text);
+        if (def->ignores_set || strcasecmp(ret->text, value) == 0) return 0;
         return error_set(error, LOOM_E_CONFIG,
-                         "it is \"%s\" on this server and cannot be changed while it runs",
+                         "this setting is \"%s\" and cannot be changed at run time",
                          PRINTABLE(64, ret->text));
     }
     for (size_t i = 0; i < config->state->n_keys; i++) {
         const struct config_key *key = &config->state->keys[i];
-        bytes_suggest(name, key->name, near, sizeof near);
-        if (key->row.redis != NULL) bytes_suggest(name, key->row.redis, near, sizeof near);
+        bytes_suggest(name, key->name, suggestion, sizeof suggestion);
+        if (key->def.redis != NULL)
+            bytes_suggest(name, key->def.redis, suggestion, sizeof suggestion);
     }
-    return error_set(error, LOOM_E_UNSUPPORTED, "there is no key '%s'%s%s%s", PRINTABLE(64, name),
-                     DID_YOU_MEAN(near));
+    return error_set(error, LOOM_E_UNSUPPORTED, "unknown setting '%s'%s%s%s", PRINTABLE(64, name),
+                     DID_YOU_MEAN(suggestion));
 }
 
-/* config_spell - a client's bytes for the key of this name, ours or Redis', as text. */
-static int config_spell(const struct config *config, const char *name, struct slice bytes,
-                        char ret[OPTION_TEXT_MAX], struct error *error)
+/* config_encode() converts the bytes that a client sent to the text form of the value. name is the
+ * LoomCache or Redis name of the key. */
+static int config_encode(const struct config *config, const char *name, struct slice bytes,
+                         char ret[OPTION_TEXT_MAX], struct error *error)
 {
-    for (size_t i = 0; i < config->state->n_rows; i++) {
+    for (size_t i = 0; i < config->state->n_defs; i++) {
         const struct config_key *key = &config->state->keys[i];
         bool is_named = strcasecmp(key->name, name) == 0 ||
-                        (key->row.redis != NULL && strcasecmp(key->row.redis, name) == 0);
+                        (key->def.redis != NULL && strcasecmp(key->def.redis, name) == 0);
 
-        if (is_named && key->row.spell != NULL && key->row.spell(bytes, ret)) return 0;
+        if (is_named && key->def.encode != NULL && key->def.encode(bytes, ret)) return 0;
     }
     if (bytes.bytes >= OPTION_TEXT_MAX || memchr(bytes.at, '\0', bytes.bytes))
         return error_set(error, LOOM_E_CONFIG, "expected text of at most %d bytes without NUL",
@@ -142,36 +148,37 @@ static int config_batch_add(const struct config *config, struct config_batch *ba
                             const struct config_pair *pair, size_t at, struct error *error)
 {
     char name[CONFIG_NAME_MAX] = "", value[OPTION_TEXT_MAX];
-    struct config_translation ours = {.config = config};
+    struct config_translation translated = {.config = config};
     struct config_change change = {0};
     struct config_key *key;
     int rc;
 
     if (pair->name.bytes < sizeof name) memcpy(name, pair->name.at, pair->name.bytes);
-    rc = config_spell(config, name, pair->value, value, error);
+    rc = config_encode(config, name, pair->value, value, error);
     if (rc != 0) return rc;
-    memcpy(ours.text, value, strlen(value));
+    memcpy(translated.text, value, strlen(value));
     key = config_find(config, name);
-    if (key == NULL) rc = config_translate(config, name, value, &key, &ours, error);
+    if (key == NULL) rc = config_translate(config, name, value, &key, &translated, error);
     if (rc != 0 || key == NULL) return rc;
     bool is_live = config_is_live(config, key);
 
-    rc = config_stage(key, ours.text, &change, error);
+    rc = config_stage(key, translated.text, &change, error);
     if (rc == 0 && !is_live && !option_equal(&key->value, &change.value))
         rc = error_set(error, LOOM_E_CONFIG,
-                       "[%s] %s cannot change while the node runs: set it in the file and restart",
-                       key->row.section, key->row.option.key);
+                       "[%s] %s cannot be changed at run time. Set it in the configuration file "
+                       "and restart the node",
+                       key->def.section, key->def.option.key);
     for (size_t i = 0; i < batch->n && rc == 0; i++)
         if (batch->changes[i].key == key)
-            rc = error_set(error, LOOM_E_CONFIG, "the same key is given twice");
+            rc = error_set(error, LOOM_E_CONFIG, "the same setting is given twice");
     if (rc == 0 && is_live) {
         batch->pair_of[batch->n] = at;
         batch->changes[batch->n++] = change;
     } else {
         mem_free(MEM_CONFIG, change.text);
     }
-    if (rc != 0 || ours.also.name.bytes == 0) return rc;
-    return config_batch_add(config, batch, &ours.also, at, error);
+    if (rc != 0 || translated.also.name.bytes == 0) return rc;
+    return config_batch_add(config, batch, &translated.also, at, error);
 }
 
 int config_set(struct config *config, const struct config_pair *pairs, size_t n_pairs,
@@ -183,7 +190,8 @@ int config_set(struct config *config, const struct config_pair *pairs, size_t n_
 
     if (n_pairs > PAIRS_MAX) {
         *ret_at = PAIRS_MAX;
-        return error_set(error, LOOM_E_LIMIT, "expected at most %d keys in one command", PAIRS_MAX);
+        return error_set(error, LOOM_E_LIMIT, "expected at most %d settings in one command",
+                         PAIRS_MAX);
     }
     config_lock(config);
     for (at = 0; at < n_pairs && rc == 0; at++) {

@@ -1,5 +1,6 @@
-/* ini.c - see ini.h.  inih gets one cleaned line at a time, so that its build options (line length,
- * continuation lines, comments, line numbers for the handler) do not matter. */
+/* This file implements the INI parser. It passes one preprocessed line at a time to inih, so that
+ * the build options of inih (line length, continuation lines, comments, line numbers) have no
+ * effect. */
 #include "core/plugin/ini.h"
 
 #include <errno.h>
@@ -10,17 +11,18 @@
 #include "core/base/mem.h"
 #include "core/plugin/options.h"
 
-/* Debian's build of inih lets a program choose the longest line; others fix it at 200. */
+/* Debian's build of inih lets a program set the maximum line length through this variable. Other
+ * builds lack it and have a fixed limit of 200 bytes. */
 extern int ini_max_line __attribute__((weak));
 
-#define LINE_SLACK 2 /* '\n' and NUL */
+#define LINE_SLACK 2 /* The bytes that are needed for '\n' and NUL. */
 
 struct reading {
-    struct slice rest; /* of the text */
-    uint32_t line;     /* of the line handed to inih last */
+    struct slice rest; /* The text that has not been read yet. */
+    uint32_t line;     /* The number of the last line that was passed to inih. */
     struct ini *ini;
     struct error *error;
-    int rc; /* the first failure, LOOM_E_* */
+    int rc; /* The LOOM_E_* code of the first error, or 0. */
 };
 
 static int fail_line(struct reading *r, const struct slice *text, const char *why)
@@ -55,32 +57,35 @@ struct slice ini_strip(struct slice line)
     return line;
 }
 
-/* What inih would pass over in silence. */
-static int check_line(struct reading *r, struct slice line, size_t room)
+/* check_line() rejects malformed lines that inih would accept without an error. */
+static int check_line(struct reading *r, struct slice line, size_t max_bytes)
 {
     const char *end;
 
     for (size_t i = 0; i < line.bytes; i++) {
         unsigned char c = (unsigned char)line.at[i];
         if ((c < 0x20 && c != '\t') || c == 0x7f)
-            return fail_line(r, &line, "has control characters; this is not a text file");
+            return fail_line(
+                r, &line,
+                "invalid control character in this line; the configuration must be a text file");
     }
-    if (line.bytes > room)
-        return fail_line(r, &line,
-                         "the line is too long for this build of inih, or over 4093 "
-                         "bytes");
+    if (line.bytes > max_bytes)
+        return fail_line(
+            r, &line,
+            "the line is too long: the limit is 4093 bytes, or less with some builds of inih");
     if (line.bytes == 0 || *line.at != '[') return 0;
     end = memchr(line.at, ']', line.bytes);
-    if (end == NULL) return fail_line(r, &line, "a section ends with ]");
-    if (end == line.at + 1) return fail_line(r, &line, "a section has a name");
+    if (end == NULL) return fail_line(r, &line, "invalid section header: the closing ] is missing");
+    if (end == line.at + 1) return fail_line(r, &line, "invalid section header: the name is empty");
     if (end != line.at + line.bytes - 1)
-        return fail_line(r, &line, "nothing may follow a section's ]");
+        return fail_line(r, &line, "invalid section header: no text may follow the closing ]");
     if ((size_t)(end - line.at - 1) >= INI_NAME_MAX)
-        return fail_line(r, &line, "a section's name has at most 48 bytes");
+        return fail_line(r, &line, "invalid section header: the name is longer than 48 bytes");
     return 0;
 }
 
-/* Stands in for fgets(): at most size - 1 bytes, one whole line each time. */
+/* next_line() replaces fgets() for inih. Each call returns one complete line of at most size - 1
+ * bytes. */
 static char *next_line(char *ret, int size, void *from)
 {
     struct reading *r = from;
@@ -98,13 +103,13 @@ static char *next_line(char *ret, int size, void *from)
 int ini_add(struct ini *ini, const struct ini_entry *entry, struct error *error)
 {
     struct ini_entry copy = *entry, *entries;
-    const char **texts[] = {&copy.section, &copy.key, &copy.value, &copy.place};
+    const char **texts[] = {&copy.section, &copy.key, &copy.value, &copy.location};
     size_t bytes = 0;
-    char *at; /* one block for the four texts */
+    char *at; /* The four strings share one allocation. */
 
     if (ini->n == 2 * (size_t)INI_ENTRIES_MAX)
-        return error_set(error, LOOM_E_CONFIG, "%s: more than %zu settings altogether",
-                         entry->place, ini->n);
+        return error_set(error, LOOM_E_CONFIG, "%s: too many settings: the limit is %zu in total",
+                         entry->location, ini->n);
     for (size_t i = 0; i < 4; i++) bytes += strlen(*texts[i]) + 1;
     entries = mem_realloc(MEM_CONFIG, ini->entries, (ini->n + 1) * sizeof *entries);
     if (entries != NULL) ini->entries = entries;
@@ -122,25 +127,31 @@ static int take_entry(struct reading *r, const char *section, const char *key, c
 {
     struct slice shown = slice_of_text(key);
     const struct ini_entry *before;
-    char why[80], place[400];
+    char why[80], location[400];
 
-    if (*section == '\0') return fail_line(r, &shown, "a key belongs under a [section]");
-    if (*key == '\0') return fail_line(r, &shown, "expected \"key = value\"");
-    if (shown.bytes >= INI_NAME_MAX) return fail_line(r, &shown, "a key has at most 48 bytes");
+    if (*section == '\0')
+        return fail_line(r, &shown, "invalid setting: it must follow a [section] header");
+    if (*key == '\0') return fail_line(r, &shown, "invalid setting: expected \"key = value\"");
+    if (shown.bytes >= INI_NAME_MAX)
+        return fail_line(r, &shown, "invalid setting: the key is longer than 48 bytes");
     if (r->ini->n >= INI_ENTRIES_MAX)
-        return fail_line(r, &shown, "the file has more than 1024 keys");
+        return fail_line(r, &shown, "too many settings: the file has more than 1024 keys");
     before = ini_find(r->ini, section, key);
     if (before != NULL) {
-        snprintf(why, sizeof why, "is set in line %u already; keep one of them", before->line);
+        snprintf(why, sizeof why,
+                 "duplicate key: it is already set in line %u; remove one of the two",
+                 before->line);
         return fail_line(r, &shown, why);
     }
-    snprintf(place, sizeof place, "%.380s:%u", r->ini->file, r->line);
-    r->rc = ini_add(r->ini, &(struct ini_entry){section, key, value, place, INI_RANK_FILE, r->line},
-                    r->error);
+    snprintf(location, sizeof location, "%.380s:%u", r->ini->file, r->line);
+    r->rc =
+        ini_add(r->ini, &(struct ini_entry){section, key, value, location, INI_RANK_FILE, r->line},
+                r->error);
     return r->rc;
 }
 
-/* inih's handler: 1 goes on. */
+/* on_entry() is the callback that inih calls for each setting. It returns 1 on success and 0 on
+ * error. */
 static int on_entry(void *to, const char *section, const char *key, const char *value
 #if INI_HANDLER_LINENO
                     ,
@@ -151,21 +162,22 @@ static int on_entry(void *to, const char *section, const char *key, const char *
     struct reading *r = to;
 
 #if INI_HANDLER_LINENO
-    (void)line; /* ours is the same */
+    (void)line; /* This number equals r->line. */
 #endif
-    if (r->rc != 0 || key == NULL) return 1; /* a new section, in some builds */
-    if (value == NULL) return 0;             /* no '=': inih reports the line */
+    /* Some builds of inih report a new section with a NULL key. */
+    if (r->rc != 0 || key == NULL) return 1;
+    if (value == NULL) return 0; /* The line has no '='. inih then returns its number. */
     return take_entry(r, section, key, value) == 0;
 }
 
-/* The line inih could not split, for the sentence. */
+/* bad_line() sets the error for the line with the given number, which inih could not parse. */
 static void bad_line(struct reading *r, struct slice text, int number)
 {
     struct slice line = text;
 
     for (int i = 0; i < number; i++) line = ini_strip(ini_take_line(&text));
     r->line = (uint32_t)number;
-    fail_line(r, &line, "expected \"key = value\" or \"[section]\"");
+    fail_line(r, &line, "invalid line: expected \"key = value\" or \"[section]\"");
 }
 
 int ini_load_text(const char *name, const void *at, size_t bytes, struct ini *ret,
@@ -177,11 +189,12 @@ int ini_load_text(const char *name, const void *at, size_t bytes, struct ini *re
     int rc;
 
     if (bytes > INI_FILE_MAX)
-        return error_set(error, LOOM_E_CONFIG, "%.300s: over 1 MiB; this is not a configuration",
-                         name);
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid configuration file %.300s: it is larger than 1 MiB", name);
     if ((ini.file = mem_strdup(MEM_CONFIG, name)) == NULL)
         return error_set(error, LOOM_E_NOMEM, "out of memory reading %s", name);
-    /* All there are: inih skips one too, and lines are looked at before it sees them. */
+    /* All leading byte order marks are skipped here. inih would skip one itself, and check_line()
+     * must see the same text as inih. */
     while (text.bytes >= 3 && memcmp(text.at, "\xef\xbb\xbf", 3) == 0)
         text = slice_of(text.at + 3, text.bytes - 3);
     if (&ini_max_line != NULL) ini_max_line = INI_LINE_MAX;
@@ -203,7 +216,7 @@ int ini_read(const char *path, char *at, size_t *ret_bytes, struct error *error)
     if (file != NULL) *ret_bytes = fread(at, 1, INI_FILE_MAX + 1, file);
     if (file == NULL || ferror(file))
         rc = error_set(error, LOOM_E_IO, "cannot read %.300s: %s", path,
-                       errno == EISDIR ? "it is a folder" : strerror(errno));
+                       errno == EISDIR ? "it is a directory" : strerror(errno));
     if (file != NULL) fclose(file);
     return rc;
 }

@@ -1,4 +1,5 @@
-/* registry.c - see registry.h.  Files are opened by plugin_file.c, offers by offer.c. */
+/* This file implements the plugin registry. plugin_file.c opens the files, and offer.c validates
+ * their offers. */
 #include "core/plugin/registry.h"
 
 #include <dirent.h>
@@ -13,25 +14,28 @@
 #include "core/base/bytes.h"
 #include "core/base/disk.h"
 #include "core/base/mem.h"
-#include "core/plugin/blame.h"
+#include "core/plugin/attribution.h"
 #include "core/plugin/bundled.h"
 #include "core/plugin/offer.h"
 #include "core/plugin/options.h"
 
 #define FILES_MAX REGISTRY_PLUGINS_MAX
-#define OFFER_BYTES_1_0 40u /* not sizeof: the struct may grow, and old plugins still load */
+/* This is the size of struct loom_offer in ABI 1.0. It is not sizeof, because the struct may grow
+ * and old plugins must still load. */
+#define OFFER_BYTES_1_0 40u
 
 struct file {
     char *path;
-    dev_t device; /* the same file by another name is the same file */
+    /* The device and inode identify a file that is loaded again under another name. */
+    dev_t device;
     ino_t inode;
 };
 
 struct registry {
-    char *path;                          /* as given */
-    char *folders[REGISTRY_FOLDERS_MAX]; /* into split */
-    char *split;                         /* path with NUL for ':' */
-    size_t n_folders;
+    char *path;                    /* The search path as it was given. */
+    char *dirs[REGISTRY_DIRS_MAX]; /* Pointers into `split`. */
+    char *split;                   /* A copy of `path` with each ':' replaced by NUL. */
+    size_t n_dirs;
     struct file files[FILES_MAX];
     size_t n_files;
     struct plugin *plugins[REGISTRY_PLUGINS_MAX];
@@ -44,12 +48,12 @@ static int no_memory(struct error *error)
     return error_set(error, LOOM_E_NOMEM, "out of memory loading plugins");
 }
 
-/* --- life ------------------------------------------------------------------------------------- */
+/* --- creation and destruction ---------------------------------------------------------------- */
 
 int registry_create(const char *path, struct registry **ret, struct error *error)
 {
     struct registry *registry = mem_zalloc(MEM_CONFIG, sizeof *registry);
-    char *rest, *folder;
+    char *rest, *dir;
     int rc = 0;
 
     if (registry == NULL) return no_memory(error);
@@ -57,13 +61,13 @@ int registry_create(const char *path, struct registry **ret, struct error *error
     registry->path = mem_strdup(MEM_CONFIG, path);
     registry->split = mem_strdup(MEM_CONFIG, path);
     if (registry->path == NULL || registry->split == NULL) rc = no_memory(error);
-    for (rest = registry->split; rc == 0 && (folder = strsep(&rest, ":")) != NULL;) {
-        if (*folder == '\0') continue;
-        if (registry->n_folders < REGISTRY_FOLDERS_MAX)
-            registry->folders[registry->n_folders++] = folder;
+    for (rest = registry->split; rc == 0 && (dir = strsep(&rest, ":")) != NULL;) {
+        if (*dir == '\0') continue;
+        if (registry->n_dirs < REGISTRY_DIRS_MAX) registry->dirs[registry->n_dirs++] = dir;
         else
-            rc = error_set(error, LOOM_E_CONFIG, "more than %d folders to look for plugins in",
-                           REGISTRY_FOLDERS_MAX);
+            rc = error_set(error, LOOM_E_CONFIG,
+                           "invalid plugin search path: it has more than %d directories",
+                           REGISTRY_DIRS_MAX);
     }
     if (rc != 0) registry_destroy(registry);
     else *ret = registry;
@@ -75,7 +79,7 @@ void registry_destroy(struct registry *registry)
     if (registry == NULL) return;
     LOOM_ASSERT(LIST_EMPTY(&registry->instances.list));
     for (size_t i = 0; i < registry->n_plugins; i++) {
-        blame_remove(registry->plugins[i]);
+        attribution_remove(registry->plugins[i]);
         mem_free(MEM_CONFIG, registry->plugins[i]);
     }
     for (size_t i = 0; i < registry->n_files; i++) mem_free(MEM_CONFIG, registry->files[i].path);
@@ -110,17 +114,17 @@ static const struct plugin *find_loaded(const struct registry *registry, enum pl
 
 /* --- one file --------------------------------------------------------------------------------- */
 
-static int check_place(const struct registry *registry, const struct plugin *offered,
-                       struct error *error)
+static int check_can_add(const struct registry *registry, const struct plugin *offered,
+                         struct error *error)
 {
     const struct plugin *before = find_loaded(registry, offered->kind, offered->name);
 
     if (before != NULL)
-        return error_set(error, LOOM_E_CONFIG, "offers %s %s, which %s offers already",
+        return error_set(error, LOOM_E_CONFIG, "duplicate %s %s: it is already provided by %s",
                          plugin_kind_noun(offered->kind), offered->name,
-                         before->file == offered->file ? "it" : before->file);
+                         before->file == offered->file ? "this file" : before->file);
     if (registry->n_plugins == REGISTRY_PLUGINS_MAX)
-        return error_set(error, LOOM_E_CONFIG, "is one plugin too many: at most %d are loaded",
+        return error_set(error, LOOM_E_CONFIG, "too many plugins: the limit is %d",
                          REGISTRY_PLUGINS_MAX);
     return 0;
 }
@@ -135,10 +139,9 @@ static int take_offers(struct registry *registry, const struct loom_plugin *abou
 
         if (o->struct_size < OFFER_BYTES_1_0 || o->struct_size > UINT16_MAX ||
             o->struct_size % 8 != 0)
-            return error_set(error, LOOM_E_CONFIG, "has an offer that LOOM_OFFER() did not make");
+            return error_set(error, LOOM_E_CONFIG, "invalid offer: define it with LOOM_OFFER()");
         if (++n > REGISTRY_OFFERS_MAX)
-            return error_set(error, LOOM_E_CONFIG,
-                             "offers too many things; at most %d are believed",
+            return error_set(error, LOOM_E_CONFIG, "too many offers in one file: the limit is %d",
                              REGISTRY_OFFERS_MAX);
         int rc = offer_take(o, &plugin, error);
 
@@ -148,7 +151,7 @@ static int take_offers(struct registry *registry, const struct loom_plugin *abou
         plugin->version = about->version ? about->version : "";
         plugin->license = about->license ? about->license : "";
         plugin->file = path;
-        if ((rc = check_place(registry, plugin, error)) != 0) {
+        if ((rc = check_can_add(registry, plugin, error)) != 0) {
             mem_free(MEM_CONFIG, plugin);
             return rc;
         }
@@ -157,7 +160,7 @@ static int take_offers(struct registry *registry, const struct loom_plugin *abou
     return 0;
 }
 
-/* All of a file's offers, or none. */
+/* take_file() registers either all offers of a file or, after an error, none of them. */
 static int take_file(struct registry *registry, const char *path, const struct stat *st,
                      struct error *error)
 {
@@ -170,12 +173,11 @@ static int take_file(struct registry *registry, const char *path, const struct s
         if (registry->files[i].device == st->st_dev && registry->files[i].inode == st->st_ino)
             return 0;
     if (registry->n_files == FILES_MAX)
-        return error_set(error, LOOM_E_CONFIG, "is one file too many: at most %d are loaded",
-                         FILES_MAX);
+        return error_set(error, LOOM_E_CONFIG, "too many plugin files: the limit is %d", FILES_MAX);
     if (bundled_is_internal_file(path))
         return error_set(error, LOOM_E_CONFIG,
-                         "is an internal plugin, which only a starting node can load. It loads by "
-                         "default, unless [plugins] disable names it");
+                         "the file is an internal plugin, which can be loaded only at startup. It "
+                         "is loaded by default, unless [plugins] disable lists it");
     rc = plugin_file_open(path, &about, error);
     if (rc != 0 || bundled_has_loaded(about)) return rc;
     copy = mem_strdup(MEM_CONFIG, path);
@@ -184,7 +186,7 @@ static int take_file(struct registry *registry, const char *path, const struct s
     if (rc == 0) {
         registry->files[registry->n_files++] = (struct file){copy, st->st_dev, st->st_ino};
         for (size_t i = n_before; i < registry->n_plugins; i++)
-            blame_add(registry->plugins[i], about);
+            attribution_add(registry->plugins[i], about);
         return 0;
     }
     while (registry->n_plugins > n_before)
@@ -197,13 +199,13 @@ static int load_path(struct registry *registry, const char *path, struct error *
 {
     struct stat st;
     int rc = stat(path, &st) != 0
-                 ? error_set(error, LOOM_E_CONFIG, "cannot be opened: %s", strerror(errno))
+                 ? error_set(error, LOOM_E_CONFIG, "the file cannot be opened: %s", strerror(errno))
                  : take_file(registry, path, &st, error);
 
     if (rc != 0 && error != NULL) {
-        char sentence[sizeof error->text];
-        memcpy(sentence, error->text, sizeof sentence);
-        error_set(error, rc, "plugin %.200s %.300s", path, sentence);
+        char message[sizeof error->text];
+        memcpy(message, error->text, sizeof message);
+        error_set(error, rc, "cannot load plugin %.190s: %.295s", path, message);
     }
     return rc;
 }
@@ -213,8 +215,8 @@ static int load_path(struct registry *registry, const char *path, struct error *
 static bool in_search_path(const struct registry *registry, const char *file, char *ret,
                            size_t bytes)
 {
-    for (size_t i = 0; i < registry->n_folders; i++) {
-        int n = snprintf(ret, bytes, "%s/%s", registry->folders[i], file);
+    for (size_t i = 0; i < registry->n_dirs; i++) {
+        int n = snprintf(ret, bytes, "%s/%s", registry->dirs[i], file);
         struct stat st;
 
         if (n > 0 && (size_t)n < bytes && stat(ret, &st) == 0) return true;
@@ -229,11 +231,11 @@ int registry_load(struct registry *registry, const char *file, struct error *err
     if (strchr(file, '/') != NULL) return load_path(registry, file, error);
     if (*file != '\0' && in_search_path(registry, file, path, sizeof path))
         return load_path(registry, path, error);
-    return error_set(error, LOOM_E_CONFIG, "no plugin file \"%.100s\" in %.300s", file,
-                     registry->n_folders ? registry->path : "any folder ([plugins] path is empty)");
+    return error_set(error, LOOM_E_CONFIG, "cannot find plugin file \"%.100s\" in %.300s", file,
+                     registry->n_dirs ? registry->path : "any directory ([plugins] path is empty)");
 }
 
-/* eviction_sieve.so: kind and name taken from the name of a file. */
+/* parse_file_name() extracts the kind and the name from a file name such as eviction_sieve.so. */
 static bool parse_file_name(const char *file, enum plugin_kind *ret_kind, char ret[OPTION_KEY_MAX])
 {
     const char *name = strchr(file, '_'), *suffix = strrchr(file, '.');
@@ -247,11 +249,12 @@ static bool parse_file_name(const char *file, enum plugin_kind *ret_kind, char r
     return plugin_kind_of(kind, ret_kind);
 }
 
-/* What may have been meant by a name, of all of its kind: loaded, or lying in a folder. */
+/* This struct collects the best suggestion for a misspelled plugin name. The candidates are the
+ * loaded plugins and the files of the same kind. */
 struct guess {
     enum plugin_kind kind;
     const char *name;
-    char near[OPTION_KEY_MAX]; /* "": none */
+    char near[OPTION_KEY_MAX]; /* The most similar name, or "" if there is none. */
 };
 
 static int guess_by_file(void *arg, const char *file)
@@ -281,18 +284,17 @@ static int refuse_absent(const struct registry *registry, enum plugin_kind kind,
     const char *shown = PRINTABLE(OPTION_KEY_MAX + 4, name);
     struct guess guess = {kind, name, ""};
 
-    if (registry->n_folders == 0)
-        return error_set(error, LOOM_E_CONFIG,
-                         "no %s \"%s\": [plugins] path names no folder to look in",
+    if (registry->n_dirs == 0)
+        return error_set(error, LOOM_E_CONFIG, "cannot find %s \"%s\": [plugins] path is empty",
                          plugin_kind_noun(kind), shown);
     for (size_t i = 0; i < registry->n_plugins; i++)
         if (registry->plugins[i]->kind == kind)
             bytes_suggest(name, registry->plugins[i]->name, guess.near, sizeof guess.near);
-    for (size_t i = 0; i < registry->n_folders; i++)
-        disk_real()->ops->list(disk_real(), registry->folders[i], guess_by_file, &guess);
-    return error_set(error, LOOM_E_CONFIG, "no %s \"%s\" (%s) in %.250s%s%s%s%s",
+    for (size_t i = 0; i < registry->n_dirs; i++)
+        disk_real()->ops->list(disk_real(), registry->dirs[i], guess_by_file, &guess);
+    return error_set(error, LOOM_E_CONFIG, "cannot find %s \"%s\" (%s) in %.250s%s%s%s%s",
                      plugin_kind_noun(kind), shown, file, registry->path, DID_YOU_MEAN(guess.near),
-                     *guess.near ? "" : ". Install it there, or choose another");
+                     *guess.near ? "" : ". Install it there, or choose another one");
 }
 
 int registry_find(struct registry *registry, enum plugin_kind kind, const char *name,
@@ -313,24 +315,26 @@ int registry_find(struct registry *registry, enum plugin_kind kind, const char *
         plugin = find_loaded(registry, kind, name);
     }
     if (plugin == NULL)
-        return error_set(error, LOOM_E_CONFIG, "plugin %.250s does not offer %s %s", path,
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid plugin file %.250s: it does not provide %s %s", path,
                          plugin_kind_noun(kind), name);
     *ret = plugin;
     return 0;
 }
 
-static int load_folder(struct registry *registry, const char *folder, struct error *error)
+static int load_directory(struct registry *registry, const char *dir, struct error *error)
 {
     struct dirent **entries = NULL;
     char path[PATH_MAX], name[OPTION_KEY_MAX];
     enum plugin_kind kind;
-    int rc = 0, n = scandir(folder, &entries, NULL, alphasort);
+    int rc = 0, n = scandir(dir, &entries, NULL, alphasort);
 
     for (int i = 0; i < n; i++) {
+        /* The first directory takes precedence. */
         bool is_new = parse_file_name(entries[i]->d_name, &kind, name) &&
-                      find_loaded(registry, kind, name) == NULL; /* the first folder wins */
+                      find_loaded(registry, kind, name) == NULL;
         if (rc == 0 && is_new) {
-            snprintf(path, sizeof path, "%s/%s", folder, entries[i]->d_name);
+            snprintf(path, sizeof path, "%s/%s", dir, entries[i]->d_name);
             rc = load_path(registry, path, error);
         }
         free(entries[i]);
@@ -343,7 +347,7 @@ int registry_load_all(struct registry *registry, struct error *error)
 {
     int rc = 0;
 
-    for (size_t i = 0; i < registry->n_folders && rc == 0; i++)
-        rc = load_folder(registry, registry->folders[i], error);
+    for (size_t i = 0; i < registry->n_dirs && rc == 0; i++)
+        rc = load_directory(registry, registry->dirs[i], error);
     return rc;
 }

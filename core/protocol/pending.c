@@ -1,4 +1,5 @@
-/* pending.c - see pending.h; also resp_room() and what else concerns an unfinished command. */
+/* This file implements the incremental command parser (see pending.h) and the functions of resp.h
+ * that deal with an incomplete command. */
 #include "core/protocol/pending.h"
 
 #include <stdio.h>
@@ -10,8 +11,11 @@
 #include "core/protocol/inline.h"
 
 #define ERROR_BYTES sizeof(((struct resp_batch *)NULL)->error)
-#define BLOB_FIRST_BYTES ((UINT64_C(1) << 20) - sizeof(struct loom_blob)) /* believed, unseen */
-#define ROOM_MIN_BYTES (16u << 10) /* less is not worth a read of its own */
+/* At most this much is allocated on the strength of an announced length, before any data has
+ * arrived. */
+#define BLOB_FIRST_BYTES ((UINT64_C(1) << 20) - sizeof(struct loom_blob))
+/* A smaller remainder is not worth a separate read into the blob. */
+#define DIRECT_READ_MIN_BYTES (16u << 10)
 
 struct resp_pending *pending_new(void)
 {
@@ -30,43 +34,46 @@ void pending_free(struct resp_pending *p)
     mem_free(MEM_BUFFER, p);
 }
 
-static enum pending_result wrong(char *error, const char *text)
+static enum pending_result protocol_error(char *error, const char *text)
 {
     snprintf(error, ERROR_BYTES, "Protocol error: %s", text);
-    return PENDING_WRONG;
+    return PENDING_ERROR;
 }
 
-/* Room for one more argument: doubling, and never more than were announced. */
+/* args_grow() doubles the capacity of the argument arrays, up to the announced number of
+ * arguments. */
 static bool args_grow(struct resp_pending *p)
 {
-    uint32_t room = p->room_args ? p->room_args * 2 : 8;
+    uint32_t capacity = p->args_capacity ? p->args_capacity * 2 : 8;
     struct slice *args;
     struct loom_blob **blobs;
 
-    if (room > p->n_wanted) room = p->n_wanted;
-    args = mem_realloc(MEM_BUFFER, p->args, room * sizeof *args);
+    if (capacity > p->n_expected) capacity = p->n_expected;
+    args = mem_realloc(MEM_BUFFER, p->args, capacity * sizeof *args);
     if (args == NULL) return false;
     p->args = args;
     if (p->blobs != NULL) {
-        blobs = mem_realloc(MEM_BUFFER, p->blobs, room * sizeof(struct loom_blob *));
+        blobs = mem_realloc(MEM_BUFFER, p->blobs, capacity * sizeof(struct loom_blob *));
         if (blobs == NULL) return false;
-        memset(blobs + p->room_args, 0, (room - p->room_args) * sizeof(struct loom_blob *));
+        memset(blobs + p->args_capacity, 0,
+               (capacity - p->args_capacity) * sizeof(struct loom_blob *));
         p->blobs = blobs;
     }
-    p->room_args = room;
+    p->args_capacity = capacity;
     return true;
 }
 
-/* The argument has arrived: body and blob move into the lists. */
+/* args_push() appends the completed argument, and its blob if it has one, to the argument
+ * arrays. */
 static bool args_push(struct resp_pending *p)
 {
-    if (p->n_args == p->room_args && !args_grow(p)) return false;
+    if (p->n_args == p->args_capacity && !args_grow(p)) return false;
     if (p->blob != NULL && p->blobs == NULL) {
-        p->blobs = mem_zalloc(MEM_BUFFER, p->room_args * sizeof(struct loom_blob *));
+        p->blobs = mem_zalloc(MEM_BUFFER, p->args_capacity * sizeof(struct loom_blob *));
         if (p->blobs == NULL) return false;
     }
     if (p->blob != NULL) {
-        p->blob->bytes = p->body_bytes; /* without its end */
+        p->blob->bytes = p->body_bytes; /* The blob's length excludes the CRLF. */
         p->blobs[p->n_args] = p->blob;
     }
     p->args[p->n_args++] = slice_of(p->body, p->body_bytes);
@@ -74,24 +81,25 @@ static bool args_push(struct resp_pending *p)
     return true;
 }
 
-/* Make the blob twice as large, or as large as it will be.  The two bytes of the end go in, too,
- * so that one read can bring both.  Growing may copy it while the thread's other clients wait, so
- * the announced length is believed once an eighth has come. */
+/* blob_grow() doubles the blob, or grows it to its final size. The final size includes the CRLF, so
+ * that one read can receive both. Growing may copy the blob while the thread's other clients wait,
+ * so the full announced length is allocated once an eighth of it has arrived. */
 static bool blob_grow(struct resp_pending *p)
 {
-    uint64_t all = p->body_bytes + 2, room = p->blob ? p->room_blob * 2 : BLOB_FIRST_BYTES;
+    uint64_t all = p->body_bytes + 2, capacity = p->blob ? p->blob_capacity * 2 : BLOB_FIRST_BYTES;
     struct loom_blob *blob;
 
-    if (room + ROOM_MIN_BYTES > all || p->n_body >= all / 8) room = all;
-    blob = p->blob ? blob_resize(p->blob, room) : blob_new(room);
+    if (capacity + DIRECT_READ_MIN_BYTES > all || p->n_body >= all / 8) capacity = all;
+    blob = p->blob ? blob_resize(p->blob, capacity) : blob_new(capacity);
     if (blob == NULL) return false;
     p->blob = blob;
-    p->room_blob = room;
+    p->blob_capacity = capacity;
     p->body = loom_blob_at(blob);
     return true;
 }
 
-/* Collect a line up to CRLF in p->line, without it.  WAITS, READY, or WRONG: too long to be one. */
+/* line_feed() collects a line in p->line, without its CRLF. It returns PENDING_NEED_MORE,
+ * PENDING_READY, or PENDING_ERROR if the line is too long. */
 static enum pending_result line_feed(struct resp_pending *p, struct slice *input)
 {
     while (input->bytes > 0) {
@@ -102,10 +110,10 @@ static enum pending_result line_feed(struct resp_pending *p, struct slice *input
             p->n_line--;
             return PENDING_READY;
         }
-        if (p->n_line == sizeof p->line) return PENDING_WRONG;
+        if (p->n_line == sizeof p->line) return PENDING_ERROR;
         p->line[p->n_line++] = c;
     }
-    return PENDING_WAITS;
+    return PENDING_NEED_MORE;
 }
 
 static enum pending_result count_feed(struct resp_pending *p, const struct resp_limits *limits,
@@ -114,15 +122,15 @@ static enum pending_result count_feed(struct resp_pending *p, const struct resp_
     int64_t n;
     enum pending_result r = line_feed(p, input);
 
-    if (r == PENDING_WRONG) return wrong(error, "too big mbulk count string");
+    if (r == PENDING_ERROR) return protocol_error(error, "too big mbulk count string");
     if (r != PENDING_READY) return r;
     if (!bytes_to_i64(slice_of(p->line + 1, p->n_line - 1), &n) || n > INT32_MAX)
-        return wrong(error, "invalid multibulk length");
+        return protocol_error(error, "invalid multibulk length");
     if (n > (int64_t)limits->max_args)
-        return wrong(error, limits->unauthenticated ? "unauthenticated multibulk length"
-                                                    : "invalid multibulk length");
+        return protocol_error(error, limits->unauthenticated ? "unauthenticated multibulk length"
+                                                             : "invalid multibulk length");
     if (n <= 0) return PENDING_NONE;
-    p->n_wanted = (uint32_t)n;
+    p->n_expected = (uint32_t)n;
     p->state = PENDING_LENGTH;
     p->n_line = 0;
     return PENDING_READY;
@@ -134,25 +142,25 @@ static enum pending_result length_feed(struct resp_pending *p, const struct resp
     int64_t n;
     enum pending_result r;
 
-    if (input->bytes == 0) return PENDING_WAITS;
+    if (input->bytes == 0) return PENDING_NEED_MORE;
     if (p->n_line == 0 && *input->at != '$') {
         unsigned char c = (unsigned char)*input->at;
         snprintf(error, ERROR_BYTES,
                  c >= 0x20 && c < 0x7f ? "Protocol error: expected '$', got '%c'"
                                        : "Protocol error: expected '$', got '\\x%02x'",
                  c);
-        return PENDING_WRONG;
+        return PENDING_ERROR;
     }
     r = line_feed(p, input);
-    if (r == PENDING_WRONG) return wrong(error, "too big bulk count string");
+    if (r == PENDING_ERROR) return protocol_error(error, "too big bulk count string");
     if (r != PENDING_READY) return r;
     if (!bytes_to_i64(slice_of(p->line + 1, p->n_line - 1), &n) || n < 0)
-        return wrong(error, "invalid bulk length");
+        return protocol_error(error, "invalid bulk length");
     if ((uint64_t)n > limits->max_bulk_bytes)
-        return wrong(error, limits->unauthenticated ? "unauthenticated bulk length"
-                                                    : "invalid bulk length");
+        return protocol_error(error, limits->unauthenticated ? "unauthenticated bulk length"
+                                                             : "invalid bulk length");
     if (p->n_taken + (uint64_t)n + 2 > limits->max_command_bytes)
-        return wrong(error, "too big command");
+        return protocol_error(error, "command exceeds the maximum size");
     p->body_bytes = (uint64_t)n;
     p->n_body = 0;
     p->n_line = 0;
@@ -168,42 +176,44 @@ static enum pending_result body_feed(struct resp_pending *p, struct slice *input
     uint64_t all = p->body_bytes + 2;
 
     while (p->n_body < all && input->bytes > 0) {
-        uint64_t room = p->blob ? p->room_blob : all, n;
-        if (room == p->n_body) {
+        uint64_t capacity = p->blob ? p->blob_capacity : all, n;
+        if (capacity == p->n_body) {
             if (!blob_grow(p)) return PENDING_NOMEM;
             continue;
         }
-        n = room - p->n_body < input->bytes ? room - p->n_body : input->bytes;
+        n = capacity - p->n_body < input->bytes ? capacity - p->n_body : input->bytes;
         memcpy(p->body + p->n_body, input->at, n);
         input->at += n;
         input->bytes -= n;
         p->n_body += n;
         p->n_taken += n;
     }
-    /* A wrong first byte of the end is told when both are there, however they came. */
-    if (p->n_body < all) return PENDING_WAITS;
+    /* The CRLF is checked only when both bytes have arrived, so that the result does not depend on
+     * how the input was split. */
+    if (p->n_body < all) return PENDING_NEED_MORE;
     if (memcmp(p->body + p->body_bytes, "\r\n", 2) != 0)
-        return wrong(error, "expected CRLF after a bulk string");
+        return protocol_error(error, "expected CRLF after a bulk string");
     if (!args_push(p)) return PENDING_NOMEM;
     p->state = PENDING_LENGTH;
     return PENDING_READY;
 }
 
-static bool text_push(struct resp_pending *p, struct slice piece)
+static bool text_push(struct resp_pending *p, struct slice chunk)
 {
-    if (p->room_text - p->n_text < piece.bytes) {
-        size_t room = (p->n_text + piece.bytes) * 2;
-        char *text = mem_realloc(MEM_BUFFER, p->text, room);
+    if (p->text_capacity - p->n_text < chunk.bytes) {
+        size_t capacity = (p->n_text + chunk.bytes) * 2;
+        char *text = mem_realloc(MEM_BUFFER, p->text, capacity);
         if (text == NULL) return false;
         p->text = text;
-        p->room_text = room;
+        p->text_capacity = capacity;
     }
-    memcpy(p->text + p->n_text, piece.at, piece.bytes);
-    p->n_text += piece.bytes;
+    memcpy(p->text + p->n_text, chunk.at, chunk.bytes);
+    p->n_text += chunk.bytes;
     return true;
 }
 
-/* The line is complete in p->text, with its newline. */
+/* inline_ready() splits the complete line in p->text, which includes its newline, into
+ * arguments. */
 static enum pending_result inline_ready(struct resp_pending *p, char *error)
 {
     struct slice line = slice_of(p->text, p->n_text);
@@ -220,7 +230,7 @@ static enum pending_result inline_ready(struct resp_pending *p, char *error)
         return PENDING_IS_HTTP;
     }
     n = inline_split(p->text, p->n_text - 1, p->args);
-    if (n < 0) return wrong(error, "unbalanced quotes in request");
+    if (n < 0) return protocol_error(error, "unbalanced quotes in request");
     p->n_args = (uint32_t)n;
     return PENDING_READY;
 }
@@ -231,15 +241,16 @@ static enum pending_result inline_feed(struct resp_pending *p, const struct resp
     const char *newline;
     size_t n;
 
-    if (input->bytes == 0) return PENDING_WAITS;
+    if (input->bytes == 0) return PENDING_NEED_MORE;
     newline = memchr(input->at, '\n', input->bytes);
     n = newline ? (size_t)(newline - input->at) : input->bytes;
-    if (p->n_text + n > limits->max_inline_bytes) return wrong(error, "too big inline request");
+    if (p->n_text + n > limits->max_inline_bytes)
+        return protocol_error(error, "too big inline request");
     n += newline != NULL;
     if (!text_push(p, slice_of(input->at, n))) return PENDING_NOMEM;
     input->at += n;
     input->bytes -= n;
-    return newline ? inline_ready(p, error) : PENDING_WAITS;
+    return newline ? inline_ready(p, error) : PENDING_NEED_MORE;
 }
 
 enum pending_result pending_feed(struct resp_pending *p, const struct resp_limits *limits,
@@ -250,7 +261,7 @@ enum pending_result pending_feed(struct resp_pending *p, const struct resp_limit
     do {
         switch (p->state) {
         case PENDING_START:
-            if (input->bytes == 0) return PENDING_WAITS;
+            if (input->bytes == 0) return PENDING_NEED_MORE;
             p->state = *input->at == '*' ? PENDING_COUNT : PENDING_INLINE;
             r = PENDING_READY;
             break;
@@ -259,27 +270,27 @@ enum pending_result pending_feed(struct resp_pending *p, const struct resp_limit
         case PENDING_BODY: r = body_feed(p, input, error); break;
         default: return inline_feed(p, limits, input, error);
         }
-    } while (r == PENDING_READY && (p->n_args == 0 || p->n_args < p->n_wanted));
+    } while (r == PENDING_READY && (p->n_args == 0 || p->n_args < p->n_expected));
     return r;
 }
 
-bool resp_room(struct resp_pending *p, char **ret_at, size_t *ret_bytes)
+bool resp_read_buffer(struct resp_pending *p, char **ret_at, size_t *ret_bytes)
 {
     uint64_t all;
 
     if (p == NULL || p->blob == NULL) return false;
     all = p->body_bytes + 2;
-    if (all - p->n_body < ROOM_MIN_BYTES) return false;
-    /* If it cannot grow, resp_parse() will meet the same and say so. */
-    if (p->n_body == p->room_blob && !blob_grow(p)) return false;
+    if (all - p->n_body < DIRECT_READ_MIN_BYTES) return false;
+    /* If the blob cannot grow, resp_parse() will fail in the same way and report the error. */
+    if (p->n_body == p->blob_capacity && !blob_grow(p)) return false;
     *ret_at = p->body + p->n_body;
-    *ret_bytes = p->room_blob - p->n_body;
+    *ret_bytes = p->blob_capacity - p->n_body;
     return true;
 }
 
 void resp_filled(struct resp_pending *p, size_t n)
 {
-    LOOM_ASSERT(p->blob != NULL && n <= p->room_blob - p->n_body);
+    LOOM_ASSERT(p->blob != NULL && n <= p->blob_capacity - p->n_body);
     p->n_body += n;
     p->n_taken += n;
 }
@@ -287,9 +298,9 @@ void resp_filled(struct resp_pending *p, size_t n)
 size_t resp_pending_bytes(const struct resp_pending *p)
 {
     if (p == NULL) return 0;
-    return sizeof *p + p->scratch.held_bytes + p->room_text +
-           p->room_args * (sizeof *p->args + (p->blobs ? sizeof *p->blobs : 0)) +
-           (p->blob ? p->room_blob : 0);
+    return sizeof *p + p->scratch.held_bytes + p->text_capacity +
+           p->args_capacity * (sizeof *p->args + (p->blobs ? sizeof *p->blobs : 0)) +
+           (p->blob ? p->blob_capacity : 0);
 }
 
 void resp_forget(struct resp_pending **pending)

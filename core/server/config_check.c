@@ -1,17 +1,18 @@
-/* config_check.c - what a configuration says, without a node: --check-config and --describe. */
+/* This file implements --check-config and --describe. Both load the configuration without starting
+ * a node. */
 #include <stdio.h>
 
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/config/config_private.h"
-#include "core/plugin/idle.h"
+#include "core/plugin/stub_host.h"
 #include "core/server/config_core.h"
-#include "core/server/facts.h"
 #include "core/server/module.h"
 #include "core/server/run.h"
+#include "core/server/statistics.h"
 
 #define EXIT_CONFIG 2
 
-/* config_refused - says why, frees it, and returns the exit code. */
+/* config_refused() prints the error, frees the configuration and returns the exit code. */
 static int config_refused(struct config *config, const struct error *error, FILE *err)
 {
     fprintf(err, "loomcache: %s\n", error->text);
@@ -19,9 +20,10 @@ static int config_refused(struct config *config, const struct error *error, FILE
     return EXIT_CONFIG;
 }
 
-/* NULL: refused.  The refusal or the warnings go to err. */
-static struct config *config_load_aloud(const struct config_args *args, char *const *environment,
-                                        FILE *err)
+/* config_load_and_report() loads the configuration and prints its warnings to err. If the
+ * configuration is invalid, it prints the error and returns NULL. */
+static struct config *config_load_and_report(const struct config_args *args,
+                                             char *const *environment, FILE *err)
 {
     struct config *config = NULL;
     struct error error = {0};
@@ -32,7 +34,8 @@ static struct config *config_load_aloud(const struct config_args *args, char *co
     return config;
 }
 
-/* check_commands - their rows must fit beside the node's own, and beside each other. */
+/* check_commands() verifies that the commands of the configured command plugins can be registered
+ * together with each other and with the built-in commands. */
 static int check_commands(const struct config *config, struct error *error)
 {
     struct plugin_instance *instances[CONFIG_COMMANDS_MAX] = {NULL};
@@ -43,8 +46,8 @@ static int check_commands(const struct config *config, struct error *error)
         const struct option_setting *settings =
             config_settings(config, PLUGIN_COMMAND, plugin->name, &n);
 
-        rc = idle_open(plugin, settings, n, &instances[i], error);
-        if (rc == 0) rc = door_register_plugin(instances[i], error);
+        rc = stub_host_open(plugin, settings, n, &instances[i], error);
+        if (rc == 0) rc = command_api_register_plugin(instances[i], error);
     }
     for (size_t i = 0; i < config->n_commands; i++) plugin_instance_destroy(instances[i]);
     return rc;
@@ -53,7 +56,7 @@ static int check_commands(const struct config *config, struct error *error)
 int config_check(const struct config_args *args, char *const *environment, FILE *out, FILE *err)
 {
     struct error error = {0};
-    struct config *config = config_load_aloud(args, environment, err);
+    struct config *config = config_load_and_report(args, environment, err);
 
     if (config == NULL) return EXIT_CONFIG;
     MODULES_EACH (module)
@@ -61,22 +64,22 @@ int config_check(const struct config_args *args, char *const *environment, FILE 
             return config_refused(config, &error, err);
     if (config->n_commands > 0 && check_commands(config, &error) != 0)
         return config_refused(config, &error, err);
-    fprintf(out, "%s: good (eviction %s, storage %s, discovery %s, %zu exporters)\n",
+    fprintf(out, "%s: valid (eviction %s, storage %s, discovery %s, %zu exporters)\n",
             args->file ? args->file : "defaults", config->eviction_plugin->name,
             config->storage.backend, config->discovery_plugin->name, config->n_exporters);
     config_free(config);
     return 0;
 }
 
-static void config_describe_row(FILE *out, enum describe_format format,
-                                const struct config_row *row)
+static void config_describe_def(FILE *out, enum describe_format format,
+                                const struct config_def *def)
 {
-    bool true_alias = row->get == NULL || (row->set != NULL && row->settable == NULL);
-    const struct describe_option option = {.section = row->section,
-                                           .option = &row->option,
-                                           .form = row->accepts,
-                                           .redis = true_alias ? row->redis : NULL,
-                                           .live = row->apply != NULL};
+    bool true_alias = def->get == NULL || (def->set != NULL && def->settable == NULL);
+    const struct describe_option option = {.section = def->section,
+                                           .option = &def->option,
+                                           .form = def->accepts,
+                                           .redis = true_alias ? def->redis : NULL,
+                                           .live = def->apply != NULL};
 
     describe_option(out, format, &option);
 }
@@ -85,16 +88,16 @@ int config_describe(const struct config_args *args, char *const *environment, FI
 {
     enum describe_format format = args->json ? DESCRIBE_JSON : DESCRIBE_TEXT;
     struct error error = {0};
-    struct config *config = config_load_aloud(args, environment, err);
+    struct config *config = config_load_and_report(args, environment, err);
     int rc;
 
     if (config == NULL) return EXIT_CONFIG;
     size_t n_metrics;
-    const struct describe_metric *metrics = facts_describe(config, &n_metrics);
+    const struct describe_metric *metrics = statistics_describe(config, &n_metrics);
 
     rc = metrics != NULL ? registry_load_all(config->registry, &error) : config_no_memory(&error);
-    for (size_t i = 0; i < config->state->n_rows; i++)
-        config_describe_row(out, format, &config->state->keys[i].row);
+    for (size_t i = 0; i < config->state->n_defs; i++)
+        config_describe_def(out, format, &config->state->keys[i].def);
     for (size_t i = 0; i < n_metrics; i++) describe_metric(out, format, &metrics[i]);
     for (size_t i = 0; rc == 0 && i < registry_count(config->registry); i++)
         rc = describe_plugin(out, format, registry_at(config->registry, i), &error);

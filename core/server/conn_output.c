@@ -1,4 +1,5 @@
-/* conn_output.c - see conn_output.h. */
+/* This file buffers and sends the replies that a socket did not accept immediately (see
+ * conn_output.h). */
 #include "core/server/conn_output.h"
 
 #include <inttypes.h>
@@ -11,8 +12,10 @@ struct conn_output {
     struct conn *conn;
     uv_write_t request;
     struct reply sending, waiting;
-    struct reply sealed; /* with TLS the kernel works on this, which was the front of sending */
-    size_t n_asked;      /* bytes of the write under way; 0: none */
+    /* With TLS, the encrypted bytes that are being written. They were taken from the front of
+     * `sending`. */
+    struct reply encrypted;
+    size_t write_bytes; /* The size in bytes of the write in progress, or 0 if there is none. */
 };
 
 void output_free(struct conn *conn)
@@ -20,7 +23,7 @@ void output_free(struct conn *conn)
     if (conn->output == NULL) return;
     reply_free(&conn->output->sending);
     reply_free(&conn->output->waiting);
-    reply_free(&conn->output->sealed);
+    reply_free(&conn->output->encrypted);
     mem_free(MEM_BUFFER, conn->output);
     conn->output = NULL;
 }
@@ -31,10 +34,10 @@ static void on_written(uv_write_t *request, int status)
 {
     struct conn_output *output = request->data;
     struct conn *conn = output->conn;
-    size_t n = output->n_asked;
+    size_t n = output->write_bytes;
 
-    output->n_asked = 0;
-    if (conn->closing == CONN_CLOSED) return; /* on_closed() frees the output */
+    output->write_bytes = 0;
+    if (conn->closing == CONN_CLOSED) return; /* on_closed() in conn.c frees the output buffer. */
     if (status < 0) {
         conn_close(conn, uv_strerror(status));
         return;
@@ -63,22 +66,23 @@ static void on_written(uv_write_t *request, int status)
 static void send_output(struct conn *conn)
 {
     struct conn_output *output = conn->output;
-    struct iovec pieces[OUTPUT_PIECES];
+    struct iovec iovecs[OUTPUT_IOVECS_MAX];
 
-    if (conn->filter != NULL && !filter_of(conn)->encode(conn, &output->sending, &output->sealed)) {
-        conn_close(conn, "its output cannot be encrypted");
+    if (conn->filter != NULL &&
+        !filter_of(conn)->encode(conn, &output->sending, &output->encrypted)) {
+        conn_close(conn, "cannot encrypt the output");
         return;
     }
-    size_t n = reply_iovecs(conn->filter != NULL ? &output->sealed : &output->sending, 0, pieces,
-                            OUTPUT_PIECES);
+    size_t n = reply_iovecs(conn->filter != NULL ? &output->encrypted : &output->sending, 0, iovecs,
+                            OUTPUT_IOVECS_MAX);
 
-    for (size_t i = 0; i < n; i++) output->n_asked += pieces[i].iov_len;
+    for (size_t i = 0; i < n; i++) output->write_bytes += iovecs[i].iov_len;
     output->request.data = output;
-    int rc = uv_write(&output->request, (uv_stream_t *)&conn->tcp, (uv_buf_t *)(void *)pieces,
+    int rc = uv_write(&output->request, (uv_stream_t *)&conn->tcp, (uv_buf_t *)(void *)iovecs,
                       (unsigned)n, on_written);
 
     if (rc < 0) {
-        output->n_asked = 0;
+        output->write_bytes = 0;
         conn_close(conn, uv_strerror(rc));
     }
 }
@@ -91,27 +95,28 @@ void output_keep(struct conn *conn, struct reply *reply, size_t written)
     if (output == NULL) {
         output = mem_zalloc(MEM_BUFFER, sizeof *output);
         if (output == NULL) {
-            conn_close(conn, "no memory for its output");
+            conn_close(conn, "out of memory for the output buffer");
             return;
         }
         output->conn = conn;
         conn->output = output;
     }
     if (reply != NULL)
-        reply_move_rest(output->n_asked ? &output->waiting : &output->sending, reply, written);
+        reply_move_rest(output->write_bytes ? &output->waiting : &output->sending, reply, written);
     size_t bytes = reply_waiting(&output->sending) + reply_waiting(&output->waiting);
 
     METRIC_SET(conn->output_bytes, bytes);
     if (output->sending.failed || output->waiting.failed) {
-        conn_close(conn, "no memory for its output");
+        conn_close(conn, "out of memory for the output buffer");
     } else if (bytes > METRIC_READ(loop->server->limits.output_buffer_max)) {
         METRIC_ADD(loop->stats.output_overruns, 1);
         LOG_WARN("server",
-                 "client %" PRIu64 " reads too slowly: %zu bytes of replies wait, the limit "
-                 "is %" PRIu64 " (server.output_buffer_max): closed",
+                 "output buffer limit exceeded: disconnecting client %" PRIu64
+                 ", which reads too slowly. It has %zu bytes of unsent replies, and "
+                 "server.output_buffer_max is %" PRIu64,
                  conn->session.id, bytes, METRIC_READ(loop->server->limits.output_buffer_max));
-        conn_close(conn, "output buffer over its limit");
-    } else if (output->n_asked == 0) {
+        conn_close(conn, "output buffer limit exceeded");
+    } else if (output->write_bytes == 0) {
         send_output(conn);
     }
 }

@@ -1,23 +1,27 @@
-/* dry_run.c - see dry_run.h. */
+/* This file implements dry runs and the admission of large writes (see dry_run.h). */
 #include "core/store/dry_run.h"
 
 #include "core/store/logged.h"
 #include "core/store/tier_private.h"
 
-#define LARGE_PARTS 8   /* large: over this part of a partition's fair share */
-#define MARGIN_PARTS 64 /* of the limit: a policy's ghost list grows while it evicts */
-#define SPARED_MS 5000  /* for the write to be applied, and its overshoot evicted */
+/* A write is large if it exceeds 1/8 of a partition's fair share of the memory limit. */
+#define LARGE_PARTS 8
+/* 1/64 of the limit is kept as a margin, because a policy's ghost list grows while it evicts. */
+#define MARGIN_PARTS 64
+/* Keys stay protected long enough to apply the write and to evict any excess over the limit. */
+#define PROTECTED_MS 5000
 
 /* ---- counting -------------------------------------------------------------------------------- */
 
-/* dry_run_charge - of what is there now.  A claimed entry's room is promised to another. */
+/* dry_run_charge() returns the current size of e. An entry that is claimed for eviction counts as
+ * 0, because its space is already reserved for another write. */
 static int64_t dry_run_charge(const loom_entry *e)
 {
     if (e == NULL || (e->size_flags & LOOM_ENTRY_CLAIMED)) return 0;
     return (int64_t)entry_charge(e);
 }
 
-/* dry_run_key - NULL: there are too many. */
+/* dry_run_key() finds or adds the record for a key. It returns NULL if the table is full. */
 static struct dry_run_key *dry_run_key(const struct store_key *key, const loom_entry *e)
 {
     struct dry_run *dry = key->partition->dry_run;
@@ -95,14 +99,15 @@ int64_t dry_run_large_bytes(const struct store *store)
     return max == 0 ? INT64_MAX : (max >> __builtin_ctz(store->n_partitions)) / LARGE_PARTS;
 }
 
-bool spared_has(const struct store *store, uint64_t hash)
+bool protected_keys_has(const struct store *store, uint64_t hash)
 {
-    for (uint32_t i = METRIC_READ(store->spared.n); i > 0; i--)
-        if (METRIC_READ(store->spared.hashes[i - 1]) == hash) return true;
+    for (uint32_t i = METRIC_READ(store->protected_keys.n); i > 0; i--)
+        if (METRIC_READ(store->protected_keys.hashes[i - 1]) == hash) return true;
     return false;
 }
 
-/* dry_run_fits - if all were evicted that can be. */
+/* dry_run_fits() returns true if the write would fit after every evictable entry had been
+ * evicted. */
 static bool dry_run_fits(const struct store *store, const struct dry_run *dry)
 {
     int64_t max = METRIC_READ(store->max_memory), used = 0, evictable = 0;
@@ -114,22 +119,22 @@ static bool dry_run_fits(const struct store *store, const struct dry_run *dry)
         stall_lock(&p->lock);
         used += p->bytes.used;
         evictable += p->entry_bytes;
-        room_return_all(p);
+        quota_release_all(p);
         pthread_mutex_unlock(&p->lock);
     }
     if (used + dry->bytes <= max) return true;
-    return (store_evicts(store) || tier_covers(store)) &&
+    return (store_evicts(store) || tier_handles_limit(store)) &&
            used - evictable + dry->whole_bytes <= max - max / MARGIN_PARTS;
 }
 
 int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_ms)
 {
     if (dry->n_changes == 0 || (dry->bytes <= 0 && !store->logged)) return 0;
-    if (!dry_run_fits(store, dry)) return room_refuse(store->partitions);
+    if (!dry_run_fits(store, dry)) return quota_refuse_write(store->partitions);
     for (uint32_t i = 0; i < dry->n_keys; i++)
-        METRIC_SET(store->spared.hashes[i], dry->keys[i].hash);
-    METRIC_SET(store->spared.n, dry->n_keys);
-    METRIC_SET(store->spared.until_ms, now_ms + SPARED_MS);
-    if (!store->logged) room_clear(store, dry->bytes, now_ms);
+        METRIC_SET(store->protected_keys.hashes[i], dry->keys[i].hash);
+    METRIC_SET(store->protected_keys.n, dry->n_keys);
+    METRIC_SET(store->protected_keys.until_ms, now_ms + PROTECTED_MS);
+    if (!store->logged) quota_make_space(store, dry->bytes, now_ms);
     return 0;
 }

@@ -1,10 +1,10 @@
-/* tier_warm.c - the warm start of a store without a log.
+/* This file implements the warm start, in which a store without a Raft log reloads its keys from
+ * the storage backend.
  *
- * While a node runs, the backend has values that were overwritten or deleted a moment ago; after a
- * crash they would come back.  So only a clean stop counts: it ends with a seal, a label that sums
- * up all the others.  A start takes the values if the sum is right, and breaks the seal before it
- * serves a client.
- */
+ * While a node runs, the backend still has values that were recently overwritten or deleted, and
+ * they would reappear after a crash. A warm start therefore requires a clean shutdown. The shutdown
+ * ends by writing a seal, which is a label with a checksum of all other labels. The next start
+ * accepts the values if the checksum matches, and deletes the seal before it serves any client. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -14,11 +14,11 @@
 #include "core/store/tier_private.h"
 #include "core/store/types.h"
 
-#define SAVE_BUCKETS 16 /* of the index, between two batches */
+#define SAVE_BUCKETS 16 /* Number of index buckets scanned between two write batches. */
 #define PROGRESS_MS 1000u
 
 struct __attribute__((packed)) seal {
-    uint8_t version; /* LABEL_SEAL */
+    uint8_t version; /* Always LABEL_SEAL. */
     uint8_t db_map[STORE_DBS];
     uint64_t types_hash, sum;
 };
@@ -28,7 +28,8 @@ static uint64_t hash_label(const char *label, uint32_t label_bytes, uint32_t val
     return hash_key(label, label_bytes, 0, value_bytes);
 }
 
-/* hash_types - an entry knows its type by a number, which another build or plugin may change. */
+/* hash_types() returns a hash of the registered data types. An entry identifies its type by a
+ * number, which may differ with another build or other plugins. */
 static uint64_t hash_types(void)
 {
     uint64_t hash = 0;
@@ -53,8 +54,8 @@ static void save_each(void *arg, loom_entry *e)
     const struct locator *locator = entry_locator(e);
 
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT || entry_expired(e, p->now_ms)) return;
-    /* A value whose expiry has changed since it was put is put again. */
-    if (locator != NULL && locator->is_mislabelled && (locator->blob || locator_load(p, e) == 0))
+    /* A value is written again if its expiry time has changed since it was written. */
+    if (locator != NULL && locator->has_stale_label && (locator->blob || locator_load(p, e) == 0))
         locator_release(p, e);
     if (locator != NULL && (locator->place != 0 || locator->is_writing)) return;
     if (entry_is_cold(e)) cold_remove(p, e);
@@ -68,8 +69,9 @@ static void sum_each(void *arg, loom_entry *e)
     const struct locator *locator = entry_locator(e);
 
     if (locator == NULL || locator->place == 0) return;
-    if (locator->is_mislabelled) {
-        locator_release(s->p, e); /* there was no time for it, and no command comes */
+    if (locator->has_stale_label) {
+        /* There was no time to rewrite this value, and no more commands run, so it is dropped. */
+        locator_release(s->p, e);
         return;
     }
     s->sum += hash_label(s->label, label_of(e, s->label), locator->bytes);
@@ -100,7 +102,7 @@ static void save_values(struct tier *tier, struct saving *s, uint64_t until_ms)
     }
 }
 
-/* A table that is shrinking may show an entry twice: it is brought to rest first. */
+/* A scan of a shrinking table may visit an entry twice, so any rehashing is completed first. */
 static void sum_values(struct tier *tier, struct saving *s)
 {
     for (uint32_t i = 0; i < tier->store->n_partitions; i++) {
@@ -137,8 +139,9 @@ int tier_save(struct store *store, uint32_t within_ms, uint64_t *ret_n_keys, str
     if (!tier->may_save) return 0;
     struct saving *s = mem_zalloc(MEM_OTHER, sizeof *s);
 
-    if (s == NULL) return error_set(error, LOOM_E_NOMEM, "no memory");
-    METRIC_SET(tier->counts.write_failure, 0); /* one more try */
+    if (s == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
+    /* Clear any earlier write failure to try once more. */
+    METRIC_SET(tier->counts.write_failure, 0);
     write_all(tier);
     save_values(tier, s, clock_boot_ms() + within_ms);
     while (tier_write_step(tier)) continue;
@@ -150,18 +153,19 @@ int tier_save(struct store *store, uint32_t within_ms, uint64_t *ret_n_keys, str
     if (rc == 0) *ret_n_keys = s->n_keys;
     mem_free(MEM_OTHER, s);
     if (rc == 0) return 0;
-    return error_set(error, rc, "storage backend %s: %s", tier->settings.backend->name,
-                     error_name(rc));
+    return error_set(error, rc, "write to storage backend %s failed: %s",
+                     tier->settings.backend->name, error_name(rc));
 }
 
 /* ---- starting -------------------------------------------------------------------------------- */
 
-struct finding {
+struct warm_scan {
     struct tier *tier;
-    uint64_t sum, n_keys, said_ms;
-    bool has_typed_values; /* A string has the same number with every set of types. */
+    uint64_t sum, n_keys, logged_ms;
+    /* True if a value is not a string. Strings have the same type number with any set of types. */
+    bool has_typed_values;
     struct seal seal;
-    struct loom_io seal_io; /* place 0: there is none */
+    struct loom_io seal_io; /* Location of the seal. Its `place` is 0 if no seal was found. */
 };
 
 static int insert_found(const struct store_key *key, const struct loom_io *io)
@@ -180,7 +184,7 @@ static int insert_found(const struct store_key *key, const struct loom_io *io)
 
     if (v.type == LOOM_TYPE_OBJECT || key_index_find(&p->keys, &key->key) != NULL)
         return LOOM_E_CORRUPT;
-    if (partition_install(key, NULL, &v, ROOM_BORROW, &e) != 0) return LOOM_E_NOMEM;
+    if (partition_install(key, NULL, &v, QUOTA_BORROW, &e) != 0) return LOOM_E_NOMEM;
     e->size_flags |= LOOM_ENTRY_OUTLINE;
     value_account(p, e, 1);
     policy_remove(p, e, key->key.hash, LOOM_DELETED);
@@ -192,7 +196,7 @@ static int insert_found(const struct store_key *key, const struct loom_io *io)
 
 static int on_found(void *to, const struct loom_io *io)
 {
-    struct finding *f = to;
+    struct warm_scan *f = to;
     struct store_key key;
 
     if (METRIC_READ(f->tier->stopping)) return LOOM_E_CANCELLED;
@@ -208,9 +212,9 @@ static int on_found(void *to, const struct loom_io *io)
     f->has_typed_values |=
         (((const struct label *)io->label)->kind & LOOM_TYPE_MASK) >= LOOM_TYPE_PACKED;
     f->sum += hash_label(io->label, io->label_bytes, io->value_bytes);
-    if (++f->n_keys % 4096 == 0 && clock_boot_ms() >= f->said_ms + PROGRESS_MS) {
-        f->said_ms = clock_boot_ms();
-        LOG_INFO("storage", "warm start: %" PRIu64 " keys so far", f->n_keys);
+    if (++f->n_keys % 4096 == 0 && clock_boot_ms() >= f->logged_ms + PROGRESS_MS) {
+        f->logged_ms = clock_boot_ms();
+        LOG_INFO("storage", "warm start in progress: %" PRIu64 " keys loaded", f->n_keys);
     }
     partition_lock(key.partition, clock_unix_ms());
     int rc = insert_found(&key, io);
@@ -219,25 +223,26 @@ static int on_found(void *to, const struct loom_io *io)
     return rc;
 }
 
-static bool needs_other_types(const struct finding *f)
+static bool needs_other_types(const struct warm_scan *f)
 {
     return f->seal_io.place != 0 && f->seal.sum == f->sum && f->has_typed_values &&
            f->seal.types_hash != hash_types();
 }
 
-/* take_found - NULL, or why not. */
-static const char *take_found(struct tier *tier, struct finding *f)
+/* accept_recovered() validates the seal, deletes it and restores the database mapping. It returns
+ * NULL on success, or the reason why the values cannot be used. */
+static const char *accept_recovered(struct tier *tier, struct warm_scan *f)
 {
     struct partition_set all = {{0}};
     uint32_t dbs = 0;
 
     for (uint32_t i = 0; i < STORE_DBS; i++) dbs |= 1u << (f->seal.db_map[i] & 31);
-    if (f->seal_io.place == 0) return "the last run has not ended cleanly";
+    if (f->seal_io.place == 0) return "the previous run did not shut down cleanly";
     if (f->seal.sum != f->sum || dbs != (1u << STORE_DBS) - 1)
-        return "they are not those that the last run has left";
-    if (needs_other_types(f)) return "the last run had other types of value";
+        return "the stored values do not match the checksum written at the last shutdown";
+    if (needs_other_types(f)) return "the previous run had different data types";
     tier->ops->drop(tier->instance->self, &(struct loom_io *){&f->seal_io}, 1);
-    if (tier->ops->sync(tier->instance->self) != 0) return "the backend cannot be written";
+    if (tier->ops->sync(tier->instance->self) != 0) return "cannot write to the backend";
     partition_set_all(&all, tier->store);
     partition_set_lock(&all, tier->store, clock_unix_ms());
     for (uint32_t i = 0; i < STORE_DBS; i++) METRIC_SET(tier->store->db_map[i], f->seal.db_map[i]);
@@ -251,7 +256,9 @@ static int refuse_found(void *to, const struct loom_io *io)
     return LOOM_E_CORRUPT;
 }
 
-/* begin_empty - an instance that is not warm wipes all at once; the one after it can be saved. */
+/* begin_empty() discards all recovered values. It first restarts the backend with is_warm false,
+ * which wipes it. It then restarts it with is_warm true, so that the next shutdown can save
+ * values. */
 static int begin_empty(struct tier *tier, struct error *error)
 {
     struct store *store = tier->store;
@@ -270,26 +277,28 @@ static int begin_empty(struct tier *tier, struct error *error)
     tier_backend_close(tier);
     if ((rc = tier_backend_open(tier, true, error)) != 0) return rc;
     if ((rc = tier->ops->recover(tier->instance->self, refuse_found, NULL)) == 0) return 0;
-    return error_set(error, rc, "storage backend %s cannot begin empty: %s",
-                     tier->settings.backend->name, error_name(rc));
+    return error_set(error, rc, "cannot reset storage backend %s: %s", tier->settings.backend->name,
+                     error_name(rc));
 }
 
 int tier_recover(struct tier *tier, struct error *error)
 {
-    struct finding f = {.tier = tier, .said_ms = clock_boot_ms()};
+    struct warm_scan f = {.tier = tier, .logged_ms = clock_boot_ms()};
     int rc = tier->ops->recover(tier->instance->self, on_found, &f);
     const char *why = rc != 0 ? error_name(rc) : NULL;
 
-    if (METRIC_READ(tier->stopping)) return error_set(error, LOOM_E_CANCELLED, "the node stops");
+    if (METRIC_READ(tier->stopping))
+        return error_set(error, LOOM_E_CANCELLED, "warm start canceled: the node is shutting down");
     if (why == NULL && needs_other_types(&f) && tier->settings.types_changed != NULL &&
         (rc = tier->settings.types_changed(tier->settings.arg, error)) != 0)
         return rc;
-    if (why == NULL && (f.n_keys > 0 || f.seal_io.place != 0)) why = take_found(tier, &f);
+    if (why == NULL && (f.n_keys > 0 || f.seal_io.place != 0)) why = accept_recovered(tier, &f);
     if (why != NULL) {
-        LOG_WARN("storage", "no warm start, the backend's values are dropped: %s", why);
+        LOG_WARN("storage", "warm start failed, discarding the values in the storage backend: %s",
+                 why);
         if ((rc = begin_empty(tier, error)) != 0) return rc;
     } else {
-        LOG_INFO("storage", "warm start: %" PRIu64 " keys", f.n_keys);
+        LOG_INFO("storage", "warm start complete: %" PRIu64 " keys loaded", f.n_keys);
     }
     tier->may_save = true;
     return 0;

@@ -1,4 +1,4 @@
-/* throttle.c - see throttle.h. */
+/* This file implements login throttling with a set-associative table of failure counters. */
 #include "plugins/acl/throttle.h"
 
 #include <netinet/in.h>
@@ -6,7 +6,9 @@
 #include "core/base/hash.h"
 #include "core/base/metric.h"
 
-#define COUNTED_MS 50u /* less than between two questions of one attempt */
+/* Interval in which waiting attempts are counted. It is shorter than the retry interval, so no
+ * attempt is counted twice. */
+#define COUNTED_MS 50u
 
 uint64_t throttle_key(const struct throttle *t, const struct sockaddr_storage *from,
                       struct slice user)
@@ -21,31 +23,31 @@ uint64_t throttle_key(const struct throttle *t, const struct sockaddr_storage *f
     return hash_key(user.at, user.bytes, 0, hash_key(address.at, address.bytes, 0, t->seed));
 }
 
-/* throttle_place - the key's, or else the one to take for it. */
-static struct throttle_place *throttle_place(struct throttle *t, uint64_t key)
+/* throttle_find_entry() returns the entry for the key or, if none exists, the entry to replace. */
+static struct throttle_entry *throttle_find_entry(struct throttle *t, uint64_t key)
 {
-    struct throttle_place *set = t->places[key % THROTTLE_SETS], *least = set;
+    struct throttle_entry *set = t->entries[key % THROTTLE_SETS], *least = set;
 
-    for (struct throttle_place *at = set; at < set + THROTTLE_WAYS; at++) {
+    for (struct throttle_entry *at = set; at < set + THROTTLE_WAYS; at++) {
         if (at->key == key) return at;
-        if (at->forgiven_ms < least->forgiven_ms) least = at;
+        if (at->expires_ms < least->expires_ms) least = at;
     }
     return least;
 }
 
-enum throttle_answer throttle_ask(struct throttle *t, uint64_t key, uint64_t now_ms)
+enum throttle_answer throttle_check(struct throttle *t, uint64_t key, uint64_t now_ms)
 {
     uint64_t delay_ms = METRIC_READ(t->delay_ms);
     enum throttle_answer answer = THROTTLE_TRY;
 
     pthread_mutex_lock(&t->lock);
-    struct throttle_place *place = throttle_place(t, key);
+    struct throttle_entry *entry = throttle_find_entry(t, key);
 
-    if (delay_ms != 0 && place->key == key &&
-        place->forgiven_ms > now_ms + (THROTTLE_BURST - 1) * delay_ms) {
-        if (now_ms >= place->counted_ms + COUNTED_MS) place->n_waiting = 0;
-        if (place->n_waiting == 0) place->counted_ms = now_ms;
-        answer = place->n_waiting++ < THROTTLE_WAITING_MAX ? THROTTLE_WAIT : THROTTLE_REFUSE;
+    if (delay_ms != 0 && entry->key == key &&
+        entry->expires_ms > now_ms + (THROTTLE_BURST - 1) * delay_ms) {
+        if (now_ms >= entry->counted_ms + COUNTED_MS) entry->n_waiting = 0;
+        if (entry->n_waiting == 0) entry->counted_ms = now_ms;
+        answer = entry->n_waiting++ < THROTTLE_WAITING_MAX ? THROTTLE_WAIT : THROTTLE_REFUSE;
         METRIC_ADD(t->n_waits, answer == THROTTLE_WAIT);
         METRIC_ADD(t->n_refusals, answer == THROTTLE_REFUSE);
     }
@@ -56,10 +58,10 @@ enum throttle_answer throttle_ask(struct throttle *t, uint64_t key, uint64_t now
 void throttle_count_failure(struct throttle *t, uint64_t key, uint64_t now_ms)
 {
     pthread_mutex_lock(&t->lock);
-    struct throttle_place *place = throttle_place(t, key);
+    struct throttle_entry *entry = throttle_find_entry(t, key);
 
-    if (place->key != key || place->forgiven_ms < now_ms)
-        *place = (struct throttle_place){.key = key, .forgiven_ms = now_ms};
-    place->forgiven_ms += METRIC_READ(t->delay_ms);
+    if (entry->key != key || entry->expires_ms < now_ms)
+        *entry = (struct throttle_entry){.key = key, .expires_ms = now_ms};
+    entry->expires_ms += METRIC_READ(t->delay_ms);
     pthread_mutex_unlock(&t->lock);
 }

@@ -1,4 +1,4 @@
-/* user.c - see user.h. */
+/* This file creates ACL users from rules, and converts users to and from their line in ACL LIST. */
 #include "plugins/acl/user.h"
 
 #include <ctype.h>
@@ -16,7 +16,7 @@ static bool is_hash(struct slice text)
     return text.bytes == LOGIN_HASH_BYTES;
 }
 
-bool user_takes(const struct user *user, struct slice password)
+bool user_accepts_password(const struct user *user, struct slice password)
 {
     char hash[LOGIN_HASH_BYTES];
     bool is_known = false;
@@ -27,7 +27,7 @@ bool user_takes(const struct user *user, struct slice password)
     return user->is_on && (is_known || user->needs_no_password);
 }
 
-uint64_t user_login_print(const struct user *user)
+uint64_t user_login_fingerprint(const struct user *user)
 {
     size_t bytes = user->n_hashes > 0 ? user->n_hashes * (LOGIN_HASH_BYTES + 2) - 2 : 0;
 
@@ -36,7 +36,7 @@ uint64_t user_login_print(const struct user *user)
            1;
 }
 
-/* ---- as words -------------------------------------------------------------------------------- */
+/* ---- formatting selectors -------------------------------------------------------------------- */
 
 static void write_word(struct text *to, bool is_first, const char *prefix, struct slice word)
 {
@@ -48,7 +48,7 @@ void selector_write_commands(const struct selector *selector, struct text *to)
 {
     text_add(to, selector->all_commands ? "+@all" : "-@all");
     for (uint32_t i = 0; i < selector->rules.n; i++) {
-        const struct rights_word *rule = &selector->rules.all[i];
+        const struct permissions_rule *rule = &selector->rules.all[i];
         size_t at = to->used;
 
         write_word(to, false, rule->allows ? "+" : "-", rule->text);
@@ -57,7 +57,9 @@ void selector_write_commands(const struct selector *selector, struct text *to)
     }
 }
 
-/* keys_are_all - "~*" must stand alone, and %R~* with %W~* would be written so. */
+/* keys_are_all() returns true if the selector grants full access to all keys. That includes %R~*
+ * combined with %W~*, which is written as "~*". No other key pattern may be written next to
+ * "~*". */
 static bool keys_are_all(const struct selector *selector)
 {
     for (uint32_t i = 0; i < selector->keys.n; i++)
@@ -87,13 +89,14 @@ void selector_write_channels(const struct selector *selector, struct text *to)
 
 void selector_write_dbs(const struct selector *selector, struct text *to)
 {
-    if (selector->dbs == RIGHTS_ALL_DBS) text_add(to, "alldbs");
+    if (selector->dbs == PERMISSIONS_ALL_DBS) text_add(to, "alldbs");
     else
         for (unsigned db = 0, n = 0; db < STORE_DBS; db++)
             if (selector->dbs >> db & 1) text_add(to, "%s%u", n++ == 0 ? "db=" : ",", db);
 }
 
-/* selector_write - without "alldbs", which Redis and older Valkeys would not read. */
+/* selector_write() appends the rules of a selector. It omits "alldbs", which Redis and older
+ * versions of Valkey cannot parse. */
 static void selector_write(const struct selector *selector, struct text *to)
 {
     selector_write_keys(selector, to);
@@ -101,31 +104,32 @@ static void selector_write(const struct selector *selector, struct text *to)
     if (!selector->all_channels) text_add(to, "resetchannels ");
     selector_write_channels(selector, to);
     if (selector->all_channels || selector->channels.n > 0) text_add(to, " ");
-    if (selector->dbs != RIGHTS_ALL_DBS) {
+    if (selector->dbs != PERMISSIONS_ALL_DBS) {
         selector_write_dbs(selector, to);
         text_add(to, selector->dbs == 0 ? "resetdbs " : " ");
     }
     selector_write_commands(selector, to);
 }
 
-/* ---- changing -------------------------------------------------------------------------------- */
+/* ---- applying rules -------------------------------------------------------------------------- */
 
+/* A mutable copy of a user, to which rules are applied. */
 struct draft {
     bool is_on, needs_no_password, skips_sanitizing;
-    struct text hashes; /* one behind the other */
-    struct rights *rights;
+    struct text hashes; /* The password hashes, concatenated without separators. */
+    struct permissions *permissions;
     unsigned options;
 };
 
-static int draft_password(struct draft *draft, struct slice word, const char **ret_why)
+static int draft_password(struct draft *draft, struct slice word, const char **ret_reason)
 {
     struct slice rest = slice_of(word.at + 1, word.bytes - 1);
     struct text *all = &draft->hashes;
     char hash[LOGIN_HASH_BYTES];
     size_t at = 0;
 
-    *ret_why = "The password hash must be exactly 64 characters and contain only lowercase "
-               "hexadecimal characters";
+    *ret_reason = "The password hash must be exactly 64 characters and contain only lowercase "
+                  "hexadecimal characters";
     if (word.at[0] == '>' || word.at[0] == '<') {
         if (!password_hash(rest, hash)) return LOOM_E_NOMEM;
     } else {
@@ -138,35 +142,35 @@ static int draft_password(struct draft *draft, struct slice word, const char **r
         draft->needs_no_password = false;
         return all->failed ? LOOM_E_NOMEM : 0;
     }
-    *ret_why = "The password you are trying to remove from the user does not exist";
+    *ret_reason = "The password you are trying to remove from the user does not exist";
     if (at == all->used) return LOOM_E_INVALID;
     all->used -= sizeof hash;
     memmove(all->at + at, all->at + at + sizeof hash, all->used - at);
     return 0;
 }
 
-static int draft_word(struct draft *draft, struct slice word, const char **ret_why)
+static int draft_word(struct draft *draft, struct slice word, const char **ret_reason)
 {
-    bool is;
+    bool is_set;
 
-    if ((is = slice_is(word, "on")) || slice_is(word, "off")) {
-        draft->is_on = is;
-    } else if ((is = slice_is(word, "skip-sanitize-payload")) ||
+    if ((is_set = slice_is(word, "on")) || slice_is(word, "off")) {
+        draft->is_on = is_set;
+    } else if ((is_set = slice_is(word, "skip-sanitize-payload")) ||
                slice_is(word, "sanitize-payload")) {
-        draft->skips_sanitizing = is;
-    } else if ((is = slice_is(word, "nopass")) || slice_is(word, "resetpass")) {
-        draft->needs_no_password = is;
+        draft->skips_sanitizing = is_set;
+    } else if ((is_set = slice_is(word, "nopass")) || slice_is(word, "resetpass")) {
+        draft->needs_no_password = is_set;
         draft->hashes.used = 0;
     } else if (slice_is(word, "reset")) {
-        rights_drop(draft->rights);
+        permissions_drop(draft->permissions);
         draft->is_on = draft->needs_no_password = draft->skips_sanitizing = false;
         draft->hashes.used = 0;
-        draft->rights = rights_new(draft->options);
-        if (draft->rights == NULL) return LOOM_E_NOMEM;
+        draft->permissions = permissions_new(draft->options);
+        if (draft->permissions == NULL) return LOOM_E_NOMEM;
     } else if (word.bytes > 0 && memchr("><#!", word.at[0], 4) != NULL) {
-        return draft_password(draft, word, ret_why);
+        return draft_password(draft, word, ret_reason);
     } else {
-        return rights_change(draft->rights, word, draft->options, ret_why);
+        return permissions_apply_rule(draft->permissions, word, draft->options, ret_reason);
     }
     return 0;
 }
@@ -178,14 +182,15 @@ static void draft_write(const struct draft *draft, struct slice name, struct tex
              draft->needs_no_password ? " nopass" : "", draft->skips_sanitizing ? "skip-" : "");
     for (size_t at = 0; at < draft->hashes.used; at += LOGIN_HASH_BYTES)
         write_word(to, false, "#", slice_of(draft->hashes.at + at, LOGIN_HASH_BYTES));
-    for (uint32_t i = 0; i < draft->rights->n_selectors; i++) {
+    for (uint32_t i = 0; i < draft->permissions->n_selectors; i++) {
         text_add(to, i > 0 ? " (" : " ");
-        selector_write(&draft->rights->selectors[i], to);
+        selector_write(&draft->permissions->selectors[i], to);
         if (i > 0) text_add(to, ")");
     }
 }
 
-/* shown_bytes - of a word in an error: up to where a password may begin. */
+/* shown_bytes() returns how many bytes of a rule an error message may quote. It stops where a
+ * password may begin, and then sets *ret_more to "***". */
 static int shown_bytes(struct slice word, const char **ret_more)
 {
     size_t n = 0;
@@ -199,20 +204,20 @@ static int shown_bytes(struct slice word, const char **ret_more)
 }
 
 static int rules_refused(const struct user_rules *rules, uint32_t i, struct slice word,
-                         const char *why, struct error *error)
+                         const char *reason, struct error *error)
 {
     const char *more;
     int bytes = shown_bytes(word, &more);
 
     if (rules->is_quiet)
         return error_set(error, LOOM_E_INVALID, "rule %u: %s", i + 1,
-                         why != NULL ? why : "Unmatched parenthesis in acl selector");
-    if (why == NULL)
+                         reason != NULL ? reason : "Unmatched parenthesis in acl selector");
+    if (reason == NULL)
         return error_set(error, LOOM_E_INVALID,
                          "Unmatched parenthesis in acl selector starting at '%.*s%s'.", bytes,
                          word.at, more);
     return error_set(error, LOOM_E_INVALID, "Error in ACL SETUSER modifier '%.*s%s': %s", bytes,
-                     word.at, more, why);
+                     word.at, more, reason);
 }
 
 static bool ends_selector(struct slice word)
@@ -220,13 +225,14 @@ static bool ends_selector(struct slice word)
     return word.bytes > 0 && word.at[word.bytes - 1] == ')';
 }
 
-/* draft_rules - joined: all words with a blank behind each, since a selector may be several. */
+/* draft_rules() applies all rules to the draft. `joined` holds all the words, each followed by a
+ * space, because one selector may span several words. */
 static int draft_rules(struct draft *draft, const struct user_rules *rules, const char *joined,
                        struct error *error)
 {
     for (uint32_t i = 0; i < rules->n_words; i++) {
         struct slice word = slice_of(joined, rules->words[i].bytes);
-        const char *why = NULL;
+        const char *reason = NULL;
         uint32_t first = i;
 
         while (word.bytes > 0 && word.at[0] == '(' && !ends_selector(rules->words[i])) {
@@ -235,9 +241,10 @@ static int draft_rules(struct draft *draft, const struct user_rules *rules, cons
             word.bytes += 1 + rules->words[i].bytes;
         }
         joined += word.bytes + 1;
-        int rc = draft_word(draft, word, &why);
+        int rc = draft_word(draft, word, &reason);
 
-        if (rc != 0) return rc == LOOM_E_NOMEM ? rc : rules_refused(rules, first, word, why, error);
+        if (rc != 0)
+            return rc == LOOM_E_NOMEM ? rc : rules_refused(rules, first, word, reason, error);
     }
     return 0;
 }
@@ -251,32 +258,36 @@ static int rules_check(const struct user_rules *rules, struct error *error)
             return error_set(error, LOOM_E_INVALID,
                              "Usernames can't contain spaces or null characters");
     if (rules->name.bytes == 0 || rules->name.bytes > USER_NAME_MAX)
-        return error_set(error, LOOM_E_INVALID, "a user's name has 1 to %u bytes", USER_NAME_MAX);
+        return error_set(error, LOOM_E_INVALID,
+                         "invalid user name: the length must be 1 to %u bytes", USER_NAME_MAX);
     for (uint32_t i = 0; i < rules->n_words; i++) bytes += rules->words[i].bytes + 1;
     if (bytes <= USER_LINE_MAX) return 0;
-    return error_set(error, LOOM_E_INVALID, "a user's rules are at most %u bytes", USER_LINE_MAX);
+    return error_set(error, LOOM_E_INVALID, "ACL rules too long: the limit is %u bytes per user",
+                     USER_LINE_MAX);
 }
 
 static int draft_begin(struct draft *draft, const struct user *old, unsigned options)
 {
     size_t skipped = old != NULL ? user_name(old).bytes : 0;
     struct slice rest = slice_of("", 0), word;
-    const char *why;
+    const char *reason;
     int rc = 0;
 
-    draft->options = old != NULL ? RIGHTS_AS_WRITTEN : options;
-    draft->rights = rights_new(draft->options);
-    if (draft->rights == NULL) return LOOM_E_NOMEM;
+    draft->options = old != NULL ? PERMISSIONS_AS_WRITTEN : options;
+    draft->permissions = permissions_new(draft->options);
+    if (draft->permissions == NULL) return LOOM_E_NOMEM;
     if (old != NULL) rest = slice_of(old->line.at + skipped, old->line.bytes - skipped);
-    while (rc == 0 && rights_next_word(&rest, &word)) rc = draft_word(draft, word, &why);
+    while (rc == 0 && permissions_next_word(&rest, &word)) rc = draft_word(draft, word, &reason);
     draft->options = options;
     return rc;
 }
 
-int user_change(const struct user *old, const struct user_rules *rules, struct user **ret,
-                struct error *error)
+int user_apply_rules(const struct user *old, const struct user_rules *rules, struct user **ret,
+                     struct error *error)
 {
-    uint64_t born = slice_equal(rules->name, USER_DEFAULT) ? 0 : old ? old->born : rules->born;
+    uint64_t created_version = slice_equal(rules->name, USER_DEFAULT) ? 0
+                               : old                                  ? old->created_version
+                                                                      : rules->created_version;
     struct text joined = {0}, line = {0};
     struct draft draft = {0};
     int rc = rules_check(rules, error);
@@ -289,38 +300,43 @@ int user_change(const struct user *old, const struct user_rules *rules, struct u
     if (rc == 0) rc = draft_rules(&draft, rules, joined.at, error);
     if (rc == 0) draft_write(&draft, rules->name, &line);
     if (rc == 0 && line.used > USER_LINE_MAX)
-        rc = error_set(error, LOOM_E_INVALID, "a user's rules are at most %u bytes", USER_LINE_MAX);
-    if (rc == 0) rc = line.failed ? LOOM_E_NOMEM : user_parse(text_bytes(&line), born, ret);
+        rc = error_set(error, LOOM_E_INVALID, "ACL rules too long: the limit is %u bytes per user",
+                       USER_LINE_MAX);
+    if (rc == 0)
+        rc = line.failed ? LOOM_E_NOMEM : user_parse(text_bytes(&line), created_version, ret);
     if (joined.at != NULL) explicit_bzero(joined.at, joined.used);
-    rights_drop(draft.rights);
+    permissions_drop(draft.permissions);
     text_free(&draft.hashes);
     text_free(&joined);
     text_free(&line);
-    return rc == LOOM_E_NOMEM ? error_set(error, rc, "no memory for a user") : rc;
+    return rc == LOOM_E_NOMEM ? error_set(error, rc, "cannot create the ACL user: out of memory")
+                              : rc;
 }
 
 int user_declare(const struct user_rules *rules, struct slice text, struct user **ret,
                  struct error *error)
 {
-    struct user_rules own = *rules;
+    struct user_rules split_rules = *rules;
     struct slice word;
 
-    own.n_words = 0;
-    for (struct slice rest = text; rights_next_word(&rest, &word);) own.n_words++;
-    struct slice *words = mem_alloc(MEM_CONFIG, (own.n_words + 1) * sizeof *words);
+    split_rules.n_words = 0;
+    for (struct slice rest = text; permissions_next_word(&rest, &word);) split_rules.n_words++;
+    struct slice *words = mem_alloc(MEM_CONFIG, (split_rules.n_words + 1) * sizeof *words);
 
-    if (words == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for a user");
-    for (uint32_t i = 0; i < own.n_words; i++) rights_next_word(&text, &words[i]);
-    own.words = words;
-    int rc = user_change(NULL, &own, ret, error);
+    if (words == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot create the ACL user: out of memory");
+    for (uint32_t i = 0; i < split_rules.n_words; i++) permissions_next_word(&text, &words[i]);
+    split_rules.words = words;
+    int rc = user_apply_rules(NULL, &split_rules, ret, error);
 
     mem_free(MEM_CONFIG, words);
     return rc;
 }
 
-/* ---- from its line --------------------------------------------------------------------------- */
+/* ---- parsing a user's line ------------------------------------------------------------------- */
 
-/* parse_head - what stands between name and rights, off the front of rest. */
+/* parse_head() parses the flags and password hashes between the name and the permissions, and
+ * removes them from the front of *rest. It returns false if they are malformed. */
 static bool parse_head(struct user *user, struct slice *rest)
 {
     user->is_on = slice_take(rest, " on");
@@ -336,7 +352,7 @@ static bool parse_head(struct user *user, struct slice *rest)
     return rest->bytes > 0 && rest->at[0] == ' ';
 }
 
-int user_parse(struct slice line, uint64_t born, struct user **ret)
+int user_parse(struct slice line, uint64_t created_version, struct user **ret)
 {
     size_t name_bytes = 0;
 
@@ -348,17 +364,17 @@ int user_parse(struct slice line, uint64_t born, struct user **ret)
 
     if (user == NULL) return LOOM_E_NOMEM;
     user->refs = 1;
-    user->born = born;
+    user->created_version = created_version;
     memcpy(user->name, line.at, name_bytes);
     user->line = slice_of(memcpy(user->name + name_bytes + 1, line.at, line.bytes), line.bytes);
     struct slice rest = slice_of(user->line.at + name_bytes, line.bytes - name_bytes);
 
     if (parse_head(user, &rest)) {
         write_word(&text, true, user->name, rest);
-        rc = text.failed ? LOOM_E_NOMEM : rights_parse(text_bytes(&text), &user->rights);
+        rc = text.failed ? LOOM_E_NOMEM : permissions_parse(text_bytes(&text), &user->permissions);
     }
     text_free(&text);
-    if (rc == 0 && !rights_allow_all(user->rights)) user->limits = user->rights;
+    if (rc == 0 && !permissions_allow_all(user->permissions)) user->limits = user->permissions;
     if (rc == 0) *ret = user;
     else user_drop(user);
     return rc;
@@ -373,6 +389,6 @@ struct user *user_hold(struct user *user)
 void user_drop(struct user *user)
 {
     if (user == NULL || __atomic_sub_fetch(&user->refs, 1, __ATOMIC_ACQ_REL) > 0) return;
-    rights_drop(user->rights);
+    permissions_drop(user->permissions);
     mem_free(MEM_CONFIG, user);
 }

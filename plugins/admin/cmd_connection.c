@@ -1,15 +1,15 @@
-/* cmd_connection.c - commands about the connection itself: PING ECHO QUIT RESET HELLO AUTH. */
+/* This file implements the connection commands PING, ECHO, QUIT, RESET, HELLO and AUTH. */
 #include <string.h>
 
 #include "core/command/transaction.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/login.h"
 #include "plugins/admin/admin.h"
 
 static void run_ping(struct call *call)
 {
     struct slice text = call->argc == 2 ? call->argv[1] : slice_of("", 0);
-    bool as_message = session_only_listens(call->session);
+    bool as_message = session_is_resp2_subscriber(call->session);
 
     if (call->argc > 2) {
         call_wrong_args(call);
@@ -39,11 +39,11 @@ static void run_reset(struct call *call)
     struct session *session = call->session;
     struct loop *loop = conn_of(session)->loop;
 
-    /* Before the lock: giving up WATCHes locks partitions. */
+    /* Releasing watched keys locks partitions, so it must happen before conns_lock is taken. */
     transaction_free(session);
-    if (session->subscriber != NULL) MODULES_TELL(subscriber_ended, conn_of(session));
+    if (session->subscriber != NULL) MODULES_NOTIFY(subscriber_ended, conn_of(session));
     if (METRIC_READ(conn_of(session)->tracker) != NULL)
-        MODULES_TELL(tracker_ended, conn_of(session));
+        MODULES_NOTIFY(tracker_ended, conn_of(session));
     login_end(conn_of(session));
     pthread_mutex_lock(&loop->conns_lock);
     session_reset(session);
@@ -53,7 +53,7 @@ static void run_reset(struct call *call)
     reply_simple(call->reply, "RESET");
 }
 
-/* ---- who are you ----------------------------------------------------------------------------- */
+/* ---- AUTH ------------------------------------------------------------------------------------ */
 
 static void run_auth(struct call *call)
 {
@@ -61,8 +61,8 @@ static void run_auth(struct call *call)
         call_syntax_error(call);
         return;
     }
-    /* While it loads, the log may yet give the default user a password. */
-    if (call->argc == 2 && !server_password_wanted(server_of(call)) &&
+    /* During recovery, the WAL may still give the default user a password. */
+    if (call->argc == 2 && !server_password_required(server_of(call)) &&
         !METRIC_READ(call->executor->loading)) {
         call_error(call, "AUTH <password> called without any password configured for the default "
                          "user. Are you sure your configuration is correct?");
@@ -77,9 +77,9 @@ static void run_auth(struct call *call)
 /* ---- HELLO ----------------------------------------------------------------------------------- */
 
 struct hello {
-    int64_t proto;            /* 0: stays */
-    const struct slice *auth; /* user, password; NULL: not given */
-    const struct slice *name; /* NULL: not given */
+    int64_t proto;            /* 0 keeps the current protocol. */
+    const struct slice *auth; /* The user and the password, or NULL. */
+    const struct slice *name; /* The client name, or NULL. */
 };
 
 static bool parse_hello(struct call *call, struct hello *hello)
@@ -109,14 +109,14 @@ static bool parse_hello(struct call *call, struct hello *hello)
     return true;
 }
 
-/* As INFO has it: a node of a cluster that leads nothing. */
+/* is_replica() returns true for a cluster node that leads no Raft group, as INFO reports it. */
 static bool is_replica(struct server *server)
 {
     static const char line[] = "role:slave\r\n";
     struct text text = {0};
 
     if (server->cluster == NULL) return false;
-    facts_read(&(struct facts){server, .info = &text}, FACTS_REPLICATION);
+    statistics_read(&(struct statistics_reader){server, .info = &text}, STATISTICS_REPLICATION);
     bool found = text.used > 0 && memmem(text.at, text.used, line, sizeof line - 1) != NULL;
 
     text_free(&text);
@@ -166,22 +166,23 @@ static void run_hello(struct call *call)
 
 #define OPEN (COMMAND_FAST | COMMAND_LOADING | COMMAND_NO_AUTH)
 #define ANYWHERE (OPEN | COMMAND_IN_MULTI | COMMAND_SUBSCRIBED)
-#define ROW(name, run, arity, flags, since, syntax, summary)                                       \
-    CMD_ROW(name, run, arity, flags, "connection", since, syntax, summary)
+#define DEFINE(name, run, arity, flags, since, syntax, summary)                                    \
+    CMD_DEF(name, run, arity, flags, "connection", since, syntax, summary)
 
-const struct command command_rows_connection[] = {
-    ROW("ping", run_ping, -1, COMMAND_FAST | COMMAND_SUBSCRIBED, "1.0.0", "[message]",
-        "Replies PONG, or the message."),
-    ROW("echo", run_echo, 2, COMMAND_FAST | COMMAND_LOADING, "1.0.0", "message",
-        "Replies the message."),
-    ROW("quit", run_quit, -1, ANYWHERE, "1.0.0", "", "Closes the connection."),
-    ROW("reset", run_reset, 1, ANYWHERE | COMMAND_OWN_LOCKS, "6.2.0", "",
-        "Makes the connection as it was when new."),
-    ROW("auth", run_auth, -2, OPEN | COMMAND_NO_SLOWLOG, "1.0.0", "[username] password",
-        "Authenticates the connection."),
-    ROW("hello", run_hello, -1, OPEN | COMMAND_NO_SLOWLOG, "6.0.0",
-        "[protover [AUTH username password] [SETNAME clientname]]",
-        "Shakes hands: chooses RESP2 or RESP3, authenticates, names the connection."),
-    CMD_CONTAINER("client", cmd_rows_client, "connection", "2.4.0", "Commands about connections."),
+const struct command connection_commands[] = {
+    DEFINE("ping", run_ping, -1, COMMAND_FAST | COMMAND_SUBSCRIBED, "1.0.0", "[message]",
+           "Returns PONG, or the given message."),
+    DEFINE("echo", run_echo, 2, COMMAND_FAST | COMMAND_LOADING, "1.0.0", "message",
+           "Returns the given message."),
+    DEFINE("quit", run_quit, -1, ANYWHERE, "1.0.0", "", "Closes the connection."),
+    DEFINE("reset", run_reset, 1, ANYWHERE | COMMAND_OWN_LOCKS, "6.2.0", "",
+           "Resets the connection to its initial state."),
+    DEFINE("auth", run_auth, -2, OPEN | COMMAND_NO_SLOWLOG, "1.0.0", "[username] password",
+           "Authenticates the connection."),
+    DEFINE("hello", run_hello, -1, OPEN | COMMAND_NO_SLOWLOG, "6.0.0",
+           "[protover [AUTH username password] [SETNAME clientname]]",
+           "Selects RESP2 or RESP3, and optionally authenticates and names the connection."),
+    CMD_CONTAINER("client", client_subcommands, "connection", "2.4.0",
+                  "A container for commands about client connections."),
     CMD_END,
 };

@@ -1,4 +1,5 @@
-/* broadcast.c - the cluster, as the table that other modules know. */
+/* This file provides the struct broadcast_ops through which other modules send messages to the
+ * other nodes of the cluster. */
 #include <string.h>
 
 #include "core/base/hash.h"
@@ -23,7 +24,8 @@ static bool view_group(struct cluster *cluster, uint32_t index, struct broadcast
                                     .leader = group.leader,
                                     .n_voters = group.n_voters,
                                     .is_last = group.slot_last == HASH_SLOTS - 1};
-    LOOM_STATIC_ASSERT(sizeof ret->voters == sizeof group.members, "voters stand first there");
+    LOOM_STATIC_ASSERT(sizeof ret->voters == sizeof group.members,
+                       "the voters are copied from the start of group.members");
     memcpy(ret->voters, group.members, sizeof ret->voters);
     return true;
 }
@@ -33,7 +35,7 @@ const struct broadcast_ops clustering_broadcast = {
     .to_all = cluster_broadcast,
     .to_one = cluster_send,
     .relay = cluster_relay,
-    .carries = cluster_carries,
+    .carries = cluster_supports_topic,
     .refusal = cluster_broadcast_refusal,
     .fence_cleared = cluster_fence_cleared,
     .self = cluster_self,

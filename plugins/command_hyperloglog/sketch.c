@@ -1,4 +1,4 @@
-/* sketch.c - see sketch.h. */
+/* This file implements the HyperLogLog encodings and the cardinality estimate. See sketch.h. */
 #include "plugins/command_hyperloglog/sketch.h"
 
 #include <endian.h>
@@ -8,8 +8,8 @@
 
 #define INDEX_BITS 14
 #define REST_BITS (64 - INDEX_BITS)
-#define SPARSE_MOST_BYTES 3000u /* Redis' default */
-#define SPARSE_MOST_VALUE 32u
+#define SPARSE_MAX_BYTES 3000u /* This is Redis' default for hll-sparse-max-bytes. */
+#define SPARSE_MAX_VALUE 32u
 
 enum { DENSE, SPARSE };
 
@@ -24,7 +24,7 @@ static uint64_t load(const char *at, size_t bytes)
     return le64toh(bits);
 }
 
-/* MurmurHash64A (Appleby, 2008), with Redis' seed. */
+/* murmur() computes MurmurHash64A (Appleby, 2008) with the seed that Redis uses. */
 static uint64_t murmur(struct loom_span text)
 {
     const uint64_t m = UINT64_C(0xc6a4a7935bd1e995);
@@ -41,16 +41,16 @@ static uint64_t murmur(struct loom_span text)
     return hash ^ hash >> 47;
 }
 
-struct mark sketch_mark_of(struct loom_span element)
+struct register_update sketch_update_for(struct loom_span element)
 {
     uint64_t hash = murmur(element), rest = hash >> INDEX_BITS | UINT64_C(1) << REST_BITS;
 
-    return (struct mark){hash % SKETCH_REGISTERS, (uint8_t)(__builtin_ctzll(rest) + 1)};
+    return (struct register_update){hash % SKETCH_REGISTERS, (uint8_t)(__builtin_ctzll(rest) + 1)};
 }
 
 bool sketch_is_dense(struct loom_span sketch) { return sketch.at[4] == DENSE; }
 
-bool sketch_is_one(struct loom_span bytes)
+bool sketch_has_valid_header(struct loom_span bytes)
 {
     if (bytes.bytes < SKETCH_HEAD_BYTES || memcmp(bytes.at, "HYLL", 4) != 0) return false;
     return sketch_is_dense(bytes) ? bytes.bytes == SKETCH_DENSE_BYTES : bytes.at[4] == SPARSE;
@@ -86,17 +86,18 @@ static void dense_set(char *sketch, uint32_t index, uint8_t value)
     memcpy(sketch + SKETCH_HEAD_BYTES + index / 4 * 3, &four, 3);
 }
 
-static void dense_add(struct loom_span sketch, const struct mark *marks, size_t n,
+static void dense_add(struct loom_span sketch, const struct register_update *updates, size_t n,
                       struct sketch *ret)
 {
     ret->bytes = 0;
     for (size_t i = 0; i < n; i++) {
-        if (dense_get(ret->bytes ? ret->at : sketch.at, marks[i].index) >= marks[i].value) continue;
+        if (dense_get(ret->bytes ? ret->at : sketch.at, updates[i].index) >= updates[i].value)
+            continue;
         if (ret->bytes == 0) {
             memcpy(ret->at, sketch.at, ret->bytes = SKETCH_DENSE_BYTES);
             ret->at[SKETCH_HEAD_BYTES - 1] |= (char)0x80;
         }
-        dense_set(ret->at, marks[i].index, marks[i].value);
+        dense_set(ret->at, updates[i].index, updates[i].value);
     }
 }
 
@@ -107,7 +108,9 @@ struct run {
     uint8_t value;
 };
 
-/* From a zeroed run and offset SKETCH_HEAD_BYTES on.  false: the end; see runs_were_sound(). */
+/* next_run() decodes the next run of a sparse sketch. Start with a zeroed run and *offset =
+ * SKETCH_HEAD_BYTES. It returns false at the end or at invalid data, and runs_were_valid() then
+ * distinguishes the two. */
 static bool next_run(struct loom_span sketch, size_t *offset, struct run *run)
 {
     run->first += run->n;
@@ -122,12 +125,13 @@ static bool next_run(struct loom_span sketch, size_t *offset, struct run *run)
     return true;
 }
 
-static bool runs_were_sound(struct loom_span sketch, size_t offset, const struct run *last)
+static bool runs_were_valid(struct loom_span sketch, size_t offset, const struct run *last)
 {
     return offset == sketch.bytes && last->first == SKETCH_REGISTERS;
 }
 
-/* Joins equal neighbours.  Once the sketch is too long it stays so, and is not written to. */
+/* A writer for the sparse encoding, which merges adjacent runs of equal value. Once the output
+ * exceeds SPARSE_MAX_BYTES, it keeps that size and nothing more is written. */
 struct run_writer {
     struct sketch *to;
     uint32_t n;
@@ -138,8 +142,8 @@ static void flush_run(struct run_writer *w)
 {
     struct sketch *to = w->to;
 
-    if (w->value > SPARSE_MOST_VALUE) to->bytes = SPARSE_MOST_BYTES + 1;
-    while (w->n > 0 && to->bytes <= SPARSE_MOST_BYTES) {
+    if (w->value > SPARSE_MAX_VALUE) to->bytes = SPARSE_MAX_BYTES + 1;
+    while (w->n > 0 && to->bytes <= SPARSE_MAX_BYTES) {
         uint32_t n = w->value > 0 && w->n > 4 ? 4 : w->n;
 
         if (w->value > 0) to->at[to->bytes++] = (char)(128u | (w->value - 1u) << 2 | (n - 1));
@@ -158,15 +162,15 @@ static void put_run(struct run_writer *w, uint8_t value, uint32_t n)
     w->n += n;
 }
 
-/* By register, the highest value first. */
-static int compare_marks(const void *a, const void *b)
+/* compare_updates() sorts by register index, and within one register by descending value. */
+static int compare_updates(const void *a, const void *b)
 {
-    const struct mark *x = a, *y = b;
+    const struct register_update *x = a, *y = b;
 
     return x->index != y->index ? x->index - y->index : y->value - x->value;
 }
 
-static bool sparse_add(struct loom_span sketch, const struct mark *marks, size_t n,
+static bool sparse_add(struct loom_span sketch, const struct register_update *updates, size_t n,
                        struct sketch *ret)
 {
     struct run_writer w = {.to = ret};
@@ -178,21 +182,21 @@ static bool sparse_add(struct loom_span sketch, const struct mark *marks, size_t
     while (next_run(sketch, &offset, &run)) {
         uint32_t done = run.first, end = run.first + run.n;
 
-        for (; i < n && marks[i].index < end; i++) {
-            if (marks[i].index < done || marks[i].value <= run.value) continue;
-            put_run(&w, run.value, marks[i].index - done);
-            put_run(&w, marks[i].value, 1);
-            done = marks[i].index + 1u;
+        for (; i < n && updates[i].index < end; i++) {
+            if (updates[i].index < done || updates[i].value <= run.value) continue;
+            put_run(&w, run.value, updates[i].index - done);
+            put_run(&w, updates[i].value, 1);
+            done = updates[i].index + 1u;
             changed = true;
         }
         put_run(&w, run.value, end - done);
     }
     flush_run(&w);
     if (!changed) ret->bytes = 0;
-    return runs_were_sound(sketch, offset, &run);
+    return runs_were_valid(sketch, offset, &run);
 }
 
-/* ---- either --------------------------------------------------------------------------------- */
+/* ---- both encodings ------------------------------------------------------------------------- */
 
 bool sketch_merge(struct loom_span sketch, uint8_t registers[SKETCH_REGISTERS])
 {
@@ -208,7 +212,7 @@ bool sketch_merge(struct loom_span sketch, uint8_t registers[SKETCH_REGISTERS])
     while (next_run(sketch, &offset, &run))
         for (uint32_t i = run.first; run.value > 0 && i < run.first + run.n; i++)
             if (registers[i] < run.value) registers[i] = run.value;
-    return runs_were_sound(sketch, offset, &run);
+    return runs_were_valid(sketch, offset, &run);
 }
 
 void sketch_write(const uint8_t registers[SKETCH_REGISTERS], bool may_be_sparse, struct sketch *ret)
@@ -219,7 +223,7 @@ void sketch_write(const uint8_t registers[SKETCH_REGISTERS], bool may_be_sparse,
         begin_sketch(ret, SPARSE);
         for (uint32_t i = 0; i < SKETCH_REGISTERS; i++) put_run(&w, registers[i], 1);
         flush_run(&w);
-        if (ret->bytes <= SPARSE_MOST_BYTES) return;
+        if (ret->bytes <= SPARSE_MAX_BYTES) return;
     }
     memset(ret->at, 0, sizeof ret->at);
     begin_sketch(ret, DENSE);
@@ -227,20 +231,22 @@ void sketch_write(const uint8_t registers[SKETCH_REGISTERS], bool may_be_sparse,
     ret->bytes = SKETCH_DENSE_BYTES;
 }
 
-bool sketch_add(struct loom_span sketch, struct mark *marks, size_t n, struct sketch *ret)
+bool sketch_add(struct loom_span sketch, struct register_update *updates, size_t n,
+                struct sketch *ret)
 {
     if (sketch_is_dense(sketch)) {
-        dense_add(sketch, marks, n, ret);
+        dense_add(sketch, updates, n, ret);
         return true;
     }
-    qsort(marks, n, sizeof *marks, compare_marks);
-    if (!sparse_add(sketch, marks, n, ret)) return false;
-    if (ret->bytes <= SPARSE_MOST_BYTES) return true;
+    qsort(updates, n, sizeof *updates, compare_updates);
+    if (!sparse_add(sketch, updates, n, ret)) return false;
+    if (ret->bytes <= SPARSE_MAX_BYTES) return true;
 
     uint8_t registers[SKETCH_REGISTERS] = {0};
     sketch_merge(sketch, registers);
     for (size_t i = 0; i < n; i++)
-        if (registers[marks[i].index] < marks[i].value) registers[marks[i].index] = marks[i].value;
+        if (registers[updates[i].index] < updates[i].value)
+            registers[updates[i].index] = updates[i].value;
     sketch_write(registers, false, ret);
     return true;
 }
@@ -277,7 +283,8 @@ static double tau(double x)
 
 static uint64_t estimate(const uint32_t histogram[64])
 {
-    const double m = SKETCH_REGISTERS, alpha = 0.721347520444481703680; /* 1 / (2 ln 2) */
+    /* alpha is 1 / (2 ln 2). */
+    const double m = SKETCH_REGISTERS, alpha = 0.721347520444481703680;
     double z = m * tau((m - histogram[REST_BITS + 1]) / m);
 
     for (int value = REST_BITS; value >= 1; value--) z = (z + histogram[value]) / 2;
@@ -294,7 +301,7 @@ uint64_t sketch_count_registers(const uint8_t registers[SKETCH_REGISTERS])
     return estimate(histogram);
 }
 
-bool sketch_count(struct loom_span sketch, uint64_t *ret)
+bool hll_count(struct loom_span sketch, uint64_t *ret)
 {
     uint32_t histogram[64] = {0};
     struct run run = {0};
@@ -308,7 +315,7 @@ bool sketch_count(struct loom_span sketch, uint64_t *ret)
                 histogram[four & 63]++;
     } else {
         while (next_run(sketch, &offset, &run)) histogram[run.value] += run.n;
-        if (!runs_were_sound(sketch, offset, &run)) return false;
+        if (!runs_were_valid(sketch, offset, &run)) return false;
     }
     *ret = estimate(histogram);
     return true;

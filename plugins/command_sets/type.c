@@ -1,15 +1,17 @@
-/* type.c - the type "set": its members, its encodings in Redis' RDB, and the module's table. */
+/* This file defines the type "set": adding and iterating over members, DUMP and RESTORE in Redis'
+ * RDB encodings, and the plugin's command tables. */
 #include "plugins/command_sets/sets.h"
 #include "plugins/common/collection/rdb_value.h"
 #include "plugins/common/collection/scan.h"
 
-#define INTSET_MEMBERS 512 /* Redis' default */
+#define INTSET_MEMBERS 512 /* This is Redis' default for set-max-intset-entries. */
 
 enum { RDB_SET = 2, RDB_SET_INTSET = 11, RDB_SET_LISTPACK = 20 };
 
 /* ---- members -------------------------------------------------------------------------------- */
 
-/* Of a packed set.  Both forms of 128 numbers fit into it at once. */
+/* numbers_to_names() converts the integers of a packed set to names. Both forms of 128 integers fit
+ * into the packed form at the same time. */
 static int numbers_to_names(struct collection *set)
 {
     struct member member;
@@ -26,7 +28,7 @@ static int numbers_to_names(struct collection *set)
 static int names_to_tree(struct collection *set)
 {
     struct element element;
-    struct cursor at, place;
+    struct cursor at, insert_at;
     int64_t number;
     int rc = collection_unpack_hashed(set, SET_NAMES);
 
@@ -35,8 +37,8 @@ static int names_to_tree(struct collection *set)
             rank++;
             continue;
         }
-        if (!set_locate(set, at.element.name, &element, &place))
-            rc = cursor_insert(&place, &element);
+        if (!set_locate(set, at.element.name, &element, &insert_at))
+            rc = cursor_insert(&insert_at, &element);
         collection_seek(set, SET_NAMES, rank, &at);
         if (rc == 0) rc = cursor_remove(&at, 1);
     }
@@ -50,7 +52,8 @@ int set_add(struct collection *set, struct loom_span member)
     int rc = 0;
 
     if (set_locate(set, member, &element, &at)) return 0;
-    if (collection_is_packed(set) && element.name.bytes == member.bytes) { /* it is a name */
+    /* The new member is stored as a name. */
+    if (collection_is_packed(set) && element.name.bytes == member.bytes) {
         bool had_numbers = collection_count(set, SET_NUMBERS) > 0;
 
         if (had_numbers) rc = numbers_to_names(set);
@@ -152,7 +155,7 @@ const struct loom_type set_type = {COLLECTION_TYPE_FIELDS, .version = SET_LAYOUT
                                    .name = SET_TYPE_NAME,  .encoding = set_encoding,
                                    .dump = set_dump,       .restore = set_restore};
 
-static const struct loom_command *const tables[] = {set_member_rows, set_algebra_rows, NULL};
+static const struct loom_command *const tables[] = {set_member_defs, set_algebra_defs, NULL};
 
 const struct loom_command_ops sets_commands = {
     .struct_size = sizeof sets_commands, LOOM_COMMANDS(tables), .type = &set_type, .group = "set"};

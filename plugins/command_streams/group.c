@@ -1,4 +1,5 @@
-/* group.c - keeps the lists of groups and consumers in step. */
+/* This file maintains the records of consumer groups, consumers and pending entries, and keeps
+ * their lists consistent. See group.h. */
 #include "plugins/command_streams/group.h"
 
 /* ---- lists ---------------------------------------------------------------------------------- */
@@ -89,8 +90,8 @@ int stream_group_create(struct stream *s, struct group *group)
     return rc ? rc : stream_group_save(s, group);
 }
 
-/* The group's own record goes first: should memory run out after that, the rest is out of reach,
- * as no list's number is given twice. */
+/* The group's own record is removed first. If memory runs out after that, the remaining records are
+ * unreachable, because list numbers are never reused. */
 int stream_group_destroy(struct stream *s, const struct group *group)
 {
     struct cursor at;
@@ -117,8 +118,9 @@ int64_t stream_group_estimate_read(const struct stream *s, struct stream_id firs
     return (int64_t)(h->added - h->length + (to_first == 0));
 }
 
-/* Does its count hold: has no entry been deleted from the group's place on? */
-static bool counts_on(const struct stream *s, const struct group *group)
+/* read_count_is_valid() returns true if the group's entries-read counter is known, and no entry at
+ * or after its last delivered ID has been deleted. */
+static bool read_count_is_valid(const struct stream *s, const struct group *group)
 {
     const struct stream_header *h = &s->header;
     return group->state.read != READ_UNKNOWN &&
@@ -129,7 +131,7 @@ static bool counts_on(const struct stream *s, const struct group *group)
 void stream_group_advance(const struct stream *s, struct stream_id first, struct group *group,
                           struct stream_id id)
 {
-    if (counts_on(s, group) && stream_id_compare(group->state.last, first) >= 0)
+    if (read_count_is_valid(s, group) && stream_id_compare(group->state.last, first) >= 0)
         group->state.read = (int64_t)((uint64_t)group->state.read + 1);
     else if (s->header.added) group->state.read = stream_group_estimate_read(s, first, id);
     group->state.last = id;
@@ -137,7 +139,7 @@ void stream_group_advance(const struct stream *s, struct stream_id first, struct
 
 bool stream_group_lag(struct stream *s, const struct group *group, int64_t *ret)
 {
-    int64_t read = s->header.added && counts_on(s, group)
+    int64_t read = s->header.added && read_count_is_valid(s, group)
                        ? group->state.read
                        : stream_group_estimate_read(s, stream_edge(s, false), group->state.last);
     *ret = (int64_t)(s->header.added - (uint64_t)read);
@@ -225,7 +227,7 @@ bool pending_next(struct stream *s, uint64_t list, struct stream_id *id, struct 
     if (!stream_list_holds(ret, list)) return false;
     struct stream_id found = stream_id_from_raw(ret->element.name);
     if (stream_id_compare(found, *id) < 0)
-        return false; /* damaged; a caller's loop must still end */
+        return false; /* The data are corrupt, but the caller's loop must still end. */
     *id = found;
     return true;
 }
@@ -239,7 +241,8 @@ bool pending_find(struct stream *s, const struct group *group, struct stream_id 
     return found;
 }
 
-/* From now on its removal from this list cannot fail. */
+/* prepare_removal() ensures that removing the ID from this list cannot fail later in this
+ * command. */
 static int prepare_removal(struct stream *s, uint64_t list, struct stream_id id)
 {
     struct cursor at;

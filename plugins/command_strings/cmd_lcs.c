@@ -1,4 +1,5 @@
-/* cmd_lcs.c - LCS: its options and its replies.  The search is lcs.h. */
+/* This file parses the options of LCS and builds its replies. The algorithm is declared in
+ * lcs.h. */
 #include <string.h>
 
 #include "plugins/command_strings/lcs.h"
@@ -64,7 +65,7 @@ static void reply_positions(struct loom_call *call, const struct lcs *lcs,
 
     loom_reply_map(call, 2);
     loom_reply_bulk(call, "matches", 7);
-    size_t place = loom_reply_later(call);
+    size_t deferred = loom_reply_later(call);
     while (lcs_next(lcs, &walk, &match)) {
         if ((int64_t)match.bytes < o->min_bytes) continue;
         loom_reply_array(call, o->with_lengths ? 3 : 2);
@@ -73,7 +74,7 @@ static void reply_positions(struct loom_call *call, const struct lcs *lcs,
         if (o->with_lengths) loom_reply_int(call, (int64_t)match.bytes);
         n++;
     }
-    loom_reply_end(call, place, LOOM_ARRAY, n);
+    loom_reply_end(call, deferred, LOOM_ARRAY, n);
     loom_reply_bulk(call, "len", 3);
     loom_reply_int(call, (int64_t)lcs->length);
 }
@@ -85,7 +86,8 @@ static void *take_scratch(void *call, size_t bytes)
 
 void string_lcs(struct loom_call *call)
 {
-    struct loom_held a; /* it must outlast the other's read */
+    /* Use loom_look(), because this value must stay valid while the second key is read. */
+    struct loom_held a;
     struct loom_span b;
     struct lcs_options o;
     struct lcs lcs;

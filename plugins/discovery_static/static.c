@@ -1,11 +1,10 @@
-/* static.c - peers from the configuration file, read once.
+/* This plugin reads the peers from the configuration file:
  *
  *   [discovery.static]
  *   nodes = a=10.0.0.1:7654, b=10.0.0.2:7654
  *
- * The list is that of common/peers.h.  It does not change while the node runs: the answer is
- * given in init(), and refresh() has nothing to add.  No list is the empty set: a node alone.
- */
+ * common/peers.h defines the syntax. The list does not change while the node runs. So init()
+ * reports the peers, and no refresh() is needed. With an empty list the node runs alone. */
 #include <loomcache/discovery.h>
 
 #include "../common/peers.h"
@@ -17,7 +16,7 @@ struct fixed {
 static int check(const void *self, const struct loom_host *host)
 {
     const struct fixed *fixed = self;
-    char why[PEERS_WHY_MAX];
+    char why[PEERS_ERROR_MAX];
     struct peers peers;
 
     peers_init(&peers, host);
@@ -30,14 +29,14 @@ static int check(const void *self, const struct loom_host *host)
 static int init(void *self, const struct loom_host *host, const struct loom_discovery_sink *sink)
 {
     const struct fixed *fixed = self;
-    char why[PEERS_WHY_MAX];
+    char why[PEERS_ERROR_MAX];
     struct peers peers;
     int rc = 0;
 
     peers_init(&peers, host);
     if (fixed->nodes[0] != '\0') rc = peers_parse(&peers, fixed->nodes, why);
     if (rc != 0) host->fail(host, rc, "nodes", "%s", why);
-    else if ((rc = peers_tell(&peers, sink)) != 0) host->fail(host, rc, NULL, "out of memory");
+    else if ((rc = peers_report(&peers, sink)) != 0) host->fail(host, rc, NULL, "out of memory");
     peers_free(&peers);
     return rc;
 }
@@ -46,8 +45,8 @@ static void fini(void *self) { (void)self; }
 
 static const struct loom_option options[] = {
     LOOM_OPTION(STR, "nodes", struct fixed, nodes, "", 0, 0,
-                "Every node: name=host:port, host:port, host or [v6]:port, by commas; empty: "
-                "only this one."),
+                "Comma-separated list of all nodes, each as name=host:port, host:port, host or "
+                "[v6]:port. If it is empty, this node runs alone."),
     LOOM_OPTION_END};
 
 static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
@@ -58,4 +57,4 @@ static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .fini = fini};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_DISCOVERY("static", "peers listed in the configuration file", &ops))
+            LOOM_OFFER_DISCOVERY("static", "reads the peers from the configuration file", &ops))

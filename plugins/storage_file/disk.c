@@ -1,4 +1,4 @@
-/* disk.c - the system's calls, with their errors said; see log.h. */
+/* This file wraps the file system calls of the value log and logs their errors. See value_log.h. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -9,36 +9,37 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
-#include "../common/folder.h"
-#include "log.h"
+#include "../common/storage_dir.h"
+#include "value_log.h"
 
-static void complain(const struct log *log, const char *verb, const char *name, const char *why)
+static void report_error(const struct value_log *log, const char *verb, const char *name,
+                         const char *why)
 {
     if (log->n_errors != NULL) __atomic_fetch_add(log->n_errors, 1, __ATOMIC_RELAXED);
     log->host->log(log->host, LOOM_LOG_WARN, "cannot %s %s/%s: %s", verb, log->dir, name, why);
 }
 
-int disk_failed(const struct log *log, const char *verb, const char *name)
+int value_log_disk_failed(const struct value_log *log, const char *verb, const char *name)
 {
     int number = errno;
 
-    if (number == ENODATA) return disk_damaged(log, name, "it is shorter than it was");
-    complain(log, verb, name, strerror(number));
-    return folder_code(number);
+    if (number == ENODATA) return disk_damaged(log, name, "the file is truncated");
+    report_error(log, verb, name, strerror(number));
+    return storage_errno_to_code(number);
 }
 
-int disk_damaged(const struct log *log, const char *name, const char *how)
+int disk_damaged(const struct value_log *log, const char *name, const char *how)
 {
-    complain(log, "use", name, how);
+    report_error(log, "use", name, how);
     return LOOM_E_CORRUPT;
 }
 
-int disk_open(const struct log *log, const char *name, int flags)
+int disk_open(const struct value_log *log, const char *name, int flags)
 {
-    int fd = folder_open_file(log->dir_fd, name,
-                              flags | O_CLOEXEC | O_NOFOLLOW | (flags & O_CREAT ? O_EXCL : 0));
+    int fd = storage_dir_open_file(log->dir_fd, name,
+                                   flags | O_CLOEXEC | O_NOFOLLOW | (flags & O_CREAT ? O_EXCL : 0));
 
-    if (fd < 0) return disk_failed(log, "open", name);
+    if (fd < 0) return value_log_disk_failed(log, "open", name);
     return fd;
 }
 
@@ -66,13 +67,13 @@ int disk_write(int fd, const void *from, size_t bytes, uint64_t at)
     return 0;
 }
 
-int disk_remove(const struct log *log, const char *name)
+int disk_remove(const struct value_log *log, const char *name)
 {
     if (unlinkat(log->dir_fd, name, 0) == 0 || errno == ENOENT) return 0;
-    return disk_failed(log, "remove", name);
+    return value_log_disk_failed(log, "remove", name);
 }
 
-static bool is_stray(const struct log *log, const char *name)
+static bool is_stray(const struct value_log *log, const char *name)
 {
     char own[NAME_BYTES];
 
@@ -81,11 +82,11 @@ static bool is_stray(const struct log *log, const char *name)
 
     for (uint32_t slot = 1; slot < log->slots_end; slot++)
         if (log->slots[slot] != NULL && log->slots[slot]->id == id) return false;
-    return strcmp(name, segment_name(id, VALUES, own)) == 0 ||
-           strcmp(name, segment_name(id, LABELS, own)) == 0;
+    return strcmp(name, value_log_segment_name(id, VALUES, own)) == 0 ||
+           strcmp(name, value_log_segment_name(id, LABELS, own)) == 0;
 }
 
-int disk_sweep(const struct log *log)
+int disk_sweep(const struct value_log *log)
 {
     int fd = disk_open(log, ".", O_RDONLY | O_DIRECTORY), rc = 0;
 
@@ -93,17 +94,17 @@ int disk_sweep(const struct log *log)
     DIR *listing = fdopendir(fd);
 
     if (listing == NULL) {
-        rc = disk_failed(log, "list", ".");
+        rc = value_log_disk_failed(log, "list", ".");
         close(fd);
         return rc;
     }
     while (rc == 0) {
         errno = 0;
-        /* cppcheck-suppress readdirCalled ; the listing is this call's own */
+        /* cppcheck-suppress readdirCalled ; No other thread uses this directory stream. */
         const struct dirent *file = readdir(listing);
 
         if (file == NULL && errno == 0) break;
-        if (file == NULL) rc = disk_failed(log, "list", ".");
+        if (file == NULL) rc = value_log_disk_failed(log, "list", ".");
         else if (is_stray(log, file->d_name)) rc = disk_remove(log, file->d_name);
     }
     closedir(listing);

@@ -1,41 +1,43 @@
-/* file.c - the storage backend `file`: values in a log on a local disk (log.h).
+/* This file implements the storage backend "file", which keeps values in a log on a local disk (see
+ * value_log.h).
  *
- * Of the capacity, values are three quarters at most.  A twelfth is kept free, so that put() finds
- * room and compaction has some to work in; the rest may be dead records.  While values leave in the
- * order in which they came, whole segments die and nothing is ever copied.
- */
+ * Live values use at most three quarters of the capacity. A twelfth is kept free for put() and for
+ * compaction. The rest may be dead records. If values are dropped in the order in which they were
+ * written, whole segments become dead and nothing is ever copied. */
 #include <sys/param.h>
 #include <unistd.h>
 
-#include "../common/folder.h"
-#include "log.h"
+#include "../common/storage_dir.h"
+#include "value_log.h"
 
-#define SEGMENTS 128u /* in a full log: each has a descriptor */
+#define SEGMENTS 128u /* Number of segments in a full log. Each needs a file descriptor. */
 #define SEGMENT_MIN_BYTES (128u << 10)
-#define SMALL_BYTES (64u << 20) /* a log below it has few segments, and needs more slack */
+#define SMALL_BYTES (64u << 20) /* A smaller log has few segments and needs more slack. */
 #define WRITE_MAX_BYTES (1u << 20)
-#define FOLDER_BYTES (32u << 10)
+#define DIR_OVERHEAD_BYTES (32u << 10)
 
 static uint64_t charge(const void *self, uint32_t label_bytes, uint32_t value_bytes)
 {
-    const struct log *log = self;
+    const struct value_log *log = self;
     uint64_t bytes = record_bytes(label_bytes, value_bytes);
 
     return bytes + bytes / (log->env->capacity_bytes < SMALL_BYTES ? 2 : 3);
 }
 
-static uint64_t headroom_bytes(const struct log *log)
+static uint64_t headroom_bytes(const struct value_log *log)
 {
     return MAX(log->env->capacity_bytes / 12, 4 * reserve_bytes(log));
 }
 
 static void put(void *self, struct loom_io *const *all, size_t n)
 {
-    struct log *log = self;
+    struct value_log *log = self;
     uint64_t wanted_bytes = reserve_bytes(log) + log->segment_bytes;
-    /* Between two syncs of a stop a move would leave a value in two places. */
+    /* Do not compact between two syncs of a shutdown, because a moved value would be recorded at
+     * two addresses. */
     bool may_compact = !log->has_manifest;
-    /* The core does not know the places of this batch yet: they cannot be moved. */
+    /* The values of this batch must not be moved, because the core does not have their addresses
+     * yet. */
     uint64_t first_id = log->fresh.segment != NULL ? log->fresh.segment->id : log->last_id + 1;
 
     manifest_retire(log);
@@ -49,7 +51,7 @@ static void put(void *self, struct loom_io *const *all, size_t n)
 
 static void get(void *self, struct loom_io *const *all, size_t n)
 {
-    const struct log *log = self;
+    const struct value_log *log = self;
 
     for (size_t i = 0; i < n; i++)
         all[i]->result = segment_read(log, log->slots[place_slot(all[i]->place)], all[i]->value,
@@ -62,10 +64,11 @@ static void drop(void *self, struct loom_io *const *all, size_t n)
     for (size_t i = 0; i < n; i++) segment_drop(self, all[i]);
 }
 
-/* tick - works a little ahead of put(), which then seldom has to. */
+/* tick() starts compaction a little earlier than put() would, so that put() rarely has to
+ * compact. */
 static bool tick(void *self)
 {
-    struct log *log = self;
+    struct value_log *log = self;
 
     log->n_ticks++;
     if (log->has_manifest) return false;
@@ -74,22 +77,22 @@ static bool tick(void *self)
     return compact_step(log, headroom_bytes(log) + log->segment_bytes, UINT64_MAX);
 }
 
-static int sync_log(void *self) { return manifest_write(self); }
+static int sync_log(void *self) { return value_log_manifest_write(self); }
 
 static int recover(void *self, int (*found)(void *to, const struct loom_io *io), void *to)
 {
-    return manifest_read(self, found, to);
+    return value_log_manifest_read(self, found, to);
 }
 
-static size_t buffers_bytes(const struct log *log)
+static size_t buffers_bytes(const struct value_log *log)
 {
     return BLOCK_BYTES + log->values_out_bytes + 2 * LABELS_BUFFER_BYTES + WINDOW_BYTES;
 }
 
-/* fini - files that no start could use are not left behind. */
+/* fini() deletes the segment files unless a manifest makes them usable for a warm start. */
 static void fini(void *self)
 {
-    struct log *log = self;
+    struct value_log *log = self;
 
     if (log->dir_fd < 0) return;
     append_close(log, &log->fresh);
@@ -101,11 +104,11 @@ static void fini(void *self)
     close(log->dir_fd);
 }
 
-static void measure(struct log *log, uint64_t capacity_bytes)
+static void measure(struct value_log *log, uint64_t capacity_bytes)
 {
     uint64_t least = MIN(SEGMENT_MIN_BYTES, capacity_bytes / 32);
-    /* The file system's own: the folder, trees of extents. */
-    uint64_t overhead = FOLDER_BYTES + capacity_bytes / 128;
+    /* Allow for the file system's own metadata: the directory and the extent trees. */
+    uint64_t overhead = DIR_OVERHEAD_BYTES + capacity_bytes / 128;
 
     log->segment_bytes =
         round_up(MIN(MAX(capacity_bytes / SEGMENTS, least + 1), SEGMENT_MAX_BYTES), BLOCK_BYTES);
@@ -113,29 +116,33 @@ static void measure(struct log *log, uint64_t capacity_bytes)
     log->values_out_bytes = MIN(2 * log->segment_bytes, WRITE_MAX_BYTES);
 }
 
-/* begin_empty - for good: after a power cut the old manifest must not be back. */
-static int begin_empty(struct log *log)
+/* begin_empty() deletes the manifest and all segments. It syncs the directory first, so that the
+ * old manifest cannot reappear after a power failure. */
+static int begin_empty(struct value_log *log)
 {
     int rc = disk_remove(log, MANIFEST);
 
-    if (rc == 0 && fsync(log->dir_fd) != 0) rc = disk_failed(log, "sync", ".");
+    if (rc == 0 && fsync(log->dir_fd) != 0) rc = value_log_disk_failed(log, "sync", ".");
     return rc != 0 ? rc : disk_sweep(log);
 }
 
 static int init(void *self, const struct loom_host *host, const struct loom_storage_env *env)
 {
-    struct log *log = self;
+    struct value_log *log = self;
     int rc;
 
     log->host = host;
     log->env = env;
     log->dir_fd = -1;
-    log->n_written = host->counter(host, "written_bytes", "Bytes written, compaction included.");
-    log->n_compacted =
-        host->counter(host, "compacted_bytes", "Bytes of values and labels that were moved.");
-    log->n_errors = host->counter(host, "errors", "Calls of the system that failed; damage.");
-    log->disk_gauge = host->gauge(host, "disk_bytes", "Bytes of the files, dead values included.");
-    log->segments_gauge = host->gauge(host, "segments", "Segments, each with an open file.");
+    log->n_written =
+        host->counter(host, "written_bytes", "Bytes written to disk, including compaction.");
+    log->n_compacted = host->counter(host, "compacted_bytes",
+                                     "Bytes of values and labels that compaction has moved.");
+    log->n_errors = host->counter(host, "errors", "Failed system calls and detected corruption.");
+    log->disk_gauge =
+        host->gauge(host, "disk_bytes", "Size of the segment files, including dead values.");
+    log->segments_gauge =
+        host->gauge(host, "segments", "Number of segments. Each keeps one file open.");
     if (env->capacity_bytes == 0) return 0;
     measure(log, env->capacity_bytes);
     if ((log->buffers = host->alloc(host, buffers_bytes(log))) == NULL) return LOOM_E_NOMEM;
@@ -144,9 +151,11 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
     log->labels_in = log->labels_out + LABELS_BUFFER_BYTES;
     log->window = log->labels_in + LABELS_BUFFER_BYTES;
     log->has_manifest = env->is_warm;
-    rc = log->dir_fd = folder_open(host, log->dir);
+    rc = log->dir_fd = storage_dir_open(host, log->dir);
     if (rc >= 0 && !env->is_warm && (rc = begin_empty(log)) != 0) {
-        host->fail(host, rc, "dir", "cannot remove the values of before; the log says why");
+        host->fail(
+            host, rc, "dir",
+            "cannot delete the values of the previous run; see the server log for the cause");
         close(log->dir_fd);
     }
     if (rc < 0) host->free(host, log->buffers, buffers_bytes(log));
@@ -155,17 +164,17 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
 
 static int check(const void *self, const struct loom_host *host)
 {
-    return folder_check(host, ((const struct log *)self)->dir);
+    return storage_dir_check(host, ((const struct value_log *)self)->dir);
 }
 
 static const struct loom_option options[] = {
-    FOLDER_OPTION(struct log, dir),
-    LOOM_OPTION(BOOL, "direct", struct log, is_direct, "true", 0, 0,
-                "Values bypass the page cache (O_DIRECT), where the file system allows it."),
+    STORAGE_DIR_OPTION(struct value_log, dir),
+    LOOM_OPTION(BOOL, "direct", struct value_log, is_direct, "true", 0, 0,
+                "Whether values bypass the page cache (O_DIRECT), if the file system supports it."),
     LOOM_OPTION_END};
 
 static const struct loom_storage_ops ops = {.struct_size = sizeof ops,
-                                            .instance_size = sizeof(struct log),
+                                            .instance_size = sizeof(struct value_log),
                                             .options = options,
                                             .check = check,
                                             .init = init,
@@ -179,4 +188,5 @@ static const struct loom_storage_ops ops = {.struct_size = sizeof ops,
                                             .recover = recover};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_STORAGE("file", "values in a log on a local disk or flash", &ops))
+            LOOM_OFFER_STORAGE("file", "stores values in an append-only log on a local disk or SSD",
+                               &ops))

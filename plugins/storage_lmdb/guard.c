@@ -1,4 +1,4 @@
-/* guard.c - see guard.h. */
+/* This file catches faults inside LMDB. See guard.h. */
 #include "guard.h"
 
 #include <setjmp.h>
@@ -6,20 +6,23 @@
 #include <stddef.h>
 
 static const int signals[] = {SIGBUS, SIGSEGV};
-static struct sigaction former[2];
-/* initial-exec: another model may allocate when a handler looks first. */
-static _Thread_local sigjmp_buf *volatile way_out __attribute__((tls_model("initial-exec")));
+static struct sigaction previous_actions[2];
+/* The initial-exec TLS model is required, because other models may allocate memory on the first
+ * access, which may be in a signal handler. */
+static _Thread_local sigjmp_buf *volatile jump_target __attribute__((tls_model("initial-exec")));
 
 static void on_fault(int number, siginfo_t *info, void *context)
 {
-    struct sigaction *next = &former[number == SIGSEGV];
+    struct sigaction *next = &previous_actions[number == SIGSEGV];
     sigset_t until_return;
 
     (void)context;
-    if (way_out != NULL && info->si_code > 0) siglongjmp(*way_out, 1);
-    /* Not by a call: the node blames the plugins on the stack.  The instruction faults again. */
+    if (jump_target != NULL && info->si_code > 0) siglongjmp(*jump_target, 1);
+    /* Reinstall the previous handler and let the instruction fault again. Calling the handler
+     * directly would put this plugin on the stack, and the node would attribute the crash to it. */
     sigaction(number, next, NULL);
-    *next = (struct sigaction){.sa_handler = SIG_DFL}; /* that handler may hand it back */
+    /* That handler may pass the signal back to this one. */
+    *next = (struct sigaction){.sa_handler = SIG_DFL};
     if (info->si_code > 0) return;
     sigemptyset(&until_return);
     sigaddset(&until_return, number);
@@ -29,7 +32,8 @@ static void on_fault(int number, siginfo_t *info, void *context)
 
 void guard_install(void)
 {
-    /* SA_NODEFER: so the jump need not restore the mask, which would cost every run a call. */
+    /* With SA_NODEFER, siglongjmp() need not restore the signal mask. Saving the mask would cost a
+     * system call in every guard_run(). */
     struct sigaction own = {.sa_sigaction = on_fault,
                             .sa_flags = SA_SIGINFO | SA_NODEFER | SA_ONSTACK};
 
@@ -37,7 +41,7 @@ void guard_install(void)
         struct sigaction now;
 
         if (sigaction(signals[i], NULL, &now) != 0 || now.sa_sigaction == on_fault) continue;
-        former[i] = now;
+        previous_actions[i] = now;
         sigaction(signals[i], &own, NULL);
     }
 }
@@ -47,18 +51,18 @@ int guard_run(int (*work)(void *arg), void *arg)
     sigjmp_buf here;
 
     if (sigsetjmp(here, 0) != 0) {
-        way_out = NULL;
+        jump_target = NULL;
         return GUARD_FAULT;
     }
-    way_out = &here;
+    jump_target = &here;
     int rc = work(arg);
 
-    way_out = NULL;
+    jump_target = NULL;
     return rc;
 }
 
 void guard_assertion(MDB_env *env, const char *text)
 {
     (void)env, (void)text;
-    if (way_out != NULL) siglongjmp(*way_out, 1);
+    if (jump_target != NULL) siglongjmp(*jump_target, 1);
 }

@@ -1,9 +1,12 @@
-/* lmdb.c - the storage backend `lmdb`: values in a B+tree (records.h), written in batches.
+/* This file implements the storage backend "lmdb", which keeps values in a B+tree (records.h) and
+ * writes them in batches.
  *
- * Commits are not synced, and a power cut may leave any mixture of pages.  So a database is opened
- * again only beside the file CLEAN, which sync() makes and the next change takes away first.
- * A delete needs free pages like any write: puts leave a reserve, of the capacity and on the disk.
- */
+ * Commits are not synced, so a power failure may leave any mixture of old and new pages. A database
+ * is therefore reopened only if the marker file CLEAN exists. sync() creates that file, and the
+ * next write first deletes it.
+ *
+ * A delete needs free pages, like any write. So puts leave a reserve, both in the map and on the
+ * disk. */
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -14,44 +17,48 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "../common/folder.h"
+#include "../common/storage_dir.h"
 #include "guard.h"
 #include "records.h"
 
 #define DATA "loom.mdb"
 #define LOCK DATA "-lock"
-#define CLEAN "loom.mdb-clean-1" /* the version of records.h */
-#define READERS_MAX 254u         /* at the same moment */
-#define FOLDER_BYTES (64u << 10) /* with the file of locks */
+#define CLEAN "loom.mdb-clean-1"       /* The number is the version of the format in records.h. */
+#define READERS_MAX 254u               /* Maximum number of concurrent readers. */
+#define DIR_OVERHEAD_BYTES (64u << 10) /* Space for the directory and the lock file. */
 #define MAP_MIN_BYTES (256u << 10)
 #define RESERVE_MAX_BYTES (64u << 20)
-#define PIECES_MAX 512u /* of a commit: LMDB keeps the memory of its dirty pages for good */
+/* Limit per commit, because LMDB never frees the memory of its dirty pages. */
+#define CHUNKS_MAX 512u
 #define DROPS_MIN 1024u
-#define DELETES_MAX 256u /* of a commit: the list of pages that it frees should fit one */
+#define DELETES_MAX 256u /* Limit per commit, so that the list of freed pages fits in one page. */
 
 struct keys {
     uint64_t first, end;
 };
 
 struct lmdb {
-    const char *dir; /* option */
+    const char *dir; /* Value of the option "dir". */
 
     const struct loom_host *host;
     uint64_t *n_errors, *used_gauge, *disk_gauge;
     int dir_fd, data_fd;
-    pthread_rwlock_t env_lock; /* readers hold it, so that env can be replaced */
+    /* Readers hold this lock, so that the writer can safely replace env. */
+    pthread_rwlock_t env_lock;
     MDB_env *env;
     MDB_dbi dbi;
     uint64_t map_bytes, reserve_bytes, disk_bytes, used_bytes, last_place;
 
-    struct keys *drops; /* not yet deleted */
-    size_t n_drops, drops_room;
-    bool is_clean;  /* CLEAN may be there */
-    bool is_unsafe; /* a drop was lost, or a sync has failed: no later one can be believed */
-    bool is_broken; /* a fault has left a transaction that can be neither ended nor begun again */
+    struct keys *drops; /* Key ranges that were dropped but are not deleted yet. */
+    size_t n_drops, drops_capacity;
+    bool is_clean; /* True if the file CLEAN may exist. */
+    /* True if a drop was lost or a sync failed. No later sync can then be trusted. */
+    bool is_unsafe;
+    /* True if a fault left a write transaction that can be neither ended nor restarted. */
+    bool is_broken;
 };
 
-/* A transaction, under the guard. */
+/* This struct describes one transaction, which runs inside guard_run(). */
 struct work {
     struct lmdb *lmdb;
     int (*run)(struct work *work);
@@ -60,19 +67,21 @@ struct work {
     MDB_cursor *cursor;
     struct loom_io *const *all;
     size_t n;
-    uint64_t piece;
-    struct keys rest; /* of the last of n drops that are left */
+    uint64_t chunk;
+    struct keys rest; /* Undeleted part of the last of the n remaining drops. */
     char *label;
 };
 
-/* failed - [any-thread] logs and counts an errno or a code of LMDB; returns ours. */
+/* failed() logs and counts rc, which is an errno or an LMDB error code. It returns the matching
+ * LOOM_E_* code. Any thread may call it. */
 static int failed(const struct lmdb *lmdb, const char *verb, int rc)
 {
     if (rc == MDB_MAP_FULL || rc == MDB_TXN_FULL) return LOOM_E_NOSPACE;
     if (lmdb->n_errors != NULL) __atomic_fetch_add(lmdb->n_errors, 1, __ATOMIC_RELAXED);
     lmdb->host->log(lmdb->host, LOOM_LOG_WARN, "cannot %s %s/" DATA ": %s", verb, lmdb->dir,
-                    rc == GUARD_FAULT ? "a page is unreadable or damaged" : mdb_strerror(rc));
-    return rc == MDB_CORRUPTED || rc == MDB_PAGE_NOTFOUND ? LOOM_E_CORRUPT : folder_code(rc);
+                    rc == GUARD_FAULT ? "a page is unreadable or corrupt" : mdb_strerror(rc));
+    return rc == MDB_CORRUPTED || rc == MDB_PAGE_NOTFOUND ? LOOM_E_CORRUPT
+                                                          : storage_errno_to_code(rc);
 }
 
 static int open_database(void *self)
@@ -98,7 +107,8 @@ static int open_database(void *self)
     return rc;
 }
 
-/* close_database - one that is broken still holds its mutex, which must stay mapped. */
+/* close_database() leaks a broken environment, because that still holds its mutex, which must stay
+ * mapped. */
 static void close_database(struct lmdb *lmdb)
 {
     if (lmdb->env != NULL && !lmdb->is_broken) mdb_env_close(lmdb->env);
@@ -148,7 +158,8 @@ static int write_work(struct work *work)
     struct lmdb *lmdb = work->lmdb;
     int rc = transact(work), again = 0;
 
-    /* After a meta page could not be written, LMDB refuses even to read until it is opened anew. */
+    /* After a failed write of a meta page, LMDB refuses even reads until the database is
+     * reopened. */
     if (rc != 0 && rc != GUARD_FAULT &&
         transact(&(struct work){.lmdb = lmdb, .run = do_nothing, .flags = MDB_RDONLY}) ==
             MDB_PANIC) {
@@ -190,7 +201,8 @@ static int begin_change(struct lmdb *lmdb)
 static int delete_some(struct work *work)
 {
     const struct lmdb *lmdb = work->lmdb;
-    /* Each may copy a leaf and its neighbour, whose old pages are free two commits later. */
+    /* Each delete may copy a leaf page and its neighbor. The old pages become free only two commits
+     * later. */
     uint64_t left = MIN(1 + lmdb->reserve_bytes / page_bytes() / 8, DELETES_MAX);
 
     work->n = lmdb->n_drops;
@@ -205,7 +217,7 @@ static int delete_some(struct work *work)
     return 0;
 }
 
-/* flush_drops - what fails is tried again by the next call. */
+/* flush_drops() deletes the queued key ranges. The next call retries any that fail. */
 static int flush_drops(struct lmdb *lmdb)
 {
     while (lmdb->n_drops > 0 && !lmdb->is_broken) {
@@ -221,16 +233,16 @@ static int flush_drops(struct lmdb *lmdb)
 
 static bool grow_drops(struct lmdb *lmdb)
 {
-    size_t room = MAX(2 * lmdb->drops_room, DROPS_MIN);
-    struct keys *drops = lmdb->host->alloc(lmdb->host, room * sizeof *drops);
+    size_t capacity = MAX(2 * lmdb->drops_capacity, DROPS_MIN);
+    struct keys *drops = lmdb->host->alloc(lmdb->host, capacity * sizeof *drops);
 
     if (drops == NULL) return false;
     if (lmdb->drops != NULL) {
         memcpy(drops, lmdb->drops, lmdb->n_drops * sizeof *drops);
-        lmdb->host->free(lmdb->host, lmdb->drops, lmdb->drops_room * sizeof *drops);
+        lmdb->host->free(lmdb->host, lmdb->drops, lmdb->drops_capacity * sizeof *drops);
     }
     lmdb->drops = drops;
-    lmdb->drops_room = room;
+    lmdb->drops_capacity = capacity;
     return true;
 }
 
@@ -239,34 +251,35 @@ static void drop(void *self, struct loom_io *const *all, size_t n)
     struct lmdb *lmdb = self;
 
     for (size_t i = 0; i < n; i++) {
-        uint64_t first = all[i]->place << PIECE_BITS;
+        uint64_t first = all[i]->place << LMDB_CHUNK_BITS;
 
-        if (lmdb->n_drops == lmdb->drops_room && flush_drops(lmdb) != 0 && !grow_drops(lmdb)) {
+        if (lmdb->n_drops == lmdb->drops_capacity && flush_drops(lmdb) != 0 && !grow_drops(lmdb)) {
             lmdb->is_unsafe = true;
             return;
         }
-        lmdb->drops[lmdb->n_drops++] = (struct keys){first, first + record_pieces(all[i])};
+        lmdb->drops[lmdb->n_drops++] = (struct keys){first, first + record_chunk_count(all[i])};
     }
     flush_drops(lmdb);
 }
 
 static bool tick(void *self)
 {
-    guard_install(); /* the node may have set its own handlers since init() */
+    guard_install(); /* The node may have installed its own signal handlers since init(). */
     flush_drops(self);
     return false;
 }
 
 /* ---- put() and get() ------------------------------------------------------------------------- */
 
-/* charge - LMDB merges leaves only when they are less than a quarter full. */
+/* charge() assumes leaf pages that are a quarter full, because LMDB merges only emptier pages. */
 static uint64_t charge(const void *self, uint32_t label_bytes, uint32_t value_bytes)
 {
     (void)self;
     return record_weight(label_bytes, value_bytes, 4) * 6 / 5;
 }
 
-/* claim_disk - a full disk is met here, and not by the deletes that could relieve it. */
+/* claim_disk() allocates disk space before a put. So a full disk makes a put fail, and not one of
+ * the deletes that could free space. */
 static int claim_disk(struct lmdb *lmdb, uint64_t bytes)
 {
     if (bytes <= lmdb->disk_bytes) return 0;
@@ -276,15 +289,16 @@ static int claim_disk(struct lmdb *lmdb, uint64_t bytes)
     return 0;
 }
 
-/* put_some - all, n and piece say where to begin, and afterwards what is left. */
+/* put_some() writes up to CHUNKS_MAX chunks. work->all, work->n and work->chunk give the starting
+ * point, and are advanced past the written chunks. */
 static int put_some(struct work *work)
 {
-    for (unsigned n_pieces = 0; work->n > 0; work->all++, work->n--, work->piece = 0) {
+    for (unsigned n_chunks = 0; work->n > 0; work->all++, work->n--, work->chunk = 0) {
         const struct loom_io *io = *work->all;
 
-        while (io->result == 0 && work->piece < record_pieces(io)) {
-            if (n_pieces++ == PIECES_MAX) return 0;
-            int rc = record_put(work->cursor, io, work->piece++);
+        while (io->result == 0 && work->chunk < record_chunk_count(io)) {
+            if (n_chunks++ == CHUNKS_MAX) return 0;
+            int rc = record_put(work->cursor, io, work->chunk++);
 
             if (rc != 0) return rc;
         }
@@ -292,7 +306,8 @@ static int put_some(struct work *work)
     return 0;
 }
 
-/* admit - gives places to those that fit; returns what the file must then hold, or 0. */
+/* admit() assigns addresses to the values that fit, and sets an error for the others. It returns
+ * the file size that the accepted values need, or 0 if none was accepted. */
 static uint64_t admit(struct lmdb *lmdb, struct loom_io *const *all, size_t n)
 {
     uint64_t before = lmdb->used_bytes + lmdb->reserve_bytes, needed = before;
@@ -313,7 +328,7 @@ static uint64_t admit(struct lmdb *lmdb, struct loom_io *const *all, size_t n)
 static void put(void *self, struct loom_io *const *all, size_t n)
 {
     struct lmdb *lmdb = self;
-    uint64_t piece = 0;
+    uint64_t chunk = 0;
 
     flush_drops(lmdb);
     uint64_t needed = admit(lmdb, all, n);
@@ -321,20 +336,21 @@ static void put(void *self, struct loom_io *const *all, size_t n)
 
     if (rc == 0) rc = claim_disk(lmdb, needed);
     while (rc == 0 && needed > 0 && n > 0) {
-        struct work work = {.lmdb = lmdb, .run = put_some, .all = all, .n = n, .piece = piece};
+        struct work work = {.lmdb = lmdb, .run = put_some, .all = all, .n = n, .chunk = chunk};
 
-        if ((rc = write_work(&work)) == 0) all = work.all, n = work.n, piece = work.piece;
+        if ((rc = write_work(&work)) == 0) all = work.all, n = work.n, chunk = work.chunk;
     }
     if (rc == 0) return;
     rc = failed(lmdb, "write to", rc);
-    if (piece > 0) drop(lmdb, all, 1);
+    if (chunk > 0) drop(lmdb, all, 1);
     for (size_t i = 0; i < n; i++)
         if (all[i]->result == 0) all[i]->result = rc;
 }
 
 static int get_one(struct work *work) { return record_get(work->cursor, *work->all); }
 
-/* get - a transaction for each: while one is open, no page that was freed is used again. */
+/* get() uses a separate transaction for each value, because LMDB cannot reuse freed pages while a
+ * read transaction is open. */
 static void get(void *self, struct loom_io *const *all, size_t n)
 {
     struct lmdb *lmdb = self;
@@ -362,7 +378,7 @@ static int sync_all(void *self)
         return failed(lmdb, "sync", rc);
     }
     lmdb->is_clean = true;
-    fd = folder_open_file(lmdb->dir_fd, CLEAN, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW);
+    fd = storage_dir_open_file(lmdb->dir_fd, CLEAN, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW);
     if (fd < 0 || close(fd) != 0 || fsync(lmdb->dir_fd) != 0) return failed(lmdb, "sync", errno);
     return 0;
 }
@@ -372,7 +388,8 @@ static int find_next(struct work *work)
     return record_next(work->cursor, *work->all, work->label);
 }
 
-/* recover - found() is called outside of the guard: a fault of the core is not ours to catch. */
+/* recover() calls found() outside guard_run(), so that the guard does not catch faults in the
+ * core. */
 static int recover(void *self, int (*found)(void *to, const struct loom_io *io), void *to)
 {
     struct lmdb *lmdb = self;
@@ -391,7 +408,7 @@ static int recover(void *self, int (*found)(void *to, const struct loom_io *io),
     }
     if (next.label != NULL) lmdb->host->free(lmdb->host, next.label, LOOM_LABEL_MAX);
     lmdb->last_place = io.place;
-    /* This counts the pages in use. */
+    /* An empty write transaction updates used_bytes. */
     if (rc == MDB_NOTFOUND) rc = write_work(&(struct work){.lmdb = lmdb, .run = do_nothing});
     return rc != 0 ? failed(lmdb, "recover", rc) : code;
 }
@@ -408,7 +425,8 @@ static int remove_database(struct lmdb *lmdb)
     return remove_file(lmdb, LOCK);
 }
 
-/* reopen - false: there is none that is clean, fits the capacity, and can be opened. */
+/* reopen() opens the existing database. It returns false unless the database was closed cleanly,
+ * fits the capacity and can be opened. */
 static bool reopen(struct lmdb *lmdb)
 {
     struct stat status;
@@ -421,7 +439,7 @@ static bool reopen(struct lmdb *lmdb)
     int rc = lmdb->disk_bytes > lmdb->map_bytes ? EFBIG : guard_run(open_database, lmdb);
 
     if (rc == 0) return true;
-    failed(lmdb, "use again", rc);
+    failed(lmdb, "reopen", rc);
     lmdb->is_broken = rc == GUARD_FAULT;
     close_database(lmdb);
     return false;
@@ -435,27 +453,28 @@ static void fini(void *self)
     close_database(lmdb);
     if (!lmdb->is_clean) remove_database(lmdb);
     if (lmdb->drops != NULL)
-        lmdb->host->free(lmdb->host, lmdb->drops, lmdb->drops_room * sizeof *lmdb->drops);
+        lmdb->host->free(lmdb->host, lmdb->drops, lmdb->drops_capacity * sizeof *lmdb->drops);
     close(lmdb->dir_fd);
 }
 
 static int init(void *self, const struct loom_host *host, const struct loom_storage_env *env)
 {
     struct lmdb *lmdb = self;
-    /* The file system's own: the folder, the tree of extents. */
-    uint64_t overhead = FOLDER_BYTES + env->capacity_bytes / 256;
+    /* Allow for the file system's own metadata: the directory and the extent tree. */
+    uint64_t overhead = DIR_OVERHEAD_BYTES + env->capacity_bytes / 256;
     int rc;
 
     lmdb->host = host;
     lmdb->dir_fd = -1;
     lmdb->n_errors = host->counter(host, "errors", "Transactions and syncs that failed.");
     lmdb->used_gauge = host->gauge(host, "used_bytes", "Bytes of the pages that are in use.");
-    lmdb->disk_gauge = host->gauge(host, "disk_bytes", "Bytes claimed of the disk.");
+    lmdb->disk_gauge =
+        host->gauge(host, "disk_bytes", "Disk space allocated to the database file.");
     if (env->capacity_bytes == 0) return 0;
     lmdb->map_bytes = MAX(env->capacity_bytes, MAP_MIN_BYTES + overhead) - overhead;
     lmdb->map_bytes -= lmdb->map_bytes % (uint64_t)getpagesize();
     lmdb->reserve_bytes = MIN(lmdb->map_bytes / 8, RESERVE_MAX_BYTES);
-    if ((lmdb->dir_fd = folder_open(host, lmdb->dir)) < 0) return lmdb->dir_fd;
+    if ((lmdb->dir_fd = storage_dir_open(host, lmdb->dir)) < 0) return lmdb->dir_fd;
     lmdb->env_lock = (pthread_rwlock_t)PTHREAD_RWLOCK_WRITER_NONRECURSIVE_INITIALIZER_NP;
     guard_install();
     if (!grow_drops(lmdb)) rc = ENOMEM;
@@ -463,18 +482,18 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
     else if ((rc = remove_database(lmdb)) == 0 && (rc = guard_run(open_database, lmdb)) == 0)
         return 0;
     lmdb->is_broken = rc == GUARD_FAULT;
-    lmdb->is_clean = true; /* what is there stays */
+    lmdb->is_clean = true; /* This keeps fini() from deleting the existing files. */
     fini(lmdb);
-    return host->fail(host, folder_code(rc), "dir", "cannot make " DATA " in it: %s",
+    return host->fail(host, storage_errno_to_code(rc), "dir", "cannot make " DATA " in it: %s",
                       mdb_strerror(rc == GUARD_FAULT ? EIO : rc));
 }
 
 static int check(const void *self, const struct loom_host *host)
 {
-    return folder_check(host, ((const struct lmdb *)self)->dir);
+    return storage_dir_check(host, ((const struct lmdb *)self)->dir);
 }
 
-static const struct loom_option options[] = {FOLDER_OPTION(struct lmdb, dir), LOOM_OPTION_END};
+static const struct loom_option options[] = {STORAGE_DIR_OPTION(struct lmdb, dir), LOOM_OPTION_END};
 
 static const struct loom_storage_ops ops = {.struct_size = sizeof ops,
                                             .instance_size = sizeof(struct lmdb),
@@ -491,4 +510,4 @@ static const struct loom_storage_ops ops = {.struct_size = sizeof ops,
                                             .recover = recover};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_STORAGE("lmdb", "values in an LMDB database", &ops))
+            LOOM_OFFER_STORAGE("lmdb", "stores values in an LMDB database", &ops))

@@ -1,6 +1,5 @@
-/* table.c - which reader has an interest in which key or prefix; see tracking.h.
- *
- * As in Redis a key is its name, in whichever database. */
+/* This file implements the tracking table, which records which client tracks which key or prefix.
+ * As in Redis, a key is identified by its name alone, regardless of the database. */
 #include "core/base/mem.h"
 #include "plugins/tracking/tracking.h"
 
@@ -38,7 +37,7 @@ struct tracker *tracker_get(struct tracking *t, struct conn *conn)
 
 /* ---- subjects -------------------------------------------------------------------------------- */
 
-/* With a chain of the index for each. */
+/* subject_bytes() returns the memory used by one subject, including its share of the hash index. */
 static uint64_t subject_bytes(size_t name_bytes)
 {
     return mem_charge_of(sizeof(struct subject) + name_bytes) + 2 * sizeof(void *);
@@ -83,7 +82,8 @@ static struct subject *subject_new(struct tracking *t, struct slice name, bool i
         mem_free(MEM_CONN, subject);
         return NULL;
     }
-    if (TAILQ_EMPTY(&t->keys)) TAILQ_INIT(&t->keys); /* the state begins zeroed */
+    /* The plugin's state starts zeroed, so the queue is initialized on first use. */
+    if (TAILQ_EMPTY(&t->keys)) TAILQ_INIT(&t->keys);
     if (!is_prefix) TAILQ_INSERT_TAIL(&t->keys, subject, by_age);
     subject_count(t, subject, 1);
     return subject;
@@ -146,9 +146,10 @@ void table_remove(struct tracking *t, struct interest *interest)
 
 /* ---- invalidating ---------------------------------------------------------------------------- */
 
-/* subject_tell - a key is forgotten with that.  key NULL: its readers are not told. */
-static void subject_tell(struct tracking *t, struct subject *subject, const struct slice *key,
-                         uint64_t writer)
+/* subject_invalidate() queues an invalidation of `key` for each reader of the subject, unless key
+ * is NULL. A key subject is then removed from the table, while a prefix stays. */
+static void subject_invalidate(struct tracking *t, struct subject *subject, const struct slice *key,
+                               uint64_t writer)
 {
     bool is_prefix = subject->is_prefix;
     uint32_t series = is_prefix ? (uint32_t)subject->node.hash | 1 : 0;
@@ -159,7 +160,7 @@ static void subject_tell(struct tracking *t, struct subject *subject, const stru
 
         next = LIST_NEXT(each, of_subject);
         if (key != NULL && !(is_own && (reader->mode & MODE_NOLOOP)))
-            notice_add(t, reader, key, series, is_own);
+            invalidation_add(t, reader, key, series, is_own);
         if (!is_prefix) table_remove(t, each);
     }
 }
@@ -171,7 +172,7 @@ bool table_trim(struct tracking *t, uint32_t n)
         if (n == 0) return true;
         struct subject *oldest = TAILQ_FIRST(&t->keys);
 
-        subject_tell(t, oldest, (struct slice[]){subject_name(oldest)}, 0);
+        subject_invalidate(t, oldest, (struct slice[]){subject_name(oldest)}, 0);
     }
     return false;
 }
@@ -183,14 +184,14 @@ void table_invalidate(struct tracking *t, const struct slice *key, uint64_t writ
 
     if (key == NULL) {
         LIST_FOREACH (reader, &t->readers, of_readers)
-            notice_add(t, reader, NULL, 0, reader->id == writer);
-        while (!TAILQ_EMPTY(&t->keys)) subject_tell(t, TAILQ_FIRST(&t->keys), NULL, 0);
+            invalidation_add(t, reader, NULL, 0, reader->id == writer);
+        while (!TAILQ_EMPTY(&t->keys)) subject_invalidate(t, TAILQ_FIRST(&t->keys), NULL, 0);
         return;
     }
     if (t->n_keys > 0 && (subject = subject_find(t, *key, false)) != NULL)
-        subject_tell(t, subject, key, writer);
+        subject_invalidate(t, subject, key, writer);
     for (size_t n = 0; t->n_prefixes > 0 && n <= key->bytes && n <= PREFIX_BYTES_MAX; n++)
         if (t->n_of_length[n] > 0 &&
             (subject = subject_find(t, slice_of(key->at, n), true)) != NULL)
-            subject_tell(t, subject, key, writer);
+            subject_invalidate(t, subject, key, writer);
 }

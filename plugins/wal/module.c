@@ -1,4 +1,4 @@
-/* module.c - what the module "durable" hands to the server. */
+/* This file defines the wal plugin's struct module, with its startup and shutdown steps. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -7,28 +7,32 @@
 #include "core/server/audit.h"
 #include "core/server/run.h"
 #include "plugins/wal/cmd_backup.h"
-#include "plugins/wal/durable.h"
 #include "plugins/wal/plugin_check.h"
 #include "plugins/wal/replica/state/dedup.h"
+#include "plugins/wal/wal_plugin.h"
 
 #define FLUSH_MS 10000
-#define SNAPSHOT_MS 60000 /* of SHUTDOWN SAVE, before the flush */
+/* Time limit for the snapshot of SHUTDOWN SAVE, which precedes the flush. */
+#define SNAPSHOT_MS 60000
 #define REPLICATION_MS 10000
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
-/* The node cannot go on.  Most often the log cannot be written any more: what the kernel kept of it
- * is unknown, so nothing may be answered from here on.  The caller may hold locks. */
+/* on_fatal() exits the process after an unrecoverable error. The usual cause is a failed write to
+ * the WAL. The WAL's contents are then unknown, so no further reply may be sent. The caller may
+ * hold locks. */
 static void on_fatal(void *arg, const struct error *error)
 {
     (void)arg;
-    LOG_ERROR("persistence", "%s; the node ends at once", error->text);
+    LOG_ERROR("persistence", "fatal persistence error: %s. The node exits immediately",
+              error->text);
     fprintf(stderr, "loomcache: %s\n", error->text);
     fflush(stderr);
     _exit(EXIT_BROKEN);
 }
 
-/* `loomctl restore` runs without a node: the first start on its folder tells of it. */
+/* `loomctl restore` runs without a node and cannot write to the audit log. So report_restore()
+ * records the restore at the first start on the restored directory. */
 static void report_restore(struct server *server)
 {
     struct replica_status status;
@@ -37,25 +41,26 @@ static void report_restore(struct server *server)
     if (status.restored_ms == 0) return;
     audit_report(server, &(struct audit_event){AUDIT_BACKUP, .outcome = AUDIT_DONE},
                  "restore: %s holds a backup that was taken at %" PRIu64 " (unix ms)",
-                 durable_dir(server), status.restored_ms);
+                 wal_data_dir(server), status.restored_ms);
 }
 
-/* It runs before any plugin opens a port or a directory, so that a refusal leaves no trace. */
-static int durable_prepare(struct server *server, struct error *error)
+/* wal_module_prepare() checks that no required plugin is disabled. It runs before any plugin opens
+ * a port or a directory, so a refused start changes nothing. */
+static int wal_module_prepare(struct server *server, struct error *error)
 {
     int rc = plugin_check_directory(server->config, error);
 
     return rc != 0 ? rc : plugin_check_config(server->config, error);
 }
 
-static int durable_open(struct server *server, struct error *error)
+static int wal_module_open(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
-    const struct durable_config *own = durable_config(config);
+    const struct wal_config *own = wal_config(config);
     const struct replica_settings settings = {.dir = own->persistence.dir,
                                               .node_id = config->node.id,
                                               .n_groups = own->groups,
-                                              .sync = (enum log_sync)own->persistence.sync,
+                                              .sync = (enum wal_sync)own->persistence.sync,
                                               .interval_ms = own->persistence.interval_ms,
                                               .segment_bytes = own->persistence.segment_bytes,
                                               .reserve_bytes = own->persistence.reserve_bytes,
@@ -67,77 +72,77 @@ static int durable_open(struct server *server, struct error *error)
                                               .fatal = on_fatal,
                                               .arg = server};
 
-    pthread_mutex_init(&durable_of(server)->backups.lock, NULL);
-    durable_of(server)->sync = own->persistence.sync;
+    pthread_mutex_init(&wal_plugin_of(server)->backups.lock, NULL);
+    wal_plugin_of(server)->sync = own->persistence.sync;
     if (!config->server.persistence_enabled) return 0;
     server->n_loading++;
-    server->log = &durable_log;
+    server->wal = &wal_request_log;
     int rc = replica_open(&settings, server->store, &server->replica, error);
 
     if (rc == 0) report_restore(server);
     return rc;
 }
 
-void durable_reconfigure(struct server *server)
+void wal_reconfigure(struct server *server)
 {
-    const struct durable_config *own = durable_config(server->config);
+    const struct wal_config *own = wal_config(server->config);
 
-    METRIC_SET(durable_of(server)->sync, own->persistence.sync);
+    METRIC_SET(wal_plugin_of(server)->sync, own->persistence.sync);
     if (server->replica == NULL || !replica_ready(server->replica)) return;
-    replica_set_sync(server->replica, (enum log_sync)own->persistence.sync,
+    replica_set_sync(server->replica, (enum wal_sync)own->persistence.sync,
                      own->persistence.interval_ms);
     replica_set_snapshot_entries(server->replica, own->snapshot.entries);
 }
 
-enum log_sync durable_sync(const struct server *server)
+enum wal_sync wal_sync_policy(const struct server *server)
 {
-    return (enum log_sync)METRIC_READ(durable_of(server)->sync);
+    return (enum wal_sync)METRIC_READ(wal_plugin_of(server)->sync);
 }
 
-static int durable_serve(struct server *server, struct error *error)
+static int wal_module_serve(struct server *server, struct error *error)
 {
     (void)error;
     if (server->replica == NULL && server->config->storage_plugin == NULL)
-        LOG_INFO("persistence", "the data are in memory only and end with this process: "
-                                "server.persistence_enabled = false");
+        LOG_INFO("persistence", "persistence is off (server.persistence_enabled = false): the data "
+                                "is in memory only and is lost when the process exits");
     config_lock(server->config);
-    durable_reconfigure(server); /* what CONFIG SET has changed during the recovery */
+    wal_reconfigure(server); /* Apply the changes that CONFIG SET made during recovery. */
     config_unlock(server->config);
     return 0;
 }
 
 /* ---- stopping -------------------------------------------------------------------------------- */
 
-static bool log_is_in_use(const struct server *server)
+static bool wal_is_in_use(const struct server *server)
 {
-    return server->replica != NULL && !durable_of(server)->recovery.running &&
+    return server->replica != NULL && !wal_plugin_of(server)->recovery.running &&
            replica_ready(server->replica);
 }
 
-static void flush_log(struct shutdown *s)
+static void flush_wal(struct shutdown *s)
 {
     struct replica *replica = s->server->replica;
     struct error error = {0};
     int rc;
 
-    /* The log has everything that a snapshot has: its failure is no reason to stay. */
+    /* A failed snapshot does not stop the shutdown, because the WAL has all the data. */
     if (METRIC_READ(s->server->stop_save)) {
         rc = replica_snapshot_start(replica, &error);
         if (rc == 0 || rc == LOOM_E_BUSY) rc = replica_snapshot_wait(replica, SNAPSHOT_MS, &error);
-        if (rc != 0) LOG_ERROR("server", "SHUTDOWN SAVE took no snapshot: %s", error.text);
+        if (rc != 0) LOG_ERROR("server", "SHUTDOWN SAVE failed to take a snapshot: %s", error.text);
         s->phase_failed = rc != 0;
     }
     rc = replica_flush(replica, FLUSH_MS, &error);
-    if (rc == 0) shutdown_say(s, "everything is on disk");
-    else shutdown_say(s, "failed: %s", error.text);
+    if (rc == 0) shutdown_set_outcome(s, "all writes are on disk");
+    else shutdown_set_outcome(s, "failed: %s", error.text);
     s->phase_failed |= rc != 0;
 }
 
 static uint32_t begin_flush(struct shutdown *s)
 {
-    if (log_is_in_use(s->server)) shutdown_work(s, flush_log);
-    else if (s->server->replica == NULL) shutdown_say(s, "nothing is kept on disk");
-    else shutdown_say(s, "the data had not been read yet, nothing was written");
+    if (wal_is_in_use(s->server)) shutdown_work(s, flush_wal);
+    else if (s->server->replica == NULL) shutdown_set_outcome(s, "skipped, persistence is off");
+    else shutdown_set_outcome(s, "skipped, recovery was not complete");
     return FLUSH_MS + 1000 + (METRIC_READ(s->server->stop_save) ? SNAPSHOT_MS : 0);
 }
 
@@ -147,37 +152,39 @@ static void stop_groups(struct shutdown *s)
 
     replica_status(s->server->replica, &status);
     replica_stop(s->server->replica);
-    shutdown_say(s, "%u group%s", status.n_groups, status.n_groups == 1 ? "" : "s");
+    shutdown_set_outcome(s, "stopped %u Raft group%s", status.n_groups,
+                         status.n_groups == 1 ? "" : "s");
 }
 
 static uint32_t stop_replication(struct shutdown *s)
 {
-    if (log_is_in_use(s->server)) shutdown_work(s, stop_groups);
-    else if (s->server->replica != NULL) shutdown_say(s, "the log was never in use");
-    else shutdown_say(s, "this node is the only voter");
+    if (wal_is_in_use(s->server)) shutdown_work(s, stop_groups);
+    else if (s->server->replica != NULL)
+        shutdown_set_outcome(s, "skipped, the WAL was never in use");
+    else shutdown_set_outcome(s, "this node is the only voter");
     return REPLICATION_MS;
 }
 
 static bool recovery_has_ended(struct shutdown *s, bool late)
 {
-    if (!durable_of(s->server)->recovery.running) return true;
-    if (late) shutdown_say(s, "the recovery does not end");
+    if (!wal_plugin_of(s->server)->recovery.running) return true;
+    if (late) shutdown_set_outcome(s, "timed out waiting for recovery to stop");
     s->phase_failed = late;
     return false;
 }
 
-static const struct shutdown_phase durable_phases[] = {
+static const struct shutdown_phase wal_shutdown_phases[] = {
     {SHUTDOWN_DRAIN + 20, "flush pending log entries", begin_flush, NULL},
     {SHUTDOWN_CLOSE_CLIENTS + 10, "stop Raft replication", stop_replication, recovery_has_ended},
     {0},
 };
 
-static void durable_halt(struct server *server)
+static void wal_module_halt(struct server *server)
 {
     if (server->replica != NULL) replica_halt(server->replica);
 }
 
-static void durable_close(struct server *server)
+static void wal_module_close(struct server *server)
 {
     recovery_close(server);
     if (server->replica != NULL) replica_close(server->replica);
@@ -186,19 +193,19 @@ static void durable_close(struct server *server)
 
 const struct module wal_module = {
     .name = "wal",
-    .options = &durable_options,
-    .state_bytes = sizeof(struct durable),
-    .commands = (const struct command *const[]){command_rows_persistence, dedup_rows, NULL},
-    .facts = durable_facts,
-    .phases = durable_phases,
+    .options = &wal_options,
+    .state_bytes = sizeof(struct wal_plugin),
+    .commands = (const struct command *const[]){command_defs_persistence, dedup_command_defs, NULL},
+    .statistics = wal_statistics,
+    .phases = wal_shutdown_phases,
     .install = plugin_check_install,
     .check_config = plugin_check_config,
-    .start = {[MODULE_PREPARE] = durable_prepare,
-              [MODULE_OPEN] = durable_open,
+    .start = {[MODULE_PREPARE] = wal_module_prepare,
+              [MODULE_OPEN] = wal_module_open,
               [MODULE_LOAD] = recovery_begin,
-              [MODULE_SERVE] = durable_serve},
+              [MODULE_SERVE] = wal_module_serve},
     .stop = {[MODULE_CANCEL] = recovery_cancel,
-             [MODULE_HALT] = durable_halt,
-             [MODULE_CLOSE] = durable_close},
+             [MODULE_HALT] = wal_module_halt,
+             [MODULE_CLOSE] = wal_module_close},
     .client_closed = backup_client_gone,
 };

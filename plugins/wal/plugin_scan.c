@@ -1,33 +1,34 @@
-/* plugin_scan.c - see plugin_scan.h.  The choice of the snapshot and of the log entries must match
- * that of replica/recovery/recover.c. */
+/* This file scans a data directory for data that needs a missing plugin (see plugin_scan.h). It
+ * must choose the same snapshot and the same log entries as recovery does
+ * (replica/recovery/recover.c). */
 #include "plugins/wal/plugin_scan.h"
 
 #include <stdio.h>
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/plugin/bundled.h"
-#include "core/store/catalog.h"
 #include "core/store/checkpoint_record.h"
+#include "core/store/metadata.h"
 #include "plugins/common/rdb.h"
-#include "plugins/wal/journal/recover.h"
-#include "plugins/wal/journal/snapshot.h"
+#include "plugins/wal/files/recover.h"
+#include "plugins/wal/files/snapshot.h"
 #include "plugins/wal/record.h"
 #include "plugins/wal/replica/placement/members.h"
-#include "plugins/wal/replica/raft/adapter.h"
+#include "plugins/wal/replica/raft/raft.h"
 #include "plugins/wal/replica/state/dedup.h"
 
-#define ONCE_WORDS 2u      /* LOOM.ONCE and its token stand before the wrapped command. */
-#define RESTORE_PAYLOAD 3u /* RESTORE key ttl payload */
+#define ONCE_WORDS 2u      /* LOOM.ONCE and its token precede the wrapped command. */
+#define RESTORE_PAYLOAD 3u /* Index of the payload in "RESTORE key ttl payload". */
 
 struct scan {
     const char *dir;
     struct plugin_need *need;
-    uint64_t position;                       /* The log is read from here. */
-    uint64_t snapshot_index[LOG_GROUPS_MAX]; /* The snapshot holds the entries up to this one. */
+    uint64_t position;                       /* The WAL is read from this position. */
+    uint64_t snapshot_index[WAL_GROUPS_MAX]; /* The snapshot holds the entries up to this one. */
     struct record_reader reader;
-    struct epochs epochs; /* of the entry that is being read */
+    struct epochs epochs; /* Command-set versions (epoch.h) of the entry that is being read. */
 };
 
 static int found_need(struct scan *scan, enum need_kind kind, const char *evidence,
@@ -44,14 +45,15 @@ static int found_need(struct scan *scan, enum need_kind kind, const char *eviden
 
 /* ---- the snapshot ---------------------------------------------------------------------------- */
 
-/* The name of the type in a record that checkpoint_record_parse() has rejected, or empty. */
+/* type_name_in_record() returns the type name in a record that checkpoint_record_parse() has
+ * rejected, or an empty slice if the record has none. */
 static struct slice type_name_in_record(struct unpack record)
 {
     uint8_t kind = unpack_u8(&record), flags = unpack_u8(&record);
     uint64_t key_bytes, value_bytes;
 
-    unpack_u8(&record); /* the database */
-    if (kind < CHECKPOINT_PACKED || kind > CHECKPOINT_PIECE ||
+    unpack_u8(&record); /* Skip the database number. */
+    if (kind < CHECKPOINT_PACKED || kind > CHECKPOINT_OBJECT_CHUNK ||
         !varint_take(&record.at, record.end, &key_bytes) ||
         !varint_take(&record.at, record.end, &value_bytes))
         return slice_of("", 0);
@@ -72,8 +74,8 @@ static int scan_value(struct scan *scan, struct unpack *rest)
     if (name.bytes == 0) return LOOM_E_CORRUPT;
     const struct loom_type *type = types_find(name);
 
-    /* A replacement may have the type's name and still be unable to read the value. */
-    if (type != NULL && door_set_of_type(type) == EPOCH_OWN_SET) return LOOM_E_CORRUPT;
+    /* A replacement plugin may have a type of this name and still be unable to read the value. */
+    if (type != NULL && command_api_set_of_type(type) == EPOCH_OWN_SET) return LOOM_E_CORRUPT;
     return found_need(scan, NEED_TYPE, "its snapshot holds a value of type", name);
 }
 
@@ -83,8 +85,8 @@ static int scan_section(struct scan *scan, struct unpack *rest)
     struct slice section;
 
     if (checkpoint_other_parse(rest, &section) != NULL) return LOOM_E_CORRUPT;
-    bool is_code = section.bytes >= 2 && section.at[0] == CATALOG_TAG &&
-                   (uint8_t)section.at[1] < CATALOG_KINDS;
+    bool is_code = section.bytes >= 2 && section.at[0] == METADATA_TAG &&
+                   (uint8_t)section.at[1] < METADATA_KINDS;
 
     if (!is_code || !bundled_is_left_out(scripting)) return 0;
     return found_need(scan, NEED_PLUGIN, "its snapshot holds scripts or functions for plugin",
@@ -106,13 +108,15 @@ static int scan_block(void *scan, uint16_t group, struct slice records, uint64_t
     return rc;
 }
 
-/* The second of two groups holds data, or the membership table.  Only its content shows which. */
+/* In a snapshot of two groups, the second holds either data or the membership table.
+ * scan_second_of_two() distinguishes them by their content. */
 static int scan_second_of_two(void *scan, uint16_t group, struct slice records, uint64_t n,
                               struct error *error)
 {
     struct members *members = mem_zalloc(MEM_OTHER, sizeof *members);
 
-    if (members == NULL) return error_set(error, LOOM_E_NOMEM, "no memory to read a snapshot");
+    if (members == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot scan a snapshot: out of memory");
     bool is_membership = n == 1 && members_decode(records, members, NULL) == 0;
 
     mem_free(MEM_OTHER, members);
@@ -125,8 +129,9 @@ static int scan_snapshot(struct scan *scan, const struct snapshot_found *found, 
     uint32_t n = cut->n_groups;
 
     /* The groups are in ascending order. */
-    if (n == 0 || n > LOG_GROUPS_MAX || cut->groups[n - 1].group != n - 1) return LOOM_E_CORRUPT;
-    /* Data groups come in powers of two.  A cluster's backup has the membership table too. */
+    if (n == 0 || n > WAL_GROUPS_MAX || cut->groups[n - 1].group != n - 1) return LOOM_E_CORRUPT;
+    /* The number of data groups is a power of two. A cluster's backup has one more group for the
+     * membership table. */
     if ((n & (n - 1)) != 0) n--;
     for (uint16_t i = 0; i < n; i++) {
         int rc = snapshot_load(disk_real(), scan->dir, found, i,
@@ -141,7 +146,8 @@ static int scan_snapshot(struct scan *scan, const struct snapshot_found *found, 
 
 static void ignore_bad_manifest(void *arg, const char *message) { (void)arg, (void)message; }
 
-/* Recovery passes over a damaged snapshot too, and reports it. */
+/* scan_newest_snapshot() silently skips corrupt snapshots. Recovery skips them too and reports
+ * them. */
 static int scan_newest_snapshot(struct scan *scan, struct error *error)
 {
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
@@ -153,14 +159,14 @@ static int scan_newest_snapshot(struct scan *scan, struct error *error)
         if (rc != LOOM_E_CORRUPT && rc != LOOM_E_IO) break;
         rc = 0;
     }
-    for (size_t i = 0; i < n; i++) snapshot_forget(&found[i]);
+    for (size_t i = 0; i < n; i++) snapshot_found_free(&found[i]);
     return rc;
 }
 
-/* ---- the log --------------------------------------------------------------------------------- */
+/* ---- the WAL --------------------------------------------------------------------------------- */
 
-/* Did the writer of this entry have that set of commands?  If it did not have a replacement, it ran
- * the bundled plugin instead. */
+/* entry_has_set() returns true if the node that wrote the current entry had the given command set.
+ * A node without a replacement plugin ran the bundled plugin instead. */
 static bool entry_has_set(const struct scan *scan, uint32_t set)
 {
     return set == EPOCH_OWN_SET || scan->epochs.of[set] != 0;
@@ -173,19 +179,21 @@ static int scan_restore(struct scan *scan, struct slice payload)
     if (name == NULL) return 0;
     const struct loom_type *type = types_find(slice_of_text(name));
 
-    if ((type != NULL && entry_has_set(scan, door_set_of_type(type))) || !rdb_verify(payload))
+    if ((type != NULL && entry_has_set(scan, command_api_set_of_type(type))) ||
+        !rdb_verify(payload))
         return 0;
-    return found_need(scan, NEED_TYPE, "its log holds a RESTORE of type", slice_of_text(name));
+    return found_need(scan, NEED_TYPE, "its WAL holds a RESTORE of type", slice_of_text(name));
 }
 
-/* A script may call any command.  plugin_check_config() makes sure that none is disabled. */
+/* A script may call any command, so scan_script() checks every replaced plugin.
+ * plugin_check_config() ensures that none is disabled. */
 static int scan_script(struct scan *scan)
 {
     for (uint32_t set = EPOCH_OWN_SET + 1; epoch_set_at(set) != NULL; set++) {
         const struct bundled_entry *replaced = bundled_find(epoch_set_at(set)->name);
 
         if (replaced != NULL && (replaced->flags & BUNDLED_COMMANDS) && !entry_has_set(scan, set))
-            return found_need(scan, NEED_PLUGIN, "its log holds a script or SORT that may call",
+            return found_need(scan, NEED_PLUGIN, "its WAL holds a script or SORT that may call",
                               slice_of_text(replaced->name));
     }
     return 0;
@@ -201,7 +209,7 @@ static int scan_command(struct scan *scan, uint32_t argc, const struct slice *ar
         command = command_find(argv[0]);
     }
     if (command == NULL || !entry_has_set(scan, command->set))
-        return found_need(scan, NEED_COMMAND, "its log holds the command", argv[0]);
+        return found_need(scan, NEED_COMMAND, "its WAL holds the command", argv[0]);
     if (argc > RESTORE_PAYLOAD && strcmp(command->name, "restore") == 0)
         return scan_restore(scan, argv[RESTORE_PAYLOAD]);
     const struct command *resolved = command_resolve(argc, argv);
@@ -226,15 +234,15 @@ static int scan_transaction(struct scan *scan, uint32_t n_watched, struct error 
     return rc;
 }
 
-static int scan_frame(void *arg, const struct log_frame *frame, uint64_t position, bool last,
+static int scan_frame(void *arg, const struct wal_frame *frame, uint64_t position, bool last,
                       struct error *error)
 {
     struct scan *scan = arg;
     struct record record;
 
     (void)position, (void)last;
-    if (frame->kind != LOG_ENTRY || frame->type != ADAPTER_COMMAND ||
-        frame->group >= LOG_GROUPS_MAX || frame->index <= scan->snapshot_index[frame->group])
+    if (frame->kind != WAL_ENTRY || frame->type != RAFT_COMMAND || frame->group >= WAL_GROUPS_MAX ||
+        frame->index <= scan->snapshot_index[frame->group])
         return 0;
     int rc = record_read_begin(&scan->reader, frame->payload, error);
 
@@ -247,8 +255,9 @@ static int scan_frame(void *arg, const struct log_frame *frame, uint64_t positio
     return rc == LOOM_E_CORRUPT ? error_wrap(error, "data directory %.160s", scan->dir) : rc;
 }
 
-/* Recovery checks that the log belongs to this node.  Here the first segment names the node. */
-static int read_node_uuid(struct log_settings *settings, struct error *error)
+/* read_node_uuid() takes the node's UUID from the first segment. The scan need not check that the
+ * WAL belongs to this node, because recovery does. */
+static int read_node_uuid(struct wal_settings *settings, struct error *error)
 {
     struct segment first = {0};
     uint64_t *numbers = NULL;
@@ -256,17 +265,17 @@ static int read_node_uuid(struct log_settings *settings, struct error *error)
     int rc = segment_list(settings->disk, settings->dir, &numbers, &n, error);
 
     if (rc == 0 && n > 0)
-        rc = segment_look(settings->disk, settings->dir, numbers[0], &first, error);
+        rc = segment_read_header(settings->disk, settings->dir, numbers[0], &first, error);
     memcpy(settings->node_uuid, first.node_uuid, sizeof settings->node_uuid);
     mem_free(MEM_BUFFER, numbers);
     return rc;
 }
 
-static int scan_log(struct scan *scan, struct error *error)
+static int scan_wal_entries(struct scan *scan, struct error *error)
 {
-    struct log_settings settings = {.disk = disk_real(), .dir = scan->dir};
-    const struct log_recovery reading = {.from = scan->position, .each = scan_frame, .arg = scan};
-    struct log_report report = {0};
+    struct wal_settings settings = {.disk = disk_real(), .dir = scan->dir};
+    const struct wal_recovery reading = {.from = scan->position, .each = scan_frame, .arg = scan};
+    struct wal_report report = {0};
     struct recovered recovered;
     int rc = read_node_uuid(&settings, error);
 
@@ -282,7 +291,7 @@ int plugin_scan(const char *dir, struct plugin_need *ret, struct error *error)
     *ret = (struct plugin_need){.kind = NEED_NOTHING};
     int rc = scan_newest_snapshot(&scan, error);
 
-    if (rc == 0) rc = scan_log(&scan, error);
+    if (rc == 0) rc = scan_wal_entries(&scan, error);
     record_reader_free(&scan.reader);
     return rc;
 }

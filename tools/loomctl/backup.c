@@ -1,9 +1,9 @@
-/* backup.c - `loomctl backup FILE`: from a node that runs into a file that is whole or not there.
+/* This file implements `loomctl backup FILE`, which backs up a running node. FILE appears only when
+ * it is complete.
  *
- * LOOM.BACKUP of the node (plugins/wal/cmd_backup.h) takes a snapshot, pins it and hands out
- * its files; here they become an archive (tools/loomctl/archive.h) under FILE.part, which is read
- * back, synced, and then gets its name.
- */
+ * The node's LOOM.BACKUP command (plugins/wal/cmd_backup.h) takes a snapshot, pins it and serves
+ * its files. loomctl writes them as an archive (tools/loomctl/archive.h) to FILE.part, verifies and
+ * syncs that file, and then renames it. */
 #include "tools/loomctl/commands.h"
 
 #include <inttypes.h>
@@ -15,34 +15,35 @@
 #include "tools/loomctl/backup_check.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/link.h"
-#include "tools/loomctl/meter.h"
 #include "tools/loomctl/part_file.h"
 #include "tools/loomctl/print.h"
+#include "tools/loomctl/progress_bar.h"
 
-#define READ_BYTES "524288" /* of each question: a fraction of a millisecond for the node */
+/* Size of each read request. The node serves one in a fraction of a millisecond. */
+#define READ_BYTES "524288"
 #define POLL_MS 100
-#define STUCK_MS 600000 /* the snapshot's percentage did not move for so long */
+#define STUCK_MS 600000 /* The backup fails if the snapshot makes no progress for this long. */
 
 struct backup {
     struct link *link;
     bool partial;
-    struct meter meter;
-    redisReply *begun;       /* what BEGIN said in the end */
-    const redisReply *files; /* in that: pairs of name and bytes */
+    struct progress_bar progress;
+    redisReply *begun;       /* The final reply to LOOM.BACKUP BEGIN. */
+    const redisReply *files; /* The pairs of file name and size within that reply. */
     uint64_t all_bytes, done_bytes;
     struct part_file file;
     struct archive_writer writer;
     struct archive_totals totals;
 };
 
-/* ---- what the node says ---------------------------------------------------------------------- */
+/* ---- replies --------------------------------------------------------------------------------- */
 
 static int unexpected(const struct backup *backup, struct error *error)
 {
     return link_unexpected(backup->link, "LOOM.BACKUP", error);
 }
 
-/* A name becomes part of an archive that others unpack: what they would refuse is refused here. */
+/* The file names go into the archive, so take_files() rejects names that a restore would reject. */
 static int take_files(struct backup *backup, const redisReply *list, struct error *error)
 {
     if (list == NULL || list->elements == 0 || list->elements > ARCHIVE_MEMBERS_MAX)
@@ -56,7 +57,7 @@ static int take_files(struct backup *backup, const redisReply *list, struct erro
         name = pair->element[0];
         bytes = pair->element[1];
         if (name->type != REDIS_REPLY_STRING || bytes->type != REDIS_REPLY_INTEGER ||
-            bytes->integer < 0 || !archive_name_good(bulk_of(name)))
+            bytes->integer < 0 || !archive_name_is_valid(bulk_of(name)))
             return unexpected(backup, error);
         backup->all_bytes += (uint64_t)bytes->integer;
     }
@@ -66,7 +67,8 @@ static int take_files(struct backup *backup, const redisReply *list, struct erro
 
 /* ---- the snapshot ---------------------------------------------------------------------------- */
 
-/* One question.  *ret_percent -1: it is there. */
+/* poll_once() asks once for the snapshot's progress. It sets *ret_percent to -1 if the snapshot is
+ * ready. */
 static int poll_once(struct backup *backup, int64_t *ret_percent, struct error *error)
 {
     const redisReply *state, *percent;
@@ -95,20 +97,21 @@ static int wait_ready(struct backup *backup, struct error *error)
     int64_t percent = 0, last = 0;
     int rc = 0;
 
-    meter_begin(&backup->meter, "the node takes a snapshot");
+    progress_bar_begin(&backup->progress, "waiting for the snapshot");
     while (rc == 0 && percent >= 0) {
         rc = poll_once(backup, &percent, error);
         if (rc != 0 || percent < 0) break;
-        meter_percent(&backup->meter, (unsigned)percent);
+        progress_bar_percent(&backup->progress, (unsigned)percent);
         if (percent != last) moved_ns = clock_monotonic_ns();
         last = percent;
         rc = interrupt_check(error);
         if (rc == 0 && clock_monotonic_ns() - moved_ns > STUCK_MS * 1000000ull)
-            rc = error_set(error, LOOM_E_TIMEOUT, "%s: the snapshot has not advanced for %d s",
+            rc = error_set(error, LOOM_E_TIMEOUT,
+                           "backup timed out: the snapshot on %s has made no progress for %d s",
                            backup->link->where, STUCK_MS / 1000);
         if (rc == 0) usleep(POLL_MS * 1000);
     }
-    meter_clear(&backup->meter);
+    progress_bar_clear(&backup->progress);
     return rc;
 }
 
@@ -121,19 +124,19 @@ static int fetch_file(struct backup *backup, const char *name, uint64_t bytes, s
     int rc = archive_member(&backup->writer, name, bytes, error);
 
     for (uint64_t at = 0; rc == 0 && at < bytes;) {
-        redisReply *piece = NULL;
+        redisReply *chunk = NULL;
 
         snprintf(offset, sizeof offset, "%" PRIu64, at);
         rc = interrupt_check(error);
-        if (rc == 0) rc = link_ask(backup->link, words, &piece, error);
+        if (rc == 0) rc = link_ask(backup->link, words, &chunk, error);
         if (rc != 0) break;
-        if (piece->type != REDIS_REPLY_STRING || piece->len == 0 || piece->len > bytes - at)
+        if (chunk->type != REDIS_REPLY_STRING || chunk->len == 0 || chunk->len > bytes - at)
             rc = unexpected(backup, error);
-        else rc = archive_data(&backup->writer, piece->str, piece->len, error);
-        at += piece->len;
-        backup->done_bytes += piece->len;
-        freeReplyObject(piece);
-        if (rc == 0) meter_show(&backup->meter, backup->done_bytes, backup->all_bytes);
+        else rc = archive_data(&backup->writer, chunk->str, chunk->len, error);
+        at += chunk->len;
+        backup->done_bytes += chunk->len;
+        freeReplyObject(chunk);
+        if (rc == 0) progress_bar_show(&backup->progress, backup->done_bytes, backup->all_bytes);
     }
     return rc;
 }
@@ -144,18 +147,18 @@ static int fetch(struct backup *backup, struct error *error)
     int rc = archive_begin(&backup->writer, &(struct archive_sink){archive_fd_put, &to},
                            (uint32_t)backup->files->elements, backup->all_bytes, error);
 
-    meter_begin(&backup->meter, "fetching");
+    progress_bar_begin(&backup->progress, "fetching");
     for (size_t i = 0; i < backup->files->elements && rc == 0; i++) {
         redisReply *const *pair = backup->files->element[i]->element;
 
         rc = fetch_file(backup, pair[0]->str, (uint64_t)pair[1]->integer, error);
     }
     if (rc == 0) rc = archive_end(&backup->writer, &backup->totals, error);
-    meter_clear(&backup->meter);
+    progress_bar_clear(&backup->progress);
     return rc;
 }
 
-/* ---- all of it ------------------------------------------------------------------------------- */
+/* ---- the command ----------------------------------------------------------------------------- */
 
 static void report(const struct backup *backup, const struct snapshot_found *found, bool json)
 {
@@ -167,7 +170,7 @@ static void report(const struct backup *backup, const struct snapshot_found *fou
                found->cut.sequence, found->taken_ms);
         return;
     }
-    printf("%s: %" PRIu64 " items, %s, the node as of %s; read back, every block is sound\n",
+    printf("backup written and verified: %s, %" PRIu64 " keys, %s, taken at %s\n",
            backup->file.name, found->totals.n_records,
            print_bytes(backup->totals.stream_bytes).text, print_time(found->taken_ms).text);
 }
@@ -183,13 +186,13 @@ int backup_run(struct link *link, const struct ctl_args *args, struct error *err
     rc = part_file_open(&backup.file, error);
     if (rc == 0) rc = wait_ready(&backup, error);
     if (rc == 0) rc = fetch(&backup, error);
-    /* The node keeps nothing for us any more; if it has gone, that is settled as well. */
-    if (rc == 0) link_tell(link, WORDS("LOOM.BACKUP", "END"), &(struct error){0});
+    /* END unpins the snapshot. A failure is harmless, because a closed connection unpins it too. */
+    if (rc == 0) link_run(link, WORDS("LOOM.BACKUP", "END"), &(struct error){0});
     if (rc == 0) rc = backup_check(backup.file.fd, backup.file.part, &found, error);
     if (rc == 0) rc = part_file_commit(&backup.file, error);
     part_file_close(&backup.file);
     freeReplyObject(backup.begun);
     if (rc == 0) report(&backup, &found, args->json);
-    snapshot_forget(&found);
+    snapshot_found_free(&found);
     return rc;
 }

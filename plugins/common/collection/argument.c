@@ -1,4 +1,4 @@
-/* argument.c - see argument.h. */
+/* This file implements the argument parsers that argument.h describes. */
 #include "plugins/common/collection/argument.h"
 
 #include <errno.h>
@@ -56,8 +56,9 @@ struct loom_span span_from_int(char at[SPAN_DIGITS_BYTES], int64_t value)
     return span_of(at, bytes_from_i64(at, value));
 }
 
-/* Up to 15 digits and a power of ten are both exact, so their quotient is rounded as strtod() does.
- * false: it is written otherwise. */
+/* plain_decimal() is a fast path for short decimals without an exponent. It returns false for any
+ * other text. A number of up to 15 digits and a power of ten are both exact doubles, so their
+ * quotient is rounded as strtod() would round it. */
 static bool plain_decimal(struct loom_span text, double *ret)
 {
     size_t first = text.bytes > 0 && text.at[0] == '-', i = first;
@@ -81,7 +82,8 @@ bool span_to_double(struct loom_span text, double *ret)
 
     if (plain_decimal(text, ret)) return true;
     if (text.bytes == 0 || text.bytes >= sizeof copy) return false;
-    if (strchr(" \t\n\v\f\r", text.at[0]) != NULL) return false; /* strtod() would skip them */
+    /* Reject leading whitespace, which strtod() would skip. */
+    if (strchr(" \t\n\v\f\r", text.at[0]) != NULL) return false;
     memcpy(copy, text.at, text.bytes);
     copy[text.bytes] = '\0';
     errno = 0;
@@ -106,9 +108,9 @@ struct loom_span span_from_long_double(char at[SPAN_LONG_DOUBLE_BYTES], long dou
     return n == 2 && memcmp(at, "-0", 2) == 0 ? span_of(at + 1, 1) : span_of(at, n);
 }
 
-static int refuse(struct loom_call *call, const char *why)
+static int refuse(struct loom_call *call, const char *message)
 {
-    loom_reply_error(call, "ERR %s", why);
+    loom_reply_error(call, "ERR %s", message);
     return LOOM_E_INVALID;
 }
 
@@ -154,7 +156,7 @@ int argument_timeout(struct loom_call *call, uint32_t arg, bool seconds, uint64_
         exact *= 1000;
         if (exact > (long double)INT64_MAX) return refuse(call, "timeout is out of range");
         ms = exact <= -1 ? -1 : (int64_t)exact;
-        if (ms < exact) ms++; /* up: a very short time is not for ever */
+        if (ms < exact) ms++; /* Round up, because a timeout of 0 would block forever. */
     } else if (!span_to_int(call->argv[arg], &ms)) {
         return refuse(call, "timeout is not an integer or out of range");
     }
@@ -185,7 +187,7 @@ int argument_mpop(struct loom_call *call, uint32_t arg, const char *first, const
     return arg == call->argc ? 0 : argument_syntax_error(call);
 }
 
-int argument_draws(struct loom_call *call, const char *word, int64_t *ret_count)
+int argument_random_count(struct loom_call *call, const char *word, int64_t *ret_count)
 {
     if (argument_range(call, 2, -INT64_MAX, INT64_MAX, NULL, ret_count) != 0) return LOOM_E_INVALID;
     if (call->argc == 3) return 0;

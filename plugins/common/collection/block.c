@@ -1,4 +1,4 @@
-/* block.c - see block.h. */
+/* This file implements the element blocks that block.h describes. */
 #include "plugins/common/collection/block.h"
 
 #include "plugins/common/collection/argument.h"
@@ -13,12 +13,13 @@ static void need(struct block_needs *needs, uint64_t order, struct block_lengths
     needs->differences |= order - needs->first;
     needs->name_bits |= lengths.name;
     needs->value_bits |= lengths.value;
-    needs->body_bytes += (lengths.name & ~BLOCK_FAR) + lengths.value;
+    needs->body_bytes += (lengths.name & ~BLOCK_EXTERNAL) + lengths.value;
 }
 
 static struct block_lengths item_lengths(const struct item *item)
 {
-    return (struct block_lengths){(uint32_t)item->element.name.bytes | (item->far ? BLOCK_FAR : 0),
+    return (struct block_lengths){(uint32_t)item->element.name.bytes |
+                                      (item->external ? BLOCK_EXTERNAL : 0),
                                   (uint32_t)item->element.value.bytes};
 }
 
@@ -35,8 +36,9 @@ void block_need_range(struct block_needs *needs, const struct block *b, uint32_t
     *needs = sum;
 }
 
-/* The bits that the width has to spare are spread: for finer orders, lower and higher ones.  So a
- * block that fills up changes its format a few times only. */
+/* plan_orders() chooses the width, shift and base of the order field. Spare bits of the width are
+ * divided among finer, lower and higher orders, so that a block changes its format only a few times
+ * while it fills up. */
 static void plan_orders(const struct block_needs *needs, struct block_format *f)
 {
     unsigned zeros = needs->differences ? (unsigned)__builtin_ctzll(needs->differences) : 0;
@@ -115,10 +117,10 @@ void block_insert(struct block *b, uint32_t index, uint32_t offset, const struct
                   uint32_t trailing)
 {
     const struct element *e = &item->element;
-    uint32_t size = (uint32_t)item_size(item), behind = b->body_bytes - offset + trailing;
+    uint32_t size = (uint32_t)item_size(item), tail_bytes = b->body_bytes - offset + trailing;
     char *slot = b->slots + index * b->stride, *at = b->body + offset;
 
-    if (behind) memmove(at + b->stride + size, at, behind);
+    if (tail_bytes) memmove(at + b->stride + size, at, tail_bytes);
     if (at > slot) memmove(slot + b->stride, slot, (size_t)(at - slot));
     at += b->stride;
     if (e->name.bytes) memcpy(at, e->name.at, e->name.bytes);
@@ -130,11 +132,11 @@ void block_insert(struct block *b, uint32_t index, uint32_t offset, const struct
 void block_remove(struct block *b, uint32_t index, uint32_t offset, uint32_t n, uint32_t trailing)
 {
     uint32_t size = block_sizes(b, index, index + n), gap = n * b->stride;
-    uint32_t behind = b->body_bytes - offset - size + trailing;
+    uint32_t tail_bytes = b->body_bytes - offset - size + trailing;
     char *slot = b->slots + index * b->stride, *at = b->body + offset;
 
     memmove(slot, slot + gap, (size_t)(at - slot) - gap);
-    if (behind) memmove(at - gap, at + size, behind);
+    if (tail_bytes) memmove(at - gap, at + size, tail_bytes);
     resize(b, b->count - n, b->body_bytes - size);
 }
 
@@ -142,10 +144,10 @@ void block_resize_value(struct block *b, uint32_t index, uint32_t offset, uint32
                         uint32_t trailing)
 {
     struct block_lengths old = block_lengths(b, index);
-    uint32_t begin = offset + old.name, behind = b->body_bytes - begin - old.value + trailing;
+    uint32_t begin = offset + old.name, tail_bytes = b->body_bytes - begin - old.value + trailing;
     unsigned width = b->format.value_width;
 
-    if (behind) memmove(b->body + begin + bytes, b->body + begin + old.value, behind);
+    if (tail_bytes) memmove(b->body + begin + bytes, b->body + begin + old.value, tail_bytes);
     store(b->slots + (index + 1) * b->stride - width, bytes, width);
     resize(b, b->count, b->body_bytes - old.value + bytes);
 }
@@ -162,7 +164,8 @@ void block_set_value(struct block *b, uint32_t index, uint32_t offset, struct lo
 
 /* ---- reading -------------------------------------------------------------------------------- */
 
-/* The first index whose order is not less, without a branch that depends on the data. */
+/* bisect_orders() returns the first index with an order that is not less than `order`. The search
+ * has no data-dependent branch. */
 BLOCK_INLINE uint32_t bisect_orders(const struct block *b, uint64_t order)
 {
     uint32_t low = 0, n = b->count;
@@ -216,7 +219,7 @@ uint32_t block_check(struct loom_span bytes)
     block_open(&b, bytes.at);
     if (b.format.shift > 63 || block_bytes(&b) > bytes.bytes) return 0;
     for (uint32_t i = 0; i < b.count; i++) {
-        if (block_lengths(&b, i).name & BLOCK_FAR) return 0;
+        if (block_lengths(&b, i).name & BLOCK_EXTERNAL) return 0;
         sum += block_size(&b, i);
     }
     return sum == b.body_bytes ? block_bytes(&b) : 0;

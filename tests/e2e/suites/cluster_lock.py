@@ -1,4 +1,7 @@
-"""An optimistic lock by WATCH, from all nodes, while they are killed and paused: each round has one owner."""
+"""This suite tests an optimistic lock built on WATCH, which clients on all nodes compete for.
+
+Each round must have exactly one owner, even while nodes are killed and paused.
+"""
 import itertools
 import threading
 
@@ -10,7 +13,7 @@ from kit.wire import Closed, Refused
 
 
 def contend(cluster, client, won, over):
-    """The lock holds the number of its round; who counts it up owns that round."""
+    """Competes for the lock, whose value is the round number. The client that increments it owns that round."""
     for at in itertools.count(client):
         node = cluster.nodes[at % 3]
         if over.wait(.02):

@@ -1,4 +1,4 @@
-"""A cluster as it is by default, with one group: whichever node is asked, it is like one node."""
+"""This suite tests that a default cluster, which has one Raft group, behaves like a single server on every node."""
 import hashlib
 
 from kit.cluster import Cluster
@@ -6,7 +6,7 @@ from kit.durable import ask_all
 
 
 def three(scene, **options):
-    """The cluster and a connection to each node, the leader's first. A busy machine makes no elections."""
+    """Returns a cluster and a connection to each node, the leader's first. Long timeouts prevent spurious elections."""
     cluster = Cluster(scene, cluster__election_timeout="2s", cluster__wait="15s", **options).start_all().calm()
     leader, = cluster.status(0)["leaders"]
     order = sorted(range(3), key=lambda i: cluster.name(i) != leader)

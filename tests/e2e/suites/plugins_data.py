@@ -1,4 +1,7 @@
-"""A directory that needs a disabled plugin is refused and left untouched; one that does not is served."""
+"""This suite tests that a data directory that needs a disabled plugin is refused and left unmodified.
+
+A data directory that does not need the disabled plugin must load normally.
+"""
 import hashlib
 
 from kit import where
@@ -20,7 +23,7 @@ LIBRARY = "#!lua name=library\nredis.register_function('one', function() return 
 
 
 def fingerprint(directory, ignored=()):
-    """{path: (size, modification time, hash of the content)} of a directory and everything in it."""
+    """Returns {path: (size, modification time, content hash)} for a directory and everything in it."""
     return {path: (path.stat().st_size, path.stat().st_mtime_ns,
                    hashlib.sha256(path.read_bytes()).digest() if path.is_file() else None)
             for path in (directory, *directory.rglob("*")) if path.name not in ignored}
@@ -44,14 +47,14 @@ def assert_refused(life, *words, **options):
 def run(life, commands, **options):
     """Starts the node, returns the replies to the commands, and kills the node."""
     with life.start(**options).wire() as wire:
-        # One at a time: in a pipeline, the writes behind a SAVE may get into its snapshot.
+        # The commands are not pipelined, because the writes after a SAVE could then get into its snapshot.
         replies = [ask_all(wire, [command])[0] for command in commands]
     life.kill()
     return replies
 
 
 def written(scene, name, commands, **options):
-    """A node that has crashed after these commands."""
+    """Returns a persistent node that was killed after running these commands."""
     life = Durable(scene, scene.folder / name, **options)
     replies = run(life, commands)
     assert not any(isinstance(reply, Refused) for reply in replies), replies
@@ -64,7 +67,7 @@ def hash_payload(scene):
 
 
 def hash_writes(scene):
-    """{name: commands} for every way in which a log can hold a hash."""
+    """Returns {name: commands} for every way in which the WAL can contain a hash."""
     restore = ("RESTORE", "h", 0, hash_payload(scene))
     return {"command": [("HSET", "h", "f", "v")],
             "transaction": [("WATCH", "s"), ("MULTI",), ("SET", "s", 1), ("HSET", "h", "f", "v"), ("EXEC",)],
@@ -78,7 +81,7 @@ def hash_writes(scene):
 def test_a_log_with_a_disabled_or_replaced_type(scene):
     for name, commands in hash_writes(scene).items():
         life = written(scene, name, commands)
-        assert_refused(life, HASHES, "its log holds", "Remove hashes from [plugins] disable",
+        assert_refused(life, HASHES, "its WAL holds", "Remove hashes from [plugins] disable",
                        plugins__disable=NO_HASHES)
         assert_refused(life, HASHES, "replaced", "Remove hashes from [plugins] commands", **REPLACED_HASHES)
         assert run(life, [("HGET", "h", "f")]) == [b"v"]
@@ -118,7 +121,7 @@ def test_scripts_and_functions(scene):
     for i, command in enumerate((("EVAL", "return redis.call('SET', 's', 1)", 0), ("SCRIPT", "LOAD", "return 1"),
                                  ("FUNCTION", "LOAD", LIBRARY))):
         life = written(scene, f"data-{i}", [command])
-        assert_refused(life, SCRIPTING, "its log holds", plugins__disable=NO_SCRIPTS)
+        assert_refused(life, SCRIPTING, "its WAL holds", plugins__disable=NO_SCRIPTS)
         assert run(life, [("SAVE",)]) == ["OK"]
         assert_refused(life, SCRIPTING, "its snapshot holds", plugins__disable=NO_SCRIPTS)
         assert run(life, [("SCRIPT", "FLUSH"), ("FUNCTION", "FLUSH"), ("SAVE",)]) == ["OK"] * 3

@@ -1,4 +1,7 @@
-"""A plugin's commands that call commands, and its language: bounded, held to rights, alike on replicas."""
+"""This suite tests plugin commands that call other commands, and a scripting language provided by a plugin.
+
+Both must respect resource limits and ACL permissions, and produce the same result on every replica.
+"""
 from kit import where
 from kit.cluster import Cluster
 from kit.until import until
@@ -21,7 +24,7 @@ def use(wire):
     assert "WRONGTYPE" in wire.ask("PUSHCAP", "n", 2, "a")
     wire.send(command("MULTI") + command("PUSHCAP", "l", 3, "d") + command("EXEC"))
     assert [wire.reply() for _ in range(3)][-1] == [[b"d", b"c", b"b"]]
-    assert "was ended after" in wire.ask("UNRULY.ENDLESS", "k")
+    assert "step limit exceeded" in wire.ask("UNRULY.ENDLESS", "k")
     assert wire.ask("ACL", "SETUSER", "pusher", "on", "nopass", "~*", "+pushcap", "+lpush") == "OK"
     assert wire.ask("AUTH", "pusher", "any") == "OK"
     assert "no permissions to run the 'ltrim'" in wire.ask("PUSHCAP", "l", 1, "e")
@@ -61,7 +64,7 @@ def test_a_language_is_there_when_all_members_have_it(scene):
         cluster.ready().calm()
     for node in cluster.nodes:
         for name in "macro", "unruly":
-            node.wait_log(f"epoch 1 of the command plugin {name}: it is in force")
+            node.wait_log(f"all members support epoch 1 of plugin {name}")
     with cluster.nodes[1].wire() as wire:
         use(wire)
     for node in cluster.nodes:
@@ -75,14 +78,14 @@ def test_what_misbehaves_is_refused_or_ended(scene):
     node = scene.node(server__script_busy_after="10ms", server__threads=1, **plugins())
     with node.wire() as wire, node.wire() as other:
         assert b"not allowed from read-only scripts" in wire.ask("UNRULY.WRITE", "k")
-        assert "named a key that its row does not declare" in wire.ask("UNRULY.LOOK", "k")
+        assert "accessed a key that its definition does not declare" in wire.ask("UNRULY.LOOK", "k")
         assert "not allowed from script" in wire.ask("EVAL", "#!macro\nPUSHCAP l 1 a", 0)
-        assert "mute: eval left its reply unfinished" in wire.ask("EVAL", "#!mute\n", 0)
-        assert "mute gives no reason" in wire.ask("SCRIPT", "LOAD", "#!mute\n")
+        assert "mute: eval did not complete its reply" in wire.ask("EVAL", "#!mute\n", 0)
+        assert "mute failed without an error" in wire.ask("SCRIPT", "LOAD", "#!mute\n")
         assert "can only contain letters" in wire.ask("FUNCTION", "LOAD", "#!mute name=m\n")
         assert wire.ask("DBSIZE") == 0 and other.ask("PING") == "PONG"
         wire.send(command("UNRULY.SLOW", "k"))
-        node.wait_log("the slow one has begun")  # what is read together with it waits for its end
+        node.wait_log("the slow one has begun")  # A command that is read together with it would wait for it.
         until(lambda: isinstance(other.ask("PING"), Refused), "-BUSY")
         assert other.ask("SCRIPT", "KILL") == "OK" and "killed by user" in wire.reply()
 
@@ -92,4 +95,4 @@ def test_a_reply_may_be_the_next_argument_and_the_protocol_is_not_told(scene):
         wire.ask("HELLO", 3)
         for value in b"abc", b"0123456789" * 50_000:
             assert wire.ask("SET", "k", value) == "OK" and wire.ask("UNRULY.ECHO", "k") == value
-        assert wire.ask("SET", "k", "x") == "OK" and "was ended after" in wire.ask("UNRULY.ECHO", "k")
+        assert wire.ask("SET", "k", "x") == "OK" and "step limit exceeded" in wire.ask("UNRULY.ECHO", "k")

@@ -1,16 +1,18 @@
-/* targets.c - the nodes to connect to: members, those that discovery names, those met lately. */
+/* This file computes the nodes to connect to: the members, the discovered nodes, and nodes that
+ * were connected recently. */
 #include <stdio.h>
 
 #include "core/base/mem.h"
 #include "plugins/wal/replica/membership/membership.h"
 
-#define REMEMBER_MS 600000u /* a node that is no member is dialled for so long after it was seen */
+/* This node reconnects to a non-member for this long after the connection was lost. */
+#define REMEMBER_MS 600000u
 
 void cluster_discovered(struct cluster *c, const struct cluster_target *all, size_t n)
 {
     struct cluster_target *copy = mem_alloc(MEM_OTHER, (n > 0 ? n : 1) * sizeof *copy), *old;
 
-    if (copy == NULL) return; /* the last set stays */
+    if (copy == NULL) return; /* Without memory, keep the previous list. */
     if (n > 0) memcpy(copy, all, n * sizeof *copy);
     pthread_mutex_lock(&c->lock);
     old = c->discovered;
@@ -21,8 +23,9 @@ void cluster_discovered(struct cluster *c, const struct cluster_target *all, siz
     cluster_wake(c);
 }
 
-/* nodes_of - how many nodes the name of discovered target i stands for: one, or where it has
- * several addresses (a service's), one for each; of both kinds of addresses the more. */
+/* nodes_of() returns the number of nodes that the name of discovered target i represents. A name
+ * with several addresses, such as a service name, counts once per address. If it has both IPv4 and
+ * IPv6 addresses, the larger count is used. */
 static uint32_t nodes_of(const struct cluster *c, size_t i)
 {
     const char *name = c->discovered[i].name;
@@ -30,7 +33,7 @@ static uint32_t nodes_of(const struct cluster *c, size_t i)
 
     for (size_t k = 0; k < c->n_discovered; k++) {
         if (strcmp(c->discovered[k].name, name) != 0) continue;
-        if (k < i) return 0; /* counted */
+        if (k < i) return 0; /* This name was already counted. */
         n[strchr(c->discovered[k].host, ':') != NULL]++;
     }
     return n[0] > n[1] ? n[0] : n[1];
@@ -38,10 +41,11 @@ static uint32_t nodes_of(const struct cluster *c, size_t i)
 
 uint32_t targets_n_nodes(struct cluster *c)
 {
-    uint32_t here = 1, all = 0;
-    bool service = false; /* then our own address is one of its */
+    uint32_t connected = 1, all = 0;
+    /* True if a name has several addresses. This node is then assumed to be among them. */
+    bool service = false;
 
-    for (uint32_t i = 0; i < cluster_n_peers(c); i++) here += peer_is_linked(&c->peers[i]);
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++) connected += peer_is_linked(&c->peers[i]);
     pthread_mutex_lock(&c->lock);
     for (size_t i = 0; i < c->n_discovered; i++) {
         uint32_t n = strcmp(c->discovered[i].name, c->replica->node_id) != 0 ? nodes_of(c, i) : 0;
@@ -51,13 +55,13 @@ uint32_t targets_n_nodes(struct cluster *c)
     }
     pthread_mutex_unlock(&c->lock);
     all += !service;
-    return all > here ? all : here;
+    return all > connected ? all : connected;
 }
 
 struct targets {
     struct cluster *c;
     struct cluster_target *all;
-    size_t n, room;
+    size_t n, capacity;
 };
 
 static void add_target(struct targets *t, const char *name, const char *host, uint16_t port,
@@ -74,7 +78,7 @@ static void add_target(struct targets *t, const char *name, const char *host, ui
         at->wanted |= wanted;
         return;
     }
-    if (t->n == t->room) return;
+    if (t->n == t->capacity) return;
     *at = (struct cluster_target){.port = port, .wanted = wanted};
     snprintf(at->name, sizeof at->name, "%s", name);
     snprintf(at->host, sizeof at->host, "%s", host);
@@ -93,7 +97,7 @@ static void add_members(struct targets *t)
             add_target(t, m->all[i].name, host, port, true);
 }
 
-static void add_met(struct targets *t, uint64_t now_ms)
+static void add_recent_peers(struct targets *t, uint64_t now_ms)
 {
     for (uint32_t i = 0; i < t->c->n_peers; i++) {
         const struct peer *peer = &t->c->peers[i];
@@ -117,16 +121,16 @@ static bool is_connected(const struct cluster *c, const struct cluster_target *t
     return false;
 }
 
-size_t cluster_targets(struct cluster *c, struct cluster_target *ret, size_t room)
+size_t cluster_targets(struct cluster *c, struct cluster_target *ret, size_t capacity)
 {
-    struct targets t = {.c = c, .all = ret, .room = room};
+    struct targets t = {.c = c, .all = ret, .capacity = capacity};
 
     if (cluster_is_removed(c)) return 0;
     pthread_mutex_lock(&c->lock);
     add_members(&t);
     for (size_t i = 0; i < c->n_discovered; i++)
         add_target(&t, c->discovered[i].name, c->discovered[i].host, c->discovered[i].port, false);
-    add_met(&t, METRIC_READ(c->now_ms));
+    add_recent_peers(&t, METRIC_READ(c->now_ms));
     for (size_t i = 0; i < t.n; i++) {
         const struct members_node *node = members_named(c->members, t.all[i].name);
 

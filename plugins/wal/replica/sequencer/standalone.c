@@ -1,30 +1,31 @@
-/* standalone.c - the sequencer of a node of its own: an entry gets the next index, and is committed
- * once it is durable, or at once where sync does not wait for the disk.
+/* This file implements the sequencer of a standalone node. An entry gets the next index and is
+ * committed once it is durable. If the sync policy does not wait for the disk, it is committed
+ * immediately.
  *
- * Its log reads as that of a Raft group with one voter, so that the node can found a cluster.
- * Reads that follow a write of their own connection are entries of index 0: they take their place
- * in the queue and nothing else.
- */
+ * The WAL has the format of a Raft group with one voter, so that the node can bootstrap a cluster
+ * later. A read that follows a write on the same connection becomes an entry with index 0. Such an
+ * entry is queued to preserve the order, but it is not logged. */
 #include "plugins/wal/replica/sequencer/standalone.h"
 
-#include "plugins/wal/replica/stream/batch.h"
+#include "plugins/wal/replica/forwarding/batch.h"
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-/* groups_of - every group whose data the command may touch.  false: its keys cannot be made out. */
+/* groups_of() finds every group that the command may touch. It returns false if the command's keys
+ * are missing or invalid. */
 static bool groups_of(struct replica *r, const struct call *call, struct group_set *ret)
 {
-    struct key_places keys;
+    struct key_positions keys;
 
     memset(ret, 0, sizeof *ret);
     if (call->command->flags & COMMAND_ALL_KEYS) {
         for (uint32_t i = 0; i < r->n_groups; i++) group_set_add(ret, i);
         return true;
     }
-    if (!command_key_places(call->command, call->argc, call->argv, &keys) || keys.n == 0)
+    if (!command_key_positions(call->command, call->argc, call->argv, &keys) || keys.n == 0)
         return false;
     for (uint32_t i = 0; i < keys.n; i++) {
-        struct slice name = call->argv[key_places_at(&keys, i)];
+        struct slice name = call->argv[key_positions_at(&keys, i)];
 
         if (name.bytes > STORE_KEY_MAX) return false;
         group_set_add(ret, group_of_slot(r, hash_slot(name.at, name.bytes))->index);
@@ -32,8 +33,8 @@ static bool groups_of(struct replica *r, const struct call *call, struct group_s
     return true;
 }
 
-static enum execute_way standalone_propose(struct submit_queue *queue, struct call *call,
-                                           const struct store_key *key, struct request **ret)
+static enum execute_action standalone_propose(struct submit_queue *queue, struct call *call,
+                                              const struct store_key *key, struct request **ret)
 {
     struct replica *r = queue->replica;
     bool exec = call_is_exec(call), logged = exec || (call->command->flags & COMMAND_WRITE);
@@ -56,7 +57,8 @@ static enum execute_way standalone_propose(struct submit_queue *queue, struct ca
         submit_queue_add(queue, request, group_set_next(&groups, 0), call->now_ms);
         return EXECUTE_TAKEN;
     }
-    for (uint32_t i = 0; i < r->n_groups; i++) /* what was gathered before comes before */
+    /* Requests that were batched earlier must be ordered before this command. */
+    for (uint32_t i = 0; i < r->n_groups; i++)
         if (group_set_has(&groups, i)) submit_queue_flush(queue, i, call->now_ms);
     multi_group_propose(queue, request, &groups, call->now_ms);
     return EXECUTE_TAKEN;
@@ -74,9 +76,9 @@ static void standalone_submit(struct submit_queue *queue, struct group *group,
 
 static int standalone_append(struct group *group, struct entry *entry)
 {
-    struct log *log = group->replica->log;
-    struct log_frame frame = standalone_frame(group);
-    uint64_t before = log_position(log), position = log_gather(log, &frame, 1);
+    struct wal *log = group->replica->log;
+    struct wal_frame frame = standalone_frame(group);
+    uint64_t before = wal_position(log), position = wal_append_deferred(log, &frame, 1);
 
     if (position == 0) return LOOM_E_IO;
     standalone_push(group, entry, before, position);
@@ -93,7 +95,7 @@ static void standalone_append_reads(struct submit_queue *queue, struct group *gr
 static void standalone_advance(struct submit_queue *queue, struct group *group,
                                struct group_set *more)
 {
-    uint64_t durable = log_durable_position(group->replica->log);
+    uint64_t durable = wal_durable_position(group->replica->log);
 
     for (struct entry *entry; (entry = group->head) != NULL;) {
         if (entry->index > group->commit) {
@@ -112,8 +114,8 @@ static void standalone_advance(struct submit_queue *queue, struct group *group,
 
 /* ---- checkpoints ----------------------------------------------------------------------------- */
 
-/* A command over several groups that has run counts as applied in all of them, also where its entry
- * has not been taken off the queue yet. */
+/* A multi-group command that has run counts as applied in all of its groups, even if its entry is
+ * still in a group's queue. */
 static uint64_t standalone_position(struct group *group, struct snapshot_group *ret)
 {
     const struct replica *r = group->replica;
@@ -141,7 +143,7 @@ static int standalone_checkpointed(struct group *group, const struct snapshot_gr
     return 0;
 }
 
-static uint64_t standalone_log_needed(const struct group *group)
+static uint64_t standalone_wal_needed(const struct group *group)
 {
     (void)group;
     return UINT64_MAX;
@@ -162,4 +164,4 @@ const struct sequencer sequencer_standalone = {.propose = standalone_propose,
                                                .advance = standalone_advance,
                                                .position = standalone_position,
                                                .checkpointed = standalone_checkpointed,
-                                               .log_needed = standalone_log_needed};
+                                               .wal_needed = standalone_wal_needed};

@@ -1,15 +1,15 @@
-/* delivery.c - see delivery.h. */
+/* This file delivers finished requests to their submit queues. */
 #include "plugins/wal/replica/state/delivery.h"
 
 void submit_queue_count(struct submit_queue *queue, const struct request *request)
 {
-    METRIC_ADD(queue->n_under_way, 1);
-    queue->bytes_under_way += request->bytes;
+    METRIC_ADD(queue->n_in_flight, 1);
+    queue->bytes_in_flight += request->bytes;
 }
 
 void submit_queue_wake(struct submit_queue *queue)
 {
-    if (METRIC_READ(queue->n_under_way) == 0 && !METRIC_READ(queue->always)) return;
+    if (METRIC_READ(queue->n_in_flight) == 0 && !METRIC_READ(queue->wake_always)) return;
     pthread_mutex_lock(&queue->inbox_lock);
     if (queue->open) queue->hooks.wake(queue->hooks.arg);
     pthread_mutex_unlock(&queue->inbox_lock);
@@ -22,8 +22,10 @@ static void list_splice(struct request_list *list, struct request *first, struct
     list->last = &last->next;
 }
 
-/* hand_in - these are done, first to last, all of one submit queue. */
-static void hand_in(struct submit_queue *queue, struct request *first, struct request *last)
+/* deliver_to_inbox() adds the finished requests from first to last to the inbox of their submit
+ * queue. If that queue is closed, it frees them. */
+static void deliver_to_inbox(struct submit_queue *queue, struct request *first,
+                             struct request *last)
 {
     bool idle, open;
 
@@ -46,7 +48,7 @@ void request_deliver_all(struct submit_queue *from, struct request *requests)
         while (last->next != NULL && last->next->queue == first->queue) last = last->next;
         requests = last->next;
         if (first->queue == from) list_splice(&from->done, first, last);
-        else hand_in(first->queue, first, last);
+        else deliver_to_inbox(first->queue, first, last);
     }
 }
 

@@ -26,20 +26,18 @@ Test(config, defaults)
     cr_expect(c->server.query_buffer_max_bytes == 1u << 30);
     cr_expect(c->server.bulk_max_bytes == 512u << 20);
     cr_expect(c->server.tcp_keepalive_ms == 300000 && c->server.idle_timeout_ms == 0);
-    cr_expect(observe_config(c)->slowlog_threshold_us == 10000 && c->server.args_max == 1048576);
+    cr_expect(monitoring_config(c)->slowlog_threshold_us == 10000 && c->server.args_max == 1048576);
     cr_expect(c->storage.max_memory_bytes == 1u << 30 && c->storage.partitions == 16);
     cr_expect(c->storage.compress == CONFIG_COMPRESS_NONE && c->storage.inline_max_bytes == 16384);
-    cr_expect(observe_config(c)->health.port == 8080 && c->shutdown.drain_ms == 200);
+    cr_expect(monitoring_config(c)->health.port == 8080 && c->shutdown.drain_ms == 200);
     cr_expect(c->server.persistence_enabled == false);
-    cr_expect(durable_config(c)->persistence.sync == LOG_SYNC_ALWAYS);
-    cr_expect(eq(str, (char *)durable_config(c)->persistence.dir, "./data"));
-    cr_expect(durable_config(c)->persistence.interval_ms == 1000 &&
-              durable_config(c)->persistence.segment_bytes == 64u << 20);
-    cr_expect(durable_config(c)->persistence.reserve_bytes == 64u << 20 &&
-              durable_config(c)->persistence.retain_ms == 60000);
-    cr_expect(durable_config(c)->persistence.retain_bytes == 1u << 30 && durable_config(c)->snapshot.entries == 10000);
-    cr_expect(durable_config(c)->snapshot.memory_bytes == 64u << 20 && durable_config(c)->snapshot.rate_bytes == 0);
-    cr_expect(durable_config(c)->groups == 1);
+    cr_expect(wal_config(c)->persistence.sync == WAL_SYNC_ALWAYS);
+    cr_expect(eq(str, (char *)wal_config(c)->persistence.dir, "./data"));
+    cr_expect(wal_config(c)->persistence.interval_ms == 1000 && wal_config(c)->persistence.segment_bytes == 64u << 20);
+    cr_expect(wal_config(c)->persistence.reserve_bytes == 64u << 20 && wal_config(c)->persistence.retain_ms == 60000);
+    cr_expect(wal_config(c)->persistence.retain_bytes == 1u << 30 && wal_config(c)->snapshot.entries == 10000);
+    cr_expect(wal_config(c)->snapshot.memory_bytes == 64u << 20 && wal_config(c)->snapshot.rate_bytes == 0);
+    cr_expect(wal_config(c)->groups == 1);
     cr_expect(cluster_config(c)->enabled == false && cluster_config(c)->expect == 3 &&
               cluster_config(c)->replicas == 3);
     cr_expect(cluster_config(c)->port == 0 && config_cluster_port(c) == 17654);
@@ -69,7 +67,7 @@ Test(config, precedence)
     struct config *c = load_good(file, environment, "server.port=3");
 
     cr_expect(c->server.port == 3 && c->server.backlog == 20 && c->server.max_clients == 100);
-    cr_expect(observe_config(c)->slowlog_len == 128);
+    cr_expect(monitoring_config(c)->slowlog_len == 128);
     cr_expect(config_find(c, "server.port")->origin == CONFIG_FROM_COMMAND_LINE);
     cr_expect(config_find(c, "server.backlog")->origin == CONFIG_FROM_ENVIRONMENT);
     cr_expect(config_find(c, "server.max_clients")->origin == CONFIG_FROM_FILE);
@@ -88,7 +86,7 @@ Test(config, units_and_words)
 
     cr_expect(c->storage.max_memory_bytes == 64u << 20 && c->storage.rss_max_bytes == 2ull << 30);
     cr_expect(c->storage.compress == CONFIG_COMPRESS_LZ4 && c->log.format == LOG_JSON);
-    cr_expect(c->server.idle_timeout_ms == 300000 && observe_config(c)->slowlog_threshold_us == 500);
+    cr_expect(c->server.idle_timeout_ms == 300000 && monitoring_config(c)->slowlog_threshold_us == 500);
     cr_expect(c->log.level == LOOM_LOG_DEBUG && c->shutdown.drain_ms == 2000);
     cr_expect(eq(str, (char *)c->node.id, "node-1.example_x"));
     config_free(c);
@@ -101,7 +99,7 @@ Test(config, every_key_has_an_environment_name)
     char env[400], name[160], *environment[2] = {env, NULL};
 
     for (size_t i = 0; row_at(i) != NULL; i++) {
-        const struct config_row *row = row_at(i);
+        const struct config_def *row = row_at(i);
         struct config *c = NULL;
         option_env_name(row->section, row->option.key, name, sizeof name);
         /* The choice of plugins and their folder is fixed by the command line in these tests. */
@@ -131,7 +129,7 @@ Test(config, names_from_the_handbook)
 
     /* The toy exporter has no options: a warning, with nothing near enough to name. */
     c = load_good(NULL, environment, NULL);
-    cr_expect(observe_config(c)->health.port == 1 && c->server.threads == 3 && config_threads(c) == 3);
+    cr_expect(monitoring_config(c)->health.port == 1 && c->server.threads == 3 && config_threads(c) == 3);
     cr_expect(c->storage.max_memory_bytes == 5u << 20 && c->storage.max_items == 7);
     cr_expect(c->server.enabled == false && c->server.persistence_enabled == false);
     cr_expect(eq(str, (char *)c->node.id, "n7"));
@@ -139,9 +137,9 @@ Test(config, names_from_the_handbook)
     cr_assert(n == 1);
     cr_expect(eq(str, (char *)s->key, "small_ratio"));
     cr_expect(eq(str, (char *)s->value, "0.5"));
-    cr_expect(eq(str, (char *)s->place, "environment LOOMCACHE_EVICTION_TOY_SMALL_RATIO"));
+    cr_expect(eq(str, (char *)s->location, "environment LOOMCACHE_EVICTION_TOY_SMALL_RATIO"));
     cr_assert(c->n_warnings == 1, "%s", error.text);
-    cr_expect(strstr(c->warnings[0], "LOOMCACHE_EXPORTER_TOY_NAME is not known") != NULL);
+    cr_expect(strstr(c->warnings[0], "unknown environment variable LOOMCACHE_EXPORTER_TOY_NAME") != NULL);
     config_free(c);
 }
 
@@ -185,15 +183,15 @@ Test(config, unknown_variables_are_warned_of_with_the_nearest_name)
         "LOOMCACHE_SERVER_PROT=1",         "LOOMCACHE_EVICTION_TOY_SMAL_RATIO=1",       "LOOMCACHE_NODS=a",
         "LOOMCACHE_QQQQQQQQQQQQQQQQQQQ=1", "LOOMCACHE_SERVER_PORT=tcp://10.0.0.1:7654", NULL};
     static const char *const want[] = {
-        "the environment variable LOOMCACHE_SERVER_PROT is not known and is ignored; did you mean "
+        "unknown environment variable LOOMCACHE_SERVER_PROT is ignored; did you mean "
         "LOOMCACHE_SERVER_PORT?",
-        "the environment variable LOOMCACHE_EVICTION_TOY_SMAL_RATIO is not known and is ignored; "
+        "unknown environment variable LOOMCACHE_EVICTION_TOY_SMAL_RATIO is ignored; "
         "did you mean LOOMCACHE_EVICTION_TOY_SMALL_RATIO?",
-        "the environment variable LOOMCACHE_NODS is not known and is ignored; did you mean "
+        "unknown environment variable LOOMCACHE_NODS is ignored; did you mean "
         "LOOMCACHE_NODES?",
-        "the environment variable LOOMCACHE_QQQQQQQQQQQQQQQQQQQ is not known and is ignored",
-        "the environment variable LOOMCACHE_SERVER_PORT is ignored: its value is what Kubernetes "
-        "sets for a Service; name the Service otherwise, or set enableServiceLinks: false"};
+        "unknown environment variable LOOMCACHE_QQQQQQQQQQQQQQQQQQQ is ignored",
+        "ignoring environment variable LOOMCACHE_SERVER_PORT: its value looks like a Kubernetes service link. "
+        "Rename the Service, or set enableServiceLinks: false"};
     struct config *c = load_good(NULL, environment, NULL);
 
     cr_assert(c->n_warnings == 5);
@@ -210,7 +208,7 @@ static const struct {
     {"[server]\nport = 70000\n", "%s:2: [server] port = 70000: expected a whole number from 0 to 65535"},
     {"[server]\n\nprot = 1\n", "%s:3: [server] prot = 1: unknown key; did you mean port?"},
     {"[server]\nzzzzzzzzzzz = 1\n",
-     "%s:2: [server] zzzzzzzzzzz = 1: unknown key; `loomcache --describe` lists all of them"},
+     "%s:2: [server] zzzzzzzzzzz = 1: unknown key; `loomcache --describe` lists all keys"},
     {"[serve]\nport = 1\n", "%s:2: unknown section [serve]; did you mean [server]?"},
     {"[qqqqqqqqq]\nport = 1\n", "%s:2: unknown section [qqqqqqqqq]; a plugin's is "
                                 "[eviction.<name>], [storage.<name>], [discovery.<name>], "
@@ -227,7 +225,7 @@ static const struct {
     {"[server]\npersistence_enabled = perhaps\n",
      "%s:2: [server] persistence_enabled = perhaps: expected true or false (or yes, no, on, "
      "off, 1, 0)"},
-    {"[persistence]\ndir =\n", "%s:2: [persistence] dir = : expected a folder; ./ is the working directory"},
+    {"[persistence]\ndir =\n", "%s:2: [persistence] dir = : expected a directory. Use ./ for the working directory"},
     {"[persistence]\nsync = maybe\n", "%s:2: [persistence] sync = maybe: expected always, interval or never"},
     {"[persistence]\ninterval = 0\n",
      "%s:2: [persistence] interval = 0: expected a time from 1ms to 1min, such as 1000ms"},
@@ -236,27 +234,27 @@ static const struct {
     {"[persistence]\nretain_time = 1s\n",
      "%s:2: [persistence] retain_time = 1s: unknown key; did you mean retain_size?"},
     {"[snapshot]\nrate = 1KiB\n",
-     "%s:2: [snapshot] rate = 1KiB: expected 0 (no limit), or at least 1MiB a second: slower, a "
-     "snapshot would not end before the next is due"},
+     "%s:2: [snapshot] rate = 1KiB: expected 0 (no limit), or at least 1MiB per second. At a lower rate a "
+     "snapshot would not finish before the next is due"},
     {"[cluster]\ngroups = 6\n",
      "%s:2: [cluster] groups = 6: expected a power of two: 1, 2, 4, 8, 16, 32, 64, 128 or 256"},
     {"[server]\npersistence_enabled = yes\n[persistence]\nretain_size = 32MiB\n",
-     "[persistence] retain_size = 32MiB is less than one file, segment_size = 64MiB: nothing would "
-     "stay for retain = 1min; set retain_size higher, or retain = 0"},
+     "invalid [persistence] retain_size = 32MiB: it is less than segment_size = 64MiB, so no WAL segment would "
+     "be kept for retain = 1min. Raise retain_size, or set retain = 0"},
     {"[server]\npersistence_enabled = yes\n[storage]\npartitions = 8\n[cluster]\ngroups = 32\n",
-     "[cluster] groups = 32 is more than [storage] partitions = 8: a group is one or more whole "
-     "partitions"},
+     "invalid [cluster] groups = 32: it is more than [storage] partitions = 8, but each Raft group needs "
+     "at least one partition"},
     {"[cluster]\nenabled = yes\n",
-     "[cluster] enabled = true needs [server] persistence_enabled = true: a node that forgets with "
-     "a restart what it has acknowledged would let the cluster lose writes"},
+     "invalid configuration: [cluster] enabled = true needs [server] persistence_enabled = true. Without "
+     "persistence, a node would lose acknowledged writes when it restarts"},
     {"[server]\npersistence_enabled = yes\n[cluster]\nenabled = yes\nheartbeat = 151ms\n",
-     "[cluster] heartbeat = 151ms is more than half of election_timeout = 300ms: one that comes "
-     "late would be an election"},
+     "invalid configuration: [cluster] heartbeat = 151ms is more than half of election_timeout = 300ms, so one "
+     "late heartbeat would start an election"},
     {"[server]\npersistence_enabled = yes\nport = 60000\n[cluster]\nenabled = yes\n",
-     "[cluster] port = 0 would be [server] port = 60000 and 10000, which is no port: set [cluster] "
-     "port"},
+     "invalid configuration: the default peer port, [server] port = 60000 plus 10000, is not a valid port. Set "
+     "[cluster] port"},
     {"[server]\npersistence_enabled = yes\n[cluster]\nenabled = yes\nport = 8080\n",
-     "[cluster] port and [health] port are both 8080: change one"},
+     "port conflict: [cluster] port and [health] port are both 8080. Change one of them"},
     {"[cluster]\nexpect = 0\n", "%s:2: [cluster] expect = 0: expected a whole number from 1 to 64"},
     {"[cluster]\nelection_timeout = 49ms\n",
      "%s:2: [cluster] election_timeout = 49ms: expected a time from 50ms to 1min, such as 300ms"},
@@ -264,19 +262,21 @@ static const struct {
      "%s:2: [cluster] heartbeat = 9ms: expected a time from 10ms to 1min, such as 100ms"},
     {"[cluster]\nrouting = guess\n", "%s:2: [cluster] routing = guess: expected forward or redirect"},
     {"[cluster]\nhost = a b\n", "%s:2: [cluster] host = a b: expected one name or address, without a port"},
-    {"[node]\nid = a b\n", "%s:2: [node] id = a b: expected letters, digits, dots, dashes and underscores only"},
+    {"[node]\nid = a b\n", "%s:2: [node] id = a b: expected only letters, digits, dots, dashes and underscores"},
     {"[server]\nbind = example.org\n",
      "%s:2: [server] bind = example.org: expected numeric addresses, localhost or *, separated by "
-     "commas; \"example.org\" is none of these"},
-    {"[server]\nbind = *\n", "[server] bind = * would let other machines in without a password: set requirepass, or "
-                             "allow_open = true if everybody on that network may read and write"},
+     "commas, but found \"example.org\""},
+    {"[server]\nbind = *\n",
+     "refusing to accept remote clients without a password: [server] bind = *. Set requirepass, or set "
+     "allow_open = true if every host on that network may read and write"},
     {"[server]\nport = 8080\n",
-     "[server] port and [health] port are both 8080 on 127.0.0.1: change one, or set the health "
-     "port to 0 (the client port answers GET /health too)"},
+     "port conflict: [server] port and [health] port are both 8080 on 127.0.0.1. Change one of them, or set the "
+     "health port to 0 (the client port also answers GET /health)"},
     {"[eviction.toy]\nn = 65\n", "%s:2: [eviction.toy] n = 65: expected a whole number from 1 to 64"},
     {"[eviction.toy]\nsmal_ratio = 1\n", "%s:2: [eviction.toy] smal_ratio = 1: unknown key; did you mean small_ratio?"},
-    {"[discovery.toy]\nx = 1\n", "%s:2: [discovery.toy] x = 1: unknown key; this section has none"},
-    {"[server]\nport = 1\nport = 2\n", "%s:3: \"port\": is set in line 2 already; keep one of them"},
+    {"[discovery.toy]\nx = 1\n", "%s:2: [discovery.toy] x = 1: unknown key; this section has no settings"},
+    {"[server]\nport = 1\nport = 2\n",
+     "%s:3: \"port\": duplicate key: it is already set in line 2; remove one of the two"},
     {"[log]\nlevel = loud\n", "%s:2: [log] level = loud: expected debug, info, warn or error"},
     {"[server]\nslowlog_threshold = 5\n",
      "%s:2: [server] slowlog_threshold = 5: expected a time such as 500us or 10ms, or off"},
@@ -308,7 +308,7 @@ Test(config, errors_in_other_places_name_those)
     cr_expect(eq(str, (char *)refusal(NULL, NULL, "server.port=x"),
                  "command line: [server] port = x: expected a whole number from 0 to 65535"));
     cr_expect(eq(str, (char *)refusal(NULL, NULL, "port=1"),
-                 "command line: --set port=1: expected section.key=value, such as --set "
+                 "invalid command line: --set port=1: expected section.key=value, such as --set "
                  "server.port=7654"));
     cr_expect(strstr(refusal(NULL, NULL, "server.port"), "expected section.key=value") != NULL);
     cr_expect(strstr(refusal(NULL, NULL, ".port=1"), "expected section.key=value") != NULL);
@@ -325,18 +325,18 @@ Test(config, plugins_that_are_not_there)
 {
     const char *got = refusal("[eviction]\npolicy = toi\n", NULL, "eviction.policy=toi");
 
-    cr_expect(strstr(got, "command line: [eviction] policy = toi: no eviction policy \"toi\" "
+    cr_expect(strstr(got, "command line: [eviction] policy = toi: cannot find eviction policy \"toi\" "
                           "(eviction_toi.so) in /") == got,
               "%s", got);
     cr_expect(strstr(got, "did you mean toy?") != NULL);
     got = refusal("[eviction.absent]\nx = 1\n", NULL, NULL);
-    cr_expect(strstr(got, "t.ini:2: [eviction.absent]: no eviction policy \"absent\"") != NULL, "%s", got);
+    cr_expect(strstr(got, "t.ini:2: [eviction.absent]: cannot find eviction policy \"absent\"") != NULL, "%s", got);
     got = refusal(NULL, NULL, "plugins.load=absent.so");
-    cr_expect(strstr(got, "[plugins] load = absent.so: no plugin file \"absent.so\" in /") != NULL, "%s", got);
+    cr_expect(strstr(got, "[plugins] load = absent.so: cannot find plugin file \"absent.so\" in /") != NULL, "%s", got);
     got = refusal(NULL, NULL, "exporter.plugins=toy, toy");
     cr_expect(strstr(got, "expected each exporter once") != NULL, "%s", got);
     got = refusal(NULL, NULL, "exporter.plugins=toy,absent");
-    cr_expect(strstr(got, "[exporter] plugins = toy,absent: no exporter \"absent\"") != NULL, "%s", got);
+    cr_expect(strstr(got, "[exporter] plugins = toy,absent: cannot find exporter \"absent\"") != NULL, "%s", got);
 }
 
 Test(config, secrets_stay_out_of_sentences)
@@ -378,7 +378,7 @@ Test(config, an_open_node_without_a_password_is_warned_about_once)
     struct config *c = load_good("[server]\nbind = *\nallow_open = true\n", NULL, NULL);
 
     cr_assert(c->n_warnings == 1);
-    cr_expect(strstr(c->warnings[0], "whoever reaches port 7654 may read and write") != NULL);
+    cr_expect(strstr(c->warnings[0], "any host that can reach port 7654 can read and write") != NULL);
     config_free(c);
     c = load_good("[server]\nbind = *\nallow_open = true\nrequirepass = x\n", NULL, NULL);
     cr_expect(c->n_warnings == 0);
@@ -400,10 +400,10 @@ Test(config, settings_of_a_plugin)
     for (size_t i = 0; i < n; i++) {
         if (strcmp(s[i].key, "n") == 0) {
             cr_expect(eq(str, (char *)s[i].value, "6"));
-            cr_expect(eq(str, (char *)s[i].place, "command line"));
+            cr_expect(eq(str, (char *)s[i].location, "command line"));
         } else {
             cr_expect(eq(str, (char *)s[i].key, "wait"));
-            cr_expect(strstr(s[i].place, "t.ini:3") != NULL);
+            cr_expect(strstr(s[i].location, "t.ini:3") != NULL);
         }
     }
     cr_expect(config_settings(c, PLUGIN_EXPORTER, "toy", &n) == NULL && n == 0);
@@ -472,14 +472,15 @@ Test(config, command_line)
     cr_expect(args.mode == CONFIG_VERSION);
 
     cr_expect(eq(str, (char *)usage_error(ARGS("--confg", "x")),
-                 "command line: unknown option --confg; did you mean --config?"));
-    cr_expect(
-        eq(str, (char *)usage_error(ARGS("--zzzzzzzzzz")), "command line: unknown option --zzzzzzzzzz; see --help"));
-    cr_expect(eq(str, (char *)usage_error(ARGS("--port")), "command line: --port needs a value: N"));
-    cr_expect(eq(str, (char *)usage_error(ARGS("--help=1")), "command line: --help takes no value"));
-    cr_expect(
-        eq(str, (char *)usage_error(ARGS("a.ini", "b.ini")), "command line: two configuration files, a.ini and b.ini"));
-    cr_expect(eq(str, (char *)usage_error(ARGS("--port", "1", "--port", "2")), "command line: --port is there twice"));
+                 "invalid command line: unknown option --confg; did you mean --config?"));
+    cr_expect(eq(str, (char *)usage_error(ARGS("--zzzzzzzzzz")),
+                 "invalid command line: unknown option --zzzzzzzzzz; see --help"));
+    cr_expect(eq(str, (char *)usage_error(ARGS("--port")), "invalid command line: --port needs a value: N"));
+    cr_expect(eq(str, (char *)usage_error(ARGS("--help=1")), "invalid command line: --help takes no value"));
+    cr_expect(eq(str, (char *)usage_error(ARGS("a.ini", "b.ini")),
+                 "invalid command line: two configuration files are given, a.ini and b.ini"));
+    cr_expect(eq(str, (char *)usage_error(ARGS("--port", "1", "--port", "2")),
+                 "invalid command line: --port is given twice"));
 }
 
 /* --- memory ----------------------------------------------------------------------------------- */
@@ -530,7 +531,7 @@ Test(config, check_config)
     cr_expect(config_check(&bad, NULL, out, err) == 2);
     fclose(out);
     fclose(err);
-    cr_expect(strstr(said, "good.ini: good (eviction toy, storage toy") != NULL, "%s", said);
+    cr_expect(strstr(said, "good.ini: valid (eviction toy, storage toy") != NULL, "%s", said);
     cr_expect(strstr(complained, "loomcache: ") == complained);
     cr_expect(strstr(complained, "bad.ini:2: [server] port = x") != NULL, "%s", complained);
 }
@@ -546,7 +547,7 @@ Test(config, describe_names_everything)
     cr_assert(config_describe(&args, NULL, out, stderr) == 0);
     fclose(out);
     for (size_t i = 0; row_at(i) != NULL; i++) {
-        const struct config_row *row = row_at(i);
+        const struct config_def *row = row_at(i);
         snprintf(want, sizeof want,
                  "{\"type\":\"option\",\"section\":\"%s\",\"key\":\"%s\","
                  "\"default\":\"%s\"",
@@ -599,9 +600,9 @@ Test(config, what_is_odd_of_a_cluster_is_said)
         const char *file, *want;
     } cases[] = {
         {"expect = 1\n", "[cluster] expect = 1 is less than replicas = 3"},
-        {"expect = 4\n", "[cluster] expect = 4: a cluster that begins with an even number"},
-        {"replicas = 2\n", "[cluster] replicas = 2: an even number survives no more failures than 1"},
-        {"bind = *\n", "[cluster] secret is empty and bind = *: whoever reaches port 17654"},
+        {"expect = 4\n", "[cluster] expect = 4 is even, so the new cluster cannot tolerate"},
+        {"replicas = 2\n", "[cluster] replicas = 2 is even, so a group cannot tolerate more failures than with 1"},
+        {"bind = *\n", "[cluster] secret is empty and bind = *. Anyone who can reach port 17654"},
     };
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
