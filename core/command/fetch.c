@@ -1,4 +1,4 @@
-/* fetch.c - see fetch.h. */
+/* This file prefetches the values of a command from tiered storage (see fetch.h). */
 #include "core/command/fetch.h"
 
 #include "core/command/transaction.h"
@@ -10,17 +10,17 @@ struct fetching {
     struct fetched fetched;
 };
 
-/* takes_string_options - true if the command has one key, then a value, then options in the syntax
- * of SET.  Two of those options read the old value. */
+/* takes_string_options() returns true if the command has one key, then a value, and then options in
+ * the syntax of SET. The options GET and IFEQ read the old value. */
 static bool takes_string_options(const struct command *command)
 {
     const uint32_t shape = LOOM_CMD_PAIRS | LOOM_CMD_AT_OPTION;
 
-    return command->door != NULL && (command->door->flags & shape) == shape &&
+    return command->api_def != NULL && (command->api_def->flags & shape) == shape &&
            command->first_key == command->last_key;
 }
 
-static bool is_blind(const struct command *command, uint32_t argc, const struct slice *argv)
+static bool ignores_values(const struct command *command, uint32_t argc, const struct slice *argv)
 {
     if (!(command->flags & COMMAND_BLIND)) return false;
     for (uint32_t i = 3; i < argc && takes_string_options(command); i++)
@@ -31,14 +31,14 @@ static bool is_blind(const struct command *command, uint32_t argc, const struct 
 static void fetch_keys(struct fetching *f, const struct command *command, uint32_t argc,
                        const struct slice *argv, uint8_t db)
 {
-    struct key_places places;
+    struct key_positions positions;
     struct store_key key;
 
-    if (command->first_key == 0 || is_blind(command, argc, argv) ||
-        !command_key_places(command, argc, argv, &places))
+    if (command->first_key == 0 || ignores_values(command, argc, argv) ||
+        !command_key_positions(command, argc, argv, &positions))
         return;
-    for (uint32_t i = 0; i < places.n && f->budget_bytes > 0; i++) {
-        struct slice name = argv[key_places_at(&places, i)];
+    for (uint32_t i = 0; i < positions.n && f->budget_bytes > 0; i++) {
+        struct slice name = argv[key_positions_at(&positions, i)];
 
         if (name.bytes > STORE_KEY_MAX) continue;
         store_key_make(f->store, name, db, &key);
@@ -58,7 +58,7 @@ struct fetched fetch_call(const struct call *call)
         fetch_keys(&f, call->command, call->argc, call->argv, session->db);
     else if (slice_is(call->argv[0], "exec"))
         for (const struct queued *q = session->transaction->first; q != NULL; q = q->next)
-            if (!q->said) fetch_keys(&f, q->command, q->argc, q->argv, session->db);
+            if (!q->has_reply) fetch_keys(&f, q->command, q->argc, q->argv, session->db);
     return f.fetched;
 }
 

@@ -1,10 +1,10 @@
-/* transaction.c - MULTI, EXEC, DISCARD: commands that run together or not at all.
+/* This file implements MULTI, EXEC and DISCARD.
  *
- * While queueing, the partitions of every command are gathered (a key's partition does not depend
- * on the database, so SELECT may stand among them).  EXEC locks them all, in ascending order as
- * every command does, looks whether the watched keys are as they were, and runs the queue: no other
- * client can come in between, and there is no deadlock.
- */
+ * While commands are queued, the transaction collects the partitions of their keys. The partition
+ * of a key does not depend on the database, so the queue may contain SELECT. EXEC locks all these
+ * partitions, checks that no watched key has changed, and runs the queue. No other client can run a
+ * command on them in between. The locks are taken in ascending order, as for every command, so no
+ * deadlock is possible. */
 #include "core/command/transaction.h"
 
 #include <stdio.h>
@@ -17,7 +17,7 @@
 #include "core/command/execute.h"
 #include "core/store/logged.h"
 
-/* ---- coming and going ----------------------------------------------------------------------- */
+/* ---- creation and destruction --------------------------------------------------------------- */
 
 struct transaction *transaction_get(struct session *session)
 {
@@ -31,7 +31,7 @@ uint32_t transaction_flags(const struct session *session)
     return session_in_multi(session) ? session->transaction->flags : 0;
 }
 
-static void forget_queue(struct transaction *t)
+static void free_queue(struct transaction *t)
 {
     for (struct queued *q = t->first; q != NULL; q = q->next) arguments_drop(q->argc, q->blobs);
     scratch_reset(&t->scratch, 0);
@@ -44,14 +44,14 @@ void transaction_trim(struct session *session)
     struct transaction *t = session->transaction;
 
     if (t == NULL || t->in_multi || t->watched.n > 0) return;
-    watched_clear(&t->watched, 0, true); /* the places of none */
+    watched_clear(&t->watched, 0, true); /* This frees the empty hash table. */
     mem_free(MEM_CONN, t);
     METRIC_SET(session->transaction, NULL);
 }
 
-void transaction_forget(struct transaction *t)
+void transaction_destroy(struct transaction *t)
 {
-    forget_queue(t);
+    free_queue(t);
     mem_free(MEM_CONN, t);
 }
 
@@ -60,7 +60,7 @@ void transaction_free(struct session *session)
     struct transaction *t = session->transaction;
 
     if (t == NULL) return;
-    forget_queue(t);
+    free_queue(t);
     if (t->watched.n > 0) watched_clear(&t->watched, clock_unix_ms(), false);
     transaction_trim(session);
 }
@@ -78,38 +78,40 @@ uint32_t session_watched(const struct session *session)
 void transaction_refuse(struct call *call)
 {
     call_error(call, "Command not allowed inside a transaction");
-    transaction_spoil(call->session);
+    transaction_mark_aborted(call->session);
 }
 
-void transaction_spoil(struct session *session)
+void transaction_mark_aborted(struct session *session)
 {
-    if (session_in_multi(session)) session->transaction->spoiled = true;
+    if (session_in_multi(session)) session->transaction->aborted = true;
 }
 
 /* ---- queueing ------------------------------------------------------------------------------- */
 
-/* Which partitions the command will need.  LOOM_E_INVALID: a key is too long. */
+/* gather_partitions() adds the partitions that the command needs to the transaction, and grows
+ * t->keys. It returns LOOM_E_INVALID if a key is too long, and LOOM_E_NOMEM if memory is
+ * exhausted. */
 static int gather_partitions(struct transaction *t, const struct call *call)
 {
     const struct command *command = call->command;
-    struct key_places places;
+    struct key_positions positions;
 
     if (command->flags & (COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS)) {
-        t->wide = true;
+        t->locks_all = true;
         if ((command->flags & COMMAND_ROUTED) && !(command->flags & COMMAND_SCRIPT))
-            t->wide_data = true;
+            t->accesses_all = true;
     }
-    /* Ill-formed: it has no keys, and will answer so when it is run. */
-    command_key_places(command, call->argc, call->argv, &places);
-    if (places.n > t->keys_room) {
-        void *keys = mem_realloc(MEM_CONN, t->keys, places.n * sizeof *t->keys);
+    /* A malformed command has no keys here. It replies with a syntax error when it runs. */
+    command_key_positions(command, call->argc, call->argv, &positions);
+    if (positions.n > t->keys_capacity) {
+        void *keys = mem_realloc(MEM_CONN, t->keys, positions.n * sizeof *t->keys);
 
         if (keys == NULL) return LOOM_E_NOMEM;
         t->keys = keys;
-        t->keys_room = places.n;
+        t->keys_capacity = positions.n;
     }
-    for (uint32_t i = 0; i < places.n; i++) {
-        struct slice name = call->argv[key_places_at(&places, i)];
+    for (uint32_t i = 0; i < positions.n; i++) {
+        struct slice name = call->argv[key_positions_at(&positions, i)];
         uint16_t slot = hash_slot(name.at, name.bytes);
 
         if (name.bytes > STORE_KEY_MAX) return LOOM_E_INVALID;
@@ -118,7 +120,8 @@ static int gather_partitions(struct transaction *t, const struct call *call)
     return 0;
 }
 
-/* over_limit - is it more than one client may make the node remember? */
+/* over_limit() returns true if queuing this command would exceed a limit on the size of a
+ * transaction. */
 static bool over_limit(const struct transaction *t, const struct call *call)
 {
     struct arguments_size size = arguments_size(call);
@@ -139,7 +142,7 @@ int transaction_add(struct transaction *t, const struct call *call)
     if (q == NULL) return LOOM_E_NOMEM;
     q->next = NULL;
     q->command = call->command;
-    q->said = false;
+    q->has_reply = false;
     q->db = call->session->db;
     q->argc = call->argc;
     q->blobs = arguments_copy(call, q->argv);
@@ -157,10 +160,10 @@ void transaction_queue(struct call *call)
     struct transaction *t = call->session->transaction;
     int rc = 0;
 
-    /* Spoiled: nothing of it will run, so nothing more is kept. */
+    /* An aborted transaction never runs, so no further commands are stored for it. */
     if ((call->command->flags & COMMAND_GROWS) && !store_can_write(call->store))
         rc = LOOM_E_NOSPACE;
-    else if (!t->spoiled) rc = over_limit(t, call) ? LOOM_E_LIMIT : transaction_add(t, call);
+    else if (!t->aborted) rc = over_limit(t, call) ? LOOM_E_LIMIT : transaction_add(t, call);
     if (rc == LOOM_E_LIMIT)
         call_error(call, "transaction is too large (the limits are %u commands and %u bytes)",
                    TRANSACTION_COMMANDS_MAX, TRANSACTION_BYTES_MAX);
@@ -168,12 +171,12 @@ void transaction_queue(struct call *call)
         call_error(call, "key is too long (the limit is %u bytes)", STORE_KEY_MAX);
     else if (rc != 0) call_failed(call, rc);
     else reply_simple(call->reply, "QUEUED");
-    if (rc != 0) transaction_spoil(call->session);
+    if (rc != 0) transaction_mark_aborted(call->session);
 }
 
 /* ---- running -------------------------------------------------------------------------------- */
 
-/* queued_call - without keys yet. */
+/* queued_call() builds the call for a queued command. The caller sets its keys. */
 static struct call queued_call(const struct call *exec, const struct queued *q)
 {
     return (struct call){.command = q->command,
@@ -194,28 +197,30 @@ static struct call queued_call(const struct call *exec, const struct queued *q)
 static void run_queued(struct call *exec, struct transaction *t, const struct queued *q)
 {
     struct call call = queued_call(exec, q);
-    struct key_places places;
+    struct key_positions positions;
 
-    if (q->said) {
+    if (q->has_reply) {
         reply_raw(call.reply, q->argv[0].at, q->argv[0].bytes);
         return;
     }
     if (exec->applying) exec->session->db = q->db;
-    if (!command_key_places(q->command, q->argc, q->argv, &places)) {
+    if (!command_key_positions(q->command, q->argc, q->argv, &positions)) {
         call_syntax_error(&call);
         return;
     }
     call.locked = true;
     call.keys = t->keys;
-    call.n_keys = places.n;
-    for (uint32_t i = 0; i < places.n; i++)
-        store_key_make(call.store, call.argv[key_places_at(&places, i)], call.session->db,
+    call.n_keys = positions.n;
+    for (uint32_t i = 0; i < positions.n; i++)
+        store_key_make(call.store, call.argv[key_positions_at(&positions, i)], call.session->db,
                        &t->keys[i]);
     bool freeze = exec->applying && !(q->command->flags & COMMAND_WRITE);
 
-    for (uint32_t i = 0; freeze && i < places.n; i++) partition_freeze(t->keys[i].partition, true);
+    for (uint32_t i = 0; freeze && i < positions.n; i++)
+        partition_freeze(t->keys[i].partition, true);
     execute_locked(call.executor, &call);
-    for (uint32_t i = 0; freeze && i < places.n; i++) partition_freeze(t->keys[i].partition, false);
+    for (uint32_t i = 0; freeze && i < positions.n; i++)
+        partition_freeze(t->keys[i].partition, false);
 }
 
 void transaction_run(struct call *exec, struct transaction *t)
@@ -224,7 +229,7 @@ void transaction_run(struct call *exec, struct transaction *t)
     for (const struct queued *q = t->first; q != NULL; q = q->next) run_queued(exec, t, q);
 }
 
-int transaction_run_side(struct call *exec, struct transaction *t, struct queued *q)
+int transaction_run_early(struct call *exec, struct transaction *t, struct queued *q)
 {
     struct call call = queued_call(exec, q);
     struct reply side = {0};
@@ -234,38 +239,40 @@ int transaction_run_side(struct call *exec, struct transaction *t, struct queued
     reply_begin(&side, exec->reply->proto, 0);
     execute_locked(exec->executor, &call);
     size_t bytes = reply_waiting(&side);
-    char *said = scratch_take(&t->scratch, bytes + 1);
+    char *text = scratch_take(&t->scratch, bytes + 1);
 
-    if (said == NULL || side.failed || side.n_blobs > 0) rc = LOOM_E_NOMEM;
-    else if (bytes != 0) memcpy(said, side.at + side.start, bytes);
-    q->said = true;
-    q->argv[0] = slice_of(said, bytes);
+    if (text == NULL || side.failed || side.n_blobs > 0) rc = LOOM_E_NOMEM;
+    else if (bytes != 0) memcpy(text, side.at + side.start, bytes);
+    q->has_reply = true;
+    q->argv[0] = slice_of(text, bytes);
     reply_free(&side);
     return rc;
 }
 
-int transaction_answer(struct transaction *t, struct queued *q, const char *error)
+int transaction_set_error(struct transaction *t, struct queued *q, const char *error)
 {
-    char *said = scratch_take(&t->scratch, strlen(error) + 4);
+    char *text = scratch_take(&t->scratch, strlen(error) + 4);
 
-    if (said == NULL) return LOOM_E_NOMEM;
+    if (text == NULL) return LOOM_E_NOMEM;
     arguments_drop(q->argc, q->blobs);
     q->blobs = NULL;
     q->argc = 1;
-    q->command = command_find(slice_of("multi", 5)); /* any row that touches nothing */
-    q->said = true;
-    q->argv[0] = slice_of(said, (size_t)sprintf(said, "-%s\r\n", error));
+    /* Any command that accesses no data works as a placeholder. */
+    q->command = command_find(slice_of("multi", 5));
+    q->has_reply = true;
+    q->argv[0] = slice_of(text, (size_t)sprintf(text, "-%s\r\n", error));
     return 0;
 }
 
-/* run_unlocked - CONFIG, unless a watched key has changed by now. */
+/* run_unlocked() runs the queued commands that have COMMAND_UNLOCKED, such as CONFIG. If a watched
+ * key has already changed, it returns LOOM_E_CANCELLED instead. */
 static int run_unlocked(struct call *exec, struct transaction *t)
 {
     int rc = 0;
 
     if (watched_changed_now(&t->watched, exec->store, exec->now_ms)) return LOOM_E_CANCELLED;
     for (struct queued *q = t->first; rc == 0 && q != NULL; q = q->next)
-        if (q->command->flags & COMMAND_UNLOCKED) rc = transaction_run_side(exec, t, q);
+        if (q->command->flags & COMMAND_UNLOCKED) rc = transaction_run_early(exec, t, q);
     return rc;
 }
 
@@ -279,7 +286,7 @@ static void run_all(struct call *exec, struct transaction *t)
         call_failed(exec, rc);
         return;
     }
-    if (t->wide) partition_set_all(&set, exec->store);
+    if (t->locks_all) partition_set_all(&set, exec->store);
     watched_partitions(&t->watched, &set);
     partition_set_lock(&set, exec->store, exec->now_ms);
     bool changed = rc != 0 || watched_changed(&t->watched, exec->now_ms);
@@ -303,7 +310,7 @@ static void run_exec(struct call *call)
         call_error(call, "EXEC without MULTI");
         return;
     }
-    if (t->spoiled) {
+    if (t->aborted) {
         reply_error(call->reply, "EXECABORT Transaction discarded because of previous errors.");
     } else if ((t->flags & COMMAND_GROWS) && !store_can_write(call->store)) {
         reply_error(call->reply, "EXECABORT Transaction discarded because of: OOM command not "
@@ -313,10 +320,13 @@ static void run_exec(struct call *call)
 
         if (((t->flags & COMMAND_WRITE) || call->executor->propose_reads) &&
             hooks->propose != NULL && hooks->propose(hooks->arg, call, NULL) != EXECUTE_NOW) {
-            transaction_free(session); /* refused; one that was taken is the session's no longer */
+            /* This frees a refused transaction. An accepted one no longer belongs to the
+             * session. */
+            transaction_free(session);
             return;
         }
-        METRIC_SET(session->transaction, NULL); /* its commands see a session outside MULTI */
+        /* The queued commands must see a session that is outside MULTI. */
+        METRIC_SET(session->transaction, NULL);
         run_all(call, t);
         METRIC_SET(session->transaction, t);
     }
@@ -347,25 +357,26 @@ static void run_discard(struct call *call)
     reply_ok(call->reply);
 }
 
-/* ---- the table ------------------------------------------------------------------------------ */
+/* ---- command definitions -------------------------------------------------------------------- */
 
-const struct command command_rows_transaction[] = {
-    CMD_ROW("multi", run_multi, 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI,
-            "transactions", "1.2.0", "", "Queues the commands that follow, until EXEC or DISCARD."),
-    CMD_ROW("exec", run_exec, 1,
+const struct command command_defs_transaction[] = {
+    CMD_DEF("multi", run_multi, 1, COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI,
+            "transactions", "1.2.0", "",
+            "Starts a transaction: later commands are queued until EXEC or DISCARD."),
+    CMD_DEF("exec", run_exec, 1,
             COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_OWN_LOCKS | COMMAND_NO_SLOWLOG,
             "transactions", "1.2.0", "",
-            "Runs what MULTI queued, with nobody in between, unless a watched key changed."),
-    CMD_ROW("discard", run_discard, 1,
+            "Executes all queued commands atomically, unless a watched key has changed."),
+    CMD_DEF("discard", run_discard, 1,
             COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_OWN_LOCKS, "transactions",
-            "2.0.0", "", "Forgets what MULTI queued, and the watched keys."),
-    CMD_ROW("watch", transaction_run_watch, -2,
+            "2.0.0", "", "Discards all queued commands and unwatches all keys."),
+    CMD_DEF("watch", transaction_run_watch, -2,
             COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_WATCHES, "transactions",
             "2.2.0", "key [key ...]",
-            "Lets the next EXEC refuse when one of the keys has changed by then.",
+            "Watches keys, so that the next EXEC is aborted if any of them has changed.",
             CMD_KEYS(1, -1, 1), LOOM_USES(LOOM_USE_METADATA)),
-    CMD_ROW("unwatch", transaction_run_unwatch, 1,
+    CMD_DEF("unwatch", transaction_run_unwatch, 1,
             COMMAND_FAST | COMMAND_LOADING | COMMAND_OWN_LOCKS, "transactions", "2.2.0", "",
-            "Forgets the watched keys."),
+            "Stops watching all keys."),
     {.name = NULL},
 };

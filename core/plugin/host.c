@@ -1,4 +1,5 @@
-/* host.c - see host.h. */
+/* This file implements the host functions for plugins, and creates and destroys plugin
+ * instances. */
 #include "core/plugin/host.h"
 
 #include <stdarg.h>
@@ -8,9 +9,9 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 
-#define LINE_BYTES 1024 /* of a plugin's log line */
+#define LINE_BYTES 1024 /* The maximum size of a plugin's log line. */
 
-/* --- what a plugin sees ----------------------------------------------------------------------- */
+/* --- host functions -------------------------------------------------------------------------- */
 
 static void account(struct plugin_instance *instance, int64_t bytes)
 {
@@ -26,11 +27,11 @@ static void host_log(const struct loom_host *host, enum loom_log_level level, co
     va_list args;
 
     if ((unsigned)level > LOOM_LOG_ERROR) level = LOOM_LOG_ERROR;
-    if (instance->env.quiet || !log_wanted(level)) return;
+    if (instance->env.quiet || !log_level_enabled(level)) return;
     va_start(args, format);
     vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    log_line(&instance->places[level], level, instance->plugin->section, "%s", line);
+    log_line(&instance->log_sites[level], level, instance->plugin->section, "%s", line);
 }
 
 static int host_fail(const struct loom_host *host, int code, const char *key, const char *format,
@@ -39,10 +40,11 @@ static int host_fail(const struct loom_host *host, int code, const char *key, co
     struct plugin_instance *instance = plugin_host_instance(host);
     va_list args;
 
-    instance->why.code = code;
-    snprintf(instance->why_key, sizeof instance->why_key, "%s", key != NULL ? key : "");
+    instance->last_error.code = code;
+    snprintf(instance->last_error_key, sizeof instance->last_error_key, "%s",
+             key != NULL ? key : "");
     va_start(args, format);
-    vsnprintf(instance->why.text, sizeof instance->why.text, format, args);
+    vsnprintf(instance->last_error.text, sizeof instance->last_error.text, format, args);
     va_end(args);
     return code;
 }
@@ -117,7 +119,7 @@ static const void *host_extension(const struct loom_host *host, const char *id)
     return instance->env.extension ? instance->env.extension(instance->env.arg, id) : NULL;
 }
 
-/* --- life of an instance ---------------------------------------------------------------------- */
+/* --- creation and destruction of an instance ------------------------------------------------- */
 
 static void set_listed(struct plugin_instance *instance, bool is_listed)
 {
@@ -149,11 +151,12 @@ static void fill_host(struct plugin_instance *instance)
 
 static void free_string(char *text)
 {
-    if (text != NULL) explicit_bzero(text, strlen(text)); /* it may be a secret */
+    if (text != NULL) explicit_bzero(text, strlen(text)); /* The value may be a secret. */
     mem_free(MEM_PLUGIN, text);
 }
 
-/* options_apply() leaves STR fields pointing at texts of others. */
+/* own_strings() copies the string options and the source locations into the instance, because
+ * options_apply() leaves string fields pointing at the caller's memory. */
 static int own_strings(struct plugin_instance *instance, const struct option_setting *settings,
                        size_t n_settings)
 {
@@ -164,7 +167,8 @@ static int own_strings(struct plugin_instance *instance, const struct option_set
     for (size_t i = 0; i < n; i++) {
         const struct option_setting *set = option_setting_find(settings, n_settings, table[i].key);
 
-        if (set != NULL && (instance->places_set[i] = mem_strdup(MEM_PLUGIN, set->place)) == NULL)
+        if (set != NULL &&
+            (instance->option_locations[i] = mem_strdup(MEM_PLUGIN, set->location)) == NULL)
             return LOOM_E_NOMEM;
         if (table[i].type != LOOM_OPT_STR) continue;
         option_load(&table[i], instance->self, &value);
@@ -175,25 +179,26 @@ static int own_strings(struct plugin_instance *instance, const struct option_set
     return 0;
 }
 
-/* say_why - what fail() said, behind the place of the option that it blamed. */
-static int say_why(const struct plugin_instance *instance, int code, struct error *error)
+/* report_start_error() stores the message from host->fail() in *error. If the message is about an
+ * option, the source location and the value of that option precede it. */
+static int report_start_error(const struct plugin_instance *instance, int code, struct error *error)
 {
     const struct plugin *plugin = instance->plugin;
-    const struct loom_option *option = options_find(plugin->options, instance->why_key);
+    const struct loom_option *option = options_find(plugin->options, instance->last_error_key);
     char text[OPTION_TEXT_MAX];
     struct option_value value;
 
     if (code >= 0) code = LOOM_E_CONFIG;
-    const char *why = instance->why.code != 0 ? instance->why.text : error_name(code);
+    const char *why = instance->last_error.code != 0 ? instance->last_error.text : error_name(code);
 
     if (option == NULL)
-        return error_set(error, code, "%s %s does not start: %.400s",
-                         plugin_kind_noun(plugin->kind), plugin->name, why);
-    const char *place = instance->places_set[option - plugin->options];
+        return error_set(error, code, "cannot start %s %s: %.400s", plugin_kind_noun(plugin->kind),
+                         plugin->name, why);
+    const char *location = instance->option_locations[option - plugin->options];
 
     option_load(option, instance->self, &value);
     error_set(error, code, "%.400s", why);
-    option_wrap(error, place != NULL ? place : "default", plugin->section, option->key,
+    option_wrap(error, location != NULL ? location : "default", plugin->section, option->key,
                 option_shown(option, option_format(&value, text, sizeof text)));
     return code;
 }
@@ -219,7 +224,7 @@ int plugin_instance_create(const struct plugin *plugin, const struct option_sett
     if (rc == LOOM_E_NOMEM) goto no_memory;
     if (rc == 0 && plugin_head(plugin)->check != NULL &&
         (rc = plugin_head(plugin)->check(instance->self, &instance->host)) != 0)
-        rc = say_why(instance, rc, error);
+        rc = report_start_error(instance, rc, error);
     if (rc == 0) *ret = instance;
     else plugin_instance_destroy(instance);
     return rc;
@@ -267,11 +272,11 @@ void plugin_instance_destroy(struct plugin_instance *instance)
     set_listed(instance, false);
     host_free(&instance->host, instance->self, instance->plugin->instance_bytes);
     if (instance->used_bytes != 0 && !instance->env.quiet)
-        LOG_WARN("plugin", "%s kept %lld bytes after fini()", instance->plugin->section,
-                 (long long)instance->used_bytes);
+        LOG_WARN("plugin", "plugin memory leak: %s failed to free %lld bytes in fini()",
+                 instance->plugin->section, (long long)instance->used_bytes);
     for (size_t i = 0; i < OPTIONS_MAX; i++) {
         free_string(instance->strings[i]);
-        mem_free(MEM_PLUGIN, instance->places_set[i]);
+        mem_free(MEM_PLUGIN, instance->option_locations[i]);
     }
     for (uint32_t i = 0; i < instance->n_counters; i++) mem_free(MEM_PLUGIN, instance->counters[i]);
     mem_free(MEM_PLUGIN, instance);
@@ -279,7 +284,7 @@ void plugin_instance_destroy(struct plugin_instance *instance)
 
 int plugin_instance_failed(struct plugin_instance *instance, int code, struct error *error)
 {
-    code = say_why(instance, code, error);
+    code = report_start_error(instance, code, error);
     plugin_instance_destroy(instance);
     return code;
 }

@@ -1,17 +1,18 @@
-/* resp.c - see resp.h.  Here: what lies whole in the input.  pending.c has the rest.
+/* This file implements the fast path of the request parser, for commands that are completely in the
+ * input (see resp.h). pending.c has the slow path.
  *
- * The quick way only ever says yes: whatever is odd (a sign, a limit, an end that is missing) goes
- * to the careful way, which reads the command again from its beginning and decides.  That happens
- * once per input at most for an unfinished command, so the work stays linear.
- */
+ * The fast path never rejects a command. It leaves anything unusual (a sign, an exceeded limit, a
+ * missing end) to the slow path, which parses the command again from its start. For an incomplete
+ * command this happens at most once per input, so the work stays linear. */
 #include "core/protocol/resp.h"
 
 #include "core/protocol/pending.h"
 
-#define SCRATCH_KEEP_BYTES (128u << 10) /* by a thread, between batches */
+/* A thread keeps this much scratch memory between batches. */
+#define SCRATCH_KEEP_BYTES (128u << 10)
 
-/* A mark, a number without sign or leading zeros, CRLF: what follows it, or NULL when it is
- * anything else.  At most 9 digits. */
+/* number() parses a type byte, a number of at most 9 digits without sign or leading zeros, and
+ * CRLF. It returns the position after the CRLF, or NULL for any other input. */
 static inline const char *number(const char *p, const char *end, uint32_t *ret)
 {
     uint32_t value;
@@ -35,7 +36,8 @@ static inline const char *number(const char *p, const char *end, uint32_t *ret)
     return p + 2;
 }
 
-/* A command that lies whole in the input and is in no way odd. */
+/* parse_whole() parses a well-formed command that is completely in the input. It returns false for
+ * anything else. */
 __attribute__((always_inline)) static inline bool parse_whole(struct resp_batch *batch,
                                                               const struct resp_limits *limits,
                                                               struct slice *input,
@@ -47,31 +49,32 @@ __attribute__((always_inline)) static inline bool parse_whole(struct resp_batch 
 
     if (*p != '*' || (p = number(p, end, &n)) == NULL || n == 0 || n > limits->max_args)
         return false;
-    /* No argument is sent in less than 6 bytes: do not reserve what cannot be there. */
+    /* An argument takes at least 6 bytes, so do not allocate for more arguments than the input can
+     * hold. */
     if ((size_t)(end - p) < (size_t)n * 6) return false;
     args = scratch_take(&batch->scratch, n * sizeof *args);
     if (args == NULL) return false;
     for (arg = args; arg < args + n; arg++) {
         uint32_t bytes;
-        if (p == end || *p != '$' || (p = number(p, end, &bytes)) == NULL) goto odd;
-        if ((size_t)(end - p) < (size_t)bytes + 2 || bytes > limits->max_bulk_bytes) goto odd;
+        if (p == end || *p != '$' || (p = number(p, end, &bytes)) == NULL) goto slow_path;
+        if ((size_t)(end - p) < (size_t)bytes + 2 || bytes > limits->max_bulk_bytes) goto slow_path;
         arg->at = p;
         arg->bytes = bytes;
         p += bytes;
-        if (p[0] != '\r' || p[1] != '\n') goto odd;
+        if (p[0] != '\r' || p[1] != '\n') goto slow_path;
         p += 2;
     }
-    if ((size_t)(p - input->at) > limits->max_command_bytes) goto odd;
+    if ((size_t)(p - input->at) > limits->max_command_bytes) goto slow_path;
     input->bytes -= (size_t)(p - input->at);
     input->at = p;
     *ret = (struct resp_command){n, args, NULL};
     return true;
-odd:
+slow_path:
     scratch_untake(&batch->scratch, args);
     return false;
 }
 
-/* Blank lines, as telnet and older clients send them between commands. */
+/* skip_blank_lines() skips the empty lines that telnet and older clients send between commands. */
 static void skip_blank_lines(struct slice *input)
 {
     for (;;) {
@@ -84,31 +87,31 @@ static void skip_blank_lines(struct slice *input)
     }
 }
 
-/* The pending command has come to an end, good or bad: it moves into the batch, or goes. */
-static enum resp_result settle(struct resp_batch *batch, struct resp_pending **pending,
-                               enum pending_result how, struct resp_command *ret)
+/* finish_pending() moves a completed pending command into the batch, or frees it after an error. */
+static enum resp_result finish_pending(struct resp_batch *batch, struct resp_pending **pending,
+                                       enum pending_result result, struct resp_command *ret)
 {
     struct resp_pending *p = *pending;
 
-    if (how == PENDING_READY || how == PENDING_IS_HTTP) {
+    if (result == PENDING_READY || result == PENDING_IS_HTTP) {
         p->next = batch->finished;
         batch->finished = p;
         *pending = NULL;
         *ret = (struct resp_command){p->n_args, p->args, p->blobs};
-        return how == PENDING_READY ? RESP_COMMAND : RESP_HTTP;
+        return result == PENDING_READY ? RESP_COMMAND : RESP_HTTP;
     }
     resp_forget(pending);
-    return how == PENDING_WRONG ? RESP_ERROR : RESP_NOMEM;
+    return result == PENDING_ERROR ? RESP_ERROR : RESP_NOMEM;
 }
 
-/* This function is exported, so link-time optimisation would not inline it into the read loop as it
- * does a function with one caller.  The call costs about 40 instructions per command. */
+/* This function is exported, so link-time optimization would not inline it into the read loop as it
+ * does a function with one caller. The call would cost about 40 instructions per command. */
 __attribute__((always_inline)) inline enum resp_result
 resp_parse(struct resp_batch *batch, struct resp_pending **pending,
            const struct resp_limits *limits, struct slice *input, struct resp_command *ret)
 {
     for (;;) {
-        enum pending_result how;
+        enum pending_result result;
         if (*pending == NULL) {
             if (input->bytes > 0 && *input->at != '*') skip_blank_lines(input);
             if (input->bytes == 0) return RESP_MORE;
@@ -116,9 +119,9 @@ resp_parse(struct resp_batch *batch, struct resp_pending **pending,
             *pending = pending_new();
             if (*pending == NULL) return RESP_NOMEM;
         }
-        how = pending_feed(*pending, limits, input, batch->error);
-        if (how == PENDING_WAITS) return RESP_MORE;
-        if (how != PENDING_NONE) return settle(batch, pending, how, ret);
+        result = pending_feed(*pending, limits, input, batch->error);
+        if (result == PENDING_NEED_MORE) return RESP_MORE;
+        if (result != PENDING_NONE) return finish_pending(batch, pending, result, ret);
         resp_forget(pending);
     }
 }
@@ -146,7 +149,8 @@ void resp_batch_free(struct resp_batch *batch)
 
 /* ---- peeking --------------------------------------------------------------------------------- */
 
-/* peek_line - the number behind this mark; moves behind the line's end.  false: it is not that. */
+/* peek_line() parses the type byte `mark`, a number and CRLF, and advances *at past them. It
+ * returns false for any other input. */
 static bool peek_line(const char **at, const char *end, char mark, size_t *ret)
 {
     const char *p = *at;

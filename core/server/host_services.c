@@ -1,4 +1,4 @@
-/* host_services.c - see host_services.h. */
+/* This file opens, updates and closes node-wide plugin instances (see host_services.h). */
 #include "core/server/host_services.h"
 
 #include <stdio.h>
@@ -50,12 +50,13 @@ static const void *extension(void *arg, const char *id)
     return found;
 }
 
-/* Returns the instance, which goes after its services: they may call into its memory until then. */
+/* withdraw_services() closes the services and returns the instance. The instance must be destroyed
+ * afterwards, because the services may use its memory until they are closed. */
 static struct plugin_instance *withdraw_services(struct host_services *services)
 {
     struct plugin_instance *instance = services->instance;
 
-    MODULES_TELL(plugin_closed, services->server, services);
+    MODULES_NOTIFY(plugin_closed, services->server, services);
     ext_loop_close(services->loop);
     *services = (struct host_services){0};
     return instance;
@@ -113,20 +114,24 @@ void host_services_update(struct host_services *services)
     struct config *config = services->server->config;
     const char *section = instance->plugin->section;
     char text[OPTION_TEXT_MAX];
-    struct option_value is, wanted;
+    struct option_value current, wanted;
 
     for (size_t i = 0; i < options_count(instance->plugin->options); i++) {
         const struct loom_option *option = &instance->plugin->options[i];
 
         if (!(option->flags & LOOM_LIVE)) continue;
-        config_lock(config); /* not while changed() runs, which may ask for the metrics */
+        /* The lock is released before the plugin's changed() runs, which may read the metrics. */
+        config_lock(config);
         snprintf(text, sizeof text, "%s", config_find_in(config, section, option->key)->text);
         config_unlock(config);
-        option_load(option, instance->self, &is);
-        if (option_parse(option, text, &wanted, NULL) != 0 || option_equal(&is, &wanted)) continue;
+        option_load(option, instance->self, &current);
+        if (option_parse(option, text, &wanted, NULL) != 0 || option_equal(&current, &wanted))
+            continue;
         if (plugin_instance_change(instance, option, &wanted) != 0)
-            LOG_ERROR("plugin", "no memory to change %s.%s: it keeps its value", section,
-                      option->key);
+            LOG_ERROR("plugin",
+                      "cannot change plugin option %s.%s: out of memory. The previous value is "
+                      "still in use",
+                      section, option->key);
     }
 }
 

@@ -1,4 +1,5 @@
-/* server.c - putting the node together and taking it apart; see server.h. */
+/* This file opens and closes the components of a node, and applies changes of the server's settings
+ * (see server.h). */
 #include "core/server/server.h"
 
 #include <inttypes.h>
@@ -8,7 +9,7 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/command/script_host.h"
 #include "core/config/config_table.h"
 #include "core/plugin/bundled.h"
@@ -29,9 +30,9 @@ uint64_t server_uptime_ms(const struct server *server)
     return now_ms > server->started_ms ? now_ms - server->started_ms : 0;
 }
 
-bool server_password_wanted(const struct server *server)
+bool server_password_required(const struct server *server)
 {
-    return __atomic_load_n(&server->password_wanted, __ATOMIC_ACQUIRE);
+    return __atomic_load_n(&server->password_required, __ATOMIC_ACQUIRE);
 }
 
 /* ---- live configuration ---------------------------------------------------------------------- */
@@ -49,21 +50,25 @@ int server_apply_limits(struct server *server, struct error *error)
     METRIC_SET(limits->args_max, config->server.args_max);
     METRIC_SET(limits->idle_timeout_ms, config->server.idle_timeout_ms);
     METRIC_SET(limits->login_timeout_ms, config->server.login_timeout_ms);
-    METRIC_SET(limits->turn_max_ms, config->server.turn_max_ms);
-    if (server->store != NULL) proxies_set_grace(server->store, config->server.turn_grace_ms);
+    METRIC_SET(limits->blocked_priority_max_ms, config->server.blocked_priority_max_ms);
+    if (server->store != NULL)
+        proxies_set_grace(server->store, config->server.blocked_priority_grace_ms);
     METRIC_SET(limits->tcp_keepalive_ms, config->server.tcp_keepalive_ms);
     return 0;
 }
 
-/* Descriptors of the node itself, beside two for each group: its file of a snapshot that is
- * written, and the log where a member reads it. */
+/* The number of file descriptors reserved for the node itself. Two more are reserved per Raft
+ * group: one for a snapshot that is being written, and one for reading the WAL on behalf of another
+ * member. */
 #define FILES_OWN 256
 
-/* clients_max - as many as are wanted, or as leave the node itself enough descriptors: it must not
- * run out of them for a crowd's sake.  Raises the limit as far as that goes. */
+/* clients_max() returns the number of clients to allow. That is `wanted`, or fewer if the node
+ * would otherwise run out of descriptors for its own files. It first raises the limit on open files
+ * as far as is needed and permitted, and stores that limit in *ret_files. */
 static uint32_t clients_max(const struct server *server, uint32_t wanted, uint64_t *ret_files)
 {
-    /* Its folder may have more groups than cluster.groups says, but not more than partitions. */
+    /* The data directory may have more Raft groups than cluster.groups, but never more groups than
+     * partitions. */
     rlim_t own = FILES_OWN + 2 * server->config->storage.partitions, files = wanted + own;
     struct rlimit limit;
 
@@ -89,8 +94,8 @@ static void open_clients_max(struct server *server)
     METRIC_SET(server->limits.max_clients, most);
     if (most < wanted)
         LOG_WARN("server",
-                 "the limit on open files is %" PRIu64 ": %u clients at once, not %u "
-                 "(server.max_clients)",
+                 "cannot allow server.max_clients connections: the limit on open files is %" PRIu64
+                 ", which allows %u clients instead of %u. Raise the limit (ulimit -n)",
                  files, most, wanted);
 }
 
@@ -101,10 +106,11 @@ int server_apply_max_clients(struct server *server, struct error *error)
     uint32_t most = clients_max(server, wanted, &files);
 
     if (most < wanted)
-        return error_set(error, LOOM_E_LIMIT,
-                         "the limit on open files is %" PRIu64 ", which allows %u clients: raise "
-                         "it (ulimit -n), or ask for no more",
-                         files, most);
+        return error_set(
+            error, LOOM_E_LIMIT,
+            "the limit on open files is %" PRIu64
+            ", which allows only %u clients. Raise the limit (ulimit -n), or choose a lower value",
+            files, most);
     METRIC_SET(server->limits.max_clients, wanted);
     return 0;
 }
@@ -121,11 +127,11 @@ int server_apply_log(struct server *server, struct error *error)
 static int server_apply(void *server, const struct config_key *key, struct error *error)
 {
     int rc = key->plugin != NULL ? plugins_apply_option(server, key, error)
-                                 : key->row.apply(server, error);
+                                 : key->def.apply(server, error);
 
     audit_report(
         server, &(struct audit_event){AUDIT_CONFIG, .outcome = rc == 0 ? AUDIT_DONE : AUDIT_FAILED},
-        "%s = %s", key->name, key->row.secret && *key->text != '\0' ? "***" : key->text);
+        "%s = %s", key->name, key->def.secret && *key->text != '\0' ? "***" : key->text);
     return rc;
 }
 
@@ -146,7 +152,7 @@ static int open_store(struct server *server, struct error *error)
 
     server->store = store_open(&settings, &policy, error);
     if (server->store == NULL) return error->code;
-    proxies_set_grace(server->store, config->server.turn_grace_ms);
+    proxies_set_grace(server->store, config->server.blocked_priority_grace_ms);
     return 0;
 }
 
@@ -164,10 +170,11 @@ static int start_loops(struct server *server, struct error *error)
 
 int server_register_commands(struct error *error)
 {
-    static const struct command *const tables[] = {command_rows_blocking, command_rows_transaction};
+    static const struct command *const tables[] = {command_defs_blocking, command_defs_transaction};
 
-    if (command_count() > 0) return 0; /* a second server in one process: tests */
-    if (bundled_load("", error) != 0) return error->code; /* if no configuration has done it */
+    if (command_count() > 0) return 0; /* Tests run several servers in one process. */
+    /* Load the bundled plugins, unless loading a configuration has already done so. */
+    if (bundled_load("", error) != 0) return error->code;
     modules_collect();
     int rc = 0;
 
@@ -175,15 +182,18 @@ int server_register_commands(struct error *error)
         if (module->install != NULL) module->install();
     for (size_t i = 0; rc == 0 && i < sizeof tables / sizeof *tables; i++)
         rc = command_register(tables[i]);
-    if (rc == 0) rc = door_register_bundled();
+    if (rc == 0) rc = command_api_register_bundled();
     MODULES_EACH (module)
         for (size_t i = 0; rc == 0 && module->commands != NULL && module->commands[i] != NULL; i++)
             rc = command_register(module->commands[i]);
     if (rc == LOOM_E_UNSUPPORTED) return error_set(error, LOOM_E_CONFIG, SCRIPT_HOST_MISSING);
-    return rc ? error_set(error, rc, "a command is registered twice, or there are too many") : 0;
+    return rc ? error_set(error, rc,
+                          "cannot register the built-in commands: duplicate name, or the command "
+                          "table is full")
+              : 0;
 }
 
-static void name_run(struct server *server)
+static void generate_run_id(struct server *server)
 {
     uint8_t bytes[20];
 
@@ -199,18 +209,21 @@ int server_open(struct server *server, struct config *config, struct error *erro
     server->config = config;
     server->started_ms = clock_unix_ms();
     clock_steady_init(&server->clocks[0], server->started_ms, uv_hrtime() / 1000000, 0);
-    name_run(server);
+    generate_run_id(server);
     server_apply_limits(server, NULL);
     open_clients_max(server);
     rc = uv_loop_init(&server->uv);
-    if (rc != 0) return error_set(error, LOOM_E_IO, "no event loop: %s", uv_strerror(rc));
+    if (rc != 0)
+        return error_set(error, LOOM_E_IO, "cannot create the event loop of the control thread: %s",
+                         uv_strerror(rc));
     rc = server_register_commands(error);
     if (rc == 0) rc = plugins_open(server, error);
     if (rc == 0) rc = open_store(server, error);
     if (rc == 0) rc = modules_create(server, error);
     if (rc == 0) rc = modules_start(server, MODULE_PREPARE, error);
-    LOOM_ASSERT(rc != 0 || server->logins != NULL); /* no program is without its users */
-    /* The ports before the threads: a port that is taken should be known at once. */
+    /* The ACL plugin is always loaded, and it has set logins. */
+    LOOM_ASSERT(rc != 0 || server->logins != NULL);
+    /* Open the ports before starting the threads, so that a port in use is reported early. */
     if (rc == 0) rc = listeners_open(server, &server->listeners, error);
     if (rc == 0) rc = modules_start(server, MODULE_OPEN, error);
     if (rc == 0) rc = start_loops(server, error);
@@ -227,7 +240,7 @@ int server_open(struct server *server, struct config *config, struct error *erro
 void server_close(struct server *server)
 {
     bool stopping = METRIC_READ(server->stopping);
-    uint64_t began_ns = stopping ? shutdown_last() : 0;
+    uint64_t began_ns = stopping ? shutdown_cleanup_begin() : 0;
 
     config_on_change(server->config, NULL, NULL);
     config_on_reload(server->config, NULL);
@@ -236,17 +249,19 @@ void server_close(struct server *server)
     if (server->rss_guard.data != NULL) uv_close((uv_handle_t *)&server->rss_guard, NULL);
     plugins_stop(server);
     modules_stop(server, MODULE_DETACH);
-    /* The log's thread wakes loops, and loops wake each other: none goes before all have ended. */
+    /* The WAL thread wakes the loops, and the loops wake each other. No loop is therefore freed
+     * until all of these threads have ended. */
     for (uint32_t i = 0; i < server->n_loops; i++) loop_join(server->loops[i]);
     modules_stop(server, MODULE_HALT);
     for (uint32_t i = 0; i < server->n_loops; i++) loop_release(server->loops[i]);
     server->n_loops = 0;
     modules_stop(server, MODULE_CLOSE);
-    shutdown_safe();
-    while (uv_run(&server->uv, UV_RUN_NOWAIT) != 0) continue; /* handles that are closing */
+    shutdown_mark_data_safe();
+    /* Let libuv finish closing the handles. */
+    while (uv_run(&server->uv, UV_RUN_NOWAIT) != 0) continue;
     modules_free(server);
     store_close(server->store);
     plugins_close(server);
     uv_loop_close(&server->uv);
-    if (stopping) shutdown_over(began_ns);
+    if (stopping) shutdown_cleanup_end(began_ns);
 }

@@ -1,10 +1,10 @@
-/* arena.c - see arena.h. */
+/* This file implements the allocator for a partition's entries (see arena.h). */
 #include "core/store/arena.h"
 
 #include <string.h>
 #include <sys/mman.h>
 
-#include "core/base/loan.h"
+#include "core/base/buffer_poison.h"
 #include "core/base/mem.h"
 #include "core/base/metric.h"
 
@@ -17,35 +17,40 @@
 #endif
 #ifdef ARENA_ASAN
 #include <sanitizer/asan_interface.h>
-#define HIDE(at, bytes) __asan_poison_memory_region(at, bytes)
-#define SHOW(at, bytes) __asan_unpoison_memory_region(at, bytes)
+#define ASAN_HIDE(at, bytes) __asan_poison_memory_region(at, bytes)
+#define ASAN_SHOW(at, bytes) __asan_unpoison_memory_region(at, bytes)
 #else
-#define HIDE(at, bytes) ((void)(at), (void)(bytes))
-#define SHOW(at, bytes) ((void)(at), (void)(bytes))
+#define ASAN_HIDE(at, bytes) ((void)(at), (void)(bytes))
+#define ASAN_SHOW(at, bytes) ((void)(at), (void)(bytes))
 #endif
 
 #define UNIT_BYTES 16384u
 #define SLOT_UNITS 8u
 #define SLOT_BYTES (UNIT_BYTES * SLOT_UNITS)
-#define SMALL_MAX 1024u    /* larger classes take a whole slot as their span */
-#define COMMIT_SLOTS 16u   /* 2 MiB at a time */
-#define CACHED_SLOTS_MAX 4 /* free slots kept at hand per partition */
+#define SMALL_MAX 1024u    /* A larger size class uses a whole slot as its span. */
+#define COMMIT_SLOTS 16u   /* Memory is committed 2 MiB at a time. */
+#define CACHED_SLOTS_MAX 4 /* Number of free slots per partition that keep their pages. */
 
 enum unit_state { UNIT_FREE = 0, UNIT_SPAN, UNIT_CARVED };
 
-/* The lists that a row can be in: of spans with room of one class; of free slots, or open ones. */
-enum row_list { OF_SPANS, OF_SLOTS };
+/* A unit descriptor can be in two lists. The first holds the spans of one size class that have a
+ * free block. The second holds either the free slots or the carved slots that have a free unit. */
+enum unit_list { OF_SPANS, OF_SLOTS };
 
-/* One row per unit.  A span's row is that of its first unit.  A slot's own links (free, open) are
- * in the row of its first unit too: a slot is in one of those lists only while it is no span. */
-struct arena_row {
-    uint32_t *words;           /* of a span: arena_word(); NULL: none was asked for */
-    uint32_t next[2], prev[2]; /* by enum row_list */
-    uint32_t free_ref;         /* freed blocks, linked through their first four bytes */
-    uint16_t n_used, n_fresh;  /* handed out; never handed out yet begins at n_fresh */
+/* This descriptor describes one 16 KiB unit. The descriptor of a span is that of its first unit.
+ * The list links of a slot are also in the descriptor of its first unit. A slot is in a slot list
+ * only while it is not a span itself. */
+struct arena_unit {
+    uint32_t *words;           /* The span's side storage for arena_word(), or NULL if unused. */
+    uint32_t next[2], prev[2]; /* List links, indexed by enum unit_list. */
+    /* Head of the list of freed blocks, which are linked through their first four bytes. */
+    uint32_t free_ref;
+    /* Number of allocated blocks, and index of the first block that was never allocated. */
+    uint16_t n_used, n_fresh;
     uint8_t class;
-    uint8_t state;      /* enum unit_state, of a unit; the first of a slot: what the slot is */
-    uint8_t units_free; /* of a carved slot: one bit per unit */
+    /* The unit's enum unit_state. slot_state in the first unit is the state of the whole slot. */
+    uint8_t state;
+    uint8_t units_free; /* For a carved slot, a bit mask of its free units. */
     uint8_t slot_state;
 };
 
@@ -53,8 +58,9 @@ static uint32_t class_of(size_t bytes)
 {
     if (bytes <= 256) return bytes == 0 ? 1 : (uint32_t)(bytes + 7) / 8;
     if (bytes <= 1024) return 32 + (uint32_t)(bytes - 256 + 15) / 16;
-    /* From 1 KiB on: 16 classes per power of two. */
-    uint32_t power = 31 - (uint32_t)__builtin_clz((uint32_t)bytes - 1); /* 10 for 1025 to 2048 */
+    /* Above 1 KiB there are 16 size classes per power of two. */
+    /* The result is 10 for sizes from 1025 to 2048. */
+    uint32_t power = 31 - (uint32_t)__builtin_clz((uint32_t)bytes - 1);
     uint32_t step = 1u << (power - 4);
 
     return 80 + (power - 10) * 16 + ((uint32_t)bytes - (1u << power) + step - 1) / step;
@@ -106,42 +112,44 @@ int arena_open(struct arena *arena, uint64_t range_bytes, struct error *error)
 
         arena->base = reserve_addresses(range_bytes);
         if (arena->base == NULL) continue;
-        arena->rows = reserve_addresses(n_slots * SLOT_UNITS * sizeof(struct arena_row));
-        if (arena->rows != NULL) {
+        arena->units = reserve_addresses(n_slots * SLOT_UNITS * sizeof(struct arena_unit));
+        if (arena->units != NULL) {
             arena->reserved_bytes = range_bytes;
             arena->n_slots_max = (uint32_t)n_slots;
-            arena->n_slots = 1; /* the first stays unused, so that reference 0 is no entry */
+            /* The first slot stays unused, so that reference 0 can mean "no entry". */
+            arena->n_slots = 1;
             return 0;
         }
         munmap(arena->base, range_bytes);
     }
     arena->base = NULL;
     return error_set(error, LOOM_E_NOMEM,
-                     "cannot reserve 1 GiB of address space for a partition: raise the limit on "
-                     "virtual memory (ulimit -v) or lower storage.partitions");
+                     "cannot reserve 1 GiB of address space for a partition: raise the virtual "
+                     "memory limit (ulimit -v) or lower storage.partitions");
 }
 
 void arena_close(struct arena *arena)
 {
     if (arena->base == NULL) return;
     for (uint32_t unit = SLOT_UNITS; unit < arena->n_slots * SLOT_UNITS; unit++)
-        mem_free(MEM_OTHER, arena->rows[unit].words);
-    SHOW(arena->base, (size_t)arena->n_slots_committed * SLOT_BYTES);
+        mem_free(MEM_OTHER, arena->units[unit].words);
+    ASAN_SHOW(arena->base, (size_t)arena->n_slots_committed * SLOT_BYTES);
     munmap(arena->base, arena->reserved_bytes);
-    munmap(arena->rows, (uint64_t)arena->n_slots_max * SLOT_UNITS * sizeof(struct arena_row));
+    munmap(arena->units, (uint64_t)arena->n_slots_max * SLOT_UNITS * sizeof(struct arena_unit));
     memset(arena, 0, sizeof *arena);
 }
 
 static bool commit_pages(struct arena *arena)
 {
     uint32_t from = arena->n_slots_committed, to = from + COMMIT_SLOTS;
-    const size_t row_bytes = SLOT_UNITS * sizeof(struct arena_row);
+    const size_t desc_bytes = SLOT_UNITS * sizeof(struct arena_unit);
     const size_t page = 4096;
 
     if (to > arena->n_slots_max) to = arena->n_slots_max;
     if (to <= from) return false;
-    size_t rows_from = from * row_bytes / page * page, rows_to = to * row_bytes;
-    if (mprotect((char *)arena->rows + rows_from, rows_to - rows_from, PROT_READ | PROT_WRITE) != 0)
+    size_t table_from = from * desc_bytes / page * page, table_to = to * desc_bytes;
+    if (mprotect((char *)arena->units + table_from, table_to - table_from,
+                 PROT_READ | PROT_WRITE) != 0)
         return false;
     if (mprotect(arena->base + (size_t)from * SLOT_BYTES, (size_t)(to - from) * SLOT_BYTES,
                  PROT_READ | PROT_WRITE) != 0)
@@ -152,29 +160,31 @@ static bool commit_pages(struct arena *arena)
 
 /* ---- slots -------------------------------------------------------------------------------- */
 
-static void row_link(struct arena *arena, enum row_list of, uint32_t *head, uint32_t unit)
+static void unit_link(struct arena *arena, enum unit_list of, uint32_t *head, uint32_t unit)
 {
-    arena->rows[unit].prev[of] = 0;
-    arena->rows[unit].next[of] = *head;
-    if (*head != 0) arena->rows[*head].prev[of] = unit;
+    arena->units[unit].prev[of] = 0;
+    arena->units[unit].next[of] = *head;
+    if (*head != 0) arena->units[*head].prev[of] = unit;
     *head = unit;
 }
 
-static void row_unlink(struct arena *arena, enum row_list of, uint32_t *head, uint32_t unit)
+static void unit_unlink(struct arena *arena, enum unit_list of, uint32_t *head, uint32_t unit)
 {
-    uint32_t next = arena->rows[unit].next[of], prev = arena->rows[unit].prev[of];
+    uint32_t next = arena->units[unit].next[of], prev = arena->units[unit].prev[of];
 
-    if (prev != 0) arena->rows[prev].next[of] = next;
+    if (prev != 0) arena->units[prev].next[of] = next;
     else *head = next;
-    if (next != 0) arena->rows[next].prev[of] = prev;
+    if (next != 0) arena->units[next].prev[of] = prev;
 }
 
-static uint32_t slot_take(struct arena *arena) /* unit number; 0: none to be had */
+/* slot_take() allocates a slot and returns the number of its first unit, or 0 if none is
+ * available. */
+static uint32_t slot_take(struct arena *arena)
 {
     uint32_t unit = arena->free_slots;
 
     if (unit != 0) {
-        row_unlink(arena, OF_SLOTS, &arena->free_slots, unit);
+        unit_unlink(arena, OF_SLOTS, &arena->free_slots, unit);
         if (arena->n_slots_cached > 0) arena->n_slots_cached--;
         return unit;
     }
@@ -182,50 +192,52 @@ static uint32_t slot_take(struct arena *arena) /* unit number; 0: none to be had
     return arena->n_slots++ * SLOT_UNITS;
 }
 
-static void slot_give(struct arena *arena, uint32_t unit)
+static void slot_release(struct arena *arena, uint32_t unit)
 {
-    arena->rows[unit].slot_state = UNIT_FREE;
+    arena->units[unit].slot_state = UNIT_FREE;
     if (arena->n_slots_cached >= CACHED_SLOTS_MAX) {
         char *at = arena->base + (size_t)unit * UNIT_BYTES;
 
-        SHOW(at, SLOT_BYTES);
-        madvise(at, SLOT_BYTES, MADV_DONTNEED); /* a failure only keeps the pages */
+        ASAN_SHOW(at, SLOT_BYTES);
+        /* If madvise() fails, the pages merely stay resident. */
+        madvise(at, SLOT_BYTES, MADV_DONTNEED);
     } else {
         arena->n_slots_cached++;
     }
-    row_link(arena, OF_SLOTS, &arena->free_slots, unit);
+    unit_link(arena, OF_SLOTS, &arena->free_slots, unit);
 }
 
 /* ---- spans -------------------------------------------------------------------------------- */
 
-static uint32_t unit_take(struct arena *arena) /* one unit of a carved slot; 0: none */
+/* unit_take() allocates one unit of a carved slot. It returns the unit number, or 0 on failure. */
+static uint32_t unit_take(struct arena *arena)
 {
     uint32_t slot = arena->open_slots;
 
     if (slot == 0) {
         slot = slot_take(arena);
         if (slot == 0) return 0;
-        arena->rows[slot].slot_state = UNIT_CARVED;
-        arena->rows[slot].units_free = 0xff;
-        row_link(arena, OF_SLOTS, &arena->open_slots, slot);
+        arena->units[slot].slot_state = UNIT_CARVED;
+        arena->units[slot].units_free = 0xff;
+        unit_link(arena, OF_SLOTS, &arena->open_slots, slot);
     }
-    uint32_t i = (uint32_t)__builtin_ctz(arena->rows[slot].units_free);
+    uint32_t i = (uint32_t)__builtin_ctz(arena->units[slot].units_free);
 
-    arena->rows[slot].units_free &= (uint8_t)~(1u << i);
-    if (arena->rows[slot].units_free == 0) row_unlink(arena, OF_SLOTS, &arena->open_slots, slot);
+    arena->units[slot].units_free &= (uint8_t)~(1u << i);
+    if (arena->units[slot].units_free == 0) unit_unlink(arena, OF_SLOTS, &arena->open_slots, slot);
     return slot + i;
 }
 
-static void unit_give(struct arena *arena, uint32_t unit)
+static void unit_release(struct arena *arena, uint32_t unit)
 {
     uint32_t slot = unit & ~(SLOT_UNITS - 1);
-    uint8_t before = arena->rows[slot].units_free;
+    uint8_t before = arena->units[slot].units_free;
 
-    arena->rows[slot].units_free = (uint8_t)(before | 1u << (unit - slot));
-    if (before == 0) row_link(arena, OF_SLOTS, &arena->open_slots, slot);
-    if (arena->rows[slot].units_free == 0xff) {
-        row_unlink(arena, OF_SLOTS, &arena->open_slots, slot);
-        slot_give(arena, slot);
+    arena->units[slot].units_free = (uint8_t)(before | 1u << (unit - slot));
+    if (before == 0) unit_link(arena, OF_SLOTS, &arena->open_slots, slot);
+    if (arena->units[slot].units_free == 0xff) {
+        unit_unlink(arena, OF_SLOTS, &arena->open_slots, slot);
+        slot_release(arena, slot);
     }
 }
 
@@ -235,30 +247,30 @@ static uint32_t span_new(struct arena *arena, uint32_t class)
     uint32_t unit = small ? unit_take(arena) : slot_take(arena);
 
     if (unit == 0) return 0;
-    struct arena_row *row = &arena->rows[unit];
+    struct arena_unit *desc = &arena->units[unit];
 
-    if (!small) row->slot_state = UNIT_SPAN;
-    row->state = UNIT_SPAN;
-    row->class = (uint8_t)class;
-    row->n_used = row->n_fresh = 0;
-    row->free_ref = 0;
+    if (!small) desc->slot_state = UNIT_SPAN;
+    desc->state = UNIT_SPAN;
+    desc->class = (uint8_t)class;
+    desc->n_used = desc->n_fresh = 0;
+    desc->free_ref = 0;
     METRIC_ADD(arena->span_bytes, span_bytes_of(class));
-    HIDE(arena->base + (size_t)unit * UNIT_BYTES, span_bytes_of(class));
-    row_link(arena, OF_SPANS, &arena->partial[class], unit);
+    ASAN_HIDE(arena->base + (size_t)unit * UNIT_BYTES, span_bytes_of(class));
+    unit_link(arena, OF_SPANS, &arena->partial[class], unit);
     return unit;
 }
 
 static void span_drop(struct arena *arena, uint32_t unit)
 {
-    uint32_t class = arena->rows[unit].class;
+    uint32_t class = arena->units[unit].class;
 
-    row_unlink(arena, OF_SPANS, &arena->partial[class], unit);
-    arena->rows[unit].state = UNIT_FREE;
-    mem_free(MEM_OTHER, arena->rows[unit].words);
-    arena->rows[unit].words = NULL;
+    unit_unlink(arena, OF_SPANS, &arena->partial[class], unit);
+    arena->units[unit].state = UNIT_FREE;
+    mem_free(MEM_OTHER, arena->units[unit].words);
+    arena->units[unit].words = NULL;
     METRIC_ADD(arena->span_bytes, -(uint64_t)span_bytes_of(class));
-    if (class_bytes(class) <= SMALL_MAX) unit_give(arena, unit);
-    else slot_give(arena, unit);
+    if (class_bytes(class) <= SMALL_MAX) unit_release(arena, unit);
+    else slot_release(arena, unit);
 }
 
 /* ---- blocks ------------------------------------------------------------------------------- */
@@ -271,19 +283,19 @@ void *arena_alloc(struct arena *arena, size_t bytes)
     char *at;
 
     if (unit == 0 && (unit = span_new(arena, class)) == 0) return NULL;
-    struct arena_row *row = &arena->rows[unit];
+    struct arena_unit *desc = &arena->units[unit];
 
-    if (row->free_ref != 0) {
-        at = arena->base + ((size_t)row->free_ref << 3);
-        SHOW(at, size);
-        memcpy(&row->free_ref, at, sizeof row->free_ref);
+    if (desc->free_ref != 0) {
+        at = arena->base + ((size_t)desc->free_ref << 3);
+        ASAN_SHOW(at, size);
+        memcpy(&desc->free_ref, at, sizeof desc->free_ref);
     } else {
-        at = arena->base + (size_t)unit * UNIT_BYTES + (size_t)row->n_fresh++ * size;
-        SHOW(at, size);
+        at = arena->base + (size_t)unit * UNIT_BYTES + (size_t)desc->n_fresh++ * size;
+        ASAN_SHOW(at, size);
     }
-    row->n_used++;
-    if (row->free_ref == 0 && (row->n_fresh + 1u) * size > span_bytes_of(class))
-        row_unlink(arena, OF_SPANS, &arena->partial[class], unit);
+    desc->n_used++;
+    if (desc->free_ref == 0 && (desc->n_fresh + 1u) * size > span_bytes_of(class))
+        unit_unlink(arena, OF_SPANS, &arena->partial[class], unit);
     METRIC_ADD(arena->used_bytes, size);
     return at;
 }
@@ -293,40 +305,41 @@ static uint32_t unit_of(const struct arena *arena, const void *at)
     uint32_t unit = (uint32_t)((size_t)((const char *)at - arena->base) / UNIT_BYTES);
     uint32_t slot = unit & ~(SLOT_UNITS - 1);
 
-    return arena->rows[slot].slot_state == UNIT_CARVED ? unit : slot;
+    return arena->units[slot].slot_state == UNIT_CARVED ? unit : slot;
 }
 
 uint32_t *arena_word(struct arena *arena, const void *block)
 {
     uint32_t unit = unit_of(arena, block);
-    struct arena_row *row = &arena->rows[unit];
-    uint32_t size = class_bytes(row->class);
+    struct arena_unit *desc = &arena->units[unit];
+    uint32_t size = class_bytes(desc->class);
     size_t offset = (size_t)((const char *)block - arena->base) - (size_t)unit * UNIT_BYTES;
 
-    if (row->words == NULL)
-        row->words = mem_zalloc(MEM_OTHER, span_bytes_of(row->class) / size * sizeof *row->words);
-    return row->words != NULL ? &row->words[offset / size] : NULL;
+    if (desc->words == NULL)
+        desc->words =
+            mem_zalloc(MEM_OTHER, span_bytes_of(desc->class) / size * sizeof *desc->words);
+    return desc->words != NULL ? &desc->words[offset / size] : NULL;
 }
 
 void arena_free(struct arena *arena, void *at, size_t bytes)
 {
     uint32_t unit = unit_of(arena, at), class = class_of(bytes), size = class_bytes(class);
-    struct arena_row *row = &arena->rows[unit];
+    struct arena_unit *desc = &arena->units[unit];
 
-    LOOM_ASSERT(row->state == UNIT_SPAN && row->class == class && row->n_used > 0);
-    bool was_full = row->free_ref == 0 && (row->n_fresh + 1u) * size > span_bytes_of(class);
+    LOOM_ASSERT(desc->state == UNIT_SPAN && desc->class == class && desc->n_used > 0);
+    bool was_full = desc->free_ref == 0 && (desc->n_fresh + 1u) * size > span_bytes_of(class);
 
-    loan_end(at, bytes);
-    memcpy(at, &row->free_ref, sizeof row->free_ref);
-    row->free_ref = (uint32_t)((size_t)((char *)at - arena->base) >> 3);
-    HIDE(at, size);
-    row->n_used--;
+    buffer_poison(at, bytes);
+    memcpy(at, &desc->free_ref, sizeof desc->free_ref);
+    desc->free_ref = (uint32_t)((size_t)((char *)at - arena->base) >> 3);
+    ASAN_HIDE(at, size);
+    desc->n_used--;
     METRIC_ADD(arena->used_bytes, -(uint64_t)size);
-    if (was_full) row_link(arena, OF_SPANS, &arena->partial[class], unit);
-    /* Keep the last span of a small class: a key that comes and goes should not cost a span each
-     * time.  For large ones the cached slots do the same. */
-    if (row->n_used == 0 &&
-        (size > SMALL_MAX || row->next[OF_SPANS] != 0 || row->prev[OF_SPANS] != 0))
+    if (was_full) unit_link(arena, OF_SPANS, &arena->partial[class], unit);
+    /* The last span of a small size class is kept, so that repeatedly adding and deleting one key
+     * does not create a span each time. The cached slots have the same effect for large classes. */
+    if (desc->n_used == 0 &&
+        (size > SMALL_MAX || desc->next[OF_SPANS] != 0 || desc->prev[OF_SPANS] != 0))
         span_drop(arena, unit);
 }
 
@@ -335,18 +348,18 @@ bool arena_verify(const struct arena *arena)
     uint64_t used = 0, spans = 0;
 
     for (uint32_t slot = 1; slot < arena->n_slots; slot++) {
-        const struct arena_row *head = &arena->rows[slot * SLOT_UNITS];
+        const struct arena_unit *head = &arena->units[slot * SLOT_UNITS];
         uint32_t n = head->slot_state == UNIT_CARVED ? SLOT_UNITS
                      : head->slot_state == UNIT_SPAN ? 1
                                                      : 0;
 
         for (uint32_t i = 0; i < n; i++) {
-            const struct arena_row *row = head + i;
+            const struct arena_unit *desc = head + i;
 
             if (n > 1 && (head->units_free >> i & 1)) continue;
-            if (row->state != UNIT_SPAN || row->n_used > row->n_fresh) return false;
-            used += (uint64_t)row->n_used * class_bytes(row->class);
-            spans += span_bytes_of(row->class);
+            if (desc->state != UNIT_SPAN || desc->n_used > desc->n_fresh) return false;
+            used += (uint64_t)desc->n_used * class_bytes(desc->class);
+            spans += span_bytes_of(desc->class);
         }
     }
     return used == arena->used_bytes && spans == arena->span_bytes;

@@ -1,9 +1,9 @@
-/* checkpoint.c - a checkpoint from its beginning to its end: see checkpoint.h.
+/* This file begins, steps and ends a checkpoint (see checkpoint.h).
  *
- * Every entry carries a mark of one bit, every partition the value it has on entries that are
- * written.  To begin a checkpoint is to turn that value round, once per partition; new entries are
- * born with it.  After a checkpoint that was given up half way the marks are a mixture, so they are
- * made alike before the next one begins. */
+ * Every entry has a one-bit mark, and every partition stores the value of the mark that means
+ * "written". Beginning a checkpoint flips that value in each partition. New entries are created
+ * with the "written" value. An abandoned checkpoint leaves entries with both values, so the marks
+ * are reset before the next checkpoint begins. */
 #include "core/store/checkpoint.h"
 
 #include "core/base/clock.h"
@@ -11,17 +11,21 @@
 #include "core/store/object.h"
 #include "core/store/store_private.h"
 
-#define STEP_ROOM (128u << 10) /* at least: any record that is copied under the lock fits */
-#define FOUND_MAX 64           /* entries looked at in one go, so that their cache misses overlap */
-#define CLOCK_ENTRIES 8        /* between two looks at the clock ... */
-#define CLOCK_BYTES (32u << 10) /* ... or so many bytes, or ... */
-#define CLOCK_VISITS 8          /* ... steps of the scan */
-#define TIDY_US 500             /* of one hold, where a caller set no budget */
+/* Minimum free buffer space for a step. Any record that is copied under the lock fits in it. */
+#define STEP_BUFFER_BYTES (128u << 10)
+/* Number of entries gathered per batch, so that their cache misses overlap. */
+#define FOUND_MAX 64
+#define CLOCK_ENTRIES 8         /* The clock is read after this many entries. */
+#define CLOCK_BYTES (32u << 10) /* The clock is also read after this many bytes. */
+#define CLOCK_VISITS 8          /* The clock is also read after this many scan steps. */
+#define TIDY_US 500 /* Time limit per lock acquisition when the caller gave no budget. */
 
-LOOM_STATIC_ASSERT(CHECKPOINT_RECORD_HEAD_MAX + STORE_KEY_MAX + STORE_INLINE_MAX <= STEP_ROOM,
-                   "whatever lies behind its key fits");
+LOOM_STATIC_ASSERT(CHECKPOINT_RECORD_HEAD_MAX + STORE_KEY_MAX + STORE_INLINE_MAX <=
+                       STEP_BUFFER_BYTES,
+                   "the largest record with an inline value must fit in one step");
 
-/* A hold of a partition's lock: when it began, and how long the thread had run then. */
+/* This struct records the wall-clock time and the thread's CPU time when a partition's lock was
+ * taken. */
 struct hold {
     uint64_t start_ns, cpu_ns;
 };
@@ -45,7 +49,7 @@ static void hold_end(struct store_checkpoint *checkpoint, const struct hold *hol
     }
 }
 
-/* ---- marks of a mixture ---------------------------------------------------------------------- */
+/* ---- resetting the marks after an abandoned checkpoint --------------------------------------- */
 
 static void mark_each(void *arg, loom_entry *e)
 {
@@ -54,7 +58,8 @@ static void mark_each(void *arg, loom_entry *e)
     e->size_flags = (e->size_flags & ~LOOM_ENTRY_MARK) | p->checkpoint_mark;
 }
 
-/* tidy_partition - one hold of the lock; false: there is more to do. */
+/* tidy_partition() resets entry marks for at most budget_us under the lock. It returns false if
+ * work remains. */
 static bool tidy_partition(struct partition *p, uint32_t budget_us, uint64_t now_ms)
 {
     partition_lock(p, now_ms);
@@ -75,7 +80,7 @@ static bool tidy_partition(struct partition *p, uint32_t budget_us, uint64_t now
 
 bool checkpoint_tidy(struct store *store, uint32_t budget_us, uint64_t now_ms)
 {
-    if (METRIC_READ(store->checkpoint.under_way)) return true;
+    if (METRIC_READ(store->checkpoint.in_progress)) return true;
     for (uint32_t i = 0; i < store->n_partitions; i++)
         if (!tidy_partition(&store->partitions[i], budget_us, now_ms)) return false;
     return true;
@@ -89,7 +94,7 @@ int checkpoint_begin(struct store *store)
     uint32_t idle = 0;
     uint64_t now_ms = clock_unix_ms();
 
-    if (!__atomic_compare_exchange_n(&checkpoint->under_way, &idle, 1, false, __ATOMIC_ACQUIRE,
+    if (!__atomic_compare_exchange_n(&checkpoint->in_progress, &idle, 1, false, __ATOMIC_ACQUIRE,
                                      __ATOMIC_RELAXED))
         return LOOM_E_BUSY;
     METRIC_SET(checkpoint->failed, 0);
@@ -123,7 +128,8 @@ static void partition_end(struct partition *p)
     p->checkpoint.waiting = NULL;
     METRIC_SET(p->checkpoint.n_waiting, 0);
     p->checkpointing = false;
-    p->checkpoint.stale = !p->checkpoint.scanned && p->stats.n_items != 0; /* from the cursor on */
+    /* If the scan did not finish, the marks from the cursor onward must be reset. */
+    p->checkpoint.stale = !p->checkpoint.scanned && p->stats.n_items != 0;
     pthread_mutex_unlock(&p->lock);
     checkpoint_objects_free(objects);
     checkpoint_objects_free(p->checkpoint.encoding);
@@ -133,10 +139,10 @@ static void partition_end(struct partition *p)
 
 void checkpoint_end(struct store *store)
 {
-    if (!METRIC_READ(store->checkpoint.under_way)) return;
+    if (!METRIC_READ(store->checkpoint.in_progress)) return;
     for (uint32_t i = 0; i < store->n_partitions; i++) partition_end(&store->partitions[i]);
     METRIC_SET(store->checkpoint.waiting_bytes, 0);
-    __atomic_store_n(&store->checkpoint.under_way, 0, __ATOMIC_RELEASE);
+    __atomic_store_n(&store->checkpoint.in_progress, 0, __ATOMIC_RELEASE);
 }
 
 /* ---- one step -------------------------------------------------------------------------------- */
@@ -144,14 +150,15 @@ void checkpoint_end(struct store *store)
 struct step {
     struct partition *p;
     struct checkpoint_records *records;
-    struct checkpoint_chunk *taken; /* to be fetched when the lock is gone */
+    /* Chunks that are copied to the records after the lock is released. */
+    struct checkpoint_chunk *taken;
     size_t taken_bytes, before, max_bytes;
     uint64_t end_ns;
-    size_t n_since, bytes_since; /* since the clock was looked at */
+    size_t n_since, bytes_since; /* Entries and bytes written since the clock was last read. */
     bool stop;
     int rc;
     uint32_t n_found;
-    bool overflow, choosy;
+    bool overflow, skip_written;
     loom_entry *found[FOUND_MAX];
 };
 
@@ -169,14 +176,15 @@ static bool step_is_full(const struct step *s)
     return s->records->bytes - s->before + s->taken_bytes >= s->max_bytes;
 }
 
-static void look_at_clock(struct step *s)
+static void check_deadline(struct step *s)
 {
     s->n_since = s->bytes_since = 0;
     if (clock_monotonic_ns() >= s->end_ns) s->stop = true;
 }
 
-/* write_entry - a resident, unless it is written.  false: it could not be, this step is over.  Sets
- * stop when it was the last one for now. */
+/* write_entry() serializes an entry unless it is already marked as written. It returns false if the
+ * entry could not be written, which ends the step. It sets s->stop when the step has reached its
+ * size or time limit. */
 static bool write_entry(struct step *s, loom_entry *e)
 {
     struct checkpoint_record record;
@@ -189,13 +197,13 @@ static bool write_entry(struct step *s, loom_entry *e)
     } else if ((s->rc = checkpoint_record_of(s->p, e, &record, &blob)) == 0) {
         size_t bytes = checkpoint_record_bytes(&record);
 
-        if (blob != NULL) { /* a value that is not to be copied under the lock */
+        if (blob != NULL) { /* The value must not be copied under the lock. */
             s->rc = checkpoint_chunks_add(&s->taken, &record, blob);
             s->taken_bytes += bytes;
             loom_blob_drop(blob);
         } else {
-            /* The next step begins with room for it. */
-            if (bytes > s->records->room - s->records->bytes) return false;
+            /* If the record does not fit, the next step begins with enough space for it. */
+            if (bytes > s->records->capacity - s->records->bytes) return false;
             checkpoint_records_add(s->records, &record);
             s->bytes_since += bytes;
         }
@@ -203,7 +211,7 @@ static bool write_entry(struct step *s, loom_entry *e)
     if (s->rc != 0) return false;
     e->size_flags ^= LOOM_ENTRY_MARK;
     if (step_is_full(s)) s->stop = true;
-    else if (++s->n_since >= CLOCK_ENTRIES || s->bytes_since >= CLOCK_BYTES) look_at_clock(s);
+    else if (++s->n_since >= CLOCK_ENTRIES || s->bytes_since >= CLOCK_BYTES) check_deadline(s);
     return true;
 }
 
@@ -211,17 +219,17 @@ static void found_each(void *arg, loom_entry *e)
 {
     struct step *s = arg;
 
-    if (s->choosy && (e->size_flags & LOOM_ENTRY_MARK) == s->p->checkpoint_mark) return;
+    if (s->skip_written && (e->size_flags & LOOM_ENTRY_MARK) == s->p->checkpoint_mark) return;
     if (s->n_found < FOUND_MAX) {
-        if (!s->choosy) __builtin_prefetch(e);
+        if (!s->skip_written) __builtin_prefetch(e);
         s->found[s->n_found++] = e;
     } else {
         s->overflow = true;
     }
 }
 
-/* write_residents - from the cursor on.  A place of the scan that could not be finished is visited
- * again: what is written there is passed over. */
+/* write_residents() serializes the unwritten entries from the cursor onward. A scan position that
+ * could not be finished is visited again, and its written entries are skipped then. */
 static void write_residents(struct step *s)
 {
     struct partition_checkpoint *checkpoint = &s->p->checkpoint;
@@ -234,11 +242,12 @@ static void write_residents(struct step *s)
 
         while (i < s->n_found && !s->stop && write_entry(s, s->found[i])) i++;
         if (i < s->n_found) return;
-        s->choosy = s->overflow; /* once more, without those that are written now */
+        /* After an overflow, rescan the bucket and skip the written entries. */
+        s->skip_written = s->overflow;
         if (s->overflow) continue;
         checkpoint->cursor = next;
         checkpoint->scanned = next == 0;
-        if (n_visits % CLOCK_VISITS == 0) look_at_clock(s);
+        if (n_visits % CLOCK_VISITS == 0) check_deadline(s);
     }
 }
 
@@ -249,8 +258,9 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
     struct partition_checkpoint *checkpoint = &s.p->checkpoint;
     bool more;
 
-    LOOM_ASSERT(METRIC_READ(store->checkpoint.under_way));
-    if (checkpoint_records_reserve(records, max_bytes > STEP_ROOM ? max_bytes : STEP_ROOM) != 0)
+    LOOM_ASSERT(METRIC_READ(store->checkpoint.in_progress));
+    if (checkpoint_records_reserve(records, max_bytes > STEP_BUFFER_BYTES ? max_bytes
+                                                                          : STEP_BUFFER_BYTES) != 0)
         return checkpoint_fail(store, LOOM_E_NOMEM);
     s.before = records->bytes;
     s.max_bytes = max_bytes > 0 ? max_bytes : 1;
@@ -258,9 +268,10 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
     struct hold hold = hold_begin();
 
     s.end_ns = hold.start_ns + budget_us * 1000ull;
-    s.rc = METRIC_READ(store->checkpoint.failed); /* set by a clear, under the lock */
+    /* Clearing a partition sets this under the lock. */
+    s.rc = METRIC_READ(store->checkpoint.failed);
     while (checkpoint->waiting != NULL && !step_is_full(&s)) take_waiting(&s);
-    /* The scan goes on when nothing waits, so no pre-image waits at its end. */
+    /* The scan continues only when no pre-image is pending, so none is left when the scan ends. */
     s.stop = s.rc != 0 || step_is_full(&s) || checkpoint->encoding != NULL;
     write_residents(&s);
     if (checkpoint->encoding == NULL) {
@@ -279,7 +290,7 @@ int checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_r
     return more || checkpoint->encoding != NULL;
 }
 
-/* ---- what it costs --------------------------------------------------------------------------- */
+/* ---- statistics ------------------------------------------------------------------------------ */
 
 bool checkpoint_full(const struct store *store)
 {

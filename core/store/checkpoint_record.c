@@ -1,5 +1,5 @@
-/* checkpoint_record.c - the bytes of a checkpoint's records (drawn in checkpoint.h), and buffers of
- * them.  Not: which entries are written when (checkpoint.c, checkpoint_keep.c). */
+/* This file serializes and parses checkpoint records (checkpoint.h shows the format) and manages
+ * their buffers. checkpoint.c and checkpoint_preimage.c decide when an entry is written. */
 #include "core/store/checkpoint_record.h"
 
 #include <string.h>
@@ -8,10 +8,11 @@
 #include "core/base/mem.h"
 #include "core/store/tier_private.h"
 
-#define LZ4_HEAD sizeof(uint32_t) /* as in value.c: the raw length stands before the block */
-#define OBJECT_HEAD 24u           /* three numbers before an object's first piece */
+/* As in value.c, the uncompressed length precedes the LZ4 block. */
+#define LZ4_HEAD sizeof(uint32_t)
+#define OBJECT_HEAD 24u /* Three 64-bit numbers precede the first chunk of an object. */
 #define CHUNK_BYTES (32u << 10)
-#define TOUCH_BYTES 4096u /* a page, or a part of one */
+#define TOUCH_BYTES 4096u /* This stride is no larger than a memory page. */
 
 /* ---- one record ------------------------------------------------------------------------------ */
 
@@ -23,15 +24,16 @@ static size_t varint_bytes(uint64_t value)
     return n;
 }
 
-static const char cut_off[] = "it is cut off";
+static const char truncated[] = "the record is truncated";
 
-/* length_get - a varint of at most five bytes, no longer than it need be.  NULL, or bad if it is
- * not. */
+/* length_get() reads a length, which must be a minimally encoded varint of at most five bytes and
+ * not exceed max. It returns NULL on success, `bad` for an invalid length, and `truncated` if the
+ * input ends. */
 static const char *length_get(struct unpack *u, uint64_t max, uint64_t *ret, const char *bad)
 {
     const char *begin = u->at;
 
-    if (!varint_take(&u->at, u->end, ret)) return u->at - begin < 5 ? cut_off : bad;
+    if (!varint_take(&u->at, u->end, ret)) return u->at - begin < 5 ? truncated : bad;
     return *ret > max || (size_t)(u->at - begin) != varint_bytes(*ret) ? bad : NULL;
 }
 
@@ -44,7 +46,8 @@ size_t checkpoint_record_bytes(const struct checkpoint_record *record)
            (record->expires_ms != 0 ? 8 : 0) + record->key.bytes + record->value.bytes;
 }
 
-/* checkpoint_record_pack - into at, perhaps without its value; how many bytes that took. */
+/* checkpoint_record_pack() serializes a record into `to`, optionally without its value. It returns
+ * the number of bytes written. */
 static size_t checkpoint_record_pack(const struct checkpoint_record *record, bool with_value,
                                      char *to)
 {
@@ -75,14 +78,15 @@ static size_t checkpoint_record_pack(const struct checkpoint_record *record, boo
 
 static const char *check_lz4(struct slice value)
 {
-    if (value.bytes <= LZ4_HEAD) return "its compressed value is shorter than its own head";
+    if (value.bytes <= LZ4_HEAD) return "the compressed value is shorter than its header";
     uint64_t raw = le_get(value.at, LZ4_HEAD);
     if (raw <= value.bytes || raw > STORE_VALUE_MAX)
-        return "its compressed value claims an impossible length";
+        return "the compressed value has an invalid uncompressed length";
     return NULL;
 }
 
-/* type_get - what stands between the expiry and the key of a record that is not of a string. */
+/* type_get() parses the fields between the expiry time and the key in a record that is not a
+ * string. */
 static const char *type_get(struct unpack *u, struct checkpoint_record *ret)
 {
     ret->type = types_find(unpack_slice(u, unpack_u8(u)));
@@ -92,10 +96,10 @@ static const char *type_get(struct unpack *u, struct checkpoint_record *ret)
         ret->ends_ms = unpack_u64(u);
         ret->key_expires_ms = unpack_u64(u);
     }
-    if (u->bad) return cut_off;
+    if (u->bad) return truncated;
     if (ret->type == NULL || version > ret->type->version ||
         (ret->kind != CHECKPOINT_PACKED && ret->type->object_size == 0))
-        return "its type, or that version of it, is not known to this release";
+        return "the data type or its version is not supported by this release";
     return NULL;
 }
 
@@ -105,25 +109,26 @@ const char *checkpoint_record_parse(struct unpack *u, struct checkpoint_record *
     uint64_t key_bytes, value_bytes;
     uint64_t value_max = kind >= CHECKPOINT_OBJECT ? UINT32_MAX : STORE_VALUE_MAX;
 
-    if (u->bad) return cut_off;
-    if (kind > CHECKPOINT_PIECE) return "its kind is not known to this release";
-    if (flags & ~CHECKPOINT_RECORD_EXPIRES) return "it has flags that this release does not know";
-    if (db >= STORE_DBS) return "its database does not exist";
-    const char *why = length_get(u, STORE_KEY_MAX, &key_bytes, "the length of its key is none");
-    if (why == NULL)
-        why = length_get(u, value_max, &value_bytes, "the length of its value is none");
+    if (u->bad) return truncated;
+    if (kind > CHECKPOINT_OBJECT_CHUNK) return "the record kind is not supported by this release";
+    if (flags & ~CHECKPOINT_RECORD_EXPIRES)
+        return "the record has flags that this release does not support";
+    if (db >= STORE_DBS) return "the database number is out of range";
+    const char *why = length_get(u, STORE_KEY_MAX, &key_bytes, "the key length is invalid");
+    if (why == NULL) why = length_get(u, value_max, &value_bytes, "the value length is invalid");
     if (why != NULL) return why;
     *ret =
         (struct checkpoint_record){.kind = kind, .db = db, .expires_ms = flags ? unpack_u64(u) : 0};
-    if (u->bad || unpack_left(u) < key_bytes + value_bytes) return cut_off;
-    if (flags != 0 && ret->expires_ms == 0) return "it expires at a time that means never";
+    if (u->bad || unpack_left(u) < key_bytes + value_bytes) return truncated;
+    if (flags != 0 && ret->expires_ms == 0)
+        return "the expiry flag is set but the expiry time is 0 (never)";
     if (kind >= CHECKPOINT_PACKED && (why = type_get(u, ret)) != NULL) return why;
     ret->key = unpack_slice(u, key_bytes);
     ret->value = unpack_slice(u, value_bytes);
-    if (u->bad) return cut_off;
+    if (u->bad) return truncated;
     if (kind == CHECKPOINT_PACKED && ret->type->check != NULL &&
         !ret->type->check((struct loom_span){ret->value.at, ret->value.bytes}))
-        return "its value is not one of its type";
+        return "the value is not valid for its data type";
     return kind == LOOM_TYPE_STRING_LZ4 ? check_lz4(ret->value) : NULL;
 }
 
@@ -144,10 +149,10 @@ int checkpoint_record_of(struct partition *p, loom_entry *e, struct checkpoint_r
     return 0;
 }
 
-/* ---- many ------------------------------------------------------------------------------------ */
+/* ---- record buffers -------------------------------------------------------------------------- */
 
-/* New memory costs a fault of each page when it is first written, and a virtual machine may take
- * its time for that: not while a lock is held. */
+/* touch() writes to each page of newly allocated memory. The first write to a page causes a page
+ * fault, which can be slow in a virtual machine and should not happen while a lock is held. */
 static void touch(char *from, const char *end)
 {
     for (; from < end; from += TOUCH_BYTES) *(volatile char *)from = 0;
@@ -157,14 +162,15 @@ int checkpoint_records_reserve(struct checkpoint_records *records, size_t bytes)
 {
     size_t need = records->bytes + bytes;
 
-    if (need <= records->room) return 0;
-    if (need < records->room + records->room / 2) need = records->room + records->room / 2;
+    if (need <= records->capacity) return 0;
+    if (need < records->capacity + records->capacity / 2)
+        need = records->capacity + records->capacity / 2;
     char *at = mem_realloc(MEM_CHECKPOINT, records->at, need);
 
     if (at == NULL) return LOOM_E_NOMEM;
     touch(at + records->bytes, at + need);
     records->at = at;
-    records->room = need;
+    records->capacity = need;
     return 0;
 }
 
@@ -180,9 +186,9 @@ const char *checkpoint_other_parse(struct unpack *u, struct slice *ret)
     uint64_t bytes;
 
     u->at++;
-    const char *why = length_get(u, CHECKPOINT_OTHER_MAX, &bytes, "its length is none");
+    const char *why = length_get(u, CHECKPOINT_OTHER_MAX, &bytes, "the record length is invalid");
     *ret = unpack_slice(u, bytes);
-    return why == NULL && u->bad ? cut_off : why;
+    return why == NULL && u->bad ? truncated : why;
 }
 
 int checkpoint_records_other(struct checkpoint_records *records, struct slice head,
@@ -227,11 +233,12 @@ int checkpoint_chunks_add(struct checkpoint_chunk **list, const struct checkpoin
     size_t bytes = checkpoint_record_bytes(record) - (blob != NULL ? record->value.bytes : 0);
     struct checkpoint_chunk *chunk = *list;
 
-    if (chunk == NULL || chunk->blob != NULL || bytes > chunk->room - chunk->bytes) {
-        size_t room = blob != NULL || bytes > CHUNK_BYTES ? bytes : CHUNK_BYTES;
+    if (chunk == NULL || chunk->blob != NULL || bytes > chunk->capacity - chunk->bytes) {
+        size_t capacity = blob != NULL || bytes > CHUNK_BYTES ? bytes : CHUNK_BYTES;
 
-        if ((chunk = mem_alloc(MEM_CHECKPOINT, sizeof *chunk + room)) == NULL) return LOOM_E_NOMEM;
-        *chunk = (struct checkpoint_chunk){.next = *list, .room = room};
+        if ((chunk = mem_alloc(MEM_CHECKPOINT, sizeof *chunk + capacity)) == NULL)
+            return LOOM_E_NOMEM;
+        *chunk = (struct checkpoint_chunk){.next = *list, .capacity = capacity};
         *list = chunk;
     }
     chunk->bytes += checkpoint_record_pack(record, blob == NULL, chunk->at + chunk->bytes);
@@ -242,7 +249,7 @@ int checkpoint_chunks_add(struct checkpoint_chunk **list, const struct checkpoin
 
 uint64_t checkpoint_chunk_charge(const struct checkpoint_chunk *chunk)
 {
-    return sizeof *chunk + chunk->room + (chunk->blob != NULL ? blob_charge(chunk->blob) : 0);
+    return sizeof *chunk + chunk->capacity + (chunk->blob != NULL ? blob_charge(chunk->blob) : 0);
 }
 
 size_t checkpoint_chunk_bytes(const struct checkpoint_chunk *chunk)

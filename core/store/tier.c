@@ -1,11 +1,12 @@
-/* tier.c - the backend's instance and the threads around it, from start to end.  See tier.h. */
+/* This file starts and stops the storage backend and the tier's threads, and reports their status
+ * (see tier.h). */
 #include <time.h>
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/store/tier_private.h"
 
-#define READ_FAILURE_MS 60000u /* for so long a read that has failed is reported */
+#define READ_FAILURE_MS 60000u /* A failed read is reported in the status for this long. */
 
 /* ---- the backend ----------------------------------------------------------------------------- */
 
@@ -62,7 +63,7 @@ void tier_wait(struct tier *tier, pthread_cond_t *condition, uint32_t ms)
     pthread_cond_timedwait(condition, &tier->lock, &until);
 }
 
-/* ---- coming and going ------------------------------------------------------------------------ */
+/* ---- start and stop -------------------------------------------------------------------------- */
 
 int tier_open(struct store *store, const struct tier_settings *settings, struct error *error)
 {
@@ -71,7 +72,8 @@ int tier_open(struct store *store, const struct tier_settings *settings, struct 
 
     LOOM_ASSERT(settings->n_readers > 0 && settings->n_readers <= TIER_READERS_MAX);
     LOOM_ASSERT(!settings->is_warm || !store->logged);
-    if (tier == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the storage backend");
+    if (tier == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot open the storage backend: out of memory");
     tier->store = store;
     tier->settings = *settings;
     tier->ops = settings->backend->ops;
@@ -80,7 +82,7 @@ int tier_open(struct store *store, const struct tier_settings *settings, struct 
     tier->capacity_bytes = (int64_t)settings->max_stored_bytes;
     tier->writes_last = &tier->writes;
     tier->fetches.last = &tier->fetches.first;
-    tier->chores.last = &tier->chores.first;
+    tier->background_reads.last = &tier->background_reads.first;
     pthread_mutex_init(&tier->lock, NULL);
     pthread_condattr_init(&monotonic);
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
@@ -102,7 +104,8 @@ int tier_start(struct store *store, struct error *error)
         if (pthread_create(&tier->threads[i], NULL, i == 0 ? tier_writer_main : tier_reader_main,
                            tier) != 0)
             return error_set(error, LOOM_E_IO,
-                             "cannot start the storage backend's threads: the limit on threads?");
+                             "cannot start the threads of the storage backend: check the thread "
+                             "limit (ulimit -u)");
     return 0;
 }
 
@@ -127,7 +130,8 @@ void tier_close(struct store *store)
     tier_halt(store);
     tier_writes_cancel(tier);
     tier_backend_close(tier);
-    store->tier = NULL; /* entries that are freed from now on keep their places */
+    /* Entries that are freed from now on leave their values in the backend. */
+    store->tier = NULL;
     mem_free(MEM_OTHER, tier->released.all);
     mem_free(MEM_OTHER, tier->retired.all);
     pthread_cond_destroy(&tier->to_write);
@@ -137,15 +141,18 @@ void tier_close(struct store *store)
     mem_free(MEM_OTHER, tier);
 }
 
-/* ---- how it is ------------------------------------------------------------------------------- */
+/* ---- status ---------------------------------------------------------------------------------- */
 
 bool store_has_tier(const struct store *store) { return store->tier != NULL; }
 
-bool tier_covers(const struct store *store) { return METRIC_READ(store->is_covered); }
+bool tier_handles_limit(const struct store *store)
+{
+    return METRIC_READ(store->tier_handles_limit);
+}
 
 bool tier_is_behind(const struct store *store)
 {
-    return tier_covers(store) && METRIC_READ(store->pool_bytes) < 0 &&
+    return tier_handles_limit(store) && METRIC_READ(store->pool_bytes) < 0 &&
            store_max_memory(store) != 0 && !tier_hangs(store->tier, &store->tier->writer_since_ms);
 }
 

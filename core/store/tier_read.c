@@ -1,5 +1,5 @@
-/* tier_read.c - values come back from the backend: fetched by the readers for commands that wait,
- * or read by the thread that wants them. */
+/* This file reads values from the storage backend. Reader threads fetch values for waiting
+ * commands, and other threads can read a value synchronously. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -9,15 +9,15 @@
 #include "core/base/mem.h"
 #include "core/store/tier_private.h"
 
-#define FETCHES_MAX 4096u /* that wait for a reader */
+#define FETCHES_MAX 4096u /* Maximum number of fetches queued for the reader threads. */
 #define READS_PER_CALL 16u
 #define APPLY_TRIES 3u
 
-/* A place that is not dropped while this lives. */
+/* A hold keeps a location in the backend from being dropped while the hold exists. */
 struct tier_hold {
     struct loom_blob blob;
     struct tier *tier;
-    uint64_t place;
+    uint64_t location;
     uint32_t crc, label_bytes, generation;
 };
 
@@ -25,13 +25,14 @@ struct tier_read {
     struct tier_read *next;
     struct tier_hold *hold;
     struct loom_blob *value;
-    void (*done)(void *arg, int rc, struct slice value); /* NULL: a fetch, of this key */
+    /* The callback of a background read, or NULL if this is a fetch for `key`. */
+    void (*done)(void *arg, int rc, struct slice value);
     void *arg;
     struct store_key key;
     char name[];
 };
 
-/* ---- asking the backend ---------------------------------------------------------------------- */
+/* ---- backend calls --------------------------------------------------------------------------- */
 
 static struct tier_hold hold_of(struct partition *p, loom_entry *e)
 {
@@ -39,7 +40,7 @@ static struct tier_hold hold_of(struct partition *p, loom_entry *e)
 
     return (struct tier_hold){.blob = {.refs = 1, .bytes = locator->bytes},
                               .tier = p->store->tier,
-                              .place = locator->place,
+                              .location = locator->place,
                               .crc = locator->crc,
                               .label_bytes = (uint32_t)sizeof(struct label) + e->key_bytes};
 }
@@ -47,7 +48,7 @@ static struct tier_hold hold_of(struct partition *p, loom_entry *e)
 static struct loom_io io_of(const struct tier_hold *hold, char *to)
 {
     return (struct loom_io){.struct_size = sizeof(struct loom_io),
-                            .place = hold->place,
+                            .place = hold->location,
                             .value = to,
                             .label_bytes = hold->label_bytes,
                             .value_bytes = (uint32_t)hold->blob.bytes};
@@ -64,8 +65,9 @@ static void get_values(struct tier *tier, struct loom_io *const *all, size_t n)
     pthread_mutex_unlock(&tier->lock);
 }
 
-/* judge_read - 0, LOOM_E_CORRUPT, LOOM_E_NOMEM or LOOM_E_IO. */
-static int judge_read(const struct tier_hold *hold, const char *value, int rc)
+/* check_read() verifies the checksum of a completed read, updates the statistics and logs a
+ * failure. It returns 0, LOOM_E_CORRUPT, LOOM_E_NOMEM or LOOM_E_IO. */
+static int check_read(const struct tier_hold *hold, const char *value, int rc)
 {
     struct tier *tier = hold->tier;
 
@@ -77,9 +79,10 @@ static int judge_read(const struct tier_hold *hold, const char *value, int rc)
     TIER_COUNT(tier, counts.n_read_errors, 1);
     METRIC_SET(tier->counts.read_failure, rc);
     METRIC_SET(tier->read_failed_ms, clock_boot_ms());
-    LOG_ERROR("storage", "storage backend %s does not give back %llu bytes at place %llu: %s",
+    LOG_ERROR("storage",
+              "cannot read a value from storage backend %s: %llu bytes at location %llu: %s",
               tier->settings.backend->name, (unsigned long long)hold->blob.bytes,
-              (unsigned long long)hold->place, error_name(rc));
+              (unsigned long long)hold->location, error_name(rc));
     return rc;
 }
 
@@ -89,7 +92,7 @@ int tier_read_hold(const struct loom_blob *blob, char *to)
     struct loom_io io = io_of(hold, to);
 
     get_values(hold->tier, &(struct loom_io *){&io}, 1);
-    return judge_read(hold, to, io.result);
+    return check_read(hold, to, io.result);
 }
 
 static bool is_recovering(const struct tier *tier)
@@ -97,7 +100,9 @@ static bool is_recovering(const struct tier *tier)
     return __atomic_load_n(&tier->is_recovering, __ATOMIC_ACQUIRE);
 }
 
-/* read_to_apply - it waits as long as it takes, and must not fail: other replicas do not. */
+/* read_to_apply() reads a value that a Raft log entry needs, without a timeout. The command
+ * succeeds on the other replicas and must not fail here, so repeated read errors end the
+ * process. */
 static int read_to_apply(const struct tier_hold *hold, char *to)
 {
     const struct tier_settings *s = &hold->tier->settings;
@@ -105,8 +110,10 @@ static int read_to_apply(const struct tier_hold *hold, char *to)
 
     for (uint32_t n = 0; n < APPLY_TRIES; n++)
         if (tier_read_hold(&hold->blob, to) == 0) return 0;
-    error_set(&why, LOOM_E_IO, "storage backend %s has lost a value that the log needs",
-              s->backend->name);
+    error_set(
+        &why, LOOM_E_IO,
+        "cannot apply a Raft log entry: storage backend %s has lost a value that the entry needs",
+        s->backend->name);
     s->fatal(s->arg, &why);
     abort();
 }
@@ -121,7 +128,7 @@ int tier_read_locked(struct partition *p, loom_entry *e, char *to)
     TIER_COUNT(tier, counts.n_locked_reads, 1);
     int rc = p->applies ? read_to_apply(&hold, to) : tier_read_hold(&hold.blob, to);
 
-    stall_goes_on();
+    stall_report_progress();
     return rc == 0 ? 0 : LOOM_E_IO;
 }
 
@@ -182,7 +189,7 @@ int tier_read_later(struct partition *p, loom_entry *e,
     if (read == NULL) return LOOM_E_NOMEM;
     read->done = done;
     read->arg = arg;
-    read_push(p->store->tier, &p->store->tier->chores, read);
+    read_push(p->store->tier, &p->store->tier->background_reads, read);
     return 0;
 }
 
@@ -196,23 +203,24 @@ static enum tier_value fetch_begin(const struct store_key *key, loom_entry *e)
     struct tier *tier = key->partition->store->tier;
     struct locator *locator = entry_locator(e);
 
-    if (locator->is_fetching) return TIER_COMING;
+    if (locator->is_fetching) return TIER_PENDING;
     if (locator->is_unreadable) {
-        locator->is_unreadable = false; /* the next command tries again */
+        locator->is_unreadable = false; /* The next command tries the fetch again. */
         return TIER_FAILED;
     }
     if (METRIC_READ(tier->fetches.n) >= FETCHES_MAX || tier_is_behind(tier->store) ||
         METRIC_READ(tier->fetching_bytes) >= tier_fetch_budget_bytes(tier->store))
-        return TIER_COMING;
+        return TIER_PENDING;
     struct tier_read *read = read_new(key->partition, e, key->key.bytes);
 
-    if (read == NULL) return TIER_READY; /* the command finds out for itself */
+    /* Without memory for a fetch, the command reads the value itself and gets any error. */
+    if (read == NULL) return TIER_READY;
     read->key = *key;
     read->key.key.at = memcpy(read->name, key->key.at, key->key.bytes);
     locator->is_fetching = true;
     TIER_COUNT(tier, fetching_bytes, (int64_t)locator->bytes);
     read_push(tier, &tier->fetches, read);
-    return TIER_ASKED;
+    return TIER_FETCH_STARTED;
 }
 
 enum tier_value tier_fetch(const struct store_key *key, int64_t *budget_bytes, uint64_t now_ms)
@@ -234,8 +242,9 @@ enum tier_value tier_fetch(const struct store_key *key, int64_t *budget_bytes, u
 
 /* ---- the readers ----------------------------------------------------------------------------- */
 
-/* settle_fetch - compaction may have moved the value meanwhile: then it is asked for again. */
-static void settle_fetch(struct tier_read *read, int rc)
+/* finish_fetch() attaches a fetched value to its entry. If compaction has moved the value in the
+ * meantime, the result is discarded and the command fetches it again. */
+static void finish_fetch(struct tier_read *read, int rc)
 {
     struct partition *p = read->key.partition;
 
@@ -244,11 +253,12 @@ static void settle_fetch(struct tier_read *read, int rc)
     struct locator *locator = e != NULL ? entry_locator(e) : NULL;
 
     if (locator != NULL) locator->is_fetching = false;
-    if (locator != NULL && locator->blob == NULL && locator->place == read->hold->place) {
+    if (locator != NULL && locator->blob == NULL && locator->place == read->hold->location) {
         bool is_lost = rc == LOOM_E_IO || rc == LOOM_E_CORRUPT;
 
         if (rc == 0 && entry_is_cold(e)) {
-            policy_miss(p, read->key.key.hash); /* to the policy it is a miss, and its write */
+            /* The policy sees the fetch as a miss followed by an insert. */
+            policy_miss(p, read->key.key.hash);
             cold_promote(p, e);
         }
         locator->is_awaited = rc == 0;
@@ -262,7 +272,7 @@ static void settle_fetch(struct tier_read *read, int rc)
 
 static void read_end(struct tier_read *read, int rc)
 {
-    if (read->done == NULL) settle_fetch(read, rc);
+    if (read->done == NULL) finish_fetch(read, rc);
     else if (rc != 0) read->done(read->arg, rc, slice_of("", 0));
     else read->done(read->arg, 0, slice_of(loom_blob_at(read->value), read->value->bytes));
     loom_blob_drop(read->value);
@@ -270,18 +280,19 @@ static void read_end(struct tier_read *read, int rc)
     mem_free(MEM_BUFFER, read);
 }
 
-/* take_reads - a reader's share, so that all are at the disk at once.  tier.lock is held. */
+/* take_reads() dequeues one reader's share of the pending reads, so that all readers use the disk
+ * in parallel. The caller holds tier.lock. */
 static size_t take_reads(struct tier *tier, struct tier_read *ret[READS_PER_CALL])
 {
-    struct read_queue *queue = tier->fetches.n > 0 ? &tier->fetches : &tier->chores;
+    struct read_queue *queue = tier->fetches.n > 0 ? &tier->fetches : &tier->background_reads;
     size_t n = 0, n_most = queue->n / tier->settings.n_readers + 1;
-    int64_t room = tier_fetch_budget_bytes(tier->store) / tier->settings.n_readers + 1;
+    int64_t budget_bytes = tier_fetch_budget_bytes(tier->store) / tier->settings.n_readers + 1;
 
-    for (; queue->first != NULL && n < n_most && n < READS_PER_CALL && room > 0; n++) {
+    for (; queue->first != NULL && n < n_most && n < READS_PER_CALL && budget_bytes > 0; n++) {
         ret[n] = queue->first;
         queue->first = ret[n]->next;
         METRIC_ADD(queue->n, UINT32_MAX);
-        room -= (int64_t)ret[n]->hold->blob.bytes;
+        budget_bytes -= (int64_t)ret[n]->hold->blob.bytes;
     }
     if (queue->first == NULL) queue->last = &queue->first;
     return n;
@@ -306,7 +317,7 @@ static void serve_reads(struct tier *tier, struct tier_read **reads, size_t n_ta
     if (n > 0) get_values(tier, all, n);
     for (size_t i = 0; i < n; i++)
         read_end(reads[i],
-                 judge_read(reads[i]->hold, loom_blob_at(reads[i]->value), ios[i].result));
+                 check_read(reads[i]->hold, loom_blob_at(reads[i]->value), ios[i].result));
 }
 
 void *tier_reader_main(void *arg)

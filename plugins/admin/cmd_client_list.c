@@ -1,19 +1,19 @@
-/* cmd_client_list.c - CLIENT LIST and CLIENT KILL: all connections, or those that filters fit.
+/* This file implements CLIENT LIST and CLIENT KILL, with their filters.
  *
- * The lists of the loops are walked under their locks; what is to be closed is gathered first and
- * closed afterwards, by the loops themselves. */
+ * Each event loop's list of connections is read under that loop's lock. CLIENT KILL first collects
+ * the IDs, and the owning loops close the connections afterwards. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "core/base/mem.h"
 #include "core/base/text.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/login.h"
 #include "plugins/admin/admin.h"
 
-/* ---- numbers of connections ------------------------------------------------------------------ */
+/* ---- client IDs ------------------------------------------------------------------------------ */
 
-/* A set of them is a text of uint64_t. */
+/* A set of IDs is a struct text used as an array of uint64_t. */
 static void ids_add(struct text *ids, uint64_t id) { text_add_bytes(ids, &id, sizeof id); }
 
 static int compare(const void *a, const void *b)
@@ -42,7 +42,7 @@ enum filter_kind {
     FILTER_LIB_VER,
     FILTER_DB,
     FILTER_FLAGS,
-    FILTER_MAXAGE, /* from here on there is no opposite */
+    FILTER_MAXAGE, /* This filter and the later ones have no NOT- form. */
     FILTER_IDLE,
     FILTER_SKIPME,
     FILTER_KINDS
@@ -56,20 +56,21 @@ struct filter {
 };
 
 struct choice {
-    struct filter filters[2][FILTER_KINDS]; /* what must fit, and (NOT-) what must not */
-    uint64_t me, now_ms;
-    struct text text;  /* LIST: the lines */
-    struct text found; /* KILL */
+    /* filters[0] must match, and filters[1] (the NOT- forms) must not. */
+    struct filter filters[2][FILTER_KINDS];
+    uint64_t caller_id, now_ms;
+    struct text text;  /* The output of CLIENT LIST. */
+    struct text found; /* The IDs that CLIENT KILL will close. */
 };
 
-/* Other nodes are no clients here: Redis' types for replication fit none. */
+/* Other nodes are not clients here, so Redis' replication types are accepted but match nothing. */
 static bool is_type(struct slice text)
 {
     return slice_is(text, "normal") || slice_is(text, "pubsub") || slice_is(text, "master") ||
            slice_is(text, "primary") || slice_is(text, "replica") || slice_is(text, "slave");
 }
 
-/* parse_ids - as many as follow; *arg is left at the last. */
+/* parse_ids() parses consecutive IDs, and leaves *arg at the last one. */
 static bool parse_ids(struct call *call, uint32_t *arg, struct text *ids)
 {
     bool kills = slice_is(call->argv[1], "kill");
@@ -143,7 +144,7 @@ static bool text_is(struct slice wanted, const char *text)
     return text != NULL && slice_equal_text(wanted, text);
 }
 
-static bool address_fits(struct conn *conn, enum filter_kind kind, struct slice wanted)
+static bool address_matches(struct conn *conn, enum filter_kind kind, struct slice wanted)
 {
     char text[64];
 
@@ -154,7 +155,7 @@ static bool address_fits(struct conn *conn, enum filter_kind kind, struct slice 
     return text_is(wanted, text + (text[0] == '['));
 }
 
-static bool flags_fit(const struct conn *conn, struct slice wanted)
+static bool flags_match(const struct conn *conn, struct slice wanted)
 {
     char flags[CONN_FLAGS_BYTES];
 
@@ -169,8 +170,8 @@ static uint64_t seconds_since(const struct choice *choice, uint64_t ms)
     return choice->now_ms > ms ? (choice->now_ms - ms) / 1000 : 0;
 }
 
-static bool filter_fits(const struct choice *choice, enum filter_kind kind,
-                        const struct filter *filter, struct conn *conn)
+static bool filter_matches(const struct choice *choice, enum filter_kind kind,
+                           const struct filter *filter, struct conn *conn)
 {
     const struct session *s = &conn->session;
 
@@ -182,11 +183,11 @@ static bool filter_fits(const struct choice *choice, enum filter_kind kind,
     case FILTER_LIB_NAME: return text_is(filter->text, s->lib_name);
     case FILTER_LIB_VER: return text_is(filter->text, s->lib_version);
     case FILTER_DB: return METRIC_READ(s->db) == filter->number;
-    case FILTER_FLAGS: return flags_fit(conn, filter->text);
+    case FILTER_FLAGS: return flags_match(conn, filter->text);
     case FILTER_MAXAGE: return seconds_since(choice, conn->created_ms) >= filter->number;
     case FILTER_IDLE: return seconds_since(choice, METRIC_READ(conn->active_ms)) >= filter->number;
-    case FILTER_SKIPME: return s->id != choice->me || slice_is(filter->text, "no");
-    default: return address_fits(conn, kind, filter->text);
+    case FILTER_SKIPME: return s->id != choice->caller_id || slice_is(filter->text, "no");
+    default: return address_matches(conn, kind, filter->text);
     }
 }
 
@@ -196,7 +197,8 @@ static bool is_chosen(const struct choice *choice, struct conn *conn)
         for (int negated = 0; negated < 2; negated++) {
             const struct filter *filter = &choice->filters[negated][kind];
 
-            if (filter->given && filter_fits(choice, kind, filter, conn) == negated) return false;
+            if (filter->given && filter_matches(choice, kind, filter, conn) == negated)
+                return false;
         }
     return true;
 }
@@ -222,7 +224,7 @@ static void list_one(void *arg, struct conn *conn)
 
 void client_list(struct call *call)
 {
-    struct choice choice = {.me = call->session->id, .now_ms = call->now_ms};
+    struct choice choice = {.caller_id = call->session->id, .now_ms = call->now_ms};
 
     if (parse_filters(call, &choice)) {
         conn_each(server_of(call), list_one, &choice);
@@ -240,7 +242,8 @@ static void kill_one(void *arg, struct conn *conn)
     if (is_chosen(choice, conn)) ids_add(&choice->found, conn->session.id);
 }
 
-/* Who is closed by now does not count. */
+/* kill_chosen() closes the matching connections. A connection that has closed in the meantime is
+ * not counted. */
 static void kill_chosen(struct call *call, struct choice *choice)
 {
     size_t n = 0;
@@ -253,8 +256,8 @@ static void kill_chosen(struct call *call, struct choice *choice)
     const uint64_t *ids = (void *)choice->found.at;
 
     for (size_t i = 0; i < choice->found.used / sizeof *ids; i++) {
-        if (ids[i] == choice->me) call->session->close_after_reply = true;
-        n += ids[i] == choice->me || conn_kill(server_of(call), ids[i]);
+        if (ids[i] == choice->caller_id) call->session->close_after_reply = true;
+        n += ids[i] == choice->caller_id || conn_kill(server_of(call), ids[i]);
     }
     if (call->argc > 3) reply_int(call->reply, (int64_t)n);
     else if (n == 0) call_error(call, "No such client");
@@ -263,7 +266,7 @@ static void kill_chosen(struct call *call, struct choice *choice)
 
 void client_kill(struct call *call)
 {
-    struct choice choice = {.me = call->session->id, .now_ms = call->now_ms};
+    struct choice choice = {.caller_id = call->session->id, .now_ms = call->now_ms};
     bool old_form = call->argc == 3;
 
     choice.filters[0][FILTER_SKIPME] = (struct filter){!old_form, .text = slice_of_text("yes")};

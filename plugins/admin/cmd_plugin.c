@@ -1,24 +1,26 @@
-/* cmd_plugin.c - PLUGIN: which plugins are loaded, with what settings, what they count, and swaps.
+/* This file implements PLUGIN, which lists, describes, loads and swaps plugins.
  *
- * A plugin has as many instances as there are partitions, or one; numbers are sums over them. */
+ * A plugin has either one instance or one per partition. The reported numbers are sums over its
+ * instances. */
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "core/config/config_table.h"
-#include "core/plugin/blame.h"
+#include "core/plugin/attribution.h"
 #include "core/plugin/bundled.h"
 #include "core/plugin/host.h"
 #include "core/plugin/options.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/server/server.h"
 
 #define SWAP_OPTIONS_MAX 32u
 
-/* ---- what the instances say ------------------------------------------------------------------ */
+/* ---- sums over the instances ----------------------------------------------------------------- */
 
 struct counted {
-    char name[PLUGIN_COUNTER_NAME_MAX]; /* a copy: the instance may end meanwhile */
+    /* This is a copy, because the instance may be destroyed. */
+    char name[PLUGIN_COUNTER_NAME_MAX];
     uint64_t value;
 };
 
@@ -94,7 +96,7 @@ static void reply_plugin(struct reply *reply, const struct config *config,
     reply_pair_int(reply, "instances", g.n_instances);
     reply_pair_int(reply, "memory-bytes", (int64_t)g.bytes);
     reply_pair_int(reply, "faults", (int64_t)g.n_faults);
-    reply_pair_int(reply, "slow-calls", (int64_t)METRIC_READ(blame_record(plugin)->n_slow));
+    reply_pair_int(reply, "slow-calls", (int64_t)METRIC_READ(attribution_record(plugin)->n_slow));
     reply_text(reply, "options");
     reply_options(reply, config, plugin);
     reply_text(reply, "counters");
@@ -104,7 +106,8 @@ static void reply_plugin(struct reply *reply, const struct config *config,
     }
 }
 
-/* The loaded plugins: those of the registry, then the bundled ones.  NULL: i is past the last. */
+/* loaded_plugin_at() returns the i-th loaded plugin, or NULL after the last. The registry's plugins
+ * come before the bundled ones. */
 static const struct plugin *loaded_plugin_at(const struct config *config, size_t i)
 {
     if (i < registry_count(config->registry)) return registry_at(config->registry, i);
@@ -129,7 +132,7 @@ static void run_list(struct call *call)
     config_unlock(config);
 }
 
-/* "sieve" or "eviction.sieve". */
+/* A plugin can be named as "sieve" or as "eviction.sieve". */
 static bool is_named(const struct plugin *plugin, struct slice name)
 {
     return slice_is(name, plugin->name) || slice_is(name, plugin->section);
@@ -151,7 +154,8 @@ static void run_plugin_info(struct call *call)
 
 /* ---- loading and swapping -------------------------------------------------------------------- */
 
-/* take_word - a client names files in [plugins] path only: what lies there is the operator's. */
+/* take_word() accepts only a plain name, so that a client can load only the files that the operator
+ * put in plugins.path. */
 static bool take_word(struct call *call, uint32_t arg, char ret[OPTION_KEY_MAX * 2])
 {
     struct slice word = call->argv[arg];
@@ -159,8 +163,8 @@ static bool take_word(struct call *call, uint32_t arg, char ret[OPTION_KEY_MAX *
     snprintf(ret, OPTION_KEY_MAX * 2, "%.*s", CMD_SHOWN(word, OPTION_KEY_MAX * 2 - 1));
     if (strspn(ret, CONFIG_ID_LETTERS) == word.bytes) return true;
     call_error(call,
-               "'%s' is no name: expected letters, digits, dots, dashes and underscores; a "
-               "plugin's file must lie in [plugins] path",
+               "invalid name '%s': expected letters, digits, dots, dashes and underscores. A "
+               "plugin's file must be in a directory of plugins.path",
                ret);
     return false;
 }
@@ -180,7 +184,8 @@ static void run_plugin_load(struct call *call)
     else call_error(call, "%s", error.text);
 }
 
-/* swap_plugin - one CONFIG SET of its options and of the key that chooses it: all or none. */
+/* swap_plugin() sets the plugin's options and the setting that selects it in one atomic CONFIG
+ * SET. */
 static int swap_plugin(struct call *call, enum plugin_kind kind, const char *name,
                        struct error *error)
 {
@@ -194,9 +199,10 @@ static int swap_plugin(struct call *call, enum plugin_kind kind, const char *nam
     size_t n = 0, at;
 
     if (choosers[kind] == NULL)
-        return error_set(error, LOOM_E_UNSUPPORTED,
-                         "a %s cannot be swapped: name it in the file and restart",
-                         plugin_kind_noun(kind));
+        return error_set(
+            error, LOOM_E_UNSUPPORTED,
+            "the %s cannot be swapped at run time: set it in the configuration file and restart",
+            plugin_kind_noun(kind));
     config_lock(config);
     int rc = config_load_plugin(
         config, kind, kind == PLUGIN_EVICTION ? config_policy_plugin(name) : name, &plugin, error);
@@ -224,8 +230,8 @@ static void run_plugin_swap(struct call *call)
     if (!plugin_kind_of(kind_name, &kind) || call->argc % 2 != 0 ||
         call->argc > 4 + 2 * SWAP_OPTIONS_MAX) {
         call_error(call,
-                   "expected eviction, discovery or exporter, a name, and up to %u options "
-                   "with their values",
+                   "invalid arguments for PLUGIN SWAP: expected eviction, discovery or exporter, a "
+                   "plugin name, and up to %u options with their values",
                    SWAP_OPTIONS_MAX);
         return;
     }
@@ -235,21 +241,23 @@ static void run_plugin_swap(struct call *call)
     else call_error(call, "%s", error.text);
 }
 
-/* NO_MULTI: the configuration's lock comes before those of partitions. */
-#define ROW(name, run, arity, flags, syntax, summary)                                              \
-    CMD_ROW("plugin|" name, run, arity,                                                            \
+/* These commands are not allowed in MULTI, because the configuration lock must be taken before
+ * partition locks. */
+#define SUBCOMMAND(name, run, arity, flags, syntax, summary)                                       \
+    CMD_DEF("plugin|" name, run, arity,                                                            \
             COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI | (flags), "server", "1.0.0",       \
             syntax, summary)
 
-const struct command cmd_rows_plugin[] = {
-    ROW("help", cmd_help, 2, 0, "", "Lists the subcommands."),
-    ROW("info", run_plugin_info, 3, 0, "name",
-        "Replies one plugin's settings, memory and counters; name as sieve or eviction.sieve."),
-    ROW("list", run_list, 2, 0, "", "Replies which plugins are loaded."),
-    ROW("load", run_plugin_load, 3, 0, "file",
-        "Loads a file of [plugins] path, so that what it offers can be chosen."),
-    ROW("swap", run_plugin_swap, -4, COMMAND_NO_SLOWLOG,
-        "kind name [option value [option value ...]]",
-        "Puts another eviction policy, discovery plugin or exporter in charge at this node."),
+const struct command plugin_subcommands[] = {
+    SUBCOMMAND("help", cmd_help, 2, 0, "", "Lists the subcommands."),
+    SUBCOMMAND("info", run_plugin_info, 3, 0, "name",
+               "Returns a plugin's options, memory use and counters. The name is sieve or "
+               "eviction.sieve, for example."),
+    SUBCOMMAND("list", run_list, 2, 0, "", "Lists the loaded plugins."),
+    SUBCOMMAND("load", run_plugin_load, 3, 0, "file",
+               "Loads a shared object from plugins.path, so that its plugins can be selected."),
+    SUBCOMMAND("swap", run_plugin_swap, -4, COMMAND_NO_SLOWLOG,
+               "kind name [option value [option value ...]]",
+               "Replaces this node's eviction policy, discovery plugin or exporter."),
     CMD_END,
 };

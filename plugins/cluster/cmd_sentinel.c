@@ -1,8 +1,9 @@
-/* cmd_sentinel.c - SENTINEL, for clients that were configured for Redis Sentinel.
+/* This file implements SENTINEL for clients that are configured for Redis Sentinel.
  *
- * Every node is a sentinel of one master, cluster.sentinel_name: the node that leads the first
- * group, or this one if it stands alone.  Its replicas are the nodes that ROLE calls so.  A client
- * that stays with a former master loses a hop and nothing else, as that forwards its commands. */
+ * Every node acts as a sentinel for one master, named by cluster.sentinel_name. The master is the
+ * leader of the first group, or the node itself if it is standalone. Its replicas are the nodes
+ * that ROLE reports as its replicas. A client that stays connected to a former master pays only an
+ * extra network hop, because that node forwards its commands. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -10,14 +11,14 @@
 #include "plugins/cluster/clustering.h"
 #include "plugins/cluster/options.h"
 
-/* What a call is answered from. */
-struct watch_view {
+/* The data from which one SENTINEL command is answered. */
+struct sentinel_view {
     struct reply *reply;
     const char *name;
     const struct topology *t;
-    struct topology *own;              /* NULL: a standalone node */
-    const struct cluster_node *master; /* NULL: the cluster has not formed */
-    struct cluster_node itself;        /* of a standalone node */
+    struct topology *own; /* The topology that this view owns, or NULL on a standalone node. */
+    const struct cluster_node *master; /* NULL if the cluster has not formed. */
+    struct cluster_node itself;        /* Description of a standalone node. */
 };
 
 static const char *sentinel_name(const struct server *server)
@@ -25,8 +26,9 @@ static const char *sentinel_name(const struct server *server)
     return cluster_config(server->config)->sentinel_name;
 }
 
-/* describe_itself - it is reached as this client has reached it, unless cluster.host says how. */
-static void describe_itself(const struct call *call, struct cluster_node *ret)
+/* describe_self() describes a standalone node. Its address is the local address of the client's
+ * connection, unless cluster.host is set. */
+static void describe_self(const struct call *call, struct cluster_node *ret)
 {
     const struct server *server = server_of(call);
     const char *host = cluster_config(server->config)->host;
@@ -42,19 +44,20 @@ static void describe_itself(const struct call *call, struct cluster_node *ret)
     memcpy(ret->id_text, server->run_id, sizeof ret->id_text);
 }
 
-/* view_answer - argument 2, if there is one, must be the master's name. */
-static void view_answer(struct call *call, void (*form)(const struct watch_view *v))
+/* reply_with_view() builds the view and calls `form` to write the reply. If argument 2 is present,
+ * it must be the name of the master. */
+static void reply_with_view(struct call *call, void (*form)(const struct sentinel_view *v))
 {
     struct server *server = server_of(call);
-    struct watch_view v = {call->reply, sentinel_name(server), .t = &topology_empty};
+    struct sentinel_view v = {call->reply, sentinel_name(server), .t = &topology_empty};
 
     METRIC_SET(clustering_of(server)->has_sentinel_clients, true);
     if (server->cluster == NULL) {
-        describe_itself(call, &v.itself);
+        describe_self(call, &v.itself);
         v.master = &v.itself;
     } else {
-        if ((v.t = v.own = topology_asked(call)) == NULL) return;
-        v.master = topology_node(v.t, v.t->asked[0]);
+        if ((v.t = v.own = topology_for_call(call)) == NULL) return;
+        v.master = topology_node(v.t, v.t->serving[0]);
     }
     if (v.master != NULL && (call->argc < 3 || slice_equal_text(call->argv[2], v.name))) form(&v);
     else if (call->argc < 3) reply_array(call->reply, 0);
@@ -65,7 +68,7 @@ static void view_answer(struct call *call, void (*form)(const struct watch_view 
     topology_free(v.own);
 }
 
-/* ---- as Sentinel writes it: every value is text ---------------------------------------------- */
+/* ---- Sentinel reply formats: every value is a string ----------------------------------------- */
 
 static void reply_number(struct reply *reply, const char *name, uint64_t value)
 {
@@ -73,7 +76,8 @@ static void reply_number(struct reply *reply, const char *name, uint64_t value)
     reply_bulk_int(reply, (int64_t)value);
 }
 
-/* reply_instance - the fields of any, of a map with so many more. */
+/* reply_instance() starts a map with the five fields common to all instances. The caller adds
+ * `n_more` fields. */
 static void reply_instance(struct reply *reply, const struct cluster_node *node, const char *name,
                            const char *role, uint32_t n_more)
 {
@@ -88,12 +92,12 @@ static void reply_instance(struct reply *reply, const struct cluster_node *node,
     reply_pair_text(reply, "flags", flags);
 }
 
-static uint64_t view_quorum(const struct watch_view *v)
+static uint64_t view_quorum(const struct sentinel_view *v)
 {
     return v->own != NULL ? v->t->groups[0].n_voters / 2 + 1 : 1;
 }
 
-static void form_master(const struct watch_view *v)
+static void form_master(const struct sentinel_view *v)
 {
     uint64_t n_replicas = 0;
 
@@ -107,22 +111,22 @@ static void form_master(const struct watch_view *v)
     reply_number(v->reply, "quorum", view_quorum(v));
 }
 
-static void form_masters(const struct watch_view *v)
+static void form_masters(const struct sentinel_view *v)
 {
     reply_array(v->reply, 1);
     form_master(v);
 }
 
-static void form_address(const struct watch_view *v)
+static void form_address(const struct sentinel_view *v)
 {
     reply_array(v->reply, 2);
     reply_text(v->reply, v->master->host);
     reply_bulk_int(v->reply, v->master->client_port);
 }
 
-static void form_replicas(const struct watch_view *v)
+static void form_replicas(const struct sentinel_view *v)
 {
-    size_t place = reply_later(v->reply), n = 0;
+    size_t header = reply_later(v->reply), n = 0;
     char name[CLUSTER_NAME_BYTES + 8];
 
     for (const struct cluster_node *node = v->t->nodes; node < v->t->nodes + v->t->n_nodes;
@@ -137,12 +141,12 @@ static void form_replicas(const struct watch_view *v)
         reply_number(v->reply, "slave-priority", 100);
         n++;
     }
-    reply_array_at(v->reply, place, n);
+    reply_array_at(v->reply, header, n);
 }
 
-static void form_sentinels(const struct watch_view *v)
+static void form_sentinels(const struct sentinel_view *v)
 {
-    size_t place = reply_later(v->reply), n = 0;
+    size_t header = reply_later(v->reply), n = 0;
 
     for (const struct cluster_node *node = v->t->nodes; node < v->t->nodes + v->t->n_nodes;
          node++) {
@@ -150,22 +154,22 @@ static void form_sentinels(const struct watch_view *v)
         reply_instance(v->reply, node, node->id_text, "sentinel", 0);
         n++;
     }
-    reply_array_at(v->reply, place, n);
+    reply_array_at(v->reply, header, n);
 }
 
-static void form_quorum(const struct watch_view *v)
+static void form_quorum(const struct sentinel_view *v)
 {
     if (v->own == NULL || v->t->view.quorum)
         reply_simple(v->reply, "OK Quorum and failover authorization can be reached");
     else reply_error(v->reply, "NOQUORUM %s", v->t->view.why);
 }
 
-static void run_master(struct call *call) { view_answer(call, form_master); }
-static void run_masters(struct call *call) { view_answer(call, form_masters); }
-static void run_master_address(struct call *call) { view_answer(call, form_address); }
-static void run_sentinel_replicas(struct call *call) { view_answer(call, form_replicas); }
-static void run_sentinels(struct call *call) { view_answer(call, form_sentinels); }
-static void run_ckquorum(struct call *call) { view_answer(call, form_quorum); }
+static void run_master(struct call *call) { reply_with_view(call, form_master); }
+static void run_masters(struct call *call) { reply_with_view(call, form_masters); }
+static void run_master_address(struct call *call) { reply_with_view(call, form_address); }
+static void run_sentinel_replicas(struct call *call) { reply_with_view(call, form_replicas); }
+static void run_sentinels(struct call *call) { reply_with_view(call, form_sentinels); }
+static void run_ckquorum(struct call *call) { reply_with_view(call, form_quorum); }
 
 /* ---- +switch-master -------------------------------------------------------------------------- */
 
@@ -186,34 +190,40 @@ void sentinel_tick(struct server *server, uint64_t every_ms)
         snprintf(text, sizeof text, "%s %s %s", sentinel_name(server), own->master_address,
                  address);
         if (own->master_id != 0 && METRIC_READ(own->has_sentinel_clients))
-            MODULES_TELL(announced, server, "+switch-master", text);
+            MODULES_NOTIFY(announced, server, "+switch-master", text);
         own->master_id = leader->id;
         memcpy(own->master_address, address, sizeof address);
     }
     topology_free(t);
 }
 
-#define ROW(name, run, arity, syntax, summary)                                                     \
-    CMD_ROW("sentinel|" name, run, arity, COMMAND_LOADING, "sentinel", "2.8.4", syntax, summary)
+#define SUBCOMMAND(name, run, arity, syntax, summary)                                              \
+    CMD_DEF("sentinel|" name, run, arity, COMMAND_LOADING, "sentinel", "2.8.4", syntax, summary)
 
-static const struct command sentinel_rows[] = {
-    ROW("ckquorum", run_ckquorum, 3, "master-name", "Replies OK while every group has a leader."),
-    ROW("get-master-addr-by-name", run_master_address, 3, "master-name",
-        "Replies host and port of the node that leads the first group."),
-    ROW("get-primary-addr-by-name", run_master_address, 3, "master-name", "The same."),
-    ROW("help", cmd_help, 2, "", "Lists the subcommands."),
-    ROW("master", run_master, 3, "master-name", "Describes the node that leads the first group."),
-    ROW("masters", run_masters, 2, "", "The same, as a list of one."),
-    ROW("primaries", run_masters, 2, "", "The same as SENTINEL MASTERS."),
-    ROW("primary", run_master, 3, "master-name", "The same as SENTINEL MASTER."),
-    ROW("replicas", run_sentinel_replicas, 3, "master-name", "Describes the nodes that follow it."),
-    ROW("sentinels", run_sentinels, 3, "master-name", "Describes all other nodes."),
-    ROW("slaves", run_sentinel_replicas, 3, "master-name", "The same as SENTINEL REPLICAS."),
+static const struct command sentinel_subcommands[] = {
+    SUBCOMMAND("ckquorum", run_ckquorum, 3, "master-name",
+               "Returns OK if every group has a leader."),
+    SUBCOMMAND("get-master-addr-by-name", run_master_address, 3, "master-name",
+               "Returns the host and port of the first group's leader."),
+    SUBCOMMAND("get-primary-addr-by-name", run_master_address, 3, "master-name",
+               "An alias of SENTINEL GET-MASTER-ADDR-BY-NAME."),
+    SUBCOMMAND("help", cmd_help, 2, "", "Lists the subcommands."),
+    SUBCOMMAND("master", run_master, 3, "master-name",
+               "Describes the master, which is the first group's leader."),
+    SUBCOMMAND("masters", run_masters, 2, "", "Lists the masters, of which there is only one."),
+    SUBCOMMAND("primaries", run_masters, 2, "", "An alias of SENTINEL MASTERS."),
+    SUBCOMMAND("primary", run_master, 3, "master-name", "An alias of SENTINEL MASTER."),
+    SUBCOMMAND("replicas", run_sentinel_replicas, 3, "master-name",
+               "Describes the replicas of the master."),
+    SUBCOMMAND("sentinels", run_sentinels, 3, "master-name",
+               "Describes all other nodes, which act as sentinels."),
+    SUBCOMMAND("slaves", run_sentinel_replicas, 3, "master-name", "An alias of SENTINEL REPLICAS."),
     CMD_END,
 };
 
-const struct command command_rows_sentinel[] = {
-    CMD_CONTAINER("sentinel", sentinel_rows, "sentinel", "2.8.4",
-                  "What clients ask a Sentinel; the master is called cluster.sentinel_name."),
+const struct command command_defs_sentinel[] = {
+    CMD_CONTAINER(
+        "sentinel", sentinel_subcommands, "sentinel", "2.8.4",
+        "A container for Redis Sentinel commands. The master is named by cluster.sentinel_name."),
     CMD_END,
 };

@@ -1,13 +1,14 @@
-/* cmd_delete.c - XDELEX and XACKDEL, of Redis 8.2: deleting entries with regard to the groups. */
+/* This file implements XDELEX and XACKDEL from Redis 8.2, which take consumer groups into account
+ * when they delete entries. */
 #include "plugins/command_streams/group.h"
 
 enum references { KEEP_REFERENCES, DELETE_REFERENCES, ONLY_ACKNOWLEDGED };
-enum outcome { NOT_THERE = -1, DELETED = 1, STILL_REFERENCED = 2 };
+enum outcome { ENTRY_NOT_FOUND = -1, DELETED = 1, STILL_REFERENCED = 2 };
 
 struct deletion {
     enum references references;
-    uint32_t first, n; /* the ids among the arguments */
-    bool any;          /* an entry has gone */
+    uint32_t first, n; /* Index of the first ID argument, and number of IDs. */
+    bool any;          /* True if at least one entry was deleted. */
 };
 
 static int parse_deletion(struct loom_call *call, uint32_t arg, struct deletion *ret)
@@ -34,7 +35,8 @@ static int parse_deletion(struct loom_call *call, uint32_t arg, struct deletion 
     return ret->n > 0 ? 0 : argument_syntax_error(call);
 }
 
-/* Has a group not read it yet, or not acknowledged it? */
+/* is_referenced() returns true if any consumer group has not yet read the entry, or has not
+ * acknowledged it. */
 static bool is_referenced(struct stream *s, struct stream_id id)
 {
     struct delivery delivery;
@@ -48,7 +50,8 @@ static bool is_referenced(struct stream *s, struct stream_id id)
     return false;
 }
 
-/* By ranks: a change ends the cursor. */
+/* delete_references() removes the ID from the pending entries of every group. It iterates by rank,
+ * because each removal invalidates the cursor. */
 static int delete_references(struct stream *s, struct stream_id id)
 {
     struct cursor at;
@@ -62,12 +65,13 @@ static int delete_references(struct stream *s, struct stream_id id)
     return rc < 0 ? rc : 0;
 }
 
-/* group: the one that acknowledges first, or NULL. */
+/* delete_entry() handles one ID and stores its reply code in *ret. For XACKDEL, `group` is the
+ * group that acknowledges the entry first. For XDELEX it is NULL. */
 static int delete_entry(struct stream *s, struct deletion *d, const struct group *group,
                         struct stream_id id, enum outcome *ret)
 {
     int rc = group ? pending_remove(s, group, id) : 1;
-    *ret = NOT_THERE;
+    *ret = ENTRY_NOT_FOUND;
     if (rc <= 0) return rc;
     if (d->references == ONLY_ACKNOWLEDGED && is_referenced(s, id)) {
         *ret = STILL_REFERENCED;
@@ -92,7 +96,7 @@ static void delete_entries(struct loom_call *call, bool acknowledges)
         if (stream_id_argument(call, d.first + i, &id)) return;
     loom_reply_array(call, d.n);
     for (uint32_t i = 0; i < d.n; i++) {
-        enum outcome outcome = NOT_THERE;
+        enum outcome outcome = ENTRY_NOT_FOUND;
         if (found && (stream_id_argument(call, d.first + i, &id) ||
                       delete_entry(&s, &d, acknowledges ? &group : NULL, id, &outcome)))
             return;
@@ -108,10 +112,11 @@ static void run_xackdel(struct loom_call *call) { delete_entries(call, true); }
 /* clang-format off */
 const struct loom_command stream_delete_commands[] = {
     {"xdelex", run_xdelex, -5, LOOM_CMD_FAST | LOOM_CMD_SINCE(2), UPDATES, "8.2.0", "key " IDS,
-     "Remove entries: also from all groups, or only those that all have acknowledged.",
+     "Deletes stream entries, with a choice of how to treat references from consumer groups.",
      LOOM_USES(LOOM_USE_WRITE)},
     {"xackdel", run_xackdel, -6, LOOM_CMD_FAST | LOOM_CMD_SINCE(2), UPDATES, "8.2.0",
-     "key group " IDS, "Acknowledge entries, and remove them as XDELEX does.",
+     "key group " IDS,
+     "Acknowledges stream entries for a consumer group, and deletes them as XDELEX does.",
      LOOM_USES(LOOM_USE_WRITE)},
     {0},
 };

@@ -1,11 +1,11 @@
-/* env.c - peers from two environment variables, read once.
+/* This plugin reads the peers from one of two environment variables:
  *
- *   LOOMCACHE_NODES   the members, all of them
- *   LOOMCACHE_SEEDS   some places where members may be asked; not used when NODES is set
+ *   LOOMCACHE_NODES   all members of the cluster
+ *   LOOMCACHE_SEEDS   some nodes to contact for the member list; ignored if LOOMCACHE_NODES is set
  *
- * An environment does not change while a process runs: the answer is given in init(), and
- * refresh() has nothing to add.  Neither set, or both empty: the empty set, a node alone.
- */
+ * The environment does not change while the process runs. So init() reports the peers, and no
+ * refresh() is needed. If neither variable has a value, the set of peers is empty and the node runs
+ * alone. */
 #include <loomcache/discovery.h>
 
 #include <stdlib.h>
@@ -13,7 +13,7 @@
 #include "../common/peers.h"
 
 struct env {
-    char unused; /* an instance has a size */
+    char unused; /* A plugin instance must have a non-zero size. */
 };
 
 static bool is_set(const char *variable)
@@ -23,11 +23,12 @@ static bool is_set(const char *variable)
     return value != NULL && value[0] != '\0';
 }
 
-/* read_peers - peers_free() follows, whatever it returns. */
+/* read_peers() parses the variable into *peers. The caller must call peers_free(), even after an
+ * error. */
 static int read_peers(const struct loom_host *host, struct peers *peers)
 {
     const char *variable = is_set("LOOMCACHE_NODES") ? "LOOMCACHE_NODES" : "LOOMCACHE_SEEDS";
-    char why[PEERS_WHY_MAX];
+    char why[PEERS_ERROR_MAX];
 
     peers_init(peers, host);
     int rc = is_set(variable) ? peers_parse(peers, getenv(variable), why) : 0;
@@ -52,8 +53,8 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
 
     (void)self;
     if (is_set("LOOMCACHE_NODES") && is_set("LOOMCACHE_SEEDS"))
-        host->log(host, LOOM_LOG_INFO, "LOOMCACHE_NODES is set, so LOOMCACHE_SEEDS is not used");
-    if (rc == 0 && (rc = peers_tell(&peers, sink)) != 0)
+        host->log(host, LOOM_LOG_INFO, "ignoring LOOMCACHE_SEEDS because LOOMCACHE_NODES is set");
+    if (rc == 0 && (rc = peers_report(&peers, sink)) != 0)
         host->fail(host, rc, NULL, "out of memory");
     peers_free(&peers);
     return rc;
@@ -68,4 +69,5 @@ static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .fini = fini};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_DISCOVERY("env", "peers from LOOMCACHE_NODES or LOOMCACHE_SEEDS", &ops))
+            LOOM_OFFER_DISCOVERY("env", "reads the peers from LOOMCACHE_NODES or LOOMCACHE_SEEDS",
+                                 &ops))

@@ -1,5 +1,6 @@
-/* ttl - the entry that would expire next leaves first, exactly; those without an expiry last, the
- * oldest first.  As volatile-ttl it does not have those at all. */
+/* This plugin evicts the entry with the earliest expiry time first, without sampling. Entries
+ * without a TTL are evicted last, oldest first. When the policy is selected as volatile-ttl, it
+ * never receives entries without a TTL. */
 #include "../common/heap.h"
 
 static void restored(void *self, loom_entry *e)
@@ -39,4 +40,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("ttl", "what would expire next leaves first", &ops))
+            LOOM_OFFER_EVICTION("ttl", "evicts the entry with the earliest expiry time first",
+                                &ops))

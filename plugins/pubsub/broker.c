@@ -1,4 +1,4 @@
-/* broker.c - see broker.h. */
+/* This file implements the topics, the subscriptions and the local delivery of pub/sub messages. */
 #include "plugins/pubsub/broker.h"
 
 #include "core/base/blob.h"
@@ -6,8 +6,10 @@
 #include "core/base/mem.h"
 #include "plugins/pubsub/outbox.h"
 
-#define SHARED_BYTES_MIN 4096u /* a message from here on is held by its outboxes, not copied */
-#define GLOB_TOKEN_BYTES 35u   /* glob.h */
+/* Messages of at least this size are shared by the outboxes instead of being copied. */
+#define SHARED_BYTES_MIN 4096u
+/* Memory that a compiled pattern uses per byte of its text; see glob.h. */
+#define GLOB_TOKEN_BYTES 35u
 
 /* ---- topics ---------------------------------------------------------------------------------- */
 
@@ -32,7 +34,7 @@ struct topic *broker_find(const struct broker *b, enum topic_kind kind, struct s
 
 void broker_trim(struct broker *b, struct topic *topic)
 {
-    while (topic != NULL && topic->n_subscriptions + topic->n_elsewhere == 0 &&
+    while (topic != NULL && topic->n_subscriptions + topic->n_remote == 0 &&
            LIST_EMPTY(&topic->patterns)) {
         struct topic *prefix = topic->prefix;
 
@@ -48,7 +50,7 @@ void broker_trim(struct broker *b, struct topic *topic)
     }
 }
 
-/* topic_get - found or made.  NULL: no memory. */
+/* topic_get() finds or creates a topic. It returns NULL if memory is exhausted. */
 static struct topic *topic_get(struct broker *b, enum topic_kind kind, struct slice name)
 {
     struct topic *topic = broker_find(b, kind, name);
@@ -70,8 +72,9 @@ static struct topic *topic_get(struct broker *b, enum topic_kind kind, struct sl
     return topic;
 }
 
-/* pattern_file - compile it, and put it under the bytes that every match begins with. */
-static int pattern_file(struct broker *b, struct topic *pattern)
+/* pattern_index() compiles a pattern and registers it under its literal prefix, with which every
+ * matching channel begins. */
+static int pattern_index(struct broker *b, struct topic *pattern)
 {
     size_t n = 0;
 
@@ -90,7 +93,7 @@ struct topic *broker_topic(struct broker *b, enum topic_kind kind, struct slice 
 {
     struct topic *topic = topic_get(b, kind, name);
 
-    if (topic == NULL || kind != TOPIC_PATTERN || pattern_file(b, topic) == 0) return topic;
+    if (topic == NULL || kind != TOPIC_PATTERN || pattern_index(b, topic) == 0) return topic;
     broker_trim(b, topic);
     return NULL;
 }
@@ -115,7 +118,8 @@ static struct subscription *subscription_find(const struct broker *b, const stru
     return NULL;
 }
 
-/* subscription_bytes - as if no other client shared its topic. */
+/* subscription_bytes() estimates the memory of one subscription, as if no other client shared its
+ * topic. */
 static size_t subscription_bytes(enum topic_kind kind, size_t name_bytes)
 {
     size_t bytes = sizeof(struct subscription) + sizeof(struct topic) + name_bytes;
@@ -126,12 +130,12 @@ static size_t subscription_bytes(enum topic_kind kind, size_t name_bytes)
 static void subscription_count(struct broker *b, struct subscriber *s, struct topic *topic, int by)
 {
     struct session *session = &s->conn->session;
-    bool was = session_is_subscribed(session);
+    bool was_subscribed = session_is_subscribed(session);
 
     topic->n_subscriptions += (uint32_t)by;
     s->bytes += (size_t)by * subscription_bytes(topic->kind, topic->bytes);
     METRIC_ADD(session->n_subscriptions[topic->kind], (uint32_t)by);
-    if (was != session_is_subscribed(session)) METRIC_ADD(b->n_clients, (uint64_t)by);
+    if (was_subscribed != session_is_subscribed(session)) METRIC_ADD(b->n_clients, (uint64_t)by);
     if (b->counted != NULL) b->counted(b->counted_arg, topic, by);
 }
 
@@ -177,11 +181,13 @@ void broker_unsubscribe(struct broker *b, struct subscriber *s, enum topic_kind 
 
 struct publication {
     struct slice channel, text;
-    struct loom_blob *shared; /* of a large text, once it has a subscriber */
-    uint64_t n_receivers, n_elsewhere;
+    /* A shared copy of a large message, created for its first subscriber. */
+    struct loom_blob *shared;
+    uint64_t n_receivers, n_remote;
 };
 
-/* push_write - returns its bytes in the outbox, if others can copy them; else none. */
+/* push_write() writes one message to an outbox. It returns the encoded bytes if they can be copied
+ * to other outboxes, and an empty slice otherwise. */
 static struct slice push_write(struct reply *out, const struct topic *topic,
                                const struct publication *p)
 {
@@ -194,20 +200,21 @@ static struct slice push_write(struct reply *out, const struct topic *topic,
     reply_bulk(out, p->channel.at, p->channel.bytes);
     if (p->shared != NULL) reply_blob(out, p->shared, loom_blob_at(p->shared), p->text.bytes);
     else reply_bulk(out, p->text.at, p->text.bytes);
-    if (p->shared != NULL || out->failed != REPLY_WELL) return slice_of(NULL, 0);
+    if (p->shared != NULL || out->failed != REPLY_NO_FAILURE) return slice_of(NULL, 0);
     return slice_of(out->at + before, out->bytes - before);
 }
 
 static void topic_deliver(struct broker *b, const struct topic *topic, struct publication *p)
 {
     const struct subscription *subscription = NULL;
-    struct slice written[2] = {{0}}; /* in RESP2 and in RESP3 */
+    struct slice written[2] = {{0}}; /* The encoded message in RESP2 and in RESP3. */
 
     if (topic == NULL) return;
-    p->n_elsewhere += topic->n_elsewhere;
+    p->n_remote += topic->n_remote;
     if (topic->n_subscriptions == 0) return;
     if (p->shared == NULL && p->text.bytes >= SHARED_BYTES_MIN) {
-        p->shared = blob_new(p->text.bytes); /* without memory for it, each gets a copy */
+        /* If this allocation fails, each subscriber gets its own copy. */
+        p->shared = blob_new(p->text.bytes);
         if (p->shared != NULL) memcpy(loom_blob_at(p->shared), p->text.at, p->text.bytes);
     }
     LIST_FOREACH (subscription, &topic->subscriptions, of_topic) {
@@ -232,19 +239,19 @@ static void patterns_deliver(struct broker *b, struct publication *p)
     }
 }
 
-uint64_t broker_publish(struct broker *b, struct loop *own, enum topic_kind kind,
+uint64_t broker_publish(struct broker *b, struct loop *current_loop, enum topic_kind kind,
                         struct slice channel, struct slice text)
 {
     struct publication p = {.channel = channel, .text = text};
 
     pthread_mutex_lock(&b->lock);
-    b->wakes_later = own != NULL;
+    b->wakes_later = current_loop != NULL;
     topic_deliver(b, broker_find(b, kind, channel), &p);
     if (kind == TOPIC_CHANNEL && b->n_topics[TOPIC_PATTERN] > 0) patterns_deliver(b, &p);
     METRIC_ADD(b->n_delivered, p.n_receivers);
     b->wakes_later = false;
     pthread_mutex_unlock(&b->lock);
-    if (own != NULL && p.n_receivers > 0) loop_before_sleep(own);
+    if (current_loop != NULL && p.n_receivers > 0) loop_before_sleep(current_loop);
     loom_blob_drop(p.shared);
-    return p.n_receivers + p.n_elsewhere;
+    return p.n_receivers + p.n_remote;
 }

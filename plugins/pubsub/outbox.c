@@ -1,4 +1,4 @@
-/* outbox.c - see outbox.h. */
+/* This file delivers the messages in subscribers' outboxes to their sockets. */
 #include "plugins/pubsub/outbox.h"
 
 #include <inttypes.h>
@@ -9,8 +9,10 @@
 #include "core/base/mem.h"
 #include "core/server/conn_requests.h"
 
-#define BORROWED_MAX 4u /* sockets of one thread; for more it is woken */
-#define BORROWED_PIECES 16
+/* Maximum number of sockets borrowed from one thread. If more subscribers are ready, that thread is
+ * woken instead. */
+#define BORROWED_MAX 4u
+#define BORROWED_IOVECS 16
 
 void outbox_discard(struct subscriber *s)
 {
@@ -22,39 +24,42 @@ void outbox_discard(struct subscriber *s)
 
 void outbox_move(struct subscriber *s, struct reply *to)
 {
-    if (!s->is_ready || s->outbox.failed != REPLY_WELL) return;
+    if (!s->is_ready || s->outbox.failed != REPLY_NO_FAILURE) return;
     reply_move_rest(to, &s->outbox, 0);
     outbox_discard(s);
 }
 
-static void outbox_cut_off(struct broker *b, struct conn *conn)
+static void outbox_disconnect(struct broker *b, struct conn *conn)
 {
     METRIC_ADD(conn->loop->stats.output_overruns, 1);
     LOG_WARN("pubsub",
-             "client %" PRIu64 " reads too slowly: more than %" PRIu64 " bytes of messages wait "
-             "(server.subscriber_buffer_max), or there is no memory for them: closed",
+             "subscriber output limit exceeded: closing client %" PRIu64
+             ", because its pending messages exceed %" PRIu64
+             " bytes or the available memory. Make the client read faster, or raise "
+             "server.subscriber_buffer_max",
              conn->session.id, METRIC_READ(b->buffer_max_bytes));
-    conn_close(conn, "messages over their limit");
+    conn_close(conn, "the subscriber output limit was exceeded");
 }
 
 static void await_borrower(struct broker *b, const struct subscriber *s)
 {
-    while (METRIC_READ(s->loan) == SOCKET_BORROWED) { /* for one write that does not block */
+    /* The wait is short, because a borrower makes only one non-blocking write. */
+    while (METRIC_READ(s->socket_access) == SOCKET_BORROWED) {
         pthread_mutex_unlock(&b->lock);
         sched_yield();
         pthread_mutex_lock(&b->lock);
     }
 }
 
-void outbox_end_loan(struct broker *b, struct subscriber *s, struct reply *to)
+void outbox_reclaim_socket(struct broker *b, struct subscriber *s, struct reply *to)
 {
-    if (__atomic_load_n(&s->loan, __ATOMIC_ACQUIRE) == SOCKET_OWNED) return;
+    if (__atomic_load_n(&s->socket_access, __ATOMIC_ACQUIRE) == SOCKET_OWNED) return;
     pthread_mutex_lock(&b->lock);
     await_borrower(b, s);
     struct reply *unsent = s->unsent;
 
     s->unsent = NULL;
-    METRIC_SET(s->loan, SOCKET_OWNED);
+    METRIC_SET(s->socket_access, SOCKET_OWNED);
     pthread_mutex_unlock(&b->lock);
     if (unsent == NULL) return;
     if (to != NULL) reply_move_rest(to, unsent, 0);
@@ -64,16 +69,20 @@ void outbox_end_loan(struct broker *b, struct subscriber *s, struct reply *to)
 
 void outbox_reclaim(struct conn *conn)
 {
-    outbox_end_loan(broker_of(conn->loop->server), conn->session.subscriber, &conn->loop->reply);
+    outbox_reclaim_socket(broker_of(conn->loop->server), conn->session.subscriber,
+                          &conn->loop->reply);
 }
 
+/* outbox_lend() allows other threads to write to the socket if the connection is idle. */
 static void outbox_lend(struct conn *conn)
 {
     if (conn->closing == CONN_OPEN && conn->output == NULL && !conn_has_requests(conn))
-        __atomic_store_n(&conn->session.subscriber->loan, SOCKET_LENT, __ATOMIC_RELEASE);
+        __atomic_store_n(&conn->session.subscriber->socket_access, SOCKET_BORROWABLE,
+                         __ATOMIC_RELEASE);
 }
 
-/* outbox_send_next - false: there was none.  No lock is held while a socket is written to. */
+/* outbox_send_next() sends the outbox of the next subscriber in `sending`, and returns false if
+ * none is left. It holds no lock while it writes to the socket. */
 static bool outbox_send_next(struct broker *b, struct mailbox *mailbox)
 {
     pthread_mutex_lock(&b->lock);
@@ -81,20 +90,21 @@ static bool outbox_send_next(struct broker *b, struct mailbox *mailbox)
     struct reply pushes = {0};
 
     if (s != NULL) {
-        /* No borrower may take later messages before these are out. */
+        /* Take the socket back, so that no borrower can send later messages before these. */
         await_borrower(b, s);
-        if (s->unsent == NULL) METRIC_SET(s->loan, SOCKET_OWNED);
+        if (s->unsent == NULL) METRIC_SET(s->socket_access, SOCKET_OWNED);
         pushes = s->outbox;
         s->outbox = (struct reply){0};
         outbox_discard(s);
-        METRIC_ADD(b->n_cut_off, pushes.failed != REPLY_WELL);
+        METRIC_ADD(b->n_disconnected, pushes.failed != REPLY_NO_FAILURE);
     }
     pthread_mutex_unlock(&b->lock);
     if (s == NULL) return false;
-    struct conn *conn = s->conn; /* s ends with it */
+    /* Closing the connection frees s, so s must not be used below. */
+    struct conn *conn = s->conn;
 
-    if (pushes.failed != REPLY_WELL) {
-        outbox_cut_off(b, conn);
+    if (pushes.failed != REPLY_NO_FAILURE) {
+        outbox_disconnect(b, conn);
     } else if (conn->closing == CONN_OPEN && conn_begin_reply(conn)) {
         reply_move_rest(&conn->loop->reply, &pushes, 0);
         conn_send_reply(conn, false);
@@ -104,19 +114,23 @@ static bool outbox_send_next(struct broker *b, struct mailbox *mailbox)
     return true;
 }
 
-/* outbox_send_all - to those that are ready now: publishers that go on cannot keep the thread. */
+/* outbox_send_all() serves only the subscribers that are ready now, so that continuous publishing
+ * cannot monopolize the thread. */
 static void outbox_send_all(struct loop *loop, void *arg)
 {
     struct broker *b = arg;
     struct mailbox *mailbox = &b->mailboxes[loop->index];
 
-    conn_serve_turn(loop); /* a confirmation may still wait for the end of the turn */
+    /* Serve the queued commands first, because a subscribe confirmation may be waiting for the end
+     * of this event-loop iteration. */
+    conn_serve_reads(loop);
     pthread_mutex_lock(&b->lock);
     mailbox->posted = false;
     for (struct subscriber *s = LIST_FIRST(&mailbox->ready), *next; s != NULL; s = next) {
         next = LIST_NEXT(s, ready);
-        /* Replies that the store's fence keeps back may hold confirmations and earlier messages. */
-        if (loop->queue == NULL && requests_are_under_way(s->conn)) continue;
+        /* Skip a client with pending replies. Replies held back by the store's fence (observer.h)
+         * may contain confirmations and earlier messages. */
+        if (loop->queue == NULL && requests_are_pending(s->conn)) continue;
         LIST_REMOVE(s, ready);
         LIST_INSERT_HEAD(&mailbox->sending, s, ready);
     }
@@ -148,44 +162,50 @@ struct reply *outbox_open(struct broker *b, struct subscriber *s)
     return &s->outbox;
 }
 
-/* may_borrow - the sockets of all subscribers that are ready, if they are few.  Invalidations must
- * not be overtaken, and a session of TLS is its thread's alone. */
+/* may_borrow() returns true if the mailbox has only a few ready subscribers and all their sockets
+ * can be borrowed. Tracking clients are excluded, because a message must not overtake an
+ * invalidation. TLS clients are excluded, because only the owning thread may use a TLS session. */
 static bool may_borrow(const struct mailbox *mailbox)
 {
     const struct subscriber *s = NULL;
     uint32_t n = 0;
 
     LIST_FOREACH (s, &mailbox->ready, ready)
-        if (++n > BORROWED_MAX || __atomic_load_n(&s->loan, __ATOMIC_ACQUIRE) != SOCKET_LENT ||
-            s->unsent != NULL || s->outbox.failed != REPLY_WELL ||
+        if (++n > BORROWED_MAX ||
+            __atomic_load_n(&s->socket_access, __ATOMIC_ACQUIRE) != SOCKET_BORROWABLE ||
+            s->unsent != NULL || s->outbox.failed != REPLY_NO_FAILURE ||
             METRIC_READ(s->conn->tracker) != NULL || s->conn->filter != NULL)
             return false;
     return n > 0 && !mailbox->posted;
 }
 
-/* borrow_and_write - without the lock meanwhile: the subscriber cannot end during its loan. */
-static void borrow_and_write(struct broker *b, struct subscriber *s, struct loop *own,
+/* borrow_and_write() writes a subscriber's outbox directly to its socket. It releases the lock
+ * during the write, which is safe because the subscriber cannot be freed while its socket is
+ * borrowed. */
+static void borrow_and_write(struct broker *b, struct subscriber *s, struct loop *current_loop,
                              struct reply *pushes)
 {
-    struct iovec pieces[BORROWED_PIECES];
+    struct iovec iovecs[BORROWED_IOVECS];
 
     *pushes = s->outbox;
     s->outbox = (struct reply){0};
     outbox_discard(s);
-    METRIC_SET(s->loan, SOCKET_BORROWED);
+    METRIC_SET(s->socket_access, SOCKET_BORROWED);
     pthread_mutex_unlock(&b->lock);
-    const struct msghdr message = {.msg_iov = pieces,
-                                   .msg_iovlen = reply_iovecs(pushes, 0, pieces, BORROWED_PIECES)};
+    const struct msghdr message = {.msg_iov = iovecs,
+                                   .msg_iovlen = reply_iovecs(pushes, 0, iovecs, BORROWED_IOVECS)};
     ssize_t n = sendmsg(s->conn->fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL);
 
     if (n > 0) {
-        METRIC_ADD(own->stats.bytes_out, (uint64_t)n);
+        METRIC_ADD(current_loop->stats.bytes_out, (uint64_t)n);
         reply_cut(pushes, (size_t)n);
     }
     pthread_mutex_lock(&b->lock);
-    METRIC_SET(s->loan, SOCKET_LENT);
+    METRIC_SET(s->socket_access, SOCKET_BORROWABLE);
     if (reply_waiting(pushes) > 0) {
-        s->unsent = pushes; /* or an error, which its own thread will meet too */
+        /* Leave the rest to the owning thread. If the write failed, that thread gets the same
+         * error. */
+        s->unsent = pushes;
         outbox_open(b, s);
     } else {
         reply_free(pushes);
@@ -209,11 +229,11 @@ void outbox_dispatch(struct loop *loop)
                 borrow_and_write(b, LIST_FIRST(&mailbox->ready), loop, pushes);
         outbox_wake(b, server->loops[i]);
     }
-    bool has_own =
+    bool has_local =
         !b->mailboxes[loop->index].posted && !LIST_EMPTY(&b->mailboxes[loop->index].ready);
 
     pthread_mutex_unlock(&b->lock);
-    if (has_own) outbox_send_all(loop, b);
+    if (has_local) outbox_send_all(loop, b);
 }
 
 void outbox_tick(struct server *server, uint64_t every_ms)

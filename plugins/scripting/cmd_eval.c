@@ -1,16 +1,17 @@
-/* cmd_eval.c - EVAL, EVALSHA, FCALL and their forms that only read.
+/* This file implements EVAL, EVALSHA, FCALL and their read-only forms.
  *
- * A hash or a function's name is looked up where the command runs, in the catalog of its group.
- * Only the hash of a script that this node alone knows (known.h) gives way to the text on arrival.
- */
+ * A SHA-1 or a function name is looked up where the command runs, in the script cache of its Raft
+ * group. The exception is a script that exists only in this node's local cache (local_scripts.h).
+ * Its SHA-1 is replaced by the script's text when the command arrives. */
 #include "core/command/normalize.h"
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "core/store/digest.h"
 #include "core/store/logged.h"
 #include "plugins/scripting/functions.h"
 #include "plugins/scripting/scripting.h"
 
-/* Scripts, as the log holds them when there was no room: they may read and remove, but not add. */
+/* The leader logs a script under one of these names when memory is full. The script may then read
+ * and delete data, but not add any. */
 #define COMMAND_EVAL_FULL "loom.eval_full"
 #define COMMAND_EVALSHA_FULL "loom.evalsha_full"
 #define COMMAND_FCALL_FULL "loom.fcall_full"
@@ -21,25 +22,27 @@ static bool eval_is_write(const struct call *call) { return call->command->flags
 
 /* ---- on arrival ------------------------------------------------------------------------------ */
 
-/* eval_remember - what no catalog will; one that cannot be kept runs all the same. */
+/* eval_remember() adds a script to the local cache if it will not enter the replicated script
+ * cache. The script runs even if it cannot be cached. */
 static int eval_remember(struct call *call, struct normalized *n)
 {
     char sha[SHA_BYTES + 1];
 
     (void)n;
     if (server_of(call) == NULL || !store_logged(call->store)) return 0;
-    if (!eval_is_write(call) || !catalogs_are_in_force(call))
-        known_add(known_of(server_of(call)), call->argv[1], CATALOG_EVAL, sha);
+    if (!eval_is_write(call) || !script_cache_is_replicated(call))
+        local_scripts_add(local_scripts_of(server_of(call)), call->argv[1], METADATA_EVAL, sha);
     return 0;
 }
 
+/* eval_resolve() rewrites EVALSHA as EVAL if the script is in the local cache. */
 static int eval_resolve(struct call *call, struct normalized *n)
 {
     struct slice name = slice_of("eval_ro", eval_is_write(call) ? 4 : 7);
 
     if (server_of(call) == NULL || !store_logged(call->store)) return 0;
-    n->payload = known_find(known_of(server_of(call)), call->argv[1],
-                            eval_is_write(call) && catalogs_are_in_force(call));
+    n->payload = local_scripts_find(local_scripts_of(server_of(call)), call->argv[1],
+                                    eval_is_write(call) && script_cache_is_replicated(call));
     if (n->payload == NULL) return 0;
     int rc = normalize_replace(call, n, 0, name, NULL);
 
@@ -66,49 +69,55 @@ static bool eval_count_keys(struct call *call, uint32_t *ret)
     return true;
 }
 
+/* eval_is_old() returns true for a logged write from an epoch without the replicated script
+ * cache. */
 static bool eval_is_old(const struct call *call)
 {
-    return call->applying && eval_is_write(call) && !catalogs_are_in_force(call);
+    return call->applying && eval_is_write(call) && !script_cache_is_replicated(call);
 }
 
-/* eval_may_learn - a read need not run on every member, so it leaves a log's catalog as it is. */
-static bool eval_may_learn(const struct call *call)
+/* eval_may_cache() returns true if the call may modify the group's script cache. With a log, a
+ * read-only script may not, because it does not run on every member. */
+static bool eval_may_cache(const struct call *call)
 {
     return call->applying ? eval_is_write(call) && !eval_is_old(call) : !store_logged(call->store);
 }
 
-/* eval_start - false: it was refused, or did not compile. */
+/* eval_start() runs the script. It returns false if the script was refused or did not compile. */
 static bool eval_start(struct call *call, struct script *script, uint32_t n_keys)
 {
     struct loom_source *source = &script->source;
-    struct script_terms *terms = &script->terms;
+    struct script_options *options = &script->options;
     bool has_flags = source->code.at != source->text.at;
-    bool declares_writes = has_flags && !terms->read_only;
+    bool declares_writes = has_flags && !options->read_only;
 
     source->keys = (const struct loom_span *)(const void *)(call->argv + FIRST_KEY);
     source->n_keys = n_keys;
     source->args = source->keys + n_keys;
     source->n_args = call->argc - FIRST_KEY - n_keys;
-    terms->read_only |= !eval_is_write(call);
-    /* The leader has renamed the command, not its row: the longer names are LOOM.*_FULL. */
-    terms->is_full = call->argv[0].bytes > strlen("evalsha_ro") || script_is_full(call);
+    options->read_only |= !eval_is_write(call);
+    /* The leader changes only argv[0], not the command definition. Only the LOOM.*_FULL names are
+     * longer than "evalsha_ro". */
+    options->is_full = call->argv[0].bytes > strlen("evalsha_ro") || script_is_full(call);
     if (declares_writes && !eval_is_write(call))
         return call_error(call, "Can not execute a script with write flag using *_ro command.");
-    if (declares_writes && terms->is_full && !terms->allows_oom)
+    if (declares_writes && options->is_full && !options->allows_oom)
         return call_failed(call, LOOM_E_NOSPACE);
-    return language_run(script->language, call, source, *terms);
+    return language_run(script->language, call, source, *options);
 }
 
-static void eval_learn(struct call *call, size_t reply_start)
+static void eval_cache_script(struct call *call, size_t reply_start)
 {
     char sha[SHA_BYTES + 1];
     int rc = LOOM_E_NOMEM;
 
     if (sha_of(call->argv[1], sha))
-        rc = catalog_add(catalog_of(call), CATALOG_EVAL, slice_of(sha, SHA_BYTES), call->argv[1]);
-    digest_add_catalog(store_partition(call->store, call_first(call)));
+        rc =
+            metadata_add(metadata_of(call), METADATA_EVAL, slice_of(sha, SHA_BYTES), call->argv[1]);
+    digest_add_metadata(store_partition(call->store, call_first(call)));
     if (rc != LOOM_E_NOMEM || !call->applying) return;
-    reply_rewind(call->reply, reply_start); /* other members know it */
+    /* Report the failure, because the other members have cached the script. */
+    reply_rewind(call->reply, reply_start);
     call_failed(call, rc);
 }
 
@@ -118,14 +127,14 @@ static void run_evalsha(struct call *call)
     uint32_t n_keys = 0;
 
     if (!eval_count_keys(call, &n_keys)) return;
-    struct catalog_item *item =
-        eval_is_old(call) ? NULL : sha_find(catalog_of(call), call->argv[1]);
+    struct metadata_item *item =
+        eval_is_old(call) ? NULL : sha_find(metadata_of(call), call->argv[1]);
 
     if (item == NULL) {
         reply_error(call->reply, SCRIPT_UNKNOWN);
         return;
     }
-    if (eval_may_learn(call)) catalog_touch(catalog_of(call), item);
+    if (eval_may_cache(call)) metadata_touch(metadata_of(call), item);
     if (script_parse(call, item->body, item->hash, &script)) eval_start(call, &script, n_keys);
 }
 
@@ -136,11 +145,13 @@ static void run_eval(struct call *call)
     uint32_t n_keys = 0;
 
     if (!eval_count_keys(call, &n_keys) || !script_parse(call, call->argv[1], 0, &script)) return;
-    script.terms.is_old = eval_is_old(call);
-    if (eval_start(call, &script, n_keys) && eval_may_learn(call)) eval_learn(call, reply_start);
+    script.options.is_old = eval_is_old(call);
+    if (eval_start(call, &script, n_keys) && eval_may_cache(call))
+        eval_cache_script(call, reply_start);
 }
 
-/* run_sha_or_text - eval_resolve() changes the words, not the row. */
+/* run_sha_or_text() dispatches on argv[0], because eval_resolve() rewrites the arguments but not
+ * the command definition. */
 static void run_sha_or_text(struct call *call)
 {
     if (slice_is(call->argv[0], "eval") || slice_is(call->argv[0], "eval_ro") ||
@@ -151,7 +162,7 @@ static void run_sha_or_text(struct call *call)
 
 static void run_fcall(struct call *call)
 {
-    const struct catalog_item *function = functions_find(catalog_of(call), call->argv[1]);
+    const struct metadata_item *function = functions_find(metadata_of(call), call->argv[1]);
     struct script script;
     struct slice library;
     uint32_t n_keys = 0;
@@ -168,16 +179,16 @@ static void run_fcall(struct call *call)
         !script_parse_library(call, function->library->body, function->library->hash, &script,
                               &library))
         return;
-    const struct registered about = functions_read(function);
+    const struct function_info info = functions_read(function);
 
     script.source.function = (struct loom_span){function->name.at, function->name.bytes};
-    script.terms.read_only = about.flags & LOOM_FUNCTION_NO_WRITES;
-    script.terms.allows_oom = about.flags & LOOM_FUNCTION_ALLOW_OOM;
+    script.options.read_only = info.flags & LOOM_FUNCTION_NO_WRITES;
+    script.options.allows_oom = info.flags & LOOM_FUNCTION_ALLOW_OOM;
     eval_start(call, &script, n_keys);
 }
 
-#define ROW(name_, run_, access_, flags_, normalize_, since_, first_, ...)                         \
-    CMD_ROW(                                                                                       \
+#define EVAL_COMMAND(name_, run_, access_, flags_, normalize_, since_, first_, ...)                \
+    CMD_DEF(                                                                                       \
         name_, run_, -3, (flags_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT,         \
         "scripting", since_, first_ " numkeys [key [key ...]] [arg [arg ...]]", __VA_ARGS__,       \
         CMD_KEYS(1, -1, 1),                                                                        \
@@ -187,27 +198,34 @@ static void run_fcall(struct call *call)
 #define EVAL (COMMAND_NORMALIZED | COMMAND_PROTOCOL_2)
 #define FCALL COMMAND_PROTOCOL_3
 
-const struct command command_rows_eval[] = {
-    ROW("eval", run_eval, LOOM_KEY_UPDATE, WRITES | EVAL, eval_remember, "2.6.0", "script",
-        "Runs a Lua script, with no other command in between.",
-        .name_when_full = COMMAND_EVAL_FULL),
-    ROW("evalsha", run_sha_or_text, LOOM_KEY_UPDATE, WRITES | EVAL, eval_resolve, "2.6.0", "sha1",
-        "Runs a Lua script that is known by its SHA-1.", .name_when_full = COMMAND_EVALSHA_FULL),
-    ROW("eval_ro", run_eval, LOOM_KEY_READ, COMMAND_READ | EVAL, eval_remember, "7.0.0", "script",
-        "Runs a Lua script that only reads."),
-    ROW("evalsha_ro", run_sha_or_text, LOOM_KEY_READ, COMMAND_READ | EVAL, eval_resolve, "7.0.0",
-        "sha1", "Runs a Lua script that only reads, and that is known by its SHA-1."),
-    ROW("fcall", run_fcall, LOOM_KEY_UPDATE, WRITES | FCALL, NULL, "7.0.0", "function",
-        "Runs a function of a library, with no other command in between.",
-        .name_when_full = COMMAND_FCALL_FULL),
-    ROW("fcall_ro", run_fcall, LOOM_KEY_READ, COMMAND_READ | FCALL, NULL, "7.0.0", "function",
-        "Runs a function that has the flag no-writes."),
-    ROW(COMMAND_EVAL_FULL, run_eval, LOOM_KEY_UPDATE, COMMAND_WRITE | EVAL, eval_remember, "1.0.0",
-        "script", "Runs a Lua script as on a node that has no room; the log holds EVAL so then.",
-        .authorized_as = "eval"),
-    ROW(COMMAND_EVALSHA_FULL, run_evalsha, LOOM_KEY_UPDATE, COMMAND_WRITE | COMMAND_PROTOCOL_3,
-        NULL, "1.0.0", "sha1", "The same for EVALSHA.", .authorized_as = "evalsha"),
-    ROW(COMMAND_FCALL_FULL, run_fcall, LOOM_KEY_UPDATE, COMMAND_WRITE | FCALL, NULL, "1.0.0",
-        "function", "The same for FCALL.", .authorized_as = "fcall"),
+const struct command command_defs_eval[] = {
+    EVAL_COMMAND("eval", run_eval, LOOM_KEY_UPDATE, WRITES | EVAL, eval_remember, "2.6.0", "script",
+                 "Runs a Lua script atomically.", .name_when_full = COMMAND_EVAL_FULL),
+    EVAL_COMMAND("evalsha", run_sha_or_text, LOOM_KEY_UPDATE, WRITES | EVAL, eval_resolve, "2.6.0",
+                 "sha1", "Runs a cached Lua script, identified by its SHA-1.",
+                 .name_when_full = COMMAND_EVALSHA_FULL),
+    EVAL_COMMAND("eval_ro", run_eval, LOOM_KEY_READ, COMMAND_READ | EVAL, eval_remember, "7.0.0",
+                 "script", "Runs a read-only Lua script."),
+    EVAL_COMMAND("evalsha_ro", run_sha_or_text, LOOM_KEY_READ, COMMAND_READ | EVAL, eval_resolve,
+                 "7.0.0", "sha1", "Runs a cached read-only Lua script, identified by its SHA-1."),
+    EVAL_COMMAND("fcall", run_fcall, LOOM_KEY_UPDATE, WRITES | FCALL, NULL, "7.0.0", "function",
+                 "Runs a library function atomically.", .name_when_full = COMMAND_FCALL_FULL),
+    EVAL_COMMAND("fcall_ro", run_fcall, LOOM_KEY_READ, COMMAND_READ | FCALL, NULL, "7.0.0",
+                 "function", "Runs a function that has the flag no-writes."),
+    EVAL_COMMAND(COMMAND_EVAL_FULL, run_eval, LOOM_KEY_UPDATE, COMMAND_WRITE | EVAL, eval_remember,
+                 "1.0.0", "script",
+                 "Runs a Lua script as if memory were full. A node that is out of memory logs EVAL "
+                 "as this command.",
+                 .authorized_as = "eval"),
+    EVAL_COMMAND(COMMAND_EVALSHA_FULL, run_evalsha, LOOM_KEY_UPDATE,
+                 COMMAND_WRITE | COMMAND_PROTOCOL_3, NULL, "1.0.0", "sha1",
+                 "Runs a cached Lua script as if memory were full. A node that is out of memory "
+                 "logs EVALSHA as this command.",
+                 .authorized_as = "evalsha"),
+    EVAL_COMMAND(COMMAND_FCALL_FULL, run_fcall, LOOM_KEY_UPDATE, COMMAND_WRITE | FCALL, NULL,
+                 "1.0.0", "function",
+                 "Runs a library function as if memory were full. A node that is out of memory "
+                 "logs FCALL as this command.",
+                 .authorized_as = "fcall"),
     CMD_END,
 };

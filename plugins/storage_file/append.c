@@ -1,15 +1,17 @@
-/* append.c - writing records; see log.h.  A run is as many as go into one segment at once.  It
- * counts when both files have it: after an error the segment is as it was. */
+/* This file appends records to the value log (see value_log.h). A run is a sequence of records that
+ * is written to one segment in one step. A run takes effect only when both files have been written.
+ * After an error the segment is unchanged. */
 #include <fcntl.h>
 #include <string.h>
 #include <sys/param.h>
 #include <unistd.h>
 
-#include "log.h"
+#include "value_log.h"
 
-#define RUN_SLACK_BYTES (3 * BLOCK_BYTES) /* the last blocks of two files, and their names */
+/* Extra space per run, for the last block of both files and for their names. */
+#define RUN_SLACK_BYTES (3 * BLOCK_BYTES)
 
-void append_close(struct log *log, struct head *head)
+void append_close(struct value_log *log, struct head *head)
 {
     struct segment *segment = head->segment;
 
@@ -20,7 +22,7 @@ void append_close(struct log *log, struct head *head)
     segment_reap(log, segment);
 }
 
-static int open_head(struct log *log, struct head *head)
+static int open_head(struct value_log *log, struct head *head)
 {
     char name[NAME_BYTES];
     uint32_t slot = 1;
@@ -30,9 +32,10 @@ static int open_head(struct log *log, struct head *head)
     struct segment *segment = segment_add(log, slot, log->last_id + 1);
 
     if (segment == NULL) return LOOM_E_NOMEM;
-    int rc = segment_open(log, segment, O_RDWR | O_CREAT);
+    int rc = value_log_segment_open(log, segment, O_RDWR | O_CREAT);
 
-    if (rc == 0) rc = disk_open(log, segment_name(segment->id, LABELS, name), O_WRONLY | O_CREAT);
+    if (rc == 0)
+        rc = disk_open(log, value_log_segment_name(segment->id, LABELS, name), O_WRONLY | O_CREAT);
     if (rc < 0) {
         segment_reap(log, segment);
         return rc;
@@ -43,20 +46,22 @@ static int open_head(struct log *log, struct head *head)
     return 0;
 }
 
-static bool is_full(const struct log *log, const struct cursor *end)
+static bool is_full(const struct value_log *log, const struct cursor *end)
 {
     return end->values_at + end->labels_at >= log->segment_bytes || end->record == RECORDS_MAX;
 }
 
-/* Such a value has a segment to itself, and is never compacted. */
-static bool is_large(const struct log *log, const struct loom_io *io)
+/* is_large() returns true for a value that gets a segment of its own. Such a segment is never
+ * compacted. */
+static bool is_large(const struct value_log *log, const struct loom_io *io)
 {
     return record_bytes(io->label_bytes, io->value_bytes) >= log->segment_bytes;
 }
 
-/* run_length - 0: there is no room for the first. */
-static size_t run_length(const struct log *log, const struct head *head, struct loom_io *const *all,
-                         size_t n, uint64_t keep_bytes)
+/* run_length() returns how many of the n values fit into the next run, or 0 if not even the first
+ * fits. */
+static size_t run_length(const struct value_log *log, const struct head *head,
+                         struct loom_io *const *all, size_t n, uint64_t keep_bytes)
 {
     struct cursor end = head->segment != NULL ? head->segment->end : (struct cursor){0};
     uint64_t labels_from = end.labels_at, needed = keep_bytes + RUN_SLACK_BYTES;
@@ -70,26 +75,28 @@ static size_t run_length(const struct log *log, const struct head *head, struct 
     return i;
 }
 
-/* What values_out holds, and where in the file it belongs: at the beginning of a block. */
+/* This struct describes the contents of values_out: bytes of data for the block-aligned file offset
+ * at. */
 struct output {
     const struct segment *segment;
     uint64_t at;
     size_t bytes;
 };
 
-static int flush_values(struct log *log, struct output *out)
+static int flush_values(struct value_log *log, struct output *out)
 {
     size_t whole = round_up(out->bytes, BLOCK_BYTES);
     char name[NAME_BYTES];
 
     memset(log->values_out + out->bytes, 0, whole - out->bytes);
     if (disk_write(out->segment->values_fd, log->values_out, whole, out->at) != 0)
-        return disk_failed(log, "write", segment_name(out->segment->id, VALUES, name));
+        return value_log_disk_failed(log, "write",
+                                     value_log_segment_name(out->segment->id, VALUES, name));
     loom_count(log->n_written, whole);
     return 0;
 }
 
-static int gather_value(struct log *log, struct output *out, const struct loom_io *io)
+static int gather_value(struct value_log *log, struct output *out, const struct loom_io *io)
 {
     for (size_t done = 0, n; done < io->value_bytes; done += n, out->bytes += n) {
         int rc = 0;
@@ -110,7 +117,8 @@ static int gather_value(struct log *log, struct output *out, const struct loom_i
     return 0;
 }
 
-static int write_values(struct log *log, struct head *head, struct loom_io *const *all, size_t n)
+static int write_values(struct value_log *log, struct head *head, struct loom_io *const *all,
+                        size_t n)
 {
     uint64_t from = head->segment->end.values_at;
     struct output out = {head->segment, from - from % BLOCK_BYTES, from % BLOCK_BYTES};
@@ -125,7 +133,7 @@ static int write_values(struct log *log, struct head *head, struct loom_io *cons
     return rc;
 }
 
-static int write_labels(struct log *log, const struct head *head, struct loom_io *const *all,
+static int write_labels(struct value_log *log, const struct head *head, struct loom_io *const *all,
                         size_t n)
 {
     const struct segment *segment = head->segment;
@@ -145,13 +153,15 @@ static int write_labels(struct log *log, const struct head *head, struct loom_io
         bytes += whole;
     }
     if (disk_write(head->labels_fd, log->labels_out, bytes, segment->end.labels_at) != 0)
-        return disk_failed(log, "write", segment_name(segment->id, LABELS, name));
+        return value_log_disk_failed(log, "write",
+                                     value_log_segment_name(segment->id, LABELS, name));
     loom_count(log->n_written, bytes);
     return 0;
 }
 
-/* undo_run - gives the disk back what a failed run may have taken, or else counts it. */
-static void undo_run(struct log *log, struct head *head, struct loom_io *const *all, size_t n)
+/* undo_run() truncates both files to their size before a failed run. If that fails, it counts the
+ * space as used and closes the head. */
+static void undo_run(struct value_log *log, struct head *head, struct loom_io *const *all, size_t n)
 {
     struct segment *segment = head->segment;
     struct cursor end = segment->end;
@@ -164,7 +174,7 @@ static void undo_run(struct log *log, struct head *head, struct loom_io *const *
     append_close(log, head);
 }
 
-static int write_run(struct log *log, struct head *head, struct loom_io *const *all, size_t n)
+static int write_run(struct value_log *log, struct head *head, struct loom_io *const *all, size_t n)
 {
     int rc = head->segment == NULL ? open_head(log, head) : 0;
     struct segment *segment = head->segment;
@@ -172,7 +182,7 @@ static int write_run(struct log *log, struct head *head, struct loom_io *const *
     if (rc == 0) rc = segment_grow(log, segment, segment->end.record + (uint32_t)n);
     if (rc != 0) return rc;
     segment->is_dirty = true;
-    /* Values last: their success changes the tail. */
+    /* Write the values last, because a successful write_values() changes head->tail. */
     if ((rc = write_labels(log, head, all, n)) != 0 ||
         (rc = write_values(log, head, all, n)) != 0) {
         undo_run(log, head, all, n);
@@ -189,7 +199,7 @@ static int write_run(struct log *log, struct head *head, struct loom_io *const *
     return 0;
 }
 
-void append_all(struct log *log, struct head *head, struct loom_io *const *all, size_t n,
+void append_all(struct value_log *log, struct head *head, struct loom_io *const *all, size_t n,
                 uint64_t keep_bytes)
 {
     struct head own;

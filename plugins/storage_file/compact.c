@@ -1,16 +1,18 @@
-/* compact.c - copies what is in use out of the emptiest segment; see log.h.  The segment itself
- * goes later, when the core has dropped the places that were moved: so compaction takes room before
- * it gives any, and must begin while there is some. */
+/* This file implements compaction, which copies the live records out of the emptiest segment (see
+ * value_log.h). That segment is deleted later, when the core has dropped the old addresses. So
+ * compaction uses space before it frees any, and must begin while some is still free. */
 #include <fcntl.h>
 #include <unistd.h>
 
-#include "log.h"
+#include "value_log.h"
 
-#define WORTH_BELOW (15.0 / 16) /* in use, of a segment */
+/* Only a segment with a smaller fraction of live data is compacted. */
+#define WORTH_BELOW (15.0 / 16)
 #define REST_TICKS 100u
 
-/* promised_bytes - of a segment under way its share, so that a step is paid for at once. */
-static uint64_t promised_bytes(const struct log *log)
+/* reclaimable_bytes() estimates the space that will become free through the compaction done so far.
+ * A partly compacted segment counts in proportion, so that every step counts immediately. */
+static uint64_t reclaimable_bytes(const struct value_log *log)
 {
     double sum = 0;
 
@@ -24,7 +26,7 @@ static uint64_t promised_bytes(const struct log *log)
     return (uint64_t)sum;
 }
 
-static struct segment *choose_victim(const struct log *log, uint64_t below_id)
+static struct segment *choose_victim(const struct value_log *log, uint64_t below_id)
 {
     struct segment *best = NULL;
     double least = WORTH_BELOW;
@@ -42,17 +44,19 @@ static struct segment *choose_victim(const struct log *log, uint64_t below_id)
     return best;
 }
 
-/* The next records of the victim, and copies of those that are in use. */
+/* This struct holds the next records of the segment that is being compacted, and the copies of the
+ * live records among them. */
 struct step {
     struct loom_io records[RECORDS_AT_ONCE], copies[RECORDS_AT_ONCE], *all[RECORDS_AT_ONCE];
     size_t n_records, n_copies;
 };
 
-/* read_step - as many as the window holds.  A value beyond its size is a step, and is not read. */
-static int read_step(struct log *log, const struct segment *victim, struct step *step)
+/* read_step() reads as many live values as fit into the window buffer. A value that is larger than
+ * the buffer forms a step of its own and is not read here; append_all() copies it from the file. */
+static int read_step(struct value_log *log, const struct segment *victim, struct step *step)
 {
     char name[NAME_BYTES];
-    int fd = disk_open(log, segment_name(victim->id, LABELS, name), O_RDONLY);
+    int fd = disk_open(log, value_log_segment_name(victim->id, LABELS, name), O_RDONLY);
     uint64_t from = 0, bytes = 0;
 
     if (fd < 0) return fd;
@@ -76,8 +80,9 @@ static int read_step(struct log *log, const struct segment *victim, struct step 
     return bytes <= WINDOW_BYTES ? segment_read(log, victim, log->window, bytes, from) : 0;
 }
 
-/* offer_step - up to the first copy that has failed, whose error it returns. */
-static int offer_step(struct log *log, struct segment *victim, const struct step *step)
+/* offer_step() reports the new address of each copy to the core with moved(). It stops advancing at
+ * the first copy that failed, drops the later copies, and returns that copy's error. */
+static int offer_step(struct value_log *log, struct segment *victim, const struct step *step)
 {
     const struct loom_io *copy = step->copies;
     int rc = 0;
@@ -97,11 +102,11 @@ static int offer_step(struct log *log, struct segment *victim, const struct step
     return rc;
 }
 
-bool compact_step(struct log *log, uint64_t wanted_bytes, uint64_t below_id)
+bool compact_step(struct value_log *log, uint64_t wanted_bytes, uint64_t below_id)
 {
     struct step step;
 
-    if (free_bytes(log) >= wanted_bytes || free_bytes(log) + promised_bytes(log) >= wanted_bytes)
+    if (free_bytes(log) >= wanted_bytes || free_bytes(log) + reclaimable_bytes(log) >= wanted_bytes)
         return false;
     if (log->victim == NULL && (log->victim = choose_victim(log, below_id)) == NULL) return false;
     struct segment *victim = log->victim;

@@ -1,10 +1,9 @@
-"""kill -9 at random moments: no acknowledged write is lost, nothing is torn, nothing comes back.
+"""This suite kills a node at random moments. No acknowledged write may be lost, no value torn, no deleted key restored.
 
-Writers of every kind of command (kit/writer.py) are cut off by SIGKILL; the node starts again on
-the same folder, everything is compared (kit/oracle.py), and the writers go on from there.  Small
-segments, and in every other cycle one snapshot after the other, so that both change all the time.
-LOOMCACHE_CRASH_CYCLES says how often (60), LOOMCACHE_CRASH_SEED repeats a run as far as the
-scheduler allows.
+SIGKILL interrupts writers that use every kind of command (kit/writer.py). The node restarts on the same data directory,
+all keys are verified (kit/oracle.py), and the writers continue. WAL segments are small, and every second cycle takes
+snapshots continuously, so that both kinds of file change all the time. LOOMCACHE_CRASH_CYCLES sets the number of cycles
+(default 60). LOOMCACHE_CRASH_SEED reproduces a run as far as the scheduler allows.
 """
 import os
 import random
@@ -18,7 +17,7 @@ from kit.writer import Saver, Writer, check_all
 
 N_WRITERS = 6
 LONG_CYCLES, LONG_S = 500, 3000
-SYNCS = ("always", "always", "interval", "always", "never")  # kill -9 loses nothing in any of them
+SYNCS = ("always", "always", "interval", "always", "never")  # kill -9 loses no data in any sync mode.
 
 
 def wanted(cycles):
@@ -61,7 +60,7 @@ class Crashes:
             writer.join()
         if number % 2:
             self.saver.join()
-        if number % 6 == 5:  # and once more while it recovers
+        if number % 6 == 5:  # Kill the node once more during recovery.
             node = self.durable.start(wait=False)
             said = self.random.choice(("serving", "loaded", "recovered"))
             until(lambda: said in node.log() or "ready:" in node.log(), "the recovery to get on")
@@ -75,7 +74,7 @@ class Crashes:
         self.durable.start()
         self.check()
         self.durable.stop()
-        self.durable.start()  # an orderly end keeps everything, too
+        self.durable.start()  # A graceful shutdown must preserve everything too.
         self.check()
         self.durable.stop()
 
@@ -101,7 +100,7 @@ def test_kill_long(scene):
 
 
 def test_the_test_can_fail(scene):
-    """A node that keeps nothing does not pass."""
+    """A node without persistence must fail the crash test."""
     crashes = Crashes(scene, 1, server__persistence_enabled="false")
     try:
         crashes.run(2)

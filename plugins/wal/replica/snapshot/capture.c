@@ -1,4 +1,4 @@
-/* capture.c - see capture.h. */
+/* This file captures the state of all groups for a snapshot (capture.h). */
 #include "plugins/wal/replica/snapshot/capture.h"
 
 #include <string.h>
@@ -7,7 +7,7 @@
 #include "core/base/mem.h"
 #include "plugins/wal/replica/group/member.h"
 
-#define CONFIG_BYTES 8192u /* the largest configuration, and more */
+#define CONFIG_BYTES 8192u /* This exceeds the size of any encoded Raft configuration. */
 
 static uint32_t n_all(const struct replica *r) { return r->n_groups + (r->cluster != NULL); }
 
@@ -17,7 +17,7 @@ static void drop_sections(struct capture *t, uint32_t group)
 {
     dedup_copy_drop(&t->dedup[group]);
     stage_clear(&t->stages[group]);
-    catalog_copy_drop(&t->catalogs[group]);
+    metadata_copy_drop(&t->catalogs[group]);
     replies_copy_drop(t->replies[group]);
     t->replies[group] = NULL;
     mem_free(MEM_BUFFER, t->versions[group].at);
@@ -29,12 +29,13 @@ void capture_free(struct capture *t)
     mem_free(MEM_OTHER, t->configs);
     t->configs = NULL;
     for (uint32_t i = 0; i < t->r->n_groups; i++) drop_sections(t, i);
-    checkpoint_records_free(&t->registry);
+    checkpoint_records_free(&t->membership);
     checkpoint_records_free(&t->records);
 }
 
-/* note_group - the group is locked. */
-static int note_group(struct capture *t, struct group *group)
+/* record_group() records the position and the Raft configuration of one group. The caller holds the
+ * group's lock. */
+static int record_group(struct capture *t, struct group *group)
 {
     struct snapshot_group *g = &t->groups[group->index];
     uint64_t position = t->r->sequencer->position(group, g);
@@ -46,31 +47,32 @@ static int note_group(struct capture *t, struct group *group)
     return 0;
 }
 
-static int note_position(struct capture *t, bool *ret_loading)
+static int record_positions(struct capture *t, bool *ret_loading)
 {
     struct replica *r = t->r;
     int rc = 0;
 
-    t->cut.position = log_position(r->log);
+    t->cut.position = wal_position(r->log);
     for (uint32_t i = 0; i < t->cut.n_groups && rc == 0; i++) {
         struct group *group = &r->groups[i];
 
         if (group->member != NULL && group->member->data == DATA_LOADING) *ret_loading = true;
-        rc = note_group(t, group);
-        if (group->stamp_ms > t->cut.stamp_ms) t->cut.stamp_ms = group->stamp_ms;
+        rc = record_group(t, group);
+        if (group->timestamp_ms > t->cut.timestamp_ms) t->cut.timestamp_ms = group->timestamp_ms;
         t->n_entries[i] = group->n_entries;
         if (i == r->n_groups) break;
-        drop_sections(t, i); /* of a checkpoint that came to nothing */
+        /* Free the copies left by an earlier attempt that started no checkpoint. */
+        drop_sections(t, i);
         dedup_copy(&group->dedup, &t->dedup[i]);
         if (rc == 0)
             rc = versions_save(&group->versions, &t->versions[i].at, &t->versions[i].bytes);
         if (rc == 0) rc = stage_copy(&group->stage, &t->stages[i]);
-        if (rc == 0) rc = catalog_copy(&group->catalog, &t->catalogs[i]);
+        if (rc == 0) rc = metadata_copy(&group->metadata, &t->catalogs[i]);
         if (rc == 0) rc = replies_copy(&group->replies, &t->replies[i]);
     }
-    t->registry.bytes = t->registry.n = 0;
+    t->membership.bytes = t->membership.n = 0;
     if (rc == 0 && r->cluster != NULL && t->groups[r->n_groups].index != 0)
-        rc = metadata_capture(r->cluster, &t->registry, NULL);
+        rc = membership_table_capture(r->cluster, &t->membership, NULL);
     return rc;
 }
 
@@ -90,12 +92,12 @@ int capture_begin(struct capture *t, bool *ret_loading, struct error *error)
     uint64_t cpu_ns = clock_thread_ns(), start_ns = clock_monotonic_ns();
 
     for (uint32_t i = 0; i < n; i++) stall_lock(&r->groups[i].lock);
-    if (rc == 0) rc = note_position(t, ret_loading);
+    if (rc == 0) rc = record_positions(t, ret_loading);
     if (rc == 0 && !*ret_loading) rc = checkpoint_begin(r->store);
     for (uint32_t i = n; i > 0; i--) pthread_mutex_unlock(&r->groups[i - 1].lock);
     t->held_ns = clock_monotonic_ns() - start_ns;
     t->held_cpu_ns = clock_thread_ns() - cpu_ns;
-    if (rc != 0) return error_set(error, rc, "a snapshot could not begin: %s", error_name(rc));
+    if (rc != 0) return error_set(error, rc, "cannot start snapshot: %s", error_name(rc));
     t->checkpoint_open = !*ret_loading;
     return 0;
 }
@@ -105,7 +107,7 @@ static int write_section(struct capture *t, uint16_t group, struct slice head, s
 {
     t->records.bytes = t->records.n = 0;
     if (checkpoint_records_other(&t->records, head, body) != 0)
-        return error_set(error, LOOM_E_NOMEM, "no memory to write a snapshot");
+        return error_set(error, LOOM_E_NOMEM, "cannot write snapshot: out of memory");
     t->raw_bytes += t->records.bytes;
     return snapshot_add(t->writer, group, slice_of(t->records.at, t->records.bytes), t->records.n,
                         error);
@@ -119,7 +121,7 @@ static int write_stage(struct capture *t, uint16_t group, struct error *error)
     while (rc == 0 && t->stages[group].first != NULL) {
         t->records.bytes = t->records.n = 0;
         rc = stage_save(&t->stages[group], &cursor, &t->records);
-        if (rc != 0) return error_set(error, rc, "no memory to write a snapshot");
+        if (rc != 0) return error_set(error, rc, "cannot write snapshot: out of memory");
         rc = snapshot_add(t->writer, group, slice_of(t->records.at, t->records.bytes), t->records.n,
                           error);
     }
@@ -130,7 +132,9 @@ static int write_replies(struct capture *t, uint16_t group, struct error *error)
 {
     if (t->replies[group] == NULL) return 0;
     char *section = mem_alloc(MEM_BUFFER, REPLIES_SECTION_BYTES);
-    int rc = section != NULL ? 0 : error_set(error, LOOM_E_NOMEM, "no memory to write a snapshot");
+    int rc = section != NULL
+                 ? 0
+                 : error_set(error, LOOM_E_NOMEM, "cannot write snapshot: out of memory");
 
     for (size_t bytes; rc == 0 && (bytes = replies_save(t->replies[group], section)) > 0;)
         rc = write_section(t, group, slice_of("", 0), slice_of(section, bytes), error);
@@ -152,7 +156,7 @@ int capture_write_sections(struct capture *t, struct error *error)
         if (rc == 0) rc = write_replies(t, (uint16_t)i, error);
         for (size_t k = 0; rc == 0 && k < t->catalogs[i].n_sections; k++)
             rc = write_section(t, (uint16_t)i, slice_of("", 0),
-                               catalog_copy_section(&t->catalogs[i], k), error);
+                               metadata_copy_section(&t->catalogs[i], k), error);
         if (rc == 0 && t->versions[i].at != NULL)
             rc = write_section(t, (uint16_t)i, slice_of("", 0),
                                slice_of(t->versions[i].at, t->versions[i].bytes), error);
@@ -160,9 +164,9 @@ int capture_write_sections(struct capture *t, struct error *error)
     return rc;
 }
 
-/* ---- once it is on disk ---------------------------------------------------------------------- */
+/* ---- after the snapshot is durable ----------------------------------------------------------- */
 
-void capture_tell(struct capture *t)
+void capture_notify_groups(struct capture *t)
 {
     struct replica *r = t->r;
 
@@ -181,13 +185,13 @@ void capture_tell(struct capture *t)
     }
 }
 
-uint64_t capture_log_needed(struct replica *r)
+uint64_t capture_wal_needed(struct replica *r)
 {
     uint64_t position = UINT64_MAX;
 
     for (uint32_t i = 0; i < n_all(r); i++) {
         stall_lock(&r->groups[i].lock);
-        uint64_t needed = r->sequencer->log_needed(&r->groups[i]);
+        uint64_t needed = r->sequencer->wal_needed(&r->groups[i]);
 
         pthread_mutex_unlock(&r->groups[i].lock);
         if (needed < position) position = needed;

@@ -1,4 +1,4 @@
-/* stage.c - see stage.h. */
+/* This file stages the chunks of large values until their command is applied. */
 #include "plugins/wal/replica/state/stage.h"
 
 #include "core/base/blob.h"
@@ -8,7 +8,7 @@
 #include "core/command/transaction.h"
 #include "core/store/checkpoint.h"
 
-#define PIECE_HEAD_BYTES 12u
+#define FRAGMENT_HEAD_BYTES 12u
 #define SECTION_VERSION 1
 #define SECTION_HEAD_BYTES 10u
 #define SECTION_BYTES (256u << 10)
@@ -17,13 +17,14 @@
 
 int staged_add(struct staged *staged, const struct staged_value *value)
 {
-    if (staged->n == staged->room) {
-        uint32_t room = staged->room * 2 + 1;
-        struct staged_value *values = mem_realloc(MEM_OTHER, staged->values, room * sizeof *values);
+    if (staged->n == staged->capacity) {
+        uint32_t capacity = staged->capacity * 2 + 1;
+        struct staged_value *values =
+            mem_realloc(MEM_OTHER, staged->values, capacity * sizeof *values);
 
         if (values == NULL) return LOOM_E_NOMEM;
         staged->values = values;
-        staged->room = room;
+        staged->capacity = capacity;
     }
     if (value->blob != NULL) loom_blob_hold(value->blob);
     staged->values[staged->n++] = *value;
@@ -47,19 +48,20 @@ static void move_cursor(const struct staged *staged, struct staged_cursor *curso
 }
 
 size_t staged_chunk(const struct staged *staged, struct staged_cursor *cursor, char *at,
-                    size_t room)
+                    size_t capacity)
 {
-    struct pack p = pack_into(at, room);
+    struct pack p = pack_into(at, capacity);
 
     pack_u64(&p, staged->id);
     pack_u64(&p, staged->bytes);
     pack_u64(&p, cursor->offset);
-    while (cursor->offset < staged->end.offset && (size_t)(p.end - p.at) > PIECE_HEAD_BYTES) {
+    while (cursor->offset < staged->end.offset && (size_t)(p.end - p.at) > FRAGMENT_HEAD_BYTES) {
         const struct staged_value *value = &staged->values[cursor->value];
-        size_t there = cursor->value == staged->end.value ? staged->end.within : value->bytes.bytes;
-        size_t bytes = (size_t)(p.end - p.at) - PIECE_HEAD_BYTES;
+        size_t present =
+            cursor->value == staged->end.value ? staged->end.within : value->bytes.bytes;
+        size_t bytes = (size_t)(p.end - p.at) - FRAGMENT_HEAD_BYTES;
 
-        if (bytes > there - cursor->within) bytes = there - cursor->within;
+        if (bytes > present - cursor->within) bytes = present - cursor->within;
         pack_u32(&p, value->argument);
         pack_u32(&p, (uint32_t)value->bytes.bytes);
         pack_u32(&p, (uint32_t)bytes);
@@ -74,7 +76,8 @@ bool stage_takes(const struct command *command, uint32_t argc, uint32_t i)
     int64_t first = command->first_key, last = command->last_key;
 
     if (command->key_groups != NULL && command->key_step == 2)
-        return i > 1 && i % 2 == 1; /* MSETEX */
+        /* In MSETEX, the values are the odd arguments after the key count. */
+        return i > 1 && i % 2 == 1;
     if (first <= 0 || i <= first || command->key_groups != NULL) return false;
     if (last < 0) last += argc;
     return i > last || (i - first) % command->key_step != 0;
@@ -82,13 +85,14 @@ bool stage_takes(const struct command *command, uint32_t argc, uint32_t i)
 
 struct queued *stage_next_write(struct queued *q)
 {
-    while (q != NULL && (q->said || !(q->command->flags & COMMAND_WRITE))) q = q->next;
+    while (q != NULL && (q->has_reply || !(q->command->flags & COMMAND_WRITE))) q = q->next;
     return q;
 }
 
-/* ---- uploads come and go --------------------------------------------------------------------- */
+/* ---- adding and removing uploads ------------------------------------------------------------- */
 
-/* find_staged - where it is, or the end of the list. */
+/* find_staged() returns the link that points to the upload, or the NULL link at the end of the
+ * list. */
 static struct staged **find_staged(struct stage *stage, uint64_t id)
 {
     struct staged **at = &stage->first;
@@ -125,15 +129,16 @@ void stage_clear(struct stage *stage)
     while (stage->first != NULL) drop_staged(stage, &stage->first);
 }
 
-void stage_expire(struct stage *stage, uint64_t stamp_ms)
+void stage_expire(struct stage *stage, uint64_t timestamp_ms)
 {
     for (struct staged **at = &stage->first; *at != NULL;) {
-        if (stamp_ms >= (*at)->stamp_ms + STAGE_IDLE_MS) drop_staged(stage, at);
+        if (timestamp_ms >= (*at)->timestamp_ms + STAGE_IDLE_MS) drop_staged(stage, at);
         else at = &(*at)->next;
     }
 }
 
-/* begin_value - its blob has its whole length at once: pages are touched as chunks come. */
+/* begin_value() allocates the blob of a value at its full length. Its pages are touched only as the
+ * chunks arrive. */
 static int begin_value(struct staged *staged, uint32_t argument, uint32_t bytes)
 {
     struct staged_value value = {.argument = argument};
@@ -150,7 +155,7 @@ static int begin_value(struct staged *staged, uint32_t argument, uint32_t bytes)
     return rc;
 }
 
-static int stage_piece(struct staged *staged, struct unpack *u)
+static int stage_fragment(struct staged *staged, struct unpack *u)
 {
     uint32_t argument = unpack_u32(u), value_bytes = unpack_u32(u), bytes = unpack_u32(u);
     int rc = u->bad || bytes == 0 || bytes > unpack_left(u) ? LOOM_E_INVALID : 0;
@@ -166,7 +171,7 @@ static int stage_piece(struct staged *staged, struct unpack *u)
     return 0;
 }
 
-int stage_put(struct stage *stage, struct slice chunk, uint64_t stamp_ms)
+int stage_put(struct stage *stage, struct slice chunk, uint64_t timestamp_ms)
 {
     struct unpack u = unpack_of(chunk);
     uint64_t id = unpack_u64(&u), bytes = unpack_u64(&u), offset = unpack_u64(&u);
@@ -175,15 +180,15 @@ int stage_put(struct stage *stage, struct slice chunk, uint64_t stamp_ms)
 
     if (rc == 0 && *at == NULL) rc = begin_staged(stage, at, id, bytes);
     if (rc != 0) return rc;
-    (*at)->stamp_ms = stamp_ms;
+    (*at)->timestamp_ms = timestamp_ms;
     if (offset < (*at)->end.offset) return 0;
     if (offset > (*at)->end.offset) rc = LOOM_E_INVALID;
-    while (rc == 0 && unpack_left(&u) > 0) rc = stage_piece(*at, &u);
+    while (rc == 0 && unpack_left(&u) > 0) rc = stage_fragment(*at, &u);
     if (rc != 0) drop_staged(stage, at);
     return rc;
 }
 
-/* ---- into their places ----------------------------------------------------------------------- */
+/* ---- inserting values into commands ---------------------------------------------------------- */
 
 static void fill_command(struct stage_filling *f, const struct command *command, uint32_t argc,
                          struct slice *argv, struct loom_blob **blobs)
@@ -193,7 +198,8 @@ static void fill_command(struct stage_filling *f, const struct command *command,
         uint64_t i = value->argument - f->first;
 
         if (i >= argc) break;
-        if (!stage_takes(command, argc, (uint32_t)i)) continue; /* no peer changes a key so */
+        /* A peer must not be able to replace a key through an upload. */
+        if (!stage_takes(command, argc, (uint32_t)i)) continue;
         loom_blob_drop(blobs[i]);
         argv[i] = value->bytes;
         blobs[i] = loom_blob_hold(value->blob);
@@ -217,7 +223,7 @@ static int fill_transaction(struct stage_filling *f, struct transaction *t)
     return 0;
 }
 
-struct stage_filling stage_look(struct stage *stage, uint64_t id)
+struct stage_filling stage_peek(struct stage *stage, uint64_t id)
 {
     const struct staged *staged = *find_staged(stage, id);
     bool whole = staged != NULL && staged->end.offset == staged->bytes;
@@ -225,7 +231,7 @@ struct stage_filling stage_look(struct stage *stage, uint64_t id)
     return (struct stage_filling){.staged = whole ? staged : NULL};
 }
 
-int stage_lend(struct stage *stage, struct stage_filling *f, struct call *call)
+int stage_borrow(struct stage *stage, struct stage_filling *f, struct call *call)
 {
     stage->argc = call->argc;
     stage->argv = mem_alloc(MEM_BUFFER, call->argc * sizeof *stage->argv);
@@ -244,11 +250,11 @@ int stage_lend(struct stage *stage, struct stage_filling *f, struct call *call)
 int stage_fill(struct stage *stage, uint64_t id, struct call *call, struct transaction *t)
 {
     struct staged **at = find_staged(stage, id);
-    struct stage_filling f = stage_look(stage, id);
+    struct stage_filling f = stage_peek(stage, id);
     int rc = LOOM_E_INVALID;
 
     if (*at == NULL) return rc;
-    if (f.staged != NULL) rc = t != NULL ? fill_transaction(&f, t) : stage_lend(stage, &f, call);
+    if (f.staged != NULL) rc = t != NULL ? fill_transaction(&f, t) : stage_borrow(stage, &f, call);
     drop_staged(stage, at);
     return rc;
 }
@@ -264,7 +270,8 @@ void stage_release(struct stage *stage)
 
 /* ---- for snapshots --------------------------------------------------------------------------- */
 
-/* What has come of a value does not change, and the store edits no blob that others hold. */
+/* Sharing the blobs is safe. Received bytes never change, and the store does not modify a blob that
+ * has other references. */
 int stage_copy(const struct stage *stage, struct stage *ret)
 {
     struct staged **end = &ret->first;
@@ -274,7 +281,7 @@ int stage_copy(const struct stage *stage, struct stage *ret)
 
         for (uint32_t i = 0; rc == 0 && i < from->n; i++) rc = staged_add(*end, &from->values[i]);
         if (rc != 0) return rc;
-        (*end)->stamp_ms = from->stamp_ms;
+        (*end)->timestamp_ms = from->timestamp_ms;
         (*end)->end = from->end;
         end = &(*end)->next;
     }
@@ -289,7 +296,7 @@ int stage_save(struct stage *copy, struct staged_cursor *cursor, struct checkpoi
     if (chunk == NULL) return LOOM_E_NOMEM;
     pack_u8(&p, STAGE_TAG);
     pack_u8(&p, SECTION_VERSION);
-    pack_u64(&p, copy->first->stamp_ms);
+    pack_u64(&p, copy->first->timestamp_ms);
     size_t bytes = staged_chunk(copy->first, cursor, chunk, SECTION_BYTES);
     int rc = checkpoint_records_other(records, slice_of(head, sizeof head), slice_of(chunk, bytes));
 
@@ -305,14 +312,17 @@ int stage_load(struct stage *stage, struct slice section, struct error *error)
 {
     struct unpack u = unpack_of(section);
     uint8_t tag = unpack_u8(&u), version = unpack_u8(&u);
-    uint64_t stamp_ms = unpack_u64(&u);
+    uint64_t timestamp_ms = unpack_u64(&u);
     int rc;
 
     if (tag != STAGE_TAG || version != SECTION_VERSION)
-        return error_set(error, LOOM_E_CORRUPT,
-                         "a staged value: its version is not known to this release");
-    rc = stage_put(stage, unpack_rest(&u), stamp_ms);
+        return error_set(
+            error, LOOM_E_CORRUPT,
+            "invalid staged value in snapshot: this release does not support its format version");
+    rc = stage_put(stage, unpack_rest(&u), timestamp_ms);
     if (rc == 0) return 0;
-    if (rc == LOOM_E_NOMEM) return error_set(error, rc, "no memory for a staged value");
-    return error_set(error, LOOM_E_CORRUPT, "a staged value: its chunks do not fit together");
+    if (rc == LOOM_E_NOMEM)
+        return error_set(error, rc, "cannot load a staged value from the snapshot: out of memory");
+    return error_set(error, LOOM_E_CORRUPT,
+                     "invalid staged value in snapshot: its chunks are inconsistent");
 }

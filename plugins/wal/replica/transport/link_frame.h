@@ -1,22 +1,24 @@
-/* link_frame.h - a frame's head, for link.c and link_in.c alone. */
+/* This header defines the frame header of a link (link.h). Only link.c and link_in.c use it. */
 #ifndef PLUGINS_WAL_REPLICA_TRANSPORT_LINK_FRAME_H
 #define PLUGINS_WAL_REPLICA_TRANSPORT_LINK_FRAME_H
 
 #include "plugins/wal/replica/transport/link.h"
 
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "frames are copied as they are");
+_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
+               "frame headers are copied without byte swapping");
 
-enum { LINK_MORE = 1, LINK_PACKED = 2, LINK_FIRST = 4, LINK_FLAGS = 7 };
+enum { LINK_MORE = 1, LINK_COMPRESSED = 2, LINK_FIRST = 4, LINK_FLAGS = 7 };
 
-struct link_head {
-    uint32_t bytes, crc; /* of the rest: from kind on */
+struct link_header {
+    uint32_t bytes, crc; /* Length and CRC-32C of the body, which starts at `kind`. */
     uint8_t kind, flags;
-    uint16_t stream;
+    uint16_t channel;
 };
-_Static_assert(sizeof(struct link_head) == LINK_HEAD_BYTES, "a frame's head has no holes");
+_Static_assert(sizeof(struct link_header) == LINK_HEADER_BYTES,
+               "the frame header must have no padding");
 
-#define LINK_REST_AT 8u /* where the rest begins */
-#define LINK_REST_MIN (LINK_HEAD_BYTES - LINK_REST_AT)
-#define LINK_REST_MAX (LINK_FRAME_MAX - LINK_REST_AT)
+#define LINK_BODY_OFFSET 8u /* Offset of the body in a frame. */
+#define LINK_BODY_MIN (LINK_HEADER_BYTES - LINK_BODY_OFFSET)
+#define LINK_BODY_MAX (LINK_FRAME_MAX - LINK_BODY_OFFSET)
 
 #endif

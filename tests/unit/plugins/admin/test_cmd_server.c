@@ -11,8 +11,8 @@
 #define WRONG_ARGS(name) "-ERR wrong number of arguments for '" name "' command\r\n"
 #define NOT_INTEGER "-ERR value is not an integer or out of range\r\n"
 #define NO_CLUSTER "-ERR This instance has cluster support disabled\r\n"
-#define NO_BACKUP "-ERR there is nothing to back up: persistence is off (server.persistence_enabled)\r\n"
-#define NO_SAVE "-ERR nothing can be saved: persistence is off (server.persistence_enabled)\r\n"
+#define NO_BACKUP "-ERR cannot back up: persistence is off. Set server.persistence_enabled = true\r\n"
+#define NO_SAVE "-ERR cannot save: persistence is off. Set server.persistence_enabled = true\r\n"
 
 /* ---- the table ------------------------------------------------------------------------------- */
 
@@ -229,7 +229,7 @@ Test(cmd_server, memory)
     cr_expect_gt(atoi(reply + 1), 2);
     cr_expect_gt(strlen(cmd_body(&kit, "MEMORY MALLOC-STATS")), 100);
     CMD_STEPS(&kit, {"MEMORY USAGE nosuch", "$-1\r\n"}, {"MEMORY PURGE", OK},
-              {"MEMORY DOCTOR", "$24\r\nNothing to complain of.\n\r\n"});
+              {"MEMORY DOCTOR", "$31\r\nNo memory problems were found.\n\r\n"});
     store_set_write_guard(kit.server.store, true);
     cr_expect_not_null(strstr(cmd_body(&kit, "MEMORY DOCTOR"), "storage.rss_max"));
     cr_expect_gt(cmd_failures(&kit, "MEMORY DOCTOR"), 0);
