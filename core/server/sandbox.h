@@ -5,7 +5,7 @@
  * capabilities for files and low ports. A seccomp filter returns EPERM for the system calls that
  * administer the machine or access other processes. The sandbox also applies to plugins and child
  * processes, and it cannot be removed. The filter is a deny list, so that third-party plugins keep
- * working (see docs/security/README.md). */
+ * working (see docs/concepts/threat-model.md). */
 #ifndef CORE_SERVER_SANDBOX_H
 #define CORE_SERVER_SANDBOX_H
 

@@ -9,7 +9,7 @@
  * - The last member is the digest of the bytes before `,"hash"`. It is either "hash" (SHA-256) or,
  *   if a key is configured, "hmac" (HMAC-SHA-256).
  *
- * A file is named <chain>-<its first seq, 16 digits>.jsonl. docs/security/audit.md describes which
+ * A file is named <chain>-<its first seq, 16 digits>.jsonl. docs/guides/audit.md describes which
  * kinds of tampering this format reveals.
  *
  * Thread: any, because the functions share no state. plugins/audit writes the files, and loomctl

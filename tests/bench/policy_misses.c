@@ -1,6 +1,7 @@
 /* policy_misses PLUGIN.so CAPACITY... < KEYS - the miss ratio of a policy for each capacity in entries,
  * one to a line.  KEYS: a number at the beginning of each line.  GET, and SET on a miss; cold start; all
- * entries are of one size.  scripts/policy-table makes the table of docs/policies.md with it. */
+ * entries are of one size.  scripts/policy-table uses it to generate the tables in
+ * docs/reference/eviction-policies.md. */
 #include <stdio.h>
 #include <stdlib.h>
 

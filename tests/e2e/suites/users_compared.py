@@ -8,7 +8,8 @@ import random
 from kit import valkey, where
 from kit.wire import Refused, Wire, command
 
-# LoomCache is deliberately stricter for these commands. See docs/users.md.
+# LoomCache is deliberately stricter for these commands.
+# See the section "ACL" of docs/reference/differences-from-redis.md.
 OTHER_KEYS = {"hgetex", "debug|object", "debug|digest-value"}
 OTHER_DATABASES = OTHER_KEYS | {"move", "copy"}
 # Valkey finds no keys in these commands without a source or a key count, so SHAPES provides their calls.

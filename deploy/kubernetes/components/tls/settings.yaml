@@ -1,4 +1,4 @@
-# docs/tls.md explains them. A change takes a `kubectl rollout restart statefulset/loomcache`.
+# See docs/guides/tls.md. After a change, run `kubectl rollout restart statefulset/loomcache`.
 apiVersion: v1
 kind: ConfigMap
 metadata:
