@@ -216,5 +216,5 @@ foreach(source IN LISTS suites)
 endforeach()
 
 # The longest tests start first, so that none of them runs alone at the end.
-set_tests_properties(unit_wal_replica e2e_self_check e2e_full_node e2e_kubernetes e2e_membership e2e_scaling
+set_tests_properties(unit_wal_replica e2e_self_check e2e_memory_limit e2e_kubernetes e2e_membership e2e_scaling
                      PROPERTIES COST 1000)

@@ -17,7 +17,7 @@ import sys
 
 REPLICA = pathlib.Path(__file__).resolve().parents[2] / "plugins/wal/replica"
 
-FLOORS = [  # Each entry is (directory, files). Both the entries and the files are ordered from the lowest layer up.
+LAYERS = [  # Each entry is (directory, files). Both the entries and the files are ordered from the lowest layer up.
     ("raft", "raft_config valid engine_log engine_state engine_replication engine_election engine_membership "
              "engine"),
     ("codec", "message"),
@@ -81,7 +81,7 @@ def arrows_of(objects):
 
 def main(build):
     objects = objects_of(build)
-    order = [REPLICA / room / f"{name}.c" for room, names in FLOORS for name in names.split()]
+    order = [REPLICA / room / f"{name}.c" for room, names in LAYERS for name in names.split()]
     failed = [f"{path}: FLOORS and the build must both have it" for path in sorted(set(order) ^ set(objects))]
     arrows = {}
     if not failed:

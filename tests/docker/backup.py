@@ -26,19 +26,19 @@ def test_backup_by_tar_and_back(scene):
     scene.quick_start()
     for i in range(500):
         assert ask("SET", f"before:{i}", "x" * 100) == "OK"
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as directory:
         writer = subprocess.Popen(
             [sys.executable, "-c", WRITER, str(SOURCE / "tests/e2e"), str(PORTS.at[7654])])
         try:
             until(lambda: ask("EXISTS", "during:10") == 1, "the writer to write")
-            code, words = shell(backup, folder)
+            code, words = shell(backup, directory)
         finally:
             writer.terminate()
             writer.wait()
         assert code in (0, 1), words  # tar exits with 1 for "file changed as we read it".
         docker("rm", "-fv", "loomcache-node")
         for command in restore:
-            code, words = shell(command, folder)
+            code, words = shell(command, directory)
             assert code == 0, words
     ready()
     assert all(ask("EXISTS", f"before:{i}") == 1 for i in range(500))

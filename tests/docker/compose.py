@@ -28,12 +28,12 @@ class Node:
 class Composed:
     """This is the cluster of compose.yaml. If its ports are in use, it runs from a copy with other ports."""
 
-    def __init__(self, folder):
+    def __init__(self, directory):
         self.nodes = [Node(i) for i in range(3)]
         self.program, self.environment = engine.compose()
         self.file = SOURCE / FILE
         if any(PORTS.at[port] != port for port in PORTS.KNOWN):
-            self.file = folder / FILE
+            self.file = directory / FILE
             self.file.write_text(PORTS.in_words((SOURCE / FILE).read_text()))
 
     def run(self, *words):
@@ -52,7 +52,7 @@ def test_compose_cluster(scene):
     """When one node is killed, paused or disconnected, the other two keep serving, and the history is linearizable."""
     up, asked, status, _, cut_off, connect = commands("docker.md", "Run a cluster with Compose")
     assert up == "docker compose up -d --build", up
-    cluster = Composed(scene.folder)
+    cluster = Composed(scene.directory)
     cluster.run("--profile", "monitoring", "config", "--quiet")
     cluster.run("up", "-d")  # The image is already built.
     cluster.ready()

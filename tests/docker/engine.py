@@ -38,7 +38,7 @@ class Engine:
     """Once an Engine is constructed, `docker` works in the environment of this process."""
 
     def __init__(self):
-        self.process = self.folder = self.log = None
+        self.process = self.directory = self.log = None
         self.is_own = not _quiet("docker", "version")
         if self.is_own:
             try:
@@ -56,13 +56,13 @@ class Engine:
             raise NoEngine("no engine answers, and starting one needs the program ip (iproute2)")
         if not find_tool("dockerd"):
             raise NoEngine("no engine answers, and dockerd is not installed. Run: scripts/setup docker")
-        self.folder = pathlib.Path(tempfile.mkdtemp(prefix="loom-docker."))
+        self.directory = pathlib.Path(tempfile.mkdtemp(prefix="loom-docker."))
         self.log = tempfile.TemporaryFile()  # pylint: disable=consider-using-with
         self.process = subprocess.Popen(  # pylint: disable=consider-using-with
-            [pathlib.Path(__file__).parent / "daemon", self.folder], stdin=subprocess.PIPE,
+            [pathlib.Path(__file__).parent / "daemon", self.directory], stdin=subprocess.PIPE,
             stdout=self.log, stderr=self.log, start_new_session=True,
             env={**os.environ, **_libraries()})
-        os.environ["DOCKER_HOST"] = f"unix://{self.folder}/sock"
+        os.environ["DOCKER_HOST"] = f"unix://{self.directory}/sock"
         end = time.monotonic() + START_S
         while not _quiet("docker", "version"):
             if self.process.poll() is not None or time.monotonic() > end:
@@ -72,10 +72,10 @@ class Engine:
 
     def _try_out(self):
         """Checks that a container can run, because a sandbox may allow the engine to start but not its containers."""
-        program = self.folder / "true"
-        (self.folder / "true.c").write_text("int main(void) { return 0; }\n")
+        program = self.directory / "true"
+        (self.directory / "true.c").write_text("int main(void) { return 0; }\n")
         for command in (["cc", "-static", "-o", program, f"{program}.c"],
-                        ["tar", "-C", self.folder, "-cf", f"{program}.tar", "true"],
+                        ["tar", "-C", self.directory, "-cf", f"{program}.tar", "true"],
                         ["docker", "import", f"{program}.tar", "loom-trial"],
                         ["docker", "network", "create", "loom-trial"],
                         ["docker", "run", "--rm", "--network", "loom-trial", "loom-trial", "/true"],
@@ -100,10 +100,10 @@ class Engine:
                 os.killpg(self.process.pid, signal.SIGKILL)  # The kernel then ends its children.
                 self.process.wait()
             self.process = None
-        if self.folder is not None:
-            shutil.rmtree(self.folder, ignore_errors=True)
+        if self.directory is not None:
+            shutil.rmtree(self.directory, ignore_errors=True)
             os.environ.pop("DOCKER_HOST", None)
-            self.folder = None
+            self.directory = None
 
 
 def find_tool(name):

@@ -98,7 +98,7 @@ def test_data_outlive_a_kill(scene):
     assert all(ask("GET", f"key:{i}") == b"%d" % i for i in range(200))
 
 
-def test_needs_no_right_and_no_root_folder(scene):
+def test_needs_no_right_and_no_root_directory(scene):
     scene.start(*CLOSED, "-e", "LOOMCACHE_SERVER_PERSISTENCE_ENABLED=true",
                 "-v", f"loomcache-wal:{WAL}")
     assert ask("SET", "a", "b") == "OK" and ask("BGSAVE") is not None

@@ -8,12 +8,12 @@ from kit.until import until
 def test_the_package(scene):
     """Runs make package, then installs, removes and purges the package without systemd (package.Dockerfile)."""
     scene.build("docker build --target build -t loomcache-build .")
-    with tempfile.TemporaryDirectory() as folder:
-        docker("run", "--rm", *scene.engine.build_options, "-v", f"{folder}:/out",
+    with tempfile.TemporaryDirectory() as directory:
+        docker("run", "--rm", *scene.engine.build_options, "-v", f"{directory}:/out",
                "loomcache-build", "sh", "-c",
                "scripts/setup package && cd build/release && cpack --config CPackConfig.cmake && "
                "cp package/*.deb /out/loomcache.deb", limit_s=900)
-        scene.build(f"docker build -t loomcache-systemd -f tests/docker/package.Dockerfile {folder}")
+        scene.build(f"docker build -t loomcache-systemd -f tests/docker/package.Dockerfile {directory}")
 
 
 def test_the_package_under_systemd(scene):

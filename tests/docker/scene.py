@@ -94,9 +94,9 @@ def inspect(name, what):
     return json.loads(docker("inspect", "--format", "{{json " + what + "}}", name))
 
 
-def shell(command, folder=SOURCE, limit_s=1200):
+def shell(command, directory=SOURCE, limit_s=1200):
     """Runs one command of the guide."""
-    said = subprocess.run(["sh", "-c", PORTS.in_words(command)], cwd=folder, text=True, check=False,
+    said = subprocess.run(["sh", "-c", PORTS.in_words(command)], cwd=directory, text=True, check=False,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=limit_s)
     return said.returncode, said.stdout
 
@@ -108,7 +108,7 @@ class Scene:
         self.engine = engine
         self.guide = commands("docker.md", "Run a single node")
         self.place = tempfile.TemporaryDirectory(prefix="loom-docker-test.")
-        self.folder = pathlib.Path(self.place.name)
+        self.directory = pathlib.Path(self.place.name)
 
     def __enter__(self):
         self.claim()

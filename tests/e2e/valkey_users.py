@@ -46,12 +46,12 @@ def be_server(path):
     os.execv(program, [program, "loomcache.ini", *(word for each in sets for word in ("--set", each))])
 
 
-def run_unit(folder, unit, args):
+def run_unit(directory, unit, args):
     env = dict(os.environ, USERS_PROGRAM=str(args.build.resolve() / "loomcache"), TERM="dumb",
                USERS_DURABLE="yes" * args.durable)
     done = subprocess.run(["tclsh", "tests/test_helper.tcl", "--single", f"unit/{unit}", "--durable", "--clients", "1",
                            "--baseport", str(args.port), "--portcount", "200", "--timeout", "60"],
-                          cwd=folder, env=env, capture_output=True, text=True, errors="replace", check=False)
+                          cwd=directory, env=env, capture_output=True, text=True, errors="replace", check=False)
     said = done.stdout.partition("The End")[0]
     failed = re.findall(r"^\[(?:err|exception|TIMEOUT)\]: (.*\n.*)", said, re.MULTILINE)
     for each in failed:
@@ -69,11 +69,11 @@ def main():
     parser.add_argument("--port", type=int, default=21111)
     parser.add_argument("--durable", action="store_true", help="on nodes that keep a log")
     args = parser.parse_intermixed_args()
-    with tempfile.TemporaryDirectory() as folder:
-        shutil.copytree(args.checkout / "tests", f"{folder}/tests")
-        os.mkdir(f"{folder}/src")
-        os.symlink(pathlib.Path(__file__).resolve(), f"{folder}/src/valkey-server")
-        passed, failed = map(sum, zip(*(run_unit(folder, unit, args) for unit in args.units)))
+    with tempfile.TemporaryDirectory() as directory:
+        shutil.copytree(args.checkout / "tests", f"{directory}/tests")
+        os.mkdir(f"{directory}/src")
+        os.symlink(pathlib.Path(__file__).resolve(), f"{directory}/src/valkey-server")
+        passed, failed = map(sum, zip(*(run_unit(directory, unit, args) for unit in args.units)))
     print(f"{passed} passed, {failed} failed")
     return 0 if passed >= 19 * failed and passed > 0 else 1
 

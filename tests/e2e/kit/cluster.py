@@ -19,9 +19,9 @@ class Cluster:
     """A Cluster has n nodes, on loopback or on a private network (kit/network.py). Their data is stored under folder.
     """
 
-    def __init__(self, scene, n=3, folder=None, network=None, **options):
+    def __init__(self, scene, n=3, directory=None, network=None, **options):
         self.scene, self.options, self.nodes = scene, options, [None] * n
-        self.folder, self.network = folder or scene.folder, network
+        self.directory, self.network = directory or scene.directory, network
         if network is not None:
             self.options = {"server__bind": "*", "server__allow_open": "true", **options}
         self.place()
@@ -36,8 +36,8 @@ class Cluster:
     def host(self, i):
         return self.network.host(i) if self.network is not None else "localhost"
 
-    def folder_of(self, i):
-        return self.folder / self.name(i)
+    def directory_of(self, i):
+        return self.directory / self.name(i)
 
     def start(self, i, **more):
         peers = ", ".join(f"{self.name(k)}={self.host(k)}:{port}" for k, port in enumerate(self.ports))
@@ -45,7 +45,7 @@ class Cluster:
         with place:
             node = self.scene.node(
                 wait=False, **{"server__persistence_enabled": "true", "node__id": self.name(i),
-                               "persistence__dir": self.folder_of(i),
+                               "persistence__dir": self.directory_of(i),
                                "persistence__segment_size": "1MiB", "cluster__enabled": "true",
                                "cluster__expect": 3, "cluster__host": self.host(i),
                                "discovery__plugin": "static",
@@ -128,7 +128,7 @@ class Cluster:
     def pause(self, i):
         self.nodes[i].process.send_signal(signal.SIGSTOP)
 
-    def go_on(self, i):
+    def resume(self, i):
         self.nodes[i].process.send_signal(signal.SIGCONT)
 
     def stop_all(self):
@@ -146,12 +146,12 @@ def lead(cluster, i):
     until(leads, f"{cluster.name(i)} to lead", 60)
 
 
-def kill_the_leader(cluster, go_on):
+def kill_the_leader(cluster, resume):
     """Makes the third node the leader, kills it and restarts it. go_on() is called before and after the kill."""
     lead(cluster, 2)
-    go_on()
+    resume()
     cluster.kill(2)
-    go_on()
+    resume()
     cluster.start(2)
     cluster.ready()
 
@@ -217,7 +217,7 @@ class Clients:
         self.over.wait(seconds)
 
     def run(self, client):
-        dice, wire, at = random.Random(client), None, client
+        rng, wire, at = random.Random(client), None, client
         while not self.over.is_set() and self.problem is None:
             node = self.cluster.nodes[at % len(self.cluster.nodes)]
             if wire is not None and wire.is_over():
@@ -231,14 +231,14 @@ class Clients:
                 if wire is None:
                     at += 1
                     self.over.wait(.02)
-            elif not self.once(client, dice, wire) or dice.random() < self.moves:
+            elif not self.once(client, rng, wire) or rng.random() < self.moves:
                 wire.close()
                 wire, at = None, at + 1
 
-    def once(self, client, dice, wire):
+    def once(self, client, rng, wire):
         """Runs and records one random operation. Returns False if the client should move to another node."""
-        key, value = f"k{dice.randrange(self.n_keys)}", str(next(self.values))
-        op, words = dice.choice((("read", ("GET", key)), ("read", ("GET", key)),
+        key, value = f"k{rng.randrange(self.n_keys)}", str(next(self.values))
+        op, words = rng.choice((("read", ("GET", key)), ("read", ("GET", key)),
                                  (f"write {value}", ("SET", key, value)),
                                  (f"write {value}", ("SET", key, value)),
                                  ("delete", ("DEL", key)), (f"setnx {value}", ("SETNX", key, value))))

@@ -10,10 +10,10 @@ SETTINGS = {"server__persistence_enabled": "true", "persistence__sync": "always"
 class Durable:
     """Durable manages a persistent node. start() starts a process, and kill() or stop() ends it. The data remains."""
 
-    def __init__(self, scene, folder=None, **options):
+    def __init__(self, scene, directory=None, **options):
         self.scene, self.node = scene, None
-        self.folder = folder or scene.folder / "data"
-        self.options = {**SETTINGS, "persistence__dir": self.folder, **options}
+        self.directory = directory or scene.directory / "data"
+        self.options = {**SETTINGS, "persistence__dir": self.directory, **options}
 
     def start(self, wait=True, **more):
         self.node = self.scene.node(wait=False, **{**self.options, **more})
@@ -51,7 +51,7 @@ class Durable:
 
     def segments(self):
         """Returns the WAL segment files, oldest first."""
-        return sorted(self.folder.glob("*.dat"))
+        return sorted(self.directory.glob("*.dat"))
 
 
 def ask_all(wire, commands):

@@ -3,7 +3,7 @@ from kit.cluster import Cluster
 from kit.durable import Durable
 
 
-def volatile(scene, **options):
+def in_memory(scene, **options):
     return scene.node(**options)
 
 

@@ -47,10 +47,10 @@ class Kubernetes:
             raise Skip("network namespaces need root")
         missing = [x for x in ("ip", "unshare", "setpriv") if not shutil.which(x)]
         assert not missing, f"{missing} are not installed: packages iproute2 and util-linux"
-        self.scene, self.state = scene, scene.folder / "state"
-        scene.folder.chmod(0o755)
+        self.scene, self.state = scene, scene.directory / "state"
+        scene.directory.chmod(0o755)
         manifest = scene.file("manifest.yaml", self._render(overlay, quick))
-        self.log = scene.folder / "sts.log"
+        self.log = scene.directory / "sts.log"
         with open(self.log, "wb") as log:
             self.process = subprocess.Popen(
                 [sys.executable, sts.__file__, "up", "-f", manifest, "--backend", "netns", "--subnet",
@@ -67,7 +67,7 @@ class Kubernetes:
             return None
 
     def _render(self, overlay, quick):
-        bin_, pod = self.scene.folder / "bin", f"{self.scene.folder}/pod"
+        bin_, pod = self.scene.directory / "bin", f"{self.scene.directory}/pod"
         bin_.mkdir()
         for program in ("loomcache", "loomctl"):
             shutil.copy(where.build() / program, bin_)
@@ -111,7 +111,7 @@ class Kubernetes:
 
     def loomctl(self, *words, pod="loomcache-0"):
         """Runs the equivalent of `kubectl exec POD -- loomctl ...` and returns the output."""
-        code, said = self.ask("exec", pod, str(self.scene.folder / "bin" / "loomctl"), *map(str, words))
+        code, said = self.ask("exec", pod, str(self.scene.directory / "bin" / "loomctl"), *map(str, words))
         assert code == 0, f"loomctl {words}: {said}"
         return said
 
@@ -185,7 +185,7 @@ class Writer(threading.Thread):
         super().__init__(daemon=True)
         self.kubernetes, self.number, self.enough = kubernetes, number, threading.Event()
         self.acknowledged, self.n, self.n_pods, self.problem = {}, 0, number, None
-        self.answered_s, self.pause_s, self.heard, self.worst = time.monotonic(), 0, "", ""
+        self.answered_s, self.pause_s, self.received, self.worst = time.monotonic(), 0, "", ""
 
     def run(self):
         while not self.enough.is_set():
@@ -198,7 +198,7 @@ class Writer(threading.Thread):
                 with Wire(PORT, host=address, limit_s=5) as wire:
                     self.write(pod, wire)
             except (Closed, OSError) as error:
-                self.heard += f" {pod}: {error!r}"  # The pod is stopping or starting, so try the next one.
+                self.received += f" {pod}: {error!r}"  # The pod is stopping or starting, so try the next one.
 
     def write(self, pod, wire):
         if self.acknowledged:
@@ -211,7 +211,7 @@ class Writer(threading.Thread):
             name, value = f"w{self.number}:{self.n}", b"%d" % self.n
             said = wire.ask("SET", name, value)
             if said != "OK" or self.enough.is_set():
-                self.heard += f" {pod}: {said}"
+                self.received += f" {pod}: {said}"
                 return
             self.acknowledged[name] = value
             self.note_pause()
@@ -220,8 +220,8 @@ class Writer(threading.Thread):
         """Records the longest time between successful writes, and the errors received during that time."""
         now_s = time.monotonic()
         if now_s - self.answered_s > self.pause_s:
-            self.pause_s, self.worst = now_s - self.answered_s, self.heard
-        self.answered_s, self.heard = now_s, ""
+            self.pause_s, self.worst = now_s - self.answered_s, self.received
+        self.answered_s, self.received = now_s, ""
 
 
 class Writers:

@@ -66,20 +66,20 @@ def config_maps(place, generators):
                "generated": True}
 
 
-def build(folder, found):
+def build(directory, found):
     """Adds the objects of a directory to `found`, and applies the directory's kustomization to all of them."""
-    place = folder / "kustomization.yaml"
+    place = directory / "kustomization.yaml"
     rules = yaml.safe_load(place.read_text())
     know(place, rules, KNOWN)
     for name in rules.get("resources", []):
-        path = folder / name
+        path = directory / name
         if path.is_dir():
             found += build(path, [])
         else:
             found += [one for one in yaml.safe_load_all(path.read_text()) if one]
     found += config_maps(place, rules.get("configMapGenerator", []))
     for name in rules.get("components", []):
-        build(folder / name, found)
+        build(directory / name, found)
     for rule in rules.get("patches", []):
         know(place, rule, ("target", "patch"))
         know(place, rule["target"], ("kind", "name"))
@@ -109,9 +109,9 @@ def rename(at, names):
             rename(value, names)
 
 
-def render(folder):
+def render(directory):
     """Returns the objects that `kubectl apply -k folder` would create."""
-    found, names = build(folder, []), {}
+    found, names = build(directory, []), {}
     for one in found:
         if one.pop("generated", False):
             name = one["metadata"]["name"]

@@ -15,7 +15,7 @@ from kit.wire import Wire
 def _clean_environment(extra):
     """Returns the environment for a node, without the caller's LOOMCACHE_ variables, which would affect the test."""
     kept = {k: v for k, v in os.environ.items() if not k.startswith("LOOMCACHE_")}
-    if not where.has_log():
+    if not where.has_wal():
         kept["LOOMCACHE_PLUGINS_DISABLE"] = "wal, cluster"
     kept.update(extra or {})
     return kept
@@ -44,15 +44,15 @@ class Node:
         self.health_port = options.get("health__port")
         self.metrics_port = options.get("exporter_DOT_prometheus__port")
         Node.n_started += 1
-        self.out_path = scene.folder / f"out.{Node.n_started}"
-        self.err_path = scene.folder / f"err.{Node.n_started}"
+        self.out_path = scene.directory / f"out.{Node.n_started}"
+        self.err_path = scene.directory / f"err.{Node.n_started}"
         self.code = None
         self.tls = self.https = None  # The SSL contexts that wire() and http() use.
         self.place = contextlib.nullcontext()  # The node's network namespace, if it has its own.
         with open(self.out_path, "wb") as out, open(self.err_path, "wb") as err:
             self.process = subprocess.Popen(
                 [*prefix, str(program), *map(str, args), *sets], stdin=subprocess.DEVNULL,
-                stdout=out, stderr=err, env=_clean_environment(env), cwd=scene.folder)
+                stdout=out, stderr=err, env=_clean_environment(env), cwd=scene.directory)
 
     # --- waiting ---
 

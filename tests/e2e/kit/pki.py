@@ -45,9 +45,9 @@ class Certificate:
                 .add_extension(x509.ExtendedKeyUsage([USES[use] for use in uses]), False)
         self.x509 = builder.sign(signer.private, hashes.SHA256())
         self.chain = self.x509.public_bytes(PEM) + (issuer.chain if issuer and issuer.issuer else b"")
-        self.folder = scene.folder / f"certificate-{next(_numbers)}"
-        self.folder.mkdir()
-        self.crt, self.key, self.ca = (self.folder / file for file in ("tls.crt", "tls.key", "ca.crt"))
+        self.directory = scene.directory / f"certificate-{next(_numbers)}"
+        self.directory.mkdir()
+        self.crt, self.key, self.ca = (self.directory / file for file in ("tls.crt", "tls.key", "ca.crt"))
         self.crt.write_bytes(self.chain)
         self.key.write_bytes(self.key_bytes())
         self.ca.write_bytes(issuer.ca.read_bytes() if issuer else self.chain)

@@ -33,12 +33,12 @@ def long(test):
     return test
 
 
-def of_full_program(test):
+def needs_wal(test):
     """Marks a test that is skipped when the wal and cluster plugins are disabled.
 
     A test whose node refuses to start without them is skipped automatically and needs no mark.
     """
-    test.of_full_program = True
+    test.needs_wal = True
     return test
 
 
@@ -81,7 +81,7 @@ def brief(reason):
 
 def run_one(test):
     """Runs a test and returns None or the reason for its failure. Skip is propagated."""
-    if getattr(test, "of_full_program", False) and not where.has_log():
+    if getattr(test, "needs_wal", False) and not where.has_wal():
         raise Skip("it is about the full program")
     limit_s = getattr(test, "limit_s", LONG_TEST_S if getattr(test, "is_long", False) else TEST_S)
     if where.sanitized():
@@ -98,8 +98,8 @@ def run_one(test):
     except TooLong as error:
         return f"not finished after {limit_s} s {_reason(error)}"
     except Exception as error:  # pylint: disable=broad-except
-        reason = _reason(error) + stage.last_words()
-        if not where.has_log() and "which is disabled" in reason:
+        reason = _reason(error) + stage.log_tails()
+        if not where.has_wal() and "which is disabled" in reason:
             raise Skip("it needs the log") from error
         return reason
     finally:
@@ -117,11 +117,11 @@ def run_suite(tests):
         except Skip as skip:
             found.append((name, "SKIPPED", str(skip)))
             continue
-        verdict = "ok" if reason is None else "FAILED"
-        said = f"{verdict:6} {name} ({time.monotonic() - at:.1f} s, {sum(os.times()[:4]) - cpu_s:.1f} s of CPU)\n"
+        result = "ok" if reason is None else "FAILED"
+        said = f"{result:6} {name} ({time.monotonic() - at:.1f} s, {sum(os.times()[:4]) - cpu_s:.1f} s of CPU)\n"
         # A single write keeps the output of parallel workers from interleaving.
         os.write(1, (said if reason is None else f"{said}       {reason}\n").encode())
-        found.append((name, verdict, reason))
+        found.append((name, result, reason))
     return found
 
 
@@ -170,10 +170,10 @@ def run_all(tests, with_long, jobs=1):
         found = sorted(in_parallel(order, min(jobs, len(order), scene.SHARES)))
     else:
         found = [row for suite in suites.values() for row in run_suite(suite)]
-    failures = [f"{name}: {reason}" for name, verdict, reason in found if verdict == "FAILED"]
-    passed = sum(verdict == "ok" for _, verdict, _ in found)
-    for name, verdict, reason in found:
-        if verdict == "SKIPPED":
+    failures = [f"{name}: {reason}" for name, result, reason in found if result == "FAILED"]
+    passed = sum(result == "ok" for _, result, _ in found)
+    for name, result, reason in found:
+        if result == "SKIPPED":
             print(f"SKIPPED: {name}: {reason}")
     kind = "with the long ones" if with_long else "without the long ones (--long)"
     print(f"{len(tests)} tests, {kind}, in {time.monotonic() - started:.0f} s")

@@ -80,7 +80,7 @@ PEER_OFFSET = 10_000  # A node's peer port is its client port plus this offset.
 
 class Scene:
     def __init__(self):
-        self.folder = pathlib.Path(tempfile.mkdtemp(prefix="loomcache-e2e-"))
+        self.directory = pathlib.Path(tempfile.mkdtemp(prefix="loomcache-e2e-"))
         self.nodes = []
         self.cleanups = []  # These functions are called in reverse order when the test ends.
 
@@ -111,7 +111,7 @@ class Scene:
         return node
 
     def file(self, name, text):
-        path = self.folder / name
+        path = self.directory / name
         if isinstance(text, bytes):
             path.write_bytes(text)
         else:
@@ -130,9 +130,9 @@ class Scene:
             node.kill()
         while self.cleanups:
             self.cleanups.pop()()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        shutil.rmtree(self.directory, ignore_errors=True)
 
-    def last_words(self):
+    def log_tails(self):
         """Returns the last log lines of the most recent servers, for a failure report."""
         said = ""
         for node in self.nodes[-3:]:

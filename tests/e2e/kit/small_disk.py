@@ -19,9 +19,9 @@ class SmallDisk:
     """A SmallDisk has `mib` MiB and is unmounted after the test. fill() uses up space, and clear() frees it."""
 
     def __init__(self, scene, mib=DISK_MIB):
-        self.at = scene.folder / "disk"
+        self.at = scene.directory / "disk"
         self.at.mkdir()
-        image, said = scene.folder / "image", "mounting needs root"
+        image, said = scene.directory / "image", "mounting needs root"
         with open(image, "wb") as file:
             file.truncate(mib * MIB)
         if os.geteuid() == 0:

@@ -17,10 +17,10 @@ def start(scene):
     program = os.environ.get("VALKEY_SERVER") or where.tool("valkey-server") or where.tool("valkey-check-rdb")
     if program is None:
         raise Skip("no valkey-server or valkey-check-rdb: scripts/setup test")
-    port, log = free_port(), scene.folder / "valkey.log"
+    port, log = free_port(), scene.directory / "valkey.log"
     with open(log, "wb") as out:
         process = subprocess.Popen(["valkey-server", "--port", str(port), "--bind", "127.0.0.1", "--save", ""],
-                                   executable=program, cwd=scene.folder, stdin=subprocess.DEVNULL, stdout=out,
+                                   executable=program, cwd=scene.directory, stdin=subprocess.DEVNULL, stdout=out,
                                    stderr=out)
     scene.cleanups += [process.wait, process.kill]
 

@@ -21,7 +21,7 @@ def program():
     return _build / "loomcache"
 
 
-def has_log():
+def has_wal():
     """Returns False if LOOMCACHE_TEST_WITHOUT_LOG is set. Every node then has the wal and cluster plugins disabled."""
     return "LOOMCACHE_TEST_WITHOUT_LOG" not in os.environ
 

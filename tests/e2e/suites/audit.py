@@ -13,30 +13,30 @@ from kit.runner import long
 from kit.until import until
 from kit.wire import Refused, command
 from suites.loomctl import ctl
-from suites.plugins_wrong import fixture
+from suites.plugins_misbehaving import fixture
 
 KEY = "a-key-of-the-audit-record"
 
 
-def files(folder, chain="*"):
-    return sorted(folder.glob(f"{chain}-*.jsonl"))
+def files(directory, chain="*"):
+    return sorted(directory.glob(f"{chain}-*.jsonl"))
 
 
-def lines(folder, chain="*"):
-    texts = [path.read_text() for path in files(folder, chain)]
+def lines(directory, chain="*"):
+    texts = [path.read_text() for path in files(directory, chain)]
     return [json.loads(line) for text in texts for line in text[:text.rfind("\n") + 1].splitlines()]
 
 
-def said(folder, chain="*"):
-    return [f"{line['kind']} {line['outcome']} {line['what']}" for line in lines(folder, chain)]
+def said(directory, chain="*"):
+    return [f"{line['kind']} {line['outcome']} {line['what']}" for line in lines(directory, chain)]
 
 
-def wait_for(folder, chain, start):
-    until(lambda: any(text.startswith(start) for text in said(folder, chain)), f"'{start}' in {chain}")
+def wait_for(directory, chain, start):
+    until(lambda: any(text.startswith(start) for text in said(directory, chain)), f"'{start}' in {chain}")
 
 
-def verify(folder, *more, code=0):
-    return ctl(1, "audit", "verify", folder, *more, code=code)[0]
+def verify(directory, *more, code=0):
+    return ctl(1, "audit", "verify", directory, *more, code=code)[0]
 
 
 def info(wire, field):
@@ -49,9 +49,9 @@ def pipeline(wire, n, *words):
 
 
 def test_events_are_there_and_secrets_are_not(scene):
-    folder = scene.folder / "audit"
+    directory = scene.directory / "audit"
     ini = scene.file("node.ini", "[server]\nrequirepass = hush-1\n")
-    durable = Durable(scene, audit__dir=folder, audit__key="hush-" + KEY, log__level="debug",
+    durable = Durable(scene, audit__dir=directory, audit__key="hush-" + KEY, log__level="debug",
                       plugins__load=fixture("wrong"))
     node = scene.node(ini, **durable.options)
     with node.wire() as wire:
@@ -74,13 +74,13 @@ def test_events_are_there_and_secrets_are_not(scene):
         address = "%s:%d" % wire.socket.getsockname()
     ini.write_text("[server]\nrequirepass = hush-9\nidle_timeout = 9s\n")
     node.process.send_signal(signal.SIGHUP)
-    wait_for(folder, "changes", "config done server.idle_timeout = 9s")
-    ctl(node, "-a", "hush-9", "backup", scene.folder / "backup")
+    wait_for(directory, "changes", "config done server.idle_timeout = 9s")
+    ctl(node, "-a", "hush-9", "backup", scene.directory / "backup")
     node.stop()
-    ctl(node, "restore", scene.folder / "backup", scene.folder / "restored")
-    Durable(scene, scene.folder / "restored", audit__dir=folder, audit__key="hush-" + KEY).start().stop()
+    ctl(node, "restore", scene.directory / "backup", scene.directory / "restored")
+    Durable(scene, scene.directory / "restored", audit__dir=directory, audit__key="hush-" + KEY).start().stop()
 
-    changes = said(folder, "changes")
+    changes = said(directory, "changes")
     for once in ("command accepted flushdb of database 0", "backup accepted save", "config failed config|set: ERR",
                  "config done server.max_clients = 77", "config done eviction.wrong.secret = ***",
                  "plugin accepted plugin|swap eviction none-such", "plugin accepted plugin|load eviction_fifo.so",
@@ -88,34 +88,34 @@ def test_events_are_there_and_secrets_are_not(scene):
                  "config accepted SIGHUP", "backup accepted loom.backup|begin", "backup done restore: "):
         assert sum(text.startswith(once) for text in changes) == 1, (once, changes)
     assert changes.count("config done server.requirepass = ***") == 2 and "config|get" not in str(changes), changes
-    assert "access denied get: NOAUTH" in said(folder, "strangers")
-    flush = next(line for line in lines(folder, "changes") if line["what"].startswith("flushdb"))
+    assert "access denied get: NOAUTH" in said(directory, "strangers")
+    flush = next(line for line in lines(directory, "changes") if line["what"].startswith("flushdb"))
     assert (flush["user"], flush["from"], flush["client"]) == ("default", address, 1), flush
-    assert [line["user"] for line in lines(folder, "strangers") if line["kind"] == "login"] == ["default", '"\n\xff']
-    assert [line["outcome"] for line in lines(folder, "clients") if line["kind"] == "login"] == ["accepted"] * 2
-    for text in [path.read_text() for path in files(folder)] + [node.log()]:
+    assert [line["user"] for line in lines(directory, "strangers") if line["kind"] == "login"] == ["default", '"\n\xff']
+    assert [line["outcome"] for line in lines(directory, "clients") if line["kind"] == "login"] == ["accepted"] * 2
+    for text in [path.read_text() for path in files(directory)] + [node.log()]:
         assert "hush" not in text, [line for line in text.splitlines() if "hush" in line]
-    assert all(path.stat().st_mode & 0o027 == 0 for path in [folder, *files(folder)])
-    verify(folder, "--key-file", scene.file("key", f"hush-{KEY}\n"))
+    assert all(path.stat().st_mode & 0o027 == 0 for path in [directory, *files(directory)])
+    verify(directory, "--key-file", scene.file("key", f"hush-{KEY}\n"))
 
 
 def test_members_and_refused_peers(scene):
     cluster = Cluster(scene, cluster__secret="hush-1", cluster__expect=2, cluster__replicas=1)
     for i, secret in enumerate(("hush-1", "hush-1", "hush-2")):
-        cluster.start(i, audit__dir=scene.folder / f"audit-{i}", cluster__secret=secret)
-    folder = scene.folder / "audit-0"
-    wait_for(folder, "strangers", "member denied peer authentication failed: 'node-3' has a different cluster.secret")
-    until(lambda: re.search(r"2 members in epoch \d+; node-. .* active; node-. .* active", str(said(folder))), "both")
+        cluster.start(i, audit__dir=scene.directory / f"audit-{i}", cluster__secret=secret)
+    directory = scene.directory / "audit-0"
+    wait_for(directory, "strangers", "member denied peer authentication failed: 'node-3' has a different cluster.secret")
+    until(lambda: re.search(r"2 members in epoch \d+; node-. .* active; node-. .* active", str(said(directory))), "both")
     with cluster.nodes[0].wire() as wire:
         wire.ask("LOOM.CLUSTER", "DRAIN", "node-2", "on")
-    wait_for(folder, "changes", "member accepted loom.cluster|drain node-2 on")
-    assert "hush" not in str(lines(folder))
+    wait_for(directory, "changes", "member accepted loom.cluster|drain node-2 on")
+    assert "hush" not in str(lines(directory))
 
 
 def test_users_their_changes_and_refusals(scene):
-    folder = scene.folder / "audit"
+    directory = scene.directory / "audit"
     ini = scene.file("node.ini", "[users]\nadmin = on >hush-1 +@all\nb = on\nc = on\n")
-    node = scene.node(ini, **Durable(scene, audit__dir=folder).options)
+    node = scene.node(ini, **Durable(scene, audit__dir=directory).options)
     with node.wire() as admin, node.wire() as ada:
         assert admin.ask("AUTH", "admin", "hush-1") == "OK"
         assert admin.ask("ACL", "SETUSER", "ada", "on", ">hush-2", "~own:*", "+set") == "OK"
@@ -124,31 +124,31 @@ def test_users_their_changes_and_refusals(scene):
         assert admin.ask("ACL", "DELUSER", "ada") == 1
     ini.write_text("[users]\nadmin = on >hush-4 +@all\nb = on\nd = on\n")
     node.process.send_signal(signal.SIGHUP)
-    wait_for(folder, "changes", "user done [users] c was removed")
-    assert said(folder, "changes")[-3:-1] == ["user done [users] admin is changed", "user done [users] d is new"]
+    wait_for(directory, "changes", "user done [users] c was removed")
+    assert said(directory, "changes")[-3:-1] == ["user done [users] admin is changed", "user done [users] d is new"]
     node.stop()
     for chain, wanted in (("changes", [("admin", "accepted"), ("admin", "done")] * 2 + [(None, "done")] * 3),
                           ("clients", [("admin", "accepted"), ("ada", "accepted")] + [("ada", "denied")] * 2)):
-        assert [(line.get("user"), line["outcome"]) for line in lines(folder, chain)
-                if line["kind"] not in ("node", "config")] == wanted, said(folder, chain)
-    assert "hush" not in str(lines(folder)) + node.log()
+        assert [(line.get("user"), line["outcome"]) for line in lines(directory, chain)
+                if line["kind"] not in ("node", "config")] == wanted, said(directory, chain)
+    assert "hush" not in str(lines(directory)) + node.log()
 
 
 def record(scene, **options):
     """Writes an audit log that spans several files and two runs of the node. Returns it with its anchor."""
-    folder = scene.folder / "audit"
+    directory = scene.directory / "audit"
     for _ in range(2):
-        node = scene.node(**{"audit__dir": folder, "audit__file_max": "4KiB", "audit__keep": 4, **options})
+        node = scene.node(**{"audit__dir": directory, "audit__file_max": "4KiB", "audit__keep": 4, **options})
         with node.wire() as wire:
             pipeline(wire, 40, "CLIENT", "UNPAUSE")
         node.stop()
-    return folder, re.search(r"the final anchor is (\S+)", node.log())[1]
+    return directory, re.search(r"the final anchor is (\S+)", node.log())[1]
 
 
-def seal_anew(folder):
+def seal_anew(directory):
     """Recomputes the hash chain, as any attacker with write access to the files could."""
     prev = None
-    for path in files(folder, "changes"):
+    for path in files(directory, "changes"):
         sealed = []
         for line in path.read_text().splitlines():
             body = line[:line.index(',"prev":')] + f',"prev":"{prev or json.loads(line)["prev"]}"'
@@ -157,11 +157,11 @@ def seal_anew(folder):
         path.write_text("".join(sealed))
 
 
-def edited(scene, folder, which, edit):
+def edited(scene, directory, which, edit):
     """Returns a copy of the log in which edit() has rewritten one "changes" file. None removes the file."""
-    copy = scene.folder / "copy"
+    copy = scene.directory / "copy"
     shutil.rmtree(copy, ignore_errors=True)
-    path = files(shutil.copytree(folder, copy), "changes")[which]
+    path = files(shutil.copytree(directory, copy), "changes")[which]
     if edit is None:
         path.unlink()
     else:
@@ -174,8 +174,8 @@ def forged(all_):
 
 
 def test_every_edit_is_found(scene):
-    folder, anchor = record(scene)
-    found = [json.loads(line) for line in verify(folder, "--json", "--anchor", anchor).splitlines()]
+    directory, anchor = record(scene)
+    found = [json.loads(line) for line in verify(directory, "--json", "--anchor", anchor).splitlines()]
     assert ",".join(chain["anchor"] for chain in found) == anchor
     assert (found[0]["last"], found[0]["files"]) == (84, 4) and found[0]["first"] > 1, found
     for which, edit, words in ((1, forged, ".jsonl:2: audit log digest mismatch"),
@@ -186,24 +186,24 @@ def test_every_edit_is_found(scene):
                                (1, lambda all_: all_ + ['{"what":"x"}'], "ends in the middle of a line"),
                                (1, lambda all_: all_ + ["\n"], "does not have the format of chain"),
                                (1, None, ":1: audit log sequence"), (0, None, "not removed by rotation")):
-        assert words in verify(edited(scene, folder, which, edit), code=1), words
-    verify(edited(scene, folder, 0, None), "--partial")
-    cut = edited(scene, folder, -1, lambda all_: all_[:-1])
+        assert words in verify(edited(scene, directory, which, edit), code=1), words
+    verify(edited(scene, directory, 0, None), "--partial")
+    cut = edited(scene, directory, -1, lambda all_: all_[:-1])
     assert "is not found" in verify(cut) and "log truncated" in verify(cut, "--anchor", anchor, code=1)
-    seal_anew(rewritten := edited(scene, folder, 1, forged))
+    seal_anew(rewritten := edited(scene, directory, 1, forged))
     assert "is not found" in verify(rewritten) and "rewritten" in verify(rewritten, "--anchor", anchor, code=1)
-    files(folder, "clients")[0].unlink()
-    assert "clients has no files or no lines" in verify(folder, code=1)
-    verify(folder, "--anchor", "changes:1", code=2)
+    files(directory, "clients")[0].unlink()
+    assert "clients has no files or no lines" in verify(directory, code=1)
+    verify(directory, "--anchor", "changes:1", code=2)
 
 
 def test_with_a_key_it_cannot_be_sealed_anew(scene):
     key = scene.file("key", KEY + "\n")
-    folder, _ = record(scene, audit__key_file=key)
-    verify(folder, "--key-file", key)
-    assert "no key was given" in verify(folder, code=1)
-    assert "the key is wrong" in verify(folder, "--key-file", scene.file("other", KEY + "!"), code=1)
-    seal_anew(rewritten := edited(scene, folder, 1, forged))
+    directory, _ = record(scene, audit__key_file=key)
+    verify(directory, "--key-file", key)
+    assert "no key was given" in verify(directory, code=1)
+    assert "the key is wrong" in verify(directory, "--key-file", scene.file("other", KEY + "!"), code=1)
+    seal_anew(rewritten := edited(scene, directory, 1, forged))
     assert "is not signed" in verify(rewritten, "--key-file", key, code=1)
     scene.node(audit__dir=rewritten, audit__key_file=key, audit__keep=0).stop()
     first = json.loads(files(rewritten, "changes")[-1].read_text().splitlines()[0])
@@ -211,17 +211,17 @@ def test_with_a_key_it_cannot_be_sealed_anew(scene):
 
 
 def test_a_torn_line_and_a_second_node(scene):
-    folder = scene.folder / "audit"
-    node = scene.node(audit__dir=folder)
-    second = scene.node(audit__dir=folder, wait=False)
+    directory = scene.directory / "audit"
+    node = scene.node(audit__dir=directory)
+    second = scene.node(audit__dir=directory, wait=False)
     assert second.ended() == 1 and "another node is using it" in second.log()
     node.kill()
-    with open(files(folder, "changes")[0], "a", encoding="ascii") as file:
+    with open(files(directory, "changes")[0], "a", encoding="ascii") as file:
         file.write('{"time":"20')
-    assert "then an unfinished line" in verify(folder)
-    scene.node(audit__dir=folder).stop()
-    assert said(folder, "changes")[1] == "node failed removed an incomplete last line of 11 bytes"
-    assert "unfinished" not in verify(folder)
+    assert "then an unfinished line" in verify(directory)
+    scene.node(audit__dir=directory).stop()
+    assert said(directory, "changes")[1] == "node failed removed an incomplete last line of 11 bytes"
+    assert "unfinished" not in verify(directory)
 
 
 def limit_files(node, limit):
@@ -230,9 +230,9 @@ def limit_files(node, limit):
 
 
 def test_a_full_disk_holds_nobody_up(scene):
-    folder = scene.folder / "audit"
-    node = scene.node(audit__dir=folder, prefix=("env", "--ignore-signal=XFSZ"))
-    limit_files(node, files(folder, "changes")[0].stat().st_size + 50)
+    directory = scene.directory / "audit"
+    node = scene.node(audit__dir=directory, prefix=("env", "--ignore-signal=XFSZ"))
+    limit_files(node, files(directory, "changes")[0].stat().st_size + 50)
     with node.wire() as wire:
         assert pipeline(wire, 2100, "CLIENT", "UNPAUSE") == ["OK"] * 2100 and wire.ask("SET", "k", "v") == "OK"
         until(lambda: node.metrics()["loomcache_audit_failing"] == 1, "the metric")
@@ -241,19 +241,19 @@ def test_a_full_disk_holds_nobody_up(scene):
         assert status == 200 and "cannot write the audit log" in page
         limit_files(node, "unlimited")
         until(lambda: info(wire, "audit_written") == str(3 + 2048), "what has waited")
-        verify(folder, "--anchor", info(wire, "audit_anchor"))
-    assert said(folder, "changes").count("node failed 52 events were dropped") == 1
+        verify(directory, "--anchor", info(wire, "audit_anchor"))
+    assert said(directory, "changes").count("node failed 52 events were dropped") == 1
     assert node.metrics()["loomcache_audit_events_total"] == 2100 and "audit" not in node.http("/health")[1]
 
 
 def ask_with_a_hanging_disk(scene, **options):
-    folder, switch = scene.folder / "audit", scene.folder / "hang"
-    with scene.node(audit__dir=folder, env=preloaded(sync_hangs=switch), **options).wire() as wire:
+    directory, switch = scene.directory / "audit", scene.directory / "hang"
+    with scene.node(audit__dir=directory, env=preloaded(sync_hangs=switch), **options).wire() as wire:
         assert wire.ask("SET", "k", "v") == "OK"
         switch.touch()
         replies = [wire.ask("FLUSHALL"), wire.ask("GET", "k"), wire.ask("SWAPDB", 0, 1), info(wire, "audit_written")]
         switch.unlink()
-        wait_for(folder, "changes", "command accepted swapdb 0 1")
+        wait_for(directory, "changes", "command accepted swapdb 0 1")
     return replies
 
 
@@ -268,12 +268,12 @@ def test_required_gives_up_on_a_disk_that_hangs(scene):
 
 
 def test_required_refuses_what_it_cannot_record(scene):
-    folder = scene.folder / "audit"
-    node = scene.node(audit__dir=folder, audit__required="true", server__requirepass="secret",
+    directory = scene.directory / "audit"
+    node = scene.node(audit__dir=directory, audit__required="true", server__requirepass="secret",
                       prefix=("env", "--ignore-signal=XFSZ"))
     with node.wire() as known, node.wire() as late:
-        assert known.ask("AUTH", "secret") == "OK" and said(folder, "clients")[-1].startswith("login accepted")
-        assert known.ask("FLUSHALL") == "OK" and said(folder, "changes")[-1] == "command accepted flushall"
+        assert known.ask("AUTH", "secret") == "OK" and said(directory, "clients")[-1].startswith("login accepted")
+        assert known.ask("FLUSHALL") == "OK" and said(directory, "changes")[-1] == "command accepted flushall"
         limit_files(node, 100)
         assert known.ask("SET", "k", "v") == "OK"
         for words in (["FLUSHALL"], ["CONFIG", "SET", "maxclients", 7], ["SHUTDOWN"]):
@@ -287,32 +287,32 @@ def test_required_refuses_what_it_cannot_record(scene):
         limit_files(node, "unlimited")
         assert "cannot be changed at run time" in known.ask("CONFIG", "SET", "audit.required", "false")
         assert late.ask("AUTH", "secret") == "OK" and late.ask("FLUSHDB") == "OK"
-    assert "command denied flushall" in said(folder, "changes")
-    verify(folder)
+    assert "command denied flushall" in said(directory, "changes")
+    verify(directory)
     assert scene.node(audit__required="true", wait=False).ended() == 2
 
 
 def test_an_application_pushes_no_change_out(scene):
-    folder = scene.folder / "audit"
-    with scene.node(audit__dir=folder).wire() as wire:
+    directory = scene.directory / "audit"
+    with scene.node(audit__dir=directory).wire() as wire:
         assert wire.ask("FUNCTION", "DELETE", "none").startswith("ERR") and wire.ask("SCRIPT", "FLUSH") == "OK"
         assert wire.ask("FLUSHALL") == "OK"
-    wait_for(folder, "clients", "command accepted script|flush")
-    wait_for(folder, "changes", "command accepted flushall")
-    assert not any("function" in text or "script" in text for text in said(folder, "changes"))
+    wait_for(directory, "clients", "command accepted script|flush")
+    wait_for(directory, "changes", "command accepted flushall")
+    assert not any("function" in text or "script" in text for text in said(directory, "changes"))
 
 
 def test_strangers_push_nothing_out(scene):
-    folder = scene.folder / "audit"
-    node = scene.node(audit__dir=folder, audit__file_max="4KiB", audit__keep=1, server__requirepass="secret")
+    directory = scene.directory / "audit"
+    node = scene.node(audit__dir=directory, audit__file_max="4KiB", audit__keep=1, server__requirepass="secret")
     with node.wire() as wire:
         assert wire.ask("AUTH", "secret") == "OK" and wire.ask("FLUSHALL") == "OK"
         for _ in range(4):
-            with node.wire() as stranger:
-                assert all(reply.startswith("NOAUTH") for reply in pipeline(stranger, 250, "FLUSHALL"))
+            with node.wire() as outsider:
+                assert all(reply.startswith("NOAUTH") for reply in pipeline(outsider, 250, "FLUSHALL"))
         assert node.metrics()["loomcache_audit_events_total"] == 1002 and int(info(wire, "audit_dropped_flood")) > 0
     node.stop()
-    assert lines(folder, "strangers")[0]["seq"] > 1, "their own lines have gone"
-    assert "command accepted flushall" in said(folder, "changes") and len(said(folder, "clients")) == 3
-    assert len(files(folder, "strangers")) == 1
-    verify(folder)
+    assert lines(directory, "strangers")[0]["seq"] > 1, "their own lines have gone"
+    assert "command accepted flushall" in said(directory, "changes") and len(said(directory, "clients")) == 3
+    assert len(files(directory, "strangers")) == 1
+    verify(directory)

@@ -4,7 +4,7 @@ import threading
 
 from kit.cluster import Cluster
 from kit.durable import ask_all
-from kit.kinds import clustered, durable, on, volatile
+from kit.kinds import clustered, durable, on, in_memory
 from kit.runner import lasting
 from kit.until import until
 from kit.wire import Refused, command
@@ -127,7 +127,7 @@ def everything(node, pusher):
         check(node, pusher)
 
 
-@on(volatile, durable, clustered)
+@on(in_memory, durable, clustered)
 def waits(scene, start):
     node = start(server__threads=2, **PATIENT)
     with node.wire() as pusher:

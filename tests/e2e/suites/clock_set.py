@@ -3,7 +3,7 @@ import time
 
 from kit.cluster import Cluster
 from kit.durable import Durable
-from kit.kinds import clustered, durable, on, volatile
+from kit.kinds import clustered, durable, on, in_memory
 from kit.preload import preloaded
 from kit.until import until
 
@@ -14,7 +14,7 @@ class Clock:
     """A Clock controls the system time seen by the nodes that are started with its environment."""
 
     def __init__(self, scene, ahead_s):
-        self.link = scene.folder / f"clock{ahead_s}"
+        self.link = scene.directory / f"clock{ahead_s}"
         self.set(ahead_s)
         self.env = preloaded(clock_link=self.link)
 
@@ -32,7 +32,7 @@ def has_1000_s(wire, key):
     return 800 < wire.ask("TTL", key) <= 1001
 
 
-@on(volatile, durable, clustered)
+@on(in_memory, durable, clustered)
 def unix_times_follow(scene, start):
     clock = Clock(scene, -HOUR_S)
     with start(env=clock.env).wire() as wire:
@@ -71,7 +71,7 @@ def test_a_restart_changes_no_time(scene):
         at = clock.now_s() + 1000
         assert wire.ask("LOOM.ONCE", "token", "SET", "absolute", "v", "EXAT", at) == "OK"
         assert wire.ask("LOOM.ONCE", "other", "HSETEX", "h", "EXAT", at, "FIELDS", 1, "f", "v") == 1
-    until((node.folder / "clock").exists, "the skew to be saved")
+    until((node.directory / "clock").exists, "the skew to be saved")
     with node.restart().wire() as wire:
         assert has_1000_s(wire, "relative") and wire.ask("EXPIRETIME", "absolute") == at
         assert wire.ask("HEXPIRETIME", "h", "FIELDS", 1, "f") == [at]
@@ -86,7 +86,7 @@ def test_nodes_whose_clocks_differ_agree(scene):
 
     def time_of_data_s(i):
         """Returns how many seconds node i's data clock is ahead of the real time."""
-        saved = cluster.folder_of(i) / "clock"
+        saved = cluster.directory_of(i) / "clock"
         return aheads_s[i] + (int(saved.read_text().split()[-1]) if saved.exists() else 0)
 
     until(lambda: all(abs(time_of_data_s(i) - time_of_data_s(0)) < 100 for i in (1, 2)), "the nodes to agree")

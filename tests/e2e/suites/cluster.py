@@ -75,7 +75,7 @@ def test_a_paused_leader_serves_nothing_stale(scene):
         for i in range(3):
             cluster.pause(i)
             clients.wait(ENOUGH)  # The other two nodes serve the clients after electing new leaders.
-            cluster.go_on(i)
+            cluster.resume(i)
             clients.wait(ENOUGH)
     clients.check()
     cluster.ready()
@@ -110,12 +110,12 @@ def test_all_at_once_with_new_addresses(scene):
     cluster.stop_all()
 
 
-def spoil_before_snapshot(folder):
+def spoil_before_snapshot(directory):
     """Corrupts sixteen bytes of the WAL, 20,000 bytes before the position at which recovery starts to read."""
-    said = subprocess.run([str(where.build() / "loomctl"), "wal", "verify", str(folder)], timeout=60,
+    said = subprocess.run([str(where.build() / "loomctl"), "wal", "verify", str(directory)], timeout=60,
                           capture_output=True, text=True, check=True).stdout
     position = int(re.search(r"snapshot-.* position (\d+)", said)[1])
-    with open(folder / f"{1:016x}.dat", "r+b") as file:
+    with open(directory / f"{1:016x}.dat", "r+b") as file:
         file.seek(64 + position - 20_000)
         file.write(b"spoilt for a try")
 
@@ -138,7 +138,7 @@ def test_a_member_with_damage_before_its_snapshot(scene):
         assert wire.ask("SAVE") == "OK"
     fill("c")
     cluster.kill(0)
-    spoil_before_snapshot(cluster.folder_of(0))
+    spoil_before_snapshot(cluster.directory_of(0))
     cluster.start(0)
     cluster.ready()
     assert "no data is lost" in cluster.nodes[0].log(), cluster.nodes[0].log()

@@ -37,7 +37,7 @@ def rounds(scene, n_clients, n_faults, n_between):
     cluster, won, over = Cluster(scene).start_all(), [], threading.Event()
     threads = [threading.Thread(target=contend, args=(cluster, i, won, over)) for i in range(n_clients)]
 
-    def go_on():
+    def resume():
         enough = len(won) + n_between
         until(lambda: len(won) >= enough, f"{enough} rounds", 120)
 
@@ -45,10 +45,10 @@ def rounds(scene, n_clients, n_faults, n_between):
         thread.start()
     try:
         for fault in range(n_faults):
-            begin, end = (cluster.pause, cluster.go_on) if fault % 2 else (cluster.kill, cluster.start)
-            go_on()
+            begin, end = (cluster.pause, cluster.resume) if fault % 2 else (cluster.kill, cluster.start)
+            resume()
             begin(fault % 3)
-            go_on()
+            resume()
             end(fault % 3)
             cluster.ready()
     finally:

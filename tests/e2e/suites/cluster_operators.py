@@ -274,5 +274,5 @@ def a_silent_peer_shows(cluster, wire):
         assert node.metrics()["loomcache_raft_replication_lag" + peer] > 0
         assert elections() - before >= 4, "node-3 led more groups than that"
     finally:
-        cluster.go_on(2)
+        cluster.resume(2)
     until(lambda: node.metrics()["loomcache_raft_replication_lag" + peer] == 0, "it to catch up")

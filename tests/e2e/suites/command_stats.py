@@ -60,7 +60,7 @@ def check(wire, others=()):
 
 
 def test_on_one_node(scene):
-    for options in {}, {"server__persistence_enabled": "true", "persistence__dir": scene.folder / "data"}:
+    for options in {}, {"server__persistence_enabled": "true", "persistence__dir": scene.directory / "data"}:
         node = scene.node(server__threads=1, **options)
         with node.wire() as wire, node.wire():
             until(lambda wire=wire: wire.ask("DBSIZE") == 0, "the node to be loaded")

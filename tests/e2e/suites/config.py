@@ -66,7 +66,7 @@ def test_check_config_bad(scene):
     refused(scene, "[eviction]\npolicy = s3fido\n", "s3fido")
     refused(scene, "[eviction.s3fifo]\nsmall_ration = 0.1\n", "bad.ini:2", "small_ratio")
     refused(scene, "[log]\nlevel = loud\n", "bad.ini:2", "debug, info, warn or error")
-    code, sentence = said(scene, "--check-config", scene.folder / "absent.ini")
+    code, sentence = said(scene, "--check-config", scene.directory / "absent.ini")
     assert code == 2 and "absent.ini" in sentence and "No such file" in sentence, sentence
 
 
@@ -178,10 +178,10 @@ def test_config_set_is_all_or_nothing(scene):
 
 
 def test_log_json_and_file(scene):
-    log_file = scene.folder / "log.json"
+    log_file = scene.directory / "log.json"
     node = scene.bare("--port", 0, *QUIET, "--set", "log.format=json", "--set", f"log.file={log_file}")
     until(lambda: log_file.exists() and "ready" in log_file.read_text(), "the log file's last line")
-    moved = log_file.rename(scene.folder / "log.old")
+    moved = log_file.rename(scene.directory / "log.old")
     node.process.send_signal(signal.SIGHUP)
     until(log_file.exists, "SIGHUP to open the log file again")
     node.stop()

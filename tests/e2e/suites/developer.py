@@ -4,7 +4,7 @@ import subprocess
 import redis
 
 from kit import where
-from kit.runner import of_full_program
+from kit.runner import needs_wal
 from kit.until import until
 
 
@@ -15,11 +15,11 @@ def answer(port, *words):
         return None
 
 
-@of_full_program
+@needs_wal
 def test_a_cluster_of_three_under_a_tool(scene):
     ports = [scene.port_with_peer() for _ in range(3)]
-    tool = f"sh -c 'touch {scene.folder}/{{node}}.wrapped; exec \"$@\"' sh"
-    with subprocess.Popen([where.SOURCE / "scripts/cluster", "--build", where.build(), "--dir", scene.folder,
+    tool = f"sh -c 'touch {scene.directory}/{{node}}.wrapped; exec \"$@\"' sh"
+    with subprocess.Popen([where.SOURCE / "scripts/cluster", "--build", where.build(), "--dir", scene.directory,
                            "--ports", *map(str, ports), "--first", tool, "--set", "persistence.segment_size=1MiB"],
                           stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as script:
         try:
@@ -27,5 +27,5 @@ def test_a_cluster_of_three_under_a_tool(scene):
             until(lambda: answer(ports[2], "GET", "k") == b"v", "another node to have it")
         finally:
             script.terminate()
-    assert [path.stem for path in scene.folder.glob("*.wrapped")] == ["node-1"]
+    assert [path.stem for path in scene.directory.glob("*.wrapped")] == ["node-1"]
     assert not any(answer(port, "PING") for port in ports)

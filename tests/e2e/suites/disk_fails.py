@@ -34,8 +34,8 @@ def written_until_it_ends(wire, trigger):
 
 
 def ends_and_comes_back(scene, name, **options):
-    trigger = scene.folder / f"{name} fails"
-    durable = Durable(scene, folder=scene.folder / name, env=preloaded(sync_fails=trigger), **options)
+    trigger = scene.directory / f"{name} fails"
+    durable = Durable(scene, directory=scene.directory / name, env=preloaded(sync_fails=trigger), **options)
     node = durable.start()
     with node.wire() as wire, node.wire() as other:
         assert other.ask("PING") == "PONG"
@@ -66,13 +66,13 @@ def test_sync_interval(scene):
 
 def prepared(durable):
     """Returns True if the next WAL segment is preallocated. After one more write, it is also known to be synced."""
-    file = durable.folder / "prepared.tmp"
+    file = durable.directory / "prepared.tmp"
     return file.exists() and file.stat().st_blocks * 512 >= 1 << 20
 
 
 def test_while_nobody_writes(scene):
     """If syncing the files of a snapshot fails, the snapshot fails but the node keeps running."""
-    trigger = scene.folder / "fails"
+    trigger = scene.directory / "fails"
     durable = Durable(scene, env=preloaded(sync_fails=trigger), snapshot__entries=0)
     with durable.start().wire() as wire:
         until(lambda: prepared(durable), "the next segment")
@@ -87,7 +87,7 @@ def test_while_nobody_writes(scene):
 
 def test_no_descriptor_for_the_log(scene):
     """Writes are refused before the WAL needs a new file, and resume automatically. No data is lost."""
-    trigger, kept = scene.folder / "fails", {}
+    trigger, kept = scene.directory / "fails", {}
     durable = Durable(scene, env=preloaded(open_fails=trigger), snapshot__entries=0)
     with durable.start().wire() as wire:
         trigger.write_text("")

@@ -48,7 +48,7 @@ class Filler:
 def small(scene, **options):
     disk = SmallDisk(scene)
     options = {"persistence__retain": 0, "snapshot__entries": 0, **options}
-    durable = Durable(scene, folder=disk.at / "data", persistence__reserve=f"{RESERVE_MIB}MiB", **options)
+    durable = Durable(scene, directory=disk.at / "data", persistence__reserve=f"{RESERVE_MIB}MiB", **options)
     return disk, durable
 
 
@@ -131,7 +131,7 @@ def test_old_snapshots_make_room(scene):
             assert filler.write(wire)
         for i in range(20):
             assert wire.ask("SAVE") == "OK", f"snapshot {i + 1}: {node.log()[-500:]}"
-        assert len(list(durable.folder.glob("*.manifest"))) > 2
+        assert len(list(durable.directory.glob("*.manifest"))) > 2
         disk.fill(leave=RESERVE_MIB * MIB // 2)
         until(lambda: not filler.write(wire), "writes to be refused")
         until(lambda: filler.write(wire), "writes to be accepted again")

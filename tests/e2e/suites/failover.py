@@ -33,22 +33,22 @@ class Survivors(Clients):
         self.works = works
 
     def run(self, client):
-        dice = random.Random(client)
+        rng = random.Random(client)
         try:
             with self.cluster.nodes[client % 2].wire(limit_s=60) as wire:
                 while not self.over.is_set():
-                    self.works[client](self, client, dice, wire)
+                    self.works[client](self, client, rng, wire)
         except (AssertionError, OSError) as error:
             self.problem = repr(error)
 
 
-def some_operation(clients, dice):
+def some_operation(clients, rng):
     """Returns a random operation: its key, its name in the history, its commands, and the result to record."""
-    key, counter, value = f"k{dice.randrange(8)}", f"c{dice.randrange(8)}", next(clients.values)
+    key, counter, value = f"k{rng.randrange(8)}", f"c{rng.randrange(8)}", next(clients.values)
 
     def seen(reply):
         return "nil" if reply is None else reply.decode()
-    return dice.choice((
+    return rng.choice((
         (key, "read", [("GET", key)], seen),
         (counter, "read", [("GET", counter)], seen),
         (key, f"write {value}", [("SET", key, value)], lambda _: "ok"),
@@ -61,10 +61,10 @@ def some_operation(clients, dice):
          lambda three: int(three[1]))))
 
 
-def pipeline(clients, client, dice, wire):
+def pipeline(clients, client, rng, wire):
     """Pipelines random operations between two reads of a counter that only this client increments."""
     own = f"own{client}"
-    operations = [some_operation(clients, dice) for _ in range(dice.choice((1, 1, 4)))]
+    operations = [some_operation(clients, rng) for _ in range(rng.choice((1, 1, 4)))]
     began = time.monotonic_ns()
     before, *replies, counted, after = ask_well(
         wire, ("GET", own), *(words for each in operations for words in each[2]), ("INCR", own), ("GET", own))

@@ -7,25 +7,25 @@ import re
 import subprocess
 
 from kit import transcript, where
-from kit.runner import lasting, of_full_program
+from kit.runner import lasting, needs_wal
 
 
 def install(scene):
     """Installs the build below the test's directory, and returns the prefix."""
-    prefix = scene.folder / "prefix"
+    prefix = scene.directory / "prefix"
     subprocess.run(["cmake", "--install", where.build(), "--prefix", prefix], check=True, capture_output=True)
     return prefix
 
 
 def page_test(page):
-    @of_full_program
+    @needs_wal
     @lasting(300)
     def test(scene):
         prefix = install(scene)
-        environment = {"PATH": f"{prefix}/bin:{os.environ['PATH']}", "HOME": str(scene.folder), "TERM": "dumb",
+        environment = {"PATH": f"{prefix}/bin:{os.environ['PATH']}", "HOME": str(scene.directory), "TERM": "dumb",
                        "LC_ALL": "C.UTF-8", "CMAKE_PREFIX_PATH": str(prefix),
                        "PKG_CONFIG_PATH": str(next(prefix.rglob("loomcache.pc")).parent)}
-        transcript.run_page(page, scene.folder, environment)
+        transcript.run_page(page, scene.directory, environment)
     return test
 
 

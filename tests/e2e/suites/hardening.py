@@ -16,7 +16,7 @@ from kit.runner import Skip
 from kit.until import until
 from kit.wire import Wire
 from suites.loomctl import ctl
-from suites.plugins_wrong import fixture
+from suites.plugins_misbehaving import fixture
 
 STRANGER = 54321  # No user or group has this id.
 
@@ -42,9 +42,9 @@ def test_the_compilers_protections(scene):
 
 def test_the_process_is_confined(scene):
     def thread_states(node):
-        folder = f"/proc/{node.process.pid}/task"
-        return [dict(re.findall(r"(\w+):\t(.*)", open(f"{folder}/{task}/status", encoding="ascii").read()))
-                for task in os.listdir(folder)]
+        directory = f"/proc/{node.process.pid}/task"
+        return [dict(re.findall(r"(\w+):\t(.*)", open(f"{directory}/{task}/status", encoding="ascii").read()))
+                for task in os.listdir(directory)]
 
     def tried(**options):
         node = scene.node(plugins__load=fixture("prying"), **options)
@@ -92,14 +92,14 @@ def test_secrets_come_from_files(scene):
 
 
 def test_a_plugin_that_others_could_change_is_refused(scene):
-    folder = scene.folder / "plugins"
-    folder.mkdir(0o755)
-    file = folder / "toy.so"
+    directory = scene.directory / "plugins"
+    directory.mkdir(0o755)
+    file = directory / "toy.so"
     shutil.copy(fixture("toy"), file)
-    (link := scene.folder / "link.so").symlink_to(file)
-    cases = [(file, 0o757, -1, -1, "other users can write"), (folder, 0o777, -1, -1, "other users can write")]
+    (link := scene.directory / "link.so").symlink_to(file)
+    cases = [(file, 0o757, -1, -1, "other users can write"), (directory, 0o777, -1, -1, "other users can write")]
     if os.geteuid() == 0:
-        cases += [(file, 0o755, STRANGER, -1, "belongs to user"), (folder, 0o755, STRANGER, -1, "belongs to user"),
+        cases += [(file, 0o755, STRANGER, -1, "belongs to user"), (directory, 0o755, STRANGER, -1, "belongs to user"),
                   (file, 0o775, -1, STRANGER, "other users can write")]
     for path, mode, user, group, words in cases:
         os.chown(path, user, group)
@@ -107,7 +107,7 @@ def test_a_plugin_that_others_could_change_is_refused(scene):
         assert words in refusal(scene, plugins__load=file) and words in refusal(scene, plugins__load=link)
         os.chown(path, os.geteuid(), os.getegid())
         path.chmod(0o755)
-    with scene.node(plugins__path=f"{where.build() / 'plugins'}:{folder}").wire() as wire:
+    with scene.node(plugins__path=f"{where.build() / 'plugins'}:{directory}").wire() as wire:
         file.chmod(0o777)
         assert "is not trusted" in wire.ask("PLUGIN", "LOAD", "toy.so")
         file.chmod(0o755)
@@ -115,7 +115,7 @@ def test_a_plugin_that_others_could_change_is_refused(scene):
 
 
 def test_the_admin_socket(scene):
-    path = scene.folder / "admin.sock"
+    path = scene.directory / "admin.sock"
     options = {"server__admin_socket": path, "server__requirepass": "secret", "server__max_clients": 1}
     scene.node(**options, server__admin_socket_access="group").kill()
     assert stat.S_IMODE(path.stat().st_mode) == 0o660
@@ -159,18 +159,18 @@ def test_a_stranger_has_its_time(scene):
 
 def test_a_stranger_cannot_have_one_node_answer_for_another(scene):
     """An attacker connects to two nodes that have never met and relays their handshakes. This must fail."""
-    apart = [Cluster(scene, 1, scene.folder / name, cluster__secret="hush", node__id=name) for name in "ab"]
+    apart = [Cluster(scene, 1, scene.directory / name, cluster__secret="hush", node__id=name) for name in "ab"]
     for cluster in apart:
-        cluster.folder.mkdir()
-    nodes = [cluster.start(0, discovery_DOT_static__nodes=f"{cluster.folder.name}=localhost:{cluster.ports[0]}")
+        cluster.directory.mkdir()
+    nodes = [cluster.start(0, discovery_DOT_static__nodes=f"{cluster.directory.name}=localhost:{cluster.ports[0]}")
              .wait_ready() for cluster in apart]
     with Wire(nodes[0].port + 10000) as first, Wire(nodes[1].port + 10000) as second:
-        other, heard = {first.socket: second.socket, second.socket: first.socket}, {}
+        other, received = {first.socket: second.socket, second.socket: first.socket}, {}
         while data := (sock := select.select(list(other), [], [], 20)[0][0]).recv(4096):
-            heard[sock] = heard.get(sock, b"") + data
+            received[sock] = received.get(sock, b"") + data
             other[sock].sendall(data)
-            assert len(heard[sock]) <= 8 + int.from_bytes(heard[sock][:4], "little"), "more than a hello"
-    assert len(heard) == 2 and not any("peer connected" in node.log() for node in nodes)
+            assert len(received[sock]) <= 8 + int.from_bytes(received[sock][:4], "little"), "more than a hello"
+    assert len(received) == 2 and not any("peer connected" in node.log() for node in nodes)
 
 
 def test_an_open_address_is_refused(scene):

@@ -123,7 +123,7 @@ def test_statsd(scene):
                 wire.ask("GET", "absent")
         missed = []
 
-        def heard():
+        def received():
             try:
                 lines = receiver.recv(65_536).decode().splitlines()
             except TimeoutError:
@@ -132,5 +132,5 @@ def test_statsd(scene):
             missed.extend(float(line.split(":")[1].split("|")[0]) for line in lines
                           if "cache_misses" in line)
             return sum(missed) >= 7
-        until(heard, "statsd to tell of seven misses")
+        until(received, "statsd to tell of seven misses")
         assert sum(missed) == 7, missed

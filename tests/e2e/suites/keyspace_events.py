@@ -16,8 +16,8 @@ def listen(wire, pattern="__keyevent@*"):
 
 def events_until(listener, last):
     """Returns the notifications, as "event key", that precede the SET notification for the key `last`."""
-    heard = iter(lambda: listener.reply()[2:], [b"__keyevent@0__:set", last.encode()])
-    return [f"{channel.decode().split(':', 1)[1]} {key.decode()}" for channel, key in heard]
+    received = iter(lambda: listener.reply()[2:], [b"__keyevent@0__:set", last.encode()])
+    return [f"{channel.decode().split(':', 1)[1]} {key.decode()}" for channel, key in received]
 
 
 def events_of(port, commands):
@@ -68,7 +68,7 @@ def test_the_setting(scene):
     assert listener.reply()[2:] == [b"__keyspace@12__:" + key.encode(), b"lpush"]
 
 
-@kinds.on(kinds.volatile, kinds.durable)
+@kinds.on(kinds.in_memory, kinds.durable)
 def what_no_command_names(scene, start):
     node = start(server__keyspace_events="E$xemnh", server__threads=2)
     wire, listener = node.wire(), listen(node.wire())

@@ -7,7 +7,7 @@ import re
 
 from kit import where
 from kit.kubernetes import Kubernetes, Writers
-from kit.runner import lasting, long, of_full_program
+from kit.runner import lasting, long, needs_wal
 from kit.until import until
 
 FIRST = ("loomcache-0", "loomcache-1", "loomcache-2")
@@ -61,7 +61,7 @@ def operate(scene, first, quick):
 
 
 @lasting(300)
-@of_full_program
+@needs_wal
 def test_update_drain_and_scale_while_clients_write(scene):
     operate(scene, 30, quick=True)
 
@@ -72,7 +72,7 @@ def test_the_same_with_the_waits_as_they_are(scene):
 
 
 @lasting(200)
-@of_full_program
+@needs_wal
 def test_a_crash_a_lost_disk_and_one_that_was_removed(scene):
     """The environment lists only three nodes, but a fourth node can still join."""
     kubernetes = Kubernetes(scene, "env", subnet(131))

@@ -65,7 +65,7 @@ def test_phpredis(scene):
 @long
 @lasting(300)
 def test_go_redis(scene):
-    debian = {"GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "GOCACHE": str(scene.folder / "go"),
+    debian = {"GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "GOCACHE": str(scene.directory / "go"),
               "CGO_ENABLED": "0"}
     says_done(program("go"), "run", FOLDER / "types.go", scene.node().port, env=os.environ | debian)
 
@@ -141,13 +141,13 @@ def test_bullmq_at_surviving_nodes(scene):
     cluster = Cluster(scene, cluster__wait="20s").start_all()
     with running([node, FOLDER / "work.mjs", "bullmq_once", 200, *(each.port for each in cluster.nodes[:2])],
                  stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
-        def go_on():
+        def resume():
             while (line := process.stdout.readline()) != "under way\n":
                 # The library warns about the eviction policy.
                 assert line.startswith("IMPORTANT"), line + process.communicate(timeout=20)[0]
 
         for _ in range(8):
-            kill_the_leader(cluster, go_on)
+            kill_the_leader(cluster, resume)
         said = process.communicate("enough\n", timeout=200)[0]
         assert process.returncode == 0 and said.endswith("done 200\n"), said
     end(cluster)
@@ -187,9 +187,9 @@ def test_sidekiq(scene):
 
     enqueue(0, 0, N_JOBS)
     with contextlib.ExitStack() as stack:
-        log = stack.enter_context(open(scene.folder / "sidekiq.log", "w", encoding="utf-8"))
+        log = stack.enter_context(open(scene.directory / "sidekiq.log", "w", encoding="utf-8"))
         workers = [stack.enter_context(running([program("sidekiq"), "-r", jobs, "-c", n_threads], env=env, stdout=log,
-                                               stderr=log, cwd=scene.folder)) for env in at]
+                                               stderr=log, cwd=scene.directory)) for env in at]
         until(lambda: n_done(0) >= N_JOBS // 10, "the first jobs", 120)
         dead = kill_leader(cluster)
         enqueue(dead - 1, N_JOBS, N_JOBS + 500)

@@ -50,7 +50,7 @@ def test_ctl_status(scene):
                   "of 64.0 MiB for items", "[........................]",
                   "hit ratio    75.00%  (3 hits, 1 misses)", "disk         nothing is kept"):
         assert words in text, f"'{words}' is not in: {text}"
-    keeper = scene.node(server__persistence_enabled="true", persistence__dir=str(scene.folder / "data"))
+    keeper = scene.node(server__persistence_enabled="true", persistence__dir=str(scene.directory / "data"))
     said, = rows(keeper, "status")
     assert said["hit_ratio"] is None and said["sync"] == "always" and said["refusal"] == "", said
     assert "the last start took" in ctl(keeper, "status")[0]

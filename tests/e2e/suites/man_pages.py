@@ -5,7 +5,7 @@ import shlex
 import subprocess
 
 from kit import where
-from kit.runner import of_full_program
+from kit.runner import needs_wal
 
 MAN = where.SOURCE / "docs" / "man"
 
@@ -20,13 +20,13 @@ def words_of(page):
     return (MAN / page).read_text().replace("\\-", "-").replace("\\(aq", "'").replace("\\&", "")
 
 
-@of_full_program
+@needs_wal
 def test_pages_are_what_the_programs_say(scene):
-    done = subprocess.run([where.SOURCE / "scripts" / "man-pages", where.build(), scene.folder],
+    done = subprocess.run([where.SOURCE / "scripts" / "man-pages", where.build(), scene.directory],
                           capture_output=True, text=True, check=False, timeout=120)
     assert done.returncode == 0, done.stderr[-1000:]
     for page in ("loomcache.1", "loomctl.1", "loomcache.ini.5"):
-        same = (scene.folder / page).read_text() == (MAN / page).read_text()
+        same = (scene.directory / page).read_text() == (MAN / page).read_text()
         assert same, f"docs/man/{page} is out of date: run scripts/man-pages build/dev"
 
 
@@ -65,5 +65,5 @@ def test_the_guides_show_commands_that_exist(scene):
     for guide, line in found:
         words = shlex.split(re.sub(r"-([hp]) \S+", "", line))
         done = subprocess.run([where.build() / "loomctl", "-p", "1", *words], capture_output=True, text=True,
-                              check=False, timeout=20, cwd=scene.folder, stdin=subprocess.DEVNULL)
+                              check=False, timeout=20, cwd=scene.directory, stdin=subprocess.DEVNULL)
         assert done.returncode != 2, f"{guide}: loomctl {line}: {done.stderr}"

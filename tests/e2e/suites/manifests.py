@@ -57,21 +57,21 @@ def test_every_file_is_yaml(_scene):
     assert len(files) > 8
     for path in files:
         assert list(yaml.safe_load_all(path.read_text())), path
-    for folder in KUBERNETES.rglob("kustomization.yaml"):
-        listed = yaml.safe_load(folder.read_text()).get("resources", [])
-        for path in folder.parent.glob("*.yaml"):
+    for directory in KUBERNETES.rglob("kustomization.yaml"):
+        listed = yaml.safe_load(directory.read_text()).get("resources", [])
+        for path in directory.parent.glob("*.yaml"):
             assert path.name == "kustomization.yaml" or path.name in listed, path
         for name in listed:
-            assert (folder.parent / name).exists(), f"{folder} names {name}"
+            assert (directory.parent / name).exists(), f"{directory} names {name}"
 
 
-def compare(folder):
+def compare(directory):
     """Checks that render() produces the same objects as kubectl, if kubectl is installed."""
     if shutil.which("kubectl"):
-        said = subprocess.run(["kubectl", "kustomize", folder], capture_output=True, text=True,
+        said = subprocess.run(["kubectl", "kustomize", directory], capture_output=True, text=True,
                               timeout=60, check=True).stdout
-        ours, theirs = render(folder), [x for x in yaml.safe_load_all(said) if x]
-        assert len(theirs) == len(ours) and all(x in ours for x in theirs), folder
+        ours, theirs = render(directory), [x for x in yaml.safe_load_all(said) if x]
+        assert len(theirs) == len(ours) and all(x in ours for x in theirs), directory
 
 
 def test_rendered_as_kubectl_does(_scene):
@@ -187,9 +187,9 @@ def test_a_pod_may_do_little_and_lives_without_a_quorum(_scene):
 
 def test_components_fit(scene):
     for name in ("password", "servicemonitor"):
-        folder = scene.folder / name
-        shutil.copytree(KUBERNETES, folder)
-        path = folder / "overlays" / "dns" / "kustomization.yaml"
+        directory = scene.directory / name
+        shutil.copytree(KUBERNETES, directory)
+        path = directory / "overlays" / "dns" / "kustomization.yaml"
         path.write_text(path.read_text() + f"components: [../../components/{name}]\n")
         compare(path.parent)
         all_ = render(path.parent)
@@ -233,8 +233,8 @@ def test_compose(scene):
         alias = node["networks"]["default"]["aliases"]
         assert variables["LOOMCACHE_DISCOVERY_DNS_NAME"] in alias
         assert node["read_only"] and node["cap_drop"] == ["ALL"]
-        volume, folder = node["volumes"][0].split(":")
-        assert volume in compose["volumes"] and folder == "/var/lib/loomcache/wal"
+        volume, directory = node["volumes"][0].split(":")
+        assert volume in compose["volumes"] and directory == "/var/lib/loomcache/wal"
         volumes.add(volume)
         accepted(scene, "", variables)
     taken = [port.split(":")[0] for x in compose["services"].values() for port in x["ports"]]

@@ -79,7 +79,7 @@ def test_the_last_survivor_goes_on(scene):
     until(lambda: cluster.nodes[0].metrics()["loomcache_items"] == KEYS, "the first to have all of it")
     for i in (1, 2):
         cluster.kill(i)
-        shutil.rmtree(scene.folder / cluster.name(i))
+        shutil.rmtree(scene.directory / cluster.name(i))
     last = cluster.nodes[0]
     until(lambda: last.http("/readyz")[0] == 503, "the survivor to miss the others")
     assert "--unsafe" in tool("cluster", "recover", port=cluster.ports[0], code=2)
@@ -103,15 +103,15 @@ def test_the_last_survivor_goes_on(scene):
 
 def restored(scene, file, name):
     """Restores a backup into a new directory, and starts one node from it and two empty nodes."""
-    (scene.folder / name).mkdir()
-    tool("restore", file, scene.folder / name / "node-1")
+    (scene.directory / name).mkdir()
+    tool("restore", file, scene.directory / name / "node-1")
     new = Cluster(scene, cluster__expect=1)
-    folder = {i: scene.folder / name / f"node-{i + 1}" for i in range(3)}
-    new.start(0, persistence__dir=folder[0])
+    directory = {i: scene.directory / name / f"node-{i + 1}" for i in range(3)}
+    new.start(0, persistence__dir=directory[0])
     new.ready()
     check(new.nodes[0])
     for i in (1, 2):
-        new.start(i, persistence__dir=folder[i], cluster__expect=3)
+        new.start(i, persistence__dir=directory[i], cluster__expect=3)
     new.ready()
     check_whole(new)
     new.stop_all()
@@ -123,21 +123,21 @@ def test_a_backup_of_a_member_founds_a_new_cluster(scene):
     until(lambda: settled(cluster.nodes[0]), "all groups to be on all nodes", 60)
     cluster.calm(60)  # Wait until all members are voters too.
     fill(cluster.nodes[2])
-    file = scene.folder / "member.loom"
+    file = scene.directory / "member.loom"
     tool("backup", file, port=cluster.ports[1])
     cluster.stop_all()
     restored(scene, file, "new")
-    tool("restore", file, scene.folder / "single")
-    single = scene.node(server__persistence_enabled="true", persistence__dir=scene.folder / "single")
+    tool("restore", file, scene.directory / "single")
+    single = scene.node(server__persistence_enabled="true", persistence__dir=scene.directory / "single")
     check(single)
     single.stop()
 
 
 @lasting(180)
 def test_a_backup_of_a_single_node_founds_a_cluster(scene):
-    single = scene.node(server__persistence_enabled="true", persistence__dir=scene.folder / "single")
+    single = scene.node(server__persistence_enabled="true", persistence__dir=scene.directory / "single")
     fill(single)
-    file = scene.folder / "single.loom"
+    file = scene.directory / "single.loom"
     tool("backup", file, port=single.port)
     single.stop()
     restored(scene, file, "new")
@@ -145,8 +145,8 @@ def test_a_backup_of_a_single_node_founds_a_cluster(scene):
 
 @lasting(180)
 def test_a_single_node_grows_into_a_cluster(scene):
-    folder = scene.folder / "node-1"
-    single = scene.node(server__persistence_enabled="true", persistence__dir=folder, node__id="node-1")
+    directory = scene.directory / "node-1"
+    single = scene.node(server__persistence_enabled="true", persistence__dir=directory, node__id="node-1")
     with single.wire() as wire:
         for i in range(KEYS):  # Later writes in one group must persist, regardless of another group's Raft log.
             assert wire.ask("MSET", *(word for k in range(i, i + 20) for word in (f"key{k}", "old"))) == "OK"
@@ -165,11 +165,11 @@ def test_a_single_node_grows_into_a_cluster(scene):
 def test_a_backup_is_of_the_whole_cluster(scene):
     cluster = Cluster(scene, cluster__replicas=1, cluster__groups=16).start_all()
     fill(cluster.nodes[0], n=50)
-    said = tool("backup", scene.folder / "a.loom", port=cluster.ports[0], code=1)
+    said = tool("backup", scene.directory / "a.loom", port=cluster.ports[0], code=1)
     assert "of the cluster's 16 groups; no node holds all" in said, said
-    assert not list(scene.folder.glob("a.loom*"))
-    tool("backup", scene.folder / "a.loom", "--partial", port=cluster.ports[0])
-    assert "a backup of" in tool("wal", "verify", scene.folder / "a.loom")
+    assert not list(scene.directory.glob("a.loom*"))
+    tool("backup", scene.directory / "a.loom", "--partial", port=cluster.ports[0])
+    assert "a backup of" in tool("wal", "verify", scene.directory / "a.loom")
     cluster.stop_all()
 
 

@@ -4,7 +4,7 @@ import socket
 from kit import valkey
 from kit.cluster import Cluster
 from kit.durable import ask_all
-from kit.kinds import durable, on, volatile
+from kit.kinds import durable, on, in_memory
 from kit.wire import Wire, command
 
 FILLED = [("SET", "string", "x" * 100000, "EX", 1000), ("HSET", "hash", "f", "v"), ("RPUSH", "list", *range(500)),
@@ -20,7 +20,7 @@ def follower(scene, **options):
     return next(node for i, node in enumerate(cluster.nodes) if cluster.name(i) != leader)
 
 
-@on(volatile, durable, follower)
+@on(in_memory, durable, follower)
 def to_valkey(scene, start):
     node, port = start(), valkey.start(scene)
     with node.wire(limit_s=60) as here, Wire(port) as there:
@@ -54,11 +54,11 @@ def test_with_passwords(scene):
 
 def answer(target, name):
     """Acts as the MIGRATE target: reads one command with this name and returns its bytes without replying."""
-    heard = b""
-    while not heard or heard.count(b"\r\n") < 1 + 2 * int(heard[1:2] or 9):
-        heard += target.recv(4096)
-    assert name in heard, heard
-    return heard
+    received = b""
+    while not received or received.count(b"\r\n") < 1 + 2 * int(received[1:2] or 9):
+        received += target.recv(4096)
+    assert name in received, received
+    return received
 
 
 def test_others_go_on_and_no_write_is_lost(scene):
@@ -74,8 +74,8 @@ def test_others_go_on_and_no_write_is_lost(scene):
                 answer(target, b"SELECT")
                 target.sendall(b"+OK\r\n")
                 for i in range(min(n_changes + 1, 3)):
-                    heard = answer(target, b"RESTORE")
-                    assert b"value%d" % i in heard and (b"REPLACE" in heard) == (i > 0)
+                    received = answer(target, b"RESTORE")
+                    assert b"value%d" % i in received and (b"REPLACE" in received) == (i > 0)
                     if i < n_changes:
                         assert other.ask("SET", "k", f"value{i + 1}") == "OK"
                     target.sendall(b"+OK\r\n")

@@ -102,7 +102,7 @@ def test_dashboard_is_whole(_scene):
 class Prometheus:
     def __init__(self, scene, *targets, **job):
         self.port = free_port()
-        self.errors = scene.folder / "prometheus.log"
+        self.errors = scene.directory / "prometheus.log"
         config = {"global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
                   "rule_files": [str(RULES)],
                   "scrape_configs": [{"job_name": "loomcache", **job,
@@ -110,10 +110,10 @@ class Prometheus:
         scene.file("prometheus.yml", yaml.safe_dump(config))
         with open(self.errors, "wb") as log:
             self.process = subprocess.Popen(
-                [programs.required("prometheus"), f"--config.file={scene.folder}/prometheus.yml",
-                 f"--storage.tsdb.path={scene.folder}/tsdb",
+                [programs.required("prometheus"), f"--config.file={scene.directory}/prometheus.yml",
+                 f"--storage.tsdb.path={scene.directory}/tsdb",
                  f"--web.listen-address=127.0.0.1:{self.port}"],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=scene.folder)
+                stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=scene.directory)
         scene.cleanups.append(self.end)
         until(lambda: self.get("/-/ready") is not None, "Prometheus to be ready", 30)
 

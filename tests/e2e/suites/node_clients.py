@@ -11,9 +11,9 @@ FOLDER = where.E2E / "node"
 PASSWORD = "a password"
 
 
-def packages(folder=FOLDER):
+def packages(directory=FOLDER):
     """Returns the path of Node.js, or skips the test if the packages are not installed."""
-    return programs.node_with_packages(folder)
+    return programs.node_with_packages(directory)
 
 
 def node_major(node):

@@ -8,7 +8,7 @@ from kit import where
 from kit.cluster import Cluster
 from kit.contents import ask, contents
 from kit.durable import Durable
-from kit.runner import lasting, of_full_program
+from kit.runner import lasting, needs_wal
 from kit.wire import Refused
 
 # The long timeouts prevent a busy machine from causing an election or a refused command.
@@ -27,7 +27,7 @@ def run(*words, cwd=None):
 
 
 def unpack(scene, archive):
-    directory = scene.folder / archive.parent.name
+    directory = scene.directory / archive.parent.name
     directory.mkdir()
     run("tar", "xzf", archive, "-C", directory)
     return directory
@@ -48,12 +48,12 @@ def compare(node, file, n_databases):
     assert "quarantine" not in node.log(), node.log()
 
 
-@of_full_program
+@needs_wal
 def test_node_directory(scene):
     """The old snapshot and WAL load, and so does a new snapshot of them."""
     for fixture in fixtures():
         durable = Durable(scene, folder=unpack(scene, fixture / "node.tar.gz"))
-        run(where.build() / "loomctl", "wal", "verify", durable.folder)
+        run(where.build() / "loomctl", "wal", "verify", durable.directory)
         compare(durable.start(), fixture / "node.expected", 16)
         assert " ERROR " not in durable.node.log(), durable.node.log()
         with durable.node.wire() as wire:
@@ -62,16 +62,16 @@ def test_node_directory(scene):
         durable.stop()
 
 
-@of_full_program
+@needs_wal
 def test_node_backup(scene):
     for fixture in fixtures():
-        durable = Durable(scene, folder=scene.folder / fixture.name)
-        run(where.build() / "loomctl", "restore", fixture / "node.loom", durable.folder)
+        durable = Durable(scene, folder=scene.directory / fixture.name)
+        run(where.build() / "loomctl", "restore", fixture / "node.loom", durable.directory)
         compare(durable.start(), fixture / "node.expected", 16)
         durable.stop()
 
 
-@of_full_program
+@needs_wal
 @lasting(120)
 def test_cluster_directories(scene):
     for fixture in fixtures():
@@ -81,14 +81,14 @@ def test_cluster_directories(scene):
         cluster.stop_all()
 
 
-@of_full_program
+@needs_wal
 @lasting(120)
 def test_cluster_backup(scene):
     """The first node starts from the backup, and two empty nodes join it."""
     for fixture in fixtures():
-        cluster = Cluster(scene, folder=scene.folder / fixture.name, **TIMEOUTS)
-        cluster.folder.mkdir()
-        run(where.build() / "loomctl", "restore", fixture / "cluster.loom", cluster.folder_of(0))
+        cluster = Cluster(scene, folder=scene.directory / fixture.name, **TIMEOUTS)
+        cluster.directory.mkdir()
+        run(where.build() / "loomctl", "restore", fixture / "cluster.loom", cluster.directory_of(0))
         cluster.start(0)
         cluster.ready()
         cluster.start(1)
@@ -98,10 +98,10 @@ def test_cluster_backup(scene):
         cluster.stop_all()
 
 
-@of_full_program
+@needs_wal
 def test_configuration_files(scene):
     for fixture in fixtures():
         files = sorted(fixture.glob("config/*.ini"))
         assert files
         for file in files:
-            run(where.program(), "--check-config", file, cwd=scene.folder)
+            run(where.program(), "--check-config", file, cwd=scene.directory)

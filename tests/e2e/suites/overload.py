@@ -17,7 +17,7 @@ def healthy(wire):
     assert wire.ask("SET", "other", "fine") == "OK" and wire.ask("GET", "other") == b"fine"
 
 
-def last_words(wire, words):
+def log_tails(wire, words):
     """Asserts that the server replies with an error that contains `words` and closes the connection."""
     try:
         answer = wire.reply()
@@ -32,7 +32,7 @@ def test_max_clients(scene):
     wires = [node.wire() for _ in range(5)]
     for wire in wires:
         healthy(wire)
-    last_words(node.wire(), "max number of clients reached")
+    log_tails(node.wire(), "max number of clients reached")
     wires.pop().close()
 
     def admitted():
@@ -55,7 +55,7 @@ def test_fewer_descriptors_than_clients(scene):
     wires = [node.wire() for _ in range(32)]
     for wire in wires:
         healthy(wire)
-    last_words(node.wire(), "max number of clients reached")
+    log_tails(node.wire(), "max number of clients reached")
     wire = wires.pop()
     assert b"maxclients:32" in wire.ask("INFO", "clients")
     assert "open files is 64" in str(wire.ask("CONFIG", "SET", "maxclients", 100))
@@ -151,11 +151,11 @@ def test_argument_limits(scene):
         with node.wire() as wire:
             assert wire.ask("MGET", *["k"] * 1023) == [None] * 1023
             wire.send(b"*1025\r\n")
-            last_words(wire, "Protocol error: invalid multibulk length")
+            log_tails(wire, "Protocol error: invalid multibulk length")
         with node.wire() as wire:
             assert wire.ask("SET", "k", b"x" * MIB) == "OK"
             wire.send(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n" % (MIB + 1))
-            last_words(wire, "Protocol error: invalid bulk length")
+            log_tails(wire, "Protocol error: invalid bulk length")
         with node.wire() as wire:
             wire.send(b"*1000\r\n$4\r\nMSET\r\n")
             try:
@@ -167,7 +167,7 @@ def test_argument_limits(scene):
         with node.wire() as wire:  # Repeat the test, but stop sending at the line that exceeds the limit.
             wire.send(b"*1000\r\n$4\r\nMSET\r\n" + (b"$500000\r\n%s\r\n" % (b"x" * 500_000)) * 4)
             wire.send(b"$500000\r\n")
-            last_words(wire, "Protocol error: command exceeds the maximum size")
+            log_tails(wire, "Protocol error: command exceeds the maximum size")
         healthy(other)
     assert node.metrics()["loomcache_protocol_errors_total"] == 4
 
@@ -178,7 +178,7 @@ def test_inline_limit(scene):
         wire.send(b"ECHO " + b"x" * 1000 + b"\r\n")
         assert wire.reply() == b"x" * 1000
         wire.send(b"x" * 1200)
-        last_words(wire, "Protocol error: too big inline request")
+        log_tails(wire, "Protocol error: too big inline request")
 
 
 @lasting(90)

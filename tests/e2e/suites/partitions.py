@@ -122,7 +122,7 @@ class Storm:
     """A Storm injects a sequence of faults into one or several nodes. A seed determines the sequence."""
 
     def __init__(self, network, cluster, seed):
-        self.network, self.cluster, self.dice = network, cluster, random.Random(seed)
+        self.network, self.cluster, self.rng = network, cluster, random.Random(seed)
         self.done = []
 
     def isolate(self, i):
@@ -155,9 +155,9 @@ class Storm:
 
     def strike(self):
         """Injects one to three faults together. A new fault may start before the previous one has ended."""
-        for _ in range(self.dice.choice((1, 1, 2, 3))):
-            what = self.dice.choice(("isolate", "part", "mute", "deafen", "flap", "kill", "pause"))
-            i = self.dice.randrange(3)
+        for _ in range(self.rng.choice((1, 1, 2, 3))):
+            what = self.rng.choice(("isolate", "part", "mute", "deafen", "flap", "kill", "pause"))
+            i = self.rng.randrange(3)
             self.done.append(f"{what} {i}")
             getattr(self, what)(i)
 
@@ -168,7 +168,7 @@ class Storm:
             if node is None:
                 self.cluster.start(i)
             else:
-                self.cluster.go_on(i)
+                self.cluster.resume(i)
         self.cluster.ready()
 
 
@@ -182,8 +182,8 @@ def test_storm(scene):
         with Clients(cluster, n=6, n_keys=12, moves=.01) as clients:
             for _ in range(25):
                 storm.strike()
-                clients.pass_by(storm.dice.randrange(3000) / 1000)
-                if storm.dice.random() < .6:
+                clients.pass_by(storm.rng.randrange(3000) / 1000)
+                if storm.rng.random() < .6:
                     storm.calm()
                     clients.wait(ENOUGH)
             storm.calm()

@@ -13,7 +13,7 @@ from kit.runner import Skip
 from kit.until import until
 from kit.wire import Closed, Refused, command
 from suites.loomctl import ctl
-from suites.stopping import check_phases, said
+from suites.shutdown import check_phases, said
 
 DISK_METRICS = (
     "loomcache_wal_bytes_total", "loomcache_wal_fsync_seconds_count",
@@ -28,7 +28,7 @@ LOADING = "LOADING LoomCache is loading the dataset in memory"
 
 
 def durable(scene, wait=True, **options):
-    options.setdefault("persistence__dir", scene.folder / "data")
+    options.setdefault("persistence__dir", scene.directory / "data")
     options.setdefault("persistence__segment_size", "4MiB")
     options.setdefault("persistence__reserve", "1MiB")
     return scene.node(wait=wait, server__persistence_enabled="true", **options)
@@ -141,8 +141,8 @@ def test_info_and_metrics(scene):
         assert 0 <= metrics["loomcache_snapshot_age_seconds"] < 60
         assert 0 <= metrics["loomcache_snapshot_duration_seconds"] < 60
         assert info(wire)["rdb_changes_since_last_save"] == "0"
-    volatile = scene.node()
-    metrics = volatile.metrics()
+    in_memory = scene.node()
+    metrics = in_memory.metrics()
     for name in DISK_METRICS + SNAPSHOT_METRICS:
         assert name not in metrics, f"{name} without a disk"
 
@@ -163,7 +163,7 @@ def test_live_settings(scene):
     node = durable(scene)
     with node.wire() as wire:
         assert wire.ask("CONFIG", "GET", "appendonly") == [b"appendonly", b"yes"]
-        assert wire.ask("CONFIG", "GET", "dir") == [b"dir", str(scene.folder / "data").encode()]
+        assert wire.ask("CONFIG", "GET", "dir") == [b"dir", str(scene.directory / "data").encode()]
         for ours, redis in (("interval", b"everysec"), ("never", b"no"), ("always", b"always")):
             assert wire.ask("CONFIG", "SET", "persistence.sync", ours) == "OK"
             assert wire.ask("CONFIG", "GET", "appendfsync")[1] == redis
@@ -202,15 +202,15 @@ def test_data_come_back(scene):
 
 def test_shutdown_save(scene):
     for words, snapshots in ((("SAVE",), 1), (("NOSAVE",), 0)):
-        folder = scene.folder / words[0]
-        node = durable(scene, persistence__dir=folder)
+        directory = scene.directory / words[0]
+        node = durable(scene, persistence__dir=directory)
         with node.wire() as wire:
             fill(wire, 100)
             wire.send(command("SHUTDOWN", *words))
             assert wire.is_closed()
         assert node.ended() == 0
         check_phases(node)
-        assert len(list(folder.glob("*.manifest"))) == snapshots, list(folder.iterdir())
+        assert len(list(directory.glob("*.manifest"))) == snapshots, list(directory.iterdir())
 
 
 def fill_noise(wire, megabytes):
@@ -288,7 +288,7 @@ def test_stop_while_recovering(scene):
         assert wire.ask("DBSIZE") == 1000
 
 
-def test_folder_in_use(scene):
+def test_directory_in_use(scene):
     first = durable(scene)
     second = durable(scene, wait=False)
     assert second.ended() == 1
@@ -310,23 +310,23 @@ def test_damage_stops_the_start(scene):
     with node.wire() as wire:
         fill_noise(wire, 4)
     node.stop()
-    segments = sorted((scene.folder / "data").glob("*.dat"))
+    segments = sorted((scene.directory / "data").glob("*.dat"))
     assert len(segments) > 2, segments
     damage(segments[0])
-    before = {path.name: path.read_bytes() for path in (scene.folder / "data").glob("*.dat")}
+    before = {path.name: path.read_bytes() for path in (scene.directory / "data").glob("*.dat")}
     node = durable(scene, wait=False, persistence__segment_size="1MiB")
     assert node.ended() == 1, node.log()
     log = node.log()
     assert segments[0].name in log and "offset" in log and "loomctl wal" in log, log
     assert "loomcache: " in log, "for people, on standard error"
     assert [line[0] for line in said(node)] == list(range(1, 9)), log
-    after = {path.name: path.read_bytes() for path in (scene.folder / "data").glob("*.dat")}
+    after = {path.name: path.read_bytes() for path in (scene.directory / "data").glob("*.dat")}
     assert before == after, "a start that is refused must not touch the data"
 
 
-def test_folder_that_cannot_be_made(scene):
+def test_directory_that_cannot_be_made(scene):
     scene.file("plain", "a file")
-    node = durable(scene, wait=False, persistence__dir=scene.folder / "plain" / "data")
+    node = durable(scene, wait=False, persistence__dir=scene.directory / "plain" / "data")
     assert node.ended() == 1
     assert "plain/data" in node.log(), node.log()
 
@@ -356,7 +356,7 @@ def test_writers_while_stopping(scene):
 
 def in_small_disk(scene):
     """Runs a node in its own mount namespace, in which `disk` is a 24 MB file system."""
-    disk = scene.folder / "disk"
+    disk = scene.directory / "disk"
     disk.mkdir()
     done = subprocess.run(["unshare", "-rm", "mount", "-t", "tmpfs", "x", str(disk)], timeout=20,
                           capture_output=True, text=True, check=False)

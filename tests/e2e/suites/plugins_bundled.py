@@ -10,7 +10,7 @@ import subprocess
 from compare_redis import TYPES, Comparison
 from kit import valkey, where
 from kit.runner import lasting
-from suites.users_declared import pairs, text
+from suites.acl_recorded_permissions import pairs, text
 
 COMMAND_PLUGINS = sorted(path.name.removeprefix("command_") for path in (where.SOURCE / "plugins").glob("command_*"))
 INTERNAL_PLUGINS = sorted(path.parent.name for path in (where.SOURCE / "plugins").glob("*/CMakeLists.txt")
@@ -49,7 +49,7 @@ def refusal(scene, *args, **options):
 
 def installed_copy(scene):
     """Returns a copy of the programs and their plugins that a test may damage."""
-    directory = scene.folder / "installed"
+    directory = scene.directory / "installed"
     shutil.copytree(where.build() / "plugins", directory / "plugins")
     for program in ("loomcache", "loomcache-check"):
         shutil.copy(where.build() / program, directory)

@@ -16,7 +16,7 @@ def answer(node, *words):
 
 
 def test_a_log_is_read_as_it_was_meant(scene):
-    durable = {"server__persistence_enabled": "true", "persistence__dir": scene.folder / "data"}
+    durable = {"server__persistence_enabled": "true", "persistence__dir": scene.directory / "data"}
     node = scene.node(**durable, **stack())
     with node.wire() as wire:
         assert wire.ask("STACK.PUSH", "s", 1) == 1 and wire.ask("SAVE") == "OK"
@@ -80,7 +80,7 @@ def test_a_node_without_a_common_epoch_is_refused(scene):
 
 
 def test_a_plugin_works_on_strings_as_the_own_commands_do(scene):
-    options = {"server__persistence_enabled": "true", "persistence__dir": scene.folder / "data",
+    options = {"server__persistence_enabled": "true", "persistence__dir": scene.directory / "data",
                "plugins__load": where.build() / "tests" / "fixtures" / "text.so", "plugins__commands": "text",
                "storage__max_memory": "4MiB"}
     large = b"ab" * 50000

@@ -9,7 +9,7 @@ from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
 from kit.runner import lasting
 from kit.wire import Refused
-from suites.durable_tools import tool
+from suites.persistence_tools import tool
 from suites.storage import BACKENDS, on_disk
 
 EXIT_START, EXIT_CONFIG = 1, 2
@@ -39,9 +39,9 @@ def assert_message(node, code, words):
 
 
 def assert_refused(life, *words, **options):
-    before = fingerprint(life.folder)
-    assert_message(life.start(wait=False, **options), EXIT_CONFIG, (life.folder, *words))
-    assert fingerprint(life.folder) == before
+    before = fingerprint(life.directory)
+    assert_message(life.start(wait=False, **options), EXIT_CONFIG, (life.directory, *words))
+    assert fingerprint(life.directory) == before
 
 
 def run(life, commands, **options):
@@ -55,7 +55,7 @@ def run(life, commands, **options):
 
 def written(scene, name, commands, **options):
     """Returns a persistent node that was killed after running these commands."""
-    life = Durable(scene, scene.folder / name, **options)
+    life = Durable(scene, scene.directory / name, **options)
     replies = run(life, commands)
     assert not any(isinstance(reply, Refused) for reply in replies), replies
     return life
@@ -112,7 +112,7 @@ def test_a_torn_log_is_not_repaired_before_the_refusal(scene):
 
 def test_the_older_snapshot_counts_when_the_newest_is_damaged(scene):
     life = written(scene, "data", [("HSET", "h", "f", "v"), ("SAVE",), ("DEL", "h"), ("SET", "s", 1), ("SAVE",)])
-    max(life.folder.glob("*.snap")).write_bytes(b"damaged")
+    max(life.directory.glob("*.snap")).write_bytes(b"damaged")
     assert_refused(life, HASHES, plugins__disable=NO_HASHES)
 
 
@@ -145,18 +145,18 @@ def test_a_directory_that_no_longer_needs_the_plugin(scene):
 def test_a_durable_cache_of_strings_and_its_backup(scene):
     life = written(scene, "data", [("SET", "s", 1), ("SAVE",), ("MULTI",), ("INCR", "s"), ("EXEC",),
                                    ("LOOM.ONCE", "token", "INCR", "s")], plugins__disable=ONLY_STRINGS)
-    tool("backup", scene.folder / "backup", port=life.start().port)
-    tool("restore", scene.folder / "backup", scene.folder / "restored")
-    restored = Durable(scene, scene.folder / "restored", plugins__disable=ONLY_STRINGS)
+    tool("backup", scene.directory / "backup", port=life.start().port)
+    tool("restore", scene.directory / "backup", scene.directory / "restored")
+    restored = Durable(scene, scene.directory / "restored", plugins__disable=ONLY_STRINGS)
     assert run(restored, [("INCR", "s")]) == [4]
     assert run(restored, [("GET", "s")]) == [b"4"]
 
 
 def test_a_backup_with_a_disabled_type(scene):
     life = written(scene, "data", [("HSET", "h", "f", "v")])
-    tool("backup", scene.folder / "backup", port=life.start().port)
-    tool("restore", scene.folder / "backup", scene.folder / "restored")
-    restored = Durable(scene, scene.folder / "restored")
+    tool("backup", scene.directory / "backup", port=life.start().port)
+    tool("restore", scene.directory / "backup", scene.directory / "restored")
+    restored = Durable(scene, scene.directory / "restored")
     assert_refused(restored, HASHES, plugins__disable=NO_HASHES)
     assert run(restored, [("HGET", "h", "f")]) == [b"v"]
 
@@ -202,7 +202,7 @@ def test_a_script_learns_the_same_about_commands_whichever_plugins_a_log_allows(
     life = written(scene, "data", [("EVAL", script, 0)])
     assert run(life, [("GET", "k")], plugins__disable="cluster") == run(life, [("GET", "k")]) != [None]
     for name in ("migrate", "tracking"):
-        assert_invalid(Durable(scene, scene.folder / name), f"scripting needs plugin {name}", plugins__disable=name)
+        assert_invalid(Durable(scene, scene.directory / name), f"scripting needs plugin {name}", plugins__disable=name)
 
 
 def assert_invalid(life, *words, **options):
@@ -210,7 +210,7 @@ def assert_invalid(life, *words, **options):
     for arguments in (["--check-config", life.scene.file("empty.ini", "")], []):
         node = life.scene.node(*arguments, wait=False, **life.options, **options)
         assert_message(node, EXIT_CONFIG, words)
-    assert not life.folder.exists()
+    assert not life.directory.exists()
 
 
 def test_plugins_that_call_other_commands_need_them(scene):
@@ -223,10 +223,10 @@ def test_plugins_that_call_other_commands_need_them(scene):
 
 def test_persistence_needs_the_wal_plugin(scene):
     life = written(scene, "data", [("SET", "s", 1)])
-    before = fingerprint(life.folder)
+    before = fingerprint(life.directory)
     node = scene.node(wait=False, server__persistence_enabled="true", plugins__disable="wal,cluster")
     assert_message(node, EXIT_CONFIG, ("persistence_enabled", "plugin wal (wal.so)", "[plugins] disable"))
-    assert fingerprint(life.folder) == before
+    assert fingerprint(life.directory) == before
 
 
 def test_a_cluster_member_needs_every_logged_plugin(scene):
@@ -239,18 +239,18 @@ def test_a_cluster_member_needs_every_logged_plugin(scene):
 @lasting(120)
 def test_the_directory_and_the_backup_of_a_cluster_member(scene):
     for groups in (1, 2):
-        cluster = Cluster(scene, n=1, folder=scene.folder / f"groups-{groups}", cluster__expect=1, cluster__replicas=1,
+        cluster = Cluster(scene, n=1, folder=scene.directory / f"groups-{groups}", cluster__expect=1, cluster__replicas=1,
                           cluster__groups=groups, plugins__disable="audit")
-        cluster.folder.mkdir()
+        cluster.directory.mkdir()
         node = cluster.start_all().nodes[0]
         with node.wire() as wire:
             assert ask_all(wire, [("SET", "s", 1), ("HSET", "h", "f", "v")]) == ["OK", 1]
-        tool("backup", cluster.folder / "backup", port=node.port)
+        tool("backup", cluster.directory / "backup", port=node.port)
         node.stop()
-        assert_refused(Durable(scene, cluster.folder_of(0)), "plugin cluster (cluster.so)",
+        assert_refused(Durable(scene, cluster.directory_of(0)), "plugin cluster (cluster.so)",
                        "Remove cluster from [plugins] disable", plugins__disable="cluster")
-        tool("restore", cluster.folder / "backup", cluster.folder / "restored")
-        restored = Durable(scene, cluster.folder / "restored")
+        tool("restore", cluster.directory / "backup", cluster.directory / "restored")
+        restored = Durable(scene, cluster.directory / "restored")
         assert_refused(restored, HASHES, plugins__disable=NO_HASHES)
         for _ in range(2):
             assert run(restored, [("HGET", "h", "f")], plugins__disable=f"cluster,{NO_SCRIPTS}") == [b"v"]
@@ -259,7 +259,7 @@ def test_the_directory_and_the_backup_of_a_cluster_member(scene):
 @lasting(120)
 def test_a_warm_start_with_a_disabled_type(scene):
     for backend in BACKENDS:
-        directory = scene.folder / backend
+        directory = scene.directory / backend
         options = on_disk(directory, backend)
 
         def ask_and_stop(commands, options=options, **more):

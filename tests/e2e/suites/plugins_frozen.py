@@ -13,8 +13,8 @@ FIXTURES = where.build() / "tests" / "fixtures"
 
 
 def serve_with(scene, release):
-    folder, port = FIXTURES, free_port()
-    files = [folder / f"{release}_{name}.so" for name in ("jsonpage", "listfile", "random", "tally")]
+    directory, port = FIXTURES, free_port()
+    files = [directory / f"{release}_{name}.so" for name in ("jsonpage", "listfile", "random", "tally")]
     node = scene.node(plugins__load=",".join(map(str, files)), storage__max_items=100, eviction__policy="random_c",
                       eviction_DOT_random_c__draws=3, plugins__commands="tally", command_DOT_tally__ceiling=10,
                       exporter__plugins="jsonpage", exporter_DOT_jsonpage__port=port,
@@ -29,15 +29,15 @@ def serve_with(scene, release):
     page = json.loads(node.http("/metrics.json", port)[1])
     assert page["loomcache_plugin_random_c_evicted_bytes_total kind='eviction'"] > 0
     assert all(name.startswith("loomcache_") for name in page)
-    assert "3 peers: 3 new" in node.log() or not where.has_log()
+    assert "3 peers: 3 new" in node.log() or not where.has_wal()
 
 
 def store_with(scene, release):
     node = scene.node(plugins__load=FIXTURES / f"{release}_folder.so",
-                      **on_disk(scene.folder / "values", "folder", storage__max_memory="1MiB"))
+                      **on_disk(scene.directory / "values", "folder", storage__max_memory="1MiB"))
     with node.wire() as wire:
         fill(wire, range(600))
-        assert len(present(wire, range(600))) == 600 and any((scene.folder / "values").iterdir())
+        assert len(present(wire, range(600))) == 600 and any((scene.directory / "values").iterdir())
 
 
 def declare_with(scene, release):
@@ -81,7 +81,7 @@ def test_with_structs_that_have_grown(scene):
 @lasting(1800)
 def test_on_a_host_whose_structs_have_grown(scene):
     """The node is rebuilt with three more fields at the end of every extensible public struct."""
-    source, build, own = scene.folder / "source", scene.folder / "source" / "build", where.build()
+    source, build, own = scene.directory / "source", scene.directory / "source" / "build", where.build()
     shutil.copytree(where.SOURCE, source, ignore=shutil.ignore_patterns("build", ".git", "tests"))
     for header in (source / "include" / "loomcache").glob("*.h"):
         header.write_text(re.sub(r"/\* --- 1\.\d --- \*/(?=\n})", "uint64_t later[3];", header.read_text()))

@@ -12,8 +12,8 @@ LIBRARY = "#!macro name=site\nVisit:\nINCR $1\nforget:\nDEL $1"
 
 
 def plugins(release="v1.1"):
-    folder = where.build() / "tests" / "fixtures"
-    return {"plugins__load": f"{folder / f'{release}_macro.so'},{folder / 'unruly.so'}",
+    directory = where.build() / "tests" / "fixtures"
+    return {"plugins__load": f"{folder / f'{release}_macro.so'},{directory / 'unruly.so'}",
             "plugins__commands": "macro,unruly,mute"}
 
 
@@ -45,7 +45,7 @@ def test_on_one_node_as_frozen_and_with_structs_that_have_grown(scene):
 
 
 def test_a_recovery_runs_them_again(scene):
-    durable = {"server__persistence_enabled": "true", "persistence__dir": scene.folder / "data"}
+    durable = {"server__persistence_enabled": "true", "persistence__dir": scene.directory / "data"}
     node = scene.node(**durable, **plugins())
     with node.wire() as wire:
         use(wire)

@@ -114,8 +114,8 @@ def test_refusals_change_nothing_and_the_file_follows(scene):
 
 
 def test_a_rewritten_file_loads_what_clients_have_loaded(scene):
-    folders = f"{where.build() / 'plugins'}:{where.build() / 'tests' / 'fixtures'}"
-    ini = scene.file("node.ini", f"[plugins]\npath = {folders}\nload = eviction_lru.so\n")
+    directories = f"{where.build() / 'plugins'}:{where.build() / 'tests' / 'fixtures'}"
+    ini = scene.file("node.ini", f"[plugins]\npath = {directories}\nload = eviction_lru.so\n")
     node = scene.node(ini)
     with node.wire() as wire:
         assert isinstance(wire.ask("PLUGIN", "LOAD", "absent.so"), Refused)

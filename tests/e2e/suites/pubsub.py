@@ -45,9 +45,9 @@ def in_order(listeners, publishers, n):
     for thread in threads:
         thread.start()
     for listener in listeners:
-        heard = [listener.reply()[2].split()[:2] for _ in range(n * len(publishers))]
+        received = [listener.reply()[2].split()[:2] for _ in range(n * len(publishers))]
         for k in range(len(publishers)):
-            assert [int(i) for who, i in heard if int(who) == k] == list(range(n))
+            assert [int(i) for who, i in received if int(who) == k] == list(range(n))
     for thread in threads:
         thread.join()
 

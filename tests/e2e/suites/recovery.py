@@ -165,7 +165,7 @@ def test_damage_before_the_snapshot(scene):
     for byte in (at, at + 8):  # At least one of the two bytes is not padding.
         flip(path, byte)
     for _ in range(3):
-        found = tool("wal", "verify", durable.folder)
+        found = tool("wal", "verify", durable.directory)
         assert found.returncode == 1 and f"{path.name}: offset " in found.stdout, found
         assert "no data is lost" in found.stderr and "BGSAVE" in found.stderr, found
         assert "repair" not in found.stdout + found.stderr, found
@@ -178,7 +178,7 @@ def test_damage_before_the_snapshot(scene):
         durable.kill()
     flip(newest, 100)  # The older snapshot needs the damaged part of the WAL.
     assert "--truncate-at" in refuses(durable, path.name, "offset")
-    assert "--truncate-at" in tool("wal", "verify", durable.folder).stderr
+    assert "--truncate-at" in tool("wal", "verify", durable.directory).stderr
     flip(newest, 100)
     with durable.start().wire() as wire:
         assert wire.ask("SAVE") == "OK"
@@ -194,7 +194,7 @@ def test_missing_segment(scene):
         expected = fill(wire, 8000)
     durable.kill()
     for victim in (durable.segments()[1], durable.segments()[0]):
-        away = scene.folder / "away"
+        away = scene.directory / "away"
         victim.rename(away)
         refuses(durable, "missing", ".dat")
         away.rename(victim)
@@ -213,11 +213,11 @@ def test_repair(scene):
     log = refuses(durable, path.name)
     place = re.search(r"--truncate-at (\w+:\d+)", log)
     assert place, f"it does not say where to cut: {log}"
-    found = tool("wal", "verify", durable.folder)
+    found = tool("wal", "verify", durable.directory)
     assert found.returncode != 0 and path.name in found.stdout + found.stderr, found
-    done = tool("wal", "repair", durable.folder, "--truncate-at", place[1], "--yes")
+    done = tool("wal", "repair", durable.directory, "--truncate-at", place[1], "--yes")
     assert done.returncode == 0, done
-    assert tool("wal", "verify", durable.folder).returncode == 0
+    assert tool("wal", "verify", durable.directory).returncode == 0
     with durable.start().wire() as wire:
         values = {key: value for key, (value, _) in picture(wire).items()}
         assert all(value == expected[key] for key, value in values.items())
@@ -270,7 +270,7 @@ def test_torn_tail_short_file(scene):
 
 def snapshots(durable):
     """Returns the snapshot manifests, oldest first."""
-    return sorted(durable.folder.glob("snapshot-*.manifest"))
+    return sorted(durable.directory.glob("snapshot-*.manifest"))
 
 
 def with_two_snapshots(scene):
@@ -305,12 +305,12 @@ def test_bad_newest_snapshot(scene):
     """A damaged snapshot is skipped with a warning. The previous snapshot and the WAL restore all data."""
     durable, expected = with_two_snapshots(scene)
     newest = snapshots(durable)[-1]
-    part = max(durable.folder.glob(newest.stem + "-g*.snap"), key=lambda path: path.stat().st_size)
+    part = max(durable.directory.glob(newest.stem + "-g*.snap"), key=lambda path: path.stat().st_size)
     flip(part, part.stat().st_size // 2)
     with durable.start().wire() as wire:
         holds(wire, expected)
         assert part.name in durable.node.log(), durable.node.log()
-        assert (durable.folder / "quarantine" / part.name).exists() and newest not in snapshots(durable)
+        assert (durable.directory / "quarantine" / part.name).exists() and newest not in snapshots(durable)
         assert wire.ask("SAVE") == "OK"
     durable.kill()
     flip(snapshots(durable)[-1], 100)  # The valid older snapshot and the WAL after it were kept.
@@ -327,9 +327,9 @@ def test_bad_manifest(scene):
 
 def restored(scene):
     """Restores the backup of a node with 16 groups. Returns the restored node and its expected contents."""
-    origin = Durable(scene, folder=scene.folder / "origin", cluster__groups=16, storage__partitions=16)
-    backup = Durable(scene, folder=scene.folder / "restored")
-    file = scene.folder / "backup.loom"
+    origin = Durable(scene, directory=scene.directory / "origin", cluster__groups=16, storage__partitions=16)
+    backup = Durable(scene, directory=scene.directory / "restored")
+    file = scene.directory / "backup.loom"
     with origin.start().wire() as wire:
         expected = fill(wire, 2000)
 
@@ -339,14 +339,14 @@ def restored(scene):
         assert done.returncode == 0, done
     ctl("-p", origin.node.port, "backup", file)
     origin.kill()
-    ctl("restore", file, backup.folder)
+    ctl("restore", file, backup.directory)
     return backup, expected
 
 
 def test_damaged_backup(scene):
     """With a flipped byte in a restored directory, the node names the damaged file instead of starting empty."""
     durable, expected = restored(scene)
-    for path in (snapshots(durable)[0], max(durable.folder.glob("*.snap"), key=lambda path: path.stat().st_size)):
+    for path in (snapshots(durable)[0], max(durable.directory.glob("*.snap"), key=lambda path: path.stat().st_size)):
         flip(path, path.stat().st_size // 2)
         for _ in range(2):
             refuses(durable, path.name, "offset", "restore a backup")
@@ -359,10 +359,10 @@ def test_damaged_backup(scene):
 def test_backup_of_more_groups(scene):
     """With too few partitions for a backup, the node reports the required storage.partitions and writes nothing."""
     durable, expected = restored(scene)
-    before = {path.name for path in durable.folder.iterdir()}
-    refuses(Durable(scene, folder=durable.folder, storage__partitions=8, cluster__groups=8),
+    before = {path.name for path in durable.directory.iterdir()}
+    refuses(Durable(scene, directory=durable.directory, storage__partitions=8, cluster__groups=8),
             "storage.partitions must be at least 16")
-    assert {path.name for path in durable.folder.iterdir()} - {"lock"} == before
+    assert {path.name for path in durable.directory.iterdir()} - {"lock"} == before
     with durable.start().wire() as wire:
         holds(wire, expected)
 
@@ -375,23 +375,23 @@ def test_copied_in_two_passes(scene):
     durable = Durable(scene, snapshot__entries=0)
     with durable.start().wire() as wire:
         expected = fill(wire, 2000, name="a")
-        copy = Durable(scene, folder=scene.folder / "copy")
-        shutil.copytree(durable.folder, copy.folder)
+        copy = Durable(scene, directory=scene.directory / "copy")
+        shutil.copytree(durable.directory, copy.directory)
         expected.update(fill(wire, 2000, name="b"))
         assert wire.ask("SAVE") == "OK"
-        for path in durable.folder.glob("snapshot-*"):
-            shutil.copy2(path, copy.folder)
+        for path in durable.directory.glob("snapshot-*"):
+            shutil.copy2(path, copy.directory)
         said = refuses(copy, "it ends at position", "before the snapshot at")
         printed = re.search(r"`loomctl (wal repair [^`]*)`", said)[1]
-        verified = tool("wal", "verify", copy.folder)
+        verified = tool("wal", "verify", copy.directory)
         assert verified.returncode == 1 and printed in verified.stderr, verified
         assert tool(*printed.split(), "--yes").returncode == 0
-        assert tool("wal", "verify", copy.folder).returncode == 0
+        assert tool("wal", "verify", copy.directory).returncode == 0
         with copy.start().wire() as other:
             holds(other, expected)
         copy.stop()
-        shutil.rmtree(copy.folder)
-        shutil.copytree(durable.folder, copy.folder)
+        shutil.rmtree(copy.directory)
+        shutil.copytree(durable.directory, copy.directory)
     durable.stop()
     with copy.start().wire() as wire:
         holds(wire, expected)
@@ -400,25 +400,25 @@ def test_copied_in_two_passes(scene):
 def test_owner_missing(scene):
     """Without the identity file `node`, startup fails with an explanation, and the directory remains usable."""
     durable, expected = with_two_snapshots(scene)
-    owner = (durable.folder / "node").read_bytes()
-    (durable.folder / "node").unlink()
+    owner = (durable.directory / "node").read_bytes()
+    (durable.directory / "node").unlink()
     for _ in range(2):
         refuses(durable, "missing node file", "Restore it from a copy")
-    verified = tool("wal", "verify", durable.folder)
+    verified = tool("wal", "verify", durable.directory)
     assert verified.returncode == 1 and "node: the file is missing" in verified.stderr, verified
-    (durable.folder / "node").write_bytes(owner)
+    (durable.directory / "node").write_bytes(owner)
     with durable.start().wire() as wire:
         holds(wire, expected)
 
 
-def test_folder_above(scene):
+def test_directory_above(scene):
     """If persistence.dir is one level too high, the node starts empty and logs where it found data."""
-    above = scene.folder / "above"
+    above = scene.directory / "above"
     above.mkdir()
-    below = Durable(scene, folder=above / "wal")
+    below = Durable(scene, directory=above / "wal")
     below.start()
     below.stop()
-    log = Durable(scene, folder=above).start().log()
+    log = Durable(scene, directory=above).start().log()
     assert f"found a data directory at {above}/wal" in log, log
 
 
@@ -428,16 +428,16 @@ def test_leftovers(scene):
     sequence = int(re.search(r"\d+", snapshots(durable)[-1].name)[0])
     width = len(re.search(r"\d+", snapshots(durable)[-1].name)[0])
     for ending in ("part", "snap"):
-        (durable.folder / f"snapshot-{sequence + 1:0{width}d}-g003.{ending}").write_bytes(b"half")
+        (durable.directory / f"snapshot-{sequence + 1:0{width}d}-g003.{ending}").write_bytes(b"half")
     with durable.start().wire() as wire:
         holds(wire, expected)
-    assert not list(durable.folder.glob("*.part"))
+    assert not list(durable.directory.glob("*.part"))
 
 
 def test_second_process(scene):
     durable = Durable(scene)
     node = durable.start()
-    log = refuses(Durable(scene, folder=durable.folder), str(durable.folder))
+    log = refuses(Durable(scene, directory=durable.directory), str(durable.directory))
     assert str(node.process.pid) in log, f"it does not say who has the folder: {log}"
     with node.wire() as wire:
         assert wire.ask("SET", "k", "v") == "OK"

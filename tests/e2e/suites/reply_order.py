@@ -15,7 +15,7 @@ import threading
 
 from kit import where
 from kit.durable import Durable
-from kit.picture import pictures
+from kit.keyspace_dump import pictures
 from kit.runner import lasting, long
 from kit.until import until
 from kit.wire import Refused, command
@@ -228,7 +228,7 @@ def compare(seed, script, names, streams):
 def open_nodes(scene):
     nodes = {"volatile": scene.node()}
     for sync in ("always", "interval"):
-        durable = Durable(scene, folder=scene.folder / sync, persistence__sync=sync,
+        durable = Durable(scene, directory=scene.directory / sync, persistence__sync=sync,
                           persistence__segment_size="8MiB")
         nodes[sync] = durable.start()
     return nodes
@@ -376,7 +376,7 @@ def test_clients_vanish(scene):
     """Clients disconnect with commands in flight. The node keeps running, and has the same data after a restart."""
     n = seeds(N_PIPELINES * 4)[-1]
     for sync in ("always", "interval"):
-        durable = Durable(scene, folder=scene.folder / sync, persistence__sync=sync,
+        durable = Durable(scene, directory=scene.directory / sync, persistence__sync=sync,
                           persistence__segment_size="8MiB")
         port = durable.start().port
         with durable.node.wire() as killer:

@@ -93,7 +93,7 @@ def test_wiped_disk(scene):
         clients.wait(ENOUGH)
         lost = cluster.status(0)["nodes"]["node-2"]["id"]
         cluster.kill(1)
-        shutil.rmtree(cluster.folder_of(1))
+        shutil.rmtree(cluster.directory_of(1))
         clients.wait(ENOUGH)
         cluster.start(1)
         cluster.ready()

@@ -89,7 +89,7 @@ def test_a_volatile_node(scene):
 
 def test_a_restart_comes_to_the_same_data(scene):
     for groups in 1, 4:
-        durable = Durable(scene, folder=scene.folder / f"data{groups}", server__threads=2, cluster__groups=groups)
+        durable = Durable(scene, directory=scene.directory / f"data{groups}", server__threads=2, cluster__groups=groups)
         wire = durable.start().wire()
         atomic(durable.node)
         written = write_chancy(wire, "a")
@@ -113,7 +113,7 @@ def test_a_full_node_makes_room_or_refuses(scene):
     fill = "redis.call('incr', 'n') for i = 1, 30 do redis.call('set', ARGV[1] .. ':' .. i, 1) end"
     for policy, logged in itertools.product(("lru", "none"), (False, True)):
         options = {"storage__max_items": 200, "eviction__policy": policy}
-        durable = Durable(scene, folder=scene.folder / policy, **options)
+        durable = Durable(scene, directory=scene.directory / policy, **options)
         wire = (durable.start() if logged else scene.node(**options)).wire()
         sha = wire.ask("SCRIPT", "LOAD", fill)
         assert wire.ask("FUNCTION", "LOAD", LIBRARY % ("lib", 1)) == b"lib"

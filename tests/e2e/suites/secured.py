@@ -25,8 +25,8 @@ SECURED = where.SOURCE / "deploy" / "secured"
 
 
 def prepared(scene):
-    subprocess.run([SECURED / "prepare", scene.folder / "secrets"], check=True, capture_output=True, timeout=60)
-    return scene.folder / "secrets"
+    subprocess.run([SECURED / "prepare", scene.directory / "secrets"], check=True, capture_output=True, timeout=60)
+    return scene.directory / "secrets"
 
 
 def start(scene, variables, port):
@@ -37,7 +37,7 @@ def start(scene, variables, port):
     node = scene.bare(env=variables)
     node.port, node.health_port, node.metrics_port = ports.values()
     node.variables = variables
-    node.tls = node.https = ssl.create_default_context(cafile=scene.folder / "secrets" / "ca.crt")
+    node.tls = node.https = ssl.create_default_context(cafile=scene.directory / "secrets" / "ca.crt")
     return node
 
 
@@ -61,7 +61,7 @@ def compose_up(scene, file):
         variables = {"LOOMCACHE_PERSISTENCE_DIR": "/var/lib/loomcache/wal", **service["environment"]}
         for key, value in variables.items():
             for inside, outside in mounts.items():
-                value = value.replace(inside, str(scene.folder / outside))
+                value = value.replace(inside, str(scene.directory / outside))
             variables[key] = re.sub(r"=([\w-]+):7654", lambda found: f"=localhost:{ports[found[1]]}", value)
         nodes.append(start(scene, variables, ports[name]))
     for node in nodes:
@@ -73,7 +73,7 @@ def compose_up(scene, file):
 
 def test_compose_with_one_node(scene):
     compose_up(scene, "compose.node.yaml")
-    until(lambda: any('"login"' in path.read_text() for path in (scene.folder / "audit").glob("*.jsonl")), "a record")
+    until(lambda: any('"login"' in path.read_text() for path in (scene.directory / "audit").glob("*.jsonl")), "a record")
 
 
 @lasting(120)
@@ -86,7 +86,7 @@ def test_compose_with_a_cluster(scene):
 
 def test_the_drop_in_for_systemd(scene):
     text, secrets = (SECURED / "systemd.conf").read_text(), prepared(scene)
-    credentials = scene.folder / "credentials"
+    credentials = scene.directory / "credentials"
     credentials.mkdir()
     text = re.sub(r"^#(?=LoadCredential|Environment)", "", text, flags=re.M)  # Also enable the lines for a cluster.
     for name, path in re.findall(r"^LoadCredential=(.*):(.*)$", text, re.M):
@@ -112,8 +112,8 @@ def test_the_parts_of_the_overlay_meet(scene):
         assert manifests.container(all_)[probe]["httpGet"]["scheme"] == "HTTPS"
     monitor, = kustomize.render(manifests.KUBERNETES / "components" / "servicemonitor-tls")
     assert monitor["spec"]["endpoints"][0]["tlsConfig"]["serverName"] in spec["dnsNames"]
-    folder, mount = Authority(scene).issue().folder, manifests.container(all_)["volumeMounts"][-1]["mountPath"]
-    variables = {key: value.replace(mount, str(folder))
+    directory, mount = Authority(scene).issue().directory, manifests.container(all_)["volumeMounts"][-1]["mountPath"]
+    variables = {key: value.replace(mount, str(directory))
                  for key, value in manifests.one(all_, "ConfigMap", "loomcache-tls-settings")["data"].items()}
     manifests.accepted(scene, (manifests.KUBERNETES / "base" / "loomcache.ini").read_text(), variables)
 
@@ -123,7 +123,7 @@ def test_the_overlay_runs_grows_and_takes_a_renewed_certificate(scene):
     all_, ca = overlay(), Authority(scene)
     names = manifests.one(all_, "Certificate", "loomcache-tls")["spec"]["dnsNames"]
     first, second = (ca.issue("loomcache", hosts=names) for _ in range(2))
-    for name, data in (("loomcache-tls", {path.name: path.read_text() for path in first.folder.iterdir()}),
+    for name, data in (("loomcache-tls", {path.name: path.read_text() for path in first.directory.iterdir()}),
                        ("loomcache-password", {"password": "for clients", "cluster": "for nodes"})):
         all_.append({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": data})
     kubernetes = Kubernetes(scene, all_, kubernetes_suite.subnet(131))
@@ -137,7 +137,7 @@ def test_the_overlay_runs_grows_and_takes_a_renewed_certificate(scene):
             assert wire.ask("GET", "k").startswith("NOAUTH") and wire.ask("AUTH", "for clients") == "OK"
             return int(wire.socket.getpeercert()["serialNumber"], 16) == second.x509.serial_number
     for pod, address in kubernetes.addresses().items():
-        shutil.copytree(second.folder, kubernetes.state / "vol" / f"tls-{pod}", dirs_exist_ok=True,
+        shutil.copytree(second.directory, kubernetes.state / "vol" / f"tls-{pod}", dirs_exist_ok=True,
                         copy_function=shutil.copyfile)
         (kubernetes.state / "vol" / f"tls-{pod}").chmod(0o755)
         until(lambda pod=pod, address=address: is_renewed(pod, address), f"{pod} to show the new certificate")

@@ -6,7 +6,7 @@ import subprocess
 
 from kit import where
 from kit.durable import Durable
-from kit.runner import of_full_program
+from kit.runner import needs_wal
 from kit.until import until
 
 UNIT = where.SOURCE / "deploy" / "systemd" / "loomcache.service.in"
@@ -16,13 +16,13 @@ class Manager:
     """A Manager acts as systemd and receives the notifications on NOTIFY_SOCKET."""
 
     def __init__(self, scene):
-        self.path = scene.folder / "notify"
+        self.path = scene.directory / "notify"
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.socket.bind(str(self.path))
         self.socket.settimeout(20)
         scene.cleanups.append(self.socket.close)
 
-    def heard(self):
+    def received(self):
         return self.socket.recv(4096).decode().splitlines()
 
     def silent(self):
@@ -38,10 +38,10 @@ class Manager:
 def test_ready_and_stopping(scene):
     manager = Manager(scene)
     node = scene.node(env={"NOTIFY_SOCKET": str(manager.path)}, wait=False)
-    assert "READY=1" in manager.heard()
+    assert "READY=1" in manager.received()
     assert node.listens() and node.http("/readyz")[0] == 200
     node.stop()
-    assert "STOPPING=1" in manager.heard()
+    assert "STOPPING=1" in manager.received()
     assert manager.silent()
 
 
@@ -51,25 +51,25 @@ def test_not_ready_before_the_data_are_there(scene):
     node = durable.start()
     with node.wire() as wire:
         assert wire.ask("SET", "a", "b") == "OK"
-    assert "READY=1" in manager.heard()
+    assert "READY=1" in manager.received()
     node.stop()
-    assert "STOPPING=1" in manager.heard()
+    assert "STOPPING=1" in manager.received()
     durable.start(wait=False)
-    assert "READY=1" in manager.heard()
+    assert "READY=1" in manager.received()
     with durable.node.wire() as wire:
         assert wire.ask("GET", "a") == b"b"
 
 
 def test_a_manager_that_is_gone_is_no_reason_to_end(scene):
-    node = scene.node(env={"NOTIFY_SOCKET": str(scene.folder / "nobody")})
+    node = scene.node(env={"NOTIFY_SOCKET": str(scene.directory / "nobody")})
     until(lambda: "the service manager at NOTIFY_SOCKET" in node.log(), "the warning")
     assert node.listens()
 
 
-@of_full_program
+@needs_wal
 def test_the_unit_is_installed_with_its_paths(scene):
     for prefix, etc in (("/usr", "/etc"), ("/opt/loom", "/opt/loom/etc")):
-        out = scene.folder / prefix.strip("/").replace("/", "-")
+        out = scene.directory / prefix.strip("/").replace("/", "-")
         done = subprocess.run(["cmake", "--install", where.build(), "--prefix", prefix],
                               env={**os.environ, "DESTDIR": str(out)}, capture_output=True,
                               text=True, check=False, timeout=60)
@@ -93,13 +93,13 @@ def test_the_unit_closes_doors(_scene):
     assert int(unit["TimeoutStopSec"].rstrip("s")) >= 60
 
 
-@of_full_program
+@needs_wal
 def test_the_package_has_what_a_service_needs(scene):
     """This test only inspects the package's contents. tests/docker/run installs it."""
-    done = subprocess.run(["cpack", "--config", "CPackConfig.cmake", "-B", scene.folder],
+    done = subprocess.run(["cpack", "--config", "CPackConfig.cmake", "-B", scene.directory],
                           cwd=where.build(), capture_output=True, text=True, check=False, timeout=300)
     assert done.returncode == 0, done.stdout[-2000:] + done.stderr[-2000:]
-    deb, = scene.folder.glob("*.deb")
+    deb, = scene.directory.glob("*.deb")
 
     def asked(*words):
         return subprocess.run(["dpkg-deb", *words], capture_output=True, text=True, check=True,

@@ -7,7 +7,7 @@ from redis.sentinel import Sentinel
 from kit import kinds
 from kit.cluster import Cluster
 from kit.durable import Durable
-from kit.runner import lasting, of_full_program
+from kit.runner import lasting, needs_wal
 from kit.until import until
 from kit.wire import command
 from suites import node_clients
@@ -19,7 +19,7 @@ def named(node, name):
     return wire
 
 
-@kinds.on(kinds.volatile, kinds.durable)
+@kinds.on(kinds.in_memory, kinds.durable)
 def pause(scene, start):
     node = start()
     admin, writer, queuer = node.wire(), named(node, "writer"), node.wire()
@@ -106,7 +106,7 @@ def by_ioredis(ports):
 
 
 @lasting(300)
-@of_full_program
+@needs_wal
 def test_sentinel_on_one_node(scene):
     node = scene.node()
     sentinel = Sentinel([("127.0.0.1", node.port)], socket_timeout=20)

@@ -85,7 +85,7 @@ def test_open_to_the_network(scene):
 
 
 def test_plugins_refused(scene):
-    fresh = scene.folder / "plugins"
+    fresh = scene.directory / "plugins"
     shutil.copytree(where.build() / "plugins", fresh)
     path = ("--set", f"plugins.path={fresh}")
     good = (where.build() / "plugins" / "eviction_sieve.so").read_bytes()

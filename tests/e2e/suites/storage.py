@@ -20,14 +20,14 @@ MEMORY = 4 * MIB
 BACKENDS = sorted(path.stem.removeprefix("storage_") for path in (where.build() / "plugins").glob("storage_*.so"))
 
 
-def on_disk(folder, backend="file", **more):
-    return {"storage__backend": backend, f"storage_DOT_{backend}__dir": folder, "storage__max_memory": MEMORY,
+def on_disk(directory, backend="file", **more):
+    return {"storage__backend": backend, f"storage_DOT_{backend}__dir": directory, "storage__max_memory": MEMORY,
             "storage__max_stored": "256MiB", **more}
 
 
 class Moody:
     def __init__(self, scene, **more):
-        self.link = scene.folder / "mood"
+        self.link = scene.directory / "mood"
         self.options = {"plugins__load": where.build() / "tests" / "fixtures" / "moody.so", "storage__backend": "moody",
                         "storage_DOT_moody__mood": self.link, "storage__max_memory": MEMORY, "eviction__policy": "fifo",
                         **more}
@@ -66,7 +66,7 @@ def warnings(node):
 
 
 def holds_ten_times(scene, backend, policy):
-    node, keys = scene.node(**on_disk(scene.folder / policy, backend, eviction__policy=policy)), range(10500)
+    node, keys = scene.node(**on_disk(scene.directory / policy, backend, eviction__policy=policy)), range(10500)
     with node.wire() as wire:
         fill(wire, keys)
         assert len(present(wire, random.sample(keys, len(keys)))) == len(keys)
@@ -121,10 +121,10 @@ def test_every_type_as_valkey(scene):
 
 
 def test_full_backend_drops_the_oldest(scene):
-    folder = scene.folder / "values"
-    with scene.node(**on_disk(folder, storage__max_stored="16MiB", eviction__policy="fifo")).wire() as wire:
+    directory = scene.directory / "values"
+    with scene.node(**on_disk(directory, storage__max_stored="16MiB", eviction__policy="fifo")).wire() as wire:
         fill(wire, range(9000))
-        assert sum(file.stat().st_blocks * 512 for file in folder.iterdir()) <= 16 * MIB
+        assert sum(file.stat().st_blocks * 512 for file in directory.iterdir()) <= 16 * MIB
         assert wire.ask("EXISTS", *range(3000)) == 0 and wire.ask("EXISTS", *range(7000, 9000)) == 2000
         assert len(present(wire, range(9000))) > 2000
 
@@ -231,7 +231,7 @@ def test_large_reads_hold_no_lock(scene):
 
 
 def warm_start(scene, backend):
-    life = Durable(scene, **on_disk(scene.folder / backend, backend, storage__compress="lz4"),
+    life = Durable(scene, **on_disk(scene.directory / backend, backend, storage__compress="lz4"),
                    server__persistence_enabled="false")
     with life.start().wire() as wire:
         ask_all(wire, [("SET", "packed", "z" * 9000), ("HSET", "hash", "field", "v" * 60)])
@@ -263,7 +263,7 @@ def test_warm_start(scene):
 @lasting(120)
 def test_under_a_log(scene):
     """The node recovers from a snapshot and from a WAL that are each larger than its memory."""
-    life = Durable(scene, persistence__sync="never", **on_disk(scene.folder / "values", BACKENDS[-1]))
+    life = Durable(scene, persistence__sync="never", **on_disk(scene.directory / "values", BACKENDS[-1]))
     with life.start().wire() as wire:
         fill(wire, range(4000))
         assert wire.ask("SAVE") == "OK"
@@ -280,7 +280,7 @@ def test_cluster(scene):
     """Each member keeps different values in memory, and one keeps all. One member is installed from a snapshot."""
     cluster = Cluster(scene, persistence__sync="never", persistence__retain=0, cluster__election_timeout="2s",
                       cluster__wait="15s", eviction__policy="none")
-    own = [on_disk(scene.folder / "values-0"), on_disk(scene.folder / "values-1", BACKENDS[-1]), {}]
+    own = [on_disk(scene.directory / "values-0"), on_disk(scene.directory / "values-1", BACKENDS[-1]), {}]
     for i in range(3):
         cluster.start(i, **own[i])
     cluster.ready().calm()

@@ -86,15 +86,15 @@ def test_redis_py(scene):
 def test_node_redis(scene):
     ca = Authority(scene)
     node, own = ca.node(tls__auth_clients="yes"), ca.issue("app", uses=["client"])
-    code, said = run(node_clients.packages(), "tls.mjs", "redis-5", node.port, own.folder, cwd=node_clients.FOLDER)
+    code, said = run(node_clients.packages(), "tls.mjs", "redis-5", node.port, own.directory, cwd=node_clients.FOLDER)
     assert code == 0 and said.endswith("ran 2\n"), said
 
 
 def test_every_size_arrives_whole(scene):
     """Values near the sizes of a TLS record, a read and an encrypted chunk reach a slow reader intact, with a WAL."""
-    ca, dice = Authority(scene), random.Random(1)
+    ca, rng = Authority(scene), random.Random(1)
     sizes = [0, 1, 900, 1024, 16383, 16384, 16385, 48128, 65535, 65536, 65537, 300_000, 5_000_000]
-    values = [dice.randbytes(size) for size in sizes]
+    values = [rng.randbytes(size) for size in sizes]
     durable = Durable(scene, tls__clients="optional", **ca.issue().options()).start()
     for node, version in zip((ca.node(), durable), VERSIONS):
         with node.wire(tls=ca.client(version=version), receive_bytes=16384) as wire:
@@ -108,7 +108,7 @@ def test_every_size_arrives_whole(scene):
 
 def test_records_cut_anywhere(scene):
     """The last handshake messages, the commands and the close arrive as one stream, split into chunks of any size."""
-    ca, dice = Authority(scene), random.Random(2)
+    ca, rng = Authority(scene), random.Random(2)
     node = ca.node()
     for most in 1, 7, 3000, 1 << 20:
         into, out = ssl.MemoryBIO(), ssl.MemoryBIO()
@@ -121,7 +121,7 @@ def test_records_cut_anywhere(scene):
                     except ssl.SSLWantReadError:
                         data = out.read()
                         while data:
-                            n = dice.randint(1, most)
+                            n = rng.randint(1, most)
                             wire.send(data[:n])
                             data = data[n:]
                         into.write(wire.socket.recv(65536) or b"the node has closed")
@@ -340,7 +340,7 @@ def test_what_does_not_fit_is_refused_at_the_start(scene):
     ca = Authority(scene)
     good = ca.issue()
     cases = [({"tls__key_file": ca.issue().key}, "is not the key of"), ({"tls__key_file": ""}, "set together"),
-             ({"tls__cert_file": scene.folder / "none"}, "cannot open"),
+             ({"tls__cert_file": scene.directory / "none"}, "cannot open"),
              ({"tls__ca_file": good.key}, "PEM certificates"),
              ({"tls__key_file": scene.file("locked", good.key_bytes(b"pw"))}, "correct password"),
              ({"tls__ca_file": "", "tls__auth_clients": "yes"}, "needs ca_file"),
@@ -358,15 +358,15 @@ def test_what_does_not_fit_is_refused_at_the_start(scene):
 def test_reload(scene):
     ca = Authority(scene)
     first, second, third = ca.issue(), ca.issue(), ca.issue()
-    link = scene.folder / "current"  # Kubernetes updates a Secret by swapping a symbolic link.
-    link.symlink_to(first.folder)
+    link = scene.directory / "current"  # Kubernetes updates a Secret by swapping a symbolic link.
+    link.symlink_to(first.directory)
 
-    def configure(folder):
-        return scene.file("t.ini", f"[tls]\nclients = on\ncert_file = {folder}/tls.crt\nkey_file = {folder}/tls.key\n")
+    def configure(directory):
+        return scene.file("t.ini", f"[tls]\nclients = on\ncert_file = {directory}/tls.crt\nkey_file = {directory}/tls.key\n")
     node = scene.node(configure(link))
     node.tls = ca.client()
     with node.wire() as early:
-        link.with_name("next").symlink_to(second.folder)
+        link.with_name("next").symlink_to(second.directory)
         link.with_name("next").replace(link)
         until(lambda: shown(node) == second.x509.serial_number, "the changed files to be in use")
         replace(second.crt, third.chain)
@@ -379,7 +379,7 @@ def test_reload(scene):
         old = ca.issue(days=-1)
         assert "has expired" in early.ask("CONFIG", "SET", "tls-cert-file", old.crt, "tls-key-file", old.key)
         assert shown(node) == third.x509.serial_number
-        configure(first.folder)
+        configure(first.directory)
         node.process.send_signal(signal.SIGHUP)
         until(lambda: shown(node) == first.x509.serial_number, "both new names to be applied together")
         assert early.ask("PING") == "PONG"
@@ -436,13 +436,13 @@ def test_prometheus_and_the_health_check_by_https(scene):
 
 
 def test_one_command_to_try_it(scene):
-    port, folder = free_port(), scene.folder / "tls"
-    node = scene.node(folder, program=where.program(), prefix=[where.SOURCE / "scripts" / "run-tls"], server__port=port)
-    context = ssl.create_default_context(cafile=folder / "ca.crt")
-    context.load_cert_chain(folder / "client" / "tls.crt", folder / "client" / "tls.key")
+    port, directory = free_port(), scene.directory / "tls"
+    node = scene.node(directory, program=where.program(), prefix=[where.SOURCE / "scripts" / "run-tls"], server__port=port)
+    context = ssl.create_default_context(cafile=directory / "ca.crt")
+    context.load_cert_chain(directory / "client" / "tls.crt", directory / "client" / "tls.key")
     node.https = context
     assert is_served(node, context) and not is_served(node, None) and node.http("/livez")[0] == 200
-    assert folder.stat().st_mode & 0o077 == 0
+    assert directory.stat().st_mode & 0o077 == 0
 
 
 # --- unauthenticated connections ---
@@ -455,14 +455,14 @@ def flood(scene, n, every):
     ca = Authority(scene)
     node = ca.node(server__threads=1, server__requirepass="secret", server__backlog=4096)
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    hello, dice, strangers, worst_s = client_hello(ca.client()), random.Random(4), [], 0
+    hello, rng, outsiders, worst_s = client_hello(ca.client()), random.Random(4), [], 0
     endless = b"\x16\x03\x01\x00\x04\x01\x02\x00\x00"  # This announces a ClientHello of 128 KiB.
     with node.wire() as known:
         assert known.ask("AUTH", "secret") == "OK"
         for i in range(n):
-            strangers.append(socket.create_connection(("127.0.0.1", node.port), 20))
+            outsiders.append(socket.create_connection(("127.0.0.1", node.port), 20))
             with contextlib.suppress(ConnectionError):
-                strangers[-1].sendall(endless if i == 0 else hello[:5] + dice.randbytes(600) if i % 16 == 1 else
+                outsiders[-1].sendall(endless if i == 0 else hello[:5] + rng.randbytes(600) if i % 16 == 1 else
                                       hello if i % every == 0 else hello[:50])
             if i % 20 == 0:
                 began_s = time.monotonic()
@@ -472,7 +472,7 @@ def flood(scene, n, every):
             assert newcomer.ask("AUTH", "secret") == "OK"
     node.wait_log("handshake exceeded the size limit")
     print(f"       {n} strangers: a known client waited {worst_s * 1000:.0f} ms at most")
-    return node, strangers
+    return node, outsiders
 
 
 def test_a_second_client_hello_is_bounded_too(scene):
@@ -491,18 +491,18 @@ def test_a_second_client_hello_is_bounded_too(scene):
 
 
 def test_strangers_are_bounded(scene):
-    node, strangers = flood(scene, 1200, 16)
+    node, outsiders = flood(scene, 1200, 16)
     n_refused = until(lambda: [n for n in [node.metrics()[CLIENTS_REFUSED]] if n >= 1200 - 1024], "room to be made")
     assert n_refused[0] < 1000 or "too many unauthenticated TLS" in node.log(), "only their time has ended them"
-    for stranger in strangers:
-        stranger.close()
+    for outsider in outsiders:
+        outsider.close()
 
 
 @long
 def test_ten_thousand_strangers_are_gone_in_time(scene):
-    node, strangers = flood(scene, 9900, 2)
-    strangers.append(socket.create_connection(("127.0.0.1", node.port), 20))  # This connection sends nothing.
-    for stranger in strangers:
-        with stranger, contextlib.suppress(ConnectionResetError):
-            while stranger.recv(65536):
+    node, outsiders = flood(scene, 9900, 2)
+    outsiders.append(socket.create_connection(("127.0.0.1", node.port), 20))  # This connection sends nothing.
+    for outsider in outsiders:
+        with outsider, contextlib.suppress(ConnectionResetError):
+            while outsider.recv(65536):
                 pass

@@ -50,14 +50,14 @@ def test_only_an_enrolled_node_with_its_own_certificate_is_let_in(scene):
     for name, host, why in (("app", "app", "'app' is not authorized"),
                             ("extra-1", "*.example.com", "matches neither its node name 'extra-1'")):
         knock(why, ca.issue("x", hosts=[host]), node__id=name, cluster__host=f"{name}.example.com",
-              persistence__dir=scene.folder / name)
+              persistence__dir=scene.directory / name)
     assert sorted(cluster.status(0)["nodes"]) == ["node-1", "node-2"]
     assert not [name for name in ("node-3", "app", "extra-1") if has_met(first, name)]
     with socket.create_connection(("127.0.0.1", first.port + PEER_OFFSET), 20) as raw:
         with contextlib.suppress(ssl.SSLError, ConnectionError):
             assert ca.client().wrap_socket(raw, server_hostname="localhost").recv(100) == b"", "a hello for a stranger"
     cluster.start(2, **ca.issue("x", hosts=["*.example.org"]).options(), node__id="extra-2",
-                  persistence__dir=scene.folder / "extra-2", tls__peer_names="node-*")
+                  persistence__dir=scene.directory / "extra-2", tls__peer_names="node-*")
     until(lambda: has_met(first, "extra-2"), "a node of tls.peer_names to be let in")
     cluster.kill(2)
     replace(crl, ca.crl(second))

@@ -21,13 +21,13 @@ class Reader:
     """A Reader is a RESP3 client with a local cache, like those of client libraries."""
 
     def __init__(self, node, *options):
-        self.wire, self.cache, self.heard = node.wire(), {}, []
+        self.wire, self.cache, self.received = node.wire(), {}, []
         self.wire.ask("HELLO", 3)
         until(lambda: self.wire.ask("CLIENT", "TRACKING", "ON", *options) == "OK", "tracking to begin")
 
     def reply(self):
         while isinstance(said := self.wire.reply(), list) and said[:1] == [b"invalidate"]:
-            self.heard += [None] if said[1] is None else [key.decode() for key in said[1]]
+            self.received += [None] if said[1] is None else [key.decode() for key in said[1]]
             for key in list(self.cache) if said[1] is None else said[1]:
                 self.cache.pop(key, None)
         return said
@@ -45,8 +45,8 @@ class Reader:
     def news(self):
         """Returns the keys that were invalidated since the last call. None stands for all keys."""
         assert self.ask("PING") == "PONG"
-        heard, self.heard = self.heard, []
-        return heard
+        received, self.received = self.received, []
+        return received
 
 
 def modes(node, writer):
@@ -65,7 +65,7 @@ def modes(node, writer):
 
     for reader, expected in (plain, ["own"]), (optout, []):
         reader.ask("GET", "own")
-        assert reader.ask("SET", "own", 1) == "OK" and not reader.heard and reader.news() == expected
+        assert reader.ask("SET", "own", 1) == "OK" and not reader.received and reader.news() == expected
     optout.ask("SET", "brief", 1, "PX", 100)
     if optout.ask("GET", "brief") is not None:
         until(lambda: "brief" in optout.news(), "the key that expires to be invalidated")
@@ -82,7 +82,7 @@ def modes(node, writer):
     assert receiver.reply()[2] is None and plain.news() == [None] and bcast.news() == []
 
 
-@kinds.on(kinds.volatile, kinds.durable)
+@kinds.on(kinds.in_memory, kinds.durable)
 def all_modes(scene, start):
     node = start()
     modes(node, node.wire())
@@ -181,7 +181,7 @@ class History:
         until(lambda: self.wrong or (self.n_writes >= n_writes and self.n_hits >= n_hits), "writes and hits", 90)
 
 
-@kinds.on(kinds.volatile, kinds.durable)
+@kinds.on(kinds.in_memory, kinds.durable)
 def a_history(scene, start):
     node = start(server__threads=3, tracking__lease="30s")
     with History([node] * 2, [node] * 2) as history:
@@ -218,7 +218,7 @@ def troubled(scene, n_nodes, n_rounds):
             follower = (leader + 1) % n_nodes
             cluster.pause(follower)  # Writes continue without it after a delay.
             history.goes_on(50)
-            cluster.go_on(follower)
+            cluster.resume(follower)
             history.goes_on(50)
             network.cut(leader)  # Its readers must not keep stale values under a new leader.
             history.goes_on(50)

@@ -7,7 +7,7 @@ import struct
 from kit import where
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
-from kit.kinds import clustered, durable, durable_in_groups, on, volatile
+from kit.kinds import clustered, durable, durable_in_groups, on, in_memory
 from kit.until import until
 from kit.wire import Refused
 
@@ -44,7 +44,7 @@ def fill_beyond_the_limit(wire, name, evicts):
     wire.ask("FLUSHALL")
 
 
-@on(volatile, durable)
+@on(in_memory, durable)
 def each_type_under_each_policy(scene, start):
     policies = sorted(path.stem.partition("_")[2] for path in (where.build() / "plugins").glob("eviction_*.so"))
     assert "none" in policies and len(policies) >= 5, policies
@@ -74,7 +74,7 @@ def inflating_list(n_elements):
     return sealed(b"\x01\x80" + struct.pack(">I", n_elements) + element * n_elements)
 
 
-@on(volatile, durable, clustered)
+@on(in_memory, durable, clustered)
 def nothing_is_built_beyond_the_limit(scene, start):
     with start(storage__max_memory=LIMIT).wire(limit_s=60) as wire:
         wire.ask("SET", "bystander", "x" * 100000)
@@ -118,7 +118,7 @@ def test_replay_builds_what_was_built_whatever_the_limit_is_now(scene):
         assert wire.ask("DBSIZE") == 8
 
 
-@on(volatile, durable)
+@on(in_memory, durable)
 def without_eviction_the_limits_hold(scene, start):
     with start(eviction__policy="none", storage__max_memory=LIMIT, storage__max_items=6,
                storage__partitions=1).wire(limit_s=60) as wire:

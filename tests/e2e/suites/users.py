@@ -109,7 +109,7 @@ def test_requirepass_is_the_password_of_the_default_user(scene):
     assert admin.ask("CONFIG", "SET", "requirepass", "a\0b") == "OK" and node.wire().ask("AUTH", "a") == WRONG
     assert admin.ask("CONFIG", "GET", "requirepass")[1].decode() == "sha256:" + hashlib.sha256(b"a\0b").hexdigest()
     setuser(admin, "default", ">two")  # A CONFIG SET that is rolled back must not remove a password.
-    assert "failed" in admin.ask("CONFIG", "SET", "requirepass", "", "log.file", scene.folder / "no" / "such")
+    assert "failed" in admin.ask("CONFIG", "SET", "requirepass", "", "log.file", scene.directory / "no" / "such")
     assert [node.wire().ask("AUTH", each) for each in ("two", "a\0b", "")] == ["OK", "OK", WRONG]
     setuser(admin, "default", "off")
     assert node.wire().ask("AUTH", "two") == WRONG and node.wire().ask("PING").startswith("NOAUTH")
@@ -185,7 +185,7 @@ def test_no_password_is_shown_or_kept(scene):
     while "last" not in (line := monitor.reply()):
         said.append(line)
     durable.stop()
-    kept = b"".join(path.read_bytes() for path in durable.folder.rglob("*") if path.is_file())
+    kept = b"".join(path.read_bytes() for path in durable.directory.rglob("*") if path.is_file())
     assert hashlib.sha256(b"hunter2").hexdigest().encode() in kept
     assert "hunter2" not in str(said) + node.log() and b"hunter2" not in kept
 

@@ -105,7 +105,7 @@ def test_a_node_that_is_cut_off_or_stands_still(scene):
     assert answered(roots[0], "ACL", "DELUSER", "still") in (0, 1)
     setuser(roots[0], "still", "on >other ~* &* +@all")
     still.send(command("PING"))
-    cluster.go_on(1)
+    cluster.resume(1)
     with contextlib.suppress(Closed):
         assert still.reply().startswith((UNSURE, "NOAUTH"))
     assert still.is_closed()
@@ -128,7 +128,7 @@ def test_a_failover_is_waited_for_and_a_subscriber_is_not_left_behind(scene):
         return cluster.status(a)["leaders"][0] not in ("", cluster.name(old))
     until(has_failed_over, "another leader")
     assert answered(app, "PUBLISH", "c", 1) == 1 and listener.reply()[2] == b"1"
-    cluster.go_on(old)
+    cluster.resume(old)
 
     # This node receives messages from b, but not from the leader, which is the only source of the users.
     with cluster.nodes[b].wire() as wire:
@@ -145,9 +145,9 @@ def test_through_a_backup_and_the_loss_of_a_majority(scene):
     single = Durable(scene, **ROOT).start()
     setuser(login(single, "root"), "app", "on >x +ping")
     setuser(login(single, "root"), "default", "off")
-    tool("--user", "root", "-a", "x", "backup", scene.folder / "backup", port=single.port)
+    tool("--user", "root", "-a", "x", "backup", scene.directory / "backup", port=single.port)
     cluster = Cluster(scene, **ROOT)
-    tool("restore", scene.folder / "backup", cluster.folder_of(0))
+    tool("restore", scene.directory / "backup", cluster.directory_of(0))
     cluster.start(0, cluster__expect=1)
     cluster.ready()
     for i in (1, 2):

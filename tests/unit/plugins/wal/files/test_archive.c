@@ -308,15 +308,15 @@ Test(archive, forged)
     forge_end(1, 10);
     cr_assert_eq(check_buffer(NULL), 0, "a good one, so that the others fail for their own reason");
     forge_head(2, 0, 0);
-    refused("another version");
+    refused("unsupported format version");
     forge_head(1, ARCHIVE_MEMBERS_MAX + 1, 0);
     refused("too many members");
     forge_head(1, 1, 10);
     forge_member("../a.dat", 8, 10);
-    refused("a name that no file");
+    refused("invalid member name");
     forge_head(1, 1, 10);
     forge_member("a.dat", 4000000000u, 10);
-    refused("a name of an impossible length");
+    refused("invalid length of a member name");
     forge_head(1, 1, 10);
     forge_member("a.dat", 5, 11);
     refused("more members or bytes");
@@ -326,27 +326,27 @@ Test(archive, forged)
     forge_head(1, 1, UINT64_MAX);
     forge_member("a.dat", 5, UINT64_MAX);
     forge_piece(4000000000u, 10);
-    refused("a piece of an impossible length");
+    refused("invalid chunk length");
     forge_head(1, 1, 1u << 20);
     forge_member("a.dat", 5, 1u << 20);
     forge_piece(ARCHIVE_CHUNK_BYTES + 1, ARCHIVE_CHUNK_BYTES + 1);
-    refused("a piece of an impossible length");
+    refused("invalid chunk length");
     forge_head(1, 1, 10);
     forge_member("a.dat", 5, 10);
     forge_piece(0, 0);
-    refused("a piece of an impossible length");
+    refused("invalid chunk length");
     forge_head(1, 1, 10);
     forge_member("a.dat", 5, 10);
     forge_piece(11, 11);
-    refused("a piece of an impossible length");
+    refused("invalid chunk length");
     forge_head(1, 2, 10);
     forge_member("a.dat", 5, 10);
     forge_piece(10, 10);
     forge_end(1, 10);
-    refused("does not count");
+    refused("totals in the trailer do not match");
     forge_head(1, 1, 10);
     forge_end(0, 0);
-    refused("does not count");
+    refused("totals in the trailer do not match");
 }
 
 /* ---- descriptors ------------------------------------------------------------------------------ */

@@ -8,7 +8,8 @@ import random
 from kit import valkey, where
 from kit.wire import Refused, Wire, command
 
-# LoomCache is deliberately stricter for these commands. See docs/users.md.
+# LoomCache is deliberately stricter for these commands.
+# See the section "ACL" of docs/reference/differences-from-redis.md.
 OTHER_KEYS = {"hgetex", "debug|object", "debug|digest-value"}
 OTHER_DATABASES = OTHER_KEYS | {"move", "copy"}
 # Valkey finds no keys in these commands without a source or a key count, so SHAPES provides their calls.
@@ -66,7 +67,7 @@ def test_every_command_category_and_user(scene):
     ours, theirs, has_databases = both(scene)
     own, other = rows(ours), rows(theirs)
     names = sorted(own.keys() & other.keys() - (set() if has_databases else CHANGED_SINCE_8))
-    assert len(names) > (330 if where.has_log() else 300)
+    assert len(names) > (330 if where.has_wal() else 300)
     assert {name: own[name][1] for name in names if own[name][1] != other[name][1]} == {}
     categories = [each.decode() for each in ours.ask("ACL", "CAT")]
     assert categories == [each.decode() for each in theirs.ask("ACL", "CAT")]
@@ -116,8 +117,8 @@ def test_rules_are_written_back_as_valkey_does(scene):
         -config|set +config|x +select|0 -select|0 +select +nosuch (+get ~k) () ) clearselectors
         skip-sanitize-payload""".split()
     words += ["db=1", "db=2,0", "db=", "alldbs", "resetdbs"] * has_databases
-    dice = random.Random(1)
-    asked = [each for _ in range(400) for each in (["ACL", "SETUSER", "u", *dice.choices(words, k=dice.randint(1, 4))],
+    rng = random.Random(1)
+    asked = [each for _ in range(400) for each in (["ACL", "SETUSER", "u", *rng.choices(words, k=rng.randint(1, 4))],
                                                    ["ACL", "GETUSER", "u"])]
     assert ours.ask("HELLO", 3) and theirs.ask("HELLO", 3)
     for each, a, b in zip(asked, ask_all(ours, asked), ask_all(theirs, asked)):

@@ -113,7 +113,7 @@ def test_expired_stay_away(scene):
 
 
 def eviction(scene, policy, **limits):
-    durable = Durable(scene, scene.folder / policy, eviction__policy=policy, persistence__sync="never",
+    durable = Durable(scene, scene.directory / policy, eviction__policy=policy, persistence__sync="never",
                       **limits)
     with durable.start().wire() as wire:
         for start in range(0, 6000, 200):

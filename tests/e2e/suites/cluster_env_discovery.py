@@ -10,7 +10,7 @@ def start_in_order(scene, cluster):
     listed = ",".join(f"localhost:{port}" for port in cluster.ports)
     for i, port in enumerate(cluster.ports):
         node = cluster.nodes[i] = scene.node(
-            server__port=port, persistence__dir=cluster.folder_of(i), persistence__segment_size="1MiB",
+            server__port=port, persistence__dir=cluster.directory_of(i), persistence__segment_size="1MiB",
             env={"LOOMCACHE_NODE_ID": cluster.name(i), "LOOMCACHE_NODES": listed})
         until(lambda node=node: node.http("/health")[0] == 200, "the node to be healthy", 30)
         if i == 0:

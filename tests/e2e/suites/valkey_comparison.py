@@ -9,7 +9,7 @@ from kit.runner import lasting, long
 from kit.until import until
 
 
-def volatile(scene, n, seed):
+def in_memory(scene, n, seed):
     node, peer = scene.node(), valkey.start(scene)
     for name in TYPES:
         for resp in (2, 3):
@@ -48,7 +48,7 @@ def clustered(scene, n, seed):
 
 @lasting(180)
 def test_volatile(scene):
-    volatile(scene, 1000, 0)
+    in_memory(scene, 1000, 0)
 
 
 @lasting(180)
@@ -67,7 +67,7 @@ def test_clustered(scene):
 @long
 @lasting(1800)
 def test_volatile_at_length(scene):
-    volatile(scene, 80_000, random.randrange(10**6))
+    in_memory(scene, 80_000, random.randrange(10**6))
 
 
 @long

@@ -171,7 +171,7 @@ def besiege(scene, n, n_rounds):
     tls.update(dict.fromkeys(("tls__clients", "tls__peers", "tls__http"), "optional"))
     node = Cluster(scene, 1, **tls, cluster__expect=1, cluster__replicas=1, cluster__secret=PASSWORD,
                    server__requirepass=PASSWORD, server__max_clients=n, server__backlog=4096,
-                   audit__dir=scene.folder / "audit").start_all().nodes[0]
+                   audit__dir=scene.directory / "audit").start_all().nodes[0]
     others = (node.port + 10000, node.health_port, node.metrics_port)
     mob = Mob(scene, {node.port: n, **dict.fromkeys(others, max(n // 10, 3 * len(MISDEEDS)))})
     began, over, (results, theirs) = multiprocessing.Event(), multiprocessing.Event(), multiprocessing.Pipe()

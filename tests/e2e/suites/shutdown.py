@@ -24,7 +24,7 @@ def said(node):
 
 def check_phases(node):
     """Checks the order of the logged phases, and returns {phase number from 1 to 8: (ms, outcome)}."""
-    lines, numbers = said(node), range(1, 9) if where.has_log() else OF_THE_CORE
+    lines, numbers = said(node), range(1, 9) if where.has_wal() else OF_THE_CORE
     assert [line[:3] for line in lines] == [(i, len(numbers), PHASES[n - 1]) for i, n in enumerate(numbers, 1)], lines
     return {n: line[3:] for n, line in zip(numbers, lines)}
 
@@ -46,7 +46,7 @@ def test_eight_lines(scene):
         lines = check_phases(node)
         assert lines[1][1] == "clients connected: 1" and lines[2][1] == "all replies were sent", lines
         assert lines[5][1] == "clients left: 0", lines
-        if where.has_log():
+        if where.has_wal():
             assert all(lines[n][1] == "this node is the only voter" for n in (3, 6, 7)), lines
             assert lines[4][1] == "skipped, persistence is off", lines
         # The shortest time limit is 2 s. A busy machine may use part of that without any real wait.
@@ -64,7 +64,7 @@ def test_command(scene):
     node = scene.node()
     with node.wire() as wire:
         assert "persistence is off" in wire.ask("SHUTDOWN", "SAVE")
-        assert "in memory only" in node.log() or not where.has_log(), node.log()
+        assert "in memory only" in node.log() or not where.has_wal(), node.log()
         assert wire.ask("SHUTDOWN", "ABORT") == "ERR No shutdown in progress."
         assert wire.ask("PING") == "PONG"
 

@@ -27,7 +27,7 @@ def tool(*args, code=0, port=None, **how):
 def keeper(scene, name="data", **options):
     """Starts a persistent node with its data in a subdirectory of the test's directory."""
     options.setdefault("persistence__segment_size", "1MiB")
-    return scene.node(server__persistence_enabled="true", persistence__dir=str(scene.folder / name), **options)
+    return scene.node(server__persistence_enabled="true", persistence__dir=str(scene.directory / name), **options)
 
 
 class Writer(threading.Thread):
@@ -77,15 +77,15 @@ def test_backup_live(scene):
     until(lambda: min(w.acknowledged for w in writers) > 50, "the writers to write")
     for i in range(3):
         before = [writer.acknowledged for writer in writers]
-        file, folder = scene.folder / f"{i}.loom", scene.folder / f"restored{i}"
+        file, directory = scene.directory / f"{i}.loom", scene.directory / f"restored{i}"
         out, err = tool("backup", file, "--json", port=node.port)
         said = json.loads(out)
         assert said["bytes"] == file.stat().st_size and said["members"] >= 2 and err == "", (said, err)
         assert "a backup of" in tool("wal", "verify", file)[0]
-        restored = json.loads(tool("restore", file, folder, "--json")[0])
+        restored = json.loads(tool("restore", file, directory, "--json")[0])
         assert restored["items"] >= sum(before) + 8, (restored, before)
-        tool("wal", "verify", folder)
-        assert not (folder / "restore.part").exists() and not (folder / "lock").exists()
+        tool("wal", "verify", directory)
+        assert not (directory / "restore.part").exists() and not (directory / "lock").exists()
         copy = keeper(scene, f"restored{i}")
         check_restored(copy, before, writers)
         copy.wire().ask("SET", "new", "write")
@@ -96,7 +96,7 @@ def test_backup_live(scene):
         again.stop()
     for writer in writers:
         writer.stop()
-    assert sorted(path.name for path in scene.folder.glob("*.part")) == []
+    assert sorted(path.name for path in scene.directory.glob("*.part")) == []
 
 
 def test_backup_refused(scene):
@@ -106,11 +106,11 @@ def test_backup_refused(scene):
     assert file.read_text() == "precious"
     assert "another loomctl" in tool("backup", scene.file("x.part", "").with_suffix(""), code=1,
                                     port=node.port)[1]
-    assert "No such file" in tool("backup", scene.folder / "no/where.loom", code=1, port=node.port)[1]
-    volatile = scene.node()
-    _, said = tool("backup", scene.folder / "v.loom", code=1, port=volatile.port)
+    assert "No such file" in tool("backup", scene.directory / "no/where.loom", code=1, port=node.port)[1]
+    in_memory = scene.node()
+    _, said = tool("backup", scene.directory / "v.loom", code=1, port=in_memory.port)
     assert "persistence is off" in said, said
-    assert not list(scene.folder.glob("v.loom*"))
+    assert not list(scene.directory.glob("v.loom*"))
 
 
 def begun(wire):
@@ -134,7 +134,7 @@ def test_backup_protocol(scene):
     assert names[-1].endswith(b".manifest") and len(names) > 1, names
     for name, size in said[b"files"]:
         data = wire.ask("LOOM.BACKUP", "READ", name, 0, size + 100)
-        assert data == (scene.folder / "data" / name.decode()).read_bytes()[:1 << 20] and len(data) == size
+        assert data == (scene.directory / "data" / name.decode()).read_bytes()[:1 << 20] and len(data) == size
         assert wire.ask("LOOM.BACKUP", "READ", name, 3, 2) == data[3:5]
         assert wire.ask("LOOM.BACKUP", "READ", name, size, 5) == b""
         assert wire.ask("LOOM.BACKUP", "READ", name, 1 << 60, 5) == b""
@@ -152,7 +152,7 @@ def test_backup_protocol(scene):
     assert "run LOOM.BACKUP BEGIN first" in wire.ask("LOOM.BACKUP", "READ", names[0], 0, 10)
     wire.ask("SET", "k", "x")
     assert wire.ask("SAVE") == "OK"
-    until(lambda: not (scene.folder / "data" / names[-1].decode()).exists(), "the old snapshot to be deleted")
+    until(lambda: not (scene.directory / "data" / names[-1].decode()).exists(), "the old snapshot to be deleted")
     wire.ask("MULTI")
     assert isinstance(wire.ask("LOOM.BACKUP", "BEGIN"), Refused)
     wires = [node.wire() for _ in range(5)]  # At most four backups may run concurrently.
@@ -165,10 +165,10 @@ def test_backup_protocol(scene):
 def test_restore_refused(scene):
     node = keeper(scene)
     node.wire().ask("SET", "k", "v" * 1000)
-    good = scene.folder / "good.loom"
+    good = scene.directory / "good.loom"
     tool("backup", good, port=node.port)
     data = good.read_bytes()
-    full = scene.folder / "full"
+    full = scene.directory / "full"
     full.mkdir()
     (full / "precious").write_text("data")
     assert "not empty" in tool("restore", good, full, code=1)[1]
@@ -177,15 +177,15 @@ def test_restore_refused(scene):
     for at in range(0, len(data), step):
         bad = scene.file("bad.loom", data[:at] + bytes([data[at] ^ 0x10]) + data[at + 1:])
         assert "bad.loom" in tool("wal", "verify", bad, code=1)[1], at
-        tool("restore", bad, scene.folder / "to", code=1)
-        assert not (scene.folder / "to").exists(), f"something is left, offset {at}"
+        tool("restore", bad, scene.directory / "to", code=1)
+        assert not (scene.directory / "to").exists(), f"something is left, offset {at}"
     for n in (0, 1, len(data) // 2, len(data) - 1):
-        tool("restore", scene.file("bad.loom", data[:n]), scene.folder / "to", code=1)
-    tool("restore", scene.file("bad.loom", data + b"\0"), scene.folder / "to", code=1)
-    assert not (scene.folder / "to").exists()
-    (scene.folder / "to" / "lost+found").mkdir(parents=True)
-    tool("restore", scene.folder / "bad.loom", scene.folder / "to", code=1)
-    tool("restore", good, scene.folder / "to")
+        tool("restore", scene.file("bad.loom", data[:n]), scene.directory / "to", code=1)
+    tool("restore", scene.file("bad.loom", data + b"\0"), scene.directory / "to", code=1)
+    assert not (scene.directory / "to").exists()
+    (scene.directory / "to" / "lost+found").mkdir(parents=True)
+    tool("restore", scene.directory / "bad.loom", scene.directory / "to", code=1)
+    tool("restore", good, scene.directory / "to")
     copy = keeper(scene, "to")
     assert copy.wire().ask("GET", "k") == b"v" * 1000
 
@@ -201,31 +201,31 @@ def flip(path, at):
 def test_wal_verify_repair(scene):
     """A flipped bit in the WAL is detected and prevents startup. The suggested command truncates the WAL there."""
     node = keeper(scene, snapshot__entries=0)
-    wire, folder = node.wire(), scene.folder / "data"
+    wire, directory = node.wire(), scene.directory / "data"
     for i in range(1500):  # Sequential writes appear in the WAL in this order.
         assert wire.ask("SET", f"k{i}", os.urandom(2000)) == "OK"
-    _, said = tool("wal", "repair", folder, "--truncate-at", "1:4096", "--yes", code=1)
+    _, said = tool("wal", "repair", directory, "--truncate-at", "1:4096", "--yes", code=1)
     assert str(node.process.pid) in said, said
     node.stop()
-    out, _ = tool("wal", "verify", folder)
-    segments = sorted(folder.glob("*.dat"))
+    out, _ = tool("wal", "verify", directory)
+    segments = sorted(directory.glob("*.dat"))
     assert len(segments) > 2 and all(path.name in out for path in segments), out
-    kept = scene.folder / "kept"
-    shutil.copytree(folder, kept)
+    kept = scene.directory / "kept"
+    shutil.copytree(directory, kept)
     flip(segments[1], segments[1].stat().st_size // 2)
-    out, err = tool("wal", "verify", folder, code=1)
+    out, err = tool("wal", "verify", directory, code=1)
     printed = [line for line in (out + err).splitlines() if "loomctl wal repair" in line]
     assert printed and segments[1].name in printed[0], out + err
     refused = keeper(scene, wait=False, snapshot__entries=0)
     assert refused.ended() != 0 and segments[1].name in refused.log(), refused.log()
-    assert f"wal repair {folder} --truncate-at" in printed[0], printed
+    assert f"wal repair {directory} --truncate-at" in printed[0], printed
     place = printed[0].split("--truncate-at")[1].split()[0].strip("'\"`.,;")
-    _, said = tool("wal", "repair", folder, "--truncate-at", place, code=1)
+    _, said = tool("wal", "repair", directory, "--truncate-at", place, code=1)
     assert "--yes" in said, said
-    out, _ = tool("wal", "repair", folder, "--truncate-at", place, "--yes")
+    out, _ = tool("wal", "repair", directory, "--truncate-at", place, "--yes")
     lost = int(re.search(r"lost are (\d+) frames that can be read", out)[1])
-    assert (folder / "quarantine").exists(), out
-    tool("wal", "verify", folder)
+    assert (directory / "quarantine").exists(), out
+    tool("wal", "verify", directory)
     repaired = keeper(scene, snapshot__entries=0).wire()
     there = [repaired.ask("EXISTS", f"k{i}") for i in range(1500)]
     n = sum(there)
@@ -238,18 +238,18 @@ def test_wal_show(scene):
     wire = node.wire()
     for i in range(300):
         wire.ask("SET", f"secret-key-{i}", "secret-value")
-    out, _ = tool("wal", "show", scene.folder / "data")
+    out, _ = tool("wal", "show", scene.directory / "data")
     assert len(out.splitlines()) == 101 and "secret" not in out and "SET" in out.upper(), out
-    rows = [json.loads(line) for line in tool("wal", "show", scene.folder / "data", "--json", "--limit", 5000)[0]
+    rows = [json.loads(line) for line in tool("wal", "show", scene.directory / "data", "--json", "--limit", 5000)[0]
             .splitlines()]
     entries = [row for row in rows if row["kind"] == "entry"]
     assert len(entries) >= 300, len(entries)
     group = entries[-1]["group"]
     mine = [json.loads(line) for line in
-            tool("wal", "show", scene.folder / "data", "--json", "--limit", 5000, "--group", group)[0].splitlines()]
+            tool("wal", "show", scene.directory / "data", "--json", "--limit", 5000, "--group", group)[0].splitlines()]
     assert mine and all(row["group"] == group for row in mine) and len(mine) < len(rows)
     middle = rows[len(rows) // 2]["position"]
-    rest = tool("wal", "show", scene.folder / "data", "--json", "--limit", 1, "--from", middle)[0]
+    rest = tool("wal", "show", scene.directory / "data", "--json", "--limit", 1, "--from", middle)[0]
     assert json.loads(rest)["position"] == middle, rest
 
 
@@ -265,7 +265,7 @@ def test_backup_client_gone(scene):
     for i in range(3):
         other.ask("SET", "k", i)
         assert other.ask("SAVE") == "OK"
-    assert not (scene.folder / "data" / names[0]).exists()
+    assert not (scene.directory / "data" / names[0]).exists()
 
 
 def test_backup_interrupted(scene):
@@ -275,7 +275,7 @@ def test_backup_interrupted(scene):
     wire.send(b"".join(command("SET", f"k{i}", os.urandom(100_000)) for i in range(100)))
     assert [wire.reply() for _ in range(100)] == ["OK"] * 100
     for end in ("control-C", "node"):
-        file = scene.folder / f"{end}.loom"
+        file = scene.directory / f"{end}.loom"
         process = subprocess.Popen([str(where.build() / "loomctl"), "-p", str(node.port), "backup", str(file)],
                                    stderr=subprocess.PIPE, stdout=subprocess.PIPE)
         part = file.with_name(file.name + ".part")
@@ -288,4 +288,4 @@ def test_backup_interrupted(scene):
         out, err = process.communicate(timeout=20)
         assert process.returncode == 1 and out == b"", (out, err)
         assert (b"interrupted" if end == "control-C" else b"node closed") in err, err
-        assert not list(scene.folder.glob(f"{end}.loom*"))
+        assert not list(scene.directory.glob(f"{end}.loom*"))

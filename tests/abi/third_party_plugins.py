@@ -13,10 +13,10 @@ from kit.scene import Scene, free_port  # noqa: E402
 from kit.until import until  # noqa: E402
 
 
-def main(folder):
-    where.set_build(folder / "prefix" / "bin")
+def main(directory):
+    where.set_build(directory / "prefix" / "bin")
     scene, port = Scene(), free_port()
-    files = [folder / "eviction_mine" / "build" / "eviction_mine.so", *folder.glob("*.so")]
+    files = [directory / "eviction_mine" / "build" / "eviction_mine.so", *directory.glob("*.so")]
     peers = scene.file("peers", "one 127.0.0.1 7001\n")
     try:
         node = scene.node(plugins__load=",".join(map(str, files)), eviction__policy="mine", storage__max_items=100,
@@ -38,8 +38,8 @@ def main(folder):
             assert page["loomcache_plugin_mine_evicted_bytes_total kind='eviction'"]
             assert wire.ask("CONFIG", "SET", "exporter.mine.prefix", "process_") == "OK"
             until(lambda: "loomcache_" not in node.http("/metrics.json", port)[1], "the option to change")
-        node = scene.node(plugins__load=folder / "storage_mine.so", storage__backend="mine",
-                          storage_DOT_mine__dir=scene.folder / "values", storage__max_memory="1MiB")
+        node = scene.node(plugins__load=directory / "storage_mine.so", storage__backend="mine",
+                          storage_DOT_mine__dir=scene.directory / "values", storage__max_memory="1MiB")
         with node.wire() as wire:
             assert all(wire.ask("SET", i, b"%4d" % i * 2000) == "OK" for i in range(400))
             assert all(wire.ask("GET", i) == b"%4d" % i * 2000 for i in range(400))

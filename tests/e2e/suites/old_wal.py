@@ -8,7 +8,7 @@ import subprocess
 from kit import where
 from kit.cluster import Cluster
 from kit.durable import Durable, picture
-from kit.picture import lines_of, pictures
+from kit.keyspace_dump import lines_of, pictures
 from kit.preload import preloaded
 from kit.wire import Refused
 
@@ -17,10 +17,10 @@ FIXTURES = where.SOURCE / "tests" / "fixtures"
 
 def unpacked(scene, name):
     """Returns a copy of the fixture's data directory and the lines that describe its expected contents."""
-    folder = scene.folder / name
-    folder.mkdir()
-    subprocess.run(["tar", "xzf", FIXTURES / name / "folder.tar.gz", "-C", folder], timeout=60, check=True)
-    return folder, (FIXTURES / name / "expected.keys").read_text().splitlines()
+    directory = scene.directory / name
+    directory.mkdir()
+    subprocess.run(["tar", "xzf", FIXTURES / name / "folder.tar.gz", "-C", directory], timeout=60, check=True)
+    return directory, (FIXTURES / name / "expected.keys").read_text().splitlines()
 
 
 def compare(durable, expected, what):
@@ -34,8 +34,8 @@ def each(scene):
     names = sorted(path.parent.name for path in FIXTURES.glob("log-*/folder.tar.gz"))
     assert names and names[0] == "log-1", names
     for name in names:
-        folder, expected = unpacked(scene, name)
-        yield name, Durable(scene, folder=folder), expected
+        directory, expected = unpacked(scene, name)
+        yield name, Durable(scene, directory=directory), expected
 
 
 def test_load(scene):
@@ -59,7 +59,7 @@ def test_load(scene):
 def test_without_the_newer_snapshot(scene):
     """The older snapshot plus the WAL after it yields the same data."""
     for name, durable, expected in each(scene):
-        manifests = sorted(durable.folder.glob("snapshot-*.manifest"))
+        manifests = sorted(durable.directory.glob("snapshot-*.manifest"))
         assert len(manifests) == 2, manifests
         spoilt = bytearray(manifests[1].read_bytes())
         spoilt[len(spoilt) // 2] ^= 1
@@ -72,7 +72,7 @@ def test_without_the_newer_snapshot(scene):
 def test_verify(scene):
     """loomctl wal verify accepts every fixture."""
     for name, durable, _ in each(scene):
-        done = subprocess.run([where.build() / "loomctl", "wal", "verify", durable.folder], timeout=60,
+        done = subprocess.run([where.build() / "loomctl", "wal", "verify", durable.directory], timeout=60,
                               capture_output=True, text=True, check=False)
         assert done.returncode == 0, f"{name}: {done.stdout} {done.stderr}"
 
@@ -109,9 +109,9 @@ def test_once(scene):
     names = [path.parent.name for path in FIXTURES.glob("log-*/once.json")]
     assert names
     for name in names:
-        folder, expected = unpacked(scene, name)
+        directory, expected = unpacked(scene, name)
         said, env = soon_after(name)
-        durable = Durable(scene, folder=folder, env=env)
+        durable = Durable(scene, directory=directory, env=env)
         with durable.start().wire() as wire:
             ask_again(wire, said)
         compare(durable, expected, f"{name}, asked again")
@@ -125,9 +125,9 @@ def test_clusters(scene):
     names = sorted(path.parent.name for path in FIXTURES.glob("cluster-*/folder.tar.gz"))
     assert names and names[0] == "cluster-1", names
     for name in names:
-        folder, expected = unpacked(scene, name)
+        directory, expected = unpacked(scene, name)
         said, env = soon_after(name)
-        cluster = Cluster(scene, folder=folder, env=env).start_all()
+        cluster = Cluster(scene, directory=directory, env=env).start_all()
         for node in cluster.nodes:
             with node.wire(limit_s=30) as wire:
                 ask_again(wire, said)

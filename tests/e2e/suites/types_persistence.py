@@ -14,23 +14,23 @@ from kit.wire import Refused
 SCRUBS = "loomcache_check_scrubs_total"
 
 
-def changes(dice, n):
+def changes(rng, n):
     """Yields n random writes. Keys 0 and 1 get most of them and become trees. Random picks must match on all nodes."""
     for _ in range(n):
-        key, name = dice.choice((0, 0, 0, 1, dice.randrange(2, 60))), f"m{dice.randrange(5000)}"
-        value = "v" * dice.choice((1, 8, 30, 30, 300, 5000 if dice.random() < .05 else 0))
-        yield dice.choice((
+        key, name = rng.choice((0, 0, 0, 1, rng.randrange(2, 60))), f"m{rng.randrange(5000)}"
+        value = "v" * rng.choice((1, 8, 30, 30, 300, 5000 if rng.random() < .05 else 0))
+        yield rng.choice((
             ("HSET", f"h{key}", name, value), ("HINCRBY", f"h{key}", "n", 3), ("RPUSH", f"l{key}", name, value),
             ("LPOP", f"l{key}"), ("SADD", f"s{key}", name, name + "x"), ("SPOP", f"s{key}"),
-            ("ZADD", f"z{key}", dice.random(), name), ("XADD", f"x{key}", "*", name, value),
-            ("COPY", f"{dice.choice('hlszx')}{key}", f"copy{key}", "REPLACE"), ("EXPIRE", f"h{key}", 100000),
+            ("ZADD", f"z{key}", rng.random(), name), ("XADD", f"x{key}", "*", name, value),
+            ("COPY", f"{rng.choice('hlszx')}{key}", f"copy{key}", "REPLACE"), ("EXPIRE", f"h{key}", 100000),
             ("HSETEX", f"h{key}", "EX", 100000, "FIELDS", 1, name, value),
-            ("HPEXPIRE", "h0", dice.choice((1, 10**8)), "FIELDS", 2, name, f"m{dice.randrange(5000)}")))
+            ("HPEXPIRE", "h0", rng.choice((1, 10**8)), "FIELDS", 2, name, f"m{rng.randrange(5000)}")))
 
 
-def change(node, dice, n):
+def change(node, rng, n):
     with node.wire(limit_s=60) as wire:
-        assert not [said for said in ask_all(wire, list(changes(dice, n))) if isinstance(said, Refused)]
+        assert not [said for said in ask_all(wire, list(changes(rng, n))) if isinstance(said, Refused)]
 
 
 def digest(node):
@@ -40,14 +40,14 @@ def digest(node):
 
 @lasting(180)
 def test_over_a_crash(scene):
-    durable, dice = Durable(scene, snapshot__entries=0), random.Random(1)
+    durable, rng = Durable(scene, snapshot__entries=0), random.Random(1)
     node = durable.start()
     for snapshot in (False, True, True):
-        change(node, dice, 4000)
+        change(node, rng, 4000)
         if snapshot:
             with node.wire() as wire:
                 until(lambda: not isinstance(wire.ask("BGSAVE"), Refused), "a snapshot to begin")
-                change(node, dice, 2000)
+                change(node, rng, 2000)
                 until(lambda: b"rdb_bgsave_in_progress:0" in wire.ask("INFO", "persistence"), "its end")
                 assert b"rdb_last_bgsave_status:ok" in wire.ask("INFO", "persistence")
         before = digest(node)
@@ -60,21 +60,21 @@ def test_over_a_crash(scene):
 @lasting(300)
 def test_on_a_member_that_lags(scene):
     cluster = Cluster(scene, cluster__scrub_interval="1s", cluster__wait="15s", cluster__election_timeout="1s")
-    dice = random.Random(2)
+    rng = random.Random(2)
     cluster.start_all().calm()
     away = next(i for i in range(3) if cluster.name(i) != cluster.status(0)["leaders"][0])
     others = [node for i, node in enumerate(cluster.nodes) if i != away]
-    change(cluster.nodes[away], dice, 2000)
+    change(cluster.nodes[away], rng, 2000)
     cluster.kill(away)
     for node in others * 2:
-        change(node, dice, 2000)
+        change(node, rng, 2000)
         for each in others:
             with each.wire() as wire:
                 ask_all(wire, [("SET", "filler", "x" * 100000)] * 6)
                 until(lambda wire=wire: wire.ask("SAVE") == "OK", "a snapshot")
     cluster.stop_all()  # A restarted leader has no log entries from before its snapshot.
     cluster.start_all()
-    change(cluster.nodes[away], dice, 2000)
+    change(cluster.nodes[away], rng, 2000)
     until(lambda: len({digest(node) for node in cluster.nodes}) == 1, "equal data", 60)
     assert "installing snapshot: group" in cluster.nodes[away].log()
     for node in cluster.nodes:

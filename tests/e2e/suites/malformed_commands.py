@@ -43,12 +43,12 @@ def crc_of_byte(crc):
 CRC = [crc_of_byte(byte) for byte in range(256)]
 
 
-def damaged(dice, dumped):
+def damaged(rng, dumped):
     """Returns a DUMP payload with a few bytes changed and a valid checksum."""
     body, crc = bytearray(dumped[:-8]), 0
-    for _ in range(dice.choice((0, 1, 1, 1, 2, 3))):
-        at = dice.randrange(len(body) - 2)
-        body[at] = dice.choice((0, 1, 255, body[at] + 1, body[at] - 1, dice.randrange(256))) % 256
+    for _ in range(rng.choice((0, 1, 1, 1, 2, 3))):
+        at = rng.randrange(len(body) - 2)
+        body[at] = rng.choice((0, 1, 255, body[at] + 1, body[at] - 1, rng.randrange(256))) % 256
     for byte in body:
         crc = CRC[(crc ^ byte) & 255] ^ crc >> 8
     return bytes(body) + crc.to_bytes(8, "little")
@@ -60,71 +60,71 @@ def blocks(words):
 
 class Mangler:
     def __init__(self, wire, seed):
-        self.dice, self.n_tokens, self.seed = random.Random(seed), 0, seed
+        self.rng, self.n_tokens, self.seed = random.Random(seed), 0, seed
         self.generators = [importlib.import_module(f"generators.{name}").Generator(seed, (9, 0)) for name in TYPES]
         self.keys = sorted({as_bytes(key) for generator in self.generators for key in generator.KEYS})
         docs = {name: as_dict(doc) for name, doc in as_dict(wire.ask("COMMAND", "DOCS")).items()}
         self.docs = [(name, doc) for name, doc in sorted(docs.items()) if doc[b"group"] in GROUPS and name not in SLOW]
 
     def argument(self, flat):
-        doc, dice = as_dict(flat), self.dice
+        doc, rng = as_dict(flat), self.rng
         flags, kind = doc.get(b"flags", []), doc[b"type"]
-        if "optional" in flags and dice.random() < .6:
+        if "optional" in flags and rng.random() < .6:
             return []
         words = [doc[b"token"]] if b"token" in doc else []
-        for _ in range(dice.randint(1, 3) if "multiple" in flags else 1):
+        for _ in range(rng.randint(1, 3) if "multiple" in flags else 1):
             if kind == b"oneof":
-                words += self.argument(dice.choice(doc[b"arguments"]))
+                words += self.argument(rng.choice(doc[b"arguments"]))
             elif kind == b"block":
                 words += [word for inner in doc[b"arguments"] for word in self.argument(inner)]
             elif kind != b"pure-token":
-                words.append(dice.choice(self.keys if kind == b"key" else ODD[:9] if dice.random() < .6 else ODD))
+                words.append(rng.choice(self.keys if kind == b"key" else ODD[:9] if rng.random() < .6 else ODD))
         return words
 
     def documented(self):
-        name, doc = self.dice.choice(self.docs)
+        name, doc = self.rng.choice(self.docs)
         if b"subcommands" in doc:
-            name, flat = self.dice.choice(list(as_dict(doc[b"subcommands"]).items()))
+            name, flat = self.rng.choice(list(as_dict(doc[b"subcommands"]).items()))
             doc = as_dict(flat)
         return name.split(b"|") + [word for flat in doc.get(b"arguments", []) for word in self.argument(flat)]
 
     def grown(self):
         """Grows a key into the tree encoding, or makes it share a tree with another key."""
-        dice, generator = self.dice, self.dice.choice([g for g in self.generators if g.KEYS])
-        key, names = generator.key(), [f"m{dice.randrange(2000)}" for _ in range(200)]
-        pairs = [word for name in names for word in (dice.randrange(50), name)]
+        rng, generator = self.rng, self.rng.choice([g for g in self.generators if g.KEYS])
+        key, names = generator.key(), [f"m{rng.randrange(2000)}" for _ in range(200)]
+        pairs = [word for name in names for word in (rng.randrange(50), name)]
         return {"hashes": ["HSET", key, *pairs], "lists": ["RPUSH", key, *names], "sets": ["SADD", key, *names],
                 "sorted_sets": ["ZADD", key, *pairs], "streams": ["XADD", key, "*", *pairs * 4]}.get(
-                    generator.__module__.split(".")[1] if dice.random() < .6 else None,
+                    generator.__module__.split(".")[1] if rng.random() < .6 else None,
                     ["COPY", key, generator.key(), "REPLACE"])
 
     def one(self):
-        dice = self.dice
-        chance = dice.random()
+        rng = self.rng
+        chance = rng.random()
         words = self.grown() if chance < .03 else self.documented() if chance < .2 else \
-            dice.choice(self.generators).command()
+            rng.choice(self.generators).command()
         if isinstance(words, tuple):
             words = words[len(words) // 2]
         words = [as_bytes(word) for word in words]
-        while len(words) > 1 and dice.random() < .2:
-            at = dice.randrange(1, len(words))
-            other = dice.choice(self.keys) if words[at] in self.keys else as_bytes(dice.choice(ODD))
-            words[at:at + 1] = dice.choice(([other], [other], [], [other, words[at]], [dice.choice(words)]))
+        while len(words) > 1 and rng.random() < .2:
+            at = rng.randrange(1, len(words))
+            other = rng.choice(self.keys) if words[at] in self.keys else as_bytes(rng.choice(ODD))
+            words[at:at + 1] = rng.choice(([other], [other], [], [other, words[at]], [rng.choice(words)]))
         is_harmless = words[0].upper() not in (b"MULTI", b"EXEC", b"WATCH", b"SELECT", b"FLUSHALL", b"FLUSHDB")
         return words if is_harmless else self.one()
 
     def wrapped(self, words):
-        chance = self.dice.random()
+        chance = self.rng.random()
         if chance < .15:
             said = f"{{{words[1].decode('latin1')}}}" if len(words) > 1 and words[1] in self.keys else ""
-            return [["EVAL", SCRIPT, 1, f"{said}said{self.dice.randrange(1000)}", self.dice.choice((2, 3)), *words]]
+            return [["EVAL", SCRIPT, 1, f"{said}said{self.rng.randrange(1000)}", self.rng.choice((2, 3)), *words]]
         if chance < .18:
             return [["EVAL_RO", "return redis.pcall(unpack(ARGV))", 0, *words]]
         if chance < .28:
             self.n_tokens += 1
             return [["LOOM.ONCE", f"{self.seed}.{self.n_tokens}", *words]]
         if chance < .4 or blocks(words):
-            more = [inner for _ in range(self.dice.randrange(3)) for inner in self.wrapped(self.one())
+            more = [inner for _ in range(self.rng.randrange(3)) for inner in self.wrapped(self.one())
                     if inner[0] not in ("MULTI", "EXEC", "LOOM.ONCE")]
             return [["MULTI"], words, *more, ["EXEC"]]
         return [words]
@@ -135,21 +135,21 @@ def mangle(nodes, n, seed, saves):
     waiting, damage = [], random.Random(seed)  # Dumps contain times, so they get a separate generator.
     with nodes[0].wire(limit_s=60) as two, nodes[-1].wire(limit_s=60) as three:
         mangler = Mangler(two, seed)
-        dice = mangler.dice
+        rng = mangler.rng
         three.ask("HELLO", 3)
         for _ in range(n // 50):
-            batch = [["BGSAVE"]] if saves and dice.random() < .1 else []
-            for key in dice.sample(mangler.keys, 4):
+            batch = [["BGSAVE"]] if saves and rng.random() < .1 else []
+            for key in rng.sample(mangler.keys, 4):
                 if isinstance(dumped := two.ask("DUMP", key), bytes) and len(dumped) < 10000:
                     batch += [["RESTORE", key, 0, damaged(damage, dumped), "REPLACE"] for _ in range(2)]
             for words in (mangler.one() for _ in range(50)):
                 if blocks(words):
-                    waiting.append(dice.choice(nodes).wire())
+                    waiting.append(rng.choice(nodes).wire())
                     waiting[-1].send(command(*words) * 2)
                 if len(waiting) > 8:
-                    waiting.pop(dice.randrange(len(waiting))).close()
+                    waiting.pop(rng.randrange(len(waiting))).close()
                 batch += mangler.wrapped(words)
-            ask_all(dice.choice((two, three)), batch)
+            ask_all(rng.choice((two, three)), batch)
         for wire in waiting:
             wire.close()
         for node in nodes:
@@ -175,7 +175,7 @@ def persist(node):
                     wire.ask("HPERSIST", key, "FIELDS", len(fields), *fields)
 
 
-def volatile(scene, n):
+def in_memory(scene, n):
     for seed, policy in enumerate(("s3fifo", "none")):
         node = scene.node(storage__max_memory="1MiB", storage__max_items=40, eviction__policy=policy)
         mangle([node], n, seed, False)
@@ -206,7 +206,7 @@ def clustered(scene, n, groups):
 
 @lasting(180)
 def test_volatile(scene):
-    volatile(scene, 3000)
+    in_memory(scene, 3000)
 
 
 @lasting(180)
@@ -216,7 +216,7 @@ def test_durable(scene):
 
 @long
 def test_volatile_for_long(scene):
-    volatile(scene, 30000)
+    in_memory(scene, 30000)
 
 
 @long

@@ -46,29 +46,29 @@ def plain_call(name, arity, key_specs):
 
 def permissions(wire, call):
     """Returns 'argument=permission' for each argument that needs a permission."""
-    def verdict(*rules):
+    def result(*rules):
         assert wire.ask("ACL", "SETUSER", "probe", "reset", "on", "+@all", *rules) == "OK"
         return text(wire.ask("ACL", "DRYRUN", "probe", *call))
 
     found, words = [], [word for word in dict.fromkeys(call[1:]) if word]
-    if verdict("&*") != "OK":
+    if result("&*") != "OK":
         for word in words:
             others = [f"~{other}" for other in words if other != word]
-            if f"'{word}' key" in verdict("&*", *others):
-                enough = [right for right in "RW" if "' key" not in verdict("&*", *others, f"%{right}~{word}")]
+            if f"'{word}' key" in result("&*", *others):
+                enough = [right for right in "RW" if "' key" not in result("&*", *others, f"%{right}~{word}")]
                 found.append(f"{word}={'|'.join(enough) or 'RW'}")
-        if verdict("&*", *(f"~{word}" for word in words)) != "OK":
-            found.append("patterns=" + ("R" if verdict("&*", "%R~*", *(f"~{w}" for w in words)) == "OK" else "RW"))
-    if verdict("~*") != "OK":
-        kind = "channel" if verdict("~*", "&?*") == "OK" else "channel-pattern"
+        if result("&*", *(f"~{word}" for word in words)) != "OK":
+            found.append("patterns=" + ("R" if result("&*", "%R~*", *(f"~{w}" for w in words)) == "OK" else "RW"))
+    if result("~*") != "OK":
+        kind = "channel" if result("~*", "&?*") == "OK" else "channel-pattern"
         found += [f"{word}={kind}" for word in words
-                  if verdict("~*", *(f"&{other}" for other in words if other != word)) != "OK"]
+                  if result("~*", *(f"&{other}" for other in words if other != word)) != "OK"]
     databases = ["0"] + [word for word in words if word.isdigit() and int(word) < 16]
-    if verdict("~*", "&*", "db=" + ",".join(databases)) != "OK":
+    if result("~*", "&*", "db=" + ",".join(databases)) != "OK":
         return found + ["db=all"]
-    if verdict("~*", "&*", "db=1") != "OK":
+    if result("~*", "&*", "db=1") != "OK":
         found += [f"db={db}" for db in databases
-                  if verdict("~*", "&*", "db=" + ",".join(["1", *(d for d in databases if d != db)])) != "OK"]
+                  if result("~*", "&*", "db=" + ",".join(["1", *(d for d in databases if d != db)])) != "OK"]
     return found
 
 

@@ -132,8 +132,8 @@ def test_followers_answer_readonly_clients(scene):
         last, began, n = began, time.monotonic(), n + 1
     assert n > 10 and str(reply).startswith(("MOVED ", "CLUSTERDOWN ")), (n, reply)
     assert stale_s - .5 < last - stopped < stale_s + .2, f"answered for {last - stopped} s"
-    cluster.go_on(1)
-    cluster.go_on(2)
+    cluster.resume(1)
+    cluster.resume(2)
     until(lambda: other.ask("SET", key, "new") == "OK", "the others to go on")
     until(lambda: wire.ask("GET", key) == b"new", "the follower to hear of it")
     cluster.ready().stop_all()

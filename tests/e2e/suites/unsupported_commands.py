@@ -4,7 +4,7 @@ import subprocess
 
 from compare_redis import Client, text_of
 from kit import valkey, where
-from kit.runner import of_full_program
+from kit.runner import needs_wal
 
 
 def known_and_listed():
@@ -25,7 +25,7 @@ def test_what_is_listed_is_unknown(scene):
     assert not known & listed, f"take {sorted(known & listed)} off the list in plugins/admin/introspect_docs.c"
 
 
-@of_full_program
+@needs_wal
 def test_what_is_unknown_is_listed(scene):
     known, listed = known_and_listed()
     peer = Client(valkey.start(scene), 2)

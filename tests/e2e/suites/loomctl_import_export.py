@@ -76,12 +76,12 @@ def filled_valkey(scene):
 
 def saved(scene, wire):
     do(wire, ("SAVE",))
-    return shutil.move(scene.folder / "dump.rdb", scene.folder / "saved.rdb")
+    return shutil.move(scene.directory / "dump.rdb", scene.directory / "saved.rdb")
 
 
 def start(scene, port, *args):
     """Starts loomctl in the background. Returns the process and the file that receives its standard error."""
-    said = scene.folder / "loomctl.log"
+    said = scene.directory / "loomctl.log"
     with open(said, "wb") as errors:
         process = subprocess.Popen([where.build() / "loomctl", "--json", "-p", str(port), *map(str, args)],
                                    stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors)
@@ -101,10 +101,10 @@ def test_in_and_out_of_a_node(scene):
     file, target = saved(scene, source), node.wire()
     do(target, ("SET", "list", "is replaced"))
     assert rows(node, "import", file) == [{"keys": check_same(source, target), "left_out": 0}]
-    assert "not one moment's copy" in ctl(node, "export", scene.folder / "dump.rdb")[0]
-    assert "exists" in ctl(node, "export", scene.folder / "dump.rdb", code=1)[1]
-    assert not list(scene.folder.glob("*.part"))
-    assert (scene.folder / "dump.rdb").read_bytes()[-8:] != bytes(8), "it has a checksum"
+    assert "not one moment's copy" in ctl(node, "export", scene.directory / "dump.rdb")[0]
+    assert "exists" in ctl(node, "export", scene.directory / "dump.rdb", code=1)[1]
+    assert not list(scene.directory.glob("*.part"))
+    assert (scene.directory / "dump.rdb").read_bytes()[-8:] != bytes(8), "it has a checksum"
     with Wire(valkey.start(scene)) as loaded:
         until(lambda: loaded.ask("PING") == "PONG" and not isinstance(loaded.ask("DBSIZE"), Refused), "loading")
         check_same(source, loaded)
@@ -123,7 +123,7 @@ def test_into_a_cluster_without_a_leader_and_out(scene):
     cluster.start(1, cluster__wait="15s")
     assert process.wait(60) == 0, said.read_text()
     n_keys = check_same(source, cluster.nodes[1].wire())
-    assert rows(cluster.nodes[1], "export", scene.folder / "out.rdb")[0]["keys"] == n_keys
+    assert rows(cluster.nodes[1], "export", scene.directory / "out.rdb")[0]["keys"] == n_keys
 
 
 def refusals(wire):
@@ -132,7 +132,7 @@ def refusals(wire):
 
 def test_a_bad_file_changes_nothing(scene):
     source, node = filled_valkey(scene)[1], scene.node()
-    good, bad = saved(scene, source).read_bytes(), scene.folder / "bad.rdb"
+    good, bad = saved(scene, source).read_bytes(), scene.directory / "bad.rdb"
     at = good.index(b"\x05large") + 1000
     for content, words in ((good[:at], f'offset {at - 1001}, database 0, key "large": it is cut off'),
                            (good[:at] + bytes([good[at] ^ 1]) + good[at + 1:], "the checksum is wrong"),
@@ -154,7 +154,7 @@ def test_what_cannot_be_held_is_named(scene):
     assert 'key "longlong' in said.read_text(), said.read_text()
     out, named = ctl(node, "import", file, "--partial")
     assert "1 left out" in out and named.count("left out: offset ") == 1, out + named
-    exported, copied, again = scene.folder / "exported.rdb", scene.node(), scene.node()
+    exported, copied, again = scene.directory / "exported.rdb", scene.node(), scene.node()
     ctl(node, "export", exported)
     ctl(again, "import", exported)
     ctl(node, "copy", "127.0.0.1", copied.port)
@@ -173,7 +173,7 @@ def test_a_stream_of_redis_8_8(scene):
             f"0110{entry}1d1d0000000a0001010001010181610200010201000100018162020401ff 0101010101000001"
             f"01 0167 010101 01{entry}{'00' * 8}01 01 0163{'00' * 16}{consumer_has.format(entry)}"
             f"{released.format(entry)} 40644064 01 027070 01 026969 0101 0100 ff{'00' * 8}")
-    node, file = scene.node(), scene.folder / "stream.rdb"
+    node, file = scene.node(), scene.directory / "stream.rdb"
     file.write_bytes(rdb("00", "01{}"))
     assert 'key "s"' in ctl(node, "import", file, code=1)[1]
     file.write_bytes(rdb("01{}", "00"))
@@ -234,16 +234,16 @@ def pretend(scene, answer):
 
     Returns its port and the list of commands that it receives.
     """
-    listener, heard = socket.create_server(("127.0.0.1", 0)), []
+    listener, received = socket.create_server(("127.0.0.1", 0)), []
     scene.cleanups.append(listener.close)
 
     def serve():
         with contextlib.suppress(OSError), listener.accept()[0] as client, client.makefile("rb") as file:
             while line := file.readline():
-                heard.append([file.read(int(file.readline()[1:]) + 2)[:-2] for _ in range(int(line[1:]))])
-                client.sendall(answer(heard[-1]) or b":0\r\n")
+                received.append([file.read(int(file.readline()[1:]) + 2)[:-2] for _ in range(int(line[1:]))])
+                client.sendall(answer(received[-1]) or b":0\r\n")
     threading.Thread(target=serve, daemon=True).start()
-    return listener.getsockname()[1], heard
+    return listener.getsockname()[1], received
 
 
 def test_a_key_that_scan_brings_twice_is_exported_once(scene):
@@ -254,8 +254,8 @@ def test_a_key_that_scan_brings_twice_is_exported_once(scene):
                b"DUMP": b"$%d\r\n%s\r\n" % (len(dump), dump)}
     once = iter([b":1\r\n"] * 2)  # Two databases have the same keys.
     port = pretend(scene, lambda words: next(once, None) if words[0] == b"DBSIZE" else answers.get(words[0]))[0]
-    assert rows(port, "export", scene.folder / "out.rdb")[0]["keys"] == 2000
-    assert rows(node, "import", scene.folder / "out.rdb")[0]["keys"] == 2000
+    assert rows(port, "export", scene.directory / "out.rdb")[0]["keys"] == 2000
+    assert rows(node, "import", scene.directory / "out.rdb")[0]["keys"] == 2000
 
 
 def test_a_command_is_repeated_only_where_that_is_safe(scene):
@@ -266,13 +266,13 @@ def test_a_command_is_repeated_only_where_that_is_safe(scene):
                                              (b"-CLUSTERDOWN", b":1", 2, "cannot be repeated"),
                                              (b"-UNCERTAIN", b":1", 2, "UNCERTAIN")):
             replies = iter([first + b"\r\n", second + b"\r\n"])
-            port, heard = pretend(scene, lambda words, left=replies: words[0] == b"INCR" and next(left, None))
+            port, received = pretend(scene, lambda words, left=replies: words[0] == b"INCR" and next(left, None))
             process, said = follow(scene, port, source_port)
             do(source, ("SET", "online", 1))
-            until(lambda heard=heard: heard[-1][0] == b"SET", "the first command")
+            until(lambda received=received: received[-1][0] == b"SET", "the first command")
             do(source, ("INCR", "a"), ("INCR", "b"))  # The source reads both together and sends them in one write.
             if not words:
                 process.send_signal(signal.SIGINT)
             assert process.wait(30) == bool(words) and words in said.read_text(), said.read_text()
-            assert [w[1] for w in heard if w[0] == b"INCR"][:n_sent] == [b"a", b"b", b"a", b"b"][:n_sent]
-            assert sum(w[0] == b"INCR" for w in heard) <= n_sent
+            assert [w[1] for w in received if w[0] == b"INCR"][:n_sent] == [b"a", b"b", b"a", b"b"][:n_sent]
+            assert sum(w[0] == b"INCR" for w in received) <= n_sent

@@ -2,7 +2,7 @@
 """
 import time
 
-from kit.kinds import clustered, durable, durable_in_groups, on, volatile
+from kit.kinds import clustered, durable, durable_in_groups, on, in_memory
 from kit.runner import long
 from kit.until import until
 from kit.wire import command
@@ -33,7 +33,7 @@ def fill(wire):
     within_limit(wire)
 
 
-@on(volatile, durable, durable_in_groups, clustered)
+@on(in_memory, durable, durable_in_groups, clustered)
 def large_values_are_kept_or_refused(_, start):
     """This test uses the lfu policy, for which a new entry is the preferred victim."""
     part = b"x" * (MIB - 100)
@@ -78,7 +78,7 @@ def change_nothing(wire):
         assert got.startswith(said), (words[:2], got)
 
 
-@on(volatile, durable, clustered)
+@on(in_memory, durable, clustered)
 def what_changes_nothing_evicts_nothing(_, start):
     with start(storage__max_memory=LIMIT, eviction__policy="lru").wire() as wire:
         fill(wire)
@@ -89,7 +89,7 @@ def what_changes_nothing_evicts_nothing(_, start):
         assert wire.ask("DBSIZE") > n_keys - 100, "a megabyte is 1000 keys; the last debts of the filling are few"
 
 
-@on(volatile, durable)
+@on(in_memory, durable)
 def what_changes_nothing_is_not_refused(_, start):
     with start(storage__max_memory=LIMIT, eviction__policy="none").wire() as wire:
         wire.ask("SET", "k", "v")
@@ -99,7 +99,7 @@ def what_changes_nothing_is_not_refused(_, start):
         assert wire.reply() == 1 and wire.reply().startswith("OOM"), "it does change something, behind the DEL"
 
 
-@on(volatile, durable, durable_in_groups, clustered)
+@on(in_memory, durable, durable_in_groups, clustered)
 def debts_are_paid_while_idle(_, start):
     """An idle node catches up on expiry and eviction. A fixed amount per tick would take minutes at this interval."""
     with start(storage__expire_interval="500ms").wire() as wire:
@@ -110,7 +110,7 @@ def debts_are_paid_while_idle(_, start):
         until(lambda: wire.ask("DBSIZE") <= 1000, "keys to be evicted")
 
 
-@on(volatile, durable, clustered, mark=long)
+@on(in_memory, durable, clustered, mark=long)
 def expiry_keeps_up(_, start):
     """At 50,000 expiring keys per second, the node never holds more than two seconds' worth."""
     with start(persistence__segment_size="64MiB").wire() as wire:

@@ -131,7 +131,7 @@ def copy(durable, to):
     """Archives the live data directory with tar and unpacks it at `to`."""
     archive = to.with_suffix(".tar.gz")
     # tar exits with 1 if a file changed or was removed during the copy, which is expected here.
-    done = subprocess.run(["tar", "-I", "gzip -1", "-cf", archive, "-C", durable.folder, "."], capture_output=True,
+    done = subprocess.run(["tar", "-I", "gzip -1", "-cf", archive, "-C", durable.directory, "."], capture_output=True,
                           text=True, timeout=60, check=False)
     assert done.returncode in (0, 1), done.stderr
     to.mkdir()
@@ -161,8 +161,8 @@ def copies(scene, n_copies):
         least = [scribe.n for scribe in scribes]
         if i % 2:
             saver.start(node.port)
-        other = Durable(scene, folder=scene.folder / f"copy{i}")
-        copy(durable, other.folder)
+        other = Durable(scene, directory=scene.directory / f"copy{i}")
+        copy(durable, other.directory)
         if i % 2:
             saver.join()
         inspect(other.start(), scribes, least, f"copy {i}")
@@ -173,7 +173,7 @@ def copies(scene, n_copies):
         with other.node.wire() as wire:
             assert wire.ask("GET", "chain:new") == b"1"
         other.kill()
-        subprocess.run(["rm", "-r", other.folder], timeout=60, check=True)
+        subprocess.run(["rm", "-r", other.directory], timeout=60, check=True)
         problems = [scribe.problem for scribe in scribes if scribe.problem]
         assert not problems, problems
     for scribe in scribes:

@@ -78,7 +78,7 @@ def test_slow_calls_are_counted_and_named(scene):
         assert wire.ask("CONFIG", "SET", "exporter.plugins", "prometheus, slow") == "OK"
         node.wait_log("a callback of exporter slow (dawdling.so+0x")
         assert n_slow("exporter", "slow") == 1
-        if where.has_log():
+        if where.has_wal():
             assert wire.ask("PLUGIN", "SWAP", "discovery", "slow") == "OK"
             node.wait_log("init() of discovery plugin slow (wrong.so+0x")
             assert n_slow("discovery", "slow") == 1
