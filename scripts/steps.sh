@@ -9,11 +9,11 @@ mkdir -p build/steps
 : >$step_failures
 
 # These tests are too slow under ASan for .ci/run, so scripts/test-long runs them.
-asan_scenarios='kubernetes|scaling|membership|cluster_clients|cluster_operators|monitoring|service'
-asan_scenarios="$asan_scenarios|eviction|cli_tools|node_clients|scan_growth|directory_copy|memory_limit"
-asan_scenarios="$asan_scenarios|disk_full|persistence|recovery|persistence_limits|cluster_one_group"
-asan_scenarios="$asan_scenarios|types_limits|plugins_frozen|plugins_misbehaving|persistence_data|partitions"
-asan_scenarios="$asan_scenarios|failover"
+asan_scenarios='kubernetes|scaling|membership|cluster_clients|cluster_operators'
+asan_scenarios="$asan_scenarios|monitoring|service|eviction|cli_tools|node_clients|scan_growth"
+asan_scenarios="$asan_scenarios|directory_copy|memory_limit|disk_full|persistence|recovery"
+asan_scenarios="$asan_scenarios|persistence_limits|cluster_one_group|types_limits|plugins_frozen"
+asan_scenarios="$asan_scenarios|plugins_misbehaving|persistence_data|partitions|failover|guides"
 asan_programs='unit_(wal_replica|store|wal_files|kit)'
 asan_models='*damage/every_*|*power/*|@(store|store_faults|logged_model|raft_sim)/*'
 

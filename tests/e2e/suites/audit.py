@@ -104,8 +104,10 @@ def test_members_and_refused_peers(scene):
     for i, secret in enumerate(("hush-1", "hush-1", "hush-2")):
         cluster.start(i, audit__dir=scene.directory / f"audit-{i}", cluster__secret=secret)
     directory = scene.directory / "audit-0"
-    wait_for(directory, "strangers", "member denied peer authentication failed: 'node-3' has a different cluster.secret")
-    until(lambda: re.search(r"2 members in epoch \d+; node-. .* active; node-. .* active", str(said(directory))), "both")
+    wait_for(directory, "strangers",
+             "member denied peer authentication failed: 'node-3' has a different cluster.secret")
+    until(lambda: re.search(r"2 members in epoch \d+; node-. .* active; node-. .* active", str(said(directory))),
+          "both")
     with cluster.nodes[0].wire() as wire:
         wire.ask("LOOM.CLUSTER", "DRAIN", "node-2", "on")
     wait_for(directory, "changes", "member accepted loom.cluster|drain node-2 on")

@@ -52,7 +52,7 @@ def compare(node, file, n_databases):
 def test_node_directory(scene):
     """The old snapshot and WAL load, and so does a new snapshot of them."""
     for fixture in fixtures():
-        durable = Durable(scene, folder=unpack(scene, fixture / "node.tar.gz"))
+        durable = Durable(scene, directory=unpack(scene, fixture / "node.tar.gz"))
         run(where.build() / "loomctl", "wal", "verify", durable.directory)
         compare(durable.start(), fixture / "node.expected", 16)
         assert " ERROR " not in durable.node.log(), durable.node.log()
@@ -65,7 +65,7 @@ def test_node_directory(scene):
 @needs_wal
 def test_node_backup(scene):
     for fixture in fixtures():
-        durable = Durable(scene, folder=scene.directory / fixture.name)
+        durable = Durable(scene, directory=scene.directory / fixture.name)
         run(where.build() / "loomctl", "restore", fixture / "node.loom", durable.directory)
         compare(durable.start(), fixture / "node.expected", 16)
         durable.stop()
@@ -75,7 +75,7 @@ def test_node_backup(scene):
 @lasting(120)
 def test_cluster_directories(scene):
     for fixture in fixtures():
-        cluster = Cluster(scene, folder=unpack(scene, fixture / "cluster.tar.gz"), **TIMEOUTS)
+        cluster = Cluster(scene, directory=unpack(scene, fixture / "cluster.tar.gz"), **TIMEOUTS)
         for node in cluster.start_all().calm().nodes:
             compare(node, fixture / "cluster.expected", 1)
         cluster.stop_all()
@@ -86,7 +86,7 @@ def test_cluster_directories(scene):
 def test_cluster_backup(scene):
     """The first node starts from the backup, and two empty nodes join it."""
     for fixture in fixtures():
-        cluster = Cluster(scene, folder=scene.directory / fixture.name, **TIMEOUTS)
+        cluster = Cluster(scene, directory=scene.directory / fixture.name, **TIMEOUTS)
         cluster.directory.mkdir()
         run(where.build() / "loomctl", "restore", fixture / "cluster.loom", cluster.directory_of(0))
         cluster.start(0)

@@ -239,7 +239,8 @@ def test_a_cluster_member_needs_every_logged_plugin(scene):
 @lasting(120)
 def test_the_directory_and_the_backup_of_a_cluster_member(scene):
     for groups in (1, 2):
-        cluster = Cluster(scene, n=1, folder=scene.directory / f"groups-{groups}", cluster__expect=1, cluster__replicas=1,
+        cluster = Cluster(scene, n=1, directory=scene.directory / f"groups-{groups}", cluster__expect=1,
+                          cluster__replicas=1,
                           cluster__groups=groups, plugins__disable="audit")
         cluster.directory.mkdir()
         node = cluster.start_all().nodes[0]

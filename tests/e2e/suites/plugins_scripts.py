@@ -13,7 +13,7 @@ LIBRARY = "#!macro name=site\nVisit:\nINCR $1\nforget:\nDEL $1"
 
 def plugins(release="v1.1"):
     directory = where.build() / "tests" / "fixtures"
-    return {"plugins__load": f"{folder / f'{release}_macro.so'},{directory / 'unruly.so'}",
+    return {"plugins__load": f"{directory / f'{release}_macro.so'},{directory / 'unruly.so'}",
             "plugins__commands": "macro,unruly,mute"}
 
 

@@ -73,7 +73,8 @@ def compose_up(scene, file):
 
 def test_compose_with_one_node(scene):
     compose_up(scene, "compose.node.yaml")
-    until(lambda: any('"login"' in path.read_text() for path in (scene.directory / "audit").glob("*.jsonl")), "a record")
+    until(lambda: any('"login"' in path.read_text() for path in (scene.directory / "audit").glob("*.jsonl")),
+          "a record")
 
 
 @lasting(120)

@@ -362,7 +362,8 @@ def test_reload(scene):
     link.symlink_to(first.directory)
 
     def configure(directory):
-        return scene.file("t.ini", f"[tls]\nclients = on\ncert_file = {directory}/tls.crt\nkey_file = {directory}/tls.key\n")
+        return scene.file("t.ini",
+                          f"[tls]\nclients = on\ncert_file = {directory}/tls.crt\nkey_file = {directory}/tls.key\n")
     node = scene.node(configure(link))
     node.tls = ca.client()
     with node.wire() as early:
@@ -437,7 +438,8 @@ def test_prometheus_and_the_health_check_by_https(scene):
 
 def test_one_command_to_try_it(scene):
     port, directory = free_port(), scene.directory / "tls"
-    node = scene.node(directory, program=where.program(), prefix=[where.SOURCE / "scripts" / "run-tls"], server__port=port)
+    node = scene.node(directory, program=where.program(), prefix=[where.SOURCE / "scripts" / "run-tls"],
+                      server__port=port)
     context = ssl.create_default_context(cafile=directory / "ca.crt")
     context.load_cert_chain(directory / "client" / "tls.crt", directory / "client" / "tls.key")
     node.https = context
