@@ -1,9 +1,9 @@
-/* glob.c - see glob.h.
+/* This file compiles and matches glob patterns (see glob.h).
  *
- * A token takes exactly one byte out of a set; a piece is the tokens between two stars.  The first
- * piece must begin the text and the last must end it.  Each of the others is taken where it occurs
- * first: a later place could only leave the rest less text to choose from.
- */
+ * A token matches exactly one byte from a set. A segment is the sequence of tokens between two
+ * stars. The first segment must match at the start of the text, and the last segment at its end.
+ * Every other segment is matched at its earliest occurrence, because a later match could only leave
+ * less text for the remaining segments. */
 #include "core/base/glob.h"
 
 #include <string.h>
@@ -11,13 +11,14 @@
 enum { TOKEN_AFTER_STAR = 1 << 0, TOKEN_LITERAL = 1 << 1 };
 
 struct glob {
-    size_t n_tokens, n_words; /* n_words: of a row, which has a bit for each token */
-    size_t n_head, n_tail;    /* tokens before the first star, and after the last */
+    /* n_words is the length of a bit mask that has one bit per token. */
+    size_t n_tokens, n_words;
+    size_t n_head, n_tail; /* Number of tokens before the first star and after the last star. */
     bool has_star, too_long;
-    uint64_t *state;  /* a row, for glob_shift_and() */
-    char *literals;   /* by token: its byte, with TOKEN_LITERAL */
-    uint8_t *flags;   /* by token, and one for the end */
-    uint64_t takes[]; /* a row for each byte: the tokens that take it */
+    uint64_t *state;  /* One mask, which is the state of glob_shift_and(). */
+    char *literals;   /* For each token with TOKEN_LITERAL, its byte. */
+    uint8_t *flags;   /* Flags of each token, plus one element for the end. */
+    uint64_t masks[]; /* For each byte value, the mask of the tokens that match it. */
 };
 
 /* ---- compiling ------------------------------------------------------------------------------- */
@@ -33,7 +34,7 @@ static unsigned glob_fold(char byte, bool nocase)
     return nocase && c >= 'A' && c <= 'Z' ? c + 32 : c;
 }
 
-/* byte_set_add - a to b, whichever is the lower. */
+/* byte_set_add() adds the inclusive range between a and b, which may be in either order. */
 static void byte_set_add(struct byte_set *set, unsigned a, unsigned b)
 {
     unsigned from = a < b ? a : b, to = a < b ? b : a;
@@ -43,8 +44,8 @@ static void byte_set_add(struct byte_set *set, unsigned a, unsigned b)
                          (w == to / 64 ? UINT64_MAX >> (63 - to % 64) : UINT64_MAX);
 }
 
-/* glob_read_class - at is behind its '['; returns where the next token begins.  An unclosed class
- * ends with the pattern, as in Redis. */
+/* glob_read_class() parses a character class, with `at` pointing just after the '['. It returns the
+ * start of the next token. As in Redis, an unclosed class extends to the end of the pattern. */
 static const char *glob_read_class(const char *at, const char *end, bool nocase,
                                    struct byte_set *set)
 {
@@ -61,7 +62,8 @@ static const char *glob_read_class(const char *at, const char *end, bool nocase,
     return at < end ? at + 1 : at;
 }
 
-/* glob_add_token - the one that begins at `at`; returns where the next begins. */
+/* glob_add_token() compiles the token that starts at `at` and returns the start of the next
+ * token. */
 static const char *glob_add_token(struct glob *glob, const char *at, const char *end, bool nocase)
 {
     struct byte_set set = {{0}};
@@ -82,7 +84,7 @@ static const char *glob_add_token(struct glob *glob, const char *at, const char 
         for (uint64_t bits = set.words[w]; bits != 0; bits &= bits - 1) {
             size_t byte = w * 64 + (size_t)__builtin_ctzll(bits);
 
-            glob->takes[byte * glob->n_words + i / 64] |= UINT64_C(1) << i % 64;
+            glob->masks[byte * glob->n_words + i / 64] |= UINT64_C(1) << i % 64;
         }
     return at;
 }
@@ -92,35 +94,36 @@ static size_t glob_max_tokens(struct slice pattern, size_t text_max_bytes)
     return pattern.bytes < text_max_bytes ? pattern.bytes : text_max_bytes;
 }
 
-/* The result is odd, so that the rows do not compete for the same cache sets. */
-static size_t glob_row_words(size_t max_tokens) { return (max_tokens / 64 + 1) | 1; }
+/* The result is odd, so that the masks do not compete for the same cache sets. */
+static size_t glob_mask_words(size_t max_tokens) { return (max_tokens / 64 + 1) | 1; }
 
 size_t glob_bytes(struct slice pattern, size_t text_max_bytes)
 {
     size_t max_tokens = glob_max_tokens(pattern, text_max_bytes);
 
-    return sizeof(struct glob) + 257 * glob_row_words(max_tokens) * sizeof(uint64_t) +
+    return sizeof(struct glob) + 257 * glob_mask_words(max_tokens) * sizeof(uint64_t) +
            2 * max_tokens + 1;
 }
 
 struct glob *glob_compile_into(void *zeroed, struct slice pattern, size_t text_max_bytes,
                                bool nocase)
 {
-    size_t room = glob_max_tokens(pattern, text_max_bytes), n_words = glob_row_words(room);
-    size_t row_bytes = n_words * sizeof(uint64_t);
+    size_t max_tokens = glob_max_tokens(pattern, text_max_bytes),
+           n_words = glob_mask_words(max_tokens);
+    size_t mask_bytes = n_words * sizeof(uint64_t);
     struct glob *glob = zeroed;
 
     glob->n_words = n_words;
-    glob->state = glob->takes + 256 * n_words;
+    glob->state = glob->masks + 256 * n_words;
     glob->literals = (char *)(glob->state + n_words);
-    glob->flags = (uint8_t *)glob->literals + room;
+    glob->flags = (uint8_t *)glob->literals + max_tokens;
     for (const char *at = pattern.at, *end = at + pattern.bytes; at < end && !glob->too_long;) {
         if (*at == '*') {
             glob->flags[glob->n_tokens] |= TOKEN_AFTER_STAR;
             glob->has_star = true;
             glob->n_tail = 0;
             at++;
-        } else if (glob->n_tokens == room) {
+        } else if (glob->n_tokens == max_tokens) {
             glob->too_long = true;
         } else {
             at = glob_add_token(glob, at, end, nocase);
@@ -128,27 +131,28 @@ struct glob *glob_compile_into(void *zeroed, struct slice pattern, size_t text_m
             else glob->n_head++;
         }
     }
-    if (nocase) memcpy(&glob->takes['A' * n_words], &glob->takes['a' * n_words], 26 * row_bytes);
+    if (nocase) memcpy(&glob->masks['A' * n_words], &glob->masks['a' * n_words], 26 * mask_bytes);
     return glob;
 }
 
 /* ---- matching -------------------------------------------------------------------------------- */
 
-static const uint64_t *glob_row(const struct glob *glob, char byte)
+static const uint64_t *glob_mask(const struct glob *glob, char byte)
 {
-    return &glob->takes[(unsigned char)byte * glob->n_words];
+    return &glob->masks[(unsigned char)byte * glob->n_words];
 }
 
-/* glob_is_at - do n tokens from first on take these very bytes? */
+/* glob_is_at() returns true if the n tokens starting at `first` match the n bytes at `at`. */
 static bool glob_is_at(const struct glob *glob, size_t first, size_t n, const char *at)
 {
     for (size_t i = first; i < first + n; i++)
-        if ((glob_row(glob, *at++)[i / 64] >> i % 64 & 1) == 0) return false;
+        if ((glob_mask(glob, *at++)[i / 64] >> i % 64 & 1) == 0) return false;
     return true;
 }
 
-/* glob_shift_and - where the first occurrence of tokens first to last ends; NULL: there is none.
- * Baeza-Yates and Gonnet (1992): bit i of the state says that the tokens up to i end here. */
+/* glob_shift_and() returns the end of the earliest match of the tokens from first to last, or NULL.
+ * It uses the Shift-And algorithm (Baeza-Yates and Gonnet, 1992): bit i of the state is set if the
+ * tokens up to i match the text that ends at the current byte. */
 static const char *glob_shift_and(struct glob *glob, size_t first, size_t last, const char *at,
                                   const char *end)
 {
@@ -156,13 +160,13 @@ static const char *glob_shift_and(struct glob *glob, size_t first, size_t last, 
 
     memset(&state[first / 64], 0, (last / 64 - first / 64 + 1) * sizeof *state);
     while (at < end) {
-        const uint64_t *row = glob_row(glob, *at++);
+        const uint64_t *mask = glob_mask(glob, *at++);
         uint64_t carry = UINT64_C(1) << first % 64;
 
         for (size_t w = first / 64; w <= last / 64; w++) {
             uint64_t was = state[w];
 
-            state[w] = (was << 1 | carry) & row[w];
+            state[w] = (was << 1 | carry) & mask[w];
             carry = was >> 63;
         }
         if (state[last / 64] >> last % 64 & 1) return at;
@@ -196,7 +200,8 @@ bool glob_match(struct glob *glob, struct slice text)
     return at != NULL;
 }
 
-/* glob_step - over the token at `at`, if it takes this byte; NULL: it does not. */
+/* glob_step() returns the position after the token at `at` if that token matches byte, and
+ * otherwise NULL. */
 static const char *glob_step(const char *at, const char *end, char byte)
 {
     if (*at == '[') {

@@ -1,4 +1,4 @@
-/* config_key.c - a key's value: from text into its field, and from one value to the next. */
+/* This file looks up keys, parses their values, and applies or rolls back changes. */
 #include <string.h>
 #include <strings.h>
 
@@ -28,19 +28,19 @@ void *config_values(const struct config *config, const struct config_table *tabl
     }
 }
 
-/* --- text ------------------------------------------------------------------------------------- */
+/* --- parsing ---------------------------------------------------------------------------------- */
 
 int config_no_memory(struct error *error)
 {
-    return error_set(error, LOOM_E_NOMEM, "out of memory reading the configuration");
+    return error_set(error, LOOM_E_NOMEM, "cannot load the configuration: out of memory");
 }
 
-int config_row_parse(const struct config_row *row, const char *text, struct option_value *ret,
+int config_def_parse(const struct config_def *def, const char *text, struct option_value *ret,
                      struct error *error)
 {
-    int rc = option_parse(&row->option, text, ret, error);
+    int rc = option_parse(&def->option, text, ret, error);
 
-    return rc == 0 && row->verify != NULL ? row->verify(ret, error) : rc;
+    return rc == 0 && def->verify != NULL ? def->verify(ret, error) : rc;
 }
 
 /* --- changes ---------------------------------------------------------------------------------- */
@@ -50,7 +50,7 @@ int config_stage(struct config_key *key, const char *text, struct config_change 
 {
     struct option_value value = {0};
     char canonical[OPTION_TEXT_MAX], *copy;
-    int rc = config_row_parse(&key->row, text, &value, error);
+    int rc = config_def_parse(&key->def, text, &value, error);
 
     if (rc != 0) return rc;
     copy = mem_strdup(MEM_CONFIG, option_format(&value, canonical, sizeof canonical));
@@ -67,14 +67,14 @@ void config_swap(struct config_change *change)
 
     key->value = change->value;
     key->text = change->text;
-    if (key->values != NULL) option_store(&key->row.option, key->values, &key->value);
+    if (key->values != NULL) option_store(&key->def.option, key->values, &key->value);
     *change = previous;
 }
 
 bool config_is_live(const struct config *config, const struct config_key *key)
 {
-    if (key->plugin == NULL) return key->row.apply != NULL;
-    return (key->row.option.flags & LOOM_LIVE) || !config_uses(config, key->plugin);
+    if (key->plugin == NULL) return key->def.apply != NULL;
+    return (key->def.option.flags & LOOM_LIVE) || !config_uses(config, key->plugin);
 }
 
 int config_verify(struct config *config, struct config_change *changes, size_t n,
@@ -91,11 +91,11 @@ int config_verify(struct config *config, struct config_change *changes, size_t n
     return rc;
 }
 
-static int config_announce(const struct config_state *state, const struct config_change *change,
-                           struct error *error)
+static int config_notify_change(const struct config_state *state,
+                                const struct config_change *change, struct error *error)
 {
     if (state->on_change == NULL) return 0;
-    if (option_equal(&change->value, &change->key->value) && !change->key->row.always_applied)
+    if (option_equal(&change->value, &change->key->value) && !change->key->def.always_applied)
         return 0;
     return state->on_change(state->arg, change->key, error);
 }
@@ -104,23 +104,24 @@ int config_commit(struct config *config, struct config_change *changes, size_t n
                   enum config_origin origin, size_t *ret_at, struct error *error)
 {
     int rc = config_verify(config, changes, n, error);
-    enum config_origin were[CONFIG_ROWS_MAX];
-    size_t n_told = 0;
+    enum config_origin old_origins[CONFIG_DEFS_MAX];
+    size_t n_notified = 0;
 
     *ret_at = n - 1;
     if (rc != 0) return rc;
     for (size_t i = 0; i < n; i++) {
         config_swap(&changes[i]);
-        were[i] = changes[i].key->origin;
+        old_origins[i] = changes[i].key->origin;
         changes[i].key->origin = origin;
     }
-    while (n_told < n && rc == 0) rc = config_announce(config->state, &changes[n_told++], error);
+    while (n_notified < n && rc == 0)
+        rc = config_notify_change(config->state, &changes[n_notified++], error);
     if (rc == 0) return 0;
     for (size_t i = 0; i < n; i++) {
         config_swap(&changes[i]);
-        changes[i].key->origin = were[i];
+        changes[i].key->origin = old_origins[i];
     }
-    for (size_t i = 0; i < n_told; i++) config_announce(config->state, &changes[i], NULL);
-    *ret_at = n_told - 1;
+    for (size_t i = 0; i < n_notified; i++) config_notify_change(config->state, &changes[i], NULL);
+    *ret_at = n_notified - 1;
     return rc;
 }

@@ -1,14 +1,17 @@
-/* plugins.c - see plugins.h. */
+/* This file starts command plugins, and swaps and reconfigures plugins at run time (see
+ * plugins.h). */
 #include "core/server/plugins.h"
 
 #include "core/base/log.h"
-#include "core/command/door.h"
-#include "core/plugin/trial.h"
+#include "core/command/command_api.h"
+#include "core/plugin/preflight.h"
 #include "core/server/module.h"
 #include "core/store/policy.h"
 
-#define LOOK_MS 100u
-#define STEPS_PER_TURN 4u /* of a swap; then a millisecond for the control thread's other work */
+#define POLL_MS 100u
+/* The number of steps of a policy swap per timer callback. The control thread then gets 1 ms for
+ * other work. */
+#define STEPS_PER_ITERATION 4u
 
 /* ---- setters --------------------------------------------------------------------------------- */
 
@@ -35,12 +38,12 @@ int plugins_apply_policy(struct server *server, struct error *error)
     choice.settings =
         config_settings(config, PLUGIN_EVICTION, choice.plugin->name, &choice.n_settings);
     rc = plugin_check(choice.plugin, choice.settings, choice.n_settings, error);
-    if (rc == 0) rc = trial_run(choice.plugin, choice.settings, choice.n_settings, error);
+    if (rc == 0) rc = preflight_run(choice.plugin, choice.settings, choice.n_settings, error);
     if (rc == 0) rc = store_swap_policy(server->store, &choice, error);
     if (rc != 0) return rc;
     __atomic_store_n(&config->eviction_plugin, choice.plugin, __ATOMIC_RELEASE);
     METRIC_SET(config->only_expiring, choice.only_expiring);
-    LOG_INFO("plugin", "the eviction policy is %s now", config_policy(config, name));
+    LOG_INFO("plugin", "eviction policy changed: now %s", config_policy(config, name));
     return 0;
 }
 
@@ -55,29 +58,30 @@ int plugins_apply_node_wide(struct server *server, struct error *error)
 int plugins_apply_option(struct server *server, const struct config_key *key, struct error *error)
 {
     const struct plugin *plugin = key->plugin;
-    const struct loom_option *option = options_find(plugin->options, key->row.option.key);
+    const struct loom_option *option = options_find(plugin->options, key->def.option.key);
 
-    /* One that is not in use is checked when it is chosen: then all its keys have been set. */
+    /* An unused plugin is validated later, when it is selected. By then all of its keys have been
+     * set. */
     if (!(option->flags & LOOM_LIVE) || !config_uses(server->config, plugin)) return 0;
     int rc = config_check_plugin(server->config, plugin, error);
 
     if (rc != 0) return rc;
     if (plugin->kind != PLUGIN_EVICTION) METRIC_SET(server->plugins_changed, true);
     else if (store_change_option(server->store, plugin, option, &key->value) != 0)
-        return error_set(error, LOOM_E_NOMEM, "no memory for the value");
+        return error_set(error, LOOM_E_NOMEM, "cannot allocate memory for the new value");
     return 0;
 }
 
 /* ---- the control thread's part --------------------------------------------------------------- */
 
-void plugins_take_back(struct server *server, const char *key, const char *running,
-                       const struct error *why)
+void plugins_revert_setting(struct server *server, const char *key, const char *running,
+                            const struct error *why)
 {
     const struct config_pair pair = {slice_of_text(key), slice_of_text(running)};
     struct error error;
     size_t at;
 
-    LOG_ERROR("plugin", "%s; %s stays \"%s\"", why->text, key, running);
+    LOG_ERROR("plugin", "plugin swap failed: %s. %s remains \"%s\"", why->text, key, running);
     if (config_set(server->config, &pair, 1, &at, &error) != 0)
         LOG_ERROR("plugin", "%s", error.text);
 }
@@ -88,13 +92,13 @@ static void on_plugins_timer(uv_timer_t *timer)
     uint32_t n = store_n_partitions(server->store), n_steps = 0;
 
     if (__atomic_exchange_n(&server->plugins_changed, false, __ATOMIC_RELAXED))
-        MODULES_TELL(plugins_changed, server);
-    for (uint32_t i = 0; i < n && n_steps < STEPS_PER_TURN; i++) {
+        MODULES_NOTIFY(plugins_changed, server);
+    for (uint32_t i = 0; i < n && n_steps < STEPS_PER_ITERATION; i++) {
         server->next_to_swap = (server->next_to_swap + 1) % n;
         n_steps += store_swap_step(server->store, server->next_to_swap, clock_unix_ms());
     }
     uv_update_time(timer->loop);
-    uv_timer_start(timer, on_plugins_timer, n_steps > 0 ? 1 : LOOK_MS, 0);
+    uv_timer_start(timer, on_plugins_timer, n_steps > 0 ? 1 : POLL_MS, 0);
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
@@ -113,7 +117,7 @@ static int open_commands(struct server *server, const struct plugin *plugin, str
     if (ops->init != NULL && (rc = ops->init(instance->self, &instance->host)) != 0)
         return plugin_instance_failed(instance, rc, error);
     server->command_plugins[server->n_command_plugins++] = instance;
-    return door_register_plugin(instance, error);
+    return command_api_register_plugin(instance, error);
 }
 
 int plugins_open(struct server *server, struct error *error)
@@ -125,7 +129,7 @@ int plugins_open(struct server *server, struct error *error)
         rc = open_commands(server, server->config->command_plugins[i], error);
     uv_timer_init(&server->uv, &server->plugins_timer);
     server->plugins_timer.data = server;
-    if (rc == 0) uv_timer_start(&server->plugins_timer, on_plugins_timer, LOOK_MS, 0);
+    if (rc == 0) uv_timer_start(&server->plugins_timer, on_plugins_timer, POLL_MS, 0);
     return rc;
 }
 

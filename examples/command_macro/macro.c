@@ -1,13 +1,15 @@
-/* macro.c - a command that is made of others, and a language for EVAL and FUNCTION.
+/* This example plugin adds a command that calls other commands, and a scripting language for EVAL
+ * and FUNCTION.
  *
- *   PUSHCAP key cap element    pushes onto a list, and keeps its newest so many; replies them
+ *   PUSHCAP key cap element    pushes onto a list, trims it to its newest `cap` elements,
+ *                              and replies with these elements
  *
- * A macro is a command on each line; $1 to $9 are its keys, then its arguments.  It ends at the
- * first error, and its reply is the last one.  In a library, "name:" begins a function.
+ * A script in the language "macro" has one command per line. $1 to $9 stand for its keys, followed
+ * by its other arguments. The script stops at the first error, and replies with the reply of its
+ * last command. In a library, a line "name:" begins a function.
  *
  *   EVAL "#!macro\nINCR $1\nEXPIRE $1 $2" 1 visits 60
- *   FUNCTION LOAD "#!macro name=site\nvisit:\nINCR $1\nforget:\nDEL $1"
- */
+ *   FUNCTION LOAD "#!macro name=site\nvisit:\nINCR $1\nforget:\nDEL $1" */
 #include <loomcache/script.h>
 
 #include <stdio.h>
@@ -17,7 +19,8 @@
 #define WORDS_MAX 32u
 #define WORD(text) {text, sizeof text - 1}
 
-/* Not 0: an error has been answered, by the host or here. */
+/* call_one() runs one command and stores its reply in *ret. If the result is not 0, an error reply
+ * has already been written to the client. */
 static int call_one(struct loom_call *call, uint32_t argc, const struct loom_span *argv,
                     struct loom_span *ret)
 {
@@ -32,13 +35,13 @@ static int call_one(struct loom_call *call, uint32_t argc, const struct loom_spa
 
 static void run_pushcap(struct loom_call *call)
 {
-    struct loom_span said;
+    struct loom_span reply;
     char last[24];
     int64_t cap;
 
     if (loom_to_int(call, call->argv[2], &cap) != 0) return;
     if (cap < 1) {
-        loom_reply_error(call, "ERR expected a cap of at least 1");
+        loom_reply_error(call, "ERR invalid cap: it must be at least 1");
         return;
     }
     const size_t bytes = (size_t)snprintf(last, sizeof last, "%lld", (long long)cap - 1);
@@ -46,8 +49,8 @@ static void run_pushcap(struct loom_call *call)
     const struct loom_span trim[] = {WORD("ltrim"), key, WORD("0"), {last, bytes}};
     const struct loom_span range[] = {WORD("lrange"), key, WORD("0"), WORD("-1")};
 
-    if (call_one(call, 3, push, &said) || call_one(call, 4, trim, &said)) return;
-    if (call_one(call, 4, range, &said) == 0) call->script->pass(call->script, &said);
+    if (call_one(call, 3, push, &reply) || call_one(call, 4, trim, &reply)) return;
+    if (call_one(call, 4, range, &reply) == 0) call->script->pass(call->script, &reply);
 }
 
 /* ---- the language ---------------------------------------------------------------------------- */
@@ -57,7 +60,8 @@ struct line {
     uint32_t n_words;
 };
 
-/* Takes the next line off the code, and pays for it.  Not 0: an error has been answered. */
+/* take_line() removes the next line from *code, splits it into words, and counts the steps for that
+ * work. If the result is not 0, an error reply has been written. */
 static int take_line(struct loom_call *call, struct loom_span *code, struct line *ret)
 {
     const char *at = code->at, *end = memchr(at, '\n', code->bytes);
@@ -68,7 +72,8 @@ static int take_line(struct loom_call *call, struct loom_span *code, struct line
     for (size_t i = 0, first = 0; i <= bytes; i++) {
         if (i < bytes && at[i] != ' ' && at[i] != '\n') continue;
         if (i > first && ret->n_words == WORDS_MAX)
-            return loom_reply_error(call, "ERR a line of a macro has at most %u words", WORDS_MAX);
+            return loom_reply_error(call, "ERR macro line too long: the limit is %u words",
+                                    WORDS_MAX);
         if (i > first) ret->words[ret->n_words++] = (struct loom_span){at + first, i - first};
         first = i + 1;
     }
@@ -91,7 +96,8 @@ static bool compile(struct loom_call *call, const struct loom_source *source)
     return true;
 }
 
-static void fill_in(struct line *line, const struct loom_source *source)
+/* substitute_arguments() replaces the words $1 to $9 with the script's keys and arguments. */
+static void substitute_arguments(struct line *line, const struct loom_source *source)
 {
     for (struct loom_span *word = line->words; word < line->words + line->n_words; word++) {
         if (word->bytes != 2 || word->at[0] != '$' || word->at[1] < '1' || word->at[1] > '9')
@@ -106,7 +112,7 @@ static void fill_in(struct line *line, const struct loom_source *source)
 static bool run(struct loom_call *call, const struct loom_source *source)
 {
     const struct loom_span wanted = source->function;
-    struct loom_span said = WORD("$-1\r\n");
+    struct loom_span reply = WORD("$-1\r\n");
     bool is_wanted = !source->is_library;
     struct line line;
 
@@ -116,31 +122,32 @@ static bool run(struct loom_call *call, const struct loom_source *source)
             is_wanted = line.label.bytes == wanted.bytes &&
                         strncasecmp(line.label.at, wanted.at, wanted.bytes) == 0;
         } else if (is_wanted && line.n_words > 0) {
-            fill_in(&line, source);
-            if (call_one(call, line.n_words, line.words, &said) != 0) return true;
+            substitute_arguments(&line, source);
+            if (call_one(call, line.n_words, line.words, &reply) != 0) return true;
         }
     }
-    call->script->pass(call->script, &said);
+    call->script->pass(call->script, &reply);
     return true;
 }
 
 static const struct loom_language language = {
     .struct_size = sizeof language, .name = "macro", .run = run, .compile = compile};
 
-static const struct loom_command rows[] = {
+static const struct loom_command commands[] = {
     {.name = "pushcap",
      .run = run_pushcap,
      .arity = 4,
      .flags = LOOM_CMD_CALLS,
      .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
      .syntax = "key cap element",
-     .summary = "Pushes onto a list, and keeps its newest elements."},
+     .summary = "Pushes an element onto a list, and trims the list to its newest elements."},
     {0},
 };
-static const struct loom_command *const tables[] = {rows, NULL};
+static const struct loom_command *const tables[] = {commands, NULL};
 
 static const struct loom_command_ops ops = {
     .struct_size = sizeof ops, LOOM_COMMANDS(tables), .language = &language};
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",
-            LOOM_OFFER_COMMANDS("macro", "commands line by line, as a language for EVAL", &ops))
+            LOOM_OFFER_COMMANDS("macro", "A scripting language for EVAL with one command per line.",
+                                &ops))

@@ -1,8 +1,7 @@
-/* audit_command.c - administrative commands, before they run; see audit_command.h.
+/* This file reports administrative commands to the audit log before they run.
  *
- * What is shown of a command is listed here.  One that is not listed is recorded by its name alone
- * if its row says that it is administrative: an argument may be a secret.
- */
+ * The table below lists how many arguments of each command are recorded. An unlisted command with
+ * the flag COMMAND_ADMIN is recorded by its name alone, because an argument may be a secret. */
 #include "plugins/audit/audit_command.h"
 
 #include <stdio.h>
@@ -11,15 +10,19 @@
 #include "core/server/audit.h"
 #include "core/server/conn.h"
 
-#define WORD_BYTES 100u
+/* Maximum number of bytes that are recorded of one argument. */
+#define ARG_BYTES_MAX 100u
 #define ALL UINT8_MAX
-#define UNRECORDED AUDIT_KINDS /* it only reads, and monitoring asks it all the time */
+/* Marks commands that are not recorded, mostly read-only commands that monitoring tools call
+ * constantly. */
+#define UNRECORDED AUDIT_KINDS
 
-static const struct treatment {
-    const char *name; /* ends in '|': all its subcommands; the first that fits holds */
+static const struct audit_policy {
+    /* A name that ends in '|' matches all subcommands. The first matching entry applies. */
+    const char *name;
     enum audit_kind kind;
-    uint8_t n_shown; /* of the arguments behind the name */
-} treatments[] = {
+    uint8_t n_shown; /* Number of arguments after the command name that are recorded. */
+} policies[] = {
     {"acl|getuser", UNRECORDED, 0},
     {"acl|list", UNRECORDED, 0},
     {"acl|users", UNRECORDED, 0},
@@ -32,7 +35,7 @@ static const struct treatment {
     {"client|no-evict", UNRECORDED, 0},
     {"client|", AUDIT_COMMAND, ALL},
     {"config|get", UNRECORDED, 0},
-    {"config|", AUDIT_CONFIG, 0}, /* each change is an event of its own: server.c */
+    {"config|", AUDIT_CONFIG, 0}, /* server.c reports each changed setting as a separate event. */
     {"flushall", AUDIT_COMMAND, 0},
     {"flushdb", AUDIT_COMMAND, 0},
     {"swapdb", AUDIT_COMMAND, ALL},
@@ -50,7 +53,7 @@ static const struct treatment {
     {"plugin|swap", AUDIT_PLUGIN, 2},
     {"plugin|info", UNRECORDED, 0},
     {"plugin|list", UNRECORDED, 0},
-    {"loom.backup|begin", UNRECORDED, 0}, /* it reports itself */
+    {"loom.backup|begin", UNRECORDED, 0}, /* This command reports its own audit event. */
     {"loom.backup|read", UNRECORDED, 0},
     {"loom.backup|", AUDIT_BACKUP, ALL},
     {"save", AUDIT_BACKUP, 0},
@@ -65,60 +68,65 @@ static const struct treatment {
     {"shutdown", AUDIT_NODE, ALL},
 };
 
-static struct treatment treatment_of(const struct command *command)
+static struct audit_policy policy_of(const struct command *command)
 {
     const char *child = strchr(command->name, '|');
 
-    if (child != NULL && strcmp(child, "|help") == 0) return (struct treatment){.kind = UNRECORDED};
-    for (size_t i = 0; i < sizeof treatments / sizeof *treatments; i++) {
-        size_t n = strlen(treatments[i].name);
+    if (child != NULL && strcmp(child, "|help") == 0)
+        return (struct audit_policy){.kind = UNRECORDED};
+    for (size_t i = 0; i < sizeof policies / sizeof *policies; i++) {
+        size_t n = strlen(policies[i].name);
 
-        if (strncmp(command->name, treatments[i].name, n) == 0 &&
+        if (strncmp(command->name, policies[i].name, n) == 0 &&
             (command->name[n] == '\0' || command->name[n - 1] == '|'))
-            return treatments[i];
+            return policies[i];
     }
-    return (struct treatment){.kind = command->flags & COMMAND_ADMIN ? AUDIT_COMMAND : UNRECORDED};
+    return (struct audit_policy){.kind =
+                                     command->flags & COMMAND_ADMIN ? AUDIT_COMMAND : UNRECORDED};
 }
 
+/* is_ordinary() returns true for commands that applications routinely use, such as SCRIPT FLUSH. */
 static bool is_ordinary(const struct command *command)
 {
     return !(command->flags & COMMAND_ADMIN) && strcmp(command->group, "scripting") == 0;
 }
 
-static void describe_call(const struct call *call, uint32_t n_shown, char ret[AUDIT_WHAT_BYTES])
+static void describe_call(const struct call *call, uint32_t n_shown, char ret[AUDIT_MESSAGE_BYTES])
 {
     uint32_t first = strchr(call->command->name, '|') != NULL ? 2 : 1;
-    int n = snprintf(ret, AUDIT_WHAT_BYTES, "%s%s",
+    int n = snprintf(ret, AUDIT_MESSAGE_BYTES, "%s%s",
                      session_in_multi(call->session) ? "in MULTI: " : "", call->command->name);
 
-    for (uint32_t i = first; i < call->argc && i - first < n_shown && n < AUDIT_WHAT_BYTES; i++) {
-        size_t bytes = call->argv[i].bytes < WORD_BYTES ? call->argv[i].bytes : WORD_BYTES;
+    for (uint32_t i = first; i < call->argc && i - first < n_shown && n < AUDIT_MESSAGE_BYTES;
+         i++) {
+        size_t bytes = call->argv[i].bytes < ARG_BYTES_MAX ? call->argv[i].bytes : ARG_BYTES_MAX;
 
-        n += snprintf(ret + n, AUDIT_WHAT_BYTES - (size_t)n, " %.*s", (int)bytes, call->argv[i].at);
+        n += snprintf(ret + n, AUDIT_MESSAGE_BYTES - (size_t)n, " %.*s", (int)bytes,
+                      call->argv[i].at);
     }
     if (strcmp(call->command->name, "flushdb") == 0)
-        snprintf(ret + n, AUDIT_WHAT_BYTES - (size_t)n, " of database %u", call->session->db);
+        snprintf(ret + n, AUDIT_MESSAGE_BYTES - (size_t)n, " of database %u", call->session->db);
 }
 
-bool audit_command_admit(struct call *call, bool again)
+bool audit_command_admit(struct call *call, bool is_retry)
 {
     struct server *server = server_of(call);
-    struct treatment treatment = treatment_of(call->command);
-    struct audit_event event = {treatment.kind, AUDIT_ACCEPTED, .session = call->session,
+    struct audit_policy policy = policy_of(call->command);
+    struct audit_event event = {policy.kind, AUDIT_ACCEPTED, .session = call->session,
                                 .is_ordinary = is_ordinary(call->command)};
-    char what[AUDIT_WHAT_BYTES];
+    char description[AUDIT_MESSAGE_BYTES];
 
-    if (again || treatment.kind == UNRECORDED) return true;
-    describe_call(call, treatment.n_shown, what);
-    if (audit_report(server, &event, "%s", what)) return true;
+    if (is_retry || policy.kind == UNRECORDED) return true;
+    describe_call(call, policy.n_shown, description);
+    if (audit_report(server, &event, "%s", description)) return true;
     reply_error(call->reply, AUDIT_REFUSAL);
     return false;
 }
 
-/* The code alone: the rest of an error may repeat an argument. */
+/* Only the error code is recorded, because the rest of the message may repeat a secret argument. */
 void audit_command_failed(const struct call *call, struct slice error)
 {
-    struct audit_event event = {treatment_of(call->command).kind, AUDIT_FAILED,
+    struct audit_event event = {policy_of(call->command).kind, AUDIT_FAILED,
                                 .session = call->session,
                                 .is_ordinary = is_ordinary(call->command)};
     int n = 0;

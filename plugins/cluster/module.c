@@ -1,4 +1,4 @@
-/* module.c - what the module "cluster" hands to the server. */
+/* This file defines the cluster module and its startup and shutdown steps. */
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
@@ -13,22 +13,29 @@
 
 #define TRANSFER_MS 2000
 #define CLOSE_PEERS_MS 3000
-#define SILENT_ELECTIONS 5u /* election timeouts; in them others have long been elected */
-#define SILENT_MIN_MS 1000u /* a busy machine may be silent for so long */
+/* A silent connection is closed after this many election timeouts. By then new leaders have been
+ * elected. */
+#define SILENT_ELECTIONS 5u
+/* Minimum for that timeout, because a busy machine can be silent for this long. */
+#define SILENT_MIN_MS 1000u
 
-_Static_assert(CLUSTER_PORT_OFFSET == 10000, "what options.c and the files say");
+_Static_assert(CLUSTER_PORT_OFFSET == 10000,
+               "options.c and the configuration files document this offset as 10000");
 
-/* ---- this node's name for the others --------------------------------------------------------- */
+/* ---- the announced host name ----------------------------------------------------------------- */
 
-/* NULL: discovery does not know the node. */
+/* discovered_host() returns the host that discovery lists for node `id`, or NULL if there is
+ * none. */
 static const char *discovered_host(const struct peers *peers, const char *id)
 {
     size_t n = strlen(id);
 
     for (size_t i = 0; i < peers->n; i++)
         if (strcmp(peers->all[i].name, id) == 0) return peers->all[i].host;
-    if (strspn(id, "0123456789.") == n) return NULL; /* node 10 is not at 10.0.0.1 */
-    /* A pod named cache-0 is listed as cache-0.service, and only that resolves for the others. */
+    /* A numeric id such as "10" must not match the address 10.0.0.1. */
+    if (strspn(id, "0123456789.") == n) return NULL;
+    /* A pod named cache-0 is listed as cache-0.service, and only that name resolves on other
+     * nodes. */
     for (size_t i = 0; i < peers->n; i++) {
         const char *host = peers->all[i].host;
 
@@ -37,40 +44,42 @@ static const char *discovered_host(const struct peers *peers, const char *id)
     return NULL;
 }
 
-static void own_host(struct server *server, char *ret, size_t room)
+static void own_host(struct server *server, char *ret, size_t capacity)
 {
     const struct config *config = server->config;
     const char *host = cluster_config(config)->host;
 
     if (*host == '\0') host = discovered_host(&clustering_of(server)->peers, config->node.id);
-    if (host != NULL) snprintf(ret, room, "%s", host);
-    else if (!config_is_remote(config_cluster_bind(config))) snprintf(ret, room, "localhost");
-    else if (gethostname(ret, room) != 0 || ret[0] == '\0')
-        snprintf(ret, room, "%s", config->node.id);
-    ret[room - 1] = '\0';
+    if (host != NULL) snprintf(ret, capacity, "%s", host);
+    else if (!config_is_remote(config_cluster_bind(config))) snprintf(ret, capacity, "localhost");
+    else if (gethostname(ret, capacity) != 0 || ret[0] == '\0')
+        snprintf(ret, capacity, "%s", config->node.id);
+    ret[capacity - 1] = '\0';
 }
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
-/* A member goes on, with a warning: its cluster must be able to upgrade node by node. */
+/* check_open_peers() refuses to start if other machines could join without authentication. An
+ * existing member only gets a warning, so that a rolling upgrade remains possible. */
 static int check_open_peers(const struct config *config, struct error *error)
 {
     char path[PATH_MAX];
 
-    snprintf(path, sizeof path, "%s/cluster", durable_config(config)->persistence.dir);
+    snprintf(path, sizeof path, "%s/cluster", wal_config(config)->persistence.dir);
     if (!config_cluster_is_open(config) || config->server.allow_open || access(path, F_OK) == 0)
         return 0;
-    return error_set(error, LOOM_E_CONFIG,
-                     "other machines could join this cluster at port %u, and so read and write "
-                     "without a password: set [cluster] secret or [tls] peers = on, or [server] "
-                     "allow_open = true if that network is trusted",
-                     config_cluster_port(config));
+    return error_set(
+        error, LOOM_E_CONFIG,
+        "refused to start with an unprotected peer port: other machines could join this cluster on "
+        "port %u, and then read and write without a password. Set [cluster] secret or [tls] peers "
+        "= on, or set [server] allow_open = true if the network is trusted",
+        config_cluster_port(config));
 }
 
 static int clustering_open(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
-    struct mesh_settings settings = {.server = server, .calls = &mesh_calls_cluster};
+    struct bus_settings settings = {.server = server, .calls = &bus_calls_cluster};
 
     if (!cluster_config(config)->enabled) return 0;
     if (check_open_peers(config, error) != 0) return error->code;
@@ -83,20 +92,20 @@ static int clustering_open(struct server *server, struct error *error)
     settings.port = (uint16_t)config_cluster_port(config);
     settings.silence_ms = SILENT_ELECTIONS * cluster_config(config)->election_timeout_ms;
     if (settings.silence_ms < SILENT_MIN_MS) settings.silence_ms = SILENT_MIN_MS;
-    return mesh_open(&settings, &clustering_of(server)->mesh, error);
+    return bus_open(&settings, &clustering_of(server)->bus, error);
 }
 
-static void report_members(void *server, const char *sentence)
+static void report_members(void *server, const char *description)
 {
     audit_report(server, &(struct audit_event){AUDIT_MEMBER, .outcome = AUDIT_DONE}, "%s",
-                 sentence);
+                 description);
 }
 
 static int clustering_join(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
     const struct cluster_config *own = cluster_config(config);
-    struct mesh *mesh = clustering_of(server)->mesh;
+    struct bus *bus = clustering_of(server)->bus;
     char host[CLUSTER_NAME_BYTES];
     struct cluster_settings settings = {.host = host,
                                         .client_port = (uint16_t)config_client_port(config),
@@ -113,76 +122,82 @@ static int clustering_join(struct server *server, struct error *error)
                                         .redirect = own->routing == CONFIG_ROUTING_REDIRECT,
                                         .restart = process_restart,
                                         .secret = *own->secret != '\0' ? own->secret : NULL,
-                                        .wake = mesh_wake,
-                                        .arg = mesh,
+                                        .wake = bus_wake,
+                                        .arg = bus,
                                         .members_changed = report_members,
                                         .owner = server};
-    int rc = discovery_open(server, error); /* first: it may know our host */
+    /* Start discovery first, because it may supply this node's host name. */
+    int rc = discovery_open(server, error);
 
-    if (rc != 0 || mesh == NULL) return rc;
+    if (rc != 0 || bus == NULL) return rc;
     own_host(server, host, sizeof host);
-    settings.peer_port = mesh_port(mesh);
+    settings.peer_port = bus_port(bus);
     rc = cluster_open(server->replica, &settings, &server->cluster, error);
-    if (rc == 0) rc = mesh_attach(mesh, server->cluster, error);
+    if (rc == 0) rc = bus_attach(bus, server->cluster, error);
     if (rc == 0)
-        LOG_INFO("cluster", "this node is %s at %s port %u for its peers, %u for clients",
+        LOG_INFO("cluster", "cluster address: node %s at %s, peer port %u, client port %u",
                  config->node.id, host, settings.peer_port, settings.client_port);
     return rc;
 }
 
 static int clustering_start(struct server *server, struct error *error)
 {
-    struct mesh *mesh = clustering_of(server)->mesh;
+    struct bus *bus = clustering_of(server)->bus;
 
-    if (mesh != NULL) cluster_listen(server->cluster, BROADCAST_WAIT, copies_heard, server);
-    return mesh != NULL ? mesh_start(mesh, error) : 0;
+    if (bus != NULL) cluster_listen(server->cluster, BROADCAST_WAIT, copies_receive, server);
+    return bus != NULL ? bus_start(bus, error) : 0;
 }
 
 /* ---- stopping -------------------------------------------------------------------------------- */
 
 static uint32_t begin_transfer(struct shutdown *s)
 {
-    bool standalone = clustering_of(s->server)->mesh == NULL;
+    bool standalone = clustering_of(s->server)->bus == NULL;
 
-    shutdown_say(s, standalone ? "this node is the only voter" : "nothing is led here");
+    shutdown_set_outcome(s,
+                         standalone ? "this node is the only voter" : "this node leads no groups");
     return TRANSFER_MS;
 }
 
-/* The mesh's thread hands the groups over, from the first time that it is asked. */
+/* is_transferred() returns true once this node leads no group. Its first call makes the bus thread
+ * start the transfers. */
 static bool is_transferred(struct shutdown *s, bool late)
 {
-    struct mesh *mesh = clustering_of(s->server)->mesh;
-    uint32_t n = mesh != NULL ? mesh_transfer(mesh) : 0;
+    struct bus *bus = clustering_of(s->server)->bus;
+    uint32_t n = bus != NULL ? bus_transfer(bus) : 0;
 
-    if (late && n == UINT32_MAX) shutdown_say(s, "nothing is known of it");
-    else if (late && n > 0) shutdown_say(s, "%u groups are still led here, the others elect", n);
+    if (late && n == UINT32_MAX) shutdown_set_outcome(s, "the cluster bus thread did not respond");
+    else if (late && n > 0)
+        shutdown_set_outcome(
+            s, "this node still leads %u groups; the other members will elect new leaders", n);
     return n == 0;
 }
 
 static uint32_t close_peers(struct shutdown *s)
 {
-    struct mesh *mesh = clustering_of(s->server)->mesh;
+    struct bus *bus = clustering_of(s->server)->bus;
 
-    if (mesh == NULL) {
-        shutdown_say(s, "this node is the only voter");
+    if (bus == NULL) {
+        shutdown_set_outcome(s, "this node is the only voter");
         return 0;
     }
-    shutdown_say(s, "links: %u", METRIC_READ(mesh_stats(mesh)->n_links));
-    mesh_stop(mesh);
+    shutdown_set_outcome(s, "peer connections: %u", METRIC_READ(bus_stats(bus)->n_links));
+    bus_stop(bus);
     return CLOSE_PEERS_MS;
 }
 
 static bool peers_are_closed(struct shutdown *s, bool late)
 {
-    struct mesh *mesh = clustering_of(s->server)->mesh;
+    struct bus *bus = clustering_of(s->server)->bus;
 
-    if (mesh == NULL || mesh_ended(mesh)) return true;
-    if (late) shutdown_say(s, "the peers' thread does not end");
+    if (bus == NULL || bus_ended(bus)) return true;
+    if (late) shutdown_set_outcome(s, "timed out waiting for the cluster bus thread to exit");
     s->phase_failed = late;
     return false;
 }
 
-/* Before and after the phases of the log. */
+/* Leadership is transferred before the shutdown phases of the WAL, and peer connections are closed
+ * after them. */
 static const struct shutdown_phase cluster_phases[] = {
     {SHUTDOWN_DRAIN + 10, "transfer leadership", begin_transfer, is_transferred},
     {SHUTDOWN_CLOSE_CLIENTS + 20, "close peer connections", close_peers, peers_are_closed},
@@ -191,27 +206,27 @@ static const struct shutdown_phase cluster_phases[] = {
 
 static void clustering_halt(struct server *server)
 {
-    struct mesh *mesh = clustering_of(server)->mesh;
+    struct bus *bus = clustering_of(server)->bus;
 
-    if (mesh == NULL) return;
-    mesh_stop(mesh);
-    while (!mesh_ended(mesh)) uv_sleep(1);
+    if (bus == NULL) return;
+    bus_stop(bus);
+    while (!bus_ended(bus)) uv_sleep(1);
 }
 
 static void clustering_close(struct server *server)
 {
     if (server->cluster != NULL) cluster_close(server->cluster);
     server->cluster = NULL;
-    mesh_close(clustering_of(server)->mesh);
+    bus_close(clustering_of(server)->bus);
 }
 
 const struct module cluster_module = {
     .name = "cluster",
     .options = &cluster_options,
     .state_bytes = sizeof(struct clustering),
-    .commands = (const struct command *const[]){command_rows_cluster, command_rows_sentinel,
-                                                command_rows_wait, NULL},
-    .facts = cluster_facts,
+    .commands = (const struct command *const[]){command_defs_cluster, command_defs_sentinel,
+                                                command_defs_wait, NULL},
+    .statistics = cluster_statistics,
     .phases = cluster_phases,
     .tick = sentinel_tick,
     .start = {[MODULE_OPEN] = clustering_open,

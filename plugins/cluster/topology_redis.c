@@ -1,10 +1,10 @@
-/* topology_redis.c - the forms of Redis; see topology.h. */
+/* This file formats a topology in the reply formats of Redis (topology.h). */
 #include <arpa/inet.h>
 #include <inttypes.h>
 
 #include "plugins/cluster/topology.h"
 
-/* Slots that the same node leads and the same replicas follow, one range. */
+/* A contiguous range of slots that have the same leader and the same replicas. */
 struct range {
     uint16_t first, last;
     const struct cluster_node *leader;
@@ -31,7 +31,8 @@ static bool range_of(const struct topology *t, uint32_t group, struct range *ret
 {
     const struct cluster_group *g = &t->groups[group];
 
-    *ret = (struct range){g->slot_first, g->slot_last, .leader = topology_node(t, t->asked[group])};
+    *ret =
+        (struct range){g->slot_first, g->slot_last, .leader = topology_node(t, t->serving[group])};
     for (uint32_t i = 0; i < g->n_voters && i < g->n_members; i++) {
         const struct cluster_node *node = topology_node(t, g->members[i]);
 
@@ -41,7 +42,8 @@ static bool range_of(const struct topology *t, uint32_t group, struct range *ret
     return ret->leader != NULL;
 }
 
-/* range_next - from this group on, in the order of slots, which groups are in.  false: no more. */
+/* range_next() returns the next slot range, starting at *group, and advances *group past it. Groups
+ * are ordered by slot. It returns false if no range is left. */
 static bool range_next(const struct topology *t, uint32_t *group, struct range *ret)
 {
     struct range next;
@@ -66,7 +68,7 @@ static uint64_t epoch_of(const struct topology *t, const struct cluster_node *no
     uint64_t epoch = 0;
 
     for (uint32_t i = 0; i < t->n_groups; i++)
-        if ((node == NULL || t->asked[i] == node->id) && t->groups[i].term > epoch)
+        if ((node == NULL || t->serving[i] == node->id) && t->groups[i].term > epoch)
             epoch = t->groups[i].term;
     return epoch;
 }
@@ -115,8 +117,8 @@ void topology_write_node(const struct topology *t, const struct cluster_node *no
     for (uint32_t i = 0; i < t->n_groups; i++) {
         int first = t->groups[i].slot_first, last = t->groups[i].slot_last;
 
-        if (t->asked[i] != node->id) continue;
-        while (i + 1 < t->n_groups && t->asked[i + 1] == node->id &&
+        if (t->serving[i] != node->id) continue;
+        while (i + 1 < t->n_groups && t->serving[i + 1] == node->id &&
                t->groups[i + 1].slot_first == last + 1)
             last = t->groups[++i].slot_last;
         text_add(out, first == last ? " %d" : " %d-%d", first, last);
@@ -139,12 +141,12 @@ static void reply_address(struct reply *reply, const struct cluster_node *node)
     reply_text(reply, node->host);
     reply_int(reply, node->client_port);
     reply_text(reply, node->id_text);
-    reply_map(reply, 0); /* of other names: there are none */
+    reply_map(reply, 0); /* The map of additional network metadata is empty. */
 }
 
 void topology_reply_slots(const struct topology *t, struct reply *reply)
 {
-    size_t place = reply_later(reply);
+    size_t header = reply_later(reply);
     struct range range;
     uint32_t at = 0;
     uint64_t n = 0;
@@ -156,7 +158,7 @@ void topology_reply_slots(const struct topology *t, struct reply *reply)
         reply_address(reply, range.leader);
         for (uint32_t i = 0; i < range.n_replicas; i++) reply_address(reply, range.replicas[i]);
     }
-    reply_array_at(reply, place, n);
+    reply_array_at(reply, header, n);
 }
 
 /* ---- CLUSTER SHARDS ------------------------------------------------------------------------ */
@@ -183,7 +185,7 @@ static void reply_shard_node(const struct topology *t, const struct cluster_node
 static void reply_shard_slots(const struct topology *t, const struct cluster_node *node,
                               struct reply *reply)
 {
-    size_t place = reply_later(reply);
+    size_t header = reply_later(reply);
     struct range range;
     uint32_t at = 0;
     uint64_t n = 0;
@@ -194,7 +196,7 @@ static void reply_shard_slots(const struct topology *t, const struct cluster_nod
         reply_int(reply, range.last);
         n += 2;
     }
-    reply_array_at(reply, place, n);
+    reply_array_at(reply, header, n);
 }
 
 static void reply_shard(const struct topology *t, const struct cluster_node *node,
@@ -204,7 +206,7 @@ static void reply_shard(const struct topology *t, const struct cluster_node *nod
     reply_text(reply, "slots");
     reply_shard_slots(t, node, reply);
     reply_text(reply, "nodes");
-    size_t place = reply_later(reply);
+    size_t header = reply_later(reply);
     uint64_t n = 1;
 
     reply_shard_node(t, node, true, reply);
@@ -213,13 +215,13 @@ static void reply_shard(const struct topology *t, const struct cluster_node *nod
         reply_shard_node(t, &t->nodes[i], false, reply);
         n++;
     }
-    reply_array_at(reply, place, n);
+    reply_array_at(reply, header, n);
 }
 
-/* Each node that leads, and each that has nothing at all, is a shard. */
+/* Every master forms a shard, and so does every node that is in no group. */
 void topology_reply_shards(const struct topology *t, struct reply *reply)
 {
-    size_t place = reply_later(reply);
+    size_t header = reply_later(reply);
     uint64_t n = 0;
 
     for (size_t i = 0; i < t->n_nodes; i++) {
@@ -227,14 +229,14 @@ void topology_reply_shards(const struct topology *t, struct reply *reply)
         reply_shard(t, &t->nodes[i], reply);
         n++;
     }
-    reply_array_at(reply, place, n);
+    reply_array_at(reply, header, n);
 }
 
 /* ---- CLUSTER LINKS ------------------------------------------------------------------------- */
 
 void topology_reply_links(const struct topology *t, struct reply *reply)
 {
-    size_t place = reply_later(reply);
+    size_t header = reply_later(reply);
     uint64_t n = 0;
 
     for (size_t i = 0; i < t->n_nodes; i++) {
@@ -248,7 +250,7 @@ void topology_reply_links(const struct topology *t, struct reply *reply)
         reply_pair_int(reply, "send-buffer-used", 0);
         n++;
     }
-    reply_array_at(reply, place, n);
+    reply_array_at(reply, header, n);
 }
 
 /* ---- ROLE, INFO ---------------------------------------------------------------------------- */
@@ -271,7 +273,7 @@ void topology_reply_role(const struct topology *t, struct reply *reply)
     reply_array(reply, 3);
     reply_text(reply, "master");
     reply_int(reply, (int64_t)offset);
-    size_t place = reply_later(reply);
+    size_t header = reply_later(reply);
 
     for (size_t i = 0; self != NULL && i < t->n_nodes; i++) {
         if (!topology_follows(t, &t->nodes[i], self)) continue;
@@ -281,7 +283,7 @@ void topology_reply_role(const struct topology *t, struct reply *reply)
         reply_bulk_int(reply, (int64_t)offset);
         n++;
     }
-    reply_array_at(reply, place, n);
+    reply_array_at(reply, header, n);
 }
 
 static void write_replicas(const struct topology *t, const struct cluster_node *self,

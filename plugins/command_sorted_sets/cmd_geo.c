@@ -1,15 +1,15 @@
-/* cmd_geo.c - commands on single places. */
+/* This file implements GEOADD, GEOPOS, GEOHASH and GEODIST, and the helpers that geo.h declares. */
 #include "plugins/command_sorted_sets/geo.h"
 
 #include <math.h>
 #include <stdio.h>
 
-int geo_argument_place(struct loom_call *call, uint32_t arg, struct place *ret)
+int geo_argument_point(struct loom_call *call, uint32_t arg, struct geo_point *ret)
 {
     if (argument_double(call, arg, &ret->longitude) ||
         argument_double(call, arg + 1, &ret->latitude))
         return LOOM_E_INVALID;
-    if (place_is_valid(*ret)) return 0;
+    if (geo_point_is_valid(*ret)) return 0;
     return loom_reply_error(call, "ERR invalid longitude,latitude pair %f,%f", ret->longitude,
                             ret->latitude);
 }
@@ -33,18 +33,19 @@ static void reply_degrees(struct loom_call *call, double degrees)
     loom_reply_digits(call, text, n - (text[n - 1] == '.'));
 }
 
-void geo_reply_place(struct loom_call *call, struct place place)
+void geo_reply_point(struct loom_call *call, struct geo_point point)
 {
     loom_reply_array(call, 2);
-    reply_degrees(call, place.longitude);
-    reply_degrees(call, place.latitude);
+    reply_degrees(call, point.longitude);
+    reply_degrees(call, point.latitude);
 }
 
 void geo_reply_distance(struct loom_call *call, double distance)
 {
-    char text[32]; /* half the equator has 8 digits in feet */
+    char text[32]; /* The longest distance, half the equator, has 8 integer digits in feet. */
     long long n = llrint(distance * 10000);
-    /* Before epoch 3, one in 100,000 was rounded unlike Valkey; a script may have stored it. */
+    /* Before epoch 3 of this plugin, one distance in 100,000 was rounded differently from Valkey. A
+     * script may have stored such a result, so calls of an older epoch keep the old rounding. */
     int bytes = call->epoch < 3 ? snprintf(text, sizeof text, "%.4f", distance)
                                 : snprintf(text, sizeof text, "%lld.%04lld", n / 10000, n % 10000);
 
@@ -67,14 +68,14 @@ static void run_geoadd(struct loom_call *call)
         return;
     }
     struct collection set;
-    struct place place;
+    struct geo_point point;
     int64_t counted = 0;
     for (uint32_t arg = first; arg < call->argc; arg += 3)
-        if (geo_argument_place(call, arg, &place)) return;
+        if (geo_argument_point(call, arg, &point)) return;
     if (sorted_set_open(&set, call, 0)) return;
-    for (uint32_t arg = first; arg < call->argc && !geo_argument_place(call, arg, &place);
+    for (uint32_t arg = first; arg < call->argc && !geo_argument_point(call, arg, &point);
          arg += 3) {
-        struct member member = {call->argv[arg + 2], place_to_score(place)};
+        struct member member = {call->argv[arg + 2], geo_point_to_score(point)};
         int outcome = sorted_set_put(&set, &member, options);
         if (outcome < 0) return;
         counted += outcome == PUT_ADDED || (count_changes && outcome == PUT_UPDATED);
@@ -82,7 +83,7 @@ static void run_geoadd(struct loom_call *call)
     if (!collection_commit_as(&set, LOOM_EVENT_SORTED_SET, "zadd")) loom_reply_int(call, counted);
 }
 
-static void reply_places(struct loom_call *call, bool as_text)
+static void reply_points(struct loom_call *call, bool as_text)
 {
     struct collection set;
     if (sorted_set_open(&set, call, 0)) return;
@@ -94,16 +95,16 @@ static void reply_places(struct loom_call *call, bool as_text)
             if (as_text) loom_reply_null(call);
             else loom_reply_null_array(call);
         } else if (as_text) {
-            place_to_text(place_of_score(score), text);
+            geo_point_to_text(geo_point_of_score(score), text);
             loom_reply_bulk(call, text, sizeof text);
         } else {
-            geo_reply_place(call, place_of_score(score));
+            geo_reply_point(call, geo_point_of_score(score));
         }
     }
 }
 
-static void run_geopos(struct loom_call *call) { reply_places(call, false); }
-static void run_geohash(struct loom_call *call) { reply_places(call, true); }
+static void run_geopos(struct loom_call *call) { reply_points(call, false); }
+static void run_geohash(struct loom_call *call) { reply_points(call, true); }
 
 static void run_geodist(struct loom_call *call)
 {
@@ -116,22 +117,27 @@ static void run_geodist(struct loom_call *call)
     if (call->argc == 5 && geo_argument_unit(call, 4, &unit_m)) return;
     if (sorted_set_open(&set, call, 0)) return;
     if (sorted_set_score(&set, call->argv[2], &from) && sorted_set_score(&set, call->argv[3], &to))
-        geo_reply_distance(call,
-                           place_distance_m(place_of_score(from), place_of_score(to)) / unit_m);
+        geo_reply_distance(
+            call, geo_point_distance_m(geo_point_of_score(from), geo_point_of_score(to)) / unit_m);
     else loom_reply_null(call);
 }
 
 /* clang-format off */
-const struct loom_command geo_place_commands[] = {
+const struct loom_command geo_point_commands[] = {
     {"geoadd", run_geoadd, -5, LOOM_CMD_GROWS, UPDATES, "3.2.0",
      "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
-     "Add places to a sorted set, or move them.", LOOM_USES(LOOM_USE_WRITE)},
+     "Adds members with coordinates to a geospatial index, or updates their coordinates.",
+     LOOM_USES(LOOM_USE_WRITE)},
     {"geopos", run_geopos, -2, 0, READS, "3.2.0",
-     "key [member ...]", "The longitudes and latitudes of places.", LOOM_ACL_DEFAULT},
+     "key [member ...]", "Returns the coordinates of the given members of a geospatial index.",
+     LOOM_ACL_DEFAULT},
     {"geohash", run_geohash, -2, 0, READS, "3.2.0",
-     "key [member ...]", "The standard geohashes of places.", LOOM_ACL_DEFAULT},
+     "key [member ...]",
+     "Returns the standard geohash string of each given member of a geospatial index.",
+     LOOM_ACL_DEFAULT},
     {"geodist", run_geodist, -4, 0, READS, "3.2.0",
-     "key member member [M|KM|FT|MI]", "The distance between two places.", LOOM_ACL_DEFAULT},
+     "key member member [M|KM|FT|MI]",
+     "Computes how far apart two members of a geospatial index are.", LOOM_ACL_DEFAULT},
     {0},
 };
 /* clang-format on */

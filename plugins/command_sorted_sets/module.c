@@ -1,4 +1,4 @@
-/* module.c - the type "zset" and its commands, as the door takes them. */
+/* This file defines the type "zset" and the command tables that the plugin registers. */
 #include "plugins/command_sorted_sets/geo.h"
 
 static const char *sorted_set_encoding(struct loom_call *call)
@@ -18,7 +18,7 @@ static const struct loom_command *const tables[] = {
     sorted_set_range_commands,
     sorted_set_pop_commands,
     sorted_set_combine_commands,
-    geo_place_commands,
+    geo_point_commands,
     geo_search_commands,
     NULL,
 };

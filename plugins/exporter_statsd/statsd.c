@@ -1,12 +1,12 @@
-/* statsd.c - the metrics to a StatsD server, by UDP, every interval.
+/* This plugin periodically sends the metrics to a StatsD server over UDP.
  *
- *   timer -> sample -> lines (lines.h) -> datagrams of at most mtu bytes -> send, never waiting
+ *   timer -> sample -> lines (lines.h) -> datagrams of at most mtu bytes -> non-blocking send
  *
- * What cannot be sent is dropped and counted: a cache does not wait for its metrics.  As long as
- * there is no address to send to, no sample is taken, so nothing is lost but its time.  A target
- * given by name is looked up by c-ares on the host's loop and again every `resolve`; when that
- * fails the last address stays.  Not here: percentiles kept by the server (|ms, |h), sample rates.
- */
+ * A datagram that cannot be sent is dropped and counted, so the node never waits for its metrics.
+ * No sample is taken until the server's address is known, so the counts of that period are sent
+ * late but are not lost. A host name is resolved with c-ares on the host's event loop, and again
+ * after every `resolve` interval. If that fails, the previous address stays in use. StatsD timers
+ * and histograms (|ms, |h) and sample rates are not used. */
 #include <loomcache/exporter.h>
 
 #include <arpa/inet.h>
@@ -20,13 +20,14 @@
 
 #define LOOKUP_MS 2000
 #define LOOKUP_TRIES 2
-#define ASK_AGAIN_MS 1000 /* after a look-up, however short the interval */
+#define LOOKUP_INTERVAL_MIN_MS                                                                     \
+    1000 /* Minimum time between DNS lookups, even with a shorter interval. */
 
 enum { TAGS_NONE, TAGS_DOGSTATSD };
 static const char *const tags_choices[] = {"none", "dogstatsd", NULL};
 
 struct statsd {
-    /* options */
+    /* These fields are set from the options. */
     const char *target, *prefix;
     uint32_t tags;
     uint32_t port, interval_ms, resolve_ms, mtu;
@@ -39,19 +40,20 @@ struct statsd {
 
     struct resolver resolver;
     bool by_name;
-    uint64_t timer, asked_ms, resolved_ms; /* the last look-up; the last that brought an address */
+    /* The timer's id, and the times of the last lookup and of the last successful lookup. */
+    uint64_t timer, lookup_ms, resolved_ms;
     struct sockaddr_storage address;
-    socklen_t address_bytes; /* 0: not known yet */
-    int fd;                  /* connected to address; -1: not open */
+    socklen_t address_bytes; /* Size of address, or 0 until the address is known. */
+    int fd;                  /* UDP socket connected to address, or -1. */
 
     struct lines lines;
-    char *datagram; /* mtu bytes */
+    char *datagram; /* Buffer of mtu bytes. */
     size_t n;
-    int error;                 /* errno of what was dropped in this sample; 0: nothing */
-    bool dropping, unresolved; /* has been said in the log */
+    int error;                 /* errno of the last datagram dropped in this sample, or 0. */
+    bool dropping, unresolved; /* True if the condition has already been logged. */
 };
 
-/* --- where to -------------------------------------------------------------------------------- */
+/* --- the server's address --------------------------------------------------------------------- */
 
 static void use_address(struct statsd *statsd, const struct sockaddr *address, socklen_t bytes)
 {
@@ -63,7 +65,8 @@ static void use_address(struct statsd *statsd, const struct sockaddr *address, s
     statsd->address_bytes = bytes;
 }
 
-/* The first address in the order of RFC 6724, as connect() would be given them. */
+/* resolved() uses the first IPv4 or IPv6 address of the reply. c-ares sorts the addresses according
+ * to RFC 6724. */
 static void resolved(void *arg, const struct resolver_reply *reply)
 {
     struct statsd *statsd = arg;
@@ -83,9 +86,10 @@ static void resolved(void *arg, const struct resolver_reply *reply)
         statsd->unresolved = false;
     } else if (!statsd->unresolved) {
         statsd->unresolved = true;
-        statsd->host->log(statsd->host, LOOM_LOG_WARN, "no address for %s: %s; %s", statsd->target,
-                          ares_strerror(reply->status),
-                          statsd->address_bytes ? "the last one stays" : "nothing is sent");
+        statsd->host->log(statsd->host, LOOM_LOG_WARN, "cannot resolve StatsD host %s: %s; %s",
+                          statsd->target, ares_strerror(reply->status),
+                          statsd->address_bytes ? "still using the previous address"
+                                                : "no metrics are sent");
     }
     resolver_end(&statsd->resolver);
 }
@@ -96,8 +100,8 @@ static void resolve(struct statsd *statsd)
 
     if (!statsd->by_name || resolver_busy(&statsd->resolver)) return;
     if (statsd->address_bytes != 0 && now_ms - statsd->resolved_ms < statsd->resolve_ms) return;
-    if (now_ms - statsd->asked_ms < ASK_AGAIN_MS) return;
-    statsd->asked_ms = now_ms;
+    if (now_ms - statsd->lookup_ms < LOOKUP_INTERVAL_MIN_MS) return;
+    statsd->lookup_ms = now_ms;
     if (resolver_begin(&statsd->resolver) == 0)
         resolver_addresses(&statsd->resolver, statsd->target, resolved, statsd);
 }
@@ -134,7 +138,8 @@ static bool open_socket(struct statsd *statsd)
     return false;
 }
 
-/* A refusal belongs to a datagram sent before: that one is lost, this one has not been sent yet. */
+/* ECONNREFUSED reports the loss of an earlier datagram, and means that the current datagram was not
+ * sent. So send_datagram() counts one drop and sends again. */
 static void send_datagram(struct statsd *statsd)
 {
     bool sent = open_socket(statsd) && send(statsd->fd, statsd->datagram, statsd->n, 0) >= 0;
@@ -166,17 +171,20 @@ static void append(void *arg, const char *at, size_t bytes)
     statsd->n += bytes;
 }
 
-/* A server that is away is news once, and once more when it is back. */
-static void tell(struct statsd *statsd)
+/* report_state_change() logs once when sending begins to fail, and once when it works again. */
+static void report_state_change(struct statsd *statsd)
 {
     bool dropping = statsd->error != 0;
 
     if (dropping && !statsd->dropping)
-        statsd->host->log(statsd->host, LOOM_LOG_WARN, "datagrams to %s port %u are dropped: %s",
-                          statsd->target, (unsigned)statsd->port, strerror(statsd->error));
+        statsd->host->log(
+            statsd->host, LOOM_LOG_WARN,
+            "cannot send metrics to StatsD at %s port %u: %s. The datagrams are dropped",
+            statsd->target, (unsigned)statsd->port, strerror(statsd->error));
     else if (!dropping && statsd->dropping)
-        statsd->host->log(statsd->host, LOOM_LOG_INFO, "datagrams to %s port %u go out again",
-                          statsd->target, (unsigned)statsd->port);
+        statsd->host->log(statsd->host, LOOM_LOG_INFO,
+                          "sending metrics to StatsD resumed: %s port %u", statsd->target,
+                          (unsigned)statsd->port);
     statsd->dropping = dropping;
 }
 
@@ -199,36 +207,38 @@ static void tick(void *arg)
     if (statsd->n != 0) send_datagram(statsd);
     lines_end(&statsd->lines);
     loom_count(statsd->n_cut, statsd->lines.n_cut);
-    tell(statsd);
+    report_state_change(statsd);
 }
 
 /* --- the plugin ------------------------------------------------------------------------------ */
 
-static void count_with(struct statsd *statsd, const struct loom_host *host)
+static void register_counters(struct statsd *statsd, const struct loom_host *host)
 {
-    statsd->n_sent = host->counter(host, "datagrams_sent", "Datagrams handed to the kernel.");
+    statsd->n_sent =
+        host->counter(host, "datagrams_sent", "Datagrams passed to the kernel for sending.");
     statsd->n_dropped = host->counter(host, "datagrams_dropped",
-                                      "Datagrams that the kernel or the target refused.");
-    statsd->n_cut = host->counter(host, "lines_dropped", "Lines longer than a datagram.");
-    statsd->n_skipped =
-        host->counter(host, "samples_skipped", "Samples left out for want of memory.");
+                                      "Datagrams that the kernel or the StatsD server refused.");
+    statsd->n_cut = host->counter(host, "lines_dropped",
+                                  "Lines dropped because they do not fit in a datagram.");
+    statsd->n_skipped = host->counter(
+        host, "samples_skipped", "Samples of the metrics that were skipped for lack of memory.");
 }
 
 static int check(const void *self, const struct loom_host *host)
 {
-    struct statsd trial = *(const struct statsd *)self;
+    struct statsd copy = *(const struct statsd *)self;
 
-    trial.fd = -1; /* read_address() closes the socket of a former address */
-    if (trial.target[0] == '\0' || (!read_address(&trial) && strpbrk(trial.target, ":[]/@ \t")))
+    copy.fd = -1; /* Keep read_address() from closing a socket that the copy does not own. */
+    if (copy.target[0] == '\0' || (!read_address(&copy) && strpbrk(copy.target, ":[]/@ \t")))
         return host->fail(host, LOOM_E_CONFIG, "host",
                           "expected an address (IPv6 without brackets) or a DNS name");
-    if (strpbrk(trial.prefix, ":|@# \t") != NULL)
+    if (strpbrk(copy.prefix, ":|@# \t") != NULL)
         return host->fail(host, LOOM_E_CONFIG, "prefix",
-                          "a prefix has no blanks and none of : | @ #");
+                          "expected a prefix without spaces and without any of : | @ #");
     return 0;
 }
 
-/* The prefix or the tags: from the next sample on. */
+/* changed() applies a new prefix or tag format from the next sample on. */
 static void changed(void *self, const struct loom_option *option)
 {
     struct statsd *statsd = self;
@@ -261,11 +271,11 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
     statsd->sample = source->sample;
     statsd->from = source->from;
     statsd->fd = -1;
-    count_with(statsd, host);
+    register_counters(statsd, host);
     statsd->by_name = !read_address(statsd);
     if (statsd->loop == NULL)
         return host->fail(host, LOOM_E_UNSUPPORTED, NULL,
-                          "this host does not offer " LOOM_EXT_LOOP);
+                          "the server does not support the required extension " LOOM_EXT_LOOP);
     if (statsd->port == 0) return 0;
     changed(statsd, NULL);
     statsd->lines.emit = append;
@@ -284,19 +294,20 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
 
 static const struct loom_option options[] = {
     LOOM_OPTION(STR, "host", struct statsd, target, "127.0.0.1", 0, 0,
-                "Address or name of the StatsD server."),
+                "IP address or host name of the StatsD server."),
     LOOM_OPTION(U32, "port", struct statsd, port, "8125", 0, 65535,
-                "Its UDP port; 0: send nothing."),
+                "UDP port of the StatsD server. 0 disables sending."),
     LOOM_OPTION(MS, "interval", struct statsd, interval_ms, "10s", 100, 3600000,
-                "How often the metrics are sent."),
+                "Time between two transmissions of the metrics."),
     LOOM_OPTION(MS, "resolve", struct statsd, resolve_ms, "60s", 1000, 86400000,
-                "How often a host given by name is looked up again."),
+                "Time after which the host name of the StatsD server is resolved again."),
     LOOM_OPTION_FLAGS(LOOM_LIVE, STR, "prefix", struct statsd, prefix, "loomcache.", 0, 0,
-                      "What every name begins with, in place of loomcache_."),
+                      "Prefix of every metric name. It replaces loomcache_."),
     LOOM_OPTION_CHOICE(LOOM_LIVE, "tags", struct statsd, tags, "none", tags_choices,
-                       "Labels as tags (dogstatsd), or their values as parts of the name (none)."),
+                       "How labels are sent: as DogStatsD tags (dogstatsd), or with their values "
+                       "appended to the metric name (none)."),
     LOOM_OPTION(U32, "mtu", struct statsd, mtu, "1432", 128, 65507,
-                "Bytes of one datagram at most; 1432 fits an Ethernet frame."),
+                "Maximum size of one datagram in bytes. 1432 fits in an Ethernet frame."),
     LOOM_OPTION_END};
 
 static const struct loom_exporter_ops ops = {.struct_size = sizeof ops,
@@ -308,4 +319,4 @@ static const struct loom_exporter_ops ops = {.struct_size = sizeof ops,
                                              .fini = fini};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EXPORTER("statsd", "the metrics to a StatsD server by UDP", &ops))
+            LOOM_OFFER_EXPORTER("statsd", "sends the metrics to a StatsD server over UDP", &ops))

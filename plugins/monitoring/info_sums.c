@@ -1,4 +1,5 @@
-/* info_sums.c - the sums behind INFO: loops, commands, memory, and rates from samples of them. */
+/* This file sums the counters of the I/O threads, measures memory usage and computes rates for INFO
+ * (see info.h). */
 #include <pthread.h>
 #include <string.h>
 
@@ -6,10 +7,11 @@
 #include "core/base/mem.h"
 #include "core/command/stats.h"
 #include "core/server/process.h"
-#include "plugins/monitoring/observe.h"
+#include "plugins/monitoring/monitoring.h"
 
 #define SAMPLE_EVERY_NS 100000000ull
-#define WINDOW_NS 1000000000ull /* rates look back at least so far, if samples reach */
+/* Rates are measured over at least this period, if the samples go back that far. */
+#define WINDOW_NS 1000000000ull
 
 /* ---- loops and commands ---------------------------------------------------------------------- */
 
@@ -24,7 +26,7 @@ struct info_totals info_totals(const struct server *server)
 
     for (uint32_t i = 0; i < loops_of(server); i++) {
         const struct loop *loop = server->loops[i];
-        uint64_t turn_ns = METRIC_READ(loop->stats.turn_max_ns);
+        uint64_t step_ns = METRIC_READ(loop->stats.eventloop_max_ns);
 
         sum.commands += METRIC_READ(loop->stats.commands);
         sum.errors += METRIC_READ(loop->executor.n_errors);
@@ -35,7 +37,7 @@ struct info_totals info_totals(const struct server *server)
         sum.idle_closed += METRIC_READ(loop->stats.idle_closed);
         sum.n_blocked += METRIC_READ(loop->stats.n_blocked);
         sum.query_buffer_bytes += METRIC_READ(loop->stats.query_buffer_bytes);
-        if (turn_ns > sum.turn_max_ns) sum.turn_max_ns = turn_ns;
+        if (step_ns > sum.eventloop_max_ns) sum.eventloop_max_ns = step_ns;
     }
     return sum;
 }
@@ -75,7 +77,8 @@ void info_command(const struct server *server, size_t index, struct command_stat
 
 /* ---- memory ---------------------------------------------------------------------------------- */
 
-/* Two threads may both ask the system, to the same end. */
+/* info_rss_bytes() returns the cached resident set size. Two threads may refresh it concurrently,
+ * which is harmless. */
 static uint64_t info_rss_bytes(struct info_history *history)
 {
     uint64_t now_ns = clock_monotonic_ns();
@@ -89,7 +92,7 @@ static uint64_t info_rss_bytes(struct info_history *history)
 
 struct info_memory info_memory(const struct server *server)
 {
-    struct info_history *history = &observe_of(server)->history;
+    struct info_history *history = &monitoring_of(server)->history;
     struct info_memory m = {.rss = info_rss_bytes(history)};
 
     if (server->store == NULL) return m;
@@ -102,7 +105,8 @@ struct info_memory info_memory(const struct server *server)
     for (int i = 0; i < MEM_PURPOSES; i++) m.used += mem_used((enum mem_purpose)i);
     m.used += m.arena_used;
     m.dataset = store_used_bytes(server->store);
-    /* Read one after another while others write. */
+    /* The counters were read at different moments while other threads changed them, so make them
+     * consistent. */
     if (m.dataset > m.used) m.dataset = m.used;
     if (m.arena_spans < m.arena_used) m.arena_spans = m.arena_used;
     m.active = m.used - m.arena_used + m.arena_spans;
@@ -128,14 +132,14 @@ static struct info_sample sample_now(const struct server *server)
 
 uint32_t info_hz(const struct server *server)
 {
-    uint64_t ms = METRIC_READ(observe_of(server)->history.tick_ms);
+    uint64_t ms = METRIC_READ(monitoring_of(server)->history.tick_ms);
 
     return ms == 0 ? 0 : ms < 1000 ? (uint32_t)(1000 / ms) : 1;
 }
 
 void info_tick(struct server *server, uint64_t every_ms)
 {
-    struct info_history *history = &observe_of(server)->history;
+    struct info_history *history = &monitoring_of(server)->history;
     struct info_sample now = sample_now(server);
 
     METRIC_SET(history->tick_ms, every_ms);
@@ -150,7 +154,7 @@ void info_tick(struct server *server, uint64_t every_ms)
         if (history->n < INFO_SAMPLES) history->n++;
     }
     pthread_mutex_unlock(&history->lock);
-    if (due) info_memory(server); /* for the peak */
+    if (due) info_memory(server); /* This call updates the memory peak. */
 }
 
 static uint64_t rate(uint64_t before, uint64_t now, uint64_t ns)
@@ -159,10 +163,11 @@ static uint64_t rate(uint64_t before, uint64_t now, uint64_t ns)
     return (uint64_t)((double)(now - before) * 1e9 / (double)ns);
 }
 
-/* Since the youngest sample that is old enough to measure from, else the oldest there is. */
+/* The rates are measured from the newest sample that is at least WINDOW_NS old, or else from the
+ * oldest sample. */
 struct info_rates info_rates(const struct server *server)
 {
-    struct info_history *history = &observe_of(server)->history;
+    struct info_history *history = &monitoring_of(server)->history;
 
     pthread_mutex_lock(&history->lock);
     struct info_sample now = sample_now(server), before = now;
@@ -177,11 +182,11 @@ struct info_rates info_rates(const struct server *server)
                                rate(before.bytes_out, now.bytes_out, ns)};
 }
 
-/* ---- from zero again ------------------------------------------------------------------------- */
+/* ---- resetting the counters ------------------------------------------------------------------ */
 
 void info_connections(const struct server *server, uint64_t *ret_received, uint64_t *ret_rejected)
 {
-    struct info_history *history = &observe_of(server)->history;
+    struct info_history *history = &monitoring_of(server)->history;
 
     pthread_mutex_lock(&history->lock);
     *ret_received = METRIC_READ(server->stats.connections_received) - history->received_before;
@@ -197,7 +202,7 @@ static void reset_histogram(struct histogram *histogram)
     for (size_t i = 0; i < HISTOGRAM_BUCKETS; i++) METRIC_SET(histogram->buckets[i], 0);
 }
 
-/* On the loop's own thread: its counters have one writer. */
+/* reset_loop() must run on the loop's own thread, because its counters have a single writer. */
 static void reset_loop(struct loop *loop, void *arg)
 {
     (void)arg;
@@ -207,7 +212,7 @@ static void reset_loop(struct loop *loop, void *arg)
     METRIC_SET(loop->stats.protocol_errors, 0);
     METRIC_SET(loop->stats.output_overruns, 0);
     METRIC_SET(loop->stats.idle_closed, 0);
-    METRIC_SET(loop->stats.turn_max_ns, 0);
+    METRIC_SET(loop->stats.eventloop_max_ns, 0);
     METRIC_SET(loop->executor.n_errors, 0);
     for (uint32_t i = 0; i < ERROR_STATS_MAX; i++)
         METRIC_SET(loop->executor.errors.all[i].count, 0);
@@ -224,7 +229,7 @@ static void reset_loop(struct loop *loop, void *arg)
 
 int info_reset(struct server *server, struct loop *own)
 {
-    struct info_history *history = &observe_of(server)->history;
+    struct info_history *history = &monitoring_of(server)->history;
     int rc = 0;
 
     store_reset_stats(server->store);

@@ -1,15 +1,19 @@
-/* monitor.c - MONITOR: a subscriber that gets a line for each command of this node's clients, as it
- * arrives.  Its outbox has the limit of any other. */
+/* This file implements MONITOR. A monitor is a subscriber that receives one line for each command
+ * of this node's clients, when the command arrives. Its outbox has the same size limit as that of
+ * any other subscriber. */
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "core/server/cmd_rows.h"
+#include "core/server/cmd_defs.h"
 #include "plugins/pubsub/outbox.h"
 #include "plugins/pubsub/pubsub.h"
 
-#define SHOWN_BYTES 16384u /* of a command's arguments together; the rest is only counted */
+/* Limit on the total size of the arguments shown for one command. The remaining bytes are only
+ * counted. */
+#define SHOWN_BYTES 16384u
 
-/* is_secret - AUTH and its kin show their name alone; HELLO hides the two words after AUTH. */
+/* is_secret() returns true if argument i must be redacted. Commands with COMMAND_NO_SLOWLOG, such
+ * as AUTH, show only their name. HELLO hides only the two arguments after AUTH. */
 static bool is_secret(const struct call *call, uint32_t i)
 {
     if (i == 0 || !(call->command->flags & COMMAND_NO_SLOWLOG)) return false;
@@ -37,7 +41,7 @@ static void line_quote(struct reply *line, struct slice word)
 
 static void line_write(struct reply *line, const struct call *call, const char *origin)
 {
-    uint64_t now_us = clock_unix_us(), room = SHOWN_BYTES, hidden_bytes = 0;
+    uint64_t now_us = clock_unix_us(), remaining = SHOWN_BYTES, hidden_bytes = 0;
     char text[128] = "";
 
     reply_raw(line, text,
@@ -45,11 +49,11 @@ static void line_write(struct reply *line, const struct call *call, const char *
                                now_us / 1000000, now_us % 1000000, call->session->db, origin));
     for (uint32_t i = 0; i < call->argc; i++) {
         struct slice word = is_secret(call, i) ? slice_of("(redacted)", 10) : call->argv[i];
-        size_t bytes = word.bytes < room ? word.bytes : room;
+        size_t bytes = word.bytes < remaining ? word.bytes : remaining;
 
-        if (room > 0) line_quote(line, slice_of(word.at, bytes));
+        if (remaining > 0) line_quote(line, slice_of(word.at, bytes));
         hidden_bytes += word.bytes - bytes;
-        room -= bytes < room ? bytes + 1 : room;
+        remaining -= bytes < remaining ? bytes + 1 : remaining;
     }
     if (hidden_bytes > 0)
         reply_raw(
@@ -69,8 +73,8 @@ static void monitors_show(const struct call *call, const char *origin)
     LIST_FOREACH (s, &b->monitors, of_monitors) {
         struct reply *out = outbox_open(b, s);
 
-        if (line.failed == REPLY_WELL) reply_raw(out, line.at, line.bytes);
-        else reply_simple(out, "(no memory to show a command)");
+        if (line.failed == REPLY_NO_FAILURE) reply_raw(out, line.at, line.bytes);
+        else reply_simple(out, "(cannot show a command: out of memory)");
     }
     pthread_mutex_unlock(&b->lock);
     reply_free(&line);
@@ -78,15 +82,15 @@ static void monitors_show(const struct call *call, const char *origin)
 
 static bool is_watched(const struct call *call)
 {
-    return (METRIC_READ(call->executor->attention) & ATTEND_MONITOR) &&
+    return (METRIC_READ(call->executor->intercept_mask) & INTERCEPT_MONITOR) &&
            !(call->command->flags & COMMAND_ADMIN);
 }
 
-bool monitor_arrived(struct call *call, bool again)
+bool monitor_arrived(struct call *call, bool is_retry)
 {
     char peer[64];
 
-    if (again || !is_watched(call)) return true;
+    if (is_retry || !is_watched(call)) return true;
     conn_peer(conn_of(call->session), peer, sizeof peer);
     monitors_show(call, peer);
     return true;
@@ -94,14 +98,14 @@ bool monitor_arrived(struct call *call, bool again)
 
 void monitor_nested(const struct call *call)
 {
-    if (call->ordinal > 0 && !call->unannounced && is_watched(call)) monitors_show(call, "lua");
+    if (call->ordinal > 0 && !call->suppress_events && is_watched(call)) monitors_show(call, "lua");
 }
 
 static void monitor_count(struct broker *b, struct conn *conn, bool on)
 {
     METRIC_SET(conn->session.monitors, on);
     METRIC_ADD(b->n_monitors, on ? 1 : UINT64_MAX);
-    server_attend(conn->loop->server, ATTEND_MONITOR, b->n_monitors > 0);
+    server_set_intercept(conn->loop->server, INTERCEPT_MONITOR, b->n_monitors > 0);
 }
 
 void monitor_end(struct broker *b, struct subscriber *s)
@@ -111,7 +115,7 @@ void monitor_end(struct broker *b, struct subscriber *s)
     monitor_count(b, s->conn, false);
 }
 
-/* A second one is not answered, as in Redis. */
+/* As in Redis, a repeated MONITOR gets no reply. */
 static void run_monitor(struct call *call)
 {
     struct broker *b = broker_of(server_of(call));
@@ -125,8 +129,9 @@ static void run_monitor(struct call *call)
     reply_ok(call->reply);
 }
 
-const struct command command_rows_monitor[] = {
-    CMD_ROW("monitor", run_monitor, 1, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI, "server",
-            "1.0.0", "", "Streams the commands of this node's clients, without their secrets."),
+const struct command command_defs_monitor[] = {
+    CMD_DEF("monitor", run_monitor, 1, COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI, "server",
+            "1.0.0", "",
+            "Streams the commands that this node's clients send, with passwords redacted."),
     CMD_END,
 };

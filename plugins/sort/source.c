@@ -1,4 +1,4 @@
-/* source.c - see sort.h. */
+/* This file implements the reading of SORT's input that sort.h describes. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -20,7 +20,7 @@ bool source_fail(struct source *s, const char *text)
     return false;
 }
 
-/* source_key - it must lie in the partitions that are locked. */
+/* source_key() resolves a key name, and fails unless the key is in a locked partition. */
 static bool source_key(struct source *s, struct slice name, struct store_key *ret)
 {
     const struct call *call = s->call;
@@ -29,14 +29,15 @@ static bool source_key(struct source *s, struct slice name, struct store_key *re
     store_key_make(call->store, name, call->session->db, ret);
     if (ret->partition->index >= call_first(call) && ret->partition->index < call_end(call))
         return true;
-    return source_fail(s, "ERR SORT attempted to access a key in another Raft group "
-                          "than the sorted one: give them the same {hash tag}");
+    return source_fail(s, "ERR SORT cannot access a key in a different Raft group than the sorted "
+                          "key: give both keys the same {hash tag}");
 }
 
-/* source_find - SORT_RO in a transaction runs on one member only, so it leaves what has expired.
- * What is found has not, and a command that then reads it removes nothing. */
+/* source_find() looks up a key without removing it if it has expired, because SORT_RO in a
+ * transaction runs on only one member. A key that is found has not expired, so a nested command
+ * that reads it removes nothing either. */
 static loom_entry *source_find(const struct source *s, const struct store_key *key,
-                               enum store_look look)
+                               enum store_lookup_mode look)
 {
     bool was_frozen = key->partition->frozen;
 
@@ -54,7 +55,8 @@ static bool source_is(loom_entry *e, const char *type_name)
     return type != NULL && strcmp(type->name, type_name) == 0;
 }
 
-/* source_run - a command of one key.  Its reply is in one piece, as the door copies. */
+/* source_run() runs a nested command on one key. The reply is contiguous, because the plugin API
+ * copies values into it. */
 static bool source_run(struct source *s, const struct store_key *key, uint32_t argc,
                        const struct slice *argv, struct reply *to)
 {
@@ -68,16 +70,17 @@ static bool source_run(struct source *s, const struct store_key *key, uint32_t a
     call.keys = key;
     call.n_keys = 1;
     call.reply = to;
-    call.locked = call.detached = call.unannounced = true;
+    call.locked = call.detached = call.suppress_events = true;
     reply_begin(to, 2, 0);
     execute_locked(call.executor, &call);
-    if (to->failed != REPLY_WELL || call.executor->n_nomem != n_nomem) return source_fail(s, NULL);
+    if (to->failed != REPLY_NO_FAILURE || call.executor->n_nomem != n_nomem)
+        return source_fail(s, NULL);
     if (to->at[0] != '-') return true;
     to->at[to->bytes - 2] = '\0';
     return source_fail(s, to->at + 1);
 }
 
-/* take_bulk - of a reply in RESP2; at NULL: null. */
+/* take_bulk() parses one RESP2 bulk string. For a null, the result's `at` is NULL. */
 static struct slice take_bulk(struct loom_span *rest)
 {
     struct loom_element bulk;
@@ -119,13 +122,13 @@ void source_close(struct source *s)
 {
     value_release(&s->view);
     reply_free(&s->elements);
-    reply_free(&s->said);
+    reply_free(&s->nested_reply);
     mem_free(MEM_BUFFER, s->name);
 }
 
 struct slice source_next(struct source *s) { return take_bulk(&s->next); }
 
-/* source_read - a string, or with field.at not NULL a field of a hash. */
+/* source_read() reads a string value, or a hash field if field.at is not NULL. */
 static bool source_read(struct source *s, struct slice name, struct slice field, struct slice *ret)
 {
     struct store_key key;
@@ -141,9 +144,9 @@ static bool source_read(struct source *s, struct slice name, struct slice field,
         *ret = slice_of(s->view.bytes > 0 ? s->view.at : "", s->view.bytes);
         return true;
     }
-    if (!source_run(s, &key, 3, (struct slice[]){WORD("hget"), name, field}, &s->said))
+    if (!source_run(s, &key, 3, (struct slice[]){WORD("hget"), name, field}, &s->nested_reply))
         return false;
-    *ret = take_bulk(&(struct loom_span){s->said.at, s->said.bytes});
+    *ret = take_bulk(&(struct loom_span){s->nested_reply.at, s->nested_reply.bytes});
     return true;
 }
 
@@ -180,8 +183,8 @@ bool source_restore(struct source *s, struct slice key, struct slice payload)
     struct store_key made;
 
     if (!source_key(s, key, &made)) return false;
-    if (payload.bytes == 0) return source_run(s, &made, 2, del, &s->said);
-    if (!source_run(s, &made, 5, restore, &s->said)) return false;
+    if (payload.bytes == 0) return source_run(s, &made, 2, del, &s->nested_reply);
+    if (!source_run(s, &made, 5, restore, &s->nested_reply)) return false;
     observer_event(&made, LOOM_EVENT_LIST, "sortstore");
     return true;
 }

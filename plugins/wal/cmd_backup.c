@@ -1,4 +1,4 @@
-/* cmd_backup.c - see cmd_backup.h. */
+/* This file implements the LOOM.BACKUP command. See cmd_backup.h. */
 #include "plugins/wal/cmd_backup.h"
 
 #include <errno.h>
@@ -13,25 +13,25 @@
 #include "core/base/disk.h"
 #include "core/base/mem.h"
 #include "core/server/audit.h"
-#include "core/server/cmd_rows.h"
-#include "plugins/wal/durable.h"
+#include "core/server/cmd_defs.h"
 #include "plugins/wal/replica/cluster.h"
+#include "plugins/wal/wal_plugin.h"
 
 #define NAME_MAX_BYTES 128
-#define BARRIER_MS 30000u /* so long a cluster may take to say where it stands */
+#define BARRIER_MS 30000u /* Time that the node may take to catch up with the cluster. */
 
 static uint64_t now_ms(void) { return clock_monotonic_ns() / 1000000; }
 
-/* ---- who has one under way ------------------------------------------------------------------- */
+/* ---- backups in progress --------------------------------------------------------------------- */
 
 static void drop(struct backup *backup)
 {
     if (backup->sequence != 0) replica_snapshot_unpin(backup->server->replica, backup->owner);
-    __atomic_fetch_sub(&durable_of(backup->server)->backups.n, 1, __ATOMIC_RELAXED);
+    __atomic_fetch_sub(&wal_plugin_of(backup->server)->backups.n, 1, __ATOMIC_RELAXED);
     *backup = (struct backup){0};
 }
 
-/* NULL: none. */
+/* find() returns the backup of the client with the id owner, or NULL. */
 static struct backup *find(struct backups *backups, uint64_t owner)
 {
     for (uint32_t i = 0; i < BACKUPS_MAX; i++)
@@ -39,7 +39,8 @@ static struct backup *find(struct backups *backups, uint64_t owner)
     return NULL;
 }
 
-/* A place that is free, or whose client has not been heard of for too long; NULL: none. */
+/* find_free() returns a free slot, or NULL if all are in use. It reclaims a slot if its lease has
+ * expired. */
 static struct backup *find_free(struct backups *backups)
 {
     for (uint32_t i = 0; i < BACKUPS_MAX; i++) {
@@ -50,10 +51,11 @@ static struct backup *find_free(struct backups *backups)
     return NULL;
 }
 
-/* The client's, or a new one; NULL: too many. */
+/* find_or_take() returns the client's backup, and creates it if necessary. It returns NULL if
+ * BACKUPS_MAX other backups are in progress. */
 static struct backup *find_or_take(struct server *server, uint64_t owner)
 {
-    struct backups *backups = &durable_of(server)->backups;
+    struct backups *backups = &wal_plugin_of(server)->backups;
     struct backup *backup = find(backups, owner);
 
     if (backup == NULL) {
@@ -61,7 +63,7 @@ static struct backup *find_or_take(struct server *server, uint64_t owner)
         if (backup == NULL) return NULL;
         *backup = (struct backup){server, .owner = owner};
         __atomic_fetch_add(&backups->n, 1, __ATOMIC_RELAXED);
-        LOG_INFO("persistence", "LOOM.BACKUP BEGIN by client %" PRIu64, owner);
+        LOG_INFO("persistence", "backup started: LOOM.BACKUP BEGIN by client %" PRIu64, owner);
     }
     backup->touched_ms = now_ms();
     return backup;
@@ -69,7 +71,7 @@ static struct backup *find_or_take(struct server *server, uint64_t owner)
 
 void backup_client_gone(struct server *server, uint64_t client_id)
 {
-    struct backups *backups = &durable_of(server)->backups;
+    struct backups *backups = &wal_plugin_of(server)->backups;
     struct backup *backup;
 
     if (__atomic_load_n(&backups->n, __ATOMIC_RELAXED) == 0) return;
@@ -88,10 +90,11 @@ struct file {
 struct files {
     const char *dir;
     uint64_t sequence;
-    struct text all; /* of struct file */
+    struct text all; /* Array of struct file. */
 };
 
-/* 0, or a negative errno. */
+/* add_file() adds name to the list if the file belongs to the snapshot. It returns 0 or a negative
+ * errno. */
 static int add_file(void *arg, const char *name)
 {
     struct files *files = arg;
@@ -110,7 +113,8 @@ static int add_file(void *arg, const char *name)
 
 static bool is_manifest(const char *name) { return strstr(name, ".manifest") != NULL; }
 
-/* The manifest last, as on disk: what has it has everything. */
+/* compare_files() sorts the manifest last, in the order in which the files were written. So a copy
+ * that contains the manifest is complete. */
 static int compare_files(const void *a, const void *b)
 {
     const struct file *left = a, *right = b;
@@ -121,11 +125,10 @@ static int compare_files(const void *a, const void *b)
 
 /* ---- BEGIN ----------------------------------------------------------------------------------- */
 
-static bool is_on(struct call *call)
+static bool require_persistence(struct call *call)
 {
     if (server_of(call)->replica != NULL) return true;
-    call_error(call, "there is nothing to back up: persistence is off "
-                     "(server.persistence_enabled)");
+    call_error(call, "cannot back up: persistence is off. Set server.persistence_enabled = true");
     return false;
 }
 
@@ -141,13 +144,13 @@ static void reply_pending(struct call *call)
 
 static void reply_ready(struct call *call, uint64_t sequence)
 {
-    struct files files = {durable_dir(server_of(call)), .sequence = sequence};
+    struct files files = {wal_data_dir(server_of(call)), .sequence = sequence};
     int rc = disk_real()->ops->list(disk_real(), files.dir, add_file, &files);
     struct file *all = (void *)files.all.at;
     size_t n = files.all.used / sizeof *all;
 
     if (rc != 0) {
-        call_error(call, "the snapshot's files cannot be listed: %s", strerror(-rc));
+        call_error(call, "cannot list the snapshot files: %s", strerror(-rc));
     } else {
         if (n > 0) qsort(all, n, sizeof *all, compare_files);
         reply_map(call->reply, 3);
@@ -164,8 +167,9 @@ static void reply_ready(struct call *call, uint64_t sequence)
     text_free(&files.all);
 }
 
-/* catch_up - this node is to hold everything acknowledged before BEGIN, by whichever node.  0: it
- * does; LOOM_E_TIMEOUT: not yet; else the sentence says why not. */
+/* catch_up() checks whether this node has every write that any node acknowledged before BEGIN. It
+ * returns 0 if so, LOOM_E_TIMEOUT if the node is still catching up, or another code with error
+ * set. */
 static int catch_up(struct backup *backup, struct error *error)
 {
     struct cluster *cluster = backup->server->cluster;
@@ -176,18 +180,19 @@ static int catch_up(struct backup *backup, struct error *error)
         backup->barrier = cluster_barrier(cluster);
         backup->begun_ms = now_ms();
     }
-    /* A group that has moved away meanwhile was not waited for. */
+    /* Check again, because the barrier does not wait for a group that moved to another node. */
     if (cluster_barrier_reached(cluster, backup->barrier)) return cluster_holds_all(cluster, error);
     if (now_ms() - backup->begun_ms < BARRIER_MS) return LOOM_E_TIMEOUT;
-    return error_set(
-        error, LOOM_E_STATE,
-        "for %u s this node could not catch up with the cluster: loomctl cluster status "
-        "shows whether every group has a leader; --partial takes what is here",
-        BARRIER_MS / 1000);
+    return error_set(error, LOOM_E_STATE,
+                     "this node could not catch up with the cluster within %u s. Check with "
+                     "`loomctl cluster status` that every group has a leader, or use --partial to "
+                     "back up only the data on this node",
+                     BARRIER_MS / 1000);
 }
 
-/* One step towards a pinned snapshot.  0: it is there; LOOM_E_TIMEOUT: not yet; else the sentence
- * says why not.  A snapshot that was running at BEGIN is older than BEGIN: ours comes after it. */
+/* advance() takes the next step toward a pinned snapshot without blocking. It returns 0 when the
+ * snapshot is pinned, LOOM_E_TIMEOUT while it is not ready, or another code with error set. A
+ * snapshot that was already running at BEGIN is too old, so a new one is started after it. */
 static int advance(struct backup *backup, bool partial, struct error *error)
 {
     struct replica *replica = backup->server->replica;
@@ -210,7 +215,8 @@ static int advance(struct backup *backup, bool partial, struct error *error)
                                 &backup->sequence, error);
 }
 
-/* is_recorded - a client asks until the snapshot is there: only the first time is an event. */
+/* is_recorded() writes BEGIN to the audit log. If that fails, it replies with an error and returns
+ * false. A client repeats BEGIN until the snapshot is ready, and only the first call is audited. */
 static bool is_recorded(struct call *call, struct backups *backups, bool partial)
 {
     const struct audit_event event = {AUDIT_BACKUP, AUDIT_ACCEPTED, .session = call->session};
@@ -228,14 +234,14 @@ static bool is_recorded(struct call *call, struct backups *backups, bool partial
 
 static void run_begin(struct call *call)
 {
-    struct backups *backups = &durable_of(server_of(call))->backups;
+    struct backups *backups = &wal_plugin_of(server_of(call))->backups;
     struct error error = {0};
     struct backup *backup;
     uint64_t sequence = 0;
     int rc = LOOM_E_LIMIT;
     bool partial = call->argc == 3 && slice_is(call->argv[2], "partial");
 
-    if (!is_on(call)) return;
+    if (!require_persistence(call)) return;
     if (call->argc > 3 || (call->argc == 3 && !partial)) {
         call_syntax_error(call);
         return;
@@ -244,23 +250,25 @@ static void run_begin(struct call *call)
     pthread_mutex_lock(&backups->lock);
     backup = find_or_take(server_of(call), call->session->id);
     if (backup == NULL)
-        error_set(&error, rc, "%u backups are under way already; try again later", BACKUPS_MAX);
+        error_set(&error, rc, "too many backups in progress (limit %u). Try again later",
+                  BACKUPS_MAX);
     else rc = advance(backup, partial, &error);
     if (rc == 0) sequence = backup->sequence;
     else if (backup != NULL && rc != LOOM_E_TIMEOUT) drop(backup);
     pthread_mutex_unlock(&backups->lock);
     if (rc == 0) reply_ready(call, sequence);
     else if (rc == LOOM_E_TIMEOUT) reply_pending(call);
-    else call_error(call, "no backup: %s", *error.text ? error.text : error_name(rc));
+    else call_error(call, "backup failed: %s", *error.text ? error.text : error_name(rc));
 }
 
 /* ---- READ, END ------------------------------------------------------------------------------- */
 
-/* Is name one of the client's snapshot?  Prolongs its lease. */
+/* may_read() renews the client's lease and returns true if name is a file of its pinned snapshot.
+ * Otherwise it replies with an error. */
 static bool may_read(struct call *call, const char *name)
 {
-    struct backups *backups = &durable_of(server_of(call))->backups;
-    const char *why = "no backup is ready on this connection: LOOM.BACKUP BEGIN comes first";
+    struct backups *backups = &wal_plugin_of(server_of(call))->backups;
+    const char *why = "no backup is ready on this connection: run LOOM.BACKUP BEGIN first";
     struct backup *backup;
 
     pthread_mutex_lock(&backups->lock);
@@ -272,7 +280,7 @@ static bool may_read(struct call *call, const char *name)
             replica_snapshot_pin(server_of(call)->replica, backup->owner, backup->sequence,
                                  BACKUP_LEASE_MS, &backup->sequence, NULL) != 0) {
             drop(backup);
-            why = "the backup has expired: begin again";
+            why = "the backup has expired: run LOOM.BACKUP BEGIN again";
         }
     }
     pthread_mutex_unlock(&backups->lock);
@@ -280,7 +288,9 @@ static bool may_read(struct call *call, const char *name)
     return why == NULL;
 }
 
-/* Straight from the file into the reply: its length is known before, and checked after. */
+/* read_into() reads up to n bytes at the offset at directly into the reply buffer. The length is
+ * computed from the file size in advance and verified after the read. It returns 0 or a negative
+ * errno. */
 static int read_into(struct reply *reply, int fd, uint64_t at, uint64_t n)
 {
     struct disk *disk = disk_real();
@@ -292,7 +302,7 @@ static int read_into(struct reply *reply, int fd, uint64_t at, uint64_t n)
     if (at >= (uint64_t)bytes) n = 0;
     else if (n > (uint64_t)bytes - at) n = (uint64_t)bytes - at;
     to = reply_reserve(reply, n + REPLY_HEAD_BYTES + 2);
-    if (to == NULL) return 0; /* the reply has failed, and its connection ends */
+    if (to == NULL) return 0; /* The reply is marked as failed, which closes the connection. */
     body = reply_head(to, '$', n);
     got = n == 0 ? 0 : disk_read_all(disk, fd, at, body, n);
     if (got < 0) return (int)got;
@@ -309,40 +319,41 @@ static void run_read(struct call *call)
     uint64_t at, n;
     int fd, rc;
 
-    if (!is_on(call)) return;
+    if (!require_persistence(call)) return;
     if (!bytes_to_u64(call->argv[3], &at) || !bytes_to_u64(call->argv[4], &n)) {
         call_error(call, "value is not an integer or out of range");
         return;
     }
-    /* Cut at NAME_MAX_BYTES or at a zero, it is no name of ours either. */
+    /* A name that is truncated at NAME_MAX_BYTES or at a NUL byte is still checked by
+     * may_read(). */
     snprintf(name, sizeof name, "%.*s", (int)(given.bytes < INT_MAX ? given.bytes : 0), given.at);
     if (!may_read(call, name)) return;
-    snprintf(path, sizeof path, "%s/%s", durable_dir(server_of(call)), name);
+    snprintf(path, sizeof path, "%s/%s", wal_data_dir(server_of(call)), name);
     fd = disk_real()->ops->open(disk_real(), path, DISK_READ);
     rc = fd < 0 ? fd : read_into(call->reply, fd, at, n < BACKUP_READ_MAX ? n : BACKUP_READ_MAX);
     if (fd >= 0) disk_real()->ops->close(disk_real(), fd);
-    if (rc != 0) call_error(call, "%s cannot be read: %s", name, strerror(-rc));
+    if (rc != 0) call_error(call, "cannot read backup file %s: %s", name, strerror(-rc));
 }
 
 static void run_end(struct call *call)
 {
-    if (!is_on(call)) return;
+    if (!require_persistence(call)) return;
     backup_client_gone(server_of(call), call->session->id);
     reply_ok(call->reply);
 }
 
 /* ---- the table ------------------------------------------------------------------------------- */
 
-#define ROW(name, run, arity, syntax, summary)                                                     \
-    CMD_ROW("loom.backup|" name, run, arity, COMMAND_ADMIN | COMMAND_NO_MULTI, "server", "1.0.0",  \
+#define DEF(name, run, arity, syntax, summary)                                                     \
+    CMD_DEF("loom.backup|" name, run, arity, COMMAND_ADMIN | COMMAND_NO_MULTI, "server", "1.0.0",  \
             syntax, summary)
 
-const struct command cmd_rows_backup[] = {
-    ROW("begin", run_begin, -2, "[PARTIAL]",
-        "Has a snapshot taken and pins it; replies its files once it is there."),
-    ROW("end", run_end, 2, "", "Lets go of the snapshot."),
-    ROW("help", cmd_help, 2, "", "Lists the subcommands."),
-    ROW("read", run_read, 5, "name offset count",
-        "Replies bytes of one of its files, 1 MiB at most."),
+const struct command cmd_defs_backup[] = {
+    DEF("begin", run_begin, -2, "[PARTIAL]",
+        "Takes and pins a snapshot for a backup. Returns its files once it is complete."),
+    DEF("end", run_end, 2, "", "Ends the backup and unpins its snapshot."),
+    DEF("help", cmd_help, 2, "", "Lists the subcommands."),
+    DEF("read", run_read, 5, "name offset count",
+        "Returns up to 1 MiB of a file of the pinned snapshot."),
     CMD_END,
 };

@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
-"""calls.py BUILD_DIR - inside plugins/wal/replica, calls go down the floors.
+"""Usage: calls.py BUILD_DIR
 
-Reads the symbol tables of the compiled objects.  An arrow is a pair of files of which the first
-uses a function or variable that the second defines; it runs up if the second stands later in FLOORS.
-Those that do are listed in UPWARD, which may only shrink: a new one fails, and so does one that is
-listed and gone.  Says each finding, then "N passed, N failed" in arrows.
+This test checks that the files of plugins/wal/replica call only into their own layer or a lower one.
+
+It reads the symbol tables of the compiled objects. A dependency is a pair of files in which the first uses a function
+or variable that the second defines. It points upward if the second file comes later in FLOORS. UPWARD lists the known
+upward dependencies and may only shrink: a new one fails the test, and so does a listed one that no longer exists. The
+test prints each finding, then "N passed, N failed", counted in dependencies.
 """
 import collections
 import json
@@ -15,8 +17,8 @@ import sys
 
 REPLICA = pathlib.Path(__file__).resolve().parents[2] / "plugins/wal/replica"
 
-FLOORS = [  # from the bottom up: (room, its files from the bottom up)
-    ("raft", "adapter_config valid engine_log engine_state engine_replication engine_election engine_membership "
+FLOORS = [  # Each entry is (directory, files). Both the entries and the files are ordered from the lowest layer up.
+    ("raft", "raft_config valid engine_log engine_state engine_replication engine_election engine_membership "
              "engine"),
     ("codec", "message"),
     ("placement", "ring plan members_code members"),
@@ -34,7 +36,7 @@ FLOORS = [  # from the bottom up: (room, its files from the bottom up)
     ("recovery", "remains identity history recover"),
     (".", "replica cluster"),
 ]
-UPWARD = {  # caller: callees
+UPWARD = {  # This maps each caller to its callees.
     "members_code": "members",
     "request": "forward_in scatter upload",
     "member_post": "install_send",
@@ -49,7 +51,7 @@ UPWARD = {  # caller: callees
 
 
 def objects_of(build):
-    """{source: object} of the files under plugins/wal/replica."""
+    """Returns {source file: object file} for plugins/wal/replica."""
     objects = {}
     for entry in json.loads((build / "compile_commands.json").read_text()):
         source, words = pathlib.Path(entry["file"]).resolve(), shlex.split(entry["command"])
@@ -59,7 +61,7 @@ def objects_of(build):
 
 
 def arrows_of(objects):
-    """{(caller, callee): symbols}, by the files' stems."""
+    """Returns {(caller, callee): symbols}. Files are identified by their stems."""
     home, uses, arrows = {}, [], collections.defaultdict(list)
     stems = {str(path): source.stem for source, path in objects.items()}
     for line in subprocess.check_output(["nm", "-gPA", *stems], text=True).splitlines():

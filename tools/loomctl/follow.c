@@ -1,11 +1,12 @@
-/* follow.c - a running Redis or Valkey, followed as its replica until control-C.
+/* This file implements `loomctl import --from`, which acts as a replica of a running Redis or
+ * Valkey server until Ctrl-C, and forwards the writes to the target.
  *
  *   PSYNC ? -1  ->  +FULLRESYNC id offset, an RDB file ($length, or $EOF:mark ... mark), commands
  *
- * An offset is acknowledged when the target has done all before it, so WAIT at the source waits for
- * the target.  Control-C ends it once the target has what the source had then.  A lost connection
- * or a command that the target refuses ends it with a failure: it cannot be resumed.
- */
+ * loomctl acknowledges a replication offset only when the target has executed all writes before it,
+ * so WAIT on the source waits for the target. After Ctrl-C the import continues until the target
+ * has all the writes that the source had at that moment. A lost connection, or a command that the
+ * target refuses, ends the import with an error. An import cannot be resumed. */
 #include "tools/loomctl/commands.h"
 
 #include <errno.h>
@@ -22,37 +23,41 @@
 
 #define TICK_MS 100
 #define REPORT_NS 500000000ull
-#define SILENCE_NS 120000000000ull /* a source sends PING every 10 s, unless it is told otherwise */
+#define READ_TIMEOUT_NS 120000000000ull /* By default a source sends PING every 10 s. */
 #define LINE_BYTES 256
 #define MARK_BYTES 40
 #define TRANSACTION_BYTES_MAX (1ull << 30)
 
 struct follow {
-    struct link source, aside; /* the replica's connection, and one for questions */
+    /* source is the replication connection, and aside is a second connection for INFO. */
+    struct link source, aside;
     struct input input;
     struct feed feed;
-    struct meter meter;
+    struct progress_bar progress;
     struct error *error;
     bool streaming, ending, ended;
     uint64_t reported_ns, n_keys, n_commands;
-    /* Offsets of replication: the input's less its own; behind the last whole command or
-     * transaction; done by the target; of the source, as last asked (frozen when ending). */
+    /* These are replication offsets. shift converts the input's offset to the source's. taken is
+     * the end of the last complete command or transaction. The target has executed everything up to
+     * applied. newest is the source's offset at the last query, and stops changing after Ctrl-C. */
     uint64_t shift, taken, applied, newest;
     uint64_t db;
     struct text command, transaction;
-    struct feed_commands queued; /* of the transaction; count 0: it has no change yet */
+    /* The current transaction. Its count is 0 until it contains a write. */
+    struct feed_commands queued;
     bool in_transaction;
-    char place[FEED_PLACE_BYTES];
+    char origin[FEED_ORIGIN_BYTES];
 };
 
 static int not_replication(const struct follow *f, const char *expected)
 {
-    return error_set(f->error, LOOM_E_CORRUPT, "expected %s from the source", expected);
+    return error_set(f->error, LOOM_E_CORRUPT,
+                     "invalid replication stream: expected %s from the source", expected);
 }
 
-/* ---- talking back ---------------------------------------------------------------------------- */
+/* ---- acknowledgements ------------------------------------------------------------------------ */
 
-static int tell_source(struct follow *f, const char *line)
+static int send_to_source(struct follow *f, const char *line)
 {
     size_t bytes = strlen(line);
     ssize_t n;
@@ -60,7 +65,7 @@ static int tell_source(struct follow *f, const char *line)
     do n = write(f->source.redis->fd, line, bytes);
     while (n < 0 && errno == EINTR);
     if (n == (ssize_t)bytes) return 0;
-    return error_set(f->error, LOOM_E_IO, "the source takes no more: %s", strerror(errno));
+    return error_set(f->error, LOOM_E_IO, "cannot write to the source: %s", strerror(errno));
 }
 
 static int catch_up(struct follow *f)
@@ -78,7 +83,7 @@ static int acknowledge(struct follow *f)
 
     n = snprintf(digits, sizeof digits, "%" PRIu64, f->applied);
     snprintf(line, sizeof line, "*3\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n$%d\r\n%s\r\n", n, digits);
-    return rc == 0 ? tell_source(f, line) : rc;
+    return rc == 0 ? send_to_source(f, line) : rc;
 }
 
 static int ask_newest(struct follow *f)
@@ -95,12 +100,12 @@ static int report_lag(struct follow *f)
     if (rc != 0) return rc;
     snprintf(line, sizeof line, "following: %" PRIu64 " commands, %s behind", f->n_commands,
              print_bytes(f->newest > f->applied ? f->newest - f->applied : 0).text);
-    meter_say(&f->meter, line);
+    progress_bar_show_line(&f->progress, line);
     return 0;
 }
 
-/* What is due by the clock or by control-C. */
-static int tend(struct follow *f, uint64_t now_ns)
+/* run_periodic() handles Ctrl-C, and sends the periodic acknowledgement. */
+static int run_periodic(struct follow *f, uint64_t now_ns)
 {
     int rc = 0;
 
@@ -116,10 +121,12 @@ static int tend(struct follow *f, uint64_t now_ns)
     }
     if (rc != 0 || now_ns - f->reported_ns < REPORT_NS) return rc;
     f->reported_ns = now_ns;
-    return f->streaming ? report_lag(f) : tell_source(f, "\n"); /* an empty line: still here */
+    /* An empty line keeps the connection alive. */
+    return f->streaming ? report_lag(f) : send_to_source(f, "\n");
 }
 
-/* The input's wait: a batch goes out as soon as the source has no more to say. */
+/* await_source() is the input's wait function. It sends the current batch as soon as the source has
+ * no more data. */
 static int await_source(void *arg, struct error *error)
 {
     struct follow *f = arg;
@@ -128,19 +135,21 @@ static int await_source(void *arg, struct error *error)
 
     for (int wait_ms = 0;; wait_ms = TICK_MS) {
         uint64_t now_ns = clock_monotonic_ns();
-        int rc = tend(f, now_ns);
+        int rc = run_periodic(f, now_ns);
 
         if (rc != 0) return rc;
         if (poll(&readable, 1, wait_ms) > 0) return 0;
-        if (now_ns - began_ns > SILENCE_NS)
-            return error_set(error, LOOM_E_TIMEOUT, "the source has been silent for two minutes");
+        if (now_ns - began_ns > READ_TIMEOUT_NS)
+            return error_set(error, LOOM_E_TIMEOUT,
+                             "timed out: the source has sent nothing for two minutes");
         if (f->streaming && (rc = catch_up(f)) != 0) return rc;
     }
 }
 
-/* ---- the first copy -------------------------------------------------------------------------- */
+/* ---- full synchronization -------------------------------------------------------------------- */
 
-/* One line onto the end of command; *ret is without its end, and good until command grows. */
+/* read_line() appends one line to f->command. *ret is the line without its ending, and is valid
+ * until f->command grows. */
 static int read_line(struct follow *f, struct slice *ret)
 {
     struct text *to = &f->command;
@@ -157,8 +166,9 @@ static int read_line(struct follow *f, struct slice *ret)
     return 0;
 }
 
-/* The source sends empty lines while it prepares its file. */
-static int read_sentence(struct follow *f, char ret[LINE_BYTES])
+/* read_status_line() reads the next non-empty line. The source sends empty lines while it prepares
+ * its RDB file. */
+static int read_status_line(struct follow *f, char ret[LINE_BYTES])
 {
     struct slice line = {0};
 
@@ -172,25 +182,24 @@ static int read_sentence(struct follow *f, char ret[LINE_BYTES])
     return 0;
 }
 
-static int ask_for_all(struct follow *f)
+static int request_full_sync(struct follow *f)
 {
-    /* Valkey sends hashes with expiring fields only to a replica of a version that has them. */
+    /* Valkey sends hashes with expiring fields only to a replica whose version supports them. */
     const char *const *offers[] = {WORDS("REPLCONF", "capa", "eof"),
                                    WORDS("REPLCONF", "version", "9.0.0")};
     char line[LINE_BYTES];
     int rc = 0;
 
     for (size_t i = 0; rc == 0 && i < sizeof offers / sizeof *offers; i++) {
-        rc = link_tell(&f->source, offers[i], f->error);
-        if (rc == LOOM_E_INVALID) rc = 0; /* it does without */
+        rc = link_run(&f->source, offers[i], f->error);
+        if (rc == LOOM_E_INVALID) rc = 0; /* An older source does not support this option. */
     }
-    if (rc == 0) rc = tell_source(f, "*3\r\n$5\r\nPSYNC\r\n$1\r\n?\r\n$2\r\n-1\r\n");
-    if (rc == 0) rc = read_sentence(f, line);
+    if (rc == 0) rc = send_to_source(f, "*3\r\n$5\r\nPSYNC\r\n$1\r\n?\r\n$2\r\n-1\r\n");
+    if (rc == 0) rc = read_status_line(f, line);
     if (rc != 0) return rc;
     if (strncmp(line, "+FULLRESYNC ", 12) != 0 ||
         !bytes_to_u64(slice_of_text(strrchr(line, ' ') + 1), &f->taken))
-        return error_set(f->error, LOOM_E_INVALID, "the source takes no replica; it says: %s",
-                         line);
+        return error_set(f->error, LOOM_E_INVALID, "the source refused replication: %s", line);
     return 0;
 }
 
@@ -198,7 +207,7 @@ static int load_all(struct follow *f)
 {
     char line[LINE_BYTES];
     uint64_t bytes = 0;
-    int rc = read_sentence(f, line);
+    int rc = read_status_line(f, line);
 
     if (rc != 0) return rc;
     bool marked = strncmp(line, "$EOF:", 5) == 0 && strlen(line + 5) == MARK_BYTES;
@@ -230,7 +239,8 @@ static int read_count(struct follow *f, char kind, uint64_t *ret)
     return 0;
 }
 
-/* Into command, as it came; ret: its name and first argument, which may be empty. */
+/* read_command() reads one command into f->command unchanged. ret receives its name and its first
+ * argument, which may be empty. */
 static int read_command(struct follow *f, struct slice ret[2])
 {
     size_t at[2] = {0}, lengths[2] = {0};
@@ -254,9 +264,9 @@ static int read_command(struct follow *f, struct slice ret[2])
     return n_words > 0 ? 0 : not_replication(f, "a command");
 }
 
-static void note_place(struct follow *f, const struct slice words[2])
+static void note_origin(struct follow *f, const struct slice words[2])
 {
-    snprintf(f->place, sizeof f->place, "%s%s \"%s\" in database %" PRIu64,
+    snprintf(f->origin, sizeof f->origin, "%s%s \"%s\" in database %" PRIu64,
              f->in_transaction ? "the transaction that begins with " : "", PLAIN(24, words[0]),
              PLAIN(80, words[1]), f->db);
 }
@@ -267,20 +277,21 @@ static void queue_command(struct follow *f, struct slice wire)
     f->queued.count++;
 }
 
-static int take_change(struct follow *f, const struct slice words[2])
+static int take_write(struct follow *f, const struct slice words[2])
 {
     struct slice wire = text_bytes(&f->command);
 
     f->n_commands++;
-    if (f->queued.count == 0) note_place(f, words);
+    if (f->queued.count == 0) note_origin(f, words);
     if (!f->in_transaction) {
-        /* The source passes these on only where it has the key. */
+        /* The source replicates these commands only for keys that exist. */
         bool expects_key = slice_is(words[0], "pexpireat") || slice_is(words[0], "persist");
 
         return feed_send(&f->feed,
-                         &(struct feed_commands){f->db, wire, 1, false, expects_key, f->place});
+                         &(struct feed_commands){f->db, wire, 1, false, expects_key, f->origin});
     }
-    if (f->queued.count == 0) { /* only now: a SELECT right behind MULTI goes before it */
+    /* MULTI is queued late, so that a SELECT directly after it can be sent before it. */
+    if (f->queued.count == 0) {
         f->queued.db = f->db;
         queue_command(f, slice_of_text("*1\r\n$5\r\nMULTI\r\n"));
     }
@@ -296,7 +307,7 @@ static int take_exec(struct follow *f)
         queue_command(f, text_bytes(&f->command));
         if (f->transaction.failed) return error_set(f->error, LOOM_E_NOMEM, "out of memory");
         f->queued.wire = text_bytes(&f->transaction);
-        f->queued.place = f->place;
+        f->queued.origin = f->origin;
         rc = feed_send(&f->feed, &f->queued);
     }
     f->queued = (struct feed_commands){0};
@@ -315,8 +326,8 @@ static int take_select(struct follow *f, struct slice number)
     return 0;
 }
 
-/* Messages are no data: their subscribers are the source's. */
-static bool is_change(struct slice name)
+/* Published messages are not forwarded, because their subscribers are connected to the source. */
+static bool is_write(struct slice name)
 {
     return !slice_is(name, "ping") && !slice_is(name, "replconf") && !slice_is(name, "publish") &&
            !slice_is(name, "spublish");
@@ -331,7 +342,7 @@ static int follow_command(struct follow *f)
     if (slice_is(words[0], "multi")) f->in_transaction = true;
     else if (slice_is(words[0], "exec")) rc = take_exec(f);
     else if (slice_is(words[0], "select")) rc = take_select(f, words[1]);
-    else if (is_change(words[0])) rc = take_change(f, words);
+    else if (is_write(words[0])) rc = take_write(f, words);
     if (rc != 0 || f->in_transaction) return rc;
     f->taken = f->input.offset + f->shift;
     return slice_is(words[0], "replconf") && slice_is(words[1], "getack") ? acknowledge(f) : 0;
@@ -341,41 +352,45 @@ static int follow_command(struct follow *f)
 
 static int follow_source(struct follow *f)
 {
-    int rc = ask_for_all(f);
+    int rc = request_full_sync(f);
 
     if (rc == 0) rc = load_all(f);
     f->n_keys = f->feed.n_done;
     if (rc != 0)
-        return error_wrap(f->error, "the import from %s ended after %" PRIu64 " keys",
-                          f->source.where, f->n_keys);
-    fprintf(stderr, "%" PRIu64 " keys imported; following %s until control-C\n", f->n_keys,
+        return error_wrap(f->error, "import from %s failed after %" PRIu64 " keys", f->source.where,
+                          f->n_keys);
+    fprintf(stderr, "%" PRIu64 " keys imported; following %s until Ctrl-C\n", f->n_keys,
             f->source.where);
     f->shift = f->taken - f->input.offset;
     f->streaming = true;
-    f->reported_ns = 0; /* the source sends no command before the first acknowledgement */
-    meter_begin(&f->meter, "following");
+    /* The source sends no commands until it gets the first acknowledgement. */
+    f->reported_ns = 0;
+    progress_bar_begin(&f->progress, "following");
     while (rc == 0) rc = follow_command(f);
-    meter_clear(&f->meter);
+    progress_bar_clear(&f->progress);
     if (f->ended) return 0;
     if (f->input.ended && catch_up(f) == 0)
-        error_set(f->error, LOOM_E_IO, "it has closed the connection");
+        error_set(f->error, LOOM_E_IO, "the source closed the connection");
     return error_wrap(
-        f->error, "%s is no longer followed, and the target lacks what came after offset %" PRIu64,
+        f->error,
+        "replication from %s stopped, and the target lacks the writes after offset %" PRIu64,
         f->source.where, f->applied);
 }
 
-/* A key that the source does not have would stay, and its commands would go on from that value. */
+/* The target must be empty. A key that the source lacks would remain, and replicated commands would
+ * modify its old value. */
 static int check_no_keys(struct link *link, struct error *error)
 {
     struct walk walk = {.from = link, .error = error};
     int rc = walk_count(&walk);
 
     if (rc == 0 && walk.n_expected > 0)
-        return error_set(error, LOOM_E_INVALID,
-                         "%s: it has %" PRIu64 " keys, and those that the source lacks would stay: "
-                         "FLUSHALL there, or say --yes",
-                         link->where, walk.n_expected);
-    return rc == 0 ? link_tell(link, WORDS("SELECT", "0"), error) : rc;
+        return error_set(
+            error, LOOM_E_INVALID,
+            "cannot import into %s: it already has %" PRIu64
+            " keys, and any that the source lacks would remain. Run FLUSHALL on it, or use --yes",
+            link->where, walk.n_expected);
+    return rc == 0 ? link_run(link, WORDS("SELECT", "0"), error) : rc;
 }
 
 static int open_source(struct follow *f, const char *address)
@@ -386,7 +401,8 @@ static int open_source(struct follow *f, const char *address)
 
     if (colon == NULL || colon == address || !bytes_to_u64(slice_of_text(colon + 1), &port) ||
         port == 0 || port > UINT16_MAX)
-        return error_set(f->error, LOOM_E_CONFIG, "--from: expected HOST:PORT, not %.60s", address);
+        return error_set(f->error, LOOM_E_CONFIG,
+                         "invalid value for --from: expected HOST:PORT, not %.60s", address);
     int brackets = address[0] == '[' && colon[-1] == ']';
 
     f->source.user = f->aside.user = getenv("LOOMCTL_SOURCE_USER");
@@ -396,18 +412,19 @@ static int open_source(struct follow *f, const char *address)
     if (link_open(&f->source, host, (uint16_t)port, password, f->error) == 0 &&
         link_open(&f->aside, host, (uint16_t)port, password, f->error) == 0 && ask_newest(f) == 0)
         return 0;
-    if (strstr(f->error->text, "wants a password") != NULL)
-        error_set(f->error, LOOM_E_IO, "%s wants a password: set LOOMCTL_SOURCE_PASSWORD",
+    if (strstr(f->error->text, "authentication required") != NULL)
+        error_set(f->error, LOOM_E_IO, "authentication required by %s: set LOOMCTL_SOURCE_PASSWORD",
                   f->source.where);
-    f->error->code = LOOM_E_IO; /* a refused password is no wrong usage */
-    return error_wrap(f->error, "the source");
+    /* A refused password must not give the exit code for invalid usage. */
+    f->error->code = LOOM_E_IO;
+    return error_wrap(f->error, "cannot connect to the source");
 }
 
 int follow_run(struct link *link, const struct ctl_args *args, struct error *error)
 {
     struct follow f = {
         .input = {.wait = await_source, .arg = &f},
-        .feed = {.link = link, .error = error, .meter = &f.meter, .partial = args->partial},
+        .feed = {.link = link, .error = error, .progress = &f.progress, .partial = args->partial},
         .error = error};
     int rc = open_source(&f, args->source);
 
@@ -428,7 +445,7 @@ int follow_run(struct link *link, const struct ctl_args *args, struct error *err
     printf(args->json ? "{\"keys\":%" PRIu64 ",\"commands\":%" PRIu64 ",\"left_out\":%" PRIu64
                         ",\"offset\":%" PRIu64 "}\n"
                       : "%" PRIu64 " keys and %" PRIu64 " commands imported, %" PRIu64
-                        " left out; level with the source at offset %" PRIu64 "\n",
-           f.n_keys, f.n_commands, f.feed.n_left_out, f.applied);
+                        " skipped; caught up with the source at offset %" PRIu64 "\n",
+           f.n_keys, f.n_commands, f.feed.n_skipped, f.applied);
     return 0;
 }

@@ -1,44 +1,45 @@
-/* repair.c - `loomctl wal repair`: give up the end of a log, knowing what that costs.
+/* This file implements `loomctl wal repair`, which truncates the WAL after it shows the data that
+ * will be lost.
  *
- * What is taken away is kept in quarantine/.  A log that is cut before the newest snapshot would
- * end where no start can use it: then all of it is set aside, and the node begins with the
- * snapshot.
- */
+ * The removed data is kept in quarantine/. A node cannot start from a WAL that ends before the
+ * newest snapshot. If the truncation point is that early, the whole WAL is moved away, and the node
+ * starts from the snapshot. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "plugins/wal/journal/segment.h"
-#include "plugins/wal/journal/snapshot.h"
+#include "plugins/wal/files/segment.h"
+#include "plugins/wal/files/snapshot.h"
 #include "tools/loomctl/files.h"
-#include "tools/loomctl/meter.h"
 #include "tools/loomctl/print.h"
+#include "tools/loomctl/progress_bar.h"
 #include "tools/loomctl/scan.h"
 
 struct repair {
-    struct meter meter; /* first: for meter_progress() */
+    struct progress_bar progress; /* progress_bar_callback() needs this to be the first member. */
     struct disk *disk;
     const char *dir;
     bool json, yes;
-    uint64_t segment, offset;                      /* the first byte to go */
-    uint64_t position;                             /* of that */
-    uint64_t snapshot_position, snapshot_sequence; /* of the newest sound snapshot */
-    bool has_snapshot, whole;                      /* whole: all segments are set aside */
-    /* What will be lost: as far as it can be read, after the snapshot. */
+    uint64_t segment, offset; /* The first byte to discard. */
+    uint64_t position;        /* The WAL position of that byte. */
+    /* Position and number of the newest valid snapshot. */
+    uint64_t snapshot_position, snapshot_sequence;
+    bool has_snapshot, whole; /* whole is true if all segments will be moved away. */
+    /* These members describe the readable data after the snapshot that will be lost. */
     uint64_t n_frames, bytes, first_ms, last_ms;
     uint32_t n_faults;
 };
 
-/* ---- what there is --------------------------------------------------------------------------- */
+/* ---- analysis -------------------------------------------------------------------------------- */
 
-static void ignore_bad(void *arg, const char *sentence)
+static void ignore_bad(void *arg, const char *message)
 {
     (void)arg;
-    fprintf(stderr, "%s\n", sentence);
+    fprintf(stderr, "%s\n", message);
 }
 
-/* The one that a start would take. */
+/* find_snapshot() finds the snapshot that recovery would load. */
 static int find_snapshot(struct repair *repair, struct error *error)
 {
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
@@ -53,17 +54,18 @@ static int find_snapshot(struct repair *repair, struct error *error)
             repair->snapshot_position = found[i].cut.position;
             repair->snapshot_sequence = found[i].cut.sequence;
         }
-        snapshot_forget(&found[i]);
+        snapshot_found_free(&found[i]);
     }
     return rc;
 }
 
-static int find_place(struct repair *repair, struct error *error)
+static int find_position(struct repair *repair, struct error *error)
 {
     uint64_t first = 0;
     int rc = scan_position(repair->disk, repair->dir, repair->segment, &first, error);
 
-    if (rc == LOOM_E_CORRUPT) { /* its head is damaged: nothing of it can be kept */
+    /* The segment's header is damaged, so none of the segment can be kept. */
+    if (rc == LOOM_E_CORRUPT) {
         repair->position = 0;
         repair->whole = repair->has_snapshot;
         return 0;
@@ -83,10 +85,10 @@ static int count(void *arg, const struct scan_frame *frame, struct error *error)
     if (repair->has_snapshot && frame->position < repair->snapshot_position) return 0;
     repair->n_frames++;
     repair->bytes += frame->bytes;
-    if (frame->stamp_ms == 0) return 0;
-    if (repair->first_ms == 0 || frame->stamp_ms < repair->first_ms)
-        repair->first_ms = frame->stamp_ms;
-    if (frame->stamp_ms > repair->last_ms) repair->last_ms = frame->stamp_ms;
+    if (frame->timestamp_ms == 0) return 0;
+    if (repair->first_ms == 0 || frame->timestamp_ms < repair->first_ms)
+        repair->first_ms = frame->timestamp_ms;
+    if (frame->timestamp_ms > repair->last_ms) repair->last_ms = frame->timestamp_ms;
     return 0;
 }
 
@@ -101,43 +103,43 @@ static void count_fault(void *arg, uint64_t segment, uint64_t offset, const char
 static int count_loss(struct repair *repair, struct error *error)
 {
     const struct scan_visitor visitor = {
-        .each = count, .end = count_fault, .progress = meter_progress, .arg = repair};
+        .each = count, .end = count_fault, .progress = progress_bar_callback, .arg = repair};
     int rc;
 
-    meter_begin(&repair->meter, "reading what would be lost");
-    rc = scan_log(repair->disk, repair->dir, repair->segment, repair->offset, &visitor, error);
-    meter_clear(&repair->meter);
+    progress_bar_begin(&repair->progress, "scanning the data to discard");
+    rc = scan_wal(repair->disk, repair->dir, repair->segment, repair->offset, &visitor, error);
+    progress_bar_clear(&repair->progress);
     return rc;
 }
 
-/* ---- asking ---------------------------------------------------------------------------------- */
+/* ---- confirmation ---------------------------------------------------------------------------- */
 
 static void print_loss(const struct repair *repair)
 {
     if (repair->json) return;
     if (repair->whole)
-        printf("%s: snapshot %" PRIu64 " holds everything up to position %" PRIu64 ", which is "
-               "behind this place:\nthe whole log is set aside, and the node begins with the "
-               "snapshot\n",
+        printf("%s: snapshot %" PRIu64 " covers the WAL up to position %" PRIu64
+               ", past the truncation point.\nThe whole WAL will be moved away, and the node will "
+               "start from the snapshot.\n",
                repair->dir, repair->snapshot_sequence, repair->snapshot_position);
     else
-        printf("%s: everything from %016" PRIx64 ".dat, offset %" PRIu64 " on is dropped from the "
-               "log\n",
+        printf("%s: the WAL will be truncated at %016" PRIx64 ".dat, offset %" PRIu64 ".\n",
                repair->dir, repair->segment, repair->offset);
-    printf("lost are %" PRIu64 " frames that can be read, %s", repair->n_frames,
+    printf("Data that will be lost: %" PRIu64 " readable frames, %s", repair->n_frames,
            print_bytes(repair->bytes).text);
     if (repair->last_ms != 0)
         printf(", written from %s to %s", print_time(repair->first_ms).text,
                print_time(repair->last_ms).text);
-    printf("%s\nthe bytes are kept in %s/" SEGMENT_QUARANTINE "\n",
-           repair->n_faults > 0 ? ", and what cannot be read" : "", repair->dir);
+    printf("%s\nThe removed data is kept in %s/" SEGMENT_QUARANTINE "\n",
+           repair->n_faults > 0 ? ", and some unreadable data" : "", repair->dir);
     fflush(stdout);
 }
 
-/* ---- doing it -------------------------------------------------------------------------------- */
+/* ---- truncation ------------------------------------------------------------------------------ */
 
-/* The newest first: wherever this is interrupted, no number is missing in between. */
-static int set_aside(struct repair *repair, struct error *error)
+/* quarantine_all() moves the newest segment first, so that an interruption leaves no gap in the
+ * segment numbers. */
+static int quarantine_all(struct repair *repair, struct error *error)
 {
     uint64_t *numbers = NULL;
     size_t n = 0;
@@ -148,17 +150,16 @@ static int set_aside(struct repair *repair, struct error *error)
     mem_free(MEM_BUFFER, numbers);
     if (rc != 0) return rc;
     rc = repair->disk->ops->sync_dir(repair->disk, repair->dir);
-    return rc == 0 ? 0
-                   : error_set(error, LOOM_E_IO, "%.300s: cannot be synced: %s", repair->dir,
-                               strerror(-rc));
+    return rc == 0
+               ? 0
+               : error_set(error, LOOM_E_IO, "cannot sync %.300s: %s", repair->dir, strerror(-rc));
 }
 
 static void report_repair(const struct repair *repair)
 {
     if (!repair->json) {
-        printf(
-            "done; start the node, and look at what is there before you delete " SEGMENT_QUARANTINE
-            "/\n");
+        printf("Repair complete. Start the node and check its data before you "
+               "delete " SEGMENT_QUARANTINE "/\n");
         return;
     }
     printf("{\"segment\":\"%" PRIx64 "\",\"offset\":%" PRIu64 ",\"position\":%" PRIu64
@@ -172,14 +173,15 @@ static int do_repair(struct repair *repair, struct error *error)
 {
     int rc = find_snapshot(repair, error);
 
-    if (rc == 0) rc = find_place(repair, error);
+    if (rc == 0) rc = find_position(repair, error);
     if (rc == 0) rc = count_loss(repair, error);
     if (rc != 0) return rc;
     print_loss(repair);
-    if (!repair->yes) rc = print_question("go on? [yes/no] ", "yes\n", error);
+    if (!repair->yes) rc = print_question("Continue? [yes/no] ", "yes\n", error);
     if (rc != 0) return rc;
-    rc = repair->whole ? set_aside(repair, error)
-                       : log_cut(repair->disk, repair->dir, repair->segment, repair->offset, error);
+    rc = repair->whole
+             ? quarantine_all(repair, error)
+             : wal_truncate(repair->disk, repair->dir, repair->segment, repair->offset, error);
     if (rc == 0) report_repair(repair);
     return rc;
 }
@@ -193,9 +195,9 @@ int files_repair(struct link *link, const struct ctl_args *args, struct error *e
     (void)link;
     if (args->truncate_at == NULL)
         return error_set(error, LOOM_E_CONFIG,
-                         "wal repair needs --truncate-at SEGMENT:OFFSET: "
-                         "loomctl wal verify says where the damage is");
-    rc = files_place(args->truncate_at, &repair.segment, &repair.offset, error);
+                         "missing option: wal repair needs --truncate-at SEGMENT:OFFSET. Run "
+                         "loomctl wal verify to find the damage");
+    rc = files_parse_position(args->truncate_at, &repair.segment, &repair.offset, error);
     if (rc != 0) return rc;
     lock = files_lock(repair.dir, error);
     if (lock < 0) return lock;

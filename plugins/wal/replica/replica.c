@@ -1,4 +1,4 @@
-/* replica.c - putting the room together and taking it apart; see replica.h. */
+/* This file opens, inspects and closes the replica. */
 #include "plugins/wal/replica/replica.h"
 
 #include <errno.h>
@@ -16,10 +16,11 @@ static int open_groups(struct replica *r, struct error *error)
 {
     uint32_t n_partitions = store_n_partitions(r->store), each = n_partitions / r->n_groups;
 
-    /* And one for the metadata of a cluster, without data. */
+    /* The extra group is a cluster's metadata group, which has no partitions. */
     r->groups = mem_zalloc(MEM_OTHER, (r->n_groups + 1) * sizeof *r->groups);
     if (r->groups == NULL)
-        return error_set(error, LOOM_E_NOMEM, "no memory for %u groups", r->n_groups);
+        return error_set(error, LOOM_E_NOMEM, "cannot allocate %u Raft groups: out of memory",
+                         r->n_groups);
     r->partitions_per_group_shift = (uint32_t)__builtin_ctz(each);
     for (uint32_t i = 0; i <= r->n_groups; i++) {
         struct group *group = &r->groups[i];
@@ -34,29 +35,30 @@ static int open_groups(struct replica *r, struct error *error)
     for (uint32_t i = 0; i < n_partitions; i++)
         store_partition(r->store, i)->versions = &group_of_partition(r, i)->versions;
     for (uint32_t i = 0; i < r->n_groups; i++)
-        store_partition(r->store, i * each)->catalog = &r->groups[i].catalog;
+        store_partition(r->store, i * each)->metadata = &r->groups[i].metadata;
     return 0;
 }
 
-static int lock_folder(struct replica *r, struct error *error)
+static int lock_data_dir(struct replica *r, struct error *error)
 {
     int pid = 0, rc = r->disk->ops->make_dir(r->disk, r->dir);
 
     if (rc != 0)
-        return error_set(error, LOOM_E_IO,
-                         "persistence.dir %s cannot be made: %s; make it, or name another", r->dir,
-                         strerror(-rc));
+        return error_set(
+            error, LOOM_E_IO,
+            "cannot create persistence.dir %s: %s. Create the directory or configure another path",
+            r->dir, strerror(-rc));
     rc = disk_lock(r->dir, &pid);
     if (rc == -EWOULDBLOCK)
         return error_set(error, LOOM_E_BUSY,
-                         "persistence.dir %s is in use by process %d: one node, one folder; stop "
-                         "the other one, or give this one a folder of its own",
+                         "cannot lock persistence.dir %s: it is in use by process %d. Stop that "
+                         "process or give this node its own directory",
                          r->dir, pid);
     if (rc < 0)
-        return error_set(error, LOOM_E_IO,
-                         "persistence.dir %s cannot be locked: %s; this process must be able to "
-                         "write there",
-                         r->dir, strerror(-rc));
+        return error_set(
+            error, LOOM_E_IO,
+            "cannot lock persistence.dir %s: %s. This process needs write access to the directory",
+            r->dir, strerror(-rc));
     r->lock_fd = rc;
     return 0;
 }
@@ -68,11 +70,12 @@ int replica_open(const struct replica_settings *settings, struct store *store, s
     uint32_t n_partitions = store_n_partitions(store);
     int rc;
 
-    if (r == NULL) return error_set(error, LOOM_E_NOMEM, "no memory for the log");
+    if (r == NULL) return error_set(error, LOOM_E_NOMEM, "cannot open the WAL: out of memory");
     r->settings = *settings;
     r->lock_fd = -1;
     r->store = store;
-    r->sequencer = &sequencer_standalone; /* until cluster_open() */
+    /* cluster_open() replaces the sequencer in clustered mode. */
+    r->sequencer = &sequencer_standalone;
     r->epochs = *epochs_newest();
     r->disk = settings->disk != NULL ? settings->disk : disk_real();
     r->dir = mem_strdup(MEM_OTHER, settings->dir);
@@ -81,8 +84,10 @@ int replica_open(const struct replica_settings *settings, struct store *store, s
     r->sync = settings->sync;
     r->snapshot_entries = settings->snapshot_entries;
     pthread_mutex_init(&r->status_lock, NULL);
-    rc = r->dir != NULL && r->node_id != NULL ? 0 : error_set(error, LOOM_E_NOMEM, "no memory");
-    if (rc == 0) rc = lock_folder(r, error);
+    rc = r->dir != NULL && r->node_id != NULL
+             ? 0
+             : error_set(error, LOOM_E_NOMEM, "cannot open the WAL: out of memory");
+    if (rc == 0) rc = lock_data_dir(r, error);
     if (rc == 0) rc = identity_open(r, error);
     if (rc == 0) rc = open_groups(r, error);
     if (rc != 0) {
@@ -95,7 +100,7 @@ int replica_open(const struct replica_settings *settings, struct store *store, s
     return 0;
 }
 
-/* ---- looking --------------------------------------------------------------------------------- */
+/* ---- status and settings --------------------------------------------------------------------- */
 
 void replica_status(const struct replica *r, struct replica_status *ret)
 {
@@ -112,8 +117,8 @@ void replica_status(const struct replica *r, struct replica_status *ret)
     ret->entries_since_snapshot = METRIC_READ(r->entries_since_snapshot);
     ret->accepts_writes = true;
     if (ret->phase != REPLICA_READY) return;
-    ret->in_flight_bytes = log_position(r->log) - log_durable_position(r->log);
-    ret->accepts_writes = log_accepts(r->log);
+    ret->in_flight_bytes = wal_position(r->log) - wal_durable_position(r->log);
+    ret->accepts_writes = wal_accepts(r->log);
 }
 
 void replica_group_status(const struct replica *r, uint32_t group, struct replica_group_status *ret)
@@ -123,32 +128,32 @@ void replica_group_status(const struct replica *r, uint32_t group, struct replic
     memset(ret, 0, sizeof *ret);
     if (!replica_ready(r)) return;
     pthread_mutex_lock(&g->lock);
-    ret->term = g->adapter != NULL ? adapter_term(g->adapter) : g->applied_term;
+    ret->term = g->raft != NULL ? raft_term(g->raft) : g->applied_term;
     ret->commit = g->commit;
     ret->applied = g->applied;
     ret->last = g->last_index;
     pthread_mutex_unlock(&g->lock);
 }
 
-const struct log_stats *replica_log_stats(const struct replica *r)
+const struct wal_stats *replica_log_stats(const struct replica *r)
 {
-    return replica_ready(r) ? log_stats(r->log) : NULL;
+    return replica_ready(r) ? wal_stats(r->log) : NULL;
 }
 
-uint64_t replica_newest_stamp_ms(const struct replica *r)
+uint64_t replica_newest_timestamp_ms(const struct replica *r)
 {
-    return METRIC_READ(r->newest_stamp_ms);
+    return METRIC_READ(r->newest_timestamp_ms);
 }
 
 void replica_cancel(struct replica *r) { __atomic_store_n(&r->cancelled, 1, __ATOMIC_RELEASE); }
 
-void replica_set_sync(struct replica *r, enum log_sync sync, uint32_t interval_ms)
+void replica_set_sync(struct replica *r, enum wal_sync sync, uint32_t interval_ms)
 {
     pthread_mutex_lock(&r->status_lock);
     METRIC_SET(r->sync, sync);
     r->settings.sync = sync;
     r->settings.interval_ms = interval_ms;
-    if (replica_ready(r)) log_set_sync(r->log, sync, interval_ms);
+    if (replica_ready(r)) wal_set_sync(r->log, sync, interval_ms);
     pthread_mutex_unlock(&r->status_lock);
 }
 
@@ -164,9 +169,9 @@ int replica_flush(struct replica *r, uint64_t timeout_ms, struct error *error)
     int rc;
 
     if (!replica_ready(r)) return 0;
-    rc = log_flush(r->log, timeout_ms);
+    rc = wal_flush(r->log, timeout_ms);
     if (rc == 0) return 0;
-    return error_set(error, rc, "the log in %s could not be flushed: %s", r->dir, error_name(rc));
+    return error_set(error, rc, "cannot flush the WAL in %s: %s", r->dir, error_name(rc));
 }
 
 void replica_stop(struct replica *r)
@@ -192,10 +197,12 @@ static void free_queue(struct group *group)
 void replica_halt(struct replica *r)
 {
     if (METRIC_READ(r->phase) == REPLICA_LOADING || METRIC_READ(r->phase) == REPLICA_REPLAYING)
-        return; /* it is the recovery's; submit queues have nothing under way */
+        /* The recovery thread still owns the WAL, and the submit queues have no requests in
+         * flight. */
+        return;
     snapshotter_close(r);
     replica_set_phase(r, REPLICA_CLOSED);
-    log_close(r->log);
+    wal_close(r->log);
     r->log = NULL;
 }
 
@@ -206,7 +213,7 @@ void replica_close(struct replica *r)
     snapshotter_free(r);
     for (uint32_t i = 0; r->groups != NULL && i <= r->n_groups; i++) {
         free_queue(&r->groups[i]);
-        adapter_close(r->groups[i].adapter);
+        raft_close(r->groups[i].raft);
         record_free(&r->groups[i].buffer);
         group_clear_sections(&r->groups[i]);
         pthread_mutex_destroy(&r->groups[i].lock);
@@ -214,7 +221,7 @@ void replica_close(struct replica *r)
     for (uint32_t i = 0; i < r->n_queues; i++) submit_queue_free(r->queues[i]);
     for (uint32_t i = 0; r->groups != NULL && i < store_n_partitions(r->store); i++) {
         store_partition(r->store, i)->versions = NULL;
-        store_partition(r->store, i)->catalog = NULL;
+        store_partition(r->store, i)->metadata = NULL;
     }
     mem_free(MEM_OTHER, r->groups);
     if (r->lock_fd >= 0) disk_unlock(r->lock_fd);
@@ -226,13 +233,13 @@ void replica_close(struct replica *r)
 
 uint64_t replica_sync_soon(struct replica *r)
 {
-    uint64_t position = log_position(r->log);
+    uint64_t position = wal_position(r->log);
 
-    log_sync_soon(r->log);
+    wal_sync_soon(r->log);
     return position + 1;
 }
 
 bool replica_is_synced(const struct replica *r, uint64_t position)
 {
-    return log_durable_position(r->log) + 1 >= position;
+    return wal_durable_position(r->log) + 1 >= position;
 }

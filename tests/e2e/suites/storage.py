@@ -1,4 +1,7 @@
-"""A node with a storage backend holds more than its memory, and survives its disk; tests/abi/fixtures/moody.c fails."""
+"""This suite tests that a node with a storage backend holds more data than fits in memory, and survives backend errors.
+
+The plugin tests/abi/fixtures/moody.c is the backend that fails on demand.
+"""
 import hashlib
 import random
 import re
@@ -47,7 +50,7 @@ def fill(wire, keys, size=4000):
 
 
 def present(wire, keys, size=4000):
-    """Those that are there; none has another value."""
+    """Returns the keys that exist, and asserts that each has the expected value."""
     found = dict(zip(keys, ask_all(wire, [("GET", i) for i in keys])))
     for i, said in found.items():
         assert said is None or said == value(i, size), f"{i}: {said[:100]}"
@@ -68,7 +71,7 @@ def holds_ten_times(scene, backend, policy):
         fill(wire, keys)
         assert len(present(wire, random.sample(keys, len(keys)))) == len(keys)
         assert info(wire, "evicted_keys") == 0
-        n_locked = info(wire, "storage_locked_reads")  # a value may leave between the look at it and its command
+        n_locked = info(wire, "storage_locked_reads")  # A value may move to disk between the check and its command.
         assert n_locked < len(keys) // 100, n_locked
         until(lambda: info(wire, "used_memory_dataset") <= MEMORY, "the limit to hold")
         assert info(wire, "storage_writes") <= len(keys), "what was read has been written again"
@@ -100,12 +103,12 @@ def test_only_readers_touch_the_disk(scene):
 
 @lasting(180)
 def test_every_type_as_valkey(scene):
-    """A list fills the memory, so that every other value leaves it as soon as it can."""
+    """A list fills the memory, so that every other value moves to the storage backend as soon as possible."""
     node, peer = scene.node(**Moody(scene, eviction__policy="none", storage__max_memory=0).options), valkey.start(scene)
     with node.wire() as wire:
         ask_all(wire, [("SELECT", 9)] + [("RPUSH", "ballast", bytes(MIB))] * 30)
         wire.ask("CONFIG", "SET", "maxmemory", info(wire, "used_memory_dataset") + 3 * MIB // 2)
-        for seed in range(40, 100):  # the quicker the machine, the fewer values have left before their next command
+        for seed in range(40, 100):  # On a faster machine, fewer values move to the backend before their next command.
             for name in TYPES:
                 with Comparison(node.port, peer, name, seed) as comparison:
                     comparison.both([["FLUSHDB"]])
@@ -143,7 +146,7 @@ def test_full_disk(scene):
     node = scene.node(**on_disk(disk.at / "values", storage__save_within=0))
     with node.wire() as wire:
         fill(wire, range(8000))
-        node.wait_log("takes no more values (it is full)")
+        node.wait_log("(the backend is full): values stay in memory")
         until(lambda: info(wire, "storage_capacity") < 32 * MIB or fill(wire, range(7000, 8000)), "a smaller capacity")
         assert len(present(wire, range(8000))) > 1000
 
@@ -151,11 +154,12 @@ def test_full_disk(scene):
 def test_writes_that_fail_or_hang(scene):
     moody = Moody(scene, storage__timeout="200ms")
     node = scene.node(**moody.options)
-    for mood, words in (("put_fails", "takes no more values"), ("put_hangs", "does not answer")):
+    for mood, words in (("put_fails", "cannot store more values"), ("put_hangs", "is not responding")):
         with node.wire() as wire:
             wire.ask("FLUSHALL")
             fill(wire, range(2000))
-            stored = [i for i in range(500) if wire.ask("EXISTS", i)]  # all, unless a busy machine seemed to hang
+            # All keys exist, unless a busy machine made the backend time out.
+            stored = [i for i in range(500) if wire.ask("EXISTS", i)]
             moody.become(mood)
             fill(wire, range(2000, 5000))
             assert words in warnings(node) and node.metrics()["loomcache_storage_failing"] == 1
@@ -174,8 +178,8 @@ def test_slow_read_holds_up_one_client(scene):
         wire.send(command("GET", 0) + command("ECHO", "next"))
         until(lambda: info(other, "blocked_clients") == 1, "the client to wait")
         assert ask_all(other, [("SET", "hot", "v"), ("GET", "hot")]) == ["OK", b"v"]
-        assert wire.reply().startswith("IOERR storage backend moody has not answered") and wire.reply() == b"next"
-        until(lambda: "does not answer" in warnings(node), "the warning")
+        assert wire.reply().startswith("IOERR storage backend moody timed out") and wire.reply() == b"next"
+        until(lambda: "is not responding" in warnings(node), "the warning")
         wire.send(command("GET", 1))
         moody.calm()
         assert wire.reply() == value(1)
@@ -189,7 +193,7 @@ def test_unreadable_value_is_a_miss(scene):
         for i, mood in enumerate(("get_fails", "get_lies")):
             moody.become(mood)
             assert wire.ask("GET", i) is None and wire.ask("EXISTS", i) == 0
-        assert info(wire, "storage_read_errors") >= 2 and "has not given a value back" in warnings(node)
+        assert info(wire, "storage_read_errors") >= 2 and "failed to read a value" in warnings(node)
 
 
 def test_unreadable_value_under_a_log(scene):
@@ -206,15 +210,16 @@ def test_unreadable_value_under_a_log(scene):
         until(lambda: wire.ask("SAVE") == "OK", "a snapshot")
         assert present(wire, range(2000)) == list(range(2000))
         moody.become("get_lies")
-        wire.send(command("EVAL", "return redis.call('RENAME', '0', 'to')", 0))  # not fetched: it is in the log
-        assert life.node.ended() == 3 and "has lost a value that the log needs" in life.node.log()
+        # A logged command does not prefetch its values.
+        wire.send(command("EVAL", "return redis.call('RENAME', '0', 'to')", 0))
+        assert life.node.ended() == 3 and "has lost a value that the entry needs" in life.node.log()
     moody.calm()
     with life.start().wire() as wire:
         assert wire.ask("GET", "to") == value(0)
 
 
 def test_large_reads_hold_no_lock(scene):
-    """A value as large as many partitions' shares, and more keys than fetches may wait."""
+    """The test reads a value larger than many partitions' memory, and more keys than the fetch queue can hold."""
     with scene.node(**Moody(scene, storage__max_memory="16MiB").options).wire() as wire:
         large, keys = value(0, 2 * MIB), range(1, 7001)
         assert wire.ask("SET", "large", large) == "OK"
@@ -257,7 +262,7 @@ def test_warm_start(scene):
 
 @lasting(120)
 def test_under_a_log(scene):
-    """Out of a snapshot and out of the log, each larger than the memory."""
+    """The node recovers from a snapshot and from a WAL that are each larger than its memory."""
     life = Durable(scene, persistence__sync="never", **on_disk(scene.folder / "values", BACKENDS[-1]))
     with life.start().wire() as wire:
         fill(wire, range(4000))
@@ -272,7 +277,7 @@ def test_under_a_log(scene):
 
 @lasting(180)
 def test_cluster(scene):
-    """Each member has other values in memory, one of them all; one is installed from a snapshot."""
+    """Each member keeps different values in memory, and one keeps all. One member is installed from a snapshot."""
     cluster = Cluster(scene, persistence__sync="never", persistence__retain=0, cluster__election_timeout="2s",
                       cluster__wait="15s", eviction__policy="none")
     own = [on_disk(scene.folder / "values-0"), on_disk(scene.folder / "values-1", BACKENDS[-1]), {}]
@@ -289,11 +294,11 @@ def test_cluster(scene):
             for node in cluster.nodes[1:]:
                 with node.wire() as other:
                     assert other.ask("SAVE") == "OK"
-    cluster.stop_all()  # a leader that has just started has no entries from before its snapshot
+    cluster.stop_all()  # A restarted leader has no log entries from before its snapshot.
     for i in range(3):
         cluster.start(i, **own[i])
     cluster.ready()
-    cluster.nodes[0].wait_log("installed, it follows the log again")
+    cluster.nodes[0].wait_log("snapshot installed: group")
     ctl(cluster.nodes[2], "cluster", "scrub")
     for node in cluster.nodes:
         with node.wire() as wire:

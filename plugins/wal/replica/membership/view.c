@@ -1,17 +1,18 @@
-/* view.c - what this node knows of the cluster, for the reconciler and for operators. */
+/* This file reports this node's view of the cluster, for the reconciler and for operators. */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "plugins/wal/replica/check/check.h"
 #include "plugins/wal/replica/membership/reconciler.h"
 
-/* A node that has no room for changes would refuse them for all clients, if it led. */
+/* A node with a full disk counts as drained, because as a leader it would refuse the writes of all
+ * clients. */
 bool reconciler_drained(const struct cluster *c)
 {
-    return METRIC_READ(c->reconciler->drained) || !log_accepts(c->replica->log);
+    return METRIC_READ(c->reconciler->drained) || !wal_accepts(c->replica->log);
 }
 
-uint32_t reconciler_wants(const struct cluster *c, uint32_t group, const uint64_t **ret)
+uint32_t reconciler_placement(const struct cluster *c, uint32_t group, const uint64_t **ret)
 {
     *ret = c->reconciler->ring.members[group];
     return c->reconciler->placed_epoch != 0 ? c->reconciler->ring.n_members : 0;
@@ -19,11 +20,11 @@ uint32_t reconciler_wants(const struct cluster *c, uint32_t group, const uint64_
 
 bool report_is_current(const struct cluster *c, const struct report *report)
 {
-    return report->heard_ms != 0 && report->epoch == c->members->epoch &&
-           METRIC_READ(c->now_ms) <= report->heard_ms + RECONCILE_FRESH_MS;
+    return report->received_ms != 0 && report->epoch == c->members->epoch &&
+           METRIC_READ(c->now_ms) <= report->received_ms + RECONCILE_FRESH_MS;
 }
 
-bool report_names(const struct report *report, uint64_t id)
+bool report_has_member(const struct report *report, uint64_t id)
 {
     for (uint32_t i = 0; i < report->n; i++)
         if (report->ids[i] == id) return true;
@@ -37,8 +38,9 @@ bool cluster_is_led(struct cluster *c, uint32_t i)
     bool leads;
 
     if (id != c->replica->self) return peer_reachable(peer_of_id(c, id));
-    stall_lock(&group->lock); /* or did we lead it, and no node does now? */
-    leads = group->adapter != NULL && adapter_state(group->adapter) == ADAPTER_LEADER;
+    /* The record may be stale: this node may have stepped down without a successor. */
+    stall_lock(&group->lock);
+    leads = group->raft != NULL && raft_state(group->raft) == RAFT_LEADER;
     pthread_mutex_unlock(&group->lock);
     return leads;
 }
@@ -55,18 +57,16 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
     ret->quorum = ret->formed && n == 0 && !cluster_is_removed(c);
     if (!ret->formed)
         snprintf(ret->why, sizeof ret->why,
-                 "the cluster has not formed yet: %u members are "
-                 "expected to %s",
-                 c->settings.expect,
-                 bootstrap_state(c) == BOOTSTRAP_NONE ? "see each other" : "join its founder");
+                 "the cluster has not formed yet: waiting for %u nodes to %s", c->settings.expect,
+                 bootstrap_state(c) == BOOTSTRAP_NONE ? "connect to each other"
+                                                      : "join the bootstrap node");
     else if (cluster_is_removed(c)) snprintf(ret->why, sizeof ret->why, "%s", CLUSTER_REMOVED);
     else if (n > 0)
         snprintf(ret->why, sizeof ret->why,
-                 "%u of %u groups have no leader that can be reached, "
-                 "the first is %u",
-                 n, c->n_all, first);
+                 "%u of %u Raft groups have no reachable leader (the first is group %u)", n,
+                 c->n_all, first);
     if (ret->formed) id_text(c->id, ret->id_text);
-    ret->epoch = metadata_epoch(c);
+    ret->epoch = membership_table_epoch(c);
     ret->n_nodes = 1 + cluster_n_peers(c);
     ret->elections = METRIC_READ(c->n_elections);
     ret->forwards = METRIC_READ(c->n_forwards);
@@ -80,27 +80,27 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
 
 static void describe_members(const struct group *group, struct cluster_group *ret)
 {
-    struct adapter_config config;
+    struct raft_config config;
 
-    adapter_config_now(group->adapter, &config);
+    raft_config_latest(group->raft, &config);
     for (int voters = 1; voters >= 0; voters--)
         for (uint32_t i = 0; i < config.n && ret->n_members < 8; i++)
-            if ((config.members[i].role == ADAPTER_VOTER) == voters)
+            if ((config.members[i].role == RAFT_VOTER) == voters)
                 ret->members[ret->n_members++] = config.members[i].id;
-    for (uint32_t i = 0; i < config.n; i++)
-        ret->n_voters += config.members[i].role == ADAPTER_VOTER;
+    for (uint32_t i = 0; i < config.n; i++) ret->n_voters += config.members[i].role == RAFT_VOTER;
 }
 
-/* describe_reported - the plan; and of a group that this node is not in, or not any more (a removed
- * member is not always told), the members that its leader named last.  That does not tell learners
- * from voters; while members come and go there may be one too many. */
+/* describe_reported() adds the plan from the leader's latest report. If this node is not in the
+ * group, it also takes the members from that report. This includes a former member, which does not
+ * always learn of its removal. The report does not distinguish standbys from voters, so during a
+ * membership change one voter too many may be shown. */
 static void describe_reported(struct cluster *c, uint32_t index, struct cluster_group *ret)
 {
     const struct report *report = &c->reconciler->reports[index];
 
     pthread_mutex_lock(&c->lock);
     bool left =
-        report->n > 0 && report->term >= ret->term && !report_names(report, c->replica->self);
+        report->n > 0 && report->term >= ret->term && !report_has_member(report, c->replica->self);
     struct plan plan = report_is_current(c, report) ? report->plan : (struct plan){PLAN_DONE, 0};
 
     ret->plan = plan_text(plan.step);
@@ -130,8 +130,8 @@ bool cluster_group(struct cluster *c, uint32_t index, struct cluster_group *ret)
         ret->slot_last = (uint16_t)((index + 1) * each - 1);
     }
     stall_lock(&group->lock);
-    if (group->member != NULL && group->adapter != NULL) {
-        ret->term = adapter_term(group->adapter);
+    if (group->member != NULL && group->raft != NULL) {
+        ret->term = raft_term(group->raft);
         ret->commit = group->commit;
         ret->applied = group->applied;
         ret->last = group->last_index;
@@ -155,7 +155,8 @@ void cluster_progress(struct cluster *c, struct cluster_progress *ret)
 
         if (!report_is_current(c, report)) ret->n_unknown++;
         else if (!report->done) ret->n_moving++;
-        ret->n_away += c->leaders[i].id != (reconciler_wants(c, i, &ids) > 0 ? ids[0] : 0);
+        ret->n_off_preferred_leader +=
+            c->leaders[i].id != (reconciler_placement(c, i, &ids) > 0 ? ids[0] : 0);
     }
     for (uint32_t i = 0; i < c->members->n; i++) {
         ret->n_joining += c->members->all[i].state == MEMBER_JOINING;
@@ -169,7 +170,8 @@ static void describe_node(uint64_t id, const uint8_t uuid[16], const char *name,
 {
     ret->id = id;
     id_text(uuid, ret->id_text);
-    strcpy(ret->id_text + ID_TEXT_BYTES - 1, "00000000"); /* Redis has 40 digits, the uuid 32 */
+    /* Redis node ids have 40 hex digits, and the UUID has only 32. */
+    strcpy(ret->id_text + ID_TEXT_BYTES - 1, "00000000");
     snprintf(ret->name, sizeof ret->name, "%s", name);
     snprintf(ret->host, sizeof ret->host, "%s", host);
 }
@@ -181,16 +183,17 @@ static void describe_member(const struct members_node *node, struct cluster_node
     peer_address_split(node->peer, ret->host, sizeof ret->host, &ret->peer_port);
 }
 
-/* measure_lag - of other nodes, if the group is led here.  No lock is held. */
+/* measure_lag() raises the lag of each node in `others` to its lag in this group, if this node is
+ * the leader. The caller holds no lock. */
 static void measure_lag(struct group *group, struct cluster_node *others, size_t n)
 {
-    struct adapter_config config = {0};
+    struct raft_config config = {0};
 
     if (group->member == NULL || !member_leads(group)) return;
     stall_lock(&group->lock);
-    if (group->adapter != NULL && member_leads(group)) adapter_config_now(group->adapter, &config);
+    if (group->raft != NULL && member_leads(group)) raft_config_latest(group->raft, &config);
     for (uint32_t k = 0; k < config.n; k++) {
-        uint64_t lag = group->last_index - adapter_match(group->adapter, config.members[k].id);
+        uint64_t lag = group->last_index - raft_match_index(group->raft, config.members[k].id);
 
         for (struct cluster_node *at = others; at < others + n; at++)
             if (at->id == config.members[k].id && lag > at->lag) at->lag = lag;
@@ -203,29 +206,30 @@ static int by_name(const void *a, const void *b)
     return strcmp(((const struct cluster_node *)a)->name, ((const struct cluster_node *)b)->name);
 }
 
-size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t room)
+size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacity)
 {
     uint64_t now_ms = METRIC_READ(c->now_ms);
     size_t n = 0;
 
-    if (room == 0) return 0;
-    memset(ret, 0, room * sizeof *ret);
+    if (capacity == 0) return 0;
+    memset(ret, 0, capacity * sizeof *ret);
     pthread_mutex_lock(&c->lock);
     describe_node(c->replica->self, c->replica->uuid, c->replica->node_id, c->settings.host,
                   &ret[n++]);
     ret[0].client_port = c->settings.client_port;
     ret[0].peer_port = c->settings.peer_port;
     ret[0].self = ret[0].linked = true;
-    for (uint32_t i = 0; i < c->members->n && n < room; i++)
+    for (uint32_t i = 0; i < c->members->n && n < capacity; i++)
         if (c->members->all[i].id != c->replica->self)
             describe_member(&c->members->all[i], &ret[n++]);
-    qsort(ret + 1, n - 1, sizeof *ret, by_name); /* the order in which they joined is chance */
+    /* Sort by name, because the order of joining is arbitrary. */
+    qsort(ret + 1, n - 1, sizeof *ret, by_name);
     for (uint32_t i = 0; i < c->n_peers; i++) {
         const struct peer *peer = &c->peers[i];
         size_t at = 0;
 
         while (at < n && ret[at].id != peer->id) at++;
-        if (peer->id == 0 || (at == n && (METRIC_READ(peer->link) == PEER_DOWN || n == room)))
+        if (peer->id == 0 || (at == n && (METRIC_READ(peer->link) == PEER_DOWN || n == capacity)))
             continue;
         describe_node(peer->id, peer->uuid, peer->name, peer->host, &ret[at]);
         ret[at].client_port = peer->client_port;
@@ -244,44 +248,47 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t room)
         ret[i].joining = state == MEMBER_JOINING || state == MEMBER_UNKNOWN;
         ret[i].leaving = state == MEMBER_LEAVING || state == MEMBER_REMOVED;
         for (uint32_t g = 0; g < c->n_all; g++)
-            ret[i].n_member += report_names(&c->reconciler->reports[g], ret[i].id);
+            ret[i].n_member += report_has_member(&c->reconciler->reports[g], ret[i].id);
     }
     pthread_mutex_unlock(&c->lock);
     for (uint32_t g = 0; g < c->n_all; g++) measure_lag(cluster_group_at(c, g), ret + 1, n - 1);
     return n;
 }
 
-/* has_all - is the node a member of every data group, as far as their leaders have said? */
+/* has_all() returns true if the leaders' reports list the node as a member of every data group. */
 static bool has_all(const struct cluster *c, uint64_t id)
 {
     for (uint32_t i = 0; i < c->replica->n_groups; i++)
-        if (!report_names(&c->reconciler->reports[i], id)) return false;
+        if (!report_has_member(&c->reconciler->reports[i], id)) return false;
     return true;
 }
 
 int cluster_holds_all(struct cluster *c, struct error *error)
 {
-    char who[CLUSTER_NAME_BYTES + 40] = "no node holds all";
+    char advice[CLUSTER_NAME_BYTES + 40] = "no node holds all groups";
     uint32_t n = 0;
 
     if (bootstrap_state(c) != BOOTSTRAP_FORMED)
-        return error_set(error, LOOM_E_STATE, "this node belongs to no cluster yet");
+        return error_set(error, LOOM_E_STATE, "this node is not in a cluster yet");
     for (uint32_t i = 0; i < c->replica->n_groups; i++) {
         const struct member *m = cluster_group_at(c, i)->member;
 
         if (check_is_quarantined(cluster_group_at(c, i)))
             return error_set(error, LOOM_E_STATE,
-                             "group %u differs here from the other members: ask one of them", i);
+                             "group %u is quarantined on this node because its data differs from "
+                             "the other members. Use another member",
+                             i);
         n += m != NULL && METRIC_READ(m->voters.belongs);
     }
     if (n == c->replica->n_groups) return 0;
     pthread_mutex_lock(&c->lock);
     for (uint32_t i = 0; i < c->members->n; i++)
         if (has_all(c, c->members->all[i].id))
-            snprintf(who, sizeof who, "'%s' holds all: ask that one", c->members->all[i].name);
+            snprintf(advice, sizeof advice, "use node '%s', which holds all groups",
+                     c->members->all[i].name);
     pthread_mutex_unlock(&c->lock);
-    return error_set(
-        error, LOOM_E_STATE,
-        "this node holds %u of the cluster's %u groups; %s; --partial takes what is here", n,
-        c->replica->n_groups, who);
+    return error_set(error, LOOM_E_STATE,
+                     "this node holds only %u of the cluster's %u groups; %s. Add --partial to "
+                     "back up only the local groups",
+                     n, c->replica->n_groups, advice);
 }

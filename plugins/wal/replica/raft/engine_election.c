@@ -1,16 +1,18 @@
-/* engine_election.c - who leads (3.4).
+/* This file implements leader election (3.4).
  *
- * A voter that hears no leader first asks whether it would be elected (Pre-Vote, 9.6), and raises
- * its term only if so.  A member that has heard a leader within the shortest election timeout helps
- * to elect no other (4.2.3): leases rest on that.  Only the leader itself lifts it (3.10).
- */
+ * A voter that receives nothing from a leader first checks whether it could win an election
+ * (Pre-Vote, 9.6). It increments its term only if it could. A member that has had a message from a
+ * leader within the minimum election timeout does not vote for another candidate (4.2.3). Leases
+ * depend on this rule. Only a leadership transfer started by the leader itself overrides it
+ * (3.10). */
 #include "plugins/wal/replica/raft/engine.h"
 
-/* An entry of its own term comes first.  Once that is committed, so is all before it (6.4), and no
- * change of members by an earlier leader can still take effect. */
-void engine_lead(struct raft_adapter *raft)
+/* engine_become_leader() starts the term with a no-op entry. Once that entry is committed, all
+ * earlier entries are committed too (6.4), and no membership change by an earlier leader can still
+ * take effect. */
+void engine_become_leader(struct raft *raft)
 {
-    static const struct adapter_entry barrier = {.type = ADAPTER_BARRIER};
+    static const struct raft_entry barrier = {.type = RAFT_BARRIER};
 
     engine_become(raft, LEADER);
     engine_server(raft, raft->settings.self)->match_index = raft->log.persisted;
@@ -20,20 +22,21 @@ void engine_lead(struct raft_adapter *raft)
     engine_heartbeat(raft);
 }
 
-/* Not with a disk that lags: it would be a leader that cannot write. */
-static bool may_stand(const struct raft_adapter *raft)
+/* may_campaign() returns true if this node may start an election. A node with entries that are not
+ * yet durable may not, because it could become a leader that cannot write. */
+static bool may_campaign(const struct raft *raft)
 {
     const struct progress *self = engine_server(raft, raft->settings.self);
 
     return self != NULL && self->voter && raft->log.persisted == raft->log.last;
 }
 
-static void count_votes(struct raft_adapter *raft);
+static void count_votes(struct raft *raft);
 
-static void stand(struct raft_adapter *raft, enum engine_state state, bool disrupt)
+static void campaign(struct raft *raft, enum engine_state state, bool disrupt)
 {
-    const struct adapter_vote vote = {raft->log.last, engine_log_term(&raft->log, raft->log.last),
-                                      disrupt, .pre_vote = state == PRE_CANDIDATE};
+    const struct raft_vote vote = {raft->log.last, engine_log_term(&raft->log, raft->log.last),
+                                   disrupt, .pre_vote = state == PRE_CANDIDATE};
 
     engine_become(raft, state);
     if (state == CANDIDATE) {
@@ -44,23 +47,25 @@ static void stand(struct raft_adapter *raft, enum engine_state state, bool disru
     }
     EACH_SERVER (server, raft) {
         if (!server->voter || server->id == raft->settings.self) continue;
-        struct adapter_message *request = engine_send(raft, ADAPTER_VOTE, server->id);
+        struct raft_message *request = engine_send(raft, RAFT_VOTE, server->id);
 
-        request->term += vote.pre_vote; /* the one it would stand for */
+        /* A pre-vote carries the term in which the node would be a candidate. */
+        request->term += vote.pre_vote;
         request->vote = vote;
     }
     count_votes(raft);
 }
 
-static void count_votes(struct raft_adapter *raft)
+static void count_votes(struct raft *raft)
 {
     if (!engine_majority_answered(raft)) return;
-    if (raft->state == PRE_CANDIDATE) stand(raft, CANDIDATE, false);
-    else engine_lead(raft);
+    if (raft->state == PRE_CANDIDATE) campaign(raft, CANDIDATE, false);
+    else engine_become_leader(raft);
 }
 
-/* A leader that has not heard a majority for an election timeout steps down (6.2). */
-static void check_quorum(struct raft_adapter *raft)
+/* check_quorum() makes the leader step down if no majority has responded for an election timeout
+ * (6.2). */
+static void check_quorum(struct raft *raft)
 {
     if (engine_majority_answered(raft)) {
         raft->timer_ms = raft->now_ms;
@@ -70,27 +75,28 @@ static void check_quorum(struct raft_adapter *raft)
     }
 }
 
-void engine_election_tick(struct raft_adapter *raft)
+void engine_election_tick(struct raft *raft)
 {
     if (raft->state == LEADER) check_quorum(raft);
     else if (raft->now_ms < raft->timer_ms + raft->timeout_ms) return;
-    else if (may_stand(raft)) stand(raft, PRE_CANDIDATE, false);
+    else if (may_campaign(raft)) campaign(raft, PRE_CANDIDATE, false);
     else engine_become(raft, FOLLOWER);
 }
 
-void adapter_postpone(struct raft_adapter *raft, uint64_t now_ms)
+void raft_postpone(struct raft *raft, uint64_t now_ms)
 {
     if (raft->leader != 0) raft->timer_ms = greater(raft->timer_ms, now_ms);
 }
 
-static bool has_leader(const struct raft_adapter *raft)
+static bool has_leader(const struct raft *raft)
 {
     return raft->state == LEADER ||
            (raft->leader != 0 && raft->now_ms < raft->timer_ms + raft->settings.election_ms);
 }
 
-/* The election restriction (3.6.1): a leader has every committed entry. */
-static bool is_up_to_date(const struct raft_adapter *raft, const struct adapter_vote *vote)
+/* is_up_to_date() implements the election restriction (3.6.1), which ensures that a leader has
+ * every committed entry. */
+static bool is_up_to_date(const struct raft *raft, const struct raft_vote *vote)
 {
     uint64_t last_term = engine_log_term(&raft->log, raft->log.last);
 
@@ -98,10 +104,11 @@ static bool is_up_to_date(const struct raft_adapter *raft, const struct adapter_
                                         : vote->last_index >= raft->log.last;
 }
 
-/* A standby votes: it may be a voter in a configuration that has not reached it (4.1).  A server
- * that is no member by its own log does not, unlike in 4.1: it may have dropped the log with which
- * it once was one, and would elect a candidate that lacks what it had acknowledged. */
-static bool would_elect(const struct raft_adapter *raft, const struct adapter_message *message)
+/* would_elect() returns true if this node can vote for the sender. A standby votes too, because it
+ * may be a voter in a configuration that it has not received yet (4.1). Unlike in 4.1, a server
+ * that is not a member according to its own log does not vote. It may have dropped the log that it
+ * had as a member, and could then elect a candidate that lacks entries that it had acknowledged. */
+static bool would_elect(const struct raft *raft, const struct raft_message *message)
 {
     if (message->term < raft->current_term || raft->installing) return false;
     if (engine_server(raft, raft->settings.self) == NULL) return false;
@@ -109,27 +116,29 @@ static bool would_elect(const struct raft_adapter *raft, const struct adapter_me
            (message->vote.pre_vote || raft->voted_for == 0 || raft->voted_for == message->peer);
 }
 
-void engine_on_vote(struct raft_adapter *raft, const struct adapter_message *message)
+void engine_on_vote(struct raft *raft, const struct raft_message *message)
 {
-    bool pre_vote = message->vote.pre_vote, is_free = message->vote.disrupt || !has_leader(raft);
+    bool pre_vote = message->vote.pre_vote, may_vote = message->vote.disrupt || !has_leader(raft);
 
-    if (is_free && !pre_vote && message->term > raft->current_term)
+    if (may_vote && !pre_vote && message->term > raft->current_term)
         engine_enter_term(raft, message->term);
-    bool granted = is_free && raft->state != LEADER && would_elect(raft, message);
-    struct adapter_message *result = engine_send(raft, ADAPTER_VOTE_RESULT, message->peer);
+    bool granted = may_vote && raft->state != LEADER && would_elect(raft, message);
+    struct raft_message *result = engine_send(raft, RAFT_VOTE_RESULT, message->peer);
 
-    result->vote_result = (struct adapter_vote_result){granted, pre_vote};
+    result->vote_result = (struct raft_vote_result){granted, pre_vote};
     if (pre_vote) result->term = greater(result->term, message->term);
     if (!granted || pre_vote) return;
     raft->voted_for = message->peer;
     raft->update.meta = true;
-    if (raft->leader == 0) engine_become(raft, FOLLOWER); /* the candidate gets its time */
+    /* Restart the election timer, so that the candidate has time to win. */
+    if (raft->leader == 0) engine_become(raft, FOLLOWER);
 }
 
-/* The answer to a pre-vote names the term that was asked for, unless its sender is beyond it. */
-void engine_on_vote_result(struct raft_adapter *raft, const struct adapter_message *message)
+/* A response to a pre-vote carries the requested term, unless its sender is already in a later
+ * term. */
+void engine_on_vote_result(struct raft *raft, const struct raft_message *message)
 {
-    const struct adapter_vote_result *result = &message->vote_result;
+    const struct raft_vote_result *result = &message->vote_result;
     uint64_t asked = raft->current_term + result->pre_vote;
     struct progress *from = engine_server(raft, message->peer);
 
@@ -142,10 +151,11 @@ void engine_on_vote_result(struct raft_adapter *raft, const struct adapter_messa
     }
 }
 
-/* The leader gives way: this one election needs no pre-vote, and may disturb it (3.10). */
-void engine_on_timeout_now(struct raft_adapter *raft, const struct adapter_message *message)
+/* TimeoutNow is the last step of a leadership transfer (3.10). The election that it starts skips
+ * the pre-vote and may depose the current leader. */
+void engine_on_timeout_now(struct raft *raft, const struct raft_message *message)
 {
-    if (message->term == raft->current_term && message->peer == raft->leader && may_stand(raft) &&
-        message->timeout_now.last_index == raft->log.last)
-        stand(raft, CANDIDATE, true);
+    if (message->term == raft->current_term && message->peer == raft->leader &&
+        may_campaign(raft) && message->timeout_now.last_index == raft->log.last)
+        campaign(raft, CANDIDATE, true);
 }

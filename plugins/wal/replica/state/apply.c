@@ -1,49 +1,53 @@
-/* apply.c - what the log says, done to the store: for requests whose client waits, and for entries
- * that a recovery reads. */
+/* This file applies log entries to the store, either from requests for which a client waits or from
+ * encoded payloads. */
 #include <stdio.h>
 #include <string.h>
 
-#include "core/base/loan.h"
+#include "core/base/buffer_poison.h"
 #include "core/base/mem.h"
 #include "core/command/fetch.h"
-#include "plugins/acl/rights.h"
+#include "plugins/acl/permissions.h"
 #include "plugins/wal/execute_timer.h"
 #include "plugins/wal/replica/state/apply.h"
 #include "plugins/wal/transaction_log.h"
 
-#define DISCARD_MAX 4096    /* of a reply that no client will read */
-#define KEEP_MAX (1u << 30) /* of one that is kept: about what a node can tell another */
+#define DISCARD_MAX 4096 /* Size limit of a reply that no client will read. */
+/* Size limit of a kept reply. It is about the largest message that one node can send to another. */
+#define KEEP_MAX (1u << 30)
 
 /* ---- LOOM.ONCE ------------------------------------------------------------------------------- */
 
-static void dedup_reply(struct reply *reply, uint8_t proto, struct slice said)
+static void dedup_reply(struct reply *reply, uint8_t proto, struct slice stored)
 {
     reply_begin(reply, proto, reply->limit);
-    if (said.at == NULL)
-        reply_error(reply, "DUPLICATE applied before, its reply was too long to keep");
-    else if (slice_equal(said, slice_of("$-1\r\n", 5))) reply_null(reply);
-    else reply_raw(reply, said.at, said.bytes);
+    if (stored.at == NULL)
+        reply_error(reply, "DUPLICATE the command was already executed with this token, but its "
+                           "reply was too long to keep");
+    else if (slice_equal(stored, slice_of("$-1\r\n", 5))) reply_null(reply);
+    else reply_raw(reply, stored.at, stored.bytes);
 }
 
-/* dedup_keep - what the reply says, in RESP2 so that every member keeps the same. */
+/* dedup_keep() stores the reply under the token. The reply is in RESP2, so that every member stores
+ * the same bytes. */
 static void dedup_keep(struct request_dedup *dedup, struct slice idempotency_key,
                        const struct reply *reply, struct executor *x)
 {
-    char said[DEDUP_REPLY_MAX];
+    char stored[DEDUP_REPLY_MAX];
     size_t bytes = reply_waiting(reply);
-    bool fits = bytes > 0 && bytes <= sizeof said && reply->failed == REPLY_WELL;
+    bool fits = bytes > 0 && bytes <= sizeof stored && reply->failed == REPLY_NO_FAILURE;
 
-    if (fits) reply_flatten(reply, 0, said, bytes);
-    if (reply->failed == REPLY_NOMEM) x->n_nomem++; /* other members keep more of it */
-    dedup_add(dedup, idempotency_key, fits ? slice_of(said, bytes) : slice_of(NULL, 0));
+    if (fits) reply_flatten(reply, 0, stored, bytes);
+    /* Other members store the full reply, so this node would diverge. */
+    if (reply->failed == REPLY_NOMEM) x->n_nomem++;
+    dedup_add(dedup, idempotency_key, fits ? slice_of(stored, bytes) : slice_of(NULL, 0));
 }
 
-/* apply_deduplicated - the call is a LOOM.ONCE, checked before it was proposed.  Its token decides
- * whether what it carries is applied. */
+/* apply_deduplicated() applies a LOOM.ONCE call that was validated before it was proposed. It runs
+ * the wrapped command only if the token is new, and otherwise returns the stored reply. */
 static void apply_deduplicated(struct request_dedup *dedup, struct call *call,
                                struct store_key *key)
 {
-    struct slice idempotency_key = call->argv[1], said;
+    struct slice idempotency_key = call->argv[1], stored;
     uint8_t proto = call->session->proto;
     size_t limit = call->reply->limit;
     struct call inner;
@@ -53,8 +57,8 @@ static void apply_deduplicated(struct request_dedup *dedup, struct call *call,
         reply_error(call->reply, "%s", why);
         return;
     }
-    if (dedup_find(dedup, idempotency_key, call->now_ms, &said)) {
-        dedup_reply(call->reply, proto, said);
+    if (dedup_find(dedup, idempotency_key, call->now_ms, &stored)) {
+        dedup_reply(call->reply, proto, stored);
         return;
     }
     if (dedup_reserve(dedup) != 0) {
@@ -72,32 +76,35 @@ static void apply_deduplicated(struct request_dedup *dedup, struct call *call,
         dedup_reply(call->reply, proto, slice_of("$-1\r\n", 5));
 }
 
-/* ---- values that go ahead -------------------------------------------------------------------- */
+/* ---- uploaded values ------------------------------------------------------------------------- */
 
-/* stage_agrees - rc is the stage's.  false: the reply says why not. */
-static bool stage_agrees(struct call *call, int rc)
+/* stage_succeeded() returns true if rc, the result of a stage function, is 0. Otherwise it writes
+ * the error reply. */
+static bool stage_succeeded(struct call *call, int rc)
 {
     if (rc == LOOM_E_NOMEM) {
         call->executor->n_nomem++;
         call_failed(call, rc);
     } else if (rc != 0) {
         reply_error(call->reply, "TRYAGAIN %s",
-                    rc == LOOM_E_LIMIT ? "too many large values are being written at once"
-                                       : "a large value took too long on its way");
+                    rc == LOOM_E_LIMIT ? "too many large values are being written at the same time"
+                                       : "the upload of a large value timed out");
     }
     return rc == 0;
 }
 
 static void apply_chunk(struct stage *stage, struct slice chunk, struct call *call)
 {
-    if (stage_agrees(call, stage_put(stage, chunk, call->now_ms))) reply_ok(call->reply);
+    if (stage_succeeded(call, stage_put(stage, chunk, call->now_ms))) reply_ok(call->reply);
 }
 
-/* has_values - those of an upload (0: none) are put in their places: then stage_release(). */
+/* has_values() inserts the staged values of an upload into the call or transaction. An upload id of
+ * 0 means that none are needed. On failure it writes the error reply and returns false. The caller
+ * calls stage_release() afterwards. */
 static bool has_values(struct stage *stage, uint64_t upload, struct call *call,
                        struct transaction *t)
 {
-    return upload == 0 || stage_agrees(call, stage_fill(stage, upload, call, t));
+    return upload == 0 || stage_succeeded(call, stage_fill(stage, upload, call, t));
 }
 
 /* ---- a client's command ---------------------------------------------------------------------- */
@@ -115,7 +122,7 @@ static void apply_command(struct request *request, struct request_dedup *dedup, 
 }
 
 void apply_request(struct submit_queue *queue, struct request *request, struct request_dedup *dedup,
-                   uint64_t stamp_ms)
+                   uint64_t timestamp_ms)
 {
     struct session *session = &queue->session;
     struct stage *stage = &group_of_partition(queue->replica, request->first_partition)->stage;
@@ -127,10 +134,10 @@ void apply_request(struct submit_queue *queue, struct request *request, struct r
                         .argc = request->argc,
                         .argv = request->argv,
                         .blobs = request->blobs,
-                        .now_ms = stamp_ms,
+                        .now_ms = timestamp_ms,
                         .first_partition = request->first_partition,
                         .n_partitions = request->n_partitions,
-                        .ticket = request->line_ticket,
+                        .wait_id = request->client_wait_id,
                         .applying = request->logged,
                         .detached = true};
     const struct store_writer outer = store_writer;
@@ -139,39 +146,39 @@ void apply_request(struct submit_queue *queue, struct request *request, struct r
     session->db = request->db;
     session->proto = request->proto;
     session->no_touch = request->no_touch;
-    session->rights = request->rights;
+    session->permissions = request->permissions;
     reply_begin(&queue->reply, request->proto, queue->hooks.reply_max);
     if (request->chunk_bytes != 0) apply_chunk(stage, request_chunk(request), &call);
     else if (has_values(stage, request->upload, &call, request->transaction))
         apply_command(request, dedup, &call);
     if (request->upload != 0) stage_release(stage);
-    session->rights = NULL;
+    session->permissions = NULL;
     request_keep_reply(request, &queue->reply);
     store_writer = outer;
 }
 
-/* ---- keys that leave ------------------------------------------------------------------------- */
+/* ---- evicted and expired keys ---------------------------------------------------------------- */
 
-static void apply_key(struct store *store, const struct record *record, uint64_t stamp_ms)
+static void apply_key(struct store *store, const struct record *record, uint64_t timestamp_ms)
 {
     struct store_key key;
 
     store_key_make(store, record->key, record->db, &key);
-    partition_apply(key.partition, stamp_ms);
+    partition_apply(key.partition, timestamp_ms);
     if (record->if_expiring) logged_evict_expiring(&key);
     else if (record->kind == RECORD_EVICT) logged_evict(&key);
     else logged_expire(&key);
     partition_unlock(key.partition);
 }
 
-void apply_keys(struct replica *r, const struct record_buffer *keys, uint64_t stamp_ms)
+void apply_keys(struct replica *r, const struct record_buffer *keys, uint64_t timestamp_ms)
 {
     struct record_reader reader = {0};
     struct record record;
     int rc = record_read_begin(&reader, slice_of(keys->at, keys->bytes), NULL);
 
     while (rc == 0 && record_read(&reader, &record, NULL) == 1)
-        apply_key(r->store, &record, stamp_ms);
+        apply_key(r->store, &record, timestamp_ms);
     record_reader_free(&reader);
 }
 
@@ -183,13 +190,13 @@ struct applier {
     struct session session;
     struct reply reply;
     struct record_reader reader;
-    struct epochs epochs;    /* of the entry */
-    struct epochs *in_force; /* the node's; NULL until a group is set */
+    struct epochs epochs;         /* Epochs of the entry being applied. */
+    struct epochs *active_epochs; /* The node's active epochs, or NULL until a group is set. */
     uint32_t first_partition, n_partitions;
     struct request_dedup *dedup;
     struct replies *replies;
-    struct stage *stage, own_stage; /* the latter until one is set */
-    uint64_t upload;                /* whose values the next command gets; 0: none */
+    struct stage *stage, own_stage; /* stage points to own_stage until a group is set. */
+    uint64_t upload; /* Id of the upload that supplies the next command's values, or 0. */
 };
 
 struct applier *applier_open(struct store *store, struct error *error)
@@ -197,7 +204,7 @@ struct applier *applier_open(struct store *store, struct error *error)
     struct applier *a = mem_zalloc(MEM_OTHER, sizeof *a);
 
     if (a == NULL) {
-        error_set(error, LOOM_E_NOMEM, "no memory to read the log");
+        error_set(error, LOOM_E_NOMEM, "cannot prepare to apply log entries: out of memory");
         return NULL;
     }
     a->store = store;
@@ -222,13 +229,13 @@ void applier_close(struct applier *a)
     mem_free(MEM_OTHER, a);
 }
 
-void applier_set_group(struct applier *a, struct group *group, bool confined)
+void applier_set_group(struct applier *a, struct group *group, bool group_only)
 {
-    a->first_partition = confined ? group->first_partition : 0;
-    a->n_partitions = confined ? group->n_partitions : 0;
+    a->first_partition = group_only ? group->first_partition : 0;
+    a->n_partitions = group_only ? group->n_partitions : 0;
     a->dedup = &group->dedup;
     a->replies = &group->replies;
-    a->in_force = &group->replica->epochs;
+    a->active_epochs = &group->replica->epochs;
     a->stage = &group->stage;
 }
 
@@ -237,19 +244,21 @@ static int unknown_command(const struct record *record, struct error *error)
     struct slice name = record->argv[0];
 
     return error_set(error, LOOM_E_CORRUPT,
-                     "log entry: unknown or impossible command '%.*s': was the folder written by "
-                     "a newer LoomCache?",
+                     "invalid log entry: unknown or invalid command '%.*s'. It may have been "
+                     "written by a newer LoomCache release",
                      (int)(name.bytes < 64 ? name.bytes : 64), name.at);
 }
 
-/* check_memory - what a client was told has been done must not be left out. */
+/* check_memory() fails if a command ran out of memory. A write that was acknowledged to a client
+ * must never be skipped. */
 static int check_memory(const struct applier *a, struct error *error)
 {
     if (a->executor.n_nomem == 0) return 0;
-    return error_set(error, LOOM_E_NOMEM, "the machine has no memory left for what the log says");
+    return error_set(error, LOOM_E_NOMEM, "out of memory while applying a log entry");
 }
 
-/* run_deduplicated - the log's bytes are not a client's: what a LOOM.ONCE carries is unchecked. */
+/* run_deduplicated() applies a LOOM.ONCE record. It validates the wrapped command, because bytes
+ * from the log have not passed the checks on client input. */
 static int run_deduplicated(struct applier *a, const struct record *record, struct call *call,
                             struct error *error)
 {
@@ -270,31 +279,33 @@ static struct call call_of(struct applier *a, const struct record *record)
                          .reply = &a->reply,
                          .argc = record->argc,
                          .argv = record->argv,
-                         .now_ms = a->reader.stamp_ms,
+                         .now_ms = a->reader.timestamp_ms,
                          .first_partition = a->first_partition,
                          .n_partitions = a->n_partitions,
-                         .ticket = record->ticket,
+                         .wait_id = record->wait_id,
                          .applying = true,
                          .detached = true};
 }
 
-/* decode_exec - one with a number has its reads, so that its reply can be kept. */
+/* decode_exec() decodes a transaction. A transaction with a sequence number is logged with its
+ * reads, so that its complete reply can be kept. */
 static int decode_exec(struct applier *a, const struct record *record, struct call *call,
                        struct transaction **ret, struct error *error)
 {
-    if (record->numbered.stream == 0)
+    if (record->numbered.session_id == 0)
         return transaction_decode(&a->reader, record, call, ret, error);
     int rc = transaction_decode_whole(&a->reader, record, call, ret, error);
 
     return rc == LOOM_E_UNSUPPORTED ? LOOM_E_CORRUPT : rc;
 }
 
-/* may_be_logged - a log's bytes are not a client's: the executor has not checked them. */
+/* may_be_logged() returns true if the record is a command that may appear in the log. The executor
+ * has not validated bytes that come from the log. */
 static bool may_be_logged(const struct record *record, const struct command *command)
 {
     return command != NULL && record->db < STORE_DBS &&
            (command_logged(command, record->argc) ||
-            (record->numbered.stream != 0 && apply_takes_read(command)));
+            (record->numbered.session_id != 0 && apply_takes_read(command)));
 }
 
 static int run_record(struct applier *a, const struct record *record, struct error *error)
@@ -304,9 +315,10 @@ static int run_record(struct applier *a, const struct record *record, struct err
     int rc;
 
     a->session.proto = record->numbered.proto3 ? 3 : 2;
-    reply_begin(&a->reply, a->session.proto, record->numbered.stream != 0 ? KEEP_MAX : DISCARD_MAX);
+    reply_begin(&a->reply, a->session.proto,
+                record->numbered.session_id != 0 ? KEEP_MAX : DISCARD_MAX);
     a->executor.n_nomem = 0;
-    a->executor.allowance.max_bytes = a->reader.allowance_bytes;
+    a->executor.quota.max_bytes = a->reader.quota_bytes;
     a->session.one_db = a->n_partitions > 0 && a->reader.version < RECORD_VERSION_DBS;
     if (record->kind == RECORD_CHUNK) {
         apply_chunk(a->stage, record->chunk, &call);
@@ -316,7 +328,7 @@ static int run_record(struct applier *a, const struct record *record, struct err
         rc = decode_exec(a, record, &call, &t, error);
         if (rc != 0) return rc;
         if (has_values(a->stage, a->upload, &call, t)) transaction_apply(&call, t);
-        transaction_forget(t);
+        transaction_destroy(t);
         return check_memory(a, error);
     }
     call.command = command_resolve(record->argc, record->argv);
@@ -329,56 +341,63 @@ static int run_record(struct applier *a, const struct record *record, struct err
     return call.applying ? check_memory(a, error) : 0;
 }
 
-static int parse_rights(const struct record *record, struct rights **ret, struct error *error)
+static int parse_permissions(const struct record *record, struct permissions **ret,
+                             struct error *error)
 {
-    int rc = record->rights.bytes != 0 ? rights_parse(record->rights, ret) : 0;
+    int rc = record->permissions.bytes != 0 ? permissions_parse(record->permissions, ret) : 0;
 
-    if (rc == LOOM_E_NOMEM) return error_set(error, rc, "no memory for the rights of a script");
-    return rc == 0 ? 0 : error_set(error, LOOM_E_CORRUPT, "log entry: impossible rights");
+    if (rc == LOOM_E_NOMEM)
+        return error_set(error, rc, "cannot load the ACL permissions of a script: out of memory");
+    return rc == 0
+               ? 0
+               : error_set(error, LOOM_E_CORRUPT, "invalid log entry: malformed ACL permissions");
 }
 
-static int run_within_rights(struct applier *a, const struct record *record, struct error *error)
+static int run_with_permissions(struct applier *a, const struct record *record, struct error *error)
 {
-    int rc = parse_rights(record, &a->session.rights, error);
+    int rc = parse_permissions(record, &a->session.permissions, error);
 
     if (rc == 0) rc = run_record(a, record, error);
-    rights_drop(a->session.rights);
-    a->session.rights = NULL;
-    if (rc == 0 && record->numbered.stream != 0 && a->replies != NULL)
+    permissions_drop(a->session.permissions);
+    a->session.permissions = NULL;
+    if (rc == 0 && record->numbered.session_id != 0 && a->replies != NULL)
         replies_add(a->replies, &record->numbered, &a->reply);
     return rc;
 }
 
-static int check_leaving(const struct record *record, struct error *error)
+static int check_removal(const struct record *record, struct error *error)
 {
     if (record->db < STORE_DBS && record->key.bytes <= STORE_KEY_MAX) return 0;
-    return error_set(error, LOOM_E_CORRUPT, "log entry: an impossible key: %zu bytes, database %u",
-                     record->key.bytes, record->db);
+    return error_set(
+        error, LOOM_E_CORRUPT,
+        "invalid log entry: key length or database out of range (%zu bytes, database %u)",
+        record->key.bytes, record->db);
 }
 
-/* begin_entry - a node that leads later must not go back behind the epochs that it has applied. */
+/* begin_entry() starts to read an entry and raises the node's epochs to the entry's epochs. If this
+ * node becomes leader later, it must not propose with older epochs than it has applied. */
 static int begin_entry(struct applier *a, struct slice payload, struct error *error)
 {
     int rc = record_read_begin(&a->reader, payload, error);
 
     if (rc == 0) rc = record_read_epochs(&a->reader, &a->epochs, error);
     if (rc != 0) return rc;
-    for (uint32_t i = EPOCH_OWN_SET + 1; a->in_force != NULL && epoch_set_at(i) != NULL; i++)
-        epochs_raise(a->in_force, i, a->epochs.of[i]);
-    stage_expire(a->stage, a->reader.stamp_ms);
+    for (uint32_t i = EPOCH_OWN_SET + 1; a->active_epochs != NULL && epoch_set_at(i) != NULL; i++)
+        epochs_raise(a->active_epochs, i, a->epochs.of[i]);
+    stage_expire(a->stage, a->reader.timestamp_ms);
     return 0;
 }
 
-int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms, uint64_t *ret_n,
-                struct error *error)
+int applier_run(struct applier *a, struct slice payload, uint64_t *ret_timestamp_ms,
+                uint64_t *ret_n, struct error *error)
 {
     struct record record;
-    struct slice lent = loan_begin(payload);
+    struct slice borrowed = buffer_borrow(payload);
     uint64_t n = 0;
-    int rc = begin_entry(a, lent, error);
+    int rc = begin_entry(a, borrowed, error);
 
     a->upload = 0;
-    a->executor.allowance.spent_bytes = 0;
+    a->executor.quota.spent_bytes = 0;
     store_writer.replays = true;
     while (rc == 0 && (rc = record_read(&a->reader, &record, error)) == 1) {
         rc = 0;
@@ -388,44 +407,46 @@ int applier_run(struct applier *a, struct slice payload, uint64_t *ret_stamp_ms,
         }
         n++;
         if (record.kind == RECORD_EVICT || record.kind == RECORD_EXPIRE) {
-            rc = check_leaving(&record, error);
-            if (rc == 0) apply_key(a->store, &record, a->reader.stamp_ms);
+            rc = check_removal(&record, error);
+            if (rc == 0) apply_key(a->store, &record, a->reader.timestamp_ms);
         } else if (record.kind != RECORD_PART) {
-            rc = run_within_rights(a, &record, error);
+            rc = run_with_permissions(a, &record, error);
         }
         if (a->upload != 0) stage_release(a->stage);
         a->upload = 0;
     }
     store_writer.replays = false;
-    reply_begin(&a->reply, 2, 0); /* it may hold a large value */
-    loan_return(lent, payload);
+    /* This releases the last reply, which may reference a large value. */
+    reply_begin(&a->reply, 2, 0);
+    buffer_return(borrowed, payload);
     if (rc != 0) return rc;
-    *ret_stamp_ms = a->reader.stamp_ms;
+    *ret_timestamp_ms = a->reader.timestamp_ms;
     *ret_n += n;
     return 0;
 }
 
-/* ---- looking, before it is taken ------------------------------------------------------------- */
+/* ---- validating and describing entries ------------------------------------------------------- */
 
 static int check_record(struct applier *a, const struct record *record, struct error *error)
 {
     struct call call = call_of(a, record), inner;
     struct transaction *t;
-    struct rights *rights = NULL;
+    struct permissions *permissions = NULL;
     char why[200];
-    int rc = parse_rights(record, &rights, error);
+    int rc = parse_permissions(record, &permissions, error);
 
-    rights_drop(rights);
+    permissions_drop(permissions);
     if (rc != 0) return rc;
     switch (record->kind) {
     case RECORD_EVICT:
-    case RECORD_EXPIRE: return check_leaving(record, error);
-    case RECORD_CHUNK: /* one that does not fit is refused alike everywhere */
+    case RECORD_EXPIRE: return check_removal(record, error);
+    /* Every member refuses an invalid chunk in the same way, so it needs no check here. */
+    case RECORD_CHUNK:
     case RECORD_UPLOAD:
     case RECORD_PART: return 0;
     case RECORD_EXEC:
         rc = decode_exec(a, record, &call, &t, error);
-        if (rc == 0) transaction_forget(t);
+        if (rc == 0) transaction_destroy(t);
         return rc;
     case RECORD_COMMAND: break;
     }
@@ -449,8 +470,9 @@ int applier_check(struct applier *a, struct slice payload, struct error *error)
     return rc;
 }
 
-/* record_words - its name, and in *ret_key its first argument. */
-static const char *record_words(const struct record *record, struct slice *ret_key)
+/* describe_record() returns a name for the record and stores its key or first argument in
+ * *ret_key. */
+static const char *describe_record(const struct record *record, struct slice *ret_key)
 {
     *ret_key = slice_of("", 0);
     if (record->kind == RECORD_EVICT || record->kind == RECORD_EXPIRE) {
@@ -463,7 +485,7 @@ static const char *record_words(const struct record *record, struct slice *ret_k
     return command_find(record->argv[0])->name;
 }
 
-void applier_describe(struct applier *a, struct slice payload, char *ret, size_t room)
+void applier_describe(struct applier *a, struct slice payload, char *ret, size_t capacity)
 {
     const char *names[8];
     size_t n_names = 0, n_more = 0, bytes = 0;
@@ -472,19 +494,20 @@ void applier_describe(struct applier *a, struct slice payload, char *ret, size_t
 
     ret[0] = '\0';
     if (record_read_begin(&a->reader, payload, &error) != 0) return;
-    while (bytes < room && record_read(&a->reader, &record, &error) == 1 &&
+    while (bytes < capacity && record_read(&a->reader, &record, &error) == 1 &&
            check_record(a, &record, &error) == 0) {
         struct slice key;
-        const char *name = record_words(&record, &key);
+        const char *name = describe_record(&record, &key);
         bool skip = n_names == sizeof names / sizeof names[0];
 
         for (size_t i = 0; i < n_names; i++) skip |= names[i] == name;
         n_more += skip;
         if (skip) continue;
         names[n_names++] = name;
-        bytes += (size_t)snprintf(ret + bytes, room - bytes, "%s%s%s%.*s", bytes > 0 ? ", " : "",
-                                  name, key.bytes > 0 ? " " : "",
+        bytes += (size_t)snprintf(ret + bytes, capacity - bytes, "%s%s%s%.*s",
+                                  bytes > 0 ? ", " : "", name, key.bytes > 0 ? " " : "",
                                   (int)(key.bytes < 48 ? key.bytes : 48), key.at);
     }
-    if (n_more > 0 && bytes < room) snprintf(ret + bytes, room - bytes, " and %zu more", n_more);
+    if (n_more > 0 && bytes < capacity)
+        snprintf(ret + bytes, capacity - bytes, " and %zu more", n_more);
 }

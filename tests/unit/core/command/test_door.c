@@ -6,7 +6,7 @@
 
 #include "core/base/mem.h"
 #include "core/command/blocking.h"
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/command/script_host.h"
 #include "core/store/checkpoint.h"
 #include "core/store/digest.h"
@@ -163,7 +163,7 @@ static void open_with(const struct fixture_setup *setup)
         .struct_size = sizeof ops, LOOM_COMMANDS(tables), .type = &pile_type, .group = "pile"};
 
     fixture_register();
-    cr_assert_eq(door_register(&ops, EPOCH_OWN_SET), 0);
+    cr_assert_eq(command_api_register(&ops, EPOCH_OWN_SET), 0);
     fixture_open(&f, setup);
 }
 
@@ -184,10 +184,10 @@ Test(door, keys_of_a_type_are_keys_like_any_other, .init = open_plain, .fini = c
         {"TYPE small", "+pile\r\n"}, {"TYPE large", "+pile\r\n"}, {"OBJECT ENCODING large", BULK("4", "pile")},
         {"GET small", WRONGTYPE}, {"APPEND large x", WRONGTYPE}, {"SET s v", OK}, {"SHOW s", WRONGTYPE},
         {"SCAN 0 TYPE string COUNT 1000", ARRAY("2") BULK("1", "0") ARRAY("1") BULK("1", "s")},
-        {"DUMP small", ERROR("ERR a value of type pile has no form in Redis' RDB")}, {"RENAME small x", OK},
-        {"SHOW x", BULK("3", "abc")}, {"COPY large y", INT("1")}, {"ADD y h", OK}, {"SHOW large", BULK("7", "abcdefg")},
-        {"SHOW y", BULK("8", "abcdefgh")}, {"PERSIST y", INT("1")}, {"RENAME y s", OK},
-        {"SHOW s", BULK("8", "abcdefgh")}, {"SET large v", OK}, {"GET large", BULK("1", "v")});
+        {"DUMP small", ERROR("ERR cannot dump a value of type pile: the type has no Redis RDB encoding")},
+        {"RENAME small x", OK}, {"SHOW x", BULK("3", "abc")}, {"COPY large y", INT("1")}, {"ADD y h", OK},
+        {"SHOW large", BULK("7", "abcdefg")}, {"SHOW y", BULK("8", "abcdefgh")}, {"PERSIST y", INT("1")},
+        {"RENAME y s", OK}, {"SHOW s", BULK("8", "abcdefgh")}, {"SET large v", OK}, {"GET large", BULK("1", "v")});
 }
 
 Test(door, an_error_takes_the_place_of_the_reply, .init = open_plain, .fini = close_clean)
@@ -340,14 +340,14 @@ Test(door, damaged_records_are_refused, .init = open_plain, .fini = close_clean)
         const char *why;
     } cases[] = {
 #define CASE(bytes, why) {{bytes, sizeof bytes - 1}, why}
-        CASE("\2\0\0\1\1\4pile\1k!", "not one of its type"),
-        CASE("\2\0\0\1\1\4pole\1kx", "not known to this release"),
-        CASE("\2\0\0\1\1\4pile\2kx", "not known to this release"),
-        CASE("\2\0\0\1\1\4pile\1k", "cut off"),
-        CASE("\3\0\0\1\1\4pile\1" "generatiends_ms.expires.k!", "not one of its type"),
-        CASE("\3\0\0\1\1\4pile\1" "1234", "cut off"),
-        CASE("\4\0\0\1\1\4pile\1kx", "has not begun"),
-        CASE("\5\0\0\1\1kx", "not known to this release")};
+        CASE("\2\0\0\1\1\4pile\1k!", "not valid for its data type"),
+        CASE("\2\0\0\1\1\4pole\1kx", "not supported by this release"),
+        CASE("\2\0\0\1\1\4pile\2kx", "not supported by this release"),
+        CASE("\2\0\0\1\1\4pile\1k", "truncated"),
+        CASE("\3\0\0\1\1\4pile\1" "generatiends_ms.expires.k!", "not valid for its data type"),
+        CASE("\3\0\0\1\1\4pile\1" "1234", "truncated"),
+        CASE("\4\0\0\1\1\4pile\1kx", "value that does not exist"),
+        CASE("\5\0\0\1\1kx", "not supported by this release")};
     /* clang-format on */
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
@@ -360,7 +360,7 @@ Test(door, damaged_records_are_refused, .init = open_plain, .fini = close_clean)
 
 /* ---- waiting --------------------------------------------------------------------------------- */
 
-static struct blocking_notice *noticed;
+static struct blocking_marker *noticed;
 
 static bool on_block(void *arg, struct call *call, size_t offset)
 {
@@ -392,9 +392,9 @@ static void expect_woken(const char *who)
 
 Test(door, only_the_first_of_a_line_is_woken, .init = open_plain, .fini = close_clean)
 {
-    struct waiter all[] = {{.type = &pile_type, .line = 1, .wake = note_wake, .owner = "a"},
-                           {.type = &pile_type, .line = 1, .wake = note_wake, .owner = "b"},
-                           {.type = &pile_type, .line = 1, .wake = note_wake, .owner = "c"},
+    struct waiter all[] = {{.type = &pile_type, .queue_id = 1, .wake = note_wake, .owner = "a"},
+                           {.type = &pile_type, .queue_id = 1, .wake = note_wake, .owner = "b"},
+                           {.type = &pile_type, .queue_id = 1, .wake = note_wake, .owner = "c"},
                            {.type = &pile_type, .on_removal = true, .wake = note_wake, .owner = "r"}};
     struct store_key key;
 
@@ -429,7 +429,7 @@ Test(door, scripts_are_not_registered_without_a_script_host)
     static const struct loom_command_ops with_language = {.struct_size = sizeof with_language, .language = &language};
 
     script_host = NULL;
-    cr_expect_eq(door_register(&with_command, EPOCH_OWN_SET), LOOM_E_UNSUPPORTED);
-    cr_expect_eq(door_register(&with_language, EPOCH_OWN_SET), LOOM_E_UNSUPPORTED);
+    cr_expect_eq(command_api_register(&with_command, EPOCH_OWN_SET), LOOM_E_UNSUPPORTED);
+    cr_expect_eq(command_api_register(&with_language, EPOCH_OWN_SET), LOOM_E_UNSUPPORTED);
     cr_expect_null(command_find(slice_of_text("calling")));
 }

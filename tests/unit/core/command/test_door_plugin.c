@@ -1,7 +1,7 @@
 /* Tests of the checks and the digest of a third-party command table. */
 #include <criterion/criterion.h>
 
-#include "core/command/door.h"
+#include "core/command/command_api.h"
 #include "core/plugin/host.h"
 #include "core/plugin/registry.h"
 
@@ -28,7 +28,7 @@ static int register_row(struct loom_command row, size_t row_size)
 
     memcpy(rows, &row, row_size);
     ops.row_size = row_size;
-    return door_register_plugin(&instance, &error);
+    return command_api_register_plugin(&instance, &error);
 }
 
 static uint32_t digest_with(struct loom_acl acl, size_t row_size)
@@ -50,7 +50,7 @@ static void expect_refusal(struct loom_command row, const char *reason)
 
 Test(door_plugin, an_old_plugin_keeps_its_digest)
 {
-    cr_expect_eq(digest_with((struct loom_acl){0}, DOOR_ROW_BYTES_1_0), DIGEST_OF_ABI_1_2);
+    cr_expect_eq(digest_with((struct loom_acl){0}, COMMAND_API_DEF_BYTES_1_0), DIGEST_OF_ABI_1_2);
 }
 
 Test(door_plugin, acl_defaults_keep_the_digest) { cr_expect_eq(digest_of((struct loom_acl){0}), DIGEST_OF_ABI_1_2); }
@@ -77,12 +77,12 @@ Test(door_plugin, invalid_acl_declarations_are_refused)
     row.acl = (struct loom_acl){.categories = 2 * LOOM_CATEGORY_SCRIPTING};
     expect_refusal(row, "unknown ACL category");
     row.acl = (struct loom_acl){.categories = LOOM_CATEGORY_FAST | LOOM_CATEGORY_SLOW};
-    expect_refusal(row, "both LOOM_CATEGORY_FAST");
+    expect_refusal(row, "LOOM_CATEGORY_SLOW cannot both be set");
     row.acl = (struct loom_acl){.first_key = LOOM_USE_METADATA + 1};
     expect_refusal(row, "unknown key usage");
     row.acl.first_key = LOOM_USE_READ;
     row.keys[0].access = 0;
-    expect_refusal(row, "but no keys");
+    expect_refusal(row, "but the command has no keys");
 }
 
 Test(door_plugin, only_a_later_group_of_keys_may_be_empty)
@@ -90,10 +90,10 @@ Test(door_plugin, only_a_later_group_of_keys_may_be_empty)
     struct loom_command row = plain_row();
 
     row.keys[0] = (struct loom_keys)LOOM_KEYS(LOOM_KEY_READ, 2, -1);
-    expect_refusal(row, "a key beyond");
+    expect_refusal(row, "a key position lies beyond");
     row = plain_row();
     row.keys[1] = (struct loom_keys)LOOM_KEY(LOOM_KEY_READ, 2);
-    expect_refusal(row, "a key beyond");
+    expect_refusal(row, "a key position lies beyond");
     row.keys[1].last = -1;
     cr_expect_eq(register_row(row, sizeof row), 0, "%s", error.text);
 }
@@ -103,7 +103,7 @@ Test(door_plugin, only_help_may_lack_a_function)
     static struct loom_command children[2] = {{.name = "mine|other", .arity = 2, .summary = "A test."}};
     const struct loom_command row = {.name = "mine", .arity = -2, .summary = "A test.", .children = children};
 
-    expect_refusal(row, "not exactly one");
+    expect_refusal(row, "set exactly one of");
     children[0].name = "mine|help";
     cr_expect_eq(register_row(row, sizeof row), 0, "%s", error.text);
 }

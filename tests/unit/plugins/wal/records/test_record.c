@@ -138,7 +138,7 @@ Test(record, everything_comes_back)
     write_all(&buffer);
     cr_assert_not(buffer.failed);
     cr_assert_eq(record_read_begin(&r, payload(), NULL), 0);
-    cr_expect_eq(r.stamp_ms, STAMP_MS);
+    cr_expect_eq(r.timestamp_ms, STAMP_MS);
     cr_assert_eq(record_read(&r, &record, NULL), 1);
     cr_expect(record.kind == RECORD_EVICT && record.db == 1 && slice_is(record.key, "victim"));
     cr_assert_eq(record_read(&r, &record, NULL), 1);
@@ -219,7 +219,7 @@ Test(record, many_arguments_and_a_few_more)
     record_begin(&buffer, 0);
     record_command(&buffer, 0, RECORD_ARGS_MAX + 1, argv);
     cr_expect_eq(read_all(payload(), &n, &error), LOOM_E_CORRUPT);
-    cr_expect(strstr(error.text, "impossible number of arguments") != NULL, "%s", error.text);
+    cr_expect(strstr(error.text, "invalid number of arguments") != NULL, "%s", error.text);
 }
 
 /* ---- what is no entry ---------------------------------------------------------------------------- */
@@ -233,30 +233,30 @@ Test(record, sentences)
         const char *sentence;
     } cases[] = {
 #define CASE(bytes, sentence) {bytes, sizeof bytes - 1, sentence}
-        CASE("", "byte 0 of 0: too short for its head"),
-        CASE("\x01\0\0\0\0\0\0\0", "byte 0 of 8: too short for its head"),
-        CASE("\x06\0\0\0\0\0\0\0\0", "version 6, this program knows 5"),
-        CASE("\x03\0\0\0\0\0\0\0\0", "byte 9 of 9: too short for its head"),
-        CASE("\x03\0\0\0\0\0\0\0\0\x01\x01x", "the epoch of a plugin reaches over the end"),
-        CASE(HEAD "\x06", "byte 9 of 10: a kind of record this program does not know"),
-        CASE(HEAD "\0", "byte 9 of 10: a kind of record"),
-        CASE(HEAD "\x01", "a command without its database"),
-        CASE(HEAD "\x01\0", "impossible number of arguments"),
-        CASE(HEAD "\x01\0\0", "impossible number of arguments"),
-        CASE(HEAD "\x01\0\x02\x01", "impossible number of arguments"),
-        CASE(HEAD "\x01\0\x01\x02x", "an argument reaches over the end"),
+        CASE("", "byte 0 of 0: the header is truncated"),
+        CASE("\x01\0\0\0\0\0\0\0", "byte 0 of 8: the header is truncated"),
+        CASE("\x06\0\0\0\0\0\0\0\0", "version 6: this build supports up to 5"),
+        CASE("\x03\0\0\0\0\0\0\0\0", "byte 9 of 9: the header is truncated"),
+        CASE("\x03\0\0\0\0\0\0\0\0\x01\x01x", "the epoch of a plugin is truncated"),
+        CASE(HEAD "\x06", "byte 9 of 10: unknown record kind"),
+        CASE(HEAD "\0", "byte 9 of 10: unknown record kind"),
+        CASE(HEAD "\x01", "a command has no database number"),
+        CASE(HEAD "\x01\0", "invalid number of arguments"),
+        CASE(HEAD "\x01\0\0", "invalid number of arguments"),
+        CASE(HEAD "\x01\0\x02\x01", "invalid number of arguments"),
+        CASE(HEAD "\x01\0\x01\x02x", "an argument is truncated"),
         CASE(HEAD "\x01\0\x01\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", "an argument"),
-        CASE(HEAD "\x02", "a key without its database"),
-        CASE(HEAD "\x03\0\x02x", "a key reaches over the end"),
+        CASE(HEAD "\x02", "a key has no database number"),
+        CASE(HEAD "\x03\0\x02x", "a key is truncated"),
         CASE(HEAD "\x04\x05"
                   "abc",
-             "an impossible count"),
-        CASE(HEAD "\x04\x01\0\x01k1234567", "a watched key without its print"),
-        CASE(HEAD "\x18\x07", "a ticket without a command"),
-        CASE(HEAD "\x18\x07\x02\0\x01k", "a ticket without a command"),
-        CASE(HEAD "\x1a\x01u", "rights without a command"),
-        CASE(HEAD "\x1a\0\x01\0\x01\x01x", "rights without a command"),
-        CASE(HEAD "\x05\0", "a part without its group"),
+             "an invalid count"),
+        CASE(HEAD "\x04\x01\0\x01k1234567", "a watched key has no fingerprint"),
+        CASE(HEAD "\x18\x07", "a wait id is not followed by a command"),
+        CASE(HEAD "\x18\x07\x02\0\x01k", "a wait id is not followed by a command"),
+        CASE(HEAD "\x1a\x01u", "permissions are not followed by a command"),
+        CASE(HEAD "\x1a\0\x01\0\x01\x01x", "permissions are not followed by a command"),
+        CASE(HEAD "\x05\0", "a PART record has no group"),
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct error error = {0};
@@ -312,7 +312,7 @@ Test(record, memory_fails_while_writing)
         record_part(&buffer, 1);
         failed = buffer.failed;
         mem_fail_at(0);
-        cr_assert_leq(buffer.bytes, buffer.room);
+        cr_assert_leq(buffer.bytes, buffer.capacity);
         cr_assert(failed || k > 1);
         if (!failed) break;
         record_begin(&buffer, 7);
@@ -337,7 +337,7 @@ Test(record, memory_fails_while_reading)
             cr_assert_eq(n, 5);
             return;
         }
-        cr_assert(strstr(error.text, "no memory") != NULL);
+        cr_assert(strstr(error.text, "out of memory") != NULL);
     }
     cr_assert_fail("it always failed");
 }
@@ -350,9 +350,9 @@ Test(record, a_large_buffer_is_let_go)
 
     record_begin(&buffer, 0);
     record_command(&buffer, 0, 3, argv);
-    cr_assert_geq(buffer.room, 1u << 20);
+    cr_assert_geq(buffer.capacity, 1u << 20);
     record_begin(&buffer, 0);
-    cr_expect_lt(buffer.room, 1u << 20);
+    cr_expect_lt(buffer.capacity, 1u << 20);
     free(big);
 }
 
