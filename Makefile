@@ -47,7 +47,7 @@ cluster: build/dev/build.ninja
 	@cmake --build build/dev
 	@exec scripts/cluster $(ARGS)
 
-## test-long  Run the long tests and record the results in docs/test-long.md.
+## test-long  Run the long tests and record the results in docs/development/test-long.md.
 test-long: build build/dev/build.ninja | setup-long
 	@cmake --build build/dev
 	@scripts/test-long '$(ARGS)'

@@ -1,6 +1,7 @@
 # This file builds the bundled plugins, which are the shared objects that are built with the
-# executable and loaded by default. plugins/README.md is the guide. A plugin's CMakeLists.txt calls
-# one of these two functions. Its sources are all .c files in and below its directory.
+# executable and loaded by default. docs/development/internal-plugins.md is the guide. A plugin's
+# CMakeLists.txt calls one of these two functions. Its sources are all .c files in and below its
+# directory.
 #
 #   loom_command_plugin(ORDER n [NEEDS ...] [LIBS ...])
 #       plugins/command_<name> uses only the public ABI. Its plugin.c has the entry function.

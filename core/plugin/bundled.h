@@ -1,5 +1,6 @@
 /* Bundled plugins are built together with the executable and are loaded by default. They are the
- * data types and the internal plugins, such as wal and cluster. plugins/README.md describes them.
+ * data types and the internal plugins, such as wal and cluster.
+ * docs/development/internal-plugins.md describes them.
  *
  * The core does not list them in its source. The build generates the manifest below from the
  * CMakeLists.txt files of the plugins. The file of a bundled plugin must contain this executable's

@@ -1,6 +1,6 @@
 /* A module is an internal plugin. The server calls a module only through its struct module, in
- * which every hook is optional. A module calls the server's functions directly. plugins/README.md
- * is the guide.
+ * which every hook is optional. A module calls the server's functions directly.
+ * docs/development/internal-plugins.md is the guide.
  *
  * Thread: [control], unless marked otherwise. */
 #ifndef CORE_SERVER_MODULE_H

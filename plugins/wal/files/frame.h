@@ -1,5 +1,5 @@
 /* This header defines the byte encoding of one WAL frame: a 40-byte head, the payload, and zero
- * padding up to a multiple of 8 bytes. README.md shows the layout.
+ * padding up to a multiple of 8 bytes. docs/reference/file-formats.md shows the layout.
  *
  * A frame is built in two steps. The appending thread compresses the payload (LZ4) and copies the
  * frame into a memory buffer with the payload's checksum. The thread that writes the frame to a

@@ -1,6 +1,6 @@
 /* This header declares the functions that name, list and quarantine WAL segment files and that read
- * and write their headers. README.md shows the file format. reader.h reads the frames of a segment,
- * and wal_write.c decides which segment is written.
+ * and write their headers. docs/reference/file-formats.md shows the file format. reader.h reads the
+ * frames of a segment, and wal_write.c decides which segment is written.
  *
  * Thread: any, as long as no other thread uses the same struct segment. */
 #ifndef PLUGINS_WAL_FILES_SEGMENT_H

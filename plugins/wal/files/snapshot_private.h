@@ -1,8 +1,9 @@
 /* This header declares the internals of the snapshot_*.c files: file names, the encoding of a group
  * file, and the manifest.
  *
- * SNAPSHOT.md shows the file format. Integers are little-endian. The encoders and decoders do no
- * I/O. The decoders do not trust their input, and check each length before they use it. */
+ * docs/reference/file-formats.md shows the file format. Integers are little-endian. The encoders
+ * and decoders do no I/O. The decoders do not trust their input, and check each length before they
+ * use it. */
 #ifndef PLUGINS_WAL_FILES_SNAPSHOT_PRIVATE_H
 #define PLUGINS_WAL_FILES_SNAPSHOT_PRIVATE_H
 

@@ -5,7 +5,8 @@
  *
  * Frames that are appended during an fdatasync are synced by the next one. This is group commit
  * across all connections and groups. A position is the number of bytes of frames since the WAL
- * began. It only increases, across all segment files. README.md shows the file format.
+ * began. It only increases, across all segment files. docs/reference/file-formats.md shows the file
+ * format.
  *
  * There are three sync policies:
  * - always: The WAL thread writes and syncs frames as soon as they are appended, and then calls

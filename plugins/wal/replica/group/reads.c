@@ -20,7 +20,7 @@
  * the leader read its own clock. That majority elects no other leader for one election timeout, so
  * reads run immediately during nine tenths of that time. This assumes that clock rates differ by at
  * most a few percent, and that a node is not suspended between checking the clock and reading. See
- * README.md. */
+ * docs/concepts/consistency.md. */
 
 #include <string.h>
 

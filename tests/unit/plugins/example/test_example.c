@@ -1,5 +1,6 @@
 /* test_example.c - a whole module in one file: a setting, a command, a fact, a phase of the shutdown.  It runs in a
- * real node, which is built without the modules durable and cluster.  plugins/README.md is the guide. */
+ * real node, which is built without the modules durable and cluster.
+ * docs/development/internal-plugins.md is the guide. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <sys/mman.h>
