@@ -198,6 +198,8 @@ endif()
 
 loom_test(arch_command_names 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/command_names.py ${PROJECT_BINARY_DIR})
 
+loom_test(bench_chart 60 ${CMAKE_CURRENT_SOURCE_DIR}/bench/chart --check)
+
 loom_test(mutation_table 60 ${CMAKE_CURRENT_SOURCE_DIR}/mutation/raft --table)
 
 if(TARGET loomcache)

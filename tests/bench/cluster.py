@@ -1,19 +1,15 @@
-"""cluster: what it costs that a majority has every write, and how long nobody serves when a node is lost.
+"""The measurement "cluster": the cost of replication, and the duration of a failover.
 
-All nodes run on this machine, on one disk; fsync is on everywhere.  Plain clients talk to one node, which
-forwards: with one group (set) all of it, with 16 two thirds.
-set        SETs acknowledged, beside a valkey primary with two replicas (one replica has it: WAIT 1;
-           has it on disk: WAITAOF 1 1) and three nodes of etcd (its JSON gateway)
-get        server CPU per GET, all nodes together, as a ratio to a node of its own: reads that ask a
-           majority (ReadIndex), and with cluster.lease; at the node that leads, where cluster clients
-           go, and through any node
-failover   a node is killed: how long each group that it led accepts no write
-transfer   a group's leadership is handed over under load: the slowest answer meanwhile
-dip        what a new leader's eviction policy does not know: hit ratio before and after the leader is
-           killed, beside the same requests without that
-large      a value of 60 MB is written and read through each node: how long others wait meanwhile
-one_group  the default at size: where GETs at a follower cost CPU; how long writes wait during a checkpoint
-scale      server CPU per SET, all nodes together, with more groups and with more nodes
+All nodes run on this machine and share one disk, with fsync enabled. docs/bench.md describes the methods.
+
+set        Replicated SETs, compared with Valkey (a primary and two replicas) and three etcd nodes.
+get        CPU time per GET with ReadIndex and with leases, compared with a single node.
+failover   The time for which a Raft group accepts no write after its leader is killed.
+transfer   The slowest SET during a leadership transfer.
+dip        The hit ratio after a failover. The new leader has no access statistics for eviction.
+large      The delay that a 60 MB value causes for other clients.
+one_group  One large Raft group: write latency during snapshots, and the leader's share of follower reads.
+scale      CPU time per SET with more Raft groups and more nodes.
 """
 import bisect
 import contextlib
@@ -32,18 +28,18 @@ import urllib.request
 
 import load
 import servers
-from durable import close_disk, discard, file_system, open_disk
-from load import say
+from durable import NO_DISK, close_disk, discard, file_system, open_disk
+from load import progress
 from measure import fill, ratios, rounds_of
-from report import at_least, median, table, verdict
+from report import at_least, at_most, median, table
 from servers import Server
 
 CONNECTIONS = 50, 256
 ETCD_TARGETS, WAITAOF_TARGET, WAIT_TARGET = {50: 5, 256: 6}, 1, 1.3
 GET_TARGETS = {"ReadIndex, at the leader": 1.8, "lease, at the leader": 1.15}
 ELECTION_MS = 300
-FAILOVER_TARGETS = 1.6, 2.2  # election timeouts: the median, all
-STALL_MS = 50  # less than that is no election
+FAILOVER_TARGETS = 1.6, 2.2  # The median and the maximum, in election timeouts.
+STALL_MS = 50  # A shorter delay cannot include an election.
 TRANSFER_TARGET_MS = 50
 SCALE = [(3, 1), (3, 4), (3, 16), (3, 64), (5, 16), (7, 16)]  # nodes, groups
 LARGE_BYTES, LARGE_TARGET_MS = 60_000_000, 100
@@ -51,7 +47,7 @@ READY_S = 60
 
 
 class Group:
-    """Several servers that are one service; what clients and load.py want to know of a server."""
+    """The servers of one cluster, with the part of the Server interface that load.py uses."""
 
     def __init__(self, name, members, protocol="resp", leader=0):
         self.name, self.members, self.protocol = name, members, protocol
@@ -71,7 +67,7 @@ class Group:
 # ---- loomcache ----
 
 def port_pairs(n):
-    """n ports whose partners, 10000 above, are free as well."""
+    """Returns n free ports. The cluster bus port of each, 10000 higher, is free as well."""
     found = []
     while len(found) < n:
         port = servers.free_port()
@@ -105,18 +101,18 @@ def loomcache(bench, label="loomcache", n_nodes=3, n_groups=16, settings=()):
     return group
 
 
-def until(what, true, seconds=READY_S):
+def until(description, condition, seconds=READY_S):
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
-        found = true()
+        found = condition()
         if found:
             return found
         time.sleep(.01)
-    raise SystemExit(f"bench: {what}: not within {seconds} s")
+    raise SystemExit(f"bench: timed out after {seconds} s waiting for {description}")
 
 
 def leaders(port):
-    """{node's port: [slot ranges that it leads]}, as the node at this port sees it."""
+    """Returns {port of a node: slot ranges that it leads}, according to the node at this port."""
     found = {}
     for line in servers.ask(port, "CLUSTER", "NODES").splitlines():
         words = line.split()
@@ -128,13 +124,13 @@ def leaders(port):
 
 
 def to_leader(group):
-    """Of a cluster with one group: clients go where it is led."""
-    group.port = until(f"{group.name} to be led", lambda: next(
+    """Directs the clients of a cluster with one Raft group to its leader."""
+    group.port = until(f"{group.name} to elect a leader", lambda: next(
         (port for port, ranges in leaders(group.port).items() if ranges), None))
 
 
 def await_leaders(group, n_groups=16):
-    """Until everybody leads something and every node knows all leaders."""
+    """Waits until every node leads a Raft group and all nodes report the same leaders."""
     def spread():
         try:
             views = [leaders(member.port) for member in group.members]
@@ -145,7 +141,7 @@ def await_leaders(group, n_groups=16):
                    and {port for port, ranges in view.items() if ranges} == ports for view in views)
     if n_groups >= len(group.members):
         until(f"{group.name} to spread its leaders", spread)
-    until(f"{group.name} to take a write", lambda: servers.ask(group.port, "SET", "probe", 1) == "OK")
+    until(f"{group.name} to accept a write", lambda: servers.ask(group.port, "SET", "probe", 1) == "OK")
 
 
 # ---- peers ----
@@ -163,9 +159,9 @@ def valkey(bench):
 
 def etcd(bench):
     ports = [(servers.free_port(), servers.free_port()) for _ in range(3)]
-    everybody = ",".join(f"e{i}=http://127.0.0.1:{peer}" for i, (_, peer) in enumerate(ports))
+    initial_cluster = ",".join(f"e{i}=http://127.0.0.1:{peer}" for i, (_, peer) in enumerate(ports))
     members = [Server(bench, "etcd", 1, sync="always", port=port, label=f"etcd, node {i + 1}", wait=False,
-                      more=["--name", f"e{i}", "--initial-cluster", everybody,
+                      more=["--name", f"e{i}", "--initial-cluster", initial_cluster,
                             "--listen-peer-urls", f"http://127.0.0.1:{peer}",
                             "--initial-advertise-peer-urls", f"http://127.0.0.1:{peer}"])
                for i, (port, peer) in enumerate(ports)]
@@ -173,15 +169,15 @@ def etcd(bench):
 
 
 def etcd_leader(members):
-    """1 + the place of the member that leads, by its own words; None while there is none."""
+    """Returns the index of the leader plus 1, or None if there is no leader yet."""
     for i, member in enumerate(members):
         request = urllib.request.Request(f"http://127.0.0.1:{member.port}/v3/maintenance/status", b"{}")
         try:
             with urllib.request.urlopen(request, timeout=5) as answer:
-                said = answer.read().decode()
+                reply = answer.read().decode()
         except (OSError, urllib.error.URLError):
             return None
-        ids = {name: re.search(rf'"{name}":"(\d+)"', said) for name in ("member_id", "leader")}
+        ids = {name: re.search(rf'"{name}":"(\d+)"', reply) for name in ("member_id", "leader")}
         if all(ids.values()) and ids["member_id"][1] == ids["leader"][1]:
             return i + 1
     return None
@@ -203,7 +199,7 @@ def replicated_set(bench):
         ways["etcd"] = groups[-1], None
     runners = [Way(name, group, after) for name, (group, after) in ways.items()]
     for connections in CONNECTIONS:
-        say(f"cluster, SET, {connections} connections: {o.rounds} rounds of {o.seconds} s x {len(runners)}")
+        progress(f"cluster, SET, {connections} connections: {o.rounds} rounds of {o.seconds} s x {len(runners)}")
         got = rounds_of(runners, o.rounds, lambda way, i, c=connections: load.run(
             bench, way.group, "set", connections=c, threads=o.client_threads, keys=100000,
             seconds=o.seconds, seed=i + 1, after=way.after))
@@ -211,17 +207,17 @@ def replicated_set(bench):
                              ("valkey, WAIT 1", WAIT_TARGET)):
             if peer in got:
                 ratio = median(ratios(got, "loomcache", peer, "rps"))
-                rows.append([f"{connections} connections, x {peer}", f"{ratio:.2f}",
+                rows.append([f"{connections} connections, against {peer}", f"{ratio:.2f}",
                              *at_least(ratio, target),
                              f"{median(ratios(got, 'loomcache', peer, 'p99')):.2f}"])
         details += f"{connections} connections:\n\n" + table(
-            ["", "SETs per s", "p50 us", "p99 us", "CPU s/M ops, all nodes"],
+            ["server", "SETs/s", "p50 µs", "p99 µs", "CPU µs per op, all nodes"],
             [[name] + [f"{median([r[f] for r in results]):.0f}" for f in ("rps", "p50", "p99", "cpu")]
              for name, results in got.items()])
     for group in groups:
         group.discard()
-    return ("### Replicated SETs\n\n64-byte values, pipeline 1; three nodes each.\n\n"
-            + table(["SETs per second", "ratio", "target", "met", "ratio of p99"], rows) + details)
+    return ("64-byte values, pipeline 1; three nodes of each server.\n\n"
+            + table(["case", "throughput ratio", "target", "met", "p99 ratio"], rows) + details)
 
 
 class Way:
@@ -233,7 +229,7 @@ class Way:
 
 def run_get(bench, server, i):
     if "at the leader" in server.name:
-        to_leader(server)  # which has gone home meanwhile
+        to_leader(server)  # Leadership may have moved to the preferred node.
     o = bench.options
     return load.run(bench, server, "get", connections=50, threads=o.client_threads, keys=100000,
                     seconds=o.seconds, seed=i + 1)
@@ -248,7 +244,7 @@ def replicated_get(bench):
         for where, n_groups in (("at the leader", 1), ("any node", 16))]
     for server in measured:
         fill(bench, server, 100000, 16, 64)
-    say(f"cluster, GET: {o.rounds} rounds of {o.seconds} s x {len(measured)}")
+    progress(f"cluster, GET: {o.rounds} rounds of {o.seconds} s x {len(measured)}")
     got = rounds_of(measured, o.rounds, lambda server, i: run_get(bench, server, i))
     discard(alone)
     for group in measured[1:]:
@@ -258,16 +254,16 @@ def replicated_get(bench):
         ratio = median(ratios(got, name, "one node", "cpu"))
         rows.append([name] + [f"{median([r[f] for r in results]):.{digits}f}" for f, digits in
                               (("cpu", 2), ("rps", 0), ("p50", 0), ("p99", 0))]
-                    + [f"{ratio:.2f}", *verdict(ratio, GET_TARGETS.get(name))])
-    return ("### GETs\n\n50 connections, pipeline 1, 64-byte values, 100,000 keys.\n\n"
-            + table(["", "CPU s/M ops, all nodes", "per second", "p50 us", "p99 us", "x one node", "target",
-                     "met"], rows))
+                    + [f"{ratio:.2f}", *at_most(ratio, GET_TARGETS.get(name))])
+    return ("50 connections, pipeline 1, 64-byte values, 100,000 keys.\n\n"
+            + table(["case", "CPU µs per op, all nodes", "GETs/s", "p50 µs", "p99 µs", "CPU ratio to one node",
+                     "target", "met"], rows))
 
 
 # ---- failover ----
 
 def keys_of(port, ranges, each):
-    """A key of each group whose slots lie in these ranges; a group has `each` slots."""
+    """Returns one key for each Raft group with slots in these ranges. Every group has `each` slots."""
     wanted, found, i = {slot // each for a, b in ranges for slot in (a, b)}, {}, 0
     wanted |= {g for a, b in ranges for g in range(a // each, b // each + 1)}
     while len(found) < len(wanted):
@@ -279,7 +275,7 @@ def keys_of(port, ranges, each):
 
 
 class Writer(threading.Thread):
-    """SETs of one key, one after the other, until told to end; ms of the slowest and when it began."""
+    """A thread that sets one key repeatedly. finish() stops it and returns the slowest SET in milliseconds."""
 
     def __init__(self, port, key):
         super().__init__(daemon=True)
@@ -292,9 +288,9 @@ class Writer(threading.Thread):
             while not self.halt:
                 began = time.monotonic()
                 self.socket.sendall(self.request)
-                said = self.socket.recv(1000)
-                if not said.startswith(b"+OK") and not said.startswith(b"-UNCERTAIN"):
-                    self.problem = said.decode(errors="replace")
+                reply = self.socket.recv(1000)
+                if not reply.startswith(b"+OK") and not reply.startswith(b"-UNCERTAIN"):
+                    self.problem = reply.decode(errors="replace")
                     return
                 self.slowest_ms = max(self.slowest_ms, (time.monotonic() - began) * 1e3)
                 self.n += 1
@@ -303,12 +299,12 @@ class Writer(threading.Thread):
         self.halt = True
         self.join(30)
         if self.problem or self.is_alive():
-            raise SystemExit(f"bench: a SET during a failover: {self.problem or 'no answer in 30 s'}")
+            raise SystemExit(f"bench: SET failed during a failover: {self.problem or 'no reply within 30 s'}")
         return self.slowest_ms
 
 
 def kill_once(group, victim):
-    """ms without an accepted write, for each group that the victim led."""
+    """Kills a node. Returns the milliseconds without an accepted write for each Raft group that it led."""
     survivor = group.members[(victim + 1) % 3]
     ranges = leaders(survivor.port)[group.members[victim].port]
     writers = [Writer(survivor.port, key) for key in keys_of(survivor.port, ranges, 1024)]
@@ -322,7 +318,7 @@ def kill_once(group, victim):
     marks = [writer.n for writer in writers]
     until("writes after the kill", lambda: all(w.n > n or w.problem for w, n in zip(writers, marks)))
     took = [writer.finish() for writer in writers]
-    took = [ms for ms in took if ms > STALL_MS]  # the others had another leader by then
+    took = [ms for ms in took if ms > STALL_MS]  # The other groups had changed leader before the kill.
     group.members[victim].start()
     await_leaders(group)
     return took
@@ -332,17 +328,16 @@ def failover(bench):
     o, took = bench.options, []
     group = loomcache(bench)
     n = max(9, o.rounds)
-    say(f"cluster: {n} nodes killed")
+    progress(f"cluster: killing a node {n} times")
     for i in range(n):
         took += kill_once(group, i % 3)
     group.discard()
     took = [ms / ELECTION_MS for ms in took]
-    rows = [[name, f"{value * ELECTION_MS:.0f}", f"{value:.2f}", *verdict(value, target)]
+    rows = [[name, f"{value * ELECTION_MS:.0f}", f"{value:.2f}", *at_most(value, target)]
             for name, value, target in (("median", statistics.median(took), FAILOVER_TARGETS[0]),
                                         ("longest", max(took), FAILOVER_TARGETS[1]))]
-    return (f"### After kill -9\n\nHow long a group accepts no write when its leader's node is killed: {n} "
-            f"kills, {len(took)} groups, election timeout T = {ELECTION_MS} ms.\n\n"
-            + table(["", "ms", "x T", "target", "met"], rows))
+    return (f"{n} kills, {len(took)} interrupted Raft groups, election timeout {ELECTION_MS} ms.\n\n"
+            + table(["", "ms", "in election timeouts", "target", "met"], rows))
 
 
 # ---- transfer ----
@@ -350,7 +345,7 @@ def failover(bench):
 def transfer(bench):
     group, took = loomcache(bench), []
     n = max(9, bench.options.rounds)
-    say(f"cluster: {n} transfers")
+    progress(f"cluster: {n} transfers")
     for i in range(n):
         view = leaders(group.port)
         index = (i * 5) % 16
@@ -367,10 +362,10 @@ def transfer(bench):
         took.append(writer.finish())
     group.discard()
     longest = max(took)
-    return (f"### Leadership handed over\n\nThe slowest SET while it changes hands, {n} times.\n\n"
+    return (f"The slowest SET during each of {n} transfers.\n\n"
             + table(["", "ms", "target", "met"],
                     [["median", f"{median(took):.1f}", "", ""],
-                     ["longest", f"{longest:.1f}", *verdict(longest, TRANSFER_TARGET_MS)]]))
+                     ["longest", f"{longest:.1f}", *at_most(longest, TRANSFER_TARGET_MS)]]))
 
 
 # ---- dip ----
@@ -379,17 +374,17 @@ DIP_KEYS, DIP_ITEMS, DIP_WINDOW, DIP_BEFORE, DIP_AFTER = 100000, 10000, 10000, 2
 
 
 def zipf(n_requests, seed=1, exponent=1.0):
-    """Keys as popular as words: the k-th most frequent comes 1/k as often as the first (Zipf, 1935)."""
+    """Returns keys with a Zipf distribution: the k-th most frequent key occurs 1/k as often as the first."""
     total, sums = 0.0, []
     for k in range(1, DIP_KEYS + 1):
         total += k ** -exponent
         sums.append(total)
-    dice = random.Random(seed)
-    return [bisect.bisect_left(sums, dice.random() * total) for _ in range(n_requests)]
+    rng = random.Random(seed)
+    return [bisect.bisect_left(sums, rng.random() * total) for _ in range(n_requests)]
 
 
 class Aside:
-    """A client with a database behind its cache: what is not there is read and put there."""
+    """A cache-aside client: it sets a key after each miss."""
 
     def __init__(self, port):
         self.socket = socket.create_connection(("127.0.0.1", port), 30)
@@ -408,7 +403,7 @@ class Aside:
         return found
 
     def hits(self, keys, batch=50):
-        """Of so many requests in a row."""
+        """Requests the keys in batches and returns the hit ratio."""
         n = 0
         for i in range(0, len(keys), batch):
             names = [b"key%06d" % key for key in dict.fromkeys(keys[i:i + batch])]
@@ -422,7 +417,7 @@ class Aside:
 
 
 def hit_ratios(bench, requests, killing):
-    """Of each window; after DIP_BEFORE of them the leader is killed, or not."""
+    """Returns the hit ratio of each window. If killing is true, the leader is killed after DIP_BEFORE windows."""
     group = loomcache(bench, n_groups=1, settings=[f"storage.max_items={DIP_ITEMS}"])
     client, found = Aside(group.port), []
     for i in range(DIP_BEFORE + DIP_AFTER):
@@ -440,13 +435,12 @@ def hit_ratios(bench, requests, killing):
 
 def dip(bench):
     requests = zipf((DIP_BEFORE + DIP_AFTER) * DIP_WINDOW)
-    say(f"cluster: 2 x {len(requests)} requests, for the hit ratio after a failover")
+    progress(f"cluster: 2 x {len(requests)} requests, for the hit ratio after a failover")
     calm, killed = hit_ratios(bench, requests, False), hit_ratios(bench, requests, True)
     rows = [[f"{(i - DIP_BEFORE) * DIP_WINDOW:+}", f"{calm[i]:.4f}", f"{killed[i]:.4f}",
              f"{killed[i] - calm[i]:+.4f}"] for i in range(DIP_BEFORE - 2, len(calm))]
-    return (f"### Hit ratio after a failover\n\nRequests by Zipf's law for {DIP_KEYS} keys, room for "
-            f"{DIP_ITEMS}, policy {policy_of(bench)}; windows of {DIP_WINDOW} requests, counted from the moment "
-            "at which the leader is killed.\n\n"
+    return (f"{DIP_KEYS} keys with a Zipf distribution, capacity {DIP_ITEMS} items, policy {policy_of(bench)}. "
+            f"Each window has {DIP_WINDOW} requests, counted from the moment at which the leader is killed.\n\n"
             + table(["window begins at", "no failover", "failover", "difference"], rows))
 
 
@@ -458,7 +452,7 @@ def policy_of(bench):
 # ---- large ----
 
 def bystander(port, slowest_ms, errors):
-    """Small SETs, from a process of its own: Python's copies of the large value must not count."""
+    """Sends small SETs. It runs in a separate process, so that copying the large value in Python does not delay it."""
     with socket.create_connection(("127.0.0.1", port)) as s, s.makefile("rb") as file:
         while True:
             began = time.monotonic()
@@ -472,7 +466,7 @@ def bystander(port, slowest_ms, errors):
 
 
 def ask_large(port, *commands):
-    """Commands of bytes; the last reply if it is a string, else its first line."""
+    """Sends commands made of bytes. Returns the last reply if it is a bulk string, and otherwise its first line."""
     with socket.create_connection(("127.0.0.1", port), 60) as s, s.makefile("rb") as file:
         for words in commands:
             s.sendall(b"*%d\r\n" % len(words))
@@ -484,7 +478,7 @@ def ask_large(port, *commands):
 
 
 def large_cases(port):
-    """(title, commands, the last reply)"""
+    """Returns a list of (title, commands, expected last reply)."""
     value, tenth = os.urandom(LARGE_BYTES), LARGE_BYTES // 10
     ask_large(port, (b"SET", b"k", value))
     pairs = [word for i in range(10) for word in (b"m%d" % i, value[i * tenth:(i + 1) * tenth])]
@@ -504,7 +498,7 @@ def terms(group):
 
 @contextlib.contextmanager
 def bystanders(bench, group):
-    """On every thread of every node, once the preferred one leads.  Gives their slowest answer and their errors."""
+    """Waits for stable leadership, then starts a client per server thread. Yields their worst latency and errors."""
     loomctl = [os.path.join(bench.options.build, "loomctl"), "--port", str(group.port), "--json", "cluster", "status"]
     until("the cluster to settle", lambda: not json.loads(subprocess.check_output(loomctl))["progress"])
     slowest_ms, errors = multiprocessing.Value("d"), multiprocessing.Value("i")
@@ -513,36 +507,36 @@ def bystanders(bench, group):
     for other in others:
         other.start()
     yield slowest_ms, errors
-    with slowest_ms.get_lock():  # none of them dies holding it
+    with slowest_ms.get_lock():  # No process may be killed while it holds the lock.
         for other in others:
             other.kill()
             other.join()
 
 
 def large(bench):
-    say(f"cluster: values of {LARGE_BYTES} bytes")
+    progress(f"cluster: values of {LARGE_BYTES} bytes")
     group = loomcache(bench, n_groups=1)
     cases, found = large_cases(group.port), {}
     with bystanders(bench, group) as (slowest_ms, errors):
         before = terms(group)
         for member in group.members:
-            for title, commands, expected in [("nothing", [(b"PING",)], b"+PONG")] + cases:
+            for title, commands, expected in [("PING (control)", [(b"PING",)], b"+PONG")] + cases:
                 slowest_ms.value, began = 0, time.monotonic()
                 reply = ask_large(member.port, *commands)
                 took_ms = (time.monotonic() - began) * 1000
                 if reply != expected:
-                    raise SystemExit(f"bench: {title} of a large value: {reply[:200]!r}")
-                time.sleep(.3)  # part of what is measured: followers apply it up to a heartbeat later
+                    raise SystemExit(f"bench: unexpected reply to {title} of a large value: {reply[:200]!r}")
+                time.sleep(.3)  # Followers apply the write up to a heartbeat later, which is measured too.
                 found.setdefault(title, []).append((took_ms, slowest_ms.value))
     moved = terms(group) != before
     group.discard()
     rows = [[title] + [", ".join(f"{pair[i]:.0f}" for pair in pairs) for i in (0, 1)]
             + ["met" if max(ms for _, ms in pairs) <= LARGE_TARGET_MS else "MISSED"]
             for title, pairs in found.items()]
-    return (f"### A value of {LARGE_BYTES // 10**6} MB\n\nRandom bytes, through each of three nodes with one group, "
-            f"beside small SETs at all of them: {errors.value} of those failed, and leadership "
-            f"{'MOVED' if moved else 'did not move'}.\n\n"
-            + table(["", "answered after ms", "slowest of the others, ms", f"at most {LARGE_TARGET_MS}"], rows))
+    return (f"A value of {LARGE_BYTES // 10**6} MB. Failed small SETs: {errors.value}. "
+            f"Leadership {'MOVED' if moved else 'did not move'}.\n\n"
+            + table(["command", "duration at each node, ms", "slowest small SET, ms",
+                     f"target: at most {LARGE_TARGET_MS} ms"], rows))
 
 
 # ---- one group ----
@@ -551,7 +545,7 @@ ONE_GROUP_KEYS, ONE_GROUP_VALUE_BYTES = 1_000_000, 500
 
 
 def one_group(bench):
-    say(f"cluster: one group of {ONE_GROUP_KEYS} keys")
+    progress(f"cluster: one group of {ONE_GROUP_KEYS} keys")
     group = loomcache(bench, n_groups=1)
     with bystanders(bench, group) as (slowest_ms, errors):
         before = terms(group)
@@ -566,10 +560,10 @@ def one_group(bench):
     run_get(bench, follower, 0)
     ratio = (leader.cpu_seconds() - leader_s) / (follower.cpu_seconds() - follower_s)
     group.discard()
-    return (f"### One large group\n\n{ONE_GROUP_KEYS} values of {ONE_GROUP_VALUE_BYTES} bytes, then a snapshot on "
-            f"each node, beside small SETs at all of them: {errors.value} of those\nfailed, the slowest during the "
-            f"snapshots took {slowest_ms.value:.0f} ms, and leadership {'MOVED' if moved else 'did not move'}.\n"
-            f"GETs at a follower cost the leader {ratio:.2f} times the follower's CPU.\n\n")
+    return (f"{ONE_GROUP_KEYS} values of {ONE_GROUP_VALUE_BYTES} bytes. Failed small SETs: {errors.value}. The slowest "
+            f"SET during the snapshots took {slowest_ms.value:.0f} ms. "
+            f"Leadership {'MOVED' if moved else 'did not move'}. "
+            f"For GETs at a follower, the leader used {ratio:.2f} times the follower's CPU time.\n\n")
 
 
 # ---- scale ----
@@ -577,7 +571,7 @@ def one_group(bench):
 def scale(bench):
     o, rows = bench.options, []
     for n_nodes, n_groups in SCALE:
-        say(f"cluster: {n_nodes} nodes, {n_groups} groups")
+        progress(f"cluster: {n_nodes} nodes, {n_groups} groups")
         group = loomcache(bench, f"{n_nodes} nodes, {n_groups} group{'s' * (n_groups > 1)}", n_nodes, n_groups,
                           [f"storage.partitions={max(16, n_groups)}"])
         results = [load.run(bench, group, "set", connections=50, threads=o.client_threads, keys=100000,
@@ -588,21 +582,21 @@ def scale(bench):
         group.discard()
         rows.append([group.name] + [f"{median([r[f] for r in results]):.0f}" for f in ("cpu", "rps", "p99")]
                     + [f"{idle * 100:.2f} %"])
-    return ("### More groups, more nodes\n\nSETs of 64 bytes, 50 connections; three members for each group.\n\n"
-            + table(["", "CPU s/M SETs, all nodes", "per second", "p99 us", "CPU of an idle node"], rows))
+    return ("SETs of 64 bytes, 50 connections; three members in each Raft group.\n\n"
+            + table(["cluster", "CPU µs per op, all nodes", "SETs/s", "p99 µs", "CPU of an idle node"], rows))
 
 
 PARTS = {"set": replicated_set, "get": replicated_get, "failover": failover, "transfer": transfer,
          "dip": dip, "large": large, "one_group": one_group, "scale": scale}
 
 
-def cluster(bench):
+def cluster(bench, part):
     if not open_disk(bench):
-        return "Skipped: no folder on a real disk; --disk names one.\n\n", ["loomcache"]
+        return NO_DISK, ["loomcache"]
     try:
-        text = f"Data on {file_system(bench.disk)}; {bench.options.threads} threads for each of our nodes.\n\n"
-        for name in bench.options.parts or PARTS:
-            text += PARTS[name](bench)
+        text = f"Data on {file_system(bench.disk)}; {bench.options.threads} threads per LoomCache node.\n\n"
+        text += PARTS[part](bench)
     finally:
         close_disk(bench)
-    return text, ["loomcache"] + [name for name in ("valkey-1t", "etcd") if servers.find(name)]
+    peers = [name for name in ("valkey-1t", "etcd") if part == "set" and servers.find(name)]
+    return text, ["loomcache"] + peers

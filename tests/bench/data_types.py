@@ -1,17 +1,15 @@
-"""Hashes, lists, sets, sorted sets, streams and scripts, beside Redis and Valkey.
+"""The measurement "types": hashes, lists, sets, sorted sets, streams and scripts, compared with Redis and Valkey.
 
-Every server gets the very same commands, from a file, by play.c.  --scale 0.02 is a short run.
+play.c replays the same file of commands to every server. Use --scale 0.02 for a short run. docs/bench.md
+describes the methods.
 
-memory  growth of the resident size per element, beyond the bytes of keys, fields, members and values;
-        a score or an integer counts as 8 bytes, a stream's ID as 16, its field's name not at all
-cpu     the server's own CPU clock per command, 50 connections, rounds interleaved and rotated
-sizes   the representation: memory and cpu, at pipeline 16 on one thread, of values of 10, 1,000 and 10
-        million elements.  The peers pack small ones, and keep hash tables, skip lists and lists of chunks
-stall   the slowest GET of another client, on a server with one thread, during a command on a very large
-        value and the second after it; beside it the same while nothing happens
-checkpoint  the same during a snapshot of a very large hash that is being changed, and how far memory rises
-queue   messages per second through three durable nodes with one group; producers and consumers
-        wait for each reply, and are spread over all nodes
+memory      Memory overhead per element.
+cpu         Server CPU time per command.
+scripts     Server CPU time per call of three typical Lua scripts.
+sizes       Memory and CPU time for collections of 10, 1,000 and 10 million elements.
+stall       The slowest GET of another client during a command on a very large collection.
+checkpoint  The slowest GET and the memory growth during a snapshot of a very large hash that is being modified.
+queue       Messages per second through a queue on three durable nodes.
 """
 import concurrent.futures
 import hashlib
@@ -26,9 +24,9 @@ import time
 import cluster
 import durable
 import servers
-from load import say
+from load import progress
 from measure import available_bytes, best_peer, ratios, rounds_of
-from report import median, table, verdict
+from report import at_most, median, table
 from servers import Server
 
 CONNECTIONS, QUEUE_PAIRS, LIMIT_MB = 50, 24, 8192
@@ -46,10 +44,10 @@ def scaled(bench, n, least=1000):
 
 
 class Script:
-    """A file for play.c: for each connection its commands in RESP, so many to a batch."""
+    """An input file for play.c. It holds the RESP commands of each connection, in batches of `depth` commands."""
 
     def __init__(self, bench, connections, depth, name="script"):
-        self.bench, self.path, self.n_commands = bench, os.path.join(bench.folder, name), 0
+        self.bench, self.path, self.n_commands = bench, os.path.join(bench.directory, name), 0
         with open(self.path, "wb") as file:
             for i, commands in enumerate(map(iter, connections)):
                 while batch := list(itertools.islice(commands, depth)):
@@ -62,19 +60,21 @@ class Script:
         done = subprocess.run([self.bench.play, self.path, *map(str, ports or [server.port])],
                               stdout=subprocess.PIPE, check=False)
         if done.returncode:
-            raise SystemExit(f"bench: {server.name}: the load failed")
+            raise SystemExit(f"bench: {server.name}: the load generator failed")
         return {"cpu": (server.cpu_seconds() - before) * 1e6 / self.n_commands, "seconds": float(done.stdout)}
 
 
 def names_of(bench):
-    """Valkey's I/O threads change no layout, and only add to its CPU."""
+    """Returns the servers to run. It prefers valkey-1t, because I/O threads only add to Valkey's CPU time."""
     peers = [n for n in bench.peers if n in ("redis", "valkey-1t")]
     return ["loomcache"] + peers + ["valkey"] * ("valkey" in bench.peers and "valkey-1t" not in peers)
 
 
 def numbered(text, numbers, wide=1):
-    """The command once for each number, which stands in each of its {} with 8 digits.  wide: what
-    follows a | is there so many times, for the numbers that follow."""
+    """Yields the command once for each number, with each {} replaced by the number in 8 digits.
+
+    The text after a | is repeated `wide` times, with consecutive numbers.
+    """
     head, _, tail = text.partition("|")
     template = resp((head + (" " + tail) * wide).replace("{}", "########")).replace(b"########", b"%08d")
     n_head, n_tail = head.count("{}"), tail.count("{}")
@@ -85,7 +85,7 @@ def numbered(text, numbers, wide=1):
 # ---- memory ----
 
 def shapes(bench):
-    """(name, elements, bytes of payload for each, commands)"""
+    """Returns a list of (name, number of elements, payload bytes per element, commands)."""
     n, few = scaled(bench, 1000000), scaled(bench, 100000)
     mixed = random.Random(1).sample(range(10**7, 10**8), n)
     fields = " ".join(f"field{k} {k}-{{}}" for k in range(10))
@@ -103,7 +103,7 @@ def memory(bench):
     names, rows = names_of(bench), []
     warm_up = Script(bench, [[resp("SET key value"), resp("DEL key")] * 1000], 200, "warm-up")
     for shape, n, payload, commands in shapes(bench):
-        say(f"types, memory: {shape}")
+        progress(f"types, memory: {shape}")
         script, beyond = Script(bench, [commands], 200), {}
         running = [Server(bench, name, bench.options.threads, LIMIT_MB) for name in names]
         for server in running:
@@ -117,18 +117,18 @@ def memory(bench):
         ours, best = beyond["loomcache"], min((beyond[name] for name in names[1:]), default=None)
         row = [shape, payload] + [f"{beyond[name]:.1f}" for name in names]
         if best is None:
-            rows.append(row + ["", ""] + verdict(None, MEMORY_TARGET))
-        else:  # a peer that packs its numbers may need less than the payload: then only the total counts
+            rows.append(row + ["", ""] + at_most(None, MEMORY_TARGET))
+        else:  # A peer with packed numbers may need less than the payload. Then only the total is compared.
             total = (ours + payload) / (best + payload)
             rows.append(row + [f"{total:.2f}", f"{ours / best:.2f}" if best > 0 else ""]
-                        + (verdict(ours / best, MEMORY_TARGET) if best > 0 else verdict(total, 1)))
-    return "Bytes beyond the payload, for each hash, queue or member:\n\n" + table(
-        ["data", "payload", *names, "total x best peer", "beyond x best peer", "target", "met"], rows)
+                        + (at_most(ours / best, MEMORY_TARGET) if best > 0 else at_most(total, 1)))
+    return "Bytes of overhead per hash, queue or member:\n\n" + table(
+        ["data", "payload", *names, "total: ratio to best peer", "overhead: ratio to best peer", "target", "met"], rows)
 
 
 # ---- cpu ----
 
-LUA = {  # as the libraries have them: rate-limiter-flexible, redis-py's lock, a reliable queue
+LUA = {  # The scripts are modelled on rate-limiter-flexible, redis-py's lock and a reliable queue.
     "limiter": """redis.call('set', KEYS[1], 0, 'EX', ARGV[2], 'NX')
 local consumed = redis.call('incrby', KEYS[1], ARGV[1])
 local ttl = redis.call('pttl', KEYS[1])
@@ -148,8 +148,11 @@ LOAD = [b"*3\r\n$6\r\nSCRIPT\r\n$4\r\nLOAD\r\n$%d\r\n%s\r\n" % (len(text), text.
 
 
 def cases(n_keys):
-    """name: (commands that set the scene once; or anew for each round, by a connection's count of
-    commands; a connection's commands, by its number and random numbers)"""
+    """Returns {name: (setup commands, per-round setup function, command function)}. One of the setups is None.
+
+    The per-round setup takes the number of commands per connection. The command function takes the index of a
+    connection and a list of random numbers.
+    """
     keys = range(n_keys)
     hashes = list(numbered("HSET user:{} " + " ".join(f"field{k} {k}-{{}}" for k in range(10)), keys))
     members, ranked = list(numbered("SADD set member:{}", keys)), list(numbered("ZADD zset {}.5 member:{}", keys))
@@ -157,7 +160,7 @@ def cases(n_keys):
     def each(text):
         return lambda _, numbers: numbered(text, numbers)
 
-    def in_turn(*texts):
+    def alternating(*texts):
         return lambda _, numbers: itertools.chain(*zip(*(numbered(text, numbers[::2]) for text in texts)))
 
     def read_and_acknowledge(i, numbers):
@@ -183,12 +186,12 @@ def cases(n_keys):
     def ten_ranks(_, numbers):
         return (resp(f"ZRANGE zset {k} {k + 9}") for k in numbers)
 
-    # Commands that change nothing when they come again get their scene anew in each round.
+    # A command that would have no effect when repeated gets a new setup in each round.
     return {"HGET": (hashes, None, each("HGET user:{} field5")),
             "HSET": (hashes, None, each("HSET user:{} field5 x-{}")),
             "HGETALL of 10": (hashes, None, each("HGETALL user:{}")),
             "LPUSH with RPOP": (list(numbered("LPUSH list entry:{}", range(1000))), None,
-                                in_turn("LPUSH list entry:{}", "RPOP list")),
+                                alternating("LPUSH list entry:{}", "RPOP list")),
             "SADD": (None, lambda _: [], each("SADD set member:{}")),
             "SISMEMBER": (members, None, each("SISMEMBER set member:{}")),
             "ZADD": (None, lambda _: [], each("ZADD zset {}.5 member:{}")),
@@ -197,42 +200,43 @@ def cases(n_keys):
             "XADD": ([], None, each("XADD stream * field value:{}")),
             "XREADGROUP with XACK": (None, streams, read_and_acknowledge),
             "EVALSHA of a rate limiter": (LOAD, None, each(f"EVALSHA {SHA['limiter']} 1 limit:{{}} 1 3600")),
-            "EVALSHA of a lock's release": (None, locks, release),
-            "EVALSHA of a queue's move": (None, jobs, each(f"EVALSHA {SHA['move']} 3 waiting active begun {{}}"))}
+            "EVALSHA of a lock release": (None, locks, release),
+            "EVALSHA of a queue move": (None, jobs, each(f"EVALSHA {SHA['move']} 3 waiting active begun {{}}"))}
 
 
 def cpu(bench, of_scripts=False):
     o, names, rows, n_keys = bench.options, names_of(bench), [], scaled(bench, 100000)
     running = [Server(bench, name, o.threads, LIMIT_MB) for name in names]
-    dice, flush = random.Random(1), [resp("FLUSHALL SYNC")]
-    for case, (once, anew, commands) in cases(n_keys).items():
+    rng, flush = random.Random(1), [resp("FLUSHALL SYNC")]
+    for case, (once, per_round, commands) in cases(n_keys).items():
         if case.startswith("EVALSHA") != of_scripts:
             continue
-        say(f"types, CPU: {case}")
+        progress(f"types, CPU: {case}")
         if once is not None:
-            scene = Script(bench, [flush + once], 200, "scene")
+            setup = Script(bench, [flush + once], 200, "setup")
             for server in running:
-                scene.play(server)
+                setup.play(server)
         for depth, target in CPU_TARGETS.items():
             n_each = scaled(bench, COMMANDS_PER_ROUND[depth], 1600) // CONNECTIONS
-            scene = anew and Script(bench, [flush + anew(n_each)], 200, "scene")
-            script = Script(bench, [commands(i, dice.choices(range(n_keys - 9), k=n_each))
+            setup = per_round and Script(bench, [flush + per_round(n_each)], 200, "setup")
+            script = Script(bench, [commands(i, rng.choices(range(n_keys - 9), k=n_each))
                                     for i in range(CONNECTIONS)], depth)
 
-            def one(server, _, scene=scene, script=script):
-                if scene:
-                    scene.play(server)
+            def one(server, _, setup=setup, script=script):
+                if setup:
+                    setup.play(server)
                 return script.play(server)
             got = rounds_of(running, o.rounds, one)
             peer = best_peer(got, "cpu")
             each = ratios(got, "loomcache", peer, "cpu") if peer else None
             rows.append([f"{case}, pipeline {depth}"] + [f"{median([r['cpu'] for r in got[n]]):.2f}" for n in names]
                         + ([f"{median(each):.2f}", f"{min(each):.2f}-{max(each):.2f}"] if peer else ["", ""])
-                        + verdict(each and median(each), target))
+                        + at_most(each and median(each), target))
     for server in running:
         server.kill()
-    return (f"CPU microseconds per command; {o.threads} threads of loomcache, {n_keys} hashes or members, "
-            f"{o.rounds} rounds:\n\n" + table(["case", *names, "x best peer", "rounds", "target", "met"], rows))
+    return (f"CPU microseconds per command; {o.threads} LoomCache threads, {n_keys} hashes or members, "
+            f"{o.rounds} rounds:\n\n"
+            + table(["case", *names, "ratio to best peer", "range over rounds", "target", "met"], rows))
 
 
 # ---- sizes ----
@@ -241,7 +245,7 @@ def score_of(k):
     return k * 2654435761 % 10**8
 
 
-SIZED = {  # type: (bytes of payload, the command that adds, the words of element k, {operation: commands})
+SIZED = {  # type: (payload bytes, insert command, arguments for element k, {operation: commands})
     "hash": (28, "HSET", lambda k: (b"field:%08d" % k, b"value:%08d" % k),
              {"HGET": ["HGET {key} field:{k:08}"], "HSET, HDEL": ["HSET {key} other:{k:08} value:{k:08}",
                                                                   "HDEL {key} other:{k:08}"]}),
@@ -256,7 +260,7 @@ SIZED = {  # type: (bytes of payload, the command that adds, the words of elemen
 
 
 def filling(adds, words_of, n_keys, size):
-    """The same elements for each key, up to 100 to a command."""
+    """Yields commands that add the same elements to each key, up to 100 per command."""
     for first in range(0, size, 100):
         words = [word for k in range(first, min(first + 100, size)) for word in words_of(k)]
         tail = b"".join([b"$%d\r\n%s\r\n" % (len(word), word) for word in words])
@@ -265,16 +269,16 @@ def filling(adds, words_of, n_keys, size):
 
 
 def sizes(bench):
-    names, rows, dice = names_of(bench), [], random.Random(1)
+    names, rows, rng = names_of(bench), [], random.Random(1)
 
-    def add_row(kind, size, what, figures):
+    def add_row(kind, size, quantity, figures):
         best = min((figures[name] for name in names[1:]), default=None)
-        rows.append([kind, size, what] + [f"{figures[name]:.2f}" for name in names]
+        rows.append([kind, size, quantity] + [f"{figures[name]:.2f}" for name in names]
                     + [f"{figures['loomcache'] / best:.2f}" if best and best > 0 else ""])
 
     for (kind, (payload, adds, words_of, operations)), size in itertools.product(
             SIZED.items(), (10, 1000, scaled(bench, 10000000))):
-        say(f"types, sizes: {kind} of {size}")
+        progress(f"types, sizes: {kind} of {size}")
         n_keys = max(1, scaled(bench, 1000000) // size)
         script = Script(bench, [filling(adds, words_of, n_keys, size)], 20)
         running, beyond = [Server(bench, name, 1, LIMIT_MB) for name in names], {}
@@ -285,7 +289,7 @@ def sizes(bench):
         add_row(kind, size, "bytes", beyond)
         for operation, texts in operations.items():
             n_each = (320 if operation == "LINDEX" and size > 1000 else scaled(bench, 32000, 3200)) // len(texts) // 10
-            drawn = [[(f"key:{dice.randrange(n_keys):06}", dice.randrange(size)) for _ in range(n_each)]
+            drawn = [[(f"key:{rng.randrange(n_keys):06}", rng.randrange(size)) for _ in range(n_each)]
                      for _ in range(10)]
             script = Script(bench, [[resp(text.format(key=key, k=k)) for key, k in some for text in texts]
                                     for some in drawn], 16)
@@ -293,14 +297,14 @@ def sizes(bench):
             add_row(kind, size, operation, {name: median([r["cpu"] for r in got[name]]) for name in names})
         for server in running:
             server.kill()
-    return ("Bytes beyond the payload for each element, its key included, and CPU microseconds per command:\n\n"
-            + table(["type", "elements", "", *names, "x best peer"], rows))
+    return ("Bytes of overhead per element, including its key, and CPU microseconds per command:\n\n"
+            + table(["type", "elements", "", *names, "ratio to best peer"], rows))
 
 
 # ---- stall ----
 
 def slowest_ms(server, work):
-    """Of GETs one after the other, until a second after work() has returned."""
+    """Sends GETs until one second after work() has returned, and returns the slowest in milliseconds."""
     slowest, end, get = 0, None, resp("GET other")
     with socket.create_connection(("127.0.0.1", server.port), 120) as other, \
             concurrent.futures.ThreadPoolExecutor() as pool:
@@ -309,7 +313,7 @@ def slowest_ms(server, work):
             began = time.monotonic()
             other.sendall(get)
             other.recv(100)
-            if asked is None:  # the first GET also waited for the connection to be accepted
+            if asked is None:  # The first GET is ignored, because it includes accepting the connection.
                 asked = pool.submit(work)
                 continue
             slowest = max(slowest, time.monotonic() - began)
@@ -319,11 +323,11 @@ def slowest_ms(server, work):
     return slowest * 1e3
 
 
-def saying(server, *texts):
+def sending(server, *texts):
     def work():
         for text in texts:
-            if (said := servers.ask(server.port, *text.split())) not in ("1", "OK"):
-                raise SystemExit(f"bench: {server.name}: {text}: {said}")
+            if (reply := servers.ask(server.port, *text.split())) not in ("1", "OK"):
+                raise SystemExit(f"bench: {server.name}: {text}: {reply}")
     return work
 
 
@@ -334,32 +338,33 @@ def large_hash(bench, n):
 def stall(bench):
     n, rows = scaled(bench, 10000000), []
     if available_bytes() < n * 200:
-        return f"Stalls are left out: {available_bytes() >> 20} MiB are free.\n\n"
+        return f"Skipped: only {available_bytes() >> 20} MiB are free.\n\n"
     fields = large_hash(bench, n)
     entries = Script(bench, [numbered("RPUSH list | entry:{}", range(0, n, 100), 100)], 10)
     more = Script(bench, [numbered("HSET large g{} v", range(n // 100))], 1, "more")
     for name in names_of(bench):
-        say(f"types, stall: {n} elements in {name}")
+        progress(f"types, stall: {n} elements in {name}")
         server = Server(bench, name, 1, LIMIT_MB)
         fields.play(server)
         entries.play(server)
         ms = [slowest_ms(server, work) for work in (
-            saying(server, "EXISTS large"), lambda server=server: more.play(server), saying(server, "COPY large copy"),
-            saying(server, "DEL copy", "DEL large"),  # the two may share all
-            saying(server, f"LTRIM list {n // 2} -1"), saying(server, "PEXPIRE list 1"))]
+            sending(server, "EXISTS large"), lambda server=server: more.play(server),
+            sending(server, "COPY large copy"),
+            sending(server, "DEL copy", "DEL large"),  # The copy may share all memory with the original.
+            sending(server, f"LTRIM list {n // 2} -1"), sending(server, "PEXPIRE list 1"))]
         server.kill()
         rows.append([name] + [f"{one:.2f}" for one in ms]
-                    + verdict(max(ms[1:]), STALL_TARGET_MS if name == "loomcache" else None))
-    return (f"The slowest GET in ms, beside a hash and a list of {n} elements:\n\n"
-            + table(["server", "nothing happens", "HSET of new fields", "COPY", "DEL", "LTRIM of half", "expiry",
+                    + at_most(max(ms[1:]), STALL_TARGET_MS if name == "loomcache" else None))
+    return (f"The slowest GET in ms, with a hash and a list of {n} elements:\n\n"
+            + table(["server", "idle", "HSET of new fields", "COPY", "DEL", "LTRIM of half", "expiry",
                      "target", "met"], rows))
 
 
 def checkpoint(bench):
     n = scaled(bench, 10000000)
     if available_bytes() < n * 200 or not durable.open_disk(bench):
-        return "The checkpoint is left out: it needs memory, and a folder on a real disk.\n\n"
-    say(f"types, checkpoint: {n} fields")
+        return "Skipped: this part needs more free memory, or a directory on a disk.\n\n"
+    progress(f"types, checkpoint: {n} fields")
     server = Server(bench, "loomcache", 1, LIMIT_MB, sync="never", settings=["snapshot.entries=0"])
     large_hash(bench, n).play(server)
     changes = Script(bench, [numbered("HSET large f{} w", random.Random(1).choices(range(n), k=n // 10000))], 1)
@@ -377,14 +382,14 @@ def checkpoint(bench):
     idle, during = slowest_ms(server, lambda: changes.play(server)), slowest_ms(server, work)
     server.kill()
     durable.close_disk(bench)
-    return (f"A snapshot of a hash of {n} fields, with {n_changes} HSETs meanwhile:\n\n"
-            + table(["slowest GET in ms, without a snapshot", "with it", "memory x before", "target", "met"],
-                    [[f"{idle:.2f}", f"{during:.2f}", f"{most / before:.2f}"] + verdict(most / before, 1.5)]))
+    return (f"A snapshot of a hash of {n} fields, with {n_changes} concurrent HSETs:\n\n"
+            + table(["slowest GET without a snapshot, ms", "with a snapshot, ms", "peak memory ratio", "target", "met"],
+                    [[f"{idle:.2f}", f"{during:.2f}", f"{most / before:.2f}"] + at_most(most / before, 1.5)]))
 
 
 # ---- queue ----
 
-QUEUES = {  # what a producer says for message k, what its consumer says
+QUEUES = {  # name: (the producer's commands for message k, the consumer's commands)
     "LPUSH, BRPOP": (["LPUSH queue message:{k}"], ["BRPOP queue 0"]),
     "LPUSH, BLMOVE, LREM": (["LPUSH queue message"], ["BLMOVE queue busy:{i} RIGHT LEFT 0", "LREM busy:{i} 1 message"]),
     "XADD, XREADGROUP, XACK": (["XADD stream:{i} {k}-1 field message"],
@@ -394,27 +399,27 @@ QUEUES = {  # what a producer says for message k, what its consumer says
 
 def queue(bench):
     if not durable.open_disk(bench):
-        return "Queues are left out: no folder on a real disk; --disk names one.\n\n"
+        return durable.NO_DISK
     group, n_each, rows = cluster.loomcache(bench, n_groups=1), scaled(bench, 200, 10), []
     ports, n = [member.port for member in group.members], n_each * QUEUE_PAIRS
-    scene = Script(bench, [[resp("FLUSHALL")] + [resp(f"XGROUP CREATE stream:{i} group 0 MKSTREAM")
-                                                 for i in range(QUEUE_PAIRS)]], 1, "scene")
+    setup = Script(bench, [[resp("FLUSHALL")] + [resp(f"XGROUP CREATE stream:{i} group 0 MKSTREAM")
+                                                 for i in range(QUEUE_PAIRS)]], 1, "setup")
     for name, sides in QUEUES.items():
-        say(f"types, queue: {name}")
+        progress(f"types, queue: {name}")
         script = Script(bench, [[resp(text.format(i=i, k=k + 1)) for k in range(n_each) for text in side]
                                 for i in range(QUEUE_PAIRS) for side in sides], 1)
-        got = [scene.play(group) and script.play(group, ports) for _ in range(min(3, bench.options.rounds))]
+        got = [setup.play(group) and script.play(group, ports) for _ in range(min(3, bench.options.rounds))]
         rows.append([name, f"{median([n / r['seconds'] for r in got]):.0f}",
                      f"{median([r['cpu'] for r in got]) * script.n_commands / n:.0f}"])
     group.discard()
     durable.close_disk(bench)
-    return (f"A queue on three nodes that sync each write; {QUEUE_PAIRS} producers, as many consumers, {n} messages "
-            "a round:\n\n" + table(["commands", "messages/s", "CPU us of all nodes per message"], rows))
+    return (f"{QUEUE_PAIRS} producers and as many consumers, {n} messages per round:\n\n"
+            + table(["commands", "messages/s", "CPU µs per message, all nodes"], rows))
 
 
 PARTS = {"memory": memory, "cpu": cpu, "scripts": lambda bench: cpu(bench, of_scripts=True), "sizes": sizes,
          "stall": stall, "checkpoint": checkpoint, "queue": queue}
 
 
-def data_types(bench):
-    return "".join(PARTS[part](bench) for part in bench.options.parts or PARTS), names_of(bench)
+def data_types(bench, part):
+    return PARTS[part](bench), ["loomcache"] if part in ("checkpoint", "queue") else names_of(bench)

@@ -1,6 +1,7 @@
-"""The measurements without sockets: layout.c, path.c and policy_cost.c, linked with libloom_core.a.
+"""The measurement "inprocess": layout.c, path.c and policy_cost.c, which call the core without sockets.
 
-Compiled with the flags of core/server/main.c and linked like loomcache, both read from the build.
+The programs are compiled with the flags of core/server/main.c and linked like loomcache. Both sets of flags
+are read from the build directory.
 """
 import glob
 import json
@@ -9,7 +10,7 @@ import re
 import shlex
 import subprocess
 
-from load import HERE, say
+from load import HERE, progress
 from report import ROOT
 
 POLICIES = ["none", "fifo", "random", "sieve", "lfu", "lru_sampled", "lru", "s3fifo", "wtinylfu"]
@@ -29,7 +30,7 @@ def flags_of(build):
 
 def compile_one(bench, name, more=()):
     compile_words, link_flags, libraries = flags_of(bench.options.build)
-    program = os.path.join(bench.folder, name)
+    program = os.path.join(bench.directory, name)
     sources = [os.path.join(HERE, name + ".c"), *more]
     subprocess.run(compile_words + ["-o", program] + sources + link_flags + libraries,
                    cwd=bench.options.build, check=True, timeout=300)
@@ -37,7 +38,7 @@ def compile_one(bench, name, more=()):
 
 
 def output_of(command, timeout, codes=(0,)):
-    say(f"{os.path.basename(command[0])} {' '.join(command[2:])}")
+    progress(f"{os.path.basename(command[0])} {' '.join(command[2:])}")
     done = subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=timeout, check=False)
     if done.returncode not in codes:
         raise SystemExit(f"bench: {os.path.basename(command[0])} failed ({done.returncode})")
@@ -47,23 +48,23 @@ def output_of(command, timeout, codes=(0,)):
 def inprocess(bench):
     plugins, n = os.path.join(bench.options.build, "plugins"), max(bench.options.items)
     program = compile_one(bench, "layout")
-    text = ("The storage room alone (layout.c):\n\n| policy | items | shape | RSS beyond payload, "
-            "bytes | counted beyond payload | ns per insert | ns per hit |\n"
+    text = ("The store alone:\n\n| policy | items | key+value bytes | RSS overhead, bytes | "
+            "accounted overhead, bytes | ns per insert | ns per hit |\n"
             "|---|---:|---:|---:|---:|---:|---:|\n")
     text += output_of([program, plugins, str(n), "16", "64", *POLICIES], 1200)
     text += output_of([program, plugins, str(n), "24", "512", "wtinylfu"], 600)
     program = compile_one(bench, "path")
-    text += ("\nThe data path without sockets (path.c):\n\n| command | items | value bytes | "
-             "pipeline | least ns | median ns |\n|---|---:|---:|---:|---:|---:|\n")
+    text += ("\nThe command path without sockets:\n\n| command | items | value bytes | "
+             "pipeline | minimum ns | median ns |\n|---|---:|---:|---:|---:|---:|\n")
     for value in ("64", "1024"):
         for depth in ("1", "16"):
             text += output_of([program, plugins, "wtinylfu", str(bench.options.keys), value, depth],
                               300)
-    text += "\nEach policy's cost (policy_cost.c); target: a hit of the default <= 20 ns.\n\n"
+    text += "\nThe cost of each eviction policy. The target is at most 20 ns per hit for the default policy.\n\n"
     if os.path.exists(os.path.join(HERE, "policy_cost.c")):
         kit = glob.glob(os.path.join(ROOT, "tests", "kit", "policy_kit*.c"))
         program = compile_one(bench, "policy_cost", kit)
         text += output_of([program, bench.options.build], 600, codes=(0, 1))
     else:
-        text += "Not measured: policy_cost.c is not here.\n"
+        text += "Skipped: policy_cost.c is missing.\n"
     return text + "\n", ["loomcache"]

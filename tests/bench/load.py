@@ -1,4 +1,4 @@
-"""Load on a server: loadgen.c is compiled, run, and its result joined with the server's CPU."""
+"""Compiles and runs the load generator (loadgen.c), and adds the server's CPU time to its result."""
 import json
 import os
 import shlex
@@ -8,18 +8,18 @@ import sys
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 
-def say(*words):
+def progress(*words):
     print(*words, file=sys.stderr, flush=True)
 
 
-def compile_tools(folder):
-    """Compiles loadgen.c, floor.c, fdatasync.c and play.c into folder; returns their paths."""
+def compile_tools(directory):
+    """Compiles loadgen.c, baseline.c, fdatasync.c and play.c into the directory, and returns the programs' paths."""
     cc = shlex.split(os.environ.get("CC", "cc"))
-    names = ("loadgen", "floor", "fdatasync", "play")
+    names = ("loadgen", "baseline", "fdatasync", "play")
     for name in names:
-        subprocess.run(cc + ["-D_GNU_SOURCE", "-O2", "-o", os.path.join(folder, name),
+        subprocess.run(cc + ["-D_GNU_SOURCE", "-O2", "-o", os.path.join(directory, name),
                              os.path.join(HERE, name + ".c"), "-lpthread"], check=True, timeout=120)
-    return [os.path.join(folder, name) for name in names]
+    return [os.path.join(directory, name) for name in names]
 
 
 def command_of(bench, server, op, options):
@@ -34,15 +34,15 @@ def command_of(bench, server, op, options):
 
 def finish(server, result):
     if result["errors"]:
-        raise SystemExit(f"bench: {server.name}: {result['errors']} errors, the first: "
+        raise SystemExit(f"bench: {server.name}: {result['errors']} requests failed; the first error: "
                          f"{result['first_error']}")
     if result["ops"] == 0:
-        raise SystemExit(f"bench: {server.name} answered nothing")
+        raise SystemExit(f"bench: {server.name}: no reply was received")
     return result
 
 
 class Started:
-    """A run under way; result() waits for its end: loadgen's own and what the server used."""
+    """A running load generator. result() waits for it, and adds the server's CPU microseconds per operation."""
 
     def __init__(self, bench, server, op, cpus=None, **options):
         self.server, self.command = server, command_of(bench, server, op, options)
@@ -58,7 +58,7 @@ class Started:
             self.process.wait()
             raise
         if self.process.returncode:
-            raise SystemExit(f"bench: {self.server.name}: the load failed: {' '.join(self.command)}")
+            raise SystemExit(f"bench: {self.server.name}: the load generator failed: {' '.join(self.command)}")
         cpu_after, ticks_after = self.server.cpu_seconds(), self.server.user_share()
         result = finish(self.server, json.loads(out))
         user, system = (after - before for after, before in zip(ticks_after, self.ticks))
@@ -68,12 +68,12 @@ class Started:
 
 
 def run(bench, server, op, cpus=None, timeout=700, **options):
-    """One run to its end."""
+    """Runs the load generator to completion and returns its result."""
     return Started(bench, server, op, cpus, **options).result(timeout)
 
 
 class Held:
-    """A load whose connections stay open, idle, until the block ends."""
+    """A context manager that runs a load, and keeps its connections open and idle until the block ends."""
 
     def __init__(self, bench, server, op, **options):
         command = command_of(bench, server, op, dict(options, hold=True))
@@ -84,7 +84,7 @@ class Held:
         line = self.process.stdout.readline()
         if not line:
             self.process.wait(10)
-            raise SystemExit(f"bench: {self.server.name} did not hold the connections")
+            raise SystemExit(f"bench: {self.server.name}: cannot keep the connections open")
         return finish(self.server, json.loads(line))
 
     def __exit__(self, *_):

@@ -1,13 +1,6 @@
-"""The measurements through a server.  Each returns (markdown, names of the servers it ran).
+"""The measurements throughput, latency, memory, connections and syscalls, on one in-memory server.
 
-throughput   closed loop, all hits, keys uniform; every server loaded first, rounds interleaved and
-             rotated, so that a disturbance meets all alike
-latency      open loop: the same offered rate for all, server and client on cores of their own
-memory       growth of the resident size per item, beyond key and value; also after as many random
-             overwrites
-connections  growth of the resident size per connection, after one GET each and after a burst of
-             replies larger than a socket's buffer; the kernel's own memory is not in it
-syscalls     system calls per operation, counted by strace -f -c attached during a run
+Each measurement returns its Markdown and the names of the servers that it ran. docs/bench.md describes the methods.
 """
 import os
 import shutil
@@ -16,11 +9,11 @@ import subprocess
 import time
 
 import load
-from load import say
-from report import median, table, verdict
+from load import progress
+from report import at_most, median, table
 from servers import Server
 
-FLOOR_TARGETS = {(1, 64): 1.15, (1, 1024): 1.15, (16, 64): 1.5, (16, 1024): 2.2}
+BASELINE_TARGETS = {(1, 64): 1.15, (1, 1024): 1.15, (16, 64): 1.5, (16, 1024): 2.2}
 LATENCY_TARGET, CONNECTION_TARGET, SYSCALL_TARGET = 1.25, 600, 1.05
 MEMORY_TARGETS = {(16, 64): 33, (24, 512): 60}
 
@@ -31,7 +24,7 @@ def fill(bench, server, n_keys, key_bytes, value_bytes):
 
 
 def rounds_of(servers, n_rounds, one):
-    """{name: [result per round]}, interleaved and rotated."""
+    """Returns {name: [result of each round]}. The order rotates, so that a disturbance affects all servers alike."""
     got, order = {s.name: [] for s in servers}, list(servers)
     for i in range(n_rounds):
         for server in order[i % len(order):] + order[:i % len(order)]:
@@ -44,7 +37,7 @@ def ratios(got, name, other, field):
 
 
 def best_peer(got, field):
-    peers = [n for n in got if n not in ("loomcache", "floor")]
+    peers = [n for n in got if n not in ("loomcache", "baseline")]
     return min(peers, key=lambda n: median([r[field] for r in got[n]]), default=None)
 
 
@@ -53,15 +46,15 @@ def detail(got):
     for name, results in got.items():
         m = {f: median([r[f] for r in results]) for f in
              ("cpu", "user", "rps", "p50", "p99", "misses")}
-        floor = f"{median(ratios(got, name, 'floor', 'cpu')):.2f}" if "floor" in got else ""
-        rows.append([name, f"{m['cpu']:.2f}", f"{m['user']:.2f}", floor, f"{m['rps'] / 1e3:.0f}",
+        baseline = f"{median(ratios(got, name, 'baseline', 'cpu')):.2f}" if "baseline" in got else ""
+        rows.append([name, f"{m['cpu']:.2f}", f"{m['user']:.2f}", baseline, f"{m['rps'] / 1e3:.0f}",
                      f"{m['p50']:.0f}", f"{m['p99']:.0f}", f"{m['misses']:.0f}"])
-    return table(["server", "CPU s/M ops", "of it user", "x floor", "k ops/s", "p50 us", "p99 us",
-                  "misses"], rows)
+    return table(["server", "CPU µs per op", "user-space share, µs", "ratio to baseline", "k ops/s", "p50 µs",
+                  "p99 µs", "misses"], rows)
 
 
 def throughput_row(case, got, target):
-    to_floor = ratios(got, "loomcache", "floor", "cpu")
+    to_baseline = ratios(got, "loomcache", "baseline", "cpu")
     peer = best_peer(got, "cpu")
     row = [case, f"{median([r['cpu'] for r in got['loomcache']]):.2f}"]
     if peer:
@@ -69,32 +62,32 @@ def throughput_row(case, got, target):
                 f"{median(ratios(got, 'loomcache', peer, 'cpu')):.2f}"]
     else:
         row += ["none", "not measured"]
-    row += [f"{median(to_floor):.2f}", f"{min(to_floor):.2f}-{max(to_floor):.2f}"]
-    return row + verdict(median(to_floor), target)
+    row += [f"{median(to_baseline):.2f}", f"{min(to_baseline):.2f}-{max(to_baseline):.2f}"]
+    return row + at_most(median(to_baseline), target)
 
 
 def throughput(bench):
     o, rows, details = bench.options, [], ""
-    names = ["loomcache"] + bench.peers + ["floor"]
+    names = ["loomcache"] + bench.peers + ["baseline"]
     for value_bytes in o.values:
         servers = [Server(bench, n, o.threads, o.memory_mb, value_bytes=value_bytes)
                    for n in names]
         for server in servers[:-1]:
-            say(f"loading {o.keys} keys of {value_bytes} bytes into {server.name}")
+            progress(f"loading {o.keys} keys of {value_bytes} bytes into {server.name}")
             fill(bench, server, o.keys, 16, value_bytes)
         for depth in o.pipelines:
             for op in ("get", "set"):
                 case = f"{op.upper()} {value_bytes} B, pipeline {depth}"
-                say(f"{case}: {o.rounds} rounds of {o.seconds} s x {len(servers)} servers")
+                progress(f"{case}: {o.rounds} rounds of {o.seconds} s x {len(servers)} servers")
                 got = rounds_of(servers, o.rounds, lambda s, i: load.run(
                     bench, s, op, connections=50, threads=o.client_threads, pipeline=depth,
                     keys=o.keys, value_bytes=value_bytes, seconds=o.seconds, seed=i + 1))
-                rows.append(throughput_row(case, got, FLOOR_TARGETS.get((depth, value_bytes))))
+                rows.append(throughput_row(case, got, BASELINE_TARGETS.get((depth, value_bytes))))
                 details += f"{case}:\n\n{detail(got)}"
         for server in servers:
             server.stop()
-    head = ["case", "loomcache CPU s/M ops", "best peer", "x best peer", "x floor",
-            "rounds' x floor", "target x floor", "met"]
+    head = ["case", "loomcache CPU µs per op", "best peer", "ratio to best peer", "ratio to baseline",
+            "range over rounds", "target (baseline)", "met"]
     text = (f"{o.threads} server threads, {o.client_threads} client threads, 50 connections, "
             f"16-byte keys, {o.keys} keys, limit {o.memory_mb} MiB; {o.rounds} rounds of "
             f"{o.seconds} s.\n\n")
@@ -102,7 +95,7 @@ def throughput(bench):
 
 
 def split_cpus():
-    """(server's, client's) cores; None when there is only one."""
+    """Returns separate sets of cores for the server and the client, or None on a machine with one core."""
     cpus = sorted(os.sched_getaffinity(0))
     half = len(cpus) // 2
     return (set(cpus[:half]), set(cpus[half:2 * half])) if half else None
@@ -111,7 +104,7 @@ def split_cpus():
 def latency(bench):
     o, split = bench.options, split_cpus()
     if split is None:
-        return "Skipped: one core cannot be shared by server and client.\n\n", ["loomcache"]
+        return "Skipped: the server and the client need one core each.\n\n", ["loomcache"]
     names, rows, details = ["loomcache"] + bench.peers, [], ""
     n_rounds, threads = max(9, o.rounds), min(o.threads, len(split[0]))
     servers = [Server(bench, n, threads, o.memory_mb, cpus=split[0]) for n in names]
@@ -120,7 +113,7 @@ def latency(bench):
     for rate in o.rates:
         for op in ("get", "set"):
             case = f"{op.upper()} 64 B at {rate}/s"
-            say(f"{case}: {n_rounds} rounds of {o.seconds} s x {len(servers)} servers")
+            progress(f"{case}: {n_rounds} rounds of {o.seconds} s x {len(servers)} servers")
             got = rounds_of(servers, n_rounds, lambda s, i: load.run(
                 bench, s, op, cpus=split[1], connections=50, threads=len(split[1]), keys=o.keys,
                 rate=rate, seconds=o.seconds, seed=i + 1))
@@ -129,13 +122,13 @@ def latency(bench):
             rows.append([case, f"{median([r['p99'] for r in got['loomcache']]):.0f}",
                          f"{peer} {median([r['p99'] for r in got[peer]]):.0f}" if peer else "none",
                          f"{ratio:.2f}" if peer else "not measured"]
-                        + verdict(ratio, LATENCY_TARGET))
+                        + at_most(ratio, LATENCY_TARGET))
             details += f"{case}:\n\n{detail(got)}"
     for server in servers:
         server.stop()
-    text = (f"{threads} server threads on cores {sorted(split[0])}, the client on "
-            f"{sorted(split[1])}; {n_rounds} paired rounds of {o.seconds} s.\n\n")
-    return text + table(["case", "loomcache p99 us", "best peer", "x best peer", "target", "met"],
+    text = (f"Server threads: {threads}, on cores {sorted(split[0])}. The client runs on cores "
+            f"{sorted(split[1])}. {n_rounds} rounds of {o.seconds} s.\n\n")
+    return text + table(["case", "loomcache p99 µs", "best peer", "ratio to best peer", "target", "met"],
                         rows) + details, names
 
 
@@ -147,7 +140,7 @@ def available_bytes():
 def memory_row(bench, name, n_items, key_bytes, value_bytes):
     payload = key_bytes + value_bytes
     if available_bytes() < n_items * (payload + 150) * 1.5:
-        return [name, f"skipped: {available_bytes() >> 20} MiB are free"] + [""] * 5
+        return [name, f"skipped: only {available_bytes() >> 20} MiB are free"] + [""] * 5
     limit_mb = 1024 + (n_items * (payload + 250) >> 20)
     server = Server(bench, name, bench.options.threads, limit_mb)
     fill(bench, server, 2000, key_bytes, value_bytes)
@@ -161,11 +154,11 @@ def memory_row(bench, name, n_items, key_bytes, value_bytes):
     churned = server.settled_rss_bytes()
     server.stop()
     overhead = (full - empty) / (n_items - 2000) - payload
-    ours = name == "loomcache" and n_items >= 1000000  # what the targets are said for
+    ours = name == "loomcache" and n_items >= 1000000  # The targets apply from a million items.
     target = MEMORY_TARGETS.get((key_bytes, value_bytes)) if ours else None
     return [name, f"{empty / 2**20:.1f}", f"{overhead:.1f}",
             f"{(churned - empty) / (n_items - 2000) - payload:.1f}", lost] \
-        + verdict(overhead, target)
+        + at_most(overhead, target)
 
 
 def memory(bench):
@@ -175,12 +168,12 @@ def memory(bench):
             rows = []
             for name in names:
                 if name == "valkey-1t" and "valkey" in names:
-                    continue  # the same layout
-                say(f"memory: {n_items} x {key_bytes}+{value_bytes} in {name}")
+                    continue  # I/O threads do not change Valkey's memory layout.
+                progress(f"memory: {n_items} x {key_bytes}+{value_bytes} in {name}")
                 rows.append(memory_row(bench, name, n_items, key_bytes, value_bytes))
             text += f"{n_items} items, {key_bytes}-byte keys, {value_bytes}-byte values:\n\n"
-            text += table(["server", "RSS before, MiB", "bytes beyond payload",
-                           "after overwriting", "lost", "target", "met"], rows)
+            text += table(["server", "initial RSS, MiB", "overhead per item, bytes",
+                           "after overwriting", "missing items", "target", "met"], rows)
     return text, names
 
 
@@ -190,7 +183,7 @@ def connections(bench):
                              not in bench.peers]
     shape = {"connections": o.idle, "threads": 1, "keys": 200, "value_bytes": 16384}
     for name in names:
-        say(f"connections: {o.idle} idle in {name}")
+        progress(f"connections: {o.idle} idle in {name}")
         server = Server(bench, name, o.threads, o.memory_mb, connections=o.idle + 500)
         fill(bench, server, 200, 16, 16384)
         load.run(bench, server, "get", keys=200, value_bytes=16384, pipeline=16, count=4000)
@@ -199,32 +192,32 @@ def connections(bench):
         for depth in (1, 16):
             with load.Held(bench, server, "get", per_connection=1, pipeline=depth, active=50,
                            **shape):
-                # redis and valkey shrink the buffers of idle clients after 2 to 5 seconds
+                # Redis and Valkey shrink the buffers of idle clients after 2 to 5 seconds.
                 sizes.append((server.settled_rss_bytes(at_least=8) - before) / o.idle)
         target = CONNECTION_TARGET if name == "loomcache" and o.idle >= 10000 else None
-        rows.append([name, f"{sizes[0]:.0f}", f"{sizes[1]:.0f}"] + verdict(max(sizes), target))
+        rows.append([name, f"{sizes[0]:.0f}", f"{sizes[1]:.0f}"] + at_most(max(sizes), target))
         server.stop()
-    text = f"{o.idle} connections held; burst: 16 GETs of 16 KiB on each, in one write.\n\n"
-    return text + table(["server", "bytes each after one GET", "after the burst", "target", "met"],
+    text = f"{o.idle} open connections. The burst is 16 pipelined GETs of 16 KiB on each connection.\n\n"
+    return text + table(["server", "bytes per connection after one GET", "after the burst", "target", "met"],
                         rows), names
 
 
 def trace(bench, server, n_ops):
-    """System calls during n_ops GETs: ({name: calls}, sentence when strace cannot)."""
-    out = os.path.join(bench.folder, f"strace-{server.name}")
-    said = out + ".said"
-    with open(said, "wb") as errors:
+    """Counts the system calls during n_ops GETs. Returns {name: count} and the error message of strace, if any."""
+    out = os.path.join(bench.directory, f"strace-{server.name}")
+    errors_path = out + ".errors"
+    with open(errors_path, "wb") as errors:
         strace = subprocess.Popen(["strace", "-f", "-c", "-o", out, "-p", str(server.process.pid)],
                                   stdin=subprocess.DEVNULL, stderr=errors)
     try:
         deadline = time.monotonic() + 10
         while time.monotonic() < deadline and strace.poll() is None:
-            with open(said, encoding="utf8") as f:
+            with open(errors_path, encoding="utf8") as f:
                 if "attached" in f.read():
                     break
             time.sleep(0.02)
         if strace.poll() is not None:
-            with open(said, encoding="utf8") as f:
+            with open(errors_path, encoding="utf8") as f:
                 return {}, f.read().strip()
         load.run(bench, server, "get", connections=50, threads=bench.options.client_threads,
                  keys=10000, count=n_ops)
@@ -248,22 +241,22 @@ def trace(bench, server, n_ops):
 def syscalls(bench):
     if shutil.which("strace") is None:
         return "Skipped: strace is not installed.\n\n", ["loomcache"]
-    names, rows, n_ops, n_floor = ["floor", "loomcache"] + bench.peers, [], 20000, None
+    names, rows, n_ops, n_baseline = ["baseline", "loomcache"] + bench.peers, [], 20000, None
     for name in names:
-        say(f"system calls of {name}")
+        progress(f"system calls of {name}")
         server = Server(bench, name, bench.options.threads, bench.options.memory_mb)
-        if name != "floor":
+        if name != "baseline":
             fill(bench, server, 10000, 16, 64)
         calls, why = trace(bench, server, n_ops)
         server.stop()
         if not calls:
             return f"Skipped: strace cannot attach: {why}\n\n", ["loomcache"]
         total = sum(calls.values()) / n_ops
-        n_floor = n_floor or total
+        n_baseline = n_baseline or total
         top = sorted(calls, key=calls.get, reverse=True)[:3]
-        rows.append([name, f"{total:.3f}", f"{total / n_floor:.3f}",
+        rows.append([name, f"{total:.3f}", f"{total / n_baseline:.3f}",
                      ", ".join(f"{c} {calls[c] / n_ops:.2f}" for c in top)]
-                    + verdict(total / n_floor, SYSCALL_TARGET if name == "loomcache" else None))
-    return (f"{n_ops} GETs of 64 bytes, pipeline 1, 50 connections; connecting is in it.\n\n"
-            + table(["server", "calls per operation", "x floor", "most of them", "target", "met"],
+                    + at_most(total / n_baseline, SYSCALL_TARGET if name == "loomcache" else None))
+    return (f"{n_ops} GETs of 64 bytes, pipeline 1, 50 connections; connection setup is included.\n\n"
+            + table(["server", "calls per operation", "ratio to baseline", "most frequent calls", "target", "met"],
                     rows)), names

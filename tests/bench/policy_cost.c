@@ -219,8 +219,8 @@ int main(int argc, char **argv)
         if (z.lookup < lookup[1]) lookup[1] = z.lookup;
         if (strcmp(names[i], DEFAULT_POLICY) == 0) worst = a.hit > z.hit ? a.hit : z.hit;
     }
-    printf("\nAbove reading the entry's header, which takes %.1f ns (512 KiB) and %.1f ns (256 MiB)"
-           " by itself.\n%s: %.1f ns per hit, at most %.0f wanted.\n",
+    printf("\nThe times exclude reading the entry's header, which takes %.1f ns (512 KiB) and %.1f ns (256 MiB)"
+           ".\n%s: %.1f ns per hit, target at most %.0f.\n",
            lookup[0], lookup[1], DEFAULT_POLICY, worst, HIT_LIMIT_NS);
     return worst > HIT_LIMIT_NS ? 1 : 0;
 }

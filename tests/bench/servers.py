@@ -1,8 +1,7 @@
-"""The programs that are measured: where they are, how they are started, what they use.
+"""Finds, starts and stops the servers under test, and reads their CPU time and memory use.
 
-Every server gets the same threads, memory limit and connections, listens on 127.0.0.1 at a free
-port, and is ended by its process id.  It keeps nothing on disk unless sync says how: always,
-interval or never.  A peer that is not installed is left out, and the output says so.
+Every server gets the same number of threads, memory limit and connection limit. It listens on a free port of
+127.0.0.1 and is stopped by its process id. It runs in memory only, unless `sync` is "always", "interval" or "never".
 """
 import os
 import shutil
@@ -19,17 +18,17 @@ PEERS = {  # name: (environment variable, program)
     "memcached": ("MEMCACHED", "memcached"),
     "pogocache": ("POGOCACHE", "pogocache"),
 }
-PROGRAMS = {**PEERS, "etcd": ("ETCD", "etcd")}  # which is none for the other measurements
+PROGRAMS = {**PEERS, "etcd": ("ETCD", "etcd")}  # etcd is a peer only in the measurement "cluster".
 UNPACKED = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../build/tools/usr/bin")
 
 
 def find(name):
-    """The program of a peer, or None."""
+    """Returns the path of a peer's program, or None if it is not installed."""
     variable, program = PROGRAMS[name]
     named = os.environ.get(variable)
     if named:
         return named if os.access(named, os.X_OK) else None
-    return shutil.which(program) or shutil.which(program, path=UNPACKED)  # by scripts/setup bench
+    return shutil.which(program) or shutil.which(program, path=UNPACKED)  # scripts/setup bench fills UNPACKED.
 
 
 def version(command):
@@ -38,8 +37,8 @@ def version(command):
     return lines[0].strip() if lines else "version unknown"
 
 
-def loomcache_durable(folder, sync, metrics_port):
-    return ["server.persistence_enabled=true", f"persistence.dir={os.path.join(folder, 'data')}",
+def loomcache_durable(directory, sync, metrics_port):
+    return ["server.persistence_enabled=true", f"persistence.dir={os.path.join(directory, 'data')}",
             f"persistence.sync={sync}", "exporter.plugins=prometheus",
             f"exporter.prometheus.port={metrics_port}"]
 
@@ -54,7 +53,7 @@ def loomcache_command(options, port, threads, memory_mb, connections, durable):
     return command
 
 
-# Rewriting the file meanwhile would only slow the peers down.
+# This maps persistence.sync to appendfsync. AOF rewriting is disabled, because it would slow the peers down.
 AOF = {"always": "always", "interval": "everysec", "never": "no"}
 
 
@@ -62,11 +61,11 @@ def peer_durable(sync):
     return ["--appendonly", "yes", "--appendfsync", AOF[sync], "--auto-aof-rewrite-percentage", "0"]
 
 
-def peer_command(name, port, folder, threads, memory_mb, connections, sync):
+def peer_command(name, port, directory, threads, memory_mb, connections, sync):
     program = find(name)
     if name == "etcd":
         clients = f"http://127.0.0.1:{port}"
-        return [program, "--data-dir", os.path.join(folder, "data"), "--listen-client-urls", clients,
+        return [program, "--data-dir", os.path.join(directory, "data"), "--listen-client-urls", clients,
                 "--advertise-client-urls", clients, "--logger", "zap", "--log-level", "error"]
     if name == "memcached":
         command = [program, "-p", port, "-U", 0, "-l", "127.0.0.1", "-t", threads,
@@ -75,7 +74,7 @@ def peer_command(name, port, folder, threads, memory_mb, connections, sync):
     if name == "pogocache":
         return [program, "-h", "127.0.0.1", "-p", port, "--threads", threads,
                 "--maxmemory", f"{memory_mb}mb", "--maxconns", connections]
-    command = [program, "--port", port, "--bind", "127.0.0.1", "--dir", folder, "--save", "",
+    command = [program, "--port", port, "--bind", "127.0.0.1", "--dir", directory, "--save", "",
                "--daemonize", "no", "--maxclients", connections,
                "--maxmemory", f"{memory_mb}mb", "--maxmemory-policy", "allkeys-lru"]
     command += peer_durable(sync) if sync else ["--appendonly", "no"]
@@ -86,7 +85,7 @@ _given = set()
 
 
 def free_port():
-    """Never the same twice: a server with two ports must not get one."""
+    """Returns a free port that no earlier call has returned, because a server may need several before it binds."""
     while True:
         with socket.socket() as s:
             s.bind(("127.0.0.1", 0))
@@ -97,7 +96,7 @@ def free_port():
 
 
 def ask(port, *words, timeout=600):
-    """One command in RESP; the reply as text without its type: enough for numbers and sentences."""
+    """Sends one command. Returns a string, integer or error reply as text; only an error keeps its type prefix."""
     words = [str(word).encode() for word in words]
     with socket.create_connection(("127.0.0.1", port), timeout) as s:
         s.settimeout(timeout)
@@ -112,34 +111,37 @@ def ask(port, *words, timeout=600):
 
 
 class Server:
-    """One running server; stop() ends it.  label names it where one program runs several times;
-    settings are loomcache's, section.key=value; more arguments are its peers'."""
+    """One running server.
+
+    `label` replaces the name in reports if a program runs several times. `settings` are LoomCache settings in
+    the form section.key=value. `more` holds additional command-line arguments.
+    """
 
     def __init__(self, bench, name, threads, memory_mb=4096, connections=2000, cpus=None,
                  value_bytes=64, sync=None, label=None, settings=(), port=None, more=(), wait=True):
         self.name, self.port, self.metrics_port = label or name, port or free_port(), free_port()
         self.protocol = "meta" if name == "memcached" else "resp"
-        self.folder = os.path.join(bench.disk if sync else bench.folder, f"{name}-{self.port}")
-        os.makedirs(self.folder)
+        self.directory = os.path.join(bench.disk if sync else bench.directory, f"{name}-{self.port}")
+        os.makedirs(self.directory)
         if name == "loomcache":
-            durable = loomcache_durable(self.folder, sync, self.metrics_port) if sync else []
+            durable = loomcache_durable(self.directory, sync, self.metrics_port) if sync else []
             command = loomcache_command(bench.options, self.port, threads, memory_mb, connections,
                                         durable + list(settings))
-        elif name == "floor":
-            command = [bench.floor, self.port, threads, value_bytes]
+        elif name == "baseline":
+            command = [bench.baseline, self.port, threads, value_bytes]
         else:
-            command = peer_command(name, self.port, self.folder, threads, memory_mb, connections,
+            command = peer_command(name, self.port, self.directory, threads, memory_mb, connections,
                                    sync)
         self.command, self.cpus = [str(word) for word in [*command, *more]], cpus
         self.start(wait=wait)
 
     def start(self, seconds=20, wait=True):
-        """Starts it (again), and returns how long it took until it answered PING with PONG."""
+        """Starts or restarts the server, and returns the seconds until it replied to PING."""
         environment = {k: v for k, v in os.environ.items() if not k.startswith("LOOMCACHE_")}
         began = time.monotonic()
-        with open(os.path.join(self.folder, "out"), "wb") as out:
+        with open(os.path.join(self.directory, "out"), "wb") as out:
             self.process = subprocess.Popen(
-                self.command, stdin=subprocess.DEVNULL, stdout=out, stderr=out, cwd=self.folder,
+                self.command, stdin=subprocess.DEVNULL, stdout=out, stderr=out, cwd=self.directory,
                 env=environment, start_new_session=True,
                 preexec_fn=(lambda: os.sched_setaffinity(0, self.cpus)) if self.cpus else None)
         LIVE.append(self)
@@ -161,21 +163,21 @@ class Server:
                         return
             except OSError:
                 pass
-            time.sleep(0.005)  # not listening yet, or still loading
+            time.sleep(0.005)  # The server is not listening yet, or is still loading.
         self.stop()
-        with open(os.path.join(self.folder, "out"), encoding="utf8", errors="replace") as f:
+        with open(os.path.join(self.directory, "out"), encoding="utf8", errors="replace") as f:
             tail = f.read()[-800:]
-        raise SystemExit(f"bench: {self.name} does not answer: {' '.join(self.command)}\n{tail}")
+        raise SystemExit(f"bench: {self.name} did not start: {' '.join(self.command)}\n{tail}")
 
     def kill(self):
-        """Ends it as a crash would."""
+        """Stops the server with SIGKILL, to simulate a crash."""
         if self in LIVE:
             LIVE.remove(self)
         self.process.kill()
         self.process.wait()
 
     def metrics(self):
-        """{name with labels: value}; {} of a server that has no such page."""
+        """Returns {metric name with labels: value}, or {} if the server has no Prometheus endpoint."""
         try:
             with urllib.request.urlopen(f"http://127.0.0.1:{self.metrics_port}/metrics",
                                         timeout=10) as page:
@@ -186,11 +188,11 @@ class Server:
                 for line in lines if line and not line.startswith("#")}
 
     def cpu_seconds(self):
-        """CPU time of all its threads: the process' own clock, exact to the nanosecond."""
+        """Returns the CPU time of all threads. It reads the process's CPU clock, which has nanosecond resolution."""
         return time.clock_gettime((~self.process.pid << 3) | 2)
 
     def user_share(self):
-        """(user, system) ticks so far; the kernel samples them, so only their ratio is used."""
+        """Returns the (user, system) clock ticks. The kernel samples them, so only their ratio is used."""
         with open(f"/proc/{self.process.pid}/stat", encoding="utf8") as f:
             fields = f.read().rsplit(")", 1)[1].split()
         return int(fields[11]), int(fields[12])
@@ -200,10 +202,10 @@ class Server:
             for line in f:
                 if line.startswith("Rss:"):
                     return int(line.split()[1]) * 1024
-        raise SystemExit(f"bench: no resident size of {self.name}")
+        raise SystemExit(f"bench: cannot read the RSS of {self.name}")
 
     def settled_rss_bytes(self, at_least=0.0, limit=20):
-        """The resident size once it has stood still for two seconds."""
+        """Returns the RSS after it has been stable for two seconds, or after `limit` seconds."""
         start = changed = time.monotonic()
         last = self.rss_bytes()
         while time.monotonic() < start + limit:

@@ -1,9 +1,9 @@
-"""A working set of five times the memory: the storage backends beside memcached with extstore."""
+"""The measurement "storage": the storage backends and memcached's extstore, with five times more data than memory."""
 import glob
 import os
 
 import load
-from durable import close_disk, file_system, open_disk
+from durable import NO_DISK, close_disk, file_system, open_disk
 from measure import rounds_of
 from report import median, table
 from servers import Server
@@ -12,12 +12,12 @@ MEMORY_MB = 128
 TIMES = 5
 READERS = 4
 KEY_BYTES = 16
-EAGER = "ext_max_sleep=1000"  # by default its writer sleeps up to a second, while a quick fill evicts
+EAGER = "ext_max_sleep=1000"  # By default, memcached's writer sleeps up to a second, and a fast fill evicts items.
 STUB_BYTES = 10
 
 
 def start_all(bench, memory_mb):
-    threads, disk_mb = bench.options.threads, max(memory_mb * TIMES * 6, 1024)  # lmdb charges much
+    threads, disk_mb = bench.options.threads, max(memory_mb * TIMES * 6, 1024)  # LMDB has a high space overhead.
     backends = [os.path.basename(path)[len("storage_"):-len(".so")]
                 for path in sorted(glob.glob(os.path.join(bench.options.build, "plugins", "storage_*.so")))]
     ways = [("file, page cache", "file", ["storage.file.direct=false"])] + [(name, name, []) for name in backends]
@@ -38,7 +38,7 @@ def one_size(bench, value_bytes):
     shape = {"connections": 50, "threads": o.client_threads, "keys": n_keys, "key_bytes": KEY_BYTES,
              "value_bytes": value_bytes}
     all_ = start_all(bench, memory_mb)
-    # memcached moves slabs to the size of its stubs only slowly, and evicts them meanwhile: give it some beforehand.
+    # memcached reassigns slabs to its small extstore headers slowly, and evicts meanwhile. Small values prepare them.
     for server in all_:
         load.run(bench, server, "set", sequential=True, count=n_keys, pipeline=32,
                  **{**shape, "value_bytes": STUB_BYTES})
@@ -52,21 +52,18 @@ def one_size(bench, value_bytes):
         fill, gets = fills[server.name], rounds[server.name]
         hits = 1 - sum(one["misses"] for one in gets) / sum(one["ops"] for one in gets)
         rows.append([server.name, f"{fill['rps']:.0f}", f"{fill['cpu']:.1f}", f"{hits:.3f}",
-                     *(f"{median([one[what] for one in gets]):.{digits}f}"
-                       for what, digits in (("rps", 0), ("cpu", 1), ("p99", 0))), server.rss_bytes() >> 20])
+                     *(f"{median([one[field] for one in gets]):.{digits}f}"
+                       for field, digits in (("rps", 0), ("cpu", 1), ("p99", 0))), server.rss_bytes() >> 20])
         server.stop()
     return f"{n_keys} values of {value_bytes} bytes, {memory_mb} MiB of memory:\n\n" + table(
-        ["", "SET/s", "µs CPU", "hit ratio", "GET/s", "µs CPU", "p99, µs", "RSS, MiB"], rows)
+        ["backend", "SETs/s", "CPU µs per SET", "hit ratio", "GETs/s", "CPU µs per GET", "p99 µs", "RSS, MiB"], rows)
 
 
 def storage(bench):
-    text = ("Each key is set to a few bytes, then to its value, as fast as 50 connections can; then they get "
-            "keys at random, in interleaved rounds. "
-            f"{READERS} threads read the disk. Only `file` bypasses the page cache, which here holds everything. "
-            f"A miss is cheap: compare rates only at equal hit ratios. memcached runs with `{EAGER}`.\n\n")
+    text = ""
     for value_bytes in (1024, 8192):
         if not open_disk(bench):
-            return "Skipped: no folder on a real disk; --disk names one.\n\n", ["loomcache"]
+            return NO_DISK, ["loomcache"]
         try:
             text += f"On {file_system(bench.disk)}, " + one_size(bench, value_bytes)
         finally:

@@ -191,7 +191,7 @@ int main(int argc, char **argv)
 
     if (argc > 2) n_threads = atoi(argv[2]);
     if (argc < 2 || n_threads < 1 || n_threads > MAX_THREADS || value_bytes < 0 || value_bytes > MAX_VALUE) {
-        fprintf(stderr, "usage: floor PORT [THREADS 1-64] [VALUE_BYTES 0-65536]\n");
+        fprintf(stderr, "usage: baseline PORT [THREADS 1-64] [VALUE_BYTES 0-65536]\n");
         return 2;
     }
     bulk_bytes = sprintf(bulk, "$%d\r\n", value_bytes);
@@ -199,7 +199,7 @@ int main(int argc, char **argv)
     memcpy(bulk + bulk_bytes + value_bytes, "\r\n", 2);
     bulk_bytes += value_bytes + 2;
     if (open_listener(atoi(argv[1])) != 0) {
-        perror("floor: cannot listen");
+        perror("baseline: cannot listen");
         return 1;
     }
     for (int i = 1; i < n_threads; i++) {
