@@ -88,7 +88,7 @@ void introspect_reply_docs(struct reply *reply, const struct command *command)
     }
 }
 
-/* ---- docs/commands.md ------------------------------------------------------------------------ */
+/* ---- docs/reference/commands.md -------------------------------------------------------------- */
 
 /* Markdown would read < and > as tags, and | as the end of a table cell. */
 static void print_escaped(FILE *to, const char *text)

@@ -1,4 +1,4 @@
-"""This suite tests that the last section of docs/commands.md lists exactly the Valkey commands that LoomCache lacks."""
+"""This suite tests that the last section of docs/reference/commands.md lists exactly the Valkey commands that LoomCache lacks."""
 import re
 import subprocess
 
