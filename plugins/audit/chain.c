@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "core/base/mem.h"
 
@@ -18,9 +19,22 @@
 
 const char *chain_name(enum chain chain)
 {
-    static const char *const names[CHAINS] = {"changes", "clients", "strangers"};
+    static const char *const names[CHAINS] = {"changes", "clients", "unauthenticated"};
 
     return names[chain];
+}
+
+/* former_name() returns the chain's name in older audit logs, or NULL if it was never renamed. */
+static const char *former_name(enum chain chain)
+{
+    return chain == CHAIN_UNAUTHENTICATED ? "strangers" : NULL;
+}
+
+bool chain_take_name(struct slice *rest, enum chain chain)
+{
+    const char *former = former_name(chain);
+
+    return slice_take(rest, chain_name(chain)) || (former != NULL && slice_take(rest, former));
 }
 
 static bool compute_digest(const char *key, struct slice text, char ret[CHAIN_DIGEST_BYTES + 1])
@@ -93,7 +107,7 @@ int chain_parse(enum chain chain, const char *key, struct slice line, struct cha
     struct chain_head head = {0};
     struct slice rest = line;
     bool is_line = slice_take(&rest, "{\"time\":\"") && take_bytes(&rest, TIME_BYTES) &&
-                   slice_take(&rest, "\",\"chain\":\"") && slice_take(&rest, chain_name(chain)) &&
+                   slice_take(&rest, "\",\"chain\":\"") && chain_take_name(&rest, chain) &&
                    slice_take(&rest, "\",\"seq\":") && take_seq(&rest, &head.seq) &&
                    slice_take(&rest, ",\"first\":") && take_seq(&rest, &head.first) &&
                    rest.bytes > 2 * MEMBER_BYTES &&
@@ -134,11 +148,25 @@ char *chain_anchor(enum chain chain, const struct chain_head *head, char ret[CHA
 
 /* ---- files ----------------------------------------------------------------------------------- */
 
+static char *format_path(const char *dir, const char *name, uint64_t seq, char ret[PATH_MAX])
+{
+    snprintf(ret, PATH_MAX, "%.4000s/%s-%0*" PRIu64 ".jsonl", dir, name, SEQ_DIGITS, seq);
+    return ret;
+}
+
 char *chain_path(const char *dir, enum chain chain, uint64_t seq, char ret[PATH_MAX])
 {
-    snprintf(ret, PATH_MAX, "%.4000s/%s-%0*" PRIu64 ".jsonl", dir, chain_name(chain), SEQ_DIGITS,
-             seq);
-    return ret;
+    const char *former = former_name(chain);
+
+    if (former != NULL && access(format_path(dir, former, seq, ret), F_OK) == 0) return ret;
+    return format_path(dir, chain_name(chain), seq, ret);
+}
+
+static int compare_seqs(const void *a, const void *b)
+{
+    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+
+    return (x > y) - (x < y);
 }
 
 /* seq_of_file() returns the first seq encoded in a file name, or 0 if the file does not belong to
@@ -147,7 +175,7 @@ static uint64_t seq_of_file(enum chain chain, const char *name)
 {
     struct slice rest = slice_of_text(name);
 
-    if (!slice_take(&rest, chain_name(chain)) || !slice_take(&rest, "-") ||
+    if (!chain_take_name(&rest, chain) || !slice_take(&rest, "-") ||
         strspn(rest.at, "0123456789") != SEQ_DIGITS || strcmp(rest.at + SEQ_DIGITS, ".jsonl") != 0)
         return 0;
     return strtoull(rest.at, NULL, 10);
@@ -157,7 +185,7 @@ int chain_list(const char *dir, enum chain chain, uint64_t **ret, size_t *ret_n,
                struct error *error)
 {
     struct dirent **entries = NULL;
-    int n = scandir(dir, &entries, NULL, alphasort);
+    int n = scandir(dir, &entries, NULL, NULL);
 
     if (n < 0)
         return error_set(error, LOOM_E_IO, "cannot read audit log directory %.300s: %s", dir,
@@ -172,6 +200,7 @@ int chain_list(const char *dir, enum chain chain, uint64_t **ret, size_t *ret_n,
         free(entries[i]);
     }
     free(entries);
+    if (all != NULL) qsort(all, *ret_n, sizeof *all, compare_seqs);
     *ret = all;
     return all != NULL
                ? 0

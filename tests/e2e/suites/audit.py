@@ -88,10 +88,10 @@ def test_events_are_there_and_secrets_are_not(scene):
                  "config accepted SIGHUP", "backup accepted loom.backup|begin", "backup done restore: "):
         assert sum(text.startswith(once) for text in changes) == 1, (once, changes)
     assert changes.count("config done server.requirepass = ***") == 2 and "config|get" not in str(changes), changes
-    assert "access denied get: NOAUTH" in said(folder, "strangers")
+    assert "access denied get: NOAUTH" in said(folder, "unauthenticated")
     flush = next(line for line in lines(folder, "changes") if line["what"].startswith("flushdb"))
     assert (flush["user"], flush["from"], flush["client"]) == ("default", address, 1), flush
-    assert [line["user"] for line in lines(folder, "strangers") if line["kind"] == "login"] == ["default", '"\n\xff']
+    assert [line["user"] for line in lines(folder, "unauthenticated") if line["kind"] == "login"] == ["default", '"\n\xff']
     assert [line["outcome"] for line in lines(folder, "clients") if line["kind"] == "login"] == ["accepted"] * 2
     for text in [path.read_text() for path in files(folder)] + [node.log()]:
         assert "hush" not in text, [line for line in text.splitlines() if "hush" in line]
@@ -104,7 +104,7 @@ def test_members_and_refused_peers(scene):
     for i, secret in enumerate(("hush-1", "hush-1", "hush-2")):
         cluster.start(i, audit__dir=scene.folder / f"audit-{i}", cluster__secret=secret)
     folder = scene.folder / "audit-0"
-    wait_for(folder, "strangers", "member denied peer authentication failed: 'node-3' has a different cluster.secret")
+    wait_for(folder, "unauthenticated", "member denied peer authentication failed: 'node-3' has a different cluster.secret")
     until(lambda: re.search(r"2 members in epoch \d+; node-. .* active; node-. .* active", str(said(folder))), "both")
     with cluster.nodes[0].wire() as wire:
         wire.ask("LOOM.CLUSTER", "DRAIN", "node-2", "on")
@@ -189,9 +189,9 @@ def test_every_edit_is_found(scene):
         assert words in verify(edited(scene, folder, which, edit), code=1), words
     verify(edited(scene, folder, 0, None), "--partial")
     cut = edited(scene, folder, -1, lambda all_: all_[:-1])
-    assert "is not found" in verify(cut) and "log truncated" in verify(cut, "--anchor", anchor, code=1)
+    assert "cannot be detected" in verify(cut) and "log truncated" in verify(cut, "--anchor", anchor, code=1)
     seal_anew(rewritten := edited(scene, folder, 1, forged))
-    assert "is not found" in verify(rewritten) and "rewritten" in verify(rewritten, "--anchor", anchor, code=1)
+    assert "cannot be detected" in verify(rewritten) and "rewritten" in verify(rewritten, "--anchor", anchor, code=1)
     files(folder, "clients")[0].unlink()
     assert "clients has no files or no lines" in verify(folder, code=1)
     verify(folder, "--anchor", "changes:1", code=2)
@@ -218,7 +218,7 @@ def test_a_torn_line_and_a_second_node(scene):
     node.kill()
     with open(files(folder, "changes")[0], "a", encoding="ascii") as file:
         file.write('{"time":"20')
-    assert "then an unfinished line" in verify(folder)
+    assert "followed by an incomplete line" in verify(folder)
     scene.node(audit__dir=folder).stop()
     assert said(folder, "changes")[1] == "node failed removed an incomplete last line of 11 bytes"
     assert "unfinished" not in verify(folder)
@@ -302,6 +302,41 @@ def test_an_application_pushes_no_change_out(scene):
     assert not any("function" in text or "script" in text for text in said(folder, "changes"))
 
 
+def test_a_chain_continues_across_its_rename(scene):
+    """The third chain was once named "strangers". Its files, lines and anchors remain valid."""
+    folder = scene.folder / "audit"
+    scene.node(audit__dir=folder).stop()
+    path, = files(folder, "unauthenticated")
+    digest, text = "0" * 64, ""
+    for line in path.read_text().splitlines():
+        start = line[:line.index(',"prev":"')].replace('"chain":"unauthenticated"', '"chain":"strangers"')
+        hashed = f'{start},"prev":"{digest}"'
+        digest = hashlib.sha256(hashed.encode()).hexdigest()
+        text += f'{hashed},"hash":"{digest}"}}\n'
+    old = path.rename(folder / path.name.replace("unauthenticated", "strangers"))
+    old.write_text(text)
+    anchor = f"strangers:{len(text.splitlines())}:{digest}"
+    verify(folder, "--anchor", anchor)
+    verify(folder, "--anchor", anchor[:-64] + "0" * 64, code=1)
+
+    def deny_until_rotation(n_keep, is_done):
+        node = scene.node(audit__dir=folder, audit__file_max="4KiB", audit__keep=n_keep, server__requirepass="x")
+        with node.wire() as wire:
+            until(lambda: pipeline(wire, 50, "GET", "k") and is_done(), "a rotation")
+        node.stop()
+        assert "audit log problem" not in node.log()
+
+    deny_until_rotation(9, lambda: files(folder, "unauthenticated"))
+    assert old.read_text().startswith(text) and lines(folder, "strangers")[-1]["chain"] == "unauthenticated"
+    assert "unauthenticated:" in verify(folder, "--anchor", anchor)
+    twin = folder / files(folder, "unauthenticated")[-1].name.replace("unauthenticated", "strangers")
+    twin.touch()  # An empty file must not hide the other one from verification.
+    verify(folder, code=1)
+    twin.unlink()
+    deny_until_rotation(1, lambda: not old.exists())
+    verify(folder)
+
+
 def test_strangers_push_nothing_out(scene):
     folder = scene.folder / "audit"
     node = scene.node(audit__dir=folder, audit__file_max="4KiB", audit__keep=1, server__requirepass="secret")
@@ -312,7 +347,7 @@ def test_strangers_push_nothing_out(scene):
                 assert all(reply.startswith("NOAUTH") for reply in pipeline(stranger, 250, "FLUSHALL"))
         assert node.metrics()["loomcache_audit_events_total"] == 1002 and int(info(wire, "audit_dropped_flood")) > 0
     node.stop()
-    assert lines(folder, "strangers")[0]["seq"] > 1, "their own lines have gone"
+    assert lines(folder, "unauthenticated")[0]["seq"] > 1, "their own lines have gone"
     assert "command accepted flushall" in said(folder, "changes") and len(said(folder, "clients")) == 3
-    assert len(files(folder, "strangers")) == 1
+    assert len(files(folder, "unauthenticated")) == 1
     verify(folder)
