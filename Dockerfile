@@ -40,7 +40,7 @@ ENV LOOMCACHE_PLUGINS_OPTIONAL_VARIABLES=\
 LOOMCACHE_HEALTH_BIND,LOOMCACHE_EXPORTER_PROMETHEUS_BIND,LOOMCACHE_PERSISTENCE_DIR
 
 # That user has no capabilities; and the node forbids itself new privileges and installs a seccomp
-# filter, whatever the runtime is told (server.confine).
+# filter, whatever the runtime is told (server.sandbox).
 USER 7654:7654
 WORKDIR /var/lib/loomcache
 # Written only with LOOMCACHE_SERVER_PERSISTENCE_ENABLED=true or LOOMCACHE_NODES. An audit record

@@ -56,16 +56,23 @@ static bool is_hidden(const struct config_key *key)
 int config_get(struct config *config, struct slice glob,
                void (*each)(void *arg, const char *name, const char *value), void *arg)
 {
-    const struct config_key *first = config->state->keys, *end;
+    struct config_key *first = config->state->keys, *end;
     struct glob *wanted = glob_compile(glob, CONFIG_NAME_MAX, true);
-    char value[OPTION_TEXT_MAX];
+    char value[OPTION_TEXT_MAX], former[CONFIG_NAME_MAX];
 
     if (wanted == NULL) return LOOM_E_NOMEM;
     config_lock(config);
     end = first + config->state->n_keys;
-    for (const struct config_key *key = first; key < end; key++) {
-        if (config_name_matches(wanted, key->name))
-            each(arg, key->name, is_hidden(key) ? HIDDEN : key->text);
+    for (struct config_key *key = first; key < end; key++) {
+        const char *text = is_hidden(key) ? HIDDEN : key->text;
+
+        /* A deprecated name is listed only if the pattern does not match the current name. */
+        if (config_name_matches(wanted, key->name)) {
+            each(arg, key->name, text);
+        } else if (config_name_matches(wanted, config_former_name(key, former))) {
+            config_log_deprecated(key, "CONFIG GET");
+            each(arg, former, text);
+        }
     }
     for (const struct config_key *key = first; key < end; key++) {
         const char *const names[] = {key->def.redis, key->def.redis_old_name};
@@ -130,10 +137,12 @@ static int config_translate(const struct config *config, const char *name, const
 static int config_encode(const struct config *config, const char *name, struct slice bytes,
                          char ret[OPTION_TEXT_MAX], struct error *error)
 {
+    const struct config_key *named = config_find(config, name);
+
     for (size_t i = 0; i < config->state->n_defs; i++) {
         const struct config_key *key = &config->state->keys[i];
-        bool is_named = strcasecmp(key->name, name) == 0 ||
-                        (key->def.redis != NULL && strcasecmp(key->def.redis, name) == 0);
+        bool is_named =
+            key == named || (key->def.redis != NULL && strcasecmp(key->def.redis, name) == 0);
 
         if (is_named && key->def.encode != NULL && key->def.encode(bytes, ret)) return 0;
     }
@@ -158,6 +167,7 @@ static int config_batch_add(const struct config *config, struct config_batch *ba
     if (rc != 0) return rc;
     memcpy(translated.text, value, strlen(value));
     key = config_find(config, name);
+    if (key != NULL && strcasecmp(key->name, name) != 0) config_log_deprecated(key, "CONFIG SET");
     if (key == NULL) rc = config_translate(config, name, value, &key, &translated, error);
     if (rc != 0 || key == NULL) return rc;
     bool is_live = config_is_live(config, key);

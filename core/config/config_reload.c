@@ -112,6 +112,7 @@ int config_reload(struct config *config,
             at_start->entries[i].line != CONFIG_SECRET_LINE)
             rc = ini_add(&r.sources, &at_start->entries[i], error);
     if (rc == 0) rc = config_read_secrets(config, &r.sources, error);
+    if (rc == 0) rc = config_resolve_aliases(config, &r.sources, report, arg, error);
     if (rc == 0) rc = config_check_entries(config, &r.sources, error);
     if (rc == 0) rc = config_check_plugins(config, &r.sources, error);
     if (rc == 0) rc = config_adopt_plugins(config, error);

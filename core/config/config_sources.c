@@ -53,12 +53,25 @@ struct variable {
     char key[OPTION_KEY_MAX + 8];
 };
 
+/* variable_match() assigns the variable to def, if its name is derived from this key of def. */
+static void variable_match(struct variable *var, const struct config_def *def, const char *key)
+{
+    char name[CONFIG_NAME_MAX];
+
+    option_env_name(def->section, key, name, sizeof name);
+    if (strncmp(name, var->name, strlen(name)) != 0) return;
+    const char *rest = var->name + strlen(name);
+
+    if (*rest != '\0' && !(def->secret && strcmp(rest, "_FILE") == 0)) return;
+    var->def = def;
+    snprintf(var->key, sizeof var->key, "%s%s", key, *rest != '\0' ? "_file" : "");
+}
+
 /* variable_parse() parses one NAME=value string of the environment. It returns false if the
  * variable is not a LoomCache configuration variable. */
 static bool variable_parse(const struct config_state *state, const char *text, struct variable *ret)
 {
     const char *equals = strchr(text, '=');
-    char name[CONFIG_NAME_MAX];
 
     if (equals == NULL || !STARTS(text, PREFIX)) return false;
     /* Kubernetes sets these variables if a Service is named loomcache. */
@@ -68,13 +81,9 @@ static bool variable_parse(const struct config_state *state, const char *text, s
     snprintf(ret->location, sizeof ret->location, "environment %.*s", (int)(equals - text), text);
     for (size_t i = 0; i < state->n_defs && !ret->service_link; i++) {
         const struct config_def *def = &state->keys[i].def;
-        option_env_name(def->section, def->option.key, name, sizeof name);
-        if (strncmp(name, ret->name, strlen(name)) != 0) continue;
-        const char *rest = ret->name + strlen(name);
 
-        if (*rest != '\0' && !(def->secret && strcmp(rest, "_FILE") == 0)) continue;
-        ret->def = def;
-        snprintf(ret->key, sizeof ret->key, "%s%s", def->option.key, *rest != '\0' ? "_file" : "");
+        variable_match(ret, def, def->option.key);
+        if (def->former_key != NULL) variable_match(ret, def, def->former_key);
     }
     return true;
 }
@@ -268,7 +277,9 @@ static int config_check_entry(const struct config_state *state, const struct ini
         const struct config_def *def = &state->keys[i].def;
         if (strcmp(def->section, entry->section) != 0) continue;
         has_section = true;
-        if (strcmp(def->option.key, entry->key) == 0) found = def;
+        bool is_alias = def->former_key != NULL && strcmp(def->former_key, entry->key) == 0;
+
+        if (is_alias || strcmp(def->option.key, entry->key) == 0) found = def;
         else bytes_suggest(entry->key, def->option.key, suggestion, sizeof suggestion);
     }
     if (!has_section) return section_unknown(state, entry, error);

@@ -27,6 +27,8 @@ void describe_option(FILE *out, enum describe_format format, const struct descri
         fprintf(out, ", %s%s%s\n", option->live ? "at run time" : "at start",
                 o->flags & LOOM_REQUIRED ? ", required" : "",
                 o->flags & LOOM_CLUSTER ? ", cluster-wide" : "");
+        if (option->former_key != NULL)
+            fprintf(out, "    Deprecated name: %s\n", option->former_key);
         return;
     }
     fputs("{\"type\":\"option\"", out);
@@ -37,6 +39,7 @@ void describe_option(FILE *out, enum describe_format format, const struct descri
     print_member(out, "help", o->help);
     print_member(out, "environment", env);
     if (option->redis != NULL) print_member(out, "redis", option->redis);
+    if (option->former_key != NULL) print_member(out, "former_key", option->former_key);
     if (o->flags & LOOM_REQUIRED) fputs(",\"required\":true", out);
     if (o->flags & LOOM_CLUSTER) fputs(",\"cluster\":true", out);
     fprintf(out, ",\"live\":%s}\n", option->live ? "true" : "false");

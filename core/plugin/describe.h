@@ -24,6 +24,7 @@ struct describe_option {
     const char *form;
     const char *redis; /* The name of the setting in Redis, or NULL. */
     bool live;         /* True if the setting can be changed at run time. */
+    const char *former_key; /* The deprecated name of a renamed key, or NULL. */
 };
 struct describe_metric {
     /* `labels` lists the label names, such as "command,le". It is "" if there are none. */

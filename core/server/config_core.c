@@ -366,14 +366,16 @@ static const struct config_def defs[] = {
     CONFIG_DEF("server", "idle_timeout", MS, server.idle_timeout_ms, "0", 0, 30 * DAY_MS,
         "A client that has sent nothing for this long is disconnected. 0 disables the timeout.",
         .apply = server_apply_limits, .redis = "timeout", .get = get_seconds, .set = set_seconds),
-    CONFIG_DEF("server", "turn_max", MS, server.blocked_priority_max_ms, "50ms", 0, MINUTE_MS,
+    CONFIG_DEF("server", "blocked_priority_max", MS, server.blocked_priority_max_ms, "50ms",
+        0, MINUTE_MS,
         "After a push, clients blocked on that key (BLPOP, XREAD) are served first. Other "
         "commands on the key wait at most this long. 0 disables this priority.",
-        .apply = server_apply_limits),
-    CONFIG_DEF("server", "turn_grace", MS, server.blocked_priority_grace_ms, "1s", 100, MINUTE_MS,
+        .former_key = "turn_max", .apply = server_apply_limits),
+    CONFIG_DEF("server", "blocked_priority_grace", MS, server.blocked_priority_grace_ms, "1s",
+        100, MINUTE_MS,
         "In a cluster, blocked clients are served in their order of arrival. If the first one "
         "is connected to another node and does not respond within this time, it is skipped.",
-        .apply = server_apply_limits),
+        .former_key = "turn_grace", .apply = server_apply_limits),
     CONFIG_DEF("server", "tcp_keepalive", MS, server.tcp_keepalive_ms, "300s", 0, DAY_MS,
         "TCP keepalive probes are sent after a connection has been idle for this long, to "
         "detect dead peers. 0 disables the probes.",
@@ -394,9 +396,10 @@ static const struct config_def defs[] = {
         .option.choices = access_choices),
     CONFIG_DEF("server", "admin_socket_only", BOOL, server.admin_socket_only, "false", 0, 0,
         "Whether administrative commands (@admin) are accepted only on admin_socket."),
-    CONFIG_DEF("server", "confine", BOOL, server.sandbox, "true", 0, 0,
+    CONFIG_DEF("server", "sandbox", BOOL, server.sandbox, "true", 0, 0,
         "Whether the process, including its plugins, runs in a sandbox. The sandbox drops "
-        "unneeded Linux capabilities and blocks unneeded system calls with seccomp."),
+        "unneeded Linux capabilities and blocks unneeded system calls with seccomp.",
+        .former_key = "confine"),
 
     CONFIG_DEF("storage", "backend", STR, storage.backend, "memory", 0, OPTION_KEY_MAX - 1,
         "The storage plugin (such as file or lmdb) that holds the values that do not fit in "

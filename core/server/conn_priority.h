@@ -1,8 +1,9 @@
-/* This header gives blocked clients priority over other connections (see command/blocked_priority.h). After a
- * push, a command on the same key yields: it is held (conn_requests.h) until the blocked clients
- * have been served, or for at most server.turn_max. A connection also announces its pending writes
- * that may wake a blocked client, so that other commands yield in time. If memory runs out, a
- * command does not yield.
+/* This header gives blocked clients priority over other connections (see
+ * command/blocked_priority.h). After a push, a command on the same key yields: it is held
+ * (conn_requests.h) until the blocked clients have been served, or for at most
+ * server.blocked_priority_max. A connection also announces its pending writes that may wake a
+ * blocked client, so that other commands yield in time. If memory runs out, a command does not
+ * yield.
  *
  * Thread: the connection's loop. */
 #ifndef CORE_SERVER_CONN_PRIORITY_H

@@ -28,7 +28,7 @@ static void enter_sandbox(struct config *config)
     struct error error = {0};
 
     if (config->server.sandbox && sandbox_enter(&error) != 0)
-        config_warn(config, "the sandbox ([server] confine) is incomplete: %s", error.text);
+        config_warn(config, "the sandbox ([server] sandbox) is incomplete: %s", error.text);
 }
 
 static int run_node(const struct config_args *args)

@@ -9,7 +9,8 @@ from kit.runner import lasting
 from kit.until import until
 from kit.wire import Refused, command
 
-PATIENT = {"server__turn_max": "30s"}  # On a busy machine, serving blocked clients can take longer than the default.
+# On a busy machine, serving blocked clients can take longer than the default.
+PATIENT = {"server__blocked_priority_max": "30s"}
 CALM = {"cluster__election_timeout": "1s", "cluster__wait": "15s", **PATIENT}
 
 
@@ -175,7 +176,7 @@ def test_at_a_follower_through_a_failover(scene):
 
 @lasting(180)
 def test_one_order_over_all_nodes(scene):
-    cluster = Cluster(scene, server__turn_grace="30s", **CALM).start_all().calm()
+    cluster = Cluster(scene, server__blocked_priority_grace="30s", **CALM).start_all().calm()
     leader = next(i for i in range(3) if cluster.name(i) == cluster.status(0)["leaders"][0])
     # A client of the leader would be the fastest.
     first, second, third = (cluster.nodes[(leader + i) % 3] for i in (1, 2, 0))
@@ -192,7 +193,7 @@ def test_one_order_over_all_nodes(scene):
         # The clients of a dead node delay the queue only once, and no element is lost to them.
         waiting = [blocked(node, "BLPOP", "q", 0) for node in (first, first, first, third)]
         cluster.kill((leader + 1) % 3)
-        assert pusher.ask("CONFIG", "SET", "server.turn_grace", "200ms") == "OK"
+        assert pusher.ask("CONFIG", "SET", "server.blocked_priority_grace", "200ms") == "OK"
         pusher.ask("RPUSH", "q", "x")
         assert waiting[-1].reply() == [b"q", b"x"]
 

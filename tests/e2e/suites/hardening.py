@@ -58,7 +58,7 @@ def test_the_process_is_confined(scene):
     assert len(states) > 2 and all((state["NoNewPrivs"], state["Seccomp"]) == ("1", "2") for state in states)
     kept = sum(1 << bit for bit in (0, 1, 3, 10, 24))
     assert all(int(state["CapPrm"], 16) & ~kept == 0 for state in states), states
-    assert tried(server__confine="false")[1] != errors
+    assert tried(server__sandbox="false")[1] != errors
 
 
 def test_secrets_come_from_files(scene):
