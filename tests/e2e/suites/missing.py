@@ -11,7 +11,7 @@ def known_and_listed():
     """Returns the implemented and the documented missing commands, named as in COMMAND LIST (such as "acl|log")."""
     said = subprocess.run([where.build() / "loomcache", "--commands"], capture_output=True, text=True, check=True,
                           timeout=60).stdout
-    rows, missing = said.replace("\\", "").lower().split("\n## what is missing\n")
+    rows, missing = said.replace("\\", "").lower().split("\n## unsupported commands\n")
     known = {name.replace(" ", "|") for name in re.findall(r"^\| \*\*(.*?)\*\*", rows, re.MULTILINE)}
     cells = re.findall(r"^\| (.*?) \|", missing, re.MULTILINE)[1:]
     listed = {name.replace(" ", "|") for cell in cells for name in cell.split(", ")}
