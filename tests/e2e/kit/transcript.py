@@ -1,7 +1,7 @@
 """This module runs the terminal transcripts of a Markdown page, and compares the output with the page.
 
 docs/development/writing.md describes the format for authors. The commands of one page run in order
-in one Bash process. That process has a terminal, an empty working directory, and its own network,
+in one Bash process. That process has a terminal, its own working directory, and its own network,
 mount and process namespaces, so a page can use the default ports and leaves no process behind.
 """
 import dataclasses
@@ -74,7 +74,6 @@ class Shell:
         if subprocess.run(NAMESPACES + ["true"], capture_output=True, check=False).returncode:
             raise Skip("user namespaces are not available")
         self.directory = directory
-        (directory / "work").mkdir()
         self.terminal, child = pty.openpty()
         self.process = subprocess.Popen(NAMESPACES + ["bash"], cwd=directory / "work", env=environment, text=True,
                                         stdin=subprocess.PIPE, stdout=child, stderr=child)
@@ -122,7 +121,7 @@ def _run_step(shell, step):
 
 
 def run_page(path, directory, environment):
-    """Runs all steps of the page at path, and raises AssertionError at the first difference."""
+    """Runs the steps of a page in directory/work, and raises AssertionError at the first difference."""
     shell = Shell(directory, environment)
     try:
         for step in steps(path.read_text()):

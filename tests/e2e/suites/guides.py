@@ -25,6 +25,9 @@ def page_test(page):
         environment = {"PATH": f"{prefix}/bin:{os.environ['PATH']}", "HOME": str(scene.directory), "TERM": "dumb",
                        "LC_ALL": "C.UTF-8", "CMAKE_PREFIX_PATH": str(prefix),
                        "PKG_CONFIG_PATH": str(next(prefix.rglob("loomcache.pc")).parent)}
+        (scene.directory / "work").mkdir()
+        if page.parent == where.SOURCE:  # The README's commands are typed in the source directory.
+            (scene.directory / "work/config").symlink_to(where.SOURCE / "config")
         transcript.run_page(page, scene.directory, environment)
     return test
 
