@@ -1,5 +1,5 @@
-/* Sizes, offsets and numbers of version 1, as plugins have them compiled in.  No line here ever changes: a field that
- * is added at the end of a struct that may grow adds one. */
+/* This file checks the sizes, offsets and constants of ABI version 1, which are compiled into plugins. Never change an
+ * existing line. Add a line when you append a field to an extensible struct. */
 #include <criterion/criterion.h>
 
 #include <loomcache/command.h>

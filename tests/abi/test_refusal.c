@@ -1,5 +1,5 @@
-/* Odd plugins, broken files: each is refused with one sentence that names the file, and nothing of
- * it stays behind.  A crash here ends the test program, which is a failure too. */
+/* This file checks that invalid plugins and corrupt files are refused with one error message that names the file, and
+ * that they leave no state behind. A crash ends the test program and counts as a failure. */
 #include <criterion/criterion.h>
 #include <criterion/new/assert.h>
 #include <elf.h>

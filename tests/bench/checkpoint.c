@@ -1,9 +1,11 @@
-/* checkpoint.c - what a checkpoint costs, and a load: the store room alone, no server, no disk, one thread.
+/* This benchmark measures the cost of taking and loading a checkpoint. It uses only the store, on one thread, without a
+ * server or a disk.
  *
- *   checkpoint PLUGINS_FOLDER ITEMS KEY_BYTES VALUE_BYTES POLICY
+ *   checkpoint PLUGINS_DIR ITEMS KEY_BYTES VALUE_BYTES POLICY
  *
- * Fills a store, overwrites in place (with no checkpoint, then with one that has to keep every pre-image),
- * cuts all of it, and loads the records into a second store. */
+ * It fills a store and overwrites the values in place, first without a checkpoint and then with a checkpoint that must
+ * keep every pre-image. It then serializes the store and loads the records into a second store.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

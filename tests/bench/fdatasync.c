@@ -1,11 +1,12 @@
-/* fdatasync.c - the disk's own rate, without any server: small writes, each made durable by itself.
+/* This benchmark measures the rate of small, individually synced writes on a disk, without a server.
  *
  *   fdatasync FILE append|overwrite BYTES SECONDS
  *
- * append     each write makes the file longer, so that its size has to be made durable as well
- * overwrite  the file was filled with zeros before: only data is to be written
+ * - append: Each write extends the file, so the file size must also be synced.
+ * - overwrite: The file is first filled with zeros, so only data must be synced.
  *
- * One write is under way at a time.  Prints one JSON object like loadgen's. */
+ * One write is in progress at a time. The output is one JSON object in the format of loadgen.
+ */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdint.h>

@@ -1,12 +1,13 @@
-/* floor.c - the limit set by the kernel: the smallest server that looks like a cache and stores
- * nothing.
+/* This benchmark baseline measures the limit that the kernel imposes. It is a minimal server that replies like a cache
+ * and stores nothing.
  *
  *   floor PORT [THREADS=2] [VALUE_BYTES=64]        (127.0.0.1 only)
  *
- * Epoll threads read, find where RESP commands end, and answer GET with one fixed string of
- * VALUE_BYTES bytes, SET with +OK, anything else with +PONG.  No hashing, no locks, no allocation
- * per request: what stores data over the same read, write and epoll_wait cannot cost less.
- * It is no server: input that is not RESP closes the connection, a slow reader is waited for. */
+ * Epoll threads read input and find the end of each RESP command. They reply to GET with a fixed string of VALUE_BYTES
+ * bytes, to SET with +OK and to all other commands with +PONG. A request needs no hashing, locking or allocation, so a
+ * real cache that uses read, write and epoll_wait cannot be faster. Input that is not RESP closes the connection, and a
+ * slow reader blocks the thread.
+ */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/tcp.h>

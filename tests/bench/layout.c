@@ -1,10 +1,12 @@
-/* layout.c - what an item costs beyond its key and value: the store room alone, no server.
+/* This benchmark measures the memory overhead of an item. It uses only the store, without a server.
  *
- *   layout PLUGINS_FOLDER ITEMS KEY_BYTES VALUE_BYTES POLICY...
+ *   layout PLUGINS_DIR ITEMS KEY_BYTES VALUE_BYTES POLICY...
  *
- * One process per policy, on the real storage backend, arena and policy plugin.  Prints a markdown
- * row: RSS growth per item minus the payload, and the same as the limit counts it; then nanoseconds
- * per insert and per hit (key made, hashed, locked, found, recorded), one key at a time. */
+ * It runs one process per policy, with the real storage backend, arena and policy plugin. Each process prints a
+ * Markdown table row. The row has the RSS growth per item minus the payload, the same overhead as the memory limit
+ * counts it, and the nanoseconds per insert and per hit. These times are for one key at a time and include formatting,
+ * hashing, locking, lookup and recording the access.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

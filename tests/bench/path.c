@@ -1,9 +1,10 @@
-/* path.c - the data path without sockets: bytes in, parse, execute, reply; nanoseconds per command.
+/* This benchmark measures the nanoseconds per command for parsing, executing and replying, without sockets.
  *
- *   path PLUGINS_FOLDER POLICY ITEMS VALUE_BYTES PIPELINE [ROUNDS]
+ *   path PLUGINS_DIR POLICY ITEMS VALUE_BYTES PIPELINE [ROUNDS]
  *
- * Loads ITEMS keys of 16 bytes, then runs GETs and SETs of random keys in pipelines, and prints the
- * smallest and the median of ROUNDS rounds: what the server adds to the kernel's work. */
+ * It loads ITEMS keys of 16 bytes and runs pipelined GETs and SETs of random keys. It prints the minimum and the median
+ * of ROUNDS rounds. This is the cost that the server adds to the kernel's work.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,10 +1,11 @@
-/* play.c - sends commands of any kind that a file holds ready, so that every server gets the same.
+/* This program replays commands from a file, so that every server receives the same workload.
  *
- *   play FILE PORT...        connection i goes to the i-th port of 127.0.0.1, round and round
+ *   play FILE PORT...        (connections are assigned to the ports of 127.0.0.1 round-robin)
  *
- * The file is batches: three 32-bit numbers (connection, replies, bytes) and so many bytes of RESP.
- * A connection sends its next batch when it has all replies to the last.  Prints the seconds that it
- * took; an error reply ends it with exit code 1. */
+ * The file is a sequence of batches. Each has three 32-bit numbers (connection, replies, bytes), followed by that many
+ * bytes of RESP. A connection sends its next batch after all replies to the previous batch have arrived. The program
+ * prints the elapsed seconds. It exits with code 1 on an error reply.
+ */
 #include <arpa/inet.h>
 #include <err.h>
 #include <fcntl.h>

@@ -1,19 +1,19 @@
-/* policy_cost.c - what each policy costs, in nanoseconds, as a table in Markdown.
+/* This benchmark prints the cost of each eviction policy in nanoseconds, as a Markdown table.
  *
  *     cmake --build build/release --target policy_cost && build/release/policy_cost build/release
  *
- * In one process, one thread, without a table, a protocol or a lock: only what the policy adds.
- *   hit     the mark or the call of a hit, on entries in random order, above the cost of reading
- *           the header of each, which a look-up has done anyway
- *   insert  evict(), removed() and inserted() of the entry that takes the room, after as many hits
- *           on random entries, which are not timed.  Drawing the samples is the host's work, and
- *           part of it
- * for a working set that fits the second-level cache and one that only fits the memory.  In the
- * latter, which entry is next is known when the header of the last one has been read, as between
- * requests: else the processor reads ten at once, and the measure is of how many.  Rounds are many
- * and short, so that a busy machine disturbs little: of a hit, the median of its differences to the
- * look-ups just before; of an insert, the least.  Exit code 1 when a hit of the default policy
- * costs more than 20 ns. */
+ * It runs on one thread without a hash table, protocol or lock, so it measures only the policy:
+ * - hit: The cost of recording a hit on entries in random order, minus the cost of reading each entry's header, which a
+ *   lookup does anyway.
+ * - insert: The cost of evict(), removed() and inserted() for one replacement, after an equal number of untimed hits on
+ *   random entries. It includes the sampling that the host does.
+ *
+ * One working set fits in the L2 cache and the other does not. In the larger set, the next entry depends on the header
+ * of the previous entry, as it does between requests. Otherwise the CPU would overlap about ten reads and the result
+ * would measure that overlap. Many short rounds reduce the noise of a busy machine. The hit cost is the median
+ * difference from the preceding plain lookups, and the insert cost is the minimum. The exit code is 1 if a hit of the
+ * default policy costs more than 20 ns.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,7 +1,10 @@
-/* policy_misses PLUGIN.so CAPACITY... < KEYS - the miss ratio of a policy for each capacity in entries,
- * one to a line.  KEYS: a number at the beginning of each line.  GET, and SET on a miss; cold start; all
- * entries are of one size.  scripts/policy-table uses it to generate the tables in
- * docs/reference/eviction-policies.md. */
+/* This program prints the miss ratio of an eviction policy, one line for each capacity (in entries).
+ *
+ *   policy_misses PLUGIN.so CAPACITY... < KEYS
+ *
+ * Each input line begins with a numeric key. The cache starts empty, each miss inserts the key, and all entries have
+ * the same size. scripts/policy-table uses this program to generate the tables in docs/reference/eviction-policies.md.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -1,6 +1,7 @@
-/* fuzz_acl.c - the first line is rules, the second a command.  Any rules make a user or a sentence; the user's line
- * makes the same user again, be it read as rules or from the log; and all three, and the rules as they were given,
- * judge the command alike.  Both ways of matching a pattern agree. */
+/* This fuzz target tests ACL rules. The first input line holds rules and the second a command. Any rules must produce a
+ * user or an error message. The user's description must recreate the user, both when parsed as rules and when read from
+ * the log. All three users and the original rules must authorize the command identically. Both pattern matchers must
+ * agree. */
 #include <string.h>
 
 #include "core/base/glob.h"

@@ -1,5 +1,5 @@
-/* fuzz_archive.c - any bytes as a backup: no crash, good names only, nothing handed on that was not
- * announced.  Byte 0: bit 0 makes the CRCs right first, the rest is the size of the chunks. */
+/* This fuzz target tests the backup archive reader. It must not crash, accept an invalid name or deliver data that no
+ * header announced. Bit 0 of byte 0 corrects the CRCs first, and the other bits select the chunk size. */
 #include <stdlib.h>
 
 #include "core/base/crc32c.h"

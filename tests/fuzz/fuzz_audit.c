@@ -1,5 +1,5 @@
-/* fuzz_audit.c - any bytes are an audit chain or a sentence.  And the same bytes as events make a
- * chain that verifies, in which no edit of one byte passes. */
+/* This fuzz target tests the audit log verifier. Any input must verify or produce an error message. The input is also
+ * written as events. The resulting log must verify, and must fail to verify after any one-byte change. */
 #include <stdlib.h>
 #include <string.h>
 

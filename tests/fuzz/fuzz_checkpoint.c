@@ -1,6 +1,6 @@
-/* fuzz_checkpoint.c - any bytes are records that load, or a sentence: checkpoint_load() into a store of the real
- * plugins.  The first byte says how many records there should be.  What was loaded is sound: its
- * sums are right, it can be cut, and what comes out is as long as what went in, and loads again. */
+/* This fuzz target tests checkpoint_load() on a store with the real plugins. The first byte is the expected number of
+ * records. Any input must load or produce an error message. A loaded store must have correct totals, and its checkpoint
+ * must have the length of the input and load again. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

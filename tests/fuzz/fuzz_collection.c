@@ -1,6 +1,6 @@
-/* fuzz_collection.c - packed bytes that pass the check, and pieces that decode, may be read and
- * changed like any collection, sorted or not; and any bytes may be read as a value of an RDB.
- * The first byte chooses: 0 packed, 1 a piece, 2 to 7 a container. */
+/* This fuzz target tests collections, sorted and unsorted. Packed bytes that pass validation and chunks that decode
+ * must be safe to read and modify. Any bytes must be safe to parse as an RDB value. The first byte selects the format:
+ * 0 is packed, 1 is a chunk, and 2 to 7 are RDB containers. */
 #include <stdlib.h>
 
 #include "core/base/error.h"

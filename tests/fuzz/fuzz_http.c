@@ -1,5 +1,5 @@
-/* fuzz_http.c - any bytes: no crash, an answer within the limits, the same for every prefix that is
- * long enough.  Byte 0 is the seed of where prefixes end. */
+/* This fuzz target tests the HTTP parser. It must not crash, its result must be within the limits, and every
+ * sufficiently long prefix must give the same result. Byte 0 seeds the prefix lengths. */
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,5 @@
-/* fuzz_ini.c - any bytes are an INI file or a sentence; what was read can be written and read
- * again; and a value that an option accepts survives the way through text. */
+/* This fuzz target tests the INI parser. Any input must parse or produce an error message. A parsed file must survive
+ * being written and parsed again, and so must every value that an option accepts. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,11 +1,11 @@
-/* fuzz_link.c - what comes over a connection between nodes: no crash, no leak, and the same messages
- * however the bytes are cut; and what link_out makes of messages, link_in makes messages again.
+/* This fuzz target tests the framing of peer connections. link_in must not crash or leak, and must produce the same
+ * messages however the input is split. It must also decode all output of link_out.
  *
- *   byte 0   bit 0: give every frame the checksum it should have
- *            bit 1: the rest are not frames but messages to put: stream, length / 256, repeated
- *            bits 2 to 3: the limit
- *   byte 1   seed of the cuts
- *   rest     the bytes
+ *   byte 0   bit 0: correct the checksum of every frame
+ *            bit 1: the data is a list of messages to send (channel, length / 256) instead of frames
+ *            bits 2 to 3: the size limit
+ *   byte 1   seed for the split points
+ *   rest     the data
  */
 #include <stdint.h>
 #include <stdio.h>

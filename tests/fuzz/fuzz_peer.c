@@ -1,18 +1,17 @@
-/* fuzz_peer.c - a node of a formed cluster, and peers whom everybody trusts and who talk nonsense: it
- * never crashes, nothing leaks, and every link that it closes, it closes with a sentence.
+/* This fuzz target tests a cluster node that receives invalid messages from authenticated peers. The node must not
+ * crash or leak, and must give an error message for every link that it closes.
  *
- * First, once, the simulator runs a cluster through some faults; what one node was sent is kept, and
- * a picture of its disk.  Each input then starts a node from a copy of that disk, and repeats such messages to it,
- * changed as the input says:
+ * At startup, the simulator runs a cluster with faults and records the disk of one node and the messages sent to it.
+ * Each input starts a node from a copy of that disk and replays mutated messages:
  *
- *   byte 0   bit 0: the peers help it to lead its groups; bit 1: they first say who leads, and its own
- *            clients want something of them
- *   then     messages: u8 which sort | u8 which of them | u8: bits 0 to 2 how many changes follow,
- *            bit 3 from another peer, bits 4 to 7 how much time passes | changes: u8 how | u8 where |
- *            u8 what
+ *   byte 0   bit 0: the peers help the node to become the leader of its groups
+ *            bit 1: the peers first announce the leaders, and the node's clients send them requests
+ *   rest     messages: u8 type | u8 index of the recorded message | u8 flags | mutations
+ *            flags: bits 0 to 2 number of mutations, bit 3 use another peer, bits 4 to 7 elapsed time
+ *            mutation: u8 operation | u8 position | u8 value
  *
- * What no working member says in the engine's own terms, that committed entries were never there,
- * ends a node, and must: those sentences are known here.  Any other end is a finding.
+ * A Raft message that contradicts committed entries must stop the node, so this file lists those fatal errors as
+ * expected. Any other fatal error is a bug.
  */
 #include <stdint.h>
 #include <stdio.h>

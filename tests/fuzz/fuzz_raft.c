@@ -1,10 +1,10 @@
-/* fuzz_raft.c - any message in any state: no crash, no leak, and the raft's promises hold.
+/* This fuzz target tests the Raft engine with any message in any state. The engine must not crash, leak or break its
+ * guarantees.
  *
- *   byte 0   who we are: low 3 bits choose the beginning (alone, one of three, learner, nothing yet,
- *            from a snapshot, with a log), bit 3 the seed
- *   rest     calls, each an opcode and its numbers.  Numbers lie near what the raft has now (its
- *            term, its last index), so that most of them get far; one code takes 8 raw bytes
- * The caller is an honest one: it reports what the updates said.  The other members are not.
+ * The low 3 bits of byte 0 select the initial state (sole voter, one of three, learner, empty, from a snapshot, with a
+ * log), and bit 3 selects the seed. The remaining bytes are calls, each an opcode with operands. Operands are close to
+ * the current term or last index, so that most calls pass validation. One operand code takes 8 raw bytes. The caller
+ * reports the results of updates correctly, but the other members may send anything.
  */
 #include <stdint.h>
 #include <stdio.h>

@@ -1,6 +1,6 @@
-/* fuzz_record.c - any bytes are a log entry that is applied, or a sentence: applier_run() on logged
- * stores of the real plugins.  What was applied is sound, and a store of other partitions comes out
- * of the same bytes with the same keys, as another node would. */
+/* This fuzz target tests applier_run() on logged stores with the real plugins. Any input must apply as a log entry or
+ * produce an error message. The store must stay valid. A store with a different number of partitions must end up with
+ * the same keys, as another node would. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,9 +1,10 @@
-/* fuzz_resp.c - any bytes, cut in any way: no crash, no leak, and always the same commands.
+/* This fuzz target tests the RESP parser. It must not crash or leak, and must produce the same commands however the
+ * input is split.
  *
- *   byte 0   bits 0 to 1: which limits
- *            bit 2: look for the difference between whole and byte by byte, too
- *   byte 1   seed of the cuts
- *   rest     the stream
+ *   byte 0   bits 0 to 1: the set of limits
+ *            bit 2: also compare parsing in one read with parsing byte by byte
+ *   byte 1   seed for the split points
+ *   rest     the input stream
  */
 #include <stdint.h>
 

@@ -1,6 +1,6 @@
-/* fuzz_snapshot.c - any bytes as a group's file or as a manifest: no crash, no more memory than the
- * bytes could need, and what is accepted counts as it says.  Byte 0 chooses: bit 0 manifest or
- * file, bit 1 whether the CRCs are made right first (else nearly everything ends at the first). */
+/* This fuzz target tests the readers of snapshot group files and manifests. They must not crash or allocate more than
+ * the input justifies, and accepted input must match its declared counts. Bit 0 of byte 0 selects manifest or group
+ * file. Bit 1 corrects the CRCs, without which most inputs fail at the first CRC. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

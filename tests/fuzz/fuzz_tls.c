@@ -1,10 +1,10 @@
-/* fuzz_tls.c - the handshake.  Byte 0 chooses what is played, byte 1 seeds where bytes are cut.
+/* This fuzz target tests the TLS handshake. Byte 0 selects the scenario, and byte 1 seeds the split points.
  *
- *   bit 0 clear  the rest comes from a stranger, to the side that bit 1 names: no crash, bounded output, and
- *                never a session or a byte of plaintext
- *   bit 0 set    two honest sides, of TLS 1.2 if bit 1 says so; the rest are triples (place, place, mask) by
- *                which the wire changes bytes: what is read is a beginning of what was written, and all of it
- *                if nothing was changed
+ * - If bit 0 is clear, an unauthenticated peer sends the remaining bytes to the side that bit 1 selects. That side must
+ *   not crash, produce unbounded output, establish a session or deliver plaintext.
+ * - If bit 0 is set, two correct endpoints communicate, over TLS 1.2 if bit 1 is set. The remaining bytes are triples
+ *   (position, position, mask) that corrupt data in transit. The data read must be a prefix of the data written, and
+ *   all of it if nothing was corrupted.
  */
 #include <openssl/pem.h>
 #include <openssl/x509.h>

@@ -1,8 +1,10 @@
-/* fuzz_types.c - any bytes are a value of some type under the key "k", or are refused; then all commands of that type
- * bear it, and a checkpoint of it loads again.  The first byte says how they come:
+/* This fuzz target tests the decoders of the data types. Any input must be refused or become the value of the key "k".
+ * All commands of that type must then handle the value, and its checkpoint must load again. The first byte selects how
+ * the input arrives:
  *
- *   0       by RESTORE, under a right checksum: from a client, and then in a leader's entry, with the same outcome
- *   n > 0   as n records of a snapshot, out of a file or from a peer */
+ *   0       through RESTORE with a correct checksum, from a client and then in a log entry, with equal results
+ *   n > 0   as n snapshot records, from a file or from a peer
+ */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

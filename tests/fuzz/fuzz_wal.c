@@ -1,9 +1,8 @@
-/* fuzz_wal.c - any bytes are a segment of a log, or a sentence.  The input is a header's worth of
- * choices and then the bytes behind the header; where the input asks for it, checksums are put right,
- * so that what lies behind them is reached.  What opens can be opened again, with the same frames, and
- * goes on; looking at it offline says the same.
+/* This fuzz target tests the WAL segment reader. Any input must open as a segment or produce an error message. A WAL
+ * that opens must reopen with the same frames and accept appends, and offline inspection must agree.
  *
- *   input: u8 flags (1 fix heads, 2 fix payloads, 4 a second segment follows, 8 a copy), bytes
+ * The first byte holds flags: 1 corrects the checksums of frame headers, 2 corrects those of payloads, 4 adds a second
+ * segment, and 8 treats the files as a copy. The remaining bytes follow the segment header.
  */
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
-/* replay.c - runs a fuzz target over a folder of inputs, without libFuzzer, so that every build
- * (GCC, the sanitizers) proves that old findings stay fixed. It does not look for new ones. */
+/* This program runs a fuzz target on a directory of inputs without libFuzzer, so that every build (GCC, the sanitizers)
+ * checks that known bugs stay fixed. It does not generate inputs. */
 #include <dirent.h>
 #include <stdint.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* collection_kit.c - see collection_kit.h. */
+/* This file implements the test helpers that collection_kit.h declares. */
 #include "tests/kit/collection_kit.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* commands_kit.c - see commands_kit.h. */
+/* This file implements the test helpers that commands_kit.h declares. */
 #include "tests/kit/commands_kit.h"
 
 #include <stdio.h>

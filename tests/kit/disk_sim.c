@@ -1,4 +1,4 @@
-/* disk_sim.c - see disk_sim.h. */
+/* This file implements the test helpers that disk_sim.h declares. */
 #include "tests/kit/disk_sim.h"
 
 #include <errno.h>

@@ -1,5 +1,5 @@
-/* lin.c - see lin.h: a history, its values, and what operations mean.  The search is in
- * lin_search.c, the words for a violation in lin_explain.c. */
+/* This file implements the histories, values and operation semantics of the linearizability checker (lin.h).
+ * lin_search.c has the search, and lin_explain.c describes violations. */
 #include "tests/kit/lin.h"
 
 #include <stdio.h>

@@ -1,10 +1,7 @@
-/* lin_explain.c - see lin.h: of a history that is a violation, the few operations that are one.
- *
- * Each of these makes a history only more possible, so what is a violation afterwards was one
- * before: to end it earlier, to leave out who only looks, and to take away an answer (it may have
- * happened, or not, at any later time).  So the shortest beginning that is a violation is found
- * first, then more and more of the rest is relaxed (delta debugging, Zeller and Hildebrandt, 2002).
- */
+/* This file reduces a non-linearizable history to a few conflicting operations (see lin.h). Truncating a history,
+ * omitting a read-only operation and removing a reply can only permit more orders. A history that is still a violation
+ * after such a step was therefore a violation before it. The code finds the shortest violating prefix and then relaxes
+ * as much of it as possible (delta debugging, Zeller and Hildebrandt, 2002). */
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>

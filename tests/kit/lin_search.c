@@ -1,9 +1,8 @@
-/* lin_search.c - see lin.h: looks for an order of the operations of one key.
- *
- * Operations that were answered come first, by the time of their call, then those that were not.
- * What has happened is told by the index of the first one that has not, bits for those after it
- * (calls up to the earliest answer that is still missing: no other can have happened), and bits for
- * those without an answer. */
+/* This file searches for a linearization of the operations on one key (see lin.h). Operations with a reply are sorted
+ * by invocation time and precede operations without a reply. A search state consists of the index of the first
+ * operation that is not yet linearized, a bitmap of the following operations, and a bitmap of the operations without a
+ * reply. The first bitmap covers only invocations up to the earliest outstanding reply, because no later operation can
+ * have taken effect. */
 #include <stdlib.h>
 #include <string.h>
 

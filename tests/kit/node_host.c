@@ -1,4 +1,4 @@
-/* node_host.c - see node_host.h.  Here: the host's functions, memory, options, plugins; the loop
+/* This file implements the host functions, memory accounting, options and plugin loading of node_host.h. The event loop
  * is in node_loop.c. */
 #include "tests/kit/node_host.h"
 

@@ -1,4 +1,4 @@
-/* node_loop.c - see node_host.h: the loop extension on poll(2), in fixed tables. */
+/* This file implements the loop extension of node_host.h with poll(2) and fixed-size tables. */
 #include "tests/kit/node_loop.h"
 
 #include <errno.h>

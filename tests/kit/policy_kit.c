@@ -1,4 +1,4 @@
-/* policy_kit.c - the kit's partition: entries in their space, the table, the limit. */
+/* This file implements the partition of policy_kit.h: entry storage, the hash table and the capacity limit. */
 #include "policy_kit_private.h"
 
 #include <stdarg.h>

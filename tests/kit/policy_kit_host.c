@@ -1,4 +1,4 @@
-/* policy_kit_host.c - the kit's host: services, options, loading a policy. */
+/* This file implements the plugin host of policy_kit.h: services, options and policy loading. */
 #include "policy_kit_private.h"
 
 #include <dlfcn.h>

@@ -1,4 +1,4 @@
-/* raft_sim.c - the group, its network and its disks. */
+/* This file implements the nodes, network and disks of the Raft simulation (raft_sim.h). */
 #include "tests/kit/raft_sim_private.h"
 
 /* ---- small things --------------------------------------------------------------------------- */

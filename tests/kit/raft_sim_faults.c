@@ -1,4 +1,4 @@
-/* raft_sim_faults.c - a run: clients write, operators change members, and everything fails. */
+/* This file drives one run of the Raft simulation: client writes, membership changes and fault injection. */
 #include "tests/kit/raft_sim_private.h"
 
 #define QUIET_MS 20000 /* after the faults, until every member must have caught up */

@@ -1,5 +1,5 @@
-/* raft_sim_rules.c - Raft's safety properties (figure 3.2 of Ongaro's dissertation), and the rules that
- * they rest on: a broken rule shows long before the rare run in which it costs an entry. */
+/* This file checks Raft's safety properties (figure 3.2 of Ongaro's dissertation) and the rules that they depend on. A
+ * broken rule is detected long before the rare run in which it loses an entry. */
 #include "tests/kit/raft_sim_private.h"
 
 /* Election Safety; Leader Completeness: it has the last entry that was committed in an earlier term. */

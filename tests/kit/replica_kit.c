@@ -1,4 +1,4 @@
-/* replica_kit.c - see replica_kit.h. */
+/* This file implements the test helpers that replica_kit.h declares. */
 #include "tests/kit/replica_kit.h"
 
 #include <stdarg.h>

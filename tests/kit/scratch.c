@@ -1,4 +1,4 @@
-/* scratch.c - see scratch.h. */
+/* This file implements the test helpers that scratch.h declares. */
 #include "tests/kit/scratch.h"
 
 #include <ftw.h>

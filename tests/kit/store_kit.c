@@ -1,4 +1,4 @@
-/* store_kit.c - see store_kit.h. */
+/* This file implements the test helpers that store_kit.h declares. */
 #include "tests/kit/store_kit.h"
 #include "core/store/policy.h"
 

@@ -1,12 +1,12 @@
-/* client.c - clients of the simulation: what they ask, one command after the other or several at
- * once over one connection, and what they saw of it.
+/* This file implements the simulated clients. They send commands, singly or pipelined, and record the results in the
+ * history.
  *
- * A connection's answers come in the order of its commands; what it asked of one key must have
- * happened in that order, too.  Who waits too long for an answer, or whose node stops, begins a new
- * connection.  Every third client pipelines.
+ * Replies arrive in command order, and a connection's commands on one key must take effect in that order. A client
+ * reconnects after a timeout or when its node stops. Every third client pipelines.
  *
- *   k1  o1  c1   in the history: values, counters with tokens only, counters
- *   e1           with a short life: they go by themselves, so only members' copies are compared */
+ *   k1  o1  c1   Keys in the history: values, counters used only with tokens, and plain counters.
+ *   e1           Keys with a short TTL. They expire, so they are only compared between members.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

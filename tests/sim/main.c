@@ -1,6 +1,10 @@
-/* main.c - sim [FROM [TO]] [-v]: the simulations of these seeds, 1 to 100 by default.  Says what is
- * wrong and with which seed; that seed alone repeats it.  The last lines are the simulated seconds of
- * the seeds that passed, and "N passed, N failed". */
+/* This program runs the cluster simulation for a range of seeds, by default 1 to 100.
+ *
+ *   sim [FROM [TO]] [-v]
+ *
+ * It prints each failure with its seed, which is enough to reproduce the failure. The last lines give the simulated
+ * seconds of the seeds that passed, and "N passed, N failed".
+ */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,7 +1,7 @@
-/* mixer.c - a client at each node that sends every command that touches data: plainly, in LOOM.ONCE, in
- * MULTI with WATCH; in databases 1 and 2, which no history is about.  What they do is judged by replicas.c.
- * In between it counts up under WATCH in database 3: no two EXECs may succeed from the same number.  And it
- * watches keys that no other command touches: such an EXEC is never refused. */
+/* This file implements the mixer, a simulated client on each node that sends every data command: directly, in
+ * LOOM.ONCE, and in MULTI with WATCH. It uses databases 1 and 2, which are not in the history; replicas.c checks the
+ * results. The mixer also increments a counter under WATCH in database 3, where no two EXECs may succeed from the same
+ * value. Finally, it watches keys that no other command writes, and such an EXEC must never be aborted. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,9 +1,7 @@
-/* moves.c - nodes of the simulation come and go for good: one loses its disk and takes its place anew;
- * one is told to leave, is stopped once it was removed, and comes back as an empty node.
- *
- * Only as much is lost as a cluster is said to survive.  A disk goes when every group is led, has three
- * voters, and none of them is a disk that went before; whatever else fails meanwhile, a majority still
- * has what was answered.  In calm weather everything must come to its end. */
+/* This file replaces nodes in the simulation. A node either loses its disk and rejoins, or is drained, removed, stopped
+ * and restarted empty. Losses stay within the cluster's fault tolerance. A disk is lost only if every group has a
+ * leader and three voters, none of which is a previously lost disk. A majority therefore always has every acknowledged
+ * write. Every replacement must complete once the faults stop. */
 #include "plugins/wal/replica/membership/reconciler.h"
 #include "tests/sim/sim_private.h"
 

@@ -1,4 +1,5 @@
-/* net.c - connections between nodes: bytes in order while one lasts, everything lost when it ends. */
+/* This file simulates the connections between nodes. A connection delivers bytes in order, and loses all bytes in
+ * flight when it closes. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* node.c - one node of the simulation: started, turned, stopped in various ways. */
+/* This file starts, runs and stops one node of the simulation. */
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>

@@ -1,5 +1,5 @@
-/* replicas.c - members of a group hold the same at the same applied index: looked at after every event,
- * with code that shares nothing with the cluster's own checks. */
+/* This file checks after every simulation event that the members of a group hold the same data at the same applied
+ * index. It shares no code with the cluster's own consistency checks. */
 #include <stdlib.h>
 
 #include "core/store/object.h"

@@ -1,4 +1,4 @@
-/* sim.c - time, faults and the end; see sim.h. */
+/* This file implements the clock, the fault injection and the final checks of the simulation (sim.h). */
 #include "tests/sim/sim.h"
 
 #include <stdarg.h>

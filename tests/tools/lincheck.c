@@ -1,23 +1,24 @@
-/* lincheck - reads a history from standard input, says whether it is linearizable.
+/* This program reads a history from standard input and reports whether it is linearizable.
  *
  *   lincheck [--steps N] [--mib N]
  *
- * One operation a line, in any order, fields by blanks; empty lines and what begins with # are left
- * out:
+ * Each line holds one operation, with fields separated by spaces. Lines may be in any order. Empty lines and lines that
+ * begin with # are ignored.
  *
  *   client key read          result    invoke return    result: the value, or nil
  *   client key write  value  ok        invoke return
- *   client key delete        1|0|ok    invoke return    ok: not told whether it was there
+ *   client key delete        1|0|ok    invoke return    ok: unknown whether the key existed
  *   client key incr   by     number    invoke return
  *   client key setnx  value  1|0       invoke return
  *   client key cas    old value 1|0    invoke return    old: may be nil
  *
- * A result of fail means that it certainly did not happen, ? or a return of - that nobody knows.
- * client is a number, times are whole numbers that grow (nanoseconds, say); a byte of a key or
- * value that a field cannot have is written %XX: blanks, % itself, an empty value (%), nil (%6eil).
+ * The result "fail" means that the operation had no effect. The result "?" or the return time "-" means that the
+ * outcome is unknown. The client is a number, and times are increasing integers such as nanoseconds. Keys and values
+ * use %XX to escape spaces and % itself. An empty value is written %, and the string "nil" is written %6eil.
  *
- * Says "N operations, N keys: linearizable" and ends with 0; or with 1 and what contradicts itself,
- * with 2 when a line cannot be read, with 3 when a limit was reached before it was decided. */
+ * On success, the program prints "N operations, N keys: linearizable" and exits with 0. It exits with 1 after printing
+ * the conflicting operations, with 2 for an invalid line, and with 3 if it reaches a limit before a decision.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

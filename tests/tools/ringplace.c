@@ -1,7 +1,10 @@
-/* ringplace - where a cluster's groups belong: ringplace GROUPS REPLICAS NAME ...
+/* This program prints the placement of a cluster's Raft groups on the hash ring.
  *
- * One line a group: the names of its members, the one that should lead it first.  Ends with 2 when
- * the ring refuses. */
+ *   ringplace GROUPS REPLICAS NAME ...
+ *
+ * Each output line lists the members of one group, with the preferred leader first. The exit code is 2 if the ring
+ * rejects the arguments.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -1,6 +1,10 @@
-/* sim_engine FROM [TO] - the consensus engine alone (tests/kit/raft_sim.h), a minute of faults for each seed.
- * Speaks as tests/sim does, so tests/sim/seeds runs it too.  Seconds count only
- * while there are faults, and only of seeds that passed. */
+/* This program simulates the Raft engine alone (tests/kit/raft_sim.h), with one minute of faults per seed.
+ *
+ *   sim_engine FROM [TO]
+ *
+ * Its output has the format of tests/sim, so tests/sim/seeds can run it. The reported seconds include only the fault
+ * phase of the seeds that passed.
+ */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,7 +1,6 @@
-/* no_certificates.c - spares each unit test the parsing of the system's certificates.
- *
- * Criterion starts libgit2, for its diffs, in the process of every test, and Debian's libgit2 then loads all
- * certificate authorities: that takes longer than most tests.  This function stands before mbedTLS's. */
+/* This file stops unit tests from parsing the system's CA certificates. Criterion initializes libgit2 in every test
+ * process, and Debian's libgit2 then loads all CA certificates, which takes longer than most tests. The function below
+ * overrides the mbedTLS function. */
 int mbedtls_x509_crt_parse_file(void *chain, const char *path);
 
 __attribute__((visibility("default"))) int mbedtls_x509_crt_parse_file(void *chain, const char *path)

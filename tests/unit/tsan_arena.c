@@ -1,11 +1,8 @@
-/* tsan_arena.c - lets Criterion run under the thread sanitizer; linked into unit tests there only.
- *
- * Criterion's process isolation (BoxFort) maps its arena at a fixed random address between
- * 0x200000000000 and 0x600000000000, which TSan on x86-64 keeps for itself: the mapping is refused
- * and no test starts. BoxFort is content with any address below 0x7f0000000000, and TSan gives
- * programs everything from 0x7e8000000000 up: requests for the first range are moved to the second.
- * Both functions stand before libc's and libtsan's for every caller in the process, so they must
- * not be instrumented themselves. */
+/* This file lets Criterion run under ThreadSanitizer (TSan), and is linked into unit tests only in that build.
+ * Criterion's process isolation (BoxFort) maps its arena at a random fixed address between 0x200000000000 and
+ * 0x600000000000. TSan reserves that range on x86-64, so the mapping fails and no test starts. BoxFort accepts any
+ * address below 0x7f0000000000, and TSan allows addresses from 0x7e8000000000 upward, so this file moves the requests
+ * there. Both functions override libc and libtsan for the whole process and must not be instrumented. */
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/mman.h>

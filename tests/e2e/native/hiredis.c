@@ -1,6 +1,5 @@
-/* hiredis.c PORT - the C client hiredis against a server: pipelining, large values, binary keys,
- * RESP3 where the installed version speaks it.  Not a test of hiredis.  Prints one line per check.
- */
+/* This program tests a server through the C client hiredis. It covers pipelining, large values, binary keys, and RESP3
+ * if the installed version supports it. Its only argument is the port. It prints one line per check. */
 #include <hiredis/hiredis.h>
 #include <stdarg.h>
 #include <stdio.h>

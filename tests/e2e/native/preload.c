@@ -1,10 +1,10 @@
-/* preload.c - LD_PRELOADed into a node under test: the machine goes wrong when it is told to.
+/* This library injects system faults into a node under test through LD_PRELOAD. Environment variables control it:
  *
- *   PRELOAD_SYNC_FAILS   a path: while that file exists, fdatasync() is an input/output error
- *   PRELOAD_SYNC_HANGS   a path: while that file exists, fdatasync() does not return
- *   PRELOAD_OPEN_FAILS   a path: while that file exists, nobody can create a file
- *   PRELOAD_UNIX_MS      what the wall clock says at the start; it goes on from there
- *   PRELOAD_CLOCK_LINK   a path: a symbolic link there names milliseconds by which it is set besides
+ *   PRELOAD_SYNC_FAILS   While the file at this path exists, fdatasync() fails with EIO.
+ *   PRELOAD_SYNC_HANGS   While the file at this path exists, fdatasync() blocks.
+ *   PRELOAD_OPEN_FAILS   While the file at this path exists, creating a file fails.
+ *   PRELOAD_UNIX_MS      The wall clock starts at this time and advances normally.
+ *   PRELOAD_CLOCK_LINK   The target of the symbolic link at this path is a clock offset in milliseconds.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>

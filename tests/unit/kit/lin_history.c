@@ -1,4 +1,4 @@
-/* lin_history.c - see lin_history.h. */
+/* This file implements the test helpers that lin_history.h declares. */
 #include "lin_history.h"
 
 #include <criterion/criterion.h>

@@ -1,5 +1,5 @@
-/* lin_history.h - histories for the checker's tests: operations by hand, as numbers, and long ones
- * as a key that works would make them. */
+/* This header builds histories for the tests of the linearizability checker, either by hand from numbers or by
+ * simulating a correct key. */
 #ifndef TESTS_UNIT_KIT_LIN_HISTORY_H
 #define TESTS_UNIT_KIT_LIN_HISTORY_H
 

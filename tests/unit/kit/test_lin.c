@@ -1,5 +1,4 @@
-/* The checker of linearizability, against histories whose answer is known, and against trying every
- * order. */
+/* This file tests the linearizability checker against histories with known results and against a brute-force search. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>

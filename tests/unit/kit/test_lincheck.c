@@ -1,4 +1,4 @@
-/* The program that reads histories: each kind of line, each way to end. */
+/* This file tests the lincheck program with each kind of input line and each exit code. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,5 @@
-/* test_buffer_poison.c - in a build with tests a stale slice reads poison, whoever lent it. */
+/* This file tests that, in a test build, a slice of any borrowed buffer reads a poison pattern after its lifetime
+ * ends. */
 #include <criterion/criterion.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* test_bytes.c - numbers, names and globs as Redis takes them. */
+/* This file tests that numbers and names are parsed and compared as in Redis. */
 #include <criterion/criterion.h>
 #include <float.h>
 #include <inttypes.h>

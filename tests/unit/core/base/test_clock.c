@@ -1,4 +1,4 @@
-/* test_clock.c - the units are what the names say. */
+/* This file tests the clocks: their units and their handling of jumps and drift. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <time.h>

@@ -1,4 +1,5 @@
-/* test_crc32c.c - known vectors (RFC 3720, B.4), and both ways agree at every length and offset. */
+/* This file tests CRC-32C against known vectors (RFC 3720, B.4). The hardware and software implementations must agree
+ * at every length and offset. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* test_disk.c - the machine's own disk does what disk.h says, and short counts are continued. */
+/* This file tests that the real disk implements disk.h and continues after short reads and writes. */
 #include <criterion/criterion.h>
 #include <errno.h>
 #include <stdio.h>

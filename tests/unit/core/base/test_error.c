@@ -1,4 +1,4 @@
-/* test_error.c - codes travel, sentences grow at the front and are cut at the end. */
+/* This file tests error codes, and the wrapping and truncation of error messages. */
 #include <criterion/criterion.h>
 #include <signal.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* test_glob.c - what patterns mean, and that none is slow. */
+/* This file tests glob matching, and that no pattern takes exponential time. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>

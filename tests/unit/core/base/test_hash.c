@@ -1,4 +1,4 @@
-/* test_hash.c - slots as Redis Cluster computes them, and hashes that keep databases apart. */
+/* This file tests that hash slots match Redis Cluster and that key hashes differ between databases. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* test_json.c - the escapes of each style, invalid UTF-8, and buffers that are too small. */
+/* This file tests JSON escaping in each style, with invalid UTF-8 and with buffers that are too small. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* test_log.c - lines are whole, escaped, in order, and few. */
+/* This file tests that log lines are complete, escaped, ordered and rate-limited. */
 #include <criterion/criterion.h>
 #include <errno.h>
 #include <pthread.h>

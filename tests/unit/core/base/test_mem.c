@@ -1,4 +1,4 @@
-/* test_mem.c - what is taken is counted, what comes back is not, and failure can be had. */
+/* This file tests memory accounting and the injection of allocation failures. */
 #include <criterion/criterion.h>
 #include <string.h>
 

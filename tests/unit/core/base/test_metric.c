@@ -1,4 +1,4 @@
-/* test_metric.c - buckets are narrow enough, and sums come out. */
+/* This file tests counters and the accuracy of histograms. */
 #include <criterion/criterion.h>
 
 #include "core/base/metric.h"

@@ -1,4 +1,4 @@
-/* test_random.c - repeatable, in range, even. */
+/* This file tests that random numbers are reproducible, in range and uniform. */
 #include <criterion/criterion.h>
 #include <string.h>
 

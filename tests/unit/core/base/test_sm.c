@@ -1,4 +1,4 @@
-/* A declared state machine makes the moves of its table, and no others. */
+/* This file tests that a state machine permits only its declared transitions. */
 #include <criterion/criterion.h>
 #include <criterion/redirect.h>
 #include <signal.h>

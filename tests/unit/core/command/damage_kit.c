@@ -1,4 +1,4 @@
-/* damage_kit.c - see damage_kit.h. */
+/* This file implements the test helpers that damage_kit.h declares. */
 #include "tests/unit/core/command/damage_kit.h"
 
 #include <criterion/criterion.h>

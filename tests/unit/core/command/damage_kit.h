@@ -1,4 +1,5 @@
-/* damage_kit.h - for the tests of types: damaged dumps and elements, failing allocations; on a fixture with .types. */
+/* This header provides corrupt dumps, corrupt elements and allocation failures for the tests of data types. It needs a
+ * fixture with .types set. */
 #ifndef TESTS_UNIT_CORE_COMMAND_DAMAGE_KIT_H
 #define TESTS_UNIT_CORE_COMMAND_DAMAGE_KIT_H
 

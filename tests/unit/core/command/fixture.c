@@ -1,4 +1,4 @@
-/* fixture.c - see fixture.h. */
+/* This file implements the test helpers that fixture.h declares. */
 #include "tests/unit/core/command/fixture.h"
 
 #include <criterion/criterion.h>

@@ -1,12 +1,12 @@
-/* fixture.h - a node without sockets: table, store (the memory backend and a policy, loaded as
- * users load them), executor, one session.  A test says a line and looks at the bytes of the reply.
+/* This header provides a node without sockets: a command table, a store, an executor and one session. The memory
+ * backend and the policy are loaded as plugins. A test sends a command line and checks the bytes of the reply.
  *
  *     struct fixture f;
  *     fixture_open(&f, &(struct fixture_setup){.policy = "none", .max_memory = 1 << 20});
  *     cr_assert_str_eq(fixture_say(&f, "SET k \"a\\x00b\""), OK);
  *     fixture_close(&f);
  *
- * Time stands still until the test moves f.now_ms.  NUL bytes of a reply are shown as \0.
+ * Time advances only when the test changes f.now_ms. NUL bytes in a reply appear as \0.
  */
 #ifndef TESTS_UNIT_CORE_COMMAND_FIXTURE_H
 #define TESTS_UNIT_CORE_COMMAND_FIXTURE_H

@@ -1,5 +1,5 @@
-/* The door, tried by a type of this file's own: a pile of letters, packed while it has at most four.  As an
- * object it has an allocation and a piece for each letter, and no share(): the core has to copy it. */
+/* This file tests the command plugin API with its own data type, a stack of letters that is packed up to four letters.
+ * As an object, the type has one allocation and one chunk per letter. It has no share(), so the core must copy it. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>

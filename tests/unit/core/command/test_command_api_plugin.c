@@ -1,4 +1,4 @@
-/* Tests of the checks and the digest of a third-party command table. */
+/* This file tests the validation and the digest of a third-party command table. */
 #include <criterion/criterion.h>
 
 #include "core/command/command_api.h"

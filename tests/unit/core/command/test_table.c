@@ -1,4 +1,4 @@
-/* test_table.c - rows are found, in any case, and know where their keys are. */
+/* This file tests the case-insensitive lookup of command definitions and their key positions. */
 #include <criterion/criterion.h>
 #include <ctype.h>
 #include <stdio.h>

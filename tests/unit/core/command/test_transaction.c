@@ -1,4 +1,4 @@
-/* test_transaction.c - MULTI, EXEC, DISCARD: queueing, running, limits, memory. */
+/* This file tests MULTI, EXEC and DISCARD: queueing, execution, limits and memory. */
 #include <criterion/criterion.h>
 #include <pthread.h>
 #include <stdio.h>

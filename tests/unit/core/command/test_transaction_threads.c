@@ -1,6 +1,5 @@
-/* test_transaction_threads.c - four clients on four threads: nothing comes between the commands of
- * a transaction, nothing is lost, nobody waits in a circle.  Worth most under the thread sanitizer.
- */
+/* This file tests transactions from four clients on four threads for isolation, lost updates and deadlocks. It is most
+ * useful under ThreadSanitizer. */
 #include <criterion/criterion.h>
 #include <pthread.h>
 #include <sched.h>

@@ -1,4 +1,4 @@
-/* test_transaction_watch.c - WATCH and UNWATCH: what counts as a change of a key. */
+/* This file tests WATCH and UNWATCH, and which events count as a modification of a key. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 

@@ -1,5 +1,5 @@
-/* types_kit.h - for the tests of a data type, on top of fixture.h: the node `f`, replies on one line,
- * RESTORE of bytes, and a loop over failing allocations.
+/* This header extends fixture.h for the tests of data types. It provides the node `f`, replies formatted on one line,
+ * RESTORE of raw bytes, and a loop over allocation failures.
  *
  *     TestSuite(lists, .init = types_open, .fini = types_close);
  *     STEPS({"RPUSH k a b", ":2"}, {"LRANGE k 0 -1", "*2 a b"}, {"LINDEX k 7", "$-1"});

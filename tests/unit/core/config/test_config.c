@@ -1,4 +1,5 @@
-/* Loading: precedence, places, environment, plugins, every refusal. */
+/* This file tests configuration loading: precedence, source locations, the environment, plugin settings and every
+ * error. */
 #include <criterion/criterion.h>
 #include <criterion/new/assert.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* The files in config/ and the tables of core and plugins say the same. */
+/* This file tests that the files in config/ match the option definitions of the core and the plugins. */
 #include <criterion/criterion.h>
 #include <criterion/new/assert.h>
 #include <ctype.h>

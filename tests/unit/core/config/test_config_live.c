@@ -1,4 +1,4 @@
-/* A running node's configuration: CONFIG GET, SET, REWRITE, and SIGHUP. */
+/* This file tests the configuration of a running node: CONFIG GET, SET and REWRITE, and SIGHUP. */
 #include <criterion/criterion.h>
 #include <criterion/new/assert.h>
 #include <pthread.h>

@@ -1,4 +1,5 @@
-/* One instance: options, memory accounts, counters, reasons, extensions; and --describe. */
+/* This file tests the host of a plugin instance (options, memory accounting, counters, errors and extensions) and
+ * --describe. */
 #include <criterion/criterion.h>
 #include <criterion/new/assert.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* What an INI file may look like, and every way in which one is refused. */
+/* This file tests the INI syntax and every parse error. */
 #include <criterion/criterion.h>
 #include <criterion/new/assert.h>
 #include <stdio.h>

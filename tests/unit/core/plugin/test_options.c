@@ -1,4 +1,4 @@
-/* Units, ranges, sentences, and back to text. */
+/* This file tests the parsing and formatting of option values: units, ranges and error messages. */
 #include <criterion/criterion.h>
 #include <criterion/new/assert.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* Finding plugins by kind and name, and saying what there is instead. */
+/* This file tests the lookup of plugins by kind and name, and the alternatives that a failed lookup lists. */
 #include <criterion/criterion.h>
 #include <criterion/new/assert.h>
 #include <stdio.h>

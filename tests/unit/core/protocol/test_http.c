@@ -1,4 +1,4 @@
-/* test_http.c - what is answered, what is refused and how, however the bytes were cut. */
+/* This file tests which HTTP requests are accepted or refused, however the input is split. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* test_inline.c - quoting as Redis has it, and what is taken for HTTP. */
+/* This file tests Redis-compatible quoting in inline commands and the detection of HTTP requests. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* test_reply.c - the bytes of every kind of reply, in both protocols; limits, blobs, sending. */
+/* This file tests the encoding of every reply type in RESP2 and RESP3, and reply limits, blobs and sending. */
 #include <criterion/criterion.h>
 #include <math.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* test_resp.c - commands come out as they were sent, however they were cut; limits and lacks. */
+/* This file tests the RESP parser with arbitrarily split input, at its limits and without memory. */
 #include <criterion/criterion.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* test_scratch.c - pieces do not overlap, do not move, and come back all at once. */
+/* This file tests that scratch allocations do not overlap or move, and are all freed together. */
 #include <criterion/criterion.h>
 #include <stdint.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* cmd_kit.c - see cmd_kit.h. */
+/* This file implements the test helpers that cmd_kit.h declares. */
 #include "tests/unit/core/server/cmd_kit.h"
 
 #include <criterion/criterion.h>

@@ -1,5 +1,5 @@
-/* cmd_kit.h - a node without threads and sockets: configuration, store, one loop that does not
- * turn, one connection.  A test says a line and looks at the bytes of the reply.
+/* This header provides a node without threads or sockets: a configuration, a store, one idle event loop and one
+ * connection. A test sends a command line and checks the bytes of the reply.
  *
  *     struct cmd_kit kit;
  *     cmd_kit_open(&kit, "server.requirepass=secret");

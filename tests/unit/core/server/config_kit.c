@@ -1,4 +1,4 @@
-/* config_kit.c - see config_kit.h. */
+/* This file implements the test helpers that config_kit.h declares. */
 #include "tests/unit/core/server/config_kit.h"
 
 #include <criterion/criterion.h>

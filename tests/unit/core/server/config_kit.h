@@ -1,4 +1,4 @@
-/* config_kit.h - what the tests of the configuration share: loading with the toy plugins. */
+/* This header provides helpers that load a configuration with the toy plugins. */
 #ifndef TESTS_UNIT_CORE_SERVER_CONFIG_KIT_H
 #define TESTS_UNIT_CORE_SERVER_CONFIG_KIT_H
 

@@ -1,4 +1,4 @@
-/* http_kit.c - see http_kit.h. */
+/* This file implements the test helpers that http_kit.h declares. */
 #include "tests/unit/core/server/http_kit.h"
 
 #include <arpa/inet.h>

@@ -1,5 +1,5 @@
-/* http_kit.h - a loop with an httpd, and clients on real sockets, all in one thread: whoever waits
- * turns the loop, and gives up after a while. */
+/* This header provides an event loop with an HTTP server, and clients on real sockets, all on one thread. Functions
+ * that wait run the loop until a timeout. */
 #ifndef TESTS_UNIT_CORE_SERVER_HTTP_KIT_H
 #define TESTS_UNIT_CORE_SERVER_HTTP_KIT_H
 

@@ -1,4 +1,4 @@
-/* script_kit.c - see script_kit.h. */
+/* This file implements the test helpers that script_kit.h declares. */
 #include "tests/unit/core/server/script_kit.h"
 
 struct cmd_kit kit;

@@ -1,4 +1,4 @@
-/* script_kit.h - scripts on a node without threads, for tables of cases. */
+/* This header runs scripts on a node without threads, for table-driven tests. */
 #ifndef TESTS_UNIT_CORE_SERVER_SCRIPT_KIT_H
 #define TESTS_UNIT_CORE_SERVER_SCRIPT_KIT_H
 

@@ -1,4 +1,4 @@
-/* server_kit.c - see server_kit.h. */
+/* This file implements the test helpers that server_kit.h declares. */
 #include "tests/unit/core/server/server_kit.h"
 
 #include <criterion/criterion.h>

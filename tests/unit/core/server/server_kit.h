@@ -1,5 +1,5 @@
-/* server_kit.h - a struct server without listeners and threads: configuration, store, an event
- * loop, I/O loops that only count.  For what runs on the control thread. */
+/* This header provides a struct server without listeners or threads, for testing code that runs on the control thread.
+ * It has a configuration, a store, an event loop, and I/O loops that only hold counters. */
 #ifndef TESTS_UNIT_CORE_SERVER_SERVER_KIT_H
 #define TESTS_UNIT_CORE_SERVER_SERVER_KIT_H
 

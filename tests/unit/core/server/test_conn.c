@@ -1,4 +1,4 @@
-/* One connection of a running loop, over a socket pair. */
+/* This file tests one connection of a running event loop, over a socket pair. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>

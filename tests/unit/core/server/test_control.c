@@ -1,5 +1,5 @@
-/* test_control.c - the control thread's plugins: who is started, what they get, how they leave; the
- * peers; health; the guard on memory.  The plugins here are made of this file's functions. */
+/* This file tests the control thread: starting and stopping plugins, peers, health and the memory guard. The test
+ * plugins are defined in this file. */
 #include <arpa/inet.h>
 #include <criterion/criterion.h>
 #include <loomcache/discovery.h>

@@ -1,5 +1,5 @@
-/* test_ext_loop.c - what a plugin may count on: called when asked, never after cancel, each post
- * once; and what it may not: more than its share. */
+/* This file tests the loop extension for plugins. Callbacks run when due and never after cancellation, each post runs
+ * once, and a plugin cannot exceed its quota. */
 #include <arpa/inet.h>
 #include <criterion/criterion.h>
 #include <pthread.h>

@@ -1,4 +1,4 @@
-/* What a service manager hears. */
+/* This file tests the notifications to a service manager such as systemd. */
 #include "core/server/notify.h"
 
 #include <criterion/criterion.h>

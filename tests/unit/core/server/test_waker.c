@@ -1,4 +1,4 @@
-/* Nobody who calls is left waiting, whatever the loop is doing. */
+/* This file tests that no wake-up is lost, in any state of the event loop. */
 #include "core/server/waker.h"
 
 #include <criterion/criterion.h>

@@ -1,4 +1,4 @@
-/* checkpoint_kit.c - see checkpoint_kit.h. */
+/* This file implements the test helpers that checkpoint_kit.h declares. */
 #include "checkpoint_kit.h"
 
 #include <criterion/criterion.h>

@@ -1,5 +1,5 @@
-/* checkpoint_kit.h - for the tests of cuts: pictures of a store that know nothing of cuts, a random
- * workload, and the way from one store through records into another. */
+/* This header provides helpers for checkpoint tests: reference copies of a store that do not use checkpoints, a random
+ * workload, and the transfer of records from one store to another. */
 #ifndef TESTS_UNIT_CORE_STORE_CHECKPOINT_KIT_H
 #define TESTS_UNIT_CORE_STORE_CHECKPOINT_KIT_H
 

@@ -1,4 +1,4 @@
-/* logged_kit.h - a logged store, and changes to it as the log would make them. */
+/* This header provides a logged store and applies writes to it as the log would. */
 #ifndef TESTS_UNIT_CORE_STORE_LOGGED_KIT_H
 #define TESTS_UNIT_CORE_STORE_LOGGED_KIT_H
 

@@ -1,5 +1,5 @@
-/* Cuts: whatever is written, removed, moved, expired or evicted between two steps, the records are
- * what was there when the checkpoint began. */
+/* This file tests that a checkpoint contains the data as of its start, even if keys are written, deleted, moved,
+ * expired or evicted between its steps. */
 #include <criterion/criterion.h>
 #include <criterion/parameterized.h>
 #include <stdio.h>

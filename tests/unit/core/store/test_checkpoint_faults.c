@@ -1,4 +1,4 @@
-/* Cuts when memory runs out, and cuts while other threads write. */
+/* This file tests checkpoints with allocation failures and with concurrent writers. */
 #include <criterion/criterion.h>
 #include <pthread.h>
 #include <stdio.h>

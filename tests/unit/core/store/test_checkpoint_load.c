@@ -1,4 +1,4 @@
-/* checkpoint_load(): strict about every byte, and sound whatever it is given. */
+/* This file tests that checkpoint_load() validates every byte and leaves a valid store for any input. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* Checksums and digests say what a store holds, and nothing of how it holds it. */
+/* This file tests that checksums and digests depend on the data of a store and not on its representation. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,5 +1,5 @@
-/* Every allocation of the store's write paths fails once: the operation says so, what was there
- * stays, nothing leaks (the sanitizers see to that), and the sums stay right. */
+/* This file fails each allocation in the store's write paths once. The operation must report the failure and leave the
+ * data and the totals correct. The sanitizers detect leaks. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>

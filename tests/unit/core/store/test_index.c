@@ -1,5 +1,5 @@
-/* The index alone, with hashes of our choosing: long chains, growth and shrinking under scans, and
- * memory that runs out in the middle of moving a bucket. */
+/* This file tests the hash index with chosen hashes: long chains, resizing during scans, and allocation failure while a
+ * bucket is moved. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>

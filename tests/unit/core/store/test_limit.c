@@ -1,5 +1,5 @@
-/* The memory limit: what is promised to partitions and what is in the pool add up to it, whatever
- * happens; and what cannot fit costs nobody anything. */
+/* This file tests the memory limit. The partitions' reservations and the shared pool always add up to the limit, and a
+ * value that cannot fit evicts nothing. */
 #include <criterion/criterion.h>
 #include <criterion/parameterized.h>
 #include <pthread.h>

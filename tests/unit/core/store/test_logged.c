@@ -1,4 +1,4 @@
-/* A logged store, point by point: who may change what and when, who pays, and what expires. */
+/* This file tests the rules of a logged store: when data may change, which partitions evict, and how keys expire. */
 #include "tests/unit/core/store/logged_kit.h"
 
 /* ---- time and reads -------------------------------------------------------------------------- */

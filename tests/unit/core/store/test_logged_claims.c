@@ -1,4 +1,5 @@
-/* The victims of a logged store: claimed until the log names them, or given back. */
+/* This file tests that the eviction victims of a logged store stay claimed until the log evicts them or they are
+ * restored. */
 #include <criterion/criterion.h>
 #include <criterion/parameterized.h>
 

@@ -1,6 +1,6 @@
-/* A logged store against a model, with proposals in flight: what is there is what the log says, to
- * the byte and to the item, whatever was read, claimed, given back or failed meanwhile.  Then the
- * same log once more, into another store with other reads and another policy. */
+/* This file compares a logged store with a model while proposals are in flight. Its contents and totals must match the
+ * log exactly, regardless of reads, claimed or restored victims, and failures. The same log is then applied to a second
+ * store with different reads and a different policy. */
 #include <criterion/criterion.h>
 #include <criterion/parameterized.h>
 #include <stdio.h>

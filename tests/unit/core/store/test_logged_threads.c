@@ -1,5 +1,5 @@
-/* A logged store under several threads: each proposes, applies and reads; nothing that was reserved
- * or claimed is left over.  For the thread sanitizer, too. */
+/* This file tests a logged store with several threads that propose, apply and read. No reservation or claimed victim
+ * may remain. It is also meant for ThreadSanitizer. */
 #include <criterion/criterion.h>
 #include <pthread.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* test_metadata.c - its bounds, its order, and its way through a snapshot. */
+/* This file tests the replicated metadata: its limits, its order and its round trip through a snapshot. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,5 @@
-/* Every policy over the storage backend, against a model: a plain array that says what each key
- * must hold.  Whatever the store does not evict or expire must be there, byte for byte. */
+/* This file compares the store, under every eviction policy, with an array of the expected values. Every key that was
+ * not evicted or expired must have exactly its expected value. */
 #include <criterion/criterion.h>
 #include <criterion/parameterized.h>
 #include <stdio.h>

@@ -1,4 +1,5 @@
-/* A store with a tier holds what one without a limit holds, whatever lies where; and its sums are right. */
+/* This file tests that a tiered store holds the same data as an unlimited store, wherever the values reside, and that
+ * its totals are correct. */
 #include <criterion/criterion.h>
 #include <criterion/parameterized.h>
 #include <sched.h>

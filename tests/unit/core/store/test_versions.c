@@ -1,4 +1,4 @@
-/* test_versions.c - versions of watched keys: their bound, and their way through a snapshot. */
+/* This file tests the versions of watched keys: their limit and their round trip through a snapshot. */
 #include <criterion/criterion.h>
 
 #include "core/base/mem.h"

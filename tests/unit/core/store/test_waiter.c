@@ -1,4 +1,5 @@
-/* test_waiter.c - lines with proxies, and turns.  Waiters here are called by any change of the key. */
+/* This file tests the queues of blocked clients, with proxies and priority. In these tests, any write to a key wakes
+ * its waiters. */
 #include <criterion/criterion.h>
 
 #include "core/store/waiter.h"

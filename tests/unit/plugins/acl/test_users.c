@@ -1,4 +1,5 @@
-/* test_users.c - what cannot be shown from outside: failed allocations, snapshots, the throttle's clock. */
+/* This file tests ACL behavior that end-to-end tests cannot reach: allocation failures, snapshots and the timing of the
+ * authentication throttle. */
 #include <arpa/inet.h>
 #include <criterion/criterion.h>
 #include <stdio.h>

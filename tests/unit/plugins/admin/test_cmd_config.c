@@ -1,4 +1,4 @@
-/* CONFIG: what reaches the configuration, and the replies. */
+/* This file tests the effects and replies of CONFIG. */
 #include <criterion/criterion.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* PING ECHO QUIT RESET HELLO AUTH, and CLIENT about oneself. */
+/* This file tests PING, ECHO, QUIT, RESET, HELLO, AUTH and the CLIENT subcommands for the current connection. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>

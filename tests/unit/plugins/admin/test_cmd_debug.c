@@ -1,4 +1,4 @@
-/* DEBUG: what test suites rely on. */
+/* This file tests the DEBUG subcommands that test suites rely on. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>

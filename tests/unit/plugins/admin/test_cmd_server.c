@@ -1,4 +1,4 @@
-/* The table of this room's commands, HELP, and the commands about the node. */
+/* This file tests the command definitions of the admin module, HELP and the server commands. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

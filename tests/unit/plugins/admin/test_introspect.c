@@ -1,4 +1,4 @@
-/* test_introspect.c - COMMAND tells what the rows say, in the shapes that clients expect. */
+/* This file tests that COMMAND reports the command definitions in the formats that clients expect. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

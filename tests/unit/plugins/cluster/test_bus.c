@@ -1,4 +1,4 @@
-/* test_bus.c - meshes in one process over loopback; the clusters behind them only listen. */
+/* This file tests several cluster buses in one process over loopback. The clusters attached to them only receive. */
 #include <arpa/inet.h>
 #include <criterion/criterion.h>
 #include <errno.h>

@@ -1,5 +1,4 @@
-/* test_cmd_cluster.c - what CLUSTER says, in the forms of Redis, of topologies made by hand; and what
- * a node of its own says. */
+/* This file tests the Redis-compatible replies of CLUSTER for handmade topologies and for a standalone node. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

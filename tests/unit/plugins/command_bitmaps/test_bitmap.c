@@ -1,4 +1,4 @@
-/* test_bitmap.c - bits of strings: one by one, in ranges, combined, and as integers. */
+/* This file tests the bitmap commands: single bits, ranges, bitwise operations and integer fields. */
 #include <criterion/criterion.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* test_expire.c - fields that expire. */
+/* This file tests the expiration of hash fields. */
 #include "tests/unit/core/command/types_kit.h"
 
 TestSuite(field_times, .init = types_open, .fini = types_close);

@@ -1,4 +1,4 @@
-/* test_hashes.c - the commands of hashes, their encodings, and what a failed allocation leaves. */
+/* This file tests the hash commands, the hash encodings and allocation failures. */
 #include "tests/unit/core/command/types_kit.h"
 
 TestSuite(hashes, .init = types_open, .fini = types_close);

@@ -1,4 +1,4 @@
-/* test_hyperloglog.c - counts, the two forms, and strings that only look like one. */
+/* This file tests HyperLogLog counts, the sparse and dense encodings, and invalid values. */
 #include "tests/unit/core/command/types_kit.h"
 
 TestSuite(hyperloglog, .init = types_open, .fini = types_close);

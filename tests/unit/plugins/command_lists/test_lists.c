@@ -1,4 +1,4 @@
-/* test_lists.c - the commands of lists, their encodings, and what a failed allocation leaves. */
+/* This file tests the list commands, the list encodings and allocation failures. */
 #include "tests/unit/core/command/types_kit.h"
 
 TestSuite(lists, .init = types_open, .fini = types_close);

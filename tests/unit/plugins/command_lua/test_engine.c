@@ -1,4 +1,4 @@
-/* test_engine.c - what a script cannot do, and that a run depends on nothing but itself. */
+/* This file tests that Lua scripts are sandboxed and deterministic. */
 #include "tests/unit/core/server/script_kit.h"
 
 #define STEPS "-ERR script step limit exceeded: stopped after 100000000 steps"

@@ -1,4 +1,5 @@
-/* test_libraries.c - patterns against Lua's own; the other libraries by their bytes. */
+/* This file compares our Lua pattern matching with the original, and checks the exact output of the other Lua
+ * libraries. */
 #include <lauxlib.h>
 #include <lualib.h>
 

@@ -1,4 +1,4 @@
-/* test_sets.c - the commands of sets, their encodings, and what a failed allocation leaves. */
+/* This file tests the set commands, the set encodings and allocation failures. */
 #include "tests/unit/core/command/types_kit.h"
 
 TestSuite(sets, .init = types_open, .fini = types_close);

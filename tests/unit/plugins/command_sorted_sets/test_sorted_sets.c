@@ -1,4 +1,5 @@
-/* Sorted sets and places.  The comparison with a Valkey (tests/e2e/generators) has the breadth of arguments. */
+/* This file tests sorted sets and geospatial indexes. The differential tests against Valkey (tests/e2e/generators)
+ * cover more argument combinations. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
-/* Streams.  Here is what the comparison with a Valkey (tests/e2e/generators) cannot show: times, approximate trimming,
- * waiting, damage. */
+/* This file tests stream behavior that the differential tests against Valkey (tests/e2e/generators) cannot cover:
+ * times, approximate trimming, blocking and corrupt data. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 

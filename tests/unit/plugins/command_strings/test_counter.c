@@ -1,4 +1,4 @@
-/* test_counter.c - INCR and its family: numbers, their limits, and what they leave alone. */
+/* This file tests INCR and related commands: number formats, limits and side effects. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* test_lcs.c - LCS: what it answers, and the bit-parallel rows against the classic table. */
+/* This file tests the replies of LCS, and compares the bit-parallel algorithm with the classic table. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>

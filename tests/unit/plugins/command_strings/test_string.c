@@ -1,4 +1,4 @@
-/* test_string.c - GET, SET and the rest of the string commands, option by option. */
+/* This file tests GET, SET and the other string commands with each option. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,5 +1,4 @@
-/* test_string_large.c - values that are blobs, inline or compressed; and when there is no room for
- * them, or no memory. */
+/* This file tests inline, blob and compressed string values, also at the memory limit and with allocation failures. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>

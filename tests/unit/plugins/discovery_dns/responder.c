@@ -1,4 +1,4 @@
-/* responder.c - see responder.h. */
+/* This file implements the test helpers that responder.h declares. */
 #include "responder.h"
 
 #include <arpa/inet.h>

@@ -1,8 +1,5 @@
-/* responder.h - a name server for tests: the records it was given, over UDP and TCP on loopback.
- *
- * It takes part in the turns of a struct node_host, so there is no thread and no race: what it
- * answers is decided between two turns.  It misbehaves on request.
- */
+/* This header provides a DNS server that serves given records over UDP and TCP on loopback and can inject faults. It
+ * runs in the event loop of a struct node_host, so a test can change its behavior between iterations without a race. */
 #ifndef TESTS_RESPONDER_H
 #define TESTS_RESPONDER_H
 

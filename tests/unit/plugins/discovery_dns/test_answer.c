@@ -1,4 +1,4 @@
-/* test_answer.c - the reader of DNS messages, on good ones and on broken ones. */
+/* This file tests the DNS message parser with valid and malformed messages. */
 #include <criterion/criterion.h>
 #include <string.h>
 

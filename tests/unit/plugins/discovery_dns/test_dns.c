@@ -1,4 +1,4 @@
-/* test_dns.c - the dns discovery against a name server that answers well, badly or not at all. */
+/* This file tests DNS discovery against a server that replies correctly, incorrectly or not at all. */
 #include <criterion/criterion.h>
 #include <dlfcn.h>
 #include <stdio.h>

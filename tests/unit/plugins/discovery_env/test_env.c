@@ -1,4 +1,4 @@
-/* test_env.c - LOOMCACHE_NODES and LOOMCACHE_SEEDS through the plugin's door. */
+/* This file tests LOOMCACHE_NODES and LOOMCACHE_SEEDS through the plugin API. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

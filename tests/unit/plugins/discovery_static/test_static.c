@@ -1,5 +1,5 @@
-/* test_static.c - the plugin around the list; the list itself is tested with discovery_env, from
- * the same source. */
+/* This file tests the static discovery plugin. The tests of discovery_env cover the list parser, which both plugins
+ * share. */
 #include <criterion/criterion.h>
 #include <string.h>
 

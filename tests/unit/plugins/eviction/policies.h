@@ -1,4 +1,4 @@
-/* policies.h - the policies that ship, and how these tests get at them. */
+/* This header lists the bundled eviction policies and loads them for the tests. */
 #ifndef TESTS_UNIT_PLUGINS_EVICTION_POLICIES_H
 #define TESTS_UNIT_PLUGINS_EVICTION_POLICIES_H
 

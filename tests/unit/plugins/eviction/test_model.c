@@ -1,4 +1,4 @@
-/* test_model.c - every policy against a model that knows who is resident, over random steps. */
+/* This file runs random operations on every eviction policy and compares it with a model of the resident entries. */
 #include "policies.h"
 
 #define KEYS 3000u

@@ -1,6 +1,5 @@
-/* test_order.c - the exact policies, victim by victim, against the papers written down naively:
- * arrays of keys, searched from end to end.  With deletes, moves and victims that are given back,
- * which the traces do not have. */
+/* This file compares each victim of the deterministic policies with naive, array-based implementations of their papers.
+ * It includes deletions, moves and restored victims, which the traces lack. */
 #include "policies.h"
 
 #define MOST 256

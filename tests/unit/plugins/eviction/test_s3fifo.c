@@ -1,4 +1,4 @@
-/* test_s3fifo.c - what the other tests do not reach: the ghost alone, memory, limits in bytes. */
+/* This file tests the parts of S3-FIFO that other tests do not reach: the ghost queue, memory usage and byte limits. */
 #include "policies.h"
 
 #include "plugins/common/ghost.c"

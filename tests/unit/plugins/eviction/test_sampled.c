@@ -1,5 +1,5 @@
-/* test_sampled.c - the policies that draw: what they prefer among those drawn, and that they draw
- * fairly.  With 64 samples of a handful of entries all of them are drawn, almost surely. */
+/* This file tests which entries the sampling policies prefer, and that their sampling is fair. With 64 samples of a few
+ * entries, every entry is almost certainly sampled. */
 #include "policies.h"
 
 static uint64_t evicted_key;

@@ -1,13 +1,11 @@
-/* test_traces.c - miss ratios on real traces, beside those of the reference simulator.
+/* This file compares miss ratios on real traces with a reference simulator. The traces are not in the repository.
+ * LOOMCACHE_TRACES names their directory, and the default is ../shared/traces relative to the source tree.
+ * REFERENCE.csv in that directory has libCacheSim's results to four decimals, for a cold start and objects of size one.
  *
- * The traces are not part of the repository: LOOMCACHE_TRACES names their folder, else
- * ../shared/traces beside the source is tried.  REFERENCE.csv there holds what libCacheSim found,
- * to four decimals, cold start, every object of size one.
- *
- * Criterion: those marked EXACT must agree with every row for 1 % and 10 % of the unique objects
- * to within 0.00015: at most one in the last decimal that the reference prints.  The others draw
- * at random or depart from the reference on purpose (each one's README says where): they are
- * printed beside the nearest row, and must not be worse on the whole. */
+ * Policies marked EXACT must be within 0.00015 (one unit of the last decimal) of every row for capacities of 1 % and 10
+ * % of the unique objects. The other policies are randomized or deliberately differ from the reference, as their
+ * READMEs explain. They are printed beside the closest row and must not be worse overall.
+ */
 #include <unistd.h>
 
 #include "policies.h"

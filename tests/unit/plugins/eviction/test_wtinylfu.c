@@ -1,4 +1,5 @@
-/* test_wtinylfu.c - what the traces do not show: what was written can be read back, and memory. */
+/* This file tests properties of W-TinyLFU that the traces do not cover: newly written keys stay readable, and memory
+ * usage. */
 #include "policies.h"
 
 #define CAPACITY 10000u

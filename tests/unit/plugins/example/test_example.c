@@ -1,5 +1,5 @@
-/* test_example.c - a whole module in one file: a setting, a command, a fact, a phase of the shutdown.  It runs in a
- * real node, which is built without the modules durable and cluster.  plugins/README.md is the guide. */
+/* This file contains and tests a complete example module with a setting, a command, a statistic and a shutdown phase.
+ * The module runs in a real node that is built without the WAL and cluster modules. plugins/README.md is the guide. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <sys/mman.h>

@@ -1,4 +1,4 @@
-/* test_prometheus.c - the page, byte by byte, and what promtool thinks of it. */
+/* This file tests the exact text of the Prometheus page and validates it with promtool. */
 #include <criterion/criterion.h>
 #include <float.h>
 #include <math.h>

@@ -1,4 +1,4 @@
-/* test_statsd.c - what arrives at a real UDP socket, line by line. */
+/* This file tests the StatsD lines that arrive at a real UDP socket. */
 #include <arpa/inet.h>
 #include <criterion/criterion.h>
 #include <errno.h>

@@ -1,5 +1,5 @@
-/* test_dump.c - DUMP and RESTORE against payloads made by redis-server 7.0.15, LZF, the checksum,
- * and everything that is not a payload. */
+/* This file tests DUMP and RESTORE with payloads from redis-server 7.0.15, LZF compression, checksums and invalid
+ * payloads. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* test_expire.c - EXPIRE and its family: conditions, overflow, the past; TTL and its family. */
+/* This file tests EXPIRE, TTL and related commands, including conditions, overflow and times in the past. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>

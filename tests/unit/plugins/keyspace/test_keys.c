@@ -1,4 +1,4 @@
-/* test_keys.c - whole keys: removed, found, renamed, copied, moved; databases. */
+/* This file tests the commands that delete, find, rename, copy and move keys, and the database commands. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* test_object.c - OBJECT and MEMORY USAGE. */
+/* This file tests OBJECT and MEMORY USAGE. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* test_scan.c - SCAN's options and its guarantee, KEYS, RANDOMKEY, DBSIZE. */
+/* This file tests the options and guarantees of SCAN, and KEYS, RANDOMKEY and DBSIZE. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

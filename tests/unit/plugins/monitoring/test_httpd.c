@@ -1,4 +1,5 @@
-/* test_httpd.c - listeners, routes, answers; limits and time: test_httpd_limits.c. */
+/* This file tests the listeners, routes and responses of the HTTP server. test_httpd_limits.c tests its limits and
+ * timeouts. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

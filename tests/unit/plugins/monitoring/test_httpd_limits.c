@@ -1,4 +1,4 @@
-/* test_httpd_limits.c - what a client can not do: take long, take much, take all; and no memory. */
+/* This file tests the HTTP server's limits on time, size and connections, and allocation failures. */
 #include <criterion/criterion.h>
 #include <poll.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* INFO: the shape that tools parse, and that its numbers are the node's. */
+/* This file tests that INFO has the format that tools parse and reports the node's actual values. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* Latency spikes: what is kept and what LATENCY says of it. */
+/* This file tests the recording of latency spikes and the LATENCY command. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* test_metrics.c - the table and what a sample makes of it. */
+/* This file tests the metric definitions and their sampling. */
 #include <criterion/criterion.h>
 #include <fnmatch.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* The slow log: what is kept, how much of it, and for how long. */
+/* This file tests the contents and limits of the slow log. */
 #include <criterion/criterion.h>
 #include <pthread.h>
 #include <stdio.h>

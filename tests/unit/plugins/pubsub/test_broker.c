@@ -1,4 +1,4 @@
-/* test_broker.c - one client that publishes to itself, on a loop that does not turn. */
+/* This file tests the pub/sub broker with one client that publishes to itself, on an idle event loop. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 

@@ -1,4 +1,4 @@
-/* test_subscriber_counts.c - frames of other nodes, written by hand; nothing is sent. */
+/* This file tests the subscriber counts of other nodes with handmade frames. Nothing is sent over a network. */
 #include <criterion/criterion.h>
 
 #include "core/base/pack.h"

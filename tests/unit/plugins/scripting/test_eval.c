@@ -1,4 +1,4 @@
-/* test_eval.c - the commands, and what scripts may call. */
+/* This file tests the EVAL family of commands and the commands that scripts may call. */
 #include "core/base/mem.h"
 #include "tests/unit/core/server/script_kit.h"
 

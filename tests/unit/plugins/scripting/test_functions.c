@@ -1,4 +1,4 @@
-/* test_functions.c - FUNCTION and FCALL. */
+/* This file tests FUNCTION and FCALL. */
 #include "core/base/mem.h"
 #include "plugins/common/rdb.h"
 #include "tests/unit/core/server/script_kit.h"

@@ -1,4 +1,4 @@
-/* test_sort.c - SORT: its options, its ties, and what a failed allocation leaves. */
+/* This file tests the options of SORT, its ordering of equal elements and allocation failures. */
 #include "plugins/sort/sort.h"
 #include "tests/unit/core/command/types_kit.h"
 

@@ -1,4 +1,4 @@
-/* backends.c - see backends.h. */
+/* This file implements the test helpers that backends.h declares. */
 #include "backends.h"
 
 #include <dirent.h>

@@ -1,5 +1,6 @@
-/* backends.h - a backend that ships, in a scratch folder, and what it should hold.  The rules of the
- * kind are loomcache-check's; here is what only these two promise.  One thread. */
+/* This header opens a bundled storage backend in a temporary directory and tracks its expected contents.
+ * loomcache-check tests the general rules for backends, so these tests cover only the additional guarantees of the two
+ * bundled backends. It is single-threaded. */
 #ifndef TESTS_UNIT_PLUGINS_STORAGE_BACKENDS_H
 #define TESTS_UNIT_PLUGINS_STORAGE_BACKENDS_H
 

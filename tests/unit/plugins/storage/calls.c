@@ -1,4 +1,4 @@
-/* calls.c - see calls.h. */
+/* This file implements the test helpers that calls.h declares. */
 #undef _FORTIFY_SOURCE
 #include "calls.h"
 

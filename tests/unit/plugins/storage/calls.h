@@ -1,5 +1,5 @@
-/* calls.h - the system's calls on files, as backends and their libraries make them: this program
- * stands in for the C library.  Nothing is really synced. */
+/* This header intercepts the file system calls of the storage backends and their libraries by overriding the C library.
+ * Sync calls do not reach the disk. */
 #ifndef TESTS_UNIT_PLUGINS_STORAGE_CALLS_H
 #define TESTS_UNIT_PLUGINS_STORAGE_CALLS_H
 

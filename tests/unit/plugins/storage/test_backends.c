@@ -1,4 +1,4 @@
-/* test_backends.c - what both backends promise of their folder and their disk. */
+/* This file tests how both storage backends treat their directory and their disk. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* test_file.c - what the log costs, how it is compacted, and its format. */
+/* This file tests the I/O cost, compaction and format of the file backend's log. */
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* test_lmdb.c - the guard catches LMDB's faults, and no others. */
+/* This file tests that the signal guard catches faults in LMDB and no other faults. */
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/mman.h>

@@ -1,4 +1,4 @@
-/* The command line of loomctl: what is taken, what is refused, and with which words. */
+/* This file tests the command line parser of loomctl and its error messages. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>

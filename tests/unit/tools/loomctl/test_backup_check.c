@@ -1,4 +1,4 @@
-/* Is a backup whole?  Also when its own checksums say so, and what is in it is not. */
+/* This file tests backup verification, including archives with correct checksums and invalid contents. */
 #include <criterion/criterion.h>
 #include <fcntl.h>
 #include <stdio.h>

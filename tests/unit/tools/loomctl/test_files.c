@@ -1,4 +1,4 @@
-/* wal verify, show and repair, over folders that the journal has made. */
+/* This file tests the loomctl commands wal verify, show and repair on directories that the WAL code wrote. */
 #include <criterion/criterion.h>
 #include <criterion/redirect.h>
 #include <fcntl.h>

@@ -1,4 +1,4 @@
-/* The words of a progress bar. */
+/* This file tests the text of the progress bar. */
 #include <criterion/criterion.h>
 
 #include "tools/loomctl/progress_bar.h"

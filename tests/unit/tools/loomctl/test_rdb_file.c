@@ -1,4 +1,4 @@
-/* The reader of RDB files: a record of every kind, then that file cut and changed everywhere. */
+/* This file tests the RDB file reader with every record type, and with every truncation and bit flip of that file. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* test_cost.c - what a collection weighs, and how much one step of its release does. */
+/* This file tests the memory usage of collections and the work done by one step of freeing them. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
-/* test_model.c - random changes of a collection and of an array give the same, also while copies
- * are shared with another thread and while allocations fail.  Sequence 1 is a list; the others are sorted. */
+/* This file applies random changes to a collection and to an array and compares them, also while another thread shares
+ * copies and while allocations fail. Sequence 1 is a list, and the other sequences are sorted. */
 #include <criterion/criterion.h>
 #include <pthread.h>
 #include <stdlib.h>

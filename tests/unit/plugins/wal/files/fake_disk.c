@@ -1,4 +1,4 @@
-/* fake_disk.c - see fake_disk.h. */
+/* This file implements the test helpers that fake_disk.h declares. */
 #include "tests/unit/plugins/wal/files/fake_disk.h"
 
 #include <errno.h>

@@ -1,5 +1,5 @@
-/* fake_disk.h - a disk in memory for the tests of snapshots and backups: the k-th call fails or
- * stops short, and it knows what has been synced.  One thread; an odd use ends the test. */
+/* This header provides an in-memory disk for the tests of snapshots and backups. It can fail or shorten the k-th call,
+ * and it tracks which data is synced. It is single-threaded, and misuse ends the test. */
 #ifndef TESTS_UNIT_PLUGINS_WAL_FILES_FAKE_DISK_H
 #define TESTS_UNIT_PLUGINS_WAL_FILES_FAKE_DISK_H
 

@@ -1,4 +1,4 @@
-/* snapshot_kit.c - see snapshot_kit.h. */
+/* This file implements the test helpers that snapshot_kit.h declares. */
 #include "tests/unit/plugins/wal/files/snapshot_kit.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* snapshot_kit.h - snapshots made for a test, and what must come out of them again. */
+/* This header creates snapshots for tests and verifies the data that is read back. */
 #ifndef TESTS_UNIT_PLUGINS_WAL_FILES_SNAPSHOT_KIT_H
 #define TESTS_UNIT_PLUGINS_WAL_FILES_SNAPSHOT_KIT_H
 

@@ -1,5 +1,5 @@
-/* test_archive.c - backups: what goes in comes out, through anything that is a descriptor; every
- * byte and every length counts; nothing leaves the folder or is left half done. */
+/* This file tests backup archives: round trips through any kind of file descriptor, and the detection of every changed
+ * byte and truncation. Extraction must not write outside the directory or leave partial results. */
 #include <criterion/criterion.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -1,4 +1,4 @@
-/* An archive as a folder: the same bytes at every offset, and nothing of it can be changed. */
+/* This file tests the read-only view of an archive as a directory, at every offset. */
 #include <criterion/criterion.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -1,4 +1,5 @@
-/* test_frame.c - a frame's bytes: pinned, good in one place only, and safe to read when spoilt. */
+/* This file tests the WAL frame format. The encoding is fixed, a frame is valid only at its own position, and corrupt
+ * frames are safe to read. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>

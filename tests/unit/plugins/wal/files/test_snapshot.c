@@ -1,4 +1,4 @@
-/* test_snapshot.c - what is written comes back: groups, large records, order, bounds of memory. */
+/* This file tests writing and reading snapshots: groups, large records, order and memory limits. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
-/* test_snapshot_damage.c - every byte, every length, and what a forger with the right CRCs could
- * write: found, with file and offset, and never other records than were written. */
+/* This file tests snapshots with every byte corrupted, every truncation, and forged contents with correct CRCs. The
+ * reader must report the file and offset, and must never return records that were not written. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,5 @@
-/* test_snapshot_dir.c - names, order, falling back, deleting, and sweeping up after a crash. */
+/* This file tests the snapshot directory: names, order, fallback to older snapshots, deletion and cleanup after a
+ * crash. */
 #include <criterion/criterion.h>
 #include <errno.h>
 #include <stdio.h>

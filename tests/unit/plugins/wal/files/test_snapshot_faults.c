@@ -1,5 +1,5 @@
-/* test_snapshot_faults.c - the k-th call to the disk fails, stops short, or is the last that works;
- * the k-th allocation fails: a snapshot is complete or not there, and the older one always is. */
+/* This file injects disk errors, short writes, permanent disk failures and allocation failures at each step of writing
+ * a snapshot. The new snapshot must be complete or absent, and the previous snapshot must survive. */
 #include <criterion/criterion.h>
 #include <errno.h>
 #include <stdlib.h>

@@ -1,4 +1,5 @@
-/* test_wal.c - what is appended is read again: bundles, segments, threads, every way to sync. */
+/* This file tests appending to the WAL and reading it back, with atomic batches, segments, threads and every sync
+ * mode. */
 #include <criterion/criterion.h>
 #include <pthread.h>
 #include <stdio.h>

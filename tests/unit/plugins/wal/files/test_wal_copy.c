@@ -1,6 +1,5 @@
-/* test_wal_copy.c - the folder is copied while the log is being written, as tar does it: each file
- * from front to back, a piece at a time.  Every copy opens, and has at least what was durable when
- * the copying began. */
+/* This file copies the WAL directory during writes, reading each file sequentially in chunks as tar does. Every copy
+ * must open and contain all entries that were durable when copying began. */
 #include <criterion/criterion.h>
 #include <fcntl.h>
 #include <stdio.h>

@@ -1,5 +1,5 @@
-/* test_wal_damage.c - every byte spoilt, every cut, every hole: what is acknowledged is there, or the
- * start is refused with file and offset; never is there anything that nobody wrote. */
+/* This file tests the WAL with every corrupt byte, truncation and hole. Either all acknowledged entries are recovered,
+ * or opening fails with the file and offset. Recovery must never return data that was not written. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,6 +1,5 @@
-/* test_wal_faults.c - every k-th call to the disk fails once, for all k, in every way to sync: the log
- * goes on, or it ends with a sentence.  What it called durable is there either way, also when the power
- * goes right after the failure. */
+/* This file fails each disk call once, in every sync mode. The WAL must continue or stop with an error message. Entries
+ * that it reported as durable must survive, even if power is lost right after the failure. */
 #include <criterion/criterion.h>
 #include <errno.h>
 #include <string.h>

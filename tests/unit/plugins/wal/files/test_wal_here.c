@@ -1,4 +1,4 @@
-/* test_wal_here.c - writing and syncing on the caller's thread, beside the log's own. */
+/* This file tests writing and syncing the WAL on the caller's thread, concurrently with the WAL thread. */
 #include <criterion/criterion.h>
 #include <errno.h>
 #include <pthread.h>

@@ -1,5 +1,5 @@
-/* test_wal_power.c - the power is cut at every call that changes something, for every way to sync:
- * what was said to be durable is there, and the rest is a prefix of what was appended. */
+/* This file simulates a power loss at every modifying disk call, in every sync mode. Entries that were reported as
+ * durable must survive, and the recovered WAL must be a prefix of the appended entries. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* test_wal_space.c - a disk that is full, and one that fails. */
+/* This file tests the WAL on a full disk and on a failing disk. */
 #include <criterion/criterion.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -1,4 +1,4 @@
-/* test_wal_thread.c - when the log's thread wakes, and what wal_write() says meanwhile. */
+/* This file tests when the WAL thread wakes up, and the results of wal_write() in the meantime. */
 #include <criterion/criterion.h>
 #include <pthread.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* wal_kit.c - see wal_kit.h. */
+/* This file implements the test helpers that wal_kit.h declares. */
 #include "wal_kit.h"
 
 #include <criterion/criterion.h>

@@ -1,6 +1,5 @@
-/* wal_kit.h - a log under test: opened with small segments, its frames checked against what was
- * appended.  Every frame's payload can be computed from its index, so that nothing has to be kept.
- */
+/* This header opens a WAL with small segments and verifies its frames. Each payload is computed from the frame's index,
+ * so tests need not store it. */
 #ifndef TESTS_UNIT_PLUGINS_WAL_FILES_WAL_KIT_H
 #define TESTS_UNIT_PLUGINS_WAL_FILES_WAL_KIT_H
 

@@ -1,5 +1,5 @@
-/* test_record.c - what a log entry says: written and read back, cut short, changed, too big, and
- * while memory fails. */
+/* This file tests the encoding of log entries: round trips, truncation, corruption, size limits and allocation
+ * failures. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

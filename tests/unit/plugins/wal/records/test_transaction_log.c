@@ -1,6 +1,5 @@
-/* test_transaction_log.c - a transaction's way through the log: off its session, into bytes, out of
- * them on a node that knows nothing else, applied on both.  The commands of one volatile node run
- * beside it: its replies are the right ones. */
+/* This file tests a transaction's path through the log. It is encoded from its session, decoded on a second node, and
+ * applied on both. An in-memory node runs the same commands to provide the expected replies. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* cluster_client.h - a client of one node of cluster_kit.h, and three nodes with one group for it. */
+/* This header provides a client for one node of cluster_kit.h, and a three-node cluster with one Raft group. */
 #ifndef TESTS_UNIT_PLUGINS_WAL_REPLICA_CLUSTER_CLIENT_H
 #define TESTS_UNIT_PLUGINS_WAL_REPLICA_CLUSTER_CLIENT_H
 

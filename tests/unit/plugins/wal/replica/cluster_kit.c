@@ -1,4 +1,4 @@
-/* cluster_kit.c - see cluster_kit.h. */
+/* This file implements the test helpers that cluster_kit.h declares. */
 #include "tests/unit/plugins/wal/replica/cluster_kit.h"
 
 #include <stdio.h>

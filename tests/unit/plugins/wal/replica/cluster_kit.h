@@ -1,12 +1,12 @@
-/* cluster_kit.h - several nodes of a cluster in one thread, without sockets, on a clock that goes when
- * it is told to, over disks in memory.
+/* This header runs several cluster nodes on one thread, without sockets, with a manually advanced clock and in-memory
+ * disks.
  *
  *     kit_open(&kit, 3, (struct kit_setup){.n_groups = 4, .expect = 3, .replicas = 3});
  *     kit_start_all(&kit);
  *     kit_until(&kit, kit_all_formed, 5000);
  *     kit_close(&kit);
  *
- * Connections carry what is sent at once and in order.  Each node knows all others from discovery.
+ * Connections deliver data immediately and in order. Discovery reports all nodes to each node.
  */
 #ifndef TESTS_UNIT_PLUGINS_WAL_REPLICA_CLUSTER_KIT_H
 #define TESTS_UNIT_PLUGINS_WAL_REPLICA_CLUSTER_KIT_H

@@ -1,9 +1,9 @@
-/* replica_kit.h - a durable node without sockets: store, replica, one submit queue, one session, over a disk
- * in memory.
+/* This header provides a persistent node without sockets: a store, a replica, one submit queue and one session, on an
+ * in-memory disk.
  *
  *     struct node node;
  *     cr_assert_eq(node_start(&node, sim, &error), 0);
- *     node_say(&node, "SET k v");      returns the reply; what changes something is in the log then
+ *     node_say(&node, "SET k v");      It returns the reply after the write is in the WAL.
  *     node_stop(&node);
  */
 #ifndef TESTS_UNIT_PLUGINS_WAL_REPLICA_REPLICA_KIT_H

@@ -1,5 +1,5 @@
-/* Every allocation fails once: no crash, nothing leaks (the sanitizers see to that), and what was
- * acknowledged is kept. */
+/* This file fails each allocation of a replica once. The node must not crash or lose acknowledged writes. The
+ * sanitizers detect leaks. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

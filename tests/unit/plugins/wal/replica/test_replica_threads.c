@@ -1,5 +1,5 @@
-/* Several submit queues on threads of their own, with snapshots and changes of the settings meanwhile: nothing
- * is lost, and a restart brings back the same data.  For the thread sanitizer, too. */
+/* This file tests several submit queues on separate threads, with concurrent snapshots and setting changes. No write
+ * may be lost, and a restart must recover the same data. It is also meant for ThreadSanitizer. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

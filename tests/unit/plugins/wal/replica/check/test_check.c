@@ -1,4 +1,5 @@
-/* Members whose memory is damaged: found, named, kept from serving, reinstalled; or left alone. */
+/* This file tests that a member with corrupt memory is detected, identified, quarantined and reinstalled, and the cases
+ * in which no action is taken. */
 #include <stdio.h>
 
 #include "plugins/wal/replica/check/check.h"

@@ -1,5 +1,5 @@
-/* One table serves both directions of a message, so a round trip proves nothing: these are the bytes that
- * other releases send. */
+/* This file compares encoded messages with the bytes that other releases send. A round trip would prove nothing,
+ * because one table drives both encoding and decoding. */
 #include <criterion/criterion.h>
 
 #include "plugins/wal/replica/codec/message.h"

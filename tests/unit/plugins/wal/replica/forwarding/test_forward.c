@@ -1,4 +1,5 @@
-/* Commands whose answers are lost with their leader, or their link: they are repeated, and done once. */
+/* This file tests that a forwarded command is retried and executed once if its reply is lost with the leader or the
+ * link. */
 #include <stdlib.h>
 
 #include "plugins/wal/replica/snapshot/snapshotter.h"

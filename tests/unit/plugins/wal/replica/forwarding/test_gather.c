@@ -1,4 +1,5 @@
-/* test_merge.c - replies to parts become one: sums, order, errors, blobs, what is no reply. */
+/* This file tests merging the replies to the parts of a split command: sums, order, errors, blobs and invalid
+ * replies. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

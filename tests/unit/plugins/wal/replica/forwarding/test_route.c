@@ -1,4 +1,4 @@
-/* What becomes of commands when the group's leader changes under them. */
+/* This file tests the routing of commands while the leader of their group changes. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,5 @@
-/* test_split.c - commands over several groups: what is split, what is refused, and that the answer
- * is the one that a node of its own gives. */
+/* This file tests which commands over several Raft groups are split or refused. The replies must match a standalone
+ * node. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,5 @@
-/* A command on its way: gathered, in the log, durable, applied, answered; and what is refused. */
+/* This file tests the stages of a command in the submit queue (batched, logged, durable, applied, replied) and the
+ * refusal of commands. */
 #include <criterion/criterion.h>
 #include <errno.h>
 #include <stdio.h>

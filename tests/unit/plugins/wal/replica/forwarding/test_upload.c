@@ -1,4 +1,4 @@
-/* Large values go ahead of their command in chunks, here of 4 bytes. */
+/* This file tests the upload of large values in chunks before their command. These tests use 4-byte chunks. */
 #include "core/base/mem.h"
 #include "plugins/wal/replica/snapshot/snapshotter.h"
 #include "tests/kit/scratch.h"

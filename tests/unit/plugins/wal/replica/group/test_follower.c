@@ -1,4 +1,4 @@
-/* Reads that a follower answers itself. */
+/* This file tests reads that a follower serves locally. */
 #include "tests/kit/scratch.h"
 #include "tests/unit/plugins/wal/replica/cluster_client.h"
 

@@ -1,4 +1,4 @@
-/* A member whose disk takes nothing more: it leads nothing, and does not bury those who lead. */
+/* This file tests a member with a full disk. It must not lead any group or flood the leaders with messages. */
 #include <stdio.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* Elections are counted by the node that begins them, once each, whatever comes of them. */
+/* This file tests that the node that starts an election counts it once, regardless of the outcome. */
 #include "tests/kit/scratch.h"
 #include "tests/unit/plugins/wal/replica/cluster_kit.h"
 

@@ -1,5 +1,5 @@
-/* What a peer that everybody trusts says at the wrong time, or garbled: its link is closed with a
- * sentence, and the node goes on.  tests/fuzz/fuzz_peer.c looks for more of these. */
+/* This file tests malformed and unexpected messages from an authenticated peer. The node must close the link with an
+ * error message and keep running. tests/fuzz/fuzz_peer.c searches for more cases. */
 #include "tests/kit/scratch.h"
 #include "tests/unit/plugins/wal/replica/cluster_kit.h"
 #include "tests/unit/plugins/wal/replica/replica_kit.h"

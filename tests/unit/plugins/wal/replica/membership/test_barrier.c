@@ -1,4 +1,4 @@
-/* Has a node applied everything that was answered before, by whichever node? */
+/* This file tests the barrier that waits until a node has applied every write that any node acknowledged earlier. */
 #include <stdio.h>
 
 #include "tests/kit/scratch.h"

@@ -1,4 +1,4 @@
-/* How a cluster comes to be, and who gets into it. */
+/* This file tests how a cluster is bootstrapped and which nodes may join it. */
 #include <errno.h>
 #include <stdio.h>
 

@@ -1,5 +1,5 @@
-/* One node goes on alone: with a backup, or because all others are lost; or it grows from a node of
- * its own. */
+/* This file tests forcing a new cluster from one node: from a backup, after the loss of all other nodes, or from a
+ * standalone node. */
 #include <stdio.h>
 
 #include "tests/kit/scratch.h"

@@ -1,4 +1,4 @@
-/* Members come and go, leaders go home. */
+/* This file tests adding and removing members, and returning leadership to the preferred leaders. */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -1,4 +1,4 @@
-/* The registry of the cluster: commands, refusals, and both as bytes. */
+/* This file tests the commands of the membership table, their errors and their encoding. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,4 +1,5 @@
-/* The registry as bytes: whatever comes in is read whole, or refused with a sentence. */
+/* This file tests the encoding of the membership table. Any input is decoded completely or refused with an error
+ * message. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* The next step of a group, without a cluster. */
+/* This file tests the planning of a Raft group's next membership step, without a cluster. */
 #include <criterion/criterion.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* The ring: who holds which group, how even that is, and how little moves. */
+/* This file tests the hash ring: the placement of groups, its balance, and how few groups move after a change. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>

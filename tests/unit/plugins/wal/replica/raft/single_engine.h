@@ -1,4 +1,4 @@
-/* single_engine.h - one raft of a group; the test plays the other members, message by message. */
+/* This header provides one Raft instance. The test sends the messages of the other members by hand. */
 #ifndef TESTS_UNIT_PLUGINS_WAL_REPLICA_RAFT_SINGLE_ENGINE_H
 #define TESTS_UNIT_PLUGINS_WAL_REPLICA_RAFT_SINGLE_ENGINE_H
 

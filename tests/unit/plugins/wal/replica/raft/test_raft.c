@@ -1,5 +1,5 @@
-/* The raft of a node that is alone in its group: bootstrapped, restarted, with and without a
- * snapshot; what is proposed, made durable and committed, in this order and never back. */
+/* This file tests a single-member Raft group after bootstrap and after restart, with and without a snapshot. Entries
+ * are proposed, persisted and committed in that order, and never return to an earlier stage. */
 #include <criterion/criterion.h>
 #include <string.h>
 

@@ -1,5 +1,5 @@
-/* The engine stays correct when messages are late, repeated or forged.  Each test covers a mistake that we
- * found in another implementation of Raft; the numbers in the names come from that study. */
+/* This file tests that the Raft engine stays correct when messages are late, repeated or forged. Each test covers a
+ * mistake that we found in another implementation of Raft. The numbers in the names come from that study. */
 #include "tests/unit/plugins/wal/replica/raft/single_engine.h"
 
 static const struct slice nothing = {NULL, 0};

@@ -1,4 +1,4 @@
-/* Who belongs to a group: its bytes, whatever is done to them; joining, being promoted, leaving. */
+/* This file tests Raft configurations: their encoding, corrupt encodings, and joining, promotion and removal. */
 #include <stdlib.h>
 
 #include "core/base/random.h"

@@ -1,4 +1,4 @@
-/* Rules of Raft, one at a time, that the other tests of the raft reach only by luck. */
+/* This file tests individual Raft rules that the other tests reach only by chance. */
 #include "core/base/mem.h"
 #include "tests/unit/plugins/wal/replica/raft/single_engine.h"
 

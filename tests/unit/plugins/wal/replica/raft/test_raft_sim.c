@@ -1,5 +1,5 @@
-/* Some hundred groups, each with its own bad luck: nothing committed is ever lost or different, and
- * once the faults are over, there is progress again.  tests/tools/sim_engine.c runs more of them. */
+/* This file simulates several hundred Raft groups with random faults. No committed entry may be lost or changed, and
+ * progress must resume after the faults. tests/tools/sim_engine.c runs more seeds. */
 #include "tests/kit/raft_sim.h"
 #include "tests/unit/plugins/wal/replica/raft/single_engine.h"
 

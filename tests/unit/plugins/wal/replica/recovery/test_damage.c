@@ -1,9 +1,7 @@
-/* test_damage.c - every byte of a node's folder spoilt, one at a time: the start brings back exactly
- * what was there, or is refused with a sentence that names the file.  The journal's own tests look at
- * frames and snapshots; this one at what a node makes of all of them together.
- *
- * Two folders: one of a node that stopped in order, from which nothing may ever be lost; and one of a
- * node that was killed, where the last write may look like one that the power cut short. */
+/* This file corrupts each byte of a node's data directory, one at a time. Startup must recover exactly the original
+ * data or fail with an error message that names the file. The WAL's own tests cover single frames and snapshots,
+ * whereas this file covers the whole node. It uses two directories. After a clean shutdown, no data may be lost. After
+ * a kill, a corrupt last write may be mistaken for a write torn by a power loss. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

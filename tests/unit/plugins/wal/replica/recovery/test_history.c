@@ -1,4 +1,4 @@
-/* What a restart makes of groups that this node has left, and come back to. */
+/* This file tests the recovery of Raft groups that the node left and later rejoined. */
 #include <stdio.h>
 
 #include "core/base/mem.h"

@@ -1,5 +1,5 @@
-/* The power is cut at every call that changes something on the disk, and every allocation fails once:
- * what was acknowledged is there, and the rest is as it was after some command. */
+/* This file simulates a power loss at every modifying disk call and fails each allocation once. All acknowledged writes
+ * must survive, and the recovered data must match the state after some command. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
-/* A restart brings back what was there: at random points, in every mode, with snapshots in between;
- * and what stops it. */
+/* This file tests recovery after restarts at random points, in every sync mode and with snapshots, and the errors that
+ * prevent recovery. */
 #include <criterion/criterion.h>
 #include <errno.h>
 #include <stdio.h>

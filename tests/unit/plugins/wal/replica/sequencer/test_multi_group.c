@@ -1,4 +1,5 @@
-/* Commands over several groups: as a whole, in the order of the log, whoever brings the last group. */
+/* This file tests that commands over several Raft groups are applied atomically and in log order, regardless of which
+ * group is ready last. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,5 +1,4 @@
-/* Snapshots from one node to another: two nodes of a cluster in one thread, frames carried by hand.
- */
+/* This file tests snapshot transfer between two nodes on one thread. The tests deliver the frames by hand. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

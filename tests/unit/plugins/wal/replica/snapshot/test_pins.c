@@ -1,4 +1,5 @@
-/* Pins: leases that end, one per owner, of which there are few. */
+/* This file tests snapshot pins, which are expiring leases. Each owner has one pin, and the number of pins is
+ * limited. */
 #include <criterion/criterion.h>
 
 #include "core/base/error.h"

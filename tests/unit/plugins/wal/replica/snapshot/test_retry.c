@@ -1,4 +1,4 @@
-/* When what has failed is tried again. */
+/* This file tests the backoff between retries after a failure. */
 #include <criterion/criterion.h>
 
 #include "plugins/wal/replica/snapshot/retry.h"

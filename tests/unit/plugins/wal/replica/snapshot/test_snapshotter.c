@@ -1,4 +1,5 @@
-/* Snapshots: of one moment, while changes are under way; when they begin, what ends them, what is kept. */
+/* This file tests that snapshots are consistent during concurrent writes, and when they are started, aborted and
+ * retained. */
 #include <criterion/criterion.h>
 #include <errno.h>
 #include <stdio.h>

@@ -1,5 +1,5 @@
-/* test_once.c - what a group remembers of LOOM.ONCE, the command itself on a node of its own, and
- * in a cluster that loses its leader. */
+/* This file tests the deduplication table of LOOM.ONCE, and the command on a standalone node and in a cluster that
+ * loses its leader. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-/* The replies that a group keeps for streams. */
+/* This file tests the replies that a Raft group stores for forwarding sessions. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>

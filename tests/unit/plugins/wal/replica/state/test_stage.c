@@ -1,4 +1,4 @@
-/* The stage by itself: chunks that come twice, out of place, spoilt, or too many. */
+/* This file tests the staging area for uploads with duplicate, misplaced, corrupt and excess chunks. */
 #include <criterion/criterion.h>
 
 #include "core/base/mem.h"

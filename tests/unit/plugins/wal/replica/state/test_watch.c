@@ -1,4 +1,4 @@
-/* WATCH and transactions through nodes that do not lead. */
+/* This file tests WATCH and transactions through followers. */
 #include "tests/kit/scratch.h"
 #include "tests/unit/plugins/wal/replica/cluster_client.h"
 

@@ -1,4 +1,4 @@
-/* The circuit breaker: every way from one state to the next. */
+/* This file tests every state transition of the circuit breaker. */
 #include <criterion/criterion.h>
 
 #include "plugins/wal/replica/transport/breaker.h"

@@ -1,4 +1,4 @@
-/* The failure detector: what it learns, when it suspects, and that it never says nonsense. */
+/* This file tests the failure detector: its estimates, when it suspects a peer, and that its output is always valid. */
 #include <criterion/criterion.h>
 #include <math.h>
 

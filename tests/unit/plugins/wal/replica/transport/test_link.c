@@ -1,5 +1,5 @@
-/* test_link.c - frames between nodes: what is put comes out, in the order of its stream; large
- * messages let others pass; nothing that arrives is believed. */
+/* This file tests the framing between nodes. Each channel preserves message order, large messages do not block other
+ * channels, and all input is validated. */
 #include <criterion/criterion.h>
 #include <pthread.h>
 #include <stdio.h>

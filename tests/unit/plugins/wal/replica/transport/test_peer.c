@@ -1,4 +1,4 @@
-/* Who the other nodes are: meetings, the secret, gossip, whom to connect to. */
+/* This file tests peer management: handshakes, the shared secret, gossip and the choice of peers to connect to. */
 #include <stdio.h>
 
 #include "tests/kit/scratch.h"

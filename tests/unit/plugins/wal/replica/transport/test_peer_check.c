@@ -1,4 +1,4 @@
-/* What discovery said: which names, hosts and lists are believed. */
+/* This file tests the validation of the names, hosts and peer lists that discovery reports. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>
