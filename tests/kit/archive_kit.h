@@ -1,4 +1,4 @@
-/* archive_kit.h - archives out of real files. */
+/* This header builds backup archives from real files. */
 #ifndef TESTS_KIT_ARCHIVE_KIT_H
 #define TESTS_KIT_ARCHIVE_KIT_H
 
@@ -7,7 +7,7 @@
 
 #include "tools/loomctl/archive.h"
 
-/* archive_add_file - dir/name, which has exactly so many bytes, as a member. */
+/* archive_add_file() adds dir/name to the archive. The file must have exactly the given size. */
 static inline void archive_add_file(struct archive_writer *writer, const char *dir, const char *name, size_t bytes)
 {
     char *all = malloc(bytes + 1);

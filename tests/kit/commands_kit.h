@@ -1,11 +1,11 @@
-/* commands_kit.h - register the bundled command plugins in a test that has no server.  They are
- * loaded from their shared objects, so a change to one of them relinks no test.  Any failure aborts. */
+/* This header registers the bundled command plugins in a test that has no server. They are loaded from their shared
+ * objects, so changing a plugin does not relink any test. Any failure aborts. */
 #ifndef TESTS_KIT_COMMANDS_KIT_H
 #define TESTS_KIT_COMMANDS_KIT_H
 
-/* commands_kit_register_strings - the plugins strings and bitmaps. */
+/* commands_kit_register_strings() registers the string and bitmap plugins. */
 void commands_kit_register_strings(void);
-/* commands_kit_register_all - all that are not registered yet: the data types and Lua. */
+/* commands_kit_register_all() registers all data type and Lua plugins that are not yet registered. */
 void commands_kit_register_all(void);
 
 #endif

@@ -1,20 +1,17 @@
-/* lin.h - is what clients saw possible, had every operation happened at one moment between its call
- * and its answer?  A checker of linearizability (Herlihy and Wing, 1990).
+/* This header declares a linearizability checker (Herlihy and Wing, 1990). A history is linearizable if each operation
+ * can be assigned one instant between its invocation and its reply that explains all results.
  *
- * The search is that of Wing and Gong (1993) with the memory of Lowe (2017): each pair of the set
- * of operations that have happened and the value after them is looked at once.  Keys are
- * independent (linearizability is local), so each is searched alone.  Operations that only look
- * happen as soon as they fit, which loses nothing.
+ * The search is that of Wing and Gong (1993) with the memoization of Lowe (2017): it visits each pair of a set of
+ * linearized operations and a resulting value once. Linearizability is local, so each key is searched separately.
+ * Read-only operations are linearized as soon as their result matches, which excludes no solution.
  *
- * An operation without an answer may have happened at any time after its call, or never.  Times are
- * any numbers that grow; of two operations the one comes first whose answer is before the call of
- * the other; equal times overlap.  What one client sends without waiting for answers can be given
- * an order: on each key none of its operations has happened before an earlier one that was
- * answered.
+ * An operation without a reply may take effect at any time after its invocation, or never. Times are any increasing
+ * numbers. An operation precedes another if its reply is earlier than the other's invocation; equal times overlap. A
+ * client's pipelined operations can be given an order. On each key, none of them then takes effect before an earlier
+ * operation that has a reply.
  *
- * It takes its memory from malloc, not from core/base/mem.h, so that counted faults stay with what
- * is tested.  Thread: the caller's.
- */
+ * The checker uses malloc() instead of core/base/mem.h, so that injected allocation failures affect only the code under
+ * test. It runs on the caller's thread. */
 #ifndef TESTS_KIT_LIN_H
 #define TESTS_KIT_LIN_H
 
@@ -25,47 +22,51 @@
 
 enum lin_kind { LIN_READ, LIN_WRITE, LIN_DELETE, LIN_INCR, LIN_SETNX, LIN_CAS };
 enum lin_outcome {
-    LIN_DONE,    /* answered */
-    LIN_FAILED,  /* did certainly not happen */
-    LIN_UNKNOWN, /* no answer: may have happened or not, or may happen later */
+    LIN_DONE,    /* The client received a reply. */
+    LIN_FAILED,  /* The operation certainly had no effect. */
+    LIN_UNKNOWN, /* No reply arrived. The operation may take effect at any time, or never. */
 };
 enum lin_answer { LIN_NO, LIN_YES, LIN_NOT_TOLD };
 
-struct lin_op { /* slices are copied.  .at == NULL: absent, which is not the empty value */
+/* This struct describes one operation. lin_add() copies the slices. A slice with .at == NULL is absent, which differs
+ * from the empty value. */
+struct lin_op {
     uint32_t client;
     enum lin_kind kind;
     enum lin_outcome outcome;
     struct slice key;
-    struct slice value;     /* WRITE, SETNX, CAS: the new one.  INCR: by how much; absent: 1 */
-    struct slice old;       /* CAS: the expected one, or absent */
-    struct slice result;    /* READ: the value, or absent.  INCR: the number */
-    enum lin_answer answer; /* DELETE: was it there?  SETNX, CAS: done? */
-    uint64_t invoke, ret;   /* ret: not looked at when UNKNOWN; not before invoke */
-    uint64_t order;         /* 0: none.  Of a client's operations that have one, the call of a later one is
-                     * not before that of an earlier one */
+    struct slice value;     /* WRITE, SETNX, CAS: the new value. INCR: the increment, or 1 if absent. */
+    struct slice old;       /* CAS: the expected value, or absent. */
+    struct slice result;    /* READ: the value, or absent. INCR: the resulting number. */
+    enum lin_answer answer; /* DELETE: whether the key existed. SETNX, CAS: whether it was set. */
+    uint64_t invoke, ret;   /* Times of invocation and reply, with ret >= invoke. ret is ignored for LIN_UNKNOWN. */
+    /* Position in the client's pipeline, or 0 for none. An operation with a higher position must not have an earlier
+     * invocation time. */
+    uint64_t order;
 };
 
 enum lin_verdict { LIN_OK, LIN_VIOLATION, LIN_UNDECIDED };
 #define LIN_TEXT_BYTES 16384
 
-struct lin_limits { /* 0: the default; of each key */
-    uint64_t steps; /* 20 million operations tried */
-    uint64_t bytes; /* 512 MiB of what was seen */
+struct lin_limits { /* The limits apply per key, and 0 selects the default. */
+    uint64_t steps; /* Number of operations to try. The default is 20 million. */
+    uint64_t bytes; /* Memory for visited states. The default is 512 MiB. */
 };
 struct lin_report {
-    uint64_t n_ops, n_keys, n_steps; /* what was looked at */
-    uint64_t n_undecided;            /* keys for which a limit was reached */
-    char text[LIN_TEXT_BYTES];       /* VIOLATION: as few operations of one key as contradict each other,
-                                * a line each, time from left to right.  UNDECIDED: the key */
+    uint64_t n_ops, n_keys, n_steps; /* Numbers of operations, keys and search steps examined. */
+    uint64_t n_undecided;            /* Number of keys for which a limit was reached. */
+    /* For LIN_VIOLATION, a minimal set of conflicting operations on one key, one per line, with time running from left
+     * to right. For LIN_UNDECIDED, the key. */
+    char text[LIN_TEXT_BYTES];
 };
 
-struct lin; /* a history */
+struct lin; /* A history of operations. */
 struct lin *lin_open(void);
 void lin_close(struct lin *lin);
-/* lin_add - in any order.  false: it cannot be (an answer before its call, a number that is none).
- */
+/* lin_add() adds an operation, in any order. It returns false if the operation is invalid, for example if its reply
+ * precedes its invocation or a number is malformed. */
 bool lin_add(struct lin *lin, const struct lin_op *op);
-/* lin_check - a violation is one, whatever else is undecided. */
+/* lin_check() checks the history. It reports a violation even if other keys are undecided. */
 enum lin_verdict lin_check(struct lin *lin, const struct lin_limits *limits, struct lin_report *ret);
 
 #endif

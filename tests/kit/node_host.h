@@ -1,14 +1,12 @@
-/* node_host.h - a small real host for node-wide plugins (discovery, exporter) under test.
+/* This header provides a small plugin host for testing discovery and exporter plugins.
  *
- * It loads <LOOM_BUILD_DIR>/plugins/<name>.so through the same door as the server, fills the
- * options in, and serves every function of struct loom_host, the loop extension on poll(2) and the
- * http extension (which captures what is served).  What a plugin may not do ends the test: free
- * with another size, watch a closed fd, leave memory, a timer or a watch behind.
+ * It loads <LOOM_BUILD_DIR>/plugins/<name>.so through the same API as the server and sets the options. It implements
+ * struct loom_host, the loop extension (with poll(2)) and the HTTP extension (which records the served paths). The test
+ * ends if a plugin frees with the wrong size, watches a closed descriptor, or leaks memory, a timer or a watch.
  *
- * Time: real, plus what node_host_advance() adds; nobody sleeps.  Failures: the k-th allocation,
- * timer, watch, post, counter or served path fails, for any k.  Fixed room for everything; running
- * out of it ends the test as well.  One thread.  Plain C: no test framework.
- */
+ * The clock is real time plus the offset from node_host_advance(), so tests need not sleep. The k-th allocation, timer,
+ * watch, post, counter or served path can be made to fail. All tables have a fixed size, and an overflow ends the test.
+ * The host is single-threaded and uses no test framework. */
 #ifndef TESTS_KIT_NODE_HOST_H
 #define TESTS_KIT_NODE_HOST_H
 
@@ -25,16 +23,16 @@
 #define NODE_TEXT_MAX 768
 
 struct node_timer {
-    uint64_t id, due_ms; /* id 0: free */
+    uint64_t id, due_ms; /* The slot is free if id is 0. */
     uint32_t repeat_ms;
     void (*fire)(void *arg);
     void *arg;
 };
 struct node_watch {
-    uint64_t id; /* 0: free */
+    uint64_t id; /* The slot is free if id is 0. */
     int fd;
     bool readable, writable;
-    bool ours; /* the test's own: node_host_watch() */
+    bool ours; /* True if the test added it with node_host_watch(). */
     void (*ready)(void *arg, int fd, bool readable, bool writable);
     void *arg;
 };
@@ -48,33 +46,34 @@ struct node_peer {
     char name[300], host[300];
     uint16_t port;
 };
-/* What the discovery sink was told. */
+/* This struct records the calls to the discovery sink. */
 struct node_answers {
-    struct node_peer *peers; /* the last set found */
+    struct node_peer *peers; /* Most recently reported set of peers. */
     size_t n_peers;
     uint32_t n_found, n_failed;
-    int code; /* of the last failure */
+    int code; /* Error code of the last failure. */
     char sentence[NODE_TEXT_MAX];
 };
 
 struct node_host {
-    struct loom_host host; /* first: the plugin's pointer is ours */
-    bool no_loop, no_http; /* set before starting: this host has no such extension */
+    struct loom_host host; /* This member must be first, because the plugin's host pointer is cast to this struct. */
+    bool no_loop, no_http; /* Set these before starting a plugin to disable the extension. */
 
-    char failure[NODE_TEXT_MAX]; /* what fail() said last; "" if nothing */
+    char failure[NODE_TEXT_MAX]; /* Last message passed to fail(), or "". */
     int failure_code;
     struct {
         enum loom_log_level level;
         char text[NODE_TEXT_MAX];
     } lines[NODE_LINES_MAX];
-    size_t n_lines; /* logged; the first NODE_LINES_MAX are kept */
+    size_t n_lines; /* Number of lines logged. The first NODE_LINES_MAX are kept. */
     struct {
         char name[64];
         uint64_t value;
     } counters[NODE_COUNTERS_MAX];
     size_t n_counters;
 
-    uint64_t n_asked, fail_at; /* what may fail: asked for so far; which fails, 0: none */
+    /* Number of fallible requests so far, and the number of the request that fails (0 for none). */
+    uint64_t n_asked, fail_at;
     size_t n_blocks;
     int64_t live_bytes;
 
@@ -88,7 +87,7 @@ struct node_host {
     size_t n_posts;
     struct node_served served[NODE_SERVED_MAX];
     size_t n_served;
-    int serve_rc; /* what serve() returns; LOOM_E_IO plays a taken port */
+    int serve_rc; /* Result of serve(). LOOM_E_IO simulates a port in use. */
 
     const struct loom_plugin *plugin;
     void *self;
@@ -98,42 +97,42 @@ struct node_host {
     struct node_answers answers;
     const struct loom_discovery_ops *discovery;
 
-    /* What an exporter sees: the test points these at its own; NULL plays a host out of memory. */
+    /* The test sets the metrics that an exporter samples. NULL simulates a host that is out of memory. */
     const struct loom_metric *const *metrics;
     size_t n_metrics;
     uint32_t n_samples;
 };
 
 void node_host_init(struct node_host *h);
-/* node_host_fini - fini() of the plugin if it runs, then nothing may be left. */
+/* node_host_fini() stops the plugin if it is running and checks for leaks. */
 void node_host_fini(struct node_host *h);
 
-/* node_discovery_start, node_exporter_start - load plugins/<file>.so, fill in the options from
- * lines of "key = value", call init().  Returns what init() returned; a plugin that failed is
- * gone.  A setting that the table does not know, or out of range, ends the test. */
+/* node_discovery_start() and node_exporter_start() load plugins/<file>.so, set the options from "key = value" lines and
+ * return the result of init(). A plugin that fails is discarded. An unknown or out-of-range setting ends the test. */
 int node_discovery_start(struct node_host *h, const char *file, const char *settings);
 int node_exporter_start(struct node_host *h, const char *file, const char *settings);
-void node_stop(struct node_host *h); /* fini(); what it left behind ends the test */
+void node_stop(struct node_host *h); /* node_stop() calls the plugin's fini(). A leak ends the test. */
 void node_refresh(struct node_host *h);
-/* node_has_peer - does the last set found have exactly this peer? */
+/* node_has_peer() returns true if the most recently reported set contains exactly this peer. */
 bool node_has_peer(const struct node_host *h, const char *name, const char *host, uint16_t port);
 
-/* node_host_turn - wait for what comes next, at most wait_ms of real time, and run it. */
+/* node_host_turn() runs one event-loop iteration. It waits at most wait_ms of real time. */
 void node_host_turn(struct node_host *h, uint32_t wait_ms);
-/* node_host_watch - the test's own socket (a server the plugin talks to) takes part in turns. */
+/* node_host_watch() adds a socket of the test, such as a fake server, to the event loop. */
 uint64_t node_host_watch(struct node_host *h, int fd, void (*ready)(void *arg, int fd, bool readable, bool writable),
                          void *arg);
-/* node_host_until - turn until done(arg); false when deadline_ms of real time have passed. */
+/* node_host_until() runs the loop until done(arg) is true. It returns false after deadline_ms of real time. */
 bool node_host_until(struct node_host *h, uint32_t deadline_ms, bool (*done)(void *arg), void *arg);
-/* node_host_advance - let this much time pass at once; timers fire in the next turn. */
+/* node_host_advance() moves the clock forward. Due timers fire in the next iteration. */
 void node_host_advance(struct node_host *h, uint64_t ms);
-/* node_host_next_ms - until the next timer; UINT64_MAX: there is none. */
+/* node_host_next_ms() returns the time until the next timer, or UINT64_MAX if no timer exists. */
 uint64_t node_host_next_ms(const struct node_host *h);
 
-uint64_t node_counter(const struct node_host *h, const char *name); /* 0 when there is none */
+/* node_counter() returns the value of a counter, or 0 if it does not exist. */
+uint64_t node_counter(const struct node_host *h, const char *name);
 bool node_logged(const struct node_host *h, const char *part);
-/* node_get - GET path: the status, and the body (malloc, NUL behind it) in ret_body.  A body that
- * could not be written is a status of 0. */
+/* node_get() simulates an HTTP GET and returns the status, or 0 if the body could not be written. *ret_body receives
+ * the NUL-terminated body, which the caller frees. */
 int node_get(struct node_host *h, const char *path, char **ret_body);
 
 #endif

@@ -1,4 +1,4 @@
-/* node_loop.h - inside the kit: the loop extension of struct node_host (see node_host.h). */
+/* This internal header declares the loop extension of struct node_host (see node_host.h). */
 #ifndef TESTS_KIT_NODE_LOOP_H
 #define TESTS_KIT_NODE_LOOP_H
 

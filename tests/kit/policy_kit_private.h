@@ -1,27 +1,27 @@
-/* policy_kit_private.h - what the kit's two files share: the host's half, the partition's half. */
+/* This header holds the state that policy_kit.c and policy_kit_host.c share. */
 #ifndef TESTS_KIT_POLICY_KIT_PRIVATE_H
 #define TESTS_KIT_POLICY_KIT_PRIVATE_H
 
 #include "policy_kit.h"
 
-#define POLICY_KIT_CLASSES 8192u /* of 8 bytes each: entries up to 64 KiB */
+#define POLICY_KIT_CLASSES 8192u /* Number of size classes, 8 bytes apart, for entries of up to 64 KiB. */
 
 struct policy_kit_slot {
-    loom_ref ref; /* 0: empty */
-    uint32_t tag; /* low half of the hash: its place, and saves a look at most other entries */
+    loom_ref ref; /* The slot is empty if this is 0. */
+    uint32_t tag; /* Low half of the hash. It determines the slot and avoids reading most other entries. */
 };
 
 struct policy_kit {
-    struct loom_host host; /* first: the policy hands it back to us */
+    struct loom_host host; /* This member must be first, because the policy's host pointer is cast to this struct. */
     struct loom_eviction_env env;
     const struct loom_eviction_ops *ops;
     void *self;
-    char *texts; /* the options' text, cut to pieces; values point into it */
+    char *texts; /* Tokenized copy of the options. String values point into it. */
     struct policy_kit_setup setup;
 
     size_t space_used;
     loom_ref free_list[POLICY_KIT_CLASSES];
-    struct policy_kit_slot *table; /* open addressing, n_slots a power of two, at most half full */
+    struct policy_kit_slot *table; /* Open-addressing table, at most half full. n_slots is a power of two. */
     size_t n_slots;
     uint64_t n_items, n_claimed, bytes, random, now_ms;
     uint32_t clock;
@@ -34,10 +34,10 @@ struct policy_kit {
     char refusal[200];
 };
 
-/* policy_kit_blame - a promise was broken; only the first one is kept. */
+/* policy_kit_blame() records a rule violation. Only the first violation is kept. */
 void policy_kit_blame(struct policy_kit *kit, const char *format, ...) LOOM_PRINTF(2, 3);
 
-/* The finalizer of MurmurHash3 (Appleby, 2011). */
+/* policy_kit_mix() is the finalizer of MurmurHash3 (Appleby, 2011). */
 static inline uint64_t policy_kit_mix(uint64_t x)
 {
     x = (x ^ (x >> 33)) * 0xff51afd7ed558ccdull;

@@ -1,9 +1,5 @@
-/* raft_sim_private.h - what the files of the engine's simulation share.
- *
- *   raft_sim.c         nodes, network and disks
- *   raft_sim_rules.c   what must hold
- *   raft_sim_faults.c  a run: clients, operators and faults
- */
+/* This header holds the internals of the Raft simulation. raft_sim.c implements the nodes, network and disks,
+ * raft_sim_rules.c checks the invariants, and raft_sim_faults.c generates the workload and the faults. */
 #ifndef TESTS_KIT_RAFT_SIM_PRIVATE_H
 #define TESTS_KIT_RAFT_SIM_PRIVATE_H
 
@@ -21,13 +17,13 @@
 #define COMMITS_MAX 65536
 #define TERMS_MAX 8192
 
-/* A payload lives as long as the run: nothing here frees one. */
+/* This struct is a log entry. Payloads stay allocated until the run ends. */
 struct entry {
     uint64_t term;
     enum raft_entry_type type;
     struct slice payload;
 };
-struct entries { /* of indexes first to first + n - 1 */
+struct entries { /* Entries with the indexes first to first + n - 1. */
     uint64_t first;
     size_t n, room;
     struct entry *at;
@@ -37,44 +33,44 @@ struct snapshot {
     struct slice config;
 };
 enum op_kind { OP_META, OP_APPEND, OP_INSTALL, OP_TAKE };
-struct op { /* on its way to the disk; done in order */
+struct op { /* A pending disk operation. Operations complete in order. */
     enum op_kind kind;
     uint64_t id, term, vote;
     struct entries entries;
-    uint64_t report; /* the last of them that is still what it was */
+    uint64_t report; /* Index of the last of these entries that has not been replaced since. */
     struct snapshot snapshot;
 };
 struct letter {
-    struct raft_message message; /* peer: the sender */
+    struct raft_message message; /* Its peer field is the sender. */
     uint64_t to;
-    uint64_t need; /* held until this op is done */
+    uint64_t need; /* The message is held until this disk operation completes. */
     struct raft_entry *entries;
     struct snapshot snapshot;
 };
 struct node {
-    uint64_t id; /* a lost disk is followed by a node with another */
+    uint64_t id; /* After a disk loss, the replacement node has a new id. */
     int index;
     bool up;
-    uint64_t life; /* counts starts */
+    uint64_t life; /* Number of starts. */
     double drift;
     struct raft *raft;
-    uint64_t granted_term, granted_to; /* the last vote that left it */
-    /* on disk */
+    uint64_t granted_term, granted_to; /* Last vote that the node sent. */
+    /* The following state is on disk. */
     uint64_t term, vote;
     struct snapshot disk_snapshot;
     struct entries disk;
-    /* in memory */
+    /* The following state is in memory. */
     struct entries log;
     uint64_t commit, applied, hash, op_last, op_done, op_meta, disk_free, led_term;
-    uint64_t timer, armed; /* when it wants its tick; when the next EV_TIMER comes, 0: none */
+    uint64_t timer, armed; /* Time of the requested tick, and of the next EV_TIMER (0 for none). */
     uint64_t paused_until;
-    uint64_t heard_term, heard_ms; /* of its leader, by its own clock */
+    uint64_t heard_term, heard_ms; /* Term and local time of the last message from the leader. */
     bool installing, taking;
     struct op *ops[4096];
     unsigned ops_from, ops_to;
     struct letter *held[4096];
     unsigned n_held;
-    uint64_t sent_snapshot[NODES]; /* when, to each */
+    uint64_t sent_snapshot[NODES]; /* Time at which a snapshot was last sent to each node. */
 };
 enum event_kind { EV_LETTER, EV_DISK, EV_TIMER, EV_CLIENT, EV_CONTROL, EV_FAULT, EV_STRIKE, EV_HEAL };
 struct event {
@@ -88,21 +84,22 @@ struct event {
 struct sim {
     struct random random;
     uint64_t now, order, command;
-    uint64_t pace_ms; /* between two faults, at most */
+    uint64_t pace_ms; /* Maximum time between two faults. */
     uint32_t voters_min;
-    bool quiet; /* the faults are over */
+    bool quiet; /* True after the faults have ended. */
     struct node nodes[NODES];
     struct event *heap;
     size_t n_heap, heap_room;
     bool cut[NODES][NODES];
-    uint64_t drop; /* of 10000 */
+    uint64_t drop; /* Number of messages dropped per 10,000. */
     struct {
         uint64_t term, hash, in_term;
     } *commits;
-    struct raft_config members; /* the newest that is committed */
+    struct raft_config members; /* Latest committed configuration. */
     uint64_t n_commits, commits_when_quiet;
     struct reign {
-        uint64_t leader, first, term_before; /* of its first entry, and of the one before that */
+        /* Leader of the term, index of its first entry, and term of the preceding entry. */
+        uint64_t leader, first, term_before;
     } reigns[TERMS_MAX];
     struct blob {
         struct blob *next;
@@ -127,7 +124,7 @@ static inline uint64_t clock_of(struct sim *sim, struct node *node)
 
 static inline int index_of(uint64_t id) { return (int)((id - 1) % NODES); }
 
-/* Of an entry in memory; 0: there is none. */
+/* term_at() returns the term of an entry in memory, or 0 if the entry does not exist. */
 static inline uint64_t term_at(const struct node *node, uint64_t index)
 {
     const struct entry *entry = entry_at(&node->log, index);
@@ -147,11 +144,14 @@ void engine_sim_settle(struct sim *sim, struct node *node, int rc, const struct 
                        const struct error *error);
 void engine_sim_start(struct sim *sim, struct node *node);
 void engine_sim_crash(struct sim *sim, struct node *node);
-void engine_sim_happen(struct sim *sim, const struct event *event); /* a letter, a disk or a timer */
+/* engine_sim_happen() handles a message, disk or timer event. */
+void engine_sim_happen(struct sim *sim, const struct event *event);
 
 void rules_elected(struct sim *sim, struct node *node);
-void rules_appended(struct sim *sim, struct node *node, const struct raft_entry *entry); /* before it is */
-void rules_committed(struct sim *sim, struct node *node);                                /* and applies it */
+/* rules_appended() must be called before the entry is appended. */
+void rules_appended(struct sim *sim, struct node *node, const struct raft_entry *entry);
+/* rules_committed() checks the committed entries and applies them. */
+void rules_committed(struct sim *sim, struct node *node);
 void rules_sent(struct sim *sim, struct node *node, const struct letter *letter);
 bool rules_has_leader(struct sim *sim, struct node *node);
 void rules_received(struct sim *sim, struct node *node, const struct raft_message *message, bool had_leader,

@@ -1,10 +1,9 @@
-/* resp_text.h - what a client said, as text: the same stream, cut in different ways, must give the
- * same text.  For the unit tests and the fuzzer.
+/* This header parses a RESP stream into a text transcript, for the unit tests and the fuzzer. A stream must produce the
+ * same transcript however it is split into reads.
  *
- * Reads are as the server does them: each into a buffer that is gone after the read (so that the
- * address sanitizer sees who still points into it), all commands of a read parsed before the first
- * is looked at, and large arguments into the place that the parser names.
- */
+ * Reads work as in the server. Each read uses a buffer that is freed afterwards, so AddressSanitizer detects stale
+ * pointers. All commands of a read are parsed before the first is examined. Large arguments are read directly into the
+ * buffer that the parser provides. */
 #ifndef TESTS_KIT_RESP_TEXT_H
 #define TESTS_KIT_RESP_TEXT_H
 
@@ -18,12 +17,12 @@
 struct said {
     char *text;
     size_t bytes, room;
-    uint32_t n_direct; /* reads into a blob */
-    bool nomem;        /* RESP_NOMEM was met */
+    uint32_t n_direct; /* Number of reads directly into a blob. */
+    bool nomem;        /* True if the parser returned RESP_NOMEM. */
 };
 
 struct said_cut {
-    size_t (*next)(void *arg); /* bytes of the next read, at least 1 */
+    size_t (*next)(void *arg); /* It returns the size of the next read, at least 1. */
     void *arg;
 };
 
@@ -51,7 +50,7 @@ static inline void said_print(struct said *said, const char *format, ...)
     said_add(said, text, strlen(text));
 }
 
-/* [3:GET][1:k] and a newline; a blob must be the argument exactly. */
+/* said_command() appends a line such as [3:GET][1:k]. It aborts if a blob does not match its argument exactly. */
 static inline void said_command(struct said *said, const struct resp_command *command)
 {
     if (command->argc == 0) abort();
@@ -66,7 +65,7 @@ static inline void said_command(struct said *said, const struct resp_command *co
     said_add(said, "\n", 1);
 }
 
-/* All that one read brought.  false: the connection ends here. */
+/* said_read() parses the input of one read. It returns false if the connection must close. */
 static inline bool said_read(struct said *said, struct resp_batch *batch, struct resp_pending **pending,
                              const struct resp_limits *limits, struct slice input, size_t behind)
 {
@@ -135,7 +134,7 @@ static inline void said_free(struct said *said)
     *said = (struct said){0};
 }
 
-/* Cuts: everything at once, pieces of one size, two pieces. */
+/* These functions split a stream into one read, into reads of equal size, and into two reads. */
 static inline size_t said_whole(void *arg)
 {
     (void)arg;

@@ -1,4 +1,4 @@
-/* store_kit.h - a store with real plugins from the build tree, for tests. */
+/* This header provides a store with real plugins from the build tree. */
 #ifndef TESTS_KIT_STORE_KIT_H
 #define TESTS_KIT_STORE_KIT_H
 
@@ -6,15 +6,15 @@
 
 #define STORE_KIT_SETTINGS {.n_partitions = 4, .inline_max = 16384}
 
-/* store_kit_open - with this policy; NULL with a sentence on standard error, and
- * in error if there is one.  The plugins' registry lives as long as the process. */
+/* store_kit_open() opens a store with the given eviction policy. On failure, it returns NULL and writes the message to
+ * standard error and to error, which may be NULL. The plugin registry lasts until the process exits. */
 struct store *store_kit_open(const char *policy, const struct store_settings *settings, struct error *error);
 
-/* The policies that ship, ends with NULL. */
+/* This NULL-terminated array names the bundled eviction policies. */
 extern const char *const store_kit_policies[];
 
-/* store_kit_verify - index, policy and arena of each partition agree with the counters.
- * false: said on standard error which does not. */
+/* store_kit_verify() checks the index, policy and arena of each partition against the counters. On a mismatch, it
+ * prints the details to standard error and returns false. */
 bool store_kit_verify(struct store *store);
 
 #endif

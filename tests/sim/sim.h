@@ -1,16 +1,15 @@
-/* sim.h - a whole cluster in one thread, on a clock, a network and disks that a seed decides.
+/* This header declares a deterministic simulation of a cluster on one thread. A seed determines the behavior of the
+ * clock, the network and the disks.
  *
- *   clients -> executor, submit queue -> cluster, groups, log -> disk (in memory)
+ *   clients -> executor, submit queue -> cluster, groups, WAL -> disk (in memory)
  *                                  \-> links -> network -> the other nodes
  *
- * Everything but sockets, threads and main() is the real code: the adapter and the engine, log and
- * snapshots, forming, membership, routing, forwarding, the state machine.  One seed, one run: the
- * same events in the same order, every time.
+ * Everything except sockets, threads and main() is the real code: Raft, the WAL, snapshots, bootstrap, membership,
+ * routing, forwarding and the state machine. A seed always produces the same events in the same order.
  *
- * Checked: histories are linearizable, key by key, and what one connection asks happens in its
- * order; no acknowledged write is lost; at the end, when
- * nothing fails any more, every group has a leader, everybody answers, and members hold the same data.
- */
+ * The simulation checks that each key's history is linearizable, that a connection's commands take effect in order, and
+ * that no acknowledged write is lost. After the faults end, every group must have a leader, every node must reply, and
+ * the members of a group must hold the same data. */
 #ifndef TESTS_SIM_SIM_H
 #define TESTS_SIM_SIM_H
 
@@ -19,56 +18,56 @@
 #include <stdint.h>
 
 #define SIM_NODES_MAX 7
-#define SIM_WAIT_MS 1500 /* cluster.wait */
+#define SIM_WAIT_MS 1500 /* Value of the setting cluster.wait. */
 
-struct sim_faults {    /* how often each happens, in events per virtual minute; 0: never */
-    uint32_t crash;    /* the power goes: what was not synced may be lost */
-    uint32_t kill;     /* the process ends: the kernel keeps what it has */
-    uint32_t cut;      /* two nodes do not hear each other for a while */
-    uint32_t one_way;  /* one does not hear the other */
-    uint32_t isolate;  /* a node hears nobody */
-    uint32_t flap;     /* connections break */
-    uint32_t stall;    /* a disk's syncs take long */
-    uint32_t pause;    /* a node stands still, its clock goes on (SIGSTOP) */
-    uint32_t full;     /* a disk is full for a while */
-    uint32_t snapshot; /* one is taken now */
-    uint32_t transfer; /* an operator wants a group to be led elsewhere */
-    uint32_t move;     /* a node leaves, or loses its disk, and an empty one takes its place */
-    uint32_t repeat;   /* of 10,000 Raft messages: so many come twice, so many late */
+struct sim_faults {    /* Fault rates in events per virtual minute. 0 disables a fault. */
+    uint32_t crash;    /* A node loses power, and may lose unsynced data. */
+    uint32_t kill;     /* A process is killed, and the page cache survives. */
+    uint32_t cut;      /* Two nodes are temporarily partitioned from each other. */
+    uint32_t one_way;  /* Traffic between two nodes is lost in one direction. */
+    uint32_t isolate;  /* A node is partitioned from all other nodes. */
+    uint32_t flap;     /* Connections are closed. */
+    uint32_t stall;    /* The syncs of a disk become slow. */
+    uint32_t pause;    /* A node is paused while its clock advances, as with SIGSTOP. */
+    uint32_t full;     /* A disk is temporarily full. */
+    uint32_t snapshot; /* A node takes a snapshot. */
+    uint32_t transfer; /* An operator transfers the leadership of a group. */
+    uint32_t move;     /* A node leaves or loses its disk, and an empty node replaces it. */
+    uint32_t repeat;   /* Number of Raft messages per 10,000 that are duplicated. As many are delayed. */
 };
 
 struct sim;
 struct sim_setup {
     uint64_t seed;
-    uint32_t n_nodes, n_groups, n_clients; /* clients per node */
-    uint32_t replicas;                     /* of each group */
+    uint32_t n_nodes, n_groups, n_clients; /* n_clients is per node. */
+    uint32_t replicas;                     /* Number of replicas of each group. */
     uint32_t n_keys;
-    uint32_t max_items;       /* of a node, then keys are evicted; 0: no limit */
-    uint64_t run_ms, calm_ms; /* with faults; without, at the end */
-    uint32_t chunk_bytes;     /* so few that short values count as large; 0: the default */
-    bool mixers;              /* every command is sent, and the nodes' stores are set up differently */
+    uint32_t max_items;       /* Number of keys per node above which keys are evicted, or 0 for no limit. */
+    uint64_t run_ms, calm_ms; /* Durations of the phase with faults and of the final phase without faults. */
+    uint32_t chunk_bytes; /* Upload chunk size, or 0 for the default. A small size makes short values use uploads. */
+    bool mixers; /* True to send every kind of command (mixer.c) and to configure the nodes' stores differently. */
     bool lease;
     bool verbose;
     struct sim_faults faults;
-    /* For those who want to see more; NULL: nobody.  A message has arrived, and is not looked at yet.
-     * struct sim is that of sim_private.h. */
+    /* This optional hook runs when a message arrives, before the node processes it. sim_private.h defines struct
+     * sim. */
     void (*heard)(struct sim *sim, uint32_t node, uint32_t from, uint8_t kind, uint16_t stream, const void *at,
                   size_t bytes);
 };
 
 struct sim_result {
-    char wrong[2000]; /* "": nothing */
+    char wrong[2000]; /* Description of the violation, or "". */
     uint64_t events, now_ms;
-    uint64_t operations, answered, unknown, failed; /* of clients */
-    uint64_t retries;                               /* of those, the tries of a LOOM.ONCE that came to nothing */
+    uint64_t operations, answered, unknown, failed; /* Counts of client operations. */
+    uint64_t retries; /* Number of those operations that were unsuccessful attempts of a LOOM.ONCE. */
     uint64_t starts, crashes, kills, pauses, cuts, elections, forwards, transfers, reads_index, reads_lease;
     uint64_t snapshots, uncertain, moves;
-    uint64_t evicted, expired; /* keys, on all nodes */
-    uint64_t digest;           /* of everything that happened: equal for equal seeds */
+    uint64_t evicted, expired; /* Numbers of keys, summed over all nodes. */
+    uint64_t digest;           /* Hash of all events. Equal seeds give equal digests. */
 };
 
 void sim_run(const struct sim_setup *setup, struct sim_result *ret);
-/* sim_setup_of - what a seed stands for: mixtures of faults, group counts, lease or none. */
+/* sim_setup_of() derives a setup from a seed: the fault rates, the number of groups and the use of leases. */
 struct sim_setup sim_setup_of(uint64_t seed);
 
 #endif
