@@ -118,7 +118,7 @@ Test(refusal, files_that_are_no_shared_objects)
                                      "ELF"),
             "is truncated: its ELF header is incomplete");
     refused(scratch_path("absent.so"), "cannot be opened: No such file");
-    refused(scratch_folder(), "is a directory");
+    refused(scratch_dir(), "is a directory");
     refused("/dev/null", "is not a regular file");
     refused("/proc/self/exe", "dlopen() failed");
     if (geteuid() != 0) {

@@ -91,11 +91,11 @@ static void measure(int set, uint64_t items, int value_bytes, int pipeline, int 
     double ns[64];
     uint64_t x = 88172645463325252u;
     int batches = PER_ROUND / pipeline;
-    size_t room = (size_t)batches * (size_t)pipeline * (size_t)(value_bytes * set + 64), n;
+    size_t capacity = (size_t)batches * (size_t)pipeline * (size_t)(value_bytes * set + 64), n;
     size_t *ends = malloc(((size_t)batches + 1) * sizeof *ends);
 
     for (int i = 0; i < value_bytes + 65536; i++) value[i] = (char)('a' + i % 26);
-    out = malloc(room);
+    out = malloc(capacity);
     if (value == NULL || out == NULL || ends == NULL) die("out of memory");
     for (int r = 0; r < rounds; r++) {
         n = 0;

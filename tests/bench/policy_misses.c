@@ -21,12 +21,13 @@ int main(int argc, char **argv)
     const char *why = "usage: policy_misses PLUGIN.so CAPACITY... < KEYS";
     const struct loom_eviction_ops *ops = argc > 2 ? policy_kit_load(argv[1], NULL, &why) : NULL;
     uint32_t *keys = NULL;
-    size_t n = 0, room = 0;
+    size_t n = 0, capacity = 0;
     char line[256];
 
     if (ops == NULL) die(why);
     while (fgets(line, sizeof line, stdin) != NULL) {
-        if (n == room && (keys = realloc(keys, (room = 2 * room + 65536) * sizeof *keys)) == NULL) die("no memory");
+        if (n == capacity && (keys = realloc(keys, (capacity = 2 * capacity + 65536) * sizeof *keys)) == NULL)
+            die("no memory");
         keys[n++] = (uint32_t)strtoul(line, NULL, 10);
     }
     for (int i = 2; i < argc; i++) {

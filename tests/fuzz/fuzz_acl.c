@@ -14,19 +14,19 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-/* as_given - NULL: a word is about the user, not its rights. */
+/* as_given - NULL: a word is about the user, not its permissions. */
 static struct permissions *as_given(struct slice rules)
 {
-    struct permissions *rights = permissions_new(0);
+    struct permissions *permissions = permissions_new(0);
     struct slice word;
     const char *why;
 
     while (permissions_next_word(&rules, &word))
-        if (permissions_apply_rule(rights, word, 0, &why) != 0) {
-            permissions_drop(rights);
+        if (permissions_apply_rule(permissions, word, 0, &why) != 0) {
+            permissions_drop(permissions);
             return NULL;
         }
-    return rights;
+    return permissions;
 }
 
 static void check_command(const struct user *user, struct slice rules, struct slice line)
@@ -43,15 +43,15 @@ static void check_command(const struct user *user, struct slice rules, struct sl
         LOOM_ASSERT(glob_match(glob, argv[argc - 1]) == glob_match_once(argv[argc - 2], argv[argc - 1]));
         glob_free(glob);
     }
-    const struct command *row = argc > 0 ? command_resolve(argc, argv) : NULL;
+    const struct command *def = argc > 0 ? command_resolve(argc, argv) : NULL;
     struct permissions *given = as_given(rules);
 
-    for (uint8_t db = 0; row != NULL && db < 2; db++) {
-        bool allowed = permissions_allow(user->permissions, row, argc, argv, db, &refusal);
+    for (uint8_t db = 0; def != NULL && db < 2; db++) {
+        bool allowed = permissions_allow(user->permissions, def, argc, argv, db, &refusal);
 
         if (!allowed)
             LOOM_ASSERT(user->limits != NULL && *refusal_text(&refusal, user->permissions, true, text) != '\0');
-        if (given != NULL) LOOM_ASSERT(permissions_allow(given, row, argc, argv, db, &refusal) == allowed);
+        if (given != NULL) LOOM_ASSERT(permissions_allow(given, def, argc, argv, db, &refusal) == allowed);
     }
     permissions_drop(given);
 }
@@ -79,14 +79,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     const struct slice all = slice_of(size > 0 ? data : (const uint8_t *)"", size < INPUT_MAX ? size : INPUT_MAX);
     struct slice rest = all, rules = ini_take_line(&rest);
-    struct permissions *rights = NULL;
+    struct permissions *permissions = NULL;
     struct error error = {0};
     struct user *user = NULL;
     struct users users = {0};
 
     LOOM_ASSERT(server_register_commands(&error) == 0);
-    permissions_parse(all, &rights); /* as a damaged log might have them */
-    permissions_drop(rights);
+    permissions_parse(all, &permissions); /* as a damaged log might have them */
+    permissions_drop(permissions);
     users_read(all, &(struct users){0}, &users);
     users_free(&users);
     if (user_declare(&(struct user_rules){.name = {"u", 1}}, rules, &user, &error) != 0) {

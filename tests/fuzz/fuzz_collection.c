@@ -61,7 +61,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         use(&fake, input);
     } else if (data[0] == 1) {
         fake.object = fake_object_new();
-        if (fake_type.decode(&fake.object->forest, &fake.object->heap, input) == 0) use(&fake, input);
+        if (fake_type.decode(&fake.object->root, &fake.object->heap, input) == 0) use(&fake, input);
     } else if (data[0] > 1) {
         read_container(&fake, input, (enum rdb_container)((data[0] - 2) % 6));
     }

@@ -47,16 +47,16 @@ static void check_values(const struct ini_entry *entry)
 /* Written out plainly, the same entries are read. */
 static void check_again(const struct ini *ini, size_t size)
 {
-    size_t room = size + ini->n * (INI_NAME_MAX + 8) + 1, used = 0;
-    char *text = malloc(room);
+    size_t capacity = size + ini->n * (INI_NAME_MAX + 8) + 1, used = 0;
+    char *text = malloc(capacity);
     struct error error = {0};
     struct ini again;
 
     LOOM_ASSERT(text != NULL);
     for (size_t i = 0; i < ini->n; i++)
-        used += (size_t)snprintf(text + used, room - used, "[%s]\n%s=%s\n", ini->entries[i].section,
+        used += (size_t)snprintf(text + used, capacity - used, "[%s]\n%s=%s\n", ini->entries[i].section,
                                  ini->entries[i].key, ini->entries[i].value);
-    LOOM_ASSERT(used < room);
+    LOOM_ASSERT(used < capacity);
     LOOM_ASSERT(ini_load_text("again.ini", text, used, &again, &error) == 0);
     LOOM_ASSERT(again.n == ini->n);
     for (size_t i = 0; i < ini->n; i++) {

@@ -57,7 +57,7 @@ static struct sort {
 static uint16_t known[SORTS]; /* sorts of which there are some */
 static size_t n_known;
 
-static struct disk_sim *picture; /* of the node's disk */
+static struct disk_sim *capture; /* of the node's disk */
 static struct sim_node origin;
 static uint64_t began_us;
 static struct hello {
@@ -65,14 +65,14 @@ static struct hello {
     size_t bytes;
 } hellos[PEERS];
 
-static struct message said; /* the last one, for whoever looks into a finding */
+static struct message output; /* the last one, for whoever looks into a finding */
 
 static void must(bool holds, const char *what, const char *why)
 {
     if (holds) return;
-    fprintf(stderr, "broken promise: %s: %s\nafter a message of kind %u, stream %u, %zu bytes:", what, why, said.kind,
-            said.stream, said.bytes);
-    for (size_t i = 0; i < said.bytes && i < 64; i++) fprintf(stderr, " %02x", (uint8_t)said.at[i]);
+    fprintf(stderr, "broken promise: %s: %s\nafter a message of kind %u, stream %u, %zu bytes:", what, why, output.kind,
+            output.stream, output.bytes);
+    for (size_t i = 0; i < output.bytes && i < 64; i++) fprintf(stderr, " %02x", (uint8_t)output.at[i]);
     fprintf(stderr, "\n");
     abort();
 }
@@ -86,12 +86,12 @@ static size_t sort_of(uint8_t kind, const void *at, size_t bytes)
     return ((size_t)kind << 6 | (says && bytes > 0 ? *(const uint8_t *)at & 63 : 0)) % SORTS;
 }
 
-/* take_picture - in calm weather, while clients go on: what comes after it is news to whoever starts
+/* take_capture - in calm weather, while clients go on: what comes after it is news to whoever starts
  * from it. */
-static void take_picture(struct sim *sim)
+static void take_capture(struct sim *sim)
 {
     origin = sim->nodes[0];
-    picture = disk_sim_clone(sim->nodes[0].disk);
+    capture = disk_sim_clone(sim->nodes[0].disk);
     began_us = sim->now_us;
     for (uint32_t i = 0; i < PEERS; i++) {
         const uint8_t nonce[16] = {(uint8_t)(i + 1)};
@@ -110,9 +110,9 @@ static void heard(struct sim *sim, uint32_t node, uint32_t from, uint8_t kind, u
 
     if (node != 0 || bytes > KEPT_BYTES) return;
     /* A node that was killed at the last moment stays down for up to 4 s. */
-    if (picture == NULL && sim->now_us > sim->calm_us + 6000000) take_picture(sim);
+    if (capture == NULL && sim->now_us > sim->calm_us + 6000000) take_capture(sim);
     /* Of these the first ones, which follow each other; and not too many heartbeats. */
-    if (picture != NULL && which == APPENDS && (sort->n == KEPT || (bytes <= BEAT_BYTES && sort->n % 4 != 0))) return;
+    if (capture != NULL && which == APPENDS && (sort->n == KEPT || (bytes <= BEAT_BYTES && sort->n % 4 != 0))) return;
     if (m->at == NULL && sort->n == 0) known[n_known++] = (uint16_t)which;
     free(m->at);
     *m = (struct message){kind, from - 1, stream, bytes, malloc(bytes + 1)};
@@ -140,8 +140,8 @@ static void prepare(void)
     sim_run(&setup, &result);
     must(result.wrong[0] == 0, "the cluster to learn from", result.wrong);
     must(n_known >= 15 && sorts[APPENDS].n == KEPT, "that cluster said everything that nodes say", "");
-    /* Its folder went with it; the disk is pretended, but a node's lock is a real file. */
-    mkdir(scratch_folder(), 0700);
+    /* Its directory went with it; the disk is pretended, but a node's lock is a real file. */
+    mkdir(scratch_dir(), 0700);
     mkdir(origin.dir, 0700);
     atexit(scratch_close);
 }
@@ -190,7 +190,7 @@ static bool say(struct run *run, uint32_t from, uint8_t kind, uint16_t stream, c
     int rc;
 
     memcpy(copy, at, bytes);
-    said = (struct message){kind, from, stream, bytes, copy};
+    output = (struct message){kind, from, stream, bytes, copy};
     rc = cluster_frame(run->node->cluster, run->peers[from], kind, stream, slice_of(copy, bytes), clock_boot_ms(),
                        &error);
     if (!run->node->broken) {
@@ -198,7 +198,7 @@ static bool say(struct run *run, uint32_t from, uint8_t kind, uint16_t stream, c
         must(rc == 0 || error.text[0] != 0, "a link is closed with a sentence", error.text);
     }
     free(copy);
-    said = (struct message){0};
+    output = (struct message){0};
     if (run->node->broken) return false;
     if (rc == 0) return true;
     cluster_link_down(run->node->cluster, run->peers[from], clock_boot_ms());
@@ -391,7 +391,7 @@ static void start(struct run *run)
     random_simulate(&sim->entropy);
     run->node = &sim->nodes[0];
     run->node->sim = sim;
-    run->node->disk = disk_sim_clone(picture);
+    run->node->disk = disk_sim_clone(capture);
     memcpy(run->node->name, origin.name, sizeof origin.name);
     memcpy(run->node->dir, origin.dir, sizeof origin.dir);
     node_start(run->node);
@@ -423,7 +423,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static struct run run;
 
-    if (picture == NULL) prepare();
+    if (capture == NULL) prepare();
     if (size < 4) return 0;
     memset(&run, 0, sizeof run);
     run.at = data + 1;

@@ -30,7 +30,7 @@ static size_t random_cut(void *arg)
     return 1 + random_below(random, UINT64_C(1) << random_below(random, 12));
 }
 
-static void must_be_same(const struct said *a, const struct said *b)
+static void must_be_same(const struct transcript *a, const struct transcript *b)
 {
     if (a->bytes == b->bytes && memcmp(a->text, b->text, a->bytes) == 0) return;
     fprintf(stderr, "one way:\n%s\nanother way:\n%s\n", a->text, b->text);
@@ -41,7 +41,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     const struct resp_limits *limits;
     struct slice stream, key;
-    struct said whole = {0}, cut = {0}, each = {0};
+    struct transcript whole = {0}, cut = {0}, each = {0};
     struct random random;
     size_t one = 1;
 
@@ -50,16 +50,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     stream = slice_of(data + 2, size - 2);
     random_seed(&random, data[1]);
     resp_peek_key(stream, &key);
-    said_stream(&whole, limits, stream, (struct said_cut){said_whole, NULL});
-    said_stream(&cut, limits, stream, (struct said_cut){random_cut, &random});
+    transcript_stream(&whole, limits, stream, (struct transcript_cut){transcript_whole, NULL});
+    transcript_stream(&cut, limits, stream, (struct transcript_cut){random_cut, &random});
     must_be_same(&whole, &cut);
     if (data[0] & 4) {
-        said_stream(&each, limits, stream, (struct said_cut){said_each, &one});
+        transcript_stream(&each, limits, stream, (struct transcript_cut){transcript_each, &one});
         must_be_same(&whole, &each);
     }
-    said_free(&whole);
-    said_free(&cut);
-    said_free(&each);
+    transcript_free(&whole);
+    transcript_free(&cut);
+    transcript_free(&each);
     if (mem_used(MEM_BUFFER) + mem_used(MEM_BLOB) != 0) abort();
     return 0;
 }

@@ -103,7 +103,7 @@ static void try_file(uint8_t *at, size_t bytes, bool right)
 {
     struct snapshot_file expected = {.group = 3, .sequence = 4, .file_bytes = bytes};
     struct sums sums = {0};
-    struct snapshot_visitor visitor = {.each = sum_up, .arg = &sums}, nobody = {0};
+    struct snapshot_visitor visitor = {.each = sum_up, .arg = &sums}, no_handler = {0};
     struct error error = {0};
     int rc;
 
@@ -112,7 +112,7 @@ static void try_file(uint8_t *at, size_t bytes, bool right)
     file.bytes = bytes;
     rc = snapshot_file_read(&disk, "f.snap", &expected, &visitor, &error);
     must(rc == 0 || (rc == LOOM_E_CORRUPT && strncmp(error.text, "f.snap: offset ", 15) == 0));
-    must(rc == snapshot_file_read(&disk, "f.snap", &expected, &nobody, &error));
+    must(rc == snapshot_file_read(&disk, "f.snap", &expected, &no_handler, &error));
     must(rc != 0 || (sums.n_records == expected.n_records && sums.bytes == expected.raw_bytes));
 }
 

@@ -67,14 +67,14 @@ static void open_contexts(void)
 static void receive(struct side *side, struct slice bytes, struct random *random)
 {
     for (size_t at = 0, n; at < bytes.bytes && !side->is_over; at += n) {
-        char *block = malloc(n = 1 + random_below(random, (uint32_t)(bytes.bytes - at))), room[TEXT_BYTES];
+        char *block = malloc(n = 1 + random_below(random, (uint32_t)(bytes.bytes - at))), capacity[TEXT_BYTES];
         ssize_t got;
 
         must(block != NULL);
         memcpy(block, bytes.at + at, n);
         tls_feed(side->session, slice_of(block, n));
-        while ((got = tls_read(side->session, room, 1 + random_below(random, sizeof room))) > 0) {
-            must(side->n_read + (size_t)got <= sizeof text && memcmp(room, text + side->n_read, (size_t)got) == 0);
+        while ((got = tls_read(side->session, capacity, 1 + random_below(random, sizeof capacity))) > 0) {
+            must(side->n_read + (size_t)got <= sizeof text && memcmp(capacity, text + side->n_read, (size_t)got) == 0);
             side->n_read += (size_t)got;
         }
         side->is_over = got < 0;
@@ -82,7 +82,7 @@ static void receive(struct side *side, struct slice bytes, struct random *random
     }
 }
 
-static void meet_a_stranger(enum tls_role role, struct slice bytes, struct random *random)
+static void meet_unauthenticated_peer(enum tls_role role, struct slice bytes, struct random *random)
 {
     struct side side = {.session = tls_session_open(contexts[0], role, TLS_REQUIRE)};
     char name[TLS_NAME_BYTES];
@@ -149,6 +149,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size < 2) return 0;
     random_seed(&random, data[1]);
     if (data[0] & 1) meet_over_a_bad_wire(contexts[data[0] >> 1 & 1], data + 2, size - 2, &random);
-    else meet_a_stranger(data[0] & 2 ? TLS_ROLE_CLIENT : TLS_ROLE_SERVER, slice_of(data + 2, size - 2), &random);
+    else
+        meet_unauthenticated_peer(data[0] & 2 ? TLS_ROLE_CLIENT : TLS_ROLE_SERVER, slice_of(data + 2, size - 2),
+                                  &random);
     return 0;
 }

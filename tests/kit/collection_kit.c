@@ -54,7 +54,7 @@ struct fake_object *fake_object_share(const struct fake_object *object)
 {
     struct fake_object *copy = fake_object_new();
 
-    fake_type.share(&object->forest, &copy->forest);
+    fake_type.share(&object->root, &copy->root);
     copy->charged_bytes = object->charged_bytes;
     return copy;
 }
@@ -66,7 +66,7 @@ uint64_t fake_object_free(struct fake_object *object, uint32_t budget)
     if (object == NULL) return 0;
     for (bool gone = false; !gone;) {
         object->n_frees = 0;
-        gone = fake_type.release(&object->forest, &object->heap, budget);
+        gone = fake_type.release(&object->root, &object->heap, budget);
         if (object->n_frees > most) most = object->n_frees;
     }
     LOOM_ASSERT(object->charged_bytes == 0);
@@ -119,12 +119,12 @@ void fake_object_audit(const struct fake_object *object)
     uint64_t order;
 
     for (unsigned i = 0; i < COLLECTION_SEQUENCES; i++) {
-        const struct tree *tree = &object->forest.trees[i];
+        const struct tree *tree = &object->root.trees[i];
         uint64_t count = tree->root ? audit_node(tree->root, &order, &bytes) : 0;
 
         LOOM_ASSERT(tree->count == count);
     }
-    LOOM_ASSERT(bytes == object->charged_bytes && bytes == (int64_t)object->forest.bytes);
+    LOOM_ASSERT(bytes == object->charged_bytes && bytes == (int64_t)object->root.bytes);
 }
 
 struct piece {
@@ -152,17 +152,17 @@ struct fake_object *fake_object_recode(const struct fake_object *object, uint64_
     do {
         struct piece piece = {{sizeof piece.writer, piece_write}, NULL, 0};
 
-        fake_type.encode(&object->forest, &cursor, &piece.writer);
+        fake_type.encode(&object->root, &cursor, &piece.writer);
         if (piece.bytes == 0) break;
         *ret_hash = hash_key(piece.at, piece.bytes, 0, *ret_hash);
-        int rc = fake_type.decode(&copy->forest, &copy->heap, (struct loom_span){piece.at, piece.bytes});
+        int rc = fake_type.decode(&copy->root, &copy->heap, (struct loom_span){piece.at, piece.bytes});
         LOOM_ASSERT(rc == 0);
         free(piece.at);
     } while (cursor != 0);
     return copy;
 }
 
-/* ---- the door ------------------------------------------------------------------------------- */
+/* ---- the plugin API ------------------------------------------------------------------------------- */
 
 static struct fake_call *fake(struct loom_call *call) { return (struct fake_call *)call; }
 
@@ -177,7 +177,7 @@ static int fake_look(struct loom_call *call, uint32_t key, const struct loom_typ
     struct fake_call *f = fake(call);
 
     LOOM_ASSERT(key == 0 && type == &fake_type);
-    *ret = (struct loom_held){{f->packed, f->packed_bytes}, f->object ? &f->object->forest : NULL};
+    *ret = (struct loom_held){{f->packed, f->packed_bytes}, f->object ? &f->object->root : NULL};
     return 0;
 }
 
@@ -221,7 +221,7 @@ static int fake_change(struct loom_call *call, uint32_t key, struct loom_object 
         f->object = copy;
     }
     f->n_changes++;
-    *ret = (struct loom_object){&f->object->forest, &f->object->heap};
+    *ret = (struct loom_object){&f->object->root, &f->object->heap};
     return 0;
 }
 
@@ -233,7 +233,7 @@ static int fake_create(struct loom_call *call, const struct loom_type *type, str
     while (*place != NULL) place++;
     LOOM_ASSERT(type == &fake_type && place < fake(call)->created + 3);
     *place = fake_object_new();
-    *ret = (struct loom_object){&(*place)->forest, &(*place)->heap};
+    *ret = (struct loom_object){&(*place)->root, &(*place)->heap};
     return 0;
 }
 
@@ -279,7 +279,7 @@ void fake_call_return(struct fake_call *f)
 {
     for (size_t i = 0; i < sizeof f->created / sizeof *f->created; i++) {
         if (f->created[i] != NULL) /* it may have been given what another has disowned */
-            f->created[i]->charged_bytes = (int64_t)f->created[i]->forest.bytes;
+            f->created[i]->charged_bytes = (int64_t)f->created[i]->root.bytes;
         fake_object_free(f->created[i], 7);
         f->created[i] = NULL;
     }

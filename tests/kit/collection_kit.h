@@ -11,7 +11,7 @@ extern _Thread_local uint64_t fake_fail_in;
 
 struct fake_object {
     struct loom_heap heap;
-    struct collection_root forest;
+    struct collection_root root;
     int64_t charged_bytes;
     uint64_t n_frees;
 };

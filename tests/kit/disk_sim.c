@@ -13,12 +13,12 @@
 #define FDS_MAX 256
 #define SECTOR 512u
 #define CALLS (SIM_ANY + 1)
-#define FOLDER FILES_MAX /* a descriptor's file: none */
+#define DIRECTORY FILES_MAX /* a descriptor's file: none */
 
 /* Bytes, with a name or without.  Never freed before the whole: descriptors may still know it. */
 struct file {
     char *now, *safe; /* what the kernel has; what is on the platter */
-    size_t n_now, n_safe, room;
+    size_t n_now, n_safe, capacity;
     size_t dirty_from, dirty_to;
     size_t written_to; /* space it takes */
     uint64_t identity;
@@ -29,7 +29,7 @@ struct name {
 };
 struct names {
     struct name *at;
-    size_t n, room;
+    size_t n, capacity;
 };
 struct disk_sim {
     struct disk disk;
@@ -37,7 +37,7 @@ struct disk_sim {
     struct file files[FILES_MAX];
     int n_files;
     struct names now;
-    /* Pictures of the names since the last sync_dir; the first one is on the platter. */
+    /* Captures of the names since the last sync_dir; the first one is on the platter. */
     struct names *history;
     size_t n_history;
     int fds[FDS_MAX]; /* file + 1 */
@@ -53,9 +53,9 @@ struct disk_sim {
 
 static struct names names_copy(const struct names *names)
 {
-    struct names copy = {.n = names->n, .room = names->n + 8};
+    struct names copy = {.n = names->n, .capacity = names->n + 8};
 
-    copy.at = malloc(copy.room * sizeof *copy.at);
+    copy.at = malloc(copy.capacity * sizeof *copy.at);
     memcpy(copy.at, names->at, names->n * sizeof *copy.at);
     return copy;
 }
@@ -71,16 +71,16 @@ static void names_drop(struct names *names, struct name *name) { *name = names->
 
 static void names_add(struct names *names, const char *path, int file)
 {
-    if (names->n == names->room) {
-        names->room = names->room * 2 + 8;
-        names->at = realloc(names->at, names->room * sizeof *names->at);
+    if (names->n == names->capacity) {
+        names->capacity = names->capacity * 2 + 8;
+        names->at = realloc(names->at, names->capacity * sizeof *names->at);
     }
     LOOM_ASSERT(strlen(path) < sizeof names->at->path);
     strcpy(names->at[names->n].path, path);
     names->at[names->n++].file = file;
 }
 
-/* The names have changed: another picture that a power cut may bring back. */
+/* The names have changed: another capture that a power cut may bring back. */
 static void remember(struct disk_sim *sim)
 {
     sim->history = realloc(sim->history, (sim->n_history + 1) * sizeof *sim->history);
@@ -170,7 +170,7 @@ static int sim_open(struct disk *disk, const char *path, enum disk_open_mode how
 
     if (rc != 0) return unlocked(sim, rc);
     if (how == DISK_CREATE && name != NULL) return unlocked(sim, -EEXIST);
-    if (how == DISK_DIRECTORY) return unlocked(sim, fd_new(sim, FOLDER));
+    if (how == DISK_DIRECTORY) return unlocked(sim, fd_new(sim, DIRECTORY));
     if (how != DISK_CREATE && (name == NULL || name->file < 0)) return unlocked(sim, -ENOENT);
     if (how == DISK_CREATE) {
         file = file_new(sim);
@@ -209,13 +209,13 @@ static ssize_t sim_read(struct disk *disk, int fd, uint64_t at, void *to, size_t
 
 static void grow(struct file *file, size_t bytes)
 {
-    if (bytes > file->room) {
-        size_t room = bytes * 2;
-        file->now = realloc(file->now, room);
-        file->safe = realloc(file->safe, room);
-        memset(file->now + file->room, 0, room - file->room);
-        memset(file->safe + file->room, 0, room - file->room);
-        file->room = room;
+    if (bytes > file->capacity) {
+        size_t capacity = bytes * 2;
+        file->now = realloc(file->now, capacity);
+        file->safe = realloc(file->safe, capacity);
+        memset(file->now + file->capacity, 0, capacity - file->capacity);
+        memset(file->safe + file->capacity, 0, capacity - file->capacity);
+        file->capacity = capacity;
     }
     if (bytes > file->n_now) file->n_now = bytes;
 }
@@ -290,7 +290,7 @@ static int sim_sync_names(struct disk *disk, int fd)
 {
     struct disk_sim *sim = locked(disk);
 
-    LOOM_ASSERT(sim->dark || sim->fds[fd - 1000] == FOLDER + 1);
+    LOOM_ASSERT(sim->dark || sim->fds[fd - 1000] == DIRECTORY + 1);
     unlocked(sim, 0);
     return sim_sync_dir(disk, NULL);
 }
@@ -461,11 +461,11 @@ struct disk_sim *disk_sim_clone(struct disk_sim *sim)
     for (int i = 0; i < sim->n_files; i++) {
         struct file *from = &sim->files[i], *to = &copy->files[i];
         *to = *from;
-        if (from->room == 0) continue;
-        to->now = malloc(from->room);
-        to->safe = malloc(from->room);
-        memcpy(to->now, from->now, from->room);
-        memcpy(to->safe, from->safe, from->room);
+        if (from->capacity == 0) continue;
+        to->now = malloc(from->capacity);
+        to->safe = malloc(from->capacity);
+        memcpy(to->now, from->now, from->capacity);
+        memcpy(to->safe, from->safe, from->capacity);
     }
     forget(copy);
     unlocked(sim, 0);
@@ -545,10 +545,10 @@ static void survive(struct file *file, struct random *random)
         if (keep) memcpy(file->safe + at, file->now + at, bytes);
     }
     file->n_now = file->n_safe;
-    if (file->room == 0) return;
+    if (file->capacity == 0) return;
     memcpy(file->now, file->safe, file->n_now);
-    memset(file->now + file->n_now, 0, file->room - file->n_now);
-    memcpy(file->safe, file->now, file->room);
+    memset(file->now + file->n_now, 0, file->capacity - file->n_now);
+    memcpy(file->safe, file->now, file->capacity);
     file->dirty_from = file->dirty_to = 0;
 }
 

@@ -16,7 +16,7 @@
 struct lin {
     struct lin_values keys, values;
     struct lin_item *items;
-    uint32_t n, room;
+    uint32_t n, capacity;
 };
 
 void *lin_alloc(void *at, size_t bytes)
@@ -45,9 +45,9 @@ static uint32_t new_value(struct lin_values *v, struct slice text, uint64_t hash
 {
     struct lin_value *value;
 
-    if (v->n == v->room) {
-        v->room = v->room == 0 ? 64 : 2 * v->room;
-        v->all = lin_alloc(v->all, v->room * sizeof *v->all);
+    if (v->n == v->capacity) {
+        v->capacity = v->capacity == 0 ? 64 : 2 * v->capacity;
+        v->all = lin_alloc(v->all, v->capacity * sizeof *v->all);
     }
     value = &v->all[v->n];
     *value = (struct lin_value){.bytes = text.bytes, .hash = hash};
@@ -172,9 +172,9 @@ bool lin_add(struct lin *lin, const struct lin_op *op)
     item.value = lin_value_of(&lin->values, op->value);
     item.old = lin_value_of(&lin->values, op->old);
     item.result = lin_value_of(&lin->values, op->result);
-    if (lin->n == lin->room) {
-        lin->room = lin->room == 0 ? 256 : 2 * lin->room;
-        lin->items = lin_alloc(lin->items, lin->room * sizeof *lin->items);
+    if (lin->n == lin->capacity) {
+        lin->capacity = lin->capacity == 0 ? 256 : 2 * lin->capacity;
+        lin->items = lin_alloc(lin->items, lin->capacity * sizeof *lin->items);
     }
     lin->items[lin->n++] = item;
     return true;
@@ -187,7 +187,7 @@ static int by_key(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-enum lin_verdict lin_check(struct lin *lin, const struct lin_limits *limits, struct lin_report *ret)
+enum lin_result lin_check(struct lin *lin, const struct lin_limits *limits, struct lin_report *ret)
 {
     struct lin_limits own = limits ? *limits : (struct lin_limits){0};
 
@@ -197,16 +197,16 @@ enum lin_verdict lin_check(struct lin *lin, const struct lin_limits *limits, str
     if (lin->n > 0) qsort(lin->items, lin->n, sizeof *lin->items, by_key);
     for (uint32_t from = 0, to; from < lin->n; from = to) {
         uint64_t steps = own.steps;
-        enum lin_verdict verdict;
+        enum lin_result check_result;
 
         for (to = from; to < lin->n && lin->items[to].key == lin->items[from].key;) to++;
         ret->n_keys++;
-        verdict = lin_search(&lin->values, lin->items + from, to - from, &steps, own.bytes);
+        check_result = lin_search(&lin->values, lin->items + from, to - from, &steps, own.bytes);
         ret->n_steps += own.steps - steps;
-        if (verdict == LIN_OK) continue;
+        if (check_result == LIN_OK) continue;
         const struct lin_value *key = &lin->keys.all[lin->items[from].key];
         int bytes = key->bytes < 100 ? (int)key->bytes : 100;
-        if (verdict == LIN_VIOLATION) {
+        if (check_result == LIN_VIOLATION) {
             int n = snprintf(ret->text, sizeof ret->text, "key '%.*s': ", bytes, key->at);
             lin_explain(&lin->values, lin->items + from, to - from, &own, ret->text + n, sizeof ret->text - (size_t)n);
             return LIN_VIOLATION;

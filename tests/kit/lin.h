@@ -45,7 +45,7 @@ struct lin_op {
     uint64_t order;
 };
 
-enum lin_verdict { LIN_OK, LIN_VIOLATION, LIN_UNDECIDED };
+enum lin_result { LIN_OK, LIN_VIOLATION, LIN_UNDECIDED };
 #define LIN_TEXT_BYTES 16384
 
 struct lin_limits { /* The limits apply per key, and 0 selects the default. */
@@ -67,6 +67,6 @@ void lin_close(struct lin *lin);
  * precedes its invocation or a number is malformed. */
 bool lin_add(struct lin *lin, const struct lin_op *op);
 /* lin_check() checks the history. It reports a violation even if other keys are undecided. */
-enum lin_verdict lin_check(struct lin *lin, const struct lin_limits *limits, struct lin_report *ret);
+enum lin_result lin_check(struct lin *lin, const struct lin_limits *limits, struct lin_report *ret);
 
 #endif

@@ -27,7 +27,7 @@ static bool is_violation(struct shrink *s)
 {
     uint64_t steps = s->steps, spent;
     uint32_t n = 0;
-    enum lin_verdict verdict;
+    enum lin_result check_result;
 
     for (uint32_t i = 0; i < s->n; i++) {
         if (s->relaxed[i] && lin_only_looks(&s->items[i])) continue;
@@ -38,10 +38,10 @@ static bool is_violation(struct shrink *s)
         }
         n++;
     }
-    verdict = lin_search(s->values, s->tried, n, &steps, s->bytes);
+    check_result = lin_search(s->values, s->tried, n, &steps, s->bytes);
     spent = (s->steps - steps + 16) * (n / 8 + 16);
     s->work = spent < s->work ? s->work - spent : 0;
-    return verdict == LIN_VIOLATION;
+    return check_result == LIN_VIOLATION;
 }
 
 /* ---- the beginning --------------------------------------------------------------------------- */
@@ -128,7 +128,7 @@ static void shrink(struct shrink *s)
 
 struct out {
     char *at;
-    size_t room;
+    size_t capacity;
 };
 
 static void say(struct out *out, const char *format, ...) LOOM_PRINTF(2, 3);
@@ -138,12 +138,12 @@ static void say(struct out *out, const char *format, ...)
     int n;
 
     va_start(args, format);
-    n = vsnprintf(out->at, out->room, format, args);
+    n = vsnprintf(out->at, out->capacity, format, args);
     va_end(args);
     if (n < 0) return;
-    if ((size_t)n >= out->room) n = out->room > 0 ? (int)out->room - 1 : 0;
+    if ((size_t)n >= out->capacity) n = out->capacity > 0 ? (int)out->capacity - 1 : 0;
     out->at += n;
-    out->room -= (size_t)n;
+    out->capacity -= (size_t)n;
 }
 
 static void say_value(struct out *out, const struct lin_values *values, uint32_t value)
@@ -273,10 +273,10 @@ static void say_all(struct shrink *s, struct out *out)
 }
 
 void lin_explain(struct lin_values *values, const struct lin_item *items, uint32_t n, const struct lin_limits *limits,
-                 char *ret, size_t room)
+                 char *ret, size_t capacity)
 {
     struct shrink s = {.values = values, .work = WORK_MAX, .bytes = limits->bytes};
-    struct out out = {ret, room};
+    struct out out = {ret, capacity};
     uint64_t moment;
     char label[LABEL_SIZE];
 

@@ -29,7 +29,7 @@ struct lin_value {
 };
 struct lin_values { /* A table of distinct byte strings. */
     struct lin_value *all;
-    uint32_t n, room;
+    uint32_t n, capacity;
     uint32_t *table; /* Open-addressing hash table. A slot is 0 if free, or else the index plus 1. */
     uint32_t n_places;
 };
@@ -43,12 +43,12 @@ bool lin_only_looks(const struct lin_item *item);
 
 /* lin_search() sorts the operations of one key and searches for a linearization. *steps and bytes limit the search. The
  * steps used are subtracted from *steps. */
-enum lin_verdict lin_search(struct lin_values *values, struct lin_item *items, uint32_t n, uint64_t *steps,
-                            uint64_t bytes);
+enum lin_result lin_search(struct lin_values *values, struct lin_item *items, uint32_t n, uint64_t *steps,
+                           uint64_t bytes);
 
 /* lin_explain() writes a description of a few conflicting operations to ret. The items must be a violation. */
 void lin_explain(struct lin_values *values, const struct lin_item *items, uint32_t n, const struct lin_limits *limits,
-                 char *ret, size_t room);
+                 char *ret, size_t capacity);
 
 void *lin_alloc(void *at, size_t bytes); /* lin_alloc() is a realloc() that never returns on failure. */
 

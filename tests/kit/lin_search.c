@@ -21,7 +21,7 @@ struct memory { /* states seen: a table of hashes and of places in one growing b
     uint64_t *places; /* 0: free */
     uint64_t n, n_places;
     uint32_t *words;
-    uint64_t n_words, room, bytes_max;
+    uint64_t n_words, capacity, bytes_max;
 };
 
 struct search {
@@ -75,9 +75,9 @@ static int remember(struct memory *m, const uint32_t *key, uint32_t n)
         if (m->hashes[at] == hash && words[0] == n && !memcmp(words + 1, key, n * sizeof *key)) return 0;
     }
     if ((m->n_words + n + 1) * sizeof *m->words + m->n_places * 16 > m->bytes_max) return -1;
-    if (m->n_words + n + 1 > m->room) {
-        m->room = 2 * (m->room + n + 1024);
-        m->words = lin_alloc(m->words, m->room * sizeof *m->words);
+    if (m->n_words + n + 1 > m->capacity) {
+        m->capacity = 2 * (m->capacity + n + 1024);
+        m->words = lin_alloc(m->words, m->capacity * sizeof *m->words);
     }
     m->hashes[at] = hash;
     m->places[at] = m->n_words;
@@ -253,7 +253,7 @@ static uint32_t next_candidate(const struct search *s, struct frame *frame, uint
     return s->n;
 }
 
-static enum lin_verdict run(struct search *s, uint64_t *steps)
+static enum lin_result run(struct search *s, uint64_t *steps)
 {
     uint64_t earliest = look(s);
 
@@ -356,11 +356,11 @@ static void find_orders(struct search *s)
     }
 }
 
-enum lin_verdict lin_search(struct lin_values *values, struct lin_item *items, uint32_t n, uint64_t *steps,
-                            uint64_t bytes)
+enum lin_result lin_search(struct lin_values *values, struct lin_item *items, uint32_t n, uint64_t *steps,
+                           uint64_t bytes)
 {
     struct search s = {.values = values, .items = items, .memory.bytes_max = bytes};
-    enum lin_verdict verdict;
+    enum lin_result check_result;
 
     s.plain = true;
     for (uint32_t i = 0; i < n && s.plain; i++) s.plain = is_plain(&items[i]);
@@ -378,7 +378,7 @@ enum lin_verdict lin_search(struct lin_values *values, struct lin_item *items, u
     s.memory.n_words = 1; /* place 0 is none */
     find_orders(&s);
     find_twins(&s);
-    verdict = count_all(&s) ? run(&s, steps) : LIN_VIOLATION;
+    check_result = count_all(&s) ? run(&s, steps) : LIN_VIOLATION;
     for (uint32_t i = 0; i < s.n; i++) /* what has happened is counted no more */
         if (!s.happened[i]) count(&s, &items[i], (uint32_t)-1);
     free(s.happened);
@@ -390,5 +390,5 @@ enum lin_verdict lin_search(struct lin_values *values, struct lin_item *items, u
     free(s.memory.hashes);
     free(s.memory.places);
     free(s.memory.words);
-    return verdict;
+    return check_result;
 }

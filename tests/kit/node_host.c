@@ -271,13 +271,13 @@ static void fill(struct node_host *h, void *self, const struct loom_option *opti
 static const void *load(struct node_host *h, const char *file, const char *kind)
 {
     const struct loom_plugin *(*entry)(void);
-    const char *folder = getenv("LOOM_BUILD_DIR");
+    const char *directory = getenv("LOOM_BUILD_DIR");
     char path[4096];
     void *object;
 
     if (h->self != NULL) node_die("a plugin is running already");
-    if (folder == NULL) node_die("LOOM_BUILD_DIR is not set: the folder that has plugins/");
-    snprintf(path, sizeof path, "%s/plugins/%s.so", folder, file);
+    if (directory == NULL) node_die("LOOM_BUILD_DIR is not set: the folder that has plugins/");
+    snprintf(path, sizeof path, "%s/plugins/%s.so", directory, file);
     if ((object = dlopen(path, RTLD_NOW | RTLD_LOCAL)) == NULL) node_die("%s", dlerror());
     *(void **)&entry = dlsym(object, LOOM_PLUGIN_ENTRY);
     if (entry == NULL) node_die("%s", dlerror());

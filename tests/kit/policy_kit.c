@@ -22,7 +22,7 @@
 
 #define GONE 0xDD /* what an entry that left is filled with */
 
-void policy_kit_blame(struct policy_kit *kit, const char *format, ...)
+void policy_kit_record_fault(struct policy_kit *kit, const char *format, ...)
 {
     va_list args;
     if (kit->fault[0] != '\0') return;
@@ -175,7 +175,7 @@ static void depart(struct policy_kit *kit, loom_entry *e, enum loom_removal why)
     kit_table_remove(kit, key);
     kit->ops->removed(kit->self, e, hash, why);
     if ((e->size_flags & LOOM_ENTRY_MARK) != mark_of(key))
-        policy_kit_blame(kit, "the core's mark of key %llu was changed", (unsigned long long)key);
+        policy_kit_record_fault(kit, "the core's mark of key %llu was changed", (unsigned long long)key);
     kit_entry_free(kit, e);
     if (kit->setup.left != NULL) kit->setup.left(kit->setup.arg, key, why);
 }
@@ -186,18 +186,19 @@ static bool acceptable(struct policy_kit *kit, const loom_entry *e)
     const char *at = (const char *)e;
     if (at < kit->env.space.base + 8 || at >= kit->env.space.base + kit->space_used ||
         (at - kit->env.space.base) % 8 != 0)
-        policy_kit_blame(kit, "evict() gave %p, no entry of this partition", (const void *)e);
+        policy_kit_record_fault(kit, "evict() gave %p, no entry of this partition", (const void *)e);
     else if (e->key_bytes != sizeof(uint64_t) || policy_kit_find(kit, policy_kit_key(e)) != e)
-        policy_kit_blame(kit, "evict() gave an entry that is not resident");
-    else if (is_claimed(e)) policy_kit_blame(kit, "evict() gave key %llu twice", (unsigned long long)policy_kit_key(e));
+        policy_kit_record_fault(kit, "evict() gave an entry that is not resident");
+    else if (is_claimed(e))
+        policy_kit_record_fault(kit, "evict() gave key %llu twice", (unsigned long long)policy_kit_key(e));
     else return true;
     return false;
 }
 
-static loom_entry *claim_for(struct policy_kit *kit, struct loom_room *room)
+static loom_entry *claim_for(struct policy_kit *kit, struct loom_room *needed)
 {
     if (!LOOM_HAS(kit->ops, evict)) return NULL;
-    loom_entry *e = kit->ops->evict(kit->self, room);
+    loom_entry *e = kit->ops->evict(kit->self, needed);
     if (e == NULL && kit->n_items > kit->n_claimed) kit->none_given++;
     if (e == NULL || !acceptable(kit, e)) return NULL;
     e->size_flags |= LOOM_ENTRY_CLAIMED;
@@ -226,14 +227,17 @@ static bool over_limit(const struct policy_kit *kit, uint64_t more_items, uint64
 }
 
 /* Evict before the insert, and only what is needed.  keep, if it is a victim, only steps aside. */
-static int make_room(struct policy_kit *kit, uint64_t items, uint64_t bytes, loom_entry *keep, uint64_t newcomer)
+static int make_space(struct policy_kit *kit, uint64_t items, uint64_t bytes, loom_entry *keep, uint64_t newcomer)
 {
-    struct loom_room room = {
-        .struct_size = sizeof room, .bytes = bytes, .items = items, .newcomer_hash = newcomer, .newcomer_bytes = bytes};
+    struct loom_room needed = {.struct_size = sizeof needed,
+                               .bytes = bytes,
+                               .items = items,
+                               .newcomer_hash = newcomer,
+                               .newcomer_bytes = bytes};
     bool aside = false;
     int rc = 0;
     while (over_limit(kit, items, bytes)) {
-        loom_entry *e = claim_for(kit, &room);
+        loom_entry *e = claim_for(kit, &needed);
         if (e == NULL) {
             rc = LOOM_E_NOSPACE;
             break;
@@ -253,7 +257,7 @@ bool policy_kit_get(struct policy_kit *kit, uint64_t key)
     if (e != NULL) {
         uint64_t n_allocs = kit->n_allocs;
         policy_kit_hit(kit, e);
-        if (kit->n_allocs != n_allocs) policy_kit_blame(kit, "a hit allocated memory");
+        if (kit->n_allocs != n_allocs) policy_kit_record_fault(kit, "a hit allocated memory");
     } else if (LOOM_HAS(kit->ops, missed)) {
         kit->ops->missed(kit->self, policy_kit_hash(kit, key));
     }
@@ -280,7 +284,7 @@ static int overwrite(struct policy_kit *kit, loom_entry *e, uint32_t value_bytes
     size_t old = class_of(loom_entry_bytes(e));
     size_t new = class_of(entry_size(policy_kit_key(e), value_bytes));
     if (is_claimed(e)) policy_kit_settle(kit, e, false);
-    int rc = new > old ? make_room(kit, 0, (new - old) * 8, e, 0) : 0;
+    int rc = new > old ? make_space(kit, 0, (new - old) * 8, e, 0) : 0;
     if (rc < 0) return rc;
     if (new != old) e = relocate(kit, e, value_bytes);
     else e->size_flags = (e->size_flags & ~LOOM_ENTRY_VALUE_MASK) | value_bytes;
@@ -292,7 +296,7 @@ int policy_kit_set(struct policy_kit *kit, uint64_t key, uint32_t value_bytes)
 {
     loom_entry *e = policy_kit_find(kit, key);
     if (e != NULL) return overwrite(kit, e, value_bytes);
-    int rc = make_room(kit, 1, class_of(entry_size(key, value_bytes)) * 8, NULL, policy_kit_hash(kit, key));
+    int rc = make_space(kit, 1, class_of(entry_size(key, value_bytes)) * 8, NULL, policy_kit_hash(kit, key));
     if (rc < 0) return rc;
     kit->clock++;
     e = kit_entry_new(kit, key, value_bytes);
@@ -354,7 +358,7 @@ void policy_kit_resize(struct policy_kit *kit, uint64_t bytes, uint64_t items)
     kit->env.capacity_bytes = kit->capacity_bytes = bytes;
     kit->env.capacity_items = kit->capacity_items = items;
     if (LOOM_HAS(kit->ops, resized)) kit->ops->resized(kit->self);
-    (void)make_room(kit, 0, 0, NULL, 0);
+    (void)make_space(kit, 0, 0, NULL, 0);
 }
 
 void policy_kit_verify(struct policy_kit *kit)
@@ -367,7 +371,7 @@ void policy_kit_verify(struct policy_kit *kit)
     }
     if (found != kit->n_items || claimed != kit->n_claimed) abort(); /* the kit's mistake */
     if (LOOM_HAS(kit->ops, verify) && !kit->ops->verify(kit->self, found - claimed))
-        policy_kit_blame(kit, "verify() is false with %zu residents, %zu claimed", found, claimed);
+        policy_kit_record_fault(kit, "verify() is false with %zu residents, %zu claimed", found, claimed);
 }
 
 uint64_t policy_kit_items(const struct policy_kit *kit) { return kit->n_items; }

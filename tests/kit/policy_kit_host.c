@@ -47,7 +47,7 @@ static void host_free(const struct loom_host *host, void *at, size_t bytes)
     struct policy_kit *kit = kit_of(host);
     uint64_t *block = (uint64_t *)at - 2;
     if (block[0] != bytes)
-        policy_kit_blame(kit, "free() with %zu bytes of what was %llu", bytes, (unsigned long long)block[0]);
+        policy_kit_record_fault(kit, "free() with %zu bytes of what was %llu", bytes, (unsigned long long)block[0]);
     kit->held_bytes -= block[0];
     free(block);
 }
@@ -58,7 +58,7 @@ static void host_charge(const struct loom_host *host, int64_t bytes) { (void)hos
 static uint64_t *host_counter(const struct loom_host *host, const char *name, const char *help)
 {
     struct policy_kit *kit = kit_of(host);
-    if (name == NULL || help == NULL) policy_kit_blame(kit, "a counter without a name or a help");
+    if (name == NULL || help == NULL) policy_kit_record_fault(kit, "a counter without a name or a help");
     if (kit->n_counters == sizeof kit->counters / sizeof kit->counters[0]) return NULL;
     return kit->n_counters++ == 1 ? NULL : &kit->counters[kit->n_counters - 1];
 }
@@ -189,7 +189,8 @@ static int instance_start(struct policy_kit *kit, const struct loom_eviction_ops
 static void instance_stop(struct policy_kit *kit)
 {
     kit->ops->fini(kit->self);
-    if (kit->held_bytes != 0) policy_kit_blame(kit, "fini() left %llu bytes", (unsigned long long)kit->held_bytes);
+    if (kit->held_bytes != 0)
+        policy_kit_record_fault(kit, "fini() left %llu bytes", (unsigned long long)kit->held_bytes);
     free(kit->texts);
     free(kit->self);
     kit->self = NULL;

@@ -34,8 +34,8 @@ struct policy_kit {
     char refusal[200];
 };
 
-/* policy_kit_blame() records a rule violation. Only the first violation is kept. */
-void policy_kit_blame(struct policy_kit *kit, const char *format, ...) LOOM_PRINTF(2, 3);
+/* policy_kit_record_fault() records a rule violation. Only the first violation is kept. */
+void policy_kit_record_fault(struct policy_kit *kit, const char *format, ...) LOOM_PRINTF(2, 3);
 
 /* policy_kit_mix() is the finalizer of MurmurHash3 (Appleby, 2011). */
 static inline uint64_t policy_kit_mix(uint64_t x)

@@ -26,9 +26,9 @@ struct slice engine_sim_keep(struct sim *sim, const void *at, size_t bytes)
 
 void engine_sim_push(struct entries *log, struct entry entry)
 {
-    if (log->n == log->room) {
-        log->room = log->room ? 2 * log->room : 64;
-        log->at = realloc(log->at, log->room * sizeof *log->at);
+    if (log->n == log->capacity) {
+        log->capacity = log->capacity ? 2 * log->capacity : 64;
+        log->at = realloc(log->at, log->capacity * sizeof *log->at);
     }
     log->at[log->n++] = entry;
 }
@@ -52,9 +52,9 @@ void engine_sim_later(struct sim *sim, uint64_t delay, struct event event)
 {
     size_t i = sim->n_heap++;
 
-    if (sim->n_heap > sim->heap_room) {
-        sim->heap_room = sim->heap_room ? 2 * sim->heap_room : 1024;
-        sim->heap = realloc(sim->heap, sim->heap_room * sizeof *sim->heap);
+    if (sim->n_heap > sim->heap_capacity) {
+        sim->heap_capacity = sim->heap_capacity ? 2 * sim->heap_capacity : 1024;
+        sim->heap = realloc(sim->heap, sim->heap_capacity * sizeof *sim->heap);
     }
     event.at = sim->now + delay;
     event.order = sim->order++;

@@ -110,11 +110,11 @@ static void start_all(struct sim *sim)
         if (!sim->nodes[n].up) engine_sim_start(sim, &sim->nodes[n]);
 }
 
-/* For good; an empty node takes its place.  One at a time, and of three voters or more: a majority stays. */
+/* Permanently; an empty node takes its place.  One at a time, and of three voters or more: a majority stays. */
 static void lose_disk(struct sim *sim, struct node *node)
 {
     if (sim->voters_min < 3 || sim->members.n == 0 || lost_member(sim) != 0) return;
-    for (int n = 0; n < NODES; n++) /* nor may a change be under way that brings in a lost one */
+    for (int n = 0; n < NODES; n++) /* nor may a change be in progress that brings in a lost one */
         for (uint64_t i = sim->n_commits + 1; i <= last_of(&sim->nodes[n].log); i++)
             if (entry_at(&sim->nodes[n].log, i)->type == RAFT_CONFIG) return;
     if (node->up) engine_sim_crash(sim, node);

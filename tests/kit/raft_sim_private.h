@@ -25,7 +25,7 @@ struct entry {
 };
 struct entries { /* Entries with the indexes first to first + n - 1. */
     uint64_t first;
-    size_t n, room;
+    size_t n, capacity;
     struct entry *at;
 };
 struct snapshot {
@@ -89,7 +89,7 @@ struct sim {
     bool quiet; /* True after the faults have ended. */
     struct node nodes[NODES];
     struct event *heap;
-    size_t n_heap, heap_room;
+    size_t n_heap, heap_capacity;
     bool cut[NODES][NODES];
     uint64_t drop; /* Number of messages dropped per 10,000. */
     struct {

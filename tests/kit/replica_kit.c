@@ -17,7 +17,7 @@
 #include "tests/kit/scratch.h"
 #include "tests/kit/store_kit.h"
 
-/* ---- the folder and the disk -------------------------------------------------------------------- */
+/* ---- the directory and the disk -------------------------------------------------------------------- */
 
 static void register_commands(void)
 {
@@ -59,7 +59,7 @@ void replica_kit_init(struct replica_kit *kit, const struct replica_kit_setup *s
     register_commands();
     log_level_set((enum loom_log_level)(LOOM_LOG_ERROR + 1)); /* failures are meant */
     scratch_open();
-    snprintf(kit->dir, sizeof kit->dir, "%s", scratch_folder());
+    snprintf(kit->dir, sizeof kit->dir, "%s", scratch_dir());
     if (!setup->real_disk) kit->sim = disk_sim_new();
     kit->now_ms = REPLICA_KIT_NOW_MS;
     kit->settings = (struct replica_settings){
@@ -93,7 +93,7 @@ void replica_kit_free(struct replica_kit *kit)
     replica_kit_stop(kit);
     if (kit->sim != NULL) disk_sim_free(kit->sim);
     for (uint32_t i = 0; i < REPLICA_KIT_QUEUES; i++) {
-        free(kit->queues[i].said);
+        free(kit->queues[i].output);
         free(kit->queues[i].held);
         pthread_cond_destroy(&kit->queues[i].changed);
         pthread_mutex_destroy(&kit->queues[i].lock);
@@ -210,7 +210,7 @@ static void queue_forget(struct replica_kit_queue *queue)
 
 void replica_kit_queue_mute(struct replica_kit *kit, uint32_t i)
 {
-    queue_forget(&kit->queues[i]); /* first: from then on any thread may free what is under way */
+    queue_forget(&kit->queues[i]); /* first: from then on any thread may free what is in progress */
     submit_queue_mute(kit->queues[i].queue);
 }
 
@@ -286,7 +286,7 @@ void replica_kit_send(struct replica_kit *kit, uint32_t queue_index, const char 
     queue->held[queue->n_held++] = strdup(line);
 }
 
-/* resume - held commands, when nothing is under way. */
+/* resume - held commands, when nothing is in progress. */
 static void resume(struct replica_kit_queue *queue)
 {
     while (queue->n_held > 0 && queue->session.waiting != SESSION_HELD) {
@@ -310,11 +310,11 @@ static void say(struct replica_kit_queue *queue, const char *text)
 {
     size_t n = strlen(text);
 
-    if (queue->inline_reply_bytes + n + 1 > queue->said_room) {
-        queue->said_room = (queue->inline_reply_bytes + n + 1) * 2;
-        queue->said = realloc(queue->said, queue->said_room);
+    if (queue->inline_reply_bytes + n + 1 > queue->output_capacity) {
+        queue->output_capacity = (queue->inline_reply_bytes + n + 1) * 2;
+        queue->output = realloc(queue->output, queue->output_capacity);
     }
-    memcpy(queue->said + queue->inline_reply_bytes, text, n + 1);
+    memcpy(queue->output + queue->inline_reply_bytes, text, n + 1);
     queue->inline_reply_bytes += n;
 }
 
@@ -396,7 +396,7 @@ const char *replica_kit_wait(struct replica_kit *kit, uint32_t queue_index)
             replica_kit_run(kit, queue_index);
         }
         collect(queue);
-        if (queue->n_held == 0) return queue->said;
+        if (queue->n_held == 0) return queue->output;
         resume(queue);
     }
 }

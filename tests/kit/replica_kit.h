@@ -60,8 +60,8 @@ struct replica_kit_queue {
     uint32_t n_held;
     const char *line; /* Command that is being executed. */
     bool taken, went_on_hold;
-    char *said; /* Replies from the last replica_kit_wait(). */
-    size_t inline_reply_bytes, said_room;
+    char *output; /* Replies from the last replica_kit_wait(). */
+    size_t inline_reply_bytes, output_capacity;
     pthread_mutex_t lock;
     pthread_cond_t changed;
     bool woken;

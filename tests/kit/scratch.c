@@ -11,7 +11,7 @@
 
 #define KEPT_MAX 4096
 
-static char folder[256];
+static char directory[256];
 static void *kept[KEPT_MAX];
 static size_t n_kept;
 
@@ -33,8 +33,8 @@ void scratch_open(void)
 {
     const char *tmp = getenv("TMPDIR");
 
-    snprintf(folder, sizeof folder, "%s/loomcache-test.XXXXXX", tmp && *tmp ? tmp : "/tmp");
-    if (mkdtemp(folder) == NULL) die("make", folder);
+    snprintf(directory, sizeof directory, "%s/loomcache-test.XXXXXX", tmp && *tmp ? tmp : "/tmp");
+    if (mkdtemp(directory) == NULL) die("make", directory);
 }
 
 static int away(const char *path, const struct stat *st, int type, struct FTW *at)
@@ -46,11 +46,11 @@ static int away(const char *path, const struct stat *st, int type, struct FTW *a
 
 void scratch_close(void)
 {
-    nftw(folder, away, 8, FTW_DEPTH | FTW_PHYS);
+    nftw(directory, away, 8, FTW_DEPTH | FTW_PHYS);
     while (n_kept > 0) free(kept[--n_kept]);
 }
 
-const char *scratch_folder(void) { return folder; }
+const char *scratch_dir(void) { return directory; }
 
 static const char *join(const char *a, const char *b)
 {
@@ -61,7 +61,7 @@ static const char *join(const char *a, const char *b)
     return path;
 }
 
-const char *scratch_path(const char *name) { return join(folder, name); }
+const char *scratch_path(const char *name) { return join(directory, name); }
 
 const char *scratch_write(const char *name, const void *at, size_t bytes)
 {

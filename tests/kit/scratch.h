@@ -10,7 +10,7 @@
 
 void scratch_open(void);
 void scratch_close(void);
-const char *scratch_folder(void);
+const char *scratch_dir(void);
 /* scratch_path() returns the path of name in the directory. The result is valid until scratch_close(). */
 const char *scratch_path(const char *name);
 /* scratch_write() creates a file and returns its path. If bytes is SIZE_MAX, at is a NUL-terminated string. */

@@ -19,7 +19,7 @@
 #define PAUSE_US 200000 /* between two bursts of a pipeline, at most */
 #define BURST_US 1500   /* between two commands of a pipeline, at most */
 /* Until a link that carries nothing one way is given up, and cluster.wait for the next leader. */
-#define PATIENCE_US (5000000 + SIM_WAIT_MS * 1000)
+#define TIMEOUT_US (5000000 + SIM_WAIT_MS * 1000)
 #define LOST_US 4000000 /* so long after an answer the same is asked again, at most */
 #define PIPE_MAX 5
 #define KEYS_MAX 3
@@ -42,16 +42,13 @@ struct asked {
     } of[KEYS_MAX];
     /* LOOM.ONCE: asked again until it is answered, and then once more, as if the answer had been
      * lost; one operation, from the first try to the first answer */
-    bool once, said;
+    bool once, output;
 };
 
 static uint32_t n_clients(const struct sim *sim) { return sim->setup.n_nodes * sim->setup.n_clients; }
 
-/* patience_of - in microseconds.  Each chunk of a value may wait for a leader anew. */
-static uint32_t patience_of(const struct sim *sim)
-{
-    return sim->setup.chunk_bytes != 0 ? 4 * PATIENCE_US : PATIENCE_US;
-}
+/* timeout_of - in microseconds.  Each chunk of a value may wait for a leader again. */
+static uint32_t timeout_of(const struct sim *sim) { return sim->setup.chunk_bytes != 0 ? 4 * TIMEOUT_US : TIMEOUT_US; }
 
 static void begin_session(struct sim_client *client)
 {
@@ -132,12 +129,12 @@ static void record(struct asked *a, enum lin_outcome outcome)
         client->again = a;
         return;
     }
-    if (a->said) { /* that is on record */
+    if (a->output) { /* that is on record */
         free(a);
         return;
     }
     add_to_history(a, outcome);
-    a->said = true;
+    a->output = true;
     if (a->once && sim_below(sim, 2) == 0) client->again = a;
     else free(a);
 }
@@ -145,16 +142,16 @@ static void record(struct asked *a, enum lin_outcome outcome)
 static bool is(const char *text, const char *with) { return strncmp(text, with, strlen(with)) == 0; }
 
 /* read_value - of a reply, at *at: a bulk string, or none. */
-static struct slice read_value(const char **at, char *room, size_t bytes)
+static struct slice read_value(const char **at, char *capacity, size_t bytes)
 {
     const char *line = strchr(*at, '\n');
     int n = atoi(*at + 1);
 
     *at = line != NULL ? line + 1 : "";
     if (n < 0) return slice_of(NULL, 0);
-    snprintf(room, bytes, "%.*s", n, *at);
-    *at += strlen(room) + 2;
-    return slice_of(room, strlen(room));
+    snprintf(capacity, bytes, "%.*s", n, *at);
+    *at += strlen(capacity) + 2;
+    return slice_of(capacity, strlen(capacity));
 }
 
 /* understand - what the answer says about each key. */
@@ -196,14 +193,14 @@ static void answered(struct asked *a)
         record(a, a->n > 1 && changes(a) ? LIN_UNKNOWN : LIN_FAILED);
     } else if (is(text, "-UNCERTAIN")) {
         record(a, LIN_UNKNOWN);
-    } else if (a->once && a->said && atoi(text + 1) != atoi(a->of[0].result)) {
+    } else if (a->once && a->output && atoi(text + 1) != atoi(a->of[0].result)) {
         sim_wrong(sim, "client %u: %s was answered %s, and then %s", a->client->index, a->line, a->of[0].result, text);
         record(a, LIN_DONE);
     } else if (text[0] == '-') {
         sim_wrong(sim, "client %u: %s: %s", a->client->index, a->line, text);
         record(a, LIN_UNKNOWN);
     } else {
-        if (!a->said) understand(a);
+        if (!a->output) understand(a);
         record(a, LIN_DONE);
     }
 }
@@ -409,7 +406,7 @@ static void settle(struct sim_client *client)
 static void go_on(struct sim_client *client)
 {
     struct sim *sim = client->sim;
-    uint64_t patience_us = client->since_us + patience_of(sim) - sim->now_us;
+    uint64_t timeout_us = client->since_us + timeout_of(sim) - sim->now_us;
 
     if (client->first == NULL)
         come_again(client, sim_below(sim, client->again != NULL            ? LOST_US
@@ -418,7 +415,7 @@ static void go_on(struct sim_client *client)
     else if (client->first->held) come_again(client, 1);
     else if (client->session.waiting != SESSION_HELD && client->n_burst > 0)
         come_again(client, sim_below(sim, BURST_US));
-    else come_again(client, patience_us);
+    else come_again(client, timeout_us);
 }
 
 void client_done(struct sim_node *node, struct request *request)
@@ -439,7 +436,7 @@ void client_done(struct sim_node *node, struct request *request)
     go_on(client);
 }
 
-/* hang_up - whatever is under way: nobody will know how it ended. */
+/* hang_up - whatever is in progress: nobody will know how it ended. */
 static void hang_up(struct sim_client *client)
 {
     while (client->first != NULL) {
@@ -463,11 +460,11 @@ void client_event(struct sim *sim, const struct sim_event *event)
     bool can = node->up && !node->broken && !node->paused;
 
     if (event->life != client->number) return; /* that is over */
-    if (client->first != NULL && sim->now_us >= client->since_us + patience_of(sim)) {
-        /* A leader whose majority answers, but has no room, lets changes wait for their answer. */
+    if (client->first != NULL && sim->now_us >= client->since_us + timeout_of(sim)) {
+        /* A leader whose majority answers, but has no space, lets changes wait for their answer. */
         if (can && client->since_us >= sim->full_until_us)
             sim_wrong(sim, "client %u at %s has waited for %u s: %s", client->index, node->name,
-                      patience_of(sim) / 1000000, client->first->line);
+                      timeout_of(sim) / 1000000, client->first->line);
         hang_up(client);
     } else if (client->first != NULL && can && client->first->held) {
         client->first->held = false;
@@ -517,7 +514,7 @@ void clients_check(struct sim *sim)
         struct sim_client *client = &sim->clients[i];
 
         hang_up(client);
-        if (client->again != NULL && !client->again->said) add_to_history(client->again, LIN_UNKNOWN);
+        if (client->again != NULL && !client->again->output) add_to_history(client->again, LIN_UNKNOWN);
     }
     switch (lin_check(sim->history, NULL, &report)) {
     case LIN_OK: break;

@@ -201,25 +201,27 @@ static void mixer_hears(struct sim_node *node)
     struct sim *sim = node->sim;
     struct sim_mixer *m = &node->mixer;
     const char *pattern = m->plan[m->next++];
-    char said[sizeof m->dump] = "";
+    char output[sizeof m->dump] = "";
     size_t bytes = node->reply.bytes - node->reply.start;
 
-    if (bytes > 0) memcpy(said, node->reply.at + node->reply.start, bytes < sizeof said ? bytes : sizeof said - 1);
-    if (strstr(said, "ERR forwarded command refused") != NULL) sim_wrong(sim, "%s: %s: %s", node->name, pattern, said);
+    if (bytes > 0)
+        memcpy(output, node->reply.at + node->reply.start, bytes < sizeof output ? bytes : sizeof output - 1);
+    if (strstr(output, "ERR forwarded command refused") != NULL)
+        sim_wrong(sim, "%s: %s: %s", node->name, pattern, output);
     bool dumps = strcmp(pattern, "DUMP @") == 0 || strcmp(pattern, "FUNCTION DUMP") == 0;
 
-    if (dumps && said[0] == '$' && said[1] != '-' &&
-        reply_waiting(&node->reply) < (*pattern == 'D' ? 32 : sizeof said)) {
-        m->dump_bytes = (size_t)atoi(said + 1);
-        memcpy(m->dump, strchr(said, '\n') + 1, m->dump_bytes);
+    if (dumps && output[0] == '$' && output[1] != '-' &&
+        reply_waiting(&node->reply) < (*pattern == 'D' ? 32 : sizeof output)) {
+        m->dump_bytes = (size_t)atoi(output + 1);
+        memcpy(m->dump, strchr(output, '\n') + 1, m->dump_bytes);
     } else if (strcmp(pattern, "GET counter") == 0) {
-        if (said[0] == '$') m->seen = atoi(strchr(said, '\n') + 1);
+        if (output[0] == '$') m->seen = atoi(strchr(output, '\n') + 1);
         else m->next = m->n;
     } else if (m->own_key != 0) {
-        if (said[0] == '-' && !session_in_multi(&m->session)) m->next = m->n; /* the SET may still be on its way */
-        if (strncmp(said, "*-1", 3) == 0 && m->has_versions)
+        if (output[0] == '-' && !session_in_multi(&m->session)) m->next = m->n; /* the SET may still be on its way */
+        if (strncmp(output, "*-1", 3) == 0 && m->has_versions)
             sim_wrong(sim, "%s: EXEC was refused, though own%u had not changed", node->name, m->own_key);
-    } else if (m->counts && strncmp(said, "*1\r\n+OK", 7) == 0 && sim->setup.max_items == 0) {
+    } else if (m->counts && strncmp(output, "*1\r\n+OK", 7) == 0 && sim->setup.max_items == 0) {
         LOOM_ASSERT(m->seen >= 0 && (size_t)m->seen < sizeof sim->counted);
         if (sim->counted[m->seen]) sim_wrong(sim, "two transactions under WATCH counted up from %d", m->seen);
         sim->counted[m->seen] = true;
@@ -265,13 +267,13 @@ static uint64_t users_print(const struct sim_node *node)
     return users != NULL && bytes_to_u64(users->name, &version) ? acl_state_fingerprint(version, users->body) : 0;
 }
 
-static struct permissions *few_rights(void)
+static struct permissions *few_permissions(void)
 {
     static const char text[] = "few ~*[01]* %R~* +@all -append";
-    static struct permissions *rights;
+    static struct permissions *permissions;
 
-    if (rights == NULL) LOOM_ASSERT(permissions_parse(slice_of(text, sizeof text - 1), &rights) == 0);
-    return rights;
+    if (permissions == NULL) LOOM_ASSERT(permissions_parse(slice_of(text, sizeof text - 1), &permissions) == 0);
+    return permissions;
 }
 
 void mixer_event(struct sim_node *node)
@@ -296,7 +298,7 @@ void mixer_event(struct sim_node *node)
         if (slice_is(argv[i], "&")) argv[i] = slice_of(m->dump, m->dump_bytes);
         else if (slice_is(argv[i], "=")) argv[i] = slice_of(print, bytes_from_u64(print, users_print(node)));
     /* Every other node's scripts are refused some keys and commands: its replicas must refuse the same. */
-    m->session.permissions = node->index % 2 == 1 ? few_rights() : NULL;
+    m->session.permissions = node->index % 2 == 1 ? few_permissions() : NULL;
     reply_begin(&node->reply, 2, 0);
     node->executor.hooks = (struct execute_hooks){.propose = mixer_propose, .block = mixer_block, .arg = node};
     execute_batch(&node->executor, &m->session, &node->reply, &item, 1, SIM_UNIX_MS + node->sim->now_us / 1000);

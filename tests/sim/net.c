@@ -113,12 +113,12 @@ static void send_to(struct sim_node *node, uint32_t other)
     if (!conn->open) return;
     out = cluster_out(node->cluster, conn->peer[from]);
     while (link_waiting(out)) {
-        static char room[TAKE_BYTES];
-        size_t bytes = link_take(out, room, sizeof room);
+        static char capacity[TAKE_BYTES];
+        size_t bytes = link_take(out, capacity, sizeof capacity);
         uint64_t delay_us = 50 + sim_below(sim, 400), now_us = sim->now_us;
 
         if (bytes == 0) return;
-        char *at = memcpy(malloc(bytes), room, bytes);
+        char *at = memcpy(malloc(bytes), capacity, bytes);
 
         if (sim_below(sim, 100) == 0) delay_us += sim_below(sim, 30000);
         if (now_us + delay_us < conn->free_us[to]) delay_us = conn->free_us[to] - now_us;
@@ -221,7 +221,7 @@ void net_arrive(struct sim *sim, const struct sim_event *event)
         return;
     }
     if (postponed(sim, event)) return;
-    submit_queue_set_time(node->mesh_queue, SIM_UNIX_MS + sim->now_us / 1000);
+    submit_queue_set_time(node->bus_queue, SIM_UNIX_MS + sim->now_us / 1000);
     rc = link_feed(conn->in[side], slice_of(event->data, event->bytes), MESSAGE_LIMIT, on_message, &a, &error);
     free(event->data);
     ((struct sim_event *)(uintptr_t)event)->data = NULL;

@@ -32,11 +32,11 @@ static void on_queue_wake(void *arg)
     node_turn_soon(node, 10 + sim_below(node->sim, 50));
 }
 
-static void on_mesh_wake(void *arg)
+static void on_bus_wake(void *arg)
 {
     struct sim_node *node = arg;
 
-    node->mesh_woken = true;
+    node->bus_woken = true;
     node_turn_soon(node, 10 + sim_below(node->sim, 50));
 }
 
@@ -58,7 +58,7 @@ void node_init(struct sim *sim, uint32_t index)
     node->index = index;
     node->disk = disk_sim_new();
     snprintf(node->name, sizeof node->name, "node%u", index + 1);
-    snprintf(node->dir, sizeof node->dir, "%.200s/node%u", scratch_folder(), index + 1);
+    snprintf(node->dir, sizeof node->dir, "%.200s/node%u", scratch_dir(), index + 1);
     mkdir(node->dir, 0700);
 }
 
@@ -112,7 +112,7 @@ static int open_cluster(struct sim_node *node, struct error *error)
     return cluster_open(node->replica, &settings, &node->cluster, error);
 }
 
-static void know_everybody(struct sim_node *node)
+static void discover_all_nodes(struct sim_node *node)
 {
     struct cluster_target all[SIM_NODES_MAX] = {0};
     size_t n = 0;
@@ -128,25 +128,25 @@ static void know_everybody(struct sim_node *node)
 static int open_queues(struct sim_node *node, struct error *error)
 {
     const struct submit_queue_hooks client = {.wake = on_queue_wake, .done = on_done, .arg = node};
-    const struct submit_queue_hooks mesh = {.wake = on_mesh_wake, .done = cluster_done, .arg = node->cluster};
-    /* One argument for both hooks: wake() of the mesh's submit queue is reached through the cluster's. */
-    struct submit_queue_hooks mesh_hooks = mesh;
+    const struct submit_queue_hooks bus = {.wake = on_bus_wake, .done = cluster_done, .arg = node->cluster};
+    /* One argument for both hooks: wake() of the bus's submit queue is reached through the cluster's. */
+    struct submit_queue_hooks bus_hooks = bus;
     int rc = executor_open(&node->executor, node->store, error);
 
-    mesh_hooks.wake = NULL;
-    if (rc == 0) rc = executor_open(&node->mesh_executor, node->store, error);
+    bus_hooks.wake = NULL;
+    if (rc == 0) rc = executor_open(&node->bus_executor, node->store, error);
     if (rc != 0) return rc;
     node->executor.propose_reads = true;
     node->queue = submit_queue_open(node->replica, &node->executor, &client, error);
     if (node->queue == NULL) return LOOM_E_NOMEM;
-    mesh_hooks.wake = on_mesh_wake;
-    mesh_hooks.arg = node;
-    mesh_hooks.done = NULL;
-    node->mesh_queue = submit_queue_open(node->replica, &node->mesh_executor, &mesh_hooks, error);
-    return node->mesh_queue != NULL ? 0 : LOOM_E_NOMEM;
+    bus_hooks.wake = on_bus_wake;
+    bus_hooks.arg = node;
+    bus_hooks.done = NULL;
+    node->bus_queue = submit_queue_open(node->replica, &node->bus_executor, &bus_hooks, error);
+    return node->bus_queue != NULL ? 0 : LOOM_E_NOMEM;
 }
 
-static void on_mesh_done(void *arg, struct request *request)
+static void on_bus_done(void *arg, struct request *request)
 {
     cluster_done(((struct sim_node *)arg)->cluster, request);
 }
@@ -176,14 +176,14 @@ void node_start(struct sim_node *node)
         sim_wrong(sim, "%s does not start: %s", node->name, error.text);
         return;
     }
-    node->mesh_queue->hooks.done = on_mesh_done;
+    node->bus_queue->hooks.done = on_bus_done;
     node->up = true;
     node->id = node->replica->self;
     sim->result->starts++;
-    know_everybody(node);
+    discover_all_nodes(node);
     mixer_start(node);
-    submit_queue_set_time(node->mesh_queue, SIM_UNIX_MS + sim->now_us / 1000);
-    cluster_start(node->cluster, node->mesh_queue, clock_boot_ms());
+    submit_queue_set_time(node->bus_queue, SIM_UNIX_MS + sim->now_us / 1000);
+    cluster_start(node->cluster, node->bus_queue, clock_boot_ms());
     node_turn_soon(node, 1);
 }
 
@@ -229,20 +229,20 @@ void node_turn(struct sim_node *node)
     /* A scrub's barrier is an entry, and at the end all members are to stand at the same one. */
     if (sim->calm && sim->now_us + 2000000 > sim->end_us) node->cluster->settings.scrub_interval_ms = 600000;
     submit_queue_set_time(node->queue, unix_ms);
-    submit_queue_set_time(node->mesh_queue, unix_ms);
+    submit_queue_set_time(node->bus_queue, unix_ms);
     if (node->queue_woken) {
         node->queue_woken = false;
         submit_queue_run(node->queue);
     }
     submit_queue_flush_all(node->queue, unix_ms);
-    if (node->mesh_woken) {
-        node->mesh_woken = false;
-        submit_queue_run(node->mesh_queue);
+    if (node->bus_woken) {
+        node->bus_woken = false;
+        submit_queue_run(node->bus_queue);
     }
     if (sim->now_us >= node->next_tick_us && !node->broken) {
         node->next_tick_us = sim->now_us + TICK_US;
         submit_queue_tick(node->queue, unix_ms, 1000);
-        submit_queue_tick(node->mesh_queue, unix_ms, 1000);
+        submit_queue_tick(node->bus_queue, unix_ms, 1000);
     }
     if (node->broken) return;
     next_ms = cluster_run_once(node->cluster, clock_boot_ms());
@@ -292,13 +292,13 @@ void node_stop(struct sim_node *node, bool power)
     mixer_stop(node);
     replica_stop(node->replica);
     submit_queue_mute(node->queue);
-    submit_queue_mute(node->mesh_queue);
+    submit_queue_mute(node->bus_queue);
     replica_halt(node->replica);
     submit_queue_close(node->queue);
-    submit_queue_close(node->mesh_queue);
+    submit_queue_close(node->bus_queue);
     reply_free(&node->reply);
     executor_close(&node->executor);
-    executor_close(&node->mesh_executor);
+    executor_close(&node->bus_executor);
     cluster_close(node->cluster);
     replica_close(node->replica);
     store_close(node->store);

@@ -46,9 +46,9 @@ void sim_at(struct sim *sim, uint64_t delay_us, struct sim_event event)
 
     event.at_us = sim->now_us + delay_us;
     event.order = sim->order++;
-    if (sim->n_heap > sim->heap_room) {
-        sim->heap_room = sim->heap_room ? sim->heap_room * 2 : 1024;
-        sim->heap = realloc(sim->heap, sim->heap_room * sizeof *sim->heap);
+    if (sim->n_heap > sim->heap_capacity) {
+        sim->heap_capacity = sim->heap_capacity ? sim->heap_capacity * 2 : 1024;
+        sim->heap = realloc(sim->heap, sim->heap_capacity * sizeof *sim->heap);
     }
     for (; i > 0 && before(&event, &sim->heap[(i - 1) / 2]); i = (i - 1) / 2) sim->heap[i] = sim->heap[(i - 1) / 2];
     sim->heap[i] = event;

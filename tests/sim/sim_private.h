@@ -79,10 +79,10 @@ struct sim_node {
     struct store *store;
     struct replica *replica;
     struct cluster *cluster;
-    struct executor executor, mesh_executor;
-    struct submit_queue *queue, *mesh_queue;
+    struct executor executor, bus_executor;
+    struct submit_queue *queue, *bus_queue;
     struct reply reply;
-    bool queue_woken, mesh_woken, turn_due, sync_due, broken;
+    bool queue_woken, bus_woken, turn_due, sync_due, broken;
     uint64_t turn_at_us, next_tick_us;
     uint64_t stalled_until_us;
     struct sim_mixer mixer;
@@ -107,7 +107,7 @@ struct sim {
     uint64_t full_until_us; /* Time at which every disk has free space again. */
     bool calm;
     struct sim_event *heap;
-    size_t n_heap, heap_room;
+    size_t n_heap, heap_capacity;
     struct sim_node nodes[SIM_NODES_MAX];
     struct sim_conn conns[SIM_NODES_MAX][SIM_NODES_MAX];
     bool deaf[SIM_NODES_MAX][SIM_NODES_MAX]; /* deaf[a][b] is true if a receives nothing from b. */

@@ -177,14 +177,14 @@ int main(int argc, char **argv)
     lin = lin_open();
     rc = read_all(lin);
     if (rc == 0) {
-        enum lin_verdict verdict = lin_check(lin, &limits, &report);
-        if (verdict == LIN_OK)
+        enum lin_result check_result = lin_check(lin, &limits, &report);
+        if (check_result == LIN_OK)
             printf("%lu operations, %lu keys: linearizable\n", (unsigned long)report.n_ops,
                    (unsigned long)report.n_keys);
         else
-            printf("%s: %s%s", verdict == LIN_VIOLATION ? "not linearizable" : "undecided", report.text,
-                   verdict == LIN_VIOLATION ? "" : "\n");
-        rc = verdict == LIN_OK ? 0 : verdict == LIN_VIOLATION ? 1 : 3;
+            printf("%s: %s%s", check_result == LIN_VIOLATION ? "not linearizable" : "undecided", report.text,
+                   check_result == LIN_VIOLATION ? "" : "\n");
+        rc = check_result == LIN_OK ? 0 : check_result == LIN_VIOLATION ? 1 : 3;
     }
     lin_close(lin);
     return rc;

@@ -29,7 +29,7 @@ void history_add(struct lin *lin, const char *key, const struct step *step)
 }
 
 /* What the key is after this, and what is answered. */
-static int obey(struct step *step, int value)
+static int apply_step(struct step *step, int value)
 {
     switch (step->kind) {
     case LIN_READ: step->result = value; return value;
@@ -91,7 +91,7 @@ void history_make(const struct history_plan *plan, struct random *random, struct
     for (uint32_t i = 0; i < plan->n; i++) {
         struct step *step = &ret[moments[i].step];
         int *value = &values[ret_keys[moments[i].step]];
-        if (step->ret != 0 || random_below(random, 2) == 0) *value = obey(step, *value);
+        if (step->ret != 0 || random_below(random, 2) == 0) *value = apply_step(step, *value);
     }
     free(free_at);
     free(moments);

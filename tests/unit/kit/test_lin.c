@@ -25,7 +25,7 @@ static void again(void)
     begin();
 }
 
-static enum lin_verdict check(const struct step *steps, size_t n)
+static enum lin_result check(const struct step *steps, size_t n)
 {
     again();
     for (size_t i = 0; i < n; i++) history_add(lin, "x", &steps[i]);
@@ -64,7 +64,7 @@ struct ordered {
     uint64_t order;
 };
 
-static enum lin_verdict in_order(struct ordered a, struct ordered b, const char *seen)
+static enum lin_result in_order(struct ordered a, struct ordered b, const char *seen)
 {
     const struct ordered all[] = {a, b, {LIN_READ, seen, LIN_DONE, 0}};
 
@@ -232,8 +232,8 @@ Test(lin, agrees_with_trying_every_order)
         bool good = some_order(steps, plan.n, 0, NONE);
         n_good += good;
         n_bad += !good;
-        enum lin_verdict verdict = check(steps, plan.n);
-        MUST(verdict == good ? LIN_OK : LIN_VIOLATION, "round %d\n%s", round, report.text);
+        enum lin_result check_result = check(steps, plan.n);
+        MUST(check_result == good ? LIN_OK : LIN_VIOLATION, "round %d\n%s", round, report.text);
     }
     MUST(n_good > 5000 && n_bad > 5000, "%u good, %u bad", n_good, n_bad);
 }
@@ -249,18 +249,18 @@ Test(lin, agrees_with_trying_every_order)
 static struct step steps[LONG];
 static uint32_t step_keys[LONG];
 
-static enum lin_verdict check_long(double *ret_s)
+static enum lin_result check_long(double *ret_s)
 {
     struct timespec from, to;
-    enum lin_verdict verdict;
+    enum lin_result check_result;
 
     again();
     clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &from);
     history_add_all(lin, steps, step_keys, LONG);
-    verdict = lin_check(lin, NULL, &report);
+    check_result = lin_check(lin, NULL, &report);
     clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &to);
     *ret_s = (double)(to.tv_sec - from.tv_sec) + (double)(to.tv_nsec - from.tv_nsec) / 1e9;
-    return verdict;
+    return check_result;
 }
 
 static const struct history_plan plans[] = {

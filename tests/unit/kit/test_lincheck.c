@@ -8,7 +8,7 @@
 
 TestSuite(lincheck);
 
-static char said[8192];
+static char output[8192];
 
 /* What it ends with; what it said is in said. */
 static int lincheck(const char *args, const char *history)
@@ -23,11 +23,11 @@ static int lincheck(const char *args, const char *history)
     snprintf(command, sizeof command, "%s/tests/lincheck %s < %s 2>&1", getenv("LOOM_BUILD_DIR"), args, name);
     out = popen(command, "r");
     cr_assert_not_null(out);
-    n = fread(said, 1, sizeof said - 1, out);
-    said[n] = '\0';
+    n = fread(output, 1, sizeof output - 1, out);
+    output[n] = '\0';
     int status = pclose(out);
     unlink(name);
-    cr_assert(WIFEXITED(status), "%s", said);
+    cr_assert(WIFEXITED(status), "%s", output);
     return WEXITSTATUS(status);
 }
 
@@ -50,24 +50,24 @@ Test(lincheck, every_kind)
                               "4 y write 8 ok 7 -\n"
                               "3 y cas nil 1 0 9 10\n"
                               "3 y read 7 11 12\n"),
-                 0, "%s", said);
-    cr_assert_str_eq(said, "15 operations, 2 keys: linearizable\n");
+                 0, "%s", output);
+    cr_assert_str_eq(output, "15 operations, 2 keys: linearizable\n");
 }
 
 Test(lincheck, violation)
 {
-    cr_assert_eq(lincheck("", "1 x write a ok 1 2\n2 x read nil 3 4\n"), 1, "%s", said);
-    cr_assert_str_eq(said, "not linearizable: key 'x': no order of these 2 operations gives the "
-                           "answers that clients got\n"
-                           "  client 1    write 'a'                      |--|\n"
-                           "  client 2    read: nothing                        |--|\n"
-                           "  Up to 4 all was possible; then came the answer of client 2, read: "
-                           "nothing.\n");
+    cr_assert_eq(lincheck("", "1 x write a ok 1 2\n2 x read nil 3 4\n"), 1, "%s", output);
+    cr_assert_str_eq(output, "not linearizable: key 'x': no order of these 2 operations gives the "
+                             "answers that clients got\n"
+                             "  client 1    write 'a'                      |--|\n"
+                             "  client 2    read: nothing                        |--|\n"
+                             "  Up to 4 all was possible; then came the answer of client 2, read: "
+                             "nothing.\n");
 }
 
 Test(lincheck, undecided)
 {
-    cr_assert_eq(lincheck("--steps 1", "1 x incr 1 1 1 9\n2 x incr 1 2 1 9\n3 x incr 1 3 1 9\n"), 3, "%s", said);
+    cr_assert_eq(lincheck("--steps 1", "1 x incr 1 1 1 9\n2 x incr 1 2 1 9\n3 x incr 1 3 1 9\n"), 3, "%s", output);
     cr_assert_eq(lincheck("--steps 9 --mib 1", "1 x incr 1 1 1 9\n2 x incr 1 2 1 9\n"), 0);
 }
 
@@ -93,8 +93,8 @@ Test(lincheck, what_it_cannot_read)
                                         "5000000000 x read 1 1 2"};
 
     for (size_t i = 0; i < sizeof lines / sizeof lines[0]; i++) {
-        cr_assert_eq(lincheck("", lines[i]), 2, "%s: %s", lines[i], said);
-        cr_assert_eq(strncmp(said, "lincheck: line 1: ", 18), 0, "%s", said);
+        cr_assert_eq(lincheck("", lines[i]), 2, "%s: %s", lines[i], output);
+        cr_assert_eq(strncmp(output, "lincheck: line 1: ", 18), 0, "%s", output);
     }
     cr_assert_eq(lincheck("--steps", ""), 2);
     cr_assert_eq(lincheck("--what 1", ""), 2);

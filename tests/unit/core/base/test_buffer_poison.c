@@ -10,15 +10,15 @@
 
 static bool poisoned(const char *at) { return (unsigned char)*at == BUFFER_POISON; }
 
-Test(loan, what_may_not_be_overwritten_is_lent_as_a_copy)
+Test(buffer_poison, what_may_not_be_overwritten_is_borrowed_as_a_copy)
 {
-    const struct slice bytes = slice_of("lent", 4), lent = buffer_borrow(bytes);
+    const struct slice bytes = slice_of("lent", 4), borrowed = buffer_borrow(bytes);
 
-    cr_assert(lent.at != bytes.at && slice_equal(lent, bytes));
-    buffer_return(lent, bytes);
+    cr_assert(borrowed.at != bytes.at && slice_equal(borrowed, bytes));
+    buffer_return(borrowed, bytes);
 }
 
-Test(loan, scratch_ends_with_its_reset)
+Test(buffer_poison, scratch_ends_with_its_reset)
 {
     struct scratch scratch = {0};
     const char *stale = memcpy(scratch_take(&scratch, 4), "lent", 4);
@@ -28,7 +28,7 @@ Test(loan, scratch_ends_with_its_reset)
     scratch_reset(&scratch, 0);
 }
 
-Test(loan, a_reply_ends_with_the_next)
+Test(buffer_poison, a_reply_ends_with_the_next)
 {
     struct reply reply = {0};
 
@@ -38,7 +38,7 @@ Test(loan, a_reply_ends_with_the_next)
     reply_free(&reply);
 }
 
-Test(loan, a_payload_ends_with_the_next)
+Test(buffer_poison, a_payload_ends_with_the_next)
 {
     struct record_buffer buffer = {0};
 

@@ -92,7 +92,7 @@ static int count(void *arg, const char *name)
     return strcmp(name, "stop") == 0 ? 7 : 0;
 }
 
-Test(disk, folders)
+Test(disk, directories)
 {
     struct disk *disk = disk_real();
     char dir[512], inside[600], moved[600], names[256] = "";
@@ -121,21 +121,21 @@ Test(disk, folders)
     disk->ops->close(disk, fd);
 }
 
-Test(disk, one_holder_of_a_folder)
+Test(disk, one_holder_of_a_directory)
 {
-    int fd = disk_lock(scratch_folder(), NULL), status;
+    int fd = disk_lock(scratch_dir(), NULL), status;
     pid_t child;
 
     cr_assert_geq(fd, 0);
     child = fork();
     if (child == 0) {
-        int pid = 0, rc = disk_lock(scratch_folder(), &pid);
+        int pid = 0, rc = disk_lock(scratch_dir(), &pid);
         _exit(rc == -EWOULDBLOCK && pid == getppid() ? 0 : 1);
     }
     cr_assert_eq(waitpid(child, &status, 0), child);
     cr_assert_eq(status, 0);
     disk_unlock(fd);
-    fd = disk_lock(scratch_folder(), NULL);
+    fd = disk_lock(scratch_dir(), NULL);
     cr_assert_geq(fd, 0);
     disk_unlock(fd);
     cr_assert_eq(disk_lock(scratch_path("nowhere"), NULL), -ENOENT);

@@ -133,7 +133,7 @@ Test(glob, pieces_longer_than_a_word_agree_with_the_reference)
     cr_assert(n_matched > 200 && n_matched < 1800);
 }
 
-/* Read anew at each position, each of these takes 10^11 steps. */
+/* Read again at each position, each of these takes 10^11 steps. */
 Test(glob, no_glob_is_quadratic, .timeout = 60)
 {
     static const char *const around[][2] = {{"*[^", "]"}, {"*[^", "]*"}, {"*", "b"}, {"*", "b*"}, {"*?", "b"}};

@@ -89,7 +89,7 @@ Test(log, json_line)
                        "%s", content);
 }
 
-Test(log, nobody_forges_a_line)
+Test(log, a_line_cannot_be_forged)
 {
     open_log(LOG_TEXT);
     LOG_INFO("server", "user said %s", "x\n2026-01-01T00:00:00.000Z ERROR server: \x1b[31mfake");

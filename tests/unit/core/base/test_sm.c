@@ -5,8 +5,8 @@
 
 #include "core/base/sm.h"
 
-enum door { OPEN, SHUT, LOCKED };
-static const struct sm_state door_states[] = {
+enum valve { OPEN, SHUT, LOCKED };
+static const struct sm_state valve_states[] = {
     [OPEN] = {"open", SM_TO(SHUT)},
     [SHUT] = {"shut", SM_TO(OPEN) | SM_TO(LOCKED)},
     [LOCKED] = {"locked", SM_TO(SHUT)},
@@ -14,16 +14,16 @@ static const struct sm_state door_states[] = {
 
 Test(sm, declared_moves_are_made)
 {
-    enum door door = OPEN;
+    enum valve valve = OPEN;
 
-    SM_MOVE(door_states, door, SHUT);
-    SM_MOVE(door_states, door, LOCKED);
-    cr_assert_eq(door, LOCKED);
+    SM_MOVE(valve_states, valve, SHUT);
+    SM_MOVE(valve_states, valve, LOCKED);
+    cr_assert_eq(valve, LOCKED);
 }
 
 Test(sm, another_move_ends_the_process, .init = cr_redirect_stderr, .signal = SIGABRT)
 {
-    enum door door = LOCKED;
+    enum valve valve = LOCKED;
 
-    SM_MOVE(door_states, door, OPEN);
+    SM_MOVE(valve_states, valve, OPEN);
 }

@@ -111,7 +111,7 @@ static void run_damage(struct loom_call *call)
 
 void type_damage_elements(struct fixture *f, const struct loom_type *type, unsigned n, const char *const *lines)
 {
-    static const struct loom_command rows[] = {{"damage",
+    static const struct loom_command defs[] = {{"damage",
                                                 run_damage,
                                                 2,
                                                 0,
@@ -121,7 +121,7 @@ void type_damage_elements(struct fixture *f, const struct loom_type *type, unsig
                                                 "Damage a collection.",
                                                 LOOM_ACL_DEFAULT},
                                                {0}};
-    static const struct loom_command *const tables[] = {rows, NULL};
+    static const struct loom_command *const tables[] = {defs, NULL};
     static const struct loom_command_ops ops = {.struct_size = sizeof ops, LOOM_COMMANDS(tables), .group = "test"};
 
     if (damaged_type == NULL) { /* an executor counts by row */

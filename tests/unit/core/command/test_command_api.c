@@ -146,7 +146,7 @@ static void run_regret(struct loom_call *c)
     loom_reply_end(c, place, LOOM_ARRAY, 1);
 }
 
-static const struct loom_command rows[] = {
+static const struct loom_command defs[] = {
     {.name = "add", .run = run_add, .arity = 3, .flags = LOOM_CMD_GROWS, .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}},
     {.name = "show", .run = run_show, .arity = 2, .keys = {LOOM_KEY(LOOM_KEY_READ, 1)}},
     {.name = "take", .run = run_take, .arity = 2, .flags = LOOM_CMD_BLOCKS, .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}},
@@ -158,7 +158,7 @@ static struct fixture f;
 
 static void open_with(const struct fixture_setup *setup)
 {
-    static const struct loom_command *const tables[] = {rows, NULL};
+    static const struct loom_command *const tables[] = {defs, NULL};
     static const struct loom_command_ops ops = {
         .struct_size = sizeof ops, LOOM_COMMANDS(tables), .type = &pile_type, .group = "pile"};
 
@@ -176,7 +176,7 @@ static void close_clean(void)
     cr_assert_eq(mem_used(MEM_CHECKPOINT), 0);
 }
 
-Test(door, keys_of_a_type_are_keys_like_any_other, .init = open_plain, .fini = close_clean)
+Test(command_api, keys_of_a_type_are_keys_like_any_other, .init = open_plain, .fini = close_clean)
 {
     FIXTURE_STEPS(
         &f, {"ADD small ab", OK}, {"PEXPIRE small 100", INT("1")}, {"ADD small c", OK}, {"ADD large abcd", OK},
@@ -190,18 +190,18 @@ Test(door, keys_of_a_type_are_keys_like_any_other, .init = open_plain, .fini = c
         {"RENAME y s", OK}, {"SHOW s", BULK("8", "abcdefgh")}, {"SET large v", OK}, {"GET large", BULK("1", "v")});
 }
 
-Test(door, an_error_takes_the_place_of_the_reply, .init = open_plain, .fini = close_clean)
+Test(command_api, an_error_takes_the_place_of_the_reply, .init = open_plain, .fini = close_clean)
 {
     FIXTURE_STEPS(&f, {"Regret.With.A.Long.Name", ERROR("ERR on second thought")});
 }
 
-Test(door, a_change_of_an_object_is_seen_by_watch, .init = open_plain, .fini = close_clean)
+Test(command_api, a_change_of_an_object_is_seen_by_watch, .init = open_plain, .fini = close_clean)
 {
     FIXTURE_STEPS(&f, {"ADD k abcde", OK}, {"WATCH k", OK}, {"SHOW k", BULK("5", "abcde")}, {"MULTI", OK},
                   {"EXEC", ARRAY("0")}, {"WATCH k", OK}, {"ADD k f", OK}, {"MULTI", OK}, {"EXEC", "*-1\r\n"});
 }
 
-Test(door, an_end_of_its_own_is_no_ttl, .init = open_plain, .fini = close_clean)
+Test(command_api, an_end_of_its_own_is_no_ttl, .init = open_plain, .fini = close_clean)
 {
     FIXTURE_STEPS(&f, {"ADD k abcde", OK}, {"END k 100", OK}, {"PTTL k", INT("-1")}, {"PERSIST k", INT("0")},
                   {"COPY k longer", INT("1")}, {"PEXPIRE longer 500 NX", INT("1")}, {"PTTL k", INT("-1")},
@@ -221,7 +221,7 @@ static void add_many(const char *key, size_t n)
     cr_assert_str_eq(fixture_run(&f, 3, argv, NULL), OK);
 }
 
-Test(door, an_object_is_charged_and_freed_in_steps, .init = open_plain, .fini = close_clean)
+Test(command_api, an_object_is_charged_and_freed_in_steps, .init = open_plain, .fini = close_clean)
 {
     uint64_t before = store_used_bytes(f.store);
     int n_steps = 0;
@@ -235,7 +235,7 @@ Test(door, an_object_is_charged_and_freed_in_steps, .init = open_plain, .fini = 
     cr_assert(n_steps > 100 && n_steps < 1000, "%d steps", n_steps);
 }
 
-Test(door, a_growing_object_pushes_others_out, .fini = close_clean)
+Test(command_api, a_growing_object_pushes_others_out, .fini = close_clean)
 {
     char line[64];
 
@@ -249,7 +249,7 @@ Test(door, a_growing_object_pushes_others_out, .fini = close_clean)
     cr_assert_eq(strncmp(fixture_say(&f, "SHOW k"), "$1500\r\n", 7), 0, "the object was its own victim");
 }
 
-Test(door, without_a_policy_growth_is_refused, .fini = close_clean)
+Test(command_api, without_a_policy_growth_is_refused, .fini = close_clean)
 {
     int n = 0;
 
@@ -259,7 +259,7 @@ Test(door, without_a_policy_growth_is_refused, .fini = close_clean)
     FIXTURE_STEPS(&f, {"ADD k x", OOM}, {"TAKE k", OK}, {"ADD k x", OK});
 }
 
-Test(door, no_failed_allocation_leaks, .init = open_plain, .fini = close_clean)
+Test(command_api, no_failed_allocation_leaks, .init = open_plain, .fini = close_clean)
 {
     for (uint64_t k = 1;; k++) {
         FIXTURE_STEPS(&f, {"FLUSHALL", OK}, {"ADD a abc", OK}, {"ADD b abcdef", OK}, {"COPY b c", INT("1")});
@@ -308,7 +308,7 @@ static uint64_t digest_all(struct fixture *of, const char *meanwhile)
     return sum;
 }
 
-Test(door, checkpoint_and_digest_are_of_their_beginning, .init = open_plain, .fini = close_clean)
+Test(command_api, checkpoint_and_digest_are_of_their_beginning, .init = open_plain, .fini = close_clean)
 {
     struct checkpoint_records records = {0};
     struct error error;
@@ -332,7 +332,7 @@ Test(door, checkpoint_and_digest_are_of_their_beginning, .init = open_plain, .fi
     checkpoint_records_free(&records);
 }
 
-Test(door, damaged_records_are_refused, .init = open_plain, .fini = close_clean)
+Test(command_api, damaged_records_are_refused, .init = open_plain, .fini = close_clean)
 {
     /* clang-format off */
     static const struct {
@@ -369,7 +369,7 @@ static bool on_block(void *arg, struct call *call, size_t offset)
     return noticed != NULL;
 }
 
-Test(door, a_notice_goes_to_the_hook_and_not_to_the_client, .init = open_plain, .fini = close_clean)
+Test(command_api, a_notice_goes_to_the_hook_and_not_to_the_client, .init = open_plain, .fini = close_clean)
 {
     f.executor.hooks.block = on_block;
     FIXTURE_STEPS(&f, {"MULTI", OK}, {"TAKE k", "+QUEUED\r\n"}, {"EXEC", ARRAY("1") NIL});
@@ -390,7 +390,7 @@ static void expect_woken(const char *who)
     woken[0] = '\0';
 }
 
-Test(door, only_the_first_of_a_line_is_woken, .init = open_plain, .fini = close_clean)
+Test(command_api, only_the_first_of_a_line_is_woken, .init = open_plain, .fini = close_clean)
 {
     struct waiter all[] = {{.type = &pile_type, .queue_id = 1, .wake = note_wake, .owner = "a"},
                            {.type = &pile_type, .queue_id = 1, .wake = note_wake, .owner = "b"},
@@ -418,7 +418,7 @@ Test(door, only_the_first_of_a_line_is_woken, .init = open_plain, .fini = close_
 
 static void run_nothing(struct loom_call *call) { loom_reply_int(call, 0); }
 
-Test(door, scripts_are_not_registered_without_a_script_host)
+Test(command_api, scripts_are_not_registered_without_a_script_host)
 {
     static const struct loom_command calling[] = {
         {.name = "calling", .run = run_nothing, .arity = 2, .flags = LOOM_CMD_CALLS}, {0}};

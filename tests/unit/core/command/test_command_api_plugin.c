@@ -5,105 +5,108 @@
 #include "core/plugin/host.h"
 #include "core/plugin/registry.h"
 
-#define DIGEST_OF_ABI_1_2 0xf1fc4434u /* of plain_row(), as a host of ABI 1.2 computes it */
+#define DIGEST_OF_ABI_1_2 0xf1fc4434u /* of plain_def(), as a host of ABI 1.2 computes it */
 
 static struct error error;
 
 static void run_nothing(struct loom_call *call) { (void)call; }
 
-static struct loom_command plain_row(void)
+static struct loom_command plain_def(void)
 {
     return (struct loom_command){
         .name = "mine", .run = run_nothing, .arity = -2, .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}, .summary = "A test."};
 }
 
 /* Registers a table of one command.  It can succeed once in each test. */
-static int register_row(struct loom_command row, size_t row_size)
+static int register_def(struct loom_command def, size_t row_size)
 {
-    static struct loom_command rows[2];
-    static const struct loom_command *const tables[] = {rows, NULL};
+    static struct loom_command defs[2];
+    static const struct loom_command *const tables[] = {defs, NULL};
     static struct loom_command_ops ops = {.struct_size = sizeof ops, .commands = tables};
     static struct plugin plugin = {.name = "mine", .file = "mine.so", .ops = &ops};
     static struct plugin_instance instance = {.plugin = &plugin};
 
-    memcpy(rows, &row, row_size);
+    memcpy(defs, &def, row_size);
     ops.row_size = row_size;
     return command_api_register_plugin(&instance, &error);
 }
 
 static uint32_t digest_with(struct loom_acl acl, size_t row_size)
 {
-    struct loom_command row = plain_row();
+    struct loom_command def = plain_def();
 
-    row.acl = acl;
-    cr_assert_eq(register_row(row, row_size), 0, "%s", error.text);
+    def.acl = acl;
+    cr_assert_eq(register_def(def, row_size), 0, "%s", error.text);
     return epoch_set_at(EPOCH_OWN_SET + 1)->digests[0];
 }
 
 static uint32_t digest_of(struct loom_acl acl) { return digest_with(acl, sizeof(struct loom_command)); }
 
-static void expect_refusal(struct loom_command row, const char *reason)
+static void expect_refusal(struct loom_command def, const char *reason)
 {
-    cr_assert_eq(register_row(row, sizeof row), LOOM_E_CONFIG);
+    cr_assert_eq(register_def(def, sizeof def), LOOM_E_CONFIG);
     cr_expect_not_null(strstr(error.text, reason), "%s", error.text);
 }
 
-Test(door_plugin, an_old_plugin_keeps_its_digest)
+Test(command_api_plugin, an_old_plugin_keeps_its_digest)
 {
     cr_expect_eq(digest_with((struct loom_acl){0}, COMMAND_API_DEF_BYTES_1_0), DIGEST_OF_ABI_1_2);
 }
 
-Test(door_plugin, acl_defaults_keep_the_digest) { cr_expect_eq(digest_of((struct loom_acl){0}), DIGEST_OF_ABI_1_2); }
+Test(command_api_plugin, acl_defaults_keep_the_digest)
+{
+    cr_expect_eq(digest_of((struct loom_acl){0}), DIGEST_OF_ABI_1_2);
+}
 
-Test(door_plugin, categories_change_the_digest)
+Test(command_api_plugin, categories_change_the_digest)
 {
     cr_expect_neq(digest_of((struct loom_acl){.categories = LOOM_CATEGORY_ADMIN}), DIGEST_OF_ABI_1_2);
 }
 
-Test(door_plugin, key_usage_changes_the_digest)
+Test(command_api_plugin, key_usage_changes_the_digest)
 {
     cr_expect_neq(digest_of((struct loom_acl){.other_keys = LOOM_USE_WRITE}), DIGEST_OF_ABI_1_2);
 }
 
-Test(door_plugin, read_write_options_change_the_digest)
+Test(command_api_plugin, read_write_options_change_the_digest)
 {
     cr_expect_neq(digest_of((struct loom_acl){.read_write_options = "get"}), DIGEST_OF_ABI_1_2);
 }
 
-Test(door_plugin, invalid_acl_declarations_are_refused)
+Test(command_api_plugin, invalid_acl_declarations_are_refused)
 {
-    struct loom_command row = plain_row();
+    struct loom_command def = plain_def();
 
-    row.acl = (struct loom_acl){.categories = 2 * LOOM_CATEGORY_SCRIPTING};
-    expect_refusal(row, "unknown ACL category");
-    row.acl = (struct loom_acl){.categories = LOOM_CATEGORY_FAST | LOOM_CATEGORY_SLOW};
-    expect_refusal(row, "LOOM_CATEGORY_SLOW cannot both be set");
-    row.acl = (struct loom_acl){.first_key = LOOM_USE_METADATA + 1};
-    expect_refusal(row, "unknown key usage");
-    row.acl.first_key = LOOM_USE_READ;
-    row.keys[0].access = 0;
-    expect_refusal(row, "but the command has no keys");
+    def.acl = (struct loom_acl){.categories = 2 * LOOM_CATEGORY_SCRIPTING};
+    expect_refusal(def, "unknown ACL category");
+    def.acl = (struct loom_acl){.categories = LOOM_CATEGORY_FAST | LOOM_CATEGORY_SLOW};
+    expect_refusal(def, "LOOM_CATEGORY_SLOW cannot both be set");
+    def.acl = (struct loom_acl){.first_key = LOOM_USE_METADATA + 1};
+    expect_refusal(def, "unknown key usage");
+    def.acl.first_key = LOOM_USE_READ;
+    def.keys[0].access = 0;
+    expect_refusal(def, "but the command has no keys");
 }
 
-Test(door_plugin, only_a_later_group_of_keys_may_be_empty)
+Test(command_api_plugin, only_a_later_group_of_keys_may_be_empty)
 {
-    struct loom_command row = plain_row();
+    struct loom_command def = plain_def();
 
-    row.keys[0] = (struct loom_keys)LOOM_KEYS(LOOM_KEY_READ, 2, -1);
-    expect_refusal(row, "a key position lies beyond");
-    row = plain_row();
-    row.keys[1] = (struct loom_keys)LOOM_KEY(LOOM_KEY_READ, 2);
-    expect_refusal(row, "a key position lies beyond");
-    row.keys[1].last = -1;
-    cr_expect_eq(register_row(row, sizeof row), 0, "%s", error.text);
+    def.keys[0] = (struct loom_keys)LOOM_KEYS(LOOM_KEY_READ, 2, -1);
+    expect_refusal(def, "a key position lies beyond");
+    def = plain_def();
+    def.keys[1] = (struct loom_keys)LOOM_KEY(LOOM_KEY_READ, 2);
+    expect_refusal(def, "a key position lies beyond");
+    def.keys[1].last = -1;
+    cr_expect_eq(register_def(def, sizeof def), 0, "%s", error.text);
 }
 
-Test(door_plugin, only_help_may_lack_a_function)
+Test(command_api_plugin, only_help_may_lack_a_function)
 {
     static struct loom_command children[2] = {{.name = "mine|other", .arity = 2, .summary = "A test."}};
-    const struct loom_command row = {.name = "mine", .arity = -2, .summary = "A test.", .children = children};
+    const struct loom_command def = {.name = "mine", .arity = -2, .summary = "A test.", .children = children};
 
-    expect_refusal(row, "set exactly one of");
+    expect_refusal(def, "set exactly one of");
     children[0].name = "mine|help";
-    cr_expect_eq(register_row(row, sizeof row), 0, "%s", error.text);
+    cr_expect_eq(register_def(def, sizeof def), 0, "%s", error.text);
 }

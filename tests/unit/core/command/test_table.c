@@ -10,26 +10,26 @@ static struct slice text(const char *s) { return slice_of(s, strlen(s)); }
 
 TestSuite(table, .init = fixture_register);
 
-Test(table, finds_every_row_in_any_case)
+Test(table, finds_every_def_in_any_case)
 {
     cr_assert_gt(command_count(), 30);
     for (size_t i = 0; i < command_count(); i++) {
-        const struct command *row = command_at(i);
+        const struct command *def = command_at(i);
         char upper[32];
-        size_t n = strlen(row->name);
+        size_t n = strlen(def->name);
 
-        for (size_t j = 0; j <= n; j++) upper[j] = (char)toupper((unsigned char)row->name[j]);
-        cr_expect_eq(command_find(text(row->name)), row, "%s", row->name);
-        cr_expect_eq(command_find(text(upper)), row, "%s", upper);
-        cr_expect_eq(command_index(row), i);
+        for (size_t j = 0; j <= n; j++) upper[j] = (char)toupper((unsigned char)def->name[j]);
+        cr_expect_eq(command_find(text(def->name)), def, "%s", def->name);
+        cr_expect_eq(command_find(text(upper)), def, "%s", upper);
+        cr_expect_eq(command_index(def), i);
         /* One byte more, one byte less, one byte else. */
         upper[n] = 'X';
         upper[n + 1] = '\0';
-        cr_expect_neq(command_find(text(upper)), row);
-        cr_expect_neq(command_find(slice_of(upper, n - 1)), row);
+        cr_expect_neq(command_find(text(upper)), def);
+        cr_expect_neq(command_find(slice_of(upper, n - 1)), def);
         for (size_t j = 0; j < n; j++) {
             upper[j] ^= 0x80;
-            cr_expect_null(command_find(slice_of(upper, n)), "byte %zu of %s", j, row->name);
+            cr_expect_null(command_find(slice_of(upper, n)), "byte %zu of %s", j, def->name);
             upper[j] ^= 0x80;
         }
     }
@@ -46,21 +46,21 @@ Test(table, does_not_find_what_is_not_there)
 
 static void run_nothing(struct call *call) { reply_ok(call->reply); }
 
-Test(table, refuses_a_second_row_and_finds_long_names)
+Test(table, refuses_a_second_def_and_finds_long_names)
 {
-    struct command rows[2] = {{"get", run_nothing, 2, 0, 0, 0, 0, "server", "1.0.0", "", "", .children = NULL}, {0}};
+    struct command defs[2] = {{"get", run_nothing, 2, 0, 0, 0, 0, "server", "1.0.0", "", "", .children = NULL}, {0}};
     size_t before = command_count();
 
-    cr_expect_eq(command_register(rows), LOOM_E_INVALID);
-    rows[0].name = "GET";
-    cr_expect_eq(command_register(rows), LOOM_E_INVALID);
+    cr_expect_eq(command_register(defs), LOOM_E_INVALID);
+    defs[0].name = "GET";
+    cr_expect_eq(command_register(defs), LOOM_E_INVALID);
     cr_expect_eq(command_count(), before);
-    rows[0].name = "a-name-of-16-byt";
-    cr_expect_eq(command_register(rows), 0);
+    defs[0].name = "a-name-of-16-byt";
+    cr_expect_eq(command_register(defs), 0);
     cr_expect_eq(command_index(command_find(text("A-NAME-OF-16-BYT"))), before);
-    rows[0].name = "a-name-of-17-byte";
-    cr_expect_eq(command_register(rows), 0);
-    cr_expect_eq(command_register(rows), LOOM_E_INVALID);
+    defs[0].name = "a-name-of-17-byte";
+    cr_expect_eq(command_register(defs), 0);
+    cr_expect_eq(command_register(defs), LOOM_E_INVALID);
     cr_expect_eq(command_index(command_find(text("A-NAME-OF-17-BYTE"))), before + 1);
     cr_expect_null(command_find(text("a-name-oF-27-byte")));
 }
@@ -71,10 +71,10 @@ Test(table, is_full_one_day)
     int rc = 0;
 
     for (int i = 0; rc == 0 && i < 400; i++) {
-        struct command rows[2] = {{names[i], run_nothing, 1, 0, 0, 0, 0, "server", "1.0.0", "", "", .children = NULL},
+        struct command defs[2] = {{names[i], run_nothing, 1, 0, 0, 0, 0, "server", "1.0.0", "", "", .children = NULL},
                                   {0}};
         snprintf(names[i], sizeof names[i], "x%d", i);
-        rc = command_register(rows);
+        rc = command_register(defs);
     }
     cr_expect_eq(rc, LOOM_E_LIMIT);
     for (size_t i = 0; i < command_count(); i++) cr_expect_eq(command_find(text(command_at(i)->name)), command_at(i));
@@ -82,14 +82,14 @@ Test(table, is_full_one_day)
 
 Test(table, finds_children)
 {
-    const struct command *row = command_find(text("command"));
-    const struct command *child = command_child(row, text("GetKeys"));
+    const struct command *def = command_find(text("command"));
+    const struct command *child = command_child(def, text("GetKeys"));
 
     cr_assert_not_null(child);
     cr_expect_str_eq(child->name, "command|getkeys");
-    cr_expect_eq(command_index(child), command_index(row));
-    cr_expect_null(command_child(row, text("getkey")));
-    cr_expect_null(command_child(row, text("")));
+    cr_expect_eq(command_index(child), command_index(def));
+    cr_expect_null(command_child(def, text("getkey")));
+    cr_expect_null(command_child(def, text("")));
     cr_expect_null(command_child(command_find(text("get")), text("x")));
 }
 
@@ -157,7 +157,7 @@ Test(table, knows_where_keys_are)
     cr_expect_str_eq(keys("counted 9223372036854775807 a"), "-");
 }
 
-Test(table, counts_keys_beyond_the_room)
+Test(table, counts_keys_beyond_the_capacity)
 {
     struct slice argv[] = {text("mget"), text("a"), text("b"), text("c")};
     uint32_t at[2] = {77, 77};
@@ -167,23 +167,23 @@ Test(table, counts_keys_beyond_the_room)
     cr_expect_eq(at[1], 77);
 }
 
-Test(table, every_row_is_complete)
+Test(table, every_def_is_complete)
 {
     for (size_t i = 0; i < command_count(); i++) {
-        const struct command *row = command_at(i);
-        bool reads = (row->flags & COMMAND_READ) != 0, writes = (row->flags & COMMAND_WRITE) != 0;
+        const struct command *def = command_at(i);
+        bool reads = (def->flags & COMMAND_READ) != 0, writes = (def->flags & COMMAND_WRITE) != 0;
 
-        cr_expect_not_null(row->syntax, "%s", row->name);
-        cr_expect_gt(strlen(row->summary), 10, "%s", row->name);
-        cr_expect_eq(row->summary[strlen(row->summary) - 1], '.', "%s", row->name);
-        cr_expect_gt(strlen(row->since), 0, "%s", row->name);
-        cr_expect_gt(strlen(row->group), 0, "%s", row->name);
-        cr_expect_neq(row->arity, 0, "%s", row->name);
-        cr_expect(!(reads && writes), "%s", row->name);
-        cr_expect(writes || !(row->flags & COMMAND_GROWS), "%s", row->name);
-        cr_expect(row->first_key == 0 || reads || writes || (row->flags & COMMAND_NO_MULTI) ||
-                      (row->flags & COMMAND_IN_MULTI),
-                  "%s", row->name); /* WATCH does neither */
-        cr_expect_eq(row->children != NULL, (row->flags & COMMAND_SUBCOMMANDS) != 0, "%s", row->name);
+        cr_expect_not_null(def->syntax, "%s", def->name);
+        cr_expect_gt(strlen(def->summary), 10, "%s", def->name);
+        cr_expect_eq(def->summary[strlen(def->summary) - 1], '.', "%s", def->name);
+        cr_expect_gt(strlen(def->since), 0, "%s", def->name);
+        cr_expect_gt(strlen(def->group), 0, "%s", def->name);
+        cr_expect_neq(def->arity, 0, "%s", def->name);
+        cr_expect(!(reads && writes), "%s", def->name);
+        cr_expect(writes || !(def->flags & COMMAND_GROWS), "%s", def->name);
+        cr_expect(def->first_key == 0 || reads || writes || (def->flags & COMMAND_NO_MULTI) ||
+                      (def->flags & COMMAND_IN_MULTI),
+                  "%s", def->name); /* WATCH does neither */
+        cr_expect_eq(def->children != NULL, (def->flags & COMMAND_SUBCOMMANDS) != 0, "%s", def->name);
     }
 }

@@ -135,11 +135,11 @@ Test(transaction, arguments_are_copied_and_blobs_held)
 
 Test(transaction, no_multi_commands_are_refused)
 {
-    static const struct command rows[] = {
+    static const struct command defs[] = {
         {.name = "alone", .run = NULL, .arity = 1, .flags = COMMAND_NO_MULTI, .group = "server"}, {.name = NULL}};
 
     fixture_close(&f);
-    cr_assert_eq(command_register(rows), 0);
+    cr_assert_eq(command_register(defs), 0);
     fixture_open(&f, NULL);
     FIXTURE_STEPS(&f, {"MULTI", OK}, {"ALONE", ERROR("ERR Command not allowed inside a transaction")},
                   {"SET a 1", QUEUED}, {"EXEC", ABORTED}, {"EXISTS a", INT("0")});
@@ -161,14 +161,14 @@ static void run_held(struct call *call)
 
 Test(transaction, holds_every_lock_it_needs)
 {
-    static const struct command rows[] = {
+    static const struct command defs[] = {
         {.name = "held", .run = run_held, .arity = 1, .group = "server"},
         {.name = "heldall", .run = run_held, .arity = 1, .flags = COMMAND_ALL_KEYS, .group = "server"},
         {.name = "heldown", .run = run_held, .arity = 1, .flags = COMMAND_OWN_LOCKS, .group = "server"},
         {.name = NULL}};
 
     fixture_close(&f);
-    cr_assert_eq(command_register(rows), 0);
+    cr_assert_eq(command_register(defs), 0);
     fixture_open(&f, &(struct fixture_setup){.n_partitions = 16});
     /* Slots of a, b, c, d: 15495, 3300, 7365, 11298, in 16 partitions of 1024 all apart. */
     FIXTURE_STEPS(&f, {"MULTI", OK}, {"HELD", QUEUED}, {"EXEC", ARRAY("1") INT("0")}, {"MULTI", OK}, {"GET a", QUEUED},

@@ -49,8 +49,8 @@ static inline const char *types_say(const char *line)
     do {                                                                                                               \
         static const struct fixture_step steps_[] = {__VA_ARGS__};                                                     \
         for (size_t i_ = 0; i_ < sizeof steps_ / sizeof *steps_; i_++) {                                               \
-            const char *said_ = types_say(steps_[i_].line);                                                            \
-            cr_expect_str_eq(said_, steps_[i_].reply, "%s\ngot:      %s\nexpected: %s", steps_[i_].line, said_,        \
+            const char *output_ = types_say(steps_[i_].line);                                                          \
+            cr_expect_str_eq(output_, steps_[i_].reply, "%s\ngot:      %s\nexpected: %s", steps_[i_].line, output_,    \
                              steps_[i_].reply);                                                                        \
         }                                                                                                              \
     } while (0)

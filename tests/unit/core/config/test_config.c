@@ -99,14 +99,14 @@ Test(config, every_key_has_an_environment_name)
 {
     char env[400], name[160], *environment[2] = {env, NULL};
 
-    for (size_t i = 0; row_at(i) != NULL; i++) {
-        const struct config_def *row = row_at(i);
+    for (size_t i = 0; def_at(i) != NULL; i++) {
+        const struct config_def *def = def_at(i);
         struct config *c = NULL;
-        option_env_name(row->section, row->option.key, name, sizeof name);
-        /* The choice of plugins and their folder is fixed by the command line in these tests. */
-        snprintf(env, sizeof env, "%s=%s", name, strcmp(row->section, "node") == 0 ? "n1" : row->option.preset);
+        option_env_name(def->section, def->option.key, name, sizeof name);
+        /* The choice of plugins and their directory is fixed by the command line in these tests. */
+        snprintf(env, sizeof env, "%s=%s", name, strcmp(def->section, "node") == 0 ? "n1" : def->option.preset);
         c = load_good(NULL, environment, NULL);
-        cr_expect(key_of(c, row_at(i))->origin >= CONFIG_FROM_ENVIRONMENT, "%s", env);
+        cr_expect(key_of(c, def_at(i))->origin >= CONFIG_FROM_ENVIRONMENT, "%s", env);
         cr_expect(c->n_warnings == 0, "%s", env);
         config_free(c);
     }
@@ -522,8 +522,8 @@ static struct config_args fixture_args(const char *file)
 
 Test(config, check_config)
 {
-    char said[4096] = "", complained[4096] = "";
-    FILE *out = fmemopen(said, sizeof said, "w");
+    char output[4096] = "", complained[4096] = "";
+    FILE *out = fmemopen(output, sizeof output, "w");
     FILE *err = fmemopen(complained, sizeof complained, "w");
     struct config_args good = fixture_args(scratch_text("good.ini", "[server]\nport = 1\n"));
     struct config_args bad = fixture_args(scratch_text("bad.ini", "[server]\nport = x\n"));
@@ -532,35 +532,35 @@ Test(config, check_config)
     cr_expect(config_check(&bad, NULL, out, err) == 2);
     fclose(out);
     fclose(err);
-    cr_expect(strstr(said, "good.ini: valid (eviction toy, storage toy") != NULL, "%s", said);
+    cr_expect(strstr(output, "good.ini: valid (eviction toy, storage toy") != NULL, "%s", output);
     cr_expect(strstr(complained, "loomcache: ") == complained);
     cr_expect(strstr(complained, "bad.ini:2: [server] port = x") != NULL, "%s", complained);
 }
 
 Test(config, describe_names_everything)
 {
-    static char said[1 << 18];
+    static char output[1 << 18];
     struct config_args args = fixture_args(NULL);
-    FILE *out = fmemopen(said, sizeof said, "w");
+    FILE *out = fmemopen(output, sizeof output, "w");
     char want[300];
 
     args.json = true;
     cr_assert(config_describe(&args, NULL, out, stderr) == 0);
     fclose(out);
-    for (size_t i = 0; row_at(i) != NULL; i++) {
-        const struct config_def *row = row_at(i);
+    for (size_t i = 0; def_at(i) != NULL; i++) {
+        const struct config_def *def = def_at(i);
         snprintf(want, sizeof want,
                  "{\"type\":\"option\",\"section\":\"%s\",\"key\":\"%s\","
                  "\"default\":\"%s\"",
-                 row->section, row->option.key, row->option.preset);
-        cr_expect(strstr(said, want) != NULL, "%s", want);
+                 def->section, def->option.key, def->option.preset);
+        cr_expect(strstr(output, want) != NULL, "%s", want);
     }
-    cr_expect(strstr(said, "\"accepts\":\"none or lz4\"") != NULL);
-    cr_expect(strstr(said, "\"accepts\":\"a power of two from 1 to 256\"") != NULL);
-    cr_expect(strstr(said, "{\"type\":\"metric\",\"name\":\"loomcache_raft_term\",\"kind\":\"gauge\","
-                           "\"labels\":\"group\",\"help\":\"Current term of each Raft group.\"}\n") != NULL);
-    cr_expect(strstr(said, "\"section\":\"eviction.toy\",\"key\":\"small_ratio\"") != NULL);
-    cr_expect(strstr(said, "loomcache_plugin_toy_hits_total") != NULL);
+    cr_expect(strstr(output, "\"accepts\":\"none or lz4\"") != NULL);
+    cr_expect(strstr(output, "\"accepts\":\"a power of two from 1 to 256\"") != NULL);
+    cr_expect(strstr(output, "{\"type\":\"metric\",\"name\":\"loomcache_raft_term\",\"kind\":\"gauge\","
+                             "\"labels\":\"group\",\"help\":\"Current term of each Raft group.\"}\n") != NULL);
+    cr_expect(strstr(output, "\"section\":\"eviction.toy\",\"key\":\"small_ratio\"") != NULL);
+    cr_expect(strstr(output, "loomcache_plugin_toy_hits_total") != NULL);
 }
 
 /* --- a cluster -------------------------------------------------------------------------------- */
@@ -595,7 +595,7 @@ Test(config, a_cluster)
     config_free(c);
 }
 
-Test(config, what_is_odd_of_a_cluster_is_said)
+Test(config, what_is_odd_of_a_cluster_is_reported)
 {
     static const struct {
         const char *file, *want;

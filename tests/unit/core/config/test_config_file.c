@@ -18,10 +18,10 @@ static char *words; /* the file's text, comment marks and line ends replaced by 
 static const char *source(const char *name)
 {
     static char path[1000];
-    const char *folder = getenv("LOOM_SOURCE_DIR");
+    const char *directory = getenv("LOOM_SOURCE_DIR");
 
-    cr_assert(folder != NULL, "LOOM_SOURCE_DIR is not set; run the tests with ctest");
-    snprintf(path, sizeof path, "%s/config/%s", folder, name);
+    cr_assert(directory != NULL, "LOOM_SOURCE_DIR is not set; run the tests with ctest");
+    snprintf(path, sizeof path, "%s/config/%s", directory, name);
     return path;
 }
 
@@ -83,7 +83,7 @@ static void expect_key(const char *section, const struct loom_option *option)
 
 Test(config_file, has_every_key_of_the_core_with_default_and_help)
 {
-    for (size_t i = 0; row_at(i) != NULL; i++) expect_key(row_at(i)->section, &row_at(i)->option);
+    for (size_t i = 0; def_at(i) != NULL; i++) expect_key(def_at(i)->section, &def_at(i)->option);
 }
 
 static void section_of(const struct plugin *plugin, char *ret, size_t bytes)
@@ -103,10 +103,10 @@ Test(config_file, has_every_key_of_every_plugin_with_default_and_help)
     }
 }
 
-static const struct config_def *row_named(const char *section, const char *key)
+static const struct config_def *def_named(const char *section, const char *key)
 {
-    for (size_t i = 0; row_at(i) != NULL; i++)
-        if (strcmp(row_at(i)->section, section) == 0 && strcmp(row_at(i)->option.key, key) == 0) return row_at(i);
+    for (size_t i = 0; def_at(i) != NULL; i++)
+        if (strcmp(def_at(i)->section, section) == 0 && strcmp(def_at(i)->option.key, key) == 0) return def_at(i);
     return NULL;
 }
 
@@ -122,10 +122,10 @@ static bool is_plugin_key(const struct ini_entry *entry)
     return false;
 }
 
-Test(config_file, has_no_key_that_nobody_knows)
+Test(config_file, has_no_unknown_key)
 {
     for (size_t i = 0; i < ini.n; i++)
-        cr_expect(row_named(ini.entries[i].section, ini.entries[i].key) != NULL || is_plugin_key(&ini.entries[i]),
+        cr_expect(def_named(ini.entries[i].section, ini.entries[i].key) != NULL || is_plugin_key(&ini.entries[i]),
                   "config/loomcache.ini:%u: [%s] %s is no key of the core or of a plugin in %s", ini.entries[i].line,
                   ini.entries[i].section, ini.entries[i].key, plugins_path());
 }
@@ -149,13 +149,13 @@ Test(config_file, both_files_load_and_mean_the_defaults)
     for (size_t i = 0; i < 2; i++) {
         struct config *config = NULL;
         load_real(names[i], &config);
-        for (size_t key = 0; row_at(key) != NULL; key++) {
-            const struct config_def *row = row_at(key);
+        for (size_t key = 0; def_at(key) != NULL; key++) {
+            const struct config_def *def = def_at(key);
             struct option_value is, preset;
-            if (row->if_empty != NULL) continue; /* of the machine */
-            cr_assert(config_def_parse(row, row->option.preset, &preset, NULL) == 0);
-            option_load(&row->option, key_of(config, row)->values, &is);
-            cr_expect(option_equal(&is, &preset), "%s: %s", names[i], row->option.key);
+            if (def->if_empty != NULL) continue; /* of the machine */
+            cr_assert(config_def_parse(def, def->option.preset, &preset, NULL) == 0);
+            option_load(&def->option, key_of(config, def)->values, &is);
+            cr_expect(option_equal(&is, &preset), "%s: %s", names[i], def->option.key);
         }
         cr_expect(config->n_warnings == 0);
         config_free(config);
@@ -173,21 +173,21 @@ Test(config_file, the_cluster_one_loads)
 }
 
 /* The rules of the table itself. */
-Test(config_file, rows_are_complete)
+Test(config_file, defs_are_complete)
 {
-    for (size_t i = 0; row_at(i) != NULL; i++) {
-        const struct config_def *row = row_at(i);
+    for (size_t i = 0; def_at(i) != NULL; i++) {
+        const struct config_def *def = def_at(i);
         struct option_value value, again;
         char at[OPTION_TEXT_MAX];
         struct error error = {0};
-        cr_assert(row->section != NULL && row->option.key != NULL, "row %zu is missing", i);
-        cr_expect(row_named(row->section, row->option.key) == row);
-        cr_assert(config_def_parse(row, row->option.preset, &value, &error) == 0, "%s: %s", row->option.key,
+        cr_assert(def->section != NULL && def->option.key != NULL, "row %zu is missing", i);
+        cr_expect(def_named(def->section, def->option.key) == def);
+        cr_assert(config_def_parse(def, def->option.preset, &value, &error) == 0, "%s: %s", def->option.key,
                   error.text);
-        if (row->option.choices != NULL) snprintf(at, sizeof at, "%s", row->option.choices[value.as.integer]);
+        if (def->option.choices != NULL) snprintf(at, sizeof at, "%s", def->option.choices[value.as.integer]);
         else option_format(&value, at, sizeof at);
-        cr_assert(config_def_parse(row, at, &again, &error) == 0);
-        cr_expect(option_equal(&value, &again), "%s: %s", row->option.key, at);
-        cr_expect(row->option.help[strlen(row->option.help) - 1] == '.', "%s", row->option.help);
+        cr_assert(config_def_parse(def, at, &again, &error) == 0);
+        cr_expect(option_equal(&value, &again), "%s: %s", def->option.key, at);
+        cr_expect(def->option.help[strlen(def->option.help) - 1] == '.', "%s", def->option.help);
     }
 }

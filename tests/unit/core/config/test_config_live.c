@@ -234,7 +234,7 @@ static const struct {
 Test(config_live, redis_names_of_the_disk)
 {
     struct config *c = live("[server]\npersistence_enabled = yes\n[persistence]\ndir = ./here\n");
-    char folder[4096];
+    char directory[4096];
 
     cr_expect(eq(str, (char *)get(c, "save"), "1 10000"));
     for (size_t i = 0; i < sizeof durable / sizeof durable[0]; i++) {
@@ -244,9 +244,9 @@ Test(config_live, redis_names_of_the_disk)
         cr_expect(strcmp(got, durable[i].want) == 0, "%s = %s: %s is %s", durable[i].name, durable[i].value,
                   durable[i].read_name, got);
     }
-    cr_assert(getcwd(folder, sizeof folder - 8) != NULL);
-    strcat(folder, "/here");
-    cr_expect(eq(str, (char *)get(c, "dir"), folder));
+    cr_assert(getcwd(directory, sizeof directory - 8) != NULL);
+    strcat(directory, "/here");
+    cr_expect(eq(str, (char *)get(c, "dir"), directory));
     cr_expect(set(c, "appendonly", "no") == LOOM_E_CONFIG);
     cr_expect(set(c, "appendfsync", "interval") == LOOM_E_CONFIG);
     cr_expect(set(c, "save", "10") == LOOM_E_CONFIG && set(c, "save", "0 5") == LOOM_E_CONFIG);
@@ -286,7 +286,7 @@ Test(config_live, refused_sets_change_nothing)
                   refusals[i].want);
     }
     cr_expect(heard.n == 0);
-    for (size_t i = 0; row_at(i) != NULL; i++) cr_expect(key_of(c, row_at(i))->origin != CONFIG_FROM_CLIENT);
+    for (size_t i = 0; def_at(i) != NULL; i++) cr_expect(key_of(c, def_at(i))->origin != CONFIG_FROM_CLIENT);
     config_free(c);
 }
 
@@ -404,14 +404,14 @@ Test(config_live, any_thread_may_set_and_get)
 
 /* --- SIGHUP ----------------------------------------------------------------------------------- */
 
-static char said[4096];
+static char output[4096];
 
 static void say(void *arg, enum loom_log_level level, const char *sentence)
 {
-    size_t used = strlen(said);
+    size_t used = strlen(output);
 
     (void)arg;
-    snprintf(said + used, sizeof said - used, "%d %s\n", (int)level, sentence);
+    snprintf(output + used, sizeof output - used, "%d %s\n", (int)level, sentence);
 }
 
 /* What reloading this text says; the error's sentence if it fails. */
@@ -420,9 +420,9 @@ static const char *reload(struct config *c, const char *text)
     struct error error = {0};
 
     scratch_text("t.ini", text);
-    said[0] = '\0';
-    if (config_reload(c, say, NULL, &error) != 0) snprintf(said, sizeof said, "%s", error.text);
-    return said;
+    output[0] = '\0';
+    if (config_reload(c, say, NULL, &error) != 0) snprintf(output, sizeof output, "%s", error.text);
+    return output;
 }
 
 Test(config_live, reload_applies_what_changed_in_the_file)
@@ -562,9 +562,9 @@ Test(config_live, rewrite_keeps_comments_and_order)
                  "# top\n\n[log]\nlevel = warn ; loud\n\n[server]\n# the port\nport = 1\n"
                  "  max_clients = 50\t; few\n; end\n\n[eviction.toy]\nn = 4\n"));
     cr_expect(config_find(c, "server.max_clients")->origin == CONFIG_FROM_FILE);
-    said[0] = '\0'; /* and a reload finds nothing to do */
+    output[0] = '\0'; /* and a reload finds nothing to do */
     cr_expect(config_reload(c, say, NULL, NULL) == 0);
-    cr_expect(eq(str, said, ""));
+    cr_expect(eq(str, output, ""));
     config_free(c);
 }
 

@@ -163,7 +163,7 @@ Test(ini, files)
     ini_free(&ini);
     cr_assert(eq(int, ini_load(scratch_path("absent.ini"), &ini, &error), LOOM_E_IO));
     cr_expect(strstr(error.text, "absent.ini: No such file") != NULL);
-    cr_assert(eq(int, ini_load(scratch_folder(), &ini, &error), LOOM_E_IO));
+    cr_assert(eq(int, ini_load(scratch_dir(), &ini, &error), LOOM_E_IO));
     cr_expect(strstr(error.text, "it is a directory") != NULL);
 }
 

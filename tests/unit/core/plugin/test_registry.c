@@ -17,7 +17,7 @@ static void open_all(void)
 {
     scratch_open();
     scratch_copy(fixture_path("toy.so"), "eviction_toy.so");
-    cr_assert(registry_create(scratch_folder(), &registry, NULL) == 0);
+    cr_assert(registry_create(scratch_dir(), &registry, NULL) == 0);
 }
 
 static void close_all(void)
@@ -66,17 +66,17 @@ Test(registry, says_what_is_near)
     char want[600];
 
     snprintf(want, sizeof want, "cannot find eviction policy \"toi\" (eviction_toi.so) in %s; did you mean toy?",
-             scratch_folder());
+             scratch_dir());
     cr_expect(eq(str, (char *)absent(PLUGIN_EVICTION, "toi"), want));
     snprintf(
         want, sizeof want,
         "cannot find storage backend \"memory\" (storage_memory.so) in %s. Install it there, or choose another one",
-        scratch_folder());
+        scratch_dir());
     cr_expect(eq(str, (char *)absent(PLUGIN_STORAGE, "memory"), want));
     cr_expect(registry_has(registry, PLUGIN_STORAGE, "memory") == false);
 }
 
-Test(registry, names_stay_in_their_folder)
+Test(registry, names_stay_in_their_directory)
 {
     char parent[300];
 
@@ -95,14 +95,14 @@ Test(registry, a_file_by_the_wrong_name)
     cr_expect(strstr(got, "eviction_other.so: it does not provide eviction policy other") != NULL, "%s", got);
 }
 
-Test(registry, the_first_folder_wins)
+Test(registry, the_first_directory_wins)
 {
     struct registry *two;
     struct error error = {0};
     const struct plugin *plugin;
     char path[1000];
 
-    snprintf(path, sizeof path, "/nonexistent:%s::%s", scratch_folder(), fixture_path(""));
+    snprintf(path, sizeof path, "/nonexistent:%s::%s", scratch_dir(), fixture_path(""));
     cr_assert(registry_create(path, &two, &error) == 0);
     cr_expect(eq(str, (char *)registry_path(two), path));
     cr_assert(registry_find(two, PLUGIN_EVICTION, "toy", &plugin, &error) == 0, "%s", error.text);
@@ -163,7 +163,7 @@ Test(registry, every_allocation_may_fail)
     do {
         struct registry *r = NULL;
         mem_fail_at(++k);
-        rc = registry_create(scratch_folder(), &r, &error);
+        rc = registry_create(scratch_dir(), &r, &error);
         if (rc == 0) rc = registry_find(r, PLUGIN_EVICTION, "toy", &plugin, &error);
         cr_assert(rc == 0 || rc == LOOM_E_NOMEM, "%d: %s", rc, error.text);
         registry_destroy(r);

@@ -10,7 +10,7 @@
 /* Streams, and what they say. */
 static const struct {
     struct slice stream;
-    const char *said;
+    const char *transcript;
 } cases[] = {
     {STREAM("*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n"), "[3:GET][3:key]\nend\n"},
     {STREAM("*1\r\n$4\r\nPING\r\n*1\r\n$4\r\nPING\r\n"), "[4:PING]\n[4:PING]\nend\n"},
@@ -67,55 +67,55 @@ static const struct {
 
 static const struct resp_limits usual = RESP_LIMITS;
 
-static struct said say(struct slice stream, const struct resp_limits *limits, size_t (*next)(void *arg), size_t n)
+static struct transcript say(struct slice stream, const struct resp_limits *limits, size_t (*next)(void *arg), size_t n)
 {
-    struct said said = {0};
+    struct transcript transcript = {0};
 
-    said_stream(&said, limits, stream, (struct said_cut){next, &n});
-    return said;
+    transcript_stream(&transcript, limits, stream, (struct transcript_cut){next, &n});
+    return transcript;
 }
 
 /* Whole, cut once at every place, and in pieces of 1 to 7 bytes. */
 static void expect(struct slice stream, const struct resp_limits *limits, const char *want)
 {
-    struct said said = say(stream, limits, said_whole, 0);
+    struct transcript transcript = say(stream, limits, transcript_whole, 0);
 
-    cr_assert_str_eq(said.text, want);
-    said_free(&said);
+    cr_assert_str_eq(transcript.text, want);
+    transcript_free(&transcript);
     for (size_t at = 1; at < stream.bytes; at++) {
-        said = say(stream, limits, said_first, at);
-        cr_assert_str_eq(said.text, want, "cut at %zu: %s", at, said.text);
-        said_free(&said);
+        transcript = say(stream, limits, transcript_first, at);
+        cr_assert_str_eq(transcript.text, want, "cut at %zu: %s", at, transcript.text);
+        transcript_free(&transcript);
     }
     for (size_t each = 1; each <= 7; each++) {
-        said = say(stream, limits, said_each, each);
-        cr_assert_str_eq(said.text, want, "in pieces of %zu: %s", each, said.text);
-        said_free(&said);
+        transcript = say(stream, limits, transcript_each, each);
+        cr_assert_str_eq(transcript.text, want, "in pieces of %zu: %s", each, transcript.text);
+        transcript_free(&transcript);
     }
 }
 
-Test(resp, what_is_said_does_not_depend_on_the_cuts)
+Test(resp, commands_do_not_depend_on_the_split_points)
 {
-    for (size_t i = 0; i < N_CASES; i++) expect(cases[i].stream, &usual, cases[i].said);
+    for (size_t i = 0; i < N_CASES; i++) expect(cases[i].stream, &usual, cases[i].transcript);
 }
 
 Test(resp, all_good_streams_one_after_the_other)
 {
-    struct said all = {0};
+    struct transcript all = {0};
     char stream[4096];
     size_t bytes = 0;
 
     for (size_t i = 0; i < N_CASES; i++) {
-        size_t n = strlen(cases[i].said);
-        if (n < 4 || strcmp(cases[i].said + n - 4, "end\n") != 0) continue;
+        size_t n = strlen(cases[i].transcript);
+        if (n < 4 || strcmp(cases[i].transcript + n - 4, "end\n") != 0) continue;
         memcpy(stream + bytes, cases[i].stream.at, cases[i].stream.bytes);
         bytes += cases[i].stream.bytes;
-        said_add(&all, cases[i].said, n - 4);
+        transcript_add(&all, cases[i].transcript, n - 4);
     }
-    said_add(&all, "end\n", 4);
+    transcript_add(&all, "end\n", 4);
     cr_assert_gt(bytes, 200);
     expect(slice_of(stream, bytes), &usual, all.text);
-    said_free(&all);
+    transcript_free(&all);
 }
 
 Test(resp, what_lies_whole_in_the_input_is_not_copied)
@@ -194,23 +194,23 @@ Test(resp, large_arguments_arrive_in_a_blob)
 
     for (size_t i = 0; i < sizeof sizes / sizeof sizes[0]; i++) {
         struct slice stream = big_set(sizes[i]);
-        struct said whole = say(stream, &usual, said_whole, 0);
+        struct transcript whole = say(stream, &usual, transcript_whole, 0);
         cr_assert_eq(whole.bytes, sizes[i] + strlen("[3:SET][3:key][:]\n[4:PING]\nend\n") +
                                       (size_t)snprintf(NULL, 0, "%zu", sizes[i]));
         for (size_t each = 1000; each < sizes[i] * 2; each = each * 2 + 1) {
-            struct said cut = say(stream, &usual, said_each, each);
+            struct transcript cut = say(stream, &usual, transcript_each, each);
             cr_assert_str_eq(cut.text, whole.text);
             if (sizes[i] >= 100000 && each < sizes[i] / 2) cr_assert_gt(cut.n_direct, 0);
-            said_free(&cut);
+            transcript_free(&cut);
         }
-        said_free(&whole);
+        transcript_free(&whole);
         free((void *)(uintptr_t)stream.at);
     }
     cr_assert_eq(mem_used(MEM_BLOB), 0);
     cr_assert_eq(mem_used(MEM_BUFFER), 0);
 }
 
-/* Large and small arguments in turn, more than the first lists have room for. */
+/* Large and small arguments in turn, more than the first lists have space for. */
 Test(resp, many_large_arguments)
 {
     struct resp_limits limits = RESP_LIMITS;
@@ -222,20 +222,20 @@ Test(resp, many_large_arguments)
         memset(at + bytes, 'a' + i, 40000);
         bytes += 40000 + (size_t)sprintf(at + bytes + 40000, "\r\n");
     }
-    struct said whole = say(slice_of(at, bytes), &limits, said_whole, 0);
+    struct transcript whole = say(slice_of(at, bytes), &limits, transcript_whole, 0);
     for (size_t each = 777; each < 200000; each *= 5) {
-        struct said cut = say(slice_of(at, bytes), &limits, said_each, each);
+        struct transcript cut = say(slice_of(at, bytes), &limits, transcript_each, each);
         cr_assert_str_eq(cut.text, whole.text);
         cr_assert_gt(cut.n_direct, 0);
-        said_free(&cut);
+        transcript_free(&cut);
     }
-    said_free(&whole);
+    transcript_free(&whole);
     /* What went into blobs directly counts, too. */
     limits.max_command_bytes = bytes - 1;
     for (size_t each = 777; each < 200000; each *= 5) {
-        struct said cut = say(slice_of(at, bytes), &limits, said_each, each);
+        struct transcript cut = say(slice_of(at, bytes), &limits, transcript_each, each);
         cr_assert_str_eq(cut.text, "error Protocol error: command exceeds the maximum size\n");
-        said_free(&cut);
+        transcript_free(&cut);
     }
     free(at);
     cr_assert_eq(mem_used(MEM_BLOB) + mem_used(MEM_BUFFER), 0);
@@ -249,15 +249,15 @@ Test(resp, a_command_can_keep_the_blob)
     struct resp_command command;
     struct loom_blob *kept;
     char *at;
-    size_t room;
+    size_t capacity;
 
-    cr_assert_not(resp_read_buffer(pending, &at, &room));
+    cr_assert_not(resp_read_buffer(pending, &at, &capacity));
     cr_assert_eq(resp_parse(&batch, &pending, &usual, &input, &command), RESP_MORE);
-    cr_assert(resp_read_buffer(pending, &at, &room));
-    cr_assert_gt(room, 98000);
-    cr_assert_leq(room, 99100);
-    memcpy(at, stream.at + 1000, room);
-    resp_filled(pending, room); /* the value and its CRLF in one read */
+    cr_assert(resp_read_buffer(pending, &at, &capacity));
+    cr_assert_gt(capacity, 98000);
+    cr_assert_leq(capacity, 99100);
+    memcpy(at, stream.at + 1000, capacity);
+    resp_filled(pending, capacity); /* the value and its CRLF in one read */
     input = slice_of(NULL, 0);
     cr_assert_eq(resp_parse(&batch, &pending, &usual, &input, &command), RESP_COMMAND);
     cr_assert_null(pending);
@@ -299,12 +299,12 @@ Test(resp, the_work_is_linear, .timeout = 30)
     size_t bytes = (size_t)sprintf(at, "*%zu\r\n", n_args);
 
     for (size_t i = 0; i < n_args; i++, bytes += 7) memcpy(at + bytes, "$1\r\nx\r\n", 7);
-    struct said whole = say(slice_of(at, bytes), &usual, said_whole, 0);
-    struct said each = say(slice_of(at, bytes), &usual, said_each, 1);
+    struct transcript whole = say(slice_of(at, bytes), &usual, transcript_whole, 0);
+    struct transcript each = say(slice_of(at, bytes), &usual, transcript_each, 1);
     cr_assert_eq(whole.bytes, n_args * 5 + strlen("\nend\n"));
     cr_assert_str_eq(each.text, whole.text);
-    said_free(&whole);
-    said_free(&each);
+    transcript_free(&whole);
+    transcript_free(&each);
     free(at);
 }
 
@@ -315,27 +315,27 @@ Test(resp, every_allocation_may_fail)
     struct slice big = big_set(70000);
     size_t n_small = 0, bytes;
     char *stream = malloc(big.bytes + 2000);
-    struct said want;
+    struct transcript want;
 
     bytes = (size_t)sprintf(stream, "set \"a b\" c\r\n*20\r\n");
     for (; n_small < 20; n_small++) bytes += (size_t)sprintf(stream + bytes, "$40\r\n%040zu\r\n", n_small);
     memcpy(stream + bytes, big.at, big.bytes);
     bytes += big.bytes;
     for (size_t each = 50; each < 100000; each = each * 9) {
-        want = say(slice_of(stream, bytes), &usual, said_each, each);
+        want = say(slice_of(stream, bytes), &usual, transcript_each, each);
         cr_assert_not(want.nomem);
         for (uint64_t k = 1;; k++) {
             mem_fail_at(k);
-            struct said got = say(slice_of(stream, bytes), &usual, said_each, each);
+            struct transcript got = say(slice_of(stream, bytes), &usual, transcript_each, each);
             bool done = mem_count() < k;
             mem_fail_at(0);
             cr_assert_eq(memcmp(got.text ? got.text : "", want.text, got.bytes), 0);
             cr_assert(got.nomem || got.bytes == want.bytes);
             cr_assert_eq(mem_used(MEM_BUFFER) + mem_used(MEM_BLOB), 0, "k %lu", k);
-            said_free(&got);
+            transcript_free(&got);
             if (done) break;
         }
-        said_free(&want);
+        transcript_free(&want);
     }
     free(stream);
     free((void *)(uintptr_t)big.at);
@@ -349,14 +349,14 @@ Test(resp, many_commands_in_one_read)
 
     while (bytes < (60 << 10))
         bytes += (size_t)sprintf(at + bytes, "*2\r\n$3\r\nGET\r\n$%d\r\n%zu\r\n", snprintf(NULL, 0, "%zu", n), n), n++;
-    struct said whole = say(slice_of(at, bytes), &usual, said_whole, 0);
+    struct transcript whole = say(slice_of(at, bytes), &usual, transcript_whole, 0);
     char *text = whole.text, want[64];
     for (size_t i = 0; i < n; i++, text = strchr(text, '\n') + 1) {
         snprintf(want, sizeof want, "[3:GET][%d:%zu]\n", snprintf(NULL, 0, "%zu", i), i);
         cr_assert_eq(strncmp(text, want, strlen(want)), 0);
     }
     cr_assert_str_eq(text, "end\n");
-    said_free(&whole);
+    transcript_free(&whole);
     free(at);
     cr_assert_eq(mem_used(MEM_BUFFER), 0);
 }

@@ -24,10 +24,10 @@ static void open_config(struct cmd_kit *kit, const char *set)
 {
     struct config_args args = {0};
     struct error error = {0};
-    char folder[1024];
+    char directory[1024];
 
-    snprintf(folder, sizeof folder, "plugins.path=%s", plugins_path());
-    args.sets[args.n_sets++] = folder;
+    snprintf(directory, sizeof directory, "plugins.path=%s", plugins_path());
+    args.sets[args.n_sets++] = directory;
     args.sets[args.n_sets++] = "storage.partitions=4";
     args.sets[args.n_sets++] = "eviction.policy=lru";
     args.sets[args.n_sets++] = "exporter.plugins=";

@@ -13,12 +13,12 @@ struct error set_error;
 
 void base_args(struct config_args *ret, const char *path, const char *more)
 {
-    static char folder[1000];
+    static char directory[1000];
 
-    snprintf(folder, sizeof folder, "plugins.path=%s", fixture_path(""));
+    snprintf(directory, sizeof directory, "plugins.path=%s", fixture_path(""));
     memset(ret, 0, sizeof *ret);
     ret->file = path;
-    ret->sets[ret->n_sets++] = folder;
+    ret->sets[ret->n_sets++] = directory;
     ret->sets[ret->n_sets++] = "plugins.load=toy.so, toy_storage.so";
     ret->sets[ret->n_sets++] = "eviction.policy=toy";
     ret->sets[ret->n_sets++] = "storage.backend=toy";
@@ -98,22 +98,22 @@ int set(struct config *config, const char *name, const char *value)
     return rc;
 }
 
-const struct config_def *row_at(size_t i)
+const struct config_def *def_at(size_t i)
 {
     cr_assert_eq(bundled_load("", NULL), 0);
     modules_collect();
-    for (const struct config_def *row = config_core_table.defs; row->section != NULL; row++)
-        if (i-- == 0) return row;
+    for (const struct config_def *def = config_core_table.defs; def->section != NULL; def++)
+        if (i-- == 0) return def;
     MODULES_EACH (module)
         for (size_t j = 0; module->options != NULL && module->options->defs[j].section != NULL; j++)
             if (i-- == 0) return &module->options->defs[j];
     return NULL;
 }
 
-const struct config_key *key_of(const struct config *config, const struct config_def *row)
+const struct config_key *key_of(const struct config *config, const struct config_def *def)
 {
     char name[CONFIG_NAME_MAX];
 
-    snprintf(name, sizeof name, "%s.%s", row->section, row->option.key);
+    snprintf(name, sizeof name, "%s.%s", def->section, def->option.key);
     return config_find(config, name);
 }

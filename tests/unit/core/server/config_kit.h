@@ -17,8 +17,8 @@ const char *get(struct config *config, const char *name);
 /* set - CONFIG SET of one pair: 0 and "", or the code and the sentence. */
 int set(struct config *config, const char *name, const char *value);
 extern struct error set_error;
-/* row_at - the rows of the core and of all modules; NULL behind the last. */
-const struct config_def *row_at(size_t i);
-const struct config_key *key_of(const struct config *config, const struct config_def *row);
+/* def_at - the rows of the core and of all modules; NULL behind the last. */
+const struct config_def *def_at(size_t i);
+const struct config_key *key_of(const struct config *config, const struct config_def *def);
 
 #endif

@@ -22,7 +22,7 @@ uint64_t used_bytes(void)
     return sum;
 }
 
-static uint64_t deadline(void) { return clock_monotonic_ns() + HTTP_KIT_PATIENCE_MS * 1000000ull; }
+static uint64_t deadline(void) { return clock_monotonic_ns() + HTTP_KIT_TIMEOUT_MS * 1000000ull; }
 
 uint32_t free_port(void)
 {

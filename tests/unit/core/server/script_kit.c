@@ -2,7 +2,7 @@
 #include "tests/unit/core/server/script_kit.h"
 
 struct cmd_kit kit;
-static struct reply said;
+static struct reply output;
 
 void script_kit_open(void) { cmd_kit_open(&kit, NULL); }
 
@@ -10,7 +10,7 @@ void script_kit_close(void)
 {
     local_scripts_clear(local_scripts_of(&kit.server));
     languages_drop_caches();
-    reply_free(&said);
+    reply_free(&output);
     cmd_kit_close(&kit);
 }
 
@@ -18,10 +18,10 @@ const char *script_say(const char *script)
 {
     const struct slice argv[] = {{"eval", 4}, {script, strlen(script)}, {"0", 1}};
 
-    reply_begin(&said, 2, 0);
-    execute_batch(&kit.loop.executor, &kit.conn.session, &said, &(struct execute_item){3, argv, NULL}, 1, kit.now_ms);
-    reply_raw(&said, "", 1);
-    return said.failed == REPLY_NO_FAILURE ? said.at : "-OOM";
+    reply_begin(&output, 2, 0);
+    execute_batch(&kit.loop.executor, &kit.conn.session, &output, &(struct execute_item){3, argv, NULL}, 1, kit.now_ms);
+    reply_raw(&output, "", 1);
+    return output.failed == REPLY_NO_FAILURE ? output.at : "-OOM";
 }
 
 void script_steps(const struct cmd_step *steps, size_t n)

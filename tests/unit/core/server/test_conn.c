@@ -126,7 +126,7 @@ Test(loop, a_tick_before_the_threads_are_counted, .init = open_loop, .fini = clo
  */
 Test(conn, a_peer_that_lingers_is_not_waited_for_for_ever)
 {
-    char said[512] = "";
+    char output[512] = "";
 
     loop_adopt(loop, fds[0]);
     say(fds[1], "*1\r\n$4\r\nMGET\r\n*x\r\n", 18);
@@ -134,18 +134,18 @@ Test(conn, a_peer_that_lingers_is_not_waited_for_for_ever)
     cr_expect_eq(state_after(CONN_LINGER_MS), CONN_LINGERING);
     say(fds[1], "*1\r\n$4\r\nMGET\r\n", 14); /* nobody minds */
     cr_expect_eq(state_after(CONN_LINGER_MS + 1), CONN_CLOSED);
-    cr_assert_gt(read(fds[1], said, sizeof said - 1), 0);
-    cr_expect(strncmp(said, "-ERR wrong number", 17) == 0 && strstr(said, "Protocol error"), "%s", said);
+    cr_assert_gt(read(fds[1], output, sizeof output - 1), 0);
+    cr_expect(strncmp(output, "-ERR wrong number", 17) == 0 && strstr(output, "Protocol error"), "%s", output);
     close(fds[1]);
 }
 
 Test(conn, a_peer_that_has_read_everything_is_not_waited_for)
 {
-    char said[256];
+    char output[256];
 
     loop_adopt(loop, fds[0]);
     say(fds[1], "*x\r\n", 4);
-    cr_assert_gt(read(fds[1], said, sizeof said), 0);
+    cr_assert_gt(read(fds[1], output, sizeof output), 0);
     while (state_after(0) != CONN_CLOSED) usleep(1000);
     close(fds[1]);
 }
@@ -170,7 +170,7 @@ static void let_hang(struct loop *on, void *arg)
     on->executor.hooks.propose = hang;
 }
 
-/* leave - with a reply, as that of a command that was under way. */
+/* leave - with a reply, as that of a command that was in progress. */
 static void leave(struct loop *on, void *arg)
 {
     struct conn *conn = LIST_FIRST(&on->conns);
@@ -188,7 +188,7 @@ static void leave(struct loop *on, void *arg)
 Test(conn, it_does_not_leave_while_a_command_is_read_and_not_served)
 {
     static const char get[] = "*2\r\n$3\r\nGET\r\n$1\r\nx\r\n", set[] = "*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\nb\r\n";
-    char said[256] = "";
+    char output[256] = "";
     ssize_t bytes;
     size_t n = 0;
     int others[2];
@@ -198,16 +198,16 @@ Test(conn, it_does_not_leave_while_a_command_is_read_and_not_served)
     loop_adopt(loop, fds[0]);
     cr_assert_eq(loop_post(loop, let_hang, NULL), 0);
     say(fds[1], get, sizeof get - 1);
-    cr_assert_eq(read(fds[1], said, sizeof said), 5);
+    cr_assert_eq(read(fds[1], output, sizeof output), 5);
     say(others[1], set, sizeof set - 1);
     while (METRIC_READ(loop->stats.bytes_in) < sizeof get + sizeof set - 2) usleep(100);
     say(fds[1], get, sizeof get - 1);
     cr_assert_eq(loop_post(loop, leave, NULL), 0);
     __atomic_store_n(&more, 1, __ATOMIC_RELEASE);
-    while ((bytes = read(fds[1], said + n, sizeof said - 1 - n)) > 0) n += (size_t)bytes;
-    said[n] = '\0';
+    while ((bytes = read(fds[1], output + n, sizeof output - 1 - n)) > 0) n += (size_t)bytes;
+    output[n] = '\0';
     cr_assert_eq(__atomic_load_n(&left, __ATOMIC_ACQUIRE), 2, "that is no test");
-    cr_assert_str_eq(said, "+early\r\n$-1\r\n");
+    cr_assert_str_eq(output, "+early\r\n$-1\r\n");
     close(fds[1]);
     close(others[1]);
 }

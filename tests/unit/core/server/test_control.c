@@ -68,20 +68,20 @@ static int page(void *arg, const struct loom_sink *out)
 static int start_exporter(struct toy *toy, const struct loom_host *host, const struct loom_metrics_source *source,
                           const char *name, const char *path)
 {
-    const struct loom_http *door = host->extension(host, LOOM_EXT_HTTP);
+    const struct loom_http *http = host->extension(host, LOOM_EXT_HTTP);
     char what[8];
 
     toy->host = host;
     toy->source = source;
     toy->name = name;
     toy->loop = host->extension(host, LOOM_EXT_LOOP);
-    cr_assert(door != NULL && toy->loop != NULL);
+    cr_assert(http != NULL && toy->loop != NULL);
     cr_assert_null(host->extension(host, "loom.draft.nothing/1"));
     cr_assert_eq(host->partition, LOOM_NODE_WIDE);
     snprintf(what, sizeof what, "+%s", name);
     tell(what);
     if (toy->loop->timer(host, 0, 1, fire, toy) == 0) return LOOM_E_NOMEM; /* never cancelled */
-    return door->serve(host, "127.0.0.1", world.port, path, "text/plain", page, toy);
+    return http->serve(host, "127.0.0.1", world.port, path, "text/plain", page, toy);
 }
 
 static int init_a(void *self, const struct loom_host *host, const struct loom_metrics_source *source)
@@ -212,7 +212,7 @@ TestSuite(control, .init = open_plain, .fini = close_all);
 /* One request to a port of the server's, and the whole answer. */
 static int get(uint32_t port, const char *request)
 {
-    uint64_t until = clock_monotonic_ns() + HTTP_KIT_PATIENCE_MS * 1000000ull;
+    uint64_t until = clock_monotonic_ns() + HTTP_KIT_TIMEOUT_MS * 1000000ull;
     ssize_t n;
 
     client.n = 0;
@@ -232,7 +232,7 @@ static int get(uint32_t port, const char *request)
 /* Turn the loop until the condition holds. */
 #define UNTIL(condition)                                                                                               \
     do {                                                                                                               \
-        uint64_t until_ = clock_monotonic_ns() + HTTP_KIT_PATIENCE_MS * 1000000ull;                                    \
+        uint64_t until_ = clock_monotonic_ns() + HTTP_KIT_TIMEOUT_MS * 1000000ull;                                     \
         while (!(condition) && clock_monotonic_ns() < until_) kit_turn(&kit.server.uv, -1);                            \
         cr_assert(condition);                                                                                          \
     } while (0)

@@ -39,7 +39,7 @@ TestSuite(ext_loop, .init = open_loop, .fini = close_loop);
 /* until - turn the loop until *count is n or more; false: it did not come to that. */
 static bool until(const int *count, int n)
 {
-    uint64_t end = clock_monotonic_ns() + HTTP_KIT_PATIENCE_MS * 1000000ull;
+    uint64_t end = clock_monotonic_ns() + HTTP_KIT_TIMEOUT_MS * 1000000ull;
 
     while (*count < n && clock_monotonic_ns() < end) kit_turn(&uv, -1);
     return *count >= n;

@@ -30,14 +30,14 @@ static int manager_open(const char *named)
 static void heard(int fd, const char *want)
 {
     struct pollfd one = {.fd = fd, .events = POLLIN};
-    char said[200] = "";
+    char output[200] = "";
 
     cr_assert(poll(&one, 1, 5000) == 1);
-    cr_assert(recv(fd, said, sizeof said - 1, 0) > 0);
-    cr_expect(eq(str, said, (char *)want));
+    cr_assert(recv(fd, output, sizeof output - 1, 0) > 0);
+    cr_expect(eq(str, output, (char *)want));
 }
 
-Test(notify, nobody_to_tell)
+Test(notify, no_socket_is_configured)
 {
     struct error error = {0};
 
@@ -47,14 +47,14 @@ Test(notify, nobody_to_tell)
     cr_expect(notify_send(NOTIFY_READY, &error) == 0);
 }
 
-Test(notify, a_socket_in_a_folder)
+Test(notify, a_socket_in_a_directory)
 {
-    char folder[] = "/tmp/loomcache-notify-XXXXXX", path[80];
+    char directory[] = "/tmp/loomcache-notify-XXXXXX", path[80];
     struct error error = {0};
     int fd;
 
-    cr_assert(mkdtemp(folder) != NULL);
-    snprintf(path, sizeof path, "%s/socket", folder);
+    cr_assert(mkdtemp(directory) != NULL);
+    snprintf(path, sizeof path, "%s/socket", directory);
     fd = manager_open(path);
     cr_expect(notify_send(NOTIFY_READY, &error) == 0, "%s", error.text);
     heard(fd, "READY=1\nSTATUS=serving");
@@ -62,10 +62,10 @@ Test(notify, a_socket_in_a_folder)
     heard(fd, "STOPPING=1\nSTATUS=stopping");
     close(fd);
     unlink(path);
-    rmdir(folder);
+    rmdir(directory);
 }
 
-Test(notify, a_socket_without_a_folder)
+Test(notify, a_socket_without_a_directory)
 {
     struct error error = {0};
     char name[60];

@@ -11,10 +11,10 @@
 
 #define BUFFER_BYTES (400u << 10)
 
-/* ---- pictures -------------------------------------------------------------------------------- */
+/* ---- captures -------------------------------------------------------------------------------- */
 
 struct taking {
-    struct picture *picture;
+    struct store_image *capture;
     struct partition *p;
     struct store *store;
 };
@@ -39,12 +39,12 @@ static void take_each(void *arg, loom_entry *e)
     parts[2] = loom_entry_expires_ms(e);
     parts[3] = view.bytes;
     value_release(&view);
-    if (t->picture->n == t->picture->room) {
-        t->picture->room = t->picture->room * 2 + 1024;
-        t->picture->digests = realloc(t->picture->digests, t->picture->room * sizeof(uint64_t));
-        cr_assert_not_null(t->picture->digests);
+    if (t->capture->n == t->capture->capacity) {
+        t->capture->capacity = t->capture->capacity * 2 + 1024;
+        t->capture->digests = realloc(t->capture->digests, t->capture->capacity * sizeof(uint64_t));
+        cr_assert_not_null(t->capture->digests);
     }
-    t->picture->digests[t->picture->n++] = hash_key(parts, sizeof parts, 0, 3);
+    t->capture->digests[t->capture->n++] = hash_key(parts, sizeof parts, 0, 3);
 }
 
 static int by_value(const void *a, const void *b)
@@ -54,11 +54,11 @@ static int by_value(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
-void picture_take(struct store *store, struct picture *ret)
+void store_image_take(struct store *store, struct store_image *ret)
 {
     size_t kept = 0;
 
-    *ret = (struct picture){0};
+    *ret = (struct store_image){0};
     for (uint32_t i = 0; i < store_n_partitions(store); i++) {
         struct taking t = {ret, store_partition(store, i), store};
         uint64_t cursor = 0;
@@ -75,7 +75,7 @@ void picture_take(struct store *store, struct picture *ret)
     ret->n = kept;
 }
 
-bool picture_equal(const struct picture *a, const struct picture *b)
+bool store_image_equal(const struct store_image *a, const struct store_image *b)
 {
     size_t missing = 0, extra = 0, i = 0, k = 0;
 
@@ -89,10 +89,10 @@ bool picture_equal(const struct picture *a, const struct picture *b)
     return missing + extra == 0;
 }
 
-void picture_free(struct picture *picture)
+void store_image_free(struct store_image *capture)
 {
-    free(picture->digests);
-    *picture = (struct picture){0};
+    free(capture->digests);
+    *capture = (struct store_image){0};
 }
 
 /* ---- workload -------------------------------------------------------------------------------- */
@@ -283,12 +283,12 @@ int checkpoint_run_step(struct checkpoint_run *run, struct random *random, size_
     return rc < 0 ? rc : run->n_done < n;
 }
 
-static void load_and_compare(struct checkpoint_run *run, const struct picture *before)
+static void load_and_compare(struct checkpoint_run *run, const struct store_image *before)
 {
     struct store_settings settings = {.n_partitions = 2, .inline_max = 4096};
     struct store *other = store_kit_open("sieve", &settings, NULL);
     struct error error = {0};
-    struct picture after;
+    struct store_image after;
     uint64_t n = 0;
 
     for (uint32_t i = 0; i < store_n_partitions(run->store); i++) {
@@ -297,15 +297,15 @@ static void load_and_compare(struct checkpoint_run *run, const struct picture *b
         cr_assert_eq(checkpoint_load(other, records, run->of[i].n, NULL, NULL, &error), 0, "%s", error.text);
         n += run->of[i].n;
     }
-    picture_take(other, &after);
-    cr_assert(picture_equal(before, &after));
+    store_image_take(other, &after);
+    cr_assert(store_image_equal(before, &after));
     cr_assert_eq(n, before->n);
     cr_assert(store_kit_verify(other));
-    picture_free(&after);
+    store_image_free(&after);
     store_close(other);
 }
 
-void checkpoint_run_end(struct checkpoint_run *run, const struct picture *before)
+void checkpoint_run_end(struct checkpoint_run *run, const struct store_image *before)
 {
     if (before != NULL) load_and_compare(run, before);
     checkpoint_end(run->store);

@@ -10,13 +10,13 @@
 #define CHECKPOINT_KIT_PARTITIONS 8
 
 /* What a store holds: one digest per key (of key, value, expiry, logical database, form), sorted. */
-struct picture {
+struct store_image {
     uint64_t *digests;
-    size_t n, room;
+    size_t n, capacity;
 };
-void picture_take(struct store *store, struct picture *ret);
-bool picture_equal(const struct picture *a, const struct picture *b); /* says what differs */
-void picture_free(struct picture *picture);
+void store_image_take(struct store *store, struct store_image *ret);
+bool store_image_equal(const struct store_image *a, const struct store_image *b); /* says what differs */
+void store_image_free(struct store_image *capture);
 
 /* Writes of every sort; keys out of n_keys. */
 struct workload {
@@ -44,8 +44,8 @@ struct checkpoint_run {
 void checkpoint_run_begin(struct checkpoint_run *run, struct store *store);
 /* checkpoint_run_step - of a partition that is not done: what checkpoint_step() said, 0 only when all are done. */
 int checkpoint_run_step(struct checkpoint_run *run, struct random *random, size_t max_bytes, uint32_t budget_us);
-/* checkpoint_run_end - ends the checkpoint and frees the records; with a picture (may be NULL) they are loaded into
+/* checkpoint_run_end - ends the checkpoint and frees the records; with a capture (may be NULL) they are loaded into
  * another store before, which must look like it. */
-void checkpoint_run_end(struct checkpoint_run *run, const struct picture *before);
+void checkpoint_run_end(struct checkpoint_run *run, const struct store_image *before);
 
 #endif

@@ -13,12 +13,12 @@
 /* one_cut - under a workload.  Ends as dice have it: finished, given up, or cancelled. */
 static void one_cut(struct workload *w, bool whole)
 {
-    struct picture before;
+    struct store_image before;
     struct checkpoint_run run;
     uint64_t dice = whole ? 0 : random_below(&w->random, 8), give_up = random_below(&w->random, 60);
     int rc;
 
-    picture_take(w->store, &before);
+    store_image_take(w->store, &before);
     checkpoint_run_begin(&run, w->store);
     for (;;) {
         for (uint64_t n = random_below(&w->random, 60); n > 0; n--) workload_step(w);
@@ -32,7 +32,7 @@ static void one_cut(struct workload *w, bool whole)
     if (dice < 6) cr_assert_eq(rc, 0);
     if (dice == 6) cr_assert(rc == 0 || rc == LOOM_E_CANCELLED);
     checkpoint_run_end(&run, rc == 0 ? &before : NULL);
-    picture_free(&before);
+    store_image_free(&before);
     cr_assert_eq(mem_used(MEM_CHECKPOINT), 0);
 }
 
@@ -92,12 +92,12 @@ static void with_resizing(uint32_t n_before, uint32_t n_during, bool removing)
 {
     struct workload w;
     struct store *store = filled(&w, 1, n_before, 0);
-    struct picture before;
+    struct store_image before;
     struct checkpoint_run run;
     uint32_t i = 0;
     char name[32];
 
-    picture_take(store, &before);
+    store_image_take(store, &before);
     checkpoint_run_begin(&run, store);
     for (int rc = 1; rc == 1;) {
         for (uint32_t end = i + 100; i < end && i < n_during; i++) {
@@ -122,7 +122,7 @@ static void with_resizing(uint32_t n_before, uint32_t n_during, bool removing)
     }
     cr_assert_gt(i, n_during / 2, "the cut was over before the index had changed: %u", i);
     checkpoint_run_end(&run, &before);
-    picture_free(&before);
+    store_image_free(&before);
     cr_assert(store_kit_verify(store));
     workload_close(&w);
     store_close(store);
@@ -135,7 +135,7 @@ Test(checkpoint, empty_store_and_busy)
 {
     struct workload w;
     struct store *store = filled(&w, 4, 0, 0);
-    struct picture none = {0};
+    struct store_image none = {0};
     struct checkpoint_run run;
 
     checkpoint_run_begin(&run, store);
@@ -145,7 +145,7 @@ Test(checkpoint, empty_store_and_busy)
     checkpoint_end(store); /* twice is nothing */
     checkpoint_run_begin(&run, store);
     workload_close(&w);
-    store_close(store); /* with a checkpoint under way */
+    store_close(store); /* with a checkpoint in progress */
 }
 
 /* The file format: these bytes must load for ever. */
@@ -177,16 +177,16 @@ Test(checkpoint, record_byte_by_byte)
     store_close(store);
 }
 
-/* With no time and no room at all a step still goes on, by no more than the clock's granularity. */
+/* With no time and no space at all a step still goes on, by no more than the clock's granularity. */
 Test(checkpoint, smallest_steps)
 {
     for (size_t max_bytes = 0; max_bytes <= 1 << 20; max_bytes += 1 << 20) {
         struct workload w;
         struct store *store = filled(&w, 1, 3000, 0);
-        struct picture before;
+        struct store_image before;
         struct checkpoint_run run;
 
-        picture_take(store, &before);
+        store_image_take(store, &before);
         checkpoint_run_begin(&run, store);
         for (int rc = 1, n_idle = 0; rc == 1;) {
             uint64_t n = run.of[0].n;
@@ -199,7 +199,7 @@ Test(checkpoint, smallest_steps)
             cr_assert_lt(n_idle, 1000);
         }
         checkpoint_run_end(&run, &before);
-        picture_free(&before);
+        store_image_free(&before);
         workload_close(&w);
         store_close(store);
     }
@@ -289,11 +289,11 @@ Test(checkpoint, preimages_are_counted_and_bounded)
     struct store *store = filled(&w, 4, 12000, 0);
     struct checkpoint_stats stats;
     struct checkpoint_run run;
-    struct picture before;
+    struct store_image before;
     char name[32];
     uint32_t i = 0;
 
-    picture_take(store, &before);
+    store_image_take(store, &before);
     checkpoint_set_bound(store, 150000);
     checkpoint_run_begin(&run, store);
     cr_assert_not(checkpoint_full(store));
@@ -319,7 +319,7 @@ Test(checkpoint, preimages_are_counted_and_bounded)
     cr_assert_gt(stats.lock_max_ns, 0);
     cr_assert_not(checkpoint_full(store));
     checkpoint_run_end(&run, &before);
-    picture_free(&before);
+    store_image_free(&before);
     workload_close(&w);
     store_close(store);
 }
@@ -377,12 +377,12 @@ Test(checkpoint, huge_preimages_are_held_and_counted)
     struct store *store = filled(&w, 2, 100, 0);
     struct checkpoint_stats stats;
     struct checkpoint_run run;
-    struct picture before;
+    struct store_image before;
     struct store_key key;
     char *at;
 
     put_huge(&w, "huge", 'b');
-    picture_take(store, &before);
+    store_image_take(store, &before);
     checkpoint_run_begin(&run, store);
     checkpoint_set_bound(store, 64 << 20);
     store_key_make(store, slice_of("huge", 4), 0, &key);
@@ -396,7 +396,7 @@ Test(checkpoint, huge_preimages_are_held_and_counted)
     while (checkpoint_run_step(&run, &w.random, 1 << 20, 1000) == 1) continue;
     cr_assert_not(checkpoint_full(store));
     checkpoint_run_end(&run, &before);
-    picture_free(&before);
+    store_image_free(&before);
     workload_close(&w);
     store_close(store);
 }

@@ -14,11 +14,11 @@
  * so), or in the checkpoint, which then is lost and nothing else.  true: there were k. */
 static bool checkpoint_failing(struct workload *w, uint64_t k, int *n_lost)
 {
-    struct picture before;
+    struct store_image before;
     struct checkpoint_run run;
     int rc = 1;
 
-    picture_take(w->store, &before);
+    store_image_take(w->store, &before);
     checkpoint_run_begin(&run, w->store);
     mem_fail_at(k);
     for (uint32_t n = 0; rc == 1; n++) {
@@ -34,7 +34,7 @@ static bool checkpoint_failing(struct workload *w, uint64_t k, int *n_lost)
         cr_assert_eq(checkpoint_run_step(&run, &w->random, 3000, 10000), LOOM_E_NOMEM);
     }
     checkpoint_run_end(&run, rc == 0 ? &before : NULL);
-    picture_free(&before);
+    store_image_free(&before);
     cr_assert_eq(mem_used(MEM_CHECKPOINT), 0);
     cr_assert(store_kit_verify(w->store));
     return count >= k;
@@ -81,13 +81,13 @@ static void *write_on(void *arg)
 
 static void cut_once(struct store *store, struct random *random, pthread_rwlock_t *gate)
 {
-    struct picture before;
+    struct store_image before;
     struct checkpoint_stats stats;
     struct checkpoint_run run;
     int rc;
 
     pthread_rwlock_wrlock(gate);
-    picture_take(store, &before);
+    store_image_take(store, &before);
     checkpoint_run_begin(&run, store);
     pthread_rwlock_unlock(gate);
     do {
@@ -97,7 +97,7 @@ static void cut_once(struct store *store, struct random *random, pthread_rwlock_
     } while (rc == 1);
     cr_assert_eq(rc, 0);
     checkpoint_run_end(&run, &before);
-    picture_free(&before);
+    store_image_free(&before);
 }
 
 Test(checkpoint_faults, while_threads_write)

@@ -166,7 +166,7 @@ Test(checkpoint_load, loaded_as_if_put)
     struct store *store = store_kit_open("s3fifo", &settings, NULL);
     struct partition_stats sum;
     struct error error;
-    struct picture loaded, second;
+    struct store_image loaded, second;
 
     cr_assert_eq(checkpoint_load(store, slice_of(records.at, records.bytes), 1000, NULL, NULL, &error), 0);
     store_stats(store, &sum);
@@ -174,7 +174,7 @@ Test(checkpoint_load, loaded_as_if_put)
     cr_assert_eq(sum.n_expiring, 500);
     cr_assert_gt(sum.packed_bytes, 0);
     cr_assert_gt(sum.raw_bytes, sum.packed_bytes);
-    picture_take(store, &loaded);
+    store_image_take(store, &loaded);
     cr_assert_eq(loaded.n, 1000);
     cr_assert_eq(checkpoint_begin(store), 0);
     store_rebalance(store, 1000); /* evicts, under the checkpoint */
@@ -186,11 +186,11 @@ Test(checkpoint_load, loaded_as_if_put)
     struct store *other = empty();
 
     cr_assert_eq(checkpoint_load(other, slice_of(again.at, again.bytes), 1000, NULL, NULL, &error), 0);
-    picture_take(other, &second);
-    cr_assert(picture_equal(&loaded, &second));
+    store_image_take(other, &second);
+    cr_assert(store_image_equal(&loaded, &second));
     cr_assert(store_kit_verify(store));
-    picture_free(&loaded);
-    picture_free(&second);
+    store_image_free(&loaded);
+    store_image_free(&second);
     checkpoint_records_free(&records);
     checkpoint_records_free(&again);
     store_close(other);

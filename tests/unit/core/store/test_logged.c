@@ -149,7 +149,7 @@ Test(logged, a_full_store_stays_full)
     store_close(store);
 }
 
-/* What a partition has in hand is room, too. */
+/* What a partition has in hand is space, too. */
 Test(logged, slack_is_used_before_anybody_pays)
 {
     struct store *store = open_logged("lru", 1, 0, 40);
@@ -182,7 +182,7 @@ static struct store *rich_and_poor(uint32_t *ret_borrower_key)
     return store;
 }
 
-Test(logged, the_poor_overdraw_and_the_richest_pay)
+Test(logged, small_partitions_overdraw_and_the_largest_evict)
 {
     uint32_t borrower_key;
     struct store *store = rich_and_poor(&borrower_key);
@@ -231,7 +231,7 @@ Test(logged, the_poor_overdraw_items_too)
     store_close(store);
 }
 
-Test(logged, the_richest_pay_evenly)
+Test(logged, the_largest_partitions_evict_evenly)
 {
     struct store *store = open_logged("lru", 4, 0, 0);
     struct logged_reservation reservation = {0};

@@ -169,9 +169,9 @@ ParameterizedTest(char name[16], logged, everything_can_be_claimed)
 
 /* A policy that gives none although it could: the core draws, and the policy has to forget.  It never
  * gave anything, so it must not be given anything back. */
-static loom_entry *gives_none(void *self, struct loom_room *room)
+static loom_entry *gives_none(void *self, struct loom_room *capacity)
 {
-    (void)self, (void)room;
+    (void)self, (void)capacity;
     return NULL;
 }
 

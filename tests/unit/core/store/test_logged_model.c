@@ -52,7 +52,7 @@ struct run {
     uint64_t now_ms, stamp_ms; /* the newest that was applied */
     struct model_key keys[DBS][KEYS];
     struct change *log; /* [0, n_applied) applied, [n_applied, n) in flight; failed ones are taken out */
-    uint32_t n_applied, n, room;
+    uint32_t n_applied, n, capacity;
     uint64_t n_present, n_expiring;
     uint64_t n_victims, n_refused, n_failed, n_expired;
     char *buffer;
@@ -240,9 +240,9 @@ static void named(void *arg, const struct loom_key *key)
 
 static void push(struct run *run, const struct change *c)
 {
-    if (run->n == run->room) {
-        run->room = run->room ? 2 * run->room : 1024;
-        run->log = realloc(run->log, run->room * sizeof *run->log);
+    if (run->n == run->capacity) {
+        run->capacity = run->capacity ? 2 * run->capacity : 1024;
+        run->log = realloc(run->log, run->capacity * sizeof *run->log);
     }
     run->log[run->n++] = *c;
 }

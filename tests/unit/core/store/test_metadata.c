@@ -9,7 +9,7 @@ static struct metadata one, other;
 
 static struct slice word(const char *text) { return slice_of(text, strlen(text)); }
 
-Test(catalog, scripts_make_room_and_libraries_are_refused)
+Test(catalog, scripts_make_space_and_libraries_are_refused)
 {
     const size_t bytes = METADATA_BYTES_MAX / 3 - 1000;
     char *text = calloc(1, METADATA_BYTES_MAX);

@@ -46,14 +46,14 @@ static void catch_up(struct store *store)
     while (tier_is_behind(store)) sched_yield();
 }
 
-struct census {
+struct counts {
     struct partition *p;
     int64_t n_cold, n_placed, stored_bytes, entry_bytes;
 };
 
 static void count_entry(void *arg, loom_entry *e)
 {
-    struct census *c = arg;
+    struct counts *c = arg;
     const struct locator *locator = entry_locator(e);
 
     c->n_cold += entry_is_cold(e);
@@ -68,7 +68,7 @@ static void count_entry(void *arg, loom_entry *e)
 /* verify_and_close - with the threads ended, so that nothing moves. */
 static void verify_and_close(struct store *store)
 {
-    struct census all = {0};
+    struct counts all = {0};
 
     tier_halt(store);
     while (tier_write_step(store->tier)) continue;
@@ -93,7 +93,7 @@ static void verify_and_close(struct store *store)
     store_close(store);
 }
 
-/* ---- beside a store that has room for all ---------------------------------------------------- */
+/* ---- beside a store that has space for all ---------------------------------------------------- */
 
 struct twins {
     struct workload plain, tiered;
@@ -163,15 +163,15 @@ static void expect_alike(struct twins *t)
 static void expect_checkpoint(struct twins *t)
 {
     struct checkpoint_run run;
-    struct picture before;
+    struct store_image before;
     struct random random;
 
     random_seed(&random, 1);
-    picture_take(t->tiered.store, &before);
+    store_image_take(t->tiered.store, &before);
     checkpoint_run_begin(&run, t->tiered.store);
     for (int rc; (rc = checkpoint_run_step(&run, &random, 20000, 1000)) != 0; step_twins(t, 20)) cr_assert_eq(rc, 1);
     checkpoint_run_end(&run, &before);
-    picture_free(&before);
+    store_image_free(&before);
 }
 
 static void swap_to(struct twins *t, const char *name, bool only_expiring)

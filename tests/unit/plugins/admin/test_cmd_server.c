@@ -16,27 +16,27 @@
 
 /* ---- the table ------------------------------------------------------------------------------- */
 
-static void check_row(const struct command *row, const char *parent)
+static void check_def(const struct command *def, const char *parent)
 {
     size_t n = parent ? strlen(parent) : 0;
 
-    cr_expect_not_null(row->run, "%s", row->name);
-    cr_expect_neq(row->arity, 0, "%s", row->name);
-    cr_expect(row->group && *row->group && row->since && *row->since, "%s", row->name);
-    cr_assert_not_null(row->syntax, "%s", row->name);
-    cr_expect(syntax_is_valid(row->syntax), "%s: %s", row->name, row->syntax);
-    cr_assert_not_null(row->summary, "%s", row->name);
-    cr_expect_eq(row->summary[strlen(row->summary) - 1], '.', "%s", row->name);
-    cr_expect_eq(row->children != NULL, (row->flags & COMMAND_SUBCOMMANDS) != 0, "%s", row->name);
-    if (parent != NULL) cr_expect(strncmp(row->name, parent, n) == 0 && row->name[n] == '|', "%s", row->name);
-    for (const struct command *c = row->children; c != NULL && c->name != NULL; c++) check_row(c, row->name);
+    cr_expect_not_null(def->run, "%s", def->name);
+    cr_expect_neq(def->arity, 0, "%s", def->name);
+    cr_expect(def->group && *def->group && def->since && *def->since, "%s", def->name);
+    cr_assert_not_null(def->syntax, "%s", def->name);
+    cr_expect(syntax_is_valid(def->syntax), "%s: %s", def->name, def->syntax);
+    cr_assert_not_null(def->summary, "%s", def->name);
+    cr_expect_eq(def->summary[strlen(def->summary) - 1], '.', "%s", def->name);
+    cr_expect_eq(def->children != NULL, (def->flags & COMMAND_SUBCOMMANDS) != 0, "%s", def->name);
+    if (parent != NULL) cr_expect(strncmp(def->name, parent, n) == 0 && def->name[n] == '|', "%s", def->name);
+    for (const struct command *c = def->children; c != NULL && c->name != NULL; c++) check_def(c, def->name);
 }
 
-Test(cmd_server, rows)
+Test(cmd_server, defs)
 {
     MODULES_EACH (module)
         for (size_t i = 0; module->commands != NULL && module->commands[i] != NULL; i++)
-            for (const struct command *c = module->commands[i]; c->name != NULL; c++) check_row(c, NULL);
+            for (const struct command *c = module->commands[i]; c->name != NULL; c++) check_def(c, NULL);
 }
 
 /* Every container explains itself: a line, then two for each subcommand. */
@@ -50,12 +50,12 @@ Test(cmd_server, help)
 
     cmd_kit_open(&kit, NULL);
     for (size_t i = 0; i < command_count(); i++) {
-        const struct command *row = command_at(i);
+        const struct command *def = command_at(i);
         size_t n = 0;
 
-        if (row->children == NULL || strcmp(row->name, "object") == 0 || strcmp(row->name, "command") == 0) continue;
-        while (row->children[n].name != NULL) n++;
-        snprintf(line, sizeof line, "%s HELP", row->name);
+        if (def->children == NULL || strcmp(def->name, "object") == 0 || strcmp(def->name, "command") == 0) continue;
+        while (def->children[n].name != NULL) n++;
+        snprintf(line, sizeof line, "%s HELP", def->name);
         snprintf(head, sizeof head, "*%zu\r\n+", 1 + 2 * n);
         const char *reply = cmd_say(&kit, line);
 
@@ -165,7 +165,7 @@ Test(cmd_server, refused_while_loading)
     cmd_kit_close(&kit);
 }
 
-Test(cmd_server, loading_is_said_after_authentication)
+Test(cmd_server, loading_is_reported_after_authentication)
 {
     struct cmd_kit kit;
 

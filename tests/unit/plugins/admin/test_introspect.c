@@ -114,12 +114,12 @@ Test(introspect, replies_are_whole)
 Test(introspect, every_syntax_line_can_be_parsed)
 {
     for (size_t i = 0; i < command_count(); i++) {
-        const struct command *row = command_at(i);
+        const struct command *def = command_at(i);
 
-        cr_expect(syntax_is_valid(row->syntax), "%s: %s", row->name, row->syntax);
-        for (size_t j = 0; j < introspect_n_children(row); j++)
-            cr_expect(syntax_is_valid(row->children[j].syntax), "%s: %s", row->children[j].name,
-                      row->children[j].syntax);
+        cr_expect(syntax_is_valid(def->syntax), "%s: %s", def->name, def->syntax);
+        for (size_t j = 0; j < introspect_n_children(def); j++)
+            cr_expect(syntax_is_valid(def->children[j].syntax), "%s: %s", def->children[j].name,
+                      def->children[j].syntax);
     }
 }
 

@@ -18,7 +18,7 @@
 #define NODES 4
 #define PATIENT 20000 /* ms, for what surely comes */
 
-/* A cluster for the mesh to call.  Its lock: what the test looks at while the mesh runs. */
+/* A cluster for the bus to call.  Its lock: what the test looks at while the bus runs. */
 struct cluster {
     pthread_mutex_t lock;
     uint32_t id;
@@ -37,7 +37,7 @@ struct cluster {
 
 struct node {
     struct cluster cluster;
-    struct bus *mesh;
+    struct bus *bus;
 };
 
 static void start(struct cluster *c, struct submit_queue *queue, uint64_t now_ms)
@@ -46,20 +46,20 @@ static void start(struct cluster *c, struct submit_queue *queue, uint64_t now_ms
     c->started++;
 }
 
-static size_t hello(struct cluster *c, const uint8_t nonce[16], char *at, size_t room)
+static size_t hello(struct cluster *c, const uint8_t nonce[16], char *at, size_t capacity)
 {
     (void)nonce;
-    return (size_t)snprintf(at, room, "node %u", c->id);
+    return (size_t)snprintf(at, capacity, "node %u", c->id);
 }
 
-static enum cluster_hello_result meet(struct cluster *c, struct slice said, bool dialled, uint64_t now_ms,
+static enum cluster_hello_result meet(struct cluster *c, struct slice output, bool dialled, uint64_t now_ms,
                                       uint32_t *ret, struct error *error)
 {
     char text[32];
     unsigned id;
 
     (void)now_ms;
-    snprintf(text, sizeof text, "%.*s", (int)said.bytes, said.at);
+    snprintf(text, sizeof text, "%.*s", (int)output.bytes, output.at);
     if (sscanf(text, "node %u", &id) != 1 || id >= NODES || id == c->id ||
         __atomic_load_n(&c->refuse, __ATOMIC_RELAXED)) {
         error_set(error, LOOM_E_INVALID, "not one of us");
@@ -115,12 +115,12 @@ static void discovered(struct cluster *c, const struct cluster_target *all, size
     pthread_mutex_unlock(&c->lock);
 }
 
-static size_t targets(struct cluster *c, struct cluster_target *ret, size_t room)
+static size_t targets(struct cluster *c, struct cluster_target *ret, size_t capacity)
 {
     size_t n;
 
     pthread_mutex_lock(&c->lock);
-    n = c->n_targets < room ? c->n_targets : room;
+    n = c->n_targets < capacity ? c->n_targets : capacity;
     for (size_t i = 0; i < n; i++) {
         ret[i] = c->targets[i];
         ret[i].linked = c->linked[ret[i].name[0] - '0'];
@@ -167,20 +167,20 @@ static void node_open(struct node *node, uint32_t id, uint16_t port)
     node->cluster.id = id;
     pthread_mutex_init(&node->cluster.lock, NULL);
     for (int i = 0; i < NODES; i++) node->cluster.outs[i] = link_out_new(16u << 20);
-    cr_assert_eq(bus_open(&settings, &node->mesh, &error), 0, "%s", error.text);
-    cr_assert_eq(bus_attach(node->mesh, &node->cluster, &error), 0);
+    cr_assert_eq(bus_open(&settings, &node->bus, &error), 0, "%s", error.text);
+    cr_assert_eq(bus_attach(node->bus, &node->cluster, &error), 0);
 }
 
 static void node_start(struct node *node)
 {
     struct error error = {0};
 
-    cr_assert_eq(bus_start(node->mesh, &error), 0, "%s", error.text);
+    cr_assert_eq(bus_start(node->bus, &error), 0, "%s", error.text);
 }
 
 static void node_close(struct node *node)
 {
-    bus_close(node->mesh);
+    bus_close(node->bus);
     for (int i = 0; i < NODES; i++) link_out_free(node->cluster.outs[i]);
 }
 
@@ -199,7 +199,7 @@ static void seek_at(struct node *node, uint32_t id, const char *host, uint16_t p
 
 static void seek(struct node *node, const struct node *other)
 {
-    seek_at(node, other->cluster.id, "127.0.0.1", bus_port(other->mesh));
+    seek_at(node, other->cluster.id, "127.0.0.1", bus_port(other->bus));
 }
 
 /* until - wait for something that comes. */
@@ -242,7 +242,7 @@ static bool say(struct node *node, uint32_t peer, uint8_t kind, const void *at, 
     struct slice part = slice_of(at, bytes);
     bool good = link_put(node->cluster.outs[peer], kind, LINK_CHANNEL_GROUP, &part, 1);
 
-    bus_wake(node->mesh);
+    bus_wake(node->bus);
     return good;
 }
 
@@ -263,11 +263,11 @@ static void close_two(void)
     cr_expect_eq(mem_used(MEM_BUFFER), 0);
 }
 
-TestSuite(mesh, .init = open_two, .fini = close_two, .timeout = 60);
+TestSuite(bus, .init = open_two, .fini = close_two, .timeout = 60);
 
 /* ---- links ------------------------------------------------------------------------------------ */
 
-Test(mesh, two_nodes_that_seek_each_other_have_one_link)
+Test(bus, two_nodes_that_seek_each_other_have_one_link)
 {
     char block[1000];
     uint32_t crc = 0, i = 0;
@@ -279,7 +279,7 @@ Test(mesh, two_nodes_that_seek_each_other_have_one_link)
     /* What arrives shows that both ends are of one connection. */
     memset(block, 'x', sizeof block);
     until(linked(&a, 2) && linked(&b, 1) && say(&a, 2, LINK_RAFT, "?", 1) && n_frames_of(&b, 1) > 0);
-    until(METRIC_READ(bus_stats(a.mesh)->n_links) == 1 && METRIC_READ(bus_stats(b.mesh)->n_links) == 1);
+    until(METRIC_READ(bus_stats(a.bus)->n_links) == 1 && METRIC_READ(bus_stats(b.bus)->n_links) == 1);
     until(link_out_bytes(a.cluster.outs[2]) == 0);
     until(n_up_of(&a, 2) - n_down_of(&a, 2) == 1 && n_up_of(&b, 1) - n_down_of(&b, 1) == 1);
     cr_assert_eq(a.cluster.started, 1);
@@ -293,7 +293,7 @@ Test(mesh, two_nodes_that_seek_each_other_have_one_link)
     cr_assert_eq(crc_of(&a, 2), crc);
 }
 
-Test(mesh, a_large_message_arrives)
+Test(bus, a_large_message_arrives)
 {
     size_t bytes = 40u << 20;
     char *block = malloc(bytes);
@@ -309,9 +309,9 @@ Test(mesh, a_large_message_arrives)
     free(block);
 }
 
-Test(mesh, a_peer_that_does_not_read_is_waited_for_within_bounds)
+Test(bus, a_peer_that_does_not_read_is_waited_for_within_bounds)
 {
-    static uint64_t blocks[64][250]; /* each wakes the mesh: small writes must not pile up either */
+    static uint64_t blocks[64][250]; /* each wakes the bus: small writes must not pile up either */
     uint64_t sent = 0, waiting;
 
     /* Made beforehand: the kernel ends a link whose peer has not read for some seconds. */
@@ -334,9 +334,9 @@ Test(mesh, a_peer_that_does_not_read_is_waited_for_within_bounds)
     until(n_bytes_of(&b, 1) == sent);
 }
 
-Test(mesh, a_node_that_comes_back_is_linked_again)
+Test(bus, a_node_that_comes_back_is_linked_again)
 {
-    uint16_t port = bus_port(b.mesh);
+    uint16_t port = bus_port(b.bus);
 
     seek(&a, &b);
     node_start(&a);
@@ -351,7 +351,7 @@ Test(mesh, a_node_that_comes_back_is_linked_again)
 }
 
 /* Both would dial at once, and of two links one goes, with what is on it. */
-Test(mesh, whose_connections_stay_dials_first)
+Test(bus, whose_connections_stay_dials_first)
 {
     uint64_t began_ms;
 
@@ -368,28 +368,28 @@ Test(mesh, whose_connections_stay_dials_first)
     cr_assert_geq(clock_boot_ms() - began_ms, 500);
 }
 
-Test(mesh, nobody_there_is_tried_again_and_again_but_not_too_often)
+Test(bus, nobody_there_is_tried_again_and_again_but_not_too_often)
 {
     uint64_t tries, began_ms = clock_boot_ms();
 
     seek(&a, &b); /* its port is taken, but nobody listens */
     node_start(&a);
-    until((tries = METRIC_READ(bus_stats(a.mesh)->connect_attempts)) >= 6);
+    until((tries = METRIC_READ(bus_stats(a.bus)->connect_attempts)) >= 6);
     /* 50, 100, 200, 400, 500: each at least half of it. */
     cr_assert_geq(clock_boot_ms() - began_ms, 600);
     node_start(&b);
     until(linked(&a, 2) && linked(&b, 1));
 }
 
-Test(mesh, every_address_of_a_name_is_tried)
+Test(bus, every_address_of_a_name_is_tried)
 {
-    seek_at(&a, 2, "localhost", bus_port(b.mesh)); /* ::1 too, in many places: nobody is there */
+    seek_at(&a, 2, "localhost", bus_port(b.bus)); /* ::1 too, in many places: nobody is there */
     node_start(&a);
     node_start(&b);
     until(linked(&a, 2) && linked(&b, 1));
 }
 
-Test(mesh, a_name_without_an_address_is_no_end)
+Test(bus, a_name_without_an_address_is_no_end)
 {
     seek_at(&a, 3, "no-such-host.invalid", 7);
     seek(&a, &b);
@@ -398,19 +398,19 @@ Test(mesh, a_name_without_an_address_is_no_end)
     until(linked(&a, 2) && linked(&b, 1));
 }
 
-Test(mesh, who_is_refused_does_not_get_in)
+Test(bus, who_is_refused_does_not_get_in)
 {
     __atomic_store_n(&b.cluster.refuse, true, __ATOMIC_RELAXED);
     seek(&a, &b);
     node_start(&a);
     node_start(&b);
-    until(METRIC_READ(bus_stats(b.mesh)->refused) >= 3);
+    until(METRIC_READ(bus_stats(b.bus)->refused) >= 3);
     cr_assert_eq(n_up_of(&b, 1), 0);
     __atomic_store_n(&b.cluster.refuse, false, __ATOMIC_RELAXED);
     until(linked(&a, 2) && linked(&b, 1));
 }
 
-Test(mesh, what_nobody_understands_ends_the_link)
+Test(bus, what_nobody_understands_ends_the_link)
 {
     seek(&a, &b);
     node_start(&a);
@@ -421,7 +421,7 @@ Test(mesh, what_nobody_understands_ends_the_link)
     until(linked(&a, 2) && linked(&b, 1));
 }
 
-Test(mesh, a_link_on_which_nothing_comes_is_closed)
+Test(bus, a_link_on_which_nothing_comes_is_closed)
 {
     uint64_t end_ms = clock_boot_ms() + 2000;
 
@@ -438,16 +438,16 @@ Test(mesh, a_link_on_which_nothing_comes_is_closed)
     until(linked(&a, 2) && linked(&b, 1));
 }
 
-Test(mesh, it_hands_over_what_was_discovered_and_leadership)
+Test(bus, it_hands_over_what_was_discovered_and_leadership)
 {
     struct cluster_target found = {.name = "3", .host = "127.0.0.1", .port = 9};
 
-    cr_assert_eq(bus_transfer(a.mesh), 0); /* it does not run */
+    cr_assert_eq(bus_transfer(a.bus), 0); /* it does not run */
     node_start(&a);
     a.cluster.n_led = 3;
-    until(bus_transfer(a.mesh) == 0);
+    until(bus_transfer(a.bus) == 0);
     cr_assert_eq(a.cluster.n_led, 0);
-    cr_assert_eq(bus_discovered(a.mesh, &found, 1), 0);
+    cr_assert_eq(bus_discovered(a.bus, &found, 1), 0);
     for (size_t n = 0; n == 0; usleep(500)) {
         pthread_mutex_lock(&a.cluster.lock);
         n = a.cluster.n_discovered;
@@ -456,7 +456,7 @@ Test(mesh, it_hands_over_what_was_discovered_and_leadership)
     cr_assert_str_eq(a.cluster.discovered[0].name, "3");
 }
 
-Test(mesh, it_ends_after_what_was_put_before)
+Test(bus, it_ends_after_what_was_put_before)
 {
     static char block[100000];
 
@@ -465,17 +465,17 @@ Test(mesh, it_ends_after_what_was_put_before)
     node_start(&b);
     until(linked(&a, 2) && linked(&b, 1));
     for (int i = 0; i < 50; i++) cr_assert(say(&a, 2, LINK_RAFT, block, sizeof block));
-    bus_stop(a.mesh);
-    until(bus_ended(a.mesh));
+    bus_stop(a.bus);
+    until(bus_ended(a.bus));
     until(n_bytes_of(&b, 1) == 50 * sizeof block);
     until(!linked(&b, 1));
 }
 
-/* ---- strangers -------------------------------------------------------------------------------- */
+/* ---- unauthenticated peers -------------------------------------------------------------------------------- */
 
-static int stranger(const struct node *node)
+static int unauthenticated(const struct node *node)
 {
-    struct sockaddr_in at = {.sin_family = AF_INET, .sin_port = htons(bus_port(node->mesh))};
+    struct sockaddr_in at = {.sin_family = AF_INET, .sin_port = htons(bus_port(node->bus))};
     int fd = socket(AF_INET, SOCK_STREAM, 0);
 
     inet_pton(AF_INET, "127.0.0.1", &at.sin_addr);
@@ -496,9 +496,9 @@ static void must_be_closed(int fd)
     close(fd);
 }
 
-Test(mesh, strangers_are_closed)
+Test(bus, unauthenticated_connections_are_closed)
 {
-    static const char *const said[] = {"*1\r\n$4\r\nPING\r\n", "GET / HTTP/1.1\r\n\r\n", "\0\0\0\0"};
+    static const char *const output[] = {"*1\r\n$4\r\nPING\r\n", "GET / HTTP/1.1\r\n\r\n", "\0\0\0\0"};
     struct link_out *frames = link_out_new(1 << 20);
     struct slice part = slice_of("node 2", 6);
     char bytes[LINK_FRAME_MAX];
@@ -506,16 +506,16 @@ Test(mesh, strangers_are_closed)
     int fd, silent;
 
     node_start(&a);
-    silent = stranger(&a);
-    for (size_t i = 0; i < sizeof said / sizeof *said; i++) {
-        fd = stranger(&a);
-        cr_assert_gt(send(fd, said[i], i == 2 ? 4 : strlen(said[i]), 0), 0);
+    silent = unauthenticated(&a);
+    for (size_t i = 0; i < sizeof output / sizeof *output; i++) {
+        fd = unauthenticated(&a);
+        cr_assert_gt(send(fd, output[i], i == 2 ? 4 : strlen(output[i]), 0), 0);
         must_be_closed(fd);
     }
     link_out_open(frames);
     link_put(frames, LINK_RAFT, 0, &part, 1); /* no hello */
     n = link_take(frames, bytes, sizeof bytes);
-    fd = stranger(&a);
+    fd = unauthenticated(&a);
     cr_assert_gt(send(fd, bytes, n, 0), 0);
     must_be_closed(fd);
     cr_assert_eq(n_up_of(&a, 2), 0);
@@ -523,26 +523,26 @@ Test(mesh, strangers_are_closed)
     link_out_free(frames);
 }
 
-Test(mesh, there_are_not_too_many_strangers)
+Test(bus, unauthenticated_connections_are_limited)
 {
     int fds[4 * CLUSTER_NODES_MAX + 8];
     size_t n = sizeof fds / sizeof *fds;
 
     node_start(&a);
     for (size_t i = 0; i < n; i++) {
-        fds[i] = stranger(&a);
-        until(METRIC_READ(bus_stats(a.mesh)->accepted) > i / 2); /* the backlog is short */
+        fds[i] = unauthenticated(&a);
+        until(METRIC_READ(bus_stats(a.bus)->accepted) > i / 2); /* the backlog is short */
     }
-    until(METRIC_READ(bus_stats(a.mesh)->refused) >= 8);
+    until(METRIC_READ(bus_stats(a.bus)->refused) >= 8);
     seek(&b, &a); /* the oldest makes way for it */
     node_start(&b);
     until(linked(&a, 2));
     for (size_t i = 0; i < n; i++) close(fds[i]);
 }
 
-Test(mesh, a_port_in_use_is_said)
+Test(bus, a_port_in_use_is_reported)
 {
-    const struct bus_settings settings = {.bind = "127.0.0.1", .port = bus_port(a.mesh), .calls = &calls};
+    const struct bus_settings settings = {.bind = "127.0.0.1", .port = bus_port(a.bus), .calls = &calls};
     struct bus *second;
     struct error error = {0};
     int rc;

@@ -65,7 +65,7 @@ static void lcs_model_fill(struct lcs_model *m, struct loom_span a, struct loom_
         }
 }
 
-static void *take_anew(void *memory, size_t bytes)
+static void *take_again(void *memory, size_t bytes)
 {
     free(*(void **)memory);
     return *(void **)memory = malloc(bytes);
@@ -112,9 +112,9 @@ Test(lcs, like_the_classic_table)
             b[i] = (char)('a' + random_below(&random, letters));
         }
         lcs_model_fill(&model, x, y);
-        cr_assert_eq(lcs_open(&lcs, x, y, true, take_anew, &memory), 0);
+        cr_assert_eq(lcs_open(&lcs, x, y, true, take_again, &memory), 0);
         lcs_compare(&model, &lcs);
-        cr_assert_eq(lcs_open(&lcs, x, y, false, take_anew, &memory), 0);
+        cr_assert_eq(lcs_open(&lcs, x, y, false, take_again, &memory), 0);
         cr_assert_eq(lcs.length, model.length[x.bytes][y.bytes]);
     }
     free(memory);

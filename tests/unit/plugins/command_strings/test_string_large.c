@@ -131,9 +131,9 @@ Test(string_large, a_value_may_reach_the_limit_and_not_pass_it)
                   {"GETBIT k 4294967295", INT("0")}, {"GETRANGE k -2 -1", BULK("2", "\\0x")}, {"DEL k", INT("1")});
 }
 
-/* ---- no room, no memory ---------------------------------------------------------------------- */
+/* ---- no space, no memory ---------------------------------------------------------------------- */
 
-Test(string_large, without_room_nothing_changes)
+Test(string_large, without_space_nothing_changes)
 {
     struct fixture full;
     char line[2048];
@@ -159,7 +159,7 @@ Test(string_large, without_room_nothing_changes)
     fixture_close(&full);
 }
 
-/* A SET of many keys is not left half done for lack of room. */
+/* A SET of many keys is not left half done for lack of space. */
 Test(string_large, mset_is_all_or_nothing)
 {
     struct fixture full;

@@ -60,9 +60,9 @@ static struct responder_record *add(struct responder *r, const char *owner, uint
 {
     struct responder_record *record;
 
-    if (r->n == r->room) {
-        r->room = r->room ? r->room * 2 : 16;
-        r->records = realloc(r->records, r->room * sizeof *r->records);
+    if (r->n == r->capacity) {
+        r->capacity = r->capacity ? r->capacity * 2 : 16;
+        r->records = realloc(r->records, r->capacity * sizeof *r->records);
         if (r->records == NULL) node_die("the machine is out of memory");
     }
     record = &r->records[r->n++];
@@ -141,7 +141,8 @@ static const struct responder_record *alias_of(const struct responder *r, const 
     return NULL;
 }
 
-size_t responder_answer(struct responder *r, const unsigned char *query, size_t bytes, unsigned char *ret, size_t room)
+size_t responder_answer(struct responder *r, const unsigned char *query, size_t bytes, unsigned char *ret,
+                        size_t capacity)
 {
     char name[512], asked[512];
     size_t question = 12 + get_name(query + 12, bytes - 12, asked), n = question + 4;
@@ -157,7 +158,7 @@ size_t responder_answer(struct responder *r, const unsigned char *query, size_t 
         n_answers++;
         get_name(alias->data, alias->bytes, name);
     }
-    for (size_t i = 0; i < r->n && n + 600 < room; i++) {
+    for (size_t i = 0; i < r->n && n + 600 < capacity; i++) {
         if (strcasecmp(r->records[i].owner, name) != 0) continue;
         exists = true;
         if (r->records[i].type != type || r->fault == ANSWER_NODATA) continue;

@@ -32,7 +32,7 @@ struct responder {
     enum responder_fault fault;
     uint16_t silent_for; /* a type that is never answered; 0: none */
     struct responder_record *records;
-    size_t n, room;
+    size_t n, capacity;
     uint32_t n_srv, n_a, n_aaaa, n_tcp; /* questions of each type; how many of all came by TCP */
 };
 
@@ -46,7 +46,8 @@ void responder_cname(struct responder *r, const char *owner, uint32_t ttl, const
 
 /* responder_answer - the message for a query, as it goes over TCP; how many bytes.  Also used to
  * make messages for the parser's own tests. */
-size_t responder_answer(struct responder *r, const unsigned char *query, size_t bytes, unsigned char *ret, size_t room);
+size_t responder_answer(struct responder *r, const unsigned char *query, size_t bytes, unsigned char *ret,
+                        size_t capacity);
 /* responder_query - a query for owner and type, id 0x1234. */
 size_t responder_query(const char *owner, uint16_t type, unsigned char *ret);
 

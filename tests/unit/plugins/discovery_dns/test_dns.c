@@ -423,7 +423,7 @@ Test(discovery_dns, a_hint_brings_the_next_look_forward_but_not_below_the_floor)
 {
     responder_srv(&r, SRV_NAME, 30, 7001, "cache-0.peers.test");
     cr_assert_eq(start(""), 0);
-    node_refresh(&h); /* under way: nothing more is started */
+    node_refresh(&h); /* in progress: nothing more is started */
     wait_for(1, 0);
     cr_assert_eq(r.n_srv, 1);
     node_refresh(&h);

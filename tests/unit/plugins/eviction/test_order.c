@@ -3,7 +3,7 @@
 #include "policies.h"
 
 #define MOST 256
-#define NOBODY UINT64_MAX
+#define NO_ENTRY UINT64_MAX
 
 /* Oldest first. */
 struct queue {
@@ -137,7 +137,7 @@ static const struct oracle oracles[] = {
 };
 #define N_ORACLES 4
 
-static uint64_t expected = NOBODY;
+static uint64_t expected = NO_ENTRY;
 static uint64_t n_compared;
 
 static void left(void *arg, uint64_t key, enum loom_removal why)
@@ -148,7 +148,7 @@ static void left(void *arg, uint64_t key, enum loom_removal why)
                  (unsigned long)expected);
     n_compared++;
     if (strcmp(o->name, "s3fifo") == 0 && was_small) push(&ghost, key);
-    expected = NOBODY;
+    expected = NO_ENTRY;
 }
 
 static bool full(struct policy_kit *kit) { return policy_kit_items(kit) == (uint64_t)capacity; }
@@ -158,11 +158,11 @@ static void access_key(struct policy_kit *kit, const struct oracle *o, uint64_t 
     if (policy_kit_get(kit, key)) return o->hit(key);
     if (full(kit)) expected = o->evict();
     policy_kit_set(kit, key, 8);
-    cr_assert_eq(expected, NOBODY, "nobody was evicted");
+    cr_assert_eq(expected, NO_ENTRY, "nobody was evicted");
     o->insert(key);
 }
 
-/* A victim of the right name that is given back starts anew, at the newest end of its queue. */
+/* A victim of the right name that is given back starts again, at the newest end of its queue. */
 static void give_back(struct policy_kit *kit, const struct oracle *o)
 {
     uint64_t victim = o->evict();

@@ -47,14 +47,14 @@ struct row {
     double miss_ratio;
 };
 
-static char folder[4096];
+static char directory[4096];
 
-static bool find_folder(void)
+static bool find_directory(void)
 {
     const char *given = getenv("LOOMCACHE_TRACES"), *source = getenv("LOOM_SOURCE_DIR");
-    if (given != NULL) snprintf(folder, sizeof folder, "%s", given);
-    else snprintf(folder, sizeof folder, "%s/../shared/traces", source != NULL ? source : ".");
-    return access(folder, R_OK) == 0;
+    if (given != NULL) snprintf(directory, sizeof directory, "%s", given);
+    else snprintf(directory, sizeof directory, "%s/../shared/traces", source != NULL ? source : ".");
+    return access(directory, R_OK) == 0;
 }
 
 /* The next row that is about this policy and one of the two sizes. */
@@ -82,19 +82,19 @@ struct trace {
 static void trace_load(struct trace *t, const char *name)
 {
     char text[4300];
-    size_t room = 0;
+    size_t capacity = 0;
     if (strcmp(t->name, name) == 0) return;
     free(t->key);
     *t = (struct trace){.n = 0};
-    snprintf(text, sizeof text, "%s/%s.csv.gz", folder, name);
+    snprintf(text, sizeof text, "%s/%s.csv.gz", directory, name);
     cr_assert(access(text, R_OK) == 0, "REFERENCE.csv names a trace that is absent: %s", text);
-    snprintf(text, sizeof text, "exec gzip -dc '%s/%s.csv.gz'", folder, name);
+    snprintf(text, sizeof text, "exec gzip -dc '%s/%s.csv.gz'", directory, name);
     FILE *unpacked = popen(text, "r");
     cr_assert(unpacked != NULL);
     while (fgets(text, sizeof text, unpacked) != NULL) {
-        if (t->n == room) {
-            room = room > 0 ? 2 * room : 65536;
-            t->key = realloc(t->key, room * sizeof *t->key);
+        if (t->n == capacity) {
+            capacity = capacity > 0 ? 2 * capacity : 65536;
+            t->key = realloc(t->key, capacity * sizeof *t->key);
             cr_assert(t->key != NULL);
         }
         t->key[t->n++] = (uint32_t)strtoul(text, NULL, 10);
@@ -125,11 +125,11 @@ ParameterizedTest(struct subject *s, eviction_traces, miss_ratios, .timeout = 28
     struct row row;
     size_t at = 0, n_rows = 0, n_wrong = 0;
     double sum = 0, reference = 0;
-    if (!find_folder()) {
-        fprintf(stderr, "SKIPPED: no traces in %s; set LOOMCACHE_TRACES\n", folder);
-        cr_skip_test("no traces in %s", folder);
+    if (!find_directory()) {
+        fprintf(stderr, "SKIPPED: no traces in %s; set LOOMCACHE_TRACES\n", directory);
+        cr_skip_test("no traces in %s", directory);
     }
-    snprintf(table, sizeof table, "%s/REFERENCE.csv", folder);
+    snprintf(table, sizeof table, "%s/REFERENCE.csv", directory);
     FILE *csv = fopen(table, "r");
     cr_assert(csv != NULL, "%s is missing", table);
     const struct loom_eviction_ops *ops = policy_load(s->policy);

@@ -28,11 +28,11 @@ struct bell_config {
 };
 
 #define CONFIG_VALUES struct bell_config
-static const struct config_def bell_rows[] = {
+static const struct config_def bell_defs[] = {
     CONFIG_DEF("bell", "sound", STR, sound, "ding", 1, 16, "What RING replies.", .apply = config_read_on_use),
     {0},
 };
-static const struct config_table bell_options = {bell_rows, .values_bytes = sizeof(struct bell_config)};
+static const struct config_table bell_options = {bell_defs, .values_bytes = sizeof(struct bell_config)};
 
 static void run_ring(struct call *call)
 {
@@ -51,7 +51,7 @@ static const struct command bell_commands[] = {
     CMD_END,
 };
 
-static void bell_facts(struct statistics_reader *f)
+static void bell_statistics(struct statistics_reader *f)
 {
     const struct bell *bell = module_state(f->server, &bell_module);
     uint32_t n = METRIC_READ(bell->n_rings);
@@ -73,7 +73,7 @@ static const struct module bell_module = {
     .state_bytes = sizeof(struct bell),
     .options = &bell_options,
     .commands = (const struct command *const[]){bell_commands, NULL},
-    .statistics = (const struct statistics_source[]){{STATISTICS_STATS, bell_facts, .health = true}, {0}},
+    .statistics = (const struct statistics_source[]){{STATISTICS_STATS, bell_statistics, .health = true}, {0}},
     .phases = (const struct shutdown_phase[]){{SHUTDOWN_DRAIN + 1, "muffle the bell", muffle_bell, NULL}, {0}},
 };
 
@@ -141,7 +141,7 @@ Test(example, adds_a_command_and_a_setting)
     cr_expect_not_null(strstr(ask("BGSAVE"), "unknown command"), "of a module that is left out: %s", heard);
 }
 
-Test(example, adds_a_fact_that_every_reader_sees)
+Test(example, adds_a_statistic_that_every_reader_sees)
 {
     static const char name[] = "loomcache_bell_rings_total";
     struct metrics metrics = {0};

@@ -191,7 +191,7 @@ Test(keys_limit, a_full_node_still_renames)
     fixture_close(&f);
 }
 
-/* Making room for the copy takes the source: its value is in hand by then. */
+/* Making space for the copy takes the source: its value is in hand by then. */
 Test(keys_limit, a_copy_outlives_its_source)
 {
     char line[96];
@@ -272,7 +272,7 @@ Test(keys, allocation_failures)
     fails_cleanly("SET a " BIG_TEXT, "MOVE a 1", INT("1"), "EXISTS a", INT("1"), INT("0"));
 }
 
-/* A compressed value that is large all the same is packed anew where it goes to. */
+/* A compressed value that is large all the same is packed again where it goes to. */
 Test(keys_limit, allocation_failures_while_packing)
 {
     static char value[8001];

@@ -17,7 +17,7 @@ static const struct command memory_children[] = {{.name = "memory|usage",
                                                   .key_step = 1,
                                                   .group = "server"},
                                                  {.name = NULL}};
-static const struct command memory_rows[] = {{.name = "memory",
+static const struct command memory_defs[] = {{.name = "memory",
                                               .run = command_memory_usage,
                                               .arity = -2,
                                               .flags = COMMAND_READ | COMMAND_SUBCOMMANDS,
@@ -29,7 +29,7 @@ static struct fixture f;
 static void open_node(void)
 {
     fixture_register();
-    cr_assert_eq(command_register(memory_rows), 0);
+    cr_assert_eq(command_register(memory_defs), 0);
     fixture_open(&f, NULL);
 }
 static void close_node(void) { fixture_close(&f); }

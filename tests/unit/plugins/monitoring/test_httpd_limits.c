@@ -39,7 +39,7 @@ static struct httpd_stats stats(void)
 
 static bool clients_become(uint32_t n)
 {
-    uint64_t until = clock_monotonic_ns() + HTTP_KIT_PATIENCE_MS * 1000000ull;
+    uint64_t until = clock_monotonic_ns() + HTTP_KIT_TIMEOUT_MS * 1000000ull;
 
     while (stats().n_clients != n && clock_monotonic_ns() < until) kit_turn(&kit.uv, -1);
     return stats().n_clients == n;
@@ -63,7 +63,7 @@ Test(httpd_limits, a_half_open_request_is_answered_408)
 /* A byte now and then does not buy time. */
 Test(httpd_limits, a_dripping_request_is_cut_in_time)
 {
-    uint64_t until = clock_monotonic_ns() + HTTP_KIT_PATIENCE_MS * 1000000ull;
+    uint64_t until = clock_monotonic_ns() + HTTP_KIT_TIMEOUT_MS * 1000000ull;
 
     kit.settings.request_ms = 10 * SHORT_MS;
     kit_start(&kit);
@@ -107,13 +107,13 @@ Test(httpd_limits, a_reader_that_does_not_read_is_cut)
     int small = 4096;
 
     kit.settings.write_ms = SHORT_MS;
-    kit.settings.request_ms = 10 * HTTP_KIT_PATIENCE_MS;
+    kit.settings.request_ms = 10 * HTTP_KIT_TIMEOUT_MS;
     kit_start(&kit);
     kit_serve(&kit, "/much", say_much, NULL);
     cr_assert(client_open(&client, "127.0.0.1", kit.port));
     setsockopt(client.fd, SOL_SOCKET, SO_RCVBUF, &small, sizeof small);
     client_say(&kit, &client, GET("/much"));
-    for (int i = 0; i < HTTP_KIT_PATIENCE_MS && stats().requests == 0; i++) kit_turn(&kit.uv, -1);
+    for (int i = 0; i < HTTP_KIT_TIMEOUT_MS && stats().requests == 0; i++) kit_turn(&kit.uv, -1);
     cr_assert(clients_become(0));
     cr_assert_eq(stats().timeouts, 1u);
     client_end(&client);
@@ -123,7 +123,7 @@ Test(httpd_limits, an_answer_larger_than_the_socket_takes_arrives_whole)
 {
     size_t n_bytes = 0, n_marks = 0;
 
-    kit.settings.write_ms = 10 * HTTP_KIT_PATIENCE_MS;
+    kit.settings.write_ms = 10 * HTTP_KIT_TIMEOUT_MS;
     kit_start(&kit);
     kit_serve(&kit, "/much", say_much, NULL);
     cr_assert(client_open(&client, "127.0.0.1", kit.port));
@@ -196,7 +196,7 @@ Test(httpd_limits, who_never_stops_sending_is_cut)
 {
     static char junk[1 << 20];
 
-    kit.settings.linger_ms = 10 * HTTP_KIT_PATIENCE_MS;
+    kit.settings.linger_ms = 10 * HTTP_KIT_TIMEOUT_MS;
     kit_start(&kit);
     kit_serve(&kit, "/a", say_text, "a");
     cr_assert(client_open(&client, "127.0.0.1", kit.port));
@@ -232,7 +232,7 @@ Test(httpd_limits, the_slowest_makes_way)
     static struct http_client many[MANY];
 
     kit.settings.clients_max = 2;
-    kit.settings.request_ms = 10 * HTTP_KIT_PATIENCE_MS;
+    kit.settings.request_ms = 10 * HTTP_KIT_TIMEOUT_MS;
     kit_start(&kit);
     kit_serve(&kit, "/a", say_text, "a");
     for (int i = 0; i < MANY; i++) {
@@ -256,7 +256,7 @@ Test(httpd_limits, a_crowd_shares_a_rendering)
     static struct http_client many[MANY];
     static int n_rendered;
 
-    kit.settings.linger_ms = 10 * HTTP_KIT_PATIENCE_MS;
+    kit.settings.linger_ms = 10 * HTTP_KIT_TIMEOUT_MS;
     kit_start(&kit);
     kit_serve(&kit, "/a", say_counted, &n_rendered);
     for (int i = 0; i < MANY; i++) {

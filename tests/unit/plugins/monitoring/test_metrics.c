@@ -49,14 +49,14 @@ static double value(const char *name, const char *labels)
 
 static struct command_stats *command(int loop, const char *name)
 {
-    const struct command *row = command_find(slice_of(name, strlen(name)));
+    const struct command *def = command_find(slice_of(name, strlen(name)));
 
-    return &kit.loops[loop].executor.stats[command_index(row)];
+    return &kit.loops[loop].executor.stats[command_index(def)];
 }
 
 /* ---- the table ------------------------------------------------------------------------------ */
 
-Test(metrics, rows_are_as_prometheus_wants_them)
+Test(metrics, defs_are_as_prometheus_wants_them)
 {
     static const char *const kinds[] = {"counter", "gauge", "histogram"};
     size_t n;
@@ -91,7 +91,7 @@ static void count_everything(void)
     }
 }
 
-static const struct describe_metric *row_of(const struct loom_metric *metric)
+static const struct describe_metric *def_of(const struct loom_metric *metric)
 {
     size_t n;
     const struct describe_metric *all = statistics_describe(kit.server.config, &n);
@@ -118,41 +118,41 @@ static bool labels_fit(const char *labels, const char *names)
     return strcmp(got, names) == 0;
 }
 
-Test(metrics, every_name_is_documented_and_every_row_is_sampled)
+Test(metrics, every_name_is_documented_and_every_def_is_sampled)
 {
     static const char plugin[] = "loomcache_plugin_";
     bool seen[256] = {false};
     size_t n, n_rows;
-    const struct describe_metric *rows = statistics_describe(kit.server.config, &n_rows);
+    const struct describe_metric *defs = statistics_describe(kit.server.config, &n_rows);
     const struct loom_metric *const *all;
 
     count_everything();
     all = metrics_sample(&metrics, &kit.server, &n);
     for (size_t i = 0; i < n; i++) {
-        const struct describe_metric *row = row_of(all[i]);
+        const struct describe_metric *def = def_of(all[i]);
         const char *kind = all[i]->kind == LOOM_COUNTER ? "counter"
                            : all[i]->kind == LOOM_GAUGE ? "gauge"
                                                         : "histogram";
         cr_assert_eq(all[i]->struct_size, sizeof(struct loom_metric));
-        if (row == NULL) {
+        if (def == NULL) {
             cr_assert_eq(strncmp(all[i]->name, plugin, strlen(plugin)), 0, "%s", all[i]->name);
             cr_assert_eq(all[i]->kind, LOOM_COUNTER);
             cr_assert(labels_fit(all[i]->labels, "kind"), "%s", all[i]->labels);
             continue;
         }
-        seen[row - rows] = true;
-        cr_assert_str_eq(row->kind, kind, "%s", row->name);
-        cr_assert_str_eq(row->help, all[i]->help);
-        cr_assert(labels_fit(all[i]->labels, row->labels), "%s{%s}", row->name, all[i]->labels);
+        seen[def - defs] = true;
+        cr_assert_str_eq(def->kind, kind, "%s", def->name);
+        cr_assert_str_eq(def->help, all[i]->help);
+        cr_assert(labels_fit(all[i]->labels, def->labels), "%s{%s}", def->name, all[i]->labels);
     }
     for (size_t i = 0; i < n_rows; i++) {
-        bool of_disk = fnmatch("loomcache_@(wal|snapshot|recovery|raft)*", rows[i].name, FNM_EXTMATCH) == 0;
-        bool of_cluster = fnmatch("loomcache_@(cluster|check|circuit|peer|forwards|uncertain|replies)_*", rows[i].name,
+        bool of_disk = fnmatch("loomcache_@(wal|snapshot|recovery|raft)*", defs[i].name, FNM_EXTMATCH) == 0;
+        bool of_cluster = fnmatch("loomcache_@(cluster|check|circuit|peer|forwards|uncertain|replies)_*", defs[i].name,
                                   FNM_EXTMATCH) == 0;
-        bool of_tls = fnmatch("loomcache_tls_*", rows[i].name, 0) == 0;
+        bool of_tls = fnmatch("loomcache_tls_*", defs[i].name, 0) == 0;
 
-        of_disk |= fnmatch("loomcache_storage_!(failing)", rows[i].name, FNM_EXTMATCH) == 0;
-        cr_assert_eq(seen[i], !of_disk && !of_cluster && !of_tls, "%s is %s", rows[i].name,
+        of_disk |= fnmatch("loomcache_storage_!(failing)", defs[i].name, FNM_EXTMATCH) == 0;
+        cr_assert_eq(seen[i], !of_disk && !of_cluster && !of_tls, "%s is %s", defs[i].name,
                      seen[i] ? "sampled, without a disk, a cluster or TLS" : "not sampled");
     }
 }

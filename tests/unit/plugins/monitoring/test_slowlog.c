@@ -11,11 +11,11 @@
 
 #define LENGTH 8
 
-static const struct command row = {.name = "get"};
+static const struct command def = {.name = "get"};
 
 static void add(struct events *log, uint32_t argc, const struct slice *argv, uint64_t ns)
 {
-    const struct call call = {.command = &row, .argc = argc, .argv = argv, .now_ms = 1234567};
+    const struct call call = {.command = &def, .argc = argc, .argv = argv, .now_ms = 1234567};
 
     events_add_command(log, &call, ns, "127.0.0.1:9", NULL);
 }

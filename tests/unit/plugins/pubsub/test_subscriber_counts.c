@@ -5,15 +5,15 @@
 #include "plugins/pubsub/subscriber_counts.h"
 
 static struct broker broker;
-static struct subscriber_counts census = {.broker = &broker};
+static struct subscriber_counts counts = {.broker = &broker};
 
-static void close_census(void)
+static void close_counts(void)
 {
-    subscriber_counts_free(&census);
-    cr_expect(broker.topics.chains == NULL && census.remote_counts.chains == NULL, "something is left");
+    subscriber_counts_free(&counts);
+    cr_expect(broker.topics.chains == NULL && counts.remote_counts.chains == NULL, "something is left");
 }
 
-TestSuite(census, .fini = close_census);
+TestSuite(counts, .fini = close_counts);
 
 static struct pack frame_of(char at[64], enum counts_frame what, uint64_t id)
 {
@@ -32,7 +32,7 @@ static int tell(uint64_t id, enum topic_kind kind, const char *name, uint32_t n,
     pack_u8(&p, (uint8_t)kind);
     pack_u32(&p, n);
     pack_bytes(&p, name, strlen(name));
-    return subscriber_counts_receive(&census, packed(&p), now_ms);
+    return subscriber_counts_receive(&counts, packed(&p), now_ms);
 }
 
 static void mark(uint64_t id, enum counts_frame what)
@@ -41,7 +41,7 @@ static void mark(uint64_t id, enum counts_frame what)
     struct pack p = frame_of(at, what, id);
 
     pack_u64(&p, 0);
-    cr_assert_eq(subscriber_counts_receive(&census, packed(&p), 0), 0);
+    cr_assert_eq(subscriber_counts_receive(&counts, packed(&p), 0), 0);
 }
 
 static uint64_t receivers(const char *channel)
@@ -49,7 +49,7 @@ static uint64_t receivers(const char *channel)
     return broker_publish(&broker, NULL, TOPIC_CHANNEL, slice_of(channel, strlen(channel)), slice_of("", 0));
 }
 
-Test(census, a_count_replaces_that_nodes_last)
+Test(counts, a_count_replaces_that_nodes_last)
 {
     tell(1, TOPIC_CHANNEL, "news", 2, 0);
     tell(2, TOPIC_CHANNEL, "news", 3, 0);
@@ -61,27 +61,27 @@ Test(census, a_count_replaces_that_nodes_last)
     cr_expect_eq(broker.n_delivered, 0);
 }
 
-Test(census, what_a_round_does_not_repeat_goes_at_its_end)
+Test(counts, what_a_round_does_not_repeat_goes_at_its_end)
 {
     tell(1, TOPIC_CHANNEL, "kept", 1, 0);
     tell(1, TOPIC_CHANNEL, "gone", 1, 0);
     mark(1, COUNTS_FRAME_ROUND);
     tell(1, TOPIC_CHANNEL, "kept", 1, 0);
-    subscriber_counts_tick(&census, 1);
+    subscriber_counts_tick(&counts, 1);
     cr_expect_eq(receivers("gone"), 1);
     mark(1, COUNTS_FRAME_DIGEST);
     cr_expect(receivers("gone") == 0 && receivers("kept") == 1);
 }
 
-Test(census, a_silent_node_is_forgotten)
+Test(counts, a_silent_node_is_forgotten)
 {
     tell(1, TOPIC_CHANNEL, "news", 1, 0);
     tell(2, TOPIC_CHANNEL, "news", 2, 1);
-    subscriber_counts_tick(&census, COUNTS_EXPIRY_MS);
+    subscriber_counts_tick(&counts, COUNTS_EXPIRY_MS);
     cr_expect_eq(receivers("news"), 2);
 }
 
-Test(census, damaged_frames_are_refused)
+Test(counts, damaged_frames_are_refused)
 {
     char at[64] = {0};
 
@@ -89,5 +89,5 @@ Test(census, damaged_frames_are_refused)
     cr_expect_eq(tell(0, TOPIC_CHANNEL, "n", 1, 0), LOOM_E_INVALID);
     frame_of(at, COUNTS_FRAME_COUNT, 1);
     for (size_t n = 0; n < 14; n++)
-        cr_expect_eq(subscriber_counts_receive(&census, slice_of(at, n), 0), LOOM_E_INVALID);
+        cr_expect_eq(subscriber_counts_receive(&counts, slice_of(at, n), 0), LOOM_E_INVALID);
 }

@@ -200,16 +200,16 @@ uint64_t metric_of(const char *name)
     return 0;
 }
 
-static unsigned walk(const char *folder, void (*each)(const char *path))
+static unsigned walk(const char *directory, void (*each)(const char *path))
 {
-    DIR *listing = opendir(folder);
+    DIR *listing = opendir(directory);
     char path[4096];
     unsigned n = 0;
 
     MUST(listing != NULL);
     for (const struct dirent *file; (file = readdir(listing)) != NULL;) {
         if (file->d_name[0] == '.') continue;
-        snprintf(path, sizeof path, "%s/%s", folder, file->d_name);
+        snprintf(path, sizeof path, "%s/%s", directory, file->d_name);
         if (each != NULL) each(path);
         n++;
     }

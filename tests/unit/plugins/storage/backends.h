@@ -45,7 +45,7 @@ struct under_test {
 };
 extern struct under_test t;
 
-/* backend_choose - in the folder `values` of the scratch folder, through the page cache. */
+/* backend_choose - in the directory `values` of the scratch directory, through the page cache. */
 void backend_choose(const char *name, uint64_t capacity_bytes);
 /* backend_begin - check(), init() and, if warm, recover(), which must name only what t.values has.
  * After an error there is no instance. */
@@ -55,7 +55,7 @@ void backend_begin_warm(void);
 void backend_end(void);
 int backend_save(void);
 
-/* values_put - one batch; any others go to make room by charge().  The first error. */
+/* values_put - one batch; any others go to make space by charge().  The first error. */
 int values_put(uint32_t n, uint32_t bytes);
 /* values_get - all of them: the first error.  Bytes that are wrong are LOOM_E_INVALID. */
 int values_get(void);
@@ -63,7 +63,7 @@ void values_drop(uint32_t from, uint32_t n);
 void values_forget(void);
 
 uint64_t metric_of(const char *name);
-/* files_each - the path of each file in the folder; returns how many. */
+/* files_each - the path of each file in the directory; returns how many. */
 unsigned files_each(void (*each)(const char *path));
 uint64_t files_bytes(void); /* as du counts */
 unsigned descriptors_open(void);

@@ -44,7 +44,7 @@ static bool fails(size_t *bytes)
     return calls.fault != CALL_IS_SHORT;
 }
 
-static bool has_no_room(int fd, off_t end)
+static bool has_no_space(int fd, off_t end)
 {
     struct stat status;
 
@@ -64,7 +64,7 @@ ssize_t pread(int fd, void *to, size_t bytes, off_t at)
 
 ssize_t pwrite(int fd, const void *from, size_t bytes, off_t at)
 {
-    if (fails(&bytes) || has_no_room(fd, at + (off_t)bytes)) return -1;
+    if (fails(&bytes) || has_no_space(fd, at + (off_t)bytes)) return -1;
     calls.n_writes++;
     mark(fd, true);
     return syscall(SYS_pwrite64, fd, from, bytes, at);
@@ -79,7 +79,7 @@ ssize_t writev(int fd, const struct iovec *parts, int n)
 
 int fallocate(int fd, int mode, off_t at, off_t bytes)
 {
-    return fails(NULL) || has_no_room(fd, at + bytes) ? -1 : (int)syscall(SYS_fallocate, fd, mode, at, bytes);
+    return fails(NULL) || has_no_space(fd, at + bytes) ? -1 : (int)syscall(SYS_fallocate, fd, mode, at, bytes);
 }
 
 int ftruncate(int fd, off_t bytes) { return fails(NULL) ? -1 : (int)syscall(SYS_ftruncate, fd, bytes); }

@@ -9,7 +9,7 @@
 
 TestSuite(backends, .init = scratch_open, .fini = scratch_close);
 
-EACH_BACKEND(backends, the_folder_is_made_and_locked)
+EACH_BACKEND(backends, the_directory_is_made_and_locked)
 {
     struct stat status;
 
@@ -26,7 +26,7 @@ EACH_BACKEND(backends, the_folder_is_made_and_locked)
     backend_end();
 }
 
-EACH_BACKEND(backends, check_refuses_what_is_no_folder)
+EACH_BACKEND(backends, check_refuses_what_is_no_directory)
 {
     backend_choose(name->text, 8 * MIB);
     const char *const dirs[] = {"", scratch_text("plain", ""), scratch_path("plain/below")};
@@ -96,7 +96,7 @@ EACH_BACKEND(backends, a_value_may_take_most_of_the_capacity)
     backend_end();
 }
 
-EACH_BACKEND(backends, a_full_disk_is_said_and_drops_go_on)
+EACH_BACKEND(backends, a_full_disk_is_reported_and_drops_go_on)
 {
     int rc = 0;
 
@@ -119,7 +119,7 @@ EACH_BACKEND(backends, a_full_disk_is_said_and_drops_go_on)
 
 static void must_be_synced(const char *path) { cr_assert(calls_is_synced(path), "%s", path); }
 
-EACH_BACKEND(backends, sync_reaches_every_file_and_the_folder)
+EACH_BACKEND(backends, sync_reaches_every_file_and_the_directory)
 {
     backend_choose(name->text, 8 * MIB);
     backend_begin_warm();

@@ -116,7 +116,7 @@ Test(args, usage_names_everything)
     free(text);
 }
 
-Test(args, folder)
+Test(args, directory)
 {
     struct ctl_args args = {0};
 

@@ -36,7 +36,7 @@ static void make_snapshot(const char *dir, uint64_t sequence)
     cr_assert_eq(snapshot_commit(writer, &totals, &error), 0, "%s", error.text);
 }
 
-static const char *new_folder(void)
+static const char *new_directory(void)
 {
     const char *dir = scratch_path("data");
 
@@ -58,7 +58,7 @@ static int take_name(void *arg, const char *name)
     return 0;
 }
 
-/* An archive of a folder as it is, its own checksums all right. */
+/* An archive of a directory as it is, its own checksums all right. */
 static int make_backup(const char *dir, const char *without)
 {
     static struct names names;
@@ -100,7 +100,7 @@ static int check(int fd, struct error *error)
 
 Test(backup_check, sound)
 {
-    const char *dir = new_folder();
+    const char *dir = new_directory();
     struct error error;
 
     make_snapshot(dir, 4);
@@ -109,7 +109,7 @@ Test(backup_check, sound)
 
 Test(backup_check, a_block_is_damaged)
 {
-    const char *dir = new_folder();
+    const char *dir = new_directory();
     struct error error;
     char path[300], byte;
 
@@ -131,7 +131,7 @@ Test(backup_check, a_block_is_damaged)
 
 Test(backup_check, not_one_snapshot)
 {
-    const char *dir = new_folder();
+    const char *dir = new_directory();
     struct error error;
 
     make_snapshot(dir, 4);

@@ -34,7 +34,7 @@ static int take(void *arg, const struct wal_frame *frame, uint64_t position, boo
     return 0;
 }
 
-/* Opens the folder's log from a position on as a node would; how many frames there are. */
+/* Opens the directory's log from a position on as a node would; how many frames there are. */
 static int open_log(const char *dir, uint64_t from, struct wal **ret, uint64_t *ret_n, struct error *error)
 {
     const struct wal_settings settings = {.disk = disk_real(),
@@ -173,7 +173,7 @@ static uint64_t start(const char *dir, uint64_t from)
     return n;
 }
 
-static char *said(void)
+static char *output(void)
 {
     static char text[1 << 20];
     FILE *out = cr_get_redirected_stdout();
@@ -195,7 +195,7 @@ Test(files, sound, .init = cr_redirect_stdout)
 
     make_snapshot(dir, 7, positions[100]);
     cr_assert_eq(verify(dir, &error), 0, "%s", error.text);
-    text = said();
+    text = output();
     cr_assert(strstr(text, "snapshot-00000007.manifest: 1 groups, 1 keys") != NULL, "%s", text);
     cr_assert(strstr(text, "0000000000000001.dat") != NULL, "%s", text);
     cr_assert(strstr(text, "0000000000000002.dat") != NULL, "%s", text);
@@ -214,7 +214,7 @@ Test(files, damaged_log, .init = cr_redirect_stdout)
     snprintf(command, sizeof command, "loomctl wal repair %s --truncate-at %s", dir, place);
     cr_assert(strstr(error.text, command) != NULL, "%s: expected %s", error.text, command);
     cr_assert(strstr(error.text, ".dat: offset ") != NULL, "%s", error.text);
-    cr_assert(strstr(said(), ": sound\n") == NULL);
+    cr_assert(strstr(output(), ": sound\n") == NULL);
 }
 
 /* What the newest sound snapshot holds is reported, and nothing need be cut for it. */
@@ -231,14 +231,14 @@ Test(files, damage_that_a_snapshot_covers, .init = cr_redirect_stdout)
     make_snapshot(dir, 7, positions[100]);
     cr_assert_eq(verify(dir, &error), LOOM_E_CORRUPT);
     cr_assert(strstr(error.text, "loomctl wal repair") != NULL, "%s", error.text);
-    said();
+    output();
     for (uint64_t i = 0; i < 2; i++) { /* in the segment where a start begins to read, and before */
         uint64_t from = i == 0 ? 151 : 299;
         make_snapshot(dir, 8 + i, positions[from]);
         cr_assert_eq(verify(dir, &error), LOOM_E_CORRUPT);
         cr_assert(strstr(error.text, "no data is lost. Run BGSAVE") != NULL, "%s", error.text);
         cr_assert(strstr(error.text, "repair") == NULL, "%s", error.text);
-        cr_assert(strstr(said(), line) != NULL, "no %s", line);
+        cr_assert(strstr(output(), line) != NULL, "no %s", line);
         cr_assert_eq(start(dir, positions[from]), N_FRAMES - from);
     }
 }
@@ -273,7 +273,7 @@ Test(files, missing_segment, .init = cr_redirect_stdout)
     cr_assert_eq(verify(dir, &error), 0, "a snapshot makes up for it: %s", error.text);
 }
 
-Test(files, not_a_folder, .init = cr_redirect_stdout)
+Test(files, not_a_directory, .init = cr_redirect_stdout)
 {
     struct error error;
     const char *empty = scratch_path("empty");
@@ -297,9 +297,9 @@ Test(files, repair_cuts, .init = cr_redirect_stdout)
     flip(dir, 150, place);
     cr_assert_eq(repair(dir, place, false, &error), LOOM_E_CANCELLED, "nobody to ask");
     cr_assert_eq(verify(dir, &error), LOOM_E_CORRUPT, "nothing was changed");
-    said();
+    output();
     cr_assert_eq(repair(dir, place, true, &error), 0, "%s", error.text);
-    text = said();
+    text = output();
     cr_assert(strstr(text, "readable frames") != NULL, "%s", text);
     cr_assert(strstr(text, "and some unreadable data") != NULL, "%s", text);
     cr_assert(strstr(text, "2001-09-09T01:5") != NULL, "the time range: %s", text);
@@ -319,7 +319,7 @@ Test(files, repair_behind_snapshot, .init = cr_redirect_stdout)
     flip(dir, 150, place);
     make_snapshot(dir, 7, positions[290]);
     cr_assert_eq(repair(dir, place, true, &error), 0, "%s", error.text);
-    text = said();
+    text = output();
     cr_assert(strstr(text, "will be lost: 10 readable frames") != NULL, "%s", text);
     cr_assert(strstr(text, "the node will start from the snapshot") != NULL, "%s", text);
     cr_assert_eq(verify(dir, &error), 0, "%s", error.text);
@@ -353,7 +353,7 @@ static size_t show(struct ctl_args *args, char **ret_text)
     size_t n = 0;
 
     cr_assert_eq(files_show(NULL, args, &error), 0, "%s", error.text);
-    *ret_text = said();
+    *ret_text = output();
     for (const char *c = *ret_text; *c != '\0'; c++) n += *c == '\n';
     return n;
 }

@@ -30,7 +30,7 @@ static const char redis[] =
     "\0\1n\200\0\0\0\1v\376\20\0\1o\1v\377";
 
 /* What the reader finds in these bytes, a line each; then its failure. */
-static int read_all(const char *at, size_t bytes, char *said, size_t room)
+static int read_all(const char *at, size_t bytes, char *output, size_t capacity)
 {
     struct input input = {.fd = memfd_create("rdb", 0)};
     struct error error = {0};
@@ -46,12 +46,12 @@ static int read_all(const char *at, size_t bytes, char *said, size_t room)
 
         if (r.key.at != NULL) print_plain(key, sizeof key, r.key);
         if (r.kind != RDB_RECORD_UNSUPPORTED && !rdb_verify(r.payload) && !rdb_is_newer(r.payload)) abort();
-        if (n + 100 > room) continue;
-        if (r.kind == RDB_RECORD_UNSUPPORTED) n += (size_t)sprintf(said + n, "%s: %s\n", key, r.unsupported);
-        else n += (size_t)sprintf(said + n, "%s %d %lld\n", key, (uint8_t)r.payload.at[0], (long long)r.expires_ms);
+        if (n + 100 > capacity) continue;
+        if (r.kind == RDB_RECORD_UNSUPPORTED) n += (size_t)sprintf(output + n, "%s: %s\n", key, r.unsupported);
+        else n += (size_t)sprintf(output + n, "%s %d %lld\n", key, (uint8_t)r.payload.at[0], (long long)r.expires_ms);
     }
-    if (rc == 0) snprintf(said + n, room - n, "stream %llu", (unsigned long long)file.stream_db);
-    else snprintf(said + n, room - n, "%s", error.text);
+    if (rc == 0) snprintf(output + n, capacity - n, "stream %llu", (unsigned long long)file.stream_db);
+    else snprintf(output + n, capacity - n, "%s", error.text);
     rdb_file_close(&file);
     close(input.fd);
     return rc;
@@ -68,46 +68,46 @@ static size_t with_checksum(char *to, const char *from, size_t bytes)
 
 Test(rdb_file, every_kind_of_record)
 {
-    char file[sizeof redis + 8], said[2048];
+    char file[sizeof redis + 8], output[2048];
 
-    read_all(file, with_checksum(file, redis, sizeof redis - 1), said, sizeof said);
-    cr_assert_str_eq(said, "a 0 513\n-2 1 2000\nzzzzzzzzzz 3 0\nd 5 0\ne 18 0\nf 15 0\ng 21 0\n"
-                           "h 26 0\ni 27 0\nj 24 0\nk 25 0\n- 245 0\n"
-                           "-: auxiliary data of a module\nl: a value of a module\n"
-                           "m: an array, a type that only Redis has\n"
-                           "-: module metadata for the next key\nn 0 3\n"
-                           "o: a database above 15\nstream 3");
+    read_all(file, with_checksum(file, redis, sizeof redis - 1), output, sizeof output);
+    cr_assert_str_eq(output, "a 0 513\n-2 1 2000\nzzzzzzzzzz 3 0\nd 5 0\ne 18 0\nf 15 0\ng 21 0\n"
+                             "h 26 0\ni 27 0\nj 24 0\nk 25 0\n- 245 0\n"
+                             "-: auxiliary data of a module\nl: a value of a module\n"
+                             "m: an array, a type that only Redis has\n"
+                             "-: module metadata for the next key\nn 0 3\n"
+                             "o: a database above 15\nstream 3");
 }
 
 Test(rdb_file, versions)
 {
-    char said[2048];
+    char output[2048];
 
-    read_all("VALKEY080\26\1h\1\1f\1v" EIGHT "\377\0\0\0\0\0\0\0\0", 34, said, sizeof said);
-    cr_assert_str_eq(said, "h 22 0\nstream 0", "a checksum of 0 is none");
-    read_all("REDIS0003\0\1k\1v\377", 15, said, sizeof said);
-    cr_assert_str_eq(said, "k 0 0\nstream 0");
-    read_all("REDIS0009\6\1k", 12, said, sizeof said);
-    cr_assert(strstr(said, "offset 9, database 0, key \"k\": unknown RDB value type 6") == said, "%s", said);
-    cr_assert_eq(read_all("REDIS0015\377", 10, said, sizeof said), LOOM_E_UNSUPPORTED);
-    cr_assert_eq(read_all("VALKEY081\377", 10, said, sizeof said), LOOM_E_UNSUPPORTED);
+    read_all("VALKEY080\26\1h\1\1f\1v" EIGHT "\377\0\0\0\0\0\0\0\0", 34, output, sizeof output);
+    cr_assert_str_eq(output, "h 22 0\nstream 0", "a checksum of 0 is none");
+    read_all("REDIS0003\0\1k\1v\377", 15, output, sizeof output);
+    cr_assert_str_eq(output, "k 0 0\nstream 0");
+    read_all("REDIS0009\6\1k", 12, output, sizeof output);
+    cr_assert(strstr(output, "offset 9, database 0, key \"k\": unknown RDB value type 6") == output, "%s", output);
+    cr_assert_eq(read_all("REDIS0015\377", 10, output, sizeof output), LOOM_E_UNSUPPORTED);
+    cr_assert_eq(read_all("VALKEY081\377", 10, output, sizeof output), LOOM_E_UNSUPPORTED);
 }
 
 Test(rdb_file, no_cut_and_no_flipped_bit_passes)
 {
-    char file[sizeof redis + 8], said[2048];
+    char file[sizeof redis + 8], output[2048];
     size_t bytes = with_checksum(file, redis, sizeof redis - 1);
 
     for (size_t n = 0; n < bytes; n++)
-        if (read_all(file, n, said, sizeof said) != LOOM_E_IO || strstr(said, "offset ") == NULL)
-            cr_assert_fail("cut at %zu: %s", n, said);
+        if (read_all(file, n, output, sizeof output) != LOOM_E_IO || strstr(output, "offset ") == NULL)
+            cr_assert_fail("cut at %zu: %s", n, output);
     for (size_t bit = 0; bit < 8 * bytes; bit++) {
         file[bit / 8] ^= (char)(1 << bit % 8);
-        int rc = read_all(file, bytes, said, sizeof said);
+        int rc = read_all(file, bytes, output, sizeof output);
 
         /* The one that makes version 4 of 14: such files have no checksum, and loomctl finds the
          * eight bytes behind their end. */
-        if (rc == 0 && memcmp(file, "REDIS0004", 9) != 0) cr_assert_fail("bit %zu: %s", bit, said);
+        if (rc == 0 && memcmp(file, "REDIS0004", 9) != 0) cr_assert_fail("bit %zu: %s", bit, output);
         file[bit / 8] ^= (char)(1 << bit % 8);
     }
 }

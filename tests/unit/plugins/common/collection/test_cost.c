@@ -59,7 +59,7 @@ Test(cost, large_hash_that_shrinks)
         cursor_remove(&at, 1);
     }
     expect_bytes(N / 50, 20, 18);
-    cr_assert_leq(fake.object->forest.trees[0].root->height, 2);
+    cr_assert_leq(fake.object->root.trees[0].root->height, 2);
 }
 
 Test(cost, list_that_grows_at_both_ends)
@@ -73,7 +73,7 @@ Test(cost, list_that_grows_at_both_ends)
     expect_bytes(4 * N, 10, 1.3);
 
     struct fake_object *copy = fake_object_share(fake.object);
-    cr_assert_eq(fake.object->forest.trees[0].root->height, 3);
+    cr_assert_eq(fake.object->root.trees[0].root->height, 3);
     collection_seek(&c, 0, 5, &at);
     fake.object->n_frees = 0;
     cursor_remove(&at, 4 * N - 10);

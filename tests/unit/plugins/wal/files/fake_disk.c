@@ -96,9 +96,9 @@ static ssize_t do_write(struct disk *disk, int fd, uint64_t at, const void *from
     if (rc < 0) return rc;
     if (rc == 1 && bytes > 1) bytes /= 2;
     if (bytes > fake->write_max) fake->write_max = bytes;
-    if (at + bytes > file->room) {
-        file->room = 2 * (at + bytes);
-        file->at = realloc(file->at, file->room);
+    if (at + bytes > file->capacity) {
+        file->capacity = 2 * (at + bytes);
+        file->at = realloc(file->at, file->capacity);
         must(file->at != NULL, "no memory");
     }
     must(at <= file->bytes, "a hole");
@@ -126,7 +126,7 @@ static int do_sync_dir(struct disk *disk, const char *dir)
 
     (void)dir;
     if (rc < 0) return rc;
-    fake->folder_synced = true;
+    fake->directory_synced = true;
     return 0;
 }
 
@@ -153,10 +153,10 @@ static int do_rename(struct disk *disk, const char *from, const char *to)
 
     if (rc < 0) return rc;
     if (file == NULL) return -ENOENT;
-    if (file->unsynced_bytes != 0 || (strstr(to, ".manifest") != NULL && !fake->folder_synced)) fake->n_early++;
+    if (file->unsynced_bytes != 0 || (strstr(to, ".manifest") != NULL && !fake->directory_synced)) fake->n_early++;
     fake_disk_remove(fake, to);
     strcpy(file->name, to);
-    if (strstr(to, ".manifest") == NULL) fake->folder_synced = false;
+    if (strstr(to, ".manifest") == NULL) fake->directory_synced = false;
     return 0;
 }
 
@@ -223,7 +223,7 @@ struct fake_disk *fake_disk_new(void)
 
     must(fake != NULL, "no memory");
     fake->disk.ops = &ops;
-    fake->folder_synced = true;
+    fake->directory_synced = true;
     return fake;
 }
 
@@ -242,7 +242,7 @@ struct fake_file *fake_disk_put(struct fake_disk *fake, const char *path, const 
     file->at = malloc(bytes ? bytes : 1);
     must(file->at != NULL, "no memory");
     memcpy(file->at, at, bytes);
-    file->bytes = file->room = bytes;
+    file->bytes = file->capacity = bytes;
     return file;
 }
 

@@ -11,19 +11,19 @@
 struct fake_file {
     char name[FAKE_NAME_BYTES]; /* whole path; "": free */
     uint8_t *at;
-    size_t bytes, room, unsynced_bytes;
+    size_t bytes, capacity, unsynced_bytes;
     int n_open;
 };
 struct fake_disk {
     struct disk disk; /* first */
     struct fake_file files[FAKE_FILES_MAX];
-    uint64_t n_calls;   /* every operation but close() */
-    uint64_t fail_at;   /* this call fails, 0: none */
-    bool fail_on;       /* and all after it */
-    int fail_errno;     /* positive; 0: a read or write stops short instead, others succeed */
-    bool failed;        /* it came to that */
-    bool folder_synced; /* since the last rename of anything but a manifest */
-    int n_early;        /* renames of what had not been synced, or to a manifest before folder_synced */
+    uint64_t n_calls;      /* every operation but close() */
+    uint64_t fail_at;      /* this call fails, 0: none */
+    bool fail_on;          /* and all after it */
+    int fail_errno;        /* positive; 0: a read or write stops short instead, others succeed */
+    bool failed;           /* it came to that */
+    bool directory_synced; /* since the last rename of anything but a manifest */
+    int n_early;           /* renames of what had not been synced, or to a manifest before directory_synced */
     size_t unsynced_max, unsynced_all_max; /* of one file, of all */
     size_t write_max;
 };

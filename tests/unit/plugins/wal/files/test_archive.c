@@ -270,12 +270,12 @@ static void forge_member(const char *name, uint32_t name_bytes, uint64_t bytes)
     forge(head, 16 + strlen(name));
 }
 
-static void forge_piece(uint32_t said, size_t bytes)
+static void forge_piece(uint32_t output, size_t bytes)
 {
     static uint8_t piece[300000];
     uint8_t crc[4];
 
-    le_put(piece, said, 4);
+    le_put(piece, output, 4);
     forged_crc = crc32c(crc32c(forged_crc, piece, 4), piece + 8, bytes);
     le_put(crc, forged_crc, 4);
     memcpy(piece + 4, crc, 4);
@@ -384,7 +384,7 @@ Test(archive, through_a_socket)
     close(ends[1]);
 }
 
-Test(archive, a_full_disk_is_said)
+Test(archive, a_full_disk_is_reported)
 {
     struct archive_fd out = {.fd = open("/dev/full", O_WRONLY), .name = "full.loom"};
     struct archive_sink sink = {archive_fd_put, &out};
@@ -397,7 +397,7 @@ Test(archive, a_full_disk_is_said)
     close(out.fd);
 }
 
-/* ---- folders ---------------------------------------------------------------------------------- */
+/* ---- directories ---------------------------------------------------------------------------------- */
 
 static int unpack(struct disk *disk, const char *dir, struct error *error)
 {
@@ -407,7 +407,7 @@ static int unpack(struct disk *disk, const char *dir, struct error *error)
     return archive_unpack(&from_buffer, disk, dir, NULL, NULL, &totals, error);
 }
 
-Test(archive, into_a_real_folder_and_out_of_it)
+Test(archive, into_a_real_directory_and_out_of_it)
 {
     const char *dir = scratch_path("restored");
     struct archive_writer writer;
@@ -498,7 +498,7 @@ static void every_call(int fail_errno, bool on, int code)
         if (!fake->failed) break;
         cr_assert_eq(rc, code, "call %llu: %d: %s", (unsigned long long)k, rc, error.text);
         if (!on) cr_assert_eq(fake_disk_count(fake, ""), 0, "call %llu: files are left", (unsigned long long)k);
-        /* Without its manifest no folder is a data folder; with it, it has all the rest. */
+        /* Without its manifest no directory is a data directory; with it, it has all the rest. */
         if (fake_disk_file(fake, "/d/snapshot-00000001.manifest") != NULL)
             cr_assert_eq(fake_disk_count(fake, ".part"), 0);
         for (size_t i = 0; i < N_MEMBERS; i++) {

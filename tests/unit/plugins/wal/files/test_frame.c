@@ -43,7 +43,7 @@ Test(frame, comes_back_as_it_was)
 {
     static char payload[20000], at[24000];
     char *scratch = NULL;
-    size_t room = 0;
+    size_t capacity = 0;
 
     for (size_t bytes = 0; bytes < sizeof payload; bytes += 1 + bytes / 3) {
         for (int noise = 0; noise < 2; noise++) {
@@ -55,7 +55,7 @@ Test(frame, comes_back_as_it_was)
             cr_assert(frame_head_get(at, 9, 800, &head));
             cr_assert_eq(frame_bytes(head.stored_bytes), stored);
             cr_assert(frame_payload_good(&head, at + FRAME_HEAD_BYTES));
-            cr_assert_eq(frame_unpack(&head, at + FRAME_HEAD_BYTES, &scratch, &room, &frame), 0);
+            cr_assert_eq(frame_unpack(&head, at + FRAME_HEAD_BYTES, &scratch, &capacity, &frame), 0);
             cr_assert_eq(frame.payload.bytes, bytes);
             cr_assert_eq(memcmp(frame.payload.at, payload, bytes), 0);
             cr_assert_eq(frame.group, 256);
@@ -103,7 +103,7 @@ Test(frame, lies_about_a_payload_are_found)
     char payload[64] = {0}, *scratch = NULL;
     struct frame_head head = {.kind = WAL_ENTRY, .flags = FRAME_LZ4 | FRAME_LAST};
     struct wal_frame frame;
-    size_t room = 0;
+    size_t capacity = 0;
     uint32_t lies[] = {0, 1, 100, 1000, 14000, 15000, FRAME_LZ4_MAX, UINT32_MAX};
 
     for (size_t i = 0; i < sizeof lies / sizeof *lies; i++) {
@@ -111,8 +111,8 @@ Test(frame, lies_about_a_payload_are_found)
             memset(payload, 0xff, sizeof payload);
             memcpy(payload, &lies[i], sizeof lies[i]);
             head.stored_bytes = bytes;
-            cr_assert_eq(frame_unpack(&head, payload, &scratch, &room, &frame), LOOM_E_CORRUPT);
-            cr_assert_leq(room, 64 * FRAME_LZ4_RATIO_MAX + FRAME_LZ4_RATIO_MAX);
+            cr_assert_eq(frame_unpack(&head, payload, &scratch, &capacity, &frame), LOOM_E_CORRUPT);
+            cr_assert_leq(capacity, 64 * FRAME_LZ4_RATIO_MAX + FRAME_LZ4_RATIO_MAX);
         }
     }
     mem_free(MEM_BUFFER, scratch);

@@ -102,7 +102,7 @@ Test(snapshot, comes_back_from_a_real_disk)
 {
     struct content *content = content_make(16, 1 << 20, true, 3);
 
-    round_trip(disk_real(), scratch_folder(), content, 100000);
+    round_trip(disk_real(), scratch_dir(), content, 100000);
     content_free(content);
 }
 
@@ -290,30 +290,29 @@ Test(snapshot, one_file_in_steps)
     size_t n = 0;
     uint32_t steps = 0;
 
-    cr_assert_eq(content_write(content, disk_real(), scratch_folder(), 5, 1u << 20, &totals, &error), 0, "%s",
-                 error.text);
-    cr_assert_eq(snapshot_list(disk_real(), scratch_folder(), found, &n, is_silent, NULL, &error), 0);
+    cr_assert_eq(content_write(content, disk_real(), scratch_dir(), 5, 1u << 20, &totals, &error), 0, "%s", error.text);
+    cr_assert_eq(snapshot_list(disk_real(), scratch_dir(), found, &n, is_silent, NULL, &error), 0);
     cr_assert_eq(n, 1);
     cr_assert_null(snapshot_manifest_file(&found[0], 3));
     for (uint16_t g = 0; g < 3; g++) {
         const struct snapshot_file *file = snapshot_manifest_file(&found[0], g);
         struct stepped s = {slice_of(content->groups[g].at, content->groups[g].bytes), 0, 0};
 
-        cr_assert_eq(step_through(scratch_folder(), file, &s, &steps, &error), 0, "%s", error.text);
+        cr_assert_eq(step_through(scratch_dir(), file, &s, &steps, &error), 0, "%s", error.text);
         cr_assert_eq(s.left.bytes, 0);
         cr_assert_eq(s.n, content->groups[g].n);
         cr_assert_gt(steps, 10, "no step is long");
-        cr_assert_eq(step_through(scratch_folder(), file, NULL, &steps, &error), 0);
+        cr_assert_eq(step_through(scratch_dir(), file, NULL, &steps, &error), 0);
 
         struct snapshot_file other = *file;
 
         other.crc++;
-        cr_assert_eq(step_through(scratch_folder(), &other, NULL, &steps, &error), LOOM_E_CORRUPT);
+        cr_assert_eq(step_through(scratch_dir(), &other, NULL, &steps, &error), LOOM_E_CORRUPT);
         other = *file;
         other.node_uuid[3]++;
-        cr_assert_eq(step_through(scratch_folder(), &other, NULL, &steps, &error), LOOM_E_CORRUPT);
+        cr_assert_eq(step_through(scratch_dir(), &other, NULL, &steps, &error), LOOM_E_CORRUPT);
         s = (struct stepped){slice_of(content->groups[g].at, content->groups[g].bytes), 0, 7};
-        cr_assert_eq(step_through(scratch_folder(), file, &s, &steps, &error), 7, "its own result");
+        cr_assert_eq(step_through(scratch_dir(), file, &s, &steps, &error), 7, "its own result");
         cr_assert_leq(steps, 10);
     }
     snapshot_found_free(&found[0]);

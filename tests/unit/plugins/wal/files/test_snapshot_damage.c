@@ -266,7 +266,7 @@ struct forged {
 static int read_forged(const struct forged *blocks, size_t n_blocks, struct error *error)
 {
     struct snapshot_file file = {.group = 5, .sequence = 9};
-    struct snapshot_visitor nobody = {0};
+    struct snapshot_visitor no_handler = {0};
     static uint8_t at[2 << 20];
     struct snapshot_footer foot = {.n_blocks = n_blocks};
     uint32_t crc = snapshot_head_encode(&file, at);
@@ -298,7 +298,7 @@ static int read_forged(const struct forged *blocks, size_t n_blocks, struct erro
     file.file_bytes = foot.file_bytes;
     file.crc = get32(at + bytes + 40);
     fake_disk_put(fake, "/d/forged", at, file.file_bytes);
-    rc = snapshot_file_read(&fake->disk, "/d/forged", &file, &nobody, error);
+    rc = snapshot_file_read(&fake->disk, "/d/forged", &file, &no_handler, error);
     return rc;
 }
 

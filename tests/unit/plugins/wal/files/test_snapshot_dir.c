@@ -10,8 +10,8 @@
 
 static struct fake_disk *fake;
 static struct content *content;
-static char said[16][300];
-static int n_said;
+static char output[16][300];
+static int n_reported;
 
 static void make(void)
 {
@@ -26,7 +26,7 @@ static void drop(void)
     content_free(content);
 }
 
-TestSuite(snapshot_folder, .init = make, .fini = drop);
+TestSuite(snapshot_directory, .init = make, .fini = drop);
 
 static void take(uint64_t sequence)
 {
@@ -39,7 +39,7 @@ static void take(uint64_t sequence)
 static void keep(void *arg, const char *sentence)
 {
     (void)arg;
-    snprintf(said[n_said++], sizeof said[0], "%.299s", sentence);
+    snprintf(output[n_reported++], sizeof output[0], "%.299s", sentence);
 }
 
 static size_t list(struct snapshot_found *all)
@@ -47,12 +47,12 @@ static size_t list(struct snapshot_found *all)
     struct error error;
     size_t n = 99;
 
-    n_said = 0;
+    n_reported = 0;
     cr_assert_eq(snapshot_list(&fake->disk, "/d", all, &n, keep, NULL, &error), 0, "%s", error.text);
     return n;
 }
 
-Test(snapshot_folder, names)
+Test(snapshot_directory, names)
 {
     static const struct {
         const char *name;
@@ -90,7 +90,7 @@ Test(snapshot_folder, names)
     }
 }
 
-Test(snapshot_folder, newest_first_and_bad_ones_said)
+Test(snapshot_directory, newest_first_and_bad_ones_reported)
 {
     static const uint64_t order[] = {3, 99999999, 1, 100000000, 2};
     static const uint64_t want[] = {100000000, 99999999, 3, 2, 1};
@@ -114,12 +114,12 @@ Test(snapshot_folder, newest_first_and_bad_ones_said)
     cr_assert_eq(all[1].cut.sequence, 2u);
     cr_assert_eq(all[2].cut.sequence, 1u);
     for (size_t i = 0; i < n; i++) snapshot_found_free(&all[i]);
-    cr_assert_eq(n_said, 2);
-    cr_assert(strstr(said[0], "snapshot-100000000.manifest: offset "), "%s", said[0]);
-    cr_assert(strstr(said[1], "snapshot-00000003.manifest: offset "), "%s", said[1]);
+    cr_assert_eq(n_reported, 2);
+    cr_assert(strstr(output[0], "snapshot-100000000.manifest: offset "), "%s", output[0]);
+    cr_assert(strstr(output[1], "snapshot-00000003.manifest: offset "), "%s", output[1]);
 }
 
-Test(snapshot_folder, at_most_so_many_and_the_newest)
+Test(snapshot_directory, at_most_so_many_and_the_newest)
 {
     struct snapshot_found all[SNAPSHOT_FOUND_MAX];
     struct fake_file *last;
@@ -133,7 +133,7 @@ Test(snapshot_folder, at_most_so_many_and_the_newest)
         snprintf(path, sizeof path, "/d/snapshot-%08d.manifest", 1000 + i);
         fake_disk_put(fake, path, text, last->bytes);
     }
-    n_said = 0;
+    n_reported = 0;
     cr_assert_eq(snapshot_list(&fake->disk, "/d", all, &n, NULL, NULL, NULL), 0);
     cr_assert_eq(n, (size_t)SNAPSHOT_FOUND_MAX);
     for (size_t i = 0; i < n; i++) {
@@ -142,7 +142,7 @@ Test(snapshot_folder, at_most_so_many_and_the_newest)
     }
 }
 
-Test(snapshot_folder, an_empty_or_missing_folder)
+Test(snapshot_directory, an_empty_or_missing_directory)
 {
     struct snapshot_found all[SNAPSHOT_FOUND_MAX];
     struct error error;
@@ -153,7 +153,7 @@ Test(snapshot_folder, an_empty_or_missing_folder)
     cr_assert(strstr(error.text, "/nowhere/at/all"), "%s", error.text);
 }
 
-Test(snapshot_folder, a_complete_one_is_not_replaced)
+Test(snapshot_directory, a_complete_one_is_not_replaced)
 {
     struct snapshot_totals totals;
     struct snapshot_found all[SNAPSHOT_FOUND_MAX];
@@ -167,7 +167,7 @@ Test(snapshot_folder, a_complete_one_is_not_replaced)
     snapshot_found_free(&all[0]);
 }
 
-Test(snapshot_folder, a_manifest_that_cannot_be_read_now_is_not_replaced)
+Test(snapshot_directory, a_manifest_that_cannot_be_read_now_is_not_replaced)
 {
     struct snapshot_totals totals;
     struct snapshot_found all[SNAPSHOT_FOUND_MAX];
@@ -185,7 +185,7 @@ Test(snapshot_folder, a_manifest_that_cannot_be_read_now_is_not_replaced)
     snapshot_found_free(&all[0]);
 }
 
-Test(snapshot_folder, leftovers_are_replaced)
+Test(snapshot_directory, leftovers_are_replaced)
 {
     struct snapshot_found all[SNAPSHOT_FOUND_MAX];
 
@@ -201,7 +201,7 @@ Test(snapshot_folder, leftovers_are_replaced)
     snapshot_found_free(&all[0]);
 }
 
-Test(snapshot_folder, abort_leaves_nothing)
+Test(snapshot_directory, abort_leaves_nothing)
 {
     struct snapshot_writer *writer;
 
@@ -217,7 +217,7 @@ Test(snapshot_folder, abort_leaves_nothing)
     cr_assert_eq(fake_disk_count(fake, ""), 0);
 }
 
-Test(snapshot_folder, sweep_removes_what_no_manifest_names)
+Test(snapshot_directory, sweep_removes_what_no_manifest_names)
 {
     struct snapshot_found all[SNAPSHOT_FOUND_MAX];
 
@@ -232,9 +232,9 @@ Test(snapshot_folder, sweep_removes_what_no_manifest_names)
     fake_disk_put(fake, "/d/00000001.dat", "x", 1);
     fake_disk_put(fake, "/d/my.part", "x", 1);
     fake_disk_put(fake, "/d/my.snap", "x", 1);
-    fake->folder_synced = false;
+    fake->directory_synced = false;
     cr_assert_eq(snapshot_sweep(&fake->disk, "/d"), 5);
-    cr_assert(fake->folder_synced);
+    cr_assert(fake->directory_synced);
     cr_assert_eq(fake_disk_count(fake, ""), 9);
     cr_assert_not_null(fake_disk_file(fake, "/d/my.part"));
     cr_assert_not_null(fake_disk_file(fake, "/d/my.snap"));
@@ -246,7 +246,7 @@ Test(snapshot_folder, sweep_removes_what_no_manifest_names)
     cr_assert_eq(snapshot_sweep(&fake->disk, "/d"), 0);
 }
 
-Test(snapshot_folder, sweep_of_more_than_it_holds_at_once)
+Test(snapshot_directory, sweep_of_more_than_it_holds_at_once)
 {
     char path[100];
 
@@ -259,7 +259,7 @@ Test(snapshot_folder, sweep_of_more_than_it_holds_at_once)
 }
 
 /* Whatever call of a deletion is the last before a crash: a manifest that is there has its files. */
-Test(snapshot_folder, delete_takes_the_manifest_first)
+Test(snapshot_directory, delete_takes_the_manifest_first)
 {
     struct snapshot_found all[SNAPSHOT_FOUND_MAX];
     bool failed = true;

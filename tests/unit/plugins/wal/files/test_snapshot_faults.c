@@ -112,7 +112,7 @@ Test(snapshot_faults, every_call_is_the_last)
 
         failed = fake->failed;
         cr_assert_eq(rc, failed ? LOOM_E_IO : 0, "%s", error.text);
-        /* The manifest may be there already: only the folder's last sync is missing. */
+        /* The manifest may be there already: only the directory's last sync is missing. */
         newer = fake_disk_file(fake, "/d/snapshot-00000002.manifest") != NULL;
         cr_assert_geq(snapshot_sweep(&fake->disk, "/d"), 0);
         cr_assert_eq(fake_disk_count(fake, ".part"), 0);

@@ -22,9 +22,9 @@ static void check_found(uint64_t n)
     cr_assert_eq(kit.found.last_index, n);
 }
 
-Test(log, an_empty_folder_is_a_new_log)
+Test(log, an_empty_directory_is_a_new_log)
 {
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit_start(&kit);
     cr_assert_eq(wal_position(kit.log), 0);
     cr_assert_eq(wal_durable_position(kit.log), 0);
@@ -42,7 +42,7 @@ Test(log, what_was_appended_is_read_again)
 {
     uint64_t position = 0;
 
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit_start(&kit);
     for (uint64_t i = 1; i <= 100; i++) {
         uint64_t after = kit_append(&kit, i, 1);
@@ -68,7 +68,7 @@ Test(log, goes_on_through_many_segments_and_reopenings)
 {
     uint64_t next = 1, position = 0;
 
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     for (int round = 0; round < 5; round++) {
         kit_start(&kit);
         check_found(next - 1);
@@ -91,7 +91,7 @@ Test(log, begins_to_read_where_it_is_told)
 {
     uint64_t after[301], oldest;
 
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit_start(&kit);
     for (uint64_t i = 1; i <= 300; i++) after[i] = kit_append(&kit, i, 1);
     kit_stop(&kit);
@@ -114,9 +114,9 @@ Test(log, begins_to_read_where_it_is_told)
     cr_assert(strstr(kit.error.text, "middle of a frame") != NULL, "%s", kit.error.text);
 }
 
-Test(log, whose_files_were_all_set_aside_begins_anew_where_it_is_needed)
+Test(log, whose_files_were_all_set_aside_begins_again_where_it_is_needed)
 {
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     cr_assert_eq(kit_open(&kit, 4800), 0, "%s", kit.error.text);
     cr_assert(strstr(kit.report.note, "starting a new WAL at position 4800") != NULL, "%s", kit.report.note);
     cr_assert_eq(wal_position(kit.log), 4800);
@@ -131,7 +131,7 @@ Test(log, a_payload_larger_than_a_segment_gets_one_of_its_own)
 {
     uint64_t position;
 
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit_start(&kit);
     kit_append(&kit, 1, 3);
     position = kit_append_sized(&kit, 4, 300000);
@@ -151,7 +151,7 @@ Test(log, bundles_at_the_edge_of_a_segment)
         struct segment segment;
         uint64_t n = 0, position = 0;
         kit_init(&kit, NULL, scratch_path(""));
-        kit.settings.dir = scratch_folder();
+        kit.settings.dir = scratch_dir();
         kit.settings.segment_bytes = 16384;
         (void)segment;
         cr_assert_eq(kit_open(&kit, 0), 0, "%s", kit.error.text);
@@ -171,7 +171,7 @@ Test(log, compresses_what_shrinks)
 {
     uint64_t before;
 
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit_start(&kit);
     before = wal_position(kit.log);
     cr_assert_lt(kit_append_sized(&kit, 2, 4000) - before, 200, "seven bytes, again and again");
@@ -193,7 +193,7 @@ Test(log, interval_syncs_by_itself)
 {
     uint64_t position;
 
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit.settings.sync = WAL_SYNC_INTERVAL;
     kit_start(&kit);
     for (uint64_t i = 1; i <= 1000; i++) {
@@ -215,7 +215,7 @@ Test(log, never_syncs_when_asked)
 {
     uint64_t position;
 
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit.settings.sync = WAL_SYNC_NEVER;
     kit_start(&kit);
     position = kit_append(&kit, 1, 2);
@@ -239,7 +239,7 @@ Test(log, never_syncs_when_asked)
 
 Test(log, many_full_segments_wait_for_their_sync_without_losing_anything)
 {
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit.settings.sync = WAL_SYNC_NEVER;
     kit.settings.segment_bytes = 8192;
     kit_start(&kit);
@@ -303,7 +303,7 @@ static void threads_with(enum wal_sync sync)
     struct seen seen = {0};
     struct wal_recovery recovery = {.each = see, .arg = &seen};
 
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit.settings.sync = sync;
     kit_start(&kit);
     for (uintptr_t i = 0; i < THREADS; i++) cr_assert_eq(pthread_create(&threads[i], NULL, append_many, (void *)i), 0);
@@ -324,7 +324,7 @@ Test(log, seal_ends_the_segment_at_hand)
 {
     struct error error = {0};
 
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit_start(&kit);
     cr_assert_eq(kit_seal(kit.log, &error), 0, "an empty one stays: %s", error.text);
     cr_assert_eq(METRIC_READ(wal_stats(kit.log)->segments), 1);
@@ -353,7 +353,7 @@ Test(log, released_segments_go_after_a_while)
 {
     uint64_t position;
 
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit.settings.retain_ms = 300;
     kit_start(&kit);
     position = fill_segments(201);
@@ -378,7 +378,7 @@ Test(log, released_segments_go_at_once_when_too_many_wait)
 {
     uint64_t position;
 
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit.settings.retain_ms = 3600 * 1000;
     kit.settings.retain_bytes = 3 * KIT_SEGMENT_BYTES;
     kit_start(&kit);
@@ -396,7 +396,7 @@ Test(log, gives_memory_back_after_a_burst)
 {
     uint64_t used;
 
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit.settings.sync = WAL_SYNC_NEVER;
     kit_start(&kit);
     for (uint64_t i = 1; i <= 99; i += 2) kit_append_sized(&kit, i, 200000);
@@ -410,9 +410,9 @@ Test(log, gives_memory_back_after_a_burst)
     kit_stop(&kit);
 }
 
-Test(log, no_memory_is_the_end_and_said_once)
+Test(log, no_memory_is_the_end_and_reported_once)
 {
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit_start(&kit);
     kit_await_durable(&kit, kit_append(&kit, 1, 1));
     for (uint64_t i = 2; i < 4; i++) {
@@ -440,7 +440,7 @@ Test(log, reads_back_what_came_after_it_had_read_ahead)
     struct error error = {0};
     uint64_t at[501] = {0}; /* where each frame begins */
 
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit.settings.segment_bytes = 1u << 20;
     kit_start(&kit);
     for (uint64_t i = 1; i < 500; i++) {

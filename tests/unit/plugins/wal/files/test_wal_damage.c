@@ -157,7 +157,7 @@ static bool judged_good(struct disk_sim *sim, uint64_t from, struct error *error
  * damage behind them is judged as if there were no snapshot. */
 static void flip_held(struct disk_sim *sim, uint64_t held, uint64_t n, uint64_t n_least)
 {
-    uint64_t n_refused = 0, n_said = 0, from = after[held];
+    uint64_t n_refused = 0, n_reported = 0, from = after[held];
 
     for (size_t i = 0; disk_sim_find(sim, ".dat", i) != NULL; i++) {
         char path[64];
@@ -168,19 +168,19 @@ static void flip_held(struct disk_sim *sim, uint64_t held, uint64_t n, uint64_t 
         for (size_t at = 0; at < bytes; at++) {
             bool is_held = at >= SEGMENT_HEADER_BYTES && first + at - SEGMENT_HEADER_BYTES < from;
             struct disk_sim *spoilt = disk_sim_clone(sim);
-            struct error said = {0};
+            struct error output = {0};
             char what[128];
             disk_sim_data(spoilt, path, &bytes)[at] ^= (char)(at % 3 == 0 ? 0xff : 1 << at % 8);
             snprintf(what, sizeof what, "%s, byte %zu, from frame %lu on", path, at, held + 1);
-            bool good = judged_good(spoilt, from, &said);
+            bool good = judged_good(spoilt, from, &output);
             if (open_from(spoilt, from) == 0) {
-                cr_assert(good, "%s: %s", what, said.text);
-                cr_assert(strstr(said.text, "repair") == NULL, "%s: %s", what, said.text);
+                cr_assert(good, "%s: %s", what, output.text);
+                cr_assert(strstr(output.text, "repair") == NULL, "%s: %s", what, output.text);
                 if (kit.report.covered.code != 0) {
                     cr_assert(is_held, "%s: %s", what, kit.report.covered.text);
-                    cr_assert_str_eq(kit.report.covered.text, said.text);
-                    cr_assert(strstr(said.text, path) != NULL && strstr(said.text, "offset ") != NULL);
-                    n_said++;
+                    cr_assert_str_eq(kit.report.covered.text, output.text);
+                    cr_assert(strstr(output.text, path) != NULL && strstr(output.text, "offset ") != NULL);
+                    n_reported++;
                 }
                 cr_assert_eq(kit.found.wrong, 0, "%s", what);
                 cr_assert_eq(kit.found.first_index, held + 1, "%s", what);
@@ -197,7 +197,7 @@ static void flip_held(struct disk_sim *sim, uint64_t held, uint64_t n, uint64_t 
         }
     }
     cr_assert_gt(n_refused, 2 * (n - held) * 40);
-    cr_assert_gt(n_said, 40);
+    cr_assert_gt(n_reported, 40);
 }
 
 Test(log_damage, every_byte_with_a_snapshot)
@@ -262,11 +262,11 @@ Test(log_damage, a_snapshot_at_the_end_of_the_log)
 {
     for (int closed = 0; closed < 2; closed++) {
         struct disk_sim *sim = killed_log(12, closed);
-        struct error said = {0};
+        struct error output = {0};
         size_t bytes;
 
         disk_sim_data(sim, path_of(1), &bytes)[after[4] + SEGMENT_HEADER_BYTES] ^= 8;
-        cr_assert_eq(judged_good(sim, after[12], &said), closed, "%s", said.text);
+        cr_assert_eq(judged_good(sim, after[12], &output), closed, "%s", output.text);
         cr_assert_eq(open_from(sim, after[12]), closed ? 0 : LOOM_E_CORRUPT, "%s", kit.error.text);
         if (closed) {
             cr_assert_eq(kit.found.n_frames, 0);

@@ -79,7 +79,7 @@ static void check_all(void)
 /* One alone: mostly here, through many segments, which the log's thread goes on preparing. */
 Test(log_here, alone)
 {
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit_start(&kit);
     uintptr_t n_here = (uintptr_t)push_many((void *)0);
 
@@ -94,7 +94,7 @@ Test(log_here, two_and_the_logs_own_thread)
 {
     pthread_t threads[THREADS];
 
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit_start(&kit);
     for (uintptr_t i = 0; i < THREADS; i++) cr_assert_eq(pthread_create(&threads[i], NULL, push_many, (void *)i), 0);
     for (uint32_t i = 0; i < THREADS; i++) pthread_join(threads[i], NULL);
@@ -123,7 +123,7 @@ static void *push_one(void *arg)
     return NULL;
 }
 
-/* What comes while a sync here is under way is written by the log's thread, right after it. */
+/* What comes while a sync here is in progress is written by the log's thread, right after it. */
 Test(log_here, what_comes_meanwhile_is_not_left_waiting)
 {
     pthread_t thread;
@@ -131,7 +131,7 @@ Test(log_here, what_comes_meanwhile_is_not_left_waiting)
 
     slow_ops = *disk_real()->ops;
     slow_ops.sync = slow_sync;
-    kit_init(&kit, &slow, scratch_folder());
+    kit_init(&kit, &slow, scratch_dir());
     kit_start(&kit);
     kit_until(wal_flush(kit.log, KIT_DEADLINE_MS) == 0);
     kit_pause(); /* the next segment is prepared by and by: it syncs, too */
@@ -151,7 +151,7 @@ Test(log_here, what_comes_meanwhile_is_not_left_waiting)
 /* Not this mode: nothing is done here, and wal_write() says what is. */
 Test(log_here, only_with_sync_always)
 {
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit.settings.sync = WAL_SYNC_NEVER;
     kit_start(&kit);
     uint64_t position = gather(0, 0);
@@ -165,7 +165,7 @@ Test(log_here, only_with_sync_always)
 /* What was gathered and never pushed goes out when the log is flushed, or closed. */
 Test(log_here, nothing_gathered_is_forgotten)
 {
-    kit_init(&kit, NULL, scratch_folder());
+    kit_init(&kit, NULL, scratch_dir());
     kit_start(&kit);
     for (uint64_t i = 0; i < EACH; i++) gather(0, i);
     cr_assert_eq(wal_flush(kit.log, KIT_DEADLINE_MS), 0);
@@ -208,7 +208,7 @@ Test(log_here, a_full_disk_beside_the_logs_own_thread)
     for (size_t i = 0; i < sizeof large; i++) large[i] = (char)(i * i * 2654435761u >> 13);
     slow_ops = *disk_real()->ops;
     slow_ops.resize = full_resize;
-    kit_init(&kit, &slow, scratch_folder());
+    kit_init(&kit, &slow, scratch_dir());
     kit_start(&kit);
     push(gather(0, 0));
     kit_until(wal_flush(kit.log, KIT_DEADLINE_MS) == 0);

@@ -55,7 +55,7 @@ static void full_and_free_again(enum wal_sync sync)
     cr_assert(strstr(kit.why_refused.text, "not enough disk space") != NULL, "%s", kit.why_refused.text);
     cr_assert(strstr(kit.why_refused.text, "persistence.reserve") != NULL, "%s", kit.why_refused.text);
     cr_assert_not(wal_accepts(kit.log));
-    /* What was under way is still taken. */
+    /* What was in progress is still taken. */
     for (int i = 0; i < 5; i++) kit_append_sized(&kit, ++n, 491);
     cr_assert_eq(wal_flush(kit.log, KIT_DEADLINE_MS), 0);
     free_now = 6 * KIT_SEGMENT_BYTES;
@@ -76,7 +76,7 @@ static void full_and_free_again(enum wal_sync sync)
 Test(log_space, a_full_disk_refuses_and_recovers_always) { full_and_free_again(WAL_SYNC_ALWAYS); }
 Test(log_space, a_full_disk_refuses_and_recovers_interval) { full_and_free_again(WAL_SYNC_INTERVAL); }
 
-/* More was accepted than there is room for: it waits in memory and goes out when there is. */
+/* More was accepted than there is space for: it waits in memory and goes out when there is. */
 Test(log_space, what_was_accepted_waits_for_space)
 {
     uint64_t position;
@@ -121,7 +121,7 @@ Test(log_space, a_reserve_is_left_alone)
 }
 
 /* A killed process leaves the next segment behind: its room is there for the next one. */
-Test(log_space, what_a_kill_left_takes_no_room)
+Test(log_space, what_a_kill_left_takes_no_space)
 {
     struct disk_sim *left;
 
@@ -142,7 +142,7 @@ Test(log_space, what_a_kill_left_takes_no_room)
 }
 
 /* Released segments are kept for a while, but not while space is short. */
-Test(log_space, released_segments_make_room)
+Test(log_space, released_segments_make_space)
 {
     uint64_t n;
 
@@ -169,8 +169,8 @@ Test(log_space, without_descriptors)
     int fds[64], n_fds = 0;
 
     scratch_open();
-    snprintf(path, sizeof path, "%s/" SEGMENT_PREPARED, scratch_folder());
-    kit_init(&kit, NULL, scratch_folder());
+    snprintf(path, sizeof path, "%s/" SEGMENT_PREPARED, scratch_dir());
+    kit_init(&kit, NULL, scratch_dir());
     kit_start(&kit);
     kit_until(access(path, F_OK) == 0);
     cr_assert_eq(setrlimit(RLIMIT_NOFILE, &(struct rlimit){64, 64}), 0);
@@ -195,7 +195,7 @@ Test(log_space, without_descriptors)
     scratch_close();
 }
 
-/* Somebody made room by hand. */
+/* Somebody made space by hand. */
 Test(log_space, a_released_segment_that_is_gone)
 {
     char path[64];
@@ -218,7 +218,7 @@ Test(log_space, a_released_segment_that_is_gone)
 
 /* ---- a disk that fails -------------------------------------------------------------------------- */
 
-static void fails_for_good(enum disk_sim_call call, int rc, const char *part)
+static void fails_permanently(enum disk_sim_call call, int rc, const char *part)
 {
     uint64_t before;
 
@@ -247,11 +247,11 @@ static void fails_for_good(enum disk_sim_call call, int rc, const char *part)
     disk_sim_free(sim);
 }
 
-Test(log_space, a_failed_sync_is_the_end) { fails_for_good(SIM_SYNC, -EIO, "cannot sync WAL segment"); }
-Test(log_space, a_failed_write_is_the_end) { fails_for_good(SIM_WRITE, -EIO, "cannot write WAL segment"); }
+Test(log_space, a_failed_sync_is_the_end) { fails_permanently(SIM_SYNC, -EIO, "cannot sync WAL segment"); }
+Test(log_space, a_failed_write_is_the_end) { fails_permanently(SIM_WRITE, -EIO, "cannot write WAL segment"); }
 Test(log_space, no_space_in_a_prepared_file_is_the_end)
 {
-    fails_for_good(SIM_WRITE, -ENOSPC, "cannot write WAL segment");
+    fails_permanently(SIM_WRITE, -ENOSPC, "cannot write WAL segment");
 }
 
 Test(log_space, a_failed_write_in_the_callers_turn)

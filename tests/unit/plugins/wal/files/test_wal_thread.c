@@ -208,7 +208,7 @@ Test(wal_thread, what_waited_for_space_is_told)
 }
 
 /* Nothing is written while changes are refused, and nobody calls. */
-Test(wal_thread, notices_room_while_there_is_nothing_to_do)
+Test(wal_thread, notices_space_while_there_is_nothing_to_do)
 {
     start_odd(WAL_SYNC_ALWAYS);
     kit_stop(&kit);

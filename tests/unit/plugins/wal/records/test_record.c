@@ -98,9 +98,9 @@ static int read_all(struct slice from, uint32_t *ret_n, struct error *error)
     return rc;
 }
 
-/* verdict - of bytes that may be anything, in a block of just their size: ASan sees what is read
+/* result - of bytes that may be anything, in a block of just their size: ASan sees what is read
  * beside it.  true: well-formed. */
-static bool verdict(const char *bytes, size_t n)
+static bool check_result(const char *bytes, size_t n)
 {
     struct error error = {0};
     char *copy = malloc(n ? n : 1);
@@ -276,7 +276,7 @@ Test(record, every_truncation)
     uint32_t n_whole = 0;
 
     write_all(&buffer);
-    for (size_t n = 0; n < buffer.bytes; n++) n_whole += verdict(buffer.at, n);
+    for (size_t n = 0; n < buffer.bytes; n++) n_whole += check_result(buffer.at, n);
     cr_expect_eq(n_whole, 5, "of five records, %u beginnings are whole", n_whole);
 }
 
@@ -288,7 +288,7 @@ Test(record, every_change_of_a_byte)
     for (size_t i = 0; i < buffer.bytes; i++)
         for (unsigned change = 1; change < 256; change++) {
             buffer.at[i] = (char)(buffer.at[i] ^ (int)change);
-            n_refused += !verdict(buffer.at, buffer.bytes);
+            n_refused += !check_result(buffer.at, buffer.bytes);
             buffer.at[i] = (char)(buffer.at[i] ^ (int)change);
         }
     cr_expect_gt(n_refused, 1000);
@@ -359,7 +359,7 @@ Test(record, a_large_buffer_is_let_go)
     free(big);
 }
 
-Test(record, a_victims_condition_is_said_from_version_3_on)
+Test(record, a_victims_condition_is_encoded_from_version_3_on)
 {
     for (uint8_t epoch = 1; epoch <= 2; epoch++) {
         struct record_buffer b = {0};

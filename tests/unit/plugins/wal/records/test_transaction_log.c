@@ -62,7 +62,7 @@ static void run_whoami(struct call *call)
     call_error(call, "session %u database %u%s", (unsigned)call->session->id, call->session->db,
                call->detached ? " detached" : "");
 }
-static const struct command rows[] = {{.name = "whoami",
+static const struct command defs[] = {{.name = "whoami",
                                        .run = run_whoami,
                                        .arity = -1,
                                        .flags = COMMAND_FAST,
@@ -75,7 +75,7 @@ static const struct command rows[] = {{.name = "whoami",
 static void open_nodes(void)
 {
     fixture_register();
-    cr_assert_eq(command_register(rows), 0); /* before executors count by row */
+    cr_assert_eq(command_register(defs), 0); /* before executors count by row */
     fixture_open(&here, NULL);
     fixture_open(&there, &(struct fixture_setup){.n_partitions = 16});
     fixture_open(&plain, NULL);
@@ -214,10 +214,10 @@ Test(transaction_log, both_nodes_and_a_plain_one_agree)
         everywhere("FLUSHALL");
         everywhere("MULTI");
         for (size_t j = 0; j < 16 && scripts[i][j] != NULL; j++) {
-            char *said = strdup(fixture_say(&plain, scripts[i][j]));
+            char *output = strdup(fixture_say(&plain, scripts[i][j]));
 
-            cr_expect_str_eq(fixture_say(&here, scripts[i][j]), said, "%s", scripts[i][j]);
-            free(said);
+            cr_expect_str_eq(fixture_say(&here, scripts[i][j]), output, "%s", scripts[i][j]);
+            free(output);
         }
         char *expected = strdup(fixture_say(&plain, "EXEC"));
 
@@ -324,12 +324,12 @@ static void run_watch_case(size_t i, const struct watch_case *c)
     other_says(&here, c->meanwhile);
     other_says(&there, c->meanwhile);
     FIXTURE_STEPS(&here, {"MULTI", OK}, {"SET e ran", QUEUED});
-    const char *said = fixture_say(&here, "EXEC");
+    const char *output = fixture_say(&here, "EXEC");
 
     cr_expect_eq(session_watched(&here.session), 0);
     cr_assert_eq(taken != NULL, c->taken, "case %zu", i);
     if (!c->taken) {
-        cr_expect_str_eq(said, NULL_ARRAY, "case %zu", i);
+        cr_expect_str_eq(output, NULL_ARRAY, "case %zu", i);
         return;
     }
     for (int j = 0; j < 2 && c->on_the_way[j] != NULL; j++) {
@@ -505,7 +505,7 @@ static void count_held(void *arg, struct call *call)
     hooks.n_held++;
 }
 
-/* What would be answered at once is held while requests are under way: a reply must not overtake. */
+/* What would be answered at once is held while requests are in progress: a reply must not overtake. */
 Test(transaction_log, nothing_is_answered_before_requests)
 {
     static const char *const at_once[] = {"SET a",    "GET a b",     "NOSUCH",  "MULTI",      "EXEC",

@@ -14,9 +14,9 @@ struct asked {
     struct kit_node *node;
     struct session session;
     bool taken, held;
-    uint32_t n;     /* answers */
-    size_t bytes;   /* of the last one */
-    char said[200]; /* "": nothing yet */
+    uint32_t n;       /* answers */
+    size_t bytes;     /* of the last one */
+    char output[200]; /* "": nothing yet */
 };
 
 static inline void keep(struct asked *asked, struct reply *reply)
@@ -26,7 +26,7 @@ static inline void keep(struct asked *asked, struct reply *reply)
     asked->n++;
     asked->bytes = reply_waiting(reply);
     if (reply_iovecs(reply, 0, &piece, 1) == 1)
-        snprintf(asked->said, sizeof asked->said, "%.*s", (int)piece.iov_len, (const char *)piece.iov_base);
+        snprintf(asked->output, sizeof asked->output, "%.*s", (int)piece.iov_len, (const char *)piece.iov_base);
 }
 
 static inline void on_done(void *arg, struct request *request)
@@ -70,7 +70,7 @@ static inline void begin(struct kit_node *node, struct asked *asked)
     asked->session.authenticated = true;
 }
 
-/* say - one more command; it is under way at the end of the submit queue's turn. */
+/* say - one more command; it is in progress at the end of the submit queue's turn. */
 static inline void say(struct asked *asked, const char *line)
 {
     char words[500];
@@ -136,7 +136,7 @@ static inline const char *answer_of(struct asked *asked, const char *line)
 
     say(asked, line);
     until_answered(asked->node->kit, asked, n + 1);
-    return asked->said;
+    return asked->output;
 }
 
 static inline struct group *group_of(const struct kit_node *node) { return cluster_group_at(node->cluster, 0); }

@@ -45,7 +45,7 @@ void kit_open(struct kit *kit, uint32_t n, struct kit_setup setup)
         node->setup = setup;
         node->disk = disk_sim_new();
         snprintf(node->name, sizeof node->name, "node-%c", (char)('a' + i));
-        snprintf(node->dir, sizeof node->dir, "%.400s/node-%c", scratch_folder(), (char)('a' + i));
+        snprintf(node->dir, sizeof node->dir, "%.400s/node-%c", scratch_dir(), (char)('a' + i));
         mkdir(node->dir, 0700);
     }
 }

@@ -65,7 +65,7 @@ void kit_try_start(struct kit *kit, uint32_t i);
 void kit_start_all(struct kit *kit);
 void kit_stop(struct kit *kit, uint32_t i);  /* in order */
 void kit_crash(struct kit *kit, uint32_t i); /* without power */
-void kit_wipe(struct kit *kit, uint32_t i);  /* stopped: its folder is empty now */
+void kit_wipe(struct kit *kit, uint32_t i);  /* stopped: its directory is empty now */
 void kit_cut(struct kit *kit, uint32_t a, uint32_t b, bool cut);
 void kit_isolate(struct kit *kit, uint32_t i, bool cut);
 void kit_run(struct kit *kit, uint64_t ms);

@@ -57,7 +57,7 @@ static enum execute_action on_propose(void *arg, struct call *call, const struct
 
 static int recover(struct node *node, struct disk_sim *sim, struct error *error)
 {
-    struct replica_settings settings = {.dir = scratch_folder(),
+    struct replica_settings settings = {.dir = scratch_dir(),
                                         .disk = disk_sim_disk(sim),
                                         .node_id = "unit",
                                         .n_groups = NODE_PARTITIONS,
@@ -149,7 +149,7 @@ void node_save(struct node *node)
     cr_assert_eq(replica_snapshot_wait(node->replica, 30000, &error), 0, "%s", error.text);
 }
 
-struct picture {
+struct capture {
     struct node *node;
     struct partition *partition;
     uint64_t sum;
@@ -157,32 +157,32 @@ struct picture {
 
 static void add_entry(void *arg, loom_entry *e)
 {
-    struct picture *picture = arg;
+    struct capture *capture = arg;
     struct value_view view;
-    uint64_t more[4] = {store_db_logical(picture->node->store, loom_entry_db(e)), loom_entry_expires_ms(e)};
+    uint64_t more[4] = {store_db_logical(capture->node->store, loom_entry_db(e)), loom_entry_expires_ms(e)};
 
     if (entry_expired(e, clock_unix_ms())) return;
-    cr_assert_eq(value_read(picture->partition, e, &view), 0);
+    cr_assert_eq(value_read(capture->partition, e, &view), 0);
     more[2] = hash_key(loom_entry_key(e), e->key_bytes, 0, 1);
     more[3] = hash_key(view.at, view.bytes, 0, 2);
     value_release(&view);
-    picture->sum += hash_key((const char *)more, sizeof more, 0, 3);
+    capture->sum += hash_key((const char *)more, sizeof more, 0, 3);
 }
 
 uint64_t describe_node(struct node *node)
 {
-    struct picture picture = {.node = node};
+    struct capture capture = {.node = node};
 
     for (uint32_t i = 0; i < NODE_PARTITIONS; i++) {
         struct partition *p = store_partition(node->store, i);
         uint64_t cursor = 0;
 
-        picture.partition = p;
+        capture.partition = p;
         partition_lock(p, clock_unix_ms());
-        do cursor = partition_scan(p, cursor, add_entry, &picture);
+        do cursor = partition_scan(p, cursor, add_entry, &capture);
         while (cursor != 0);
         partition_unlock(p);
     }
     cr_assert(store_kit_verify(node->store));
-    return picture.sum;
+    return capture.sum;
 }

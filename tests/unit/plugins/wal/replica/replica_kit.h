@@ -27,7 +27,7 @@ struct node {
     char text[4096]; /* the last reply */
 };
 
-/* node_start - open and recover, in scratch_folder(): on the disk in memory, but for the lock, which
+/* node_start - open and recover, in scratch_dir(): on the disk in memory, but for the lock, which
  * is a real one.  On failure everything is gone again. */
 int node_start(struct node *node, struct disk_sim *sim, struct error *error);
 void node_stop(struct node *node);

@@ -21,17 +21,17 @@ static const char *const lines[] = {
 #define N_LINES (sizeof lines / sizeof lines[0])
 #define N_ROUNDS 3
 
-static char *line_of(size_t i, int round, char *room)
+static char *line_of(size_t i, int round, char *capacity)
 {
 #pragma GCC diagnostic push
 #pragma GCC diagnostic ignored "-Wformat-nonliteral"
-    sprintf(room, lines[i], round, round, round);
+    sprintf(capacity, lines[i], round, round, round);
 #pragma GCC diagnostic pop
-    return room;
+    return capacity;
 }
 
 /* A reply that says no, whatever the reason. */
-static bool refused(const char *said) { return said == NULL || said[0] == '-' || said[0] == '\0'; }
+static bool refused(const char *output) { return output == NULL || output[0] == '-' || output[0] == '\0'; }
 
 struct acknowledged {
     bool line[N_ROUNDS][N_LINES];
@@ -46,20 +46,20 @@ static bool say(const char *line)
 
 static void run(struct acknowledged *ret)
 {
-    char room[4000];
+    char capacity[4000];
 
     for (int round = 0; round < N_ROUNDS; round++) {
-        for (size_t i = 0; i < N_LINES; i++) ret->line[round][i] = say(line_of(i, round, room));
+        for (size_t i = 0; i < N_LINES; i++) ret->line[round][i] = say(line_of(i, round, capacity));
         if (round == 1) replica_kit_snapshot(&kit);
-        snprintf(room, sizeof room, "SET h:%d 1", round);
+        snprintf(capacity, sizeof capacity, "SET h:%d 1", round);
         if (!say("MULTI")) continue;
-        bool queued = say(room);
+        bool queued = say(capacity);
 
-        snprintf(room, sizeof room, "SET i:%d 1", round);
-        queued = say(room) && queued;
+        snprintf(capacity, sizeof capacity, "SET i:%d 1", round);
+        queued = say(capacity) && queued;
         bool exec = say("EXEC");
 
-        ret->exec[round] = queued && exec && !strcmp(kit.queues[0].said, "*2\r\n+OK\r\n+OK\r\n");
+        ret->exec[round] = queued && exec && !strcmp(kit.queues[0].output, "*2\r\n+OK\r\n+OK\r\n");
         if (__atomic_load_n(&kit.n_fatal, __ATOMIC_ACQUIRE) == 0) replica_kit_tick(&kit, 0);
         if (kit.queues[0].session.transaction != NULL) say("DISCARD");
     }
@@ -67,9 +67,9 @@ static void run(struct acknowledged *ret)
 
 static bool there(const char *name, int round)
 {
-    const char *said = replica_kit_sayf(&kit, 0, "EXISTS %s:%d", name, round);
+    const char *output = replica_kit_sayf(&kit, 0, "EXISTS %s:%d", name, round);
 
-    return said != NULL && !strcmp(said, ":1\r\n");
+    return output != NULL && !strcmp(output, ":1\r\n");
 }
 
 static void check(const struct acknowledged *a, uint64_t k, const char *when)

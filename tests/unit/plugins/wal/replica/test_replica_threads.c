@@ -71,10 +71,10 @@ static void *work(void *arg)
         replica_kit_turn(&kit, w->queue);
         if (roll(w, 4) == 0) replica_kit_tick(&kit, w->queue);
         if (roll(w, 3) == 0) replica_kit_run(&kit, w->queue);
-        const char *said = replica_kit_wait(&kit, w->queue);
+        const char *output = replica_kit_wait(&kit, w->queue);
 
-        if (said == NULL || strstr(said, "-MISCONF") || strstr(said, "-OOM")) {
-            fprintf(stderr, "lane %u: %s\n", w->queue, said != NULL ? said : kit.fatal.text);
+        if (output == NULL || strstr(output, "-MISCONF") || strstr(output, "-OOM")) {
+            fprintf(stderr, "lane %u: %s\n", w->queue, output != NULL ? output : kit.fatal.text);
             abort();
         }
     }
@@ -127,9 +127,9 @@ static void live(struct replica_kit_setup setup, bool switch_sync)
     cr_assert_eq(kit.n_fatal, 0, "%s", kit.fatal.text);
     snprintf(text, sizeof text, "%lu", n);
     if (setup.max_memory == 0) {
-        const char *said = replica_kit_say(&kit, 0, "GET counter");
+        const char *output = replica_kit_say(&kit, 0, "GET counter");
 
-        cr_assert(strstr(said, text) != NULL, "%s, not %s", said, text);
+        cr_assert(strstr(output, text) != NULL, "%s, not %s", output, text);
     }
     replica_snapshot_wait(kit.replica, REPLICA_KIT_DEADLINE_MS, &kit.error);
     cr_assert(replica_kit_verify(&kit));

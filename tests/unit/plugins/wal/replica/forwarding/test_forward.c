@@ -62,7 +62,7 @@ Test(forward, the_next_leader_has_the_reply)
 {
     say(&asked, "INCR key");
     failover(1);
-    cr_assert_str_eq(asked.said, ":1\r\n");
+    cr_assert_str_eq(asked.output, ":1\r\n");
     cr_assert_eq(n_repeated(), 1);
     cr_assert_str_eq(answer_of(&asked, "INCR key"), ":2\r\n");
 }
@@ -73,7 +73,7 @@ Test(forward, so_has_the_same_leader_over_a_new_link)
     unheard();
     kit_cut(&kit, leader->index, from->index, false);
     until_answered(&kit, &asked, 1);
-    cr_assert_str_eq(asked.said, ":1\r\n");
+    cr_assert_str_eq(asked.output, ":1\r\n");
     cr_assert_eq(leader->cluster->n_replies_repeated, 1);
 }
 
@@ -86,7 +86,7 @@ Test(forward, a_copy_waits_for_the_entry_that_is_on_its_way)
     streams->check_ms = 0;
     until_answered(&kit, &asked, 1);
     cr_assert_eq(from->cluster->n_forwards, 2);
-    cr_assert_str_eq(asked.said, ":1\r\n");
+    cr_assert_str_eq(asked.output, ":1\r\n");
     cr_assert_str_eq(answer_of(&asked, "INCR key"), ":2\r\n");
 }
 
@@ -95,7 +95,7 @@ Test(forward, the_reply_is_in_the_clients_protocol)
     asked.session.proto = 3;
     say(&asked, "GETDEL key");
     failover(1);
-    cr_assert_str_eq(asked.said, "_\r\n");
+    cr_assert_str_eq(asked.output, "_\r\n");
 }
 
 Test(forward, a_transaction_has_the_replies_of_its_reads)
@@ -106,7 +106,7 @@ Test(forward, a_transaction_has_the_replies_of_its_reads)
     say(&asked, "GET key");
     say(&asked, "EXEC");
     failover(1);
-    cr_assert_str_eq(asked.said, "*3\r\n$-1\r\n:1\r\n$1\r\n1\r\n");
+    cr_assert_str_eq(asked.output, "*3\r\n$-1\r\n:1\r\n$1\r\n1\r\n");
 }
 
 Test(forward, also_of_those_that_go_over_all_keys)
@@ -117,7 +117,7 @@ Test(forward, also_of_those_that_go_over_all_keys)
     say(&asked, "KEYS *");
     say(&asked, "EXEC");
     failover(1);
-    cr_assert_str_eq(asked.said, "*3\r\n:1\r\n:1\r\n*1\r\n$3\r\nkey\r\n");
+    cr_assert_str_eq(asked.output, "*3\r\n:1\r\n:1\r\n*1\r\n$3\r\nkey\r\n");
 }
 
 Test(forward, a_read_does_not_see_the_change_behind_it)
@@ -131,8 +131,8 @@ Test(forward, a_read_does_not_see_the_change_behind_it)
     say(&change, "INCR key");
     failover(1);
     until_answered(&kit, &change, 1);
-    cr_assert_str_eq(asked.said, "$-1\r\n");
-    cr_assert_str_eq(change.said, ":1\r\n");
+    cr_assert_str_eq(asked.output, "$-1\r\n");
+    cr_assert_str_eq(change.output, ":1\r\n");
 }
 
 Test(forward, a_change_waits_for_a_read_that_has_gone_ahead)
@@ -162,7 +162,7 @@ Test(forward, a_large_reply_is_kept_whole_and_outlives_a_restart)
     kit_start(&kit, third->index);
     kit_cut(&kit, third->index, from->index, false);
     until_answered(&kit, &asked, 1);
-    cr_assert_eq(asked.bytes, (3u << 20) + strlen("$3145728\r\n\r\n"), "%s", asked.said);
+    cr_assert_eq(asked.bytes, (3u << 20) + strlen("$3145728\r\n\r\n"), "%s", asked.output);
     cr_assert_eq(third->cluster->n_replies_repeated, 1);
 }
 
@@ -174,7 +174,7 @@ Test(forward, a_leader_that_is_deposed_repeats_its_own)
     cr_assert_eq(asked.n, 0);
     kit_isolate(&kit, leader->index, false);
     until_answered(&kit, &asked, 1);
-    cr_assert_str_eq(asked.said, ":1\r\n");
+    cr_assert_str_eq(asked.output, ":1\r\n");
 }
 
 Test(forward, a_leader_that_is_deposed_answers_what_cannot_be_repeated)
@@ -185,10 +185,10 @@ Test(forward, a_leader_that_is_deposed_answers_what_cannot_be_repeated)
     KIT_WHILE(&kit, group_of(third)->last_index < group_of(leader)->last_index);
     kit_isolate(&kit, leader->index, true);
     kit_run(&kit, 1500);
-    cr_assert_eq(asked.n, 0, "%s", asked.said);
+    cr_assert_eq(asked.n, 0, "%s", asked.output);
     kit_isolate(&kit, leader->index, false);
     until_answered(&kit, &asked, 1);
-    cr_assert_str_eq(asked.said, ":1\r\n");
+    cr_assert_str_eq(asked.output, ":1\r\n");
 }
 
 Test(forward, what_was_refused_unheard_is_not_done_behind_later_commands)
@@ -200,9 +200,9 @@ Test(forward, what_was_refused_unheard_is_not_done_behind_later_commands)
     begin(from, &later);
     say(&later, "INCR other");
     failover(1);
-    cr_assert_eq(strncmp(asked.said, "-TRYAGAIN", 9), 0, "%s", asked.said);
+    cr_assert_eq(strncmp(asked.output, "-TRYAGAIN", 9), 0, "%s", asked.output);
     cr_assert_str_eq(answer_of(&asked, "EXISTS key"), ":0\r\n");
-    cr_assert_str_eq(later.said, ":1\r\n");
+    cr_assert_str_eq(later.output, ":1\r\n");
 }
 
 Test(forward, before_all_members_know_numbers_nothing_is_repeated)
@@ -210,7 +210,7 @@ Test(forward, before_all_members_know_numbers_nothing_is_repeated)
     from->cluster->protocol = PROTOCOL_4;
     say(&asked, "INCR key");
     failover(1);
-    cr_assert_eq(strncmp(asked.said, "-UNCERTAIN", 10), 0, "%s", asked.said);
+    cr_assert_eq(strncmp(asked.output, "-UNCERTAIN", 10), 0, "%s", asked.output);
     cr_assert_str_eq(answer_of(&asked, "INCR key"), ":2\r\n");
 }
 
@@ -233,7 +233,7 @@ Test(forward, a_full_window_delays_until_the_replies_have_come)
     cr_assert(asked.n == 0 && small.n == 0 && kept_bytes(leader) > 40u << 20);
     cr_assert(kit_set(&kit, "of another node", "1"));
     until_answered(&kit, &small, 1);
-    cr_assert_str_eq(small.said, ":1\r\n");
+    cr_assert_str_eq(small.output, ":1\r\n");
     cr_assert_eq(asked.n, 1);
     kit_run(&kit, 200);
     cr_assert(kept_bytes(leader) == 4 && kept_bytes(third) == 4);

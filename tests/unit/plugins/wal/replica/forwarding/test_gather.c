@@ -103,7 +103,7 @@ Test(gather, any_is_one_that_is_there_by_its_weight)
     cr_assert(seen[0] == 1 && seen[1] == 9);
 }
 
-Test(gather, what_is_no_answer_is_said_so)
+Test(gather, an_invalid_reply_is_reported)
 {
     static const uint16_t order[] = {0, 1};
     struct gather m = {.kind = GATHER_VALUES, .order = order, .n_order = 2};

@@ -25,8 +25,8 @@ Test(route, a_read_outlives_a_transfer_that_fails)
     cr_assert_eq(member_transfer(leader->queue, group, to->replica->self, kit.now_us / 1000, &error), 0, "%s",
                  error.text);
     cr_assert(!member_leads(group));
-    for (int i = 0; i < 100 && asked.said[0] == '\0'; i++) kit_run(&kit, 20);
-    cr_assert_str_eq(asked.said, "$-1\r\n");
+    for (int i = 0; i < 100 && asked.output[0] == '\0'; i++) kit_run(&kit, 20);
+    cr_assert_str_eq(asked.output, "$-1\r\n");
     kit_close(&kit);
 }
 
@@ -40,12 +40,12 @@ Test(route, who_leaves_a_group_asks_the_next_leader_about_its_entries)
 
     kit_isolate(&kit, leader->index, true);
     ask(leader, &asked, "INCR key");
-    cr_assert_str_eq(asked.said, "");
+    cr_assert_str_eq(asked.output, "");
     cr_assert_eq(member_forget(leader->queue, group, &error), 0, "%s", error.text);
     kit_run(&kit, 10);
     cr_assert(asked.n == 0 && WAITING(leader) == 1);
     kit_run(&kit, 3100);
-    cr_assert_eq(strncmp(asked.said, "-UNCERTAIN", 10), 0, "there is none: '%s'", asked.said);
+    cr_assert_eq(strncmp(asked.output, "-UNCERTAIN", 10), 0, "there is none: '%s'", asked.output);
     kit_close(&kit);
 }
 
@@ -59,8 +59,8 @@ Test(route, a_command_for_the_leader_of_an_earlier_term_goes_back)
 
     c->leaders[0].term--; /* as before an election that it has not heard of */
     ask(from, &asked, "INCR key");
-    for (int i = 0; i < 100 && asked.said[0] == '\0'; i++) kit_run(&kit, 20);
-    cr_assert_str_eq(asked.said, ":1\r\n");
+    for (int i = 0; i < 100 && asked.output[0] == '\0'; i++) kit_run(&kit, 20);
+    cr_assert_str_eq(asked.output, ":1\r\n");
     cr_assert_gt(c->n_forwards, forwards + 1, "it was taken at once");
     kit_close(&kit);
 }
@@ -74,7 +74,7 @@ Test(route, a_wrong_guess_does_not_hide_the_leader_of_that_term)
     from->cluster->leaders[0].id = other(&kit, from)->replica->self;
     ask(from, &asked, "INCR key");
     until_answered(&kit, &asked, 1);
-    cr_assert_str_eq(asked.said, ":1\r\n");
+    cr_assert_str_eq(asked.output, ":1\r\n");
     kit_close(&kit);
 }
 
@@ -119,7 +119,7 @@ Test(route, however_many_have_waited_they_all_go)
     cr_assert_eq(WAITING(from), n);
     kit_isolate(&kit, from->index, false);
     until_answered(&kit, &asked, n);
-    cr_assert_str_eq(asked.said, "$-1\r\n");
+    cr_assert_str_eq(asked.output, "$-1\r\n");
     kit_close(&kit);
 }
 
@@ -154,7 +154,7 @@ Test(route, what_has_waited_is_not_one_entry)
     kit_isolate(&kit, leader->index, false);
     until_answered(&kit, &asked, n);
     snprintf(last, sizeof last, ":%u\r\n", n);
-    cr_assert_str_eq(asked.said, last, "in their order");
+    cr_assert_str_eq(asked.output, last, "in their order");
     for (uint64_t i = first; i <= group->last_index; i++) {
         uint64_t bytes = cache_at(&m->cache, i)->bytes;
 
@@ -210,7 +210,7 @@ Test(route, a_small_answer_does_not_wait_for_a_large_one)
     until_answered(&kit, &small, 1);
     cr_assert_eq(large.n, 0);
     until_answered(&kit, &large, 1);
-    cr_assert_str_eq(large.said, "$16777216\r\n", "the value is sent from where it came");
+    cr_assert_str_eq(large.output, "$16777216\r\n", "the value is sent from where it came");
     free(value);
     kit_close(&kit);
 }
@@ -242,7 +242,8 @@ Test(route, an_answer_too_large_for_any_message_is_an_error)
     forward_reads(from);
     ask(from, &asked, line);
     until_answered(&kit, &asked, 1);
-    cr_assert_eq(strncmp(asked.said, "-ERR the command was executed but its reply of 1258", 51), 0, "%s", asked.said);
+    cr_assert_eq(strncmp(asked.output, "-ERR the command was executed but its reply of 1258", 51), 0, "%s",
+                 asked.output);
     free(value);
     kit_close(&kit);
 }
@@ -257,7 +258,7 @@ static void fill(struct peer *peer)
     free(block);
 }
 
-Test(route, an_answer_waits_for_room_in_its_link)
+Test(route, an_answer_waits_for_space_in_its_link)
 {
     struct kit kit;
     struct kit_node *leader = open_reading(&kit, true), *from = other(&kit, leader);
@@ -272,7 +273,7 @@ Test(route, an_answer_waits_for_room_in_its_link)
     submit_queue_flush_all(leader->queue, clock_unix_ms());
     cr_assert_eq(leader->queue->n_in_flight, 0);
     until_answered(&kit, &asked, 1);
-    cr_assert_str_eq(asked.said, "$-1\r\n");
+    cr_assert_str_eq(asked.output, "$-1\r\n");
     kit_close(&kit);
 }
 
@@ -307,7 +308,7 @@ Test(route, each_waits_for_its_own_time)
     kit_run(&kit, 1980);
     cr_assert_eq(early.n, 0);
     kit_run(&kit, 40);
-    cr_assert_eq(strncmp(early.said, "-CLUSTERDOWN", 12), 0, "'%s'", early.said);
+    cr_assert_eq(strncmp(early.output, "-CLUSTERDOWN", 12), 0, "'%s'", early.output);
     cr_assert(late.n == 0 && WAITING(from) == 1);
     kit_run(&kit, 960);
     cr_assert_eq(late.n, 0);
@@ -339,10 +340,10 @@ Test(route, what_is_heard_late_is_not_fresh)
     kit_isolate(&kit, leader->index, true);
     kit_run(&kit, 100);
     /* As if it had lain in a buffer since then. */
-    struct slice said = slice_of(bytes, message_head(&message, now_ms, 0, 0, bytes));
+    struct slice output = slice_of(bytes, message_head(&message, now_ms, 0, 0, bytes));
 
     kit.now_us += 60000000;
-    cr_assert_eq(member_receive(node->queue, group, peer_of_id(node->cluster, leader->replica->self), said,
+    cr_assert_eq(member_receive(node->queue, group, peer_of_id(node->cluster, leader->replica->self), output,
                                 clock_boot_ms(), &error),
                  0, "%s", error.text);
     cr_assert(m->staleness.fresh_ms >= now_ms && m->staleness.fresh_ms < now_ms + 100, "%lu, %lu",

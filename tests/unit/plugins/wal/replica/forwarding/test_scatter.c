@@ -67,9 +67,9 @@ static void stop(void)
 
 static void says(const char *line, const char *reply)
 {
-    const char *said = node_say(&node, line);
+    const char *output = node_say(&node, line);
 
-    cr_assert_str_eq(said, reply, "%s: %s", line, said);
+    cr_assert_str_eq(output, reply, "%s: %s", line, output);
 }
 
 /* lead - strict clients see a node that leads these groups. */
@@ -143,17 +143,17 @@ static const char *const lines[] = {
 Test(scatter, answers_are_those_of_a_node_of_its_own)
 {
     for (uint8_t proto = 2; proto <= 3; proto++) {
-        char *said[N_LINES];
+        char *output[N_LINES];
 
         start(false);
         node.session.proto = proto;
-        for (size_t i = 0; i < N_LINES; i++) said[i] = strdup(node_say(&node, lines[i]));
+        for (size_t i = 0; i < N_LINES; i++) output[i] = strdup(node_say(&node, lines[i]));
         stop();
         start(true);
         node.session.proto = proto;
         for (size_t i = 0; i < N_LINES; i++) {
-            if (strncmp(lines[i], "SCAN 0", 6) != 0 || said[i][0] == '-') says(lines[i], said[i]);
-            free(said[i]);
+            if (strncmp(lines[i], "SCAN 0", 6) != 0 || output[i][0] == '-') says(lines[i], output[i]);
+            free(output[i]);
         }
         stop();
         cr_assert_eq(mem_used(MEM_CONN), 0);
@@ -173,10 +173,10 @@ Test(scatter, large_values)
         says(line, "+OK\r\n");
     }
     snprintf(line, sizeof line, "MGET %s %s %s", key_in(2, 0), key_in(1, 1), key_in(0, 0));
-    const char *said = node_say(&node, line);
+    const char *output = node_say(&node, line);
 
-    cr_assert_eq(strlen(said), 4 + 2 * (6 + 400 + 2) + 11);
-    cr_assert_eq(strncmp(said, "*3\r\n$400\r\nvvv", 13), 0);
+    cr_assert_eq(strlen(output), 4 + 2 * (6 + 400 + 2) + 11);
+    cr_assert_eq(strncmp(output, "*3\r\n$400\r\nvvv", 13), 0);
     stop();
 }
 
@@ -330,8 +330,8 @@ Test(scatter, a_scan_goes_on_at_another_leader)
 
     start(true);
     fill(300);
-    const char *said = node_say(&node, "SCAN 0 COUNT 3");
-    uint64_t cursor = strtoull(strchr(said + 5, '\n') + 1, NULL, 10);
+    const char *output = node_say(&node, "SCAN 0 COUNT 3");
+    uint64_t cursor = strtoull(strchr(output + 5, '\n') + 1, NULL, 10);
     uint64_t mark = cursor >> 48, other = mark % 31 + 1;
 
     cr_assert_eq(mark, store_mark(node.store));
@@ -478,7 +478,7 @@ Test(scatter, memory_may_fail_anywhere)
     }
 }
 
-/* The node stops while parts are under way: nothing is left behind, and nobody is answered. */
+/* The node stops while parts are in progress: nothing is left behind, and nobody is answered. */
 Test(scatter, parts_may_be_forgotten)
 {
     struct slice argv[] = {slice_of("mget", 4), slice_of("a", 1), slice_of("b", 1), slice_of("c", 1)};

@@ -22,16 +22,16 @@ static void open_kit(struct replica_kit_setup setup)
     cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
 }
 
-/* What a submit queue has under way, nothing of it durable: the disk is held. */
+/* What a submit queue has in progress, nothing of it durable: the disk is held. */
 static void hold(void) { disk_sim_hold(kit.sim, true); }
 static void let_go(void) { disk_sim_hold(kit.sim, false); }
 
 static void says(uint32_t queue, const char *line, const char *reply)
 {
-    const char *said = replica_kit_say(&kit, queue, line);
+    const char *output = replica_kit_say(&kit, queue, line);
 
-    cr_assert_not_null(said, "%s: %s", line, kit.fatal.text);
-    cr_assert_str_eq(said, reply, "%s: %s", line, said);
+    cr_assert_not_null(output, "%s: %s", line, kit.fatal.text);
+    cr_assert_str_eq(output, reply, "%s: %s", line, output);
 }
 
 /* The same keys, values and expiries after a restart. */
@@ -95,7 +95,7 @@ Test(queue, does_not_wait_otherwise)
     }
 }
 
-Test(queue, reads_join_what_their_client_has_under_way)
+Test(queue, reads_join_their_clients_pending_commands)
 {
     open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
     hold();
@@ -157,7 +157,7 @@ Test(queue, what_is_counted)
     replica_kit_free(&kit);
 }
 
-Test(queue, is_congested_by_what_is_under_way)
+Test(queue, is_congested_by_what_is_in_progress)
 {
     char value[20001];
     uint64_t n = 0;
@@ -339,15 +339,15 @@ Test(queue, victims_are_given_back)
             replica_kit_send(&kit, 0, line);
             replica_kit_turn(&kit, 0);
             mem_fail_at(0);
-            const char *said = replica_kit_wait(&kit, 0);
+            const char *output = replica_kit_wait(&kit, 0);
 
-            if (said == NULL) { /* of the log itself: that is the end of the node */
+            if (output == NULL) { /* of the log itself: that is the end of the node */
                 replica_kit_stop(&kit);
                 cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
                 continue;
             }
-            n_refused += said[0] == '-';
-            cr_assert(replica_kit_verify(&kit), "allocation %lu: %s", k, said);
+            n_refused += output[0] == '-';
+            cr_assert(replica_kit_verify(&kit), "allocation %lu: %s", k, output);
         }
     }
     cr_assert_gt(n_refused, 8);
@@ -355,17 +355,17 @@ Test(queue, victims_are_given_back)
     replica_kit_free(&kit);
 }
 
-Test(queue, no_room_is_refused_and_not_logged)
+Test(queue, no_space_is_refused_and_not_logged)
 {
     open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .policy = "none", .max_memory = 128u << 10});
-    const char *said;
+    const char *output;
     int n = 0;
 
-    do said = replica_kit_sayf(&kit, 0, "SET key:%d %01000d", n++, 1);
-    while (!strcmp(said, "+OK\r\n") && n < 1000);
-    cr_assert_str_eq(said, "-OOM command not allowed when used memory > 'maxmemory'.\r\n");
-    said = replica_kit_sayf(&kit, 0, "MSET x:1 %01000d x:2 %01000d x:3 %02000d", 1, 2, 3);
-    cr_assert_str_eq(said, "-OOM command not allowed when used memory > 'maxmemory'.\r\n");
+    do output = replica_kit_sayf(&kit, 0, "SET key:%d %01000d", n++, 1);
+    while (!strcmp(output, "+OK\r\n") && n < 1000);
+    cr_assert_str_eq(output, "-OOM command not allowed when used memory > 'maxmemory'.\r\n");
+    output = replica_kit_sayf(&kit, 0, "MSET x:1 %01000d x:2 %01000d x:3 %02000d", 1, 2, 3);
+    cr_assert_str_eq(output, "-OOM command not allowed when used memory > 'maxmemory'.\r\n");
     same_after_restart();
     says(0, "DEL key:0 key:1 key:2 key:3 key:4", ":5\r\n");
     says(0, "SET key:0 1", "+OK\r\n");
@@ -377,7 +377,7 @@ Test(queue, no_room_is_refused_and_not_logged)
 
 static void fill_disk(int *n)
 {
-    const char *said;
+    const char *output;
     struct random random;
     char value[1001]; /* that does not compress */
 
@@ -385,18 +385,18 @@ static void fill_disk(int *n)
     do {
         for (int i = 0; i < 1000; i++) value[i] = (char)('a' + random_below(&random, 26));
         value[1000] = '\0';
-        said = replica_kit_sayf(&kit, 0, "SET key:%d %s", *n % 50, value);
+        output = replica_kit_sayf(&kit, 0, "SET key:%d %s", *n % 50, value);
         *n += 1;
-        cr_assert_not_null(said, "%s", kit.fatal.text);
-    } while (!strcmp(said, "+OK\r\n") && *n < 5000);
-    cr_assert_eq(strncmp(said, "-MISCONF cannot append to the WAL (", 35), 0, "%s", said);
-    cr_assert(strstr(said, "reads are still served") != NULL, "%s", said);
+        cr_assert_not_null(output, "%s", kit.fatal.text);
+    } while (!strcmp(output, "+OK\r\n") && *n < 5000);
+    cr_assert_eq(strncmp(output, "-MISCONF cannot append to the WAL (", 35), 0, "%s", output);
+    cr_assert(strstr(output, "reads are still served") != NULL, "%s", output);
 }
 
-Test(queue, a_full_disk_refuses_changes_until_there_is_room)
+Test(queue, a_full_disk_refuses_changes_until_there_is_space)
 {
     struct replica_status status;
-    const char *said;
+    const char *output;
 
     for (enum wal_sync sync = WAL_SYNC_ALWAYS; sync <= WAL_SYNC_INTERVAL; sync++) {
         open_kit((struct replica_kit_setup){.sync = sync});
@@ -404,15 +404,15 @@ Test(queue, a_full_disk_refuses_changes_until_there_is_room)
 
         disk_sim_capacity(kit.sim, disk_sim_used(kit.sim) + (400u << 10));
         fill_disk(&n);
-        said = replica_kit_say(&kit, 0, "MSET a 1 b 2");
-        cr_assert_eq(strncmp(said, "-MISCONF", 8), 0, "%s", said);
+        output = replica_kit_say(&kit, 0, "MSET a 1 b 2");
+        cr_assert_eq(strncmp(output, "-MISCONF", 8), 0, "%s", output);
         says(0, "MULTI", "+OK\r\n");
         says(0, "SET a 1", "+QUEUED\r\n");
-        said = replica_kit_say(&kit, 0, "EXEC");
-        cr_assert_eq(strncmp(said, "-MISCONF", 8), 0, "%s", said);
+        output = replica_kit_say(&kit, 0, "EXEC");
+        cr_assert_eq(strncmp(output, "-MISCONF", 8), 0, "%s", output);
         replica_kit_say(&kit, 0, "DISCARD");
-        said = replica_kit_say(&kit, 0, "GET key:1");
-        cr_assert_eq(said[0], '$', "reads go on: %s", said);
+        output = replica_kit_say(&kit, 0, "GET key:1");
+        cr_assert_eq(output[0], '$', "reads go on: %s", output);
         replica_status(kit.replica, &status);
         cr_assert(!status.accepts_writes);
         cr_assert_eq(kit.n_fatal, 0);
@@ -435,7 +435,7 @@ Test(queue, a_failed_fsync_is_the_end)
     const char *answer = replica_kit_say(&kit, 0, "SET a 2");
     cr_assert(answer == NULL || answer[0] == '-', "%s", answer);
     replica_kit_send(&kit, 0, "SET b 2");
-    cr_assert_null(replica_kit_wait(&kit, 0) == NULL ? NULL : strstr(kit.queues[0].said, "+OK"));
+    cr_assert_null(replica_kit_wait(&kit, 0) == NULL ? NULL : strstr(kit.queues[0].output, "+OK"));
     replica_kit_turn(&kit, 0);
     replica_kit_tick(&kit, 0);
     cr_assert_eq(kit.n_fatal, 1, "said once");
@@ -445,14 +445,14 @@ Test(queue, a_failed_fsync_is_the_end)
     cr_assert_eq(kit.n_fatal, 1, "said once");
     disk_sim_fail(kit.sim, SIM_SYNC, 0, 0, 0);
     cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
-    const char *said = replica_kit_say(&kit, 0, "GET a");
-    cr_assert(!strcmp(said, "$1\r\n1\r\n") || !strcmp(said, "$1\r\n2\r\n"), "%s", said);
+    const char *output = replica_kit_say(&kit, 0, "GET a");
+    cr_assert(!strcmp(output, "$1\r\n1\r\n") || !strcmp(output, "$1\r\n2\r\n"), "%s", output);
     replica_kit_free(&kit);
 }
 
-/* ---- changing and closing with entries under way --------------------------------------------------- */
+/* ---- changing and closing with entries in progress --------------------------------------------------- */
 
-Test(queue, sync_is_switched_with_entries_under_way)
+Test(queue, sync_is_switched_with_entries_in_progress)
 {
     struct error error;
 
@@ -485,7 +485,7 @@ Test(queue, sync_is_switched_with_entries_under_way)
     replica_kit_free(&kit);
 }
 
-Test(queue, closed_with_entries_under_way)
+Test(queue, closed_with_entries_in_progress)
 {
     open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
     says(0, "SET a 1", "+OK\r\n");

@@ -96,7 +96,7 @@ Test(upload, it_goes_on_under_the_next_leader)
     upload_half();
     kit_crash(&kit, leader->index);
     until_answered(&kit, &asked, 1);
-    cr_assert_str_eq(asked.said, ":62\r\n");
+    cr_assert_str_eq(asked.output, ":62\r\n");
     kit_start(&kit, leader->index);
     all_hold("key", VALUE);
     close_all();
@@ -129,7 +129,7 @@ Test(upload, a_command_whose_chunks_are_gone_is_not_carried_out)
     upload_half();
     for (uint32_t i = 0; i < 3; i++) stage_clear(&group_of(&kit.nodes[i])->stage);
     until_answered(&kit, &asked, 1);
-    cr_assert_eq(strncmp(asked.said, "-TRYAGAIN", 9), 0, "%s", asked.said);
+    cr_assert_eq(strncmp(asked.output, "-TRYAGAIN", 9), 0, "%s", asked.output);
     cr_assert_str_eq(answer_of(&asked, "EXISTS key"), ":0\r\n");
     close_all();
 }
@@ -137,7 +137,7 @@ Test(upload, a_command_whose_chunks_are_gone_is_not_carried_out)
 Test(upload, values_of_a_refused_command_are_dropped)
 {
     store_set_limits(leader->store, 16, 0);
-    cr_assert(strncmp(answer_of(&asked, "SET key " VALUE), "-OOM", 4) == 0, "%s", asked.said);
+    cr_assert(strncmp(answer_of(&asked, "SET key " VALUE), "-OOM", 4) == 0, "%s", asked.output);
     kit_run(&kit, 1500);
     for (uint32_t i = 0; i < 3; i++) cr_assert_eq(group_of(&kit.nodes[i])->stage.n, 0);
     close_all();

@@ -29,7 +29,7 @@ Test(follower, it_reads_every_answered_write_without_waiting_for_a_heartbeat)
         answer_of(&writer, "INCR key");
         say(&reader, "GET key");
         kit_run(&kit, 10);
-        cr_assert(reader.n == i && reader.said[4] == (char)('0' + i), "%u: %s", i, reader.said);
+        cr_assert(reader.n == i && reader.output[4] == (char)('0' + i), "%u: %s", i, reader.output);
     }
     cr_assert_eq(from->cluster->n_forwards, 0);
 }
@@ -53,7 +53,7 @@ Test(follower, reads_before_and_behind_a_change_go_with_it)
     say(&change, "SET key 1");
     submit_queue_flush_all(from->queue, clock_unix_ms());
     cr_assert_str_eq(answer_of(&behind, "GET key"), "$1\r\n1\r\n");
-    cr_assert_str_eq(reader.said, "$-1\r\n");
+    cr_assert_str_eq(reader.output, "$-1\r\n");
     cr_assert_eq(from->cluster->n_forwards, 3);
 }
 
@@ -63,7 +63,7 @@ Test(follower, a_read_outlives_the_leader)
     ask(from, &reader, "GET key");
     kit_crash(&kit, leader->index);
     until_answered(&kit, &reader, 1);
-    cr_assert_str_eq(reader.said, "$1\r\n1\r\n");
+    cr_assert_str_eq(reader.output, "$1\r\n1\r\n");
 }
 
 Test(follower, keys_expire_by_the_leaders_clock)

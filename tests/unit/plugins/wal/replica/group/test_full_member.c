@@ -57,10 +57,10 @@ static bool c_recovers(struct kit *kit)
     return c_has_all(kit);
 }
 
-/* What is kept back is there for a snapshot, and that makes room again: nobody has to help. */
-Test(full_member, it_keeps_the_reserve_and_makes_room_by_itself)
+/* What is kept back is there for a snapshot, and that makes space again: nobody has to help. */
+Test(full_member, it_keeps_the_reserve_and_makes_space_by_itself)
 {
-    const uint64_t reserve = 16u << 20, room = 4u << 20;
+    const uint64_t reserve = 16u << 20, capacity = 4u << 20;
     struct kit kit;
     uint64_t end, least = UINT64_MAX;
     struct disk_sim *disk;
@@ -72,7 +72,7 @@ Test(full_member, it_keeps_the_reserve_and_makes_room_by_itself)
     kit_start_all(&kit);
     kit_until(&kit, kit_settled, 30000);
     disk = kit.nodes[2].disk;
-    end = disk_sim_used(disk) + reserve + room;
+    end = disk_sim_used(disk) + reserve + capacity;
     disk_sim_capacity(disk, end);
     for (int round = 0; round < 8; round++) { /* 16 MB */
         write_values(&kit);

@@ -24,15 +24,15 @@ Test(member_election, won_or_lost_once_each)
     kit_start_all(&kit);
     kit_until(&kit, kit_settled, 10000);
     kit_run(&kit, 5000);
-    uint32_t leader = leader_of_data(&kit), heir = (leader + 1) % 3;
-    uint64_t before = elections_of(&kit, heir), leader_before = elections_of(&kit, leader);
+    uint32_t leader = leader_of_data(&kit), target = (leader + 1) % 3;
+    uint64_t before = elections_of(&kit, target), leader_before = elections_of(&kit, leader);
 
-    cr_assert_eq(cluster_transfer(kit.nodes[leader].cluster, 0, kit.nodes[heir].name, &error), 0);
+    cr_assert_eq(cluster_transfer(kit.nodes[leader].cluster, 0, kit.nodes[target].name, &error), 0);
     kit_run(&kit, 1000);
-    cr_assert_eq(leader_of_data(&kit), heir);
-    cr_assert(elections_of(&kit, heir) == before + 1 && elections_of(&kit, leader) == leader_before);
-    kit_isolate(&kit, heir, true);
+    cr_assert_eq(leader_of_data(&kit), target);
+    cr_assert(elections_of(&kit, target) == before + 1 && elections_of(&kit, leader) == leader_before);
+    kit_isolate(&kit, target, true);
     kit_run(&kit, 10000);
-    cr_assert_eq(elections_of(&kit, heir), before + 3, "one that is lost for the data, and one for the registry");
+    cr_assert_eq(elections_of(&kit, target), before + 3, "one that is lost for the data, and one for the registry");
     kit_close(&kit);
 }

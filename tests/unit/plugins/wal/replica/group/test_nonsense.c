@@ -20,7 +20,7 @@ static int hear(struct kit *kit, uint8_t kind, uint16_t stream, struct slice pay
                          error);
 }
 
-Test(nonsense, who_is_accused_of_what_it_never_said_does_not_stop)
+Test(nonsense, a_falsely_accused_node_does_not_stop)
 {
     struct error error = {0};
     struct kit kit;

@@ -45,7 +45,7 @@ Test(barrier, a_follower_has_what_was_answered)
 }
 
 /* One that is cut off, the leader of some groups among them, must not take what it knows for all. */
-Test(barrier, whoever_is_cut_off_waits)
+Test(barrier, a_partitioned_node_waits)
 {
     struct kit kit;
 

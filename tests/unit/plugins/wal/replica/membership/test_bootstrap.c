@@ -182,7 +182,7 @@ Test(bootstrap, one_is_a_cluster_where_one_is_expected)
 Test(bootstrap, goes_on_after_a_crash_at_any_moment)
 {
     for (uint64_t k = 1; k < 70; k++) {
-        uint32_t victim = k % 3 == 0 ? 1 + k % 2 : 0; /* the founder has most to write */
+        uint32_t victim = k % 3 == 0 ? 1 + k % 2 : 0; /* the bootstrap node has most to write */
         struct kit kit;
 
         kit_open(&kit, 3, three);
@@ -225,7 +225,7 @@ Test(bootstrap, opens_when_all_have_joined)
     kit_close(&kit);
 }
 
-/* A write that is answered is on more than the founder's disk, from the first one on. */
+/* A write that is answered is on more than the bootstrap node's disk, from the first one on. */
 Test(bootstrap, opens_without_one_that_has_joined_but_not_without_two)
 {
     struct kit kit;
@@ -302,7 +302,7 @@ static void split_votes(struct kit *kit)
     }
 }
 
-Test(bootstrap, a_vote_is_kept_until_its_founder_releases_it)
+Test(bootstrap, a_vote_is_kept_until_its_bootstrap_node_releases_it)
 {
     struct kit kit;
 
@@ -326,7 +326,7 @@ Test(bootstrap, a_vote_is_kept_until_its_founder_releases_it)
     kit_close(&kit);
 }
 
-Test(bootstrap, who_has_voted_for_a_founder_that_is_lost_joins_a_cluster_that_has_opened)
+Test(bootstrap, who_has_voted_for_a_bootstrap_node_that_is_lost_joins_a_cluster_that_has_opened)
 {
     struct kit kit;
 
@@ -341,7 +341,7 @@ Test(bootstrap, who_has_voted_for_a_founder_that_is_lost_joins_a_cluster_that_ha
     kit_close(&kit);
 }
 
-/* Six nodes that know of each other, and two founders that do not see each other: three votes are not enough. */
+/* Six nodes that know of each other, and two bootstrap nodes that do not see each other: three votes are not enough. */
 Test(bootstrap, half_of_the_votes_found_nothing)
 {
     struct kit kit;
@@ -357,7 +357,7 @@ Test(bootstrap, half_of_the_votes_found_nothing)
     kit_close(&kit);
 }
 
-/* An earlier release listed all founders.  One of them may have lost its power before it began its groups, or even
+/* An earlier release listed all bootstrap nodes. One of them may have lost power before it began its groups, or even
  * before it heard that all had voted. */
 Test(bootstrap, a_first_start_of_an_earlier_release_is_finished)
 {
@@ -498,7 +498,7 @@ Test(bootstrap, a_node_with_data_of_its_own_becomes_a_cluster_of_one_and_others_
     node_stop(&single);
     kit_open(&kit, 3, (struct kit_setup){.n_groups = 4, .expect = 3, .replicas = 3});
     snprintf(kit.nodes[0].name, sizeof kit.nodes[0].name, "unit"); /* as the kit for one says */
-    snprintf(kit.nodes[0].dir, sizeof kit.nodes[0].dir, "%s", scratch_folder());
+    snprintf(kit.nodes[0].dir, sizeof kit.nodes[0].dir, "%s", scratch_dir());
     disk_sim_free(kit.nodes[0].disk);
     kit.nodes[0].disk = disk;
     kit_start(&kit, 0);

@@ -36,7 +36,7 @@ static void lose_disk(struct kit *kit, uint32_t i)
     kit_wipe(kit, i);
 }
 
-/* survivor - three nodes, of which b and c are lost for good; a is told to go on, and ends. */
+/* survivor - three nodes, of which b and c are lost permanently; a is told to go on, and ends. */
 static void survivor(struct kit *kit)
 {
     struct error error = {0};
@@ -451,7 +451,7 @@ Test(force_new_cluster, a_node_of_its_own_grows_with_its_order_kept)
     node_stop(&single);
     kit_open(&kit, 3, three);
     snprintf(kit.nodes[0].name, sizeof kit.nodes[0].name, "unit"); /* as the kit for one says */
-    snprintf(kit.nodes[0].dir, sizeof kit.nodes[0].dir, "%s", scratch_folder());
+    snprintf(kit.nodes[0].dir, sizeof kit.nodes[0].dir, "%s", scratch_dir());
     disk_sim_free(kit.nodes[0].disk);
     kit.nodes[0].disk = disk;
     kit_start(&kit, 0);

@@ -87,7 +87,7 @@ Test(reconciler, a_node_that_stays_away_is_replaced)
     kit_close(&kit);
 }
 
-Test(reconciler, leaders_go_home_after_a_restart)
+Test(reconciler, preferred_leaders_return_after_a_restart)
 {
     struct kit kit;
 
@@ -182,7 +182,7 @@ Test(reconciler, the_registry_outlives_everybody)
     kit_close(&kit);
 }
 
-Test(reconciler, a_picture_of_the_nodes)
+Test(reconciler, a_view_of_the_nodes)
 {
     struct cluster_node nodes[8];
     uint32_t n_member = 0;

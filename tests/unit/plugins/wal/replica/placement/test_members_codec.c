@@ -21,9 +21,9 @@ static struct members members, other;
 static char bytes[MEMBERS_BYTES_MAX], bytes2[MEMBERS_BYTES_MAX];
 static struct error error;
 
-static void random_text(struct random *random, char *ret, size_t room, bool may_be_empty)
+static void random_text(struct random *random, char *ret, size_t capacity, bool may_be_empty)
 {
-    size_t n = random_below(random, random_below(random, 4) == 0 ? room : 20);
+    size_t n = random_below(random, random_below(random, 4) == 0 ? capacity : 20);
 
     if (n == 0 && !may_be_empty) n = 1;
     for (size_t i = 0; i < n; i++) ret[i] = (char)('!' + random_below(random, 94));

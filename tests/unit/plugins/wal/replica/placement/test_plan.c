@@ -108,13 +108,13 @@ Test(plan, as_the_table_says)
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct plan_view view = view_of(cases[i].nodes, cases[i].flags);
         uint64_t ids[RING_REPLICAS_MAX];
-        struct plan_desired wish = {.ids = ids,
-                                    .requested_leader = strstr(cases[i].flags, "asked") != NULL ? 3 : 0,
-                                    .leader_pinned = strstr(cases[i].flags, "held") != NULL,
-                                    .resign = strstr(cases[i].flags, "resign") != NULL};
+        struct plan_desired desired = {.ids = ids,
+                                       .requested_leader = strstr(cases[i].flags, "asked") != NULL ? 3 : 0,
+                                       .leader_pinned = strstr(cases[i].flags, "held") != NULL,
+                                       .resign = strstr(cases[i].flags, "resign") != NULL};
 
-        for (const char *at = cases[i].wanted; *at != '\0'; at++) ids[wish.n++] = (uint64_t)(*at - '0');
-        struct plan plan = plan_group(&view, &wish);
+        for (const char *at = cases[i].wanted; *at != '\0'; at++) ids[desired.n++] = (uint64_t)(*at - '0');
+        struct plan plan = plan_group(&view, &desired);
 
         cr_expect(plan.step == cases[i].step && plan.id == cases[i].id, "%s, wanted %s, %s: %s: %d", cases[i].nodes,
                   cases[i].wanted, cases[i].flags, plan_text(plan.step), (int)plan.id);
@@ -129,13 +129,13 @@ Test(plan, as_the_table_says)
 static bool one_in(struct random *random, uint64_t n) { return random_below(random, n) == 0; }
 
 /* Node i has the id i + 1, and those that are neither members nor wanted are left out by shown(). */
-static void choose(struct random *random, struct plan_view *all, struct plan_desired *wish, uint64_t *ids)
+static void choose(struct random *random, struct plan_view *all, struct plan_desired *desired, uint64_t *ids)
 {
     uint32_t first = (uint32_t)random_below(random, N);
 
     *all = (struct plan_view){.self = 1, .n = N, .changing = one_in(random, 8), .transferring = one_in(random, 8)};
     all->steady = all->may_add = all->may_transfer = true;
-    *wish = (struct plan_desired){.ids = ids};
+    *desired = (struct plan_desired){.ids = ids};
     for (uint32_t i = 0; i < N; i++) {
         struct plan_node *node = &all->nodes[i];
 
@@ -145,18 +145,18 @@ static void choose(struct random *random, struct plan_view *all, struct plan_des
         node->linked = !one_in(random, 4);
         node->responsive = node->linked && !one_in(random, 6);
         node->may_lead = node->linked && !one_in(random, 6);
-        if (i == 0 || one_in(random, 2)) ids[wish->n++] = (first + i) % N + 1;
+        if (i == 0 || one_in(random, 2)) ids[desired->n++] = (first + i) % N + 1;
     }
-    for (uint32_t i = 1; i < N; i++) all->nodes[i].lost = !plan_is_desired(wish, i + 1) && one_in(random, 3);
+    for (uint32_t i = 1; i < N; i++) all->nodes[i].lost = !plan_is_desired(desired, i + 1) && one_in(random, 3);
 }
 
-static struct plan_view shown(const struct plan_view *all, const struct plan_desired *wish)
+static struct plan_view shown(const struct plan_view *all, const struct plan_desired *desired)
 {
     struct plan_view view = *all;
 
     view.n = 0;
     for (uint32_t i = 0; i < N; i++)
-        if (all->nodes[i].role != PLAN_OUTSIDE || plan_is_desired(wish, i + 1)) view.nodes[view.n++] = all->nodes[i];
+        if (all->nodes[i].role != PLAN_OUTSIDE || plan_is_desired(desired, i + 1)) view.nodes[view.n++] = all->nodes[i];
     return view;
 }
 
@@ -189,11 +189,11 @@ static bool take(struct plan_view *all, struct plan plan)
 }
 
 /* follow - until the plan is no action. */
-static struct plan follow(struct plan_view *all, const struct plan_desired *wish, uint64_t seed)
+static struct plan follow(struct plan_view *all, const struct plan_desired *desired, uint64_t seed)
 {
     for (int n = 0;; n++) {
-        struct plan_view view = shown(all, wish);
-        struct plan plan = plan_group(&view, wish), again = plan_group(&view, wish);
+        struct plan_view view = shown(all, desired);
+        struct plan plan = plan_group(&view, desired), again = plan_group(&view, desired);
 
         if (plan.step != again.step || plan.id != again.id) cr_assert_fail("seed %d: two plans", (int)seed);
         if (plan.step == PLAN_DONE || plan.step > PLAN_TRANSFER) return plan;
@@ -207,22 +207,22 @@ Test(plan, every_step_is_safe_and_the_steps_end_where_the_group_belongs)
     for (uint64_t seed = 1; seed <= 50000; seed++) {
         struct random random;
         struct plan_view all;
-        struct plan_desired wish;
+        struct plan_desired desired;
         uint64_t ids[N];
 
         random_seed(&random, seed);
-        choose(&random, &all, &wish, ids);
-        follow(&all, &wish, seed);
+        choose(&random, &all, &desired, ids);
+        follow(&all, &desired, seed);
         all.changing = all.transferring = false; /* calm weather */
         for (struct plan_node *node = all.nodes; node < all.nodes + N; node++) {
             node->linked = node->responsive = node->may_lead = true;
             node->lag = 0;
             if (node->catching == RAFT_CATCH_UP_RUNNING) node->catching = RAFT_CATCH_UP_FINISHED;
         }
-        struct plan last = follow(&all, &wish, seed);
-        struct plan_view view = shown(&all, &wish);
+        struct plan last = follow(&all, &desired, seed);
+        struct plan_view view = shown(&all, &desired);
 
-        if (last.step != PLAN_DONE || all.self != ids[0] || !plan_is_placed(&view, &wish))
+        if (last.step != PLAN_DONE || all.self != ids[0] || !plan_is_placed(&view, &desired))
             cr_assert_fail("seed %d: %s", (int)seed, plan_text(last.step));
     }
 }

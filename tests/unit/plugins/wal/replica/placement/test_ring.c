@@ -99,7 +99,7 @@ Test(ring, loads_are_bounded)
 
 /* With one point each, some nodes are near to all groups and soon full: groups that these refused
  * must still find their last member. */
-Test(ring, finds_room_where_only_full_nodes_are_left)
+Test(ring, finds_space_where_only_full_nodes_are_left)
 {
     for (uint32_t set = 0; set < 300; set++)
         for (uint32_t n = 3; n <= 6; n++)

@@ -114,7 +114,7 @@ static inline int one_change(struct one *one, enum raft_change change, uint64_t 
 }
 
 /* The first message of a kind to a peer (0: any) in the last update. */
-static inline const struct raft_message *one_said(const struct one *one, enum raft_message_kind kind, uint64_t peer)
+static inline const struct raft_message *one_sent(const struct one *one, enum raft_message_kind kind, uint64_t peer)
 {
     for (size_t i = 0; i < one->update.n_messages; i++)
         if (one->update.messages[i].kind == kind && (peer == 0 || one->update.messages[i].peer == peer))

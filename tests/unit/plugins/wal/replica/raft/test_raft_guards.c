@@ -33,14 +33,14 @@ Test(raft_guards, g01_replies_to_an_old_term_carry_no_index)
     one_of_three(&one, 2, 5);
     dirty_stack();
     cr_assert_eq(one_append(&one, 3, 0, 0, 0, 0, 0, nothing), 0);
-    reply = one_said(&one, RAFT_APPEND_RESULT, 1);
+    reply = one_sent(&one, RAFT_APPEND_RESULT, 1);
     cr_assert_not_null(reply);
     cr_assert_eq(reply->term, 5);
     cr_assert_eq(reply->append_result.last_index, 0);
     dirty_stack();
     cr_assert_eq(install(&one, snapshot_of(3, 9, 3)), 0);
     cr_assert(one.update.discarded);
-    reply = one_said(&one, RAFT_APPEND_RESULT, 1);
+    reply = one_sent(&one, RAFT_APPEND_RESULT, 1);
     cr_assert_not_null(reply);
     cr_assert_eq(reply->append_result.last_index, 0);
     raft_close(one.raft);
@@ -62,7 +62,7 @@ Test(raft_guards, g02_an_append_from_before_the_snapshot_changes_nothing)
     cr_assert_eq(one_append(&one, 1, 0, 0, 0, 3, 1, config), 0);
     cr_assert_eq(one.update.n_entries, 0);
     cr_assert_eq(raft_last_index(one.raft), 41);
-    reply = one_said(&one, RAFT_APPEND_RESULT, 1);
+    reply = one_sent(&one, RAFT_APPEND_RESULT, 1);
     cr_assert_not_null(reply);
     cr_assert_eq(reply->append_result.rejected, 0);
     cr_assert_geq(reply->append_result.last_index, 40, "the leader learns what is here");
@@ -107,7 +107,7 @@ Test(raft_guards, g03_nothing_commits_while_a_snapshot_is_installed)
     cr_assert(one.update.config);
     cr_assert_eq(raft_config_committed(one.raft, UINT64_MAX, &config), 1);
     cr_assert_eq(raft_first_index(one.raft), 101);
-    reply = one_said(&one, RAFT_APPEND_RESULT, 1);
+    reply = one_sent(&one, RAFT_APPEND_RESULT, 1);
     cr_assert_not_null(reply);
     cr_assert_eq(reply->append_result.last_index, 100);
     one_append(&one, 1, 100, 1, 120, 2, 0, nothing);
@@ -250,13 +250,13 @@ Test(raft_guards, g08_a_replayed_pre_vote_is_no_vote)
     one_of_three(&one, 1, 1);
     one.now += 3 * ONE_ELECTION_MS;
     one_tick(&one);
-    cr_assert_eq(one_said(&one, RAFT_VOTE, 3)->vote.pre_vote, 1);
+    cr_assert_eq(one_sent(&one, RAFT_VOTE, 3)->vote.pre_vote, 1);
     cr_assert_eq(raft_term(one.raft), 1, "a pre-vote does not raise the term");
     one_grant(&one, 3, 2, 1);
     cr_assert_eq(raft_term(one.raft), 2);
     cr_assert(one.update.meta);
     cr_assert_eq(one.update.vote, 1);
-    cr_assert_eq(one_said(&one, RAFT_VOTE, 3)->vote.pre_vote, 0);
+    cr_assert_eq(one_sent(&one, RAFT_VOTE, 3)->vote.pre_vote, 0);
     one_grant(&one, 3, 2, 1);
     cr_assert_eq(raft_state(one.raft), RAFT_CANDIDATE);
     one_grant(&one, 3, 2, 0);
@@ -291,10 +291,10 @@ Test(raft_guards, a_member_that_had_nothing_to_answer_gets_the_next_entry_at_onc
         one.now = i % 3 == 2 ? one.now + ONE_HEARTBEAT_MS / 3 : one.update.deadline_ms;
         cr_assert_eq(one_tick(&one), 0);
         cr_assert_eq(raft_state(one.raft), RAFT_LEADER);
-        if (one_said(&one, RAFT_APPEND, 2) != NULL) one_ack(&one, 2, raft_last_index(one.raft));
+        if (one_sent(&one, RAFT_APPEND, 2) != NULL) one_ack(&one, 2, raft_last_index(one.raft));
         if (i % 4 != 3) continue;
         cr_assert_eq(one_submit(&one, 1), 0);
-        sent = one_said(&one, RAFT_APPEND, 2);
+        sent = one_sent(&one, RAFT_APPEND, 2);
         cr_assert(sent != NULL && sent->append.n > 0, "tick %d", i);
         one_ack(&one, 2, raft_last_index(one.raft));
     }
@@ -319,13 +319,13 @@ Test(raft_guards, g10_a_stale_rejection_does_not_wedge_a_follower)
     stale.append_result.last_index = 3;
     cr_assert_eq(one_receive(&one, stale), 0);
     one_submit(&one, 1);
-    const struct raft_message *at_once = one_said(&one, RAFT_APPEND, 3);
+    const struct raft_message *at_once = one_sent(&one, RAFT_APPEND, 3);
     uint32_t n_entries = at_once != NULL ? at_once->append.n : 0;
 
     for (int i = 0; i < 5; i++) { /* it answers again */
         one.now += ONE_HEARTBEAT_MS;
         one_tick(&one);
-        const struct raft_message *to = one_said(&one, RAFT_APPEND, 3);
+        const struct raft_message *to = one_sent(&one, RAFT_APPEND, 3);
 
         if (to == NULL) continue;
         n_entries += to->append.n;
@@ -347,7 +347,7 @@ Test(raft_guards, g10_not_even_one_that_contradicts_itself)
     stale.append_result.rejected = stale.append_result.last_index = 2;
     cr_assert_eq(one_receive(&one, stale), 0);
     one_submit(&one, 1);
-    cr_assert_eq(one_said(&one, RAFT_APPEND, 3)->append.n, 1);
+    cr_assert_eq(one_sent(&one, RAFT_APPEND, 3)->append.n, 1);
     raft_close(one.raft);
 }
 
@@ -361,12 +361,12 @@ Test(raft_guards, g11_the_permission_to_disturb_lasts_one_round)
     message.timeout_now = (struct raft_timeout_now){1, 1};
     cr_assert_eq(one_receive(&one, message), 0);
     cr_assert_eq(raft_state(one.raft), RAFT_CANDIDATE);
-    cr_assert_eq(one_said(&one, RAFT_VOTE, 3)->vote.disrupt, 1);
+    cr_assert_eq(one_sent(&one, RAFT_VOTE, 3)->vote.disrupt, 1);
     for (int i = 0; i < 3; i++) {
         one.now += 3 * ONE_ELECTION_MS;
         one_tick(&one);
-        cr_assert_not_null(one_said(&one, RAFT_VOTE, 3));
-        cr_assert_eq(one_said(&one, RAFT_VOTE, 3)->vote.disrupt, 0);
+        cr_assert_not_null(one_sent(&one, RAFT_VOTE, 3));
+        cr_assert_eq(one_sent(&one, RAFT_VOTE, 3)->vote.disrupt, 0);
     }
     raft_close(one.raft);
 }
@@ -382,14 +382,14 @@ Test(raft_guards, g12_handing_over_waits_until_the_other_one_has_everything)
     one_submit(&one, 3);
     one.rc = raft_transfer(one.raft, 3, one.now, &one.update, &one.error);
     cr_assert_eq(one.rc, 0, "%s", one.error.text);
-    cr_assert_null(one_said(&one, RAFT_TIMEOUT_NOW, 0));
+    cr_assert_null(one_sent(&one, RAFT_TIMEOUT_NOW, 0));
     cr_assert_eq(one_submit(&one, 1), LOOM_E_BUSY);
     cr_assert_eq(one_change(&one, RAFT_ADD, 4), LOOM_E_BUSY);
     cr_assert_not_null(strstr(one.error.text, "leadership transfer is in progress"));
     one_ack(&one, 3, 3);
-    cr_assert_null(one_said(&one, RAFT_TIMEOUT_NOW, 0), "it lacks two entries");
+    cr_assert_null(one_sent(&one, RAFT_TIMEOUT_NOW, 0), "it lacks two entries");
     one_ack(&one, 3, 5);
-    now = one_said(&one, RAFT_TIMEOUT_NOW, 3);
+    now = one_sent(&one, RAFT_TIMEOUT_NOW, 3);
     cr_assert_not_null(now);
     cr_assert_eq(now->timeout_now.last_index, 5);
     cr_assert_eq(one_submit(&one, 1), LOOM_E_BUSY);
@@ -405,7 +405,7 @@ Test(raft_guards, g12_handing_over_is_given_up_in_time)
         one_elect(&one);
         one_ack(&one, 3, begun ? 2 : 1);
         cr_assert_eq(raft_transfer(one.raft, 3, one.now, &one.update, &one.error), 0);
-        cr_assert_eq(one_said(&one, RAFT_TIMEOUT_NOW, 3) != NULL, begun);
+        cr_assert_eq(one_sent(&one, RAFT_TIMEOUT_NOW, 3) != NULL, begun);
         cr_assert_eq(raft_transfer(one.raft, 3, one.now, &one.update, &one.error), LOOM_E_BUSY);
         for (int i = 0; i < 12; i++) {
             one.now += ONE_HEARTBEAT_MS;
@@ -473,7 +473,7 @@ Test(raft_guards, g15_a_snapshot_has_the_term_of_its_last_entry_not_the_current_
     cr_assert_eq(one_append(&one, 4, 11, 1, 11, 1, 0, nothing), 0, "%s", one.error.text);
     cr_assert_eq(one.update.n_entries, 1);
     one_persist(&one);
-    reply = one_said(&one, RAFT_APPEND_RESULT, 1);
+    reply = one_sent(&one, RAFT_APPEND_RESULT, 1);
     cr_assert_not_null(reply);
     cr_assert_eq(reply->append_result.rejected, 0);
     cr_assert_eq(reply->append_result.last_index, 12);
@@ -516,14 +516,14 @@ Test(raft_guards, who_is_refused_a_pre_vote_learns_of_a_newer_term)
     one.now += 3 * ONE_ELECTION_MS;
     one_tick(&one);
     cr_assert_eq(one_receive(&one, vote), 0);
-    result = one_said(&one, RAFT_VOTE_RESULT, 3);
+    result = one_sent(&one, RAFT_VOTE_RESULT, 3);
     cr_assert(result != NULL && !result->vote_result.granted && result->term == 3);
     raft_close(one.raft);
 
     one_of_three(&one, 3, 1);
     one.now += 3 * ONE_ELECTION_MS;
     one_tick(&one);
-    cr_assert_eq(one_said(&one, RAFT_VOTE, 1)->term, 2);
+    cr_assert_eq(one_sent(&one, RAFT_VOTE, 1)->term, 2);
     cr_assert_eq(
         one_receive(&one, (struct raft_message){.kind = RAFT_VOTE_RESULT, .peer = 1, .term = 3, .vote_result = {0, 1}}),
         0);
@@ -563,7 +563,7 @@ Test(raft_guards, a_second_leader_of_the_term_is_not_heard)
     raft_close(one.raft);
 }
 
-Test(raft_guards, a_committed_entry_that_differs_stops_the_group_for_good)
+Test(raft_guards, a_committed_entry_that_differs_stops_the_group_permanently)
 {
     struct one one;
 

@@ -282,7 +282,7 @@ Test(raft_members, one_grows_to_three)
         cr_assert_eq(raft_commit_index(one.raft), raft_last_index(one.raft));
     }
     cr_assert_eq(raft_transfer(one.raft, 0, one.now, &one.update, &one.error), 0);
-    cr_assert_not_null(one_said(&one, RAFT_TIMEOUT_NOW, 0));
+    cr_assert_not_null(one_sent(&one, RAFT_TIMEOUT_NOW, 0));
     raft_close(one.raft);
 }
 
@@ -336,25 +336,25 @@ Test(raft_members, a_learner_votes_for_who_counts_on_it)
 {
     struct raft_entry first = {1, 1, RAFT_CONFIG, one_config(3, 1)};
     struct raft_message ask = {.kind = RAFT_VOTE, .peer = 2, .term = 2};
-    const struct raft_message *said;
+    const struct raft_message *output;
     struct raft_config config;
     struct one one;
 
     one_start(&one, 4, &(struct raft_boot){.current_term = 1, .n_entries = 1, .entries = &first});
     ask.vote = (struct raft_vote){.last_index = 0, .last_term = 0};
     cr_assert_eq(one_receive(&one, ask), 0, "%s", one.error.text);
-    said = one_said(&one, RAFT_VOTE_RESULT, 2);
-    cr_assert(said != NULL && !said->vote_result.granted, "not to one that has less");
+    output = one_sent(&one, RAFT_VOTE_RESULT, 2);
+    cr_assert(output != NULL && !output->vote_result.granted, "not to one that has less");
     ask.term = 3;
     ask.vote = (struct raft_vote){.last_index = 2, .last_term = 1};
     cr_assert_eq(one_receive(&one, ask), 0, "%s", one.error.text);
-    said = one_said(&one, RAFT_VOTE_RESULT, 2);
-    cr_assert(said != NULL && said->vote_result.granted);
+    output = one_sent(&one, RAFT_VOTE_RESULT, 2);
+    cr_assert(output != NULL && output->vote_result.granted);
     cr_assert_eq(one.update.vote, 2);
     ask.peer = 3;
     cr_assert_eq(one_receive(&one, ask), 0, "%s", one.error.text);
-    said = one_said(&one, RAFT_VOTE_RESULT, 3);
-    cr_assert(said != NULL && !said->vote_result.granted, "once in a term");
+    output = one_sent(&one, RAFT_VOTE_RESULT, 3);
+    cr_assert(output != NULL && !output->vote_result.granted, "once in a term");
     raft_config_latest(one.raft, &config);
     cr_assert_eq(config.members[3].role, RAFT_LEARNER);
     one_append(&one, 3, 1, 1, 1, 1, 0, (struct slice){0}); /* there is a leader */
@@ -362,10 +362,10 @@ Test(raft_members, a_learner_votes_for_who_counts_on_it)
     ask.vote = (struct raft_vote){.last_index = 9, .last_term = 3, .pre_vote = 1};
     one.now += ONE_ELECTION_MS - 1;
     cr_assert_eq(one_receive(&one, ask), 0, "%s", one.error.text);
-    cr_assert_not(one_said(&one, RAFT_VOTE_RESULT, 3)->vote_result.granted, "it was heard a moment ago");
+    cr_assert_not(one_sent(&one, RAFT_VOTE_RESULT, 3)->vote_result.granted, "it was heard a moment ago");
     one.now++;
     cr_assert_eq(one_receive(&one, ask), 0, "%s", one.error.text);
-    cr_assert(one_said(&one, RAFT_VOTE_RESULT, 3)->vote_result.granted);
+    cr_assert(one_sent(&one, RAFT_VOTE_RESULT, 3)->vote_result.granted);
     raft_close(one.raft);
 }
 
@@ -395,10 +395,10 @@ static const struct raft_message *needs_install(struct one *one, uint64_t snapsh
         one->now += ONE_HEARTBEAT_MS;
         one_ack(one, 3, raft_last_index(one->raft));
         one_tick(one);
-        if (one_said(one, RAFT_INSTALL, 2) == NULL) one_receive(one, far);
-        if (one_said(one, RAFT_INSTALL, 2) != NULL) break;
+        if (one_sent(one, RAFT_INSTALL, 2) == NULL) one_receive(one, far);
+        if (one_sent(one, RAFT_INSTALL, 2) != NULL) break;
     }
-    return one_said(one, RAFT_INSTALL, 2);
+    return one_sent(one, RAFT_INSTALL, 2);
 }
 
 /* The leader takes another one while the first is on its way: who needs it must not be forgotten. */

@@ -15,7 +15,7 @@ static void lead_three(struct one *one)
 static bool grants(struct one *one, uint64_t peer, uint64_t term, struct raft_vote vote)
 {
     one_receive(one, (struct raft_message){.kind = RAFT_VOTE, .peer = peer, .term = term, .vote = vote});
-    return one_said(one, RAFT_VOTE_RESULT, peer)->vote_result.granted;
+    return one_sent(one, RAFT_VOTE_RESULT, peer)->vote_result.granted;
 }
 
 Test(raft_rules, a_leader_that_hears_no_majority_steps_down_unless_it_is_excused)
@@ -80,7 +80,7 @@ Test(raft_rules, only_what_is_known_to_be_the_leaders_is_acknowledged_or_committ
     one_append(&one, 2, 1, 1, 4, 0, 0, nothing);
     cr_assert_eq(one.update.commit, 1);
     one_persist(&one);
-    cr_assert_eq(one_said(&one, RAFT_APPEND_RESULT, 1)->append_result.last_index, 1);
+    cr_assert_eq(one_sent(&one, RAFT_APPEND_RESULT, 1)->append_result.last_index, 1);
     raft_close(one.raft);
 }
 
@@ -155,7 +155,7 @@ Test(raft_rules, a_change_waits_until_the_last_one_is_committed)
     raft_close(one.raft);
 }
 
-Test(raft_rules, appends_do_not_wait_for_answers_but_for_room_in_the_window)
+Test(raft_rules, appends_do_not_wait_for_answers_but_for_space_in_the_window)
 {
     uint64_t n_sent = 0;
     struct one one;
@@ -163,14 +163,14 @@ Test(raft_rules, appends_do_not_wait_for_answers_but_for_room_in_the_window)
     lead_three(&one);
     for (int i = 0; i < 6; i++) { /* 2 is silent */
         cr_assert_eq(one_submit(&one, 1000), 0);
-        const struct raft_message *sent = one_said(&one, RAFT_APPEND, 2);
+        const struct raft_message *sent = one_sent(&one, RAFT_APPEND, 2);
 
         if (sent != NULL && sent->append.prev_index == 2 + n_sent) n_sent += sent->append.n;
         one_commit_all(&one);
     }
     cr_assert_eq(n_sent, RAFT_ENTRIES_MAX);
     one_ack(&one, 2, 102);
-    cr_assert_eq(one_said(&one, RAFT_APPEND, 2)->append.n, 100);
+    cr_assert_eq(one_sent(&one, RAFT_APPEND, 2)->append.n, 100);
     raft_close(one.raft);
 }
 
@@ -217,7 +217,7 @@ Test(raft_rules, replication_takes_no_memory)
     raft_close(follower.raft);
 }
 
-Test(raft_rules, want_of_memory_stops_the_group_for_good_and_nothing_leaks)
+Test(raft_rules, want_of_memory_stops_the_group_permanently_and_nothing_leaks)
 {
     uint64_t used = mem_used(MEM_OTHER), k = 1;
     struct one one;

@@ -24,7 +24,7 @@ TestSuite(replica_damage, .init = quiet, .fini = scratch_close, .timeout = 280);
 
 struct data_dir {
     struct disk_sim *sim;
-    uint64_t whole;       /* the picture of what it holds */
+    uint64_t whole;       /* the capture of what it holds */
     uint64_t before_last; /* and without the last command */
 };
 
@@ -47,7 +47,7 @@ static void say_all(struct node *node, const char *const *lines, size_t n)
 #define SAY_ALL(node, lines) say_all(node, lines, sizeof(lines) / sizeof *(lines))
 
 /* Two snapshots, and a log that goes on after the newer one. */
-static void make_folder(struct data_dir *ret, bool killed)
+static void make_directory(struct data_dir *ret, bool killed)
 {
     struct disk_sim *sim = disk_sim_new();
     struct node node;
@@ -75,7 +75,7 @@ struct outcomes {
     uint64_t exact, refused, cut;
 };
 
-static void start_spoilt(const struct data_dir *folder, struct disk_sim *spoilt, const char *path, const char *what,
+static void start_spoilt(const struct data_dir *directory, struct disk_sim *spoilt, const char *path, const char *what,
                          bool may_capture, struct outcomes *ret)
 {
     struct node node;
@@ -90,12 +90,12 @@ static void start_spoilt(const struct data_dir *folder, struct disk_sim *spoilt,
         ret->refused++;
         return;
     }
-    uint64_t picture = describe_node(&node);
+    uint64_t capture = describe_node(&node);
 
-    if (picture == folder->whole) {
+    if (capture == directory->whole) {
         ret->exact++;
     } else {
-        cr_assert(may_capture && picture == folder->before_last, "%s: other data", what);
+        cr_assert(may_capture && capture == directory->before_last, "%s: other data", what);
         ret->cut++;
     }
     cr_assert_str_eq(node_say(&node, "SET new 1"), "+OK\r\n", "%s", what);
@@ -109,30 +109,30 @@ static size_t frames_end(const char *at, size_t bytes)
     return bytes;
 }
 
-static void flip_file(const struct data_dir *folder, const char *path, bool may_capture, struct outcomes *ret)
+static void flip_file(const struct data_dir *directory, const char *path, bool may_capture, struct outcomes *ret)
 {
     size_t bytes = 0, used;
-    const char *data = disk_sim_data(folder->sim, path, &bytes);
+    const char *data = disk_sim_data(directory->sim, path, &bytes);
 
     used = frames_end(data, bytes);
     for (size_t at = 0; at < bytes; at += at < used + 64 ? 1 : ZEROS_STEP) {
-        struct disk_sim *spoilt = disk_sim_clone(folder->sim);
+        struct disk_sim *spoilt = disk_sim_clone(directory->sim);
         char what[600];
 
         disk_sim_data(spoilt, path, &bytes)[at] ^= (char)(at % 3 == 0 ? 0xff : 1 << at % 8);
         snprintf(what, sizeof what, "%s, byte %zu of %zu", path, at, bytes);
-        start_spoilt(folder, spoilt, path, what, may_capture, ret);
+        start_spoilt(directory, spoilt, path, what, may_capture, ret);
         disk_sim_free(spoilt);
     }
 }
 
-static void flip_all(const struct data_dir *folder, const char *part, bool may_capture, struct outcomes *ret)
+static void flip_all(const struct data_dir *directory, const char *part, bool may_capture, struct outcomes *ret)
 {
-    for (size_t i = 0; disk_sim_find(folder->sim, part, i) != NULL; i++) {
+    for (size_t i = 0; disk_sim_find(directory->sim, part, i) != NULL; i++) {
         char path[512];
 
-        snprintf(path, sizeof path, "%s", disk_sim_find(folder->sim, part, i));
-        flip_file(folder, path, may_capture, ret);
+        snprintf(path, sizeof path, "%s", disk_sim_find(directory->sim, part, i));
+        flip_file(directory, path, may_capture, ret);
     }
     fprintf(stderr, "%s: %lu exact, %lu refused, %lu without the last write\n", part, (unsigned long)ret->exact,
             (unsigned long)ret->refused, (unsigned long)ret->cut);
@@ -141,67 +141,67 @@ static void flip_all(const struct data_dir *folder, const char *part, bool may_c
 /* The file that says who we are has a CRC: a spoilt one is refused. */
 Test(replica_damage, every_byte_of_the_node_file)
 {
-    struct data_dir folder;
+    struct data_dir directory;
     struct outcomes all = {0};
 
-    make_folder(&folder, false);
-    flip_all(&folder, "/node", false, &all);
+    make_directory(&directory, false);
+    flip_all(&directory, "/node", false, &all);
     cr_expect_gt(all.refused, 60);
-    disk_sim_free(folder.sim);
+    disk_sim_free(directory.sim);
 }
 
 /* A spoilt snapshot is passed over, the older one and the log say the same; never is one refused. */
 Test(replica_damage, every_byte_of_the_snapshots)
 {
-    struct data_dir folder;
+    struct data_dir directory;
     struct outcomes all = {0};
 
-    make_folder(&folder, false);
-    cr_assert_not_null(disk_sim_find(folder.sim, ".manifest", 1), "two generations");
-    flip_all(&folder, "/snapshot-", false, &all);
+    make_directory(&directory, false);
+    cr_assert_not_null(disk_sim_find(directory.sim, ".manifest", 1), "two generations");
+    flip_all(&directory, "/snapshot-", false, &all);
     cr_expect_eq(all.refused, 0);
     cr_expect_gt(all.exact, 1000);
-    disk_sim_free(folder.sim);
+    disk_sim_free(directory.sim);
 }
 
 Test(replica_damage, every_byte_of_a_log_that_was_closed)
 {
-    struct data_dir folder;
+    struct data_dir directory;
     struct outcomes all = {0};
 
-    make_folder(&folder, false);
-    flip_all(&folder, ".dat", false, &all);
+    make_directory(&directory, false);
+    flip_all(&directory, ".dat", false, &all);
     cr_expect_gt(all.refused, 100);
-    disk_sim_free(folder.sim);
+    disk_sim_free(directory.sim);
 }
 
 /* Only the last write may go: nothing on the disk says that it was ever finished. */
 Test(replica_damage, every_byte_of_a_log_that_was_not)
 {
-    struct data_dir folder;
+    struct data_dir directory;
     struct outcomes all = {0};
 
-    make_folder(&folder, true);
-    flip_all(&folder, ".dat", true, &all);
+    make_directory(&directory, true);
+    flip_all(&directory, ".dat", true, &all);
     cr_expect_gt(all.refused, 100);
     cr_expect(all.cut > 10 && all.cut < 200, "%lu", (unsigned long)all.cut);
-    disk_sim_free(folder.sim);
+    disk_sim_free(directory.sim);
 }
 
 /* Both snapshots spoilt: the log that still begins at its first entry says it all. */
 Test(replica_damage, both_snapshots)
 {
-    struct data_dir folder;
+    struct data_dir directory;
     struct outcomes all = {0};
     const char *path;
 
-    make_folder(&folder, false);
-    for (size_t i = 0; (path = disk_sim_find(folder.sim, ".manifest", i)) != NULL; i++) {
+    make_directory(&directory, false);
+    for (size_t i = 0; (path = disk_sim_find(directory.sim, ".manifest", i)) != NULL; i++) {
         size_t bytes;
 
-        disk_sim_data(folder.sim, path, &bytes)[40] ^= 1;
+        disk_sim_data(directory.sim, path, &bytes)[40] ^= 1;
     }
-    start_spoilt(&folder, folder.sim, "/none", "both", false, &all);
+    start_spoilt(&directory, directory.sim, "/none", "both", false, &all);
     cr_expect_eq(all.exact, 1);
-    disk_sim_free(folder.sim);
+    disk_sim_free(directory.sim);
 }

@@ -57,16 +57,16 @@ static const char *const lines[] = {
 /* state[i]: after i commands. */
 static uint64_t state[N_LINES + 1];
 
-static const char *line_of(size_t i, char *room)
+static const char *line_of(size_t i, char *capacity)
 {
     const char *big = strstr(lines[i], "%b");
 
     if (big == NULL) return lines[i];
-    size_t n = (size_t)sprintf(room, "%.*s", (int)(big - lines[i]), lines[i]);
+    size_t n = (size_t)sprintf(capacity, "%.*s", (int)(big - lines[i]), lines[i]);
 
-    for (unsigned k = 0; k < 9000; k++) room[n++] = (char)('a' + (k * k * 7 + k * 13 + (unsigned)i * 31) % 26);
-    room[n] = '\0';
-    return room;
+    for (unsigned k = 0; k < 9000; k++) capacity[n++] = (char)('a' + (k * k * 7 + k * 13 + (unsigned)i * 31) % 26);
+    capacity[n] = '\0';
+    return capacity;
 }
 
 static bool idle_thread; /* the submit queue syncs by itself */
@@ -85,33 +85,33 @@ static void open_kit(enum wal_sync sync, uint32_t n_groups)
  * many were acknowledged. */
 static size_t run(size_t from, bool record)
 {
-    char room[10000];
+    char capacity[10000];
 
     for (size_t i = from; i < N_LINES; i++) {
         if (strcmp(lines[i], "SNAPSHOT") == 0) {
             replica_kit_snapshot(&kit);
         } else {
-            const char *said = replica_kit_say(&kit, 0, line_of(i, room));
+            const char *output = replica_kit_say(&kit, 0, line_of(i, capacity));
 
-            if (said == NULL) return i;
+            if (output == NULL) return i;
             /* After a crash in between others than in order; never an error. */
-            cr_assert(said[0] != '-' || strstr(said, "ERR no such key") || strstr(said, "-MISCONF") ||
-                          strstr(said, "no memory") || strstr(said, "out of memory"),
-                      "%s: %s", lines[i], said);
-            if (strstr(said, "-MISCONF") || strstr(said, "no memory") || strstr(said, "out of memory")) return i;
+            cr_assert(output[0] != '-' || strstr(output, "ERR no such key") || strstr(output, "-MISCONF") ||
+                          strstr(output, "no memory") || strstr(output, "out of memory"),
+                      "%s: %s", lines[i], output);
+            if (strstr(output, "-MISCONF") || strstr(output, "no memory") || strstr(output, "out of memory")) return i;
         }
         if (record) state[i + 1] = replica_kit_digest(&kit, UINT32_MAX);
     }
     return N_LINES;
 }
 
-/* n_good - how many of those under way were answered, and not because the node has failed.  said: NULL,
+/* n_good - how many of those in progress were answered, and not because the node has failed.  said: NULL,
  * or all replies, each of one line. */
-static size_t n_good(const char *said)
+static size_t n_good(const char *output)
 {
     size_t n = 0;
 
-    if (said == NULL) {
+    if (output == NULL) {
         for (; n < replica_kit_answered(&kit, 0); n++) {
             const struct request *request = kit.queues[0].sent[n].request;
 
@@ -121,25 +121,25 @@ static size_t n_good(const char *said)
         }
         return n;
     }
-    for (; *said != '\0' && (*said != '-' || !strncmp(said, "-ERR", 4)); n++) said = strstr(said, "\r\n") + 2;
+    for (; *output != '\0' && (*output != '-' || !strncmp(output, "-ERR", 4)); n++) output = strstr(output, "\r\n") + 2;
     return n;
 }
 
-/* run_many - the same, several under way at a time. */
+/* run_many - the same, several in progress at a time. */
 static size_t run_many(size_t from)
 {
-    char room[10000];
+    char capacity[10000];
 
     for (size_t i = from; i < N_LINES;) {
         size_t n = 0;
 
         for (; n < 7 && i + n < N_LINES && strcmp(lines[i + n], "SNAPSHOT") != 0; n++) {
-            replica_kit_send(&kit, 0, line_of(i + n, room));
+            replica_kit_send(&kit, 0, line_of(i + n, capacity));
             replica_kit_turn(&kit, 0);
         }
         bool snapshot = i + n < N_LINES && strcmp(lines[i + n], "SNAPSHOT") == 0;
 
-        /* It begins while they are under way. */
+        /* It begins while they are in progress. */
         if (snapshot) replica_snapshot_start(kit.replica, &kit.error);
         size_t good = n_good(replica_kit_wait(&kit, 0));
 
@@ -175,7 +175,7 @@ static size_t first_found(uint64_t digest)
     return i;
 }
 
-/* check - after a recovery: at least so many commands, at most those under way more than were answered. */
+/* check - after a recovery: at least so many commands, at most those in progress more than were answered. */
 static size_t check(bool many, size_t acknowledged, size_t at_least, uint64_t k, uint64_t seed)
 {
     size_t at = found(replica_kit_digest(&kit, UINT32_MAX));
@@ -229,12 +229,12 @@ static void lives(enum wal_sync sync, uint32_t n_groups, bool many, uint64_t ste
 
 Test(power, at_every_call_always) { lives(WAL_SYNC_ALWAYS, 16, false, 1); }
 Test(power, at_every_call_always_4_groups) { lives(WAL_SYNC_ALWAYS, 4, false, 2); }
-Test(power, at_every_call_always_many_under_way) { lives(WAL_SYNC_ALWAYS, 16, true, 1); }
+Test(power, at_every_call_always_many_in_progress) { lives(WAL_SYNC_ALWAYS, 16, true, 1); }
 Test(power, at_every_call_always_alone)
 {
     idle_thread = true;
     lives(WAL_SYNC_ALWAYS, 16, false, 1);
 }
 Test(power, at_many_calls_interval) { lives(WAL_SYNC_INTERVAL, 16, false, 3); }
-Test(power, at_many_calls_interval_many_under_way) { lives(WAL_SYNC_INTERVAL, 16, true, 3); }
+Test(power, at_many_calls_interval_many_in_progress) { lives(WAL_SYNC_INTERVAL, 16, true, 3); }
 Test(power, at_many_calls_never) { lives(WAL_SYNC_NEVER, 4, false, 3); }

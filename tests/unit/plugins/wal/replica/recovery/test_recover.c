@@ -24,10 +24,10 @@ static void open_kit(struct replica_kit_setup setup)
 
 static void says(uint32_t queue, const char *line, const char *reply)
 {
-    const char *said = replica_kit_say(&kit, queue, line);
+    const char *output = replica_kit_say(&kit, queue, line);
 
-    cr_assert_not_null(said, "%s: %s", line, kit.fatal.text);
-    cr_assert_str_eq(said, reply, "%s: %s", line, said);
+    cr_assert_not_null(output, "%s: %s", line, kit.fatal.text);
+    cr_assert_str_eq(output, reply, "%s: %s", line, output);
 }
 
 /* ---- random ------------------------------------------------------------------------------------- */
@@ -36,14 +36,14 @@ static struct random dice;
 
 static unsigned roll(unsigned n) { return (unsigned)random_below(&dice, n); }
 
-static const char *value_of(char *room)
+static const char *value_of(char *capacity)
 {
     size_t n = roll(10) == 0 ? roll(8000) : roll(60);
 
-    for (size_t i = 0; i < n; i++) room[i] = (char)('a' + roll(26));
-    room[n] = 'v';
-    room[n + 1] = '\0';
-    return room;
+    for (size_t i = 0; i < n; i++) capacity[i] = (char)('a' + roll(26));
+    capacity[n] = 'v';
+    capacity[n + 1] = '\0';
+    return capacity;
 }
 
 static void send_transaction(uint32_t queue)
@@ -166,9 +166,9 @@ Test(recover, random_lives_1_group) { lives(WAL_SYNC_ALWAYS, 1, 0); }
 Test(recover, random_lives_with_a_limit_always) { lives(WAL_SYNC_ALWAYS, 16, 200u << 10); }
 Test(recover, random_lives_with_a_limit_interval) { lives(WAL_SYNC_INTERVAL, 4, 200u << 10); }
 
-/* ---- whose folder ------------------------------------------------------------------------------- */
+/* ---- whose directory ------------------------------------------------------------------------------- */
 
-Test(recover, one_node_one_folder)
+Test(recover, one_node_one_directory)
 {
     struct error error = {0};
     struct store_settings settings = STORE_KIT_SETTINGS;
@@ -206,7 +206,7 @@ Test(recover, groups_are_fixed_by_the_first_start)
     replica_kit_free(&kit);
 }
 
-Test(recover, a_damaged_node_file_is_said)
+Test(recover, a_damaged_node_file_is_reported)
 {
     char path[300], *at;
     size_t bytes;
@@ -234,7 +234,7 @@ static void remove_file(const char *path)
     cr_assert_eq(disk_sim_disk(kit.sim)->ops->unlink(disk_sim_disk(kit.sim), copy), 0, "%s", copy);
 }
 
-/* A folder that was restored from a backup: a snapshot of 100 keys, no node file, no log. */
+/* A directory that was restored from a backup: a snapshot of 100 keys, no node file, no log. */
 static uint64_t open_restored(uint32_t n_groups)
 {
     const char *name;
@@ -266,7 +266,7 @@ Test(recover, a_snapshot_alone)
     replica_kit_free(&kit);
 }
 
-/* The only snapshot there is has a spoilt byte: that is no empty folder. */
+/* The only snapshot there is has a spoilt byte: that is no empty directory. */
 static void refuses_a_spoilt(const char *part, bool writes_node)
 {
     uint64_t digest = open_restored(16);
@@ -401,7 +401,7 @@ Test(recover, can_be_cancelled)
 }
 
 /* A bit in the middle of the log: with a file and an offset; nothing is made of what is left. */
-Test(recover, damage_is_said)
+Test(recover, damage_is_reported)
 {
     const char *path;
     char *at;

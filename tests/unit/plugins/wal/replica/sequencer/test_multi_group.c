@@ -24,10 +24,10 @@ static void let_go(void) { disk_sim_hold(kit.sim, false); }
 
 static void says(uint32_t queue, const char *line, const char *reply)
 {
-    const char *said = replica_kit_say(&kit, queue, line);
+    const char *output = replica_kit_say(&kit, queue, line);
 
-    cr_assert_not_null(said, "%s: %s", line, kit.fatal.text);
-    cr_assert_str_eq(said, reply, "%s: %s", line, said);
+    cr_assert_not_null(output, "%s: %s", line, kit.fatal.text);
+    cr_assert_str_eq(output, reply, "%s: %s", line, output);
 }
 
 static void sends(uint32_t queue, const char *line)
@@ -38,10 +38,10 @@ static void sends(uint32_t queue, const char *line)
 
 static void waits(uint32_t queue, const char *replies)
 {
-    const char *said = replica_kit_wait(&kit, queue);
+    const char *output = replica_kit_wait(&kit, queue);
 
-    cr_assert_not_null(said, "%s", kit.fatal.text);
-    cr_assert_str_eq(said, replies, "%s", said);
+    cr_assert_not_null(output, "%s", kit.fatal.text);
+    cr_assert_str_eq(output, replies, "%s", output);
 }
 
 static void same_after_restart(void)
@@ -309,7 +309,7 @@ Test(multi_group, watched)
 }
 
 /* Its victims are named in every group it grows in; a refused one gives them back. */
-Test(multi_group, makes_room)
+Test(multi_group, makes_space)
 {
     char line[9000], *at = line;
 
@@ -358,7 +358,7 @@ static void swap_and_grow(uint32_t n_groups, bool exec)
     cr_assert_not_null(replica_kit_wait(&kit, 0));
     cr_assert_eq(kit.replica->swaps_in_flight, 0);
     store_stats(kit.store, &after);
-    /* EXEC makes room for what it sets itself, before it exchanges anything. */
+    /* EXEC makes space for what it sets itself, before it exchanges anything. */
     cr_assert_leq(after.evictions, before.evictions + (exec ? 20 : 0));
     same_after_restart();
     replica_kit_free(&kit);

@@ -45,7 +45,7 @@ static uint64_t pretended(void *arg)
 
 static void no_wake(void *arg) { (void)arg; }
 
-/* belong - the folder is that of a member. */
+/* belong - the directory is that of a member. */
 static void belong(struct cluster *c, struct error *error)
 {
     cr_assert_eq(cluster_file_open(c, error), 0, "%s", error->text);
@@ -168,12 +168,13 @@ static int deliver(void *arg, uint8_t kind, uint16_t stream, struct slice payloa
 /* carry - at most so many bytes of frames from a node; false: there was nothing. */
 static bool carry(struct node *from, struct link_in *in)
 {
-    static char room[LINK_CHUNK_BYTES + 64];
+    static char capacity[LINK_CHUNK_BYTES + 64];
     struct error error = {0};
-    size_t bytes = link_take(from->cluster.peers[0].out, room, sizeof room);
+    size_t bytes = link_take(from->cluster.peers[0].out, capacity, sizeof capacity);
 
     if (bytes == 0) return false;
-    cr_assert_eq(link_feed(in, slice_of(room, bytes), LINK_MESSAGE_MAX, deliver, from, &error), 0, "%s", error.text);
+    cr_assert_eq(link_feed(in, slice_of(capacity, bytes), LINK_MESSAGE_MAX, deliver, from, &error), 0, "%s",
+                 error.text);
     return true;
 }
 
@@ -539,7 +540,7 @@ Test(install, keeps_the_entries_behind_it)
     end();
 }
 
-Test(install, shows_what_is_under_way)
+Test(install, shows_what_is_in_progress)
 {
     struct cluster_install views[8];
     size_t n;

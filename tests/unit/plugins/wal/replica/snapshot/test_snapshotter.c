@@ -25,10 +25,10 @@ static void open_kit(struct replica_kit_setup setup)
 
 static void says(uint32_t queue, const char *line, const char *reply)
 {
-    const char *said = replica_kit_say(&kit, queue, line);
+    const char *output = replica_kit_say(&kit, queue, line);
 
-    cr_assert_not_null(said, "%s: %s", line, kit.fatal.text);
-    cr_assert_str_eq(said, reply, "%s: %s", line, said);
+    cr_assert_not_null(output, "%s: %s", line, kit.fatal.text);
+    cr_assert_str_eq(output, reply, "%s: %s", line, output);
 }
 
 static struct replica_status status(void)
@@ -94,7 +94,7 @@ static void pause_ms(uint64_t ms) { nanosleep(&(struct timespec){.tv_nsec = (lon
 /* ---- one moment ----------------------------------------------------------------------------------- */
 
 /* Entries on their way when the checkpoint is made: they are not in it, and the log has them. */
-Test(snapshotter, with_entries_under_way)
+Test(snapshotter, with_entries_in_progress)
 {
     for (int applied_in_between = 0; applied_in_between < 2; applied_in_between++) {
         open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2, .segment_bytes = 1u << 20});
@@ -475,7 +475,7 @@ Test(snapshotter, keeps_two_and_the_log_behind_the_older)
     replica_kit_free(&kit);
 }
 
-static void under_way(const char *line)
+static void in_progress(const char *line)
 {
     open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 16u << 10});
     for (int i = 0; i < 3; i++) {
@@ -496,10 +496,10 @@ static void under_way(const char *line)
     replica_kit_free(&kit);
 }
 
-Test(snapshotter, does_not_release_what_is_under_way)
+Test(snapshotter, does_not_release_what_is_in_progress)
 {
-    under_way("SET a 1");
-    under_way("MSET a 1 b 1 c 1");
+    in_progress("SET a 1");
+    in_progress("MSET a 1 b 1 c 1");
 }
 
 Test(snapshotter, keeps_what_is_pinned)
@@ -527,7 +527,7 @@ Test(snapshotter, keeps_what_is_pinned)
     replica_kit_free(&kit);
 }
 
-/* Somebody may be copying the folder: what was just replaced stays a while. */
+/* Somebody may be copying the directory: what was just replaced stays a while. */
 Test(snapshotter, keeps_what_may_be_being_copied)
 {
     open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .retain_ms = 3600000});
@@ -559,8 +559,8 @@ Test(snapshotter, what_was_replaced_goes_when_the_disk_is_full)
     replica_kit_free(&kit);
 }
 
-/* A value for which the log has no room waits, and the log that could go waits for a snapshot. */
-Test(snapshotter, does_not_wait_for_what_waits_for_room)
+/* A value for which the log has no space waits, and the log that could go waits for a snapshot. */
+Test(snapshotter, does_not_wait_for_what_waits_for_space)
 {
     struct random random;
     static char line[500001] = "SET a ";

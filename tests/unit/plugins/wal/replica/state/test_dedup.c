@@ -16,11 +16,11 @@
 /* come - a token with this stamp; true: it has come before. */
 static bool come(struct request_dedup *dedup, const char *token, uint64_t stamp_ms, const char *reply)
 {
-    struct slice name = slice_of(token, strlen(token)), said;
+    struct slice name = slice_of(token, strlen(token)), output;
 
-    if (dedup_find(dedup, name, stamp_ms, &said)) {
-        if (reply != NULL) cr_assert(slice_equal(said, slice_of(reply, strlen(reply))));
-        else cr_assert_null(said.at);
+    if (dedup_find(dedup, name, stamp_ms, &output)) {
+        if (reply != NULL) cr_assert(slice_equal(output, slice_of(reply, strlen(reply))));
+        else cr_assert_null(output.at);
         return true;
     }
     cr_assert_eq(dedup_reserve(dedup), 0);
@@ -104,20 +104,20 @@ Test(dedup, is_forgotten_by_bytes)
     dedup_clear(&dedup);
 }
 
-/* ---- pictures -------------------------------------------------------------------------------- */
+/* ---- captures -------------------------------------------------------------------------------- */
 
 struct pieces {
     struct slice of[300];
     size_t n;
 };
 
-static void picture_pieces(struct dedup_copy *picture, struct pieces *ret)
+static void capture_pieces(struct dedup_copy *capture, struct pieces *ret)
 {
     char head[DEDUP_HEAD_BYTES];
     struct slice body;
 
     ret->n = 0;
-    while (dedup_copy_next(picture, head, &body)) {
+    while (dedup_copy_next(capture, head, &body)) {
         char *at = mem_alloc(MEM_OTHER, sizeof head + body.bytes);
 
         memcpy(at, head, sizeof head);
@@ -143,13 +143,13 @@ static void load(struct request_dedup *dedup, const struct pieces *pieces)
 static void same(struct request_dedup *a, struct request_dedup *b)
 {
     struct pieces of[2];
-    struct dedup_copy picture;
+    struct dedup_copy capture;
     char *all[2] = {NULL, NULL};
     size_t bytes[2] = {0, 0};
 
     for (int k = 0; k < 2; k++) {
-        dedup_copy(k == 0 ? a : b, &picture);
-        picture_pieces(&picture, &of[k]);
+        dedup_copy(k == 0 ? a : b, &capture);
+        capture_pieces(&capture, &of[k]);
         for (size_t i = 0; i < of[k].n; i++) {
             struct slice body = slice_of(of[k].of[i].at + DEDUP_HEAD_BYTES, of[k].of[i].bytes - DEDUP_HEAD_BYTES);
 
@@ -168,18 +168,18 @@ static void same(struct request_dedup *a, struct request_dedup *b)
     mem_free(MEM_OTHER, all[1]);
 }
 
-Test(dedup, a_picture_is_of_its_moment)
+Test(dedup, a_capture_is_of_its_moment)
 {
     struct request_dedup dedup = {0}, loaded = {0}, again = {0};
-    struct dedup_copy picture;
+    struct dedup_copy capture;
     struct pieces pieces;
 
     for (uint64_t i = 0; i < 20000; i++) come_number(&dedup, i, T0 + 5 * i);
-    dedup_copy(&dedup, &picture);
+    dedup_copy(&dedup, &capture);
     uint64_t n = dedup.n;
 
     for (uint64_t i = 20000; i < 50000; i++) come_number(&dedup, i, T0 + 5 * i);
-    picture_pieces(&picture, &pieces);
+    capture_pieces(&capture, &pieces);
     cr_assert_gt(pieces.n, 3);
     load(&loaded, &pieces);
     cr_expect_eq(loaded.n, n);
@@ -194,39 +194,39 @@ Test(dedup, a_picture_is_of_its_moment)
     dedup_clear(&dedup);
 }
 
-Test(dedup, a_picture_outlives_what_it_shows)
+Test(dedup, a_capture_outlives_what_it_shows)
 {
     struct request_dedup dedup = {0}, loaded = {0};
-    struct dedup_copy picture, none;
+    struct dedup_copy capture, none;
     struct pieces pieces;
 
     dedup_copy(&dedup, &none);
     for (uint64_t i = 0; i < 5000; i++) come_number(&dedup, i, T0);
-    dedup_copy(&dedup, &picture);
+    dedup_copy(&dedup, &capture);
     dedup_clear(&dedup);
-    picture_pieces(&picture, &pieces);
+    capture_pieces(&capture, &pieces);
     load(&loaded, &pieces);
     cr_expect_eq(loaded.n, 5000);
     pieces_free(&pieces);
-    picture_pieces(&none, &pieces);
+    capture_pieces(&none, &pieces);
     cr_expect_eq(pieces.n, 0);
-    dedup_copy(&loaded, &picture);
-    dedup_copy_drop(&picture);
+    dedup_copy(&loaded, &capture);
+    dedup_copy_drop(&capture);
     dedup_clear(&loaded);
 }
 
 Test(dedup, the_time_is_kept_when_nothing_else_is)
 {
     struct request_dedup dedup = {0}, loaded = {0};
-    struct dedup_copy picture;
+    struct dedup_copy capture;
     struct pieces pieces;
-    struct slice said;
+    struct slice output;
 
     come(&dedup, "a", T0, ":1\r\n");
-    dedup_find(&dedup, slice_of("b", 1), T0 + DEDUP_WINDOW_MS, &said);
+    dedup_find(&dedup, slice_of("b", 1), T0 + DEDUP_WINDOW_MS, &output);
     cr_expect_eq(dedup.n, 0);
-    dedup_copy(&dedup, &picture);
-    picture_pieces(&picture, &pieces);
+    dedup_copy(&dedup, &capture);
+    capture_pieces(&capture, &pieces);
     load(&loaded, &pieces);
     same(&dedup, &loaded);
     pieces_free(&pieces);
@@ -237,15 +237,15 @@ Test(dedup, the_time_is_kept_when_nothing_else_is)
 Test(dedup, every_truncation_and_every_bit_is_survived)
 {
     struct request_dedup dedup = {0}, loaded = {0};
-    struct dedup_copy picture;
+    struct dedup_copy capture;
     struct pieces pieces;
     struct error error = {0};
 
     come(&dedup, "abc", T0, ":1\r\n");
     come(&dedup, "def", T0 + 1, NULL);
     come(&dedup, "ghi", T0 + 2, "+OK\r\n");
-    dedup_copy(&dedup, &picture);
-    picture_pieces(&picture, &pieces);
+    dedup_copy(&dedup, &capture);
+    capture_pieces(&capture, &pieces);
     cr_assert_eq(pieces.n, 1);
     size_t bytes = pieces.of[0].bytes, whole = 0;
 

@@ -48,7 +48,7 @@ Test(replies, each_is_kept_until_it_is_acknowledged)
     cr_assert_lt(mem_used(MEM_BUFFER), 8192);
 }
 
-Test(replies, the_stream_that_was_used_least_recently_makes_room)
+Test(replies, the_stream_that_was_used_least_recently_makes_space)
 {
     for (uint64_t stream = 1; stream <= REPLIES_SESSIONS_MAX; stream++) add(stream, 0, 1, 5);
     add(1, 0, 2, 5);

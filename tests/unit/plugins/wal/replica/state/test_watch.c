@@ -24,9 +24,9 @@ TestSuite(watch, .init = start, .fini = stop, .timeout = 120);
 
 static void says(struct asked *asked, const char *line, const char *want)
 {
-    const char *said = answer_of(asked, line);
+    const char *output = answer_of(asked, line);
 
-    cr_assert(strncmp(said, want, strlen(want)) == 0, "%s: %s", line, said);
+    cr_assert(strncmp(output, want, strlen(want)) == 0, "%s: %s", line, output);
 }
 
 static void exec_says(struct asked *asked, const char *line, const char *want)
@@ -85,7 +85,7 @@ Test(watch, one_that_failed_guards_too)
     kit_isolate(&kit, here.node->index, true);
     say(&here, "WATCH k");
     kit_run(&kit, 15000);
-    cr_assert_eq(here.said[0], '-', "%s", here.said);
+    cr_assert_eq(here.output[0], '-', "%s", here.output);
     kit_isolate(&kit, here.node->index, false);
     kit_until(&kit, kit_settled, 30000);
     exec_says(&here, "SET k 1", "*-1");
@@ -93,12 +93,12 @@ Test(watch, one_that_failed_guards_too)
 
 Test(watch, a_forwarded_command_that_the_leader_does_not_know_is_an_error_and_the_link_stays)
 {
-    struct command *row = (struct command *)(uintptr_t)command_find(slice_of("incr", 4));
+    struct command *def = (struct command *)(uintptr_t)command_find(slice_of("incr", 4));
 
     say(&here, "INCR k");
     submit_queue_flush_all(here.node->queue, clock_unix_ms());
-    row->flags &= ~(uint32_t)COMMAND_ROUTED; /* the nodes share one table: changed while the message is on its way */
+    def->flags &= ~(uint32_t)COMMAND_ROUTED; /* the nodes share one table: changed while the message is on its way */
     until_answered(&kit, &here, 1);
-    cr_assert_not_null(strstr(here.said, "unknown command"), "%s", here.said);
+    cr_assert_not_null(strstr(here.output, "unknown command"), "%s", here.output);
     says(&here, "SETNX k 1", ":1");
 }

@@ -18,7 +18,7 @@ static struct detector detector;
 static void begin(void) { detector = (struct detector){0}; }
 
 /* Milliseconds of silence after which it suspects. */
-static uint64_t patience_ms(uint64_t last_ms)
+static uint64_t timeout_ms(uint64_t last_ms)
 {
     uint64_t silence_ms = 0;
 
@@ -47,8 +47,8 @@ Test(detector, estimates_after_the_first_heartbeat)
     begin();
     detector_heartbeat(&detector, 1000);
     cr_assert_eq(detector_mean_ms(&detector), 500);
-    uint64_t patience = patience_ms(1000);
-    cr_assert(patience > 800 && patience < 1800, "%lu", patience);
+    uint64_t timeout = timeout_ms(1000);
+    cr_assert(timeout > 800 && timeout < 1800, "%lu", timeout);
 }
 
 Test(detector, suspects_a_regular_peer_that_stopped)
@@ -58,9 +58,9 @@ Test(detector, suspects_a_regular_peer_that_stopped)
 
     cr_assert_eq(detector_mean_ms(&detector), 100);
     cr_assert_lt(detector_phi(&detector, now_ms + 100), 0.01);
-    uint64_t patience = patience_ms(now_ms);
+    uint64_t timeout = timeout_ms(now_ms);
     /* 100 usual, 300 of pause, 5.6 deviations of 50 */
-    cr_assert(patience > 650 && patience < 700, "%lu", patience);
+    cr_assert(timeout > 650 && timeout < 700, "%lu", timeout);
 }
 
 /* The definition: phi = -log10 of the probability that it comes later still. */
@@ -101,8 +101,8 @@ Test(detector, is_more_patient_with_a_jittery_peer)
         MUST(!detector_suspects(&detector, now_ms + interval_ms), "after %lu", interval_ms);
         detector_heartbeat(&detector, now_ms += interval_ms);
     }
-    uint64_t patience = patience_ms(now_ms);
-    MUST(patience > 900 && patience < 1600, "%lu", patience);
+    uint64_t timeout = timeout_ms(now_ms);
+    MUST(timeout > 900 && timeout < 1600, "%lu", timeout);
 }
 
 Test(detector, forgets_what_has_left_the_window)
@@ -125,7 +125,7 @@ Test(detector, learns_little_from_an_outage_and_all_of_a_slow_link)
     detector_heartbeat(&detector, now_ms += 3600000);
     cr_assert(!detector_suspects(&detector, now_ms));
     cr_assert_lt(detector_mean_ms(&detector), 102);
-    cr_assert_lt(patience_ms(now_ms), 750);
+    cr_assert_lt(timeout_ms(now_ms), 750);
     now_ms = beat(now_ms, 3 * DETECTOR_WINDOW, 2000);
     cr_assert_eq(detector_mean_ms(&detector), 2000);
     cr_assert(!detector_suspects(&detector, now_ms + 2000));

@@ -82,10 +82,10 @@ static char *text(size_t bytes, char c)
 static struct slice drain(struct link_out *out)
 {
     static char *all;
-    size_t room = 8u << 20, bytes = 0, n;
+    size_t capacity = 8u << 20, bytes = 0, n;
 
-    if (all == NULL) all = malloc(room);
-    while ((n = link_take(out, all + bytes, room - bytes)) > 0) bytes += n;
+    if (all == NULL) all = malloc(capacity);
+    while ((n = link_take(out, all + bytes, capacity - bytes)) > 0) bytes += n;
     cr_assert_not(link_waiting(out));
     return slice_of(all, bytes);
 }
@@ -347,7 +347,7 @@ Test(link, what_is_cut_off_at_any_byte_waits)
     cr_assert_eq(mem_used(MEM_BUFFER), 0);
 }
 
-/* A frame as a stranger would make it, with a checksum that fits. */
+/* A frame as an unauthenticated peer would make it, with a checksum that fits. */
 static struct slice forged(char *at, uint8_t kind, uint8_t flags, uint16_t stream, const void *payload, size_t bytes)
 {
     uint32_t rest = (uint32_t)bytes + 4, crc;
@@ -362,7 +362,7 @@ static struct slice forged(char *at, uint8_t kind, uint8_t flags, uint16_t strea
     return slice_of(at, 12 + bytes);
 }
 
-Test(link, a_stranger_gets_nowhere)
+Test(link, an_unauthenticated_peer_is_refused)
 {
     static const uint32_t huge = UINT32_MAX, long_one = 100000, whole = 1000;
     static char block[70000];

@@ -8,11 +8,11 @@ TestSuite(peer, .init = scratch_open, .fini = scratch_close);
 
 static const struct kit_setup two = {.n_groups = 2, .expect = 2, .replicas = 2};
 
-static size_t hello_of(struct kit *kit, uint32_t i, uint8_t nonce, char *at, size_t room)
+static size_t hello_of(struct kit *kit, uint32_t i, uint8_t nonce, char *at, size_t capacity)
 {
     const uint8_t bytes[16] = {nonce, (uint8_t)i, 7};
 
-    return cluster_hello(kit->nodes[i].cluster, bytes, at, room);
+    return cluster_hello(kit->nodes[i].cluster, bytes, at, capacity);
 }
 
 /* meet - i reads the hello of k, that came over a connection dialled by i or by k. */

@@ -5,7 +5,7 @@
 
 #include "plugins/wal/replica/transport/peer_check.h"
 
-TestSuite(vetted);
+TestSuite(peer_check);
 
 static char long_text[400];
 
@@ -24,7 +24,7 @@ static const char *labels(size_t n)
     return long_text;
 }
 
-Test(vetted, names)
+Test(peer_check, names)
 {
     static const char *const good[] = {"a",
                                        "1",
@@ -52,7 +52,7 @@ Test(vetted, names)
     cr_assert_str_eq(peer_check_name(labels(399)), "is longer than 253 bytes");
 }
 
-Test(vetted, hosts)
+Test(peer_check, hosts)
 {
     static const char *const good[] = {"localhost", "a.b.",    "node_1",          "1a",      "10.0.0.1",
                                        "::",        "fd00::1", "::ffff:10.0.0.1", "x-1.y-2", "4you.example"};
@@ -67,7 +67,7 @@ Test(vetted, hosts)
     cr_assert_not_null(peer_check_host(labels(399)));
 }
 
-Test(vetted, a_good_list)
+Test(peer_check, a_good_list)
 {
     struct peer_check_input peers[] = {{"a", "10.0.0.1", 7654}, {"b", "cache-b", 7654}, {"c", "cache-b", 7655}};
     struct peer_check_result ret[3];
@@ -82,14 +82,14 @@ Test(vetted, a_good_list)
     cr_assert_eq(peer_check_all(peers, 0, "b", ret), 0);
 }
 
-Test(vetted, a_sentence_for_each_problem)
+Test(peer_check, a_sentence_for_each_problem)
 {
     struct peer_check_input peers[] = {
         {"a", "host", 7654}, {"a\033[2J", "host", 1}, {"b", "10.0.0.300", 7654}, {"c", "host", 0},
         {"d", "HOST", 7654}, {"a", "host", 7654},     {NULL, NULL, 0},
     };
     static const struct {
-        enum peer_check_status verdict;
+        enum peer_check_status check_result;
         const char *text;
     } expected[] = {
         {PEER_CHECK_OK, ""},
@@ -107,13 +107,13 @@ Test(vetted, a_sentence_for_each_problem)
 
     cr_assert_eq(peer_check_all(peers, 7, "z", ret), 1);
     for (int i = 0; i < 7; i++) {
-        cr_assert_eq(ret[i].status, expected[i].verdict, "%d", i);
+        cr_assert_eq(ret[i].status, expected[i].check_result, "%d", i);
         cr_assert_str_eq(ret[i].text, expected[i].text);
     }
 }
 
 /* A headless service: one name, many addresses. */
-Test(vetted, one_name_at_several_addresses)
+Test(peer_check, one_name_at_several_addresses)
 {
     struct peer_check_input peers[] = {{"svc", "10.0.0.1", 7654},
                                        {"svc", "10.0.0.2", 7654},
@@ -133,7 +133,7 @@ Test(vetted, one_name_at_several_addresses)
     cr_assert_eq(ret[4].status, PEER_CHECK_OK);
 }
 
-Test(vetted, a_bad_one_takes_no_place_from_a_good_one)
+Test(peer_check, a_bad_one_takes_no_place_from_a_good_one)
 {
     struct peer_check_input peers[] = {
         {"a b", "host", 7654}, {"a", "host", 7654}, {"b", "HOST", 7654}, {"a", "host", 7654}};
@@ -148,7 +148,7 @@ Test(vetted, a_bad_one_takes_no_place_from_a_good_one)
     cr_assert_eq(ret[3].status, PEER_CHECK_REPEATED);
 }
 
-Test(vetted, bounded)
+Test(peer_check, bounded)
 {
     static struct peer_check_input peers[PEER_CHECK_MAX + 2];
     static struct peer_check_result ret[PEER_CHECK_MAX + 2];
