@@ -49,7 +49,7 @@ RETIRED_NAMES = {
 }
 # Names that cannot change: aliases of renamed settings and metrics, and names in other software.
 EXEMPT = re.compile(r"(?i:server[._]confine)|\bstrangers-|\"(?:confine|strangers)\"|`strangers`|"
-                    r"Redis adapter|redis-adapter|systemd journal|in fact")
+                    r"`confine`|`mesh`|loom_room|Redis adapter|redis-adapter|systemd journal|Systems Journal")
 PRONOUNS = re.compile(r"\b(what|who|whose|those|ones)\b", re.IGNORECASE)
 PRONOUNS_PER_1000 = 3
 

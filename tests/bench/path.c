@@ -1,9 +1,10 @@
-/* path.c - the data path without sockets: bytes in, parse, execute, reply; nanoseconds per command.
+/* This benchmark measures the nanoseconds per command for parsing, executing and replying, without sockets.
  *
- *   path PLUGINS_FOLDER POLICY ITEMS VALUE_BYTES PIPELINE [ROUNDS]
+ *   path PLUGINS_DIR POLICY ITEMS VALUE_BYTES PIPELINE [ROUNDS]
  *
- * Loads ITEMS keys of 16 bytes, then runs GETs and SETs of random keys in pipelines, and prints the
- * smallest and the median of ROUNDS rounds: what the server adds to the kernel's work. */
+ * It loads ITEMS keys of 16 bytes and runs pipelined GETs and SETs of random keys. It prints the minimum and the median
+ * of ROUNDS rounds. This is the cost that the server adds to the kernel's work.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -90,11 +91,11 @@ static void measure(int set, uint64_t items, int value_bytes, int pipeline, int 
     double ns[64];
     uint64_t x = 88172645463325252u;
     int batches = PER_ROUND / pipeline;
-    size_t room = (size_t)batches * (size_t)pipeline * (size_t)(value_bytes * set + 64), n;
+    size_t capacity = (size_t)batches * (size_t)pipeline * (size_t)(value_bytes * set + 64), n;
     size_t *ends = malloc(((size_t)batches + 1) * sizeof *ends);
 
     for (int i = 0; i < value_bytes + 65536; i++) value[i] = (char)('a' + i % 26);
-    out = malloc(room);
+    out = malloc(capacity);
     if (value == NULL || out == NULL || ends == NULL) die("out of memory");
     for (int r = 0; r < rounds; r++) {
         n = 0;

@@ -1,7 +1,10 @@
-/* policy_misses PLUGIN.so CAPACITY... < KEYS - the miss ratio of a policy for each capacity in entries,
- * one to a line.  KEYS: a number at the beginning of each line.  GET, and SET on a miss; cold start; all
- * entries are of one size.  scripts/policy-table uses it to generate the tables in
- * docs/reference/eviction-policies.md. */
+/* This program prints the miss ratio of an eviction policy, one line for each capacity (in entries).
+ *
+ *   policy_misses PLUGIN.so CAPACITY... < KEYS
+ *
+ * Each input line begins with a numeric key. The cache starts empty, each miss inserts the key, and all entries have
+ * the same size. scripts/policy-table uses this program to generate the tables in docs/reference/eviction-policies.md.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -18,12 +21,13 @@ int main(int argc, char **argv)
     const char *why = "usage: policy_misses PLUGIN.so CAPACITY... < KEYS";
     const struct loom_eviction_ops *ops = argc > 2 ? policy_kit_load(argv[1], NULL, &why) : NULL;
     uint32_t *keys = NULL;
-    size_t n = 0, room = 0;
+    size_t n = 0, capacity = 0;
     char line[256];
 
     if (ops == NULL) die(why);
     while (fgets(line, sizeof line, stdin) != NULL) {
-        if (n == room && (keys = realloc(keys, (room = 2 * room + 65536) * sizeof *keys)) == NULL) die("no memory");
+        if (n == capacity && (keys = realloc(keys, (capacity = 2 * capacity + 65536) * sizeof *keys)) == NULL)
+            die("no memory");
         keys[n++] = (uint32_t)strtoul(line, NULL, 10);
     }
     for (int i = 2; i < argc; i++) {

@@ -1,6 +1,6 @@
-/* fuzz_snapshot.c - any bytes as a group's file or as a manifest: no crash, no more memory than the
- * bytes could need, and what is accepted counts as it says.  Byte 0 chooses: bit 0 manifest or
- * file, bit 1 whether the CRCs are made right first (else nearly everything ends at the first). */
+/* This fuzz target tests the readers of snapshot group files and manifests. They must not crash or allocate more than
+ * the input justifies, and accepted input must match its declared counts. Bit 0 of byte 0 selects manifest or group
+ * file. Bit 1 corrects the CRCs, without which most inputs fail at the first CRC. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -103,7 +103,7 @@ static void try_file(uint8_t *at, size_t bytes, bool right)
 {
     struct snapshot_file expected = {.group = 3, .sequence = 4, .file_bytes = bytes};
     struct sums sums = {0};
-    struct snapshot_visitor visitor = {.each = sum_up, .arg = &sums}, nobody = {0};
+    struct snapshot_visitor visitor = {.each = sum_up, .arg = &sums}, no_handler = {0};
     struct error error = {0};
     int rc;
 
@@ -112,7 +112,7 @@ static void try_file(uint8_t *at, size_t bytes, bool right)
     file.bytes = bytes;
     rc = snapshot_file_read(&disk, "f.snap", &expected, &visitor, &error);
     must(rc == 0 || (rc == LOOM_E_CORRUPT && strncmp(error.text, "f.snap: offset ", 15) == 0));
-    must(rc == snapshot_file_read(&disk, "f.snap", &expected, &nobody, &error));
+    must(rc == snapshot_file_read(&disk, "f.snap", &expected, &no_handler, &error));
     must(rc != 0 || (sums.n_records == expected.n_records && sums.bytes == expected.raw_bytes));
 }
 

@@ -115,7 +115,7 @@ def outgrow_the_log(nodes, wire):
 
 def add(cluster):
     first = cluster.nodes[0]
-    assert "start it with an empty folder" in ctl(first, "cluster", "add")[0]
+    assert "Start it with an empty data directory" in ctl(first, "cluster", "add")[0]
     with first.wire(limit_s=120) as wire:
         assert wire.ask("MSET", *(f"{word}{i}" for i in range(100) for word in "kv")) == "OK"
         outgrow_the_log(cluster.nodes[:3], wire)
@@ -140,7 +140,7 @@ def add(cluster):
 
 def remove(cluster):
     first = cluster.nodes[0]
-    assert "its groups go to others" in ctl(first, "cluster", "remove", "node-4")[0]
+    assert "groups are moving to other nodes" in ctl(first, "cluster", "remove", "node-4")[0]
     cluster.remove(3)
     until(lambda: "node-4" not in picture(first), "node-4 to be gone", 30)
     cluster.stop(3)
@@ -155,7 +155,7 @@ def sick(node):
     until(lambda: any(row["state"] == "unreachable" for row in rows(node, "cluster", "members")), "it to notice")
     out, err = ctl(node, "cluster", "doctor", code=1)
     assert re.search(r"^bad   node-3 \(localhost:\d+\) cannot be reached", out, re.M), out
-    assert re.search(r"need(s)? somebody", err), err
+    assert re.search(r"problems? found", err), err
     until(lambda: "stands" not in picture(node), "the others to lead what it led")
     seen = picture(node)
     assert set(seen["node-3"]) == {"o"}, seen

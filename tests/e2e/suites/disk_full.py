@@ -86,7 +86,7 @@ def test_full_and_free_again(scene):
         filler.check(wire)  # Reads still work.
         assert wire.ask("PING") == "PONG" and node.http("/livez")[0] == 200
         assert "space" in node.http("/health")[1].lower(), node.http("/health")[1]
-        assert "CHANGES ARE REFUSED" in ctl(node, "status")[0], ctl(node, "status")[0]
+        assert "WRITES ARE REFUSED" in ctl(node, "status")[0], ctl(node, "status")[0]
         disk.fill(leave=0)  # Another program uses up the remaining space, including the reserve.
         assert not filler.write(wire)
         filler.check(wire)

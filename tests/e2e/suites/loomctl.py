@@ -48,12 +48,12 @@ def test_ctl_status(scene):
     text, _ = ctl(node, "status")
     for words in ("node         anna", "policy       sieve", "items        31",
                   "of 64.0 MiB for items", "[........................]",
-                  "hit ratio    75.00%  (3 hits, 1 misses)", "disk         nothing is kept"):
+                  "hit ratio    75.00%  (3 hits, 1 misses)", "disk         persistence is disabled"):
         assert words in text, f"'{words}' is not in: {text}"
     keeper = scene.node(server__persistence_enabled="true", persistence__dir=str(scene.directory / "data"))
     said, = rows(keeper, "status")
     assert said["hit_ratio"] is None and said["sync"] == "always" and said["refusal"] == "", said
-    assert "the last start took" in ctl(keeper, "status")[0]
+    assert "recovery took" in ctl(keeper, "status")[0]
 
 
 def test_ctl_status_full(scene):
@@ -93,7 +93,7 @@ def test_ctl_config(scene):
     assert "200MiB" in file.read_text()
     _, said = ctl(node, "config", "set", "storage.max_memory", "lots", code=1)
     assert "storage.max_memory" in said, said
-    assert "no key matches" in ctl(node, "config", "get", "absent*", code=1)[1]
+    assert "no setting matches" in ctl(node, "config", "get", "absent*", code=1)[1]
 
 
 def test_ctl_lists(scene):
@@ -151,7 +151,7 @@ def test_ctl_errors(scene):
         taken.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")
         said = process.communicate(timeout=20)[1].decode()
         taken.close()
-        assert process.returncode == 1 and "does not speak" in said, said
+        assert process.returncode == 1 and "does not use the Redis protocol" in said, said
     for words in ([], ["nonsense"], ["config"], ["config", "get"], ["ping", "more"], ["--nonsense"],
                   ["--json=1", "ping"], ["--count", "0", "watch"], ["ping", "-p"],
                   ["-p", "70000", "ping"], ["a", "b", "c", "d", "e", "f"]):
@@ -168,7 +168,7 @@ def test_ctl_watch_shutdown(scene):
     node = scene.node()
     assert len(rows(node, "watch", 1, "--count", 2)) == 2
     assert ctl(node, "watch", 1, "--count", 1)[0].count("ops/s") == 1
-    assert "stopping" in ctl(node, "shutdown")[0]
+    assert "shutting down" in ctl(node, "shutdown")[0]
     assert node.ended() == 0, node.log()
     ctl(node, "ping", code=1)
 

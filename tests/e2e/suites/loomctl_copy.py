@@ -57,5 +57,5 @@ def test_what_cannot_be_copied_is_said(scene):
     fill(old.wire(), 500)
     said = ctl(old, "copy", "127.0.0.1", small.port, code=1)[1]
     assert "of 500 keys" in said and "OOM" in said, said
-    assert "a port" in ctl(old, "copy", "127.0.0.1", "http", code=2)[1]
+    assert "invalid port" in ctl(old, "copy", "127.0.0.1", "http", code=2)[1]
     assert "redirects" in ctl(scene.node(cluster__routing="redirect"), "copy", "127.0.0.1", old.port, code=1)[1]

@@ -101,7 +101,7 @@ def test_in_and_out_of_a_node(scene):
     file, target = saved(scene, source), node.wire()
     do(target, ("SET", "list", "is replaced"))
     assert rows(node, "import", file) == [{"keys": check_same(source, target), "left_out": 0}]
-    assert "not one moment's copy" in ctl(node, "export", scene.directory / "dump.rdb")[0]
+    assert "not a point-in-time snapshot" in ctl(node, "export", scene.directory / "dump.rdb")[0]
     assert "exists" in ctl(node, "export", scene.directory / "dump.rdb", code=1)[1]
     assert not list(scene.directory.glob("*.part"))
     assert (scene.directory / "dump.rdb").read_bytes()[-8:] != bytes(8), "it has a checksum"
@@ -136,7 +136,7 @@ def test_a_bad_file_changes_nothing(scene):
     at = good.index(b"\x05large") + 1000
     for content, words in ((good[:at], f'offset {at - 1001}, database 0, key "large": it is cut off'),
                            (good[:at] + bytes([good[at] ^ 1]) + good[at + 1:], "the checksum is wrong"),
-                           (good + b"*1\r\n", "more follows its end"), (b"SET key value\r\n", "no RDB file")):
+                           (good + b"*1\r\n", "data after the end"), (b"SET key value\r\n", "not an RDB file")):
         bad.write_bytes(content)
         said = ctl(node, "import", bad, code=1)[1]
         assert "nothing was imported" in said and words in said, said
@@ -153,7 +153,7 @@ def test_what_cannot_be_held_is_named(scene):
     assert process.wait(30) == 1 and not contents(node.wire())
     assert 'key "longlong' in said.read_text(), said.read_text()
     out, named = ctl(node, "import", file, "--partial")
-    assert "1 left out" in out and named.count("left out: offset ") == 1, out + named
+    assert "1 skipped" in out and named.count("skipped: offset ") == 1, out + named
     exported, copied, again = scene.directory / "exported.rdb", scene.node(), scene.node()
     ctl(node, "export", exported)
     ctl(again, "import", exported)
@@ -221,12 +221,13 @@ def test_following_ends_with_a_reason(scene):
     do(node.wire(), ("DEL", "set"), ("SET", "list", "another type"))
     do(source, ("EXPIRE", "set", 86400), ("RPUSH", "list", 1))
     assert process.wait(30) == 1
-    for words in ('left out: PEXPIREAT "set"', "no longer followed", 'RPUSH "list" in database 0', "WRONGTYPE"):
+    for words in ('skipped: PEXPIREAT "set"', "stopped, and the target lacks", 'RPUSH "list" in database 0',
+                  "WRONGTYPE"):
         assert words in said.read_text(), said.read_text()
     assert "--yes" in ctl(node, "import", "--from", f"127.0.0.1:{port}", code=1)[1]
     process, said = follow(scene, node.port, port, "--yes")
     do(source, ("CLIENT", "KILL", "TYPE", "replica"))
-    assert process.wait(30) == 1 and "no longer followed" in said.read_text(), said.read_text()
+    assert process.wait(30) == 1 and "stopped, and the target lacks" in said.read_text(), said.read_text()
 
 
 def pretend(scene, answer):
@@ -263,7 +264,7 @@ def test_a_command_is_repeated_only_where_that_is_safe(scene):
     with Wire(source_port) as source:
         do(source, ("CONFIG", "SET", "repl-diskless-sync-delay", 0))
         for first, second, n_sent, words in ((b"-CLUSTERDOWN", b"-TRYAGAIN", 4, ""),
-                                             (b"-CLUSTERDOWN", b":1", 2, "cannot be repeated"),
+                                             (b"-CLUSTERDOWN", b":1", 2, "cannot retry"),
                                              (b"-UNCERTAIN", b":1", 2, "UNCERTAIN")):
             replies = iter([first + b"\r\n", second + b"\r\n"])
             port, received = pretend(scene, lambda words, left=replies: words[0] == b"INCR" and next(left, None))

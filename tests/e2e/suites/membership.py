@@ -83,9 +83,9 @@ def test_the_last_survivor_goes_on(scene):
     last = cluster.nodes[0]
     until(lambda: last.http("/readyz")[0] == 503, "the survivor to miss the others")
     assert "--unsafe" in tool("cluster", "recover", port=cluster.ports[0], code=2)
-    assert "nobody to ask" in tool("cluster", "recover", "--unsafe", port=cluster.ports[0], code=1)
+    assert "cannot ask for confirmation" in tool("cluster", "recover", "--unsafe", port=cluster.ports[0], code=1)
     said = until(lambda: recovers(cluster.ports[0]), "the survivor to be sure that leaders are gone")
-    assert "goes on alone when it is started again" in said, said
+    assert "single-node cluster after a restart" in said, said
     assert last.ended() != 0
     assert "Restart this node" in last.log(), last.log()[-2000:]
     cluster.start(0)

@@ -84,7 +84,7 @@ def test_commands(scene):
         until(lambda: info(wire)["rdb_saves"] == "4", "the snapshot")
         assert wire.ask("BGSAVE", "LATER") == "ERR syntax error"
         assert wire.ask("WAITAOF", 1, 0, 0) == [1, 0]
-        assert "start the node again" in wire.ask("DEBUG", "RELOAD")
+        assert "restart the node" in wire.ask("DEBUG", "RELOAD")
         assert wire.ask("MULTI") == "OK" and "not allowed" in wire.ask("SAVE")
         assert wire.ask("EXEC").startswith("EXECABORT")
         # Of two concurrent requests, one saves and the other is refused. Both get a reply.
@@ -262,7 +262,7 @@ def test_recovery_is_visible(scene):
     assert status == 503 and health["status"] == "recovering", body
     assert 0 <= health["percent"] <= 100 and "recovery in progress" in health["reasons"][0], body
     assert 0 <= metrics["loomcache_recovery_progress_ratio"] <= 1
-    assert "recovery in progress" in shown, shown
+    assert "loading data" in shown, shown
     with node.wire() as wire:
         assert wire.ask("CONFIG", "SET", "snapshot.entries", 77) == "OK"
         node.wait_ready()

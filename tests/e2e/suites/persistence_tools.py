@@ -104,7 +104,7 @@ def test_backup_refused(scene):
     file = scene.file("there.loom", "precious")
     assert "exists" in tool("backup", file, code=1, port=node.port)[1]
     assert file.read_text() == "precious"
-    assert "another loomctl" in tool("backup", scene.file("x.part", "").with_suffix(""), code=1,
+    assert "Another loomctl" in tool("backup", scene.file("x.part", "").with_suffix(""), code=1,
                                     port=node.port)[1]
     assert "No such file" in tool("backup", scene.directory / "no/where.loom", code=1, port=node.port)[1]
     in_memory = scene.node()
@@ -223,7 +223,7 @@ def test_wal_verify_repair(scene):
     _, said = tool("wal", "repair", directory, "--truncate-at", place, code=1)
     assert "--yes" in said, said
     out, _ = tool("wal", "repair", directory, "--truncate-at", place, "--yes")
-    lost = int(re.search(r"lost are (\d+) frames that can be read", out)[1])
+    lost = int(re.search(r"will be lost: (\d+) readable frames", out)[1])
     assert (directory / "quarantine").exists(), out
     tool("wal", "verify", directory)
     repaired = keeper(scene, snapshot__entries=0).wire()

@@ -43,7 +43,7 @@ def test_a_crash_names_plugin_and_function(scene):
         with node.wire() as wire, contextlib.suppress(Closed, OSError):
             fill(wire, 11)
         assert node.ended() == -number
-        said = f"killed by {number.name}; on the stack: evict() of eviction policy wrong (wrong.so+0x"
+        said = f"killed by {number.name}; stack: evict() of eviction policy wrong (wrong.so+0x"
         assert said in node.log(), node.log()
 
 
@@ -127,9 +127,9 @@ def test_a_swap_to_what_fails_its_trial_leaves_the_old_one(scene):
     node = scene.node(plugins__load=fixture("wrong"), storage__max_items=100)
     with node.wire(limit_s=120) as wire:  # The limit for a looping plugin is in CPU time, not wall-clock time.
         fill(wire, 100)
-        for how, why in (("crash", "SIGSEGV; on the stack: evict()"), ("loop", "does not end"),
-                         ("nonsense", "not its own"),
-                         ("leak", "bytes after fini()")):
+        for how, why in (("crash", "SIGSEGV; stack: evict()"), ("loop", "timed out"),
+                         ("nonsense", "the policy does not hold"),
+                         ("leak", "still allocated after fini()")):
             assert why in (said := wire.ask("PLUGIN", "SWAP", "eviction", "wrong", "how", how)), said
         assert "missing required setting [eviction.wrong] how" in wire.ask("CONFIG", "SET", "eviction.policy", "wrong")
         assert wire.ask("CONFIG", "GET", "eviction.policy")[1] == b"wtinylfu" and set(fill(wire, 200)) == {"OK"}
@@ -164,18 +164,21 @@ def test_commands_that_break_the_rules_get_one_error(scene):
 
 
 def test_the_checker_finds_what_is_wrong_with_a_backend(_):
-    for how, why in (("fine", "us per get"), ("short", "not what was put"), ("zero", "the place 0"),
-                     ("twice", "which is in use"), ("tight", "must include the slack"),
-                     ("early", "wait for their drop()"), ("relabel", "another label"), ("forget", "10 of 12 places"),
-                     ("ghost", "which is not in use"), ("stale", "after a start that was not warm"),
-                     ("deaf", "does not stop"), ("leak", "bytes after fini()"), ("misname", "allocation 1 refused")):
+    for how, why in (("fine", "us per get"), ("short", "differs from the one given to put()"),
+                     ("zero", "the invalid location 0"),
+                     ("twice", "which is already in use"), ("tight", "must include the backend's overhead"),
+                     ("early", "awaiting drop()"), ("relabel", "a label or length that differs"), ("forget",
+                                                                                                   "only 10 of the 12"),
+                     ("ghost", "which is not in use"), ("stale", "after a cold start"),
+                     ("deaf", "did not stop"), ("leak", "still allocated after fini()"), ("misname",
+                                                                                          "allocation 1 failed")):
         code, said = check("--steps", "20000", fixture("wrong_storage"), f"how={how}")
         assert code == (how != "fine") and why in said, said
 
 
 def test_the_checker_finds_what_is_wrong_and_passes_what_ships(_):
-    for only, why in (("command.rude", "broken a rule"), ("command.differ", "hold different values"),
-                      ("exporter.wrong", "accepted what init() refuses")):
+    for only, why in (("command.rude", "violated the plugin API"), ("command.differ", "hold different values"),
+                      ("exporter.wrong", "options that check() accepted")):
         code, said = check("--steps", "2000", "--only", only, fixture("wrong"))
         assert code == 1 and why in said, said
     for path in (fixture("stack_2"), fixture("text"), *(where.build() / "plugins").glob("*.so")):

@@ -99,10 +99,10 @@ def test_refusals_change_nothing_and_the_file_follows(scene):
     with node.wire() as wire:
         for words, why in ((("eviction", "siev"), "did you mean sieve"), (("eviction", "lfu", "samples", 0),
                                                                           "expected"),
-                           (("eviction", "../x"), "no name"), (("storage", "memory"), "cannot be swapped"),
+                           (("eviction", "../x"), "invalid name"), (("storage", "memory"), "cannot be swapped"),
                            (("discovery", "dns"), "missing required setting [discovery.dns] name")):
             assert why in wire.ask("PLUGIN", "SWAP", *words), words
-        assert "no name" in wire.ask("PLUGIN", "LOAD", "/lib/x.so")
+        assert "invalid name" in wire.ask("PLUGIN", "LOAD", "/lib/x.so")
         assert wire.ask("PLUGIN", "LOAD", "eviction_arc.so") == "OK"
         assert "cannot change" in wire.ask("CONFIG", "SET", "exporter.prometheus.path", "/other")
         assert info(wire, "maxmemory_policy") == "allkeys-lru"
@@ -143,10 +143,10 @@ def test_a_cluster_node_after_node(scene):
             with node.wire() as other:
                 assert other.ask("CONFIG", "SET", "eviction.wrong.how", "nothing") == "OK"
         done = swap_all(cluster, "eviction", "wrong")
-        assert done.returncode != 0 and "not its own" in done.stderr, done
+        assert done.returncode != 0 and "the policy does not hold" in done.stderr, done
         assert not any("eviction policy changed: now wrong" in node.log() for node in cluster.nodes)
         done = swap_all(cluster, "exporter", "wrong")
-        assert done.returncode != 0 and "has not started" in done.stderr, done
+        assert done.returncode != 0 and "did not start" in done.stderr, done
         assert sum("does not like it here" in node.log() for node in cluster.nodes) == 1
         done = swap_all(cluster, "exporter", "statsd")
         assert done.returncode == 0 and done.stdout.count("exporter is statsd") == 3, done

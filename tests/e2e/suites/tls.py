@@ -259,7 +259,7 @@ def test_loomctl_believes_only_a_good_node(scene):
     files = "--cacert", ca.ca, "--cert", own.crt, "--key", own.key
     assert run(loomctl, "-p", node.port, *files, "status")[0] == 0
     variables = {**os.environ, "LOOMCTL_CACERT": str(ca.ca), "LOOMCTL_CERT": str(own.crt), "LOOMCTL_KEY": str(own.key)}
-    for words, why in (((), "say --tls"), (files[:2], "certificate required"), (("--tls",), "local issuer"),
+    for words, why in (((), "use --tls"), (files[:2], "certificate required"), (("--tls",), "local issuer"),
                        ((*files, "--sni", "other"), "hostname mismatch")):
         code, said = run(loomctl, "-p", node.port, *words, "status")
         assert code == 1 and why in said, said

@@ -1,4 +1,4 @@
-/* test_log.c - lines are whole, escaped, in order, and few. */
+/* This file tests that log lines are complete, escaped, ordered and rate-limited. */
 #include <criterion/criterion.h>
 #include <errno.h>
 #include <pthread.h>
@@ -89,7 +89,7 @@ Test(log, json_line)
                        "%s", content);
 }
 
-Test(log, nobody_forges_a_line)
+Test(log, a_line_cannot_be_forged)
 {
     open_log(LOG_TEXT);
     LOG_INFO("server", "user said %s", "x\n2026-01-01T00:00:00.000Z ERROR server: \x1b[31mfake");

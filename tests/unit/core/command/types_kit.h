@@ -1,5 +1,5 @@
-/* types_kit.h - for the tests of a data type, on top of fixture.h: the node `f`, replies on one line,
- * RESTORE of bytes, and a loop over failing allocations.
+/* This header extends fixture.h for the tests of data types. It provides the node `f`, replies formatted on one line,
+ * RESTORE of raw bytes, and a loop over allocation failures.
  *
  *     TestSuite(lists, .init = types_open, .fini = types_close);
  *     STEPS({"RPUSH k a b", ":2"}, {"LRANGE k 0 -1", "*2 a b"}, {"LINDEX k 7", "$-1"});
@@ -49,8 +49,8 @@ static inline const char *types_say(const char *line)
     do {                                                                                                               \
         static const struct fixture_step steps_[] = {__VA_ARGS__};                                                     \
         for (size_t i_ = 0; i_ < sizeof steps_ / sizeof *steps_; i_++) {                                               \
-            const char *said_ = types_say(steps_[i_].line);                                                            \
-            cr_expect_str_eq(said_, steps_[i_].reply, "%s\ngot:      %s\nexpected: %s", steps_[i_].line, said_,        \
+            const char *output_ = types_say(steps_[i_].line);                                                          \
+            cr_expect_str_eq(output_, steps_[i_].reply, "%s\ngot:      %s\nexpected: %s", steps_[i_].line, output_,    \
                              steps_[i_].reply);                                                                        \
         }                                                                                                              \
     } while (0)

@@ -1,4 +1,4 @@
-/* http_kit.c - see http_kit.h. */
+/* This file implements the test helpers that http_kit.h declares. */
 #include "tests/unit/core/server/http_kit.h"
 
 #include <arpa/inet.h>
@@ -22,7 +22,7 @@ uint64_t used_bytes(void)
     return sum;
 }
 
-static uint64_t deadline(void) { return clock_monotonic_ns() + HTTP_KIT_PATIENCE_MS * 1000000ull; }
+static uint64_t deadline(void) { return clock_monotonic_ns() + HTTP_KIT_TIMEOUT_MS * 1000000ull; }
 
 uint32_t free_port(void)
 {

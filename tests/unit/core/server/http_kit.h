@@ -1,11 +1,11 @@
-/* http_kit.h - a loop with an httpd, and clients on real sockets, all in one thread: whoever waits
- * turns the loop, and gives up after a while. */
+/* This header provides an event loop with an HTTP server, and clients on real sockets, all on one thread. Functions
+ * that wait run the loop until a timeout. */
 #ifndef TESTS_UNIT_CORE_SERVER_HTTP_KIT_H
 #define TESTS_UNIT_CORE_SERVER_HTTP_KIT_H
 
 #include "plugins/monitoring/httpd.h"
 
-#define HTTP_KIT_PATIENCE_MS 10000
+#define HTTP_KIT_TIMEOUT_MS 10000
 
 struct http_kit {
     uv_loop_t uv;

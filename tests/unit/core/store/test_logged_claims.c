@@ -1,4 +1,5 @@
-/* The victims of a logged store: claimed until the log names them, or given back. */
+/* This file tests that the eviction victims of a logged store stay claimed until the log evicts them or they are
+ * restored. */
 #include <criterion/criterion.h>
 #include <criterion/parameterized.h>
 
@@ -168,9 +169,9 @@ ParameterizedTest(char name[16], logged, everything_can_be_claimed)
 
 /* A policy that gives none although it could: the core draws, and the policy has to forget.  It never
  * gave anything, so it must not be given anything back. */
-static loom_entry *gives_none(void *self, struct loom_room *room)
+static loom_entry *gives_none(void *self, struct loom_room *capacity)
 {
-    (void)self, (void)room;
+    (void)self, (void)capacity;
     return NULL;
 }
 

@@ -1,6 +1,6 @@
-/* A logged store against a model, with proposals in flight: what is there is what the log says, to
- * the byte and to the item, whatever was read, claimed, given back or failed meanwhile.  Then the
- * same log once more, into another store with other reads and another policy. */
+/* This file compares a logged store with a model while proposals are in flight. Its contents and totals must match the
+ * log exactly, regardless of reads, claimed or restored victims, and failures. The same log is then applied to a second
+ * store with different reads and a different policy. */
 #include <criterion/criterion.h>
 #include <criterion/parameterized.h>
 #include <stdio.h>
@@ -52,7 +52,7 @@ struct run {
     uint64_t now_ms, stamp_ms; /* the newest that was applied */
     struct model_key keys[DBS][KEYS];
     struct change *log; /* [0, n_applied) applied, [n_applied, n) in flight; failed ones are taken out */
-    uint32_t n_applied, n, room;
+    uint32_t n_applied, n, capacity;
     uint64_t n_present, n_expiring;
     uint64_t n_victims, n_refused, n_failed, n_expired;
     char *buffer;
@@ -240,9 +240,9 @@ static void named(void *arg, const struct loom_key *key)
 
 static void push(struct run *run, const struct change *c)
 {
-    if (run->n == run->room) {
-        run->room = run->room ? 2 * run->room : 1024;
-        run->log = realloc(run->log, run->room * sizeof *run->log);
+    if (run->n == run->capacity) {
+        run->capacity = run->capacity ? 2 * run->capacity : 1024;
+        run->log = realloc(run->log, run->capacity * sizeof *run->log);
     }
     run->log[run->n++] = *c;
 }

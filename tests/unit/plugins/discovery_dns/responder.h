@@ -1,8 +1,5 @@
-/* responder.h - a name server for tests: the records it was given, over UDP and TCP on loopback.
- *
- * It takes part in the turns of a struct node_host, so there is no thread and no race: what it
- * answers is decided between two turns.  It misbehaves on request.
- */
+/* This header provides a DNS server that serves given records over UDP and TCP on loopback and can inject faults. It
+ * runs in the event loop of a struct node_host, so a test can change its behavior between iterations without a race. */
 #ifndef TESTS_RESPONDER_H
 #define TESTS_RESPONDER_H
 
@@ -35,7 +32,7 @@ struct responder {
     enum responder_fault fault;
     uint16_t silent_for; /* a type that is never answered; 0: none */
     struct responder_record *records;
-    size_t n, room;
+    size_t n, capacity;
     uint32_t n_srv, n_a, n_aaaa, n_tcp; /* questions of each type; how many of all came by TCP */
 };
 
@@ -49,7 +46,8 @@ void responder_cname(struct responder *r, const char *owner, uint32_t ttl, const
 
 /* responder_answer - the message for a query, as it goes over TCP; how many bytes.  Also used to
  * make messages for the parser's own tests. */
-size_t responder_answer(struct responder *r, const unsigned char *query, size_t bytes, unsigned char *ret, size_t room);
+size_t responder_answer(struct responder *r, const unsigned char *query, size_t bytes, unsigned char *ret,
+                        size_t capacity);
 /* responder_query - a query for owner and type, id 0x1234. */
 size_t responder_query(const char *owner, uint16_t type, unsigned char *ret);
 

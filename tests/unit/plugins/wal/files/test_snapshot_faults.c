@@ -1,5 +1,5 @@
-/* test_snapshot_faults.c - the k-th call to the disk fails, stops short, or is the last that works;
- * the k-th allocation fails: a snapshot is complete or not there, and the older one always is. */
+/* This file injects disk errors, short writes, permanent disk failures and allocation failures at each step of writing
+ * a snapshot. The new snapshot must be complete or absent, and the previous snapshot must survive. */
 #include <criterion/criterion.h>
 #include <errno.h>
 #include <stdlib.h>
@@ -112,7 +112,7 @@ Test(snapshot_faults, every_call_is_the_last)
 
         failed = fake->failed;
         cr_assert_eq(rc, failed ? LOOM_E_IO : 0, "%s", error.text);
-        /* The manifest may be there already: only the folder's last sync is missing. */
+        /* The manifest may be there already: only the directory's last sync is missing. */
         newer = fake_disk_file(fake, "/d/snapshot-00000002.manifest") != NULL;
         cr_assert_geq(snapshot_sweep(&fake->disk, "/d"), 0);
         cr_assert_eq(fake_disk_count(fake, ".part"), 0);

@@ -1,4 +1,4 @@
-/* cluster_kit.c - see cluster_kit.h. */
+/* This file implements the test helpers that cluster_kit.h declares. */
 #include "tests/unit/plugins/wal/replica/cluster_kit.h"
 
 #include <stdio.h>
@@ -45,7 +45,7 @@ void kit_open(struct kit *kit, uint32_t n, struct kit_setup setup)
         node->setup = setup;
         node->disk = disk_sim_new();
         snprintf(node->name, sizeof node->name, "node-%c", (char)('a' + i));
-        snprintf(node->dir, sizeof node->dir, "%.400s/node-%c", scratch_folder(), (char)('a' + i));
+        snprintf(node->dir, sizeof node->dir, "%.400s/node-%c", scratch_dir(), (char)('a' + i));
         mkdir(node->dir, 0700);
     }
 }

@@ -1,9 +1,9 @@
-/* replica_kit.h - a durable node without sockets: store, replica, one submit queue, one session, over a disk
- * in memory.
+/* This header provides a persistent node without sockets: a store, a replica, one submit queue and one session, on an
+ * in-memory disk.
  *
  *     struct node node;
  *     cr_assert_eq(node_start(&node, sim, &error), 0);
- *     node_say(&node, "SET k v");      returns the reply; what changes something is in the log then
+ *     node_say(&node, "SET k v");      It returns the reply after the write is in the WAL.
  *     node_stop(&node);
  */
 #ifndef TESTS_UNIT_PLUGINS_WAL_REPLICA_REPLICA_KIT_H
@@ -27,7 +27,7 @@ struct node {
     char text[4096]; /* the last reply */
 };
 
-/* node_start - open and recover, in scratch_folder(): on the disk in memory, but for the lock, which
+/* node_start - open and recover, in scratch_dir(): on the disk in memory, but for the lock, which
  * is a real one.  On failure everything is gone again. */
 int node_start(struct node *node, struct disk_sim *sim, struct error *error);
 void node_stop(struct node *node);

@@ -1,4 +1,4 @@
-/* The ring: who holds which group, how even that is, and how little moves. */
+/* This file tests the hash ring: the placement of groups, its balance, and how few groups move after a change. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>
@@ -99,7 +99,7 @@ Test(ring, loads_are_bounded)
 
 /* With one point each, some nodes are near to all groups and soon full: groups that these refused
  * must still find their last member. */
-Test(ring, finds_room_where_only_full_nodes_are_left)
+Test(ring, finds_space_where_only_full_nodes_are_left)
 {
     for (uint32_t set = 0; set < 300; set++)
         for (uint32_t n = 3; n <= 6; n++)

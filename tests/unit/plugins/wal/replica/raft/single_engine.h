@@ -1,4 +1,4 @@
-/* single_engine.h - one raft of a group; the test plays the other members, message by message. */
+/* This header provides one Raft instance. The test sends the messages of the other members by hand. */
 #ifndef TESTS_UNIT_PLUGINS_WAL_REPLICA_RAFT_SINGLE_ENGINE_H
 #define TESTS_UNIT_PLUGINS_WAL_REPLICA_RAFT_SINGLE_ENGINE_H
 
@@ -114,7 +114,7 @@ static inline int one_change(struct one *one, enum raft_change change, uint64_t 
 }
 
 /* The first message of a kind to a peer (0: any) in the last update. */
-static inline const struct raft_message *one_said(const struct one *one, enum raft_message_kind kind, uint64_t peer)
+static inline const struct raft_message *one_sent(const struct one *one, enum raft_message_kind kind, uint64_t peer)
 {
     for (size_t i = 0; i < one->update.n_messages; i++)
         if (one->update.messages[i].kind == kind && (peer == 0 || one->update.messages[i].peer == peer))
