@@ -15,7 +15,7 @@ def picture(node):
     lines = ctl(node, "cluster", "status")[0].split("\nGROUPS ")[1].split("\n\n")[0].splitlines()
     assert lines[0].split() == ["0", "8"], lines
     found = {line.split()[0]: "".join(line.split()[1:]) for line in lines[1:]}
-    assert all(len(marks) == 16 for name, marks in found.items() if name != "stands"), lines
+    assert all(len(marks) == 16 for name, marks in found.items() if name != "down"), lines
     return found
 
 
@@ -156,7 +156,7 @@ def sick(node):
     out, err = ctl(node, "cluster", "doctor", code=1)
     assert re.search(r"^bad   node-3 \(localhost:\d+\) cannot be reached", out, re.M), out
     assert re.search(r"problems? found", err), err
-    until(lambda: "stands" not in picture(node), "the others to lead what it led")
+    until(lambda: "down" not in picture(node), "the others to lead what it led")
     seen = picture(node)
     assert set(seen["node-3"]) == {"o"}, seen
     waits = r"group \d+(,\d+){3,} waits for its preferred leader, .*: node-3"
@@ -168,7 +168,7 @@ def sick(node):
 
 def dead(node):
     """Checks the report of one surviving node of three, which has no majority but may still consider itself leader."""
-    until(lambda: picture(node).get("stands") == "!" * 16, "all groups to stand still")
+    until(lambda: picture(node).get("down") == "!" * 16, "all groups to stand still")
     report = ctl(node, "cluster", "doctor", code=1)[0]
     assert "bad   groups unavailable: 16 groups have no reachable leader or majority" in report, report
 

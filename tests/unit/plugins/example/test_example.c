@@ -1,6 +1,6 @@
 /* This file contains and tests a complete example module with a setting, a command, a statistic and a shutdown phase.
- * The module runs in a real node that is built without the WAL and cluster modules.«
- * docs/development¦ plugins»/internal-plugins.md is the guide. */
+ * The module runs in a real node that is built without the WAL and cluster modules.
+ * docs/development/internal-plugins.md is the guide. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <sys/mman.h>
