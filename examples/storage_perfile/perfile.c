@@ -1,6 +1,7 @@
 /* This example storage backend stores each value in a file of its own. The file is named after the
  * value's place, which is the id that the backend assigns to it. The backend has no sync() and
- * recover(), so a node always starts empty, and labels do not have to be stored. */
+ * recover(), so a node always starts empty. The backend can therefore ignore the label of a value,
+ * which only identifies its key after a restart. */
 #define _POSIX_C_SOURCE 200809L
 #include <loomcache/storage.h>
 

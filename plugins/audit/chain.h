@@ -33,9 +33,10 @@
  * cannot displace the events of a more important one. */
 enum chain { CHAIN_CHANGES, CHAIN_CLIENTS, CHAIN_UNAUTHENTICATED, CHAINS };
 const char *chain_name(enum chain chain);
-/* chain_take_name() removes the chain's current or former name from the start of *rest, and returns
- * false if neither is there. Older files, lines and anchors have "strangers" for "unauthenticated".
- * Their files are not renamed, so one chain may contain both names. */
+/* chain_take_name() parses the name of an audit chain (one of the audit log's series of files) at
+ * the start of *rest and skips it. It returns false if the name is not there. It also accepts
+ * "strangers", the former name of the chain "unauthenticated", which older audit files still
+ * use. */
 bool chain_take_name(struct slice *rest, enum chain chain);
 
 struct chain_head { /* The last line of a chain. It is zeroed if the chain is empty. */

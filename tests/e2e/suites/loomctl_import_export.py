@@ -134,7 +134,7 @@ def test_a_bad_file_changes_nothing(scene):
     source, node = filled_valkey(scene)[1], scene.node()
     good, bad = saved(scene, source).read_bytes(), scene.directory / "bad.rdb"
     at = good.index(b"\x05large") + 1000
-    for content, words in ((good[:at], f'offset {at - 1001}, database 0, key "large": it is cut off'),
+    for content, words in ((good[:at], f'offset {at - 1001}, database 0, key "large": unexpected end of input'),
                            (good[:at] + bytes([good[at] ^ 1]) + good[at + 1:], "the checksum is wrong"),
                            (good + b"*1\r\n", "data after the end"), (b"SET key value\r\n", "not an RDB file")):
         bad.write_bytes(content)
