@@ -25,6 +25,7 @@ HOMONYMS = {  # file: its words that do not name a command there
     "core/command/command_api.c": "module",  # a group in the documentation
     "core/command/command_api_call.c": "del",  # a keyspace event
     "core/command/fetch.c": "get",  # an option
+    "core/config/config.c": "config set",  # the origin of a change, in a warning
     "core/config/config_plugins.c": "memory",  # a storage backend
     "core/plugin/offer.c": "command plugin",  # a kind of plugin
     "core/plugin/options.c": "time",  # a kind of option
@@ -35,7 +36,7 @@ HOMONYMS = {  # file: its words that do not name a command there
 
 STRING = r'"(?:\\.|[^"\\])*"'
 # These hold no name that the code uses: comments, characters, includes and the component of a log line.
-SKIPPED = rf"/\*.*?\*/|//[^\n]*|'(?:\\.|[^'\\])+'|#include[^\n]*|\bLOG_[A-Z]+\((?:\w+, )?{STRING},"
+SKIPPED = rf"/\*.*?\*/|//[^\n]*|'(?:\\.|[^'\\])+'|#include[^\n]*|\bLOG_[A-Z]+\(\s*(?:\w+, )?{STRING},"
 TOKEN = re.compile(rf"{SKIPPED}|({STRING}(?:(?:[\s\\]|PRI\w+)*{STRING})*)", re.DOTALL)
 REGISTERED = re.compile(r'CMD_DEF\(\s*(?:"([^"]+)"|(\w+))')
 

@@ -154,7 +154,7 @@ def remove(cluster):
 def sick(node):
     until(lambda: any(row["state"] == "unreachable" for row in rows(node, "cluster", "members")), "it to notice")
     out, err = ctl(node, "cluster", "doctor", code=1)
-    assert re.search(r"^bad   node-3 \(localhost:\d+\) cannot be reached", out, re.M), out
+    assert re.search(r"^bad   node unreachable: node-3 \(localhost:\d+\)", out, re.M), out
     assert re.search(r"problems? found", err), err
     until(lambda: "down" not in picture(node), "the others to lead what it led")
     seen = picture(node)

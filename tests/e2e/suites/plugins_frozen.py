@@ -29,7 +29,7 @@ def serve_with(scene, release):
     page = json.loads(node.http("/metrics.json", port)[1])
     assert page["loomcache_plugin_random_c_evicted_bytes_total kind='eviction'"] > 0
     assert all(name.startswith("loomcache_") for name in page)
-    assert "3 peers: 3 new" in node.log() or not where.has_wal()
+    assert "3 peers (3 added" in node.log() or not where.has_wal()
 
 
 def store_with(scene, release):

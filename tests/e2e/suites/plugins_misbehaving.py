@@ -133,7 +133,7 @@ def test_a_swap_to_what_fails_its_trial_leaves_the_old_one(scene):
             assert why in (said := wire.ask("PLUGIN", "SWAP", "eviction", "wrong", "how", how)), said
         assert "missing required setting [eviction.wrong] how" in wire.ask("CONFIG", "SET", "eviction.policy", "wrong")
         assert wire.ask("CONFIG", "GET", "eviction.policy")[1] == b"wtinylfu" and set(fill(wire, 200)) == {"OK"}
-        assert "SIGSEGV; on the stack: init() of exporter" in wire.ask("PLUGIN", "SWAP", "exporter", "dying")
+        assert "SIGSEGV; stack: init() of exporter" in wire.ask("PLUGIN", "SWAP", "exporter", "dying")
         assert wire.ask("PLUGIN", "SWAP", "exporter", "wrong") == "OK"  # Only its init() fails.
         until(lambda: wire.ask("CONFIG", "GET", "exporter.plugins")[1] == b"prometheus", "the swap to be taken back")
         assert "it does not like it here" in node.log() and node.metrics()

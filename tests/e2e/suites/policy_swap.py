@@ -104,7 +104,7 @@ def test_refusals_change_nothing_and_the_file_follows(scene):
             assert why in wire.ask("PLUGIN", "SWAP", *words), words
         assert "invalid name" in wire.ask("PLUGIN", "LOAD", "/lib/x.so")
         assert wire.ask("PLUGIN", "LOAD", "eviction_arc.so") == "OK"
-        assert "cannot change" in wire.ask("CONFIG", "SET", "exporter.prometheus.path", "/other")
+        assert "cannot be changed" in wire.ask("CONFIG", "SET", "exporter.prometheus.path", "/other")
         assert info(wire, "maxmemory_policy") == "allkeys-lru"
         swap(wire, "lfu", "samples", 9)
         assert wire.ask("CONFIG", "SET", "eviction.lfu.samples", 11) == "OK" and wire.ask("CONFIG", "REWRITE") == "OK"

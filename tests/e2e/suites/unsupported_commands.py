@@ -1,4 +1,4 @@
-"""This suite tests that the last section of docs/reference/commands.md lists exactly the Valkey commands that LoomCache lacks."""
+"""This suite tests that the list of unsupported commands in the command reference is exact."""
 import re
 import subprocess
 

@@ -199,7 +199,7 @@ Test(files, sound, .init = cr_redirect_stdout)
     cr_assert(strstr(text, "snapshot-00000007.manifest: 1 groups, 1 keys") != NULL, "%s", text);
     cr_assert(strstr(text, "0000000000000001.dat") != NULL, "%s", text);
     cr_assert(strstr(text, "0000000000000002.dat") != NULL, "%s", text);
-    cr_assert(strstr(text, ": sound\n") != NULL, "%s", text);
+    cr_assert(strstr(text, ": no damage found\n") != NULL, "%s", text);
     cr_assert_eq(start(dir, 0), N_FRAMES, "nothing was changed");
 }
 
@@ -214,7 +214,7 @@ Test(files, damaged_log, .init = cr_redirect_stdout)
     snprintf(command, sizeof command, "loomctl wal repair %s --truncate-at %s", dir, place);
     cr_assert(strstr(error.text, command) != NULL, "%s: expected %s", error.text, command);
     cr_assert(strstr(error.text, ".dat: offset ") != NULL, "%s", error.text);
-    cr_assert(strstr(output(), ": sound\n") == NULL);
+    cr_assert(strstr(output(), ": no damage found\n") == NULL);
 }
 
 /* What the newest sound snapshot holds is reported, and nothing need be cut for it. */
@@ -282,7 +282,7 @@ Test(files, not_a_directory, .init = cr_redirect_stdout)
     cr_assert(strstr(error.text, "no such file or directory") != NULL, "%s", error.text);
     cr_assert_eq(mkdir(empty, 0700), 0);
     cr_assert_eq(verify(empty, &error), LOOM_E_INVALID);
-    cr_assert(strstr(error.text, "neither segments nor snapshots") != NULL, "%s", error.text);
+    cr_assert(strstr(error.text, "no WAL segments or snapshots") != NULL, "%s", error.text);
     cr_assert_eq(access(scratch_path("empty/lock"), F_OK), -1, "looking leaves nothing behind");
 }
 

@@ -229,7 +229,7 @@ Test(archive, every_bit_and_every_length)
     }
     buffer.bytes = bytes + 1;
     cr_assert_eq(check_buffer(&error), LOOM_E_CORRUPT);
-    cr_assert(strstr(error.text, "follows"), "%s", error.text);
+    cr_assert(strstr(error.text, "data after the trailer"), "%s", error.text);
 }
 
 /* ---- forged ----------------------------------------------------------------------------------- */
