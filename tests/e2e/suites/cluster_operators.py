@@ -159,7 +159,7 @@ def sick(node):
     until(lambda: "down" not in picture(node), "the others to lead what it led")
     seen = picture(node)
     assert set(seen["node-3"]) == {"o"}, seen
-    waits = r"group \d+(,\d+){3,} waits for its preferred leader, .*: node-3"
+    waits = r"group \d+(,\d+){3,} waits for the preferred leader, .*: node-3"
     until(lambda: any(re.fullmatch(waits, line) for line in plans(node)), "the plan to name it")
     assert "warn  no fault tolerance: 16 groups" in ctl(node, "cluster", "doctor", code=1)[0]
     state = {row["name"]: row["state"] for row in rows(node, "cluster", "members")}
