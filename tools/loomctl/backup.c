@@ -170,7 +170,7 @@ static void report(const struct backup *backup, const struct snapshot_found *fou
                found->cut.sequence, found->taken_ms);
         return;
     }
-    printf("backup written and verified: %s, %" PRIu64 " keys, %s, taken at %s\n",
+    printf("backup written and verified: %s, %" PRIu64 " records, %s, taken at %s\n",
            backup->file.name, found->totals.n_records,
            print_bytes(backup->totals.stream_bytes).text, print_time(found->taken_ms).text);
 }

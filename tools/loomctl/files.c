@@ -153,7 +153,7 @@ static int verify_snapshot(struct verify *verify, const struct snapshot_found *f
         return 0;
     }
     snprintf(line, sizeof line,
-             "%s: %" PRIu32 " groups, %" PRIu64 " keys, %s, taken %s, position %" PRIu64,
+             "%s: %" PRIu32 " groups, %" PRIu64 " records, %s, taken %s, position %" PRIu64,
              found->name, found->cut.n_groups, found->totals.n_records,
              print_bytes(found->totals.disk_bytes).text, print_time(found->taken_ms).text,
              found->cut.position);
@@ -282,7 +282,7 @@ static int verify_backup(struct verify *verify, struct error *error)
     close(fd);
     if (rc != 0) return rc;
     snprintf(line, sizeof line,
-             "%.300s: a backup of %" PRIu64 " keys in %" PRIu32 " groups, %s, taken at %s",
+             "%.300s: a backup of %" PRIu64 " records in %" PRIu32 " groups, %s, taken at %s",
              verify->dir, found.totals.n_records, found.cut.n_groups,
              print_bytes(found.totals.disk_bytes).text, print_time(found.taken_ms).text);
     snapshot_found_free(&found);

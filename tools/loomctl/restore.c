@@ -88,7 +88,7 @@ static void report_restore(const char *dir, const struct snapshot_found *found, 
                found->taken_ms);
         return;
     }
-    printf("backup verified and restored: %s, %" PRIu64 " keys in %" PRIu32
+    printf("backup verified and restored: %s, %" PRIu64 " records in %" PRIu32
            " groups, %s, taken at %s\nStart a node with persistence.dir = %s\n",
            dir, found->totals.n_records, found->cut.n_groups,
            print_bytes(found->totals.disk_bytes).text, print_time(found->taken_ms).text, dir);

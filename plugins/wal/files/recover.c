@@ -229,8 +229,7 @@ int recover_repair(const struct wal_settings *settings, struct recovered *recove
     if (last->end == END_COPIED || recovered->n_orphans > 0)
         snprintf(report->note, sizeof report->note,
                  "WAL truncated at %s: offset %" PRIu64
-                 ": %s. The later data (%u files) was moved to " SEGMENT_QUARANTINE
-                 "/" SEGMENT_QUARANTINE "/",
+                 ": %s. The later data (%u files) was moved to " SEGMENT_QUARANTINE "/",
                  name, last->offset,
                  last->end == END_COPIED ? "the directory was copied while in use"
                                          : "a write was interrupted before it was synced",

@@ -196,7 +196,7 @@ Test(files, sound, .init = cr_redirect_stdout)
     make_snapshot(dir, 7, positions[100]);
     cr_assert_eq(verify(dir, &error), 0, "%s", error.text);
     text = output();
-    cr_assert(strstr(text, "snapshot-00000007.manifest: 1 groups, 1 keys") != NULL, "%s", text);
+    cr_assert(strstr(text, "snapshot-00000007.manifest: 1 groups, 1 records") != NULL, "%s", text);
     cr_assert(strstr(text, "0000000000000001.dat") != NULL, "%s", text);
     cr_assert(strstr(text, "0000000000000002.dat") != NULL, "%s", text);
     cr_assert(strstr(text, ": no damage found\n") != NULL, "%s", text);
