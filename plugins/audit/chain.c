@@ -185,6 +185,7 @@ int chain_list(const char *dir, enum chain chain, uint64_t **ret, size_t *ret_n,
                struct error *error)
 {
     struct dirent **entries = NULL;
+    /* cppcheck-suppress nullPointer ; glibc leaves the list unsorted if compar is NULL. */
     int n = scandir(dir, &entries, NULL, NULL);
 
     if (n < 0)
