@@ -111,7 +111,8 @@ static void try_file(uint8_t *at, size_t bytes, bool right)
     file.at = at;
     file.bytes = bytes;
     rc = snapshot_file_read(&disk, "f.snap", &expected, &visitor, &error);
-    must(rc == 0 || (rc == LOOM_E_CORRUPT && strncmp(error.text, "f.snap: offset ", 15) == 0));
+    must(rc == 0 ||
+         (rc == LOOM_E_CORRUPT && strstr(error.text, "corrupt snapshot file f.snap: offset ") == error.text));
     must(rc == snapshot_file_read(&disk, "f.snap", &expected, &no_handler, &error));
     must(rc != 0 || (sums.n_records == expected.n_records && sums.bytes == expected.raw_bytes));
 }
@@ -129,7 +130,7 @@ static void try_manifest(const uint8_t *data, size_t bytes, bool right)
     memcpy(text, data, bytes);
     if (right) bytes += (size_t)sprintf(text + bytes, "crc32c %08x\n", crc32c(0, text, bytes));
     rc = snapshot_manifest_decode(slice_of(text, bytes), "m", 7, &found, &error);
-    must(rc == 0 || (rc == LOOM_E_CORRUPT && strncmp(error.text, "m: offset ", 10) == 0));
+    must(rc == 0 || (rc == LOOM_E_CORRUPT && strstr(error.text, "invalid snapshot manifest m: offset ") == error.text));
     if (rc == 0) { /* there is one way only to write it */
         struct snapshot_file files[WAL_GROUPS_MAX];
         struct slice again;

@@ -43,7 +43,7 @@ def test_a_crash_names_plugin_and_function(scene):
         with node.wire() as wire, contextlib.suppress(Closed, OSError):
             fill(wire, 11)
         assert node.ended() == -number
-        said = f"killed by {number.name}; stack: evict() of eviction policy wrong (wrong.so+0x"
+        said = f"killed by {number.name}; on the stack: evict() of eviction policy wrong (wrong.so+0x"
         assert said in node.log(), node.log()
 
 
