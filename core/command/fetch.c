@@ -1,6 +1,7 @@
 /* This file prefetches the values of a command from tiered storage (see fetch.h). */
 #include "core/command/fetch.h"
 
+#include "core/command/normalize.h"
 #include "core/command/transaction.h"
 
 struct fetching {
@@ -24,7 +25,7 @@ static bool ignores_values(const struct command *command, uint32_t argc, const s
 {
     if (!(command->flags & COMMAND_BLIND)) return false;
     for (uint32_t i = 3; i < argc && takes_string_options(command); i++)
-        if (slice_is(argv[i], "get") || slice_is(argv[i], "ifeq")) return false;
+        if (slice_is(argv[i], "get") || normalize_is_comparison(argv[i])) return false;
     return true;
 }
 

@@ -49,7 +49,7 @@ static int normalize_options(struct call *call, struct normalized *n, uint32_t f
 
     for (uint32_t i = first; i + 1 < call->argc; i++) {
         if (slice_is(call->argv[i], "exat") || slice_is(call->argv[i], "pxat")) arg = ++i;
-        else if (slice_is(call->argv[i], "ifeq")) i++;
+        else if (normalize_is_comparison(call->argv[i])) i++;
         else if (slice_is(call->argv[i], "fields")) break;
     }
     if (arg == 0) return 0;

@@ -63,6 +63,7 @@ struct session {
     bool close_after_reply;          /* Set by QUIT and by protocol errors. */
     bool reply_off, reply_skip_next; /* Set by CLIENT REPLY OFF and SKIP. */
     bool no_evict, no_touch;
+    bool accepts_redirect; /* Set by CLIENT CAPA REDIRECT. */
     /* True with CLIENT TRACKING. A read must then not return data older than an invalidation that
      * the client has received. */
     bool tracks;

@@ -81,6 +81,9 @@ struct conn {
     bool ended;    /* True once the peer has shut down its sending side. */
     bool draining; /* True if the connection closes after its next reply. */
     bool queued;   /* True while its input is in loop->reads and has not been served. */
+    /* True once the connection has been killed, although its loop may not have closed it yet. It is
+     * written under the loop's conns_lock. */
+    bool killed;
 };
 
 static inline struct conn *conn_of(struct session *session)
@@ -144,10 +147,11 @@ bool conn_kill(struct server *server, uint64_t id);
  * conns_lock of its loop is held, and the caller must release it. */
 struct conn *conn_lock(struct server *server, uint64_t id);
 
-/* conn_each() calls each() for every connection of every loop, with that loop's conns_lock held. */
+/* conn_each() calls each() for every connection of every loop, with that loop's conns_lock held. It
+ * omits killed connections. */
 void conn_each(struct server *server, void (*each)(void *arg, struct conn *conn), void *arg);
 /* conn_peer() writes the remote address and conn_local() writes the local address, in the form
- * "127.0.0.1:4711" or "[::1]:4711". */
+ * "127.0.0.1:4711" or "[::1]:4711". They also work after the peer has reset the connection. */
 void conn_peer(struct conn *conn, char *at, size_t capacity);
 void conn_local(struct conn *conn, char *at, size_t capacity);
 /* conn_is_local() returns true for a connection through a Unix socket. The peer address of such a

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <sys/socket.h>
 
+#include "core/base/socket_peer.h"
 #include "core/server/conn.h"
 #include "core/server/login.h"
 
@@ -14,14 +15,18 @@
 static bool address(int fd, bool of_peer, char *at, size_t capacity)
 {
     /* The port has the same offset in sockaddr_in, so this struct also serves for IPv4. */
-    struct sockaddr_in6 from = {.sin6_family = AF_INET};
+    union {
+        struct sockaddr_storage any;
+        struct sockaddr_in6 ip;
+    } from = {.ip.sin6_family = AF_INET};
     char text[INET6_ADDRSTRLEN] = "?";
 
-    (of_peer ? getpeername : getsockname)(fd, (struct sockaddr *)&from, &(socklen_t){sizeof from});
-    if (from.sin6_family == AF_UNIX) return false;
+    if (of_peer) socket_peer_address(fd, &from.any);
+    else getsockname(fd, (struct sockaddr *)&from, &(socklen_t){sizeof from});
+    if (from.ip.sin6_family == AF_UNIX) return false;
     uv_ip_name((const struct sockaddr *)&from, text, sizeof text);
-    snprintf(at, capacity, from.sin6_family == AF_INET6 ? "[%s]:%u" : "%s:%u", text,
-             ntohs(from.sin6_port));
+    snprintf(at, capacity, from.ip.sin6_family == AF_INET6 ? "[%s]:%u" : "%s:%u", text,
+             ntohs(from.ip.sin6_port));
     return true;
 }
 
@@ -80,13 +85,14 @@ size_t conn_describe(struct conn *conn, char *at, size_t capacity)
     int n = snprintf(
         at, capacity,
         "id=%" PRIu64 " addr=%s laddr=%s fd=%d name=%s age=%" PRIu64 " idle=%" PRIu64
-        " flags=%s db=%u sub=%u psub=%u ssub=%u multi=%d qbuf=%zu qbuf-free=0"
+        " flags=%s capa=%s db=%u sub=%u psub=%u ssub=%u multi=%d qbuf=%zu qbuf-free=0"
         " argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=%zu tot-mem=%zu events=r"
         " cmd=%s user=%s redir=%" PRId64 " resp=%u lib-name=%s lib-ver=%s io-thread=%u",
         s->id, peer, local, conn->fd, text_of(s->name),
         now_ms > created_ms ? (now_ms - created_ms) / 1000 : 0,
         now_ms > active_ms ? (now_ms - active_ms) / 1000 : 0, conn_flags(conn, flags),
-        METRIC_READ(s->db), METRIC_READ(s->n_subscriptions[SESSION_CHANNELS]),
+        METRIC_READ(s->accepts_redirect) ? "r" : "", METRIC_READ(s->db),
+        METRIC_READ(s->n_subscriptions[SESSION_CHANNELS]),
         METRIC_READ(s->n_subscriptions[SESSION_PATTERNS]),
         METRIC_READ(s->n_subscriptions[SESSION_SHARD_CHANNELS]),
         METRIC_READ(s->transaction) ? 0 : -1, METRIC_READ(conn->pending_bytes),
@@ -107,7 +113,8 @@ void conn_each(struct server *server, void (*each)(void *arg, struct conn *conn)
         struct loop *loop = server->loops[i];
 
         pthread_mutex_lock(&loop->conns_lock);
-        LIST_FOREACH (conn, &loop->conns, link) each(arg, conn);
+        LIST_FOREACH (conn, &loop->conns, link)
+            if (!conn->killed) each(arg, conn);
         pthread_mutex_unlock(&loop->conns_lock);
     }
 }
@@ -149,6 +156,7 @@ bool conn_kill(struct server *server, uint64_t id)
     /* Shut the socket down immediately, so that nothing that the client sends after the reply to
      * CLIENT KILL is served. The connection's own loop frees it. */
     shutdown(conn->fd, SHUT_RDWR);
+    conn->killed = true;
     pthread_mutex_unlock(&loop->conns_lock);
     return loop_post(loop, kill_here, (void *)(uintptr_t)id) == 0;
 }

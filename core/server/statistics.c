@@ -59,12 +59,19 @@ void statistics_problem(struct statistics_reader *reader, enum health_problem pr
     reader->problem(reader, problem, message);
 }
 
-void statistics_read(struct statistics_reader *reader, enum statistics_section section)
+static void read_sources(struct statistics_reader *reader, enum statistics_section section,
+                         bool is_first)
 {
     MODULES_EACH (module)
         for (const struct statistics_source *s = module->statistics; s != NULL && s->report != NULL;
              s++)
-            if (s->section == section) s->report(reader);
+            if (s->section == section && s->is_first == is_first) s->report(reader);
+}
+
+void statistics_read(struct statistics_reader *reader, enum statistics_section section)
+{
+    read_sources(reader, section, true);
+    read_sources(reader, section, false);
 }
 
 /* ---- --describe ------------------------------------------------------------------------------ */

@@ -93,6 +93,10 @@ struct statistics_source {
     void (*report)(struct statistics_reader *reader);
     /* True if the source may report a problem. Every health probe calls it, so it must be fast. */
     bool health;
+    /* True if the source precedes the others of its section, whatever the load order of the
+     * modules. Tools such as redis-cli find an INFO field by its first occurrence as a substring,
+     * so used_memory must come before used_memory_lua. */
+    bool is_first;
 };
 
 /* ---- for sources ----------------------------------------------------------------------------- */

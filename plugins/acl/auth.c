@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/base/socket_peer.h"
 #include "core/command/transaction.h"
 #include "core/server/audit.h"
 #include "core/server/cmd_defs.h"
@@ -404,7 +405,7 @@ static bool auth_by_password(struct call *call, struct slice name, struct slice 
     struct user *user = user_table_find(&acl->user_table, name, &is_local);
     struct sockaddr_storage from = {0};
 
-    getpeername(conn->fd, (struct sockaddr *)&from, &(socklen_t){sizeof from});
+    socket_peer_address(conn->fd, &from);
     uint64_t key = throttle_key(&acl->throttle, &from, user != NULL ? name : slice_of("", 0));
 
     if (!has_lease && !is_local && !may_use_file_users(acl, user == NULL)) {

@@ -83,8 +83,8 @@ uint32_t category_bits(const struct command *def)
 
 /* ---- keys ------------------------------------------------------------------------------------ */
 
-static bool has_read_write_option(const struct command *def, uint32_t argc,
-                                  const struct slice *argv)
+bool category_has_read_write_option(const struct command *def, uint32_t argc,
+                                    const struct slice *argv)
 {
     uint32_t first_option = (uint32_t)abs(def->arity);
 
@@ -131,9 +131,16 @@ uint32_t category_key_pattern(const struct command *def, uint32_t argc, const st
     return 0;
 }
 
-/* migrate_first_key() returns the index of the first key of MIGRATE. With the KEYS option, all
- * arguments from that index on are keys. The result 3 means that argv[3] is the only key. */
-static uint32_t migrate_first_key(uint32_t argc, const struct slice *argv)
+uint32_t category_stored_key(uint32_t argc, const struct slice *argv)
+{
+    uint32_t found = 0;
+
+    for (uint32_t i = 2; i + 1 < argc; i = sort_next_option(argv, i))
+        if (slice_is(argv[i], "store")) found = i + 1;
+    return found;
+}
+
+uint32_t category_migrated_key(uint32_t argc, const struct slice *argv)
 {
     for (uint32_t i = 6; i < argc && argv[3].bytes == 0; i++) {
         if (slice_is(argv[i], "keys")) return i + 1;
@@ -153,7 +160,7 @@ uint32_t category_refused_key(const struct command *def, uint32_t argc, const st
     struct key_positions positions;
 
     if (def->shape == SHAPE_KEYS_OPTION) {
-        uint32_t first = migrate_first_key(argc, argv);
+        uint32_t first = category_migrated_key(argc, argv);
 
         for (uint32_t i = first; i < (first == 3 ? 4 : argc); i++)
             if (!allows(arg, argv[i], KEY_BOTH)) return i;
@@ -165,7 +172,7 @@ uint32_t category_refused_key(const struct command *def, uint32_t argc, const st
             if (slice_is(argv[i], "store") && !allows(arg, argv[i + 1], KEY_WRITE)) return i + 1;
         return 0;
     }
-    bool needs_both = has_read_write_option(def, argc, argv);
+    bool needs_both = category_has_read_write_option(def, argc, argv);
 
     by_groups.key_groups = groups;
     command_key_positions(&by_groups, argc, argv, &positions);

@@ -38,5 +38,14 @@ uint32_t category_refused_key(const struct command *def, uint32_t argc, const st
 /* category_key_pattern() returns the index in argv of the first BY or GET option of SORT that reads
  * keys through a pattern. It returns 0 if no such option exists or the command is not like SORT. */
 uint32_t category_key_pattern(const struct command *def, uint32_t argc, const struct slice *argv);
+/* category_stored_key() returns the index in argv of the key that SORT writes, or 0 for none. */
+uint32_t category_stored_key(uint32_t argc, const struct slice *argv);
+/* category_migrated_key() returns the index of the first key of MIGRATE. With the KEYS option, all
+ * arguments from that index on are keys. The result 3 means that argv[3] is the only key. */
+uint32_t category_migrated_key(uint32_t argc, const struct slice *argv);
+/* category_has_read_write_option() returns true if an option makes the command both read and write
+ * its keys, as GET does for SET. */
+bool category_has_read_write_option(const struct command *def, uint32_t argc,
+                                    const struct slice *argv);
 
 #endif

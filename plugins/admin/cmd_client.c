@@ -108,6 +108,15 @@ static void set_switch(struct call *call, bool *which)
 static void run_no_evict(struct call *call) { set_switch(call, &call->session->no_evict); }
 static void run_no_touch(struct call *call) { set_switch(call, &call->session->no_touch); }
 
+/* As in Valkey, unknown capabilities are ignored. A node forwards the commands that it cannot serve
+ * itself, so it never needs the -REDIRECT error that the client accepts. */
+static void run_capa(struct call *call)
+{
+    for (uint32_t i = 2; i < call->argc; i++)
+        if (slice_is(call->argv[i], "redirect")) METRIC_SET(call->session->accepts_redirect, true);
+    reply_ok(call->reply);
+}
+
 /* CLIENT REPLY OFF and CLIENT REPLY SKIP send no reply themselves. */
 static void run_reply(struct call *call)
 {
@@ -148,12 +157,14 @@ static void run_unblock(struct call *call)
 #define FILTERS                                                                                    \
     "[ID client-id [client-id ...]] [TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [USER username] "  \
     "[ADDR ip:port] [LADDR ip:port] [IP ip] [NAME name] [LIB-NAME name] [LIB-VER version] "        \
-    "[DB db] [FLAGS flags] [MAXAGE seconds] [IDLE seconds]"
+    "[DB db] [FLAGS flags] [CAPA capa] [MAXAGE seconds] [IDLE seconds]"
 #define SUBCOMMAND(name, run, arity, flags, since, syntax, summary)                                \
     CMD_DEF("client|" name, run, arity, COMMAND_LOADING | (flags), "connection", since, syntax,    \
             summary)
 
 const struct command client_subcommands[] = {
+    SUBCOMMAND("capa", run_capa, -3, 0, "8.0.0", "capability [capability ...]",
+               "Records the capabilities of the client, which CLIENT LIST shows."),
     SUBCOMMAND("getname", run_getname, 2, 0, "2.6.9", "", "Returns the name of this connection."),
     SUBCOMMAND("help", cmd_help, 2, 0, "5.0.0", "", "Lists the subcommands."),
     SUBCOMMAND("id", run_id, 2, 0, "5.0.0", "", "Returns the ID of this connection."),

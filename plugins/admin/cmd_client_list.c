@@ -42,6 +42,7 @@ enum filter_kind {
     FILTER_LIB_VER,
     FILTER_DB,
     FILTER_FLAGS,
+    FILTER_CAPA,
     FILTER_MAXAGE, /* This filter and the later ones have no NOT- form. */
     FILTER_IDLE,
     FILTER_SKIPME,
@@ -102,6 +103,8 @@ static bool parse_value(struct call *call, enum filter_kind kind, struct filter 
         call_error(call, "No such user '%.*s'", CMD_SHOWN(text, 128));
     else if (kind == FILTER_DB && (!is_number || filter->number >= STORE_DBS))
         call_error(call, "DB number should be between 0 and %u", STORE_DBS - 1);
+    else if (kind == FILTER_CAPA && !slice_equal_text(text, "r"))
+        call_error(call, "Unknown capa found in the provided filter: %.*s", CMD_SHOWN(text, 128));
     else if (is_time && !bytes_to_i64(text, &seconds))
         call_error(call, "%s is not an integer or out of range", time_name);
     else if (is_time && seconds <= 0) call_error(call, "%s should be greater than 0", time_name);
@@ -114,8 +117,8 @@ static bool parse_value(struct call *call, enum filter_kind kind, struct filter 
 static bool parse_filters(struct call *call, struct choice *choice)
 {
     static const char *const words[FILTER_KINDS] = {
-        "id",       "type",    "user", "addr",  "laddr",  "ip",   "name",
-        "lib-name", "lib-ver", "db",   "flags", "maxage", "idle", "skipme"};
+        "id",      "type", "user",  "addr", "laddr",  "ip",   "name",  "lib-name",
+        "lib-ver", "db",   "flags", "capa", "maxage", "idle", "skipme"};
 
     for (uint32_t i = 2; i < call->argc; i++) {
         struct slice word = call->argv[i++];
@@ -184,6 +187,7 @@ static bool filter_matches(const struct choice *choice, enum filter_kind kind,
     case FILTER_LIB_VER: return text_is(filter->text, s->lib_version);
     case FILTER_DB: return METRIC_READ(s->db) == filter->number;
     case FILTER_FLAGS: return flags_match(conn, filter->text);
+    case FILTER_CAPA: return METRIC_READ(s->accepts_redirect);
     case FILTER_MAXAGE: return seconds_since(choice, conn->created_ms) >= filter->number;
     case FILTER_IDLE: return seconds_since(choice, METRIC_READ(conn->active_ms)) >= filter->number;
     case FILTER_SKIPME: return s->id != choice->caller_id || slice_is(filter->text, "no");
@@ -242,6 +246,15 @@ static void kill_one(void *arg, struct conn *conn)
     if (is_chosen(choice, conn)) ids_add(&choice->found, conn->session.id);
 }
 
+/* kill_caller() closes the caller's own connection after the reply, and unlists it now. */
+static void kill_caller(struct conn *conn)
+{
+    conn->session.close_after_reply = true;
+    pthread_mutex_lock(&conn->loop->conns_lock);
+    conn->killed = true;
+    pthread_mutex_unlock(&conn->loop->conns_lock);
+}
+
 /* kill_chosen() closes the matching connections. A connection that has closed in the meantime is
  * not counted. */
 static void kill_chosen(struct call *call, struct choice *choice)
@@ -256,7 +269,7 @@ static void kill_chosen(struct call *call, struct choice *choice)
     const uint64_t *ids = (void *)choice->found.at;
 
     for (size_t i = 0; i < choice->found.used / sizeof *ids; i++) {
-        if (ids[i] == choice->caller_id) call->session->close_after_reply = true;
+        if (ids[i] == choice->caller_id) kill_caller(conn_of(call->session));
         n += ids[i] == choice->caller_id || conn_kill(server_of(call), ids[i]);
     }
     if (call->argc > 3) reply_int(call->reply, (int64_t)n);

@@ -103,48 +103,8 @@ static void run_command_list(struct call *call)
 
 /* ---- GETKEYS --------------------------------------------------------------------------------- */
 
-/* keys_of() finds the command that begins at argument 2, and its keys. It returns NULL after it
- * replies with an error. */
-static const struct command *keys_of(struct call *call, struct key_positions *ret)
-{
-    const struct command *command = command_find(call->argv[2]);
-    uint32_t argc = call->argc - 2;
-
-    if (command != NULL && command->children != NULL && argc > 1)
-        command = command_child(command, call->argv[3]);
-    if (command == NULL) {
-        call_error(call, "Invalid command specified");
-    } else if (command->first_key <= 0) {
-        call_error(call, "The command has no key arguments");
-    } else if (!command_takes(command, argc)) {
-        call_error(call, "Invalid number of arguments specified for command");
-    } else if (!command_key_positions(command, argc, call->argv + 2, ret) ||
-               (ret->n == 0 && command_is_of_type(command))) {
-        call_error(call, "Invalid arguments specified for command");
-    } else {
-        return command;
-    }
-    return NULL;
-}
-
-static void reply_keys(struct call *call, bool with_flags)
-{
-    struct key_positions positions;
-    const struct command *command = keys_of(call, &positions);
-
-    if (command == NULL) return;
-    reply_array(call->reply, positions.n);
-    for (uint32_t i = 0; i < positions.n; i++) {
-        uint32_t at = 2 + key_positions_at(&positions, i);
-
-        if (with_flags) reply_array(call->reply, 2);
-        reply_bulk(call->reply, call->argv[at].at, call->argv[at].bytes);
-        if (with_flags) introspect_reply_access(call->reply, command);
-    }
-}
-
-static void run_getkeys(struct call *call) { reply_keys(call, false); }
-static void run_getkeysandflags(struct call *call) { reply_keys(call, true); }
+static void run_getkeys(struct call *call) { introspect_reply_keys(call, false); }
+static void run_getkeysandflags(struct call *call) { introspect_reply_keys(call, true); }
 
 #define SUBCOMMAND(name_, run_, arity_, since_, syntax_, summary_)                                 \
     CMD_DEF("command|" name_, run_, arity_, COMMAND_LOADING, "server", since_, syntax_, summary_,  \
@@ -154,9 +114,9 @@ static const struct command children[] = {
     SUBCOMMAND("count", run_count, 2, "2.8.13", "", "Returns the number of commands."),
     SUBCOMMAND("docs", run_docs, -2, "7.0.0", "[command-name [command-name ...]]",
                "Returns the documentation of commands."),
-    SUBCOMMAND("getkeys", run_getkeys, -4, "2.8.13", "command [arg [arg ...]]",
+    SUBCOMMAND("getkeys", run_getkeys, -3, "2.8.13", "command [arg [arg ...]]",
                "Returns the keys in the given command line."),
-    SUBCOMMAND("getkeysandflags", run_getkeysandflags, -4, "7.0.0", "command [arg [arg ...]]",
+    SUBCOMMAND("getkeysandflags", run_getkeysandflags, -3, "7.0.0", "command [arg [arg ...]]",
                "Returns the keys in the given command line, with their access flags."),
     SUBCOMMAND("help", cmd_help, 2, "5.0.0", "", "Lists the subcommands."),
     SUBCOMMAND("info", run_command_info, -2, "2.8.13", "[command-name [command-name ...]]",

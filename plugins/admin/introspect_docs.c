@@ -141,7 +141,6 @@ static const struct {
      "Slots stay in their Raft group. LOOM.CLUSTER REBALANCE moves whole groups."},
     {"CLUSTER SLOT-STATS", "There are no per-slot statistics."},
     {"CLUSTERSCAN", "Not implemented. Use SCAN."},
-    {"CLIENT CAPA", "Not implemented. Its only capability concerns Valkey's replicas."},
     {"MODULE LOAD, MODULE LOADEX, MODULE UNLOAD",
      "Valkey modules are not supported. Plugins are selected in the configuration."},
     {"COMMANDLOG",
@@ -160,8 +159,8 @@ static void print_missing(FILE *to)
         print_escaped(to, missing[i].names);
         fprintf(to, " | %s |\n", missing[i].why);
     }
-    fputs("\nOf the commands that only Redis 8.8 has, XDELEX and XACKDEL are implemented. DELEX "
-          "(use DELIFEQ), DIGEST,\nINCREX, XNACK and XCFGSET are not. Neither are the options that "
+    fputs("\nOf the commands that only Redis 8.8 has, DELEX, DIGEST, XDELEX and XACKDEL are "
+          "implemented.\nINCREX, XNACK and XCFGSET are not. Neither are the options that "
           "only Redis adds to older commands, such as\nIDMP of XADD and ACKED of XTRIM. Arrays, "
           "vector sets, JSON, search, time series and Bloom filters are not planned.\n",
           to);

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "core/base/socket_peer.h"
 #include "core/server/listen.h"
 #include "plugins/cluster/bus_private.h"
 
@@ -81,7 +82,7 @@ static void on_connection(uv_stream_t *listener, int status)
     struct bus *bus = listener->data;
     struct bus_conn *conn;
     struct sockaddr_storage from;
-    int bytes = sizeof from;
+    uv_os_fd_t fd;
 
     bus->now_ms = clock_boot_ms();
     conn = status == 0 ? bus_conn_new(bus, NULL) : NULL;
@@ -91,7 +92,7 @@ static void on_connection(uv_stream_t *listener, int status)
         bus_conn_close(conn, NULL);
         return;
     }
-    if (uv_tcp_getpeername(&conn->tcp, (struct sockaddr *)&from, &bytes) == 0)
+    if (uv_fileno((uv_handle_t *)&conn->tcp, &fd) == 0 && socket_peer_address(fd, &from))
         bus_conn_at((struct sockaddr *)&from, conn->at);
     if (bus->n_unauthenticated > BUS_UNAUTHENTICATED_MAX) {
         METRIC_ADD(bus->stats.refused, 1);

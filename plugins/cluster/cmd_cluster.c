@@ -254,8 +254,8 @@ static void run_asking(struct call *call)
 
 #define SUBCOMMAND(name, run, arity, since, syntax, ...)                                           \
     CMD_DEF("cluster|" name, run, arity, COMMAND_LOADING, "cluster", since, syntax, __VA_ARGS__)
-#define REFUSED(name, since)                                                                       \
-    CMD_DEF("cluster|" name, run_unsupported, -2, COMMAND_ADMIN, "cluster", since,                 \
+#define REFUSED(name, arity, since)                                                                \
+    CMD_DEF("cluster|" name, run_unsupported, arity, COMMAND_ADMIN, "cluster", since,              \
             "[argument ...]", "Not supported. Use loomctl cluster to manage the cluster.")
 
 static const struct command cluster_subcommands[] = {
@@ -281,20 +281,20 @@ static const struct command cluster_subcommands[] = {
     SUBCOMMAND("count-failure-reports", run_failure_reports, 3, "3.0.0", "node-id",
                "Always returns 0, because nodes do not exchange failure reports.",
                .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
-    REFUSED("addslots", "3.0.0"),
-    REFUSED("addslotsrange", "7.0.0"),
-    REFUSED("bumpepoch", "3.0.0"),
-    REFUSED("delslots", "3.0.0"),
-    REFUSED("delslotsrange", "7.0.0"),
-    REFUSED("failover", "3.0.0"),
-    REFUSED("flushslots", "3.0.0"),
-    REFUSED("forget", "3.0.0"),
-    REFUSED("meet", "3.0.0"),
-    REFUSED("replicate", "3.0.0"),
-    REFUSED("reset", "3.0.0"),
-    REFUSED("saveconfig", "3.0.0"),
-    REFUSED("set-config-epoch", "3.0.0"),
-    REFUSED("setslot", "3.0.0"),
+    REFUSED("addslots", -3, "3.0.0"),
+    REFUSED("addslotsrange", -4, "7.0.0"),
+    REFUSED("bumpepoch", 2, "3.0.0"),
+    REFUSED("delslots", -3, "3.0.0"),
+    REFUSED("delslotsrange", -4, "7.0.0"),
+    REFUSED("failover", -2, "3.0.0"),
+    REFUSED("flushslots", 2, "3.0.0"),
+    REFUSED("forget", 3, "3.0.0"),
+    REFUSED("meet", -4, "3.0.0"),
+    REFUSED("replicate", -3, "3.0.0"),
+    REFUSED("reset", -2, "3.0.0"),
+    REFUSED("saveconfig", 2, "3.0.0"),
+    REFUSED("set-config-epoch", 3, "3.0.0"),
+    REFUSED("setslot", -4, "3.0.0"),
     SUBCOMMAND("help", cmd_help, 2, "5.0.0", "", "Lists the subcommands."),
     CMD_END,
 };

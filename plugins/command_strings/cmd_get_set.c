@@ -13,24 +13,15 @@ void string_get(struct loom_call *call) { loom_reply_string(call, 0, LOOM_AS_REA
 
 /* ---- SET ------------------------------------------------------------------------------------- */
 
-/* equals_argument() returns 1 if the key's value equals argument arg, and 0 if it differs or the
- * key is missing. It returns a negative LOOM_E_* code after an error reply. */
-static int equals_argument(struct loom_call *call, uint32_t arg)
-{
-    struct loom_span value;
-    int rc = loom_read(call, 0, LOOM_AS_PEEK, &value);
-
-    return rc != 0 ? rc : value.at != NULL && span_equal(value, call->argv[arg]);
-}
-
-/* may_set() returns 1 if the NX, XX or IFEQ condition allows the write, and 0 if it does not. It
- * returns a negative LOOM_E_* code after an error reply. */
+/* may_set() returns 1 if the condition, such as NX or IFEQ, allows the write, and 0 if it does
+ * not. It returns a negative LOOM_E_* code after an error reply. */
 static int may_set(struct loom_call *call, const struct set_options *parsed)
 {
     /* SET NX GET does not write an existing key, so it counts as a read like GET. */
     enum loom_as as = parsed->options & SET_OPTION_GET ? LOOM_AS_READ : LOOM_AS_PEEK;
 
-    if (parsed->options & SET_OPTION_IFEQ) return equals_argument(call, parsed->expected_arg);
+    if (parsed->options & SET_OPTION_COMPARE)
+        return string_compare(call, parsed->options, parsed->expected_arg);
     if (parsed->options & SET_OPTION_NX) return loom_find(call, 0, as, NULL) == LOOM_HOLDS_NOTHING;
     if (parsed->options & SET_OPTION_XX)
         return loom_find(call, 0, LOOM_AS_PEEK, NULL) != LOOM_HOLDS_NOTHING;
@@ -40,13 +31,13 @@ static int may_set(struct loom_call *call, const struct set_options *parsed)
 /* set_with_options() is not inlined, so that a plain SET does not pay for its stack frame. */
 __attribute__((noinline)) static void set_with_options(struct loom_call *call)
 {
+    uint32_t allowed = SET_OPTION_TIME | SET_OPTION_KEEPTTL | SET_OPTION_IF | SET_OPTION_GET;
     struct set_options parsed;
     uint64_t expires_ms;
 
-    if (set_options_parse(call, 3,
-                          SET_OPTION_TIME | SET_OPTION_KEEPTTL | SET_OPTION_IF | SET_OPTION_GET,
-                          &parsed) != 0)
-        return;
+    /* A log entry of an older epoch must fail here as it does on a node of that epoch. */
+    if (call->epoch < 5) allowed &= ~(uint32_t)SET_OPTION_SINCE_5;
+    if (set_options_parse(call, 3, allowed, &parsed) != 0) return;
     if (set_options_expiry(call, &parsed, &expires_ms) != 0) return;
     int may = may_set(call, &parsed);
 
@@ -85,14 +76,6 @@ static void set_expiring(struct loom_call *call, uint32_t unit)
 
 void string_setex(struct loom_call *call) { set_expiring(call, SET_OPTION_EX); }
 void string_psetex(struct loom_call *call) { set_expiring(call, SET_OPTION_PX); }
-
-void string_delifeq(struct loom_call *call)
-{
-    int equals = equals_argument(call, 2);
-
-    if (equals > 0) loom_remove(call, 0);
-    if (equals >= 0) loom_reply_int(call, equals);
-}
 
 /* ---- GET with an effect ---------------------------------------------------------------------- */
 

@@ -19,6 +19,9 @@ static const struct option {
     {"exat", SET_OPTION_EXAT, SET_OPTION_EXPIRY & ~SET_OPTION_EXAT, true},
     {"pxat", SET_OPTION_PXAT, SET_OPTION_EXPIRY & ~SET_OPTION_PXAT, true},
     {"ifeq", SET_OPTION_IFEQ, SET_OPTION_IF, true},
+    {"ifne", SET_OPTION_IFNE, SET_OPTION_IF & ~SET_OPTION_IFNE, true},
+    {"ifdeq", SET_OPTION_IFDEQ, SET_OPTION_IF & ~SET_OPTION_IFDEQ, true},
+    {"ifdne", SET_OPTION_IFDNE, SET_OPTION_IF & ~SET_OPTION_IFDNE, true},
 };
 
 static const struct option *option_of(struct loom_span word)
@@ -26,6 +29,13 @@ static const struct option *option_of(struct loom_span word)
     for (size_t i = 0; i < sizeof options / sizeof options[0]; i++)
         if (span_is(word, options[i].word)) return &options[i];
     return NULL;
+}
+
+uint32_t set_options_comparison(struct loom_span word)
+{
+    const struct option *option = option_of(word);
+
+    return option != NULL ? option->bit & SET_OPTION_COMPARE : 0;
 }
 
 int set_options_parse(struct loom_call *call, uint32_t i, uint32_t allowed, struct set_options *ret)
@@ -40,7 +50,7 @@ int set_options_parse(struct loom_call *call, uint32_t i, uint32_t allowed, stru
         ret->options |= option->bit;
         if (!option->takes_value) continue;
         i++;
-        if (option->bit == SET_OPTION_IFEQ) ret->expected_arg = i;
+        if (option->bit & SET_OPTION_COMPARE) ret->expected_arg = i;
         else ret->time_arg = i;
     }
     return 0;

@@ -17,16 +17,23 @@ enum {
     SET_OPTION_NX = 1 << 6,
     SET_OPTION_XX = 1 << 7,
     SET_OPTION_IFEQ = 1 << 8,
-    SET_OPTION_IF = SET_OPTION_NX | SET_OPTION_XX | SET_OPTION_IFEQ,
-    SET_OPTION_GET = 1 << 9
+    SET_OPTION_IFNE = 1 << 9,
+    SET_OPTION_IFDEQ = 1 << 10,
+    SET_OPTION_IFDNE = 1 << 11,
+    SET_OPTION_SINCE_5 = SET_OPTION_IFNE | SET_OPTION_IFDEQ | SET_OPTION_IFDNE,
+    SET_OPTION_COMPARE = SET_OPTION_IFEQ | SET_OPTION_SINCE_5,
+    SET_OPTION_IF = SET_OPTION_NX | SET_OPTION_XX | SET_OPTION_COMPARE,
+    SET_OPTION_GET = 1 << 12
 };
 
 struct set_options {
     uint32_t options;
     uint32_t time_arg;     /* Index of the time argument, if a SET_OPTION_TIME bit is set. */
-    uint32_t expected_arg; /* Index of the comparison value, if SET_OPTION_IFEQ is set. */
+    uint32_t expected_arg; /* Index of the comparison value, with a SET_OPTION_COMPARE bit. */
 };
 
+/* set_options_comparison() returns the SET_OPTION_COMPARE bit that `word` names, or 0. */
+uint32_t set_options_comparison(struct loom_span word);
 /* set_options_parse() parses the options from argument i on. `allowed` is a mask of SET_OPTION_*
  * bits. As in Redis, if the same time option is repeated, the last value applies. */
 int set_options_parse(struct loom_call *call, uint32_t i, uint32_t allowed,

@@ -15,7 +15,6 @@ void string_psetex(struct loom_call *call);
 void string_getset(struct loom_call *call);
 void string_getdel(struct loom_call *call);
 void string_getex(struct loom_call *call);
-void string_delifeq(struct loom_call *call);
 /* string_put() stores argument arg under the command's key number `key`, and publishes the keyspace
  * events. It returns 0, or a negative LOOM_E_* code after an error reply. */
 static inline int string_put(struct loom_call *call, uint32_t key, uint32_t arg,
@@ -29,6 +28,15 @@ static inline int string_put(struct loom_call *call, uint32_t key, uint32_t arg,
         loom_notify(call, key, LOOM_EVENT_GENERIC, "expire");
     return 0;
 }
+
+/* These commands compare a value, or return the digest with which it can be compared. */
+void string_delifeq(struct loom_call *call);
+void string_delex(struct loom_call *call);
+void string_digest(struct loom_call *call);
+/* string_compare() evaluates the SET_OPTION_COMPARE bit in `options` for the command's first key
+ * and argument arg. A missing key differs from everything. The function returns 1 if the condition
+ * holds, 0 if it does not, and a negative LOOM_E_* code after an error reply. */
+int string_compare(struct loom_call *call, uint32_t options, uint32_t arg);
 
 /* These commands work on several keys. */
 void string_mget(struct loom_call *call);

@@ -18,10 +18,11 @@
 static const struct loom_command definitions[] = {
     {"get", string_get, 2, FAST, READ, "1.0.0", "key",
      "Returns the string that is stored under a key.", LOOM_ACL_DEFAULT},
-    /* With GET or IFEQ, SET reads the value that it overwrites. The core infers that from the flags
-     * PAIRS | AT. */
+    /* With GET or a comparison, SET reads the value that it overwrites. The core infers that from
+     * the flags PAIRS | AT. */
     {"set", string_set, -3, FAST | PAIRS | AT, OVERWRITE, "1.0.0",
-     "key value [NX | XX | IFEQ comparison-value] [GET] [EX seconds | PX milliseconds | "
+     "key value [NX | XX | IFEQ comparison-value | IFNE comparison-value | IFDEQ digest | "
+     "IFDNE digest] [GET] [EX seconds | PX milliseconds | "
      "EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
      "Stores a string under a key, optionally with a condition and a time to live.",
      LOOM_USES(LOOM_USE_WRITE), .acl.read_write_options = "get",
@@ -31,6 +32,12 @@ static const struct loom_command definitions[] = {
      LOOM_USES(LOOM_USE_WRITE)},
     {"delifeq", string_delifeq, 3, FAST | LOOM_CMD_SINCE(2), UPDATE, "9.0.0", "key value",
      "Deletes a key if its string value equals the given value.", LOOM_USES(LOOM_USE_WRITE)},
+    {"delex", string_delex, -2, FAST | LOOM_CMD_SINCE(5), UPDATE, "8.4.0",
+     "key [IFEQ comparison-value | IFNE comparison-value | IFDEQ digest | IFDNE digest]",
+     "Deletes a key, optionally only if its string value or digest meets a condition.",
+     LOOM_USES(LOOM_USE_WRITE)},
+    {"digest", string_digest, 2, FAST | LOOM_CMD_SINCE(5), READ, "8.4.0", "key",
+     "Returns the XXH3 hash of a string in hexadecimal.", LOOM_ACL_DEFAULT},
     {"getdel", string_getdel, 2, FAST, UPDATE, "6.2.0", "key",
      "Deletes a key and returns the string that it held.", LOOM_ACL_DEFAULT},
     {"getex", string_getex, -2, FAST | AT, UPDATE, "6.2.0",
@@ -92,4 +99,4 @@ static const struct loom_command definitions[] = {
 static const struct loom_command *const tables[] = {definitions, NULL};
 
 const struct loom_command_ops strings_commands = {
-    .struct_size = sizeof strings_commands, .epoch = 2, LOOM_COMMANDS(tables), .group = "string"};
+    .struct_size = sizeof strings_commands, .epoch = 5, LOOM_COMMANDS(tables), .group = "string"};

@@ -355,6 +355,16 @@ static void run_randomkey(struct call *call)
 /* As in Redis, the count includes expired keys that have not been removed yet. */
 static void run_dbsize(struct call *call) { reply_int(call->reply, (int64_t)items_of(call)); }
 
+/* A cluster runs LOOM.EVICTED in each Raft group and adds up the replies, as it does for DBSIZE. */
+static void run_evicted(struct call *call)
+{
+    uint64_t n = 0;
+
+    for (uint32_t i = call_first(call); i < call_end(call); i++)
+        n += METRIC_READ(store_partition(call->store, i)->stats.evictions);
+    reply_int(call->reply, (int64_t)n);
+}
+
 /* ---- the table ------------------------------------------------------------------------------ */
 
 const struct command keyspace_scan_commands[] = {
@@ -368,5 +378,10 @@ const struct command keyspace_scan_commands[] = {
             "Returns a random key."),
     CMD_DEF("dbsize", run_dbsize, 1, COMMAND_READ | COMMAND_FAST | COMMAND_OWN_LOCKS, "server",
             "1.0.0", "", "Returns the number of keys in the selected database."),
+    CMD_DEF("loom.evicted", run_evicted, 1,
+            COMMAND_READ | COMMAND_FAST | COMMAND_OWN_LOCKS | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
+            "server", "1.0.0", "",
+            "Returns the number of evicted keys like INFO, but for all Raft groups of a cluster.",
+            .epoch = 5),
     {.name = NULL},
 };

@@ -16,6 +16,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/socket_peer.h"
 #include "core/plugin/slow.h"
 #include "core/protocol/http.h"
 #include "core/protocol/reply.h"
@@ -230,10 +231,9 @@ static bool client_answer(struct httpd_client *client, int status, struct http_r
 static bool client_refuse(const struct httpd_client *client, const char *reason)
 {
     struct sockaddr_storage from = {0};
-    socklen_t bytes = sizeof from;
     char text[64] = "";
 
-    if (getpeername(client->fd, (struct sockaddr *)&from, &bytes) == 0)
+    if (socket_peer_address(client->fd, &from))
         uv_ip_name((struct sockaddr *)&from, text, sizeof text);
     tls_of(client)->refused(client->listener->httpd->settings.certificates, TLS_FOR_HTTP, text,
                             reason);

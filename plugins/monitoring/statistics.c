@@ -468,14 +468,14 @@ static void plugin_statistics(struct statistics_reader *f)
 }
 
 const struct statistics_source monitoring_statistics[] = {
-    {STATISTICS_SERVER, .report = server_statistics},
+    {STATISTICS_SERVER, .report = server_statistics, .is_first = true},
     {STATISTICS_LOOMCACHE, .report = loomcache_statistics},
     {STATISTICS_LOOMCACHE, .report = limit_problems, .health = true},
     {STATISTICS_LOOMCACHE, .report = purpose_statistics},
     {STATISTICS_LOOMCACHE, .report = plugin_statistics},
-    {STATISTICS_CLIENTS, .report = client_statistics},
-    {STATISTICS_MEMORY, .report = memory_statistics},
-    {STATISTICS_STATS, .report = general_statistics},
+    {STATISTICS_CLIENTS, .report = client_statistics, .is_first = true},
+    {STATISTICS_MEMORY, .report = memory_statistics, .is_first = true},
+    {STATISTICS_STATS, .report = general_statistics, .is_first = true},
     {STATISTICS_CPU, .report = cpu_statistics},
     {STATISTICS_COMMANDSTATS, .report = command_statistics},
     {STATISTICS_ERRORSTATS, .report = error_statistics},

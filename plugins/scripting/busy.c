@@ -107,6 +107,15 @@ void busy_describe(struct reply *reply)
 
 void busy_set_threshold(uint32_t ms) { METRIC_SET(threshold_ms, ms); }
 
+bool busy_is_running(void)
+{
+    pthread_mutex_lock(&lock);
+    bool is_running = running != NULL;
+
+    pthread_mutex_unlock(&lock);
+    return is_running;
+}
+
 bool busy_is_overdue(bool *ret_is_function)
 {
     uint32_t after_ms = METRIC_READ(threshold_ms);

@@ -35,6 +35,8 @@ void busy_leave(struct busy *b);
 
 /* busy_set_threshold() sets server.script_busy_after. The value 0 disables -BUSY replies. */
 void busy_set_threshold(uint32_t ms);
+/* busy_is_running() returns true if any script is registered. */
+bool busy_is_running(void);
 /* busy_is_overdue() returns true if the oldest running script has exceeded the threshold.
  * *ret_is_function is then true if it was started by FCALL. */
 bool busy_is_overdue(bool *ret_is_function);

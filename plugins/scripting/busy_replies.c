@@ -20,8 +20,10 @@ static bool answer_while_busy(struct call *call)
         /* This is safe, because the client watches no keys. Removing watches would lock
          * partitions. */
         transaction_free(call->session);
-    } else if (def->run == busy_kill || strcmp(def->name, "function|stats") == 0 ||
-               strcmp(def->name, "multi") == 0) {
+    } else if (strcmp(def->name, "function|stats") == 0) {
+        if (session_in_multi(call->session)) return false;
+        function_stats_local(call);
+    } else if (def->run == busy_kill || strcmp(def->name, "multi") == 0) {
         if (session_in_multi(call->session)) return false;
         def->run(call);
     } else if ((def->flags & (COMMAND_READ | COMMAND_WRITE)) || strcmp(def->name, "ping") == 0) {

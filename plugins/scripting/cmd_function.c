@@ -7,6 +7,7 @@
 #include "core/base/glob.h"
 #include "core/base/mem.h"
 #include "core/command/call.h"
+#include "core/command/transaction.h"
 #include "core/server/cmd_defs.h"
 #include "plugins/common/rdb.h"
 #include "plugins/scripting/functions.h"
@@ -314,11 +315,16 @@ static void run_function_dump(struct call *call)
     mem_free(MEM_BUFFER, payload);
 }
 
-static void run_function_stats(struct call *call)
-{
-    const struct script_cache_totals count = script_cache_totals(call->store);
-    struct reply *reply = call->reply;
+#define SUBCOMMAND(name, run, arity, flags, syntax, ...)                                           \
+    CMD_DEF("function|" name, run, arity, flags, "scripting", "7.0.0", syntax, __VA_ARGS__)
+#define READS (COMMAND_READ | SCRIPT_CACHE_FLAGS)
+#define WRITES (COMMAND_WRITE | SCRIPT_CACHE_FLAGS)
+#define NODE_LOCAL (COMMAND_LOADING | COMMAND_NO_SCRIPT)
 
+/* ---- STATS ----------------------------------------------------------------------------------- */
+
+static void reply_function_stats(struct reply *reply, const uint64_t n[METADATA_KINDS])
+{
     reply_map(reply, 2);
     reply_text(reply, "running_script");
     busy_describe(reply);
@@ -326,15 +332,42 @@ static void run_function_stats(struct call *call)
     reply_map(reply, 1);
     reply_text(reply, "LUA");
     reply_map(reply, 2);
-    reply_pair_int(reply, "libraries_count", (int64_t)count.n[METADATA_LIBRARY]);
-    reply_pair_int(reply, "functions_count", (int64_t)count.n[METADATA_FUNCTION]);
+    reply_pair_int(reply, "libraries_count", (int64_t)n[METADATA_LIBRARY]);
+    reply_pair_int(reply, "functions_count", (int64_t)n[METADATA_FUNCTION]);
 }
 
-#define SUBCOMMAND(name, run, arity, flags, syntax, ...)                                           \
-    CMD_DEF("function|" name, run, arity, flags, "scripting", "7.0.0", syntax, __VA_ARGS__)
-#define READS (COMMAND_READ | SCRIPT_CACHE_FLAGS)
-#define WRITES (COMMAND_WRITE | SCRIPT_CACHE_FLAGS)
-#define NODE_LOCAL (COMMAND_LOADING | COMMAND_NO_SCRIPT)
+static void run_function_stats(struct call *call)
+{
+    reply_function_stats(call->reply, metadata_of(call)->n);
+}
+
+void function_stats_local(struct call *call)
+{
+    const struct script_cache_totals count = script_cache_totals(call->store);
+
+    reply_function_stats(call->reply, count.n);
+}
+
+#define STATS_ROUTED_EPOCH 5
+
+/* function_stats_on_arrival() decides where FUNCTION STATS runs. In a cluster, it is routed like
+ * FUNCTION LIST, so that a connection sees its own writes. It runs on this node without locks if a
+ * script is running here, because the command must then report that script without waiting for it.
+ * It also stays here in a transaction, since its reply differs between replicas. */
+static int function_stats_on_arrival(struct call *call, struct normalized *n)
+{
+    static const struct command local =
+        SUBCOMMAND("stats", function_stats_local, 2, NODE_LOCAL, "", "");
+    const struct executor *x = call->executor;
+
+    (void)n;
+    if (!x->propose_reads || METRIC_READ(x->loading) || session_in_multi(call->session) ||
+        METRIC_READ(x->epochs->of[EPOCH_OWN_SET]) < STATS_ROUTED_EPOCH || busy_is_running())
+        call->command = &local;
+    return 0;
+}
+
+/* ---- the table ------------------------------------------------------------------------------- */
 
 static const struct command function_subcommands[] = {
     SUBCOMMAND("delete", run_function_delete, 3, WRITES, "library-name",
@@ -354,9 +387,9 @@ static const struct command function_subcommands[] = {
     SUBCOMMAND("restore", run_function_restore, -3, WRITES | COMMAND_GROWS,
                "serialized-value [FLUSH | APPEND | REPLACE]",
                "Restores libraries from the output of FUNCTION DUMP."),
-    SUBCOMMAND(
-        "stats", run_function_stats, 2, NODE_LOCAL, "",
-        "Returns the function running on this node and the numbers of libraries and functions."),
+    SUBCOMMAND("stats", run_function_stats, 2, READS | COMMAND_LOADING | COMMAND_NORMALIZED, "",
+               "Returns the running function and the numbers of libraries and functions.",
+               .normalize = function_stats_on_arrival, .excluded_categories = LOOM_CATEGORY_READ),
     SUBCOMMAND("help", cmd_help, 2, NODE_LOCAL, "", "Lists the subcommands."),
     CMD_END,
 };

@@ -18,6 +18,9 @@ extern const struct command command_defs_eval[], command_defs_script[], command_
 /* local_scripts_of() returns the node's local script cache. Any thread may call it. */
 struct local_scripts *local_scripts_of(const struct server *server);
 
+/* function_stats_local() answers FUNCTION STATS from this node's state. It locks no partition. */
+void function_stats_local(struct call *call);
+
 /* scripting_on_busy() is called while a script blocks an I/O thread. Once the script exceeds
  * server.script_busy_after, it answers the thread's idle clients. */
 void scripting_on_busy(struct loop *loop);

@@ -27,9 +27,12 @@ static const char *const strings[] = {
     "BITOP XOR @ @ @", "BITPOS @ 1", "GETBIT @ #", "SETBIT @ #99 1", "DEL @ @", "UNLINK @", "EXISTS @ @", "TOUCH @",
     "TYPE @", "RENAME @ @", "RENAMENX @ @", "COPY @ @ DB % REPLACE", "MOVE @ %", "SELECT %", "SWAPDB 1 2", "FLUSHDB",
     "FLUSHALL", "EXPIRE @ 1", "PEXPIRE @ #", "EXPIREAT @ !", "PEXPIREAT @ ~", "PERSIST @", "TTL @", "PTTL @",
-    "EXPIRETIME @", "PEXPIRETIME @", "SCAN 0 COUNT #", "KEYS *", "RANDOMKEY", "DBSIZE", "DUMP @",
+    "EXPIRETIME @", "PEXPIRETIME @", "SCAN 0 COUNT #", "KEYS *", "RANDOMKEY", "DBSIZE",
+    "LOOM.EVICTED", "DUMP @",
     "RESTORE @ 0 & REPLACE", "OBJECT ENCODING @", "OBJECT REFCOUNT @", "OBJECT FREQ @", "OBJECT IDLETIME @",
     "MEMORY USAGE @", "LOOM.ONCE # INCR @", "LOOM.UNWAIT # @l", "DELIFEQ @ $",
+    "DELEX @", "DELEX @ IFNE $", "DELEX @ IFDNE 0123456789abcdef", "DIGEST @", "SET @ $ IFNE $",
+    "SET @ $ IFDNE 0123456789abcdef GET",
     "MSETEX 2 @ $ @ $ PXAT ~", "MSETEX 1 @ $ XX KEEPTTL", "WATCH @", "UNWATCH", NULL};
 static const char *const hashes[] = {
     "HSET @h # $ # $", "HSET @h # _", "HSET @h # _ # _", "HMSET @h # $", "HSETNX @h # $", "HGET @h #", "HMGET @h # #",

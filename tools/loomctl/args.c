@@ -23,7 +23,7 @@ static const struct flag {
     uint64_t min, max; /* Range of a numeric value. If max is 0, the value is a string. */
     bool implies_tls;  /* True if the flag implies --tls. */
     /* The commands that accept the flag. An empty list means all commands. */
-    const char *commands[4];
+    const char *commands[5];
 } flags[] = {
     {"--host", "HOST", "host name, address or Unix socket path of the node (default 127.0.0.1)",
      INTO(host), .brief = "-h"},
@@ -62,8 +62,8 @@ static const struct flag {
      INTO(unsafe), .commands = {"cluster recover"}},
     {"--partial", NULL,
      "backup, cluster recover: use only the Raft groups on this node; import: skip unsupported "
-     "records; audit verify: allow deleted older files",
-     INTO(partial), .commands = {"backup", "cluster recover", "import", "audit verify"}},
+     "records; import, copy: accept evictions; audit verify: allow deleted older files",
+     INTO(partial), .commands = {"backup", "cluster recover", "import", "copy", "audit verify"}},
     {"--key-file", "FILE", "audit verify: file that contains the value of audit.key",
      INTO(key_file), .commands = {"audit verify"}},
     {"--anchor", "LIST",

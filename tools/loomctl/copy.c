@@ -9,6 +9,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "tools/loomctl/evictions.h"
 #include "tools/loomctl/feed.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/print.h"
@@ -18,6 +19,7 @@ struct copy {
     struct walk walk;
     struct link to;
     struct feed feed;
+    struct evictions evictions;
     uint64_t bytes;
 };
 
@@ -41,6 +43,7 @@ static int copy_all(struct copy *c)
     if (rc == 0) rc = link_prepare_bulk(&c->to, error);
     if (rc == 0) rc = walk_count(&c->walk);
     if (rc != 0) return rc;
+    evictions_begin(&c->evictions, &c->to);
     interrupt_watch();
     c->feed = (struct feed){.link = &c->to, .error = error};
     rc = walk_libraries(&c->walk, &libraries);
@@ -75,12 +78,14 @@ int copy_run(struct link *link, const struct ctl_args *args, struct error *error
         /* A refused password must not give the exit code for invalid usage. */
         return error->code = LOOM_E_IO;
     rc = copy_all(&c);
+    if (rc == 0) rc = evictions_check(&c.evictions, &c.to, c.feed.n_done, args->partial, error);
     link_close(&c.to);
     if (rc != 0) return rc;
     if (args->json)
-        printf("{\"keys\":%" PRIu64 ",\"bytes\":%" PRIu64 "}\n", c.feed.n_done, c.bytes);
+        printf("{\"keys\":%" PRIu64 ",\"bytes\":%" PRIu64 "%s}\n", c.feed.n_done, c.bytes,
+               evictions_suffix(&c.evictions, true).text);
     else
-        printf("%" PRIu64 " keys, %s, copied to %s\n", c.feed.n_done, print_bytes(c.bytes).text,
-               c.to.where);
+        printf("%" PRIu64 " keys, %s, copied to %s%s\n", c.feed.n_done, print_bytes(c.bytes).text,
+               c.to.where, evictions_suffix(&c.evictions, false).text);
     return 0;
 }

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "core/base/clock.h"
+#include "tools/loomctl/evictions.h"
 #include "tools/loomctl/import.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/print.h"
@@ -33,6 +34,7 @@ struct follow {
     struct link source, aside;
     struct input input;
     struct feed feed;
+    struct evictions evictions;
     struct progress_bar progress;
     struct error *error;
     bool has_sync_started, streaming, ending, ended;
@@ -353,6 +355,11 @@ static int follow_command(struct follow *f)
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
+static int check_evictions(struct follow *f)
+{
+    return evictions_check(&f->evictions, f->feed.link, f->n_keys, f->feed.partial, f->error);
+}
+
 static int follow_source(struct follow *f)
 {
     int rc = request_full_sync(f);
@@ -362,8 +369,9 @@ static int follow_source(struct follow *f)
     if (rc != 0)
         return error_wrap(f->error, "import from %s failed after %" PRIu64 " keys", f->source.where,
                           f->n_keys);
-    fprintf(stderr, "%" PRIu64 " keys imported; following %s until Ctrl-C\n", f->n_keys,
-            f->source.where);
+    if ((rc = check_evictions(f)) != 0) return rc;
+    fprintf(stderr, "%" PRIu64 " keys imported%s; following %s until Ctrl-C\n", f->n_keys,
+            evictions_suffix(&f->evictions, false).text, f->source.where);
     f->shift = f->taken - f->input.offset;
     f->streaming = true;
     /* The source sends no commands until it gets the first acknowledgement. */
@@ -371,7 +379,7 @@ static int follow_source(struct follow *f)
     progress_bar_begin(&f->progress, "following");
     while (rc == 0) rc = follow_command(f);
     progress_bar_clear(&f->progress);
-    if (f->ended) return 0;
+    if (f->ended) return check_evictions(f);
     if (f->input.ended && catch_up(f) == 0)
         error_set(f->error, LOOM_E_IO, "the source closed the connection");
     return error_wrap(
@@ -434,6 +442,7 @@ int follow_run(struct link *link, const struct ctl_args *args, struct error *err
     if (rc == 0) rc = link_prepare_bulk(link, error);
     if (rc == 0 && !args->yes) rc = check_no_keys(link, error);
     if (rc == 0) {
+        evictions_begin(&f.evictions, link);
         f.input.fd = f.source.redis->fd;
         f.reported_ns = clock_monotonic_ns();
         interrupt_watch();
@@ -446,9 +455,10 @@ int follow_run(struct link *link, const struct ctl_args *args, struct error *err
     text_free(&f.transaction);
     if (rc != 0) return rc;
     printf(args->json ? "{\"keys\":%" PRIu64 ",\"commands\":%" PRIu64 ",\"left_out\":%" PRIu64
-                        ",\"offset\":%" PRIu64 "}\n"
+                        "%s,\"offset\":%" PRIu64 "}\n"
                       : "%" PRIu64 " keys and %" PRIu64 " commands imported, %" PRIu64
-                        " skipped; caught up with the source at offset %" PRIu64 "\n",
-           f.n_keys, f.n_commands, f.feed.n_skipped, f.applied);
+                        " skipped%s; caught up with the source at offset %" PRIu64 "\n",
+           f.n_keys, f.n_commands, f.feed.n_skipped,
+           evictions_suffix(&f.evictions, args->json).text, f.applied);
     return 0;
 }

@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "tools/loomctl/evictions.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/rdb_file.h"
 
@@ -15,6 +16,10 @@ static int take_record(struct feed *feed, const struct rdb_record *record)
     char origin[RDB_DESCRIPTION_BYTES];
 
     rdb_record_describe(record, origin);
+    if (record->kind == RDB_RECORD_EMPTY) {
+        feed_skip(feed, origin, "an empty collection");
+        return 0;
+    }
     if (record->kind == RDB_RECORD_KEY)
         return feed_restore(feed, &(struct feed_key){record->db, record->key, record->payload,
                                                      record->expires_ms, true, origin});
@@ -81,7 +86,7 @@ static int check_rdb(struct input *input, uint64_t all_bytes, struct feed *feed)
                      n_unsupported);
 }
 
-static int import_file(int fd, const char *name, struct feed *feed)
+static int import_file(int fd, const char *name, struct feed *feed, struct evictions *evictions)
 {
     struct input input = {.fd = fd};
     struct stat about;
@@ -95,8 +100,10 @@ static int import_file(int fd, const char *name, struct feed *feed)
     if (lseek(fd, 0, SEEK_SET) != 0)
         return error_set(feed->error, LOOM_E_IO, "cannot seek in %s: %s", name, strerror(errno));
     input = (struct input){.fd = fd};
+    evictions_begin(evictions, feed->link);
     interrupt_watch();
-    if (import_keys(&input, (uint64_t)about.st_size, feed, &(uint64_t){0}) == 0) return 0;
+    if (import_keys(&input, (uint64_t)about.st_size, feed, &(uint64_t){0}) == 0)
+        return evictions_check(evictions, feed->link, feed->n_done, feed->partial, feed->error);
     return error_wrap(feed->error, "import of %s failed after %" PRIu64 " keys", name,
                       feed->n_done);
 }
@@ -105,6 +112,7 @@ int import_run(struct link *link, const struct ctl_args *args, struct error *err
 {
     const char *name = args->words[0];
     struct progress_bar progress;
+    struct evictions evictions = {0};
     struct feed feed = {
         .link = link, .error = error, .progress = &progress, .partial = args->partial};
     int fd, rc = link_prepare_bulk(link, error);
@@ -112,14 +120,15 @@ int import_run(struct link *link, const struct ctl_args *args, struct error *err
     if (rc != 0) return rc;
     fd = open(name, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     if (fd < 0) return error_set(error, LOOM_E_IO, "cannot open %s: %s", name, strerror(errno));
-    rc = import_file(fd, name, &feed);
+    rc = import_file(fd, name, &feed, &evictions);
     close(fd);
     feed_close(&feed);
     if (rc != 0) return rc;
     if (args->json)
-        printf("{\"keys\":%" PRIu64 ",\"left_out\":%" PRIu64 "}\n", feed.n_done, feed.n_skipped);
+        printf("{\"keys\":%" PRIu64 ",\"left_out\":%" PRIu64 "%s}\n", feed.n_done, feed.n_skipped,
+               evictions_suffix(&evictions, true).text);
     else
-        printf("%" PRIu64 " keys imported into %s, %" PRIu64 " skipped\n", feed.n_done, link->where,
-               feed.n_skipped);
+        printf("%" PRIu64 " keys imported into %s, %" PRIu64 " skipped%s\n", feed.n_done,
+               link->where, feed.n_skipped, evictions_suffix(&evictions, false).text);
     return 0;
 }

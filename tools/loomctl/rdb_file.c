@@ -16,6 +16,7 @@
 #define ID_BYTES 16 /* Size of a stream entry's ID. */
 
 enum { TYPE_MODULE = 7, TYPE_HASH_EXPIRING = 22, TYPE_HASH_DRAFT = 23, TYPE_ARRAY = 28 };
+enum { LIST_NODE_PACKED = 2 };
 enum { PACKED_INT_32 = 2, PACKED_LZF = 3 };
 
 /* ---- numbers and strings --------------------------------------------------------------------- */
@@ -143,6 +144,17 @@ static void pass_score_text(struct rdb_file *f)
     if (bytes < 253) pass_bytes(f, bytes);
 }
 
+static void pass_string(struct rdb_file *f)
+{
+    const struct string_head head = read_string_head(f);
+    const struct slice empty = f->empty_string;
+
+    pass_bytes(f, head.stored_bytes);
+    f->is_empty = f->is_empty && f->rc == 0 && !f->oversized && head.form == STRING_PLAIN &&
+                  empty.bytes > 0 && head.bytes == empty.bytes &&
+                  memcmp(f->raw.at + f->raw.used - empty.bytes, empty.at, empty.bytes) == 0;
+}
+
 static const char *closing_bracket(const char *open)
 {
     for (int depth = 0;; open++) {
@@ -153,14 +165,16 @@ static const char *closing_bracket(const char *open)
 
 /* pass_shape() skips a value whose layout is given by shape, which has one character for each part:
  *   s a string    l a length    1, 4, 8 that many bytes    i a stream ID    d a score as text
- *   m module data    ( ) a count, followed by that many repetitions of the enclosed parts
+ *   n the kind of a list node    m module data
+ *   ( ) a count, followed by that many repetitions of the enclosed parts
  * It returns at the end of the shape or at a closing bracket. The depth of the recursion depends
  * only on the shape, not on the input. */
 static void pass_shape(struct rdb_file *f, const char *shape)
 {
     for (; *shape != '\0' && *shape != ')' && f->rc == 0; shape++) {
         switch (*shape) {
-        case 's': pass_bytes(f, read_string_head(f).stored_bytes); break;
+        case 's': pass_string(f); break;
+        case 'n': f->is_empty &= read_length(f) == LIST_NODE_PACKED; break;
         case 'l': read_length(f); break;
         case 'i': pass_bytes(f, ID_BYTES); break;
         case 'd': pass_score_text(f); break;
@@ -213,7 +227,7 @@ static const char *const shapes[] = {
     [15] = "(ss)lll(sll(i8l)(s8(i)))",       /* stream of Redis 5 */
     [16] = "s",                              /* hash, listpack */
     [17] = "s",                              /* sorted set, listpack */
-    [18] = "(ls)",                           /* list, listpacks */
+    [18] = "(ns)",                           /* list, listpacks */
     [19] = "(ss)llllllll(slll(i8l)(s8(i)))", /* stream of 7.0 */
     [20] = "s",                              /* set, listpack */
     [21] = STREAM_3 ")",                     /* stream of 7.2 */
@@ -224,6 +238,23 @@ static const char *const shapes[] = {
     [26] = STREAM_3 ")" STREAM_PRODUCERS,    /* stream of 8.6 */
     [27] = STREAM_3 "(i))" STREAM_PRODUCERS, /* stream of 8.8 */
 };
+
+/* expect_empty() prepares pass_shape() to recognize an empty list, set, sorted set or hash. Such a
+ * value has no strings, or only strings that are empty containers. Streams may be empty. */
+static void expect_empty(struct rdb_file *f, unsigned type)
+{
+    static const struct slice none = {"", 0}, zipmap = {"\0\xff", 2},
+                              ziplist = {"\x0b\0\0\0\x0a\0\0\0\0\0\xff", 11},
+                              intset = {"\2\0\0\0\0\0\0\0", 8}, listpack = {"\7\0\0\0\0\0\xff", 7};
+    static const struct slice *const empty[] = {
+        [1] = &none,     [2] = &none,      [3] = &none,      [4] = &none,      [5] = &none,
+        [9] = &zipmap,   [10] = &ziplist,  [11] = &intset,   [12] = &ziplist,  [13] = &ziplist,
+        [14] = &ziplist, [16] = &listpack, [17] = &listpack, [18] = &listpack, [20] = &listpack,
+        [22] = &none,    [23] = &listpack, [24] = &none,     [25] = &listpack};
+
+    f->is_empty = type < sizeof empty / sizeof *empty && empty[type] != NULL;
+    if (f->is_empty) f->empty_string = *empty[type];
+}
 
 /* pass_value() skips a value. It returns a description if LoomCache does not support the type, and
  * otherwise NULL. */
@@ -270,6 +301,7 @@ static void read_key(struct rdb_file *f, unsigned type, struct rdb_record *ret)
     size_t value_at = f->raw.used;
 
     ret->key = text_bytes(&f->text);
+    expect_empty(f, type);
     ret->unsupported = pass_value(f, type);
     if (f->oversized) ret->unsupported = "a value that is too large";
     if (f->text_cut) ret->unsupported = "a key of more than 65535 bytes";
@@ -357,6 +389,7 @@ int rdb_file_next(struct rdb_file *f, struct rdb_record *ret)
     /* An expiry applies to the next key. */
     f->expires_ms = ret->key.at == NULL ? ret->expires_ms : 0;
     if (first == RDB_OPCODE_END) ret->kind = RDB_RECORD_END;
+    else if (ret->key.at != NULL && f->is_empty) ret->kind = RDB_RECORD_EMPTY;
     else if (ret->unsupported != NULL) ret->kind = RDB_RECORD_UNSUPPORTED;
     else ret->kind = first == RDB_OPCODE_FUNCTION ? RDB_RECORD_LIBRARY : RDB_RECORD_KEY;
     return 0;

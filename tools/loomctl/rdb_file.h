@@ -38,7 +38,14 @@ enum rdb_opcode {
 
 /* A record is valid until the next call of rdb_file_next(). */
 struct rdb_record {
-    enum { RDB_RECORD_KEY, RDB_RECORD_LIBRARY, RDB_RECORD_UNSUPPORTED, RDB_RECORD_END } kind;
+    /* RDB_RECORD_EMPTY is a collection without elements, which old Redis versions could write. */
+    enum {
+        RDB_RECORD_KEY,
+        RDB_RECORD_EMPTY,
+        RDB_RECORD_LIBRARY,
+        RDB_RECORD_UNSUPPORTED,
+        RDB_RECORD_END
+    } kind;
     uint64_t offset; /* Offset of the record in the file. */
     uint64_t db;
     /* key.at is NULL for a record that has no key. An overlong key is truncated. */
@@ -63,6 +70,8 @@ struct rdb_file {
     int64_t expires_ms;
     struct text raw, text; /* raw is the record as stored in the file, and text is its key. */
     bool oversized, text_cut;
+    bool is_empty; /* True while the current value may be a collection without elements. */
+    struct slice empty_string; /* The string that holds no elements in this value's encoding. */
 };
 
 /* rdb_file_open() reads the header. Call rdb_file_close() even if it fails. rdb_file_next() returns

@@ -37,8 +37,10 @@ def plain_call(name, arity, key_specs):
     words += [str(i + 2) for i in range(len(words), arity if arity > 0 else 2 - arity)]
     for spec in map(pairs, key_specs):
         begin, find = pairs(spec["begin_search"]), pairs(spec["find_keys"])
-        if text(begin["type"]) == "keyword":
-            words += [text(pairs(begin["spec"])["keyword"])] + [str(len(words) + 20 + i) for i in range(4)]
+        if text(begin["type"]) == "keyword" and name != "migrate":  # CALLS_WITH_OPTIONS covers its KEYS option.
+            words += [text(pairs(begin["spec"])["keyword"]).lower()] + [str(len(words) + 20 + i) for i in range(4)]
+        elif text(begin["type"]) == "unknown" and "OW" in spec["flags"]:  # This is the destination of SORT.
+            words += ["store"] + [str(len(words) + 20 + i) for i in range(4)]
         elif text(find["type"]) == "keynum":
             words[pairs(begin["spec"])["index"]] = "2"
     return words

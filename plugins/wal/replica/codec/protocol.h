@@ -18,9 +18,10 @@ enum protocol {
     PROTOCOL_3 = 3,
     PROTOCOL_4 = 4,
     PROTOCOL_5 = 5,
+    PROTOCOL_6 = 6,
     /* Oldest supported version. A release also supports the protocol of the previous release. */
     PROTOCOL_OLDEST = PROTOCOL_1,
-    PROTOCOL_NEWEST = PROTOCOL_5
+    PROTOCOL_NEWEST = PROTOCOL_6
 };
 
 #endif

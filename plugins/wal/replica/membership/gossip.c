@@ -4,7 +4,8 @@
  *   LINK_GOSSIP  u8 flags | u8 enum bootstrap_state | cluster id[16] | u64 membership epoch |
  *                u16 n | n x (u16 group | u64 term)    the groups that it leads and can serve
  *   flags:       1 the node is stopping or drained, 2 its data directory is empty,
- *                4 PROTOCOL_2 is active, 8 PROTOCOL_3, 16 PROTOCOL_4, 32 PROTOCOL_5
+ *                4 PROTOCOL_2 is active, 8 PROTOCOL_3, 16 PROTOCOL_4, 32 PROTOCOL_5,
+ *                64 PROTOCOL_6
  *
  * The message continues with the checksums of the groups that both nodes hold (check_report.c).
  *

@@ -23,7 +23,7 @@ TestSuite(introspect, .init = open_node, .fini = close_node);
             BULK("4", "spec") ARRAY("6") BULK("7", "lastkey") INT(last) BULK("7", "keystep") INT(step)                 \
                 BULK("5", "limit") INT("0")
 #define READS ARRAY("2") TEXT("RO") TEXT("access")
-#define WRITES ARRAY("3") TEXT("RW") TEXT("access") TEXT("update")
+#define WRITES ARRAY("2") TEXT("OW") TEXT("update")
 
 Test(introspect, info)
 {
@@ -34,8 +34,9 @@ Test(introspect, info)
                                      ARRAY("0") ARRAY("1") RANGE_SPEC(READS, "1", "0", "1") ARRAY("0")},
         {"COMMAND INFO nosuch MSET",
          ARRAY("2") NIL ARRAY("10") BULK("4", "mset") INT("-3") ARRAY("2") TEXT("write") TEXT("denyoom") INT("1")
-             INT("-1") INT("2") ARRAY("3") TEXT("@write") TEXT("@string") TEXT("@slow") ARRAY("0") ARRAY("1")
-                 RANGE_SPEC(WRITES, "1", "-1", "2") ARRAY("0")},
+             INT("-1") INT("2") ARRAY("3") TEXT("@write") TEXT("@string") TEXT("@slow") ARRAY("2")
+                 BULK("26", "request_policy:multi_shard") BULK("29", "response_policy:all_succeeded") ARRAY("1")
+                     RANGE_SPEC(WRITES, "1", "-1", "2") ARRAY("0")},
         {"COMMAND INFO lcs", ARRAY("1") ARRAY("10") BULK("3", "lcs") INT("-3") ARRAY("1") TEXT("readonly") INT("1")
                                  INT("2") INT("1") ARRAY("3") TEXT("@read") TEXT("@string") TEXT("@slow") ARRAY("0")
                                      ARRAY("1") RANGE_SPEC(READS, "1", "1", "1") ARRAY("0")},
@@ -48,16 +49,19 @@ Test(introspect, info)
 Test(introspect, info_in_resp3)
 {
     f.session.proto = 3;
-    cr_expect_str_eq(fixture_say(&f, "COMMAND INFO strlen nosuch"),
-                     ARRAY("2") ARRAY("10") BULK("6", "strlen") INT("2") "~2\r\n" TEXT("readonly") TEXT("fast") INT("1")
-                         INT("1") INT("1") "~3\r\n" TEXT("@read") TEXT("@string") TEXT("@fast") ARRAY("0")
-                             ARRAY("1") "%3\r\n" BULK("5", "flags") "~2\r\n" TEXT("RO") TEXT("access")
-                                 BULK("12", "begin_search") "%2\r\n" BULK("4", "type") BULK("5", "index")
-                                     BULK("4", "spec") "%1\r\n" BULK("5", "index") INT("1")
-                                         BULK("9", "find_keys") "%2\r\n" BULK("4", "type") BULK("5", "range")
-                                             BULK("4", "spec") "%3\r\n" BULK("7", "lastkey") INT("0")
-                                                 BULK("7", "keystep") INT("1") BULK("5", "limit") INT("0")
-                                                     ARRAY("0") "_\r\n");
+    cr_expect_str_eq(
+        fixture_say(&f, "COMMAND INFO strlen nosuch"),
+        ARRAY("2") ARRAY("10") BULK("6", "strlen") INT("2") "~2\r\n" TEXT("readonly") TEXT("fast") INT("1") INT("1")
+            INT("1") "~3\r\n" TEXT("@read") TEXT("@string")
+                TEXT("@fast") "~0\r\n"
+                              "~1\r\n"
+                              "%3\r\n" BULK("5", "flags") "~1\r\n" TEXT("RO")
+                                  BULK("12", "begin_search") "%2\r\n" BULK("4", "type") BULK("5", "index")
+                                      BULK("4", "spec") "%1\r\n" BULK("5", "index") INT("1")
+                                          BULK("9", "find_keys") "%2\r\n" BULK("4", "type") BULK("5", "range")
+                                              BULK("4", "spec") "%3\r\n" BULK("7", "lastkey") INT("0")
+                                                  BULK("7", "keystep") INT("1") BULK("5", "limit") INT("0") "~0\r\n"
+                                                                                                            "_\r\n");
 }
 
 /* ---- whole replies are valid ----------------------------------------------------------------- */
@@ -229,7 +233,7 @@ Test(introspect, getkeys)
                   {"COMMAND GETKEYS MSET a 1 b 2", ARRAY("2") BULK("1", "a") BULK("1", "b")},
                   {"COMMAND GETKEYS BITOP and d a b", ARRAY("3") BULK("1", "d") BULK("1", "a") BULK("1", "b")},
                   {"COMMAND GETKEYS LCS a b LEN", ARRAY("2") BULK("1", "a") BULK("1", "b")},
-                  {"COMMAND GETKEYSANDFLAGS STRLEN a", ARRAY("1") ARRAY("2") BULK("1", "a") READS},
+                  {"COMMAND GETKEYSANDFLAGS GET a", ARRAY("1") ARRAY("2") BULK("1", "a") READS},
                   {"COMMAND GETKEYSANDFLAGS SET a 1", ARRAY("1") ARRAY("2") BULK("1", "a") WRITES},
                   {"COMMAND GETKEYS nosuch a", ERROR("ERR Invalid command specified")},
                   {"COMMAND GETKEYS COMMAND nosuch", ERROR("ERR Invalid command specified")},

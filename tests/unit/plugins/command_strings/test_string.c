@@ -319,3 +319,26 @@ Test(string, delifeq_and_msetex)
                   {"MSETEX 1 a 1 PX 0", ERROR("ERR invalid expire time in 'msetex' command")},
                   {"DELIFEQ a 1", INT("0")}, {"DELIFEQ a 5", INT("1")}, {"DELIFEQ a 5", INT("0")});
 }
+
+/* The digest and the replies are those of Redis 8.8. */
+#define DIGEST_OF_V "f7042be43fb80714"
+#define BAD_DIGEST ERROR("ERR must be exactly 16 hexadecimal characters")
+
+Test(string, delex_and_digest)
+{
+    FIXTURE_STEPS(&f, {"DIGEST k", NIL}, {"DELEX k", INT("0")}, {"DELEX k IFNE a", INT("0")}, {"SET k v", OK},
+                  {"DIGEST k", BULK("16", DIGEST_OF_V)}, {"DELEX k IFEQ a", INT("0")}, {"DELEX k IFNE v", INT("0")},
+                  {"DELEX k IFDNE " DIGEST_OF_V, INT("0")}, {"DELEX k IFDEQ a", BAD_DIGEST},
+                  {"DELEX k IFEQ", WRONG_ARGS("delex")},
+                  {"DELEX k NX a", ERROR("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE")},
+                  {"DELEX k IFDEQ F7042BE43FB80714", INT("1")}, {"SET k v", OK}, {"DELEX k", INT("1")},
+                  {"DBSIZE", INT("0")});
+}
+
+Test(string, set_with_a_comparison)
+{
+    FIXTURE_STEPS(&f, {"SET k v IFDEQ a", NIL}, {"SET k v IFNE v", OK}, {"SET k w IFNE v", NIL},
+                  {"SET k w IFDNE " DIGEST_OF_V, NIL}, {"SET k w IFDEQ a GET", BAD_DIGEST},
+                  {"SET k w IFNE a IFEQ v", SYNTAX}, {"SET k w IFDEQ " DIGEST_OF_V " GET", BULK("1", "v")},
+                  {"SET k x IFNE exat EX 10", OK}, {"TTL k", INT("10")}, {"MSETEX 1 k v IFNE a", SYNTAX});
+}

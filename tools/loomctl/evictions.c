@@ -1,0 +1,103 @@
+/* This file counts the evictions that a bulk write causes (see evictions.h). */
+#include "tools/loomctl/evictions.h"
+
+#include <inttypes.h>
+#include <time.h>
+
+#define TRIES_MAX 100
+#define PAUSE_NS 100000000L
+#define SETTLE_NS 250000000L
+#define SETTLE_ROUNDS_MAX 8
+
+/* ask_cluster_count() waits for leaders, because the writes are retried during an election too. */
+static int ask_cluster_count(struct link *link, uint64_t *ret, struct error *error)
+{
+    const struct slice word = slice_of_text("LOOM.EVICTED");
+
+    for (int n_tries = 1;; n_tries++) {
+        redisReply *reply = NULL;
+        int rc = link_send(link, 1, &word, error);
+
+        if (rc == 0) rc = link_receive_any(link, &reply, error);
+        if (rc != 0) return rc;
+        bool is_error = reply->type == REDIS_REPLY_ERROR;
+        bool may_pass = is_error && strstr(reply->str, "to be upgraded") == NULL &&
+                        (slice_begins(bulk_of(reply), "TRYAGAIN") ||
+                         slice_begins(bulk_of(reply), "CLUSTERDOWN"));
+
+        if (is_error) rc = link_refused(link, reply, error);
+        else if (reply->type == REDIS_REPLY_INTEGER) *ret = (uint64_t)reply->integer;
+        else rc = link_unexpected(link, word.at, error);
+        freeReplyObject(reply);
+        if (!may_pass || n_tries == TRIES_MAX) return rc;
+        nanosleep(&(struct timespec){0, PAUSE_NS}, NULL);
+    }
+}
+
+/* A node with several Raft groups may exceed its limit briefly, and evict after the last write.
+ * ask_settled_count() therefore repeats the question until the count stops changing. */
+static int ask_settled_count(struct link *link, uint64_t *ret, struct error *error)
+{
+    int rc = ask_cluster_count(link, ret, error);
+
+    for (int i = 0; rc == 0 && i < SETTLE_ROUNDS_MAX; i++) {
+        uint64_t previous = *ret;
+
+        nanosleep(&(struct timespec){0, SETTLE_NS}, NULL);
+        rc = ask_cluster_count(link, ret, error);
+        if (*ret == previous) break;
+    }
+    return rc;
+}
+
+static int ask_node_count(struct link *link, uint64_t *ret, struct error *error)
+{
+    return link_ask_info(link, "stats", "evicted_keys", ret, error);
+}
+
+void evictions_begin(struct evictions *evictions, struct link *link)
+{
+    struct error error = {0};
+
+    *evictions = (struct evictions){0};
+    /* Older releases and Redis have only the counter in INFO. */
+    if (ask_cluster_count(link, &evictions->n_before, &error) == 0)
+        evictions->scope = EVICTIONS_OF_CLUSTER;
+    else if (ask_node_count(link, &evictions->n_before, &error) == 0)
+        evictions->scope = EVICTIONS_OF_NODE;
+    else
+        fprintf(stderr,
+                "warning: evictions will not be detected: %s refused LOOM.EVICTED and INFO\n",
+                link->where);
+}
+
+int evictions_check(struct evictions *evictions, struct link *link, uint64_t n_written,
+                    bool partial, struct error *error)
+{
+    uint64_t n = 0;
+    int rc = 0;
+
+    if (evictions->scope == EVICTIONS_OF_CLUSTER) rc = ask_settled_count(link, &n, error);
+    if (evictions->scope == EVICTIONS_OF_NODE) rc = ask_node_count(link, &n, error);
+    if (rc != 0)
+        return error_wrap(error, "cannot check for evictions after writing %" PRIu64 " keys",
+                          n_written);
+    /* CONFIG RESETSTAT and a restart lower the counter. */
+    evictions->n = n > evictions->n_before ? n - evictions->n_before : 0;
+    if (evictions->n == 0 || partial) return 0;
+    return error_set(error, LOOM_E_NOSPACE,
+                     "the target is too small: %" PRIu64 " keys were evicted from %s while %" PRIu64
+                     " were written. Raise storage.max_memory or storage.max_items, or use "
+                     "--partial to accept evictions",
+                     evictions->n, link->where, n_written);
+}
+
+struct evictions_text evictions_suffix(const struct evictions *evictions, bool json)
+{
+    struct evictions_text suffix = {""};
+
+    if (evictions->n > 0)
+        snprintf(suffix.text, sizeof suffix.text,
+                 json ? ",\"evicted\":%" PRIu64 : ", %" PRIu64 " evicted", evictions->n);
+    return suffix;
+}
