@@ -10,6 +10,7 @@
 #include "core/command/execute.h"
 #include "core/command/script_host.h"
 #include "core/store/dry_run.h"
+#include "core/store/element_expiry.h"
 #include "core/store/tier.h"
 #include "core/store/types.h"
 
@@ -302,8 +303,15 @@ static int host_end_at(struct loom_call *c, uint32_t key, uint64_t ends_ms)
 
     if (command_api_is_dry_run(api)) return 0;
     LOOM_ASSERT(e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT);
-    return partition_end_at(command_api_key(api, key), &api->found, ends_ms) ? host_reply_nomem(c)
-                                                                             : 0;
+    partition_end_at(command_api_key(api, key)->partition, e, ends_ms);
+    return 0;
+}
+
+static void host_note_expired(struct loom_call *c, uint32_t key, uint64_t n)
+{
+    struct partition *p = command_api_key(command_api_of(c), key)->partition;
+
+    if (p->dry_run == NULL) METRIC_ADD(p->stats.expired_elements, n);
 }
 
 static void publish_removal(struct command_api_call *api)
@@ -453,7 +461,8 @@ const struct loom_call_host command_api_host = {.struct_size = sizeof command_ap
                                                 .allow = command_api_string_allow,
                                                 .edit = command_api_string_edit,
                                                 .edit_argument = command_api_string_edit_argument,
-                                                .find_type = host_find_type};
+                                                .find_type = host_find_type,
+                                                .note_expired = host_note_expired};
 
 void command_api_call_set_limits(struct command_api_call *api)
 {
@@ -469,6 +478,19 @@ void command_api_call_set_limits(struct command_api_call *api)
     api->build_max_bytes = used_bytes < max_bytes ? max_bytes - used_bytes : 1;
 }
 
+/* schedule_expiry() sets the timer of the key that holds a modified object. The timer of an object
+ * without expiring elements is left alone, because finding it costs more than letting it fire. */
+static void schedule_expiry(const struct call *call, const struct object *object)
+{
+    if (object_due_ms(object) == 0) return;
+    for (const struct store_key *key = call->keys; key < call->keys + call->n_keys; key++) {
+        loom_entry *e = key_index_find(&key->partition->keys, &key->key);
+
+        if (e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT && object_of(e) == object)
+            element_expiry_schedule(key->partition, e, key->key.hash);
+    }
+}
+
 void command_api_call_cleanup(struct command_api_call *api)
 {
     publish_removal(api);
@@ -481,6 +503,7 @@ void command_api_call_cleanup(struct command_api_call *api)
 
         api->held_objects = object->next;
         if (resident) partition_settle(object->partition, object);
+        if (resident) schedule_expiry(api->call, object);
         object->partition = NULL;
         object->heap_max_bytes = UINT64_MAX;
         loom_blob_drop(&object->blob);

@@ -270,10 +270,12 @@ static int explain_refusal(const struct loom_command_ops *ops, int refusal, size
         return error_set(error, LOOM_E_CONFIG,
                          "too many commands, data types or command plugins: load fewer plugins");
     if (type != NULL && types_find(slice_of(type->name, strlen(type->name))) != type)
-        return error_set(error, LOOM_E_CONFIG,
-                         "invalid data type '%.64s': it needs a unique name of 1 to 31 bytes, a "
-                         "version up to 255, and for objects encode(), decode() and release()",
-                         type->name);
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "invalid data type '%.64s': it needs a unique name of 1 to 31 bytes, a "
+            "version up to 255, and for objects encode(), decode() and release(). Set all "
+            "or none of the members for expiring elements",
+            type->name);
     if (command_count() == n_commands)
         return error_set(error, LOOM_E_CONFIG,
                          "invalid script language: it needs a struct_size, run(), compile() and a "
@@ -415,6 +417,10 @@ static int guard_end_at(struct loom_call *c, uint32_t key, uint64_t ends_ms)
 {
     return may_change_object(c, key) ? guard_of(c)->real->end_at(c, key, ends_ms) : LOOM_E_INVALID;
 }
+static void guard_note_expired(struct loom_call *c, uint32_t key, uint64_t n)
+{
+    if (may_touch(c, key, true)) guard_of(c)->real->note_expired(c, key, n);
+}
 static bool guard_remove(struct loom_call *c, uint32_t key)
 {
     return may_touch(c, key, true) && guard_of(c)->real->remove(c, key);
@@ -518,6 +524,7 @@ static void guard_open(struct guard *guard, struct command_api_call *api, bool n
     host->create = guard_create;
     host->adopt = guard_adopt;
     host->end_at = guard_end_at;
+    host->note_expired = guard_note_expired;
     host->remove = guard_remove;
     host->block = guard_block;
     host->notify = guard_notify;

@@ -37,7 +37,7 @@ enum loom_holds command_api_string_find(struct loom_call *c, uint32_t key, enum 
 
     if (ret != NULL) {
         ret->bytes = e != NULL && call_is_string(e) ? value_bytes(e) : 0;
-        ret->expires_ms = e != NULL ? value_expiry(e) : 0;
+        ret->expires_ms = e != NULL ? loom_entry_expires_ms(e) : 0;
     }
     if (e == NULL) return LOOM_HOLDS_NOTHING;
     return call_is_string(e) ? LOOM_HOLDS_STRING : LOOM_HOLDS_OTHER;

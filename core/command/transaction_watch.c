@@ -126,7 +126,7 @@ static bool watch_keys(struct call *call, enum watched_kind kind)
         if (kind == WATCHED_LOCAL) { /* The executor has already hashed and locked the keys. */
             const loom_entry *e = partition_find(&call->keys[i - 1], STORE_PEEK);
 
-            as.expires_ms = e != NULL ? loom_entry_expires_ms(e) : 0;
+            as.expires_ms = e != NULL ? entry_deadline_ms(e) : 0;
             rc = watched_add(&t->watched, &call->keys[i - 1], as);
         } else {
             struct store_key key;

@@ -28,7 +28,7 @@ int checkpoint_object_hold(struct partition *p, loom_entry *e)
                                    .object = object,
                                    .record = {.kind = CHECKPOINT_OBJECT,
                                               .db = p->store->checkpoint.logical[loom_entry_db(e)],
-                                              .expires_ms = loom_entry_expires_ms(e),
+                                              .expires_ms = entry_deadline_ms(e),
                                               .type = object->type,
                                               .generation = object->generation,
                                               .ends_ms = object->ends_ms,

@@ -39,7 +39,7 @@ __attribute__((noinline, flatten)) void digest_add_change(struct partition *p, c
                                                           struct slice value, uint64_t how)
 {
     size_t prefix_bytes = value.bytes < DIGEST_PREFIX_BYTES ? value.bytes : DIGEST_PREFIX_BYTES;
-    uint64_t seed = XXH3_64bits(value.at, prefix_bytes) + loom_entry_expires_ms(e);
+    uint64_t seed = XXH3_64bits(value.at, prefix_bytes) + entry_deadline_ms(e);
 
     seed += ((uint64_t)value.bytes << 32) + how;
     *p->checksum += XXH3_64bits_withSeed(loom_entry_key(e), e->key_bytes, seed);
@@ -205,7 +205,7 @@ int64_t digest_add_entry(struct partition *p, loom_entry *e)
                              .weight = weight_of(e)};
     const struct loom_type *type = value_type(e);
 
-    v.hash = v.weight + loom_entry_expires_ms(e) * STORE_DBS + d->logical[loom_entry_db(e)];
+    v.hash = v.weight + entry_deadline_ms(e) * STORE_DBS + d->logical[loom_entry_db(e)];
     if (type != NULL) v.hash += XXH3_64bits(type->name, strlen(type->name));
     if (!entry_is_offloaded(e)) return work + hash_resident(p, e, &v);
     hash_offloaded(p, e, &v);

@@ -278,42 +278,46 @@ void partition_settle(struct partition *p, struct object *object)
 
 /* ---- objects that expire by themselves ------------------------------------------------------- */
 
-uint64_t value_expiry(loom_entry *e)
-{
-    const struct object *object = loom_entry_type(e) == LOOM_TYPE_OBJECT ? object_of(e) : NULL;
+/* earlier_ms() returns the earlier of two times, where 0 means never. */
+static uint64_t earlier_ms(uint64_t a, uint64_t b) { return a != 0 && (b == 0 || a < b) ? a : b; }
 
-    return object && object->ends_ms != 0 ? object->key_expires_ms : loom_entry_expires_ms(e);
+uint64_t object_deadline_ms(const loom_entry *e)
+{
+    return earlier_ms(object_of((loom_entry *)(uintptr_t)e)->ends_ms, loom_entry_expires_ms(e));
 }
 
-static int set_both_times(const struct store_key *key, loom_entry **e, uint64_t ends_ms,
-                          uint64_t key_expires_ms)
+uint64_t object_due_ms(const struct object *object)
 {
-    struct object *object = object_of(*e);
-    bool ends_first = ends_ms != 0 && (key_expires_ms == 0 || ends_ms < key_expires_ms);
-    uint64_t sooner_ms = ends_first ? ends_ms : key_expires_ms;
-    int rc = sooner_ms != loom_entry_expires_ms(*e) ? entry_expire(key, *e, sooner_ms, e) : 0;
+    const struct loom_type *type = object->type;
 
-    if (rc != 0 && sooner_ms != 0) return rc;
-    /* There is no memory for an entry without the expiry field. Set an infinite expiry time, so
-     * that the old time does not remove the key. */
-    if (rc != 0) {
-        ends_ms = INT64_MAX;
-        entry_expire(key, *e, ends_ms, e);
-    }
+    if (!LOOM_HAS(type, next_expiry_ms)) return object->ends_ms;
+    return earlier_ms(type->next_expiry_ms(object->data), object->ends_ms);
+}
+
+/* set_end() stores ends_ms and the entry's expiry time in the object. The checksum changes only if
+ * the deadline differs from was_ms, as it does in every earlier release. */
+static void set_end(struct partition *p, loom_entry *e, uint64_t ends_ms, uint64_t was_ms)
+{
+    struct object *object = object_of(e);
+
     object->ends_ms = ends_ms;
-    object->key_expires_ms = ends_ms != 0 ? key_expires_ms : 0;
-    return rc;
+    object->key_expires_ms = ends_ms != 0 ? loom_entry_expires_ms(e) : 0;
+    if (p->checksum != NULL && object_deadline_ms(e) != was_ms)
+        digest_add_change(p, e, slice_of("", 0), DIGEST_EXPIRY_SET);
 }
 
-int partition_end_at(const struct store_key *key, loom_entry **e, uint64_t ends_ms)
+void partition_end_at(struct partition *p, loom_entry *e, uint64_t ends_ms)
 {
-    return set_both_times(key, e, ends_ms, value_expiry(*e));
+    set_end(p, e, ends_ms, object_deadline_ms(e));
 }
 
 int object_expire(const struct store_key *key, loom_entry **e, uint64_t expires_ms)
 {
+    uint64_t was_ms = object_deadline_ms(*e);
     struct object *object;
     int rc = partition_change(key, e, &object);
 
-    return rc != 0 ? rc : set_both_times(key, e, object->ends_ms, expires_ms);
+    if (rc == 0) rc = entry_expire(key, e, expires_ms);
+    if (rc == 0) set_end(key->partition, *e, object->ends_ms, was_ms);
+    return rc;
 }

@@ -28,9 +28,9 @@ struct object {
      * derived from the Raft log timestamp. WATCH and the replicas' checksum compare it instead of
      * the whole value. */
     uint64_t generation;
-    /* If ends_ms is not 0, the object is empty from that time on. The entry then expires at the
-     * earlier of ends_ms and the expiry time that clients set for the key, which is saved in
-     * key_expires_ms. */
+    /* If ends_ms is not 0, the object is empty from that time on, and its key counts as missing
+     * (entry_deadline_ms()). The key has no TTL because of this. key_expires_ms is then a copy of
+     * the key's own expiry time, for snapshots and digests. Otherwise it is 0. */
     uint64_t ends_ms, key_expires_ms;
     /* Link in the list of objects to reclaim, or in the list of objects that one command is
      * changing. */
@@ -53,6 +53,9 @@ struct object *object_in(const struct loom_blob *blob);
 /* object_fingerprint() returns a hash of the object's generation and of the fingerprint that its
  * type computes, in O(1). */
 uint64_t object_fingerprint(const struct object *object);
+/* object_due_ms() returns the earliest time at which an element expires or the object ends, or 0 if
+ * there is no such time. */
+uint64_t object_due_ms(const struct object *object);
 /* object_hash_chunk() encodes the chunk at *cursor, adds it to *hash and returns its size in bytes.
  * Any thread may call it. */
 size_t object_hash_chunk(const struct object *object, uint64_t *cursor, uint64_t *hash);
@@ -80,9 +83,8 @@ void object_buffer_write(struct loom_writer *to, const void *at, size_t bytes);
  * replaced it because it was shared. *e may move. The function never evicts. On LOOM_E_NOMEM
  * nothing has changed. */
 int partition_change(const struct store_key *key, loom_entry **e, struct object **ret);
-/* partition_end_at() sets ends_ms of an object that is being changed. *e may move. It returns 0 or
- * LOOM_E_NOMEM. */
-int partition_end_at(const struct store_key *key, loom_entry **e, uint64_t ends_ms);
+/* partition_end_at() sets ends_ms of an object that is being changed. */
+void partition_end_at(struct partition *p, loom_entry *e, uint64_t ends_ms);
 /* partition_settle() charges the new size of a stored object after a write, even if that exceeds
  * the memory limit. The caller calls store_rebalance() afterwards. */
 void partition_settle(struct partition *p, struct object *object);

@@ -4,6 +4,7 @@
 
 #include "core/base/clock.h"
 #include "core/store/access.h"
+#include "core/store/element_expiry.h"
 #include "core/store/object.h"
 #include "core/store/tier_private.h"
 
@@ -64,7 +65,9 @@ loom_entry *partition_find(const struct store_key *key, enum store_lookup_mode l
         missed(key, look);
         return NULL;
     }
-    if ((e->size_flags & LOOM_ENTRY_EXPIRES) && entry_expired(e, p->now_ms)) {
+    /* An object, which can end without a TTL, is always stored outside its entry. */
+    if ((e->size_flags & (LOOM_ENTRY_EXPIRES | LOOM_ENTRY_OUTLINE)) &&
+        entry_expired(e, p->now_ms)) {
         if (!p->frozen) partition_remove_expired(p, e);
         missed(key, look);
         return NULL;
@@ -118,6 +121,7 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     /* The caller notifies the observer once, with observer_changed_all(). */
     if (why == LOOM_CLEARED) watch_notify(p, e, hash, true);
     else watch_changed(p, e, hash, true);
+    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) element_expiry_cancel(p, e, hash);
     value_account(p, e, -1);
     count_items(p, e, -1);
     entry_release(p, e);
@@ -135,10 +139,10 @@ void partition_remove(const struct store_key *key, loom_entry *e)
 }
 
 /* remove_lapsed() removes an expired or evicted entry. The removal is not attributed to the current
- * client. */
-static void remove_lapsed(struct partition *p, loom_entry *e, uint64_t hash, enum loom_removal why)
+ * client. No event is published if event_class is 0. */
+static void remove_lapsed(struct partition *p, loom_entry *e, uint64_t hash, enum loom_removal why,
+                          uint32_t event_class)
 {
-    uint32_t event_class = why == LOOM_EXPIRED ? EVENT_EXPIRED : EVENT_EVICTED;
     uint64_t client = store_writer.client;
 
     if (observer_is_enabled(p, event_class)) {
@@ -157,16 +161,17 @@ void partition_evict(struct partition *p, loom_entry *e, uint64_t hash)
         (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) == LOOM_ENTRY_CLAIMED;
 
     if (from_policy && p->logged) partition_claim_over(p, e);
-    remove_lapsed(p, e, hash, from_policy ? LOOM_EVICTED : LOOM_DELETED);
+    remove_lapsed(p, e, hash, from_policy ? LOOM_EVICTED : LOOM_DELETED, EVENT_EVICTED);
     METRIC_ADD(p->stats.evictions, 1);
 }
 
 void partition_remove_expired(void *arg, loom_entry *e)
 {
     struct partition *p = arg;
+    bool has_ended = element_expiry_report_end(p, e);
 
-    remove_lapsed(p, e, entry_hash(p, e), LOOM_EXPIRED);
-    METRIC_ADD(p->stats.expired, 1);
+    remove_lapsed(p, e, entry_hash(p, e), LOOM_EXPIRED, has_ended ? 0 : EVENT_EXPIRED);
+    if (!has_ended) METRIC_ADD(p->stats.expired, 1);
 }
 
 /* ---- insertion and update -------------------------------------------------------------------- */
@@ -190,6 +195,7 @@ static int insert(const struct store_key *key, const struct loom_value *v, int64
     METRIC_ADD(p->stats.inserts, 1);
     count_items(p, e, 1);
     use_entry(p, charge, 1);
+    if (v->type == LOOM_TYPE_OBJECT) element_expiry_schedule(p, e, key->key.hash);
     *ret = e;
     return 0;
 }
@@ -213,6 +219,8 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
     key_index_replace(&p->keys, old, e, key->key.hash);
     if (reinsert) policy_insert(p, e, key->key.hash);
     else policy_move(p, old, e);
+    if (v->type == LOOM_TYPE_OBJECT || loom_entry_type(old) == LOOM_TYPE_OBJECT)
+        element_expiry_schedule(p, e, key->key.hash);
     value_account(p, old, -1);
     count_items(p, old, -1);
     entry_release(p, old);
@@ -281,7 +289,7 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
     loom_entry *e = put->old;
     struct loom_value v;
     struct loom_blob *made;
-    uint64_t expires_ms = put->keep_expiry && e ? value_expiry(e) : put->expires_ms;
+    uint64_t expires_ms = put->keep_expiry && e ? loom_entry_expires_ms(e) : put->expires_ms;
 
     if (__builtin_expect(p->dry_run != NULL, 0)) {
         bool object = put->kind == LOOM_TYPE_OBJECT;
@@ -371,40 +379,40 @@ static int expire_rebuilding(const struct store_key *key, loom_entry **e, uint64
     return to != NULL ? 0 : LOOM_E_NOMEM;
 }
 
-int entry_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms, loom_entry **ret)
+int entry_expire(const struct store_key *key, loom_entry **e, uint64_t expires_ms)
 {
     struct partition *p = key->partition;
-    int rc;
 
-    partition_revive(p, e);
+    partition_revive(p, *e);
     LOOM_ASSERT(p->dry_run == NULL);
-    rc = expire_in_place(key, e, expires_ms);
-    if (entry_locator(e) != NULL) {
-        if (rc != 0 && (rc = expire_rebuilding(key, &e, expires_ms)) != 0) return rc;
-        entry_locator(e)->has_stale_label = true;
+    int rc = expire_in_place(key, *e, expires_ms);
+
+    if (entry_locator(*e) != NULL) {
+        if (rc != 0 && (rc = expire_rebuilding(key, e, expires_ms)) != 0) return rc;
+        entry_locator(*e)->has_stale_label = true;
     } else if (rc != 0) {
-        struct loom_value v = entry_value(e);
+        struct loom_value v = entry_value(*e);
 
         v.expires_ms = expires_ms;
-        rc = partition_install(key, e, &v, QUOTA_BORROW, &e);
-        if (rc != 0) return rc;
-        value_account(p, e, 1);
+        rc = partition_install(key, *e, &v, QUOTA_BORROW, e);
+        if (rc == 0) value_account(p, *e, 1);
     }
-    if (p->checksum != NULL) digest_add_change(p, e, slice_of("", 0), DIGEST_EXPIRY_SET);
-    watch_changed(p, e, key->key.hash, false);
-    if (ret != NULL) *ret = e;
-    return 0;
+    return rc;
 }
 
 int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms,
                      loom_entry **ret)
 {
-    if (loom_entry_type(e) != LOOM_TYPE_OBJECT || object_of(e)->ends_ms == 0)
-        return entry_expire(key, e, expires_ms, ret);
-    int rc = object_expire(key, &e, expires_ms);
+    struct partition *p = key->partition;
+    bool ends = loom_entry_type(e) == LOOM_TYPE_OBJECT && object_of(e)->ends_ms != 0;
+    int rc = ends ? object_expire(key, &e, expires_ms) : entry_expire(key, &e, expires_ms);
 
-    if (rc == 0 && ret != NULL) *ret = e;
-    return rc;
+    if (rc != 0) return rc;
+    if (ret != NULL) *ret = e;
+    if (ends) return 0;
+    if (p->checksum != NULL) digest_add_change(p, e, slice_of("", 0), DIGEST_EXPIRY_SET);
+    watch_changed(p, e, key->key.hash, false);
+    return 0;
 }
 
 /* ---- clearing and scanning ------------------------------------------------------------------- */
@@ -425,11 +433,12 @@ struct collect {
 static void collect_each(void *arg, loom_entry *e)
 {
     struct collect *c = arg;
+    bool has_ttl = (e->size_flags & LOOM_ENTRY_EXPIRES) != 0;
 
     c->n_seen++;
-    c->n_expiring += (e->size_flags & LOOM_ENTRY_EXPIRES) != 0;
+    c->n_expiring += has_ttl;
     if (c->db >= 0 && loom_entry_db(e) != c->db) return;
-    if (c->now_ms != NULL && !entry_expired(e, *c->now_ms)) return;
+    if (c->now_ms != NULL && !(has_ttl && entry_expired(e, *c->now_ms))) return;
     c->n_wanted++;
     if (c->n < COLLECT_MAX) c->entries[c->n++] = e;
     else c->more = true;
@@ -466,6 +475,7 @@ void partition_free_entries(struct partition *p)
     do cursor = key_index_scan(&p->keys, cursor, free_each, p);
     while (cursor != 0);
     key_index_clear(&p->keys);
+    element_expiry_clear(p);
 }
 
 static void clear_all(struct partition *p)
@@ -577,6 +587,7 @@ uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, ui
     key_index_step(&p->keys, INDEX_TICK_BUCKETS);
     if (!p->logged)
         removed = partition_expired(p, budget_us, UINT64_MAX, partition_remove_expired, p);
+    if (element_expiry_tick(p, budget_us)) METRIC_SET(p->expire_behind, true);
     proxies_sweep(p, now_ms);
     quota_release(p);
     partition_record_lock_time(p, start_ns);

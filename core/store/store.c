@@ -261,6 +261,7 @@ void store_reset_stats(struct store *store)
         METRIC_SET(p->stats.misses, 0);
         METRIC_SET(p->stats.evictions, 0);
         METRIC_SET(p->stats.expired, 0);
+        METRIC_SET(p->stats.expired_elements, 0);
         METRIC_SET(p->stats.oom, 0);
         METRIC_SET(p->stats.lock_max_ns, 0);
         pthread_mutex_unlock(&p->lock);

@@ -66,7 +66,8 @@ struct partition_stats {
     uint64_t hits, misses;
     uint64_t inserts, overwrites, deletes;
     uint64_t evictions, evict_fallbacks, expired;
-    uint64_t oom; /* Number of writes refused because of the limit. */
+    uint64_t expired_elements; /* Number of expired elements that were removed from objects. */
+    uint64_t oom;              /* Number of writes refused because of the limit. */
     uint64_t n_items, n_expiring;
     uint64_t used_bytes;   /* Size of entries, blobs and index, as counted against the limit. */
     uint64_t raw_bytes;    /* Original size of the compressed values. */
@@ -142,6 +143,15 @@ struct partition_waiting {
     struct proxy_list proxies;
 };
 
+/* These are the timers of a partition's objects with expiring elements (element_expiry.h). */
+struct element_timers {
+    struct index by_key;         /* Hash table of struct element_timer. */
+    struct element_timer **heap; /* The same timers, with the earliest first. */
+    size_t capacity;
+    uint64_t rescan_cursor; /* Position of the index scan that replaces lost timers. */
+    bool has_lost;          /* True if a timer could not be allocated. */
+};
+
 struct partition {
     pthread_mutex_t lock;
     /* The following members are needed for a cache hit and are mostly read. */
@@ -187,7 +197,7 @@ struct partition {
     uint64_t db_items[STORE_DBS]; /* Number of keys per physical database. */
     uint64_t db_expiring[STORE_DBS];
     uint64_t expire_cursor;
-    /* Relaxed atomic. True if the last active expiry step found many expired keys. */
+    /* Relaxed atomic. True if the last active expiry step left expired keys or elements. */
     bool expire_behind;
     struct index watches; /* Hash table of struct watch. */
     /* The WATCH versions of the partition's Raft group (versions.h), or NULL if it is in no
@@ -204,6 +214,7 @@ struct partition {
     struct partition_checkpoint checkpoint;
     struct partition_digest digest;
     struct partition_tier tier;
+    struct element_timers timers;
     /* Relaxed atomic. A new entry that the policy declined to admit, which store_rebalance()
      * evicts. */
     loom_entry *refused;
@@ -346,9 +357,6 @@ struct value_view {
  * applied. */
 int value_read(struct partition *p, loom_entry *e, struct value_view *ret);
 void value_release(struct value_view *view);
-/* value_expiry() returns the expiry time that clients set for the key. The entry of an object may
- * expire earlier (object.h). */
-uint64_t value_expiry(loom_entry *e);
 /* value_bytes() returns the length of the value as a client sees it, without decompressing or
  * fetching it. */
 uint64_t value_bytes(loom_entry *e);
@@ -412,9 +420,18 @@ uint64_t partition_scan(struct partition *p, uint64_t cursor,
  * none. */
 loom_entry *partition_random(struct partition *p, uint8_t db);
 
+/* entry_deadline_ms() returns the time from which the key counts as missing, or 0 if there is none.
+ * That is the key's expiry time, unless its object ends earlier (object.h). object_deadline_ms()
+ * implements it for an entry of type LOOM_TYPE_OBJECT. */
+uint64_t object_deadline_ms(const loom_entry *e) __attribute__((pure));
+static inline uint64_t entry_deadline_ms(const loom_entry *e)
+{
+    if (__builtin_expect(loom_entry_type(e) == LOOM_TYPE_OBJECT, 0)) return object_deadline_ms(e);
+    return loom_entry_expires_ms(e);
+}
 static inline bool entry_expired(const loom_entry *e, uint64_t now_ms)
 {
-    uint64_t at = loom_entry_expires_ms(e);
+    uint64_t at = entry_deadline_ms(e);
     return at != 0 && at <= now_ms;
 }
 

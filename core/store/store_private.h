@@ -152,9 +152,9 @@ void partition_touch(struct partition *p, loom_entry *e, uint64_t hash);
 /* partition_evict() removes an eviction victim. The policy sees the removal as a deletion, unless
  * its evict() returned the entry and the entry is still claimed. */
 void partition_evict(struct partition *p, loom_entry *e, uint64_t hash);
-/* entry_expire() sets the expiry field of the entry itself. Unlike partition_expire(), it does not
- * treat objects specially. */
-int entry_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms, loom_entry **ret);
+/* entry_expire() sets the expiry field of the entry itself. Unlike partition_expire(), it updates
+ * neither the object, the checksum nor the watchers. *e may move. */
+int entry_expire(const struct store_key *key, loom_entry **e, uint64_t expires_ms);
 /* partition_record_lock_time() records how long periodic maintenance has held the lock since
  * start_ns. */
 void partition_record_lock_time(struct partition *p, uint64_t start_ns);

@@ -10,13 +10,21 @@
 static const struct loom_type *types[TYPES_MAX];
 static size_t n_types;
 
+static bool has_valid_expiry(const struct loom_type *type)
+{
+    int n = LOOM_HAS(type, next_expiry_ms) + LOOM_HAS(type, count_expired) +
+            LOOM_HAS(type, remove_expired) + LOOM_HAS(type, expiry_event);
+
+    return n == 0 || (n == 4 && type->object_size != 0 && LOOM_HAS(type, expiry_event_class));
+}
+
 int types_register(const struct loom_type *type)
 {
     struct slice name = slice_of(type->name, strlen(type->name));
 
     if (n_types == TYPES_MAX) return LOOM_E_LIMIT;
     if (name.bytes == 0 || name.bytes > TYPES_NAME_MAX || types_find(name) != NULL ||
-        type->version > UINT8_MAX ||
+        type->version > UINT8_MAX || !has_valid_expiry(type) ||
         (type->object_size != 0 && !(type->encode && type->decode && type->release)))
         return LOOM_E_INVALID;
     types[n_types++] = type;

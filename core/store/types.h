@@ -16,7 +16,8 @@
 
 /* types_register() adds a type during initialization.
  * Errors: LOOM_E_LIMIT if there are too many types. LOOM_E_INVALID if the name is taken or too
- * long, the version is above 255, or an object type lacks a required function. */
+ * long, the version is above 255, an object type lacks a required function, or only some of the
+ * members for expiring elements are set. */
 int types_register(const struct loom_type *type);
 const struct loom_type *types_at(size_t i);            /* It returns NULL past the last type. */
 const struct loom_type *types_find(struct slice name); /* It returns NULL for an unknown name. */

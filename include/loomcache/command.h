@@ -504,8 +504,8 @@ struct loom_call_host {
 
     /* end_at() declares the Unix time in milliseconds at which the key's object becomes empty
      * because its last element expires. The host deletes the key at that time, even if the key's
-     * own expiry is later. ends_ms 0 cancels the deletion. The command must already have called
-     * change() or adopt() for the key.
+     * own expiry is later. That time is not the key's TTL. ends_ms 0 cancels the deletion. The
+     * command must already have called change() or adopt() for the key.
      * Errors: LOOM_E_NOMEM. */
     int (*end_at)(struct loom_call *, uint32_t key, uint64_t ends_ms);
 
@@ -620,6 +620,11 @@ struct loom_call_host {
      * Check its version before you interpret its values. */
     const struct loom_type *(*find_type)(struct loom_call *, const char *name);
     /* --- 1.3 --- */
+
+    /* note_expired() adds n to the statistic expired_fields. Call it when the command itself has
+     * removed n expired elements from the key's value. */
+    void (*note_expired)(struct loom_call *, uint32_t key, uint64_t n);
+    /* --- 1.4 --- */
 };
 
 /* Each macro below calls a function of struct loom_call_host, which documents its parameters and
@@ -678,6 +683,10 @@ struct loom_call_host {
 /* This macro needs ABI 1.3. A plugin that must also run on an older host first checks
  * LOOM_HAS(c->host, find_type). */
 #define loom_find_type(c, name) ((c)->host->find_type(c, name))
+
+/* This macro needs ABI 1.4. A plugin that must also run on an older host first checks
+ * LOOM_HAS(c->host, note_expired). */
+#define loom_note_expired(c, key, n) ((c)->host->note_expired(c, key, n))
 
 /* loom_find_string() is like loom_find(), but it also writes the -WRONGTYPE error reply when it
  * returns LOOM_HOLDS_OTHER. */

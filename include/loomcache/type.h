@@ -136,6 +136,37 @@ struct loom_type {
      * invalid data; or the error of a host function. The key must be unchanged after any error. */
     int (*restore)(struct loom_call *call, struct loom_span rdb);
     /* --- 1.0 --- */
+
+    /* The remaining fields are for objects with elements that expire individually, such as the
+     * fields of a hash. The host removes expired elements in the background, in bounded steps that
+     * are logged like writes. Until then, the type's commands must treat them as missing. While all
+     * elements have an expiry time, commands must pass the latest to loom_end_at(), so that the
+     * host deletes the key instead of emptying it.
+     *
+     * Set all three functions and expiry_event, or none of them. They are [owner] functions. The
+     * first two should take O(log n) time, and must accept an object that is partly decoded. An
+     * element has expired if its expiry time is not after now_ms. */
+    /* next_expiry_ms() returns the earliest expiry time of any stored element, as a Unix time in
+     * milliseconds, or 0 if no element has one. */
+    uint64_t (*next_expiry_ms)(const void *object);
+
+    /* count_expired() returns the number of expired elements that are still stored. */
+    uint64_t (*count_expired)(const void *object, uint64_t now_ms);
+
+    /* remove_expired() removes the `limit` expired elements with the earliest times, or all expired
+     * elements if there are fewer. Every build of the plugin must choose the same elements.
+     * Returns: 0 or LOOM_E_NOMEM. The object must be consistent in both cases. */
+    int (*remove_expired)(void *object, struct loom_heap *heap, uint64_t now_ms, uint32_t limit);
+
+    /* The keyspace event that the host publishes after it has removed expired elements, such as
+     * "hexpired", and its class (enum loom_event). "del" follows if the key has been deleted. */
+    const char *expiry_event;
+    uint32_t expiry_event_class;
+
+    /* The first epoch of the plugin (command.h) that has remove_expired(), or 0 if the type has
+     * always had it. The host does not call the function while an older epoch is active. */
+    uint32_t expiry_epoch;
+    /* --- 1.4 --- */
 };
 
 #endif

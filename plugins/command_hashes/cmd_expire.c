@@ -156,6 +156,7 @@ static void expire_fields(struct loom_call *call, enum option unit)
         else if (!is_met(&r, field.expires_ms)) result = NOT_MET;
         else if (result == REMOVED) rc = field_remove(&hash, &field);
         else rc = field_set(&hash, &field, NULL, r.expires_ms);
+        if (rc == 0 && result == REMOVED) loom_note_expired(call, 0, 1);
         if (rc == 0) loom_reply_int(call, result);
     }
     hashes_commit_as(&hash, rc, is_past(call, &r) ? "hexpired" : "hexpire");
@@ -193,7 +194,9 @@ static void run_hgetex(struct loom_call *call)
         hashes_open_to_write(&hash, call) != 0 || parse_time(call, &r) != 0)
         return;
     if (is_past(call, &r)) {
-        fields_take(&hash, r.first, "hexpired");
+        uint64_t n_removed = fields_take(&hash, r.first, "hexpired");
+
+        loom_note_expired(call, 0, n_removed);
         return;
     }
     loom_reply_array(call, call->argc - r.first);
@@ -219,7 +222,7 @@ static bool fields_allow(struct hash *hash, const struct request *r)
 
 /* commit_expired() finishes an HSETEX with an expiry time in the past. The fields are never stored,
  * but the keyspace events are published as if they had been set and had then expired. */
-static int commit_expired(struct hash *hash, int rc)
+static int commit_expired(struct hash *hash, int rc, uint32_t n_fields)
 {
     struct loom_call *call = hash->all.call;
     bool was_absent = !hash->changed && hashes_count(hash) == 0;
@@ -227,6 +230,7 @@ static int commit_expired(struct hash *hash, int rc)
     loom_notify(call, 0, LOOM_EVENT_HASH, "hset");
     loom_notify(call, 0, LOOM_EVENT_HASH, "hexpire");
     rc = hashes_commit(hash, rc);
+    if (rc == 0) loom_note_expired(call, 0, n_fields);
     loom_notify(call, 0, LOOM_EVENT_HASH, "hexpired");
     if (was_absent) loom_notify(call, 0, LOOM_EVENT_GENERIC, "del");
     return rc;
@@ -254,8 +258,9 @@ static void run_hsetex(struct loom_call *call)
         if (!is_past(call, &r)) rc = field_set(&hash, &field, &call->argv[i + 1], r.expires_ms);
         else if (field.exists) rc = field_remove(&hash, &field);
     }
-    if ((is_past(call, &r) ? commit_expired(&hash, rc) : hashes_commit_as(&hash, rc, "hset")) != 0)
-        return;
+    rc = is_past(call, &r) ? commit_expired(&hash, rc, (call->argc - r.first) / 2)
+                           : hashes_commit_as(&hash, rc, "hset");
+    if (rc != 0) return;
     if ((r.options & WITH_TIME) && !is_past(call, &r))
         loom_notify(call, 0, LOOM_EVENT_HASH, "hexpire");
     loom_reply_int(call, 1);

@@ -125,22 +125,25 @@ static int parse_fields(struct loom_call *call)
 
 /* An error reply would replace the values and lose them, so the first loop ensures that every
  * removal will succeed before any field is removed. */
-void fields_take(struct hash *hash, uint32_t first, const char *event)
+uint64_t fields_take(struct hash *hash, uint32_t first, const char *event)
 {
     struct loom_call *call = hash->all.call;
+    uint64_t n_removed = 0;
     struct field field;
     int rc = 0;
 
     for (uint32_t i = first; i < call->argc && !collection_is_packed(&hash->all); i++)
         if (field_find(hash, call->argv[i], &field) && field_prepare_removal(hash, &field) != 0)
-            return;
+            return 0;
     loom_reply_array(call, call->argc - first);
     for (uint32_t i = first; i < call->argc && rc == 0; i++) {
         field_find(hash, call->argv[i], &field);
         field_reply(call, &field);
         if (field.exists) rc = field_remove(hash, &field);
+        n_removed += field.exists && rc == 0;
     }
     hashes_commit_as(hash, rc, event);
+    return n_removed;
 }
 
 static void run_hgetdel(struct loom_call *call)

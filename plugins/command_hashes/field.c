@@ -21,13 +21,17 @@ int hashes_open(struct hash *hash, struct loom_call *call)
     return rc;
 }
 
-uint64_t hashes_expired(struct hash *hash)
+static uint64_t count_until(struct collection *all, uint64_t now_ms)
 {
     struct cursor at;
 
-    if (!hash->has_times) return 0;
-    collection_find(&hash->all, HASH_QUEUE, hash->all.call->now_ms + 1, nothing, &at);
+    collection_find(all, HASH_QUEUE, now_ms + 1, nothing, &at);
     return at.rank;
+}
+
+uint64_t hashes_expired(struct hash *hash)
+{
+    return hash->has_times ? count_until(&hash->all, hash->all.call->now_ms) : 0;
 }
 
 uint64_t hashes_count(struct hash *hash)
@@ -200,8 +204,55 @@ int field_set(struct hash *hash, struct field *field, const struct loom_span *va
         if (rc == 0) rc = set_with_time(hash, field, value, expires_ms);
         hash->has_times |= rc == 0;
     }
+    if (rc == 0 && field->is_stored && !field->exists) loom_note_expired(hash->all.call, 0, 1);
     hash->changed |= rc == 0;
     return rc;
+}
+
+/* ---- expired fields -------------------------------------------------------------------------- */
+
+/* sweep() removes up to `limit` expired fields, earliest first. *ret_n is their number. */
+static int sweep(struct collection *all, uint64_t now_ms, uint64_t limit, uint64_t *ret_n)
+{
+    struct field field;
+    struct cursor first;
+
+    for (*ret_n = 0; *ret_n < limit; ++*ret_n) {
+        if (!collection_seek(all, HASH_QUEUE, 0, &first) || first.element.order > now_ms) break;
+        field.wanted =
+            (struct element){collection_hash(first.element.name), first.element.name, nothing};
+        field.expires_ms = first.element.order;
+        int rc = remove_timed(all, &field, false);
+
+        if (rc != 0) return rc;
+    }
+    return 0;
+}
+
+uint64_t hashes_next_expiry_ms(const void *object)
+{
+    struct collection all;
+    struct cursor first;
+
+    collection_of_object(&all, object, NULL);
+    return collection_seek(&all, HASH_QUEUE, 0, &first) ? first.element.order : 0;
+}
+
+uint64_t hashes_count_expired(const void *object, uint64_t now_ms)
+{
+    struct collection all;
+
+    collection_of_object(&all, object, NULL);
+    return count_until(&all, now_ms);
+}
+
+int hashes_remove_expired(void *object, struct loom_heap *heap, uint64_t now_ms, uint32_t limit)
+{
+    struct collection all;
+    uint64_t n;
+
+    collection_of_object(&all, object, heap);
+    return sweep(&all, now_ms, limit, &n);
 }
 
 /* ---- the beginning and the end of a write ---------------------------------------------------- */
@@ -211,19 +262,11 @@ int field_set(struct hash *hash, struct field *field, const struct loom_span *va
 int hashes_open_to_write(struct hash *hash, struct loom_call *call)
 {
     int rc = hashes_open(hash, call);
-    struct field field;
-    struct cursor first;
+    uint64_t n;
 
-    if (!hash->has_times) return rc;
-    for (uint64_t i = 0; i < SWEEP_FIELDS + (uint64_t)call->argc && rc == 0; i++) {
-        if (!collection_seek(&hash->all, HASH_QUEUE, 0, &first) ||
-            first.element.order > call->now_ms)
-            break;
-        field.wanted =
-            (struct element){collection_hash(first.element.name), first.element.name, nothing};
-        field.expires_ms = first.element.order;
-        rc = remove_timed(&hash->all, &field, false);
-    }
+    if (rc != 0 || !hash->has_times) return rc;
+    rc = sweep(&hash->all, call->now_ms, SWEEP_FIELDS + (uint64_t)call->argc, &n);
+    loom_note_expired(call, 0, n);
     return rc != 0 ? rc : collection_commit_as(&hash->all, LOOM_EVENT_HASH, "hexpired");
 }
 
@@ -239,8 +282,12 @@ int hashes_commit(struct hash *hash, int rc)
     /* HASH_QUEUE has n elements only if every field has an expiry time. */
     uint64_t ends_ms = collection_seek(all, HASH_QUEUE, n - 1, &last) ? last.element.order : 0;
 
-    if (ends_ms != 0 && ends_ms <= all->call->now_ms) loom_remove(all->call, 0);
-    else if (!collection_is_packed(all)) own_rc = loom_end_at(all->call, 0, ends_ms);
+    if (ends_ms != 0 && ends_ms <= all->call->now_ms) {
+        loom_note_expired(all->call, 0, n);
+        loom_remove(all->call, 0);
+    } else if (!collection_is_packed(all)) {
+        own_rc = loom_end_at(all->call, 0, ends_ms);
+    }
     return rc != 0 ? rc : own_rc;
 }
 

@@ -3,7 +3,8 @@
  * hash to a tree.
  *
  * A field has expired if its expiry time is not after call->now_ms. It then counts as missing,
- * although it may still be stored: reads skip it, and each write removes a few expired fields.
+ * although it may still be stored: reads skip it, the host removes it in the background, and each
+ * write removes a few expired fields.
  *
  * Functions that return int return 0, or a negative LOOM_E_* code after an error reply, in which
  * case the field is unchanged. A field name that is passed in must not point into the
@@ -52,6 +53,12 @@ uint64_t hashes_time_of(struct collection *all, const struct element *element);
 /* hashes_is_expired() returns true if an element of HASH_VALUES has expired. */
 bool hashes_is_expired(struct collection *all, const struct element *element);
 
+/* These functions implement next_expiry_ms(), count_expired() and remove_expired() of struct
+ * loom_type. They send no error reply. */
+uint64_t hashes_next_expiry_ms(const void *object);
+uint64_t hashes_count_expired(const void *object, uint64_t now_ms);
+int hashes_remove_expired(void *object, struct loom_heap *heap, uint64_t now_ms, uint32_t limit);
+
 /* The result of a field lookup, which is valid for one modification. The cursor `at` is at the
  * field, or at the position where it would be inserted. */
 struct field {
@@ -75,8 +82,9 @@ int field_prepare_removal(struct hash *hash, struct field *field);
 void field_reply(struct loom_call *call, const struct field *field);
 
 /* fields_take() replies with the values of the fields that are named from argument `first` on. It
- * then removes these fields and commits the hash with the given keyspace event. */
-void fields_take(struct hash *hash, uint32_t first, const char *event);
+ * then removes these fields and commits the hash with the given keyspace event. It returns the
+ * number of fields that it has removed. */
+uint64_t fields_take(struct hash *hash, uint32_t first, const char *event);
 #define FIELDS_MISCOUNTED                                                                          \
     "ERR numfields should be greater than 0 and match the provided number of fields"
 

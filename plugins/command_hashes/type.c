@@ -130,9 +130,17 @@ static int hashes_restore(struct loom_call *call, struct loom_span rdb)
                         : LOOM_E_CORRUPT;
 }
 
-const struct loom_type hashes_type = {COLLECTION_TYPE_FIELDS, .version = 1,
-                                      .name = "hash",         .encoding = hashes_encoding,
-                                      .dump = hashes_dump,    .restore = hashes_restore};
+const struct loom_type hashes_type = {COLLECTION_TYPE_FIELDS,
+                                      .version = 1,
+                                      .name = "hash",
+                                      .encoding = hashes_encoding,
+                                      .dump = hashes_dump,
+                                      .restore = hashes_restore,
+                                      .next_expiry_ms = hashes_next_expiry_ms,
+                                      .count_expired = hashes_count_expired,
+                                      .remove_expired = hashes_remove_expired,
+                                      .expiry_event = "hexpired",
+                                      .expiry_event_class = LOOM_EVENT_HASH};
 
 static const struct loom_command *const tables[] = {hashes_read_defs, hashes_write_defs,
                                                     hashes_expire_defs, NULL};

@@ -66,7 +66,7 @@ static void expire(struct call *call, int64_t unit_ms, uint64_t from_ms)
     if (!parse_conditions(call, &conditions)) return;
     if (!parse_when(call, unit_ms, from_ms, &when)) return;
     e = partition_find(key, STORE_WRITE);
-    if (e == NULL || !conditions_hold(conditions, value_expiry(e), when)) {
+    if (e == NULL || !conditions_hold(conditions, loom_entry_expires_ms(e), when)) {
         reply_int(call->reply, 0);
         return;
     }
@@ -100,7 +100,7 @@ static void run_persist(struct call *call)
     loom_entry *e = partition_find(key, STORE_WRITE);
     int rc;
 
-    if (e == NULL || value_expiry(e) == 0) {
+    if (e == NULL || loom_entry_expires_ms(e) == 0) {
         reply_int(call->reply, 0);
         return;
     }
@@ -117,7 +117,7 @@ static void run_persist(struct call *call)
 static void reply_expiry(struct call *call, uint64_t unit_ms, uint64_t from_ms)
 {
     loom_entry *e = partition_find(&call->keys[0], STORE_PEEK);
-    uint64_t at = e != NULL ? value_expiry(e) : 0;
+    uint64_t at = e != NULL ? loom_entry_expires_ms(e) : 0;
 
     if (e == NULL) observer_missed(&call->keys[0]);
     if (e == NULL) reply_int(call->reply, -2);

@@ -200,6 +200,9 @@ static void general_statistics(struct statistics_reader *f)
     statistics_zeros(f, "sync_full sync_partial_ok sync_partial_err");
     STATISTIC(f, "expired_keys", s.expired,
               COUNTER("loomcache_expired_total", "Keys removed because their TTL expired."));
+    STATISTIC(f, "expired_fields", s.expired_elements,
+              COUNTER("loomcache_expired_fields_total",
+                      "Hash fields removed because their TTL expired."));
     STATISTIC(
         f, "evicted_keys", s.evictions,
         LABELS("policy", config_policy(server->config, (char[CONFIG_POLICY_BYTES]){0})),

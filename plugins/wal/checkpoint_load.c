@@ -11,6 +11,7 @@
 #include "core/base/blob.h"
 #include "core/base/clock.h"
 #include "core/store/checkpoint_record.h"
+#include "core/store/element_expiry.h"
 #include "core/store/object.h"
 #include "core/store/tier_private.h"
 
@@ -79,8 +80,11 @@ static int load_object(const struct checkpoint_record *record, struct loom_value
     object->ends_ms = record->ends_ms;
     object->key_expires_ms = record->key_expires_ms;
     object->charge = object->heap_bytes;
+    /* If the object has an end time, record->expires_ms is the earlier of the two times. */
+    uint64_t expires_ms = record->ends_ms != 0 ? record->key_expires_ms : record->expires_ms;
+
     *ret = (struct loom_value){
-        .blob = &object->blob, .type = LOOM_TYPE_OBJECT, .expires_ms = record->expires_ms};
+        .blob = &object->blob, .type = LOOM_TYPE_OBJECT, .expires_ms = expires_ms};
     return 0;
 }
 
@@ -152,6 +156,7 @@ static int insert_chunk(struct load *l, const struct loaded *one, uint64_t i, lo
     int rc = load_chunk(object, one->chunk);
 
     object_recharge(p, object);
+    if (rc == 0) element_expiry_schedule(p, e, one->key.key.hash);
     return rc == 0 ? 0 : load_failed(l, one, i, rc);
 }
 

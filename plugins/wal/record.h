@@ -23,8 +23,10 @@
  *   NUMBER       varint 2 x (number - previous number in this SESSION, or 0) + (1 for RESP3)
  *
  * - EVICT removes a key because of the memory limit. From version 3 on, RECORD_IF_EXPIRING in db
- *   means that the key is kept if it no longer has a TTL.
- * - EXPIRE removes the key if it has expired at the entry's timestamp.
+ *   means that the key is kept if it no longer has a TTL. Before version 6, the end time of an
+ *   object (core/store/object.h) counts as a TTL.
+ * - EXPIRE removes the key if it has expired at the entry's timestamp. From version 6 on, it
+ *   otherwise removes up to ELEMENT_EXPIRY_STEP expired elements from the key's object.
  * - EXEC is a transaction. RECORD_BY_VERSION in a watched key's db means that the u64 is a version
  *   number and not a fingerprint (transaction_log.h).
  * - PART marks this entry as part of a command that spans several Raft groups. The command itself
@@ -55,6 +57,7 @@
 #define RECORD_VERSION 1
 #define RECORD_VERSION_DBS 2
 #define RECORD_VERSION_EPOCHS 3
+#define RECORD_VERSION_ELEMENTS 6
 #define RECORD_BY_VERSION 0x80u
 #define RECORD_IF_EXPIRING 0x80u
 #define RECORD_HEAD_BYTES 9

@@ -26,8 +26,8 @@ static uint64_t fingerprint_of(const struct call *exec, const struct store_key *
 
     if (e == NULL) return FINGERPRINT_ABSENT;
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
-        fingerprint = object_fingerprint(object_of(e)) + loom_entry_expires_ms(e);
-    } else if (value_hash(key->partition, e, loom_entry_expires_ms(e), &fingerprint) != 0) {
+        fingerprint = object_fingerprint(object_of(e)) + entry_deadline_ms(e);
+    } else if (value_hash(key->partition, e, entry_deadline_ms(e), &fingerprint) != 0) {
         exec->executor->n_nomem++;
         return FINGERPRINT_ABSENT;
     }

@@ -27,6 +27,8 @@ void commands_kit_register_strings(void)
     register_once(bundled_find("bitmaps"));
 }
 
+void commands_kit_register_hashes(void) { register_once(bundled_find("hashes")); }
+
 void commands_kit_register_all(void)
 {
     BUNDLED_EACH (entry)

@@ -5,6 +5,8 @@
 
 /* commands_kit_register_strings() registers the string and bitmap plugins. */
 void commands_kit_register_strings(void);
+/* commands_kit_register_hashes() registers the hash plugin. */
+void commands_kit_register_hashes(void);
 /* commands_kit_register_all() registers all data type and Lua plugins that are not yet registered. */
 void commands_kit_register_all(void);
 

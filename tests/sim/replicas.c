@@ -23,7 +23,7 @@ static void sum_entry(void *arg, loom_entry *e)
 {
     struct summing *s = arg;
     uint8_t db = store_db_logical(s->p->store, loom_entry_db(e));
-    uint64_t hash = hash_key(loom_entry_key(e), e->key_bytes, db, loom_entry_expires_ms(e));
+    uint64_t hash = hash_key(loom_entry_key(e), e->key_bytes, db, entry_deadline_ms(e));
 
     if (value_hash(s->p, e, hash, &hash) == 0) s->sum += hash;
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT) s->sum += object_of(e)->generation;

@@ -201,7 +201,7 @@ static const char *inspect_key(struct pair *pair, size_t i, const char *name, ui
             fault = "check() rejected a value that the plugin wrote";
         value_release(&view);
     }
-    if (e != NULL) value_hash(key.partition, e, loom_entry_expires_ms(e), ret_hash);
+    if (e != NULL) value_hash(key.partition, e, entry_deadline_ms(e), ret_hash);
     /* Without this, values would only grow. */
     if (e != NULL && pair->now_ms % 512 == 0) partition_remove(&key, e);
     partition_unlock(key.partition);

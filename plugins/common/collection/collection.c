@@ -47,6 +47,12 @@ void collection_view(struct collection *c, struct loom_call *call, const struct 
     if (held->packed.at != NULL) c->packed = held->packed;
 }
 
+void collection_of_object(struct collection *c, const void *object, struct loom_heap *heap)
+{
+    collection_new(c, NULL, NULL);
+    c->owner = (struct owner){(struct collection_root *)object, heap};
+}
+
 static bool is_empty(const struct collection *c)
 {
     if (c->owner.root == NULL) return c->packed.bytes == 0;
@@ -454,6 +460,11 @@ static int remove_many(struct cursor *cursor, uint64_t n)
     return rc == 0 ? 0 : loom_reply_nomem(c->call);
 }
 
+static int removal_failed(const struct collection *c)
+{
+    return c->call != NULL ? loom_reply_nomem(c->call) : LOOM_E_NOMEM;
+}
+
 int cursor_remove(struct cursor *cursor, uint64_t n)
 {
     struct collection *c = cursor->collection;
@@ -464,7 +475,7 @@ int cursor_remove(struct cursor *cursor, uint64_t n)
     if (rc != 0) return rc;
     if (n > MANY_ELEMENTS && cursor->tree->count - cursor->rank > MANY_ELEMENTS)
         return remove_many(cursor, n);
-    return tree_remove(&c->owner, cursor, n) == 0 ? 0 : loom_reply_nomem(c->call);
+    return tree_remove(&c->owner, cursor, n) == 0 ? 0 : removal_failed(c);
 }
 
 int cursor_prepare_removal(struct cursor *cursor)
@@ -474,7 +485,7 @@ int cursor_prepare_removal(struct cursor *cursor)
     if (!cursor->valid || cursor->tree == NULL) return 0;
     int rc = edit_tree(cursor);
     if (rc != 0) return rc;
-    return tree_own_range(&c->owner, cursor, 1) == 0 ? 0 : loom_reply_nomem(c->call);
+    return tree_own_range(&c->owner, cursor, 1) == 0 ? 0 : removal_failed(c);
 }
 
 int collection_append(struct collection *c, unsigned sequence, const struct element *element)

@@ -74,6 +74,10 @@ void collection_new(struct collection *c, struct loom_call *call, const struct l
 /* collection_view() makes c a read-only view of a value that loom_look() returned. This lets one
  * handle be reused for many keys. */
 void collection_view(struct collection *c, struct loom_call *call, const struct loom_held *held);
+/* collection_of_object() makes c a handle for an object outside a command, for the functions of
+ * struct loom_type. If heap is NULL, the handle is read-only. Otherwise it can also remove one
+ * element at a time, and sends no error reply. */
+void collection_of_object(struct collection *c, const void *object, struct loom_heap *heap);
 /* collection_commit() stores an opened collection under its key. Call it after the last
  * modification. It deletes the key if all sequences are empty, and does nothing if nothing was
  * modified. */

@@ -116,7 +116,7 @@ void group_apply(struct submit_queue *queue, struct group *group, struct entry *
     queue->session.one_db = entry->requests != NULL && entry->epochs.of[EPOCH_OWN_SET] == 0;
     queue->executor->epochs = &entry->epochs;
     queue->executor->quota = (struct build_quota){entry->quota_bytes, 0};
-    if (entry->n_keys > 0) apply_keys(r, &entry->keys, entry->timestamp_ms);
+    if (entry->n_keys > 0) apply_keys(queue->executor, &entry->keys, entry->timestamp_ms);
     for (struct request *request = entry->requests, *next; request != NULL; request = next, n++) {
         if (n % PREFETCH_REQUESTS == 0 && request->next != NULL) prefetch_keys(request);
         apply_request(queue, request, &group->dedup, entry->timestamp_ms);

@@ -1,7 +1,8 @@
-/* This file proposes the removal of expired keys and of eviction victims. */
+/* This file proposes the removal of expired keys, of expired elements and of eviction victims. */
 #include "plugins/wal/replica/group/housekeeping.h"
 
 #include "core/base/clock.h"
+#include "core/store/element_expiry.h"
 #include "plugins/wal/replica/group/group.h"
 
 #define KEYS_PER_US 2u /* Approximate number of keys that can be removed per microsecond. */
@@ -30,6 +31,33 @@ static bool housekeeping_expire(struct key_removal *removal, uint32_t partition,
     } while (has_more && n < budget_us * KEYS_PER_US && clock_monotonic_ns() < until_ns);
     *paused_until = !has_more && n > 0 ? group->last_index + 1 : 0;
     return has_more;
+}
+
+/* housekeeping_expire_elements() adds the keys with expired elements to the entry. It returns true
+ * if more expired elements remain. The partitions share the budget, so that one large object can
+ * use all of it. The first partition rotates, so that none is left out. */
+static bool housekeeping_expire_elements(struct key_removal *removal, uint32_t budget_us)
+{
+    struct group *group = removal->group;
+    struct element_expiry_search search = {
+        .now_ms = removal->entry->timestamp_ms,
+        .budget_us = budget_us,
+        .only_ended = removal->entry->epochs.of[EPOCH_OWN_SET] + 1 < RECORD_VERSION_ELEMENTS,
+        .each = group_record_removal,
+        .arg = removal};
+
+    if (budget_us == 0) return false;
+    /* A backlog is removed one entry at a time, so that clients' writes wait for only one. */
+    if (group->head != NULL && group->applied < group->elements_backlog_index) return true;
+    group->elements_first_partition++;
+    for (uint32_t i = 0; i < group->n_partitions && group->buffer.bytes < ENTRY_BYTES_MAX; i++) {
+        uint32_t offset = (group->elements_first_partition + i) % group->n_partitions;
+
+        logged_expired_elements(
+            store_partition(group->replica->store, group->first_partition + offset), &search);
+    }
+    group->elements_backlog_index = search.has_more ? group->last_index + 1 : 0;
+    return search.has_more;
 }
 
 /* housekeeping_evict() adds eviction victims to the entry while the node is over its memory limit.
@@ -62,6 +90,7 @@ static bool housekeeping_fill(struct group *group, struct entry *entry, uint32_t
     if (n_in_flight >= KEYS_IN_FLIGHT_MAX) return true;
     for (uint32_t i = 0; i < group->n_partitions; i++)
         has_more |= housekeeping_expire(&expired, group->first_partition + i, each_us);
+    has_more |= housekeeping_expire_elements(&expired, budget_us);
     return housekeeping_evict(&victims, budget_us) || has_more;
 }
 
@@ -75,6 +104,8 @@ bool housekeeping_step(struct submit_queue *queue, struct group *group, uint64_t
     stall_lock(&group->lock);
     entry->timestamp_ms = group_timestamp_peek(group, now_ms);
     record_begin(&group->buffer, entry->timestamp_ms);
+    entry->epochs = epochs_load(&group->replica->epochs);
+    record_epochs(&group->buffer, &entry->epochs);
     if (group->replica->sequencer->leads(group) &&
         METRIC_READ(group->replica->swaps_in_flight) == 0)
         has_more = housekeeping_fill(group, entry, budget_us);

@@ -149,7 +149,7 @@ bool multi_group_apply(struct submit_queue *queue, struct entry *entry, struct g
 
     if (!entry->arrived) {
         entry->arrived = true;
-        if (entry->n_keys > 0) apply_keys(queue->replica, &entry->keys, entry->timestamp_ms);
+        if (entry->n_keys > 0) apply_keys(queue->executor, &entry->keys, entry->timestamp_ms);
         if (__atomic_add_fetch(&multi->n_arrived, 1, __ATOMIC_ACQ_REL) == multi->n_groups) {
             queue->executor->quota = (struct build_quota){multi->quota_bytes, 0};
             apply_request(queue, multi->request, NULL, multi->timestamp_ms);

@@ -5,7 +5,10 @@
 
 #include "core/base/buffer_poison.h"
 #include "core/base/mem.h"
+#include "core/command/command_api.h"
 #include "core/command/fetch.h"
+#include "core/store/element_expiry.h"
+#include "core/store/types.h"
 #include "plugins/acl/permissions.h"
 #include "plugins/wal/execute_timer.h"
 #include "plugins/wal/replica/state/apply.h"
@@ -159,26 +162,54 @@ void apply_request(struct submit_queue *queue, struct request *request, struct r
 
 /* ---- evicted and expired keys ---------------------------------------------------------------- */
 
-static void apply_key(struct store *store, const struct record *record, uint64_t timestamp_ms)
+/* expire_elements() removes some expired elements from the key's object, if every member that
+ * supports these epochs can do so. It returns 0 or LOOM_E_NOMEM. */
+static int expire_elements(const struct store_key *key, const struct epochs *epochs)
 {
+    loom_entry *e = partition_find(key, STORE_PEEK);
+    const struct loom_type *type = e != NULL ? value_type(e) : NULL;
+
+    if (type == NULL || (LOOM_HAS(type, expiry_epoch) &&
+                         epochs->of[command_api_set_of_type(type)] < type->expiry_epoch))
+        return 0;
+    return element_expiry_step(key, e);
+}
+
+/* has_deadline() returns true if the key has a TTL, or an object with an end time. */
+static bool has_deadline(const struct store_key *key)
+{
+    const loom_entry *e = partition_find(key, STORE_PEEK);
+
+    return e != NULL && entry_deadline_ms(e) != 0;
+}
+
+/* apply_key() applies an EVICT or EXPIRE record, with the epochs of the executor. */
+static void apply_key(struct executor *x, const struct record *record, uint64_t timestamp_ms)
+{
+    bool has_elements = x->epochs->of[EPOCH_OWN_SET] + 1 >= RECORD_VERSION_ELEMENTS;
     struct store_key key;
 
-    store_key_make(store, record->key, record->db, &key);
+    store_key_make(x->store, record->key, record->db, &key);
     partition_apply(key.partition, timestamp_ms);
-    if (record->if_expiring) logged_evict_expiring(&key);
+    if (record->if_expiring && (has_elements || !has_deadline(&key))) logged_evict_expiring(&key);
     else if (record->kind == RECORD_EVICT) logged_evict(&key);
-    else logged_expire(&key);
+    else if (!logged_expire(&key) && has_elements && expire_elements(&key, x->epochs) != 0)
+        x->n_nomem++;
     partition_unlock(key.partition);
 }
 
-void apply_keys(struct replica *r, const struct record_buffer *keys, uint64_t timestamp_ms)
+void apply_keys(struct executor *x, const struct record_buffer *keys, uint64_t timestamp_ms)
 {
+    const struct epochs *outer = x->epochs;
     struct record_reader reader = {0};
     struct record record;
+    struct epochs epochs;
     int rc = record_read_begin(&reader, slice_of(keys->at, keys->bytes), NULL);
 
-    while (rc == 0 && record_read(&reader, &record, NULL) == 1)
-        apply_key(r->store, &record, timestamp_ms);
+    if (rc == 0) rc = record_read_epochs(&reader, &epochs, NULL);
+    x->epochs = &epochs;
+    while (rc == 0 && record_read(&reader, &record, NULL) == 1) apply_key(x, &record, timestamp_ms);
+    x->epochs = outer;
     record_reader_free(&reader);
 }
 
@@ -374,6 +405,16 @@ static int check_removal(const struct record *record, struct error *error)
         record->key.bytes, record->db);
 }
 
+static int run_removal(struct applier *a, const struct record *record, struct error *error)
+{
+    int rc = check_removal(record, error);
+
+    if (rc != 0) return rc;
+    a->executor.n_nomem = 0;
+    apply_key(&a->executor, record, a->reader.timestamp_ms);
+    return check_memory(a, error);
+}
+
 /* begin_entry() starts to read an entry and raises the node's epochs to the entry's epochs. If this
  * node becomes leader later, it must not propose with older epochs than it has applied. */
 static int begin_entry(struct applier *a, struct slice payload, struct error *error)
@@ -407,8 +448,7 @@ int applier_run(struct applier *a, struct slice payload, uint64_t *ret_timestamp
         }
         n++;
         if (record.kind == RECORD_EVICT || record.kind == RECORD_EXPIRE) {
-            rc = check_removal(&record, error);
-            if (rc == 0) apply_key(a->store, &record, a->reader.timestamp_ms);
+            rc = run_removal(a, &record, error);
         } else if (record.kind != RECORD_PART) {
             rc = run_with_permissions(a, &record, error);
         }

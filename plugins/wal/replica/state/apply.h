@@ -10,8 +10,9 @@
  * the request's group. It is NULL for a read and for a command that spans several groups. */
 void apply_request(struct submit_queue *queue, struct request *request, struct request_dedup *dedup,
                    uint64_t timestamp_ms);
-/* apply_keys() applies the eviction and expiry records in keys. */
-void apply_keys(struct replica *r, const struct record_buffer *keys, uint64_t timestamp_ms);
+/* apply_keys() applies the eviction and expiry records in keys. It increments x->n_nomem if
+ * memory is exhausted. */
+void apply_keys(struct executor *x, const struct record_buffer *keys, uint64_t timestamp_ms);
 
 /* apply_takes_read() returns true if a read command may be logged, so that every member keeps its
  * reply. Scripts and commands that scan all keys are excluded. For them it is cheaper to delay the

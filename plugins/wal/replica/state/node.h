@@ -52,6 +52,9 @@ struct group {
     uint64_t commit;
     uint64_t timestamp_ms;
     uint64_t n_entries; /* Number of entries applied since the last snapshot. */
+    /* Index of the last entry that left expired elements for later entries (housekeeping.c). */
+    uint64_t elements_backlog_index;
+    uint32_t elements_first_partition; /* The search for expired elements starts here. */
     /* LOOM.ONCE tokens. Like the keys in the store, they are replicated state. */
     struct request_dedup dedup;
     struct stage stage;       /* Uploaded large values (replicated state). */

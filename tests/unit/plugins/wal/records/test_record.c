@@ -238,7 +238,7 @@ Test(record, sentences)
 #define CASE(bytes, sentence) {bytes, sizeof bytes - 1, sentence}
         CASE("", "byte 0 of 0: the header is truncated"),
         CASE("\x01\0\0\0\0\0\0\0", "byte 0 of 8: the header is truncated"),
-        CASE("\x06\0\0\0\0\0\0\0\0", "version 6: this build supports up to 5"),
+        CASE("\x07\0\0\0\0\0\0\0\0", "version 7: this build supports up to 6"),
         CASE("\x03\0\0\0\0\0\0\0\0", "byte 9 of 9: the header is truncated"),
         CASE("\x03\0\0\0\0\0\0\0\0\x01\x01x", "the epoch of a plugin is truncated"),
         CASE(HEAD "\x06", "byte 9 of 10: unknown record kind"),

@@ -7,8 +7,10 @@
 
 #include "core/base/mem.h"
 #include "core/base/random.h"
+#include "core/store/element_expiry.h"
 #include "plugins/wal/replica/state/delivery.h"
 #include "plugins/wal/replica/state/node.h"
+#include "tests/kit/commands_kit.h"
 #include "tests/kit/replica_kit.h"
 #include "tests/kit/store_kit.h"
 
@@ -269,6 +271,46 @@ Test(queue, expired_keys_leave_by_the_log)
     cr_assert_eq(replica_kit_items(&kit), 100);
     same_after_restart();
     says(0, "GET key:105", "$1\r\nx\r\n");
+    replica_kit_free(&kit);
+}
+
+static uint64_t n_expired_fields(void)
+{
+    struct partition_stats stats;
+
+    store_stats(kit.store, &stats);
+    return stats.expired_elements;
+}
+
+static void tick_and_apply(void)
+{
+    struct error error;
+
+    replica_kit_tick(&kit, 0);
+    cr_assert_eq(replica_flush(kit.replica, 10000, &error), 0);
+    kit.queues[0].woken = true;
+    replica_kit_run(&kit, 0);
+}
+
+Test(queue, expired_fields_are_removed_by_the_log_once_every_member_can_do_so)
+{
+    replica_kit_init(&kit, &(struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 1});
+    commands_kit_register_hashes();
+    cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
+    says(0, "HSETEX all PX 10 FIELDS 1 a 1", ":1\r\n");
+    says(0, "HSET some a 1", ":1\r\n");
+    for (int i = 0; i < 300; i++) replica_kit_sendf(&kit, 0, "HSETEX some PX 10 FIELDS 1 f%d 1", i);
+    cr_assert_not_null(replica_kit_wait(&kit, 0));
+    kit.now_ms += 50;
+    kit.replica->epochs.of[EPOCH_OWN_SET] = RECORD_VERSION_ELEMENTS - 2;
+    for (int i = 0; i < 3; i++) tick_and_apply();
+    cr_assert_eq(n_expired_fields(), 1, "the previous release removes only a hash that has ended");
+    kit.replica->epochs = *epochs_newest();
+    kit.now_ms += ELEMENT_EXPIRY_RETRY_MS;
+    for (int i = 0; i < 10; i++) tick_and_apply();
+    cr_assert_eq(n_expired_fields(), 301);
+    same_after_restart();
+    cr_assert_eq(n_expired_fields(), 301);
     replica_kit_free(&kit);
 }
 

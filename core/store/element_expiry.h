@@ -1,0 +1,65 @@
+/* This header declares the background removal of elements that expire inside an object, such as the
+ * fields of a hash (loomcache/type.h).
+ *
+ * A partition has one timer for each key whose object has an expiring element or an end time
+ * (object.h). The timers form a min-heap, so the cost of finding expired elements does not depend
+ * on the number of keys. A timer holds a copy of its key's name, because entries move and objects
+ * can be shared by several keys. Timers count against the memory limit.
+ *
+ * Timers are not part of the data. They are rebuilt when a snapshot is loaded, and may differ
+ * between replicas. A timer may fire too early, and is then set again. If a timer cannot be
+ * allocated, periodic maintenance scans the partition for the keys that lack one.
+ *
+ * An in-memory store removes the elements in store_tick(). In a logged store,
+ * logged_expired_elements() reports the keys, and log entries call element_expiry_step().
+ *
+ * Thread: the caller holds the partition's lock, unless a function takes it.
+ * Cost: O(log n) to set or cancel one of n timers. */
+#ifndef CORE_STORE_ELEMENT_EXPIRY_H
+#define CORE_STORE_ELEMENT_EXPIRY_H
+
+#include "core/store/store.h"
+
+/* One step removes at most this many elements. The value must never change, because it determines
+ * the result of replaying the WAL. */
+#define ELEMENT_EXPIRY_STEP 128u
+/* A key is examined again after this time if its elements were reported but not removed. */
+#define ELEMENT_EXPIRY_RETRY_MS 1000u
+
+/* element_expiry_step() removes the earliest expired elements from e, which is the unexpired entry
+ * of the key. This counts as a write to the key, but not as an access. The function does nothing if
+ * e has no expired elements. It returns 0 or LOOM_E_NOMEM. e may move. */
+int element_expiry_step(const struct store_key *key, loom_entry *e);
+/* element_expiry_schedule() sets the timer of e according to its value. Call it after an object has
+ * been changed in place. It cannot fail. */
+void element_expiry_schedule(struct partition *p, loom_entry *e, uint64_t hash);
+
+/* These are the arguments and the results of logged_expired_elements(). */
+struct element_expiry_search {
+    uint64_t now_ms;
+    /* The time that applying the steps may take. It is reduced by an estimate for each step. */
+    int64_t budget_us;
+    bool only_ended; /* True to report only objects that have reached their end time. */
+    bool has_more;   /* This is set to true if the budget did not cover all expired elements. */
+    void (*each)(void *arg, const struct loom_key *key); /* logged.h describes the callback. */
+    void *arg;
+};
+/* logged_expired_elements() calls each() once for every step that should be proposed, so it may
+ * report a key several times. It reports the key again only after the key has changed, or after
+ * ELEMENT_EXPIRY_RETRY_MS. It takes the lock. */
+void logged_expired_elements(struct partition *p, struct element_expiry_search *search);
+
+/* ---- internal to core/store ------------------------------------------------------------------ */
+
+/* element_expiry_cancel() frees the timer of e, if it has one. element_expiry_clear() frees all
+ * timers. */
+void element_expiry_cancel(struct partition *p, const loom_entry *e, uint64_t hash);
+void element_expiry_clear(struct partition *p);
+/* element_expiry_tick() replaces lost timers. In an in-memory store, it also removes expired
+ * elements for about budget_us, and returns true if more remain. */
+bool element_expiry_tick(struct partition *p, uint32_t budget_us);
+/* element_expiry_report_end() is called before an expired entry is removed. If the entry ended with
+ * its last element, the function counts the elements, publishes the events and returns true. */
+bool element_expiry_report_end(struct partition *p, loom_entry *e);
+
+#endif
