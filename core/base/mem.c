@@ -3,6 +3,7 @@
 #include "core/base/mem.h"
 
 #include <malloc.h>
+#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -11,13 +12,31 @@
 /* jemalloc provides this function if it is linked in. It returns the size class of a request
  * without allocating. */
 extern size_t nallocx(size_t bytes, int flags) __attribute__((weak));
+/* These are further functions of jemalloc, and the constants that they need. */
+extern void *mallocx(size_t bytes, int flags) __attribute__((weak));
+extern void dallocx(void *at, int flags) __attribute__((weak));
+extern int mallctl(const char *name, void *old, size_t *old_bytes, void *new, size_t new_bytes)
+    __attribute__((weak));
+extern int mallctlnametomib(const char *name, size_t *mib, size_t *n) __attribute__((weak));
+extern int mallctlbymib(const size_t *mib, size_t n, void *old, size_t *old_bytes, void *new,
+                        size_t new_bytes) __attribute__((weak));
+#define NO_THREAD_CACHE (1 << 8) /* This is MALLOCX_TCACHE_NONE. */
+#define ALL_ARENAS "4096"        /* This is MALLCTL_ARENAS_ALL. */
 
 /* jemalloc reads this string before main(), and then the MALLOC_CONF environment variable. It
  * enables a background thread that returns memory to the kernel. Returning memory interrupts all
  * processors. Otherwise an allocating thread would do it, possibly with a partition locked, and
- * delays of 7 ms were measured in a virtual machine. */
+ * delays of 7 ms were measured in a virtual machine.
+ *
+ * By default jemalloc adds a page to each large allocation, which is a fifth of the smallest blob
+ * and is not counted against the limit. Since version 5.3 that can be turned off. */
+#ifdef LOOM_JEMALLOC_5_3
+#define NO_EXTRA_PAGE ",cache_oblivious:false"
+#else
+#define NO_EXTRA_PAGE ""
+#endif
 extern const char *malloc_conf;
-const char *malloc_conf = "background_thread:true,max_background_threads:1";
+const char *malloc_conf = "background_thread:true,max_background_threads:1" NO_EXTRA_PAGE;
 
 /* Each counter has its own cache line, so that threads that count different purposes do not
  * contend. */
@@ -106,6 +125,85 @@ const char *mem_purpose_name(enum mem_purpose purpose)
 
     return names[purpose];
 }
+
+/* ---- fragmentation --------------------------------------------------------------------------- */
+
+static bool read_statistic(const char *name, size_t *ret)
+{
+    return mallctl(name, ret, &(size_t){sizeof *ret}, NULL, 0) == 0;
+}
+
+bool mem_measure_waste(struct mem_waste *ret)
+{
+    size_t active, allocated, n_dirty, page;
+    uint64_t epoch = 1;
+
+    if (mallctl == NULL || mallctl("epoch", NULL, NULL, &epoch, sizeof epoch) != 0 ||
+        !read_statistic("stats.active", &active) ||
+        !read_statistic("stats.allocated", &allocated) || !read_statistic("arenas.page", &page) ||
+        !read_statistic("stats.arenas." ALL_ARENAS ".pdirty", &n_dirty))
+        return false;
+    *ret = (struct mem_waste){active > allocated ? active - allocated : 0, n_dirty * page};
+    return true;
+}
+
+void mem_purge(void)
+{
+    if (mallctl != NULL) mallctl("arena." ALL_ARENAS ".purge", NULL, NULL, NULL, 0);
+    else malloc_trim(0);
+}
+
+/* This is the numeric name of jemalloc's query for the slab of an allocation. n is 0 if the query
+ * is not available. */
+static struct {
+    pthread_once_t once;
+    size_t mib[3], n;
+} slab_query = {.once = PTHREAD_ONCE_INIT};
+
+static void find_slab_query(void)
+{
+    size_t n = 3;
+
+    if (mallctlnametomib != NULL &&
+        mallctlnametomib("experimental.utilization.batch_query", slab_query.mib, &n) == 0)
+        slab_query.n = n;
+}
+
+/* is_in_sparse_slab() returns true if more than a sixteenth of the allocation's slab is free. A
+ * large allocation has pages of its own, which are reported as a full slab. */
+static bool is_in_sparse_slab(void *at)
+{
+    struct {
+        size_t n_free, n_regions, bytes;
+    } slab;
+
+    pthread_once(&slab_query.once, find_slab_query);
+    return slab_query.n != 0 &&
+           mallctlbymib(slab_query.mib, slab_query.n, &slab, &(size_t){sizeof slab}, &at,
+                        sizeof at) == 0 &&
+           slab.n_free * 16 > slab.n_regions;
+}
+
+/* The thread cache is bypassed, because it would hand out the regions that were just vacated.
+ * jemalloc itself fills one slab after another. */
+void *mem_relocate(void *at, bool always)
+{
+    if (!always && !is_in_sparse_slab(at)) return at;
+    size_t bytes = malloc_usable_size(at);
+    void *to = mallocx != NULL ? mallocx(bytes, NO_THREAD_CACHE) : malloc(bytes);
+
+    if (to == NULL || malloc_usable_size(to) != bytes) {
+        free(to);
+        return at;
+    }
+    memcpy(to, at, bytes);
+    buffer_poison_freed(at, bytes);
+    if (dallocx != NULL) dallocx(at, NO_THREAD_CACHE);
+    else free(at);
+    return to;
+}
+
+/* ---- fault injection ------------------------------------------------------------------------- */
 
 void mem_fail_at(uint64_t k)
 {

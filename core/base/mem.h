@@ -43,6 +43,24 @@ void mem_charge(enum mem_purpose purpose, int64_t bytes);
 uint64_t mem_used(enum mem_purpose purpose);
 const char *mem_purpose_name(enum mem_purpose purpose);
 
+/* This struct describes the memory that the allocator holds beyond the allocations. */
+struct mem_waste {
+    uint64_t sparse_bytes; /* Free space in pages that also hold allocations. */
+    uint64_t dirty_bytes;  /* Free pages that are still resident. */
+};
+/* mem_measure_waste() takes tens of microseconds. It returns false if the allocator is not
+ * jemalloc, and the waste is therefore unknown. */
+bool mem_measure_waste(struct mem_waste *ret);
+/* mem_purge() returns all free pages to the kernel. It can take milliseconds, so the caller should
+ * hold no lock. */
+void mem_purge(void);
+/* mem_relocate() moves an allocation out of a sparsely used page, or moves it in any case if
+ * `always` is true. It returns the new address, or `at` if the allocation has not moved. The size
+ * that is counted for the allocation stays the same. Only jemalloc reports sparse pages. */
+void *mem_relocate(void *at, bool always);
+/* mem_move_cost() estimates the cost of moving an allocation, in units of about one cache miss. */
+static inline int64_t mem_move_cost(size_t bytes) { return 3 + (int64_t)(bytes / 512); }
+
 /* mem_fail_at() makes only the k-th allocation from now fail. 1 means the next allocation, and 0
  * means none. mem_count() returns the number of allocations requested since the last mem_fail_at().
  * Both are for tests. */

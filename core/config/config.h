@@ -79,6 +79,7 @@ struct config {
         uint32_t readers, timeout_ms, save_within_ms;
         uint64_t max_memory_bytes; /* Live. 0 means no limit. */
         uint32_t max_items;        /* Live. 0 means no limit. */
+        bool compact;              /* Live. */
         uint64_t rss_max_bytes;    /* Live. 0 means no limit. */
         uint32_t partitions;       /* A power of two from 1 to 256. */
         uint32_t compress;         /* Live. It is an enum config_compress. */

@@ -108,13 +108,9 @@ static bool config_add_constants(struct config *config)
 {
     /* These settings belong to Redis features that LoomCache lacks. They exist because tools query
      * them. */
-    static const char *const absent[] = {"lazyfree-lazy-eviction",
-                                         "lazyfree-lazy-expire",
-                                         "lazyfree-lazy-server-del",
-                                         "lazyfree-lazy-user-del",
-                                         "lazyfree-lazy-user-flush",
-                                         "activedefrag",
-                                         "daemonize"};
+    static const char *const absent[] = {"lazyfree-lazy-eviction",   "lazyfree-lazy-expire",
+                                         "lazyfree-lazy-server-del", "lazyfree-lazy-user-del",
+                                         "lazyfree-lazy-user-flush", "daemonize"};
     /* In Redis, these thresholds select the encoding of a value. LoomCache accepts and ignores
      * them. Its encoding is part of the replicated data, so a setting of one node must not affect
      * it. Only the reply of OBJECT ENCODING depends on the encoding. */

@@ -13,6 +13,7 @@
 #include "core/server/loop.h"
 #include "core/server/module.h"
 #include "core/server/plugins.h"
+#include "core/store/compact.h"
 #include "core/store/tier.h"
 
 /* --- defaults that depend on the machine ------------------------------------------------------ */
@@ -147,6 +148,14 @@ static int apply_store_limits(struct server *server, struct error *error)
     (void)error;
     store_set_limits(server->store, server->config->storage.max_memory_bytes,
                      server->config->storage.max_items);
+    return 0;
+}
+
+static int apply_compaction(struct server *server, struct error *error)
+{
+    (void)error;
+    store_set_compact(server->store,
+                      server->config->storage.compact ? STORE_COMPACT_ON : STORE_COMPACT_OFF);
     return 0;
 }
 
@@ -427,6 +436,10 @@ static const struct config_def defs[] = {
         "Writes are refused while the resident memory (RSS) of the process exceeds this size. 0 "
         "means no limit.",
         .apply = config_read_on_use),
+    CONFIG_DEF("storage", "compact", BOOL, storage.compact, "true", 0, 0,
+        "Whether values are moved out of sparsely used pages, so that the resident memory follows "
+        "the size of the data.",
+        .apply = apply_compaction, .redis = "activedefrag"),
     CONFIG_DEF("storage", "partitions", U32, storage.partitions, "16", 1, 256,
         "The number of partitions of the keyspace, each with its own lock. It must be a power "
         "of two.",

@@ -17,6 +17,7 @@
 #include "core/server/module.h"
 #include "core/server/timekeeping.h"
 #include "core/server/watchdog.h"
+#include "core/store/compact.h"
 #include "core/store/object.h"
 
 /* The number of allocations freed per step. Each costs one or two cache misses, so a step takes
@@ -126,11 +127,16 @@ static void sweep_idle(struct loop *loop)
     loop->idle_cursor = conn;
 }
 
-/* on_reclaim() frees large deleted values in small steps, so that the thread can serve clients
+/* on_reclaim() frees large deleted values and compacts memory in small steps, so that the thread can serve clients
  * between the steps. */
 static void on_reclaim(uv_timer_t *timer)
 {
-    if (objects_reclaim(RECLAIM_STEP)) uv_timer_start(timer, on_reclaim, 1, 0);
+    struct loop *loop = timer->data;
+    bool has_more = objects_reclaim(RECLAIM_STEP);
+
+    has_more |= store_compact(loop->server->store, loop->index, METRIC_READ(loop->server->n_loops),
+                              loop->now_ms);
+    if (has_more) uv_timer_start(timer, on_reclaim, 1, 0);
 }
 
 /* on_housekeeping() removes expired keys and performs deferred eviction in the partitions that are
@@ -264,6 +270,7 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
         return error_set(error, LOOM_E_IO, "cannot create the event loop of I/O thread %u: %s",
                          loop->index, uv_strerror(rc));
     loop->wake.data = loop->tick.data = loop->catch_up.data = loop->iteration_end.data = loop;
+    loop->reclaim.data = loop;
     uv_check_start(&loop->iteration_end, conn_on_iteration_end);
     loop_time(loop);
     if (requests_open(loop, error) != 0) return error->code;

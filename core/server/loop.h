@@ -55,7 +55,7 @@ struct loop {
     uv_loop_t uv;
     uv_async_t wake;
     uv_timer_t tick, catch_up; /* catch_up runs only while housekeeping has a backlog. */
-    uv_timer_t reclaim;        /* This timer runs while large values are being freed. */
+    uv_timer_t reclaim;        /* This timer runs while memory is being freed or compacted. */
     struct pace pace;
     struct executor executor;
     struct resp_batch batch;

@@ -146,6 +146,7 @@ static int open_store(struct server *server, struct error *error)
         .max_items = config->storage.max_items,
         .inline_max = (uint32_t)config->storage.inline_max_bytes,
         .compress = (enum store_compress)config->storage.compress,
+        .compact = config->storage.compact ? STORE_COMPACT_ON : STORE_COMPACT_OFF,
         .track_access = config->storage.track_access,
         .compress_min = config->storage.compress_min_bytes};
     const struct store_policy policy = plugins_policy(config);

@@ -3,6 +3,7 @@
 
 #include <string.h>
 #include <sys/mman.h>
+#include <unistd.h>
 
 #include "core/base/buffer_poison.h"
 #include "core/base/mem.h"
@@ -30,6 +31,11 @@
 #define SMALL_MAX 1024u    /* A larger size class uses a whole slot as its span. */
 #define COMMIT_SLOTS 16u   /* Memory is committed 2 MiB at a time. */
 #define CACHED_SLOTS_MAX 4 /* Number of free slots per partition that keep their pages. */
+#define PAGE_BYTES 4096u   /* A slot has 32 of these pages, one for each bit of a page mask. */
+#define SPAN_BLOCKS_MAX (UNIT_BYTES / 8)
+/* A span is sparse if more than one in this many of its resident bytes is unused. */
+#define SPARSE_PART 10u
+#define PURGE_COST 32 /* The cost of one madvise(), in the units of mem_move_cost(). */
 
 enum unit_state { UNIT_FREE = 0, UNIT_SPAN, UNIT_CARVED };
 
@@ -45,6 +51,7 @@ struct arena_unit {
     uint32_t next[2], prev[2]; /* List links, indexed by enum unit_list. */
     /* Head of the list of freed blocks, which are linked through their first four bytes. */
     uint32_t free_ref;
+    uint32_t resident; /* In the first unit of a slot, the mask of the slot's resident pages. */
     /* Number of allocated blocks, and index of the first block that was never allocated. */
     uint16_t n_used, n_fresh;
     uint8_t class;
@@ -158,6 +165,54 @@ static bool commit_pages(struct arena *arena)
     return true;
 }
 
+/* ---- resident pages -------------------------------------------------------------------------- */
+
+static uint32_t slot_of_unit(uint32_t unit) { return unit & ~(SLOT_UNITS - 1); }
+
+/* pages_of() returns the mask of the pages that hold the first `bytes` bytes of a span. */
+static uint32_t pages_of(uint32_t unit, uint32_t bytes)
+{
+    uint64_t mask = (1ull << (bytes + PAGE_BYTES - 1) / PAGE_BYTES) - 1;
+
+    return (uint32_t)(mask << unit % SLOT_UNITS * (UNIT_BYTES / PAGE_BYTES));
+}
+
+static uint32_t pages_bytes(uint32_t pages)
+{
+    return (uint32_t)__builtin_popcount(pages) * PAGE_BYTES;
+}
+
+static void pages_use(struct arena *arena, uint32_t slot, uint32_t pages)
+{
+    pages &= ~arena->units[slot].resident;
+    if (pages == 0) return;
+    arena->units[slot].resident |= pages;
+    METRIC_ADD(arena->resident_bytes, pages_bytes(pages));
+}
+
+/* pages_purge() returns the given pages of a slot to the operating system. It returns the number of
+ * ranges. If madvise() fails, or the system's pages are larger than a range, the memory merely
+ * stays resident. */
+static uint32_t pages_purge(struct arena *arena, uint32_t slot, uint32_t pages)
+{
+    uint64_t left = pages & arena->units[slot].resident;
+    uint32_t n = 0;
+
+    METRIC_ADD(arena->resident_bytes, -(uint64_t)pages_bytes((uint32_t)left));
+    arena->units[slot].resident &= ~pages;
+    for (; left != 0; n++) {
+        size_t page = (size_t)getpagesize(), first = (size_t)__builtin_ctzll(left);
+        size_t end = first + (size_t)__builtin_ctzll(~(left >> first));
+        size_t from = (first * PAGE_BYTES + page - 1) / page * page;
+        size_t to = end * PAGE_BYTES / page * page;
+
+        if (from < to)
+            madvise(arena->base + (size_t)slot * UNIT_BYTES + from, to - from, MADV_DONTNEED);
+        left = left >> end << end;
+    }
+    return n;
+}
+
 /* ---- slots -------------------------------------------------------------------------------- */
 
 static void unit_link(struct arena *arena, enum unit_list of, uint32_t *head, uint32_t unit)
@@ -181,10 +236,11 @@ static void unit_unlink(struct arena *arena, enum unit_list of, uint32_t *head, 
  * available. */
 static uint32_t slot_take(struct arena *arena)
 {
-    uint32_t unit = arena->free_slots;
+    uint32_t *list = arena->cached_slots != 0 ? &arena->cached_slots : &arena->free_slots;
+    uint32_t unit = *list;
 
     if (unit != 0) {
-        unit_unlink(arena, OF_SLOTS, &arena->free_slots, unit);
+        unit_unlink(arena, OF_SLOTS, list, unit);
         if (arena->n_slots_cached > 0) arena->n_slots_cached--;
         return unit;
     }
@@ -196,15 +252,12 @@ static void slot_release(struct arena *arena, uint32_t unit)
 {
     arena->units[unit].slot_state = UNIT_FREE;
     if (arena->n_slots_cached >= CACHED_SLOTS_MAX) {
-        char *at = arena->base + (size_t)unit * UNIT_BYTES;
-
-        ASAN_SHOW(at, SLOT_BYTES);
-        /* If madvise() fails, the pages merely stay resident. */
-        madvise(at, SLOT_BYTES, MADV_DONTNEED);
+        pages_purge(arena, unit, UINT32_MAX);
+        unit_link(arena, OF_SLOTS, &arena->free_slots, unit);
     } else {
         arena->n_slots_cached++;
+        unit_link(arena, OF_SLOTS, &arena->cached_slots, unit);
     }
-    unit_link(arena, OF_SLOTS, &arena->free_slots, unit);
 }
 
 /* ---- spans -------------------------------------------------------------------------------- */
@@ -230,7 +283,7 @@ static uint32_t unit_take(struct arena *arena)
 
 static void unit_release(struct arena *arena, uint32_t unit)
 {
-    uint32_t slot = unit & ~(SLOT_UNITS - 1);
+    uint32_t slot = slot_of_unit(unit);
     uint8_t before = arena->units[slot].units_free;
 
     arena->units[slot].units_free = (uint8_t)(before | 1u << (unit - slot));
@@ -291,6 +344,9 @@ void *arena_alloc(struct arena *arena, size_t bytes)
         memcpy(&desc->free_ref, at, sizeof desc->free_ref);
     } else {
         at = arena->base + (size_t)unit * UNIT_BYTES + (size_t)desc->n_fresh++ * size;
+        /* Most small blocks lie within a page that is already in use. */
+        if (((uintptr_t)at - 1) / PAGE_BYTES != ((uintptr_t)at + size - 1) / PAGE_BYTES)
+            pages_use(arena, slot_of_unit(unit), pages_of(unit, desc->n_fresh * size));
         ASAN_SHOW(at, size);
     }
     desc->n_used++;
@@ -303,7 +359,7 @@ void *arena_alloc(struct arena *arena, size_t bytes)
 static uint32_t unit_of(const struct arena *arena, const void *at)
 {
     uint32_t unit = (uint32_t)((size_t)((const char *)at - arena->base) / UNIT_BYTES);
-    uint32_t slot = unit & ~(SLOT_UNITS - 1);
+    uint32_t slot = slot_of_unit(unit);
 
     return arena->units[slot].slot_state == UNIT_CARVED ? unit : slot;
 }
@@ -343,9 +399,167 @@ void arena_free(struct arena *arena, void *at, size_t bytes)
         span_drop(arena, unit);
 }
 
+/* ---- compaction ------------------------------------------------------------------------------ */
+
+/* This struct describes the span that is being compacted. */
+struct sparse_span {
+    struct arena *arena;
+    const struct arena_mover *mover;
+    struct arena_unit *desc;
+    uint32_t unit, size;
+    char *first;
+    bool is_free[SPAN_BLOCKS_MAX];
+};
+
+static char *block_at(const struct sparse_span *s, uint32_t i)
+{
+    return s->first + (size_t)i * s->size;
+}
+
+/* find_free_blocks() fills s->is_free. It returns false if an allocated block is pinned. */
+static bool find_free_blocks(struct sparse_span *s)
+{
+    memset(s->is_free, 0, s->desc->n_fresh);
+    for (uint32_t ref = s->desc->free_ref; ref != 0;) {
+        char *at = s->arena->base + ((size_t)ref << 3);
+
+        s->is_free[(uint32_t)(at - s->first) / s->size] = true;
+        ASAN_SHOW(at, s->size);
+        memcpy(&ref, at, sizeof ref);
+        ASAN_HIDE(at, s->size);
+    }
+    for (uint32_t i = 0; s->mover->is_pinned != NULL && i < s->desc->n_fresh; i++)
+        if (!s->is_free[i] && s->mover->is_pinned(s->mover->arg, block_at(s, i), s->size))
+            return false;
+    return true;
+}
+
+static void move_block(const struct sparse_span *s, uint32_t i, char *to)
+{
+    char *from = block_at(s, i);
+    uint32_t *word = s->desc->words != NULL ? arena_word(s->arena, to) : NULL;
+
+    memcpy(to, from, s->size);
+    if (word != NULL) *word = s->desc->words[i];
+    s->mover->moved(s->mover->arg, from, to, s->size);
+    buffer_poison(from, s->size);
+    ASAN_HIDE(from, s->size);
+}
+
+/* fits_elsewhere() returns true if the other spans of the size class can take all blocks of s. Each
+ * span in the list has a free block, so it examines at most one span per block. */
+static bool fits_elsewhere(const struct sparse_span *s)
+{
+    const struct arena *arena = s->arena;
+    uint32_t capacity = span_bytes_of(s->desc->class) / s->size, n_free = 0;
+
+    for (uint32_t unit = arena->partial[s->desc->class]; unit != 0 && n_free < s->desc->n_used;
+         unit = arena->units[unit].next[OF_SPANS])
+        if (unit != s->unit) n_free += capacity - arena->units[unit].n_used;
+    return n_free >= s->desc->n_used;
+}
+
+/* evacuate() moves all blocks to other spans and drops the span. It returns their number. */
+static uint32_t evacuate(const struct sparse_span *s)
+{
+    struct arena *arena = s->arena;
+    uint32_t n = s->desc->n_used, *partial = &arena->partial[s->desc->class];
+
+    unit_unlink(arena, OF_SPANS, partial, s->unit);
+    for (uint32_t i = 0; i < s->desc->n_fresh; i++)
+        if (!s->is_free[i]) move_block(s, i, arena_alloc(arena, s->size));
+    METRIC_ADD(arena->used_bytes, -(uint64_t)n * s->size);
+    unit_link(arena, OF_SPANS, partial, s->unit);
+    span_drop(arena, s->unit);
+    return n;
+}
+
+/* fill_holes() moves the last blocks of the span into its free blocks, so that the pages at its end
+ * become unused. It returns the number of blocks that it moved. */
+static uint32_t fill_holes(const struct sparse_span *s)
+{
+    uint32_t hole = 0, n = 0;
+
+    for (uint32_t i = s->desc->n_used; i < s->desc->n_fresh; i++) {
+        if (s->is_free[i]) continue;
+        while (!s->is_free[hole]) hole++;
+        ASAN_SHOW(block_at(s, hole), s->size);
+        move_block(s, i, block_at(s, hole++));
+        n++;
+    }
+    s->desc->n_fresh = s->desc->n_used;
+    s->desc->free_ref = 0;
+    return n;
+}
+
+/* span_compact() compacts a span if it is sparse, and returns the cost. A large span that is more
+ * than a quarter full is compacted in place, which moves fewer bytes. */
+static int64_t span_compact(struct arena *arena, const struct arena_mover *mover, uint32_t unit)
+{
+    struct arena_unit *desc = &arena->units[unit];
+    uint32_t size = class_bytes(desc->class), live = desc->n_used * size;
+    uint32_t resident = pages_bytes(pages_of(unit, desc->n_fresh * size));
+    bool is_full = desc->n_used == span_bytes_of(desc->class) / size;
+    struct sparse_span s;
+
+    if (is_full || (resident - live) * SPARSE_PART <= resident) return 0;
+    s.arena = arena, s.mover = mover, s.desc = desc, s.unit = unit, s.size = size;
+    s.first = arena->base + (size_t)unit * UNIT_BYTES;
+    bool evacuates = live <= SLOT_BYTES / 4 && fits_elsewhere(&s);
+
+    if (!evacuates && pages_bytes(pages_of(unit, live)) == resident) return 0;
+    int64_t cost = desc->n_fresh / 8;
+
+    if (!find_free_blocks(&s)) return cost + s.desc->n_used / 8;
+    arena->n_fruitless = 0;
+    return cost + (evacuates ? evacuate(&s) : fill_holes(&s)) * mem_move_cost(size);
+}
+
+static bool is_span(const struct arena *arena, uint32_t unit)
+{
+    return arena->units[unit].state == UNIT_SPAN;
+}
+
+/* slot_trim() purges the pages of a slot that hold no block, and returns the cost. */
+static int64_t slot_trim(struct arena *arena, uint32_t slot)
+{
+    struct arena_unit *head = &arena->units[slot];
+    uint32_t needed = 0;
+
+    for (uint32_t i = 0; i < SLOT_UNITS; i++)
+        if (is_span(arena, slot + i))
+            needed |= pages_of(slot + i, head[i].n_fresh * class_bytes(head[i].class));
+    if ((head->resident & ~needed) == 0) return 0;
+    if (head->slot_state == UNIT_FREE) {
+        unit_unlink(arena, OF_SLOTS, &arena->cached_slots, slot);
+        unit_link(arena, OF_SLOTS, &arena->free_slots, slot);
+        arena->n_slots_cached--;
+    }
+    arena->n_fruitless = 0;
+    return pages_purge(arena, slot, ~needed) * PURGE_COST;
+}
+
+bool arena_compact(struct arena *arena, const struct arena_mover *mover, int64_t budget)
+{
+    for (uint32_t n_slots = 1; budget > 0 && n_slots < arena->n_slots;) {
+        if (arena->compact_unit == 0 || arena->compact_unit >= arena->n_slots * SLOT_UNITS)
+            arena->compact_unit = SLOT_UNITS;
+        uint32_t unit = arena->compact_unit++;
+
+        if (is_span(arena, unit)) budget -= span_compact(arena, mover, unit);
+        if (arena->compact_unit % SLOT_UNITS != 0) continue;
+        if (arena->n_fruitless < arena->n_slots) arena->n_fruitless++;
+        budget -= 1 + slot_trim(arena, slot_of_unit(unit));
+        n_slots++;
+    }
+    return arena->n_slots > 1 && arena->n_fruitless < arena->n_slots;
+}
+
+/* ---- verification ---------------------------------------------------------------------------- */
+
 bool arena_verify(const struct arena *arena)
 {
-    uint64_t used = 0, spans = 0;
+    uint64_t used = 0, spans = 0, resident = 0;
 
     for (uint32_t slot = 1; slot < arena->n_slots; slot++) {
         const struct arena_unit *head = &arena->units[slot * SLOT_UNITS];
@@ -353,14 +567,18 @@ bool arena_verify(const struct arena *arena)
                      : head->slot_state == UNIT_SPAN ? 1
                                                      : 0;
 
+        resident += pages_bytes(head->resident);
         for (uint32_t i = 0; i < n; i++) {
             const struct arena_unit *desc = head + i;
 
             if (n > 1 && (head->units_free >> i & 1)) continue;
             if (desc->state != UNIT_SPAN || desc->n_used > desc->n_fresh) return false;
+            if (pages_of(i, desc->n_fresh * class_bytes(desc->class)) & ~head->resident)
+                return false;
             used += (uint64_t)desc->n_used * class_bytes(desc->class);
             spans += span_bytes_of(desc->class);
         }
     }
-    return used == arena->used_bytes && spans == arena->span_bytes;
+    return used == arena->used_bytes && spans == arena->span_bytes &&
+           resident == arena->resident_bytes;
 }

@@ -14,7 +14,8 @@
  *
  * A block's reference is its offset from the base in units of 8 bytes, so 32 bits address 32 GiB.
  * The memory of an empty slot is returned to the operating system, except for a few cached
- * slots. */
+ * slots. The arena records which pages it has used, and arena_compact() returns the pages that a few
+ * remaining blocks keep resident. */
 #ifndef CORE_STORE_ARENA_H
 #define CORE_STORE_ARENA_H
 
@@ -42,9 +43,15 @@ struct arena {
     uint64_t used_bytes;
     /* Size of all spans, including fragmentation. Other threads read it with METRIC_READ(). */
     uint64_t span_bytes;
+    /* Size of the pages that have been written and not returned to the operating system since. Other
+     * threads read it with METRIC_READ(). */
+    uint64_t resident_bytes;
     struct arena_unit *units;
-    uint32_t free_slots; /* Unit number of the first slot in the list of free slots, or 0. */
-    uint32_t open_slots; /* Head of the list of carved slots that have a free unit. */
+    uint32_t free_slots;   /* Unit number of the first slot in the list of free slots, or 0. */
+    uint32_t cached_slots; /* Head of the list of free slots that still have their pages. */
+    uint32_t open_slots;   /* Head of the list of carved slots that have a free unit. */
+    uint32_t compact_unit; /* The unit that arena_compact() examines next. */
+    uint32_t n_fruitless;  /* Number of slots that it has examined since it last did any work. */
     /* For each size class, the head of the list of spans that have a free block. */
     uint32_t partial[ARENA_CLASSES];
 };
@@ -70,6 +77,22 @@ uint32_t *arena_word(struct arena *arena, const void *block);
 bool arena_readable(const struct arena *arena, const void *at, size_t bytes);
 /* arena_charge() rounds bytes up to its size class. Any thread may call it. */
 size_t arena_charge(size_t bytes);
+
+/* These are the callbacks of arena_compact(). They must not allocate or free blocks. */
+struct arena_mover {
+    /* is_pinned() returns true if the block must stay where it is. It may be NULL. */
+    bool (*is_pinned)(void *arg, void *block, size_t bytes);
+    /* moved() is called after a block was copied, with its side word. It must redirect all
+     * references. `from` is readable until it returns. */
+    void (*moved)(void *arg, void *from, void *to, size_t bytes);
+    void *arg;
+};
+/* arena_compact() compacts the next sparse spans and returns unused pages to the operating system.
+ * It resumes where the last call stopped, and ends after the span that uses up `budget`, which is
+ * counted in the units of mem_move_cost(). It returns false if it has examined the whole arena
+ * since it last found anything to do. */
+bool arena_compact(struct arena *arena, const struct arena_mover *mover, int64_t budget);
+
 /* arena_verify() checks all spans against the arena's counters, in O(spans). It is for tests. */
 bool arena_verify(const struct arena *arena);
 

@@ -179,6 +179,27 @@ static struct slot slot_of(struct key_index *t, struct bucket *b, const loom_ent
     return (struct slot){0};
 }
 
+/* slot_clear() empties a slot. An overflow bucket that has become empty is freed. */
+static inline void slot_clear(struct key_index *t, struct slot slot)
+{
+    slot.b->tag[slot.i] = 0;
+    if (slot.before != NULL && match(slot.b, 0) == SLOT_MASK) {
+        slot.before->more = slot.b->more;
+        chain_free(t, slot.b);
+    }
+}
+
+/* An overflow bucket is never empty, so any of its entries leads to its chain. */
+void key_index_link_moved(struct key_index *t, const void *from, void *to)
+{
+    const struct bucket *link = to;
+    loom_ref ref = link->ref[__builtin_ctz(~match(link, 0))];
+    struct bucket *b = bucket_for(t, t->env.hash(t->env.arg, loom_at(&t->env.space, ref)));
+
+    while (next_of(t, b) != from) b = next_of(t, b);
+    b->more = loom_ref_of(&t->env.space, to);
+}
+
 /* ---- rehashing ---------------------------------------------------------------------------- */
 
 /* copy_bucket() copies a chain into the new array. If memory runs out, it undoes the partial
@@ -200,7 +221,7 @@ again:
             if (undo) {
                 struct slot copy = slot_of(t, to, e, hash);
 
-                if (copy.b != NULL) copy.b->tag[copy.i] = 0;
+                if (copy.b != NULL) slot_clear(t, copy);
             } else if (chain_put(t, to, b->tag[i], b->ref[i]) != 0) {
                 undo = true;
                 goto again;
@@ -260,12 +281,17 @@ static void prefetch_entries(const struct key_index *t, const struct bucket *b)
         if (b->tag[i] != 0) __builtin_prefetch(loom_at(&t->env.space, b->ref[i]));
 }
 
-void key_index_step(struct key_index *t, uint32_t n_buckets)
+bool key_index_is_oversized(const struct key_index *t)
 {
     uint64_t slots = (uint64_t)KEY_INDEX_BUCKET_SLOTS << t->bits;
 
+    return t->bits > KEY_INDEX_BITS_MIN && t->n_items * 100 <= slots * SHRINK_PCT;
+}
+
+void key_index_step(struct key_index *t, uint32_t n_buckets)
+{
     if (t->to == NULL) {
-        if (t->bits <= KEY_INDEX_BITS_MIN || t->n_items * 100 > slots * SHRINK_PCT) return;
+        if (!key_index_is_oversized(t)) return;
         rehash_start(t, t->bits - 1);
         if (t->to == NULL) return;
     }
@@ -350,13 +376,8 @@ void key_index_remove(struct key_index *t, const loom_entry *e, uint64_t hash)
     struct slot slot = slot_of(t, bucket_for(t, hash), e, hash);
 
     if (slot.b == NULL) return;
-    slot.b->tag[slot.i] = 0;
     t->n_items--;
-    /* An overflow bucket that has become empty is freed. */
-    if (slot.before != NULL && match(slot.b, 0) == SLOT_MASK) {
-        slot.before->more = slot.b->more;
-        chain_free(t, slot.b);
-    }
+    slot_clear(t, slot);
 }
 
 uint64_t key_index_scan(struct key_index *t, uint64_t cursor,

@@ -92,6 +92,11 @@ void key_index_prefetch(const struct key_index *t, uint64_t hash, int stage);
 /* key_index_step() rehashes up to n_buckets buckets. It starts shrinking the table if the load is
  * low. */
 void key_index_step(struct key_index *t, uint32_t n_buckets);
+/* key_index_is_oversized() returns true if the load is so low that key_index_step() will shrink the
+ * table. */
+bool key_index_is_oversized(const struct key_index *t);
+/* key_index_link_moved() updates the chain of an overflow bucket that was copied to `to`. */
+void key_index_link_moved(struct key_index *t, const void *from, void *to);
 bool key_index_verify(struct key_index *t, size_t n_resident);
 
 #endif

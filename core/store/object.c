@@ -50,6 +50,11 @@ static void heap_free(struct loom_heap *heap, void *at, size_t bytes)
     mem_free(MEM_BLOB, at);
 }
 
+static void *heap_relocate(struct loom_heap *heap, void *at, size_t bytes, int64_t *budget)
+{
+    return compact_allocation(heap_owner(heap)->partition, at, bytes, budget);
+}
+
 /* ---- creation and release -------------------------------------------------------------------- */
 
 /* This list of objects to be freed belongs to the process, not to a store, because a snapshot
@@ -121,7 +126,8 @@ struct object *object_new(const struct loom_type *type, uint64_t now_ms)
     object->blob = (struct loom_blob){.refs = 1, .destroy = object_destroy};
     object->type = type;
     object->heap_max_bytes = UINT64_MAX;
-    object->heap = (struct loom_heap){sizeof object->heap, heap_alloc, heap_free, heap_disown};
+    object->heap =
+        (struct loom_heap){sizeof object->heap, heap_alloc, heap_free, heap_disown, heap_relocate};
     object->charge = object->heap_bytes = mem_charge_of(bytes);
     object->generation = now_ms << GENERATION_BITS;
     return object;

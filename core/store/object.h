@@ -35,7 +35,7 @@ struct object {
     /* Link in the list of objects to reclaim, or in the list of objects that one command is
      * changing. */
     struct object *next;
-    /* The object's partition while a command is changing it, or NULL if it is not stored under a
+    /* The object's partition while a command or compaction is changing it, or NULL if it is not stored under a
      * key. */
     struct partition *partition;
     uint64_t data[]; /* The type's own state, of type->object_size bytes. */

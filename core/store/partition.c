@@ -95,6 +95,7 @@ static void count_items(struct partition *p, const loom_entry *e, int sign)
 static void use_entry(struct partition *p, int64_t bytes, int64_t items)
 {
     p->entry_bytes += bytes;
+    compact_count_churn(p, bytes);
     quota_account(p, bytes, items);
 }
 
@@ -223,6 +224,8 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
         element_expiry_schedule(p, e, key->key.hash);
     value_account(p, old, -1);
     count_items(p, old, -1);
+    /* A blob of the same size does not necessarily reuse the memory of the old blob. */
+    if (old->size_flags & LOOM_ENTRY_OUTLINE) compact_count_churn(p, (int64_t)entry_charge(old));
     entry_release(p, old);
     count_items(p, e, 1);
     use_entry(p, grown, 0);
@@ -585,6 +588,7 @@ uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, ui
     partition_lock(p, now_ms);
     uint64_t start_ns = clock_monotonic_ns();
     key_index_step(&p->keys, INDEX_TICK_BUCKETS);
+    METRIC_SET(p->compaction.has_oversized_index, key_index_is_oversized(&p->keys));
     if (!p->logged)
         removed = partition_expired(p, budget_us, UINT64_MAX, partition_remove_expired, p);
     if (element_expiry_tick(p, budget_us)) METRIC_SET(p->expire_behind, true);

@@ -84,6 +84,7 @@ struct store *store_open(const struct store_settings *settings, const struct sto
     if (store->hash_seed == 0) random_entropy(&store->hash_seed, sizeof store->hash_seed);
     store->inline_max = settings->inline_max;
     store->compress = settings->compress;
+    store->compact = (uint8_t)settings->compact;
     store->compress_min = settings->compress_min;
     store->max_memory = store->pool_bytes = (int64_t)settings->max_memory;
     store->max_items = store->pool_items = (int64_t)settings->max_items;
@@ -264,6 +265,7 @@ void store_reset_stats(struct store *store)
         METRIC_SET(p->stats.expired_elements, 0);
         METRIC_SET(p->stats.oom, 0);
         METRIC_SET(p->stats.lock_max_ns, 0);
+        METRIC_SET(p->compaction.step_max_ns, 0);
         pthread_mutex_unlock(&p->lock);
     }
 }

@@ -48,6 +48,9 @@
 #define STORE_INLINE_MAX 31744u
 
 enum store_compress { STORE_COMPRESS_NONE, STORE_COMPRESS_LZ4 };
+/* These are the modes of compaction (compact.h). STORE_COMPACT_EAGER is for tests. It tolerates no
+ * waste and moves every allocation on the heap. */
+enum store_compact { STORE_COMPACT_OFF, STORE_COMPACT_ON, STORE_COMPACT_EAGER };
 
 struct store_settings {
     uint32_t n_partitions; /* A power of two from 1 to STORE_PARTITIONS_MAX. */
@@ -56,6 +59,7 @@ struct store_settings {
     uint32_t inline_max;   /* Larger values are stored as blobs. The maximum is STORE_INLINE_MAX. */
     enum store_compress compress;
     uint64_t compress_min;
+    enum store_compact compact;
     bool track_access;  /* True to enable access tracking (access.h). */
     uint64_t hash_seed; /* If 0, a random seed is read from the kernel. */
 };
@@ -131,6 +135,15 @@ struct partition_tier {
     uint64_t cursor; /* Position of the tier's index scan. */
 };
 
+/* This is a partition's state of compaction (compact.h). */
+struct partition_compaction {
+    /* The position of the heap pass: the hash of the next key, and the cursor in its object. */
+    uint64_t next_hash, object_cursor;
+    /* The remaining members are relaxed atomics. */
+    bool is_in_heap_pass, has_oversized_index;
+    uint64_t n_moved, moved_bytes, cpu_ns, step_max_ns;
+};
+
 /* This is the state of a partition's blocked clients (waiter.h). The counters are relaxed
  * atomics. */
 LIST_HEAD(proxy_list, proxy);
@@ -188,6 +201,7 @@ struct partition {
     struct quota bytes, items;
     /* The part of bytes.used that is charged to entries. The rest is the index and the policy. */
     int64_t entry_bytes;
+    int64_t churn_bytes; /* Bytes added or removed since the last compact_note_churn(). */
     /* The entry being overwritten. It is set to NULL if that entry is evicted. */
     loom_entry *pinned;
     /* Size and number of the entries that are claimed for eviction. Only logged stores use them. */
@@ -215,6 +229,7 @@ struct partition {
     struct partition_digest digest;
     struct partition_tier tier;
     struct element_timers timers;
+    struct partition_compaction compaction;
     /* Relaxed atomic. A new entry that the policy declined to admit, which store_rebalance()
      * evicts. */
     loom_entry *refused;
@@ -277,7 +292,8 @@ void store_swap_dbs(struct store *store, uint8_t a, uint8_t b);
 void store_prefetch(const struct store_key *key, int stage);
 
 /* store_rebalance() enforces the limits after a write, once the caller has released its locks. The
- * storage tier frees memory first. If the pool is still negative, the largest partitions evict. It
+ * storage tier frees memory first. If the pool is still negative, the largest partitions evict.
+ * Finally the caller does its share of compaction (compact.h). It
  * costs a few loads when there is nothing to do. */
 void store_rebalance(struct store *store, uint64_t now_ms);
 

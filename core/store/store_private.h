@@ -23,6 +23,22 @@ struct store_checkpoint {
 };
 #define CHECKPOINT_BOUND_DEFAULT (64ull << 20)
 
+/* This is the node-wide state of compaction (compact.h). The members are relaxed atomics, unless
+ * they are marked otherwise. */
+struct store_compaction {
+    int64_t owed_bytes;        /* Churn for which writers have not compacted yet. */
+    int64_t unchecked_bytes;   /* Churn since the heap was last checked. */
+    uint32_t n_in_heap_pass;   /* Number of partitions that have not finished the heap pass. */
+    uint64_t heap_moved_bytes; /* Bytes that the latest heap pass has moved. */
+    uint64_t sparse_bytes, dirty_bytes, blob_bytes; /* The state of the heap at the last check. */
+    uint64_t checked_ms;
+    bool is_checking; /* This flag is a lock for the remaining members, which are not atomic. */
+    uint64_t pass_sparse_bytes; /* The waste that started the latest heap pass. */
+    /* After a heap pass that achieved nothing, the same waste is ignored until retry_ms. */
+    uint64_t retry_ms, retry_delay_ms;
+    uint64_t unpurged_bytes; /* Without jemalloc, the churn since the last purge. */
+};
+
 struct store {
     struct partition *partitions;
     uint32_t n_partitions;
@@ -34,6 +50,8 @@ struct store {
     uint8_t db_map[STORE_DBS]; /* Map from logical to physical databases. */
     uint8_t refuse_writes;
     bool logged;
+    uint8_t compact;               /* Relaxed atomic with a value of enum store_compact. */
+    bool is_compaction_due;        /* Relaxed atomic. True if store_rebalance() must compact. */
     bool tier_handles_limit;       /* Relaxed atomic that tier_handles_limit() returns. */
     struct tier *tier;             /* The storage tier, or NULL if all values stay in memory. */
     uint32_t proxy_grace_ms;       /* Relaxed atomic, set by proxies_set_grace(). */
@@ -55,6 +73,7 @@ struct store {
     int64_t pool_bytes __attribute__((aligned(64)));
     int64_t pool_items;
     struct in_flight in_flight_bytes, in_flight_items;
+    struct store_compaction compaction __attribute__((aligned(64)));
     /* Each range is protected by the lock of its partition. */
     struct digest_range digests[DIGEST_RANGES];
     struct metadata metadata; /* This metadata is used until Raft groups install their own. */
@@ -112,6 +131,25 @@ void quota_make_space(struct store *store, int64_t bytes, uint64_t now_ms);
 struct partition *quota_pick_partition(struct store *store, uint32_t first, uint32_t n,
                                        bool by_bytes, const struct partition_set *empty,
                                        uint64_t now_ms, uint32_t *ret_n_victims);
+
+/* ---- compact.c and compact_move.c ------------------------------------------------------------ */
+
+#define CHURN_BATCH_BYTES (32 << 10)
+void compact_note_churn(struct partition *p);
+/* compact_count_churn() records that `bytes` were added to the partition or removed from it. */
+static inline void compact_count_churn(struct partition *p, int64_t bytes)
+{
+    p->churn_bytes += bytes < 0 ? -bytes : bytes;
+    if (__builtin_expect(p->churn_bytes >= CHURN_BATCH_BYTES, 0)) compact_note_churn(p);
+}
+/* compact_for_writer() does the compaction that the recent churn calls for. It waits for no lock. */
+void compact_for_writer(struct store *store, uint64_t now_ms);
+/* compact_arena() and compact_heap() each do one bounded step with the partition's lock held. They
+ * return false if no work remains. */
+bool compact_arena(struct partition *p);
+bool compact_heap(struct partition *p);
+/* compact_allocation() implements relocate() of struct loom_heap. */
+void *compact_allocation(struct partition *p, void *at, size_t bytes, int64_t *budget);
 
 /* ---- dry_run.c ---------------------------------------------------------------------------- */
 

@@ -47,6 +47,13 @@ struct loom_heap {
      * Call it when the object drops an allocation that a copy still uses (see share()). */
     void (*disown)(struct loom_heap *heap, size_t bytes);
     /* --- 1.0 --- */
+
+    /* relocate() may be called only from compact(). It moves an allocation if that reduces
+     * fragmentation, and cannot fail. `bytes` must be the size that was passed to alloc(). The
+     * allocation must not be shared with a copy. It subtracts its cost from *budget.
+     * Returns: the address of the allocation, which is `at` if it has not moved. */
+    void *(*relocate)(struct loom_heap *heap, void *at, size_t bytes, int64_t *budget);
+    /* --- 1.4 --- */
 };
 
 /* A writer receives the output of encode() and dump(). It is valid only during that call. */
@@ -166,6 +173,15 @@ struct loom_type {
     /* The first epoch of the plugin (command.h) that has remove_expired(), or 0 if the type has
      * always had it. The host does not call the function while an older epoch is active. */
     uint32_t expiry_epoch;
+
+    /* [owner] compact() is optional, and lets the host defragment the memory of an object. It
+     * passes each allocation that is not shared with a copy to heap->relocate(), and stores the
+     * address that is returned. It must not change the data. *cursor is 0 at first. When *budget is
+     * no longer positive, the function sets *cursor to the position where it will continue, and at
+     * the end it sets *cursor to 0. Commands may modify the object between two calls, so any cursor
+     * must be accepted. The host also moves the root of a type that has this function, so nothing
+     * may point to the root. */
+    void (*compact)(void *object, struct loom_heap *heap, uint64_t *cursor, int64_t *budget);
     /* --- 1.4 --- */
 };
 

@@ -123,6 +123,18 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
     enqueue(l, e, note_use(l, hash, true) || l->queues.lists[LIR].n < l->lir_max);
 }
 
+/* After a mass deletion, a large table is freed. The next eviction creates a new one. A table that
+ * was sized by the item limit stays. */
+static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
+{
+    struct lirs *l = self;
+    const struct loom_eviction_env *env = l->queues.env;
+
+    queues_removed(self, e, hash, why);
+    if (l->n_sets > 2048 && l->n_sets / 4 > *env->n_items && env->capacity_bytes != 0)
+        free_table(l);
+}
+
 static void accessed(void *self, loom_entry *e, uint64_t hash)
 {
     bool is_lir = queues_of(e) == LIR;
@@ -146,7 +158,7 @@ static const struct loom_eviction_ops ops = {
     .init = init,
     .fini = cleared,
     .inserted = inserted,
-    .removed = queues_removed,
+    .removed = removed,
     .evict = evict,
     .restored = queues_restored,
     .accessed = accessed,

@@ -77,6 +77,7 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     struct s3fifo *s = self;
     if (why != LOOM_EVICTED) {
         loom_list_remove(&s->env->space, queue_of(s, e), e);
+        ghost_shrink(&s->ghost, *s->env->n_items);
     } else if (!(e->touch & IN_MAIN)) {
         ghost_remember(&s->ghost, hash);
         ghost_trim(&s->ghost, s->ghost_limit + GHOST_SLACK);

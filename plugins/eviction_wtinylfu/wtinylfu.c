@@ -81,6 +81,18 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     return queues_init(self, host, env);
 }
 
+/* A cache line of the sketch serves eight entries. A large sketch is freed when seven of eight
+ * entries have been deleted, and grows again when evictions resume. */
+static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
+{
+    struct wtinylfu *w = self;
+
+    queues_removed(self, e, hash, why);
+    if (why != LOOM_EVICTED && w->sketch.n_lines > 1024 &&
+        w->sketch.n_lines > *w->queues.env->n_items)
+        sketch_clear(&w->sketch);
+}
+
 static void cleared(void *self)
 {
     sketch_clear(&((struct wtinylfu *)self)->sketch);
@@ -232,7 +244,7 @@ static const struct loom_eviction_ops ops = {
     .init = init,
     .fini = cleared,
     .inserted = inserted,
-    .removed = queues_removed,
+    .removed = removed,
     .evict = evict,
     .restored = queues_restored,
     .missed = missed,

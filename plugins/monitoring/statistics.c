@@ -11,6 +11,7 @@
 #include "core/base/mem.h"
 #include "core/plugin/attribution.h"
 #include "core/plugin/host.h"
+#include "core/store/compact.h"
 #include "core/store/policy.h"
 #include "core/store/waiter.h"
 #include "plugins/monitoring/info.h"
@@ -33,6 +34,14 @@ static struct store_sample sample_store(const struct store *store)
     sample.n_partitions = store_n_partitions(store);
     sample.refuses_writes = !store_can_write(store);
     return sample;
+}
+
+static struct compact_stats sample_compaction(const struct store *store)
+{
+    struct compact_stats stats = {0};
+
+    if (store != NULL) store_compact_stats(store, &stats);
+    return stats;
 }
 
 /* ---- the process ----------------------------------------------------------------------------- */
@@ -136,7 +145,8 @@ static void memory_statistics(struct statistics_reader *f)
     if (mallctl != NULL && mallctl("version", &version, &(size_t){sizeof version}, NULL, 0) == 0)
         statistics_line(f, "mem_allocator:jemalloc-%.*s", (int)strcspn(version, "-"), version);
     else statistics_line(f, "mem_allocator:libc");
-    statistics_zeros(f, "active_defrag_running lazyfree_pending_objects");
+    STATISTIC(f, "active_defrag_running", sample_compaction(f->server->store).is_running);
+    statistics_zeros(f, "lazyfree_pending_objects");
 }
 
 /* ---- clients and their commands -------------------------------------------------------------- */
@@ -305,6 +315,30 @@ static void keyspace_statistics(struct statistics_reader *f)
     GAUGE("loomcache_arena_bytes", "Memory for entries: the bytes that they use (used), and the "  \
                                    "bytes allocated from the system to hold them (span).")
 
+#define WASTE_BYTES                                                                                \
+    GAUGE(                                                                                         \
+        "loomcache_fragmented_bytes",                                                              \
+        "Resident memory that holds no data, between entries (arena) and between other allocations (heap).")
+
+static void compaction_statistics(struct statistics_reader *f)
+{
+    const struct compact_stats s = sample_compaction(f->server->store);
+
+    STATISTIC(f, "arena_fragmented_bytes", s.arena_waste_bytes, WASTE_BYTES,
+              LABELS("area", "arena"));
+    STATISTIC(f, "heap_fragmented_bytes", s.heap_waste_bytes, WASTE_BYTES, LABELS("area", "heap"));
+    STATISTIC(f, "compaction_moves", s.n_moved,
+              COUNTER("loomcache_compaction_moves_total",
+                      "Entries and other allocations that compaction has moved."));
+    STATISTIC(
+        f, "compaction_moved_bytes", s.moved_bytes,
+        COUNTER("loomcache_compaction_moved_bytes_total", "Bytes that compaction has moved."));
+    STATISTIC(f, "compaction_cpu_ms", s.cpu_ns / 1000000, .unit = STATISTIC_MS,
+              COUNTER("loomcache_compaction_cpu_seconds_total",
+                      "CPU time for which compaction has held partition locks."));
+    STATISTIC(f, "compaction_lock_max_us", s.step_max_ns / 1000);
+}
+
 static void compression_statistics(struct statistics_reader *f, const struct partition_stats *s)
 {
     STATISTIC(f, "compressed_raw_bytes", s->raw_bytes,
@@ -356,6 +390,7 @@ static void loomcache_statistics(struct statistics_reader *f)
     STATISTIC(f, "arena_span_bytes", m.arena_spans, ARENA_BYTES, LABELS("state", "span"));
     STATISTIC(f, "arena_fragmentation_ratio",
               m.arena_used ? info_ratio(m.arena_spans, m.arena_used) : 1, .unit = STATISTIC_RATIO);
+    compaction_statistics(f);
     compression_statistics(f, s);
     STATISTIC(
         f, "evict_fallbacks", s->evict_fallbacks,

@@ -175,7 +175,7 @@ static void script_free(struct loom_heap *heap, void *at, size_t bytes)
 bool script_begin(struct script_run *run, struct call *call, uint8_t set,
                   struct script_options options)
 {
-    static struct loom_heap heap = {sizeof heap, script_alloc, script_free, NULL};
+    static struct loom_heap heap = {sizeof heap, script_alloc, script_free, NULL, NULL};
     const struct session *client = call->session;
     struct executor *x = call->executor;
 

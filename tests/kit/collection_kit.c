@@ -41,12 +41,26 @@ static void heap_free(struct loom_heap *heap, void *at, size_t bytes)
     free(head);
 }
 
+/* heap_relocate() always moves the allocation. */
+static void *heap_relocate(struct loom_heap *heap, void *at, size_t bytes, int64_t *budget)
+{
+    size_t *head = (size_t *)at - 1, *to = malloc(sizeof *to + bytes);
+
+    (void)heap;
+    LOOM_ASSERT(*head == bytes && to != NULL);
+    memcpy(to, head, sizeof *to + bytes);
+    explicit_bzero(at, bytes);
+    free(head);
+    --*budget;
+    return to + 1;
+}
+
 struct fake_object *fake_object_new(void)
 {
     struct fake_object *object = calloc(1, sizeof *object);
 
     LOOM_ASSERT(object != NULL);
-    object->heap = (struct loom_heap){sizeof object->heap, heap_alloc, heap_free, heap_disown};
+    object->heap = (struct loom_heap){sizeof object->heap, heap_alloc, heap_free, heap_disown, heap_relocate};
     return object;
 }
 

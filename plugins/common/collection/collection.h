@@ -54,7 +54,7 @@ struct collection {
     .struct_size = sizeof(struct loom_type), .check = collection_check,                            \
     .object_size = sizeof(struct collection_root), .encode = collection_encode,                    \
     .decode = collection_decode, .release = collection_release, .share = collection_share,         \
-    .fingerprint = collection_fingerprint
+    .fingerprint = collection_fingerprint, .compact = collection_compact
 bool collection_check(struct loom_span packed);
 void collection_encode(const void *object, uint64_t *cursor, struct loom_writer *to);
 int collection_decode(void *object, struct loom_heap *heap, struct loom_span chunk);

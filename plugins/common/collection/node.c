@@ -299,3 +299,78 @@ void collection_share(const void *object, void *copy)
     for (unsigned i = 0; i < COLLECTION_TREES; i++)
         if (root->trees[i].root != NULL) retain(&root->trees[i].root->references);
 }
+
+/* ---- compaction ------------------------------------------------------------------------------ */
+
+/* This is the state of one call of collection_compact() within a tree. */
+struct relocation {
+    struct loom_heap *heap;
+    int64_t *budget;
+    uint64_t rank; /* The elements before this rank are done. */
+};
+
+static void relocate_externals(struct relocation *r, struct node *leaf, uint64_t first_rank)
+{
+    struct block b;
+    uint32_t offset = 0;
+
+    block_open(&b, leaf_head(leaf));
+    for (uint32_t i = 0; b.format.name_width >= 2 && i < b.count; offset += block_size(&b, i++)) {
+        if (first_rank + i < r->rank || !(block_lengths(&b, i).name & BLOCK_EXTERNAL)) continue;
+        struct external_element *external = block_external(&b, offset);
+
+        if (atomic_load_explicit(&external->references, memory_order_acquire) != 1) continue;
+        external = r->heap->relocate(r->heap, external, external_bytes(external), r->budget);
+        memcpy(b.body + offset, &external, sizeof external);
+        r->rank = first_rank + i + 1;
+        if (*r->budget <= 0) return;
+    }
+    r->rank = first_rank + b.count;
+}
+
+/* relocate_below() relocates the subtree that holds the ranks from first_rank to end_rank, and
+ * returns the address of its root. It skips a shared subtree. It always advances r->rank. */
+static struct node *relocate_below(struct relocation *r, struct node *node, uint64_t first_rank,
+                                   uint64_t end_rank)
+{
+    if (node_is_shared(node)) {
+        --*r->budget;
+        r->rank = end_rank;
+        return node;
+    }
+    if (r->rank <= first_rank) node = r->heap->relocate(r->heap, node, node->bytes, r->budget);
+    if (node->height == 0) {
+        relocate_externals(r, node, first_rank);
+        return node;
+    }
+    struct branch *branches = ((struct inner *)node)->branches;
+
+    for (uint32_t i = 0; i < node->count; i++) {
+        uint64_t from = first_rank + (branches[i].rank - branches[0].rank);
+        uint64_t to =
+            i + 1 < node->count ? first_rank + (branches[i + 1].rank - branches[0].rank) : end_rank;
+
+        if (to <= r->rank) continue;
+        branches[i].child = relocate_below(r, branches[i].child, from, to);
+        if (*r->budget <= 0) break;
+    }
+    return node;
+}
+
+/* The cursor holds the number of a tree in its high half, and a rank in its low half. */
+void collection_compact(void *object, struct loom_heap *heap, uint64_t *cursor, int64_t *budget)
+{
+    struct collection_root *root = object;
+    struct relocation r = {heap, budget, (uint32_t)*cursor};
+
+    for (uint64_t i = *cursor >> 32; i < COLLECTION_TREES; i++, r.rank = 0) {
+        struct tree *tree = &root->trees[i];
+
+        if (r.rank < tree->count) tree->root = relocate_below(&r, tree->root, 0, tree->count);
+        if (r.rank < tree->count) {
+            *cursor = i << 32 | r.rank;
+            return;
+        }
+    }
+    *cursor = 0;
+}

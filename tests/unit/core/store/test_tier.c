@@ -6,6 +6,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/store/compact.h"
 #include "core/store/tier_private.h"
 #include "tests/unit/core/store/checkpoint_kit.h"
 #include "tests/unit/core/store/logged_kit.h"
@@ -137,6 +138,7 @@ static void step_twins(struct twins *t, uint32_t n)
         partition_unlock(p);
         store_key_make(store, slice_of(name, strlen(name)), (uint8_t)(i / 4 % 3), &key);
         tier_fetch(&key, &(int64_t){1}, t->tiered.now_ms);
+        if (i % 8 == 0) store_compact(store, i / 8 % 4, 4, t->tiered.now_ms);
         catch_up(store);
     }
 }
@@ -186,6 +188,26 @@ static void swap_to(struct twins *t, const char *name, bool only_expiring)
     cr_assert_eq(registry_find(registry, PLUGIN_EVICTION, name, &choice.plugin, NULL), 0);
     cr_assert_eq(store_swap_policy(store, &choice, NULL), 0);
     for (uint32_t i = 0; store_swap_left(store) > 0; i++, step_twins(t, 5)) store_swap_step(store, i % 4, 0);
+}
+
+Test(tier, compaction_moves_cold_entries_during_checkpoints_digests_and_swaps)
+{
+    struct compact_stats moved;
+    struct twins t;
+
+    open_twins(&t, "s3fifo");
+    store_set_compact(t.tiered.store, STORE_COMPACT_EAGER);
+    step_twins(&t, 4000);
+    expect_checkpoint(&t);
+    swap_to(&t, "lru", true);
+    swap_to(&t, "wtinylfu", false);
+    expect_alike(&t);
+    store_compact_stats(t.tiered.store, &moved);
+    cr_assert_gt(moved.n_moved, 500);
+    verify_and_close(t.tiered.store);
+    store_close(t.plain.store);
+    workload_close(&t.plain);
+    workload_close(&t.tiered);
 }
 
 ParameterizedTestParameters(tier, holds_what_a_store_without_a_limit_does)

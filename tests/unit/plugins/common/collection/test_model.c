@@ -166,6 +166,12 @@ static void step(struct model *m, bool grows)
     fake_call_return(&m->fake);
 }
 
+/* compact_some() continues a compaction with a cursor that the changes since have made stale. */
+static void compact_some(struct fake_object *object, uint64_t *cursor, int64_t budget)
+{
+    if (object != NULL) fake_type.compact(&object->root, &object->heap, cursor, &budget);
+}
+
 /* What a checkpoint does with its copy. */
 struct checkpoint {
     pthread_t thread;
@@ -194,6 +200,7 @@ static void run(struct shape shape, uint64_t seed, unsigned least_height)
     struct model *m = calloc(1, sizeof *m);
     struct checkpoint checkpoint = {0};
     unsigned period = shape.target / 4 + 40;
+    uint64_t compact_cursor = 0;
     bool grows = true;
 
     m->shape = shape;
@@ -211,6 +218,7 @@ static void run(struct shape shape, uint64_t seed, unsigned least_height)
         if (i % period == period / 2 && checkpoint.copy != NULL)
             LOOM_ASSERT(pthread_create(&checkpoint.thread, NULL, write_checkpoint, &checkpoint) == 0);
         step(m, grows);
+        compact_some(m->fake.object, &compact_cursor, 1 + i % 3);
         if (i % (period / 4) == 0) compare_all(m);
         if (i % period == period - 1 && checkpoint.copy != NULL) {
             pthread_join(checkpoint.thread, NULL);

@@ -1,0 +1,292 @@
+/* This file decides when to compact, and how much (see compact.h). */
+#include "core/store/compact.h"
+
+#include "core/base/clock.h"
+#include "core/base/mem.h"
+#include "core/store/object.h"
+#include "core/store/store_private.h"
+
+/* This much waste is always tolerated: in all arenas together, in the sparse pages of the heap, and
+ * in the free pages of the heap. */
+#define ARENA_SLACK_BYTES (6u << 20)
+#define SPARSE_SLACK_BYTES (4u << 20)
+#define DIRTY_SLACK_BYTES (4u << 20)
+
+/* The heap is checked after this time, and after at least this much churn. */
+#define CHECK_EVERY_MS 1000u
+#define CHECK_EVERY_BYTES (4 << 20)
+/* The delay after a fruitless heap pass doubles from the first value to the second. */
+#define RETRY_MIN_MS 5000u
+#define RETRY_MAX_MS 3600000u
+
+/* Writers do one step for this much churn. A step in an arena recovers at least about as much. */
+#define ARENA_STEP_CHURN_BYTES 512
+#define HEAP_STEP_CHURN_BYTES 2048
+#define WRITER_STEPS_MAX 64 /* This bounds the delay of one write. */
+#define WRITER_RECLAIM_BUDGET 1024u
+#define TIMER_STEPS_MAX 4
+#define INDEX_STEP_BUCKETS 256
+
+static bool is_eager(const struct store *store)
+{
+    return METRIC_READ(store->compact) == STORE_COMPACT_EAGER;
+}
+
+/* tolerated_bytes() returns the waste that is tolerated for `used` bytes of data. */
+static uint64_t tolerated_bytes(const struct store *store, uint64_t used, uint64_t slack)
+{
+    int64_t max = METRIC_READ(store->max_memory);
+
+    if (is_eager(store)) return 0;
+    return slack + (max != 0 && METRIC_READ(store->pool_bytes) < max / 4 ? used / 8 : used / 3);
+}
+
+static uint64_t arena_waste_bytes(const struct partition *p)
+{
+    uint64_t resident = METRIC_READ(p->arena.resident_bytes);
+    uint64_t used = METRIC_READ(p->arena.used_bytes);
+
+    return resident > used ? resident - used : 0;
+}
+
+static bool has_wasteful_arena(const struct partition *p)
+{
+    return arena_waste_bytes(p) > tolerated_bytes(p->store, METRIC_READ(p->arena.used_bytes),
+                                                  ARENA_SLACK_BYTES / p->store->n_partitions);
+}
+
+/* ---- checking the heap ----------------------------------------------------------------------- */
+
+/* needs_heap_pass() is called while no pass is running. Waste that compaction cannot remove, such as
+ * that between connection buffers, must not cause one pass after another. */
+static bool needs_heap_pass(struct store *store, uint64_t sparse, uint64_t now_ms)
+{
+    struct store_compaction *c = &store->compaction;
+    uint64_t tolerated = tolerated_bytes(store, mem_used(MEM_BLOB), SPARSE_SLACK_BYTES);
+    bool was_fruitless = METRIC_READ(c->heap_moved_bytes) < c->pass_sparse_bytes / 256;
+
+    if (is_eager(store)) return true;
+    if (sparse < c->pass_sparse_bytes && was_fruitless) c->pass_sparse_bytes = sparse;
+    if (sparse <= tolerated) return false;
+    was_fruitless = was_fruitless && sparse < c->pass_sparse_bytes + tolerated / 4;
+    if (was_fruitless && now_ms < c->retry_ms) return false;
+    if (!was_fruitless) c->retry_delay_ms = RETRY_MIN_MS;
+    else if (c->retry_delay_ms < RETRY_MAX_MS) c->retry_delay_ms *= 2;
+    c->retry_ms = now_ms + c->retry_delay_ms;
+    c->pass_sparse_bytes = sparse;
+    return true;
+}
+
+static void begin_heap_pass(struct store *store)
+{
+    METRIC_SET(store->compaction.heap_moved_bytes, 0);
+    METRIC_SET(store->compaction.n_in_heap_pass, store->n_partitions);
+    for (uint32_t i = 0; i < store->n_partitions; i++)
+        __atomic_store_n(&store->partitions[i].compaction.is_in_heap_pass, true, __ATOMIC_RELEASE);
+}
+
+/* needs_purge() returns true if the free pages do not fit under the memory limit. Otherwise they are
+ * left to jemalloc, which reuses them or returns them within ten seconds. */
+static bool needs_purge(const struct store *store, uint64_t dirty)
+{
+    int64_t max = METRIC_READ(store->max_memory), unused = METRIC_READ(store->pool_bytes);
+
+    return max != 0 &&
+           dirty > DIRTY_SLACK_BYTES + (uint64_t)(max / 32 + (unused > 0 ? unused / 2 : 0));
+}
+
+static void check_heap(struct store *store, uint64_t now_ms)
+{
+    struct store_compaction *c = &store->compaction;
+    struct mem_waste waste = {0};
+
+    if (__atomic_exchange_n(&c->is_checking, true, __ATOMIC_ACQUIRE)) return;
+    uint64_t churn = (uint64_t)__atomic_exchange_n(&c->unchecked_bytes, 0, __ATOMIC_RELAXED);
+    bool purges;
+
+    if (mem_measure_waste(&waste)) {
+        purges = needs_purge(store, waste.dirty_bytes);
+    } else {
+        c->unpurged_bytes += churn;
+        purges = c->unpurged_bytes > tolerated_bytes(store, mem_used(MEM_BLOB), DIRTY_SLACK_BYTES);
+    }
+    if (purges) {
+        mem_purge();
+        c->unpurged_bytes = waste.dirty_bytes = 0;
+    }
+    METRIC_SET(c->sparse_bytes, waste.sparse_bytes);
+    METRIC_SET(c->dirty_bytes, waste.dirty_bytes);
+    METRIC_SET(c->blob_bytes, mem_used(MEM_BLOB));
+    METRIC_SET(c->checked_ms, now_ms);
+    if (__atomic_load_n(&c->n_in_heap_pass, __ATOMIC_ACQUIRE) == 0 &&
+        needs_heap_pass(store, waste.sparse_bytes, now_ms))
+        begin_heap_pass(store);
+    __atomic_store_n(&c->is_checking, false, __ATOMIC_RELEASE);
+}
+
+static bool is_heap_check_due(const struct store *store)
+{
+    int64_t max = METRIC_READ(store->max_memory);
+    int64_t bytes = METRIC_READ(store->compaction.unchecked_bytes);
+
+    return max != 0 && bytes >= CHECK_EVERY_BYTES && bytes >= max / 64;
+}
+
+/* uses_heap() returns false if the heap is too small to matter, as it is with only small values. */
+static bool uses_heap(const struct store *store)
+{
+    const struct store_compaction *c = &store->compaction;
+
+    return mem_used(MEM_BLOB) + METRIC_READ(c->blob_bytes) + METRIC_READ(c->dirty_bytes) >
+           DIRTY_SLACK_BYTES;
+}
+
+/* ---- steps ----------------------------------------------------------------------------------- */
+
+enum step_result { STEP_NO_WORK, STEP_LOCK_TAKEN, STEP_INDEX, STEP_ARENA, STEP_HEAP };
+
+static bool has_work(const struct partition *p)
+{
+    return METRIC_READ(p->compaction.is_in_heap_pass) ||
+           METRIC_READ(p->compaction.has_oversized_index) || has_wasteful_arena(p);
+}
+
+static enum step_result step_locked(struct partition *p)
+{
+    struct partition_compaction *c = &p->compaction;
+    bool is_in_heap_pass = __atomic_load_n(&c->is_in_heap_pass, __ATOMIC_ACQUIRE);
+
+    if (has_wasteful_arena(p) && compact_arena(p)) return STEP_ARENA;
+    if (is_in_heap_pass) {
+        if (compact_heap(p)) return STEP_HEAP;
+        METRIC_SET(c->is_in_heap_pass, false);
+        __atomic_fetch_sub(&p->store->compaction.n_in_heap_pass, 1, __ATOMIC_RELEASE);
+        return STEP_HEAP;
+    }
+    METRIC_SET(c->has_oversized_index, key_index_is_oversized(&p->keys));
+    if (!c->has_oversized_index) return STEP_NO_WORK;
+    key_index_step(&p->keys, INDEX_STEP_BUCKETS);
+    return STEP_INDEX;
+}
+
+/* The lock is only tried, because a script may hold it for a long time. The partition's time is not
+ * set, because compaction does not depend on it. */
+static enum step_result compact_step(struct partition *p)
+{
+    if (!has_work(p)) return STEP_NO_WORK;
+    if (pthread_mutex_trylock(&p->lock) != 0) return STEP_LOCK_TAKEN;
+    uint64_t start_ns = clock_thread_ns();
+    enum step_result result = step_locked(p);
+    uint64_t ns = clock_thread_ns() - start_ns;
+
+    METRIC_ADD(p->compaction.cpu_ns, ns);
+    if (ns > p->compaction.step_max_ns) METRIC_SET(p->compaction.step_max_ns, ns);
+    partition_unlock(p);
+    return result;
+}
+
+bool store_compact(struct store *store, uint32_t first, uint32_t stride, uint64_t now_ms)
+{
+    uint64_t checked_ms = METRIC_READ(store->compaction.checked_ms);
+    uint64_t age_ms = now_ms > checked_ms ? now_ms - checked_ms : checked_ms - now_ms;
+    bool has_skipped = false;
+    int n_steps = 0;
+
+    if (METRIC_READ(store->compact) == STORE_COMPACT_OFF) return false;
+    if (first == 0 && age_ms >= CHECK_EVERY_MS) check_heap(store, now_ms);
+    for (uint32_t i = first; i < store->n_partitions; i += stride) {
+        enum step_result result;
+
+        while ((result = compact_step(&store->partitions[i])) > STEP_LOCK_TAKEN)
+            if (++n_steps == TIMER_STEPS_MAX) return true;
+        has_skipped |= result == STEP_LOCK_TAKEN;
+    }
+    return has_skipped;
+}
+
+/* ---- pacing by churn ------------------------------------------------------------------------- */
+
+void compact_note_churn(struct partition *p)
+{
+    struct store *store = p->store;
+    struct store_compaction *c = &store->compaction;
+    int64_t bytes = p->churn_bytes;
+
+    p->churn_bytes = 0;
+    if (METRIC_READ(store->compact) == STORE_COMPACT_OFF) return;
+    bool is_owed = METRIC_READ(c->n_in_heap_pass) != 0 || has_wasteful_arena(p);
+
+    if (is_owed) __atomic_fetch_add(&c->owed_bytes, bytes, __ATOMIC_RELAXED);
+    if (uses_heap(store)) __atomic_fetch_add(&c->unchecked_bytes, bytes, __ATOMIC_RELAXED);
+    if (is_owed || is_heap_check_due(store)) METRIC_SET(store->is_compaction_due, true);
+}
+
+/* pay_churn() does steps for `owed` bytes of churn, and returns the part that a later write must pay
+ * for. The partitions take turns, so that none of them is neglected. */
+static int64_t pay_churn(struct store *store, int64_t owed)
+{
+    static _Thread_local uint32_t turn;
+    uint32_t n = store->n_partitions, n_idle = 0;
+    struct partition_set done = {{0}};
+    bool has_skipped = false;
+
+    for (int n_steps = 0; n_idle < n;) {
+        if (owed <= 0 || n_steps == WRITER_STEPS_MAX) return owed;
+        uint32_t i = turn++ % n;
+
+        if (partition_set_has(&done, i)) continue;
+        enum step_result result = compact_step(&store->partitions[i]);
+
+        if (result > STEP_LOCK_TAKEN) {
+            owed -= result == STEP_HEAP ? HEAP_STEP_CHURN_BYTES : ARENA_STEP_CHURN_BYTES;
+            n_steps++;
+            continue;
+        }
+        has_skipped |= result == STEP_LOCK_TAKEN;
+        partition_set_add(&done, i);
+        n_idle++;
+    }
+    return has_skipped ? owed : 0;
+}
+
+void compact_for_writer(struct store *store, uint64_t now_ms)
+{
+    struct store_compaction *c = &store->compaction;
+
+    METRIC_SET(store->is_compaction_due, false);
+    int64_t owed = __atomic_exchange_n(&c->owed_bytes, 0, __ATOMIC_RELAXED);
+
+    if (METRIC_READ(store->compact) == STORE_COMPACT_OFF) return;
+    if (is_heap_check_due(store)) {
+        /* Large objects that were removed no longer count against the limit, but hold memory. */
+        for (int n = 0; n < WRITER_STEPS_MAX && objects_reclaim(WRITER_RECLAIM_BUDGET);) n++;
+        check_heap(store, now_ms);
+    }
+    if ((owed = pay_churn(store, owed)) <= 0) return;
+    __atomic_fetch_add(&c->owed_bytes, owed, __ATOMIC_RELAXED);
+    METRIC_SET(store->is_compaction_due, true);
+}
+
+/* ---- settings and statistics ----------------------------------------------------------------- */
+
+void store_set_compact(struct store *store, enum store_compact mode)
+{
+    METRIC_SET(store->compact, (uint8_t)mode);
+}
+
+void store_compact_stats(const struct store *store, struct compact_stats *ret)
+{
+    *ret = (struct compact_stats){.heap_waste_bytes = METRIC_READ(store->compaction.sparse_bytes) +
+                                                      METRIC_READ(store->compaction.dirty_bytes)};
+    for (uint32_t i = 0; i < store->n_partitions; i++) {
+        const struct partition *p = &store->partitions[i];
+        uint64_t ns = METRIC_READ(p->compaction.step_max_ns);
+
+        ret->n_moved += METRIC_READ(p->compaction.n_moved);
+        ret->moved_bytes += METRIC_READ(p->compaction.moved_bytes);
+        ret->cpu_ns += METRIC_READ(p->compaction.cpu_ns);
+        if (ns > ret->step_max_ns) ret->step_max_ns = ns;
+        ret->arena_waste_bytes += arena_waste_bytes(p);
+        ret->is_running |= METRIC_READ(store->compact) != STORE_COMPACT_OFF && has_work(p);
+    }
+}
