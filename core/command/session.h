@@ -70,7 +70,7 @@ struct session {
     bool monitors;      /* True after MONITOR. */
     bool intercepted;   /* True if the next command was already passed to hooks.intercept. */
     bool audit_checked; /* True if the next command was already passed to hooks.audit_check. */
-    /* True if the client has sent CLUSTER or READONLY, so it can handle -MOVED. */
+    /* True if the client has requested the slot map, for example, so it can handle -MOVED. */
     bool cluster_client;
     bool readonly; /* True after READONLY: the client accepts stale reads from a follower. */
     /* True if the last request takes several steps, so later commands must wait for it. */

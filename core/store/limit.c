@@ -194,6 +194,14 @@ int quota_refuse_write(struct partition *p)
     return LOOM_E_NOSPACE;
 }
 
+/* quota_held() returns the amount that a partition holds. Without a limit, nothing is granted. */
+static int64_t quota_held(const struct quota *q)
+{
+    int64_t granted = METRIC_READ(q->granted), used = METRIC_READ(q->used);
+
+    return granted > used ? granted : used;
+}
+
 /* After a large write, the partition with the most bytes is the one that holds the large value.
  * Evicting from it would remove all its small entries, new and old. Keys are spread evenly, so the
  * partition with the most entries has the oldest entries, and that partition is chosen instead. */
@@ -208,8 +216,8 @@ struct partition *quota_pick_partition(struct store *store, uint32_t first, uint
     for (uint32_t i = first; i < first + n; i++) {
         struct partition *p = &store->partitions[i];
         int64_t has = evenly     ? METRIC_READ(p->items.used) - METRIC_READ(p->claimed_items)
-                      : by_bytes ? METRIC_READ(p->bytes.granted) - METRIC_READ(p->claimed_bytes)
-                                 : METRIC_READ(p->items.granted) - METRIC_READ(p->claimed_items);
+                      : by_bytes ? quota_held(&p->bytes) - METRIC_READ(p->claimed_bytes)
+                                 : quota_held(&p->items) - METRIC_READ(p->claimed_items);
 
         if (has <= most || partition_set_has(empty, i)) continue;
         best = p;

@@ -418,6 +418,49 @@ struct partition *logged_rebalance(struct store *store, uint32_t first, uint32_t
     return claim_surplus(store, first, n, reservation, victim, arg, now_ms);
 }
 
+/* claim_some() claims up to n_victims entries of p, and returns false if it found none. Cold entries
+ * go first if the number of keys is the reason. */
+static bool claim_some(struct partition *p, uint32_t n_victims, int64_t bytes, int64_t items,
+                       struct logged_reservation *reservation,
+                       void (*victim)(void *arg, const struct loom_key *key), void *arg)
+{
+    uint32_t n = 0;
+
+    for (; n < n_victims && (bytes > 0 || items > 0); n++, items--) {
+        const struct loom_room request = {.bytes = bytes > 0 ? (uint64_t)bytes : 0,
+                                          .items = items > 0 ? (uint64_t)items : 0};
+        loom_entry *e = items > 0 && p->tier.cold.n > 0 ? cold_victim(p) : NULL;
+        int64_t before = reservation->claimed_bytes;
+
+        if (e != NULL)
+            report_claimed(p, claim(p, e, entry_hash(p, e), true), reservation, victim, arg);
+        else if (!claim_and_report(p, request, reservation, victim, arg)) break;
+        bytes -= reservation->claimed_bytes - before;
+    }
+    return n > 0;
+}
+
+void logged_claim(struct store *store, uint32_t first, uint32_t n, int64_t bytes, int64_t items,
+                  struct logged_reservation *reservation,
+                  void (*victim)(void *arg, const struct loom_key *key), void *arg, uint64_t now_ms)
+{
+    struct partition_set tried = {{0}};
+    struct partition *p;
+    uint32_t n_victims;
+
+    while ((p = quota_pick_partition(store, first, n, bytes > 0, &tried, now_ms, &n_victims))) {
+        partition_set_add(&tried, p->index);
+        partition_lock(p, now_ms);
+        quota_release_all(p);
+        bool found = claim_some(p, n_victims, bytes, items, reservation, victim, arg);
+
+        partition_unlock(p);
+        if (found) return;
+    }
+}
+
+int logged_refuse(struct partition *p) { return quota_refuse_write(p); }
+
 bool logged_has_space(struct store *store, int64_t bytes, int64_t items)
 {
     const struct side in_bytes = side_bytes(store), in_items = side_items(store);

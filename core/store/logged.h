@@ -88,6 +88,16 @@ struct partition *logged_rebalance(struct store *store, uint32_t first, uint32_t
                                    struct logged_reservation *reservation,
                                    void (*victim)(void *arg, const struct loom_key *key), void *arg,
                                    uint64_t now_ms);
+/* logged_claim() serves a caller that enforces a limit of its own on partitions [first, first + n).
+ * It claims victims in the largest of them that has any, until they amount to `bytes` and `items`
+ * or about a hundred are claimed. It adds them to *reservation and calls victim() for each.
+ * logged_refuse() counts a write that such a caller refuses, and returns LOOM_E_NOSPACE.
+ * Thread: any. Both functions take a partition's lock. */
+void logged_claim(struct store *store, uint32_t first, uint32_t n, int64_t bytes, int64_t items,
+                  struct logged_reservation *reservation,
+                  void (*victim)(void *arg, const struct loom_key *key), void *arg,
+                  uint64_t now_ms);
+int logged_refuse(struct partition *p);
 /* logged_evict() evicts a key that the Raft log entry being applied lists as a victim. It returns
  * true if the key existed. */
 bool logged_evict(const struct store_key *key);

@@ -70,6 +70,9 @@ bool tier_handles_limit(const struct store *store);
 /* tier_is_behind() returns true if memory exceeds the limit until the writer thread catches up. The
  * caller should not add data in the meantime. */
 bool tier_is_behind(const struct store *store);
+/* tier_surplus_items() estimates how many cold keys must be evicted because the backend is nearly
+ * full or cold entries use too much memory. The store must have a tier. It costs O(partitions). */
+int64_t tier_surplus_items(const struct store *store);
 
 enum tier_value {
     TIER_READY,         /* The value is in memory, or the key does not exist. */

@@ -121,6 +121,26 @@ bool tier_has_surplus(const struct store *store)
     return bytes > 0 || (shortfall_bytes(store) > 0 && cold_excess_bytes(store) > 0);
 }
 
+/* items_for() returns how many of n items, which use all_bytes together, make up `bytes`. */
+static int64_t items_for(int64_t bytes, int64_t n, int64_t all_bytes)
+{
+    if (bytes <= 0 || n <= 0 || all_bytes <= 0) return 0;
+    return (int64_t)((double)bytes * (double)n / (double)all_bytes) + 1;
+}
+
+int64_t tier_surplus_items(const struct store *store)
+{
+    struct tier_status status;
+
+    tier_status(store, &status);
+    int64_t for_backend = items_for(stored_excess_bytes(store->tier, 16), (int64_t)status.n_values,
+                                    (int64_t)status.stored_bytes);
+    int64_t for_memory = items_for(shortfall_bytes(store) > 0 ? cold_excess_bytes(store) : 0,
+                                   (int64_t)status.n_cold, (int64_t)status.cold_bytes);
+
+    return for_backend > for_memory ? for_backend : for_memory;
+}
+
 bool tier_is_pressed(const struct store *store)
 {
     return store_max_items(store) != 0 || shortfall_bytes(store) > 4 * tier_headroom_bytes(store);

@@ -230,16 +230,19 @@ static void run_unsupported(struct call *call)
 
 /* ---- connections --------------------------------------------------------------------------- */
 
+/* READONLY does not show that a client understands MOVED: redis-cli sends it before --bigkeys and
+ * --memkeys. A client that ends the mode with READWRITE is assumed to be a cluster client. */
 static void run_readonly(struct call *call)
 {
     if (!require_cluster(call)) return;
-    call->session->cluster_client = call->session->readonly = true;
+    call->session->readonly = true;
     reply_ok(call->reply);
 }
 
 static void run_readwrite(struct call *call)
 {
     if (!require_cluster(call)) return;
+    call->session->cluster_client |= call->session->readonly;
     call->session->readonly = false;
     reply_ok(call->reply);
 }

@@ -27,6 +27,15 @@ static void replication_statistics(struct statistics_reader *f)
         "loomcache_raft_reads_total",                                                              \
         "Linearizable reads, confirmed by a majority (index) or by the leader's lease (lease).")
 
+/* A node that can serve some keys stays ready. Otherwise the loss of one group would take every node
+ * out of a load balancer. */
+static enum health_problem quorum_problem(const struct cluster *cluster,
+                                          const struct cluster_view *v)
+{
+    if (cluster_is_removed(cluster)) return PROBLEM_REMOVED;
+    return v->ready ? PROBLEM_WARNING : PROBLEM_WAITING;
+}
+
 static void view_statistics(struct statistics_reader *f)
 {
     struct cluster *cluster = f->server->cluster;
@@ -42,9 +51,11 @@ static void view_statistics(struct statistics_reader *f)
     STATISTIC(f, "loom_cluster_quorum", v.quorum,
               GAUGE("loomcache_cluster_quorum",
                     "1 if every Raft group has a reachable leader, otherwise 0."));
+    STATISTIC(f, "loom_cluster_leaderless_groups", v.n_leaderless,
+              GAUGE("loomcache_cluster_leaderless_groups",
+                    "Number of Raft groups for which this node cannot reach a leader."));
     if (cluster != NULL && !v.quorum)
-        statistics_problem(f, cluster_is_removed(cluster) ? PROBLEM_REMOVED : PROBLEM_WAITING, "%s",
-                           v.why);
+        statistics_problem(f, quorum_problem(cluster, &v), "%s", v.why);
     STATISTIC(f, "loom_cluster_nodes", v.n_nodes);
     STATISTIC(f, "loom_cluster_groups", v.n_groups);
     STATISTIC(f, "loom_cluster_elections", v.elections,

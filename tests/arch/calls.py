@@ -21,10 +21,10 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("raft", "raft_config valid engine_log engine_state engine_replication engine_election engine_membership "
              "engine"),
     ("codec", "message"),
-    ("placement", "ring plan members_codec members"),
+    ("placement", "ring level plan members_codec members"),
     ("state", "dedup dedup_command stage replies node request delivery apply"),
     ("transport", "link link_in detector breaker peer_check peer"),
-    ("group", "cache membership_table entry admission forward_sessions member_post "
+    ("group", "cache membership_table entry share admission forward_sessions member_post "
               "reads member_ready follower member_advance "
               "member group housekeeping"),
     ("check", "check_voters check_evidence check_quarantine check_vote check_scrub check_report check"),
@@ -33,7 +33,7 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("forwarding", "gather forward route batch upload scatter forward_in submit_queue"),
     ("sequencer", "multi_group standalone replicated"),
     ("membership", "agreement cluster_file view targets cluster_time log_loss "
-                   "table_changes join bootstrap gossip hello "
+                   "level_report table_changes join bootstrap gossip hello "
                    "barrier membership_change force_new_cluster reconciler admin"),
     ("recovery", "unusable_snapshots identity history recover"),
     (".", "replica cluster"),

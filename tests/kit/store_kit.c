@@ -10,10 +10,11 @@
 const char *const store_kit_policies[] = {"s3fifo", "sieve",  "lru",  "lru_sampled", "lfu",
                                           "fifo",   "random", "none", NULL};
 
-struct store *store_kit_open(const char *policy, const struct store_settings *settings, struct error *error)
+static struct store *open_with(const char *policy, bool only_expiring, const struct store_settings *settings,
+                               struct error *error)
 {
     static struct registry *registry;
-    struct store_policy choice = {0};
+    struct store_policy choice = {.only_expiring = only_expiring};
     struct error own, *why = error ? error : &own;
     char path[4096];
 
@@ -26,6 +27,16 @@ struct store *store_kit_open(const char *policy, const struct store_settings *se
 failed:
     fprintf(stderr, "store_kit: %s\n", why->text);
     return NULL;
+}
+
+struct store *store_kit_open(const char *policy, const struct store_settings *settings, struct error *error)
+{
+    return open_with(policy, false, settings, error);
+}
+
+struct store *store_kit_open_expiring(const char *policy, const struct store_settings *settings, struct error *error)
+{
+    return open_with(policy, true, settings, error);
 }
 
 struct claims {

@@ -9,6 +9,8 @@
 /* store_kit_open() opens a store with the given eviction policy. On failure, it returns NULL and writes the message to
  * standard error and to error, which may be NULL. The plugin registry lasts until the process exits. */
 struct store *store_kit_open(const char *policy, const struct store_settings *settings, struct error *error);
+/* store_kit_open_expiring() is like store_kit_open(), but the policy evicts only keys with a TTL. */
+struct store *store_kit_open_expiring(const char *policy, const struct store_settings *settings, struct error *error);
 
 /* This NULL-terminated array names the bundled eviction policies. */
 extern const char *const store_kit_policies[];

@@ -208,7 +208,9 @@ struct cluster_group {
 struct cluster_view {
     bool formed;   /* True if this node belongs to a cluster. */
     bool quorum;   /* True if every group has a known leader. */
-    char why[256]; /* Reason why the cluster is unavailable, for -CLUSTERDOWN and /readyz. */
+    bool ready;    /* True if this node is a member and reaches the leader of some data group. */
+    uint32_t n_leaderless; /* Number of groups without a reachable leader. */
+    char why[256]; /* Reason why there is no quorum, for -CLUSTERDOWN and the health checks. */
     char id_text[33];
     uint64_t epoch;
     uint32_t n_nodes, n_groups;

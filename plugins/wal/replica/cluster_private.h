@@ -58,6 +58,7 @@ struct cluster {
     struct rounds *rounds;         /* ReadIndex rounds (reads.c). */
     struct checks *checks;         /* Consistency checks (check.c). */
     struct cluster_time time;
+    struct level_reports *level_reports; /* The members' levels (level_report.c). */
     struct broadcast_listener {
         /* NULL if the topic's module is not loaded. */
         int (*receive)(void *arg, struct slice payload);

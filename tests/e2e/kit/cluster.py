@@ -83,7 +83,8 @@ class Cluster:
             node.check_log()
             raise AssertionError(f"a node ended with {node.process.returncode}: {node.log()[-2000:]}")
         try:
-            return node.http("/readyz")[0] == 200
+            code, body = node.http("/readyz")
+            return code == 200 and "no reachable leader" not in body
         except OSError:
             return False
 

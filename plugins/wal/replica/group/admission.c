@@ -3,12 +3,14 @@
 
 #include "core/command/admit.h"
 #include "core/command/fetch.h"
-#include "plugins/wal/replica/group/group.h"
+#include "plugins/wal/replica/group/share.h"
 #include "plugins/wal/transaction_log.h"
 
 struct measuring {
     struct replica *replica;
     const struct request *request;
+    const struct group *group; /* The request's first group. In a cluster it is the only one. */
+    int64_t large_bytes;
     struct stage *stage;
     /* The request's large values, if they were uploaded before the command. */
     struct stage_filling values;
@@ -51,8 +53,8 @@ static void admission_add(struct measuring *m, const struct call *call)
         int64_t bytes =
             dry->bytes + logged_growth(call->store, 0, (uint64_t)admit_argument_bytes(call));
         bool plain = m->request->hashed && !(call->command->flags & COMMAND_EXPANDS) &&
-                     bytes <= dry_run_large_bytes(call->store) &&
-                     logged_has_space(call->store, bytes, items);
+                     bytes <= m->large_bytes && logged_has_space(call->store, bytes, items) &&
+                     share_has_space(m->group, bytes, items);
 
         /* A script cannot be executed as a dry run. SORT can, because it only locks like a
          * script. */
@@ -87,19 +89,23 @@ static void admission_write(void *arg, const struct call *write)
  * example) must still run. Applying never checks the limit, so the entry itself must record that
  * memory was full. The function therefore replaces the command's name with its name_when_full
  * variant. It returns true if the script needs no further admission. */
-static bool admission_restrict_script(const struct replica *r, const struct request *request,
+static bool admission_restrict_script(const struct group *group, const struct request *request,
                                       const struct call *call)
 {
+    const struct replica *r = group->replica;
     const struct command *def = call->command;
 
-    if (!(def->flags & COMMAND_SCRIPT) || store_evicts(call->store)) return false;
+    if (!(def->flags & COMMAND_SCRIPT)) return false;
+    if (group->share.is_limited ? share_can_evict(group) : store_evicts(call->store)) return false;
     /* SORT and FUNCTION LOAD only lock like scripts, and a plugin's command has no
      * name_when_full. */
     if (strcmp(def->group, "scripting") != 0 || def->first_key == 0 || def->api_def != NULL)
         return false;
     int64_t bytes = logged_growth(call->store, 0, (uint64_t)admit_argument_bytes(call));
 
-    if (logged_has_space(call->store, bytes, 1)) return false;
+    if (share_has_space(group, bytes, 1) &&
+        (store_evicts(call->store) || logged_has_space(call->store, bytes, 1)))
+        return false;
     /* Normalization may have renamed the command in argv[0] without changing call->command. */
     const struct command *named = command_find_in(request->argv[0], epochs_newest());
     const char *name = named != NULL ? named->name_when_full : NULL;
@@ -109,6 +115,18 @@ static bool admission_restrict_script(const struct replica *r, const struct requ
     return true;
 }
 
+/* admission_large() admits a large write and protects its keys, unless they can never fit. */
+static int admission_large(const struct measuring *m, uint64_t timestamp_ms)
+{
+    const struct group *group = m->group;
+    struct store *store = m->replica->store;
+
+    if (group->share.is_limited && m->dry.bytes > 0 &&
+        m->dry.whole_bytes > group->share.levels.bytes)
+        return logged_refuse(store_partition(store, group->first_partition));
+    return dry_run_admit(store, &m->dry, timestamp_ms);
+}
+
 int admission_measure(struct submit_queue *queue, const struct request *request,
                       uint64_t timestamp_ms, struct admission *ret)
 {
@@ -116,8 +134,11 @@ int admission_measure(struct submit_queue *queue, const struct request *request,
 
     *ret = (struct admission){0};
     /* The stage, which holds uploaded chunks, has its own limit. */
-    if (request->chunk_bytes != 0) return 0;
-    if (!request->logged || (store_max_memory(store) == 0 && store_max_items(store) == 0)) return 0;
+    if (request->chunk_bytes != 0 || !request->logged) return 0;
+    struct group *group = group_of_partition(queue->replica, request->first_partition);
+
+    if (store_max_memory(store) == 0 && store_max_items(store) == 0 && !group->share.is_limited)
+        return 0;
     if (request->command->flags & COMMAND_WATCHES) return 0;
     if (request->transaction != NULL && transaction_is_doomed(store, request->transaction))
         return 0;
@@ -131,10 +152,12 @@ int admission_measure(struct submit_queue *queue, const struct request *request,
                               .now_ms = timestamp_ms};
     struct measuring m;
 
-    if (admission_restrict_script(queue->replica, request, &call)) return 0;
+    if (admission_restrict_script(group, request, &call)) return 0;
     m.replica = queue->replica;
     m.request = request;
-    m.stage = &group_of_partition(m.replica, request->first_partition)->stage;
+    m.group = group;
+    m.large_bytes = share_large_bytes(group);
+    m.stage = &group->stage;
     m.values =
         request->upload != 0 ? stage_peek(m.stage, request->upload) : (struct stage_filling){0};
     dry_run_init(&m.dry);
@@ -144,27 +167,56 @@ int admission_measure(struct submit_queue *queue, const struct request *request,
     else admission_write(&m, &call);
     ret->bytes = m.dry.bytes;
     ret->items = m.dry.items;
-    if (m.dry.whole_bytes > dry_run_large_bytes(store))
-        return dry_run_admit(store, &m.dry, timestamp_ms);
+    if (m.dry.whole_bytes > m.large_bytes) return admission_large(&m, timestamp_ms);
     if (request->hashed) ret->evict_from = request->key.partition;
     return 0;
+}
+
+/* reserve_in_node() reserves memory within this node's own limit. */
+static int reserve_in_node(const struct admission *admission, struct key_removal *victims,
+                           struct logged_reservation *reservation)
+{
+    const struct group *group = victims->group;
+    uint64_t now_ms = victims->entry->timestamp_ms;
+
+    if (admission->evict_from != NULL)
+        return logged_reserve(admission->evict_from, admission->bytes, admission->items,
+                              reservation, group_record_removal, victims, now_ms);
+    return logged_reserve_spread(group->replica->store, group->first_partition, group->n_partitions,
+                                 admission->bytes, admission->items, reservation,
+                                 group_record_removal, victims, now_ms);
+}
+
+/* reserve_in_share() reserves memory within the group's share. If the group is one of many and the
+ * node can evict, the share already accounts for the node's limit. */
+static int reserve_in_share(const struct admission *admission, struct key_removal *victims,
+                            struct logged_reservation *reservation)
+{
+    struct group *group = victims->group;
+    int64_t bytes = admission->bytes > 0 ? admission->bytes : 0;
+    int64_t items = admission->items > 0 ? admission->items : 0;
+    int rc = 0;
+
+    if (group->share.is_limited)
+        rc = share_make_space(victims, admission->evict_from, bytes, items);
+    if (rc == 0 && !(group->share.is_one_of_many && store_evicts(group->replica->store)))
+        rc = reserve_in_node(admission, victims, reservation);
+    if (rc == 0) share_reserve(group, victims->entry, bytes, items);
+    return rc;
 }
 
 int admission_reserve(const struct admission *admission, struct group *group, struct entry *entry,
                       struct logged_reservation *reservation)
 {
-    struct key_removal removal = {group, entry, RECORD_EVICT};
+    struct key_removal victims = {group, entry, RECORD_EVICT};
 
     if (admission->bytes <= 0 && admission->items <= 0) return 0;
     /* No keys are evicted while a SWAPDB is in flight. It could swap a victim's database before the
      * eviction is applied. */
     if (METRIC_READ(group->replica->swaps_in_flight) > 0) return 0;
-    if (admission->evict_from != NULL)
-        return logged_reserve(admission->evict_from, admission->bytes, admission->items,
-                              reservation, group_record_removal, &removal, entry->timestamp_ms);
-    return logged_reserve_spread(group->replica->store, group->first_partition, group->n_partitions,
-                                 admission->bytes, admission->items, reservation,
-                                 group_record_removal, &removal, entry->timestamp_ms);
+    if (group->share.is_limited || group->share.is_one_of_many)
+        return reserve_in_share(admission, &victims, reservation);
+    return reserve_in_node(admission, &victims, reservation);
 }
 
 #define QUOTA_EPOCH 3u

@@ -10,6 +10,8 @@
  * assumed to store at least its arguments. Any memory that it uses beyond that exceeds the limit,
  * and housekeeping evicts keys to compensate.
  *
+ * In a cluster, the write must also fit in its group's share (share.h).
+ *
  * Thread: The caller holds the locks of the request's groups. */
 #ifndef PLUGINS_WAL_REPLICA_GROUP_ADMISSION_H
 #define PLUGINS_WAL_REPLICA_GROUP_ADMISSION_H

@@ -71,6 +71,9 @@ void group_restore_keys(struct group *group, const struct entry *entry)
 void group_release(struct group *group, struct entry *entry)
 {
     logged_settled(group->replica->store, &entry->reservation);
+    group->share.reserved_bytes -= entry->share_bytes;
+    group->share.reserved_items -= entry->share_items;
+    entry->share_bytes = entry->share_items = 0;
     if (entry->n_swaps > 0)
         __atomic_fetch_sub(&group->replica->swaps_in_flight, entry->n_swaps, __ATOMIC_RELAXED);
     entry->n_swaps = 0;

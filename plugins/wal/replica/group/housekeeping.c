@@ -4,6 +4,7 @@
 #include "core/base/clock.h"
 #include "core/store/element_expiry.h"
 #include "plugins/wal/replica/group/group.h"
+#include "plugins/wal/replica/group/share.h"
 
 #define KEYS_PER_US 2u /* Approximate number of keys that can be removed per microsecond. */
 /* The number of removals in flight is limited, because clients' writes queue after them. */
@@ -60,15 +61,17 @@ static bool housekeeping_expire_elements(struct key_removal *removal, uint32_t b
     return search.has_more;
 }
 
-/* housekeeping_evict() adds eviction victims to the entry while the node is over its memory limit.
- * It returns true if more victims may be needed. */
+/* housekeeping_evict() adds eviction victims to the entry while the group is over its share or the
+ * node is over its limit. It returns true if more victims may be needed. */
 static bool housekeeping_evict(struct key_removal *removal, uint32_t budget_us)
 {
     struct group *group = removal->group;
     struct entry *entry = removal->entry;
 
     do {
-        if (logged_rebalance(group->replica->store, group->first_partition, group->n_partitions,
+        if (share_trim(removal)) continue;
+        if (group->share.is_one_of_many ||
+            logged_rebalance(group->replica->store, group->first_partition, group->n_partitions,
                              &entry->reservation, group_record_removal, removal,
                              entry->timestamp_ms) == NULL)
             return false;

@@ -1,5 +1,5 @@
 /* Housekeeping removes keys that no command deletes: expired keys, and keys that must be evicted
- * because the node is over its memory limit. It also removes expired elements from objects. The
+ * because a member is over its memory limit. It also removes expired elements from objects. The
  * group's leader proposes these removals. */
 #ifndef PLUGINS_WAL_REPLICA_GROUP_HOUSEKEEPING_H
 #define PLUGINS_WAL_REPLICA_GROUP_HOUSEKEEPING_H

@@ -8,6 +8,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "plugins/wal/replica/membership/level_report.h"
 
 #define TICK_INTERVAL_MS 200u
 #define REPORT_EVERY_MS 1000u
@@ -220,6 +221,7 @@ void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, 
             membership_table_propose(c, &command, NULL);
         return;
     case RECONCILE_REPORT: receive_report(c, u, now_ms); return;
+    case RECONCILE_LEVELS: level_report_receive(c, peer, u, now_ms); return;
     case RECONCILE_DRAIN: set_drained(c, unpack_u8(u) != 0); return;
     case RECONCILE_REBALANCE: METRIC_SET(c->reconciler->rebalance, 1); return;
     case RECONCILE_LOG_ENDS: force_receive_log_ends(c, peer, u, now_ms); return;

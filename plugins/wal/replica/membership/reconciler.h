@@ -14,7 +14,8 @@
  *     DRAIN         u8 on
  *     REBALANCE
  *     LOG_ENDS      see force_new_cluster.c
- *     BARRIER, BARRIER_REPLY   see barrier.c */
+ *     BARRIER, BARRIER_REPLY   see barrier.c
+ *     LEVELS        see level_report.h */
 #ifndef PLUGINS_WAL_REPLICA_MEMBERSHIP_RECONCILER_H
 #define PLUGINS_WAL_REPLICA_MEMBERSHIP_RECONCILER_H
 
@@ -37,7 +38,8 @@ enum reconciler_kind {
     RECONCILE_REBALANCE,
     RECONCILE_LOG_ENDS,
     RECONCILE_BARRIER,
-    RECONCILE_BARRIER_REPLY
+    RECONCILE_BARRIER_REPLY,
+    RECONCILE_LEVELS = 16
 };
 
 /* The latest status that a leader reported for its group. */

@@ -52,8 +52,11 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
     memset(ret, 0, sizeof *ret);
     ret->formed = bootstrap_state(c) == BOOTSTRAP_FORMED;
     ret->n_groups = c->replica->n_groups;
-    for (uint32_t i = 0; ret->formed && i < c->n_all; i++)
-        if (!cluster_is_led(c, i) && n++ == 0) first = i;
+    for (uint32_t i = 0; ret->formed && i < c->n_all; i++) {
+        if (cluster_is_led(c, i)) ret->ready |= i < ret->n_groups && !cluster_is_removed(c);
+        else if (n++ == 0) first = i;
+    }
+    ret->n_leaderless = n;
     ret->quorum = ret->formed && n == 0 && !cluster_is_removed(c);
     if (!ret->formed)
         snprintf(ret->why, sizeof ret->why,

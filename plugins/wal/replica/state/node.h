@@ -40,6 +40,23 @@ uint32_t group_set_count(const struct group_set *set);
  * there is none. */
 uint32_t group_set_next(const struct group_set *set, uint32_t i);
 
+/* These are the levels of one group (placement/level.h). Each is LEVEL_NONE if it does not apply. */
+struct levels {
+    int64_t bytes, items;
+    /* Estimated number of keys that fit, while the node is over its capacity. It replaces `bytes`
+     * between nodes of which one has a storage backend. */
+    int64_t fitting_items;
+};
+
+/* This is a group's share of its members' limits (group/share.h). The group's lock protects it. */
+struct group_share {
+    bool is_limited; /* True if any of the levels applies. */
+    /* True in a cluster with several groups, where a group never evicts for the node's excess. */
+    bool is_one_of_many;
+    struct levels levels;
+    int64_t reserved_bytes, reserved_items; /* Expected growth from the entries in flight. */
+};
+
 struct group {
     pthread_mutex_t lock;
     struct replica *replica;
@@ -70,6 +87,7 @@ struct group {
     /* Replies kept for resent commands. They are saved in snapshots but may differ between
      * members. */
     struct replies replies;
+    struct group_share share;
 };
 
 #define REPLICA_CHANGED_SLOTS 16384u

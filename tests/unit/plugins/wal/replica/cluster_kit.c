@@ -13,6 +13,7 @@
 #include "tests/kit/store_kit.h"
 
 #define STEP_US 2000
+#define TICK_US 100000
 #define DIAL_US 50000
 #define UNIX_US 1700000000000000ull
 #define TAKE_BYTES (256u << 10)
@@ -228,16 +229,28 @@ static void close_node(struct kit_node *node)
     node->up = false;
 }
 
+static struct store *open_store(const struct kit_setup *setup, struct error *error)
+{
+    const struct store_settings settings = {.n_partitions = 16,
+                                            .max_memory = setup->max_memory,
+                                            .max_items = setup->max_items,
+                                            .inline_max = 4096,
+                                            .hash_seed = 1};
+    const char *policy = setup->policy != NULL ? setup->policy : "fifo";
+
+    return setup->only_expiring ? store_kit_open_expiring(policy, &settings, error)
+                                : store_kit_open(policy, &settings, error);
+}
+
 /* start - false: its disk has failed. */
 static bool start(struct kit *kit, uint32_t i, struct error *error)
 {
-    const struct store_settings settings = {.n_partitions = 16, .inline_max = 4096, .hash_seed = 1};
     const struct submit_queue_hooks hooks = {.wake = on_wake, .done = on_done, .arg = &kit->nodes[i]};
     struct kit_node *node = &kit->nodes[i];
 
     node->dead = false;
     node->fatal[0] = '\0';
-    node->store = store_kit_open("fifo", &settings, error);
+    node->store = open_store(&node->setup, error);
     cr_assert_not_null(node->store);
     node->replica = NULL;
     if (open_node(node, error) != 0) {
@@ -303,6 +316,8 @@ static void turn(struct kit_node *node)
 
     submit_queue_set_time(node->queue, unix_ms(kit));
     submit_queue_run(node->queue);
+    if (!node->dead && node->setup.housekeeping && kit->now_us % TICK_US < STEP_US)
+        submit_queue_tick(node->queue, unix_ms(kit), 1000);
     if (!node->dead) cluster_run_once(node->cluster, now_ms(kit));
     if (!node->dead) replica_snapshot_step(node->replica);
     if (!node->dead) wal_sync_here(node->replica->log);

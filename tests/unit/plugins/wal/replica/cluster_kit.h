@@ -25,6 +25,10 @@ struct kit_setup {
     uint64_t reserve_bytes, trailing_bytes; /* of the disk; of the log, for those who lag */
     bool lazy;                              /* sync = interval */
     bool lease;
+    const char *policy; /* NULL: fifo */
+    bool only_expiring; /* the policy evicts only keys with a TTL */
+    uint64_t max_memory, max_items;
+    bool housekeeping; /* leaders expire and evict keys in the background */
 };
 struct kit;
 struct kit_node {

@@ -1,0 +1,84 @@
+"""This suite tests clusters that have more nodes than replicas, so that no node holds all keys."""
+import json
+
+from kit.cluster import Cluster
+from kit.durable import ask_all
+from kit.runner import lasting
+from kit.until import until
+from suites.cli_tools import cli
+from suites.storage import on_disk, value
+
+MIB = 1 << 20
+PATIENT = {"persistence__sync": "never", "cluster__election_timeout": "2s", "cluster__wait": "15s", "server__threads": 1}
+
+
+def info_number(node, name):
+    with node.wire() as wire:
+        return int(wire.ask("INFO", "everything").split(f"\n{name}:".encode())[1].split()[0])
+
+
+def write(wire, prefix, n, size):
+    for first in range(0, n, 100):
+        assert set(ask_all(wire, [("SET", f"{prefix}{i}", value(i, size)) for i in range(first, first + 100)])) == {"OK"}
+
+
+def holders(cluster, group):
+    return [i for i in range(len(cluster.nodes)) if cluster.name(i) in cluster.status(0)["voters"][group]]
+
+
+@lasting(180)
+def test_memory_limit_and_readiness(scene):
+    cluster = Cluster(scene, 5, cluster__expect=5, cluster__groups=16, storage__max_memory=2 * MIB, **PATIENT)
+    cluster.start_all().calm(90)
+    with cluster.nodes[0].wire(limit_s=30) as wire:
+        write(wire, "old", 6000, 1000)
+        write(wire, "new", 100, 1000)
+        until(lambda: 1.8 * MIB < max(info_number(node, "used_memory_dataset") for node in cluster.nodes) <= 2 * MIB,
+              "the fullest node to be at its limit")
+        assert wire.ask("EXISTS", *(f"new{i}" for i in range(100))) >= 98
+
+    for i in holders(cluster, 1)[:2]:
+        cluster.kill(i)
+    survivors = [node for node in cluster.nodes if node is not None]
+
+    def is_ready_with_warning(node):
+        code, body = node.http("/readyz")
+        return code == 200 and any("no reachable leader" in reason for reason in json.loads(body)["reasons"])
+    for node in survivors:
+        until(lambda node=node: is_ready_with_warning(node) and node.metrics()["loomcache_cluster_leaderless_groups"],
+              "a survivor to be ready, with a warning")
+    for i, node in enumerate(cluster.nodes):
+        if node in survivors[1:]:
+            cluster.kill(i)
+    until(lambda: survivors[0].http("/readyz")[0] == 503, "the last node to be unready")
+
+
+@lasting(180)
+def test_bigkeys_at_any_node(scene):
+    cluster = Cluster(scene, 3, cluster__groups=2, cluster__replicas=1, **PATIENT).start_all().calm(90)
+    assert any(i not in holders(cluster, 0) + holders(cluster, 1) for i in range(3))
+    with cluster.nodes[0].wire(limit_s=30) as wire:
+        write(wire, "key", 100, 10)
+        assert wire.ask("SET", "biggest", "x" * 5000) == "OK"
+    for node in cluster.nodes:
+        for option in ("--bigkeys", "--memkeys"):
+            said = cli(node, option)
+            assert "Sampled 101 keys" in said and "biggest" in said, said
+
+
+@lasting(180)
+def test_the_smallest_backend_counts(scene):
+    """One node's backend is smaller than the others. It leads nothing, so the other nodes must evict for it."""
+    cluster = Cluster(scene, 4, cluster__expect=4, cluster__groups=4, **PATIENT)
+    for i in range(4):
+        cluster.start(i, **on_disk(scene.directory / f"values-{i}", storage__max_stored="64MiB" if i else "8MiB"))
+    small = cluster.ready().calm(90).nodes[0]
+    with cluster.nodes[1].wire(limit_s=30) as wire:
+        assert wire.ask("LOOM.CLUSTER", "DRAIN", cluster.name(0)) == "OK"
+        until(lambda: cluster.name(0) not in cluster.status(1)["leaders"], "the small node to lead nothing")
+        write(wire, "old", 8000, 4000)
+        write(wire, "new", 100, 4000)
+        until(lambda: info_number(small, "used_memory_dataset") <= 4 * MIB, "the small node to be within its limit")
+        assert wire.ask("EXISTS", *(f"new{i}" for i in range(100))) >= 98
+        assert info_number(small, "evicted_keys") > 0
+        assert wire.ask("DBSIZE") > 2000
