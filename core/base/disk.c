@@ -23,6 +23,7 @@ static int real_open(struct disk *disk, const char *path, enum disk_open_mode ho
     static const int flags[] = {[DISK_READ] = O_RDONLY,
                                 [DISK_WRITE] = O_RDWR,
                                 [DISK_CREATE] = O_RDWR | O_CREAT | O_EXCL,
+                                [DISK_SCRATCH] = O_RDWR | O_TMPFILE,
                                 [DISK_DIRECTORY] = O_RDONLY | O_DIRECTORY};
     int fd;
 

@@ -18,6 +18,7 @@ enum disk_open_mode {
     DISK_READ,     /* Open an existing file for reading. */
     DISK_WRITE,    /* Open an existing file for reading and writing. */
     DISK_CREATE,   /* Create a file for reading and writing. It must not exist. */
+    DISK_SCRATCH,  /* Create a file without a name in this directory (O_TMPFILE). */
     DISK_DIRECTORY /* Open a directory, for sync_dir_fd(). */
 };
 

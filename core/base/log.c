@@ -16,6 +16,7 @@
 #include "core/base/bytes.h"
 #include "core/base/clock.h"
 #include "core/base/json.h"
+#include "core/base/log_output.h"
 
 /* A longer message is truncated and ends in "...". The limit applies before escaping. */
 #define MESSAGE_BYTES 1024
@@ -133,7 +134,6 @@ static void put_line(enum loom_log_level level, const char *from, uint64_t now_m
     time_t seconds = (time_t)(now_ms / 1000);
     struct tm tm;
     char *end = line;
-    ssize_t n;
 
     gmtime_r(&seconds, &tm);
     strftime(timestamp, sizeof timestamp, "%Y-%m-%dT%H:%M:%S", &tm);
@@ -153,9 +153,7 @@ static void put_line(enum loom_log_level level, const char *from, uint64_t now_m
         end = stpcpy(escaped(end, name), ": ");
         end = stpcpy(escaped(end, message), "\n");
     }
-    do {
-        n = write(__atomic_load_n(&target, __ATOMIC_RELAXED), line, (size_t)(end - line));
-    } while (n < 0 && errno == EINTR);
+    log_output_write(__atomic_load_n(&target, __ATOMIC_RELAXED), line, (size_t)(end - line));
 }
 
 void log_line(struct log_site *site, enum loom_log_level level, const char *from,

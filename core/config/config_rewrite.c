@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/base/disk.h"
+#include "core/base/disk_bounded.h"
 #include "core/base/mem.h"
 #include "core/config/config_private.h"
 
@@ -102,7 +102,7 @@ static int draft_read_back(const struct draft *draft, const struct config_state 
 static int draft_install(const struct draft *draft, const char *path, struct error *error)
 {
     const char *step;
-    int rc = disk_rewrite(path, draft->at, draft->bytes, &step);
+    int rc = disk_bounded_rewrite(path, draft->at, draft->bytes, &step, DISK_BOUNDED_WAIT_MS);
 
     if (rc == 0) return 0;
     return error_set(error, LOOM_E_IO, "cannot %s %.300s: %s", step, path, strerror(-rc));

@@ -312,6 +312,7 @@ static bool send_completed(struct conn_requests *t, struct reply *reply)
         t->first = request->conn_next;
         if (t->first == NULL) t->last = &t->first;
         t->n--;
+        t->waiting_since_ms = 0;
         t->bytes -= request->bytes;
         if (t->conn->priority != NULL) priority_client_answered(t->conn, request);
         if (request->queue != NULL) loop->server->wal->conclude(request, &t->conn->session);
@@ -467,6 +468,7 @@ bool requests_tick(struct loop *loop, uint32_t budget_us)
 {
     bool behind = loop->server->wal->tick(loop->queue, loop->now_ms, budget_us);
 
+    timeout_abandon_overdue(loop);
     requests_process(loop);
     return behind;
 }

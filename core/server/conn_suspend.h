@@ -1,7 +1,7 @@
 /* This header handles suspended connections. A connection is suspended while a module holds its
  * next command (for example during CLIENT PAUSE), or while the store's fence (observer.h) delays
  * its next reply. Suspended connections are retried after requests_wake() and at every tick. The
- * header is private to conn_requests.c and conn_suspend.c.
+ * header is private to conn_requests.c, conn_suspend.c and conn_timeout.c.
  *
  * Thread: the connection's loop. */
 #ifndef CORE_SERVER_CONN_SUSPEND_H
@@ -16,6 +16,8 @@ struct conn_requests {
     struct held *held_first, **held_last;
     uint32_t n;
     size_t bytes;
+    /* Time since which the first request has been waiting for a blocked WAL, or 0. */
+    uint64_t waiting_since_ms;
     bool ready;     /* True while it is in loop->ready, the list of connections to process. */
     bool paused;    /* True while reading is paused because of too many pending requests. */
     bool suspended; /* True while it is in loop->suspended. */
@@ -43,5 +45,8 @@ bool suspend_if_fenced(struct conn_requests *t, const struct pending_reply *requ
 void suspend_release(struct conn_requests *t);
 /* suspend_remove() removes a closing connection from the list of suspended connections. */
 void suspend_remove(struct conn_requests *t);
+/* timeout_abandon_overdue() is called at every tick. If a connection's first request has waited for
+ * wal_ops.wait_limit_ms(), all its unfinished requests are answered with wal_ops.abandon(). */
+void timeout_abandon_overdue(struct loop *loop);
 
 #endif

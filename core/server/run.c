@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "core/base/log.h"
+#include "core/base/log_output.h"
 #include "core/server/audit.h"
 #include "core/server/loop.h"
 #include "core/server/module.h"
@@ -168,6 +169,7 @@ int server_run(struct server *server)
     struct runner runner = {.server = server};
     struct error error = {0};
 
+    log_output_start();
     watch_signals(&runner);
     uv_async_init(&server->uv, &stop_wake, on_stop);
     stop_wake.data = &runner;

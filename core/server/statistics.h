@@ -73,8 +73,16 @@ enum health_problem {
     /* The problem is listed, but the status is unchanged, because a restart would not help. */
     PROBLEM_WARNING,
     PROBLEM_WAITING, /* The node is healthy, but clients must not be sent to it. */
-    PROBLEM_REMOVED  /* The node will never serve again. */
+    /* The disk of the data directory is full or stalled. Clients must not be sent to the node, but
+     * a restart would not help. */
+    PROBLEM_DISK_FULL,
+    PROBLEM_DISK_STALLED,
+    PROBLEM_REMOVED /* The node will never serve again. */
 };
+
+/* Files outside the data directory whose disk is full, failing or stalled. The bits are part of the
+ * peer protocol. */
+enum file_fault { FILE_FAULT_STORAGE = 1, FILE_FAULT_AUDIT = 2, FILE_FAULT_LOG = 4 };
 
 /* A reader of statistics. It leaves an output NULL if it does not need that output. */
 struct statistics_reader {
@@ -85,6 +93,7 @@ struct statistics_reader {
                     const char *message);
     /* The progress shown by /health. A module that loads data at startup sets it. */
     int loaded_percent;
+    uint8_t file_faults; /* Bits of enum file_fault. A source with `files` adds its own. */
     bool describing;
 };
 
@@ -97,6 +106,8 @@ struct statistics_source {
      * modules. Tools such as redis-cli find an INFO field by its first occurrence as a substring,
      * so used_memory must come before used_memory_lua. */
     bool is_first;
+    /* True if the source may set file_faults. A cluster node calls it twice a second. */
+    bool files;
 };
 
 /* ---- for sources ----------------------------------------------------------------------------- */

@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/base/disk.h"
+#include "core/base/disk_bounded.h"
 #include "core/base/log.h"
 
 #define CLOCK_FILE "clock"
@@ -17,6 +17,8 @@
 #define AHEAD_MS 1000
 /* Clock readings count as simultaneous if they are at most this far apart. */
 #define READING_MS 50
+/* An I/O thread saves the skew, and waits at most this long for the disk. */
+#define SAVE_WAIT_MS 100
 
 struct moment {
     /* loop_ms is on the monotonic clock that the event loops use. */
@@ -70,17 +72,19 @@ static int64_t skew_load(const char *dir)
     return 0;
 }
 
-static void skew_save(const char *dir, int64_t skew_s)
+/* skew_save() returns false if it must be called again, because the disk is busy. */
+static bool skew_save(const char *dir, int64_t skew_s)
 {
     char line[64];
     int n = snprintf(line, sizeof line, CLOCK_HEAD "%" PRId64 "\n", skew_s);
-    int rc = disk_replace(disk_real(), dir, CLOCK_FILE, line, (size_t)n, NULL);
+    int rc = disk_bounded_replace(dir, CLOCK_FILE, line, (size_t)n, SAVE_WAIT_MS);
 
-    if (rc != 0)
+    if (rc != 0 && rc != -ETIMEDOUT && rc != -EBUSY)
         LOG_WARN("persistence",
                  "cannot save the clock offset to %s/" CLOCK_FILE ": %s. After a restart, keys "
                  "may expire early or late by the amount that the system clock was changed",
                  dir, strerror(-rc));
+    return rc != -EBUSY;
 }
 
 void timekeeping_resume(struct server *server, const char *dir, uint64_t timestamp_ms)
@@ -111,8 +115,8 @@ void timekeeping_tick(struct server *server)
 
     clock_steady_slew(&server->clocks[which], now.wall_ms + (uint64_t)skew_s * 1000, now.loop_ms);
     if (skew_s == server->known_skew_s[which]) return;
+    if (which == 1 && !skew_save(server->clock_dir, skew_s)) return;
     server->known_skew_s[which] = skew_s;
-    if (which == 1) skew_save(server->clock_dir, skew_s);
     LOG_INFO("server",
              "clock change detected: the node's time now differs from the system clock by %+" PRId64
              " s. Keys keep their remaining TTL",

@@ -36,6 +36,12 @@ struct wal_ops {
     /* congested() returns true if too many requests are in progress, so that the loop must stop
      * reading from clients. */
     bool (*congested)(const struct submit_queue *queue);
+    /* wait_limit_ms() returns the time for which a client may wait for a request while a disk fault
+     * keeps requests from completing. It returns 0 if there is no such fault. */
+    uint32_t (*wait_limit_ms)(const struct submit_queue *queue);
+    /* abandon() returns a completed request that holds the error for the client of an unfinished
+     * request, or NULL if memory ran out. The unfinished request continues. */
+    struct pending_reply *(*abandon)(const struct pending_reply *request);
     /* These two functions take a completed request. conclude() applies its effects to the session,
      * and is called before the reply is sent. */
     void (*conclude)(struct pending_reply *request, struct session *session);

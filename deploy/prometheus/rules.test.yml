@@ -38,6 +38,25 @@ tests:
       - expr: ALERTS{instance="fine"}
         eval_time: 4m
 
+  - name: full and stalled disks fire at the first sample and end at once
+    interval: 1m
+    input_series:
+      - {series: 'loomcache_disk_full{job="loomcache", instance="full"}', values: '0 0 1 0'}
+      - {series: 'loomcache_disk_stalled{job="loomcache", instance="full"}', values: '0x3'}
+      - {series: 'loomcache_disk_stalled{job="loomcache", instance="hung"}', values: '0 0 1 0'}
+      - {series: 'loomcache_log_failing{job="loomcache", instance="mute"}', values: '0 0 1 0'}
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 1m
+      - expr: sum by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="LoomcacheDiskFull", instance="full"}', value: 1}
+          - {labels: '{alertname="LoomcacheDiskStalled", instance="hung"}', value: 1}
+          - {labels: '{alertname="LoomcacheLogFailing", instance="mute"}', value: 1}
+      - expr: ALERTS
+        eval_time: 3m
+
   - name: memory
     interval: 1m
     input_series:

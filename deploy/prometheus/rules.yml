@@ -25,7 +25,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is rejecting writes"
           description: >-
-            The node is out of disk space (-MISCONF) or memory (-OOM). See docs/guides/troubleshooting.md.
+            The node's disk is full or stalled (-MISCONF), or it is out of memory (-OOM). See
+            docs/guides/troubleshooting.md.
 
       - alert: LoomcacheMemoryNearLimit
         expr: >-
@@ -83,6 +84,32 @@ groups:
 
   - name: loomcache-disk
     rules:
+      - alert: LoomcacheDiskFull
+        expr: loomcache_disk_full == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The data disk of {{ $labels.instance }} is full"
+          description: >-
+            The node cannot store writes or lead a Raft group. Free some space in persistence.dir. The node
+            recovers without a restart.
+
+      - alert: LoomcacheDiskStalled
+        expr: loomcache_disk_stalled == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The data disk of {{ $labels.instance }} does not respond"
+          description: >-
+            The node cannot store writes or lead a Raft group. Check the device and the kernel's log. The
+            node recovers without a restart.
+
+      - alert: LoomcacheLogFailing
+        expr: loomcache_log_failing == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its server log"
+          description: >-
+            Log lines are being lost. Check the disk of log.file, or the reader of standard error.
+
       - alert: LoomcacheStorageFailing
         expr: loomcache_storage_failing == 1
         for: 1m

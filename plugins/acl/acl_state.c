@@ -11,7 +11,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/base/disk.h"
+#include "core/base/disk_bounded.h"
 #include "core/base/log.h"
 #include "core/server/conn_requests.h"
 #include "plugins/acl/acl.h"
@@ -96,14 +96,11 @@ static bool acl_request_take(struct acl_request *request)
 static int update_users_marker(struct acl_state *state, bool has_users)
 {
     static const char text[] = "The write-ahead log in this directory contains ACL users.\n";
-    char path[PATH_MAX];
     int rc;
 
     if (state->data_dir == NULL || state->has_users_marker == has_users) return 0;
-    snprintf(path, sizeof path, "%s/" MARK_FILE, state->data_dir);
-    if (has_users)
-        rc = disk_replace(disk_real(), state->data_dir, MARK_FILE, text, sizeof text - 1, NULL);
-    else rc = unlink(path) == 0 || errno == ENOENT ? 0 : -errno;
+    rc = disk_bounded_replace(state->data_dir, MARK_FILE, has_users ? text : NULL, sizeof text - 1,
+                              DISK_BOUNDED_WAIT_MS);
     if (rc == 0) state->has_users_marker = has_users;
     return rc;
 }
@@ -117,8 +114,8 @@ static void write_asked_marker(struct acl_state *state)
     static const char text[] = "This node has queried its cluster for ACL users.\n";
 
     if (state->has_asked_marker || state->version != 0) return;
-    state->has_asked_marker =
-        disk_replace(disk_real(), state->data_dir, ASKED_FILE, text, sizeof text - 1, NULL) == 0;
+    state->has_asked_marker = disk_bounded_replace(state->data_dir, ASKED_FILE, text,
+                                                   sizeof text - 1, DISK_BOUNDED_WAIT_MS) == 0;
 }
 
 /* acl_state_install() makes the given version and serialized users active on this node. The caller

@@ -7,7 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/base/disk.h"
+#include "core/base/disk_bounded.h"
 #include "core/base/mem.h"
 #include "core/plugin/ini.h"
 
@@ -199,7 +199,9 @@ int users_save(const struct users *users, const char *path, struct error *error)
 
     for (uint32_t i = 0; i < users->n; i++)
         text_add(&text, "user %.*s\n", (int)users->all[i]->line.bytes, users->all[i]->line.at);
-    int rc = text.failed ? -ENOMEM : disk_rewrite(path, text.at, text.used, &(const char *){NULL});
+    int rc = text.failed ? -ENOMEM
+                         : disk_bounded_rewrite(path, text.at, text.used, &(const char *){NULL},
+                                                DISK_BOUNDED_WAIT_MS);
 
     text_free(&text);
     if (rc == 0) return 0;

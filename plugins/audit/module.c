@@ -147,9 +147,18 @@ static void auditing_statistics(struct statistics_reader *f)
         GAUGE("loomcache_audit_failing", "1 while the audit log cannot be written, otherwise 0."));
     if (state->recorder != NULL)
         statistics_line(f, "audit_anchor:%s", recorder_anchor(&status, anchor));
+    if (status.failure.code != 0) f->file_faults |= FILE_FAULT_AUDIT;
     if (status.failure.code != 0)
         statistics_problem(f, PROBLEM_WARNING,
                            "cannot write the audit log: see the server log for the cause");
+}
+
+static void auditing_tick(struct server *server, uint64_t every_ms)
+{
+    struct recorder *recorder = auditing_of(server)->recorder;
+
+    (void)every_ms;
+    if (recorder != NULL) recorder_watch(recorder);
 }
 
 const struct module audit_module = {
@@ -160,7 +169,8 @@ const struct module audit_module = {
                                      .check = check_audit},
     .statistics =
         (const struct statistics_source[]){
-            {STATISTICS_LOOMCACHE, auditing_statistics, .health = true}, {0}},
+            {STATISTICS_LOOMCACHE, auditing_statistics, .health = true, .files = true}, {0}},
+    .tick = auditing_tick,
     .start = {[MODULE_OPEN] = auditing_open},
     .stop = {[MODULE_CLOSE] = auditing_close},
     .command_audit = audit_command_admit,

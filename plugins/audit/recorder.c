@@ -45,6 +45,8 @@ struct recorder {
     pthread_mutex_t lock; /* Protects the following members. */
     pthread_cond_t work, decided;
     bool stopping;
+    uint64_t writing_since_ms; /* Start of the write in progress, or 0. */
+    bool is_stalled;
     struct recorder_status status;
     struct queue queues[CHAINS];
 };
@@ -86,7 +88,9 @@ static bool is_flood(struct queue *queue, const char *from)
 
 static bool await_write(struct recorder *r, struct queue *queue, uint64_t slot)
 {
-    uint64_t until_ms = monotonic_ms() + RECORDER_WAIT_MS;
+    /* A write that is already overdue must not hold up one caller after another. */
+    uint64_t until_ms =
+        (r->writing_since_ms != 0 ? r->writing_since_ms : monotonic_ms()) + RECORDER_WAIT_MS;
     enum audit_write_result result = WRITE_PENDING;
 
     queue->waiters[slot] = &result;
@@ -117,11 +121,26 @@ bool recorder_add(struct recorder *r, enum chain chain, const struct audit_event
     return is_accepted;
 }
 
+void recorder_watch(struct recorder *r)
+{
+    pthread_mutex_lock(&r->lock);
+    bool stalls = r->writing_since_ms != 0 && !r->is_stalled &&
+                  monotonic_ms() >= r->writing_since_ms + RECORDER_STALL_MS;
+
+    r->is_stalled |= stalls;
+    pthread_mutex_unlock(&r->lock);
+    if (stalls)
+        LOG_ERROR("audit",
+                  "audit log stalled: a write to %s has not returned for %u ms. Check that disk",
+                  r->settings.dir, RECORDER_STALL_MS);
+}
+
 void recorder_status(struct recorder *r, struct recorder_status *ret)
 {
     pthread_mutex_lock(&r->lock);
     *ret = r->status;
     for (int i = 0; i < CHAINS && ret->failure.code == 0; i++) ret->failure = r->queues[i].failure;
+    if (r->is_stalled) error_set(&ret->failure, LOOM_E_TIMEOUT, "audit log stalled");
     pthread_mutex_unlock(&r->lock);
 }
 
@@ -207,6 +226,7 @@ static bool write_queue(struct recorder *r, enum chain chain)
 
     for (uint64_t at = queue->n_taken; at < end && !sync; at++)
         sync = queue->waiters[at % RECORDER_QUEUE] != NULL;
+    r->writing_since_ms = now_ms;
     pthread_mutex_unlock(&r->lock);
     int rc = write_entries(r, queue, &end, n_dropped, sync, &error);
 
@@ -216,6 +236,8 @@ static bool write_queue(struct recorder *r, enum chain chain)
     if (rc == 0 && had_failed)
         LOG_INFO("audit", "audit log writes resumed: chain %s", chain_name(chain));
     pthread_mutex_lock(&r->lock);
+    r->writing_since_ms = 0;
+    r->is_stalled = false;
     queue->failure = error;
     queue->retry_at_ms = rc == 0 ? 0 : monotonic_ms() + RETRY_MS;
     notify_waiters(r, queue, rc == 0 ? end : queue->n_added, rc == 0);

@@ -19,6 +19,8 @@
 #define RECORDER_REFUSALS_MAX 200u
 #define RECORDER_REFUSALS_EACH 20u
 #define RECORDER_WAIT_MS 5000u
+#define RECORDER_STALL_MS                                                                          \
+    3000u /* A write that takes this long counts as a failure until it ends. */
 
 struct recorder;
 
@@ -42,6 +44,8 @@ int recorder_open(const struct chain_writer_settings *settings, const char *node
  * recorder. It accepts NULL. */
 void recorder_close(struct recorder *recorder);
 
+/* recorder_watch() detects and logs a stalled write. Call it several times per second. */
+void recorder_watch(struct recorder *recorder);
 /* recorder_add() queues an event and returns false if the event was dropped. If `wait` is true, it
  * blocks for up to RECORDER_WAIT_MS and returns true only when the line is synced to disk. If that
  * write fails, the event stays queued with the outcome AUDIT_DENIED. */

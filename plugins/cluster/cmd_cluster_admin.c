@@ -17,6 +17,8 @@ static const char *state_of(const struct cluster_node *node)
 {
     if (node->leaving) return "leaving";
     if (node->joining) return "joining";
+    if (node->disk_fault == DISK_FAULT_FULL) return "disk full";
+    if (node->disk_fault == DISK_FAULT_STALLED) return "disk stalled";
     if (node->self) return "this node";
     if (!node->linked) return "unreachable";
     return node->phi >= SUSPECT_PHI ? "suspected" : "up";
@@ -177,6 +179,33 @@ static void report(struct findings *f, const char *format, ...)
     f->n++;
 }
 
+static void diagnose_disks(struct findings *f, const struct cluster_node *node)
+{
+    if (node->disk_fault == DISK_FAULT_FULL)
+        report(
+            f,
+            "bad disk full: %s has no space for its WAL, so it cannot lead or store writes. Free some space in its persistence.dir",
+            node->name);
+    if (node->disk_fault == DISK_FAULT_STALLED)
+        report(
+            f,
+            "bad disk stalled: the disk of %s does not respond, so the node cannot lead or store writes. Check the device and the kernel's log",
+            node->name);
+    if (node->file_faults & FILE_FAULT_STORAGE)
+        report(
+            f,
+            "bad storage backend failing: the backend of %s is full, failing or not responding. Check its disk",
+            node->name);
+    if (node->file_faults & FILE_FAULT_AUDIT)
+        report(f, "bad audit log failing: %s cannot write to audit.dir. Check that disk",
+               node->name);
+    if (node->file_faults & FILE_FAULT_LOG)
+        report(f,
+               "bad server log failing: %s cannot write its log. Check the disk of "
+               "log.file, or the reader of its standard error",
+               node->name);
+}
+
 static void diagnose_nodes(struct findings *f, const struct topology *t)
 {
     for (size_t i = 0; i < t->n_nodes; i++) {
@@ -190,6 +219,7 @@ static void diagnose_nodes(struct findings *f, const struct topology *t)
         else if (node->phi >= SUSPECT_PHI)
             report(f, "warn node suspected: %s has been silent for longer than usual (phi %.1f)",
                    node->name, node->phi);
+        diagnose_disks(f, node);
         if (node->lag >= LAG_MANY)
             report(f,
                    "warn replication lag: %s is %" PRIu64

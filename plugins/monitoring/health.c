@@ -51,6 +51,10 @@ static void add_state(struct json *body, const struct health *health, bool servi
     } else if (!serving) {
         status = "starting";
         reason = "\"the node is starting\"";
+    } else if (health->worst == PROBLEM_DISK_STALLED) {
+        status = "disk_stalled";
+    } else if (health->worst == PROBLEM_DISK_FULL) {
+        status = "disk_full";
     } else if (health->worst >= PROBLEM_WAITING) {
         status = "waiting";
     }
@@ -84,13 +88,18 @@ int health_render(struct server *server, struct slice path, const struct loom_si
     if (health.is_stuck)
         statistics_problem(&health.reader, PROBLEM_REMOVED,
                            "plugin call is stuck: %s has not returned", where);
+    /* /livez asks no source either, so that it waits for no lock. */
+    bool asks_sources = !health.is_stuck && !slice_equal_text(path, "/livez");
+
     MODULES_EACH (module)
         for (const struct statistics_source *s = module->statistics; s != NULL && s->report != NULL;
              s++)
-            if (s->health && !health.is_stuck) s->report(&health.reader);
+            if (s->health && asks_sources) s->report(&health.reader);
+    bool recovers = !stopping && health.reader.loaded_percent >= 0;
+
     if (slice_equal_text(path, "/livez")) status = health.is_stuck ? 503 : 200;
     else if (slice_equal_text(path, "/health"))
-        status = serves && health.worst < PROBLEM_REMOVED ? 200 : 503;
+        status = (serves || recovers) && health.worst < PROBLEM_REMOVED ? 200 : 503;
     else if (slice_equal_text(path, "/readyz"))
         status = serves && health.worst < PROBLEM_WAITING ? 200 : 503;
     if (status != 404) add_state(&body, &health, serving, stopping);

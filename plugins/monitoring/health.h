@@ -3,19 +3,19 @@
  *
  *   {"status":"ok","node":"n1","version":"1.0.0","uptime_seconds":12,"reasons":[]}
  *
- * - /health returns 503 with the status "starting" or "stopping", or with "recovering" and a
- *   "percent" field while data is loaded from disk. It also returns 503 if the node was removed
- *   from its cluster. It returns 200 with the status "waiting" if the cluster has not formed, or if
+ * - /health returns 503 with the status "starting" or "stopping", if recovery is stuck, or if the
+ *   node was removed from its cluster. It returns 200 with "recovering" and a "percent" field while
+ *   data is loaded from disk, and with "disk_full" or "disk_stalled", because a restart would not
+ *   help. It returns 200 with the status "waiting" if the cluster has not formed, or if
  *   a Raft group has no reachable leader. That case is not an error, because an orchestrator may
  *   start or publish the other nodes only once this one is healthy.
  * - /livez returns 200 unless a plugin call is stuck. A failure means that the node should be
- *   restarted.
- * - /readyz returns 503 while the node is starting, recovering, waiting or stopping. A failure
- *   means that clients should not be sent to the node.
+ *   restarted. It takes no lock, so its body lists no other problem.
+ * - /readyz returns 503 while the node is starting, recovering, waiting or stopping, and while
+ *   its disk is full or stalled. A failure means that clients should not be sent to the node.
  *
  * "reasons" lists the current problems as messages. It can be non-empty while the status is "ok",
- * for problems that a restart would not fix, such as writes refused for lack of memory or disk
- * space. */
+ * for problems that a restart would not fix, such as writes refused for lack of memory. */
 #ifndef PLUGINS_MONITORING_HEALTH_H
 #define PLUGINS_MONITORING_HEALTH_H
 

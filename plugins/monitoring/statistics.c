@@ -8,6 +8,7 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "core/base/log_output.h"
 #include "core/base/mem.h"
 #include "core/plugin/attribution.h"
 #include "core/plugin/host.h"
@@ -443,6 +444,24 @@ static void limit_problems(struct statistics_reader *f)
                            "all %u client connections (server.max_clients) are in use", max);
 }
 
+static void log_output_statistics(struct statistics_reader *f)
+{
+    bool is_failing = log_output_is_failing();
+
+    STATISTIC(
+        f, "log_failing", is_failing,
+        GAUGE(
+            "loomcache_log_failing",
+            "1 while the server log is stalled or its last line could not be written, otherwise 0."));
+    STATISTIC(f, "log_dropped_lines", log_output_dropped(),
+              COUNTER("loomcache_log_dropped_lines_total",
+                      "Log lines that were lost because the output was full or stalled."));
+    if (!is_failing) return;
+    f->file_faults |= FILE_FAULT_LOG;
+    statistics_problem(f, PROBLEM_WARNING,
+                       "cannot write the server log: its output is full or stalled");
+}
+
 static void purpose_statistics(struct statistics_reader *f)
 {
     for (enum mem_purpose i = 0; i < MEM_PURPOSES; i++) {
@@ -509,6 +528,7 @@ const struct statistics_source monitoring_statistics[] = {
     {STATISTICS_SERVER, .report = server_statistics, .is_first = true},
     {STATISTICS_LOOMCACHE, .report = loomcache_statistics},
     {STATISTICS_LOOMCACHE, .report = limit_problems, .health = true},
+    {STATISTICS_LOOMCACHE, .report = log_output_statistics, .health = true, .files = true},
     {STATISTICS_LOOMCACHE, .report = purpose_statistics},
     {STATISTICS_LOOMCACHE, .report = plugin_statistics},
     {STATISTICS_CLIENTS, .report = client_statistics, .is_first = true},

@@ -117,7 +117,7 @@ const struct module tiering_module = {
     .state_bytes = sizeof(struct tiering),
     .statistics =
         (const struct statistics_source[]){
-            {STATISTICS_LOOMCACHE, tiering_statistics, .health = true}, {0}},
+            {STATISTICS_LOOMCACHE, tiering_statistics, .health = true, .files = true}, {0}},
     .start = {[MODULE_OPEN] = tiering_open, [MODULE_ATTACH] = tiering_attach},
     .stop = {[MODULE_HALT] = tiering_halt, [MODULE_CLOSE] = tiering_close},
     .command_arrived = waiting_arrived,

@@ -25,8 +25,11 @@ void tiering_statistics(struct statistics_reader *f)
     struct tier_status s = {0};
 
     if (has_tier) tier_status(f->server->store, &s);
+    bool is_failing = s.hangs || s.write_failure != 0 || s.read_failure != 0;
+
+    if (is_failing) f->file_faults |= FILE_FAULT_STORAGE;
     STATISTIC(
-        f, NULL, s.hangs || s.write_failure != 0 || s.read_failure != 0,
+        f, "storage_failing", is_failing,
         GAUGE("loomcache_storage_failing",
               "1 while the storage backend is full, failing or not responding, otherwise 0."));
     if (!statistics_if(f, has_tier)) return;

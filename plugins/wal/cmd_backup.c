@@ -132,6 +132,15 @@ static bool require_persistence(struct call *call)
     return false;
 }
 
+/* require_disk() keeps the I/O thread from reading a disk that is known to be stalled. */
+static bool require_disk(struct call *call)
+{
+    if (!require_persistence(call)) return false;
+    if (replica_disk_fault(server_of(call)->replica) != DISK_FAULT_STALLED) return true;
+    call_error(call, "cannot back up: the disk is stalled. Use another node, or try again later");
+    return false;
+}
+
 static void reply_pending(struct call *call)
 {
     struct replica_status status;
@@ -241,7 +250,7 @@ static void run_begin(struct call *call)
     int rc = LOOM_E_LIMIT;
     bool partial = call->argc == 3 && slice_is(call->argv[2], "partial");
 
-    if (!require_persistence(call)) return;
+    if (!require_disk(call)) return;
     if (call->argc > 3 || (call->argc == 3 && !partial)) {
         call_syntax_error(call);
         return;
@@ -319,7 +328,7 @@ static void run_read(struct call *call)
     uint64_t at, n;
     int fd, rc;
 
-    if (!require_persistence(call)) return;
+    if (!require_disk(call)) return;
     if (!bytes_to_u64(call->argv[3], &at) || !bytes_to_u64(call->argv[4], &n)) {
         call_error(call, "value is not an integer or out of range");
         return;

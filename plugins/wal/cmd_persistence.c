@@ -78,11 +78,17 @@ static void on_poll(uv_timer_t *timer)
     replica_status(server->replica, &status);
     bool failed = status.snapshot_failures > saving->n_failed;
 
-    if (status.snapshots == saving->n_taken && !failed && !stopping) return;
+    bool is_stalled = status.disk_fault == DISK_FAULT_STALLED;
+
+    if (status.snapshots == saving->n_taken && !failed && !stopping && !is_stalled) return;
     reply_begin(&reply, 2, 0);
     if (status.snapshots > saving->n_taken) reply_ok(&reply);
     else if (failed)
         reply_error(&reply, "ERR the snapshot failed: see the server log for the cause");
+    else if (is_stalled)
+        reply_error(
+            &reply,
+            "ERR the snapshot is delayed by a stalled disk: it continues in the background");
     else
         reply_error(&reply, "ERR the snapshot was not completed because the node is shutting down");
     requests_answer(saving->request, saving->loop, &reply);

@@ -181,11 +181,13 @@ static const struct shutdown_phase wal_shutdown_phases[] = {
 
 static void wal_module_halt(struct server *server)
 {
+    disk_monitor_stop(server);
     if (server->replica != NULL) replica_halt(server->replica);
 }
 
 static void wal_module_close(struct server *server)
 {
+    disk_monitor_stop(server);
     recovery_close(server);
     if (server->replica != NULL) replica_close(server->replica);
     server->replica = NULL;

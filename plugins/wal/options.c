@@ -154,6 +154,9 @@ static const struct config_def defs[] = {
     CONFIG_DEF("persistence", "reserve", SIZE, persistence.reserve_bytes, "64MiB", 0, TIB_BYTES,
         "Free space to leave on the disk. Below it, writes are refused and reads are still "
         "served. 0 reserves nothing."),
+    CONFIG_DEF("persistence", "stall_timeout", MS, persistence.stall_timeout_ms, "3s", 100, DAY_MS,
+        "Time after which a disk operation of the WAL that has not returned marks the disk as "
+        "stalled. The node then refuses writes or, in a cluster, stops leading."),
     CONFIG_DEF("persistence", "retain", MS, persistence.retain_ms, "60s", 0, DAY_MS,
         "Time for which obsolete WAL segments are kept, so that a copy of the data directory in "
         "progress can finish. 0 deletes them immediately."),

@@ -12,9 +12,10 @@ struct wal_config {
         uint32_t sync;        /* Sync policy, an enum wal_sync value (live). */
         uint32_t interval_ms; /* Time between syncs with sync = interval (live). */
         uint64_t segment_bytes;
-        uint64_t reserve_bytes; /* Free space to leave on the disk. */
-        uint32_t retain_ms;     /* Time for which an obsolete WAL segment is kept. */
-        uint64_t retain_bytes;  /* Maximum total size of the obsolete segments that are kept. */
+        uint64_t reserve_bytes;    /* Free space to leave on the disk. */
+        uint32_t retain_ms;        /* Time for which an obsolete WAL segment is kept. */
+        uint64_t retain_bytes;     /* Maximum total size of the obsolete segments that are kept. */
+        uint32_t stall_timeout_ms; /* Duration of one operation at which the disk is stalled. */
     } persistence;
     struct {
         uint32_t entries; /* Entries between automatic snapshots; 0 disables them (live). */

@@ -7,6 +7,8 @@
 #include "plugins/wal/wal_plugin.h"
 
 #define PROGRESS_MS 1000
+/* Recovery is stuck after this many reports without progress. One entry can take long to replay. */
+#define IDLE_REPORTS_MAX 300
 
 /* ---- progress -------------------------------------------------------------------------------- */
 
@@ -33,12 +35,22 @@ static void on_progress(uv_timer_t *timer)
     entries = status.replayed_entries - r->seen_entries;
     r->seen_entries = status.replayed_entries;
     r->seen_ns = now_ns;
+    bool is_idle =
+        entries == 0 && status.done_bytes == r->seen_bytes && status.disk_fault == DISK_FAULT_NONE;
+
+    METRIC_SET(r->n_idle_reports, is_idle ? r->n_idle_reports + 1 : 0);
+    r->seen_bytes = status.done_bytes;
     LOG_INFO("persistence",
              "recovery in progress: %s: %u %%, %" PRIu64 " of %" PRIu64 " MiB, %" PRIu64
              " entries, %.0f entries/s",
              recovery_phase_name(status.phase), status.percent, status.done_bytes >> 20,
              status.all_bytes >> 20, status.replayed_entries,
              ns == 0 ? 0.0 : (double)entries * 1e9 / (double)ns);
+}
+
+bool recovery_is_stuck(const struct server *server)
+{
+    return METRIC_READ(wal_plugin_of(server)->recovery.n_idle_reports) >= IDLE_REPORTS_MAX;
 }
 
 static void report_recovered(const struct recovery *r)
@@ -102,6 +114,7 @@ int recovery_begin(struct server *server, struct error *error)
             error, LOOM_E_IO,
             "cannot start the recovery thread: check the limit on threads (ulimit -u)");
     r->running = true;
+    disk_monitor_start(server);
     uv_timer_start(&r->progress, on_progress, PROGRESS_MS, PROGRESS_MS);
     return 0;
 }

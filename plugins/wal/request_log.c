@@ -11,12 +11,10 @@ static void on_request_done(void *loop, struct request *request)
     requests_done(loop, &request->head);
 }
 
-static bool is_idle_thread(void *loop) { return METRIC_READ(((struct loop *)loop)->n_conns) == 1; }
-
 static struct submit_queue *queue_open(struct loop *loop, struct error *error)
 {
     const struct submit_queue_hooks hooks = {
-        .wake = wake_loop, .done = on_request_done, .idle_thread = is_idle_thread, .arg = loop};
+        .wake = wake_loop, .done = on_request_done, .arg = loop};
 
     return submit_queue_open(loop->server->replica, &loop->executor, &hooks, error);
 }
@@ -42,6 +40,11 @@ static void head_conclude(struct pending_reply *head, struct session *session)
     request_conclude((struct request *)head, session);
 }
 
+static struct pending_reply *head_abandon(const struct pending_reply *head)
+{
+    return (struct pending_reply *)request_new_timeout((const struct request *)head);
+}
+
 static void head_free(struct pending_reply *head) { request_free((struct request *)head); }
 
 const struct wal_ops wal_request_log = {
@@ -54,6 +57,8 @@ const struct wal_ops wal_request_log = {
     .tick = submit_queue_tick,
     .applies = submit_queue_applies,
     .congested = submit_queue_congested,
+    .wait_limit_ms = submit_queue_wait_limit_ms,
+    .abandon = head_abandon,
     .conclude = head_conclude,
     .free = head_free,
 };

@@ -20,6 +20,8 @@ static void loading_stats(struct statistics_reader *f, const struct replica_stat
               s->done_bytes == 0 ? 1 : spent_s * left_bytes / s->done_bytes);
     statistics_problem(f, PROBLEM_WARNING, "recovery in progress (%s): %u %%",
                        recovery_phase_name(s->phase), s->percent);
+    if (!f->describing && recovery_is_stuck(f->server))
+        statistics_problem(f, PROBLEM_REMOVED, "recovery is stuck: no progress for five minutes");
 }
 
 static void redis_stats(struct statistics_reader *f, const struct replica_status *s,
@@ -64,6 +66,29 @@ static void redis_stats(struct statistics_reader *f, const struct replica_status
 
 /* ---- LoomCache fields ------------------------------------------------------------------------ */
 
+static void report_disk_fault(struct statistics_reader *f, const struct replica_status *s)
+{
+    static const char *const states[] = {"ok", "full", "stalled"};
+    bool is_stalled = s->disk_fault == DISK_FAULT_STALLED;
+
+    statistics_line(f, "disk_state:%s", states[s->disk_fault]);
+    STATISTIC(
+        f, NULL, s->disk_fault == DISK_FAULT_FULL,
+        GAUGE("loomcache_disk_full",
+              "1 while the disk of the data directory has no space for the WAL, otherwise 0."));
+    STATISTIC(f, NULL, is_stalled,
+              GAUGE("loomcache_disk_stalled",
+                    "1 while a disk operation of the WAL has been running for "
+                    "longer than persistence.stall_timeout, otherwise 0."));
+    STATISTIC(f, "disk_stalls",
+              f->describing ? 0 : METRIC_READ(wal_plugin_of(f->server)->disk_monitor.n_stalls),
+              COUNTER("loomcache_disk_stalls_total",
+                      "Times that the disk of the data directory has stalled."));
+    if (s->disk_fault != DISK_FAULT_NONE)
+        statistics_problem(f, is_stalled ? PROBLEM_DISK_STALLED : PROBLEM_DISK_FULL, "%s",
+                           *s->refusal ? s->refusal : "writes are refused: the disk is full");
+}
+
 static void report_wal_stats(struct statistics_reader *f, const struct replica_status *s,
                              const struct wal_stats *wal)
 {
@@ -74,14 +99,12 @@ static void report_wal_stats(struct statistics_reader *f, const struct replica_s
                                                        64, 128, 256, 512, 1024, 4096};
 
     statistics_line(f, "wal_sync:%s", syncs[wal_sync_policy(f->server)]);
-    STATISTIC(
-        f, "wal_accepts_writes", s->accepts_writes, .no_sample = wal == NULL,
-        GAUGE("loomcache_wal_accepts_writes",
-              "1 if the WAL accepts writes, 0 while it refuses them for lack of disk space."));
+    STATISTIC(f, "wal_accepts_writes", s->accepts_writes, .no_sample = wal == NULL,
+              GAUGE("loomcache_wal_accepts_writes",
+                    "1 if the WAL accepts writes, 0 while it refuses them because the "
+                    "disk is full or stalled."));
     if (!s->accepts_writes && *s->refusal) statistics_line(f, "wal_refusal:%s", s->refusal);
-    if (!s->accepts_writes && s->phase == REPLICA_READY)
-        statistics_problem(f, PROBLEM_WARNING, "%s",
-                           *s->refusal ? s->refusal : "writes are refused: the disk is full");
+    report_disk_fault(f, s);
     /* A health check does not need the remaining fields. */
     if (wal == NULL || f->problem != NULL) return;
     STATISTIC(f, "wal_bytes", METRIC_READ(wal->bytes),

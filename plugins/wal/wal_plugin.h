@@ -17,12 +17,22 @@ struct recovery {
     pthread_t thread;
     bool running;                   /* True until the recovery thread has been joined. */
     uint64_t seen_entries, seen_ns; /* Entry count and time of the last progress report. */
+    /* Progress at the last report, and the number of reports since it last changed (atomic). */
+    uint64_t seen_bytes, n_idle_reports;
     int rc; /* Result of recovery. The recovery thread owns rc and error until it is joined. */
     struct error error;
 };
 
+struct disk_monitor {
+    uv_timer_t timer; /* Its data is NULL unless the timer is open. */
+    uint64_t next_probe_ms;
+    bool is_stalled;
+    uint64_t n_stalls; /* Atomic. */
+};
+
 struct wal_plugin { /* This is the state of the wal plugin. */
     struct recovery recovery;
+    struct disk_monitor disk_monitor;
     struct backups backups;
     uint32_t sync; /* Atomic copy of the setting persistence.sync. */
 };
@@ -44,9 +54,18 @@ int recovery_begin(struct server *server, struct error *error);
  * to end. */
 void recovery_cancel(struct server *server);
 void recovery_close(struct server *server);
+/* recovery_is_stuck() returns true if recovery has made no progress for five minutes, although the
+ * disk responds.
+ * Thread: any. */
+bool recovery_is_stuck(const struct server *server);
 /* recovery_phase_name() returns a readable name such as "opening" or "loading a snapshot".
  * Thread: any. */
 const char *recovery_phase_name(enum replica_phase phase);
+
+/* disk_monitor_start() starts to watch the disk of server->replica. disk_monitor_stop() may be
+ * called even if the monitor was never started. */
+void disk_monitor_start(struct server *server);
+void disk_monitor_stop(struct server *server);
 
 static inline const char *wal_data_dir(const struct server *server)
 {

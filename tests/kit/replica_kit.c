@@ -141,8 +141,6 @@ static void on_wake(void *arg)
     pthread_mutex_unlock(&queue->lock);
 }
 
-static bool on_alone(void *arg) { return ((struct replica_kit_queue *)arg)->kit->setup.idle_thread; }
-
 static void on_done(void *arg, struct request *request)
 {
     (void)arg;
@@ -155,8 +153,7 @@ static int queues_open(struct replica_kit *kit)
 {
     for (uint32_t i = 0; i < kit->setup.n_queues; i++) {
         struct replica_kit_queue *queue = &kit->queues[i];
-        const struct submit_queue_hooks hooks = {
-            .wake = on_wake, .done = on_done, .idle_thread = on_alone, .arg = queue};
+        const struct submit_queue_hooks hooks = {.wake = on_wake, .done = on_done, .arg = queue};
         int rc = executor_open(&queue->executor, kit->store, &kit->error);
 
         if (rc != 0) return rc;

@@ -32,7 +32,6 @@ struct replica_kit_setup {
     const char *policy; /* NULL selects fifo. */
     uint64_t max_memory, segment_bytes, reserve_bytes, snapshot_entries, snapshot_memory_bytes;
     uint64_t retain_ms;
-    bool idle_thread;    /* True if a submit queue reports its thread as idle, and so syncs on that thread. */
     bool real_disk;      /* True to use a real directory instead of the in-memory disk. */
     const char *node_id; /* NULL selects "kit". */
     /* These optional hooks run between opening and recovery, and before closing. They can attach the node to a

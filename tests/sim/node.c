@@ -214,7 +214,7 @@ void node_sync(struct sim_node *node)
 {
     node->sync_due = false;
     if (node->broken) return;
-    wal_sync_here(node->replica->log);
+    wal_work_inline(node->replica->log);
     if (!node->broken) sync_soon(node);
     node_turn_soon(node, 1);
 }

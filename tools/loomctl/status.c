@@ -18,7 +18,8 @@ struct status {
     struct slice loaded; /* Loading progress in percent, or empty once loading has finished. */
     uint64_t uptime_s, items, used_bytes, limit_bytes, rss_bytes, hits, misses, ops_per_s, clients,
         max_clients, evictions, expired, recovery_ms;
-    bool snapshot_failed;
+    struct slice disk_state;
+    bool snapshot_failed, storage_failing, audit_failing, log_failing;
     redisReply *info, *config;
 };
 
@@ -78,6 +79,10 @@ static int status_read(struct link *link, struct status *s, struct error *error)
     s->expired = number(info, "expired_keys");
     s->sync = link_info_field(info, "wal_sync");
     s->refusal = link_info_field(info, "wal_refusal");
+    s->disk_state = link_info_field(info, "disk_state");
+    s->storage_failing = number(info, "storage_failing") != 0;
+    s->audit_failing = number(info, "audit_failing") != 0;
+    s->log_failing = number(info, "log_failing") != 0;
     s->recovery_ms = number(info, "recovery_ms");
     s->loaded = link_info_field(info, "loading_loaded_perc");
     s->snapshot_failed = slice_is(link_info_field(info, "rdb_last_bgsave_status"), "err");
@@ -106,7 +111,11 @@ static void print_status_json(const struct status *s)
                s->loaded.bytes > 0 ? "true" : "false", s->recovery_ms,
                s->snapshot_failed ? "true" : "false");
         print_json_text(",\"refusal\":", s->refusal);
+        print_json_text(",\"disk_state\":", s->disk_state);
     }
+    printf(",\"storage_failing\":%s,\"audit_failing\":%s,\"log_failing\":%s",
+           s->storage_failing ? "true" : "false", s->audit_failing ? "true" : "false",
+           s->log_failing ? "true" : "false");
     puts("}");
 }
 
@@ -155,6 +164,12 @@ static void print_disk(const struct status *s)
         if (s->refusal.bytes > 0)
             printf("             WRITES ARE REFUSED: %s\n", PLAIN(512, s->refusal));
     }
+    if (s->loaded.bytes > 0 && slice_is(s->disk_state, "stalled"))
+        puts("             THE DISK IS STALLED");
+    if (s->storage_failing)
+        puts("             THE STORAGE BACKEND IS FULL, FAILING OR NOT RESPONDING");
+    if (s->audit_failing) puts("             THE AUDIT LOG CANNOT BE WRITTEN");
+    if (s->log_failing) puts("             THE SERVER LOG CANNOT BE WRITTEN");
 }
 
 static void print_status_text(const struct status *s)

@@ -8,21 +8,32 @@
 static bool no_space(int rc) { return rc == -ENOSPC || rc == -EDQUOT; }
 static bool no_descriptor(int rc) { return rc == -EMFILE || rc == -ENFILE; }
 
+/* set_short() records why the file cannot be prepared for now, and returns LOOM_E_NOSPACE. */
+static int set_short(struct prepare *prepare, const struct error *why, struct error *error)
+{
+    pthread_mutex_lock(&prepare->why_lock);
+    prepare->is_short = true;
+    prepare->why = *why;
+    pthread_mutex_unlock(&prepare->why_lock);
+    if (error != NULL) *error = *why;
+    return LOOM_E_NOSPACE;
+}
+
 static int prepare_failed(struct prepare *prepare, int rc, struct error *error)
 {
     if (!no_space(rc) && !no_descriptor(rc))
         return error_set(error, LOOM_E_IO,
                          "cannot preallocate WAL segment %s/" SEGMENT_PREPARED ": %s", prepare->dir,
                          strerror(-rc));
-    prepare->is_short = true;
-    error_set(&prepare->why, LOOM_E_NOSPACE,
+    struct error why;
+
+    error_set(&why, LOOM_E_NOSPACE,
               no_space(rc) ? "not enough disk space for the next WAL segment in %s: %s. Free some "
                              "space, or move persistence.dir to a larger disk"
                            : "no file descriptor for the next WAL segment in %s: %s. Raise the "
                              "limit on open files, or lower server.max_clients",
               prepare->dir, strerror(-rc));
-    if (error != NULL) *error = prepare->why;
-    return LOOM_E_NOSPACE;
+    return set_short(prepare, &why, error);
 }
 
 /* reserve_exceeded() reports that the disk is not full, but that a new segment would use the
@@ -30,15 +41,15 @@ static int prepare_failed(struct prepare *prepare, int rc, struct error *error)
 static int reserve_exceeded(struct prepare *prepare, uint64_t n_free, uint64_t bytes,
                             struct error *error)
 {
-    prepare->is_short = true;
-    error_set(&prepare->why, LOOM_E_NOSPACE,
+    struct error why;
+
+    error_set(&why, LOOM_E_NOSPACE,
               "not enough disk space for the next WAL segment in %s: %" PRIu64
               " MiB are free, but the segment needs %" PRIu64
               " MiB and persistence.reserve is %" PRIu64
               " MiB. Free some space, or move persistence.dir to a larger disk",
               prepare->dir, n_free >> 20, bytes >> 20, prepare->reserve_bytes >> 20);
-    if (error != NULL) *error = prepare->why;
-    return LOOM_E_NOSPACE;
+    return set_short(prepare, &why, error);
 }
 
 /* discard() closes and deletes the preallocated file, so that its disk space becomes available. */
@@ -60,12 +71,14 @@ void prepare_open(struct prepare *prepare, struct disk *disk, const char *dir,
 {
     *prepare = (struct prepare){.disk = disk, .dir = dir, .reserve_bytes = reserve_bytes, .fd = -1};
     pthread_mutex_init(&prepare->lock, NULL);
+    pthread_mutex_init(&prepare->why_lock, NULL);
 }
 
 void prepare_close(struct prepare *prepare)
 {
     discard(prepare);
     pthread_mutex_destroy(&prepare->lock);
+    pthread_mutex_destroy(&prepare->why_lock);
 }
 
 /* sweep() deletes a preallocated file left by an earlier run, because its contents cannot be
@@ -116,7 +129,9 @@ static int fill(struct prepare *prepare, uint64_t up_to, struct error *error)
     prepare->filled = up_to;
     if (up_to < prepare->bytes) return 1;
     prepare->ready = true;
+    pthread_mutex_lock(&prepare->why_lock);
     prepare->is_short = false;
+    pthread_mutex_unlock(&prepare->why_lock);
     return 0;
 }
 
@@ -226,9 +241,9 @@ bool prepare_short(struct prepare *prepare, struct error *why)
 {
     bool is_short;
 
-    pthread_mutex_lock(&prepare->lock);
+    pthread_mutex_lock(&prepare->why_lock);
     is_short = prepare->is_short;
     if (why != NULL) *why = prepare->why;
-    pthread_mutex_unlock(&prepare->lock);
+    pthread_mutex_unlock(&prepare->why_lock);
     return is_short;
 }

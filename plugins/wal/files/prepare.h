@@ -9,7 +9,8 @@
  * not in the page cache cost the I/O threads more than the filling costs the WAL thread (measured:
  * 0.99 instead of 0.86 us of CPU per pipelined SET).
  *
- * Thread: any. One mutex protects the state. */
+ * Thread: any. One mutex protects the state, and is held during disk operations. Only
+ * prepare_short() does not need it. */
 #ifndef PLUGINS_WAL_FILES_PREPARE_H
 #define PLUGINS_WAL_FILES_PREPARE_H
 
@@ -27,6 +28,7 @@ struct prepare {
     int fd; /* Descriptor of the preallocated file, or -1 if none exists. */
     uint64_t bytes, filled;
     bool ready;
+    pthread_mutex_t why_lock; /* Protects is_short and why. No other lock is taken under it. */
     bool is_short;    /* True if the last attempt found no disk space or no file descriptor. */
     struct error why; /* The error of the last attempt that set is_short. */
 };

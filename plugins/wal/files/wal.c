@@ -36,6 +36,7 @@ static int locks_open(struct wal *wal)
     pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
     mutexes_open(wal);
     pthread_cond_init(&wal->wake, &attr);
+    pthread_cond_init(&wal->wake_writer, &attr);
     pthread_cond_init(&wal->done, &attr);
     pthread_cond_init(&wal->retired_less, &attr);
     pthread_condattr_destroy(&attr);
@@ -47,12 +48,14 @@ static void destroy(struct wal *wal)
     struct disk *disk = wal->settings.disk;
 
     if (wal->fd >= 0) disk->ops->close(disk, wal->fd);
+    if (wal->probe_fd >= 0) disk->ops->close(disk, wal->probe_fd);
     if (wal->dir_fd >= 0) disk->ops->close(disk, wal->dir_fd);
     for (size_t i = 0; i < wal->n_retired; i++) disk->ops->close(disk, wal->retired[i]);
     prepare_close(&wal->prepare);
     pthread_mutex_destroy(&wal->lock);
     pthread_mutex_destroy(&wal->writing);
     pthread_cond_destroy(&wal->wake);
+    pthread_cond_destroy(&wal->wake_writer);
     pthread_cond_destroy(&wal->done);
     pthread_cond_destroy(&wal->retired_less);
     wal_buffer_free(&wal->append);
@@ -68,7 +71,7 @@ static struct wal *create(const struct wal_settings *settings)
 
     if (wal == NULL) return NULL;
     wal->settings = *settings;
-    wal->fd = wal->dir_fd = -1;
+    wal->fd = wal->dir_fd = wal->probe_fd = -1;
     wal->sync = settings->sync;
     wal->interval_ms = settings->interval_ms;
     wal->accepts = wal->reported_accepts = true;
@@ -118,6 +121,23 @@ static int resume(struct wal *wal, struct recovered *recovered, struct error *er
     return rc;
 }
 
+static void join_writer(struct wal *wal)
+{
+    pthread_mutex_lock(&wal->lock);
+    wal->stop_writer = true;
+    pthread_cond_signal(&wal->wake_writer);
+    pthread_mutex_unlock(&wal->lock);
+    pthread_join(wal->writer, NULL);
+}
+
+static bool start_threads(struct wal *wal)
+{
+    if (pthread_create(&wal->writer, NULL, wal_writer_thread, wal) != 0) return false;
+    if (pthread_create(&wal->thread, NULL, wal_thread, wal) == 0) return true;
+    join_writer(wal);
+    return false;
+}
+
 int wal_open(const struct wal_settings *settings, const struct wal_recovery *recovery,
              struct wal **ret, struct wal_report *ret_report, struct error *error)
 {
@@ -132,8 +152,7 @@ int wal_open(const struct wal_settings *settings, const struct wal_recovery *rec
     if (rc == 0) rc = open_dir(wal, error);
     if (rc == 0) rc = resume(wal, &recovered, error);
     recover_free(&recovered);
-    if (rc == 0 && !settings->inline_only &&
-        pthread_create(&wal->thread, NULL, wal_thread, wal) != 0)
+    if (rc == 0 && !settings->inline_only && !start_threads(wal))
         rc = error_set(error, LOOM_E_LIMIT,
                        "cannot start the WAL thread: check the limit on threads (ulimit -u)");
     if (rc != 0) {
@@ -148,6 +167,8 @@ int wal_open(const struct wal_settings *settings, const struct wal_recovery *rec
 void wal_close(struct wal *wal)
 {
     if (wal == NULL) return;
+    /* The writer thread ends first, because it may be waiting for the WAL thread. */
+    if (!wal->settings.inline_only) join_writer(wal);
     pthread_mutex_lock(&wal->lock);
     wal->stop = true;
     pthread_cond_signal(&wal->wake);
@@ -211,7 +232,7 @@ uint64_t wal_append(struct wal *wal, struct wal_frame *frames, size_t n)
 {
     uint64_t position = wal_append_deferred(wal, frames, n);
 
-    if (__atomic_load_n(&wal->sync, __ATOMIC_RELAXED) == WAL_SYNC_ALWAYS) wal_write(wal);
+    if (__atomic_load_n(&wal->sync, __ATOMIC_RELAXED) == WAL_SYNC_ALWAYS) wal_write_soon(wal);
     return position;
 }
 

@@ -11,9 +11,9 @@
  * There are three sync policies:
  * - always: The WAL thread writes and syncs frames as soon as they are appended, and then calls
  *   durable(). An entry counts as persisted from then on.
- * - interval: The caller passes all frames to the kernel with wal_write() at the end of its
- *   event-loop iteration. The WAL thread syncs every interval_ms. The data survives kill -9, but a
- *   power failure can lose the last interval.
+ * - interval: The writer thread passes all frames to the kernel when wal_write_soon() is called,
+ *   and then calls written(). The WAL thread syncs every interval_ms. The data survives kill -9,
+ *   but a power failure can lose the last interval.
  * - never: Frames are written as with interval, and the kernel decides when they reach the disk.
  *
  * The WAL thread also preallocates the next segment, seals full segments, and deletes released
@@ -71,8 +71,8 @@ struct wal_settings {
     const char *dir; /* Data directory. It must exist, and the caller must hold its lock. */
     enum wal_sync sync;
     uint32_t interval_ms;
-    /* If true, no WAL thread is started. Its work then happens only in wal_sync_here(), wal_flush()
-     * and wal_close(), on the caller's thread. Simulations use this. */
+    /* If true, no WAL thread is started. Its work then happens only in wal_work_inline(),
+     * wal_flush() and wal_close(), on the caller's thread. Simulations use this. */
     bool inline_only;
     uint64_t segment_bytes;
     /* The WAL accepts no writes while the disk has less free space than this. */
@@ -88,6 +88,10 @@ struct wal_settings {
      * (wal_write() returned LOOM_E_NOSPACE) have been written.
      * Thread: the WAL thread. */
     void (*durable)(void *arg, uint64_t position);
+    /* written() reports that wal_stored_position() may have advanced, with sync = interval or
+     * never. It may be NULL.
+     * Thread: the writer thread or the WAL thread. */
+    void (*written)(void *arg);
     /* fatal() is called once when the WAL fails; see "Errors" above.
      * Thread: the WAL thread, or the caller of wal_write(). */
     void (*fatal)(void *arg, const struct error *error);
@@ -167,9 +171,13 @@ void wal_close(struct wal *wal);
  * Cost: about one copy and one CRC of the payloads. */
 uint64_t wal_append(struct wal *wal, struct wal_frame *frames, size_t n);
 /* wal_append_deferred() is like wal_append() but does not wake the WAL thread. The caller may
- * append more in this event-loop iteration and must then call wal_write(). */
+ * append more in this event-loop iteration and must then call wal_write_soon(). */
 uint64_t wal_append_deferred(struct wal *wal, struct wal_frame *frames, size_t n);
-/* wal_write() is called at the end of an event-loop iteration. With sync = interval or never it
+/* wal_write_soon() is called at the end of an event-loop iteration. It wakes the thread that stores
+ * the appended frames, returns 0 and never waits for the disk. durable() or written() follows. With
+ * inline_only there is no such thread, so the function is the same as wal_write(). */
+int wal_write_soon(struct wal *wal);
+/* wal_write() may block, so no event loop may call it. With sync = interval or never it
  * passes all appended frames to the kernel. With sync = always it only wakes the WAL thread and
  * returns 0; durable() follows after the sync.
  * Errors: LOOM_E_IO if the WAL has failed. LOOM_E_NOSPACE (interval and never only) if the disk is
@@ -177,12 +185,12 @@ uint64_t wal_append_deferred(struct wal *wal, struct wal_frame *frames, size_t n
  * must then hold back its replies. It can call again, which retries the write at most every 250 ms.
  * Or it can wait for durable(), because the WAL thread retries at the same rate. */
 int wal_write(struct wal *wal);
-/* wal_sync_here() writes and syncs on the caller's thread, for sync = always. This saves two thread
- * switches and is meant for a thread that has no other client to serve. durable() is not called, so
- * the caller must complete the requests that wait for it.
- * Errors: LOOM_E_BUSY if the WAL thread does the work instead. That thread is woken if necessary,
- * and durable() follows as after wal_write(). */
-int wal_sync_here(struct wal *wal);
+/* wal_work_inline() does the WAL thread's pending work on the caller's thread. It requires
+ * inline_only. */
+int wal_work_inline(struct wal *wal);
+/* wal_probe_soon() makes the WAL thread check the free space and, unless it has synced recently,
+ * sync a small write. A full or stalled disk is then noticed even without clients. */
+void wal_probe_soon(struct wal *wal);
 /* wal_sync_soon() makes the WAL thread write and sync all appended frames as soon as possible and
  * then call durable(), under any sync policy. It is for state that must be on disk before the node
  * acts on it. */
@@ -197,6 +205,10 @@ uint64_t wal_position(const struct wal *wal);
 /* wal_durable_position() returns the position up to which the WAL is on disk. It costs one acquire
  * load. */
 uint64_t wal_durable_position(const struct wal *wal);
+/* wal_stored_position() returns the position up to which frames may be acknowledged under the sync
+ * policy: they are synced with always, and otherwise written. With inline_only, interval and never
+ * give UINT64_MAX, and the caller must hold its replies until wal_write_soon() returns 0. */
+uint64_t wal_stored_position(const struct wal *wal);
 /* wal_accepts() returns true if the disk has space for more frames. Space is set aside for frames
  * that were accepted before it began to return false. It costs one relaxed load. */
 bool wal_accepts(const struct wal *wal);
@@ -224,7 +236,8 @@ struct wal_cursor {
     uint32_t seed;
     int fd;
     bool open;
-    char *at; /* Read-ahead buffer with the bytes [from, from + n) of the file. */
+    bool is_optional; /* True if the caller would rather try again than wait for a slow write. */
+    char *at;         /* Read-ahead buffer with the bytes [from, from + n) of the file. */
     size_t n, capacity;
     uint64_t from;
     char *unpacked;
@@ -235,7 +248,7 @@ void wal_cursor_free(struct wal_cursor *reading);
  * earlier append or from recovery. The frame is copied from memory if it has not been written yet,
  * and otherwise from its segment. Reading consecutive frames is cheap.
  * Errors: LOOM_E_INVALID if the position was released; LOOM_E_CORRUPT, LOOM_E_IO, LOOM_E_NOMEM.
- * Each sets error.
+ * Each sets error. LOOM_E_BUSY if reading->is_optional is set and the disk keeps the WAL busy.
  * Thread: any. */
 int wal_read(struct wal *wal, uint64_t position, struct wal_cursor *reading, struct error *error);
 

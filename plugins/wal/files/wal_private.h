@@ -46,8 +46,9 @@ struct wal {
     bool idle; /* True while the WAL thread sleeps and must be signaled for new work. */
     /* Atomic counters that throttle compression attempts; see pack_now() in wal.c. */
     uint32_t pack_skip, pack_misses;
-    bool inline_sync;           /* True while wal_sync_here() does the WAL thread's work. */
-    bool waits_for_inline_sync; /* True while the WAL thread waits for wal_sync_here() to finish. */
+    pthread_cond_t wake_writer; /* Wakes the writer thread. */
+    bool write_requested, probe_requested, stop_writer;
+    bool is_paused; /* While this is true, the WAL thread starts no work. Tests set it. */
     bool stop, maintenance_requested;
     /* True if a frame was dropped for lack of memory. No frame may follow, and the WAL thread fails
      * the WAL. */
@@ -90,7 +91,9 @@ struct wal {
     uint64_t next_sync_ms, next_space_ms, checked_position;
 
     /* These fields are private to the WAL thread. */
-    pthread_t thread;
+    pthread_t thread, writer;
+    int probe_fd; /* Descriptor of the scratch file for probes. It is negative if there is none. */
+    uint64_t synced_ms; /* Time of the last sync, of frames or of the scratch file. */
     /* Position of the close mark that wal_open() found, or 0 if it found none. */
     uint64_t clean_to;
     uint64_t frames_synced, next_maintenance_ms, next_prepare_ms;
@@ -165,9 +168,8 @@ int wal_maintain(struct wal *wal, bool busy, uint64_t now_ms, uint64_t *ret_next
 /* The following functions are defined in wal_thread.c. */
 
 void *wal_thread(void *arg);
-/* wal_work_inline() does the WAL thread's pending work on the caller's thread. It is used when
- * inline_only is set. */
-int wal_work_inline(struct wal *wal);
+/* wal_writer_thread() is defined in wal_writer.c. */
+void *wal_writer_thread(void *arg);
 /* wal_notify_thread() is called after a write or a failed attempt to write. It wakes the WAL thread
  * if that thread would otherwise sleep past its next deadline. The usual case needs only atomic
  * operations. The caller must not hold lock. */

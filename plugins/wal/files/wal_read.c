@@ -10,6 +10,8 @@
 #include "plugins/wal/files/wal_private.h"
 
 #define AHEAD_BYTES (128u << 10)
+/* An optional read waits at most this long for a write to end. */
+#define OPTIONAL_WAIT_MS 20u
 
 void wal_cursor_free(struct wal_cursor *reading)
 {
@@ -155,6 +157,19 @@ static int from_file(struct wal_cursor *reading, uint64_t position, uint64_t wri
     return rc;
 }
 
+/* lock_files() takes wal->writing. It returns false if an optional read would wait too long. */
+static bool lock_files(struct wal *wal, const struct wal_cursor *reading)
+{
+    const struct timespec pause = wal_timespec(1);
+
+    if (!reading->is_optional) return pthread_mutex_lock(&wal->writing) == 0;
+    for (uint32_t i = 0; pthread_mutex_trylock(&wal->writing) != 0; i++) {
+        if (i == OPTIONAL_WAIT_MS) return false;
+        nanosleep(&pause, NULL);
+    }
+    return true;
+}
+
 int wal_read(struct wal *wal, uint64_t position, struct wal_cursor *reading, struct error *error)
 {
     const struct segment *segment = NULL;
@@ -162,7 +177,8 @@ int wal_read(struct wal *wal, uint64_t position, struct wal_cursor *reading, str
     uint64_t written;
     int rc;
 
-    pthread_mutex_lock(&wal->writing);
+    if (!lock_files(wal, reading))
+        return error_set(error, LOOM_E_BUSY, "cannot read the WAL now: a write is in progress");
     written = wal_atomic_load(&wal->written);
     rc = from_memory(wal, position, reading);
     if (rc == 0) {

@@ -7,6 +7,8 @@
 
 /* Maximum number of maintenance steps in one wal_work_inline() call. */
 #define INLINE_MAINTENANCE_STEPS 1024
+/* A probe writes to the disk only if nothing has been synced for this long. */
+#define PROBE_IDLE_MS 700u
 
 uint64_t wal_now_ms(void) { return clock_monotonic_ns() / 1000000; }
 
@@ -30,7 +32,7 @@ void wal_fail(struct wal *wal, const struct error *why)
 
 /* This struct lists the work that the WAL thread has to do now. */
 struct work {
-    bool write, sync, stop, maintenance;
+    bool write, sync, stop, maintenance, probe;
 };
 
 /* due_ms() returns the time at which earlier writes need the WAL thread for a sync, a retry or a
@@ -101,11 +103,8 @@ static struct work wait_for_work(struct wal *wal)
     pthread_mutex_lock(&wal->lock);
     for (;;) {
         uint64_t at_ms;
-        /* wal_sync_here() is doing this thread's work and signals when it has finished. */
-        if (wal->inline_sync) {
-            wal->waits_for_inline_sync = true;
+        if (wal->is_paused) {
             wait_until(wal, WAL_NEVER);
-            wal->waits_for_inline_sync = false;
             continue;
         }
         /* This exchange pairs with the read in wal_notify_thread(). */
@@ -118,7 +117,8 @@ static struct work wait_for_work(struct wal *wal)
     }
     wal_atomic_store(&wal->wakes_ms, 0);
     no_memory = wal->no_memory && !wal->failed;
-    wal->maintenance_requested = false;
+    work.probe = wal->probe_requested;
+    wal->maintenance_requested = wal->probe_requested = false;
     pthread_mutex_unlock(&wal->lock);
     if (no_memory) {
         struct error error;
@@ -151,7 +151,8 @@ static int sync_files(struct wal *wal, bool *ret_owed, struct error *error)
     if (rc != 0) return rc;
     pthread_mutex_lock(&wal->lock);
     *ret_owed = before < wal->durable_to;
-    wal_atomic_store(&wal->next_sync_ms, wal_now_ms() + wal->interval_ms);
+    wal->synced_ms = wal_now_ms();
+    wal_atomic_store(&wal->next_sync_ms, wal->synced_ms + wal->interval_ms);
     pthread_cond_broadcast(&wal->done);
     pthread_mutex_unlock(&wal->lock);
     return 0;
@@ -171,34 +172,36 @@ static int sync_all(struct wal *wal, struct error *error)
     return 0;
 }
 
-int wal_sync_here(struct wal *wal)
+void wal_probe_soon(struct wal *wal)
 {
-    struct error error = {0};
-    bool owed;
-    int rc;
-
-    if (wal->settings.inline_only) return wal_work_inline(wal);
     pthread_mutex_lock(&wal->lock);
-    bool claimed = wal->idle && !wal->inline_sync && wal->sync == WAL_SYNC_ALWAYS && !wal->failed &&
-                   !wal->stop && !wal_flag(&wal->stuck);
-    if (claimed) wal->inline_sync = true;
-    else if (wal->idle) pthread_cond_signal(&wal->wake);
+    wal->probe_requested = wal->maintenance_requested = true;
+    pthread_cond_signal(&wal->wake);
     pthread_mutex_unlock(&wal->lock);
-    if (!claimed) return LOOM_E_BUSY;
-    rc = write_all(wal, &error);
-    if (rc == 0) rc = sync_files(wal, &owed, &error);
-    /* The WAL must be marked as failed before the WAL thread resumes. Otherwise that thread would
-     * retry the sync, which could falsely succeed. */
-    if (rc != 0) wal_fail(wal, &error);
-    bool needs_maintenance = wal_flag(&wal->stuck) || prepare_filled(&wal->prepare) != UINT64_MAX;
+}
 
-    pthread_mutex_lock(&wal->lock);
-    wal->inline_sync = false;
-    wal->maintenance_requested |= needs_maintenance;
-    if (needs_maintenance || wal->append.used > 0 || wal->waits_for_inline_sync || wal->stop)
-        pthread_cond_signal(&wal->wake);
-    pthread_mutex_unlock(&wal->lock);
-    return rc == 0 ? 0 : LOOM_E_IO;
+/* probe() makes the next maintenance step check the free space. On an idle disk it also writes and
+ * syncs one byte of a scratch file. Errors are ignored, because only the duration matters. */
+static void probe(struct wal *wal)
+{
+    struct disk *disk = wal->settings.disk;
+
+    wal_atomic_store(&wal->checked_position, UINT64_MAX);
+    if (wal_now_ms() < wal->synced_ms + PROBE_IDLE_MS) return;
+    wal->synced_ms = wal_now_ms();
+    if (wal->probe_fd < 0) wal->probe_fd = disk->ops->open(disk, wal->dir, DISK_SCRATCH);
+    /* Without a scratch file, a sync of the directory still reaches most file systems. */
+    if (wal->probe_fd < 0) (void)disk->ops->sync_dir(disk, wal->dir);
+    else if (disk_write_all(disk, wal->probe_fd, 0, "", 1) == 0)
+        (void)disk->ops->sync(disk, wal->probe_fd);
+}
+
+/* report_written() announces frames that this thread has written in place of the writer thread. */
+static void report_written(struct wal *wal)
+{
+    if (wal->settings.written == NULL || wal->settings.inline_only) return;
+    if (__atomic_load_n(&wal->sync, __ATOMIC_RELAXED) != WAL_SYNC_ALWAYS)
+        wal->settings.written(wal->settings.arg);
 }
 
 static int do_work(struct wal *wal, const struct work *work, struct error *error)
@@ -206,8 +209,10 @@ static int do_work(struct wal *wal, const struct work *work, struct error *error
     int rc = 0;
 
     if (work->write || work->stop) rc = write_all(wal, error);
+    if (rc == 0 && work->write) report_written(wal);
     if (rc == 0 && (work->sync || work->stop)) rc = sync_all(wal, error);
     if (rc != 0 || work->stop) return rc;
+    if (work->probe) probe(wal);
     bool busy = __atomic_load_n(&wal->sync, __ATOMIC_RELAXED) == WAL_SYNC_ALWAYS &&
                 wal_atomic_load(&wal->appended) != wal_atomic_load(&wal->written);
     return wal_maintain(wal, busy, wal_now_ms(), &wal->next_maintenance_ms, error);

@@ -120,6 +120,7 @@ static uint64_t run_timers(struct cluster *c, uint64_t now_ms)
     uint64_t next_ms;
 
     peers_update_suspicion(c, now_ms);
+    peers_count_disk_faults(c);
     bootstrap_tick(c, now_ms);
     protocol_tick(c, now_ms);
     force_tick(c, now_ms);
@@ -153,7 +154,7 @@ uint64_t cluster_run_once(struct cluster *c, uint64_t now_ms)
     /* Entries received from leaders must become durable even if this node has no requests of its
      * own. */
     if (wal_position(c->replica->log) != wal_durable_position(c->replica->log))
-        wal_write(c->replica->log);
+        wal_write_soon(c->replica->log);
     return next_ms > now_ms ? next_ms : now_ms + 1;
 }
 
@@ -250,6 +251,11 @@ bool cluster_supports_topic(const struct cluster *c, enum broadcast_topic topic)
     return protocol_is_active(c, topic < BROADCAST_EVENTS ? PROTOCOL_2 : PROTOCOL_3);
 }
 
+void cluster_set_file_faults(struct cluster *c, uint8_t faults)
+{
+    METRIC_SET(c->file_faults, faults);
+}
+
 uint64_t cluster_self(const struct cluster *c) { return c->replica->self; }
 
 uint64_t cluster_leader(struct cluster *c, uint32_t group) { return leader_of(c, group); }
@@ -337,7 +343,8 @@ static bool wal_is_backed_up(struct cluster *c)
 
     if (wal_accepts(log)) {
         c->full_at = 0;
-        return false;
+        return METRIC_READ(c->replica->disk_stalled) &&
+               position - wal_durable_position(log) > WAL_BUFFERED_MAX_BYTES;
     }
     if (c->full_at == 0) c->full_at = position;
     return position - c->full_at > c->replica->settings.segment_bytes / 4 ||

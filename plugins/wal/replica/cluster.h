@@ -184,6 +184,8 @@ struct cluster_node {
     char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
     uint16_t client_port, peer_port;
     bool self, linked, joining, leaving;
+    enum disk_fault disk_fault;
+    uint8_t file_faults; /* Bits of enum file_fault (core/server/statistics.h). */
     /* Suspicion level from the phi accrual failure detector. */
     double phi;
     uint32_t breaker;   /* Circuit breaker state: 0 closed, 1 open, 2 half-open. */
@@ -220,6 +222,8 @@ struct cluster_view {
 };
 void cluster_view(struct cluster *cluster, struct cluster_view *ret);
 size_t cluster_nodes(struct cluster *cluster, struct cluster_node *ret, size_t capacity);
+/* cluster_set_file_faults() sets the enum file_fault bits that this node reports to its peers. */
+void cluster_set_file_faults(struct cluster *cluster, uint8_t faults);
 /* cluster_leader() returns the node id of a group's leader, or 0 if it is unknown. It does not take
  * the group's lock. */
 uint64_t cluster_leader(struct cluster *cluster, uint32_t group);

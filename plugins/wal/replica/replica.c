@@ -2,6 +2,7 @@
 #include "plugins/wal/replica/replica.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "core/base/clock.h"
@@ -78,6 +79,7 @@ int replica_open(const struct replica_settings *settings, struct store *store, s
     r->sequencer = &sequencer_standalone;
     r->epochs = *epochs_newest();
     r->disk = settings->disk != NULL ? settings->disk : disk_real();
+    disk_watch_init(&r->watch, r->disk);
     r->dir = mem_strdup(MEM_OTHER, settings->dir);
     r->node_id = mem_strdup(MEM_OTHER, settings->node_id);
     r->n_groups = settings->n_groups < n_partitions ? settings->n_groups : n_partitions;
@@ -116,9 +118,25 @@ void replica_status(const struct replica *r, struct replica_status *ret)
     ret->replayed_entries = METRIC_READ(r->replayed);
     ret->entries_since_snapshot = METRIC_READ(r->entries_since_snapshot);
     ret->accepts_writes = true;
+    ret->disk_fault = replica_disk_fault(r);
+    if (ret->disk_fault == DISK_FAULT_STALLED)
+        snprintf(ret->refusal, sizeof ret->refusal, REPLICA_STALLED, r->dir);
     if (ret->phase != REPLICA_READY) return;
     ret->in_flight_bytes = wal_position(r->log) - wal_durable_position(r->log);
-    ret->accepts_writes = wal_accepts(r->log);
+    ret->accepts_writes = ret->disk_fault == DISK_FAULT_NONE;
+}
+
+bool replica_watch_disk(struct replica *r, uint64_t now_ms, uint32_t timeout_ms)
+{
+    bool is_stalled = disk_watch_observe(&r->watch, now_ms) >= timeout_ms;
+
+    METRIC_SET(r->disk_stalled, is_stalled);
+    return is_stalled;
+}
+
+void replica_probe_disk(struct replica *r)
+{
+    if (replica_ready(r)) wal_probe_soon(r->log);
 }
 
 void replica_group_status(const struct replica *r, uint32_t group, struct replica_group_status *ret)

@@ -62,6 +62,9 @@ enum replica_phase {
     REPLICA_CLOSED
 };
 
+/* The state of the disk of a data directory. The values are part of the peer protocol. */
+enum disk_fault { DISK_FAULT_NONE, DISK_FAULT_FULL, DISK_FAULT_STALLED };
+
 /* replica_status is a copy of the replica's statistics for INFO, health checks and metrics. */
 struct replica_status {
     enum replica_phase phase;
@@ -75,8 +78,9 @@ struct replica_status {
     uint32_t n_groups;
     uint64_t applied;         /* Number of requests applied. */
     uint64_t in_flight_bytes; /* Bytes appended to the WAL that are not yet durable. */
-    bool accepts_writes; /* True if the WAL accepts writes, that is, the disk has free space. */
-    char refusal[256];   /* Reason why writes are refused. */
+    bool accepts_writes;      /* True if the WAL accepts writes, that is, it has no disk fault. */
+    enum disk_fault disk_fault;
+    char refusal[256]; /* Reason why writes are refused. */
     /* The following members describe snapshots. */
     bool snapshot_running;
     uint64_t snapshot_running_ms; /* Time for which the current snapshot has been running. */
@@ -111,6 +115,14 @@ int replica_recover(struct replica *replica, struct error *error);
  * it. */
 void replica_cancel(struct replica *replica);
 void replica_status(const struct replica *replica, struct replica_status *ret);
+/* replica_watch_disk() must be called several times per second, always by the same thread. It marks
+ * the disk as stalled, and returns true, while an operation of the WAL has been running for
+ * timeout_ms. replica_probe_disk() gives an idle WAL such an operation. Neither function waits for
+ * the disk. */
+bool replica_watch_disk(struct replica *replica, uint64_t now_ms, uint32_t timeout_ms);
+void replica_probe_disk(struct replica *replica);
+/* replica_disk_fault() returns the state of this node's disk. Any thread may call it. */
+enum disk_fault replica_disk_fault(const struct replica *replica);
 /* replica_sync_soon() requests an fsync of the current contents of the WAL, regardless of the sync
  * policy. It returns a non-zero position to pass to replica_is_synced(). Any thread may call it. */
 uint64_t replica_sync_soon(struct replica *replica);

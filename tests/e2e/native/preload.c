@@ -1,7 +1,8 @@
 /* This library injects system faults into a node under test through LD_PRELOAD. Environment variables control it:
  *
  *   PRELOAD_SYNC_FAILS   While the file at this path exists, fdatasync() fails with EIO.
- *   PRELOAD_SYNC_HANGS   While the file at this path exists, fdatasync() blocks.
+ *   PRELOAD_SYNC_HANGS   While the file at this path exists, fdatasync() and fsync() block.
+ *   PRELOAD_WRITE_HANGS  While the file at this path exists, pwrite() blocks.
  *   PRELOAD_OPEN_FAILS   While the file at this path exists, creating a file fails.
  *   PRELOAD_UNIX_MS      The wall clock starts at this time and advances normally.
  *   PRELOAD_CLOCK_LINK   The target of the symbolic link at this path is a clock offset in milliseconds.
@@ -32,6 +33,21 @@ int fdatasync(int fd)
     }
     return ((int (*)(int))dlsym(RTLD_NEXT, "fdatasync"))(fd);
 }
+
+int fsync(int fd)
+{
+    while (is_there("PRELOAD_SYNC_HANGS")) usleep(10000);
+    return ((int (*)(int))dlsym(RTLD_NEXT, "fsync"))(fd);
+}
+
+#define PWRITE(name)                                                                                                   \
+    ssize_t name(int fd, const void *from, size_t bytes, off_t at)                                                     \
+    {                                                                                                                  \
+        while (is_there("PRELOAD_WRITE_HANGS")) usleep(10000);                                                         \
+        return ((ssize_t(*)(int, const void *, size_t, off_t))dlsym(RTLD_NEXT, #name))(fd, from, bytes, at);           \
+    }
+PWRITE(pwrite)
+PWRITE(pwrite64)
 
 static int open_or_not(const char *name, const char *path, int flags, mode_t mode)
 {

@@ -259,7 +259,7 @@ def test_recovery_is_visible(scene):
     assert pong == LOADING and probes == (503, 200), (pong, probes)
     assert fields["loading"] == "1" and "loading_loaded_perc" in fields, fields
     health = json.loads(body)
-    assert status == 503 and health["status"] == "recovering", body
+    assert status == 200 and health["status"] == "recovering", body
     assert 0 <= health["percent"] <= 100 and "recovery in progress" in health["reasons"][0], body
     assert 0 <= metrics["loomcache_recovery_progress_ratio"] <= 1
     assert "loading data" in shown, shown

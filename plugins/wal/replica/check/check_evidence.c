@@ -92,7 +92,8 @@ void evidence_save(struct checks *all, uint64_t now_ms)
     const struct replica *r = all->c->replica;
     int rc = -ENOMEM;
 
-    if (now_ms < all->save_ms || !__atomic_exchange_n(&all->unsaved, false, __ATOMIC_ACQ_REL))
+    if (now_ms < all->save_ms || METRIC_READ(r->disk_stalled) ||
+        !__atomic_exchange_n(&all->unsaved, false, __ATOMIC_ACQ_REL))
         return;
     char *text = mem_alloc(MEM_OTHER, FILE_BYTES);
 

@@ -225,6 +225,25 @@ static struct request *step_propose(struct step *step, uint32_t n_sessions, uint
     return left;
 }
 
+/* majority_refusal() returns the error for writes if the disks of the other voters leave the group
+ * without a majority that can store them, and otherwise NULL. */
+static const char *majority_refusal(const struct group *group)
+{
+    const struct voters *voters = &group->member->voters;
+    uint32_t n_usable = voters->self, n_faults = 0;
+
+    if (!METRIC_READ(group->replica->majority_at_fault)) return NULL;
+    for (uint32_t i = 0; i < voters->n_others; i++) {
+        const struct peer *peer = peer_of_id(cluster_of(group), voters->others[i]);
+
+        if (peer_disk_fault(peer) != DISK_FAULT_NONE) n_faults++;
+        else n_usable += peer_reachable(peer);
+    }
+    if (n_faults == 0 || n_usable >= member_majority(group->member)) return NULL;
+    return "MISCONF cannot replicate this write: too many members have a full or stalled disk. Run "
+           "loomctl cluster doctor";
+}
+
 /* route_step() routes one batch of waiting requests. It returns true if more requests may be
  * waiting. The caller holds the group's lock. */
 static bool route_step(struct submit_queue *queue, struct group *group, uint64_t now_ms,
@@ -242,6 +261,7 @@ static bool route_step(struct submit_queue *queue, struct group *group, uint64_t
     step.open =
         forward_set_target(group, target, boot_ms) && target.id != 0 && boot_ms >= all->retry_ms;
     if (step.leads) step.refusal = replica_refusal(queue->replica, why, sizeof why);
+    if (step.leads && step.refusal == NULL) step.refusal = majority_refusal(group);
     /* The first session varies, so that a busy session cannot starve the others. */
     for (uint32_t i = 0; i < n_sessions; i++)
         step_through(&step, &all->of[(all->last_order + i) % n_sessions]);

@@ -12,6 +12,9 @@
 /* Above these limits on the requests in flight, the queue reports congestion. */
 #define QUEUE_REQUESTS_MAX 65536u
 #define QUEUE_BYTES_MAX (128ull << 20)
+/* A client waits this long for its true reply after a disk fault has been detected. */
+#define FAULT_WAIT_MS 5000u
+
 /* ---- opening and closing --------------------------------------------------------------------- */
 
 static void list_clear(struct request_list *list)
@@ -96,14 +99,14 @@ enum execute_action submit_queue_propose(struct submit_queue *queue, struct call
 
 /* ---- delivering ------------------------------------------------------------------------------ */
 
-/* deliver_done() passes finished requests to the done() hook once the WAL has their entries. With
- * sync = interval or never, this means that they have been written to the kernel. While the disk is
- * full the requests stay in the queue. The next tick, or newly freed space, triggers a retry. */
+/* deliver_done() makes the WAL store the appended entries, and passes finished requests to the
+ * done() hook. A WAL without threads writes at once, and fails while the disk is full. The requests
+ * then stay in the queue. The next tick, or newly freed space, triggers a retry. */
 static void deliver_done(struct submit_queue *queue)
 {
     struct replica *r = queue->replica;
 
-    if (METRIC_READ(r->sync) != WAL_SYNC_ALWAYS && wal_write(r->log) != 0) return;
+    if (replica_ready(r) && wal_write_soon(r->log) != 0) return;
     while (queue->done.first != NULL) {
         struct request *requests = queue->done.first;
 
@@ -137,21 +140,6 @@ static void advance_all(struct submit_queue *queue)
     group_advance(queue, waiting);
 }
 
-/* sync_on_idle_thread() syncs the WAL on this thread if no other client would be delayed. Two
- * thread switches cost about half as much as an fdatasync. It returns true if it synced. */
-static bool sync_on_idle_thread(struct submit_queue *queue)
-{
-    struct replica *r = queue->replica;
-
-    if (queue->hooks.idle_thread == NULL || !queue->hooks.idle_thread(queue->hooks.arg) ||
-        wal_sync_here(r->log) != 0)
-        return false;
-    advance_all(queue);
-    for (uint32_t i = 0; i < __atomic_load_n(&r->n_queues, __ATOMIC_ACQUIRE); i++)
-        if (r->queues[i] != queue) submit_queue_wake(r->queues[i]);
-    return true;
-}
-
 void submit_queue_set_time(struct submit_queue *queue, uint64_t now_ms) { queue->now_ms = now_ms; }
 
 void submit_queue_flush_all(struct submit_queue *queue, uint64_t now_ms)
@@ -168,10 +156,6 @@ void submit_queue_flush_all(struct submit_queue *queue, uint64_t now_ms)
         if (group_set_has(&queue->dirty, i)) submit_queue_flush(queue, i, now_ms);
     }
     queue->mixed = false;
-    /* In a cluster, reads append nothing to the WAL, so a sync may not be needed. */
-    if (METRIC_READ(r->sync) == WAL_SYNC_ALWAYS &&
-        wal_position(r->log) != wal_durable_position(r->log) && !sync_on_idle_thread(queue))
-        wal_write(r->log);
     deliver_done(queue);
 }
 
@@ -200,10 +184,9 @@ bool submit_queue_tick(struct submit_queue *queue, uint64_t now_ms, uint32_t bud
     for (uint32_t i = queue->index; i < r->n_groups; i += n) {
         struct group *group = &r->groups[i];
 
-        if (r->sequencer->leads(group) && wal_accepts(r->log))
+        if (r->sequencer->leads(group) && replica_disk_fault(r) == DISK_FAULT_NONE)
             has_more |= housekeeping_step(queue, group, now_ms, (budget_us + n_mine - 1) / n_mine);
     }
-    if (METRIC_READ(r->sync) == WAL_SYNC_ALWAYS) wal_write(r->log);
     deliver_done(queue);
     if (queue->index == 0) snapshotter_start_if_due(r);
     return has_more;
@@ -216,6 +199,15 @@ bool submit_queue_applies(const struct submit_queue *queue, const struct partiti
 
 bool submit_queue_congested(const struct submit_queue *queue)
 {
+    /* The congestion would last as long as the fault, and new writes are refused meanwhile. */
+    if (replica_is_blocked(queue->replica)) return false;
     return queue->n_in_flight > QUEUE_REQUESTS_MAX || queue->bytes_in_flight > QUEUE_BYTES_MAX ||
-           checkpoint_full(queue->replica->store);
+           (checkpoint_full(queue->replica->store) && !METRIC_READ(queue->replica->disk_stalled));
+}
+
+uint32_t submit_queue_wait_limit_ms(const struct submit_queue *queue)
+{
+    const struct replica *r = queue->replica;
+
+    return replica_disk_fault(r) != DISK_FAULT_NONE || replica_is_blocked(r) ? FAULT_WAIT_MS : 0;
 }

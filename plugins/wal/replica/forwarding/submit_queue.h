@@ -18,9 +18,6 @@ struct submit_queue_hooks {
     void (*wake)(void *arg);
     /* done() receives a finished request and must free it. */
     void (*done)(void *arg, struct request *request);
-    /* idle_thread() returns true if no other client waits for this thread, so that the thread may
-     * call fsync itself. If the hook is NULL, the thread never does. */
-    bool (*idle_thread)(void *arg);
     uint64_t reply_max; /* Size limit of one reply in bytes. 0 means unlimited. */
     void *arg;
 };
@@ -47,8 +44,7 @@ enum execute_action submit_queue_propose(struct submit_queue *queue, struct call
  * submit_queue_tick() do. It is for callers that use the queue between these calls. */
 void submit_queue_set_time(struct submit_queue *queue, uint64_t now_ms);
 /* submit_queue_flush_all() proposes all batched requests at the end of an event-loop iteration.
- * With sync = interval or never, it also applies and delivers them. The call is cheap if the queue
- * is empty. */
+ * It never waits for the disk, and is cheap if the queue is empty. */
 void submit_queue_flush_all(struct submit_queue *queue, uint64_t now_ms);
 /* submit_queue_run() applies durable entries and delivers finished requests. Call it after
  * wake(). */
@@ -63,5 +59,8 @@ bool submit_queue_applies(const struct submit_queue *queue, const struct partiti
 /* submit_queue_congested() returns true if too much is in flight. The caller should stop reading
  * from clients and check again after the next done(). */
 bool submit_queue_congested(const struct submit_queue *queue);
+/* submit_queue_wait_limit_ms() returns the time for which a client should wait for its request
+ * during a disk fault, or 0 if no fault delays requests. */
+uint32_t submit_queue_wait_limit_ms(const struct submit_queue *queue);
 
 #endif

@@ -14,12 +14,11 @@
 static void report_durable(struct group *group)
 {
     const struct cache *cache = &group->member->cache;
-    uint64_t durable = wal_durable_position(group->replica->log);
+    uint64_t durable = wal_stored_position(group->replica->log);
     uint64_t reported = raft_persisted_index(group->raft), index = reported;
     struct raft_update update;
     struct error error;
 
-    if (METRIC_READ(group->replica->sync) != WAL_SYNC_ALWAYS) index = group->last_index;
     while (index < group->last_index &&
            (!cache_has(cache, index + 1) || cache_at(cache, index + 1)->position < durable))
         index++;

@@ -92,6 +92,23 @@ void member_send_held(struct group *group)
 #define RESEND_MIN_MS 1000u
 #define RESEND_MAX_MS 4000u
 
+/* payload_to_send() is cache_payload(), but returns LOOM_E_BUSY instead of waiting for a stalled
+ * disk with the group's lock held. The engine sends the entry again later. */
+static int payload_to_send(struct group *group, uint64_t index, struct slice *ret,
+                           struct error *error)
+{
+    struct cache *cache = &group->member->cache;
+    const struct cached_entry *at = cache_at(cache, index);
+
+    if (at->payload == NULL && at->bytes > 0 && METRIC_READ(group->replica->disk_stalled))
+        return LOOM_E_BUSY;
+    cache->reading.is_optional = true;
+    int rc = cache_payload(cache, group->replica->log, group->index, index, ret, error);
+
+    cache->reading.is_optional = false;
+    return rc;
+}
+
 /* post_chunk() sends one AppendEntries message with the n cached entries that follow the entry
  * (index, term). It returns false if the message is lost. */
 static bool post_chunk(struct group *group, const struct raft_message *message, uint64_t index,
@@ -113,10 +130,11 @@ static bool post_chunk(struct group *group, const struct raft_message *message, 
 
         message_entry_head(at->term, at->type, at->bytes, heads[i]);
         parts[n_parts++] = slice_of(heads[i], MESSAGE_ENTRY_HEAD);
-        if (cache_payload(cache, group->replica->log, group->index, index + 1 + i,
-                          &parts[n_parts++], &error) == 0)
-            continue;
-        LOG_WARN("replica", "cannot send Raft entries to a peer: %s", error.text);
+        int rc = payload_to_send(group, index + 1 + i, &parts[n_parts++], &error);
+
+        if (rc == 0) continue;
+        if (rc != LOOM_E_BUSY)
+            LOG_WARN("replica", "cannot send Raft entries to a peer: %s", error.text);
         return false;
     }
     return outbox_post(group, message->peer, parts, n_parts);

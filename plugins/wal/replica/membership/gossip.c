@@ -9,6 +9,11 @@
  *
  * The message continues with the checksums of the groups that both nodes hold (check_report.c).
  *
+ * While a disk of the node has a fault, each gossip message is preceded by the following message,
+ * which older versions ignore. Gossip without it means that the node has no fault.
+ *
+ *   LINK_RECONCILE  u8 RECONCILE_DISKS | u8 enum disk_fault | u8 bits of enum file_fault
+ *
  * Gossip is sent to all peers at every heartbeat, and immediately after a change. It is used for
  * forwarding and for status output. Raft does not depend on it. */
 #include <inttypes.h>
@@ -79,10 +84,35 @@ void gossip_send(struct cluster *c, uint64_t now_ms)
         return;
     c->next_gossip_ms = now_ms + c->settings.heartbeat_ms;
     parts[0] = slice_of(at, write_gossip(c, at, sizeof at));
+    const char disks[] = {RECONCILE_DISKS, (char)replica_disk_fault(c->replica),
+                          (char)METRIC_READ(c->file_faults)};
+
     for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
+        if (disks[1] != 0 || disks[2] != 0)
+            peer_send_control(&c->peers[i], LINK_RECONCILE, slice_of(disks, sizeof disks));
         parts[1] = check_report(c, &c->peers[i], now_ms);
         peer_send(&c->peers[i], LINK_GOSSIP, LINK_CHANNEL_CONTROL, parts, 2);
     }
+}
+
+void gossip_receive_disks(struct peer *peer, struct unpack *u)
+{
+    uint8_t disk_fault = unpack_u8(u), file_faults = unpack_u8(u);
+
+    if (u->bad || disk_fault > DISK_FAULT_STALLED) return;
+    METRIC_SET(peer->disk_fault, disk_fault);
+    METRIC_SET(peer->file_faults, file_faults);
+    peer->has_reported_disks = true;
+}
+
+/* expire_disk_report() clears the faults of a peer whose gossip came without a report. */
+static void expire_disk_report(struct peer *peer)
+{
+    if (!peer->has_reported_disks) {
+        METRIC_SET(peer->disk_fault, DISK_FAULT_NONE);
+        METRIC_SET(peer->file_faults, 0);
+    }
+    peer->has_reported_disks = false;
 }
 
 /* check_belongs() returns an error if the connection must be closed. Since the handshake, either
@@ -145,6 +175,7 @@ int gossip_receive(struct cluster *c, struct peer *peer, struct slice payload, u
     METRIC_SET(peer->stopping, (flags & FLAG_STOPPING) != 0);
     METRIC_SET(peer->pristine, (flags & FLAG_EMPTY) != 0);
     pthread_mutex_unlock(&c->lock);
+    expire_disk_report(peer);
     bootstrap_vote_seen(c, peer);
     if (cluster_belongs(c) && peer_is_ours(c, peer) && !peer->removed) {
         update_leaders(c, peer, &u, n);

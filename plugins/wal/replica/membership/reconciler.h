@@ -39,7 +39,8 @@ enum reconciler_kind {
     RECONCILE_LOG_ENDS,
     RECONCILE_BARRIER,
     RECONCILE_BARRIER_REPLY,
-    RECONCILE_LEVELS = 16
+    RECONCILE_LEVELS = 16,
+    RECONCILE_DISKS = 32 /* See gossip.c. */
 };
 
 /* The latest status that a leader reported for its group. */
@@ -152,8 +153,10 @@ void reconciler_tick(struct cluster *c, uint64_t now_ms);
 void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms);
 int reconciler_receive_members(struct cluster *c, struct peer *peer, struct slice payload,
                                struct error *error); /* Handles a LINK_MEMBERS message. */
+/* gossip_receive_disks() records a peer's RECONCILE_DISKS message. */
+void gossip_receive_disks(struct peer *peer, struct unpack *u);
 /* reconciler_drained() returns true if this node must not lead any group, because an operator
- * drained it or its disk is full. */
+ * drained it or its disk is full or stalled. */
 bool reconciler_drained(const struct cluster *c);
 /* membership_table_command() builds a command of the given kind with all details of `peer`, or of
  * this node if `peer` is NULL. The cluster fields come from the file `cluster`. For MEMBERS_DETACH,

@@ -81,7 +81,9 @@ void membership_table_save(struct cluster *c, uint64_t now_ms)
     char *at;
     int rc;
 
-    if (epoch == s->saved_epoch || now_ms < s->next_save_ms) return;
+    if (epoch == s->saved_epoch || now_ms < s->next_save_ms ||
+        METRIC_READ(c->replica->disk_stalled))
+        return;
     if (bootstrap_state(c) == BOOTSTRAP_FORMED) s->next_save_ms = now_ms + SAVE_EVERY_MS;
     at = mem_alloc(MEM_BUFFER, FILE_BYTES);
     if (at == NULL) return;

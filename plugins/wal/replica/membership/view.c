@@ -5,11 +5,11 @@
 #include "plugins/wal/replica/check/check.h"
 #include "plugins/wal/replica/membership/reconciler.h"
 
-/* A node with a full disk counts as drained, because as a leader it would refuse the writes of all
- * clients. */
+/* A node with a full or stalled disk counts as drained, because as a leader it would refuse the
+ * writes of all clients. */
 bool reconciler_drained(const struct cluster *c)
 {
-    return METRIC_READ(c->reconciler->drained) || !wal_accepts(c->replica->log);
+    return METRIC_READ(c->reconciler->drained) || replica_disk_fault(c->replica) != DISK_FAULT_NONE;
 }
 
 uint32_t reconciler_placement(const struct cluster *c, uint32_t group, const uint64_t **ret)
@@ -222,6 +222,8 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
     ret[0].client_port = c->settings.client_port;
     ret[0].peer_port = c->settings.peer_port;
     ret[0].self = ret[0].linked = true;
+    ret[0].disk_fault = replica_disk_fault(c->replica);
+    ret[0].file_faults = METRIC_READ(c->file_faults);
     for (uint32_t i = 0; i < c->members->n && n < capacity; i++)
         if (c->members->all[i].id != c->replica->self)
             describe_member(&c->members->all[i], &ret[n++]);
@@ -238,6 +240,8 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
         ret[at].client_port = peer->client_port;
         ret[at].peer_port = peer->peer_port;
         ret[at].linked = peer_is_linked(peer);
+        ret[at].disk_fault = peer_disk_fault(peer);
+        ret[at].file_faults = peer_reachable(peer) ? METRIC_READ(peer->file_faults) : 0;
         ret[at].phi = detector_phi(&peer->detector, now_ms);
         pthread_mutex_lock(&c->peers[i].forward_lock);
         ret[at].breaker = peer->breaker.state;

@@ -308,6 +308,8 @@ static void on_durable(void *arg, uint64_t position)
     for (uint32_t i = 0; i < n; i++) submit_queue_wake(r->queues[i]);
 }
 
+static void on_written(void *arg) { on_durable(arg, 0); }
+
 static void on_fatal(void *arg, const struct error *error) { replica_broken(arg, error); }
 
 static void on_space(void *arg, bool accepts, const struct error *why)
@@ -331,7 +333,7 @@ static int open_wal(struct recovery *recovery, struct error *error)
 {
     struct replica *r = recovery->r;
     const struct replica_settings *s = &r->settings;
-    struct wal_settings settings = {.disk = r->disk,
+    struct wal_settings settings = {.disk = &r->watch.disk,
                                     .dir = r->dir,
                                     .inline_only = s->inline_wal,
                                     .segment_bytes = s->segment_bytes,
@@ -339,6 +341,7 @@ static int open_wal(struct recovery *recovery, struct error *error)
                                     .retain_ms = s->retain_ms,
                                     .retain_bytes = s->retain_bytes,
                                     .durable = on_durable,
+                                    .written = on_written,
                                     .fatal = on_fatal,
                                     .space = on_space,
                                     .arg = r};

@@ -1,6 +1,6 @@
 /* This file implements the sequencer of a standalone node. An entry gets the next index and is
  * committed once it is durable. If the sync policy does not wait for the disk, it is committed
- * immediately.
+ * once it has been passed to the kernel.
  *
  * The WAL has the format of a Raft group with one voter, so that the node can bootstrap a cluster
  * later. A read that follows a write on the same connection becomes an entry with index 0. Such an
@@ -95,7 +95,7 @@ static void standalone_append_reads(struct submit_queue *queue, struct group *gr
 static void standalone_advance(struct submit_queue *queue, struct group *group,
                                struct group_set *more)
 {
-    uint64_t durable = wal_durable_position(group->replica->log);
+    uint64_t durable = wal_stored_position(group->replica->log);
 
     for (struct entry *entry; (entry = group->head) != NULL;) {
         if (entry->index > group->commit) {

@@ -27,7 +27,7 @@ static inline void standalone_push(struct group *group, struct entry *entry, uin
     entry->before = before;
     entry->position = position;
     group_push(group, entry);
-    if (METRIC_READ(group->replica->sync) != WAL_SYNC_ALWAYS) group->commit = entry->index;
+    if (position <= wal_stored_position(group->replica->log)) group->commit = entry->index;
 }
 
 /* multi_group_propose() proposes a request that spans several groups. It takes the groups' locks

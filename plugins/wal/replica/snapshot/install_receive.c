@@ -148,6 +148,7 @@ static enum install_refusal check_offer(struct installs *all, const struct peer 
     }
     pthread_mutex_unlock(&group->lock);
     if (why != 0) return why;
+    if (METRIC_READ(r->disk_stalled)) return INSTALL_LATER;
     left = r->disk->ops->free_bytes(r->disk, r->dir);
     if (left >= 0 && (uint64_t)left < offer->file.file_bytes + r->settings.reserve_bytes)
         return INSTALL_NO_SPACE;

@@ -23,13 +23,29 @@ bool replica_ready(const struct replica *r)
     return __atomic_load_n(&r->phase, __ATOMIC_ACQUIRE) == REPLICA_READY;
 }
 
+enum disk_fault replica_disk_fault(const struct replica *r)
+{
+    if (METRIC_READ(r->disk_stalled)) return DISK_FAULT_STALLED;
+    return replica_ready(r) && !wal_accepts(r->log) ? DISK_FAULT_FULL : DISK_FAULT_NONE;
+}
+
+bool replica_is_blocked(const struct replica *r)
+{
+    if (r->cluster != NULL) return METRIC_READ(r->majority_at_fault);
+    return replica_disk_fault(r) != DISK_FAULT_NONE;
+}
+
 const char *replica_refusal(struct replica *r, char *buffer, size_t bytes)
 {
-    if (__builtin_expect(wal_accepts(r->log) && !METRIC_READ(r->stopping), 1)) return NULL;
+    bool is_stalled = METRIC_READ(r->disk_stalled);
+
+    if (__builtin_expect(wal_accepts(r->log) && !is_stalled && !METRIC_READ(r->stopping), 1))
+        return NULL;
     if (METRIC_READ(r->stopping)) return "MISCONF writes are refused: this node is shutting down";
     struct error why;
 
-    wal_refusal(r->log, &why);
+    if (is_stalled) error_set(&why, LOOM_E_TIMEOUT, REPLICA_STALLED, r->dir);
+    else wal_refusal(r->log, &why);
     snprintf(buffer, bytes,
              "MISCONF cannot append to the WAL (%.*s). Writes are refused until this is resolved; "
              "reads are still served",

@@ -10,6 +10,7 @@
 #include "core/store/logged.h"
 #include "core/store/metadata.h"
 #include "core/store/versions.h"
+#include "plugins/wal/files/disk_watch.h"
 #include "plugins/wal/record.h"
 #include "plugins/wal/replica/raft/raft.h"
 #include "plugins/wal/replica/replica.h"
@@ -128,6 +129,11 @@ struct replica {
     /* Atomic flag for snapshotter_start_if_due(). It is set when the disk becomes full or has free
      * space again. */
     uint32_t disk_space_changed;
+    bool disk_stalled; /* True while an operation of the WAL does not return (relaxed atomic). */
+    /* In a cluster: true while disk faults may leave a group without a majority that can store
+     * entries (relaxed atomic). */
+    bool majority_at_fault;
+    struct disk_watch watch; /* The WAL reaches the disk through this wrapper. */
     const struct sequencer *sequencer;
     /* NULL on a standalone node. In a cluster, groups[n_groups] is the membership group. */
     struct cluster *cluster;
@@ -181,6 +187,11 @@ void group_clear(struct group *group);
  * settings.fatal(). Any thread may call it. */
 void replica_broken(struct replica *r, const struct error *error);
 void replica_set_phase(struct replica *r, enum replica_phase phase);
+/* The reason why a node with a stalled disk refuses writes. The argument is the data directory. */
+#define REPLICA_STALLED                                                                            \
+    "disk stalled: an operation in %.150s does not return. Check the device and the kernel's log"
+/* replica_is_blocked() returns true if disk faults keep this node's writes from being committed. */
+bool replica_is_blocked(const struct replica *r);
 /* replica_refusal() returns the error reply for writes if they are currently refused, and otherwise
  * NULL. It may format the reply in buffer. */
 const char *replica_refusal(struct replica *r, char *buffer, size_t bytes);

@@ -100,13 +100,39 @@ struct request *request_new_completed(struct submit_queue *queue, struct reply *
     return request;
 }
 
+struct request *request_new_timeout(const struct request *pending)
+{
+    uint32_t flags = pending->command != NULL ? pending->command->flags : COMMAND_WRITE;
+    bool is_read =
+        (flags & (COMMAND_READ | COMMAND_WATCHES)) && !(flags & (COMMAND_WRITE | COMMAND_BLOCKS));
+    struct reply reply = {0};
+
+    reply_begin(&reply, 2, 0);
+    reply_error(
+        &reply, "%s",
+        is_read ? "TRYAGAIN timed out waiting for a full or stalled disk: no result is available"
+                : "UNCERTAIN timed out waiting for a full or stalled disk: this command "
+                  "may or may not be executed");
+    struct request *error =
+        reply.failed ? NULL : request_new_completed(pending->queue, &reply, pending->silent);
+
+    reply_free(&reply);
+    if (error == NULL) return NULL;
+    error->concludes = pending->concludes;
+    error->command = pending->command;
+    error->db = pending->db;
+    return error;
+}
+
 void request_conclude(struct request *request, struct session *session)
 {
     static const char ok[] = "+OK\r\n";
     uint64_t version = VERSIONS_NEVER;
 
     if (!request->concludes) return;
-    if (request->transaction != NULL) {
+    /* The error from request_new_timeout() has the command EXEC, but no transaction. */
+    if (request->transaction != NULL ||
+        (request->command != NULL && !(request->command->flags & COMMAND_WATCHES))) {
         if (!request_reply_starts_with(request, "*") || request_reply_starts_with(request, "*-1"))
             METRIC_SET(session->db, request->db);
         return;

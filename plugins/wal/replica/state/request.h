@@ -91,6 +91,10 @@ struct request *request_new(struct submit_queue *queue, const struct call *call,
 /* request_new_completed() creates a request that is already done and moves the contents of reply
  * into it. It returns NULL if memory is exhausted. */
 struct request *request_new_completed(struct submit_queue *queue, struct reply *reply, bool silent);
+/* request_new_timeout() creates a completed request with the error for a client that stops waiting
+ * for `pending`. It reads only members that do not change while another thread owns `pending`. It
+ * returns NULL if memory is exhausted. */
+struct request *request_new_timeout(const struct request *pending);
 #define request_keep_reply(request, reply) pending_reply_store(&(request)->head, reply)
 #define request_peek_reply(request) pending_reply_peek(&(request)->head)
 #define request_reply_starts_with(request, prefix)                                                 \

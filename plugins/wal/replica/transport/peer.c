@@ -191,3 +191,32 @@ bool peer_address_split(const char *address, char *ret_host, size_t capacity, ui
     *ret_port = (uint16_t)port;
     return true;
 }
+
+enum disk_fault peer_disk_fault(const struct peer *peer)
+{
+    return peer_reachable(peer) ? METRIC_READ(peer->disk_fault) : DISK_FAULT_NONE;
+}
+
+/* The count ignores which nodes hold which group, so it may report a fault that blocks none. */
+void peers_count_disk_faults(struct cluster *c)
+{
+    uint32_t n_faults = replica_disk_fault(c->replica) != DISK_FAULT_NONE, n_down = 0, n_nodes;
+
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        n_faults += peer_disk_fault(&c->peers[i]) != DISK_FAULT_NONE;
+    if (n_faults == 0) {
+        METRIC_SET(c->replica->majority_at_fault, false);
+        return;
+    }
+    pthread_mutex_lock(&c->lock);
+    n_nodes = c->members->n;
+    for (uint32_t i = 0; i < n_nodes; i++) {
+        uint64_t id = c->members->all[i].id;
+
+        n_down += id != c->replica->self && !peer_reachable(peer_of_id(c, id));
+    }
+    pthread_mutex_unlock(&c->lock);
+    uint32_t n_voters = n_nodes < c->settings.replicas ? n_nodes : c->settings.replicas;
+
+    METRIC_SET(c->replica->majority_at_fault, 2 * (n_faults + n_down) >= n_voters);
+}

@@ -34,6 +34,10 @@ struct peer {
     bool suspected;      /* The failure detector's result at its last evaluation. Relaxed atomic. */
     /* True if the membership table listed the peer as removed when last checked. Relaxed atomic. */
     bool removed;
+    /* The enum disk_fault that the peer last reported. Relaxed atomic. */
+    uint8_t disk_fault;
+    uint8_t file_faults;     /* Its last report of enum file_fault bits. Relaxed atomic. */
+    bool has_reported_disks; /* True if such a report has arrived since its last gossip. */
     bool pristine;     /* True if the peer is in no cluster and its data directory is empty. */
     bool outbound;     /* True if this node opened the connection. */
     uint16_t version;  /* Version of the peer protocol negotiated with the peer. */
@@ -117,6 +121,11 @@ struct leader_hint leader_with_term(struct cluster *c, uint32_t group);
 bool peer_reachable(const struct peer *peer);
 /* Updates each peer's `suspected` flag from its failure detector. */
 void peers_update_suspicion(struct cluster *c, uint64_t now_ms);
+/* peer_disk_fault() returns the state of a reachable peer's disk, and otherwise DISK_FAULT_NONE.
+ * [any-thread] */
+enum disk_fault peer_disk_fault(const struct peer *peer);
+/* peers_count_disk_faults() updates replica.majority_at_fault. */
+void peers_count_disk_faults(struct cluster *c);
 /* leader_update() records that node `id` leads the group in `term`, as reported by a peer or by the
  * local Raft engine. Reports from older terms are ignored. */
 void leader_update(struct cluster *c, uint32_t group, uint64_t term, uint64_t id);

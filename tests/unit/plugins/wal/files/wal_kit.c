@@ -206,11 +206,11 @@ uint64_t kit_live(struct kit *kit, uint64_t next, uint64_t *durable_index, struc
     return next;
 }
 
-/* borrow_log - as wal_sync_here() does: its thread rests until the log is given back. */
+/* borrow_log - the WAL thread rests until the log is given back. */
 static bool borrow_log(struct wal *log)
 {
     pthread_mutex_lock(&log->lock);
-    bool mine = log->inline_sync = log->inline_sync || log->idle || log->failed || log->settings.inline_only;
+    bool mine = log->is_paused = log->is_paused || log->idle || log->failed || log->settings.inline_only;
     pthread_mutex_unlock(&log->lock);
     return mine;
 }
@@ -230,7 +230,7 @@ int kit_seal(struct wal *log, struct error *error)
     if (rc != 0 && rc != LOOM_E_NOSPACE) wal_fail(log, &why);
     if (error != NULL) *error = why;
     pthread_mutex_lock(&log->lock);
-    log->inline_sync = false;
+    log->is_paused = false;
     log->maintenance_requested = true;
     pthread_cond_signal(&log->wake);
     pthread_mutex_unlock(&log->lock);

@@ -320,7 +320,7 @@ static void turn(struct kit_node *node)
         submit_queue_tick(node->queue, unix_ms(kit), 1000);
     if (!node->dead) cluster_run_once(node->cluster, now_ms(kit));
     if (!node->dead) replica_snapshot_step(node->replica);
-    if (!node->dead) wal_sync_here(node->replica->log);
+    if (!node->dead) wal_work_inline(node->replica->log);
 }
 
 static void step(struct kit *kit)

@@ -151,10 +151,6 @@ Test(replica_threads, interval_with_a_limit)
     live((struct replica_kit_setup){.sync = WAL_SYNC_INTERVAL, .n_groups = 4, .max_memory = 100u << 10}, false);
 }
 Test(replica_threads, sync_is_switched) { live((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS}, true); }
-Test(replica_threads, each_syncs_for_all)
-{
-    live((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .idle_thread = true}, true);
-}
 
 /* A submit queue is closed while others go on and the log still has entries of its. */
 Test(replica_threads, a_queue_goes_before_the_others)

@@ -69,15 +69,10 @@ static const char *line_of(size_t i, char *capacity)
     return capacity;
 }
 
-static bool idle_thread; /* the submit queue syncs by itself */
-
 static void open_kit(enum wal_sync sync, uint32_t n_groups)
 {
-    replica_kit_init(&kit, &(struct replica_kit_setup){.sync = sync,
-                                                       .n_groups = n_groups,
-                                                       .n_partitions = 16,
-                                                       .segment_bytes = 16u << 10,
-                                                       .idle_thread = idle_thread});
+    replica_kit_init(&kit, &(struct replica_kit_setup){
+                               .sync = sync, .n_groups = n_groups, .n_partitions = 16, .segment_bytes = 16u << 10});
     kit.settings.interval_ms = 1;
 }
 
@@ -230,11 +225,6 @@ static void lives(enum wal_sync sync, uint32_t n_groups, bool many, uint64_t ste
 Test(power, at_every_call_always) { lives(WAL_SYNC_ALWAYS, 16, false, 1); }
 Test(power, at_every_call_always_4_groups) { lives(WAL_SYNC_ALWAYS, 4, false, 2); }
 Test(power, at_every_call_always_many_in_progress) { lives(WAL_SYNC_ALWAYS, 16, true, 1); }
-Test(power, at_every_call_always_alone)
-{
-    idle_thread = true;
-    lives(WAL_SYNC_ALWAYS, 16, false, 1);
-}
 Test(power, at_many_calls_interval) { lives(WAL_SYNC_INTERVAL, 16, false, 3); }
 Test(power, at_many_calls_interval_many_in_progress) { lives(WAL_SYNC_INTERVAL, 16, true, 3); }
 Test(power, at_many_calls_never) { lives(WAL_SYNC_NEVER, 4, false, 3); }

@@ -128,8 +128,6 @@ static void same_again(uint64_t seed, unsigned round)
     cr_assert(replica_kit_verify(&kit), "seed %lu, round %u", seed, round);
 }
 
-static bool idle_thread;
-
 static void lives(enum wal_sync sync, uint32_t n_groups, uint64_t max_memory)
 {
     static const char *const policies[] = {"fifo", "lru", "s3fifo"};
@@ -140,7 +138,6 @@ static void lives(enum wal_sync sync, uint32_t n_groups, uint64_t max_memory)
                                             .n_groups = n_groups,
                                             .n_partitions = 16,
                                             .n_queues = 3,
-                                            .idle_thread = idle_thread,
                                             .max_memory = max_memory,
                                             .policy = policies[seed % 3],
                                             .segment_bytes = 256u << 10,
@@ -154,11 +151,7 @@ static void lives(enum wal_sync sync, uint32_t n_groups, uint64_t max_memory)
 }
 
 Test(recover, random_lives_16_groups_always) { lives(WAL_SYNC_ALWAYS, 16, 0); }
-Test(recover, random_lives_alone)
-{
-    idle_thread = true;
-    lives(WAL_SYNC_ALWAYS, 16, 200u << 10);
-}
+Test(recover, random_lives_always_with_a_limit) { lives(WAL_SYNC_ALWAYS, 16, 200u << 10); }
 Test(recover, random_lives_4_groups_always) { lives(WAL_SYNC_ALWAYS, 4, 0); }
 Test(recover, random_lives_16_groups_interval) { lives(WAL_SYNC_INTERVAL, 16, 0); }
 Test(recover, random_lives_4_groups_never) { lives(WAL_SYNC_NEVER, 4, 0); }

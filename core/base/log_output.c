@@ -1,0 +1,109 @@
+/* This file implements the thread that writes the diagnostic log (see log_output.h). */
+#include "core/base/log_output.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <signal.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "core/base/clock.h"
+#include "core/base/metric.h"
+
+#define BUFFER_BYTES (64u << 10)
+
+static struct {
+    pthread_mutex_t lock;
+    pthread_cond_t queued, written;
+    bool is_started, is_stalled, has_failed; /* These flags are read atomically. */
+    int fd;
+    uint64_t n_queued, n_written, n_dropped;
+    size_t used;
+} output = {.lock = PTHREAD_MUTEX_INITIALIZER,
+            .queued = PTHREAD_COND_INITIALIZER,
+            .written = PTHREAD_COND_INITIALIZER};
+static char queued_lines[BUFFER_BYTES]; /* Each line ends with its only newline. */
+
+static void write_line(int fd, const char *line, size_t bytes)
+{
+    ssize_t n;
+
+    do n = write(fd, line, bytes);
+    while (n < 0 && errno == EINTR);
+    METRIC_SET(output.has_failed, n != (ssize_t)bytes);
+    if (n != (ssize_t)bytes) __atomic_fetch_add(&output.n_dropped, 1, __ATOMIC_RELAXED);
+}
+
+/* Other threads only append to the buffer, so this thread reads its first line without the lock. */
+static void *output_thread(void *arg)
+{
+    pthread_setname_np(pthread_self(), "log-output");
+    pthread_mutex_lock(&output.lock);
+    for (;;) {
+        while (output.used == 0) pthread_cond_wait(&output.queued, &output.lock);
+        size_t bytes = (size_t)((char *)memchr(queued_lines, '\n', output.used) - queued_lines) + 1;
+        int fd = output.fd;
+
+        pthread_mutex_unlock(&output.lock);
+        write_line(fd, queued_lines, bytes);
+        pthread_mutex_lock(&output.lock);
+        memmove(queued_lines, queued_lines + bytes, output.used -= bytes);
+        output.n_written++;
+        if (output.used == 0) METRIC_SET(output.is_stalled, false);
+        pthread_cond_broadcast(&output.written);
+    }
+    return arg;
+}
+
+void log_output_start(void)
+{
+    sigset_t all, previous;
+    pthread_t thread;
+
+    if (METRIC_READ(output.is_started)) return;
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &previous);
+    if (pthread_create(&thread, NULL, output_thread, NULL) == 0) {
+        pthread_detach(thread);
+        METRIC_SET(output.is_started, true);
+    }
+    pthread_sigmask(SIG_SETMASK, &previous, NULL);
+}
+
+/* wait_for_line() waits until the line with this number is written or the output is stalled. */
+static void wait_for_line(uint64_t number)
+{
+    uint64_t until_ns = clock_monotonic_ns() + LOG_OUTPUT_WAIT_MS * UINT64_C(1000000);
+    const struct timespec until = {(time_t)(until_ns / 1000000000), (long)(until_ns % 1000000000)};
+
+    while (output.n_written < number && !output.is_stalled)
+        if (pthread_cond_clockwait(&output.written, &output.lock, CLOCK_MONOTONIC, &until) != 0)
+            METRIC_SET(output.is_stalled, output.n_written < number);
+}
+
+void log_output_write(int fd, const char *line, size_t bytes)
+{
+    if (!METRIC_READ(output.is_started)) {
+        write_line(fd, line, bytes);
+        return;
+    }
+    pthread_mutex_lock(&output.lock);
+    if (bytes <= BUFFER_BYTES - output.used) {
+        memcpy(queued_lines + output.used, line, bytes);
+        output.used += bytes;
+        queued_lines[output.used - 1] = '\n';
+        output.fd = fd;
+        pthread_cond_signal(&output.queued);
+        wait_for_line(++output.n_queued);
+    } else {
+        __atomic_fetch_add(&output.n_dropped, 1, __ATOMIC_RELAXED);
+    }
+    pthread_mutex_unlock(&output.lock);
+}
+
+bool log_output_is_failing(void)
+{
+    return METRIC_READ(output.is_stalled) || METRIC_READ(output.has_failed);
+}
+
+uint64_t log_output_dropped(void) { return METRIC_READ(output.n_dropped); }
