@@ -265,11 +265,11 @@ static int host_adopt(struct loom_call *c, uint32_t key, struct loom_object crea
         (struct object *)(void *)((char *)created.at - offsetof(struct object, data));
     struct store_put put = {.value = {"", 0}, .blob = &object->blob, .kind = LOOM_TYPE_OBJECT};
 
-    LOOM_ASSERT(object->partition == NULL);
+    LOOM_ASSERT(object->key == NULL);
     object->charge = object->heap_bytes;
     int rc = command_api_put(command_api_of(c), key, &put, expires_ms);
 
-    if (rc == 0) object->partition = command_api_of(c)->call->keys[key].partition;
+    if (rc == 0) object->key = command_api_key(command_api_of(c), key);
     return rc;
 }
 
@@ -285,13 +285,13 @@ static int host_change(struct loom_call *c, uint32_t key, struct loom_object *re
     struct object *object = object_of(e);
 
     /* The call already holds the object, because a command may name the same key twice. */
-    if (object->partition != NULL) {
+    if (object->key != NULL) {
         *ret = (struct loom_object){object->data, &object->heap};
         return 0;
     }
     if (partition_change(k, &api->found, &object) != 0) return host_reply_nomem(c);
     loom_blob_hold(&object->blob);
-    object->partition = k->partition;
+    object->key = k;
     *ret = hold_object(api, object);
     return 0;
 }
@@ -502,9 +502,9 @@ void command_api_call_cleanup(struct command_api_call *api)
         bool resident = METRIC_READ(object->blob.refs) > 1;
 
         api->held_objects = object->next;
-        if (resident) partition_settle(object->partition, object);
+        if (resident) partition_settle(object->key, object);
         if (resident) schedule_expiry(api->call, object);
-        object->partition = NULL;
+        object->key = NULL;
         object->heap_max_bytes = UINT64_MAX;
         loom_blob_drop(&object->blob);
     }

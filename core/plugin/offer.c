@@ -31,7 +31,7 @@ struct function {
 static const struct function eviction_functions[] = {
     NEEDS(init), NEEDS(fini), NEEDS(inserted), NEEDS(removed), MAY(evict), MAY(restored),
     MAY(accessed), MAY(missed), MAY(moved), MAY(cleared), MAY(resized), MAY(verify), MAY(check),
-    MAY(changed), {0}};
+    MAY(changed), MAY(reweighed), MAY(missed_late), {0}};
 #undef OPS
 #define OPS struct loom_storage_ops
 static const struct function storage_functions[] = {

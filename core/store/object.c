@@ -267,18 +267,24 @@ int partition_change(const struct store_key *key, loom_entry **e, struct object 
     return 0;
 }
 
-void object_recharge(struct partition *p, struct object *object)
+void object_recharge(const struct store_key *key, struct object *object)
 {
+    struct partition *p = key->partition;
     int64_t grown = (int64_t)(object->heap_bytes - object->charge);
 
     if (grown == 0) return;
     object->charge = object->heap_bytes;
     partition_recharge(p, grown);
+    /* The entry is looked up only if a policy needs it. */
+    if (p->policy->ops.reweighed != NULL || p->former != NULL)
+        policy_reweigh(p, key_index_find(&p->keys, &key->key), grown);
 }
 
-void partition_settle(struct partition *p, struct object *object)
+void partition_settle(const struct store_key *key, struct object *object)
 {
-    object_recharge(p, object);
+    struct partition *p = key->partition;
+
+    object_recharge(key, object);
     if (p->checksum != NULL) *p->checksum += object_fingerprint(object);
 }
 

@@ -35,9 +35,9 @@ struct object {
     /* Link in the list of objects to reclaim, or in the list of objects that one command is
      * changing. */
     struct object *next;
-    /* The object's partition while a command or compaction is changing it, or NULL if it is not stored under a
-     * key. */
-    struct partition *partition;
+    /* The object's key while a command or compaction is changing it, or NULL if it is not stored
+     * under a key. */
+    const struct store_key *key;
     uint64_t data[]; /* The type's own state, of type->object_size bytes. */
 };
 
@@ -87,6 +87,6 @@ int partition_change(const struct store_key *key, loom_entry **e, struct object 
 void partition_end_at(struct partition *p, loom_entry *e, uint64_t ends_ms);
 /* partition_settle() charges the new size of a stored object after a write, even if that exceeds
  * the memory limit. The caller calls store_rebalance() afterwards. */
-void partition_settle(struct partition *p, struct object *object);
+void partition_settle(const struct store_key *key, struct object *object);
 
 #endif

@@ -1,4 +1,4 @@
-/* This file delivers key events and change notifications to the store's observers (see
+/* This file delivers key events, changes and reads to the store's observers (see
  * observer.h). */
 #include "core/store/observer.h"
 
@@ -41,4 +41,47 @@ void observer_notify_change(const struct partition *p, const struct slice *key)
     if (!__atomic_load_n(&p->notifies_changes, __ATOMIC_ACQUIRE)) return;
     store_change_notified = true;
     to->changed(to->changed_arg, p, key);
+}
+
+/* ---- reads ----------------------------------------------------------------------------------- */
+
+void store_enable_reads(struct store *store, bool on, uint64_t now_ms)
+{
+    for (uint32_t i = 0; i < store->n_partitions; i++) {
+        struct partition *p = &store->partitions[i];
+
+        partition_lock(p, now_ms);
+        p->notifies_reads = on;
+        partition_quiet(p, false);
+        partition_unlock(p);
+    }
+}
+
+void observer_notify_read(const struct partition *p, const struct loom_key *key, bool is_miss)
+{
+    const struct observers *to = &p->store->observers;
+
+    if (!p->frozen || store_writer.replays) return;
+    to->read(to->read_arg, p, slice_of(key->at, key->bytes), store_db_logical(p->store, key->db),
+             is_miss);
+}
+
+void observer_notify_hit(const struct partition *p, const loom_entry *e)
+{
+    const struct loom_key key = {loom_entry_key(e), 0, e->key_bytes, loom_entry_db(e)};
+
+    observer_notify_read(p, &key, false);
+}
+
+void partition_record_read(const struct store_key *key, bool is_miss)
+{
+    struct partition *p = key->partition;
+    loom_entry *e = partition_find(key, STORE_PEEK);
+    bool is_linked = e != NULL && !(e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED));
+    const struct policy *policy = is_linked ? policy_of(p, e) : NULL;
+
+    if (e != NULL && !is_miss) partition_touch(p, e, key->key.hash);
+    else if (policy != NULL && policy->ops.missed_late != NULL)
+        SLOW_POLICY_CALL(policy->ops.missed_late(policy->self, e, key->key.hash));
+    else policy_miss(p, key->key.hash);
 }

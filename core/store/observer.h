@@ -1,9 +1,10 @@
-/* Observers receive notifications about keys from the store. There are two kinds:
+/* Observers receive notifications about keys from the store. There are three kinds:
  *
  *   events    the operation, by its Redis name ("lpush", "expired"), for keyspace notifications
  *   changes   the key that was modified, for client-side caching
+ *   reads     the key that a read hit or missed, for the eviction policy of another node
  *
- * Both are delivered on the thread that performs the operation, with the key's partition locked. An
+ * All are delivered on the thread that performs the operation, with the key's partition locked. An
  * observer must not call the store. Notifications are not part of the data, and a dry run sends
  * none. While notifications are disabled, each call site costs one load and one branch. */
 #ifndef CORE_STORE_OBSERVER_H
@@ -30,6 +31,10 @@ struct observers {
     /* If key is NULL, any key may have changed. */
     void (*changed)(void *arg, const struct partition *p, const struct slice *key);
     void *changed_arg;
+    /* This callback reports only reads of a logged store that run outside the log. db is the
+     * logical database. */
+    void (*read)(void *arg, const struct partition *p, struct slice key, uint8_t db, bool is_miss);
+    void *read_arg;
 };
 /* store_observers() returns the store's callbacks. Fill them in during initialization, before
  * enabling any notification. */
@@ -38,6 +43,12 @@ struct observers *store_observers(struct store *store);
  * change notifications on or off. Any thread may call them. */
 void store_enable_events(struct store *store, uint32_t classes);
 void store_enable_changes(struct store *store, bool on);
+/* store_enable_reads() turns read notifications on or off. It locks each partition in turn. */
+void store_enable_reads(struct store *store, bool on, uint64_t now_ms);
+/* partition_record_read() passes a read that another node serves to the eviction policy. It changes
+ * no statistics. is_miss is true if the read is known to have missed there. The caller holds the
+ * partition's lock. */
+void partition_record_read(const struct store_key *key, bool is_miss);
 
 /* This struct identifies the client on behalf of which the current thread writes to the store. It
  * is zeroed if there is no client. */
@@ -76,6 +87,8 @@ extern _Thread_local bool store_change_notified;
 void observer_notify_event(const struct partition *p, const struct loom_key *key,
                            uint32_t event_class, const char *name);
 void observer_notify_change(const struct partition *p, const struct slice *key);
+void observer_notify_read(const struct partition *p, const struct loom_key *key, bool is_miss);
+void observer_notify_hit(const struct partition *p, const loom_entry *e);
 
 static inline bool observer_is_enabled(const struct partition *p, uint32_t event_class)
 {

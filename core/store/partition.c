@@ -13,12 +13,14 @@
 
 /* This bit of touch_kind enables access tracking. Storing it there saves a branch on each hit. */
 #define TOUCH_TRACKED 0x80u
-#define TOUCH_TIERED 0x20u /* This bit of touch_kind is set if the store has a storage tier. */
+#define TOUCH_TIERED 0x20u   /* This bit of touch_kind is set if the store has a storage tier. */
+#define TOUCH_OBSERVED 0x10u /* This bit of touch_kind is set if reads are observed. */
 
 static void notify_policy(struct partition *p, loom_entry *e, uint64_t hash)
 {
-    uint8_t kind = p->touch_kind & ~(TOUCH_TRACKED | TOUCH_TIERED);
+    uint8_t kind = p->touch_kind & ~(TOUCH_TRACKED | TOUCH_TIERED | TOUCH_OBSERVED);
 
+    if (p->touch_kind & TOUCH_OBSERVED) observer_notify_hit(p, e);
     if (p->touch_kind & TOUCH_TRACKED) access_record(p, e);
     if (entry_is_cold(e)) cold_promote(p, e);
     else if (kind == LOOM_TOUCH_STAMP) e->word.mark.stamp = p->clock;
@@ -43,6 +45,7 @@ void partition_quiet(struct partition *p, bool quiet)
     else p->touch_max = quiet || by_entry ? 0 : LOOM_TOUCH_COUNT_MASK;
     if (p->tracks_access && !quiet) p->touch_kind |= TOUCH_TRACKED;
     if (p->store->tier != NULL && !quiet) p->touch_kind |= TOUCH_TIERED;
+    if (p->notifies_reads && !quiet) p->touch_kind |= TOUCH_OBSERVED;
 }
 
 static void missed(const struct store_key *key, enum store_lookup_mode look)
@@ -53,6 +56,7 @@ static void missed(const struct store_key *key, enum store_lookup_mode look)
     observer_missed(key);
     METRIC_ADD(p->stats.misses, 1);
     policy_miss(p, key->key.hash);
+    if (__builtin_expect(p->notifies_reads, 0)) observer_notify_read(p, &key->key, true);
 }
 
 loom_entry *partition_find(const struct store_key *key, enum store_lookup_mode look)
@@ -229,6 +233,7 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
     entry_release(p, old);
     count_items(p, e, 1);
     use_entry(p, grown, 0);
+    if (!reinsert) policy_reweigh(p, e, grown);
     *ret = e;
     return 0;
 }

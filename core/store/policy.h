@@ -106,6 +106,16 @@ static inline void policy_move(struct partition *p, const loom_entry *from, loom
     if (policy != NULL && policy->ops.moved != NULL)
         SLOW_POLICY_CALL(policy->ops.moved(policy->self, loom_ref_of(&p->space, from), to));
 }
+/* policy_reweigh() notifies the policy that entry_charge(e) has just changed by `grown` bytes. It
+ * ignores an entry that no policy tracks. */
+static inline void policy_reweigh(struct partition *p, loom_entry *e, int64_t grown)
+{
+    const struct policy *policy = policy_of(p, e);
+
+    if (policy == NULL || policy->ops.reweighed == NULL) return;
+    if (grown != 0 && !(e->size_flags & ENTRY_UNTRACKED))
+        SLOW_POLICY_CALL(policy->ops.reweighed(policy->self, e, entry_charge(e) - (uint64_t)grown));
+}
 /* policy_needs_reinsert() returns true if e must be removed from its policy and inserted again when
  * its expiry time changes to expires_ms. */
 bool policy_needs_reinsert(const struct partition *p, const loom_entry *e, uint64_t expires_ms);

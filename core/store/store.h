@@ -189,6 +189,7 @@ struct partition {
     /* True if every write currently behaves as with store_put.borrow, because a script has started
      * writing. */
     bool borrows;
+    bool notifies_reads;   /* True if read notifications are enabled (observer.h). */
     bool notifies_changes; /* Atomic. True if change notifications are enabled (observer.h). */
     uint32_t events;       /* Atomic mask of the enabled event classes (observer.h). */
     /* If not NULL, writes are only measured while the lock is held (dry_run.h). */

@@ -250,7 +250,7 @@ uint64_t value_blob_charge(const struct loom_blob *blob);
  * needs. */
 struct object;
 int object_own(const struct store_key *key, loom_entry **e, struct object **ret);
-void object_recharge(struct partition *p, struct object *object);
+void object_recharge(const struct store_key *key, struct object *object);
 /* object_expire() implements partition_expire() for an object that has ends_ms set. */
 int object_expire(const struct store_key *key, loom_entry **e, uint64_t expires_ms);
 

@@ -225,12 +225,15 @@ static loom_entry *take_hot_victim(struct partition *p)
 static void demote(struct partition *p, loom_entry *e)
 {
     const struct locator *locator = entry_locator(e);
+    bool is_stored = locator != NULL && locator->place != 0;
 
     if (e == p->refused) METRIC_SET(p->refused, NULL);
-    if (locator != NULL && locator->place != 0) locator_attach(p, e, NULL);
-    else if (locator != NULL ? !locator->is_writing : entry_value(e).bytes >= VALUE_MIN_BYTES)
+    if (!is_stored &&
+        (locator != NULL ? !locator->is_writing : entry_value(e).bytes >= VALUE_MIN_BYTES))
         e = tier_offload(p, e);
     cold_add(p, e);
+    /* The entry is marked as cold first, so that its former policy is not notified of its size. */
+    if (is_stored) locator_attach(p, e, NULL);
 }
 
 bool cold_demote_stored(struct partition *p, loom_entry *e, uint64_t hash, bool is_fallback)

@@ -28,6 +28,13 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
 
 static void fini(void *self) { (void)self; }
 
+/* size_of() returns the memory that an entry uses. Unlike loom_entry_bytes(), env->charged()
+ * includes a large value or a collection that is stored outside the entry. */
+static uint64_t size_of(const struct policy *policy, const loom_entry *e)
+{
+    return policy->env->charged(policy->host, e);
+}
+
 static void inserted(void *self, loom_entry *e, uint64_t hash)
 {
     (void)self;
@@ -40,7 +47,7 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     struct policy *policy = self;
 
     (void)hash;
-    if (why == LOOM_EVICTED) loom_count(policy->evicted_bytes, loom_entry_bytes(e));
+    if (why == LOOM_EVICTED) loom_count(policy->evicted_bytes, size_of(policy, e));
 }
 
 /* evict() returns the next victim. sample() returns only entries that belong to this policy and are
@@ -53,7 +60,7 @@ static loom_entry *evict(void *self, struct loom_room *room)
     size_t n = policy->env->sample(policy->host, drawn, policy->draws);
 
     for (size_t i = 0; i < n; i++)
-        if (victim == NULL || loom_entry_bytes(drawn[i]) > loom_entry_bytes(victim))
+        if (victim == NULL || size_of(policy, drawn[i]) > size_of(policy, victim))
             victim = drawn[i];
     return victim;
 }

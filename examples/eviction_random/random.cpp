@@ -20,6 +20,9 @@ struct Policy {
     const loom_eviction_env *env;
     uint64_t *evicted_bytes; // A metric that this policy registers.
 
+    // Unlike loom_entry_bytes(), charged() includes a value that is stored outside the entry.
+    uint64_t size_of(const loom_entry *e) const noexcept { return env->charged(host, e); }
+
     static Policy &of(void *self) noexcept { return *static_cast<Policy *>(self); }
 };
 static_assert(std::is_trivial_v<Policy> && std::is_standard_layout_v<Policy>);
@@ -41,7 +44,9 @@ void restored(void *, loom_entry *) noexcept {}
 
 void removed(void *self, loom_entry *e, uint64_t, loom_removal why) noexcept
 {
-    if (why == LOOM_EVICTED) loom_count(Policy::of(self).evicted_bytes, loom_entry_bytes(e));
+    const Policy &policy = Policy::of(self);
+
+    if (why == LOOM_EVICTED) loom_count(policy.evicted_bytes, policy.size_of(e));
 }
 
 loom_entry *evict(void *self, loom_room *) noexcept
@@ -52,8 +57,8 @@ loom_entry *evict(void *self, loom_room *) noexcept
         drawn.begin() + static_cast<std::ptrdiff_t>(
                             policy.env->sample(policy.host, drawn.data(), policy.draws));
     const auto largest =
-        std::max_element(drawn.begin(), end, [](const loom_entry *a, const loom_entry *b) {
-            return loom_entry_bytes(a) < loom_entry_bytes(b);
+        std::max_element(drawn.begin(), end, [&policy](const loom_entry *a, const loom_entry *b) {
+            return policy.size_of(a) < policy.size_of(b);
         });
 
     return largest == end ? nullptr : *largest;

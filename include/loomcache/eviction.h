@@ -17,12 +17,15 @@
  * evict() unlinks one entry from the policy's data structures and returns it. The entry is then
  * "claimed". It may stay claimed for a long time, because a replicated eviction takes effect only
  * when its log entry is applied. A read may still update `touch` or the timestamp of a claimed
- * entry, but the only callbacks for it are removed(LOOM_EVICTED) and restored(). For every other
- * reason of removal, removed() must unlink the entry itself.
+ * entry, but the only callbacks for it are removed(LOOM_EVICTED), restored() and reweighed(). For
+ * every other reason of removal, removed() must unlink the entry itself.
  *
  * Overwriting a key counts as a hit, and the entry keeps its position in the policy. If the entry's
  * address changes, moved() is called first. A GET that misses and the following SET are one access,
  * which the policy sees as missed() and then inserted().
+ *
+ * In a cluster, the leader's policy also receives the hits and misses of reads that followers
+ * serve. Those of READONLY connections arrive with a delay, and are sampled under high load.
  *
  * A policy does not necessarily manage all entries of its partition. When it is configured as
  * `volatile-NAME`, it manages only entries with an expiry. An operator can also swap the policy on
@@ -201,6 +204,18 @@ struct loom_eviction_ops {
      * are not claimed. */
     bool (*verify)(void *self, size_t n_resident);
     /* --- 1.0 --- */
+
+    /* reweighed() reports that env->charged(e) has changed. `before` is its previous result. The
+     * entry may be claimed, and its value must not be read. If the entry has also moved, moved() is
+     * called first. A sum of charged() that a policy updates in inserted(), reweighed() and
+     * removed() is always exact. A host older than ABI 1.4 never calls this function. */
+    void (*reweighed)(void *self, loom_entry *e, uint64_t before);
+
+    /* missed_late() reports a miss that preceded inserted(e), but that a follower reported only
+     * afterwards. The entry is not claimed. If this callback is NULL, the host calls missed()
+     * instead. Only a policy that relies on the order of missed() and inserted() needs it. */
+    void (*missed_late)(void *self, loom_entry *e, uint64_t hash);
+    /* --- 1.4 --- */
 };
 
 /* LOOM_OFFER_EVICTION() is an argument of LOOM_PLUGIN(). `ops` points to a static struct

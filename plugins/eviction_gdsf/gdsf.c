@@ -33,6 +33,13 @@ static void accessed(void *self, loom_entry *e, uint64_t hash)
     heap_update(self, e, priority_of(self, e));
 }
 
+/* heap_update() ignores a claimed entry. restored() computes its priority from its new size. */
+static void reweighed(void *self, loom_entry *e, uint64_t before)
+{
+    (void)before;
+    heap_update(self, e, priority_of(self, e));
+}
+
 static loom_entry *evict(void *self, struct loom_room *room)
 {
     (void)room;
@@ -53,6 +60,7 @@ static const struct loom_eviction_ops ops = {
     .moved = heap_moved,
     .cleared = heap_cleared,
     .verify = heap_verify,
+    .reweighed = reweighed,
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",

@@ -129,6 +129,13 @@ static void missed(void *self, uint64_t hash)
     ((struct wtinylfu *)self)->misses[hash % MISSES_KEPT] = fingerprint_of(hash);
 }
 
+static void missed_late(void *self, loom_entry *e, uint64_t hash)
+{
+    (void)hash;
+    ((struct wtinylfu *)self)->may_grow = true;
+    e->touch &= (uint8_t)~NO_PRIOR_MISS;
+}
+
 static bool take_miss(struct wtinylfu *w, uint64_t hash)
 {
     if (w->misses[hash % MISSES_KEPT] != fingerprint_of(hash)) return false;
@@ -251,6 +258,7 @@ static const struct loom_eviction_ops ops = {
     .moved = queues_moved,
     .cleared = cleared,
     .verify = queues_verify,
+    .missed_late = missed_late,
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",

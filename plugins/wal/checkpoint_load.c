@@ -147,7 +147,6 @@ static int parse_batch(struct load *l)
 
 static int insert_chunk(struct load *l, const struct loaded *one, uint64_t i, loom_entry *e)
 {
-    struct partition *p = one->key.partition;
     struct object *object;
 
     if (e == NULL || loom_entry_type(e) != LOOM_TYPE_OBJECT || value_type(e) != one->type)
@@ -155,8 +154,8 @@ static int insert_chunk(struct load *l, const struct loaded *one, uint64_t i, lo
     if (object_own(&one->key, &e, &object) != 0) return load_failed(l, one, i, LOOM_E_NOMEM);
     int rc = load_chunk(object, one->chunk);
 
-    object_recharge(p, object);
-    if (rc == 0) element_expiry_schedule(p, e, one->key.key.hash);
+    object_recharge(&one->key, object);
+    if (rc == 0) element_expiry_schedule(one->key.partition, e, one->key.key.hash);
     return rc == 0 ? 0 : load_failed(l, one, i, rc);
 }
 

@@ -217,6 +217,8 @@ static const struct golden all[] = {
     IS(LOOM_CATEGORY_BLOCKING, 1 << 16), IS(LOOM_CATEGORY_DANGEROUS, 1 << 17),
     IS(LOOM_CATEGORY_CONNECTION, 1 << 18), IS(LOOM_CATEGORY_TRANSACTION, 1 << 19),
     IS(LOOM_CATEGORY_SCRIPTING, 1 << 20),
+    /* 1.4 */
+    AT(loom_eviction_ops, reweighed, 160), AT(loom_eviction_ops, missed_late, 168),
 };
 /* clang-format on */
 

@@ -25,7 +25,7 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("state", "dedup dedup_command stage replies node request delivery apply"),
     ("transport", "link link_in detector breaker peer_check peer"),
     ("group", "cache membership_table entry share admission forward_sessions member_post "
-              "reads member_ready follower member_advance "
+              "reads member_ready read_report follower member_advance "
               "member group housekeeping"),
     ("check", "check_voters check_evidence check_quarantine check_vote check_scrub check_report check"),
     ("snapshot", "pins retry capture prune snapshotter install_frame install_send install_receive install_load "

@@ -9,6 +9,7 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/store/logged.h"
+#include "core/store/observer.h"
 #include "core/store/policy.h"
 #include "tools/check/conformance.h"
 
@@ -22,7 +23,7 @@ struct model {
     struct partition *p;
     struct random random;
     uint64_t now_ms;
-    bool fails, swaps;
+    bool fails, swaps, weighs;
     uint32_t claims[CLAIMS_MAX], n_claims; /* Keys that were claimed as victims. */
     const char *fault;
 };
@@ -33,6 +34,62 @@ static struct store_key key_of(struct store *store, const uint32_t *number)
 
     store_key_make(store, slice_of(number, sizeof *number), 0, &key);
     return key;
+}
+
+/* ---- the sum of the sizes -------------------------------------------------------------------- */
+
+/* The ledger intercepts the callbacks of one policy instance, and sums env->charged() as a
+ * size-aware policy would. */
+static struct {
+    const struct policy *policy;
+    struct loom_eviction_ops ops; /* The plugin's own callbacks. */
+    uint64_t bytes;
+} ledger;
+
+static uint64_t ledger_charged(const loom_entry *e)
+{
+    return ledger.policy->env.charged(&ledger.policy->instance->host, e);
+}
+
+static void ledger_inserted(void *self, loom_entry *e, uint64_t hash)
+{
+    ledger.bytes += ledger_charged(e);
+    ledger.ops.inserted(self, e, hash);
+}
+
+static void ledger_reweighed(void *self, loom_entry *e, uint64_t before)
+{
+    ledger.bytes += ledger_charged(e) - before;
+    if (ledger.ops.reweighed != NULL) ledger.ops.reweighed(self, e, before);
+}
+
+static void ledger_removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
+{
+    ledger.bytes -= ledger_charged(e);
+    ledger.ops.removed(self, e, hash, why);
+}
+
+/* Without cleared(), the host reports the removal of every entry. */
+static void ledger_begin(struct policy *policy)
+{
+    ledger.policy = policy;
+    ledger.ops = policy->ops;
+    ledger.bytes = 0;
+    policy->ops.inserted = ledger_inserted;
+    policy->ops.reweighed = ledger_reweighed;
+    policy->ops.removed = ledger_removed;
+    policy->ops.cleared = NULL;
+}
+
+static void ledger_end(struct model *m)
+{
+    if (store_logged(m->store)) partition_apply(m->p, m->now_ms);
+    else partition_lock(m->p, m->now_ms);
+    partition_clear(m->p, -1);
+    partition_unlock(m->p);
+    if (ledger.bytes != 0)
+        m->fault = "the sum of charged() over inserted(), reweighed() and removed() is not 0 after "
+                   "the last entry was removed";
 }
 
 /* ---- random operations ----------------------------------------------------------------------- */
@@ -67,7 +124,8 @@ static void step_client(struct model *m)
                                   .expires_ms = draw_expiry(m),
                                   .old = e};
 
-    if (percent < 55) step_read(m, &key);
+    if (percent < 52) step_read(m, &key);
+    else if (percent < 55) partition_record_read(&key, draw(m, 2));
     else if (percent < 88) partition_put(&key, &put, NULL);
     else if (e != NULL && percent < 94) partition_expire(&key, e, put.expires_ms, NULL);
     else if (e != NULL) partition_remove(&key, e);
@@ -147,7 +205,9 @@ static int run_model(struct model *m, bool logged, struct error *error)
     m->p = store_partition(m->store, 0);
     m->now_ms = CONFORMANCE_NOW_MS;
     random_seed(&m->random, 1);
-    for (i = 0; i < m->subject->n_steps && m->fault == NULL; i++, m->now_ms++) {
+    if (m->weighs) ledger_begin(m->p->policy);
+    for (i = 0; i < m->subject->n_steps / (m->weighs ? 4 : 1) && m->fault == NULL;
+         i++, m->now_ms++) {
         if (m->fails && draw(m, 64) == 0) mem_fail_at(1 + draw(m, 3));
         if (logged && draw(m, 3) == 0) step_log(m);
         else step_client(m);
@@ -158,6 +218,7 @@ static int run_model(struct model *m, bool logged, struct error *error)
         if (i % VERIFY_EVERY == 0 || m->p->policy->n_faults > 0) verify_model(m);
     }
     mem_fail_at(0);
+    if (m->weighs && m->fault == NULL) ledger_end(m);
     if (m->fault != NULL)
         return error_set(error, LOOM_E_STATE, "step %" PRIu64 ": %s", i, m->fault);
     store_close(m->store);
@@ -167,14 +228,22 @@ static int run_model(struct model *m, bool logged, struct error *error)
                      mem_used(MEM_PLUGIN) - before);
 }
 
+/* run_models() runs one model with policy swaps, and a shorter one with the ledger. */
+static int run_models(const struct subject *s, bool logged, struct error *error)
+{
+    int rc = run_model(&(struct model){.subject = s, .swaps = true}, logged, error);
+
+    return rc != 0 ? rc : run_model(&(struct model){.subject = s, .weighs = true}, logged, error);
+}
+
 static int try_operations(const struct subject *s, struct error *error)
 {
-    return run_model(&(struct model){.subject = s, .swaps = true}, false, error);
+    return run_models(s, false, error);
 }
 
 static int try_claims(const struct subject *s, struct error *error)
 {
-    return run_model(&(struct model){.subject = s, .swaps = true}, true, error);
+    return run_models(s, true, error);
 }
 
 static int try_failing(const struct subject *s, struct error *error)

@@ -11,6 +11,7 @@
 #include "plugins/wal/replica/forwarding/forward.h"
 #include "plugins/wal/replica/forwarding/route.h"
 #include "plugins/wal/replica/membership/level_report.h"
+#include "plugins/wal/replica/group/read_report.h"
 #include "plugins/wal/replica/snapshot/install.h"
 
 /* Limit on WAL bytes that are buffered in memory but not yet durable. */
@@ -46,6 +47,7 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
     if (rc == 0) rc = reconciler_open(c, error);
     if (rc == 0) rc = level_reports_open(c, error);
     if (rc == 0) rc = checks_open(c, error);
+    if (rc == 0) rc = read_report_open(c, error);
     if (rc == 0) rc = installs_open(c, error);
     if (rc == 0) rc = cluster_file_open(c, error);
     if (rc != 0) {
@@ -65,6 +67,7 @@ void cluster_close(struct cluster *c)
     }
     cluster_file_close(c);
     installs_close(c);
+    read_report_close(c);
     checks_close(c);
     level_reports_close(c);
     reconciler_close(c);
@@ -129,6 +132,7 @@ static uint64_t run_timers(struct cluster *c, uint64_t now_ms)
     next_ms = installs_tick(c, now_ms);
     next_ms = earlier_ms(next_ms, checks_poll(c, now_ms));
     next_ms = earlier_ms(next_ms, level_reports_tick(c, now_ms));
+    next_ms = earlier_ms(next_ms, read_report_poll(c, now_ms));
     if (bootstrap_state(c) == BOOTSTRAP_ACCEPTED)
         next_ms = earlier_ms(next_ms, now_ms + RECONCILE_BOOTSTRAP_TICK_MS);
     forward_send_replies(c);

@@ -65,16 +65,34 @@ def declare_with(scene, release):
         assert allows("%W~* +@all", "PROBE.COUNT", "n", "s") and not allows("%R~* +@all", "PROBE.COUNT", "n", "s")
 
 
+def scales(release):
+    """Returns the options of a node whose eviction policy sums the sizes of its entries."""
+    return {"plugins__load": FIXTURES / f"{release}_scales.so", "eviction__policy": "scales"}
+
+
+def scales_metric(node, name):
+    return sum(value for key, value in node.metrics().items() if key.startswith(f"loomcache_plugin_scales_{name}"))
+
+
+def weigh_with(scene, release):
+    node = scene.node(**scales(release))
+    with node.wire() as wire:
+        assert wire.ask("SET", "k", "v") == "OK" and wire.ask("APPEND", "k", "x" * 50_000) == 50_001
+        assert scales_metric(node, "bytes") == wire.ask("MEMORY", "USAGE", "k") > 50_000
+
+
 def test_as_they_were_frozen(scene):
     serve_with(scene, "v1.0")
     store_with(scene, "v1.2")
     declare_with(scene, "v1.3")
+    weigh_with(scene, "v1.4")
 
 
 def test_with_structs_that_have_grown(scene):
     serve_with(scene, "v1.0_grown")
     store_with(scene, "v1.2_grown")
     declare_with(scene, "v1.3_grown")
+    weigh_with(scene, "v1.4_grown")
 
 
 @long
@@ -96,5 +114,6 @@ def test_on_a_host_whose_structs_have_grown(scene):
         serve_with(scene, "v1.0")
         store_with(scene, "v1.2")
         declare_with(scene, "v1.3")
+        weigh_with(scene, "v1.4")
     finally:
         where.set_build(own)

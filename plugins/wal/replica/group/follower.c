@@ -5,13 +5,12 @@
 #include "core/store/waiter.h"
 #include "plugins/wal/replica/check/check.h"
 #include "plugins/wal/replica/group/member.h"
-
-enum { READ_ASK = 1, READ_INDEX = 2, READ_COMMIT = 3 };
+#include "plugins/wal/replica/group/read_report.h"
 
 #define READS_MAX 4096u /* Maximum number of waiting reads. Further reads are forwarded. */
 #define READ_BYTES_MAX (64u << 10)
-/* Maximum size of a read-index request. Keys that do not fit are omitted. */
-#define ASK_BYTES (32u << 10)
+/* Maximum size of a read-index request. Reads whose keys do not fit wait for the next request. */
+#define ASK_BYTES (READ_BYTES_MAX + 64u)
 #define PAUSE_MS 1000u
 
 /* ---- which reads ----------------------------------------------------------------------------- */
@@ -149,16 +148,33 @@ struct request *follower_keep_reads(struct group *group, uint64_t term, struct r
 
 /* ---- requesting the read index --------------------------------------------------------------- */
 
-static void pack_hits(struct pack *p, const struct request *request)
+/* pack_keys() appends the keys that a read accesses. It returns false if some did not fit. */
+static bool pack_keys(struct pack *p, const struct request *request)
 {
     uint32_t end = request->command->last_key < 0 ? request->argc : 2;
 
-    if (request->no_touch || !local_read_of(request)->hits) return;
-    for (uint32_t i = 1; i < end && (size_t)(p->end - p->at) >= 3 + request->argv[i].bytes; i++) {
-        pack_u8(p, request->db);
-        pack_u16(p, (uint16_t)request->argv[i].bytes);
-        pack_bytes(p, request->argv[i].at, request->argv[i].bytes);
+    if (request->no_touch || !local_read_of(request)->hits) return true;
+    for (uint32_t i = 1; i < end; i++) {
+        if (request->argv[i].bytes > STORE_KEY_MAX) continue; /* The read will be refused. */
+        if ((size_t)(p->end - p->at) < READ_KEY_HEAD_BYTES + request->argv[i].bytes) return false;
+        read_report_pack_key(p, request->db, request->argv[i]);
     }
+    return true;
+}
+
+/* pack_reads() appends the keys of as many waiting reads as fit, and returns the number of these
+ * reads. The first read is always included. */
+static uint32_t pack_reads(struct pack *p, const struct follower *f)
+{
+    uint32_t n = 0;
+
+    for (const struct request *request = f->first; request != NULL; request = request->next, n++) {
+        struct pack longer = *p;
+
+        if (!pack_keys(&longer, request) && n > 0) break;
+        *p = longer;
+    }
+    return n;
 }
 
 static bool ask_index(struct group *group, struct peer *leader, uint64_t now_ms)
@@ -170,15 +186,13 @@ static bool ask_index(struct group *group, struct peer *leader, uint64_t now_ms)
     /* The numbers start at a random value. Otherwise a response to a request from before a restart
      * could be mistaken for the response to this request. */
     if (f->number == 0) random_entropy(&f->number, sizeof f->number);
-    f->n_asked = f->n;
     f->asked_ms = now_ms;
     f->index = 0;
     pack_u8(&p, READ_ASK);
     pack_u16(&p, group->index);
     pack_u64(&p, ++f->number);
     pack_u64(&p, f->term);
-    for (const struct request *request = f->first; request != NULL; request = request->next)
-        pack_hits(&p, request);
+    f->n_asked = pack_reads(&p, f);
     return peer_send_control(leader, LINK_READ, packed(&p));
 }
 
@@ -327,31 +341,22 @@ void follower_announce_commit(struct group *group)
     cluster_wake(c);
 }
 
-static void on_read_index_request(struct submit_queue *queue, struct group *group,
-                                  struct peer *peer, uint64_t number, struct unpack *u)
+/* on_ask() processes a read-index request or a read report. It takes the group's lock. */
+static void on_ask(struct cluster *c, struct group *group, struct peer *peer, uint64_t number,
+                   struct unpack *u)
 {
     uint64_t term = unpack_u64(u);
 
-    if (u->bad || !member_leads(group) || raft_term(group->raft) != term) return;
-    reads_confirm(queue, group, peer, number);
-    reads_run(queue, group);
-}
-
-static void record_hits(const struct submit_queue *queue, struct unpack *u)
-{
-    while (!u->bad && unpack_left(u) > 0) {
-        uint8_t db = unpack_u8(u);
-        struct slice name = unpack_slice(u, unpack_u16(u));
-        struct store_key key;
-
-        if (db >= STORE_DBS) u->bad = true;
-        if (u->bad) return;
-        store_key_make(queue->replica->store, name, db, &key);
-        partition_lock(key.partition, queue->now_ms);
-        /* This records an access for the eviction policy. The follower counts the keyspace hit. */
-        partition_find(&key, STORE_WRITE);
-        partition_unlock(key.partition);
+    if (u->bad || !member_leads(group)) return;
+    if (term != READ_REPORT_TERM) {
+        stall_lock(&group->lock);
+        if (member_leads(group) && raft_term(group->raft) == term) {
+            reads_confirm(c->queue, group, peer, number);
+            reads_run(c->queue, group);
+        }
+        pthread_mutex_unlock(&group->lock);
     }
+    read_report_record(c, u, term == READ_REPORT_TERM && number == READ_REPORT_MISSES);
 }
 
 int follower_receive(struct cluster *c, struct peer *peer, struct slice payload,
@@ -363,16 +368,17 @@ int follower_receive(struct cluster *c, struct peer *peer, struct slice payload,
     uint64_t number = unpack_u64(&u);
 
     if (i >= c->replica->n_groups || kind < READ_ASK || kind > READ_COMMIT) u.bad = true;
-    if (!u.bad) {
-        struct group *group = cluster_group_at(c, i);
+    struct group *group = u.bad ? NULL : cluster_group_at(c, i);
 
+    if (group != NULL && group->member == NULL) return 0; /* The group has not started yet. */
+    if (group != NULL && kind == READ_ASK) {
+        on_ask(c, group, peer, number, &u);
+    } else if (group != NULL) {
         stall_lock(&group->lock);
-        if (kind == READ_ASK) on_read_index_request(c->queue, group, peer, number, &u);
-        else if (kind == READ_INDEX) on_read_index(c->queue, group, number, &u);
+        if (kind == READ_INDEX) on_read_index(c->queue, group, number, &u);
         else on_commit_index(c->queue, group, number, &u);
         pthread_mutex_unlock(&group->lock);
     }
-    if (kind == READ_ASK) record_hits(c->queue, &u);
     if (!u.bad) return 0;
     return error_set(error, LOOM_E_INVALID, "invalid read-index message from peer '%s'",
                      peer->name);

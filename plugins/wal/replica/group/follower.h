@@ -3,13 +3,14 @@
  *   reads wait -> ASK -> the leader confirms its leadership (reads.c) -> INDEX
  *     -> the follower applies up to that index -> the reads run, at the leader's time
  *
- *   LINK_READ  u8 ASK   | u16 group | u64 number | u64 term | hit ...
+ *   LINK_READ  u8 ASK   | u16 group | u64 number | u64 term | key ...
  *              u8 INDEX | u16 group | u64 number | u64 index | u64 its term | u64 unix ms
- *   hit:       u8 db | u16 bytes | key
+ *   key:       u8 db | u16 bytes | name
  *
  * Each group has at most one read-index request (ASK) in flight. Reads that arrive meanwhile share
  * the next request. The request lists the keys being read, because the leader's eviction policy
- * chooses the victims and needs to count these accesses.
+ * chooses the victims and needs to count these hits and misses. An ASK with the term 0 only lists
+ * keys (read_report.h).
  *
  * Follower reads are an optimization, and forwarding to the leader is the fallback in every other
  * case. A waiting read is forwarded after one heartbeat interval, when the leader changes, or when
@@ -22,6 +23,9 @@
 #include "plugins/wal/replica/state/request.h"
 
 #define FOLLOWER_CLIENTS 256u
+
+/* The first byte of a LINK_READ frame. */
+enum { READ_ASK = 1, READ_INDEX = 2, READ_COMMIT = 3 };
 
 struct cluster;
 struct group;

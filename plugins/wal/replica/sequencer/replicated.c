@@ -8,6 +8,7 @@
 #include "plugins/wal/replica/forwarding/route.h"
 #include "plugins/wal/replica/forwarding/scatter.h"
 #include "plugins/wal/replica/forwarding/upload.h"
+#include "plugins/wal/replica/group/read_report.h"
 #include "plugins/wal/replica/snapshot/trailing.h"
 #include "plugins/wal/transaction_log.h"
 
@@ -119,6 +120,7 @@ static enum route_choice choose_route(struct submit_queue *queue, const struct c
     if (reads && call->session->waiting == SESSION_CLEAR &&
         (reads_lease(group, now_ms) || stale_read(queue, call, group, now_ms))) {
         if (call->session->readonly == 0) METRIC_ADD(queue->n_reads_lease, 1);
+        else if (!member_leads(group)) read_report_enable(c, call->now_ms);
         return ROUTE_NOW;
     }
     if (!exec && redirect_client(queue, call, group, why, capacity)) return ROUTE_REFUSED;

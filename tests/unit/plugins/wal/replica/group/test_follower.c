@@ -84,3 +84,54 @@ Test(follower, a_lease_reads_nothing_older_than_a_follower_may_have_shown)
     cr_assert(!reads_lease(group, kit.now_us / 1000));
     group->commit--;
 }
+
+/* leader_accesses() returns the number of accesses that the leader's eviction policies have seen. */
+static uint64_t leader_accesses(void)
+{
+    uint64_t n = 0;
+
+    for (uint32_t i = 0; i < store_n_partitions(leader->store); i++) n += store_partition(leader->store, i)->clock;
+    return n;
+}
+
+Test(follower, keys_that_do_not_fit_in_one_request_are_sent_with_the_next)
+{
+    char line[450];
+
+    snprintf(line, sizeof line, "INCR %0400d", 1);
+    answer_of(&writer, line);
+    uint64_t before = leader_accesses();
+
+    snprintf(line, sizeof line, "GET %0400d", 1);
+    reader.session.waiting = SESSION_REQUESTS;
+    for (int i = 0; i < 500; i++) say(&reader, line);
+    until_answered(&kit, &reader, 500);
+    cr_assert_eq(leader_accesses() - before, 500);
+    cr_assert_eq(from->cluster->n_forwards, 0);
+}
+
+/* reported_of() reads one key n times in a row, and returns the number of reads that reach the leader. */
+static uint64_t reported_of(uint32_t n)
+{
+    uint64_t before = leader_accesses();
+
+    for (uint32_t i = 0; i < n; i++) say(&reader, "GET key");
+    kit_run(&kit, 300);
+    return leader_accesses() - before;
+}
+
+Test(follower, readonly_reads_are_reported_and_sampled_if_there_are_too_many)
+{
+    const uint32_t n_full = 32768 / store_n_partitions(from->store);
+
+    answer_of(&writer, "INCR key");
+    kit_run(&kit, 300);
+    reader.session.readonly = true;
+    cr_assert_eq(reported_of(n_full), n_full);
+    uint64_t n_sampled = reported_of(8 * n_full);
+
+    cr_assert(n_sampled > n_full + n_full / 4 && n_sampled < 2 * n_full, "%lu", (unsigned long)n_sampled);
+    cr_assert_eq(reported_of(100), 100);
+    reader.session.no_touch = true;
+    cr_assert_eq(reported_of(100), 0);
+}
