@@ -4,6 +4,7 @@
 #include <strings.h>
 
 #include "core/base/glob.h"
+#include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/config/config_private.h"
 
@@ -117,7 +118,12 @@ static int config_translate(const struct config *config, const char *name, const
             return def->set ? def->set(value, ret, error) : 0;
         }
         def->get(config, key, ret->text);
-        if (def->ignores_set || strcasecmp(ret->text, value) == 0) return 0;
+        if (strcasecmp(ret->text, value) == 0) return 0;
+        if (def->ignores_set) {
+            LOG_WARN("config", "CONFIG SET has no effect: %s is always %.64s", def->redis,
+                     ret->text);
+            return 0;
+        }
         return error_set(error, LOOM_E_CONFIG,
                          "this setting is \"%s\" and cannot be changed at run time",
                          PRINTABLE(64, ret->text));
@@ -174,10 +180,11 @@ static int config_batch_add(const struct config *config, struct config_batch *ba
 
     rc = config_stage(key, translated.text, &change, error);
     if (rc == 0 && !is_live && !option_equal(&key->value, &change.value))
-        rc = error_set(error, LOOM_E_CONFIG,
-                       "[%s] %s cannot be changed at run time. Set it in the configuration file "
-                       "and restart the node",
-                       key->def.section, key->def.option.key);
+        rc = error_set(error, LOOM_E_CONFIG, "[%s] %s cannot be changed %s", key->def.section,
+                       key->def.option.key,
+                       key->def.is_permanent
+                           ? "after the first start"
+                           : "at run time. Set it in the configuration file and restart the node");
     for (size_t i = 0; i < batch->n && rc == 0; i++)
         if (batch->changes[i].key == key)
             rc = error_set(error, LOOM_E_CONFIG, "the same setting is given twice");

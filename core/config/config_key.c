@@ -1,4 +1,5 @@
 /* This file looks up keys, parses their values, and applies or rolls back changes. */
+#include <inttypes.h>
 #include <string.h>
 #include <strings.h>
 
@@ -77,10 +78,46 @@ void config_swap(struct config_change *change)
     *change = previous;
 }
 
+int config_correct(struct config *config, const char *name, uint64_t value, struct error *error)
+{
+    struct config_change change;
+    char text[24];
+
+    snprintf(text, sizeof text, "%" PRIu64, value);
+    config_lock(config);
+    int rc = config_stage(config_find(config, name), text, &change, error);
+
+    if (rc == 0) config_swap(&change);
+    config_unlock(config);
+    if (rc == 0) mem_free(MEM_CONFIG, change.text);
+    return rc;
+}
+
 bool config_is_live(const struct config *config, const struct config_key *key)
 {
     if (key->plugin == NULL) return key->def.apply != NULL;
     return (key->def.option.flags & LOOM_LIVE) || !config_uses(config, key->plugin);
+}
+
+const char *config_why_unused(const struct config *config, const struct config_key *key)
+{
+    const struct config_state *state = config->state;
+
+    for (size_t i = 0; i < state->n_tables; i++)
+        if (state->values[i] == key->values && state->tables[i]->why_unused != NULL)
+            return state->tables[i]->why_unused(config, key);
+    return NULL;
+}
+
+/* config_check_used() refuses a change that would have no effect. */
+static int config_check_used(const struct config *config, const struct config_change *change,
+                             struct error *error)
+{
+    const char *why = config_why_unused(config, change->key);
+
+    if (why == NULL || option_equal(&change->value, &change->key->value)) return 0;
+    return error_set(error, LOOM_E_CONFIG, "[%s] %s has no effect, because %s",
+                     change->key->def.section, change->key->def.option.key, why);
 }
 
 int config_verify(struct config *config, struct config_change *changes, size_t n,
@@ -114,6 +151,8 @@ int config_commit(struct config *config, struct config_change *changes, size_t n
     size_t n_notified = 0;
 
     *ret_at = n - 1;
+    for (size_t i = 0; i < n && rc == 0; i++)
+        if ((rc = config_check_used(config, &changes[i], error)) != 0) *ret_at = i;
     if (rc != 0) return rc;
     for (size_t i = 0; i < n; i++) {
         config_swap(&changes[i]);

@@ -119,7 +119,7 @@ static bool config_add_constants(struct config *config)
         {"hash-max-listpack-value", "4096"},  {"hash-max-ziplist-value", "4096"},
         {"zset-max-listpack-entries", "128"}, {"zset-max-ziplist-entries", "128"},
         {"zset-max-listpack-value", "4096"},  {"zset-max-ziplist-value", "4096"},
-        {"set-max-listpack-entries", "128"},  {"set-max-intset-entries", "128"},
+        {"set-max-listpack-entries", "128"},  {"set-max-intset-entries", "512"},
         {"set-max-listpack-value", "4096"},   {"list-compress-depth", "0"},
         {"list-max-listpack-size", "128"},    {"list-max-ziplist-size", "128"},
         {"stream-node-max-entries", "100"},   {"stream-node-max-bytes", "4096"}};
@@ -141,6 +141,20 @@ static void record_warning(void *config, enum loom_log_level level, const char *
 {
     (void)level;
     config_warn(config, "%s", message);
+}
+
+/* warn_unused() warns if a key that has no effect was given a value other than its default. */
+static void warn_unused(struct config *config, const struct config_key *key)
+{
+    const char *why = key->origin != CONFIG_FROM_DEFAULT ? config_why_unused(config, key) : NULL;
+    struct option_value preset = {0};
+
+    if (why == NULL ||
+        (option_parse(&key->def.option, key->def.option.preset, &preset, NULL) == 0 &&
+         option_equal(&preset, &key->value)))
+        return;
+    config_warn(config, "setting without effect: [%s] %s is ignored, because %s", key->def.section,
+                key->def.option.key, why);
 }
 
 static int config_fill(struct config *config, const struct config_owner *owner,
@@ -168,6 +182,7 @@ static int config_fill(struct config *config, const struct config_owner *owner,
     if (rc == 0) rc = config_verify(config, NULL, 0, error);
     for (size_t i = state->n_tables; i-- > 0 && rc == 0;)
         if (tables[i]->warn != NULL) tables[i]->warn(config);
+    for (size_t i = 0; i < state->n_defs && rc == 0; i++) warn_unused(config, &state->keys[i]);
 
     if (rc == 0) rc = config_choose_plugins(config, error);
     if (rc == 0) rc = config_read_plugin_variables(config, environment, error);

@@ -117,6 +117,8 @@ void config_swap(struct config_change *change);
 /* config_is_live() returns true if the key may change now. Every option of a plugin may change
  * while the plugin is not in use. */
 bool config_is_live(const struct config *config, const struct config_key *key);
+/* config_why_unused() returns the result of the why_unused() hook of the key's table, or NULL. */
+const char *config_why_unused(const struct config *config, const struct config_key *key);
 /* config_verify() runs the check() of every table as if the changes had been applied. */
 int config_verify(struct config *config, struct config_change *changes, size_t n,
                   struct error *error);

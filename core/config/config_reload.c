@@ -64,7 +64,9 @@ static int reload_apply(struct reload *r, size_t first, size_t n, struct error *
 {
     struct config_change *changes = &r->changes[first];
     enum loom_log_level level = LOOM_LOG_WARN;
-    const char *outcome = "cannot be applied without a restart";
+    const char *outcome = changes->key->def.is_permanent
+                              ? "cannot be applied: the first start has fixed this setting"
+                              : "cannot be applied without a restart";
     struct error why = {0};
     char message[768];
     size_t at;

@@ -24,6 +24,7 @@ struct config_translation {
     char text[OPTION_TEXT_MAX];  /* The value in the format of the configuration file. */
     /* A second key that the value also sets, or zeroed if there is none. */
     struct config_pair also;
+    char also_text[32]; /* Space for the value of that key. */
 };
 
 /* The definition of one setting. All members after option are optional. */
@@ -42,6 +43,8 @@ struct config_def {
     /* encode() lets CONFIG SET accept bytes that a configuration file cannot hold. It may write a
      * text form of them to ret, and returns true if it did. */
     bool (*encode)(struct slice bytes, char ret[OPTION_TEXT_MAX]);
+    /* If true, a restart cannot change the value either, because the first start fixes it. */
+    bool is_permanent;
     bool secret; /* If true, the value never appears in a log line or an error message. */
 
     /* apply() is the setter. A key with a setter is live, which means that CONFIG SET and SIGHUP
@@ -62,7 +65,8 @@ struct config_def {
     void (*get)(const struct config *config, const struct config_key *key, char *ret);
     int (*set)(const char *value, struct config_translation *ret, struct error *error);
     bool (*settable)(const struct config *config);
-    /* If true, CONFIG SET accepts any value for this read-only name and ignores it. */
+    /* If true, CONFIG SET accepts any value for this read-only name, and logs that it ignores
+     * it. */
     bool ignores_set;
 };
 /* CONFIG_DEF defines a setting. T is U32, SIZE, MS, BOOL, STR, US or CHOICE. A CHOICE needs
@@ -95,6 +99,10 @@ struct config_table {
     int (*prepare)(struct config *config, char *const *environment, struct error *error);
     int (*check)(const struct config *config, struct error *error);
     void (*warn)(struct config *config);
+    /* why_unused() returns the reason why a key of this table has no effect on this node, or NULL.
+     * Such a key causes a warning at startup and cannot be changed at run time. The hook may be
+     * NULL. */
+    const char *(*why_unused)(const struct config *config, const struct config_key *key);
     /* If open_section is not NULL, it names a section in which the operator chooses the keys, such
      * as [users]. Its values are treated as secrets. check_entry() validates each entry. reloaded()
      * receives all sources after a SIGHUP, under the same rules as a setter. */
@@ -156,6 +164,10 @@ struct config_key *config_find_in(const struct config *config, const char *secti
  * and appears in error messages. */
 int config_imply(struct config *config, const char *name, const char *value, const char *location,
                  struct error *error);
+/* config_correct() replaces the value of a numeric key with the value that is really in use, so
+ * that CONFIG GET shows the truth. The caller must log the reason. The key's setter does not run,
+ * and CONFIG REWRITE does not save the value. The function takes the lock. */
+int config_correct(struct config *config, const char *name, uint64_t value, struct error *error);
 /* config_wrap_error() prefixes the error message with the key's source location and value, such as
  * "loomcache.ini:31: [eviction] policy = siev: ". It does nothing if rc is 0, and returns rc. */
 int config_wrap_error(const struct config *config, const char *name, int rc, struct error *error);

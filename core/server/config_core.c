@@ -114,6 +114,22 @@ static void warn_open_port(struct config *config)
                 config->server.bind, config_client_port(config));
 }
 
+static const char *core_why_unused(const struct config *config, const struct config_key *key)
+{
+    bool is_saving = strcmp(key->name, "storage.save_within") == 0;
+
+    if (is_saving && config->server.persistence_enabled)
+        return "[server] persistence_enabled is true";
+    if (strcmp(config->storage.backend, "memory") == 0 &&
+        (is_saving || strcmp(key->name, "storage.max_stored") == 0 ||
+         strcmp(key->name, "storage.readers") == 0 || strcmp(key->name, "storage.timeout") == 0))
+        return "[storage] backend is memory";
+    if (*config->server.admin_socket == '\0' &&
+        strcmp(key->name, "server.admin_socket_access") == 0)
+        return "[server] admin_socket is empty";
+    return NULL;
+}
+
 /* --- setters ---------------------------------------------------------------------------------- */
 
 int config_read_on_use(struct server *server, struct error *error)
@@ -246,26 +262,45 @@ static void get_output_limit(const struct config *config, const struct config_ke
              key->value.as.integer, (pubsub != NULL ? pubsub : key)->value.as.integer);
 }
 
+/* set_class_limit() translates the hard limit of one class of clients. */
+static int set_class_limit(const char *class, const char *hard, struct config_translation *ret,
+                           struct error *error)
+{
+    static const char pubsub[] = "server.subscriber_buffer_max";
+
+    if (strcasecmp(class, "normal") == 0) {
+        snprintf(ret->text, sizeof ret->text, "%s", hard);
+    } else if (strcasecmp(class, "pubsub") == 0) {
+        if (config_find(ret->config, pubsub) == NULL) return 0; /* No client can subscribe. */
+        snprintf(ret->also_text, sizeof ret->also_text, "%s", hard);
+        ret->also = (struct config_pair){slice_of_text(pubsub), slice_of_text(ret->also_text)};
+    } else if (strcasecmp(class, "slave") != 0 && strcasecmp(class, "replica") != 0) {
+        return error_set(error, LOOM_E_CONFIG,
+                         "expected the client class normal, replica or pubsub");
+    } else if (strcmp(hard, "0") != 0) {
+        return error_set(error, LOOM_E_CONFIG,
+                         "expected a limit of 0 for the class replica: replicas are not clients");
+    }
+    return 0;
+}
+
 /* set_output_limit() parses Redis' client-output-buffer-limit, which consists of groups of class,
- * hard limit, soft limit and seconds. Only the hard limit of the class "normal" is used. */
+ * hard limit, soft limit and seconds. A class that is not named keeps its limit. */
 static int set_output_limit(const char *value, struct config_translation *ret, struct error *error)
 {
     char class[16], hard[32], soft[32], seconds[32];
+    const char *rest = value;
     int used;
 
-    *ret->text = '\0';
-    while (sscanf(value, " %15s %31s %31s %31s%n", class, hard, soft, seconds, &used) == 4) {
-        value += used;
+    snprintf(ret->text, sizeof ret->text, "%" PRIu64, ret->config->server.output_buffer_max_bytes);
+    while (sscanf(rest, " %15s %31s %31s %31s%n", class, hard, soft, seconds, &used) == 4) {
+        rest += used;
         if (strcmp(soft, "0") != 0)
             return error_set(error, LOOM_E_CONFIG,
                              "expected a soft limit of 0: only the hard limit is supported");
-        if (strcasecmp(class, "normal") == 0) snprintf(ret->text, sizeof ret->text, "%s", hard);
-        else if (strcasecmp(class, "slave") != 0 && strcasecmp(class, "replica") != 0 &&
-                 strcasecmp(class, "pubsub") != 0)
-            return error_set(error, LOOM_E_CONFIG,
-                             "expected the client class normal, replica or pubsub");
+        if (set_class_limit(class, hard, ret, error) != 0) return LOOM_E_CONFIG;
     }
-    if (value[strspn(value, " ")] != '\0' || *ret->text == '\0')
+    if (rest[strspn(rest, " ")] != '\0' || rest == value)
         return error_set(error, LOOM_E_CONFIG,
                          "expected \"normal <bytes> 0 0\", optionally with groups of the same form "
                          "for other classes");
@@ -524,7 +559,7 @@ static const struct config_def defs[] = {
 /* clang-format on */
 
 const struct config_table config_core_table = {
-    .defs = defs, .check = check_open_port, .warn = warn_open_port};
+    .defs = defs, .check = check_open_port, .warn = warn_open_port, .why_unused = core_why_unused};
 
 static int add_module_tables(struct config *config, struct error *error)
 {

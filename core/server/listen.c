@@ -47,7 +47,7 @@ struct listeners {
 
 void listen_set_options(const struct server *server, int fd)
 {
-    int seconds = (int)(METRIC_READ(server->limits.tcp_keepalive_ms) / 1000);
+    int seconds = (int)((METRIC_READ(server->limits.tcp_keepalive_ms) + 999) / 1000);
     int third = seconds / 3 > 0 ? seconds / 3 : 1, on = 1, probes = 3;
 
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);

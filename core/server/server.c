@@ -92,6 +92,7 @@ static void open_clients_max(struct server *server)
     uint32_t most = clients_max(server, wanted, &files);
 
     METRIC_SET(server->limits.max_clients, most);
+    if (most < wanted) config_correct(server->config, "server.max_clients", most, NULL);
     if (most < wanted)
         LOG_WARN("server",
                  "cannot allow server.max_clients connections: the limit on open files is %" PRIu64

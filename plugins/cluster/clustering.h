@@ -31,8 +31,9 @@ struct discovery {
     bool is_new; /* True until the plugin has delivered its first list of peers. */
 };
 
-struct clustering {  /* The state of the cluster module. */
-    struct bus *bus; /* The cluster bus, or NULL on a standalone node. */
+struct clustering {          /* The state of the cluster module. */
+    uint32_t shown_replicas; /* The value last given to cluster.replicas (atomic). */
+    struct bus *bus;         /* The cluster bus, or NULL on a standalone node. */
     /* The old and the new plugin run side by side during a swap. */
     struct discovery discoveries[2];
     /* The instance that supplies the peers, or NULL if none has started. */

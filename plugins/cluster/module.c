@@ -101,31 +101,45 @@ static void report_members(void *server, const char *description)
                  description);
 }
 
+/* show_replicas() makes CONFIG GET show the cluster's number of replicas, which a node adopts if
+ * it has not been given one. */
+static void show_replicas(struct server *server)
+{
+    uint32_t n = server->cluster != NULL ? cluster_replicas(server->cluster) : 0;
+
+    if (n == 0 ||
+        __atomic_exchange_n(&clustering_of(server)->shown_replicas, n, __ATOMIC_RELAXED) == n)
+        return;
+    config_correct(server->config, "cluster.replicas", n, NULL);
+}
+
 static int clustering_join(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
     const struct cluster_config *own = cluster_config(config);
     struct bus *bus = clustering_of(server)->bus;
     char host[CLUSTER_NAME_BYTES];
-    struct cluster_settings settings = {.host = host,
-                                        .client_port = (uint16_t)config_client_port(config),
-                                        .expect = own->expect,
-                                        .replicas = own->replicas,
-                                        .election_ms = own->election_timeout_ms,
-                                        .heartbeat_ms = own->heartbeat_ms,
-                                        .wait_ms = own->wait_ms,
-                                        .max_staleness_ms = own->max_staleness_ms,
-                                        .replace_after_ms = own->replace_after_ms,
-                                        .scrub_interval_ms = own->scrub_interval_ms,
-                                        .transfer_rate_bytes = own->transfer_rate_bytes,
-                                        .lease = own->lease,
-                                        .redirect = own->routing == CONFIG_ROUTING_REDIRECT,
-                                        .restart = process_restart,
-                                        .secret = *own->secret != '\0' ? own->secret : NULL,
-                                        .wake = bus_wake,
-                                        .arg = bus,
-                                        .members_changed = report_members,
-                                        .owner = server};
+    struct cluster_settings settings = {
+        .host = host,
+        .client_port = (uint16_t)config_client_port(config),
+        .expect = own->expect,
+        .replicas = own->replicas,
+        .requires_replicas = config_find(config, "cluster.replicas")->origin != CONFIG_FROM_DEFAULT,
+        .election_ms = own->election_timeout_ms,
+        .heartbeat_ms = own->heartbeat_ms,
+        .wait_ms = own->wait_ms,
+        .max_staleness_ms = own->max_staleness_ms,
+        .replace_after_ms = own->replace_after_ms,
+        .scrub_interval_ms = own->scrub_interval_ms,
+        .transfer_rate_bytes = own->transfer_rate_bytes,
+        .lease = own->lease,
+        .redirect = own->routing == CONFIG_ROUTING_REDIRECT,
+        .restart = process_restart,
+        .secret = *own->secret != '\0' ? own->secret : NULL,
+        .wake = bus_wake,
+        .arg = bus,
+        .members_changed = report_members,
+        .owner = server};
     /* Start discovery first, because it may supply this node's host name. */
     int rc = discovery_open(server, error);
 
@@ -133,11 +147,18 @@ static int clustering_join(struct server *server, struct error *error)
     own_host(server, host, sizeof host);
     settings.peer_port = bus_port(bus);
     rc = cluster_open(server->replica, &settings, &server->cluster, error);
+    if (rc == 0) show_replicas(server);
     if (rc == 0) rc = bus_attach(bus, server->cluster, error);
     if (rc == 0)
         LOG_INFO("cluster", "cluster address: node %s at %s, peer port %u, client port %u",
                  config->node.id, host, settings.peer_port, settings.client_port);
     return rc;
+}
+
+static void clustering_tick(struct server *server, uint64_t every_ms)
+{
+    show_replicas(server);
+    sentinel_tick(server, every_ms);
 }
 
 static int clustering_start(struct server *server, struct error *error)
@@ -228,7 +249,7 @@ const struct module cluster_module = {
                                                 command_defs_wait, NULL},
     .statistics = cluster_statistics,
     .phases = cluster_phases,
-    .tick = sentinel_tick,
+    .tick = clustering_tick,
     .start = {[MODULE_OPEN] = clustering_open,
               [MODULE_ATTACH] = clustering_join,
               [MODULE_SERVE] = clustering_start},

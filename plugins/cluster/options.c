@@ -143,6 +143,13 @@ static void warn_cluster(struct config *config)
                     config_cluster_bind(config), config_cluster_port(config));
 }
 
+static const char *cluster_why_unused(const struct config *config, const struct config_key *key)
+{
+    if (cluster_config(config)->enabled || strcmp(key->name, "cluster.sentinel_name") == 0)
+        return NULL;
+    return "[cluster] enabled is false";
+}
+
 static int verify_bind_or_none(const struct option_value *value, struct error *error)
 {
     return *value->as.text == '\0' ? 0 : config_verify_bind(value, error);
@@ -165,7 +172,9 @@ static const struct config_def definitions[] = {
     CONFIG_DEF("cluster", "expect", U32, expect, "3", 1, 64,
         "This many nodes must be connected to each other before a new cluster is bootstrapped."),
     CONFIG_DEF("cluster", "replicas", U32, replicas, "3", 1, 7,
-        "Each Raft group is replicated on this many nodes. Use an odd number."),
+        "Each Raft group is replicated on this many nodes. Use an odd number. It cannot change "
+        "after the cluster has formed.",
+        .is_permanent = true),
     CONFIG_DEF("cluster", "port", U32, port, "0", 0, 65535,
         "Other nodes connect to this TCP port. 0 means [server] port plus 10000, which is the "
         "port that other nodes try by default."),
@@ -219,4 +228,5 @@ const struct config_table cluster_options = {.defs = definitions,
                                              .values_bytes = sizeof(struct cluster_config),
                                              .prepare = imply_cluster,
                                              .check = check_cluster,
-                                             .warn = warn_cluster};
+                                             .warn = warn_cluster,
+                                             .why_unused = cluster_why_unused};

@@ -14,6 +14,7 @@
 #include "core/base/mem.h"
 #include "core/server/audit.h"
 #include "core/server/cmd_defs.h"
+#include "plugins/wal/files/copy_watch.h"
 #include "plugins/wal/replica/cluster.h"
 #include "plugins/wal/wal_plugin.h"
 
@@ -338,7 +339,7 @@ static void run_read(struct call *call)
     snprintf(name, sizeof name, "%.*s", (int)(given.bytes < INT_MAX ? given.bytes : 0), given.at);
     if (!may_read(call, name)) return;
     snprintf(path, sizeof path, "%s/%s", wal_data_dir(server_of(call)), name);
-    fd = disk_real()->ops->open(disk_real(), path, DISK_READ);
+    fd = copy_watch_disk()->ops->open(copy_watch_disk(), path, DISK_READ);
     rc = fd < 0 ? fd : read_into(call->reply, fd, at, n < BACKUP_READ_MAX ? n : BACKUP_READ_MAX);
     if (fd >= 0) disk_real()->ops->close(disk_real(), fd);
     if (rc != 0) call_error(call, "cannot read backup file %s: %s", name, strerror(-rc));

@@ -1,12 +1,16 @@
 /* This file defines the wal plugin's struct module, with its startup and shutdown steps. */
 #include <inttypes.h>
+#include <libgen.h>
+#include <limits.h>
 #include <stdio.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "core/base/log.h"
 #include "core/server/audit.h"
 #include "core/server/run.h"
 #include "plugins/wal/cmd_backup.h"
+#include "plugins/wal/files/copy_watch.h"
 #include "plugins/wal/plugin_check.h"
 #include "plugins/wal/replica/state/dedup.h"
 #include "plugins/wal/wal_plugin.h"
@@ -53,11 +57,47 @@ static int wal_module_prepare(struct server *server, struct error *error)
     return rc != 0 ? rc : plugin_check_config(server->config, error);
 }
 
-static int wal_module_open(struct server *server, struct error *error)
+/* volume_bytes() returns the size of the file system on which dir is or will be created, or 0 if
+ * the size is unknown. */
+static uint64_t volume_bytes(const char *dir)
+{
+    char path[PATH_MAX];
+    struct statvfs found;
+
+    snprintf(path, sizeof path, "%s", dir);
+    if (statvfs(path, &found) != 0 && statvfs(dirname(path), &found) != 0) return 0;
+    return (uint64_t)found.f_blocks * found.f_frsize;
+}
+
+/* lower_default() lowers a size to `mib` MiB, unless the operator has set it. */
+static int lower_default(struct config *config, const char *name, uint64_t mib, struct error *error)
+{
+    const struct config_key *key = config_find(config, name);
+
+    if (key->origin != CONFIG_FROM_DEFAULT || key->value.as.integer <= mib << 20) return 0;
+    LOG_INFO("persistence", "default lowered for a small volume: %s = %" PRIu64 "MiB", name, mib);
+    return config_correct(config, name, mib << 20, error);
+}
+
+/* fit_to_volume() lowers the defaults that would take up most of a small volume. */
+static int fit_to_volume(struct config *config, struct error *error)
+{
+    uint64_t mib = volume_bytes(wal_config(config)->persistence.dir) >> 20, segment_mib = 1;
+
+    if (mib == 0) return 0;
+    while (2 * segment_mib <= mib / 32) segment_mib *= 2;
+    int rc = lower_default(config, "persistence.segment_size", segment_mib, error);
+
+    return rc != 0 ? rc : lower_default(config, "persistence.reserve", mib / 16, error);
+}
+
+static int open_replica(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
     const struct wal_config *own = wal_config(config);
     const struct replica_settings settings = {.dir = own->persistence.dir,
+                                              .disk = copy_watch_disk(),
+                                              .watch_copies = true,
                                               .node_id = config->node.id,
                                               .n_groups = own->groups,
                                               .sync = (enum wal_sync)own->persistence.sync,
@@ -67,20 +107,32 @@ static int wal_module_open(struct server *server, struct error *error)
                                               .retain_ms = own->persistence.retain_ms,
                                               .retain_bytes = own->persistence.retain_bytes,
                                               .snapshot_entries = own->snapshot.entries,
+                                              .snapshot_wal_bytes = own->snapshot.wal_bytes,
                                               .snapshot_memory_bytes = own->snapshot.memory_bytes,
                                               .snapshot_rate_bytes = own->snapshot.rate_bytes,
                                               .fatal = on_fatal,
                                               .arg = server};
 
+    return replica_open(&settings, server->store, &server->replica, error);
+}
+
+static int wal_module_open(struct server *server, struct error *error)
+{
+    struct replica_status status;
+
     pthread_mutex_init(&wal_plugin_of(server)->backups.lock, NULL);
-    wal_plugin_of(server)->sync = own->persistence.sync;
-    if (!config->server.persistence_enabled) return 0;
+    wal_plugin_of(server)->sync = wal_config(server->config)->persistence.sync;
+    if (!server->config->server.persistence_enabled) return 0;
     server->n_loading++;
     server->wal = &wal_request_log;
-    int rc = replica_open(&settings, server->store, &server->replica, error);
+    int rc = fit_to_volume(server->config, error);
 
-    if (rc == 0) report_restore(server);
-    return rc;
+    if (rc == 0) rc = open_replica(server, error);
+    if (rc != 0) return rc;
+    report_restore(server);
+    /* The data directory decides the number of groups. */
+    replica_status(server->replica, &status);
+    return config_correct(server->config, "cluster.groups", status.n_groups, error);
 }
 
 void wal_reconfigure(struct server *server)

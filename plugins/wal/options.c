@@ -53,6 +53,15 @@ static int check_persistence(const struct config *config, struct error *error)
     return 0;
 }
 
+/* A container image sets persistence.dir in the environment for all nodes, so that is no mistake. */
+static const char *wal_why_unused(const struct config *config, const struct config_key *key)
+{
+    if (config->server.persistence_enabled ||
+        (key->origin == CONFIG_FROM_ENVIRONMENT && strcmp(key->name, "persistence.dir") == 0))
+        return NULL;
+    return "[server] persistence_enabled is false";
+}
+
 static int apply_to_wal(struct server *server, struct error *error)
 {
     (void)error;
@@ -150,41 +159,51 @@ static const struct config_def defs[] = {
         .apply = apply_to_wal),
     CONFIG_DEF("persistence", "segment_size", SIZE, persistence.segment_bytes, "64MiB", MIB_BYTES,
         GIB_BYTES,
-        "Size of one WAL segment file. The disk space for each segment is allocated in advance."),
+        "Size of one WAL segment file. The disk space for each segment is allocated in advance. "
+        "On a volume of less than 2GiB, the default is at most 1/32 of the volume."),
     CONFIG_DEF("persistence", "reserve", SIZE, persistence.reserve_bytes, "64MiB", 0, TIB_BYTES,
         "Free space to leave on the disk. Below it, writes are refused and reads are still "
-        "served. 0 reserves nothing."),
+        "served. 0 reserves nothing. On a volume of less than 1GiB, the default is 1/16 of the "
+        "volume."),
     CONFIG_DEF("persistence", "stall_timeout", MS, persistence.stall_timeout_ms, "3s", 100, DAY_MS,
         "Time after which a disk operation of the WAL that has not returned marks the disk as "
         "stalled. The node then refuses writes or, in a cluster, stops leading."),
     CONFIG_DEF("persistence", "retain", MS, persistence.retain_ms, "60s", 0, DAY_MS,
-        "Time for which obsolete WAL segments are kept, so that a copy of the data directory in "
-        "progress can finish. 0 deletes them immediately."),
+        "The files that a copy of the data directory needs are kept for this long after it last "
+        "opened a file. Other obsolete files are kept at most this long. 0 deletes them immediately."),
     CONFIG_DEF("persistence", "retain_size", SIZE, persistence.retain_bytes, "1GiB", 0,
         1024 * TIB_BYTES,
         "Maximum total size of the obsolete WAL segments that are kept. Above it, the oldest "
-        "are deleted early."),
+        "are deleted early. Those that no copy needs are also limited by snapshot.wal_size."),
 
     CONFIG_DEF("snapshot", "entries", U32, snapshot.entries, "10000", 0, UINT32_MAX,
         "A snapshot is due after this many new log entries in one Raft group. 0 disables "
-        "automatic snapshots.",
+        "all automatic snapshots, so that the WAL grows without a bound.",
         .apply = apply_to_wal, .redis = "save", .get = get_save, .set = set_save,
         .settable = is_persistent),
+    CONFIG_DEF("snapshot", "wal_size", SIZE, snapshot.wal_bytes, "64MiB", MIB_BYTES, TIB_BYTES,
+        "A snapshot is also due when the WAL has grown by this size or by the size of the last "
+        "snapshot, whichever is larger, and earlier if disk space is short. Writes wait for a "
+        "snapshot when the WAL is four times as large."),
     CONFIG_DEF("snapshot", "memory", SIZE, snapshot.memory_bytes, "64MiB", MIB_BYTES,
         1024 * TIB_BYTES,
         "Memory for preserving the old values of keys that are modified while a snapshot is "
         "being taken."),
     CONFIG_DEF("snapshot", "rate", SIZE, snapshot.rate_bytes, "0", 0, 1024 * TIB_BYTES,
-        "Maximum number of bytes per second that a snapshot writes. 0 means no limit.",
+        "Maximum number of bytes per second that a snapshot writes. The limit is lifted when writes "
+        "would have to wait for the snapshot. 0 means no limit.",
         .verify = wal_verify_rate, .accepts = WAL_ACCEPTS_RATE),
 
     CONFIG_DEF("cluster", "groups", U32, groups, "1", 1, 256,
         "Number of Raft groups among which the partitions are divided. It must be a power of "
         "two and cannot change after the first start.",
-        .verify = config_verify_power_of_two, .accepts = CONFIG_ACCEPTS_POWER_OF_TWO),
+        .verify = config_verify_power_of_two, .accepts = CONFIG_ACCEPTS_POWER_OF_TWO,
+        .is_permanent = true),
     {0},
 };
 /* clang-format on */
 
-const struct config_table wal_options = {
-    .defs = defs, .values_bytes = sizeof(struct wal_config), .check = check_persistence};
+const struct config_table wal_options = {.defs = defs,
+                                         .values_bytes = sizeof(struct wal_config),
+                                         .check = check_persistence,
+                                         .why_unused = wal_why_unused};

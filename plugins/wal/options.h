@@ -18,7 +18,8 @@ struct wal_config {
         uint32_t stall_timeout_ms; /* Duration of one operation at which the disk is stalled. */
     } persistence;
     struct {
-        uint32_t entries; /* Entries between automatic snapshots; 0 disables them (live). */
+        uint32_t entries;   /* Entries between automatic snapshots; 0 disables them (live). */
+        uint64_t wal_bytes; /* Growth of the WAL after which a snapshot is due. */
         uint64_t memory_bytes;
         uint64_t rate_bytes; /* Write limit in bytes per second; 0 means no limit. */
     } snapshot;

@@ -146,6 +146,14 @@ static void report_snapshot_stats(struct statistics_reader *f, const struct repl
     statistics_line(f, "snapshot_last_lock_max_cpu_usec:%.3f", s->snapshot_lock_max_cpu_ns / 1e3);
     statistics_line(f, "snapshot_last_cut_usec:%.3f", s->snapshot_cut_ns / 1e3);
     statistics_line(f, "snapshot_last_cut_cpu_usec:%.3f", s->snapshot_cut_cpu_ns / 1e3);
+    STATISTIC(f, "snapshot_interval_bytes", s->snapshot_interval_bytes,
+              GAUGE("loomcache_snapshot_interval_bytes",
+                    "Growth of the WAL after which a snapshot is due."));
+    STATISTIC(
+        f, "snapshot_write_waits", s->snapshot_waits,
+        COUNTER(
+            "loomcache_snapshot_write_waits_total",
+            "Checks that found writes waiting for a snapshot, because the WAL was at its bound."));
     STATISTIC(f, NULL, s->snapshots, COUNTER("loomcache_snapshots_total", "Snapshots completed."));
     STATISTIC(f, "snapshot_failures", s->snapshot_failures,
               COUNTER("loomcache_snapshot_failures_total", "Snapshots that failed."));

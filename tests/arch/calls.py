@@ -28,8 +28,8 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
               "reads member_ready read_report follower member_advance "
               "member group housekeeping"),
     ("check", "check_voters check_evidence check_quarantine check_vote check_scrub check_report check"),
-    ("snapshot", "pins retry capture prune snapshotter install_frame install_send install_receive install_load "
-                 "install trailing"),
+    ("snapshot", "pins retry bound capture prune retention snapshotter install_frame install_send install_receive "
+                 "install_load install trailing"),
     ("forwarding", "gather forward route batch upload scatter forward_in submit_queue"),
     ("sequencer", "multi_group standalone replicated"),
     ("membership", "agreement cluster_file view targets cluster_time log_loss "

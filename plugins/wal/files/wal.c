@@ -75,6 +75,7 @@ static struct wal *create(const struct wal_settings *settings)
     wal->sync = settings->sync;
     wal->interval_ms = settings->interval_ms;
     wal->accepts = wal->reported_accepts = true;
+    wal->space_bytes = wal->total_max_bytes = wal->copy_max_bytes = wal->copy_from = UINT64_MAX;
     wal->dir = mem_strdup(MEM_BUFFER, settings->dir);
     if (wal->dir == NULL || locks_open(wal) != 0) {
         mem_free(MEM_BUFFER, wal->dir);
@@ -362,6 +363,8 @@ int wal_flush(struct wal *wal, uint64_t timeout_ms)
 
 uint64_t wal_position(const struct wal *wal) { return wal_atomic_load(&wal->appended); }
 uint64_t wal_durable_position(const struct wal *wal) { return wal_atomic_load(&wal->durable); }
+uint64_t wal_released(const struct wal *wal) { return wal_atomic_load(&wal->released); }
+uint64_t wal_space_bytes(const struct wal *wal) { return wal_atomic_load(&wal->space_bytes); }
 uint64_t wal_oldest(const struct wal *wal) { return wal_atomic_load(&wal->oldest); }
 const struct wal_stats *wal_stats(const struct wal *wal) { return &wal->stats; }
 
@@ -375,6 +378,22 @@ void wal_release(struct wal *wal, uint64_t position)
         wal->maintenance_requested = true;
         pthread_cond_signal(&wal->wake);
     }
+    pthread_mutex_unlock(&wal->lock);
+}
+
+void wal_set_retention(struct wal *wal, uint64_t total_bytes, uint64_t copy_bytes)
+{
+    wal_atomic_store(&wal->total_max_bytes, total_bytes);
+    wal_atomic_store(&wal->copy_max_bytes, copy_bytes);
+}
+
+void wal_keep_for_copy(struct wal *wal, bool keep)
+{
+    pthread_mutex_lock(&wal->lock);
+    wal->copy_from = keep ? wal_atomic_load(&wal->released) : UINT64_MAX;
+    wal->copy_to = wal->appended;
+    wal->maintenance_requested = true;
+    pthread_cond_signal(&wal->wake);
     pthread_mutex_unlock(&wal->lock);
 }
 

@@ -218,6 +218,20 @@ bool wal_accepts(const struct wal *wal);
 void wal_refusal(struct wal *wal, struct error *why);
 /* wal_release() allows the segments that end at or before position to be deleted. */
 void wal_release(struct wal *wal, uint64_t position);
+/* wal_released() returns the highest position that was passed to wal_release(). */
+uint64_t wal_released(const struct wal *wal);
+/* wal_set_retention() limits the released segments further than retain_bytes does. They are deleted
+ * early while all segments together exceed total_bytes. The segments that are kept for a copy count
+ * towards copy_bytes instead. Initially there are no limits. */
+void wal_set_retention(struct wal *wal, uint64_t total_bytes, uint64_t copy_bytes);
+/* wal_keep_for_copy(true) keeps the segments that are not released yet beyond their release,
+ * because a copy of the directory has begun. Later segments are deleted as usual. This leaves a
+ * gap, which is harmless because recovery starts after it. The next call ends the protection, and
+ * so does a lack of space. */
+void wal_keep_for_copy(struct wal *wal, bool keep);
+/* wal_space_bytes() returns the free disk space plus the size of the WAL's files, as of the last
+ * check. It returns UINT64_MAX if the free space is unknown. It does no I/O. */
+uint64_t wal_space_bytes(const struct wal *wal);
 /* wal_oldest() returns the first position of the oldest segment. */
 uint64_t wal_oldest(const struct wal *wal);
 /* wal_set_sync() changes the sync policy of a running WAL. */

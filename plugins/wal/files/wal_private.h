@@ -58,6 +58,8 @@ struct wal {
     uint64_t flush_to; /* Position that wal_flush() waits for. */
     /* durable() must be called up to this position, even if sync is no longer "always". */
     uint64_t durable_to;
+    /* The positions that a copy of the directory needs. copy_from is UINT64_MAX without a copy. */
+    uint64_t copy_from, copy_to;
 
     /* These fields are protected by writing. */
     pthread_mutex_t writing;
@@ -77,6 +79,7 @@ struct wal {
 
     /* These fields are accessed atomically. */
     uint64_t appended, written, durable, released, oldest;
+    uint64_t space_bytes, total_max_bytes, copy_max_bytes; /* See wal_set_retention(). */
     bool accepts;
     bool stuck; /* True while appended frames wait for disk space. */
     bool below_reserve;

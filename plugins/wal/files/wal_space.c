@@ -9,6 +9,7 @@
 /* Under constant load the WAL thread is never idle. A segment that is due for deletion is deleted
  * after this delay even then. */
 #define DELETE_LATE_MS 250
+#define DELETE_STEP_BYTES (64u << 20) /* One step of maintenance deletes about this much. */
 
 /* margin_of() returns the bytes set aside for callers that checked wal_accepts() just before it
  * became false. */
@@ -71,7 +72,12 @@ static void report_space(struct wal *wal)
 static void check_reserve(struct wal *wal)
 {
     int64_t n_free = wal->settings.disk->ops->free_bytes(wal->settings.disk, wal->dir);
+    uint64_t next = prepare_filled(&wal->prepare);
 
+    if (next == UINT64_MAX) next = wal->settings.segment_bytes;
+    wal_atomic_store(&wal->space_bytes,
+                     n_free < 0 ? UINT64_MAX
+                                : (uint64_t)n_free + METRIC_READ(wal->stats.disk_bytes) + next);
     wal_flag_set(&wal->below_reserve,
                  n_free >= 0 && (uint64_t)n_free < wal->settings.reserve_bytes);
 }
@@ -126,46 +132,75 @@ int wal_ensure_space(struct wal *wal, struct error *error)
 
 /* ---- segments that are released -------------------------------------------------------------- */
 
-/* may_delete() returns true and sets *ret if the oldest segment may be deleted now. If the segment
- * is released but still retained, *next is lowered to the end of its retention time. */
-static bool may_delete(struct wal *wal, uint64_t now_ms, uint64_t *next, struct segment *ret)
-{
-    uint64_t released = wal_atomic_load(&wal->released), waiting = 0, due;
+/* This struct describes the released segments. */
+struct released {
+    uint64_t copy_bytes, other_bytes; /* Size of those that a copy needs, and of the others. */
+    size_t first_other;               /* Index of the oldest of the others. */
+};
 
-    for (size_t i = 0; i + 1 < wal->n_segments && wal->segments[i].end <= released; i++) {
-        if (wal->segments[i].released_ms == 0) wal->segments[i].released_ms = now_ms;
-        waiting += wal->segments[i].bytes;
+static struct released released_segments(struct wal *wal, uint64_t now_ms)
+{
+    uint64_t position = wal_atomic_load(&wal->released);
+    struct released found = {0};
+
+    pthread_mutex_lock(&wal->lock);
+    uint64_t from = wal->copy_from, to = wal->copy_to;
+
+    pthread_mutex_unlock(&wal->lock);
+    for (size_t i = 0; i + 1 < wal->n_segments && wal->segments[i].end <= position; i++) {
+        struct segment *segment = &wal->segments[i];
+
+        if (segment->released_ms == 0) segment->released_ms = now_ms;
+        if (segment->end > from && segment->first <= to) {
+            found.copy_bytes += segment->bytes;
+            continue;
+        }
+        if (found.other_bytes == 0) found.first_other = i;
+        found.other_bytes += segment->bytes;
     }
-    if (waiting == 0) return false;
-    due = wal->segments[0].released_ms + wal->settings.retain_ms;
-    if (now_ms < due && waiting <= wal->settings.retain_bytes &&
-        !prepare_short(&wal->prepare, NULL) && !wal_flag(&wal->below_reserve)) {
-        *next = sooner(*next, due);
-        return false;
-    }
-    *ret = wal->segments[0];
-    return true;
+    return found;
 }
 
-/* delete_one() deletes at most one segment and then syncs the directory. Deletions must reach the
- * disk in order, because recovery treats a gap in the segment numbers as data loss. */
-static int delete_one(struct wal *wal, bool busy, uint64_t now_ms, uint64_t *next,
-                      struct error *error)
+enum deletion { DELETE_NOTHING, DELETE_WHEN_IDLE, DELETE_NOW };
+
+/* choose_deletion() decides whether a segment is deleted, and sets *ret_index to that segment. If
+ * a released segment is still retained, *next is lowered to the end of its retention time. The
+ * caller holds writing. */
+static enum deletion choose_deletion(struct wal *wal, uint64_t now_ms, uint64_t *next,
+                                     size_t *ret_index)
+{
+    struct released found = released_segments(wal, now_ms);
+    uint64_t bytes = found.copy_bytes + found.other_bytes, due;
+    bool is_short = prepare_short(&wal->prepare, NULL) || wal_flag(&wal->below_reserve);
+
+    /* The segments of a copy are deleted last. Without others, the index is that of the oldest. */
+    *ret_index = found.first_other;
+    if (bytes == 0) return DELETE_NOTHING;
+    if (is_short || wal_flag(&wal->stuck) || bytes > wal->settings.retain_bytes ||
+        found.copy_bytes > wal_atomic_load(&wal->copy_max_bytes))
+        return DELETE_NOW;
+    if (found.other_bytes == 0) return DELETE_NOTHING;
+    if (METRIC_READ(wal->stats.disk_bytes) - found.copy_bytes >
+        wal_atomic_load(&wal->total_max_bytes))
+        return DELETE_NOW;
+    due = wal->segments[found.first_other].released_ms + wal->settings.retain_ms;
+    if (now_ms >= due) return DELETE_WHEN_IDLE;
+    *next = sooner(*next, due);
+    return DELETE_NOTHING;
+}
+
+/* delete_segment() deletes a released segment and syncs the directory. Only the WAL thread removes
+ * segments from the table, so the index stays valid without the mutex. */
+static int delete_segment(struct wal *wal, size_t index, struct error *error)
 {
     char path[SEGMENT_PATH_BYTES];
-    struct segment segment;
-    bool may;
-    int rc;
 
     pthread_mutex_lock(&wal->writing);
-    may = may_delete(wal, now_ms, next, &segment);
+    const struct segment segment = wal->segments[index];
+
     pthread_mutex_unlock(&wal->writing);
-    if (!may || wal->delete_by_ms == 0) wal->delete_by_ms = may ? now_ms + DELETE_LATE_MS : 0;
-    if (!may) return 0;
-    *next = 0;
-    if (busy && !wal_flag(&wal->stuck) && now_ms < wal->delete_by_ms) return 0;
-    wal->delete_by_ms = 0;
-    rc = segment_path(path, wal->dir, segment.number, NULL, error);
+    int rc = segment_path(path, wal->dir, segment.number, NULL, error);
+
     if (rc != 0) return rc;
     rc = wal->settings.disk->ops->unlink(wal->settings.disk, path);
     /* ENOENT is not an error: an operator may have deleted the file to free space. */
@@ -174,13 +209,39 @@ static int delete_one(struct wal *wal, bool busy, uint64_t now_ms, uint64_t *nex
     if ((rc = wal_sync_dir(wal, error)) != 0) return rc;
     pthread_mutex_lock(&wal->writing);
     wal->n_segments--;
-    memmove(wal->segments, wal->segments + 1, wal->n_segments * sizeof *wal->segments);
+    memmove(wal->segments + index, wal->segments + index + 1,
+            (wal->n_segments - index) * sizeof *wal->segments);
     wal_atomic_store(&wal->oldest, wal->segments[0].first);
     METRIC_SET(wal->stats.segments, wal->n_segments);
     METRIC_ADD(wal->stats.disk_bytes, -segment.bytes);
     pthread_mutex_unlock(&wal->writing);
     METRIC_ADD(wal->stats.segments_deleted, 1);
     wal->next_prepare_ms = 0; /* The deletion freed space, so retry preallocation immediately. */
+    return 0;
+}
+
+/* delete_some() deletes one segment whose retention time has ended, or several that exceed a limit.
+ * One at a time would not keep up with writers that fill several between two calls. */
+static int delete_some(struct wal *wal, bool busy, uint64_t now_ms, uint64_t *next,
+                       struct error *error)
+{
+    for (uint64_t n = 0; n * wal->settings.segment_bytes < DELETE_STEP_BYTES; n++) {
+        size_t index;
+
+        pthread_mutex_lock(&wal->writing);
+        enum deletion deletion = choose_deletion(wal, now_ms, next, &index);
+
+        pthread_mutex_unlock(&wal->writing);
+        if (deletion == DELETE_NOTHING) break;
+        if (wal->delete_by_ms == 0) wal->delete_by_ms = now_ms + DELETE_LATE_MS;
+        *next = 0;
+        if (deletion == DELETE_WHEN_IDLE && busy && now_ms < wal->delete_by_ms) return 0;
+        int rc = delete_segment(wal, index, error);
+
+        if (rc != 0) return rc;
+        if (deletion == DELETE_WHEN_IDLE) break;
+    }
+    wal->delete_by_ms = 0;
     return 0;
 }
 
@@ -199,7 +260,7 @@ int wal_maintain(struct wal *wal, bool busy, uint64_t now_ms, uint64_t *ret_next
         }
         if (refuses || written != wal->checked_position) next = wal->next_space_ms;
     }
-    rc = delete_one(wal, busy, now_ms, &next, error);
+    rc = delete_some(wal, busy, now_ms, &next, error);
     if (rc == 0) rc = prepare_some(wal, busy, now_ms, &next, error);
     if (rc == 0) report_space(wal);
     /* While writes are refused, no writer triggers a check of the free space. So the WAL thread

@@ -58,6 +58,8 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
     return 0;
 }
 
+uint32_t cluster_replicas(const struct cluster *c) { return METRIC_READ(c->settings.replicas); }
+
 void cluster_close(struct cluster *c)
 {
     if (c == NULL) return;
@@ -367,6 +369,10 @@ static int on_raft_frame(struct cluster *c, struct peer *peer, uint16_t channel,
             c->n_all);
     if (cluster_group_at(c, group)->member == NULL) return 0; /* The group has not started yet. */
     if (wal_is_backed_up(c) && payload.bytes > MESSAGE_HEAD_MAX) return 0;
+    /* The leader also resends the entries that must wait for a snapshot on this node. */
+    if (payload.bytes > MESSAGE_HEAD_MAX && group < c->replica->n_groups &&
+        wal_position(c->replica->log) > METRIC_READ(c->replica->limits.entries_until))
+        return 0;
     return member_receive(c->queue, cluster_group_at(c, group), peer, payload, now_ms, error);
 }
 

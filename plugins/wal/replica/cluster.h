@@ -34,6 +34,9 @@ struct cluster_settings {
     uint16_t client_port; /* Port reported in CLUSTER SLOTS and MOVED replies. */
     uint32_t expect;      /* Number of nodes required to bootstrap the cluster. */
     uint32_t replicas;    /* Number of members of each Raft group. */
+    /* If true, the node refuses to belong to a cluster with another number of replicas. Otherwise
+     * it adopts that number. */
+    bool requires_replicas;
     /* Election timeout and heartbeat interval. They must be equal on all nodes. */
     uint32_t election_ms, heartbeat_ms;
     /* Time for which a command waits for a leader before it fails with -CLUSTERDOWN. */
@@ -64,6 +67,8 @@ struct cluster_settings {
     void *owner;
 };
 
+/* cluster_replicas() returns the number of replicas that is in effect. Any thread may call it. */
+uint32_t cluster_replicas(const struct cluster *cluster);
 /* cluster_open() switches the replica to clustered mode. Call it during startup, after
  * replica_open() and before replica_recover(). */
 int cluster_open(struct replica *replica, const struct cluster_settings *settings,

@@ -85,6 +85,7 @@ int replica_open(const struct replica_settings *settings, struct store *store, s
     r->n_groups = settings->n_groups < n_partitions ? settings->n_groups : n_partitions;
     r->sync = settings->sync;
     r->snapshot_entries = settings->snapshot_entries;
+    r->limits = WAL_LIMITS_NONE;
     pthread_mutex_init(&r->status_lock, NULL);
     rc = r->dir != NULL && r->node_id != NULL
              ? 0
@@ -117,6 +118,8 @@ void replica_status(const struct replica *r, struct replica_status *ret)
     ret->applied = METRIC_READ(r->applied);
     ret->replayed_entries = METRIC_READ(r->replayed);
     ret->entries_since_snapshot = METRIC_READ(r->entries_since_snapshot);
+    ret->snapshot_interval_bytes = METRIC_READ(r->limits.interval_bytes);
+    ret->snapshot_waits = METRIC_READ(r->limits.n_waits);
     ret->accepts_writes = true;
     ret->disk_fault = replica_disk_fault(r);
     if (ret->disk_fault == DISK_FAULT_STALLED)

@@ -35,6 +35,12 @@ struct replica_settings {
     /* Number of entries after which a snapshot starts automatically. 0 disables automatic
      * snapshots. */
     uint64_t snapshot_entries;
+    /* Growth of the WAL after which a snapshot is due (snapshot/bound.h). With 0, the size of the
+     * WAL is not bounded. */
+    uint64_t snapshot_wal_bytes;
+    /* If true, the files that a copy of the directory needs are kept while it runs. disk must then
+     * be copy_watch_disk(). */
+    bool watch_copies;
     /* Memory limit for the old values (pre-images) that a running snapshot must keep. */
     uint64_t snapshot_memory_bytes;
     /* Limit in bytes per second for writing snapshots. 0 means unlimited. */
@@ -95,6 +101,9 @@ struct replica_status {
      * exclude time spent waiting for a processor or a lock. */
     uint64_t snapshot_lock_max_ns, snapshot_lock_max_cpu_ns, snapshot_cut_ns, snapshot_cut_cpu_ns;
     uint64_t snapshot_memory_max_bytes;
+    /* Growth of the WAL after which a snapshot is due, and a count that grows while writes wait for
+     * a snapshot. */
+    uint64_t snapshot_interval_bytes, snapshot_waits;
     uint64_t entries_since_snapshot; /* Number of entries applied since the last snapshot. */
 };
 struct replica_group_status {

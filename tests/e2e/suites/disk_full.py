@@ -96,6 +96,18 @@ def test_full_and_free_again(scene):
         filler.check(wire)
 
 
+def test_reserve_with_one_quiet_client(scene):
+    """The reserve also holds when an I/O thread syncs the few writes of its only client itself."""
+    disk, durable = small(scene)
+    with durable.start().wire() as wire:
+        until(lambda: (durable.directory / "prepared.tmp").exists(), "the next segment to be allocated")
+        for leave in RESERVE_MIB * MIB // 2, RESERVE_MIB * MIB // 4:
+            disk.fill(leave=leave)
+            until(lambda: wire.ask("SET", "k", "1") != "OK", "writes to be refused")
+            disk.clear()
+            until(lambda: wire.ask("SET", "k", "1") == "OK", "writes to be accepted again")
+
+
 def test_killed_while_full(scene):
     disk, durable, filler = refusing(scene)
     with durable.restart().wire() as wire:

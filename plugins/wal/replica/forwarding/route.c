@@ -18,6 +18,10 @@
 #define STEP_BYTES_MAX (4u << 20)
 /* While the replies kept for a node exceed this size, its next message waits. */
 #define WINDOW_BYTES (32u << 20)
+/* Requests may wait this much longer than cluster.wait if writes have waited for a snapshot within
+ * the last SNAPSHOT_RECENT_MS. The sum should stay below FORWARD_REPLY_TIMEOUT_MS. */
+#define SNAPSHOT_WAIT_MS 6000u
+#define SNAPSHOT_RECENT_MS 1000u
 
 /* route_target() returns the current destination of this node's commands. A leader that temporarily
  * accepts no commands, as a new leader does, remains the target. It either lets the commands wait
@@ -50,6 +54,9 @@ struct step {
     bool leads, open;
     const char *refusal; /* Error reply if this leader refuses writes, or NULL. */
     bool has_kept;       /* True once this step has returned a kept reply. */
+    /* writes_wait is true if this leader's writes must wait for a snapshot. delayed is true if they
+     * had to recently. */
+    bool writes_wait, delayed;
     struct request_list taken;
     uint32_t n;
     size_t bytes;
@@ -98,7 +105,9 @@ static enum route_decision route_decision(const struct step *step,
             (request->term == term && raft_state(step->group->raft) == RAFT_FOLLOWER))
             return DECISION_RETURN;
     }
-    if (step->boot_ms > request->until_ms) return DECISION_FAIL;
+    if (step->boot_ms > request->until_ms + (step->delayed ? SNAPSHOT_WAIT_MS : 0))
+        return DECISION_FAIL;
+    if (step->writes_wait && request->logged) return DECISION_WAIT;
     if (request->from == FORWARD_SESSION_LOCAL && !step->open) return DECISION_WAIT;
     if (request->from == FORWARD_SESSION_LOCAL && !step->leads) return DECISION_PROCEED;
     if (step->boot_ms < step->group->member->sessions.retry_ms) return DECISION_WAIT;
@@ -110,7 +119,11 @@ static void answer_lost(const struct step *step, struct request *request)
 {
     char why[200];
 
-    if (!request->repeated || !request->once) {
+    if (step->delayed && !request->repeated) {
+        request_fail(step->queue, request,
+                     "TRYAGAIN the command was not executed: writes arrive faster than the leader "
+                     "can write snapshots");
+    } else if (!request->repeated || !request->once) {
         snprintf(why, sizeof why,
                  "CLUSTERDOWN no leader of group %u is reachable: a majority of its members is "
                  "down or an election is still in progress",
@@ -244,6 +257,18 @@ static const char *majority_refusal(const struct group *group)
            "loomctl cluster doctor";
 }
 
+/* step_check_wal() decides whether a leader refuses or delays writes because of its WAL. */
+static void step_check_wal(struct step *step, char *why, size_t capacity)
+{
+    struct replica *r = step->queue->replica;
+    uint64_t waited_ms = METRIC_READ(r->limits.waited_ms);
+
+    step->refusal = replica_refusal(r, why, capacity);
+    step->writes_wait = step->refusal == NULL && replica_writes_wait(r);
+    if (step->writes_wait) METRIC_SET(r->limits.waited_ms, waited_ms = step->boot_ms);
+    step->delayed = waited_ms != 0 && step->boot_ms <= waited_ms + SNAPSHOT_RECENT_MS;
+}
+
 /* route_step() routes one batch of waiting requests. It returns true if more requests may be
  * waiting. The caller holds the group's lock. */
 static bool route_step(struct submit_queue *queue, struct group *group, uint64_t now_ms,
@@ -260,7 +285,7 @@ static bool route_step(struct submit_queue *queue, struct group *group, uint64_t
 
     step.open =
         forward_set_target(group, target, boot_ms) && target.id != 0 && boot_ms >= all->retry_ms;
-    if (step.leads) step.refusal = replica_refusal(queue->replica, why, sizeof why);
+    if (step.leads) step_check_wal(&step, why, sizeof why);
     if (step.leads && step.refusal == NULL) step.refusal = majority_refusal(group);
     /* The first session varies, so that a busy session cannot starve the others. */
     for (uint32_t i = 0; i < n_sessions; i++)

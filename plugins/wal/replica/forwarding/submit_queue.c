@@ -156,6 +156,8 @@ void submit_queue_flush_all(struct submit_queue *queue, uint64_t now_ms)
         if (group_set_has(&queue->dirty, i)) submit_queue_flush(queue, i, now_ms);
     }
     queue->mixed = false;
+    /* Fast writers would reach the bound of the WAL before the next tick. */
+    if (wal_position(r->log) >= METRIC_READ(r->limits.snapshot_at)) snapshotter_start_if_due(r);
     deliver_done(queue);
 }
 
@@ -199,10 +201,16 @@ bool submit_queue_applies(const struct submit_queue *queue, const struct partiti
 
 bool submit_queue_congested(const struct submit_queue *queue)
 {
+    const struct replica *r = queue->replica;
+
     /* The congestion would last as long as the fault, and new writes are refused meanwhile. */
-    if (replica_is_blocked(queue->replica)) return false;
-    return queue->n_in_flight > QUEUE_REQUESTS_MAX || queue->bytes_in_flight > QUEUE_BYTES_MAX ||
-           (checkpoint_full(queue->replica->store) && !METRIC_READ(queue->replica->disk_stalled));
+    if (replica_is_blocked(r)) return false;
+    if (queue->n_in_flight > QUEUE_REQUESTS_MAX || queue->bytes_in_flight > QUEUE_BYTES_MAX)
+        return true;
+    if (METRIC_READ(r->disk_stalled)) return false;
+    /* In a cluster, the leader of each group makes writes wait for a snapshot (route.c). */
+    return checkpoint_full(r->store) ||
+           (r->cluster == NULL && replica_ready(r) && replica_writes_wait(r));
 }
 
 uint32_t submit_queue_wait_limit_ms(const struct submit_queue *queue)

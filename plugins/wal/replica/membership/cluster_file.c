@@ -151,6 +151,14 @@ static int cluster_file_read(const struct replica *r, struct cluster_file *ret, 
     return rc;
 }
 
+static bool replicas_differ(const struct cluster *c)
+{
+    const struct cluster_file *file = c->identity_file;
+
+    return file->state != CLUSTER_FILE_NOTHING && file->replicas != 0 &&
+           file->replicas != c->settings.replicas;
+}
+
 int cluster_file_open(struct cluster *c, struct error *error)
 {
     int rc;
@@ -165,6 +173,12 @@ int cluster_file_open(struct cluster *c, struct error *error)
     if (c->identity_file == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot load the cluster file: out of memory");
     rc = cluster_file_read(c->replica, c->identity_file, error);
+    if (rc == 0 && c->settings.requires_replicas && replicas_differ(c))
+        return error_set(error, LOOM_E_CONFIG,
+                         "cannot change cluster.replicas: the cluster in %s was created with %u "
+                         "replicas, but %u are configured. Set it to %u, or remove the setting",
+                         c->replica->dir, c->identity_file->replicas, c->settings.replicas,
+                         c->identity_file->replicas);
     if (rc == 0) cluster_file_publish(c);
     return rc;
 }
@@ -202,6 +216,11 @@ void cluster_file_publish(struct cluster *c)
     bool open = file->state == CLUSTER_FILE_STARTED;
     const uint8_t *id = has_id ? file->id : none;
 
+    if (replicas_differ(c)) {
+        LOG_INFO("cluster", "cluster.replicas adopted from the cluster: %u instead of %u",
+                 file->replicas, c->settings.replicas);
+        METRIC_SET(c->settings.replicas, file->replicas);
+    }
     /* Once this node is a member, other threads read c->id without a lock, so an unchanged id must
      * not be rewritten. */
     if (memcmp(c->id, id, 16) != 0) memcpy(c->id, id, 16);

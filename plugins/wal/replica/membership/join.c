@@ -89,6 +89,20 @@ static struct peer *choose_member(struct cluster *c, uint64_t attempt)
     return n_members > 0 ? members[attempt % n_members] : NULL;
 }
 
+/* replicas_match() returns false, and logs the reason, if joining the peer's cluster would override
+ * this node's cluster.replicas. */
+static bool replicas_match(const struct cluster *c, const struct peer *peer)
+{
+    if (!c->settings.requires_replicas || cluster_belongs(c) ||
+        peer->replicas == c->settings.replicas)
+        return true;
+    LOG_ERROR("cluster",
+              "cannot join the cluster of '%s': it has %u replicas, but cluster.replicas is %u on "
+              "this node. Set it to %u, or remove the setting",
+              peer->name, peer->replicas, c->settings.replicas, peer->replicas);
+    return false;
+}
+
 void join_tick(struct cluster *c, uint64_t now_ms)
 {
     struct peer *peer = choose_member(c, now_ms / RETRY_INTERVAL_MS);
@@ -109,6 +123,7 @@ void join_tick(struct cluster *c, uint64_t now_ms)
         adopt_group_count(c, peer);
     } else if (!known && now_ms >= c->next_join_ms) {
         c->next_join_ms = now_ms + RETRY_INTERVAL_MS;
+        if (!replicas_match(c, peer)) return;
         join_pack(c, &p);
         peer_send_control(peer, LINK_JOIN, packed(&p));
     } else if (known && !cluster_belongs(c) &&

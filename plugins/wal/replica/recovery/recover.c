@@ -349,6 +349,7 @@ static int open_wal(struct recovery *recovery, struct error *error)
         .from = recovery->position, .each = replay_frame, .progress = on_replayed, .arg = recovery};
     struct wal_report report = {0};
 
+    r->recovered_from = recovery->position;
     memcpy(settings.node_uuid, r->uuid, sizeof settings.node_uuid);
     pthread_mutex_lock(&r->status_lock);
     settings.sync = s->sync;

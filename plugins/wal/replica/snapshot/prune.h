@@ -11,10 +11,14 @@
  * that the snapshot does not cause writes to be refused. It returns 0 if writes are already
  * refused, because a snapshot is then the only way to free space. */
 uint64_t prune_leave_bytes(const struct replica *r);
+
+enum prune_need { PRUNE_UNUSED, PRUNE_COPIED, PRUNE_PINNED };
 /* prune_old() deletes the snapshots and WAL segments that are no longer needed. It keeps older
- * snapshots for which is_pinned() returns true. While disk space allows, it also keeps snapshots
- * that were superseded less than persistence.retain ago, because a copy of them may be in progress.
- * It returns true if snapshots may have been kept for that last reason. */
-bool prune_old(struct replica *r, bool (*is_pinned)(void *arg, uint64_t sequence), void *arg);
+ * snapshots for which need_of() returns PRUNE_PINNED. While disk space allows, it also keeps those
+ * that a copy of the directory needs (PRUNE_COPIED), and up to one interval (bound.h) of snapshots
+ * that were superseded less than persistence.retain ago, in case a copy was not detected. It
+ * returns true if snapshots may have been kept only because space allows. */
+bool prune_old(struct replica *r, enum prune_need (*need_of)(void *arg, uint64_t sequence),
+               void *arg);
 
 #endif

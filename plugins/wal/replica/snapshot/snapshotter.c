@@ -14,12 +14,9 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/sm.h"
-#include "plugins/wal/replica/snapshot/capture.h"
 #include "plugins/wal/replica/snapshot/install.h"
-#include "plugins/wal/replica/snapshot/pins.h"
 #include "plugins/wal/replica/snapshot/prune.h"
-#include "plugins/wal/replica/snapshot/retry.h"
-#include "plugins/wal/replica/snapshot/snapshotter.h"
+#include "plugins/wal/replica/snapshot/snapshotter_private.h"
 
 #define STEP_BYTES (256u << 10)
 #define STEP_BUDGET_US 100
@@ -27,32 +24,11 @@
 #define LOADING_MS 20
 #define FLUSH_TIMEOUT_MS 60000
 
-/* SNAPSHOT_AGAIN means that the next snapshot was requested just as the running one was
- * finishing. */
-enum snapshotter_state { SNAPSHOT_IDLE, SNAPSHOT_WANTED, SNAPSHOT_RUNNING, SNAPSHOT_AGAIN };
 static const struct sm_state states[] = {
     [SNAPSHOT_IDLE] = {"idle", SM_TO(SNAPSHOT_WANTED)},
     [SNAPSHOT_WANTED] = {"wanted", SM_TO(SNAPSHOT_RUNNING)},
     [SNAPSHOT_RUNNING] = {"running", SM_TO(SNAPSHOT_IDLE) | SM_TO(SNAPSHOT_AGAIN)},
     [SNAPSHOT_AGAIN] = {"again", SM_TO(SNAPSHOT_WANTED)},
-};
-
-struct snapshotter {
-    struct replica *r;
-    pthread_t thread;
-    pthread_mutex_t lock;
-    pthread_cond_t changed;
-    /* SNAPSHOT_WANTED and SNAPSHOT_AGAIN imply status.snapshot_running. */
-    enum snapshotter_state state;
-    bool stop;              /* Read atomically. */
-    struct error result;    /* Result of the last snapshot. */
-    struct retry retry;     /* Backoff for automatic snapshots. */
-    struct capture capture; /* The snapshot in progress. Only the snapshot thread uses it. */
-    struct pins pins;
-    uint64_t newest; /* Sequence number of the newest snapshot taken since startup, or 0. */
-    uint64_t wal_position_at_last; /* WAL position of the last checkpoint. */
-    uint64_t applied_at_last;      /* Number of commands applied at the last checkpoint. */
-    bool spare; /* True if old snapshots may exist that are kept only while disk space allows. */
 };
 
 /* ---- the checkpoint -------------------------------------------------------------------------- */
@@ -83,26 +59,18 @@ static void wait_ms(struct snapshotter *s, uint64_t ms)
     pthread_mutex_unlock(&s->lock);
 }
 
-/* ---- existing snapshots ---------------------------------------------------------------------- */
-
-static bool is_pinned(void *arg, uint64_t sequence)
+/* publish_limits() updates the limits on the size of the WAL. The caller holds s->lock. */
+static void publish_limits(struct snapshotter *s)
 {
-    struct snapshotter *s = arg;
-    bool pinned;
+    struct replica *r = s->r;
+    enum bound_mode mode = retry_due(&s->retry, clock_boot_ms()) ? BOUND_IDLE : BOUND_DELAYED;
 
-    pthread_mutex_lock(&s->lock);
-    pinned = pins_held(&s->pins, sequence, clock_boot_ms());
-    pthread_mutex_unlock(&s->lock);
-    return pinned;
-}
-
-static void snapshotter_prune(struct snapshotter *s)
-{
-    bool spare = prune_old(s->r, is_pinned, s);
-
-    pthread_mutex_lock(&s->lock);
-    s->spare = spare;
-    pthread_mutex_unlock(&s->lock);
+    if (s->state != SNAPSHOT_IDLE) mode = BOUND_SNAPSHOT;
+    /* The pause is set after a failure, but not after a snapshot that FLUSHALL canceled. */
+    if (s->stop || METRIC_READ(r->snapshot_entries) == 0 || !wal_accepts(r->log) ||
+        (s->retry.pause_ms != 0 && mode != BOUND_IDLE))
+        mode = BOUND_OFF;
+    bound_publish(&s->bound, r, mode);
 }
 
 /* ---- beginning ------------------------------------------------------------------------------- */
@@ -151,6 +119,17 @@ static void show_progress(struct capture *t)
     t->r->status.snapshot_cut_cpu_ns = t->held_cpu_ns;
     t->r->status.snapshot_memory_max_bytes = stats.preimage_bytes_max;
     pthread_mutex_unlock(&t->r->status_lock);
+    pthread_mutex_lock(&t->s->lock);
+    t->s->bound.percent = percent > 99 ? 99 : (uint32_t)percent;
+    publish_limits(t->s);
+    pthread_mutex_unlock(&t->s->lock);
+}
+
+/* is_urgent() returns true if writes wait for this snapshot, or soon will: the checkpoint's buffer
+ * of old values (pre-images) is full, or the WAL is close to its bound. */
+static bool is_urgent(const struct replica *r)
+{
+    return checkpoint_full(r->store) || wal_position(r->log) >= METRIC_READ(r->limits.hurry_at);
 }
 
 /* yield_briefly() sleeps between steps. A thread that never sleeps is preempted in the middle of a
@@ -161,12 +140,11 @@ static void yield_briefly(struct capture *t)
 {
     const struct timespec duration = {.tv_nsec = YIELD_NS};
 
-    if (!t->r->settings.inline_snapshots && !checkpoint_full(t->r->store))
-        nanosleep(&duration, NULL);
+    if (!t->r->settings.inline_snapshots && !is_urgent(t->r)) nanosleep(&duration, NULL);
 }
 
 /* limit_rate() sleeps to keep the write rate below snapshot.rate. The limit is ignored if the
- * checkpoint's buffer of old values (pre-images) is full, or if a group cannot finish installing a
+ * snapshot is urgent, or if a group cannot finish installing a
  * received snapshot until this snapshot is durable. */
 static void limit_rate(struct capture *t)
 {
@@ -175,7 +153,7 @@ static void limit_rate(struct capture *t)
 
     if (r->settings.inline_snapshots || (r->cluster != NULL && installs_pending(r->cluster)))
         return;
-    while (rate != 0 && !checkpoint_full(t->r->store) && !METRIC_READ(t->s->stop)) {
+    while (rate != 0 && !is_urgent(r) && !METRIC_READ(t->s->stop)) {
         uint64_t took_ms = (clock_monotonic_ns() - t->started_ns) / 1000000;
         uint64_t due_ms = snapshot_written(t->writer) * 1000 / rate;
 
@@ -285,7 +263,7 @@ static int snapshotter_take(struct snapshotter *s, struct error *error)
     int rc;
 
     *t = (struct capture){.r = r, .s = s, .started_ns = clock_monotonic_ns(), .expected_bytes = 1};
-    snapshotter_prune(s); /* The new snapshot may need the disk space of old snapshots. */
+    retention_prune(s); /* The new snapshot may need the disk space of old snapshots. */
     rc = snapshotter_begin(t, error);
     if (rc == 0) rc = write_all(t, error);
     if (rc == 0 && !wal_reached_checkpoint(t))
@@ -294,15 +272,18 @@ static int snapshotter_take(struct snapshotter *s, struct error *error)
     if (rc == 0) rc = snapshot_commit(t->writer, &totals, error);
     else if (t->writer != NULL) snapshot_abort(t->writer);
     if (rc == 0) {
-        r->sequence = t->cut.sequence;
         pthread_mutex_lock(&s->lock);
+        retention_poll(s); /* A copy that has begun by now may not have listed this snapshot. */
+        METRIC_SET(r->sequence, t->cut.sequence);
         s->newest = t->cut.sequence;
         pthread_mutex_unlock(&s->lock);
         capture_notify_groups(t);
-        snapshotter_prune(s);
+        retention_prune(s);
         pthread_mutex_lock(&s->lock);
         s->wal_position_at_last = t->cut.position;
         s->applied_at_last = applied;
+        s->bound.older = s->bound.newest;
+        s->bound.newest = s->bound.running;
         pthread_mutex_unlock(&s->lock);
     }
     report_result(t, &totals, rc, error);
@@ -311,6 +292,20 @@ static int snapshotter_take(struct snapshotter *s, struct error *error)
 }
 
 /* ---- the thread ------------------------------------------------------------------------------ */
+
+/* resize_and_publish() also adapts the limits to the last snapshot and to the disk space. The
+ * caller holds s->lock. */
+static void resize_and_publish(struct snapshotter *s)
+{
+    struct replica *r = s->r;
+
+    pthread_mutex_lock(&r->status_lock);
+    uint64_t last_bytes = r->status.snapshot_last_bytes;
+
+    pthread_mutex_unlock(&r->status_lock);
+    if (s->state == SNAPSHOT_IDLE) bound_resize(r, last_bytes);
+    publish_limits(s);
+}
 
 /* take_requested() takes the requested snapshot. The caller holds s->lock, which is released while
  * the snapshot is written. */
@@ -331,6 +326,9 @@ static int take_requested(struct snapshotter *s)
     if (rc == 0 && wal_accepts(s->r->log)) s->retry = (struct retry){0};
     else if (rc == LOOM_E_CANCELLED) retry_cancelled(&s->retry, clock_boot_ms());
     else retry_failed(&s->retry, clock_boot_ms());
+    s->bound.running = wal_position(s->r->log);
+    s->bound.percent = 0;
+    resize_and_publish(s);
     pthread_cond_broadcast(&s->changed);
     return rc;
 }
@@ -376,9 +374,12 @@ int snapshotter_open(struct replica *r, struct error *error)
     pthread_cond_init(&s->changed, &monotonic);
     pthread_condattr_destroy(&monotonic);
     s->wal_position_at_last = wal_oldest(r->log);
+    s->bound.older = s->bound.newest = r->recovered_from;
     s->spare = true;
+    retention_open(s);
     if (!r->settings.inline_snapshots &&
         pthread_create(&s->thread, NULL, snapshotter_main, s) != 0) {
+        copy_watch_close(s->copies);
         mem_free(MEM_OTHER, s);
         return error_set(error, LOOM_E_IO, "cannot start the snapshot thread");
     }
@@ -403,6 +404,7 @@ void snapshotter_close(struct replica *r)
     if (s == NULL) return;
     pthread_mutex_lock(&s->lock);
     METRIC_SET(s->stop, true);
+    METRIC_SET(r->limits.writes_until, UINT64_MAX);
     pthread_cond_broadcast(&s->changed);
     pthread_mutex_unlock(&s->lock);
     if (!r->settings.inline_snapshots) pthread_join(s->thread, NULL);
@@ -418,6 +420,7 @@ void snapshotter_free(struct replica *r)
     struct snapshotter *s = r->snapshotter_ended;
 
     if (s == NULL) return;
+    copy_watch_close(s->copies);
     pthread_cond_destroy(&s->changed);
     pthread_mutex_destroy(&s->lock);
     mem_free(MEM_OTHER, s);
@@ -433,6 +436,11 @@ static void set_requested(struct snapshotter *s)
     struct replica *r = s->r;
 
     SM_MOVE(states, s->state, s->state == SNAPSHOT_RUNNING ? SNAPSHOT_AGAIN : SNAPSHOT_WANTED);
+    if (s->state == SNAPSHOT_WANTED) {
+        s->bound.running = wal_position(r->log);
+        s->bound.percent = 0;
+    }
+    publish_limits(s);
     pthread_mutex_lock(&r->status_lock);
     r->status.snapshot_running = true;
     r->snapshot_began_ms = clock_boot_ms();
@@ -444,41 +452,50 @@ static void set_requested(struct snapshotter *s)
 /* snapshot_pays_off() returns true if replaying the WAL since the last checkpoint would cost more
  * than writing all data again. Small commands occupy twice as many bytes in the WAL as in a
  * snapshot, but do not take twice the time. The caller holds s->lock. */
-static bool snapshot_pays_off(struct snapshotter *s, uint64_t last_bytes, uint64_t last_records)
+static bool snapshot_pays_off(struct snapshotter *s)
 {
-    uint64_t bytes = wal_position(s->r->log) - s->wal_position_at_last;
-    uint64_t n = METRIC_READ(s->r->applied) - s->applied_at_last;
+    struct replica *r = s->r;
+    uint64_t bytes = wal_position(r->log) - s->wal_position_at_last;
+    uint64_t n = METRIC_READ(r->applied) - s->applied_at_last;
 
+    pthread_mutex_lock(&r->status_lock);
+    uint64_t last_bytes = r->status.snapshot_last_bytes;
+    uint64_t last_records = r->status.snapshot_last_records;
+
+    pthread_mutex_unlock(&r->status_lock);
     return bytes >= last_bytes && (n >= last_records || bytes / 2 >= last_bytes);
+}
+
+/* is_due() returns true if an automatic snapshot should start. The caller holds s->lock. */
+static bool is_due(struct snapshotter *s)
+{
+    struct replica *r = s->r;
+    uint64_t every = METRIC_READ(r->snapshot_entries), position = wal_position(r->log);
+
+    if (every == 0) return false;
+    /* On a full disk, take a snapshot only if that can free some space. */
+    if (!wal_accepts(r->log))
+        return s->spare || position - wal_oldest(r->log) > r->settings.segment_bytes;
+    if (position >= METRIC_READ(r->limits.snapshot_at)) return true;
+    for (uint32_t i = 0; i < r->n_groups; i++)
+        if (METRIC_READ(r->groups[i].n_entries) >= every) return snapshot_pays_off(s);
+    return false;
 }
 
 void snapshotter_start_if_due(struct replica *r)
 {
     struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
-    uint64_t every = METRIC_READ(r->snapshot_entries), newest = 0;
-    bool full;
 
-    if (s == NULL || every == 0) return;
-    /* On a full disk, a snapshot allows the older part of the WAL to be deleted. */
-    full = !wal_accepts(r->log);
-    for (uint32_t i = 0; i < r->n_groups; i++) {
-        uint64_t n = METRIC_READ(r->groups[i].n_entries);
-
-        if (n > newest) newest = n;
-    }
-    if (newest < every && !full) return;
-    pthread_mutex_lock(&r->status_lock);
-    uint64_t last_bytes = r->status.snapshot_last_bytes;
-    uint64_t last_records = r->status.snapshot_last_records;
-    pthread_mutex_unlock(&r->status_lock);
+    if (s == NULL) return;
     pthread_mutex_lock(&s->lock);
     if (__atomic_exchange_n(&r->disk_space_changed, 0, __ATOMIC_ACQ_REL))
         s->retry = (struct retry){0};
-    /* On a full disk, take a snapshot only if that can free some space. */
-    if (s->state == SNAPSHOT_IDLE && retry_due(&s->retry, clock_boot_ms()) &&
-        (full ? s->spare || wal_position(r->log) - wal_oldest(r->log) > r->settings.segment_bytes
-              : snapshot_pays_off(s, last_bytes, last_records)))
-        set_requested(s);
+    if (!s->stop) {
+        retention_poll(s);
+        resize_and_publish(s);
+        if (s->state == SNAPSHOT_IDLE && retry_due(&s->retry, clock_boot_ms()) && is_due(s))
+            set_requested(s);
+    }
     pthread_mutex_unlock(&s->lock);
 }
 
@@ -552,49 +569,4 @@ int replica_snapshot_wait(struct replica *r, uint64_t timeout_ms, struct error *
     }
     pthread_mutex_unlock(&s->lock);
     return rc;
-}
-
-/* ---- pins ------------------------------------------------------------------------------------ */
-
-int replica_snapshot_pin(struct replica *r, uint64_t owner, uint64_t sequence, uint64_t lease_ms,
-                         uint64_t *ret_sequence, struct error *error)
-{
-    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
-    uint64_t now_ms = clock_boot_ms();
-    int rc = 0;
-
-    if (s == NULL)
-        return error_set(error, LOOM_E_BUSY, "cannot pin snapshot: the node is not ready yet");
-    pthread_mutex_lock(&s->lock);
-    if (sequence == 0) sequence = s->newest;
-    else if (pins_of(&s->pins, owner, now_ms) != sequence) sequence = 0;
-    if (sequence == 0)
-        rc = error_set(error, LOOM_E_INVALID, "cannot pin snapshot: it is no longer available");
-    else if (pins_hold(&s->pins, owner, sequence, now_ms + lease_ms, now_ms) != 0)
-        rc =
-            error_set(error, LOOM_E_LIMIT, "cannot pin snapshot: too many backups are in progress");
-    else *ret_sequence = sequence;
-    pthread_mutex_unlock(&s->lock);
-    return rc;
-}
-
-void snapshotter_pin(struct replica *r, uint64_t owner, uint64_t sequence, uint64_t lease_ms)
-{
-    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
-    uint64_t now_ms = clock_boot_ms();
-
-    if (s == NULL) return;
-    pthread_mutex_lock(&s->lock);
-    pins_hold(&s->pins, owner, sequence, now_ms + lease_ms, now_ms);
-    pthread_mutex_unlock(&s->lock);
-}
-
-void replica_snapshot_unpin(struct replica *r, uint64_t owner)
-{
-    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
-
-    if (s == NULL) return;
-    pthread_mutex_lock(&s->lock);
-    pins_drop(&s->pins, owner);
-    pthread_mutex_unlock(&s->lock);
 }

@@ -93,6 +93,19 @@ struct group {
 
 #define REPLICA_CHANGED_SLOTS 16384u
 
+/* The limits on the size of the WAL, which snapshot/bound.h explains. All members are relaxed
+ * atomics. */
+struct wal_limits {
+    /* The WAL positions at which a snapshot is due, at which it ignores its rate limit, after which
+     * new writes wait, and after which a follower drops entries. */
+    uint64_t snapshot_at, hurry_at, writes_until, entries_until;
+    uint64_t interval_bytes; /* It is 0 if the WAL is not bounded. */
+    uint64_t n_waits;        /* Number of updates of the limits that found writes waiting. */
+    uint64_t waited_ms;      /* The clock_boot_ms() time at which a leader last delayed a write. */
+};
+#define WAL_LIMITS_NONE                                                                            \
+    ((struct wal_limits){UINT64_MAX, UINT64_MAX, UINT64_MAX, UINT64_MAX, 0, 0, 0})
+
 struct replica {
     struct replica_settings settings;
     char *dir, *node_id;
@@ -119,7 +132,9 @@ struct replica {
     /* Number of entries applied since the last snapshot (atomic). */
     uint64_t entries_since_snapshot;
     uint64_t snapshot_entries; /* Number of entries that triggers a snapshot (relaxed atomic). */
-    uint64_t sequence; /* Sequence number of the newest snapshot. The snapshotter owns it. */
+    struct wal_limits limits;
+    uint64_t recovered_from; /* WAL position of the snapshot that recovery loaded, or 0. */
+    uint64_t sequence;       /* Sequence number of the newest snapshot. The snapshotter owns it. */
     struct replica_status status; /* Protected by status_lock. */
     /* Start of the running snapshot, by clock_boot_ms(). Protected by status_lock. */
     uint64_t snapshot_began_ms;
@@ -144,6 +159,13 @@ struct replica {
      * The group's lock protects it. */
     uint64_t expiry_paused_until[STORE_PARTITIONS_MAX];
 };
+
+/* replica_writes_wait() returns true while new writes must wait for a snapshot to shorten the
+ * WAL. */
+static inline bool replica_writes_wait(const struct replica *r)
+{
+    return wal_position(r->log) > METRIC_READ(r->limits.writes_until);
+}
 
 /* request_in_group() restricts a request to the partitions of one group. In a cluster, a command
  * without keys affects only these partitions. */

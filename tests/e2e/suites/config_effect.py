@@ -1,0 +1,93 @@
+"""This suite tests that a setting is never accepted, shown and then ignored."""
+import signal
+
+from kit.cluster import Cluster
+from kit.durable import Durable
+from kit.runner import lasting
+from kit.until import until
+
+
+def shown(node, name):
+    with node.wire() as wire:
+        return wire.ask("CONFIG", "GET", name)[1].decode()
+
+
+def changed(node, name, value):
+    with node.wire() as wire:
+        return wire.ask("CONFIG", "SET", name, value)
+
+
+@lasting(120)
+def test_replicas(scene):
+    cluster = Cluster(scene, 1, cluster__expect=1)
+    node = cluster.start(0, cluster__replicas=1)
+    cluster.ready()
+    assert "cannot be changed after the first start" in changed(node, "cluster.replicas", 3)
+    cluster.stop(0)
+    node = cluster.start(0, cluster__replicas=3)
+    assert node.ended() == 2 and "cannot change cluster.replicas" in node.log(), node.log()
+    node = cluster.start(0)  # Without the setting, the node adopts the cluster's value.
+    cluster.ready()
+    assert shown(node, "cluster.replicas") == "1" and "cluster.replicas adopted" in node.log()
+    cluster.nodes.append(None)
+    cluster.ports.append(scene.port_with_peer())
+    cluster.start(1, cluster__replicas=5).wait_log("it has 1 replicas, but cluster.replicas is 5")
+    cluster.kill(1)
+    joiner = cluster.start(1)
+    cluster.ready()
+    until(lambda: shown(joiner, "cluster.replicas") == "1", "the new member to show the cluster's value")
+
+
+def test_reload_of_permanent_settings(scene):
+    path = scene.file("node.ini", "[cluster]\nreplicas = 3\n")
+    node = scene.node(path)
+    path.write_text("[cluster]\nreplicas = 5\n")
+    node.process.send_signal(signal.SIGHUP)
+    node.wait_log("replicas = 5 cannot be applied: the first start has fixed this setting")
+    assert shown(node, "cluster.replicas") == "3"
+
+
+def test_groups_of_the_directory(scene):
+    durable = Durable(scene)
+    durable.start(cluster__groups=4)
+    node = durable.restart(cluster__groups=8)
+    assert shown(node, "cluster.groups") == "4" and "cluster.groups ignored" in node.log()
+
+
+def test_settings_of_unused_features(scene):
+    node = scene.node(persistence__sync="never", cluster__lease="true", storage__readers=2, snapshot__entries=10000)
+    for name in "[persistence] sync", "[cluster] lease", "[storage] readers":
+        assert f"setting without effect: {name} is ignored" in node.log(), node.log()
+    assert "[snapshot] entries" not in node.log()  # It has its default value.
+    assert "has no effect, because [server] persistence_enabled is false" in changed(node, "snapshot.entries", 5)
+
+
+def test_clients_that_the_file_limit_allows(scene):
+    node = scene.node(prefix=("prlimit", "--nofile=1000:1000"))
+    assert f"allows {shown(node, 'maxclients')} clients instead of 10000" in node.log()
+
+
+def test_output_limit_of_each_class(scene):
+    node, name = scene.node(), "client-output-buffer-limit"
+    assert changed(node, name, "normal 2097152 0 0 pubsub 1048576 0 0") == "OK"
+    assert changed(node, name, "pubsub 3145728 0 0") == "OK"
+    assert shown(node, name) == "normal 2097152 0 0 slave 0 0 0 pubsub 3145728 0 0"
+    assert "replicas are not clients" in changed(node, name, "normal 2097152 0 0 replica 1048576 0 0")
+
+
+def test_encoding_thresholds(scene):
+    """CONFIG SET succeeds, because test suites of clients need that. CONFIG GET and the log show the real value."""
+    node = scene.node()
+    assert changed(node, "set-max-intset-entries", 7) == "OK"
+    node.wait_log("CONFIG SET has no effect: set-max-intset-entries is always 512")
+    with node.wire() as wire:
+        for name, command, words in (("set-max-intset-entries", "SADD", lambda i: [i]),
+                                     ("set-max-listpack-entries", "SADD", lambda i: [f"m{i}"]),
+                                     ("hash-max-listpack-entries", "HSET", lambda i: [f"f{i}", 1]),
+                                     ("zset-max-listpack-entries", "ZADD", lambda i: [i, f"m{i}"]),
+                                     ("list-max-listpack-size", "RPUSH", lambda i: [i])):
+            n = int(shown(node, name))
+            wire.ask(command, name, *(word for i in range(n) for word in words(i)))
+            assert wire.ask("OBJECT", "ENCODING", name) in (b"intset", b"listpack"), name
+            wire.ask(command, name, *words(n))
+            assert wire.ask("OBJECT", "ENCODING", name) not in (b"intset", b"listpack"), name

@@ -1,0 +1,142 @@
+"""This suite tests that a data directory stays within the formula of docs/guides/sizing.md, however much is written."""
+import contextlib
+import os
+import subprocess
+
+from kit.cluster import Cluster
+from kit.durable import Durable, ask_all
+from kit.runner import lasting, long
+from kit.small_disk import MIB, SmallDisk
+from kit.until import until
+from kit.wire import Refused
+from suites.loomctl import ctl
+
+VALUE = os.urandom(50000)  # Random data does not compress away.
+N_KEYS = 40
+DATA_BYTES = N_KEYS * len(VALUE)
+INTERVAL_BYTES = 2 * MIB
+SMALL = {"snapshot__wal_size": "2MiB", "persistence__sync": "interval"}
+BOUND_BYTES = 3 * DATA_BYTES + 6 * INTERVAL_BYTES + 3 * MIB  # The segments have 1 MiB.
+
+
+def size_of(directory):
+    total = 0
+    for path in directory.iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            total += path.stat().st_size
+    return total
+
+
+def overwrite(wire, n_rounds, directories=(), tag="", first=0):
+    """Overwrites all keys n_rounds times, and returns the largest size that any of the directories had."""
+    most = 0
+    for i in range(first, first + n_rounds):
+        for at in range(0, N_KEYS, 10):
+            replies = ask_all(wire, [("SET", f"{tag}k{k}", b"%06d" % i + VALUE) for k in range(at, at + 10)])
+            assert set(replies) == {"OK"}, set(replies)
+            most = max([most, *map(size_of, directories)])
+    return most
+
+
+def rounds_of(node, tag=""):
+    """Returns the round in which each key was last written."""
+    with node.wire() as wire:
+        return [int(wire.ask("GETRANGE", f"{tag}k{k}", 0, 5)) for k in range(N_KEYS)]
+
+
+def test_slow_snapshots(scene):
+    """The WAL is bounded although few entries are written, and although snapshots are slower than the writer."""
+    durable = Durable(scene, snapshot__rate="1MiB", **SMALL)
+    with durable.start().wire(limit_s=60) as wire:
+        most = overwrite(wire, 40, [durable.directory])
+    assert most <= BOUND_BYTES, f"{most / MIB:.1f} MiB"
+    assert rounds_of(durable.restart()) == [39] * N_KEYS
+
+
+def small_volume(scene, mib, n_rounds):
+    disk = SmallDisk(scene, mib)
+    durable = Durable(scene, directory=disk.at / "data", persistence__segment_size=None)
+    value = os.urandom(500000)
+    with durable.start().wire(limit_s=60) as wire:
+        for i in range(2 * n_rounds):
+            replies = ask_all(wire, [("SET", f"k{i % 2}.{k}", value) for k in range(10)])
+            assert set(replies) == {"OK"}, (i, set(replies))
+    assert "writes are refused" not in durable.node.log() and "snapshot failed" not in durable.node.log()
+    with durable.restart().wire() as wire:
+        assert wire.ask("DBSIZE") == 20
+        return wire.ask("CONFIG", "GET", "persistence.segment_size")[1]
+
+
+@lasting(120)
+def test_small_volume(scene):
+    """With default settings, 10 MB of data never fill a volume of 128 MiB."""
+    assert small_volume(scene, 128, 25) in (b"2MiB", b"4MiB")
+
+
+@long
+@lasting(600)
+def test_volume_of_1_gib(scene):
+    small_volume(scene, 1024, 300)
+
+
+@lasting(120)
+def test_slow_tar(scene):
+    """Several times the bound is written while tar runs. Each copy restores, and at most doubles the directory."""
+    durable = Durable(scene, **SMALL)
+    with durable.start().wire(limit_s=60) as wire:
+        n = 8
+        overwrite(wire, n)
+        for name in "first", "second":
+            began, other = n - 1, Durable(scene, directory=scene.directory / name)
+            with subprocess.Popen(["tar", "cf", "-", "-C", durable.directory, "."], stdout=subprocess.PIPE,
+                                  stderr=subprocess.DEVNULL) as tar:
+                archive = tar.stdout.read(200000)  # tar now waits in its first large file.
+                most = overwrite(wire, 25, [durable.directory], first=n)
+                n += 25
+                archive += tar.stdout.read()
+            assert tar.returncode in (0, 1) and most <= 2 * BOUND_BYTES, (tar.returncode, most / MIB)
+            other.directory.mkdir()
+            subprocess.run(["tar", "xf", "-", "-C", other.directory], input=archive, timeout=60, check=True)
+            assert min(rounds_of(other.start())) >= began
+            other.kill()
+    durable.kill()  # The directory now has a gap after the segments that were kept for the copy.
+    ctl(durable.node, "wal", "verify", durable.directory)
+    assert rounds_of(durable.start()) == [n - 1] * N_KEYS
+
+
+@lasting(180)
+def test_cluster_with_idle_groups(scene):
+    """One of four groups gets all writes. No member keeps its WAL for the idle groups or for a member that is down."""
+    cluster = Cluster(scene, cluster__groups=4, cluster__election_timeout="2s", **SMALL).start_all().calm(60)
+    directories = [cluster.directory_of(i) for i in range(3)]
+    with cluster.nodes[0].wire(limit_s=60) as wire:
+        assert set(ask_all(wire, [("SET", f"idle{k}", "1") for k in range(40)])) == {"OK"}
+        most = overwrite(wire, 15, directories, "{a}")
+        cluster.stop(2)
+        most = max(most, overwrite(wire, 15, directories, "{a}", first=15))
+    assert most <= BOUND_BYTES, f"{most / MIB:.1f} MiB"
+    cluster.start(2)
+    cluster.ready()
+    assert rounds_of(cluster.nodes[2], "{a}") == [29] * N_KEYS
+
+
+@lasting(180)
+def test_group_without_quorum(scene):
+    """An entry that its group cannot commit does not keep the WAL of the other groups, and survives a restart."""
+    cluster = Cluster(scene, cluster__groups=16, cluster__replicas=2, cluster__election_timeout="2s", **SMALL)
+    said = cluster.start_all().calm(60).status(0)
+    with cluster.nodes[0].wire(limit_s=60) as wire, cluster.nodes[0].wire(limit_s=60) as waiting:
+        tags = {wire.ask("CLUSTER", "KEYSLOT", k) * 16 // 16384: f"{{{k}}}" for k in range(200)}
+        led = {tuple(said["voters"][g]): tags[g] for g in range(16) if said["leaders"][g] == "node-1"}
+        lost, alive = led["node-1", "node-3"], led["node-1", "node-2"]
+        cluster.pause(2)
+        waiting.send(b"SET %sx 1\r\n" % lost.encode())
+        most = overwrite(wire, 30, [cluster.directory_of(0)], alive)
+    assert most <= BOUND_BYTES + 2 * INTERVAL_BYTES, f"{most / MIB:.1f} MiB"
+    cluster.kill(0)
+    cluster.resume(2)
+    cluster.start(0)
+    cluster.ready()
+    with cluster.nodes[0].wire(limit_s=60) as wire:
+        until(lambda: not isinstance(wire.ask("GET", lost + "x"), Refused), "the group to serve again", 60)
+    assert rounds_of(cluster.nodes[0], alive) == [29] * N_KEYS
