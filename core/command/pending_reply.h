@@ -46,6 +46,13 @@ struct pending_reply {
 struct pending_reply *pending_reply_new_done(struct reply *reply, bool silent);
 /* pending_reply_store() moves the contents of *reply into the pending reply. */
 void pending_reply_store(struct pending_reply *pending, struct reply *reply);
+/* The buffered bytes of all stored replies have a common limit, because a whole batch of requests
+ * is answered before any connection can be charged. pending_reply_store_one() stores the reply of
+ * one command, or an -OOM error if that reply would exceed the common limit or has exceeded its
+ * own. A limit of 0 means none. [any-thread] */
+void pending_reply_store_one(struct pending_reply *pending, struct reply *reply);
+void pending_reply_set_limit(uint64_t bytes);
+uint64_t pending_reply_limit(void);
 /* pending_reply_peek() returns the stored reply, even if it is silent. The result is borrowed and
  * read-only. */
 struct reply pending_reply_peek(struct pending_reply *pending);

@@ -65,7 +65,9 @@ int config_get(struct config *config, struct slice glob,
     config_lock(config);
     end = first + config->state->n_keys;
     for (struct config_key *key = first; key < end; key++) {
-        const char *text = is_hidden(key) ? HIDDEN : key->text;
+        const char *text = config_is_derived(key) ? option_format(&key->value, value, sizeof value)
+                           : is_hidden(key)       ? HIDDEN
+                                                  : key->text;
 
         /* A deprecated name is listed only if the pattern does not match the current name. */
         if (config_name_matches(wanted, key->name)) {
@@ -98,8 +100,52 @@ struct config_batch {
     size_t pair_of[CONFIG_DEFS_MAX], n;
 };
 
-/* config_translate() converts a Redis name and value to a LoomCache key and value. It leaves
- * *ret_key unchanged, and succeeds, if the name is read-only and the request has no effect. */
+bool config_redis_size(const char *text, uint64_t *ret)
+{
+    static const struct {
+        const char *name;
+        uint64_t factor;
+    } units[] = {{"", 1},         {"b", 1},          {"k", 1000},       {"kb", 1 << 10},
+                 {"m", 1000000},  {"mb", 1 << 20},   {"g", 1000000000}, {"gb", 1 << 30},
+                 {"kib", 1 << 10}, {"mib", 1 << 20}, {"gib", 1 << 30}};
+    size_t n_digits = strspn(text, "0123456789");
+
+    if (!bytes_to_u64(slice_of(text, n_digits), ret)) return false;
+    for (size_t i = 0; i < sizeof units / sizeof *units; i++)
+        if (strcasecmp(text + n_digits, units[i].name) == 0)
+            return !__builtin_mul_overflow(*ret, units[i].factor, ret);
+    return false;
+}
+
+/* config_translate_for() converts the Redis value of one key. A setting that Redis' name cannot
+ * change still accepts its present value. The result is then 0, with has_only_also set. */
+static int config_translate_for(const struct config *config, const struct config_key *key,
+                                const char *value, struct config_translation *ret,
+                                struct error *error)
+{
+    const struct config_def *def = &key->def;
+    uint64_t bytes;
+
+    if (def->set != NULL && (def->settable == NULL || def->settable(config)))
+        return def->set(value, ret, error);
+    if (def->set == NULL && (def->get == NULL || def->takes_percent)) {
+        if (def->option.type == LOOM_OPT_SIZE && config_redis_size(value, &bytes))
+            snprintf(ret->text, sizeof ret->text, "%" PRIu64, bytes);
+        return 0;
+    }
+    def->get(config, key, ret->text);
+    ret->has_only_also = true;
+    if (strcasecmp(ret->text, value) == 0) return 0;
+    if (def->ignores_set) {
+        LOG_WARN("config", "CONFIG SET has no effect: %s is always %.64s", def->redis, ret->text);
+        return 0;
+    }
+    return error_set(error, LOOM_E_CONFIG,
+                     "this setting is \"%s\" and cannot be changed at run time",
+                     PRINTABLE(64, ret->text));
+}
+
+/* config_translate() converts a Redis name and value to a LoomCache key and value. */
 static int config_translate(const struct config *config, const char *name, const char *value,
                             struct config_key **ret_key, struct config_translation *ret,
                             struct error *error)
@@ -113,20 +159,8 @@ static int config_translate(const struct config *config, const char *name, const
             def->redis_old_name != NULL && strcasecmp(def->redis_old_name, name) == 0;
 
         if (!is_old_name && (def->redis == NULL || strcasecmp(def->redis, name) != 0)) continue;
-        if (def->get == NULL || (def->set && (def->settable == NULL || def->settable(config)))) {
-            *ret_key = key;
-            return def->set ? def->set(value, ret, error) : 0;
-        }
-        def->get(config, key, ret->text);
-        if (strcasecmp(ret->text, value) == 0) return 0;
-        if (def->ignores_set) {
-            LOG_WARN("config", "CONFIG SET has no effect: %s is always %.64s", def->redis,
-                     ret->text);
-            return 0;
-        }
-        return error_set(error, LOOM_E_CONFIG,
-                         "this setting is \"%s\" and cannot be changed at run time",
-                         PRINTABLE(64, ret->text));
+        *ret_key = key;
+        return config_translate_for(config, key, value, ret, error);
     }
     for (size_t i = 0; i < config->state->n_keys; i++) {
         const struct config_key *key = &config->state->keys[i];
@@ -159,26 +193,16 @@ static int config_encode(const struct config *config, const char *name, struct s
     return 0;
 }
 
-static int config_batch_add(const struct config *config, struct config_batch *batch,
-                            const struct config_pair *pair, size_t at, struct error *error)
+/* config_batch_stage() adds the change of one key to the batch, unless it has no effect. */
+static int config_batch_stage(const struct config *config, struct config_batch *batch,
+                              struct config_key *key, const char *text, size_t at,
+                              struct error *error)
 {
-    char name[CONFIG_NAME_MAX] = "", value[OPTION_TEXT_MAX];
-    struct config_translation translated = {.config = config};
     struct config_change change = {0};
-    struct config_key *key;
-    int rc;
-
-    if (pair->name.bytes < sizeof name) memcpy(name, pair->name.at, pair->name.bytes);
-    rc = config_encode(config, name, pair->value, value, error);
-    if (rc != 0) return rc;
-    memcpy(translated.text, value, strlen(value));
-    key = config_find(config, name);
-    if (key != NULL && strcasecmp(key->name, name) != 0) config_log_deprecated(key, "CONFIG SET");
-    if (key == NULL) rc = config_translate(config, name, value, &key, &translated, error);
-    if (rc != 0 || key == NULL) return rc;
     bool is_live = config_is_live(config, key);
+    int rc = config_stage(key, text, &change, error);
 
-    rc = config_stage(key, translated.text, &change, error);
+    if (rc == 0) config_resolve(config, &change);
     if (rc == 0 && !is_live && !option_equal(&key->value, &change.value))
         rc = error_set(error, LOOM_E_CONFIG, "[%s] %s cannot be changed %s", key->def.section,
                        key->def.option.key,
@@ -194,8 +218,43 @@ static int config_batch_add(const struct config *config, struct config_batch *ba
     } else {
         mem_free(MEM_CONFIG, change.text);
     }
-    if (rc != 0 || translated.also.name.bytes == 0) return rc;
-    return config_batch_add(config, batch, &translated.also, at, error);
+    return rc;
+}
+
+/* config_name_own_setting() appends LoomCache's name of the key to an error about a Redis name. */
+static void config_name_own_setting(const struct config_key *key, struct error *error)
+{
+    if (error == NULL || key == NULL || *key->name == '\0') return;
+    size_t used = strlen(error->text);
+
+    snprintf(error->text + used, sizeof error->text - used, " (the LoomCache setting is %s)",
+             key->name);
+}
+
+static int config_batch_add(const struct config *config, struct config_batch *batch,
+                            const struct config_pair *pair, size_t at, struct error *error)
+{
+    char name[CONFIG_NAME_MAX] = "", value[OPTION_TEXT_MAX];
+    struct config_translation translated = {.config = config};
+
+    if (pair->name.bytes < sizeof name) memcpy(name, pair->name.at, pair->name.bytes);
+    int rc = config_encode(config, name, pair->value, value, error);
+    struct config_key *key = config_find(config, name);
+
+    if (rc != 0) return rc;
+    if (key != NULL && strcasecmp(key->name, name) != 0) config_log_deprecated(key, "CONFIG SET");
+    if (key != NULL) return config_batch_stage(config, batch, key, value, at, error);
+    memcpy(translated.text, value, strlen(value));
+    rc = config_translate(config, name, value, &key, &translated, error);
+    if (rc == 0 && !translated.has_only_also)
+        rc = config_batch_stage(config, batch, key, translated.text, at, error);
+    for (size_t i = 0; i < CONFIG_ALSO_MAX && rc == 0; i++) {
+        if (translated.also[i].name.bytes == 0) continue;
+        key = config_find(config, translated.also[i].name.at);
+        rc = config_batch_add(config, batch, &translated.also[i], at, error);
+    }
+    if (rc != 0) config_name_own_setting(key, error);
+    return rc;
 }
 
 int config_set(struct config *config, const struct config_pair *pairs, size_t n_pairs,

@@ -23,6 +23,7 @@
 #include <stdio.h>
 
 #include "core/base/bytes.h"
+#include "core/base/cgroup.h"
 #include "core/base/error.h"
 #include "core/base/log.h"
 #include "core/plugin/describe.h"
@@ -62,6 +63,10 @@ struct config {
         uint32_t args_max;                  /* Live. */
         uint64_t inline_max_bytes;          /* Live. */
         uint64_t output_buffer_max_bytes;   /* Live. */
+        uint64_t client_memory_bytes;       /* Live. 0 means no limit. */
+        /* Live. These are the soft limits for the output of ordinary clients and of subscribers. */
+        uint64_t output_soft_bytes, subscriber_soft_bytes;
+        uint32_t output_soft_ms, subscriber_soft_ms;
         uint32_t blocked_priority_grace_ms; /* Live. */
         uint32_t blocked_priority_max_ms;   /* Live. */
         uint32_t idle_timeout_ms;           /* Live. 0 disables the timeout. */
@@ -110,6 +115,8 @@ struct config {
     struct {
         uint32_t drain_ms; /* Live. */
     } shutdown;
+
+    struct cgroup_limits cgroup; /* The limits of the container at startup. */
 
     /* The selected plugins, which are loaded and validated. Each of these fields is live if the key
      * that selects the plugin is live. */
@@ -169,7 +176,7 @@ void config_usage(FILE *out);
 void config_free(struct config *config);
 
 /* config_threads() returns the number of I/O threads, from 1 to 64. If server.threads is 0, that is
- * the number of processors. */
+ * the number of processors, or the CPU quota of the container if that is lower. */
 uint32_t config_threads(const struct config *config);
 /* config_second_port() returns the value of config->second_port, or 0 if there is none. */
 uint32_t config_second_port(const struct config *config);

@@ -45,6 +45,11 @@ int config_no_memory(struct error *error)
 int config_def_parse(const struct config_def *def, const char *text, struct option_value *ret,
                      struct error *error)
 {
+    /* config_resolve() computes a derived value later, when the other keys are known. */
+    if (config_derived_form(def, text) != NULL) {
+        *ret = (struct option_value){.type = def->option.type};
+        return 0;
+    }
     int rc = option_parse(&def->option, text, ret, error);
 
     return rc == 0 && def->verify != NULL ? def->verify(ret, error) : rc;
@@ -60,7 +65,10 @@ int config_stage(struct config_key *key, const char *text, struct config_change 
     int rc = config_def_parse(&key->def, text, &value, error);
 
     if (rc != 0) return rc;
-    copy = mem_strdup(MEM_CONFIG, option_format(&value, canonical, sizeof canonical));
+    const char *derived = config_derived_form(&key->def, text);
+
+    copy = mem_strdup(MEM_CONFIG,
+                      derived ? derived : option_format(&value, canonical, sizeof canonical));
     if (copy == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
     if (value.type == LOOM_OPT_STR) value.as.text = copy;
     *ret = (struct config_change){key, value, copy};
@@ -146,6 +154,7 @@ static int config_notify_change(const struct config_state *state,
 int config_commit(struct config *config, struct config_change *changes, size_t n,
                   enum config_origin origin, size_t *ret_at, struct error *error)
 {
+    for (size_t i = 0; i < n; i++) config_resolve(config, &changes[i]);
     int rc = config_verify(config, changes, n, error);
     enum config_origin old_origins[CONFIG_DEFS_MAX];
     size_t n_notified = 0;
@@ -161,7 +170,10 @@ int config_commit(struct config *config, struct config_change *changes, size_t n
     }
     while (n_notified < n && rc == 0)
         rc = config_notify_change(config->state, &changes[n_notified++], error);
-    if (rc == 0) return 0;
+    if (rc == 0) {
+        config_derive(config);
+        return 0;
+    }
     for (size_t i = 0; i < n; i++) {
         config_swap(&changes[i]);
         changes[i].key->origin = old_origins[i];

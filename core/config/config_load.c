@@ -179,6 +179,7 @@ static int config_fill(struct config *config, const struct config_owner *owner,
     if (rc == 0) rc = config_check_entries(config, &state->sources, error);
     for (size_t i = 0; i < state->n_defs && rc == 0; i++)
         rc = config_load_key(&state->keys[i], &state->sources, error);
+    if (rc == 0) config_derive(config);
     if (rc == 0) rc = config_verify(config, NULL, 0, error);
     for (size_t i = state->n_tables; i-- > 0 && rc == 0;)
         if (tables[i]->warn != NULL) tables[i]->warn(config);

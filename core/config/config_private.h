@@ -129,6 +129,16 @@ int config_commit(struct config *config, struct config_change *changes, size_t n
                   enum config_origin origin, size_t *ret_at, struct error *error);
 int config_no_memory(struct error *error);
 
+/* --- config_derive.c -------------------------------------------------------------------------- */
+
+/* config_derived_form() returns the canonical form of a text that asks for a derived value, or NULL
+ * for any other text. */
+const char *config_derived_form(const struct config_def *def, const char *text);
+/* config_resolve() computes the value of a change whose text asks for a derived value. */
+void config_resolve(const struct config *config, struct config_change *change);
+/* config_derive() computes all derived keys again, and calls the setters of those that change. */
+void config_derive(struct config *config);
+
 /* --- config_secret.c -------------------------------------------------------------------------- */
 
 /* This line number marks an entry that got its value from a KEY_file. */

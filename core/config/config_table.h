@@ -15,6 +15,7 @@
 
 /* The buffer size for "section.key", or for the name of its environment variable. */
 #define CONFIG_NAME_MAX 160
+#define CONFIG_ALSO_MAX 6
 
 struct server;
 
@@ -22,9 +23,10 @@ struct server;
 struct config_translation {
     const struct config *config; /* The input: the configuration before the change. */
     char text[OPTION_TEXT_MAX];  /* The value in the format of the configuration file. */
-    /* A second key that the value also sets, or zeroed if there is none. */
-    struct config_pair also;
-    char also_text[32]; /* Space for the value of that key. */
+    /* Further keys that the value also sets. Unused elements are zeroed. */
+    struct config_pair also[CONFIG_ALSO_MAX];
+    char also_texts[CONFIG_ALSO_MAX][24]; /* Storage that the values in also may refer to. */
+    bool has_only_also;                   /* If true, text is ignored. */
 };
 
 /* The definition of one setting. All members after option are optional. */
@@ -40,6 +42,11 @@ struct config_def {
     const char *accepts;
     /* if_empty() computes a machine-dependent default for an empty string setting. */
     void (*if_empty)(char *ret, size_t bytes);
+    /* A size with automatic() also accepts "auto", and then has the value that automatic() returns.
+     * A live key follows every later change of the configuration, and its setter must not fail.
+     * With takes_percent, the size may also be a percentage of storage.max_memory. */
+    uint64_t (*automatic)(const struct config *config);
+    bool takes_percent;
     /* encode() lets CONFIG SET accept bytes that a configuration file cannot hold. It may write a
      * text form of them to ret, and returns true if it did. */
     bool (*encode)(struct slice bytes, char ret[OPTION_TEXT_MAX]);
@@ -160,6 +167,8 @@ const struct ini *config_sources(const struct config *config);
 struct config_key *config_find(const struct config *config, const char *name);
 struct config_key *config_find_in(const struct config *config, const char *section,
                                   const char *key);
+/* config_is_derived() returns true if the key is set to "auto" or to a percentage. */
+bool config_is_derived(const struct config_key *key);
 /* config_imply() changes the default of a key. location names the setting that caused the change,
  * and appears in error messages. */
 int config_imply(struct config *config, const char *name, const char *value, const char *location,
@@ -180,6 +189,9 @@ int config_verify_bind(const struct option_value *value, struct error *error);
 int config_verify_power_of_two(const struct option_value *value, struct error *error);
 #define CONFIG_ACCEPTS_POWER_OF_TWO "a power of two from 1 to 256"
 #define CONFIG_ID_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+/* config_redis_size() parses a size with Redis' units, in which 1k is 1000 and 1kb is 1024. It
+ * returns false if the text has another form. */
+bool config_redis_size(const char *text, uint64_t *ret);
 /* config_read_on_use() is a setter that does nothing. Use it for a live field that is read under
  * the lock each time it is needed. */
 int config_read_on_use(struct server *server, struct error *error);

@@ -75,6 +75,7 @@ static bool args_push(struct resp_pending *p)
     if (p->blob != NULL) {
         p->blob->bytes = p->body_bytes; /* The blob's length excludes the CRLF. */
         p->blobs[p->n_args] = p->blob;
+        p->blobs_bytes += p->body_bytes;
     }
     p->args[p->n_args++] = slice_of(p->body, p->body_bytes);
     p->blob = NULL;
@@ -298,7 +299,7 @@ void resp_filled(struct resp_pending *p, size_t n)
 size_t resp_pending_bytes(const struct resp_pending *p)
 {
     if (p == NULL) return 0;
-    return sizeof *p + p->scratch.held_bytes + p->text_capacity +
+    return sizeof *p + p->scratch.held_bytes + p->text_capacity + p->blobs_bytes +
            p->args_capacity * (sizeof *p->args + (p->blobs ? sizeof *p->blobs : 0)) +
            (p->blob ? p->blob_capacity : 0);
 }

@@ -37,6 +37,7 @@ struct resp_pending {
     uint64_t body_bytes, n_body;
     struct loom_blob *blob;
     uint64_t blob_capacity; /* The blob grows as bytes arrive. */
+    uint64_t blobs_bytes;   /* The total length of the complete arguments that are in blobs. */
     struct scratch scratch;
 };
 

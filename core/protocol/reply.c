@@ -38,21 +38,46 @@ static void set_end(struct reply *reply)
     reply->end = most;
 }
 
+/* fits_limit() returns true if the limit allows, or was raised to allow, this many more buffered
+ * bytes and blob bytes. */
+static bool fits_limit(struct reply *reply, size_t bytes, size_t blob_bytes)
+{
+    size_t waiting = reply_waiting(reply), more = bytes + blob_bytes;
+
+    if (more > SIZE_MAX / 4 - waiting) return false;
+    if (reply->limit == 0 || waiting + more <= reply->limit) return true;
+    if (reply->extend == NULL) return false;
+    size_t limit = reply->extend(reply, waiting + more, reply->bytes - reply->start + bytes);
+
+    if (limit != 0) reply->limit = limit;
+    return limit != 0;
+}
+
+/* next_capacity() returns the size to which a full buffer grows. Growing may copy the buffer, which
+ * doubles its memory for a moment. A buffer near its final limit therefore grows to that limit at
+ * once, which costs only address space. */
+static size_t next_capacity(const struct reply *reply)
+{
+    size_t capacity = reply->capacity < FIRST_BYTES ? FIRST_BYTES : reply->capacity * 2;
+    size_t most = reply->extend != NULL ? reply->expected_max : reply->limit;
+
+    if (most == 0) return capacity;
+    if (reply->extend != NULL && capacity > most / 2) return reply->start + most;
+    return capacity < reply->start + most ? capacity : reply->start + most;
+}
+
 char *reply_grow(struct reply *reply, size_t bytes)
 {
-    size_t capacity, waiting = reply_waiting(reply);
+    size_t capacity;
     char *to;
 
     if (reply->failed != REPLY_NO_FAILURE) return NULL;
-    if (bytes > SIZE_MAX / 4 - waiting ||
-        (reply->limit != 0 && (waiting > reply->limit || bytes > reply->limit - waiting))) {
+    if (!fits_limit(reply, bytes, 0)) {
         fail(reply, REPLY_OVER_LIMIT);
         return NULL;
     }
     if (reply->capacity - reply->bytes < bytes) {
-        capacity = reply->capacity < FIRST_BYTES ? FIRST_BYTES : reply->capacity * 2;
-        if (reply->limit != 0 && capacity > reply->start + reply->limit)
-            capacity = reply->start + reply->limit;
+        capacity = next_capacity(reply);
         if (capacity < reply->bytes + bytes) capacity = reply->bytes + bytes;
         to = mem_realloc(MEM_BUFFER, reply->at, capacity);
         if (to == NULL) {
@@ -227,11 +252,10 @@ static struct reply_blob *blob_slot(struct reply *reply)
  * the blob for the reply. */
 static bool blob_push(struct reply *reply, struct loom_blob *blob, const char *from, size_t n)
 {
-    size_t waiting = reply_waiting(reply);
     struct reply_blob *slot;
 
     if (reply->failed != REPLY_NO_FAILURE) return false;
-    if (reply->limit != 0 && (waiting > reply->limit || n > reply->limit - waiting)) {
+    if (!fits_limit(reply, 0, n)) {
         fail(reply, REPLY_OVER_LIMIT);
         return false;
     }
@@ -461,9 +485,30 @@ void reply_flatten(const struct reply *reply, size_t offset, char *to, size_t n)
     }
 }
 
+/* take_buffers() gives the buffers of `from` to the empty reply `to`, and returns false if the
+ * output should be copied instead. */
+static bool take_buffers(struct reply *to, struct reply *from)
+{
+    if (from->bytes <= KEEP_BYTES || from->start != 0 || from->failed != REPLY_NO_FAILURE ||
+        to->bytes != 0 || to->n_blobs != 0 || to->failed != REPLY_NO_FAILURE ||
+        !fits_limit(to, from->bytes, from->blob_bytes))
+        return false;
+    const struct reply empty = *to, full = *from;
+
+    *to = full;
+    *from = empty;
+    to->limit = empty.limit, from->limit = full.limit;
+    to->proto = empty.proto, from->proto = full.proto;
+    to->extend = empty.extend, from->extend = full.extend;
+    set_end(to);
+    return true;
+}
+
 void reply_move_rest(struct reply *to, struct reply *from, size_t offset)
 {
-    reply_copy(to, from, offset, SIZE_MAX);
+    /* Only a reply without a limit is cut, because its owner keeps no offsets into it. */
+    if ((offset == 0 || to->limit == 0) && take_buffers(to, from)) reply_cut(to, offset);
+    else reply_copy(to, from, offset, SIZE_MAX);
     if (from->failed != REPLY_NO_FAILURE && to->failed == REPLY_NO_FAILURE)
         fail(to, (enum reply_failure)from->failed);
     reply_begin(from, from->proto, from->limit);

@@ -40,6 +40,11 @@ struct reply {
     size_t end;          /* Maximum for `bytes`, given both the capacity and the limit. */
     size_t capacity;
     size_t limit; /* Maximum for reply_waiting(), or 0 for no limit. */
+    /* If extend is not NULL, reaching the limit does not fail the reply at once. extend() receives
+     * the sizes that the reply needs with and without its blobs, and returns a higher limit, or 0
+     * to refuse. It may also set expected_max, the size beyond which it will refuse. */
+    size_t (*extend)(struct reply *reply, size_t waiting, size_t buffered);
+    size_t expected_max;
     struct reply_blob *blobs;
     uint32_t blob_start, n_blobs, blobs_capacity;
     size_t blob_bytes; /* Number of unsent bytes in blobs. */
@@ -248,7 +253,7 @@ void reply_flatten(const struct reply *reply, size_t offset, char *to, size_t n)
 void reply_move_front(struct reply *to, struct reply *from, size_t n);
 /* reply_move_rest() appends the output of `from` after offset to `to`, and empties `from`. It
  * copies the buffered bytes and transfers the blob references. It sets to->failed if the output
- * does not fit. */
+ * does not fit. If `to` is empty, it takes over a large buffer instead of copying it. */
 void reply_move_rest(struct reply *to, struct reply *from, size_t offset);
 
 #endif

@@ -9,14 +9,18 @@
 
 #include "core/config/config_private.h"
 #include "core/server/config_core.h"
+#include "core/server/config_redis.h"
 #include "core/server/login.h"
 #include "core/server/loop.h"
 #include "core/server/module.h"
 #include "core/server/plugins.h"
+#include "core/server/sizing.h"
 #include "core/store/compact.h"
 #include "core/store/tier.h"
 
 /* --- defaults that depend on the machine ------------------------------------------------------ */
+
+const char *config_cgroup_root = "";
 
 static void default_id(char *ret, size_t bytes)
 {
@@ -33,6 +37,8 @@ uint32_t config_threads(const struct config *config)
                                                         : (int)sysconf(_SC_NPROCESSORS_ONLN);
 
     if (config->server.threads != 0) return config->server.threads;
+    if (config->cgroup.n_cpus != 0 && config->cgroup.n_cpus < (uint32_t)n)
+        n = (int)config->cgroup.n_cpus;
     return n < 1 ? 1 : n > 64 ? 64 : (uint32_t)n;
 }
 
@@ -104,8 +110,22 @@ static int check_open_port(const struct config *config, struct error *error)
         config->server.bind);
 }
 
-static void warn_open_port(struct config *config)
+static int read_container(struct config *config, char *const *environment, struct error *error)
 {
+    (void)environment, (void)error;
+    config->cgroup = cgroup_read(config_cgroup_root);
+    /* The limit may be higher than the memory that the machine has. */
+    uint64_t machine = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+
+    if (config->cgroup.memory_bytes > machine) config->cgroup.memory_bytes = machine;
+    return 0;
+}
+
+static void warn_at_start(struct config *config)
+{
+    char warning[512];
+
+    if (sizing_misfit(config, warning, sizeof warning)) config_warn(config, "%s", warning);
     if (!config_is_open(config)) return;
     config_warn(config,
                 "unauthenticated remote access is allowed: [server] bind = %.100s and no password "
@@ -173,6 +193,26 @@ static int apply_compaction(struct server *server, struct error *error)
     store_set_compact(server->store,
                       server->config->storage.compact ? STORE_COMPACT_ON : STORE_COMPACT_OFF);
     return 0;
+}
+
+static int apply_client_memory(struct server *server, struct error *error)
+{
+    const struct config *config = server->config;
+    char warning[512];
+
+    /* A derived budget that is about to follow storage.max_memory may still have its old value. */
+    bool is_current = strcmp(config_find(config, "server.client_memory_max")->text, "auto") != 0 ||
+                      config->server.client_memory_bytes == sizing_client_memory(config);
+
+    if (is_current && sizing_misfit(config, warning, sizeof warning))
+        LOG_WARN("config", "%s", warning);
+    return server_apply_limits(server, error);
+}
+
+static int apply_max_memory(struct server *server, struct error *error)
+{
+    apply_store_limits(server, error);
+    return apply_client_memory(server, error);
 }
 
 static int apply_compression(struct server *server, struct error *error)
@@ -254,59 +294,6 @@ static int set_seconds(const char *value, struct config_translation *ret, struct
     return 0;
 }
 
-static void get_output_limit(const struct config *config, const struct config_key *key, char *ret)
-{
-    const struct config_key *pubsub = config_find(config, "server.subscriber_buffer_max");
-
-    snprintf(ret, OPTION_TEXT_MAX, "normal %" PRIu64 " 0 0 slave 0 0 0 pubsub %" PRIu64 " 0 0",
-             key->value.as.integer, (pubsub != NULL ? pubsub : key)->value.as.integer);
-}
-
-/* set_class_limit() translates the hard limit of one class of clients. */
-static int set_class_limit(const char *class, const char *hard, struct config_translation *ret,
-                           struct error *error)
-{
-    static const char pubsub[] = "server.subscriber_buffer_max";
-
-    if (strcasecmp(class, "normal") == 0) {
-        snprintf(ret->text, sizeof ret->text, "%s", hard);
-    } else if (strcasecmp(class, "pubsub") == 0) {
-        if (config_find(ret->config, pubsub) == NULL) return 0; /* No client can subscribe. */
-        snprintf(ret->also_text, sizeof ret->also_text, "%s", hard);
-        ret->also = (struct config_pair){slice_of_text(pubsub), slice_of_text(ret->also_text)};
-    } else if (strcasecmp(class, "slave") != 0 && strcasecmp(class, "replica") != 0) {
-        return error_set(error, LOOM_E_CONFIG,
-                         "expected the client class normal, replica or pubsub");
-    } else if (strcmp(hard, "0") != 0) {
-        return error_set(error, LOOM_E_CONFIG,
-                         "expected a limit of 0 for the class replica: replicas are not clients");
-    }
-    return 0;
-}
-
-/* set_output_limit() parses Redis' client-output-buffer-limit, which consists of groups of class,
- * hard limit, soft limit and seconds. A class that is not named keeps its limit. */
-static int set_output_limit(const char *value, struct config_translation *ret, struct error *error)
-{
-    char class[16], hard[32], soft[32], seconds[32];
-    const char *rest = value;
-    int used;
-
-    snprintf(ret->text, sizeof ret->text, "%" PRIu64, ret->config->server.output_buffer_max_bytes);
-    while (sscanf(rest, " %15s %31s %31s %31s%n", class, hard, soft, seconds, &used) == 4) {
-        rest += used;
-        if (strcmp(soft, "0") != 0)
-            return error_set(error, LOOM_E_CONFIG,
-                             "expected a soft limit of 0: only the hard limit is supported");
-        if (set_class_limit(class, hard, ret, error) != 0) return LOOM_E_CONFIG;
-    }
-    if (rest[strspn(rest, " ")] != '\0' || rest == value)
-        return error_set(error, LOOM_E_CONFIG,
-                         "expected \"normal <bytes> 0 0\", optionally with groups of the same form "
-                         "for other classes");
-    return 0;
-}
-
 static void get_bind(const struct config *config, const struct config_key *key, char *ret)
 {
     struct config_address all[CONFIG_ADDRESSES_MAX];
@@ -338,6 +325,18 @@ static void get_hz(const struct config *config, const struct config_key *key, ch
     snprintf(ret, OPTION_TEXT_MAX, "%u", ms < 1000 ? 1000 / ms : 1);
 }
 
+/* set_hz() limits the frequency to the range of storage.expire_interval, as Redis does with its
+ * own range. */
+static int set_hz(const char *value, struct config_translation *ret, struct error *error)
+{
+    uint64_t hz;
+
+    if (!bytes_to_u64(slice_of_text(value), &hz))
+        return error_set(error, LOOM_E_CONFIG, "expected a whole number of times per second");
+    snprintf(ret->text, sizeof ret->text, "%" PRIu64 "ms", hz > 100 ? 10 : 1000 / (hz ? hz : 1));
+    return 0;
+}
+
 /* --- setting definitions ---------------------------------------------------------------------- */
 
 static const char *const compress_choices[] = {"none", "lz4", NULL};
@@ -365,7 +364,8 @@ static const struct config_def defs[] = {
         "The TCP port for clients. 0 disables this port.",
         .redis = "port"),
     CONFIG_DEF("server", "threads", U32, server.threads, "0", 0, 64,
-        "The number of I/O threads. 0 starts one per processor, up to 64.",
+        "The number of I/O threads. 0 starts one per processor, up to 64 and up to the CPU "
+        "quota of the container.",
         .redis = "io-threads", .get = get_threads),
     CONFIG_DEF("server", "allow_open", BOOL, server.allow_open, "false", 0, 0,
         "Whether clients on other machines may connect without a password.",
@@ -402,11 +402,37 @@ static const struct config_def defs[] = {
         "The maximum length of an inline command, which is a command sent as a plain line of text.",
         .apply = server_apply_limits),
     CONFIG_DEF("server", "output_buffer_max", SIZE, server.output_buffer_max_bytes, "1GiB",
-        MIB_BYTES, TIB_BYTES,
+        0, TIB_BYTES,
         "The maximum size of the unsent replies for one client. A client that reads too slowly "
-        "and exceeds it is disconnected.",
+        "and exceeds it is disconnected. 0 means no limit. Up to 256KiB are always allowed.",
         .apply = server_apply_limits, .redis = "client-output-buffer-limit",
-        .get = get_output_limit, .set = set_output_limit),
+        .get = config_get_output_limit, .set = config_set_output_limit),
+    CONFIG_DEF("server", "output_buffer_soft_max", SIZE, server.output_soft_bytes, "0", 0,
+        TIB_BYTES,
+        "A client whose unsent replies exceed this size for longer than output_buffer_soft_time "
+        "is disconnected. 0 means no limit.",
+        .apply = server_apply_limits),
+    CONFIG_DEF("server", "output_buffer_soft_time", MS, server.output_soft_ms, "0", 0, 30 * DAY_MS,
+        "The time for which a client may exceed output_buffer_soft_max.",
+        .apply = server_apply_limits),
+    CONFIG_DEF("server", "subscriber_buffer_soft_max", SIZE, server.subscriber_soft_bytes, "0", 0,
+        TIB_BYTES,
+        "A subscriber whose unsent messages exceed this size for longer than "
+        "subscriber_buffer_soft_time is disconnected. 0 means no limit.",
+        .apply = server_apply_limits),
+    CONFIG_DEF("server", "subscriber_buffer_soft_time", MS, server.subscriber_soft_ms, "0", 0,
+        30 * DAY_MS,
+        "The time for which a subscriber may exceed subscriber_buffer_soft_max.",
+        .apply = server_apply_limits),
+    CONFIG_DEF("server", "client_memory_max", SIZE, server.client_memory_bytes, "auto", 0,
+        1024 * TIB_BYTES,
+        "The memory that all clients together may hold in buffers and queues. Above it, the "
+        "largest client is disconnected. auto derives it from storage.max_memory. 0 means no "
+        "limit.",
+        .automatic = sizing_client_memory, .takes_percent = true,
+        .accepts = "auto, a size such as 256MiB, or a percentage of storage.max_memory",
+        .apply = apply_client_memory, .redis = "maxmemory-clients",
+        .get = config_get_client_memory),
     CONFIG_DEF("server", "idle_timeout", MS, server.idle_timeout_ms, "0", 0, 30 * DAY_MS,
         "A client that has sent nothing for this long is disconnected. 0 disables the timeout.",
         .apply = server_apply_limits, .redis = "timeout", .get = get_seconds, .set = set_seconds),
@@ -460,10 +486,12 @@ static const struct config_def defs[] = {
     CONFIG_DEF("storage", "save_within", MS, storage.save_within_ms, "10s", 0, 60 * MINUTE_MS,
         "At shutdown, a node without persistence spends at most this long saving its values to "
         "the storage backend, so that it has them after a restart. With 0, it restarts empty."),
-    CONFIG_DEF("storage", "max_memory", SIZE, storage.max_memory_bytes, "1GiB", 0,
+    CONFIG_DEF("storage", "max_memory", SIZE, storage.max_memory_bytes, "auto", 0,
         1024 * TIB_BYTES,
-        "The memory limit for stored items, including the allocator's overhead. 0 means no limit.",
-        .apply = apply_store_limits, .redis = "maxmemory"),
+        "The memory limit for stored items, including the allocator's overhead. 0 means no limit. "
+        "auto derives it from the memory limit of the container, and is 1GiB if there is none.",
+        .automatic = sizing_max_memory, .accepts = "auto, or a size from 0 to 1024TiB, such as 1GiB",
+        .apply = apply_max_memory, .redis = "maxmemory"),
     CONFIG_DEF("storage", "max_items", U32, storage.max_items, "0", 0, UINT32_MAX,
         "The maximum number of stored items. 0 means no limit.",
         .apply = apply_store_limits),
@@ -497,7 +525,7 @@ static const struct config_def defs[] = {
     CONFIG_DEF("storage", "expire_interval", MS, storage.expire_interval_ms, "100ms", 10,
         MINUTE_MS,
         "The interval of the background search for expired keys.",
-        .apply = apply_expire_interval, .redis = "hz", .get = get_hz),
+        .apply = apply_expire_interval, .redis = "hz", .get = get_hz, .set = set_hz),
 
     CONFIG_DEF("eviction", "policy", STR, eviction.policy, "wtinylfu", 0, CONFIG_POLICY_BYTES - 1,
         "The eviction plugin that chooses the keys to evict at the memory limit. With none, "
@@ -559,7 +587,8 @@ static const struct config_def defs[] = {
 /* clang-format on */
 
 const struct config_table config_core_table = {
-    .defs = defs, .check = check_open_port, .warn = warn_open_port, .why_unused = core_why_unused};
+    .defs = defs, .prepare = read_container, .check = check_open_port, .warn = warn_at_start,
+    .why_unused = core_why_unused};
 
 static int add_module_tables(struct config *config, struct error *error)
 {

@@ -22,4 +22,7 @@ int config_load(const struct config_args *args, char *const *environment, struct
 int config_check(const struct config_args *args, char *const *environment, FILE *out, FILE *err);
 int config_describe(const struct config_args *args, char *const *environment, FILE *out, FILE *err);
 
+/* This is the root directory for reading the limits of the container. Only tests change it. */
+extern const char *config_cgroup_root;
+
 #endif

@@ -22,6 +22,7 @@
 #include "core/command/transaction.h"
 #include "core/server/conn_blocked.h"
 #include "core/server/conn_filter.h"
+#include "core/server/conn_memory.h"
 #include "core/server/conn_output.h"
 #include "core/server/conn_requests.h"
 #include "core/server/conn_unauth.h"
@@ -61,6 +62,8 @@ static void on_closed(uv_handle_t *handle)
     struct loop *loop = conn->loop;
 
     output_free(conn);
+    conn_memory_release(conn);
+    if (loop->reply_target == conn) loop->reply_target = NULL;
     if (conn->filter != NULL) filter_of(conn)->free(conn);
     mem_free(MEM_CONN, conn);
     loop_count_client(loop, -1);
@@ -142,6 +145,8 @@ void conn_sweep(struct conn *conn, uint64_t quiet_ms)
     else if ((conn->http || conn->closing == CONN_LINGERING) && quiet_ms > CONN_LINGER_MS)
         conn_close(conn, "the peer did not close in time");
     else if (conn->filter != NULL) filter_of(conn)->sweep(conn, quiet_ms);
+    if (conn->closing != CONN_CLOSED && conn->output != NULL) output_sweep(conn);
+    if (conn->closing != CONN_CLOSED) conn_memory_sweep(conn, quiet_ms);
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */
@@ -152,6 +157,8 @@ static void flush(struct conn *conn)
     size_t written = 0, total = reply_waiting(reply);
 
     if (reply->failed) {
+        if (METRIC_READ(conn->is_evicted)) conn_memory_evict(conn);
+        if (conn->closing == CONN_CLOSED) return;
         METRIC_ADD(conn->loop->stats.output_overruns, 1);
         LOG_WARN("server",
                  "client disconnected: id %" PRIu64
@@ -181,9 +188,27 @@ static void flush(struct conn *conn)
     if (written < total) output_keep(conn, reply, written);
 }
 
+/* has_memory() returns false in the usual case that the client needs no accounting. */
+static inline bool has_memory(const struct conn *conn)
+{
+    return ((uintptr_t)conn->session.transaction | (uintptr_t)conn->output | conn->memory_kib |
+            conn->session.waiting | conn->closing) != 0;
+}
+
+/* settle_memory() updates the client's charge after a reply, and starts or ends backpressure. It
+ * releases the reply now instead of at the next command, because the reply can be large. */
+static __attribute__((noinline)) void settle_memory(struct conn *conn)
+{
+    reply_begin(&conn->loop->reply, conn->session.proto, CONN_REPLY_STEP_BYTES);
+    conn_memory_update(conn);
+    if (conn->closing == CONN_CLOSED) return;
+    if (conn->output == NULL) requests_unthrottle(conn);
+    else if (conn->closing == CONN_OPEN && conn_memory_is_backlogged(conn)) requests_throttle(conn);
+}
+
 bool conn_begin_reply(struct conn *conn)
 {
-    uint64_t limit = METRIC_READ(conn->loop->server->limits.output_buffer_max);
+    const size_t limit = CONN_REPLY_STEP_BYTES; /* conn_memory_extend() raises it. */
 
     conn->loop->reply_target = conn;
     reply_begin(&conn->loop->reply, conn->session.proto, limit);
@@ -194,6 +219,7 @@ bool conn_begin_reply(struct conn *conn)
     if (has_tracker) MODULES_NOTIFY(tracker_before_reply, conn);
     /* Send the push messages separately, because the replies may be delayed. */
     if (conn->closing != CONN_CLOSED) flush(conn);
+    if (has_memory(conn)) settle_memory(conn);
     reply_begin(&conn->loop->reply, conn->session.proto, limit);
     return conn->closing != CONN_CLOSED;
 }
@@ -210,9 +236,7 @@ void conn_send_reply(struct conn *conn, bool close)
     flush(conn);
     conn->loop->reply_target = NULL;
     if (conn->closing == CONN_FINISHING || (close && conn->closing == CONN_OPEN)) conn_finish(conn);
-    /* If the connection was closed, release its unsent reply now instead of at the next command.
-     * The reply can be as large as the output buffer limit. */
-    if (conn->closing == CONN_CLOSED) reply_begin(&conn->loop->reply, 2, 0);
+    if (__builtin_expect(has_memory(conn), 0)) settle_memory(conn);
 }
 
 /* ---- HTTP on the client port ----------------------------------------------------------------- */
@@ -342,6 +366,7 @@ static void serve_counted(struct conn *conn, struct slice input)
 
         METRIC_ADD(conn->loop->stats.query_buffer_bytes, (uint64_t)held - conn->pending_bytes);
         METRIC_SET(conn->pending_bytes, held);
+        conn_memory_update(conn);
     }
     if (conn->unauth.listed) unauth_check_limits(conn, input.bytes);
 }

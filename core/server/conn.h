@@ -75,6 +75,8 @@ struct conn {
     struct priority_client *priority;
     uint64_t created_ms, active_ms; /* Unix times of creation and of the last activity. */
     size_t pending_bytes, output_bytes;
+    /* The client's own charge, and the atomic charge for the memory of modules (conn_memory.h). */
+    uint32_t memory_kib, module_kib;
     int fd; /* The socket. CLIENT LIST uses it from other threads, which must not access tcp. */
     uint8_t closing; /* An enum conn_state. */
     bool http;     /* True after an HTTP response. Input is then discarded until the peer closes. */
@@ -84,6 +86,8 @@ struct conn {
     /* True once the connection has been killed, although its loop may not have closed it yet. It is
      * written under the loop's conns_lock. */
     bool killed;
+    bool is_evicted;      /* An atomic flag that is set when the client is chosen for eviction. */
+    bool is_transferring; /* True if its memory consists of commands and replies in transit. */
 };
 
 static inline struct conn *conn_of(struct session *session)

@@ -1,6 +1,7 @@
 /* This file parks, wakes and unblocks the clients of blocking commands (see conn_blocked.h). */
 #include "core/server/conn_blocked.h"
 
+#include <malloc.h>
 #include "core/base/mem.h"
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
@@ -37,6 +38,13 @@ struct blocked {
     uint32_t n_waiters;
     struct waiter waiters[];
 };
+
+size_t blocked_bytes(const struct conn *conn)
+{
+    struct blocked *b = conn->blocked;
+
+    return b != NULL ? malloc_usable_size(b) + malloc_usable_size(b->marker) : 0;
+}
 
 /* ---- wake-ups -------------------------------------------------------------------------------- */
 

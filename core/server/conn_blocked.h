@@ -50,4 +50,7 @@ void blocked_run_woken(struct loop *loop);
  * if no client with this id is blocked. */
 bool blocked_unblock(struct server *server, uint64_t client_id, bool with_error);
 
+/* blocked_bytes() returns the memory of the client's wait, or 0 if it is not blocked. */
+size_t blocked_bytes(const struct conn *conn);
+
 #endif

@@ -7,6 +7,7 @@
 
 #include "core/base/socket_peer.h"
 #include "core/server/conn.h"
+#include "core/server/conn_memory.h"
 #include "core/server/login.h"
 
 /* address() formats the address of one end of the socket. It queries the kernel each time, because
@@ -71,6 +72,16 @@ const char *conn_flags(const struct conn *conn, char ret[CONN_FLAGS_BYTES])
 
 static const char *text_of(const char *text) { return text ? text : ""; }
 
+/* total_memory() returns the field tot-mem. The charge lacks small buffers, and is 0 with CLIENT
+ * NO-EVICT. */
+static size_t total_memory(const struct conn *conn)
+{
+    size_t buffers = METRIC_READ(conn->pending_bytes) + METRIC_READ(conn->output_bytes);
+    size_t charged = conn_memory_bytes(conn);
+
+    return sizeof *conn + (charged > buffers ? charged : buffers);
+}
+
 size_t conn_describe(struct conn *conn, char *at, size_t capacity)
 {
     const struct session *s = &conn->session;
@@ -97,7 +108,7 @@ size_t conn_describe(struct conn *conn, char *at, size_t capacity)
         METRIC_READ(s->n_subscriptions[SESSION_SHARD_CHANNELS]),
         METRIC_READ(s->transaction) ? 0 : -1, METRIC_READ(conn->pending_bytes),
         METRIC_READ(conn->output_bytes),
-        sizeof *conn + METRIC_READ(conn->pending_bytes) + METRIC_READ(conn->output_bytes),
+        total_memory(conn),
         command ? command->name : "NULL", login_name(conn),
         METRIC_READ(s->tracks) ? (int64_t)METRIC_READ(s->redirect) : -1, METRIC_READ(s->proto),
         text_of(s->lib_name), text_of(s->lib_version), conn->loop->index);

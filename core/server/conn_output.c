@@ -3,10 +3,14 @@
 #include "core/server/conn_output.h"
 
 #include <inttypes.h>
+#include <linux/sockios.h>
+#include <sys/ioctl.h>
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/server/conn_filter.h"
+#include "core/server/conn_memory.h"
+#include "core/server/conn_requests.h"
 
 struct conn_output {
     struct conn *conn;
@@ -16,7 +20,67 @@ struct conn_output {
      * `sending`. */
     struct reply encrypted;
     size_t write_bytes; /* The size in bytes of the write in progress, or 0 if there is none. */
+    /* The last time at which the client was seen to read, and the bytes that libuv and the kernel
+     * held for it then. */
+    uint64_t read_ms, queued_bytes;
+    uint64_t over_soft_ms; /* The time since which the soft limit is exceeded, or 0. */
 };
+
+static size_t unsent_bytes(const struct conn_output *output)
+{
+    return reply_waiting(&output->sending) + reply_waiting(&output->waiting);
+}
+
+size_t output_memory(const struct conn *conn)
+{
+    const struct conn_output *output = conn->output;
+
+    if (output == NULL) return 0;
+    const struct reply *sending = &output->sending;
+    size_t bytes = unsent_bytes(output) + sending->start + output->encrypted.capacity;
+
+    if (sending->blob_start == sending->n_blobs) return bytes;
+    /* Many clients may be reading the same large value, so they share the charge for the blob that
+     * is being sent. One of its references is assumed to be the store's. */
+    const struct reply_blob *first = &sending->blobs[sending->blob_start];
+    uint32_t refs = METRIC_READ(first->blob->refs);
+
+    return bytes - first->n + first->blob->bytes / (refs > 1 ? refs - 1 : 1);
+}
+
+static uint64_t ms_since(const struct conn *conn, uint64_t then_ms)
+{
+    return conn->loop->now_ms > then_ms ? conn->loop->now_ms - then_ms : 0;
+}
+
+uint64_t output_unread_ms(const struct conn *conn) { return ms_since(conn, conn->output->read_ms); }
+
+void output_sweep(struct conn *conn)
+{
+    const struct server_limits *limits = &conn->loop->server->limits;
+    struct conn_output *output = conn->output;
+    bool class = session_is_subscribed(&conn->session);
+    uint64_t soft_max = METRIC_READ(limits->output_soft_max[class]);
+    int in_kernel = 0;
+
+    ioctl(conn->fd, SIOCOUTQ, &in_kernel);
+    uint64_t queued = uv_stream_get_write_queue_size((uv_stream_t *)&conn->tcp) + (size_t)in_kernel;
+
+    if (queued != output->queued_bytes) output->read_ms = conn->loop->now_ms;
+    output->queued_bytes = queued;
+    if (soft_max == 0 || conn->output_bytes <= soft_max) output->over_soft_ms = 0;
+    else if (output->over_soft_ms == 0) output->over_soft_ms = conn->loop->now_ms;
+    if (output->over_soft_ms == 0 ||
+        ms_since(conn, output->over_soft_ms) <= METRIC_READ(limits->output_soft_ms[class]))
+        return;
+    METRIC_ADD(conn->loop->stats.output_overruns, 1);
+    LOG_WARN("server",
+             "output buffer soft limit exceeded: disconnecting client %" PRIu64
+             ", which has had more than %" PRIu64 " unsent bytes for too long. Make the client "
+             "read faster, or raise server.%s_buffer_soft_max",
+             conn->session.id, soft_max, class ? "subscriber" : "output");
+    conn_close(conn, "output buffer soft limit exceeded");
+}
 
 void output_free(struct conn *conn)
 {
@@ -42,6 +106,7 @@ static void on_written(uv_write_t *request, int status)
         conn_close(conn, uv_strerror(status));
         return;
     }
+    output->read_ms = conn->loop->now_ms;
     if (conn->filter == NULL) {
         METRIC_ADD(conn->loop->stats.bytes_out, n);
         reply_cut(&output->sending, n);
@@ -55,11 +120,15 @@ static void on_written(uv_write_t *request, int status)
     }
     if (reply_waiting(&output->sending) > 0 ||
         (conn->filter != NULL && filter_of(conn)->has_output(conn))) {
+        METRIC_SET(conn->output_bytes, unsent_bytes(output));
         send_output(conn);
+        conn_memory_update(conn);
         return;
     }
     output_free(conn);
     METRIC_SET(conn->output_bytes, 0);
+    requests_unthrottle(conn);
+    conn_memory_update(conn);
     if (conn->closing == CONN_FINISHING) conn_finish(conn);
 }
 
@@ -99,11 +168,12 @@ void output_keep(struct conn *conn, struct reply *reply, size_t written)
             return;
         }
         output->conn = conn;
+        output->read_ms = loop->now_ms;
         conn->output = output;
     }
     if (reply != NULL)
         reply_move_rest(output->write_bytes ? &output->waiting : &output->sending, reply, written);
-    size_t bytes = reply_waiting(&output->sending) + reply_waiting(&output->waiting);
+    size_t bytes = unsent_bytes(output);
 
     METRIC_SET(conn->output_bytes, bytes);
     if (output->sending.failed || output->waiting.failed) {

@@ -10,16 +10,13 @@
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
 #include "core/server/conn_blocked.h"
+#include "core/server/conn_memory.h"
 #include "core/server/conn_priority.h"
 #include "core/server/conn_suspend.h"
 #include "core/server/login.h"
 #include "core/server/module.h"
 #include "core/store/waiter.h"
 
-/* The server stops reading from a connection that has more pending requests, or more bytes of
- * requests and held commands, than these limits. */
-#define REQUESTS_MAX 4096u
-#define REQUESTS_BYTES_MAX (32u << 20)
 #define ROUNDS_MAX 1024
 
 /* A held command, stored as it was received. If argc is 0, the entry is instead a fatal error, and
@@ -92,6 +89,12 @@ static void make_ready(struct conn_requests *t)
 
 void requests_mark_ready(struct conn *conn) { make_ready(conn->requests); }
 
+/* count_reply_bytes() adds the stored reply of a completed request to the connection's backlog. */
+static void count_reply_bytes(struct conn_requests *t, const struct pending_reply *request)
+{
+    if (request->long_reply != NULL) t->reply_bytes += reply_waiting(request->long_reply);
+}
+
 void requests_append(struct conn_requests *t, struct pending_reply *request)
 {
     request->owner = t;
@@ -101,7 +104,9 @@ void requests_append(struct conn_requests *t, struct pending_reply *request)
     t->n++;
     t->bytes += request->bytes;
     if (t->conn->session.waiting == SESSION_CLEAR) t->conn->session.waiting = SESSION_REQUESTS;
-    if (request->done) make_ready(t);
+    if (!request->done) return;
+    count_reply_bytes(t, request);
+    make_ready(t);
 }
 
 static enum execute_action on_propose(void *arg, struct call *call, const struct store_key *key)
@@ -123,6 +128,7 @@ static enum execute_action on_propose(void *arg, struct call *call, const struct
     if (action == EXECUTE_TAKEN && request != NULL) {
         requests_append(t, request);
         if (call->command->flags & COMMAND_BLOCKS) call->session->waiting = SESSION_HELD;
+        throttle_proposed(t, call->command);
     }
     if (action == EXECUTE_TAKEN && request != NULL && request->done) {
         const struct reply reply = pending_reply_peek(request);
@@ -154,6 +160,7 @@ static void hold(struct conn_requests *t, struct held *held)
     *t->held_last = held;
     t->held_last = &held->next;
     t->bytes += held->bytes;
+    t->held_bytes += held->bytes;
 }
 
 static void on_hold(void *arg, struct call *call)
@@ -233,8 +240,12 @@ void requests_done(struct loop *loop, struct pending_reply *request)
         blocked_unwait(loop, request->client_wait_id, request->db, request->argc, request->argv);
     if (request->command != NULL && !(request->command->flags & COMMAND_READ))
         request->fence_seq = fence_wait_id(store_fence(loop->server->store));
-    if (request->owner != NULL) make_ready(request->owner);
-    else release_request(loop, request);
+    if (request->owner == NULL) {
+        release_request(loop, request);
+        return;
+    }
+    count_reply_bytes(request->owner, request);
+    make_ready(request->owner);
 }
 
 /* ---- answering ------------------------------------------------------------------------------- */
@@ -260,6 +271,7 @@ void requests_after_serve(struct conn *conn, bool had_requests)
     t->first = queued;
     t->n++;
     t->bytes += queued->bytes;
+    count_reply_bytes(t, queued);
     make_ready(t);
 }
 
@@ -314,6 +326,8 @@ static bool send_completed(struct conn_requests *t, struct reply *reply)
         t->n--;
         t->waiting_since_ms = 0;
         t->bytes -= request->bytes;
+        if (request->long_reply != NULL) t->reply_bytes -= reply_waiting(request->long_reply);
+        throttle_answered(t, request);
         if (t->conn->priority != NULL) priority_client_answered(t->conn, request);
         if (request->queue != NULL) loop->server->wal->conclude(request, &t->conn->session);
         if (!keeps_waiting(t->conn, request, reply)) pending_reply_append_to(request, reply);
@@ -357,6 +371,9 @@ static void resume(struct conn_requests *t, struct reply *reply)
     struct session *session = &conn->session;
 
     session->waiting = t->first != NULL ? SESSION_REQUESTS : SESSION_CLEAR;
+    t->throttled = false;
+    if (t->held_first == NULL) throttle_reset(t);
+    else if (conn_memory_is_backlogged(conn)) requests_throttle(conn);
     while (t->held_first != NULL && session->waiting != SESSION_HELD &&
            !session->close_after_reply && !reply->failed) {
         struct held *held = t->held_first;
@@ -365,53 +382,9 @@ static void resume(struct conn_requests *t, struct reply *reply)
         t->held_first = held->next;
         if (t->held_first == NULL) t->held_last = &t->held_first;
         t->bytes -= held->bytes;
+        t->held_bytes -= held->bytes;
         held_free(held);
     }
-}
-
-static bool is_congested(const struct loop *loop)
-{
-    return loop->queue != NULL && loop->server->wal->congested(loop->queue);
-}
-
-static bool may_resume_reading(const struct conn_requests *t)
-{
-    return t->n <= REQUESTS_MAX / 2 && t->bytes <= REQUESTS_BYTES_MAX / 2 &&
-           !is_congested(t->conn->loop);
-}
-
-/* resume_paused() resumes reading from each paused connection that now has a small enough
- * backlog. */
-static void resume_paused(struct loop *loop)
-{
-    struct conn_requests *list = loop->paused;
-
-    loop->paused = NULL;
-    while (list != NULL) {
-        struct conn_requests *t = list;
-
-        list = t->next_paused;
-        if (may_resume_reading(t)) {
-            t->paused = false;
-            conn_resume_reading(t->conn); /* This call may close the connection. */
-        } else {
-            t->next_paused = loop->paused;
-            loop->paused = t;
-        }
-    }
-}
-
-void requests_pause_if_full(struct conn *conn)
-{
-    struct conn_requests *t = conn->requests;
-    struct loop *loop = conn->loop;
-
-    if (t == NULL || t->paused || conn->closing != CONN_OPEN) return;
-    if (t->n <= REQUESTS_MAX && t->bytes <= REQUESTS_BYTES_MAX && !is_congested(loop)) return;
-    t->paused = true;
-    conn_pause_reading(conn);
-    t->next_paused = loop->paused;
-    loop->paused = t;
 }
 
 static void process_connection(struct conn_requests *t)
@@ -452,7 +425,7 @@ void requests_process(struct loop *loop)
     }
     /* Handle the remaining connections in the next event-loop iteration. */
     if (loop->ready != NULL) uv_async_send(&loop->wake);
-    if (loop->paused != NULL) resume_paused(loop);
+    if (loop->paused != NULL) throttle_resume_paused(loop);
 }
 
 static void on_queue_wake(void *arg)

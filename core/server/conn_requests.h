@@ -28,8 +28,19 @@ static inline bool conn_has_requests(const struct conn *conn)
 {
     return conn->session.waiting != SESSION_CLEAR;
 }
-/* requests_bytes() returns the memory that the pending requests and held commands use. */
+/* requests_bytes() returns the memory that the pending requests and held commands use.
+ * requests_held_bytes() returns the part of the held commands. */
 size_t requests_bytes(const struct conn *conn);
+size_t requests_held_bytes(const struct conn *conn);
+/* requests_throttle() holds the client's next commands until it has read its replies. It takes no
+ * lock, and may be called while a command runs. requests_unthrottle() lets the commands run again
+ * if no output is left. */
+void requests_throttle(struct conn *conn);
+void requests_unthrottle(struct conn *conn);
+/* requests_sweep_throttled() is called periodically, with the time since the client last read. It
+ * ends throttling if memory is no longer scarce, and resumes reading from a client that may be
+ * blocked in a write. It returns true if commands wait for the client to read. */
+bool requests_sweep_throttled(struct conn *conn, uint64_t unread_ms);
 /* requests_after_serve() queues the replies in loop->reply in the correct order relative to the
  * connection's requests. had_requests is true if requests were pending before the input was served.
  * The replies then go after the requests, and otherwise before them. */

@@ -63,7 +63,12 @@ void requests_retry(struct loop *loop)
 
 size_t requests_bytes(const struct conn *conn)
 {
-    return conn->requests != NULL ? conn->requests->bytes : 0;
+    return conn->requests != NULL ? conn->requests->bytes + conn->requests->reply_bytes : 0;
+}
+
+size_t requests_held_bytes(const struct conn *conn)
+{
+    return conn->requests != NULL ? conn->requests->held_bytes : 0;
 }
 
 bool suspend_intercept(void *arg, struct call *call)

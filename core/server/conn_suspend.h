@@ -1,7 +1,7 @@
 /* This header handles suspended connections. A connection is suspended while a module holds its
  * next command (for example during CLIENT PAUSE), or while the store's fence (observer.h) delays
  * its next reply. Suspended connections are retried after requests_wake() and at every tick. The
- * header is private to conn_requests.c, conn_suspend.c and conn_timeout.c.
+ * header is private to conn_requests.c, conn_suspend.c, conn_throttle.c and conn_timeout.c.
  *
  * Thread: the connection's loop. */
 #ifndef CORE_SERVER_CONN_SUSPEND_H
@@ -15,9 +15,16 @@ struct conn_requests {
     struct pending_reply *first, **last;
     struct held *held_first, **held_last;
     uint32_t n;
-    size_t bytes;
     /* Time since which the first request has been waiting for a blocked WAL, or 0. */
     uint64_t waiting_since_ms;
+    /* The most requests that may be pending when a reply can be large, or 0 if it is not set. */
+    uint32_t window;
+    size_t bytes;       /* The memory of the requests and held commands, without replies. */
+    size_t held_bytes;  /* The part of `bytes` that belongs to held commands. */
+    size_t reply_bytes; /* The memory of the replies of completed requests. */
+    bool throttled;     /* True while commands are held until the client has read its replies. */
+    bool keeps_reading; /* True if a throttled client must not be paused. */
+    bool has_large_replies; /* True if the window applies to writes too. */
     bool ready;     /* True while it is in loop->ready, the list of connections to process. */
     bool paused;    /* True while reading is paused because of too many pending requests. */
     bool suspended; /* True while it is in loop->suspended. */
@@ -32,6 +39,18 @@ struct conn_requests {
  * NULL if memory ran out. */
 struct conn_requests *requests_of(struct conn *conn);
 void requests_append(struct conn_requests *t, struct pending_reply *request);
+
+/* The reply of a request is stored before the connection can react to its size. A window therefore
+ * limits the pending requests of a pipeline. It starts small, grows with each reply, and shrinks so
+ * that replies of the size just seen fit in the clients' budget. throttle_proposed() holds further
+ * commands when the window is full, throttle_answered() adjusts the window, and throttle_reset()
+ * shrinks it at the end of a pipeline, because the next one may have larger replies. */
+void throttle_proposed(struct conn_requests *t, const struct command *command);
+void throttle_answered(struct conn_requests *t, const struct pending_reply *request);
+void throttle_reset(struct conn_requests *t);
+/* throttle_resume_paused() resumes reading from each paused connection that now has a small enough
+ * backlog. */
+void throttle_resume_paused(struct loop *loop);
 
 /* These two functions are the executor's hooks for intercepting commands. suspend_intercept()
  * passes a client's command to the modules, and returns false if one of them holds or refuses it.

@@ -45,12 +45,18 @@ struct listeners {
 
 /* ---- accepting ------------------------------------------------------------------------------- */
 
+#define UNSENT_BYTES_MAX (128 << 10)
+
 void listen_set_options(const struct server *server, int fd)
 {
     int seconds = (int)((METRIC_READ(server->limits.tcp_keepalive_ms) + 999) / 1000);
     int third = seconds / 3 > 0 ? seconds / 3 : 1, on = 1, probes = 3;
 
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+    /* The kernel charges a container for socket buffers. A client that never reads would pin
+     * several megabytes there, outside server.client_memory_max. */
+    if (server->config->cgroup.memory_bytes != 0)
+        setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){UNSENT_BYTES_MAX}, sizeof(int));
     if (seconds == 0) return;
     setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
     setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &seconds, sizeof seconds);

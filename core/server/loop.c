@@ -11,6 +11,7 @@
 #include "core/server/conn.h"
 #include "core/server/conn_blocked.h"
 #include "core/server/conn_filter.h"
+#include "core/server/conn_memory.h"
 #include "core/server/conn_requests.h"
 #include "core/server/conn_unauth.h"
 #include "core/server/login.h"
@@ -179,6 +180,7 @@ static void on_tick(uv_timer_t *timer)
     if (loop->index == 0) timekeeping_tick(server);
     on_housekeeping(timer);
     sweep_idle(loop);
+    if (loop->index == 0) conn_memory_tick(server);
     on_reclaim(&loop->reclaim);
     requests_retry(loop);
     if (loop->index == 0 && __atomic_load_n(&server->is_attached, __ATOMIC_ACQUIRE))
@@ -242,6 +244,7 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
     uint64_t every_ms = server->config->storage.expire_interval_ms;
 
     loop->server = server;
+    loop->reply.extend = conn_memory_extend;
     loop->posted_tail = &loop->posted;
     TAILQ_INIT(&loop->unauth.list);
     pthread_mutex_init(&loop->post_lock, NULL);

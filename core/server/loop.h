@@ -24,7 +24,7 @@ struct conn_requests; /* It is described in conn_requests.h. */
 struct loop_stats {
     uint64_t bytes_in, bytes_out;
     uint64_t commands;
-    uint64_t protocol_errors, output_overruns, idle_closed;
+    uint64_t protocol_errors, output_overruns, idle_closed, evicted_clients;
     uint64_t n_blocked;          /* The current number of blocked clients. */
     uint64_t eventloop_max_ns;   /* The duration of the longest housekeeping step. */
     uint64_t query_buffer_bytes; /* The memory held by incomplete commands. */
@@ -60,8 +60,7 @@ struct loop {
     struct executor executor;
     struct resp_batch batch;
     struct reply reply; /* The reply buffer that all connections of the loop share. */
-    /* The connection for which reply is being written, or NULL. The pointer is only compared, never
-     * dereferenced. */
+    /* The connection for which reply is being written, or NULL. */
     struct conn *reply_target;
     uv_check_t iteration_end;
     /* This handle is active after a module has called loop_before_sleep(). */

@@ -9,6 +9,7 @@
 #include "core/server/process.h"
 #include "core/server/run.h"
 #include "core/server/sandbox.h"
+#include "core/server/sizing.h"
 #include "core/server/watchdog.h"
 
 #define EXIT_CONFIG 2 /* The exit code for an invalid configuration. */
@@ -53,6 +54,7 @@ static int run_node(const struct config_args *args)
         return code;
     }
     for (size_t i = 0; i < config->n_warnings; i++) LOG_WARN("config", "%s", config->warnings[i]);
+    sizing_log(config);
     if (server_open(&server, config, &error) == 0) code = server_run(&server);
     else code = report_failure(&error);
     server_close(&server);

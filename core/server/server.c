@@ -10,10 +10,12 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/command/command_api.h"
+#include "core/command/pending_reply.h"
 #include "core/command/script_host.h"
 #include "core/config/config_table.h"
 #include "core/plugin/bundled.h"
 #include "core/server/audit.h"
+#include "core/server/conn_memory.h"
 #include "core/server/listen.h"
 #include "core/server/loop.h"
 #include "core/server/module.h"
@@ -21,6 +23,7 @@
 #include "core/server/process.h"
 #include "core/server/run.h"
 #include "core/server/shutdown.h"
+#include "core/server/sizing.h"
 #include "core/store/waiter.h"
 
 uint64_t server_uptime_ms(const struct server *server)
@@ -37,6 +40,12 @@ bool server_password_required(const struct server *server)
 
 /* ---- live configuration ---------------------------------------------------------------------- */
 
+static uint64_t output_max_of(uint64_t setting)
+{
+    if (setting == 0) return UINT64_MAX;
+    return setting < CONN_REPLY_STEP_BYTES ? CONN_REPLY_STEP_BYTES : setting;
+}
+
 int server_apply_limits(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
@@ -46,7 +55,14 @@ int server_apply_limits(struct server *server, struct error *error)
     METRIC_SET(limits->query_buffer_max, config->server.query_buffer_max_bytes);
     METRIC_SET(limits->bulk_max, config->server.bulk_max_bytes);
     METRIC_SET(limits->inline_max, config->server.inline_max_bytes);
-    METRIC_SET(limits->output_buffer_max, config->server.output_buffer_max_bytes);
+    METRIC_SET(limits->output_buffer_max, output_max_of(config->server.output_buffer_max_bytes));
+    METRIC_SET(limits->output_soft_max[0], config->server.output_soft_bytes);
+    METRIC_SET(limits->output_soft_ms[0], config->server.output_soft_ms);
+    METRIC_SET(limits->output_soft_max[1], config->server.subscriber_soft_bytes);
+    METRIC_SET(limits->output_soft_ms[1], config->server.subscriber_soft_ms);
+    METRIC_SET(limits->client_memory_max, config->server.client_memory_bytes);
+    METRIC_SET(limits->transfer_max, sizing_transfer_max(config));
+    pending_reply_set_limit(config->server.client_memory_bytes != 0 ? limits->transfer_max : 0);
     METRIC_SET(limits->args_max, config->server.args_max);
     METRIC_SET(limits->idle_timeout_ms, config->server.idle_timeout_ms);
     METRIC_SET(limits->login_timeout_ms, config->server.login_timeout_ms);

@@ -34,6 +34,10 @@ struct listeners;
 struct server_limits {
     uint32_t max_clients;
     uint64_t query_buffer_max, bulk_max, inline_max, output_buffer_max;
+    uint64_t client_memory_max, transfer_max; /* They are described in conn_memory.h. */
+    /* The soft limits for output. Index 0 is for ordinary clients, and index 1 for subscribers. */
+    uint64_t output_soft_max[2];
+    uint32_t output_soft_ms[2];
     uint32_t args_max;
     uint32_t idle_timeout_ms, login_timeout_ms, tcp_keepalive_ms, blocked_priority_max_ms;
 };
@@ -63,6 +67,7 @@ struct server {
     uint32_t clock;          /* The atomic index of the active element of clocks. */
     uint64_t next_client_id; /* An atomic counter for client ids. */
     uint32_t n_clients;      /* The atomic number of open connections. */
+    uint64_t client_memory_kib; /* The atomic sum of the charges of all clients (conn_memory.h). */
     char run_id[41];
     /* The client listeners (listen.h), or NULL once shutdown has begun. */
     struct listeners *listeners;

@@ -94,9 +94,9 @@ static void compact_value(struct partition *p, loom_entry *e, int64_t *budget)
     if (entry_locator(e) != NULL) entry_locator(e)->blob = blob;
     else memcpy(loom_entry_value(e), &blob, sizeof blob);
     if ((object = object_in(blob)) == NULL) return;
-    object->partition = p;
+    object->key = &(struct store_key){.partition = p};
     SLOW_CALL(object->type->compact(object->data, &object->heap, &cursor, budget));
-    object->partition = NULL;
+    object->key = NULL;
     p->compaction.object_cursor = cursor;
 }
 

@@ -238,7 +238,7 @@ int element_expiry_step(const struct store_key *key, loom_entry *e)
     if (rc != 0) return rc;
     SLOW_CALL(rc = object->type->remove_expired(object->data, &object->heap, p->now_ms,
                                                 ELEMENT_EXPIRY_STEP));
-    partition_settle(p, object);
+    partition_settle(key, object);
     uint64_t n_left = count_expired(object, p->now_ms);
 
     if (n_left >= n_before) return rc;

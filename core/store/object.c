@@ -52,7 +52,7 @@ static void heap_free(struct loom_heap *heap, void *at, size_t bytes)
 
 static void *heap_relocate(struct loom_heap *heap, void *at, size_t bytes, int64_t *budget)
 {
-    return compact_allocation(heap_owner(heap)->partition, at, bytes, budget);
+    return compact_allocation(heap_owner(heap)->key->partition, at, bytes, budget);
 }
 
 /* ---- creation and release -------------------------------------------------------------------- */

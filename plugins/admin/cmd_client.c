@@ -176,7 +176,7 @@ const struct command client_subcommands[] = {
     SUBCOMMAND("list", client_list, -2, COMMAND_ADMIN, "2.4.0", FILTERS,
                "Lists the connections that match the filters, one per line."),
     SUBCOMMAND("no-evict", run_no_evict, 3, COMMAND_ADMIN, "7.0.0", "<ON | OFF>",
-               "Sets the no-evict flag. It has no effect, because clients are never evicted."),
+               "Exempts the connection from the memory limit for clients, maxmemory-clients."),
     SUBCOMMAND("no-touch", run_no_touch, 3, 0, "7.2.0", "<ON | OFF>",
                "Controls whether this connection's commands count as key accesses."),
     SUBCOMMAND("pause", client_pause, -3, COMMAND_ADMIN, "3.0.0", "timeout [WRITE | ALL]",

@@ -50,7 +50,7 @@ int info_reset(struct server *server, struct loop *own);
 
 struct info_totals { /* The counters of all loops, summed. */
     uint64_t commands, errors, bytes_in, bytes_out;
-    uint64_t protocol_errors, output_overruns, idle_closed;
+    uint64_t protocol_errors, output_overruns, idle_closed, evicted_clients;
     uint64_t query_buffer_bytes, n_blocked;
     uint64_t eventloop_max_ns;
 };

@@ -34,6 +34,7 @@ struct info_totals info_totals(const struct server *server)
         sum.bytes_out += METRIC_READ(loop->stats.bytes_out);
         sum.protocol_errors += METRIC_READ(loop->stats.protocol_errors);
         sum.output_overruns += METRIC_READ(loop->stats.output_overruns);
+        sum.evicted_clients += METRIC_READ(loop->stats.evicted_clients);
         sum.idle_closed += METRIC_READ(loop->stats.idle_closed);
         sum.n_blocked += METRIC_READ(loop->stats.n_blocked);
         sum.query_buffer_bytes += METRIC_READ(loop->stats.query_buffer_bytes);

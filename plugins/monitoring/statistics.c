@@ -114,6 +114,7 @@ static void memory_statistics(struct statistics_reader *f)
     uint64_t pages = (uint64_t)sysconf(_SC_PHYS_PAGES), page = (uint64_t)sysconf(_SC_PAGESIZE);
     const struct info_memory m = info_memory(f->server);
     uint64_t beyond_start = m.used > m.startup ? m.used - m.startup : 0;
+    uint64_t charged = METRIC_READ(f->server->client_memory_kib) << 10;
     const char *version;
 
     STATISTIC(f, "used_memory", m.used, .unit = STATISTIC_SIZE);
@@ -141,7 +142,13 @@ static void memory_statistics(struct statistics_reader *f)
     STATISTIC(f, "mem_fragmentation_bytes", (int64_t)(m.rss - m.used));
     STATISTIC(f, "mem_not_counted_for_evict", m.used - m.dataset);
     statistics_zeros(f, "mem_replication_backlog mem_clients_slaves");
-    STATISTIC(f, "mem_clients_normal", m.clients);
+    STATISTIC(f, "mem_clients_normal", m.clients > charged ? m.clients : charged);
+    STATISTIC(f, "mem_clients_charged", charged,
+              GAUGE("loomcache_client_memory_bytes",
+                    "Memory that counts towards server.client_memory_max."));
+    STATISTIC(f, "maxmemory_clients", METRIC_READ(f->server->limits.client_memory_max),
+              GAUGE("loomcache_client_memory_max_bytes",
+                    "The limit server.client_memory_max. 0 means no limit."));
     statistics_zeros(f, "mem_cluster_links mem_aof_buffer");
     if (mallctl != NULL && mallctl("version", &version, &(size_t){sizeof version}, NULL, 0) == 0)
         statistics_line(f, "mem_allocator:jemalloc-%.*s", (int)strcspn(version, "-"), version);
@@ -218,7 +225,9 @@ static void general_statistics(struct statistics_reader *f)
         f, "evicted_keys", s.evictions,
         LABELS("policy", config_policy(server->config, (char[CONFIG_POLICY_BYTES]){0})),
         COUNTER("loomcache_evictions_total", "Keys evicted because of the memory or item limit."));
-    statistics_zeros(f, "evicted_clients");
+    STATISTIC(f, "evicted_clients", info_totals(server).evicted_clients,
+              COUNTER("loomcache_evicted_clients_total",
+                      "Clients disconnected because of server.client_memory_max."));
     STATISTIC(
         f, "keyspace_hits", s.hits,
         COUNTER("loomcache_cache_hits_total", "Key lookups by read commands that found the key."));

@@ -5,6 +5,7 @@
 #include "core/base/glob.h"
 #include "core/base/mem.h"
 #include "plugins/pubsub/outbox.h"
+#include "core/server/conn_memory.h"
 
 /* Messages of at least this size are shared by the outboxes instead of being copied. */
 #define SHARED_BYTES_MIN 4096u
@@ -131,9 +132,11 @@ static void subscription_count(struct broker *b, struct subscriber *s, struct to
 {
     struct session *session = &s->conn->session;
     bool was_subscribed = session_is_subscribed(session);
+    size_t old_bytes = s->bytes;
 
     topic->n_subscriptions += (uint32_t)by;
     s->bytes += (size_t)by * subscription_bytes(topic->kind, topic->bytes);
+    conn_memory_add(s->conn, old_bytes, s->bytes);
     METRIC_ADD(session->n_subscriptions[topic->kind], (uint32_t)by);
     if (was_subscribed != session_is_subscribed(session)) METRIC_ADD(b->n_clients, (uint64_t)by);
     if (b->counted != NULL) b->counted(b->counted_arg, topic, by);

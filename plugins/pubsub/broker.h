@@ -60,6 +60,7 @@ struct subscriber {
     size_t bytes; /* Memory used by the subscriptions, limited by SUBSCRIBER_BYTES_MAX. */
     /* Complete push messages that wait to be sent. If this buffer fails, the client is closed. */
     struct reply outbox;
+    size_t outbox_charge; /* The part of the outbox that the client is charged for. */
     /* Entry in the mailbox of its I/O thread while is_ready is true. */
     LIST_ENTRY(subscriber) ready;
     /* Entry in broker->monitors while session.monitors is true. */

@@ -49,8 +49,10 @@ static int pubsub_apply_events(struct server *server, struct error *error)
 
 static int pubsub_apply_limit(struct server *server, struct error *error)
 {
+    uint64_t bytes = pubsub_config(server)->buffer_max_bytes;
+
     (void)error;
-    METRIC_SET(broker_of(server)->buffer_max_bytes, pubsub_config(server)->buffer_max_bytes);
+    METRIC_SET(broker_of(server)->buffer_max_bytes, bytes != 0 ? bytes : SIZE_MAX / 4);
     return 0;
 }
 
@@ -58,9 +60,9 @@ static int pubsub_apply_limit(struct server *server, struct error *error)
 /* clang-format off */
 static const struct config_def pubsub_settings[] = {
     CONFIG_DEF("server", "subscriber_buffer_max", SIZE, buffer_max_bytes, "32MiB",
-        64 * KIB_BYTES, TIB_BYTES,
+        0, TIB_BYTES,
         "The maximum size of the messages that may wait for one subscriber. A subscriber that "
-        "reads too slowly and exceeds it is disconnected.",
+        "reads too slowly and exceeds it is disconnected. 0 means no limit.",
         .apply = pubsub_apply_limit),
     CONFIG_DEF("server", "keyspace_events", STR, keyspace_events, "", 0, 0,
         "The keyspace notifications to publish, as the letters of Redis' notify-keyspace-events. "

@@ -8,16 +8,21 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/server/conn_requests.h"
+#include "core/server/conn_memory.h"
 
 /* Maximum number of sockets borrowed from one thread. If more subscribers are ready, that thread is
  * woken instead. */
 #define BORROWED_MAX 4u
 #define BORROWED_IOVECS 16
+/* An outbox up to this size is allowed even if the clients exceed their memory budget. */
+#define OUTBOX_SMALL_BYTES 4096u
 
 void outbox_discard(struct subscriber *s)
 {
     if (s->is_ready) LIST_REMOVE(s, ready);
     s->is_ready = false;
+    conn_memory_add(s->conn, s->outbox_charge, 0);
+    s->outbox_charge = 0;
     reply_free(&s->outbox);
     s->outbox = (struct reply){0};
 }
@@ -31,6 +36,10 @@ void outbox_move(struct subscriber *s, struct reply *to)
 
 static void outbox_disconnect(struct broker *b, struct conn *conn)
 {
+    if (METRIC_READ(conn->is_evicted)) {
+        conn_memory_evict(conn);
+        return;
+    }
     METRIC_ADD(conn->loop->stats.output_overruns, 1);
     LOG_WARN("pubsub",
              "subscriber output limit exceeded: closing client %" PRIu64
@@ -157,6 +166,16 @@ struct reply *outbox_open(struct broker *b, struct subscriber *s)
         LIST_INSERT_HEAD(&b->mailboxes[conn->loop->index].ready, s, ready);
         s->is_ready = true;
         if (!b->wakes_later) outbox_wake(b, conn->loop);
+    }
+    if (s->outbox.capacity != s->outbox_charge) {
+        /* The subscriber's thread closes a client whose outbox has failed. */
+        if (!conn_memory_add(conn, s->outbox_charge, s->outbox.capacity) &&
+            s->outbox.capacity > OUTBOX_SMALL_BYTES) {
+            METRIC_SET(conn->is_evicted, true);
+            s->outbox.failed = REPLY_OVER_LIMIT;
+            s->outbox.end = s->outbox.bytes;
+        }
+        s->outbox_charge = s->outbox.capacity;
     }
     s->outbox.proto = METRIC_READ(conn->session.proto);
     return &s->outbox;

@@ -142,7 +142,7 @@ static void translate_port(const char *value, bool is_tls_port, struct config_tr
         client_modes[tls ? (plaintext ? TLS_EITHER : TLS_ON) : (plaintext ? TLS_OFF : TLS_CLOSED)];
 
     snprintf(ret->text, sizeof ret->text, "%u", is_tls_port ? 0 : config->server.port);
-    ret->also = (struct config_pair){slice_of_text("tls.clients"), slice_of_text(word)};
+    ret->also[0] = (struct config_pair){slice_of_text("tls.clients"), slice_of_text(word)};
 }
 
 static int set_plain_port(const char *value, struct config_translation *ret, struct error *error)

@@ -2,6 +2,7 @@
 #include "core/server/module.h"
 
 #include "plugins/tracking/tracking.h"
+#include "core/server/sizing.h"
 
 #define TICK_MS 50u
 /* Number of keys that are trimmed before the lock is released for other threads. */
@@ -68,6 +69,11 @@ static int tracking_apply(struct server *server, struct error *error)
     return 0;
 }
 
+static uint64_t default_table_memory(const struct config *config)
+{
+    return sizing_share(config, SIZING_TRACKING_MAX);
+}
+
 #define CONFIG_VALUES struct tracking_config
 /* clang-format off */
 static const struct config_def tracking_settings[] = {
@@ -75,10 +81,12 @@ static const struct config_def tracking_settings[] = {
         "The maximum number of keys tracked for client-side caching. Beyond it, the oldest keys "
         "are invalidated. 0 means no limit.",
         .apply = tracking_apply, .redis = "tracking-table-max-keys"),
-    CONFIG_DEF("tracking", "max_memory", SIZE, max_memory_bytes, "256MiB",
+    CONFIG_DEF("tracking", "max_memory", SIZE, max_memory_bytes, "auto",
         64 * KIB_BYTES, TIB_BYTES,
         "The maximum memory for the table of keys tracked for client-side caching. Beyond it, the "
-        "oldest keys are invalidated. This memory does not count towards storage.max_memory.",
+        "oldest keys are invalidated. This memory does not count towards storage.max_memory. "
+        "auto is 1/16 of storage.max_memory, and at most 256MiB.",
+        .automatic = default_table_memory, .accepts = "auto, or a size of at least 64KiB",
         .apply = tracking_apply),
     CONFIG_DEF("tracking", "lease", MS, lease_ms, "1000ms", 400, MINUTE_MS,
         "If a node has no contact with a leader for this long, it invalidates the caches of all "

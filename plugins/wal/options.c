@@ -5,6 +5,7 @@
 #include <strings.h>
 
 #include "plugins/wal/wal_plugin.h"
+#include "core/server/sizing.h"
 
 #define SNAPSHOT_CHANGES_MIN 10000 /* The default value of snapshot.entries. */
 
@@ -62,6 +63,11 @@ static const char *wal_why_unused(const struct config *config, const struct conf
     return "[server] persistence_enabled is false";
 }
 
+static uint64_t default_snapshot_memory(const struct config *config)
+{
+    return sizing_share(config, SIZING_SNAPSHOT_MAX);
+}
+
 static int apply_to_wal(struct server *server, struct error *error)
 {
     (void)error;
@@ -100,7 +106,7 @@ static int set_appendfsync(const char *value, struct config_translation *ret, st
         if (strcasecmp(sync_in_redis[i], value) != 0) continue;
         strcpy(ret->text, sync_choices[i]);
         if (i == WAL_SYNC_INTERVAL)
-            ret->also = (struct config_pair){{"persistence.interval", 20}, {"1s", 2}};
+            ret->also[0] = (struct config_pair){{"persistence.interval", 20}, {"1s", 2}};
         return 0;
     }
     return error_set(error, LOOM_E_CONFIG, "expected always, everysec or no");
@@ -185,10 +191,11 @@ static const struct config_def defs[] = {
         "A snapshot is also due when the WAL has grown by this size or by the size of the last "
         "snapshot, whichever is larger, and earlier if disk space is short. Writes wait for a "
         "snapshot when the WAL is four times as large."),
-    CONFIG_DEF("snapshot", "memory", SIZE, snapshot.memory_bytes, "64MiB", MIB_BYTES,
+    CONFIG_DEF("snapshot", "memory", SIZE, snapshot.memory_bytes, "auto", MIB_BYTES,
         1024 * TIB_BYTES,
         "Memory for preserving the old values of keys that are modified while a snapshot is "
-        "being taken."),
+        "being taken. auto is 1/16 of storage.max_memory, and at most 64MiB.",
+        .automatic = default_snapshot_memory, .accepts = "auto, or a size of at least 1MiB"),
     CONFIG_DEF("snapshot", "rate", SIZE, snapshot.rate_bytes, "0", 0, 1024 * TIB_BYTES,
         "Maximum number of bytes per second that a snapshot writes. The limit is lifted when writes "
         "would have to wait for the snapshot. 0 means no limit.",

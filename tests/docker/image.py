@@ -1,6 +1,7 @@
 """These tests check the Docker image and run the documented quick start exactly as written."""
 from engine import base_image
 from scene import ABOVE_BASE_MAX, CLOSED, PORTS, WAL, ask, docker, http, inspect, log_of, ready, shell
+from kit import pressure
 from kit.until import until
 from kit.wire import Wire
 
@@ -151,3 +152,11 @@ def test_health_sees_a_node_that_is_stuck(scene):
 def test_a_wrong_value_ends_with_a_sentence(_scene):
     said = docker("run", "--rm", "-e", "LOOMCACHE_SERVER_PORT=many", "loomcache:1.0", ok=False)
     assert said.returncode == 2 and "LOOMCACHE_SERVER_PORT" in said.stderr, said
+
+
+def test_survives_in_256_mib(scene):
+    """A container with a memory limit needs no setting to survive writes and clients that never read."""
+    scene.start("-m", "256m", "--memory-swap", "256m")
+    assert "derived from that limit" in log_of("loomcache-node"), log_of("loomcache-node")
+    pressure.press(lambda: Wire(PORTS[7654]))
+    assert inspect("loomcache-node", ".State.Running") and not inspect("loomcache-node", ".State.OOMKilled")

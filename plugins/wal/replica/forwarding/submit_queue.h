@@ -18,7 +18,6 @@ struct submit_queue_hooks {
     void (*wake)(void *arg);
     /* done() receives a finished request and must free it. */
     void (*done)(void *arg, struct request *request);
-    uint64_t reply_max; /* Size limit of one reply in bytes. 0 means unlimited. */
     void *arg;
 };
 

@@ -95,7 +95,7 @@ struct request *request_new_completed(struct submit_queue *queue, struct reply *
  * for `pending`. It reads only members that do not change while another thread owns `pending`. It
  * returns NULL if memory is exhausted. */
 struct request *request_new_timeout(const struct request *pending);
-#define request_keep_reply(request, reply) pending_reply_store(&(request)->head, reply)
+#define request_keep_reply(request, reply) pending_reply_store_one(&(request)->head, reply)
 #define request_peek_reply(request) pending_reply_peek(&(request)->head)
 #define request_reply_starts_with(request, prefix)                                                 \
     pending_reply_starts_with(&(request)->head, prefix)

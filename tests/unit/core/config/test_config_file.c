@@ -154,6 +154,7 @@ Test(config_file, both_files_load_and_mean_the_defaults)
             struct option_value is, preset;
             if (def->if_empty != NULL) continue; /* of the machine */
             cr_assert(config_def_parse(def, def->option.preset, &preset, NULL) == 0);
+            if (def->automatic != NULL) preset.as.integer = def->automatic(config);
             option_load(&def->option, key_of(config, def)->values, &is);
             cr_expect(option_equal(&is, &preset), "%s: %s", names[i], def->option.key);
         }
@@ -185,6 +186,7 @@ Test(config_file, defs_are_complete)
         cr_assert(config_def_parse(def, def->option.preset, &value, &error) == 0, "%s: %s", def->option.key,
                   error.text);
         if (def->option.choices != NULL) snprintf(at, sizeof at, "%s", def->option.choices[value.as.integer]);
+        else if (def->automatic != NULL) snprintf(at, sizeof at, "%s", def->option.preset);
         else option_format(&value, at, sizeof at);
         cr_assert(config_def_parse(def, at, &again, &error) == 0);
         cr_expect(option_equal(&value, &again), "%s: %s", def->option.key, at);

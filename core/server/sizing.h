@@ -1,0 +1,34 @@
+/* This header derives the defaults for memory and threads from the limits of the container, and the
+ * defaults for all other memory from storage.max_memory. docs/guides/sizing.md has the formula for
+ * the total, which sizing_total() implements.
+ *
+ * Thread: any, under the rules for reading live settings (config.h). */
+#ifndef CORE_SERVER_SIZING_H
+#define CORE_SERVER_SIZING_H
+
+#include "core/config/config.h"
+
+/* These are the highest derived values of tracking.max_memory and snapshot.memory. */
+#define SIZING_TRACKING_MAX (UINT64_C(256) << 20)
+#define SIZING_SNAPSHOT_MAX (UINT64_C(64) << 20)
+
+/* The next three functions compute the value "auto" of a setting (see config_table.h). The first is
+ * for storage.max_memory, and the second is for server.client_memory_max. sizing_share() is for any
+ * smaller use of memory: it returns 1/16 of storage.max_memory, at least 1 MiB and at most `most`.
+ * Without a memory limit it returns `most`. */
+uint64_t sizing_max_memory(const struct config *config);
+uint64_t sizing_client_memory(const struct config *config);
+uint64_t sizing_share(const struct config *config, uint64_t most);
+/* sizing_transfer_max() returns the memory that one client may use to write or read one large
+ * value. It is enough for any value that fits in storage.max_memory, whatever the value of
+ * server.client_memory_max is. */
+uint64_t sizing_transfer_max(const struct config *config);
+/* sizing_total() returns the most resident memory that the node needs. */
+uint64_t sizing_total(const struct config *config);
+/* sizing_misfit() returns true, and writes a warning to ret, if the node can need more memory than
+ * its container has. */
+bool sizing_misfit(const struct config *config, char *ret, size_t capacity);
+/* sizing_log() logs the limits of the container, if it has any, and the settings that follow. */
+void sizing_log(const struct config *config);
+
+#endif

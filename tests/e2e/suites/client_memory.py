@@ -1,0 +1,149 @@
+"""This suite tests the memory budget of all clients, and the defaults that a node derives from its container."""
+import re
+
+from kit import cgroup, pressure, where
+from kit.cluster import Cluster
+from kit.pressure import MIB, send_only
+from kit.runner import Skip, long
+from kit.until import until
+from kit.wire import command
+
+
+def info(node, field):
+    with node.wire() as wire:
+        return int(re.search(rf"^{field}:(\d+)", wire.ask("INFO").decode(), re.M)[1])
+
+
+def setting(wire, name):
+    return wire.ask("CONFIG", "GET", name)[1].decode()
+
+
+def await_evictions(node, n):
+    until(lambda: info(node, "evicted_clients") == n, f"{n} evicted clients")
+
+
+def assert_deep_pipelines_work(node):
+    """Each pipeline is written completely before it is read, and its replies exceed the budget several times."""
+    with node.wire() as wire:
+        for size, n in ((10_000, 10_000), (6 * MIB, 16)):
+            value = b"v" * size
+            assert wire.ask("SET", "k", value) == "OK"
+            wire.send(command("DEL", "n") + (command("GET", "k") + command("INCR", "n")) * n)
+            wire.reply()
+            for i in range(n):
+                assert wire.reply() == value and wire.reply() == i + 1
+    assert info(node, "evicted_clients") == 0
+    until(lambda: info(node, "mem_clients_charged") == 0, "all charges to be returned")
+
+
+def test_deep_pipelines_work(scene):
+    assert_deep_pipelines_work(scene.node(storage__max_memory="32MiB"))
+
+
+def test_deep_pipelines_work_in_a_cluster(scene):
+    cluster = Cluster(scene, storage__max_memory="32MiB", persistence__sync="never")
+    cluster.start_all()
+    cluster.calm()
+    leader = cluster.status(0)["leaders"][0]
+    assert_deep_pipelines_work(next(node for i, node in enumerate(cluster.nodes) if cluster.name(i) != leader))
+
+
+def test_client_that_is_blocked_in_a_write_is_still_read(scene):
+    node = scene.node(storage__max_memory="64MiB")
+    with node.wire() as wire:
+        assert wire.ask("SET", "k", b"v" * 10_000) == "OK"
+        wire.send(command("GET", "k") * 5000 + command("SET", "other", b"w" * MIB) * 24)
+        assert [len(wire.reply()) for _ in range(5024)] == [10_000] * 5000 + [2] * 24
+
+
+def test_largest_client_is_evicted(scene):
+    node = scene.node(server__client_memory_max="8MiB")
+    queued = command("SET", "k", b"q" * 10_000)
+    with node.wire() as large, node.wire() as small, node.wire() as exempt:
+        assert exempt.ask("CLIENT", "NO-EVICT", "on") == "OK"
+        for wire, n in ((exempt, 1000), (large, 600), (small, 300)):
+            wire.send(command("MULTI") + queued * n)
+            assert [wire.reply() for _ in range(n + 1)][-1] == "QUEUED"
+        await_evictions(node, 1)
+        assert large.is_closed() and len(small.ask("EXEC")) == 300 and len(exempt.ask("EXEC")) == 1000
+    assert "client memory limit exceeded" in node.log()
+
+
+def test_every_kind_of_memory_counts(scene):
+    node = scene.node(storage__max_memory="16MiB", server__client_memory_max="2MiB")
+    names = [b"%060000d" % i for i in range(60)]
+    with node.wire() as wire:
+        assert wire.ask("SET", "k", b"v" * 10_000) == "OK"
+        requests = [command("MGET", *["k"] * 10_000), command("MSET", *["k", b"v" * MIB] * 50)[:-10],
+                    command("WATCH", *names), command("SUBSCRIBE", *names), command("BLPOP", *names, 0)]
+        for n, request in enumerate(requests):
+            with send_only(node.wire(receive_bytes=4096), request):
+                await_evictions(node, n + 1)
+        with node.wire(receive_bytes=4096) as subscriber:
+            subscriber.ask("SUBSCRIBE", "c")
+            until(lambda: wire.ask("PUBLISH", "c", b"m" * MIB) == 0, "the subscriber to be evicted")
+        await_evictions(node, len(requests) + 1)
+    until(lambda: info(node, "mem_clients_charged") == 0, "all charges to be returned")
+
+
+def test_client_that_never_reads_is_evicted(scene):
+    node = scene.node(storage__max_memory="32MiB")
+    with node.wire() as wire:
+        assert wire.ask("SET", "k", b"v" * 10_000) == "OK"
+        with send_only(node.wire(), command("GET", "k") * 50_000):
+            await_evictions(node, 1)
+    assert info(node, "used_memory_peak") < 64 * MIB
+
+
+def test_any_stored_value_can_be_read(scene):
+    node = scene.node(storage__max_memory="64MiB", server__client_memory_max="4MiB")
+    with node.wire() as wire:
+        assert wire.ask("SET", "k", b"v" * (40 * MIB)) == "OK" and len(wire.ask("GET", "k")) == 40 * MIB
+        assert wire.ask("DEL", "k") == 1
+        for _ in range(40):
+            wire.ask("RPUSH", "list", *[b"e" * 1000] * 1000)
+        assert len(wire.ask("LRANGE", "list", 0, -1)) == 40_000
+
+
+def test_soft_limit(scene):
+    node = scene.node()
+    with node.wire() as wire, node.wire(receive_bytes=4096) as subscriber:
+        assert wire.ask("CONFIG", "SET", "client-output-buffer-limit", "pubsub 0 1mb 1") == "OK"
+        subscriber.ask("SUBSCRIBE", "c")
+        assert wire.ask("PUBLISH", "c", b"m" * (40 * MIB)) == 1
+        node.wait_log("output buffer soft limit exceeded")
+
+
+def test_defaults_follow_the_container(scene):
+    memory = cgroup.with_memory(scene, (1024 if where.sanitized() else 256) * MIB)
+    node = scene.node(prefix=memory)
+    with node.wire() as wire:
+        assert setting(wire, "storage.max_memory") == ("387MiB" if where.sanitized() else "87MiB")
+        assert "derived from that limit" in node.log() and "does not fit" not in node.log()
+        assert wire.ask("CONFIG", "SET", "maxmemory", "1gb") == "OK"
+        node.wait_log("memory limit does not fit in the container")
+    assert "memory limit does not fit in the container" in scene.node(prefix=memory, storage__max_memory="1GiB").log()
+
+
+def test_threads_follow_the_cpu_quota(scene):
+    node = scene.node(prefix=cgroup.with_one_cpu(scene), server__threads=None)
+    assert ", 1 I/O threads" in node.log() and "container CPU quota" in node.log()
+
+
+def press_in_256_mib(scene, **options):
+    if where.sanitized():
+        raise Skip("a sanitizer needs more memory than the container has")
+    node = scene.node(prefix=cgroup.with_memory(scene, 256 * MIB), **options)
+    pressure.press(node.wire)
+    assert info(node, "evicted_clients") > 0
+    with open(f"/proc/{node.process.pid}/status") as status:
+        print("       peak resident memory:", re.search(r"VmHWM:\s*(.*)", status.read())[1])
+
+
+def test_survives_in_256_mib(scene):
+    press_in_256_mib(scene)
+
+
+@long
+def test_survives_in_256_mib_with_a_wal(scene):
+    press_in_256_mib(scene, server__persistence_enabled="true", persistence__dir=scene.directory / "wal")

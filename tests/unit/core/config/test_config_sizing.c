@@ -1,0 +1,97 @@
+/* These tests cover the defaults that are derived from the container and from storage.max_memory. */
+#include <criterion/criterion.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "core/server/sizing.h"
+#include "tests/kit/scratch.h"
+#include "tests/unit/core/server/config_kit.h"
+
+#define MIB (UINT64_C(1) << 20)
+
+TestSuite(config_sizing, .init = scratch_open, .fini = scratch_close);
+
+/* put() writes a file below the directory "root", and creates its parent directories. */
+static void put(const char *name, const char *text)
+{
+    char path[256];
+
+    snprintf(path, sizeof path, "root/%s", name);
+    for (char *slash = strchr(path, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
+        *slash = '\0';
+        mkdir(path, 0700);
+        *slash = '/';
+    }
+    FILE *file = fopen(path, "w");
+
+    cr_assert(file != NULL && fputs(text, file) >= 0 && fclose(file) == 0);
+}
+
+static void put_v2(const char *memory_max)
+{
+    put("proc/self/cgroup", "0::/pod/node\n");
+    put("proc/self/mountinfo", "30 20 0:26 / /c\\040g rw shared:4 - cgroup2 cgroup2 rw,nsdelegate\n");
+    put("c g/pod/node/memory.max", "max\n");
+    put("c g/pod/memory.max", memory_max);
+    config_cgroup_root = "root";
+}
+
+Test(config_sizing, v2_takes_the_lowest_limit_of_all_ancestors)
+{
+    put_v2("536870912\n");
+    put("c g/pod/node/cpu.max", "max 100000\n");
+    cr_expect(cgroup_read("root").memory_bytes == 512 * MIB && cgroup_read("root").n_cpus == 0);
+    put("c g/cpu.max", "250000 100000\n");
+    put("c g/pod/node/memory.high", "268435456\n");
+    cr_expect(cgroup_read("root").memory_bytes == 256 * MIB && cgroup_read("root").n_cpus == 3);
+    cr_expect(cgroup_read("nowhere").memory_bytes == 0);
+}
+
+Test(config_sizing, v1_in_a_container_that_mounts_only_its_own_cgroup)
+{
+    put("proc/self/cgroup", "5:cpuset:/docker/a\n4:memory:/docker/a\n3:cpu,cpuacct:/docker/a\n0::/\n");
+    put("proc/self/mountinfo", "31 20 0:27 /docker/a /m ro - cgroup cgroup rw,memory\n"
+                               "32 20 0:28 /docker/a /c ro - cgroup cgroup rw,cpu,cpuacct\n");
+    put("m/memory.limit_in_bytes", "9223372036854771712\n");
+    put("c/cpu.cfs_quota_us", "-1\n");
+    put("c/cpu.cfs_period_us", "100000\n");
+    cr_expect(cgroup_read("root").memory_bytes == 0 && cgroup_read("root").n_cpus == 0);
+    put("m/memory.stat", "cache 0\nhierarchical_memory_limit 268435456\n");
+    put("c/cpu.cfs_quota_us", "50000\n");
+    cr_expect(cgroup_read("root").memory_bytes == 256 * MIB && cgroup_read("root").n_cpus == 1);
+}
+
+Test(config_sizing, derived_limits_fit_and_explicit_ones_are_checked)
+{
+    put_v2("268435456\n");
+    put("c g/pod/cpu.max", "100000 100000\n");
+    struct config *c = load_good(NULL, NULL, NULL);
+
+    cr_expect(c->storage.max_memory_bytes == 87 * MIB && c->server.client_memory_bytes == 87 * MIB);
+    cr_expect(sizing_total(c) <= 256 * MIB && c->n_warnings == 0 && config_threads(c) == 1);
+    config_free(c);
+    c = load_good(NULL, NULL, "storage.max_memory=128MiB");
+    cr_expect(c->server.client_memory_bytes == 44 * MIB && c->n_warnings == 0);
+    config_free(c);
+    c = load_good(NULL, NULL, "storage.max_memory=200MiB");
+    cr_expect(c->n_warnings == 1 && strstr(c->warnings[0], "does not fit in the container") != NULL);
+    config_free(c);
+}
+
+Test(config_sizing, derived_settings_follow_max_memory)
+{
+    config_cgroup_root = "nowhere";
+    struct config *c = load_good(NULL, NULL, NULL);
+
+    cr_expect(set(c, "maxmemory", "160mb") == 0);
+    cr_expect_str_eq(get(c, "server.client_memory_max"), "160MiB");
+    cr_expect_str_eq(get(c, "tracking.max_memory"), "10MiB");
+    cr_expect(set(c, "maxmemory-clients", "10%") == 0 && c->server.client_memory_bytes == 16 * MIB);
+    cr_expect(set(c, "maxmemory", "320mb") == 0 && c->server.client_memory_bytes == 32 * MIB);
+    cr_expect_str_eq(get(c, "maxmemory-clients"), "10%");
+    cr_expect(set(c, "maxmemory-clients", "1m") == 0 && set(c, "maxmemory", "auto") == 0);
+    cr_expect(c->server.client_memory_bytes == 1000000 && c->storage.max_memory_bytes == 1024 * MIB);
+    cr_expect(set(c, "maxmemory-clients", "101%") == LOOM_E_CONFIG);
+    config_free(c);
+}
