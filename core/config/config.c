@@ -105,8 +105,8 @@ bool config_redis_size(const char *text, uint64_t *ret)
     static const struct {
         const char *name;
         uint64_t factor;
-    } units[] = {{"", 1},         {"b", 1},          {"k", 1000},       {"kb", 1 << 10},
-                 {"m", 1000000},  {"mb", 1 << 20},   {"g", 1000000000}, {"gb", 1 << 30},
+    } units[] = {{"", 1},          {"b", 1},         {"k", 1000},       {"kb", 1 << 10},
+                 {"m", 1000000},   {"mb", 1 << 20},  {"g", 1000000000}, {"gb", 1 << 30},
                  {"kib", 1 << 10}, {"mib", 1 << 20}, {"gib", 1 << 30}};
     size_t n_digits = strspn(text, "0123456789");
 

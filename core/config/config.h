@@ -57,13 +57,13 @@ struct config {
         const char *requirepass; /* Live. It is "" if there is no password. */
         bool persistence_enabled;
         uint32_t databases;
-        uint32_t max_clients;               /* Live. */
-        uint64_t query_buffer_max_bytes;    /* Live. */
-        uint64_t bulk_max_bytes;            /* Live. */
-        uint32_t args_max;                  /* Live. */
-        uint64_t inline_max_bytes;          /* Live. */
-        uint64_t output_buffer_max_bytes;   /* Live. */
-        uint64_t client_memory_bytes;       /* Live. 0 means no limit. */
+        uint32_t max_clients;             /* Live. */
+        uint64_t query_buffer_max_bytes;  /* Live. */
+        uint64_t bulk_max_bytes;          /* Live. */
+        uint32_t args_max;                /* Live. */
+        uint64_t inline_max_bytes;        /* Live. */
+        uint64_t output_buffer_max_bytes; /* Live. */
+        uint64_t client_memory_bytes;     /* Live. 0 means no limit. */
         /* Live. These are the soft limits for the output of ordinary clients and of subscribers. */
         uint64_t output_soft_bytes, subscriber_soft_bytes;
         uint32_t output_soft_ms, subscriber_soft_ms;

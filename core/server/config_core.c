@@ -586,9 +586,11 @@ static const struct config_def defs[] = {
 };
 /* clang-format on */
 
-const struct config_table config_core_table = {
-    .defs = defs, .prepare = read_container, .check = check_open_port, .warn = warn_at_start,
-    .why_unused = core_why_unused};
+const struct config_table config_core_table = {.defs = defs,
+                                               .prepare = read_container,
+                                               .check = check_open_port,
+                                               .warn = warn_at_start,
+                                               .why_unused = core_why_unused};
 
 static int add_module_tables(struct config *config, struct error *error)
 {

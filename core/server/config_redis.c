@@ -17,7 +17,7 @@ void config_get_output_limit(const struct config *config, const struct config_ke
 {
     uint64_t n[CLASS_REPLICA][CLASS_SETTINGS];
 
-    for (int class = 0; class < CLASS_REPLICA; class++)
+    for (int class = 0; class < CLASS_REPLICA; class ++)
         for (int i = 0; i < CLASS_SETTINGS; i++) {
             const struct config_key *own = config_find(config, class_settings[class][i]);
 
@@ -44,7 +44,8 @@ static int translate_group(char words[4][32], struct config_translation *ret, st
     uint64_t n[CLASS_SETTINGS];
 
     if (class < 0)
-        return error_set(error, LOOM_E_CONFIG, "expected the client class normal, replica or pubsub");
+        return error_set(error, LOOM_E_CONFIG,
+                         "expected the client class normal, replica or pubsub");
     if (!config_redis_size(words[1], &n[0]) || !config_redis_size(words[2], &n[1]) ||
         !bytes_to_u64(slice_of_text(words[3]), &n[2]))
         return error_set(error, LOOM_E_CONFIG,

@@ -1,13 +1,13 @@
 /* This file parks, wakes and unblocks the clients of blocking commands (see conn_blocked.h). */
 #include "core/server/conn_blocked.h"
 
-#include <malloc.h>
 #include "core/base/mem.h"
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
 #include "core/server/conn_priority.h"
 #include "core/server/conn_requests.h"
 #include "core/store/waiter.h"
+#include <malloc.h>
 
 /* The interval at which a blocked client checks that this node still applies the writes to its
  * keys. */

@@ -107,11 +107,9 @@ size_t conn_describe(struct conn *conn, char *at, size_t capacity)
         METRIC_READ(s->n_subscriptions[SESSION_PATTERNS]),
         METRIC_READ(s->n_subscriptions[SESSION_SHARD_CHANNELS]),
         METRIC_READ(s->transaction) ? 0 : -1, METRIC_READ(conn->pending_bytes),
-        METRIC_READ(conn->output_bytes),
-        total_memory(conn),
-        command ? command->name : "NULL", login_name(conn),
-        METRIC_READ(s->tracks) ? (int64_t)METRIC_READ(s->redirect) : -1, METRIC_READ(s->proto),
-        text_of(s->lib_name), text_of(s->lib_version), conn->loop->index);
+        METRIC_READ(conn->output_bytes), total_memory(conn), command ? command->name : "NULL",
+        login_name(conn), METRIC_READ(s->tracks) ? (int64_t)METRIC_READ(s->redirect) : -1,
+        METRIC_READ(s->proto), text_of(s->lib_name), text_of(s->lib_version), conn->loop->index);
 
     return n < 0 ? 0 : (size_t)n < capacity ? (size_t)n : capacity - 1;
 }

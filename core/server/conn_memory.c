@@ -12,7 +12,7 @@
 #include "core/server/conn_requests.h"
 
 #define BACKLOG_MIN_BYTES (64u << 10) /* A client with fewer unsent bytes is never throttled. */
-#define EVICTIONS_MAX 64 /* The most evictions in one step. The next tick continues. */
+#define EVICTIONS_MAX 64              /* The most evictions in one step. The next tick continues. */
 
 /* ---- charging -------------------------------------------------------------------------------- */
 
@@ -225,7 +225,8 @@ void conn_memory_sweep(struct conn *conn, uint64_t quiet_ms)
     uint64_t budget = budget_of(conn->loop->server);
     uint64_t unread_ms = conn->output != NULL ? output_unread_ms(conn) : quiet_ms;
 
-    if (conn->memory_kib != 0 || conn->output != NULL || METRIC_READ(conn->is_evicted)) conn_memory_update(conn);
+    if (conn->memory_kib != 0 || conn->output != NULL || METRIC_READ(conn->is_evicted))
+        conn_memory_update(conn);
     if (conn->closing == CONN_CLOSED || conn->session.no_evict || budget == 0) return;
     bool is_throttled = requests_sweep_throttled(conn, unread_ms);
     bool is_oversized = conn_memory_bytes(conn) > budget && !requests_are_pending(conn);

@@ -63,10 +63,10 @@ struct server {
     struct clock_steady clocks[2];
     /* The offset of each clock from the system clock at the last check (timekeeping.h). */
     int64_t known_skew_s[2];
-    const char *clock_dir;   /* The directory in which the offset of clocks[1] is saved. */
-    uint32_t clock;          /* The atomic index of the active element of clocks. */
-    uint64_t next_client_id; /* An atomic counter for client ids. */
-    uint32_t n_clients;      /* The atomic number of open connections. */
+    const char *clock_dir;      /* The directory in which the offset of clocks[1] is saved. */
+    uint32_t clock;             /* The atomic index of the active element of clocks. */
+    uint64_t next_client_id;    /* An atomic counter for client ids. */
+    uint32_t n_clients;         /* The atomic number of open connections. */
     uint64_t client_memory_kib; /* The atomic sum of the charges of all clients (conn_memory.h). */
     char run_id[41];
     /* The client listeners (listen.h), or NULL once shutdown has begun. */

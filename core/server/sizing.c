@@ -48,7 +48,8 @@ static uint64_t total_without_clients(const struct config *config, uint64_t max_
                      share_setting(config, "tracking.max_memory", max_memory, SIZING_TRACKING_MAX);
 
     if (config->server.persistence_enabled)
-        bytes += WAL_BYTES + share_setting(config, "snapshot.memory", max_memory, SIZING_SNAPSHOT_MAX);
+        bytes +=
+            WAL_BYTES + share_setting(config, "snapshot.memory", max_memory, SIZING_SNAPSHOT_MAX);
     if (cluster != NULL && cluster->value.as.boolean) bytes += CLUSTER_BYTES;
     return bytes;
 }

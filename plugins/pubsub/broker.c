@@ -4,8 +4,8 @@
 #include "core/base/blob.h"
 #include "core/base/glob.h"
 #include "core/base/mem.h"
-#include "plugins/pubsub/outbox.h"
 #include "core/server/conn_memory.h"
+#include "plugins/pubsub/outbox.h"
 
 /* Messages of at least this size are shared by the outboxes instead of being copied. */
 #define SHARED_BYTES_MIN 4096u

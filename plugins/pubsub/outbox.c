@@ -7,8 +7,8 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/server/conn_requests.h"
 #include "core/server/conn_memory.h"
+#include "core/server/conn_requests.h"
 
 /* Maximum number of sockets borrowed from one thread. If more subscribers are ready, that thread is
  * woken instead. */

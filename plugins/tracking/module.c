@@ -1,8 +1,8 @@
 /* This file defines the module "tracking": its settings, its statistics and its hooks. */
 #include "core/server/module.h"
 
-#include "plugins/tracking/tracking.h"
 #include "core/server/sizing.h"
+#include "plugins/tracking/tracking.h"
 
 #define TICK_MS 50u
 /* Number of keys that are trimmed before the lock is released for other threads. */

@@ -4,8 +4,8 @@
 #include <string.h>
 #include <strings.h>
 
-#include "plugins/wal/wal_plugin.h"
 #include "core/server/sizing.h"
+#include "plugins/wal/wal_plugin.h"
 
 #define SNAPSHOT_CHANGES_MIN 10000 /* The default value of snapshot.entries. */
 

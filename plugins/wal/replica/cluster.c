@@ -10,8 +10,8 @@
 #include "plugins/wal/replica/check/check.h"
 #include "plugins/wal/replica/forwarding/forward.h"
 #include "plugins/wal/replica/forwarding/route.h"
-#include "plugins/wal/replica/membership/level_report.h"
 #include "plugins/wal/replica/group/read_report.h"
+#include "plugins/wal/replica/membership/level_report.h"
 #include "plugins/wal/replica/snapshot/install.h"
 
 /* Limit on WAL bytes that are buffered in memory but not yet durable. */

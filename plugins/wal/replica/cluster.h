@@ -213,9 +213,9 @@ struct cluster_group {
     uint64_t plan_node; /* Id of the node to which the plan refers, or 0. */
 };
 struct cluster_view {
-    bool formed;   /* True if this node belongs to a cluster. */
-    bool quorum;   /* True if every group has a known leader. */
-    bool ready;    /* True if this node is a member and reaches the leader of some data group. */
+    bool formed; /* True if this node belongs to a cluster. */
+    bool quorum; /* True if every group has a known leader. */
+    bool ready;  /* True if this node is a member and reaches the leader of some data group. */
     uint32_t n_leaderless; /* Number of groups without a reachable leader. */
     char why[256]; /* Reason why there is no quorum, for -CLUSTERDOWN and the health checks. */
     char id_text[33];

@@ -36,7 +36,7 @@ struct entry {
     bool arrived; /* True if the entry is already counted in multi_group->n_arrived. */
     struct logged_reservation reservation;
     int64_t share_bytes, share_items; /* The entry's part of the reservations in group->share. */
-    uint32_t n_keys; /* Number of keys that the entry evicts or expires. */
+    uint32_t n_keys;                  /* Number of keys that the entry evicts or expires. */
     /* The records of these keys, as a separate payload for applying. */
     struct record_buffer keys;
 };

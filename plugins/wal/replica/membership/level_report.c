@@ -35,7 +35,7 @@ struct level_reports {
     uint64_t combined_ms;           /* Time at which the shares were set. */
     /* This node's levels from the last time that each group had a leader. */
     struct levels when_led[REPLICA_GROUPS_MAX];
-    struct levels all[];            /* Storage for the `groups` of all reports. */
+    struct levels all[]; /* Storage for the `groups` of all reports. */
 };
 
 static const struct levels no_levels = {LEVEL_NONE, LEVEL_NONE, LEVEL_NONE};
