@@ -23,9 +23,6 @@ if(LOOM_JEMALLOC)
     target_link_libraries(loom_allocator INTERFACE
         -Wl,--push-state,--no-as-needed PkgConfig::JEMALLOC -Wl,--pop-state)
     target_compile_definitions(loom_allocator INTERFACE LOOM_JEMALLOC=1)
-    if(JEMALLOC_VERSION VERSION_GREATER_EQUAL 5.3)
-        set_source_files_properties(core/base/mem.c PROPERTIES COMPILE_DEFINITIONS LOOM_JEMALLOC_5_3)
-    endif()
 endif()
 
 # The plugin directory is stored relative to the program's directory, so that the installed tree can

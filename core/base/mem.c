@@ -6,6 +6,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 
 #include "core/base/buffer_poison.h"
 
@@ -26,17 +27,9 @@ extern int mallctlbymib(const size_t *mib, size_t n, void *old, size_t *old_byte
 /* jemalloc reads this string before main(), and then the MALLOC_CONF environment variable. It
  * enables a background thread that returns memory to the kernel. Returning memory interrupts all
  * processors. Otherwise an allocating thread would do it, possibly with a partition locked, and
- * delays of 7 ms were measured in a virtual machine.
- *
- * By default jemalloc adds a page to each large allocation, which is a fifth of the smallest blob
- * and is not counted against the limit. Since version 5.3 that can be turned off. */
-#ifdef LOOM_JEMALLOC_5_3
-#define NO_EXTRA_PAGE ",cache_oblivious:false"
-#else
-#define NO_EXTRA_PAGE ""
-#endif
+ * delays of 7 ms were measured in a virtual machine. */
 extern const char *malloc_conf;
-const char *malloc_conf = "background_thread:true,max_background_threads:1" NO_EXTRA_PAGE;
+const char *malloc_conf = "background_thread:true,max_background_threads:1";
 
 /* Each counter has its own cache line, so that threads that count different purposes do not
  * contend. */
@@ -152,6 +145,8 @@ void mem_purge(void)
     if (mallctl != NULL) mallctl("arena." ALL_ARENAS ".purge", NULL, NULL, NULL, 0);
     else malloc_trim(0);
 }
+
+void mem_disable_huge_pages(void) { prctl(PR_SET_THP_DISABLE, 1L, 0L, 0L, 0L); }
 
 /* This is the numeric name of jemalloc's query for the slab of an allocation. n is 0 if the query
  * is not available. */

@@ -54,6 +54,9 @@ bool mem_measure_waste(struct mem_waste *ret);
 /* mem_purge() returns all free pages to the kernel. It can take milliseconds, so the caller should
  * hold no lock. */
 void mem_purge(void);
+/* mem_disable_huge_pages() turns off transparent huge pages for the process, if the kernel allows
+ * it. With them, one written byte makes 2 MiB resident, and the kernel refills purged pages. */
+void mem_disable_huge_pages(void);
 /* mem_relocate() moves an allocation out of a sparsely used page, or moves it in any case if
  * `always` is true. It returns the new address, or `at` if the allocation has not moved. The size
  * that is counted for the allocation stays the same. Only jemalloc reports sparse pages. */

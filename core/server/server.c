@@ -168,6 +168,8 @@ static int open_store(struct server *server, struct error *error)
         .compress_min = config->storage.compress_min_bytes};
     const struct store_policy policy = plugins_policy(config);
 
+    if (config->storage.compact) mem_disable_huge_pages();
+
     server->store = store_open(&settings, &policy, error);
     if (server->store == NULL) return error->code;
     proxies_set_grace(server->store, config->server.blocked_priority_grace_ms);
