@@ -10,6 +10,7 @@
 #include "core/command/call.h"
 #include "core/command/normalize.h"
 #include "core/command/stats.h"
+#include "core/store/compact.h"
 #include "core/store/logged.h"
 #include "core/store/waiter.h"
 
@@ -172,7 +173,7 @@ void execute_call(struct executor *x, struct call *call)
     } else {
         run_many_keys(x, call);
     }
-    if (command->flags & COMMAND_WRITE) store_rebalance(x->store, call->now_ms);
+    if (command->flags & COMMAND_WRITE) store_finish_write(x->store, call->now_ms);
 }
 
 void execute_dry_run(const struct call *call, struct dry_run *dry)
@@ -347,7 +348,7 @@ __attribute__((no_stack_protector)) static void run_checked(struct executor *x, 
         call_failed(call, LOOM_E_NOSPACE);
     } else if (prepared->hashed) {
         run_one_key(call, &prepared->key);
-        if (command->flags & COMMAND_WRITE) store_rebalance(x->store, call->now_ms);
+        if (command->flags & COMMAND_WRITE) store_finish_write(x->store, call->now_ms);
     } else if (command->flags & COMMAND_BLOCKS) {
         run_blocking(x, call, prepared);
     } else {
@@ -398,7 +399,7 @@ void execute_apply(struct executor *x, struct call *call, struct store_key *key)
         return;
     }
     run_one_key(call, key);
-    if (call->command->flags & COMMAND_WRITE) store_rebalance(x->store, call->now_ms);
+    if (call->command->flags & COMMAND_WRITE) store_finish_write(x->store, call->now_ms);
 }
 
 void execute_locked(struct executor *x, struct call *call)

@@ -15,6 +15,7 @@
 #include "core/command/admit.h"
 #include "core/command/arguments.h"
 #include "core/command/execute.h"
+#include "core/store/compact.h"
 #include "core/store/logged.h"
 
 /* ---- creation and destruction --------------------------------------------------------------- */
@@ -298,7 +299,7 @@ static void run_all(struct call *exec, struct transaction *t)
         transaction_run(exec, t);
     }
     partition_set_unlock(&set, exec->store);
-    store_rebalance(exec->store, exec->now_ms);
+    store_finish_write(exec->store, exec->now_ms);
 }
 
 static void run_exec(struct call *call)

@@ -35,7 +35,7 @@
 #define SPAN_BLOCKS_MAX (UNIT_BYTES / 8)
 /* A span is sparse if more than one in this many of its resident bytes is unused. */
 #define SPARSE_PART 10u
-#define PURGE_COST 32 /* The cost of one madvise(), in the units of mem_move_cost(). */
+#define PURGE_COST 96 /* The cost of one madvise(), in the units of mem_move_cost(). */
 
 enum unit_state { UNIT_FREE = 0, UNIT_SPAN, UNIT_CARVED };
 

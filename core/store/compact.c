@@ -6,15 +6,7 @@
 #include "core/store/object.h"
 #include "core/store/store_private.h"
 
-/* This much waste is always tolerated: in all arenas together, in the sparse pages of the heap, and
- * in the free pages of the heap. */
-#define ARENA_SLACK_BYTES (6u << 20)
-#define SPARSE_SLACK_BYTES (4u << 20)
-#define DIRTY_SLACK_BYTES (4u << 20)
-
-/* The heap is checked after this time, and after at least this much churn. */
-#define CHECK_EVERY_MS 1000u
-#define CHECK_EVERY_BYTES (4 << 20)
+#define CHECK_EVERY_MS 1000u /* The timer checks the heap this often. */
 /* The delay after a fruitless heap pass doubles from the first value to the second. */
 #define RETRY_MIN_MS 5000u
 #define RETRY_MAX_MS 3600000u
@@ -27,34 +19,6 @@
 #define TIMER_STEPS_MAX 4
 #define INDEX_STEP_BUCKETS 256
 
-static bool is_eager(const struct store *store)
-{
-    return METRIC_READ(store->compact) == STORE_COMPACT_EAGER;
-}
-
-/* tolerated_bytes() returns the waste that is tolerated for `used` bytes of data. */
-static uint64_t tolerated_bytes(const struct store *store, uint64_t used, uint64_t slack)
-{
-    int64_t max = METRIC_READ(store->max_memory);
-
-    if (is_eager(store)) return 0;
-    return slack + (max != 0 && METRIC_READ(store->pool_bytes) < max / 4 ? used / 8 : used / 3);
-}
-
-static uint64_t arena_waste_bytes(const struct partition *p)
-{
-    uint64_t resident = METRIC_READ(p->arena.resident_bytes);
-    uint64_t used = METRIC_READ(p->arena.used_bytes);
-
-    return resident > used ? resident - used : 0;
-}
-
-static bool has_wasteful_arena(const struct partition *p)
-{
-    return arena_waste_bytes(p) > tolerated_bytes(p->store, METRIC_READ(p->arena.used_bytes),
-                                                  ARENA_SLACK_BYTES / p->store->n_partitions);
-}
-
 /* ---- checking the heap ----------------------------------------------------------------------- */
 
 /* needs_heap_pass() is called while no pass is running. Waste that compaction cannot remove, such as
@@ -62,10 +26,10 @@ static bool has_wasteful_arena(const struct partition *p)
 static bool needs_heap_pass(struct store *store, uint64_t sparse, uint64_t now_ms)
 {
     struct store_compaction *c = &store->compaction;
-    uint64_t tolerated = tolerated_bytes(store, mem_used(MEM_BLOB), SPARSE_SLACK_BYTES);
+    uint64_t tolerated = compact_tolerated_bytes(store, mem_used(MEM_BLOB), SPARSE_SLACK_BYTES);
     bool was_fruitless = METRIC_READ(c->heap_moved_bytes) < c->pass_sparse_bytes / 256;
 
-    if (is_eager(store)) return true;
+    if (METRIC_READ(store->compact) == STORE_COMPACT_EAGER) return true;
     if (sparse < c->pass_sparse_bytes && was_fruitless) c->pass_sparse_bytes = sparse;
     if (sparse <= tolerated) return false;
     was_fruitless = was_fruitless && sparse < c->pass_sparse_bytes + tolerated / 4;
@@ -108,7 +72,8 @@ static void check_heap(struct store *store, uint64_t now_ms)
         purges = needs_purge(store, waste.dirty_bytes);
     } else {
         c->unpurged_bytes += churn;
-        purges = c->unpurged_bytes > tolerated_bytes(store, mem_used(MEM_BLOB), DIRTY_SLACK_BYTES);
+        purges = c->unpurged_bytes >
+                 compact_tolerated_bytes(store, mem_used(MEM_BLOB), DIRTY_SLACK_BYTES);
     }
     if (purges) {
         mem_purge();
@@ -124,23 +89,6 @@ static void check_heap(struct store *store, uint64_t now_ms)
     __atomic_store_n(&c->is_checking, false, __ATOMIC_RELEASE);
 }
 
-static bool is_heap_check_due(const struct store *store)
-{
-    int64_t max = METRIC_READ(store->max_memory);
-    int64_t bytes = METRIC_READ(store->compaction.unchecked_bytes);
-
-    return max != 0 && bytes >= CHECK_EVERY_BYTES && bytes >= max / 64;
-}
-
-/* uses_heap() returns false if the heap is too small to matter, as it is with only small values. */
-static bool uses_heap(const struct store *store)
-{
-    const struct store_compaction *c = &store->compaction;
-
-    return mem_used(MEM_BLOB) + METRIC_READ(c->blob_bytes) + METRIC_READ(c->dirty_bytes) >
-           DIRTY_SLACK_BYTES;
-}
-
 /* ---- steps ----------------------------------------------------------------------------------- */
 
 enum step_result { STEP_NO_WORK, STEP_LOCK_TAKEN, STEP_INDEX, STEP_ARENA, STEP_HEAP };
@@ -148,7 +96,7 @@ enum step_result { STEP_NO_WORK, STEP_LOCK_TAKEN, STEP_INDEX, STEP_ARENA, STEP_H
 static bool has_work(const struct partition *p)
 {
     return METRIC_READ(p->compaction.is_in_heap_pass) ||
-           METRIC_READ(p->compaction.has_oversized_index) || has_wasteful_arena(p);
+           METRIC_READ(p->compaction.has_oversized_index) || compact_has_wasteful_arena(p);
 }
 
 static enum step_result step_locked(struct partition *p)
@@ -156,7 +104,7 @@ static enum step_result step_locked(struct partition *p)
     struct partition_compaction *c = &p->compaction;
     bool is_in_heap_pass = __atomic_load_n(&c->is_in_heap_pass, __ATOMIC_ACQUIRE);
 
-    if (has_wasteful_arena(p) && compact_arena(p)) return STEP_ARENA;
+    if (compact_has_wasteful_arena(p) && compact_arena(p)) return STEP_ARENA;
     if (is_in_heap_pass) {
         if (compact_heap(p)) return STEP_HEAP;
         METRIC_SET(c->is_in_heap_pass, false);
@@ -206,21 +154,6 @@ bool store_compact(struct store *store, uint32_t first, uint32_t stride, uint64_
 
 /* ---- pacing by churn ------------------------------------------------------------------------- */
 
-void compact_note_churn(struct partition *p)
-{
-    struct store *store = p->store;
-    struct store_compaction *c = &store->compaction;
-    int64_t bytes = p->churn_bytes;
-
-    p->churn_bytes = 0;
-    if (METRIC_READ(store->compact) == STORE_COMPACT_OFF) return;
-    bool is_owed = METRIC_READ(c->n_in_heap_pass) != 0 || has_wasteful_arena(p);
-
-    if (is_owed) __atomic_fetch_add(&c->owed_bytes, bytes, __ATOMIC_RELAXED);
-    if (uses_heap(store)) __atomic_fetch_add(&c->unchecked_bytes, bytes, __ATOMIC_RELAXED);
-    if (is_owed || is_heap_check_due(store)) METRIC_SET(store->is_compaction_due, true);
-}
-
 /* pay_churn() does steps for `owed` bytes of churn, and returns the part that a later write must pay
  * for. The partitions take turns, so that none of them is neglected. */
 static int64_t pay_churn(struct store *store, int64_t owed)
@@ -249,7 +182,7 @@ static int64_t pay_churn(struct store *store, int64_t owed)
     return has_skipped ? owed : 0;
 }
 
-void compact_for_writer(struct store *store, uint64_t now_ms)
+static __attribute__((noinline)) void compact_for_writer(struct store *store, uint64_t now_ms)
 {
     struct store_compaction *c = &store->compaction;
 
@@ -257,7 +190,7 @@ void compact_for_writer(struct store *store, uint64_t now_ms)
     int64_t owed = __atomic_exchange_n(&c->owed_bytes, 0, __ATOMIC_RELAXED);
 
     if (METRIC_READ(store->compact) == STORE_COMPACT_OFF) return;
-    if (is_heap_check_due(store)) {
+    if (compact_is_heap_check_due(store)) {
         /* Large objects that were removed no longer count against the limit, but hold memory. */
         for (int n = 0; n < WRITER_STEPS_MAX && objects_reclaim(WRITER_RECLAIM_BUDGET);) n++;
         check_heap(store, now_ms);
@@ -265,6 +198,13 @@ void compact_for_writer(struct store *store, uint64_t now_ms)
     if ((owed = pay_churn(store, owed)) <= 0) return;
     __atomic_fetch_add(&c->owed_bytes, owed, __ATOMIC_RELAXED);
     METRIC_SET(store->is_compaction_due, true);
+}
+
+void store_finish_write(struct store *store, uint64_t now_ms)
+{
+    store_rebalance(store, now_ms);
+    if (__builtin_expect(METRIC_READ(store->is_compaction_due), 0))
+        compact_for_writer(store, now_ms);
 }
 
 /* ---- settings and statistics ----------------------------------------------------------------- */
@@ -286,7 +226,7 @@ void store_compact_stats(const struct store *store, struct compact_stats *ret)
         ret->moved_bytes += METRIC_READ(p->compaction.moved_bytes);
         ret->cpu_ns += METRIC_READ(p->compaction.cpu_ns);
         if (ns > ret->step_max_ns) ret->step_max_ns = ns;
-        ret->arena_waste_bytes += arena_waste_bytes(p);
+        ret->arena_waste_bytes += compact_arena_waste_bytes(p);
         ret->is_running |= METRIC_READ(store->compact) != STORE_COMPACT_OFF && has_work(p);
     }
 }

@@ -2,14 +2,14 @@
  * values keep whole pages resident after a mass deletion or a change of value sizes.
  *
  *   arena   Entries move out of sparse spans, and the vacated pages are purged (arena.h).
- *   heap    A pass over all keys moves blobs and the allocations of objects out of jemalloc's sparse
+ *   heap    A pass over all keys moves blobs, objects and their timers out of jemalloc's sparse
  *           slabs. Near the memory limit, free pages are purged without jemalloc's usual delay.
  *           With another allocator, free pages are purged but nothing is moved.
  *   index   An oversized index is shrunk faster than periodic maintenance would shrink it.
  *
  * Nothing is moved while the waste is tolerable: an eighth of the data near the memory limit, a
  * third otherwise, plus a few MiB. Beyond that, a timer compacts through store_compact(). A timer
- * alone could fall behind, so writers also compact in store_rebalance(), in proportion to the bytes
+ * alone could fall behind, so writers also compact in store_finish_write(), in proportion to the bytes
  * that were added and removed (the churn).
  *
  * Compaction changes only addresses. Clients, checkpoints, digests and the eviction order are not
@@ -29,6 +29,10 @@ void store_set_compact(struct store *store, enum store_compact mode);
 /* store_compact() does a few steps in the partitions first, first + stride, and so on. It returns
  * true if work remains, and should then be called again soon. */
 bool store_compact(struct store *store, uint32_t first, uint32_t stride, uint64_t now_ms);
+
+/* store_finish_write() is called after a command has written and has released its partitions. It
+ * calls store_rebalance(), and then does the compaction that the recent churn calls for. */
+void store_finish_write(struct store *store, uint64_t now_ms);
 
 struct compact_stats {
     uint64_t n_moved, moved_bytes; /* Entries and heap allocations that were moved. */

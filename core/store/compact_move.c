@@ -3,22 +3,17 @@
  *
  * Between two holds of the lock, only the index, the eviction policy, the cold list and
  * partition.refused refer to an entry by its address. Watches, blocked clients, claims in the Raft
- * log and the tier's queues refer to its key. Checkpoints, digests and expiry keep a position in the
+ * log, the timers of expiring elements and the tier's queues refer to its key. Checkpoints, digests and expiry keep a position in the
  * index and marks in the entry itself. */
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/store/element_expiry.h"
 #include "core/store/object.h"
 #include "core/store/store_private.h"
 
 /* The work of one step, in the units of mem_move_cost(). It takes about 0.1 ms. */
 #define STEP_BUDGET 384
-
-static void count_move(struct partition *p, size_t bytes)
-{
-    METRIC_ADD(p->compaction.n_moved, 1);
-    METRIC_ADD(p->compaction.moved_bytes, bytes);
-}
 
 /* ---- the arena ------------------------------------------------------------------------------- */
 
@@ -44,7 +39,7 @@ static void block_moved(void *arg, void *from, void *to, size_t bytes)
 {
     struct partition *p = arg;
 
-    count_move(p, bytes);
+    compact_count_move(p, bytes);
     if (is_overflow_bucket(p, from, bytes)) {
         key_index_link_moved(&p->keys, from, to);
         return;
@@ -66,19 +61,6 @@ bool compact_arena(struct partition *p)
 
 /* ---- the heap -------------------------------------------------------------------------------- */
 
-void *compact_allocation(struct partition *p, void *at, size_t bytes, int64_t *budget)
-{
-    uintptr_t from = (uintptr_t)at;
-    void *to = mem_relocate(at, METRIC_READ(p->store->compact) == STORE_COMPACT_EAGER);
-
-    --*budget;
-    if ((uintptr_t)to == from) return to;
-    *budget -= mem_move_cost(bytes);
-    count_move(p, bytes);
-    __atomic_fetch_add(&p->store->compaction.heap_moved_bytes, bytes, __ATOMIC_RELAXED);
-    return to;
-}
-
 /* compact_value() relocates the blob or object of e. It leaves object_cursor at 0 if it is done. */
 static void compact_value(struct partition *p, loom_entry *e, int64_t *budget)
 {
@@ -86,6 +68,7 @@ static void compact_value(struct partition *p, loom_entry *e, int64_t *budget)
     uint64_t cursor = p->compaction.object_cursor;
 
     p->compaction.object_cursor = 0;
+    if (cursor == 0 && loom_entry_type(e) == LOOM_TYPE_OBJECT) element_expiry_compact(p, e, budget);
     if (blob == NULL || __atomic_load_n(&blob->refs, __ATOMIC_ACQUIRE) != 1) return;
     struct object *object = object_in(blob);
 

@@ -143,6 +143,20 @@ void element_expiry_schedule(struct partition *p, loom_entry *e, uint64_t hash)
     else element_expiry_cancel(p, e, hash);
 }
 
+void element_expiry_compact(struct partition *p, const loom_entry *e, int64_t *budget)
+{
+    struct index *by_key = &p->timers.by_key;
+    struct element_timer *timer = by_key->n != 0 ? timer_find(p, e, entry_hash(p, e)) : NULL;
+
+    if (timer == NULL) return;
+    struct index_node **link = &by_key->chains[timer->node.hash & (by_key->n_chains - 1)];
+
+    while (*link != &timer->node) link = &(*link)->next;
+    timer = compact_allocation(p, timer, sizeof *timer + timer->key_bytes, budget);
+    *link = &timer->node;
+    timer_place(&p->timers, timer->position, timer);
+}
+
 void element_expiry_clear(struct partition *p)
 {
     while (p->timers.by_key.n > 0) timer_free(p, p->timers.heap[p->timers.by_key.n - 1]);

@@ -55,6 +55,8 @@ void logged_expired_elements(struct partition *p, struct element_expiry_search *
  * timers. */
 void element_expiry_cancel(struct partition *p, const loom_entry *e, uint64_t hash);
 void element_expiry_clear(struct partition *p);
+/* element_expiry_compact() relocates the timer of e, if it has one (compact.h). */
+void element_expiry_compact(struct partition *p, const loom_entry *e, int64_t *budget);
 /* element_expiry_tick() replaces lost timers. In an in-memory store, it also removes expired
  * elements for about budget_us, and returns true if more remain. */
 bool element_expiry_tick(struct partition *p, uint32_t budget_us);

@@ -298,8 +298,6 @@ void store_rebalance(struct store *store, uint64_t now_ms)
 {
     if (__builtin_expect(store->tier != NULL || is_over_limit(store, 0), 0))
         quota_rebalance(store, now_ms);
-    if (__builtin_expect(METRIC_READ(store->is_compaction_due), 0))
-        compact_for_writer(store, now_ms);
 }
 
 bool store_evicts(const struct store *store)

@@ -293,8 +293,7 @@ void store_swap_dbs(struct store *store, uint8_t a, uint8_t b);
 void store_prefetch(const struct store_key *key, int stage);
 
 /* store_rebalance() enforces the limits after a write, once the caller has released its locks. The
- * storage tier frees memory first. If the pool is still negative, the largest partitions evict.
- * Finally the caller does its share of compaction (compact.h). It
+ * storage tier frees memory first. If the pool is still negative, the largest partitions evict. It
  * costs a few loads when there is nothing to do. */
 void store_rebalance(struct store *store, uint64_t now_ms);
 

@@ -51,7 +51,7 @@ struct store {
     uint8_t refuse_writes;
     bool logged;
     uint8_t compact;               /* Relaxed atomic with a value of enum store_compact. */
-    bool is_compaction_due;        /* Relaxed atomic. True if store_rebalance() must compact. */
+    bool is_compaction_due;        /* Relaxed atomic. True if writers must compact. */
     bool tier_handles_limit;       /* Relaxed atomic that tier_handles_limit() returns. */
     struct tier *tier;             /* The storage tier, or NULL if all values stay in memory. */
     uint32_t proxy_grace_ms;       /* Relaxed atomic, set by proxies_set_grace(). */
@@ -132,7 +132,21 @@ struct partition *quota_pick_partition(struct store *store, uint32_t first, uint
                                        bool by_bytes, const struct partition_set *empty,
                                        uint64_t now_ms, uint32_t *ret_n_victims);
 
-/* ---- compact.c and compact_move.c ------------------------------------------------------------ */
+/* ---- compact_account.c and compact_move.c ---------------------------------------------------- */
+
+/* This much waste is always tolerated: in all arenas together, in the sparse pages of the heap, and
+ * in the free pages of the heap. */
+#define ARENA_SLACK_BYTES (6u << 20)
+#define SPARSE_SLACK_BYTES (4u << 20)
+#define DIRTY_SLACK_BYTES (4u << 20)
+
+/* compact_tolerated_bytes() returns the waste that is tolerated for `used` bytes of data. It and
+ * the next three functions need no lock. */
+uint64_t compact_tolerated_bytes(const struct store *store, uint64_t used, uint64_t slack);
+uint64_t compact_arena_waste_bytes(const struct partition *p);
+bool compact_has_wasteful_arena(const struct partition *p);
+bool compact_is_heap_check_due(const struct store *store);
+void compact_count_move(struct partition *p, size_t bytes);
 
 #define CHURN_BATCH_BYTES (32 << 10)
 void compact_note_churn(struct partition *p);
@@ -142,8 +156,6 @@ static inline void compact_count_churn(struct partition *p, int64_t bytes)
     p->churn_bytes += bytes < 0 ? -bytes : bytes;
     if (__builtin_expect(p->churn_bytes >= CHURN_BATCH_BYTES, 0)) compact_note_churn(p);
 }
-/* compact_for_writer() does the compaction that the recent churn calls for. It waits for no lock. */
-void compact_for_writer(struct store *store, uint64_t now_ms);
 /* compact_arena() and compact_heap() each do one bounded step with the partition's lock held. They
  * return false if no work remains. */
 bool compact_arena(struct partition *p);

@@ -67,7 +67,9 @@ def delete_most(scene, n_keys, name, *rest, **options):
 
 
 def test_mass_deletion_of_strings(scene):
-    delete_most(scene, 100000, "SET", "v" * 900)
+    """The eviction policy was built against ABI 1.0."""
+    delete_most(scene, 100000, "SET", "v" * 900, eviction__policy="random_c",
+                plugins__load=where.build() / "tests" / "fixtures" / "v1.0_random.so")
 
 
 def test_mass_deletion_of_large_values(scene):
@@ -77,6 +79,26 @@ def test_mass_deletion_of_large_values(scene):
 
 def test_mass_deletion_of_collections(scene):
     delete_most(scene, 15000, "HSET", *FIELDS)
+
+
+def test_timers_of_expiring_fields_move_too(scene):
+    """A timer holds a copy of its key, so with long keys the timers need as much memory as the entries."""
+    node = scene.node()
+    prefix, n_keys = "k" * 3000, 16000
+    with node.wire() as wire:
+        for_keys(wire, range(n_keys), "HSETEX", prefix, "EX", 3600, "FIELDS", 1, "f", "v")
+        for_keys(wire, [i for i in range(n_keys) if i % 8], "DEL", prefix)
+        live = figure(wire, "used_memory_dataset")
+        until(lambda: resident(node, wire) < 1.5 * live + 32 * MIB, "the resident memory to fall")
+        for_keys(wire, range(0, n_keys, 8), "HSETEX", prefix, "PX", 1, "FIELDS", 1, "f", "v")
+        until(lambda: wire.ask("DBSIZE") == 0, "the moved timers to fire")
+
+
+def test_huge_pages_are_off_and_the_allocator_accepts_its_settings(scene):
+    node = scene.node()
+    with open(f"/proc/{node.process.pid}/status", encoding="ascii") as status:
+        assert "THP_enabled:\t1" not in status.read()
+    assert "<jemalloc>" not in node.log()
 
 
 def test_one_large_collection_shrinks(scene):

@@ -24,7 +24,7 @@ static void set_key(struct store *store, uint32_t i, size_t bytes, uint64_t expi
 
     LOOM_ASSERT(rc == 0 || rc == LOOM_E_NOSPACE);
     partition_unlock(key->partition);
-    store_rebalance(store, NOW_MS);
+    store_finish_write(store, NOW_MS);
 }
 
 /* use_key() reads or deletes a key. It returns a number that describes the state of the key. */
