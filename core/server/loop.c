@@ -128,8 +128,8 @@ static void sweep_idle(struct loop *loop)
     loop->idle_cursor = conn;
 }
 
-/* on_reclaim() frees large deleted values and compacts memory in small steps, so that the thread can serve clients
- * between the steps. */
+/* on_reclaim() frees large deleted values and compacts memory in small steps, so that the thread
+ * can serve clients between the steps. */
 static void on_reclaim(uv_timer_t *timer)
 {
     struct loop *loop = timer->data;

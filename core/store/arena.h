@@ -14,8 +14,8 @@
  *
  * A block's reference is its offset from the base in units of 8 bytes, so 32 bits address 32 GiB.
  * The memory of an empty slot is returned to the operating system, except for a few cached
- * slots. The arena records which pages it has used, and arena_compact() returns the pages that a few
- * remaining blocks keep resident. */
+ * slots. The arena records which pages it has used, and arena_compact() returns the pages that a
+ * few remaining blocks keep resident. */
 #ifndef CORE_STORE_ARENA_H
 #define CORE_STORE_ARENA_H
 
@@ -43,8 +43,8 @@ struct arena {
     uint64_t used_bytes;
     /* Size of all spans, including fragmentation. Other threads read it with METRIC_READ(). */
     uint64_t span_bytes;
-    /* Size of the pages that have been written and not returned to the operating system since. Other
-     * threads read it with METRIC_READ(). */
+    /* Size of the pages that have been written and not returned to the operating system since.
+     * Other threads read it with METRIC_READ(). */
     uint64_t resident_bytes;
     struct arena_unit *units;
     uint32_t free_slots;   /* Unit number of the first slot in the list of free slots, or 0. */

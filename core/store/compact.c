@@ -21,8 +21,8 @@
 
 /* ---- checking the heap ----------------------------------------------------------------------- */
 
-/* needs_heap_pass() is called while no pass is running. Waste that compaction cannot remove, such as
- * that between connection buffers, must not cause one pass after another. */
+/* needs_heap_pass() is called while no pass is running. Waste that compaction cannot remove, such
+ * as that between connection buffers, must not cause one pass after another. */
 static bool needs_heap_pass(struct store *store, uint64_t sparse, uint64_t now_ms)
 {
     struct store_compaction *c = &store->compaction;
@@ -49,8 +49,8 @@ static void begin_heap_pass(struct store *store)
         __atomic_store_n(&store->partitions[i].compaction.is_in_heap_pass, true, __ATOMIC_RELEASE);
 }
 
-/* needs_purge() returns true if the free pages do not fit under the memory limit. Otherwise they are
- * left to jemalloc, which reuses them or returns them within ten seconds. */
+/* needs_purge() returns true if the free pages do not fit under the memory limit. Otherwise they
+ * are left to jemalloc, which reuses them or returns them within ten seconds. */
 static bool needs_purge(const struct store *store, uint64_t dirty)
 {
     int64_t max = METRIC_READ(store->max_memory), unused = METRIC_READ(store->pool_bytes);
@@ -119,7 +119,7 @@ static enum step_result step_locked(struct partition *p)
 
 /* The lock is only tried, because a script may hold it for a long time. The partition's time is not
  * set, because compaction does not depend on it. */
-static enum step_result compact_step(struct partition *p)
+static enum step_result try_step(struct partition *p)
 {
     if (!has_work(p)) return STEP_NO_WORK;
     if (pthread_mutex_trylock(&p->lock) != 0) return STEP_LOCK_TAKEN;
@@ -145,7 +145,7 @@ bool store_compact(struct store *store, uint32_t first, uint32_t stride, uint64_
     for (uint32_t i = first; i < store->n_partitions; i += stride) {
         enum step_result result;
 
-        while ((result = compact_step(&store->partitions[i])) > STEP_LOCK_TAKEN)
+        while ((result = try_step(&store->partitions[i])) > STEP_LOCK_TAKEN)
             if (++n_steps == TIMER_STEPS_MAX) return true;
         has_skipped |= result == STEP_LOCK_TAKEN;
     }
@@ -154,8 +154,8 @@ bool store_compact(struct store *store, uint32_t first, uint32_t stride, uint64_
 
 /* ---- pacing by churn ------------------------------------------------------------------------- */
 
-/* pay_churn() does steps for `owed` bytes of churn, and returns the part that a later write must pay
- * for. The partitions take turns, so that none of them is neglected. */
+/* pay_churn() does steps for `owed` bytes of churn, and returns the part that a later write must
+ * pay for. The partitions take turns, so that none of them is neglected. */
 static int64_t pay_churn(struct store *store, int64_t owed)
 {
     static _Thread_local uint32_t turn;
@@ -168,7 +168,7 @@ static int64_t pay_churn(struct store *store, int64_t owed)
         uint32_t i = turn++ % n;
 
         if (partition_set_has(&done, i)) continue;
-        enum step_result result = compact_step(&store->partitions[i]);
+        enum step_result result = try_step(&store->partitions[i]);
 
         if (result > STEP_LOCK_TAKEN) {
             owed -= result == STEP_HEAP ? HEAP_STEP_CHURN_BYTES : ARENA_STEP_CHURN_BYTES;

@@ -9,8 +9,8 @@
  *
  * Nothing is moved while the waste is tolerable: an eighth of the data near the memory limit, a
  * third otherwise, plus a few MiB. Beyond that, a timer compacts through store_compact(). A timer
- * alone could fall behind, so writers also compact in store_finish_write(), in proportion to the bytes
- * that were added and removed (the churn).
+ * alone could fall behind, so writers also compact in store_finish_write(), in proportion to the
+ * bytes that were added and removed (the churn).
  *
  * Compaction changes only addresses. Clients, checkpoints, digests and the eviction order are not
  * affected, so each node of a cluster compacts independently. The following are never moved: a

@@ -3,8 +3,8 @@
  *
  * Between two holds of the lock, only the index, the eviction policy, the cold list and
  * partition.refused refer to an entry by its address. Watches, blocked clients, claims in the Raft
- * log, the timers of expiring elements and the tier's queues refer to its key. Checkpoints, digests and expiry keep a position in the
- * index and marks in the entry itself. */
+ * log, the timers of expiring elements and the tier's queues refer to its key. Checkpoints, digests
+ * and expiry keep a position in the index and marks in the entry itself. */
 #include <string.h>
 
 #include "core/base/mem.h"
@@ -17,8 +17,8 @@
 
 /* ---- the arena ------------------------------------------------------------------------------- */
 
-/* is_overflow_bucket() distinguishes the two kinds of blocks. A block of a bucket's size is an entry
- * only if the index finds it under its key. */
+/* is_overflow_bucket() distinguishes the two kinds of blocks. A block of a bucket's size is an
+ * entry only if the index finds it under its key. */
 static bool is_overflow_bucket(struct partition *p, const loom_entry *e, size_t bytes)
 {
     if (bytes != sizeof(struct bucket)) return false;

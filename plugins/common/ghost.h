@@ -47,7 +47,7 @@ bool ghost_take(struct ghost *ghost, uint64_t hash);
 /* ghost_clear() empties the list and frees all of its memory. */
 void ghost_clear(struct ghost *ghost);
 /* ghost_shrink() empties a large list that is out of proportion to the policy's n_items entries, as
- * it is after a mass deletion. Call it when an entry is removed for another reason than eviction. */
+ * it is after a mass deletion. Call it when an entry is removed without being evicted. */
 static inline void ghost_shrink(struct ghost *ghost, uint64_t n_items)
 {
     if (ghost->n_heads > 4096 && ghost->n_heads / 16 > n_items) ghost_clear(ghost);

@@ -326,9 +326,9 @@ static void keyspace_statistics(struct statistics_reader *f)
                                    "bytes allocated from the system to hold them (span).")
 
 #define WASTE_BYTES                                                                                \
-    GAUGE(                                                                                         \
-        "loomcache_fragmented_bytes",                                                              \
-        "Resident memory that holds no data, between entries (arena) and between other allocations (heap).")
+    GAUGE("loomcache_fragmented_bytes",                                                            \
+          "Resident memory that holds no data, between entries (arena) and between other "         \
+          "allocations (heap).")
 
 static void compaction_statistics(struct statistics_reader *f)
 {
