@@ -84,7 +84,7 @@ def test_mass_deletion_of_collections(scene):
 def test_timers_of_expiring_fields_move_too(scene):
     """A timer holds a copy of its key, so with long keys the timers need as much memory as the entries."""
     node = scene.node()
-    prefix, n_keys = "k" * 3000, 16000
+    prefix, n_keys = "k" * 3500, 16000
     with node.wire() as wire:
         for_keys(wire, range(n_keys), "HSETEX", prefix, "EX", 3600, "FIELDS", 1, "f", "v")
         for_keys(wire, [i for i in range(n_keys) if i % 8], "DEL", prefix)
