@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "core/base/hash.h"
+#include "core/store/compact.h"
 #include "plugins/wal/checkpoint_load.h"
 
 #define BUFFER_BYTES (400u << 10)
@@ -232,7 +233,7 @@ void workload_step(struct workload *w)
     else if (dice < 850) check(w, partition_expire(&key, e, some_expiry(w), NULL));
     else partition_remove(&key, e);
     partition_unlock(key.partition);
-    store_rebalance(w->store, w->now_ms);
+    store_finish_write(w->store, w->now_ms);
 }
 
 void workload_clear(struct workload *w, int db)
@@ -255,7 +256,7 @@ int workload_put(struct workload *w, const char *name, struct slice value, uint6
     int rc = partition_put(&key, &what, NULL);
 
     partition_unlock(key.partition);
-    store_rebalance(w->store, w->now_ms);
+    store_finish_write(w->store, w->now_ms);
     return rc;
 }
 
