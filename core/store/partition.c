@@ -16,7 +16,9 @@
 #define TOUCH_TIERED 0x20u   /* This bit of touch_kind is set if the store has a storage tier. */
 #define TOUCH_OBSERVED 0x10u /* This bit of touch_kind is set if reads are observed. */
 
-static void notify_policy(struct partition *p, loom_entry *e, uint64_t hash)
+/* notify_policy() is not inlined, so that an ordinary hit saves no registers. */
+static __attribute__((noinline)) void notify_policy(struct partition *p, loom_entry *e,
+                                                    uint64_t hash)
 {
     uint8_t kind = p->touch_kind & ~(TOUCH_TRACKED | TOUCH_TIERED | TOUCH_OBSERVED);
 
