@@ -63,13 +63,16 @@ void pending_reply_store(struct pending_reply *pending, struct reply *reply)
     reply_move_rest(pending->long_reply, reply, 0);
 }
 
+static __attribute__((noinline, cold)) void replace_with_error(struct reply *reply)
+{
+    reply_begin(reply, reply->proto, reply->limit);
+    reply_error(reply, "OOM the command was executed, but its reply does not fit in "
+                       "server.client_memory_max");
+}
+
 void pending_reply_store_one(struct pending_reply *pending, struct reply *reply)
 {
-    if (!may_store(reply)) {
-        reply_begin(reply, reply->proto, reply->limit);
-        reply_error(reply, "OOM the command was executed, but its reply does not fit in "
-                           "server.client_memory_max");
-    }
+    if (!may_store(reply)) replace_with_error(reply);
     pending_reply_store(pending, reply);
 }
 

@@ -35,12 +35,9 @@ bool replica_is_blocked(const struct replica *r)
     return replica_disk_fault(r) != DISK_FAULT_NONE;
 }
 
-const char *replica_refusal(struct replica *r, char *buffer, size_t bytes)
+static __attribute__((noinline, cold)) const char *
+describe_refusal(struct replica *r, bool is_stalled, char *buffer, size_t bytes)
 {
-    bool is_stalled = METRIC_READ(r->disk_stalled);
-
-    if (__builtin_expect(wal_accepts(r->log) && !is_stalled && !METRIC_READ(r->stopping), 1))
-        return NULL;
     if (METRIC_READ(r->stopping)) return "MISCONF writes are refused: this node is shutting down";
     struct error why;
 
@@ -51,6 +48,14 @@ const char *replica_refusal(struct replica *r, char *buffer, size_t bytes)
              "reads are still served",
              (int)sizeof r->status.refusal - 1, why.text);
     return buffer;
+}
+
+const char *replica_refusal(struct replica *r, char *buffer, size_t bytes)
+{
+    bool is_stalled = METRIC_READ(r->disk_stalled);
+
+    if (wal_accepts(r->log) && !is_stalled && !METRIC_READ(r->stopping)) return NULL;
+    return describe_refusal(r, is_stalled, buffer, bytes);
 }
 
 int replica_write_durably(struct replica *r, struct wal_frame *frames, size_t n,
