@@ -7,6 +7,7 @@
 
 /* A reply of at most this size always fits, and is not counted. */
 #define UNCOUNTED_BYTES 1024u
+#define STEP_BYTES (256u << 10) /* A growing reply is checked after this many bytes. */
 
 /* This is the allocation behind pending_reply.long_reply. */
 struct counted_reply {
@@ -16,18 +17,56 @@ struct counted_reply {
 
 /* The atomic total size of the stored replies of this process, and its limit. */
 static uint64_t stored_bytes, stored_max;
+static const uint64_t *charged_kib;
 
-void pending_reply_set_limit(uint64_t bytes) { METRIC_SET(stored_max, bytes); }
+void pending_reply_set_limit(uint64_t bytes, const uint64_t *others_kib)
+{
+    METRIC_SET(charged_kib, others_kib);
+    __atomic_store_n(&stored_max, bytes, __ATOMIC_RELEASE);
+}
 
 uint64_t pending_reply_limit(void) { return METRIC_READ(stored_max); }
 
-static bool may_store(const struct reply *reply)
+static bool fits_common_limit(size_t bytes)
+{
+    uint64_t most = __atomic_load_n(&stored_max, __ATOMIC_ACQUIRE);
+
+    if (most == 0) return true;
+    const uint64_t *others_kib = METRIC_READ(charged_kib);
+
+    /* The eighth leaves space for small replies while other clients use their whole budget. */
+    return METRIC_READ(stored_bytes) + (METRIC_READ(*others_kib) << 10) + bytes <= most + most / 8;
+}
+
+static bool may_store_reply(const struct reply *reply)
 {
     size_t bytes = reply->bytes - reply->start;
 
     if (reply->failed == REPLY_OVER_LIMIT) return false;
-    return bytes <= UNCOUNTED_BYTES || METRIC_READ(stored_max) == 0 ||
-           METRIC_READ(stored_bytes) + bytes <= METRIC_READ(stored_max);
+    return bytes <= UNCOUNTED_BYTES || fits_common_limit(bytes);
+}
+
+size_t pending_reply_growth_bytes(const struct reply *reply, size_t buffered, size_t step)
+{
+    /* A buffer of more than half the limit has its final size (see next_capacity() in reply.c). */
+    bool grows = reply->start + buffered + step > reply->capacity;
+
+    return grows && buffered + reply->bytes <= METRIC_READ(stored_max) ? reply->bytes : 0;
+}
+
+static size_t extend_stored(struct reply *reply, size_t waiting, size_t buffered)
+{
+    uint64_t most = METRIC_READ(stored_max);
+
+    reply->expected_max = most;
+    buffered += pending_reply_growth_bytes(reply, buffered, STEP_BYTES);
+    return (most == 0 || waiting <= most) && fits_common_limit(buffered) ? waiting + STEP_BYTES : 0;
+}
+
+void pending_reply_begin(struct reply *reply, int proto)
+{
+    reply->extend = extend_stored;
+    reply_begin(reply, proto, METRIC_READ(stored_max) != 0 ? STEP_BYTES : 0);
 }
 
 struct pending_reply *pending_reply_new_done(struct reply *reply, bool silent)
@@ -65,7 +104,7 @@ void pending_reply_store(struct pending_reply *pending, struct reply *reply)
 
 void pending_reply_store_one(struct pending_reply *pending, struct reply *reply)
 {
-    if (!may_store(reply)) {
+    if (!may_store_reply(reply)) {
         reply_begin(reply, reply->proto, reply->limit);
         reply_error(reply, "OOM the command was executed, but its reply does not fit in "
                            "server.client_memory_max");

@@ -149,7 +149,7 @@ static void warn_unused(struct config *config, const struct config_key *key)
     const char *why = key->origin != CONFIG_FROM_DEFAULT ? config_why_unused(config, key) : NULL;
     struct option_value preset = {0};
 
-    if (why == NULL ||
+    if (why == NULL || strcmp(key->text, key->def.option.preset) == 0 ||
         (option_parse(&key->def.option, key->def.option.preset, &preset, NULL) == 0 &&
          option_equal(&preset, &key->value)))
         return;

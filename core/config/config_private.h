@@ -129,7 +129,7 @@ int config_commit(struct config *config, struct config_change *changes, size_t n
                   enum config_origin origin, size_t *ret_at, struct error *error);
 int config_no_memory(struct error *error);
 
-/* --- config_derive.c -------------------------------------------------------------------------- */
+/* --- derived settings (config_key.c) ---------------------------------------------------------- */
 
 /* config_derived_form() returns the canonical form of a text that asks for a derived value, or NULL
  * for any other text. */

@@ -490,7 +490,8 @@ static const struct config_def defs[] = {
         1024 * TIB_BYTES,
         "The memory limit for stored items, including the allocator's overhead. 0 means no limit. "
         "auto derives it from the memory limit of the container, and is 1GiB if there is none.",
-        .automatic = sizing_max_memory, .accepts = "auto, or a size from 0 to 1024TiB, such as 1GiB",
+        .automatic = sizing_max_memory,
+        .accepts = "auto, or a size from 0 to 1024TiB, such as 1GiB",
         .apply = apply_max_memory, .redis = "maxmemory"),
     CONFIG_DEF("storage", "max_items", U32, storage.max_items, "0", 0, UINT32_MAX,
         "The maximum number of stored items. 0 means no limit.",

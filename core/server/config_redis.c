@@ -5,6 +5,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "core/base/log.h"
+
 enum output_class { CLASS_NORMAL, CLASS_PUBSUB, CLASS_REPLICA };
 #define CLASS_SETTINGS 3
 
@@ -17,11 +19,11 @@ void config_get_output_limit(const struct config *config, const struct config_ke
 {
     uint64_t n[CLASS_REPLICA][CLASS_SETTINGS];
 
-    for (int class = 0; class < CLASS_REPLICA; class ++)
+    for (int kind = 0; kind < CLASS_REPLICA; kind++)
         for (int i = 0; i < CLASS_SETTINGS; i++) {
-            const struct config_key *own = config_find(config, class_settings[class][i]);
+            const struct config_key *own = config_find(config, class_settings[kind][i]);
 
-            n[class][i] = (own != NULL ? own : key)->value.as.integer;
+            n[kind][i] = (own != NULL ? own : key)->value.as.integer;
         }
     snprintf(ret, OPTION_TEXT_MAX,
              "normal %" PRIu64 " %" PRIu64 " %" PRIu64 " slave 0 0 0 pubsub %" PRIu64 " %" PRIu64
@@ -40,24 +42,27 @@ static int output_class_of(const char *name)
  * an earlier one, as in Redis. */
 static int translate_group(char words[4][32], struct config_translation *ret, struct error *error)
 {
-    int class = output_class_of(words[0]);
+    int kind = output_class_of(words[0]);
     uint64_t n[CLASS_SETTINGS];
 
-    if (class < 0)
+    if (kind < 0)
         return error_set(error, LOOM_E_CONFIG,
                          "expected the client class normal, replica or pubsub");
     if (!config_redis_size(words[1], &n[0]) || !config_redis_size(words[2], &n[1]) ||
         !bytes_to_u64(slice_of_text(words[3]), &n[2]))
         return error_set(error, LOOM_E_CONFIG,
                          "expected two sizes and a whole number of seconds after the client class");
-    for (int i = 0; class != CLASS_REPLICA && i < CLASS_SETTINGS; i++) {
-        size_t at = (size_t)(class * CLASS_SETTINGS + i);
+    if (kind == CLASS_REPLICA && (n[0] != 0 || n[1] != 0))
+        LOG_WARN("config", "CONFIG SET has no effect: client-output-buffer-limit is always 0 for "
+                           "the class replica, because replicas are not clients");
+    for (int i = 0; kind != CLASS_REPLICA && i < CLASS_SETTINGS; i++) {
+        size_t at = (size_t)(kind * CLASS_SETTINGS + i);
 
         /* The hard limit for subscribers does not exist if their plugin is disabled. */
-        if (config_find(ret->config, class_settings[class][i]) == NULL) continue;
+        if (config_find(ret->config, class_settings[kind][i]) == NULL) continue;
         snprintf(ret->also_texts[at], sizeof ret->also_texts[at], "%" PRIu64 "%s", n[i],
                  i == 2 ? "s" : "");
-        ret->also[at] = (struct config_pair){slice_of_text(class_settings[class][i]),
+        ret->also[at] = (struct config_pair){slice_of_text(class_settings[kind][i]),
                                              slice_of_text(ret->also_texts[at])};
     }
     return 0;

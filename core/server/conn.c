@@ -405,7 +405,13 @@ void conn_serve_reads(struct loop *loop)
     if (loop->queue != NULL) requests_process(loop);
 }
 
-void conn_on_iteration_end(uv_check_t *check) { conn_serve_reads(check->data); }
+void conn_on_iteration_end(uv_check_t *check)
+{
+    struct loop *loop = check->data;
+
+    conn_serve_reads(loop);
+    loop->defers_reads = false;
+}
 
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
 {
@@ -413,7 +419,11 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
     struct loop *loop = conn->loop;
     size_t capacity;
 
-    (void)suggested;
+    /* libuv reads nothing into an empty buffer. A filter has read already, and suggests 0. */
+    if (__builtin_expect(loop->defers_reads, 0) && suggested != 0) {
+        *ret = (uv_buf_t){0};
+        return;
+    }
     if (conn->pending != NULL && resp_read_buffer(conn->pending, &ret->base, &capacity)) {
         ret->len = capacity;
         return;
@@ -433,7 +443,8 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)
 
     if (n == 0 || conn->closing == CONN_CLOSED) return;
     if (n < 0) {
-        conn_serve_reads(loop); /* The client may have sent a last command before closing. */
+        if (n == UV_ENOBUFS) return; /* The read is deferred to the next iteration. */
+        conn_serve_reads(loop);      /* The client may have sent a last command before closing. */
         if (n == UV_EOF && conn->closing != CONN_CLOSED &&
             (conn_has_requests(conn) || conn->output != NULL)) {
             uv_read_stop(stream); /* Replies are still outstanding, so close gracefully. */

@@ -6,6 +6,8 @@
 #include <sys/socket.h>
 
 #include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/command/pending_reply.h"
 #include "core/command/transaction.h"
 #include "core/server/conn_blocked.h"
 #include "core/server/conn_output.h"
@@ -35,13 +37,15 @@ uint64_t conn_memory_bytes(const struct conn *conn)
  * charge has grown. */
 static bool set_charge(struct conn *conn, uint64_t bytes)
 {
+    struct server *server = conn->loop->server;
     uint32_t before = conn->memory_kib;
     uint64_t kib = conn->session.no_evict ? 0 : bytes >> 10;
 
     if (kib > UINT32_MAX) kib = UINT32_MAX;
     if (kib == before) return false;
     METRIC_SET(conn->memory_kib, (uint32_t)kib);
-    __atomic_fetch_add(&conn->loop->server->client_memory_kib, kib - before, __ATOMIC_RELAXED);
+    __atomic_fetch_add(&server->client_memory_kib, kib - before, __ATOMIC_RELAXED);
+    if (kib < before) __atomic_fetch_add(&server->released_kib, before - kib, __ATOMIC_RELAXED);
     return kib > before;
 }
 
@@ -50,7 +54,8 @@ static bool charge_conn(struct conn *conn, uint64_t building)
 {
     const struct transaction *t = conn->session.transaction;
     uint64_t held = requests_held_bytes(conn), kept = held + blocked_bytes(conn);
-    uint64_t moving = conn->pending_bytes + requests_bytes(conn) - held + building;
+    /* conn->pending_bytes would still include a command that has just become a request. */
+    uint64_t moving = resp_pending_bytes(conn->pending) + requests_bytes(conn) - held + building;
 
     if (t != NULL) {
         moving += t->blob_bytes;
@@ -64,7 +69,27 @@ static bool charge_conn(struct conn *conn, uint64_t building)
     return set_charge(conn, moving + kept);
 }
 
-void conn_memory_release(struct conn *conn) { set_charge(conn, 0); }
+/* purge_released() returns the memory that clients have freed to the kernel. The allocator would
+ * keep it for seconds, and for one thread only, so a container could be charged for the budget once
+ * for each thread. */
+static void purge_released(struct server *server)
+{
+    uint64_t most = budget_of(server) / 8;
+    struct mem_waste waste;
+
+    if (METRIC_READ(server->released_kib) << 10 <= most / 2 || most == 0 ||
+        server->config->cgroup.memory_bytes == 0)
+        return;
+    METRIC_SET(server->released_kib, 0);
+    if (!mem_measure_waste(&waste) || waste.dirty_bytes > most) mem_purge();
+}
+
+void conn_memory_release(struct conn *conn)
+{
+    if (conn->memory_kib == 0) return;
+    set_charge(conn, 0);
+    purge_released(conn->loop->server);
+}
 
 bool conn_memory_add(struct conn *conn, size_t old_bytes, size_t new_bytes)
 {
@@ -94,8 +119,9 @@ void conn_memory_evict(struct conn *conn)
     conn_close(conn, "evicted because of server.client_memory_max");
 }
 
-/* allowance_for() returns the limit for all clients while one of them transfers this many bytes. */
-static uint64_t allowance_for(const struct server *server, uint64_t limit, uint64_t transfer_bytes)
+/* limit_during_transfer() returns the limit for all clients while one of them transfers this many bytes. */
+static uint64_t limit_during_transfer(const struct server *server, uint64_t limit,
+                                      uint64_t transfer_bytes)
 {
     uint64_t others = budget_of(server) / 8 + CONN_REPLY_STEP_BYTES;
 
@@ -138,7 +164,7 @@ static bool mark_largest(struct server *server, uint64_t budget)
     struct largest_client largest = {0};
 
     conn_each(server, find_largest, &largest);
-    if (largest.is_transferring) budget = allowance_for(server, budget, largest.bytes);
+    if (largest.is_transferring) budget = limit_during_transfer(server, budget, largest.bytes);
     if (largest.total_bytes <= budget) return false;
     struct conn *conn = conn_lock(server, largest.id);
 
@@ -161,8 +187,17 @@ void conn_memory_tick(struct server *server)
 
 void conn_memory_update(struct conn *conn)
 {
+    struct server *server = conn->loop->server;
+    uint64_t budget = budget_of(server);
+
     if (conn->closing == CONN_CLOSED) return;
-    if (charge_conn(conn, 0)) conn_memory_tick(conn->loop->server);
+    if (charge_conn(conn, 0) && budget != 0 && charged_total(server) > budget) {
+        conn_memory_tick(server);
+        if (charged_total(server) >
+            limit_during_transfer(server, budget + budget / 8, conn_memory_bytes(conn)))
+            conn->loop->defers_reads = true;
+    }
+    purge_released(server);
     if (METRIC_READ(conn->is_evicted)) conn_memory_evict(conn);
 }
 
@@ -195,7 +230,7 @@ static bool may_build(struct conn *conn, size_t waiting, size_t buffered)
     charge_conn(conn, buffered);
     if (waiting > METRIC_READ(server->limits.transfer_max)) return false;
     if (buffered <= CONN_REPLY_STEP_BYTES) return true;
-    return charged_total(server) <= allowance_for(server, budget + budget / 4, buffered);
+    return charged_total(server) <= limit_during_transfer(server, budget + budget / 4, buffered);
 }
 
 size_t conn_memory_extend(struct reply *reply, size_t waiting, size_t buffered)
@@ -208,6 +243,7 @@ size_t conn_memory_extend(struct reply *reply, size_t waiting, size_t buffered)
 
     if (waiting > most) return 0;
     if (conn == NULL || conn->closing == CONN_CLOSED) return most;
+    buffered += pending_reply_growth_bytes(reply, buffered, CONN_REPLY_STEP_BYTES);
     if (!may_build(conn, waiting, buffered)) METRIC_SET(conn->is_evicted, true);
     if (METRIC_READ(conn->is_evicted)) return 0;
     /* Blobs count for backpressure, because they are charged as soon as they wait for a socket. */

@@ -12,6 +12,9 @@
  * 3. A command that is writing its reply holds locks, so it cannot evict others. Its reply fails if
  *    the total would exceed the budget by a quarter, and its own client is evicted.
  *
+ * An evicted client frees its memory at the end of an event-loop iteration. While the total exceeds
+ * the budget by an eighth, a loop therefore stops reading for the rest of its iteration.
+ *
  * Cost: a client that holds less than 1 KiB between two reads causes no atomic operation.
  * Thread: the connection's loop, unless stated otherwise. */
 #ifndef CORE_SERVER_CONN_MEMORY_H

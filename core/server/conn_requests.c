@@ -121,9 +121,11 @@ static enum execute_action on_propose(void *arg, struct call *call, const struct
         call_failed(call, LOOM_E_NOMEM);
         return EXECUTE_TAKEN;
     }
+    if ((action = throttle_admit(t, call)) != EXECUTE_NOW) return action;
     if (call->command->flags & COMMAND_BLOCKS) call->wait_id = blocked_wait_id(t->conn);
     else if (waiters_expected(call->store)) priority_client_announce(t->conn, call, key);
     action = loop->server->wal->propose(loop->queue, call, key, &request);
+    if (request == NULL && t->first == NULL) throttle_drained(t);
     if (t->conn->priority != NULL) priority_client_proposed(t->conn, request);
     if (action == EXECUTE_TAKEN && request != NULL) {
         requests_append(t, request);
@@ -333,6 +335,7 @@ static bool send_completed(struct conn_requests *t, struct reply *reply)
         if (!keeps_waiting(t->conn, request, reply)) pending_reply_append_to(request, reply);
         release_request(loop, request);
     }
+    if (t->first == NULL) throttle_drained(t);
     return t->first == NULL;
 }
 
@@ -540,6 +543,7 @@ void requests_drop(struct conn *conn)
     blocked_end(conn);
     priority_client_end(conn);
     unlink_from_loop(t);
+    throttle_drained(t);
     for (struct pending_reply *request = t->first, *next; request != NULL; request = next) {
         next = request->conn_next;
         if (request->done) release_request(conn->loop, request);

@@ -4,7 +4,7 @@
 
 #include "core/server/module.h"
 
-static void suspend(struct conn_requests *t)
+void suspend_until_wake(struct conn_requests *t)
 {
     struct loop *loop = t->conn->loop;
 
@@ -19,7 +19,7 @@ static void suspend_command(struct conn_requests *t)
 {
     METRIC_ADD(t->conn->loop->stats.n_blocked, !t->postponed);
     t->postponed = true;
-    suspend(t);
+    suspend_until_wake(t);
 }
 
 void suspend_release(struct conn_requests *t)
@@ -119,7 +119,7 @@ bool suspend_if_fenced(struct conn_requests *t, const struct pending_reply *requ
     if (request->fence_seq == 0) return false;
     const struct fence *fence = store_fence(t->conn->loop->server->store);
 
-    if (fence_holds(fence, request->fence_seq)) suspend(t);
+    if (fence_holds(fence, request->fence_seq)) suspend_until_wake(t);
     return fence_holds(fence, request->fence_seq);
 }
 

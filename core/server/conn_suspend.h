@@ -22,6 +22,7 @@ struct conn_requests {
     size_t bytes;       /* The memory of the requests and held commands, without replies. */
     size_t held_bytes;  /* The part of `bytes` that belongs to held commands. */
     size_t reply_bytes; /* The memory of the replies of completed requests. */
+    size_t large_bytes; /* Its part of server->large_write_bytes. */
     bool throttled;     /* True while commands are held until the client has read its replies. */
     bool keeps_reading; /* True if a throttled client must not be paused. */
     bool has_large_replies; /* True if the window applies to writes too. */
@@ -48,6 +49,14 @@ void requests_append(struct conn_requests *t, struct pending_reply *request);
 void throttle_proposed(struct conn_requests *t, const struct command *command);
 void throttle_answered(struct conn_requests *t, const struct pending_reply *request);
 void throttle_reset(struct conn_requests *t);
+/* In a container, the copies that the WAL makes of large writes must fit in memory.
+ * throttle_admit() returns EXECUTE_NOW if the command may be proposed. It returns EXECUTE_HOLD
+ * while too many large writes are pending, and EXECUTE_TAKEN if it has refused the write.
+ * throttle_drained() must be called when the connection has no request left. */
+enum execute_action throttle_admit(struct conn_requests *t, struct call *call);
+void throttle_drained(struct conn_requests *t);
+/* suspend_until_wake() has the connection processed after requests_wake() or at the next tick. */
+void suspend_until_wake(struct conn_requests *t);
 /* throttle_resume_paused() resumes reading from each paused connection that now has a small enough
  * backlog. */
 void throttle_resume_paused(struct loop *loop);

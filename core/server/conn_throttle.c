@@ -1,6 +1,11 @@
 /* This file applies backpressure to a connection (see conn_requests.h and conn_memory.h). It holds
  * the commands of a client that has not read its replies, limits the number of requests whose
  * replies may be large, and stops reading from a client that has too many commands waiting. */
+#include <inttypes.h>
+
+#include "core/command/arguments.h"
+#include "core/command/stats.h"
+#include "core/command/transaction.h"
 #include "core/server/conn_memory.h"
 #include "core/server/conn_suspend.h"
 
@@ -14,6 +19,9 @@
 #define WINDOW_FIRST 2u
 /* At the start of a pipeline, the window is small enough for replies of this size. */
 #define ASSUMED_REPLY_BYTES (512u << 10)
+/* A write that adds no data, such as GETDEL or LPOP, may return a copied value of this size. */
+#define ASSUMED_WRITE_REPLY_BYTES (16u << 10)
+#define LARGE_WRITE_BYTES (256u << 10)
 
 /* ---- holding commands until the client has read ---------------------------------------------- */
 
@@ -75,7 +83,11 @@ static bool has_window(const struct conn_requests *t, const struct command *comm
 
 void throttle_proposed(struct conn_requests *t, const struct command *command)
 {
-    if (!has_window(t, command)) return;
+    if (!has_window(t, command)) {
+        if (!(command->flags & COMMAND_GROWS) && t->n >= window_for(t, ASSUMED_WRITE_REPLY_BYTES))
+            t->conn->session.waiting = SESSION_HELD;
+        return;
+    }
     if (t->window == 0) t->window = WINDOW_FIRST;
     if (t->n >= t->window) t->conn->session.waiting = SESSION_HELD;
 }
@@ -100,6 +112,82 @@ void throttle_reset(struct conn_requests *t)
     if (t->window < most) return;
     t->window = most;
     t->has_large_replies = false;
+}
+
+/* ---- large writes ---------------------------------------------------------------------------- */
+
+/* EXEC is the only command that is proposed without being a read or a write itself. */
+static bool ends_transaction(const struct call *call)
+{
+    return !(call->command->flags & COMMAND_ROUTED);
+}
+
+/* logged_bytes() returns the size of the arguments that the command puts into the WAL. */
+static uint64_t logged_bytes(const struct call *call)
+{
+    const struct transaction *t = call->session->transaction;
+
+    if (ends_transaction(call))
+        return t != NULL && (transaction_flags(call->session) & COMMAND_WRITE)
+                   ? t->blob_bytes + t->scratch.held_bytes
+                   : 0;
+    if (!(call->command->flags & COMMAND_WRITE)) return 0;
+    struct arguments_size size = arguments_size(call);
+
+    return size.bytes + size.blob_bytes;
+}
+
+static void refuse_large_write(struct call *call, uint64_t bytes, uint64_t most)
+{
+    char text[256];
+
+    snprintf(text, sizeof text,
+             "OOM write too large for the container: it has %" PRIu64 " bytes, and at most %" PRIu64
+             " can be logged. Split it, or give the container more memory",
+             bytes, most);
+    /* The executor counts the error of an EXEC itself, and discards it for a silent client. */
+    if (!ends_transaction(call)) stats_count_error(call->executor, NULL, slice_of_text(text));
+    if (ends_transaction(call) || !call->silent) reply_error(call->reply, "%s", text);
+}
+
+enum execute_action throttle_admit(struct conn_requests *t, struct call *call)
+{
+    struct server *server = t->conn->loop->server;
+    uint64_t most = METRIC_READ(server->limits.logged_write_max);
+    uint64_t bytes = most != 0 ? logged_bytes(call) : 0;
+
+    /* A blocked client that reruns its command was admitted before. */
+    if (bytes < LARGE_WRITE_BYTES || t->conn->blocked != NULL) return EXECUTE_NOW;
+    if (bytes > most) {
+        if (t->first != NULL) return EXECUTE_HOLD; /* The earlier replies come first. */
+        refuse_large_write(call, bytes, most);
+        return EXECUTE_TAKEN;
+    }
+    uint64_t others = __atomic_fetch_add(&server->large_write_bytes, bytes, __ATOMIC_RELAXED);
+
+    /* The executor cannot hold an EXEC, so a transaction gets all the space that there is. */
+    if (others <= most / 4 || (ends_transaction(call) && others + bytes <= most + most / 4)) {
+        t->large_bytes += bytes;
+        return EXECUTE_NOW;
+    }
+    __atomic_fetch_sub(&server->large_write_bytes, bytes, __ATOMIC_RELAXED);
+    if (ends_transaction(call)) {
+        reply_error(call->reply, "TRYAGAIN too many large writes are being logged: the transaction "
+                                 "was discarded. Send it again");
+        return EXECUTE_TAKEN;
+    }
+    suspend_until_wake(t);
+    return EXECUTE_HOLD;
+}
+
+void throttle_drained(struct conn_requests *t)
+{
+    struct server *server = t->conn->loop->server;
+
+    if (t->large_bytes == 0) return;
+    __atomic_fetch_sub(&server->large_write_bytes, t->large_bytes, __ATOMIC_RELAXED);
+    t->large_bytes = 0;
+    requests_wake(server);
 }
 
 /* ---- pausing the input ----------------------------------------------------------------------- */

@@ -68,6 +68,7 @@ struct loop {
     /* A buffer of LOOP_BUFFER_BYTES. Its first read_used bytes hold the input in reads[]. */
     char *read_buffer;
     uint32_t read_used, n_reads;
+    bool defers_reads; /* True if no more input is read in this iteration (conn_memory.h). */
     struct loop_read reads[LOOP_READS_MAX];
     uint64_t now_ms; /* The Unix time, which loop_time() updates in each iteration. */
     /* This lock protects conns, and the strings of a connection that CLIENT LIST shows, such as its

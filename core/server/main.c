@@ -54,7 +54,7 @@ static int run_node(const struct config_args *args)
         return code;
     }
     for (size_t i = 0; i < config->n_warnings; i++) LOG_WARN("config", "%s", config->warnings[i]);
-    sizing_log(config);
+    sizing_log(config, config_threads(config));
     if (server_open(&server, config, &error) == 0) code = server_run(&server);
     else code = report_failure(&error);
     server_close(&server);

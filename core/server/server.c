@@ -62,7 +62,9 @@ int server_apply_limits(struct server *server, struct error *error)
     METRIC_SET(limits->output_soft_ms[1], config->server.subscriber_soft_ms);
     METRIC_SET(limits->client_memory_max, config->server.client_memory_bytes);
     METRIC_SET(limits->transfer_max, sizing_transfer_max(config));
-    pending_reply_set_limit(config->server.client_memory_bytes != 0 ? limits->transfer_max : 0);
+    METRIC_SET(limits->logged_write_max, sizing_logged_write_max(config));
+    pending_reply_set_limit(config->server.client_memory_bytes != 0 ? limits->transfer_max : 0,
+                            &server->client_memory_kib);
     METRIC_SET(limits->args_max, config->server.args_max);
     METRIC_SET(limits->idle_timeout_ms, config->server.idle_timeout_ms);
     METRIC_SET(limits->login_timeout_ms, config->server.login_timeout_ms);

@@ -13,7 +13,10 @@
 #define CLIENT_MEMORY_MIN (32 * MIB)
 #define PROCESS_BYTES (32 * MIB) /* The code, the stacks, and the store's fixed overhead. */
 #define WAL_BYTES (32 * MIB)     /* The buffers for writing the WAL and snapshots. */
-#define CLUSTER_BYTES (64 * MIB) /* Cached log entries, kept replies and the queues for peers. */
+#define CLUSTER_BYTES (32 * MIB) /* Kept replies and the queues for peers. */
+#define LOG_CACHE_MIN (32 * MIB)
+#define LOG_CACHE_PER_GROUP (8 * MIB)
+#define LOGGED_WRITE_MIN (8 * MIB)
 
 static uint64_t clamp_bytes(uint64_t bytes, uint64_t least, uint64_t most)
 {
@@ -40,17 +43,34 @@ static uint64_t share_setting(const struct config *config, const char *name, uin
     return config_is_derived(key) ? share_of(max_memory, most) : key->value.as.integer;
 }
 
+uint64_t sizing_log_cache(uint64_t max_memory, uint32_t n_groups)
+{
+    uint64_t full = n_groups == 1 ? LOG_CACHE_MIN : n_groups * LOG_CACHE_PER_GROUP;
+
+    if (max_memory == 0 || full <= LOG_CACHE_MIN) return full;
+    return clamp_bytes(max_memory / 8, LOG_CACHE_MIN, full);
+}
+
+static bool is_clustered(const struct config *config)
+{
+    const struct config_key *enabled = config_find(config, "cluster.enabled");
+
+    return enabled != NULL && enabled->value.as.boolean;
+}
+
 /* total_without_clients() returns the part of the formula that does not depend on the clients. */
 static uint64_t total_without_clients(const struct config *config, uint64_t max_memory)
 {
-    const struct config_key *cluster = config_find(config, "cluster.enabled");
+    const struct config_key *groups = config_find(config, "cluster.groups");
+    uint32_t n_groups = groups != NULL ? (uint32_t)groups->value.as.integer : 0;
     uint64_t bytes = max_memory + max_memory / 4 + PROCESS_BYTES +
                      share_setting(config, "tracking.max_memory", max_memory, SIZING_TRACKING_MAX);
 
     if (config->server.persistence_enabled)
         bytes +=
             WAL_BYTES + share_setting(config, "snapshot.memory", max_memory, SIZING_SNAPSHOT_MAX);
-    if (cluster != NULL && cluster->value.as.boolean) bytes += CLUSTER_BYTES;
+    if (is_clustered(config))
+        bytes += CLUSTER_BYTES + sizing_log_cache(max_memory, n_groups > 0 ? n_groups : 1);
     return bytes;
 }
 
@@ -111,6 +131,16 @@ uint64_t sizing_transfer_max(const struct config *config)
     return bytes + bytes / 8; /* The eighth is for the protocol's framing. */
 }
 
+uint64_t sizing_logged_write_max(const struct config *config)
+{
+    uint64_t limit = config->cgroup.memory_bytes;
+    uint64_t others = total_without_clients(config, config->storage.max_memory_bytes);
+
+    if (limit == 0 || config->server.client_memory_bytes == 0) return 0;
+    /* The copies are the request, the log entry and the WAL's buffer. */
+    return clamp_bytes(limit > others ? (limit - others) / 3 : 0, LOGGED_WRITE_MIN, UINT64_MAX);
+}
+
 bool sizing_misfit(const struct config *config, char *ret, size_t capacity)
 {
     uint64_t limit = config->cgroup.memory_bytes, max_memory = config->storage.max_memory_bytes;
@@ -129,7 +159,7 @@ bool sizing_misfit(const struct config *config, char *ret, size_t capacity)
     return true;
 }
 
-void sizing_log(const struct config *config)
+void sizing_log(const struct config *config, uint32_t n_threads)
 {
     const struct cgroup_limits *cgroup = &config->cgroup;
     bool is_derived = config_is_derived(config_find(config, "storage.max_memory"));
@@ -145,6 +175,6 @@ void sizing_log(const struct config *config)
     if (cgroup->n_cpus != 0)
         LOG_INFO("server",
                  "container CPU quota: the cgroup allows %u processors. server.threads is %u (%s)",
-                 cgroup->n_cpus, config_threads(config),
+                 cgroup->n_cpus, n_threads,
                  config->server.threads == 0 ? "derived from that quota" : "set explicitly");
 }

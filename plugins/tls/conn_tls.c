@@ -352,7 +352,7 @@ static void on_cipher_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *ret
     const struct conn *conn = handle->data;
 
     (void)suggested;
-    *ret = uv_buf_init(conn->loop->filter->input, READ_BYTES);
+    *ret = uv_buf_init(conn->loop->filter->input, conn->loop->defers_reads ? 0 : READ_BYTES);
 }
 
 static void on_cipher_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffer)

@@ -9,6 +9,7 @@
 #include "core/base/log.h"
 #include "core/server/audit.h"
 #include "core/server/run.h"
+#include "core/server/sizing.h"
 #include "plugins/wal/cmd_backup.h"
 #include "plugins/wal/files/copy_watch.h"
 #include "plugins/wal/plugin_check.h"
@@ -95,23 +96,25 @@ static int open_replica(struct server *server, struct error *error)
 {
     const struct config *config = server->config;
     const struct wal_config *own = wal_config(config);
-    const struct replica_settings settings = {.dir = own->persistence.dir,
-                                              .disk = copy_watch_disk(),
-                                              .watch_copies = true,
-                                              .node_id = config->node.id,
-                                              .n_groups = own->groups,
-                                              .sync = (enum wal_sync)own->persistence.sync,
-                                              .interval_ms = own->persistence.interval_ms,
-                                              .segment_bytes = own->persistence.segment_bytes,
-                                              .reserve_bytes = own->persistence.reserve_bytes,
-                                              .retain_ms = own->persistence.retain_ms,
-                                              .retain_bytes = own->persistence.retain_bytes,
-                                              .snapshot_entries = own->snapshot.entries,
-                                              .snapshot_wal_bytes = own->snapshot.wal_bytes,
-                                              .snapshot_memory_bytes = own->snapshot.memory_bytes,
-                                              .snapshot_rate_bytes = own->snapshot.rate_bytes,
-                                              .fatal = on_fatal,
-                                              .arg = server};
+    const struct replica_settings settings = {
+        .dir = own->persistence.dir,
+        .disk = copy_watch_disk(),
+        .watch_copies = true,
+        .node_id = config->node.id,
+        .n_groups = own->groups,
+        .cache_bytes = sizing_log_cache(config->storage.max_memory_bytes, own->groups),
+        .sync = (enum wal_sync)own->persistence.sync,
+        .interval_ms = own->persistence.interval_ms,
+        .segment_bytes = own->persistence.segment_bytes,
+        .reserve_bytes = own->persistence.reserve_bytes,
+        .retain_ms = own->persistence.retain_ms,
+        .retain_bytes = own->persistence.retain_bytes,
+        .snapshot_entries = own->snapshot.entries,
+        .snapshot_wal_bytes = own->snapshot.wal_bytes,
+        .snapshot_memory_bytes = own->snapshot.memory_bytes,
+        .snapshot_rate_bytes = own->snapshot.rate_bytes,
+        .fatal = on_fatal,
+        .arg = server};
 
     return replica_open(&settings, server->store, &server->replica, error);
 }

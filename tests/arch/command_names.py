@@ -19,6 +19,7 @@ SOURCE = pathlib.Path(__file__).resolve().parents[2]
 
 HOMONYMS = {  # file: its words that do not name a command there
     "core/base/buffer_poison.c": "memory",  # a clobber of inline assembly
+    "core/base/cgroup.c": "memory",  # a controller of cgroups
     "core/base/log.c": "debug info",  # log levels
     "core/base/mem.c": "config",  # a purpose of allocations
     "core/command/blocking.c": "cluster",  # a group in the documentation

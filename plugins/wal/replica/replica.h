@@ -29,6 +29,8 @@ struct replica_settings {
      * fixes it. If the data directory has a different value, that value is used and a warning is
      * logged. */
     uint32_t n_groups;
+    /* Memory for the cached log entries of all groups. 0 selects a fixed size for each group. */
+    uint64_t cache_bytes;
     enum wal_sync sync;
     uint32_t interval_ms;
     uint64_t segment_bytes, reserve_bytes, retain_ms, retain_bytes;

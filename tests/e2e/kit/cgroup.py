@@ -27,17 +27,17 @@ def _remove(directory):
     until(is_removed, f"{directory} to be empty")
 
 
-def _limited(scene, controller, v1, v2):
+def _limited(scene, controller, name, v1, v2):
     """Creates a cgroup with these files, and returns the process list of a child without limits of its own."""
     own, is_v2 = _own(controller)
-    parent = own / f"{scene.directory.name}-{controller}"
+    parent = own / f"{scene.directory.name}-{name}"
     try:
         for directory in (parent, parent / "node"):
             directory.mkdir()
             scene.cleanups.append(lambda directory=directory: _remove(directory))
-        for name, value in (v2 if is_v2 else v1).items():
-            if "sw" not in name or (parent / name).exists():  # The kernel may not account for swap.
-                (parent / name).write_text(str(value))
+        for file, value in (v2 if is_v2 else v1).items():
+            if "sw" not in file or (parent / file).exists():  # The kernel may not account for swap.
+                (parent / file).write_text(str(value))
     except OSError as error:
         raise Skip(f"cannot create a cgroup with a {controller} limit in {own}: {error}. Run as root") from None
     return parent / "node" / "cgroup.procs"
@@ -47,9 +47,10 @@ def _entering(procs):
     return ["/bin/sh", "-c", f'echo $$ > {procs} && exec "$@"', "sh"]
 
 
-def with_memory(scene, n_bytes):
+def with_memory(scene, n_bytes, name="memory"):
     """Returns a command prefix that runs a program with this much memory and no swap."""
-    return _entering(_limited(scene, "memory", {"memory.limit_in_bytes": n_bytes, "memory.memsw.limit_in_bytes": n_bytes},
+    return _entering(_limited(scene, "memory", name,
+                              {"memory.limit_in_bytes": n_bytes, "memory.memsw.limit_in_bytes": n_bytes},
                               {"memory.max": n_bytes, "memory.swap.max": 0}))
 
 
@@ -57,5 +58,5 @@ def with_one_cpu(scene):
     """Returns a command prefix that runs a program with a CPU quota of a little less than one processor."""
     if len(os.sched_getaffinity(0)) < 2:
         raise Skip("a CPU quota of one processor has no effect on a machine with one processor")
-    return _entering(_limited(scene, "cpu", {"cpu.cfs_period_us": 100000, "cpu.cfs_quota_us": 90000},
+    return _entering(_limited(scene, "cpu", "cpu", {"cpu.cfs_period_us": 100000, "cpu.cfs_quota_us": 90000},
                               {"cpu.max": "90000 100000"}))

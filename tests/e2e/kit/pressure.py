@@ -38,7 +38,9 @@ def press(connect):
             hog(command("GET", "copied") * 30_000)
             hog(command("LRANGE", "list", 0, -1) * 50)
             hog(command("MGET", *["copied"] * 40_000))
+            hog(command("SET", "first", 1) + command("MGET", *["copied"] * 40_000))
             hog(command("GET", "blob") * 500)
+            hog(command("GETEX", "copied", "PERSIST") * 10_000)
             hog(command("SUBSCRIBE", "channel"))
         for _ in range(6):
             hog(command("SET", "incomplete", b"i" * (40 * MIB))[:-10])

@@ -1,4 +1,5 @@
 """This suite tests the memory budget of all clients, and the defaults that a node derives from its container."""
+import contextlib
 import re
 
 from kit import cgroup, pressure, where
@@ -40,12 +41,56 @@ def test_deep_pipelines_work(scene):
     assert_deep_pipelines_work(scene.node(storage__max_memory="32MiB"))
 
 
+def follower_of(cluster):
+    cluster.calm()
+    leader = cluster.status(0)["leaders"][0]
+    return next(node for i, node in enumerate(cluster.nodes) if cluster.name(i) != leader)
+
+
+def wal_node(scene, **options):
+    return scene.node(server__persistence_enabled="true", persistence__dir=scene.directory / "wal",
+                      persistence__sync="never", **options)
+
+
+def in_256_mib(scene, name="memory"):
+    if where.sanitized():
+        raise Skip("a sanitizer needs more memory than the container has")
+    return cgroup.with_memory(scene, 256 * MIB, name)
+
+
 def test_deep_pipelines_work_in_a_cluster(scene):
     cluster = Cluster(scene, storage__max_memory="32MiB", persistence__sync="never")
     cluster.start_all()
-    cluster.calm()
-    leader = cluster.status(0)["leaders"][0]
-    assert_deep_pipelines_work(next(node for i, node in enumerate(cluster.nodes) if cluster.name(i) != leader))
+    assert_deep_pipelines_work(follower_of(cluster))
+
+
+def test_deep_pipelines_of_writes_get_their_replies(scene):
+    node, value = wal_node(scene, storage__max_memory="32MiB"), b"v" * 15_000
+    with node.wire() as wire:
+        assert wire.ask("SET", "k", value) == "OK"
+        wire.send(command("GETEX", "k", "PERSIST") * 5000)
+        assert all(wire.reply() == value for _ in range(5000))
+
+
+def test_logged_value_is_charged_once(scene):
+    with wal_node(scene, storage__max_memory="32MiB").wire() as wire:
+        assert wire.ask("SET", "k", b"v" * (24 * MIB)) == "OK" and len(wire.ask("GET", "k")) == 24 * MIB
+
+
+def test_large_logged_writes_fit_in_the_container(scene):
+    node = wal_node(scene, prefix=in_256_mib(scene))
+    with contextlib.ExitStack() as stack:
+        wire, *others = wires = [stack.enter_context(node.wire()) for _ in range(3)]
+        wire.send(command("SET", "a", 1) + command("SET", "a", b"v" * (60 * MIB)) + command("GET", "a"))
+        assert wire.reply() == "OK" and wire.reply().startswith("OOM write too large") and wire.reply() == b"1"
+        wire.send(command("MULTI") + command("SET", "a", b"v" * MIB) * 40 + command("EXEC"))
+        assert [wire.reply() for _ in range(42)][-1].startswith("OOM write too large")
+        assert wire.ask("GET", "a") == b"1"
+        request = command("SET", "a", b"v" * (20 * MIB))
+        for part in (request[:-1], request[-1:]):
+            for each in wires:
+                each.send(part)
+        assert [each.reply() for each in (wire, *others)] == ["OK"] * 3
 
 
 def test_client_that_is_blocked_in_a_write_is_still_read(scene):
@@ -130,20 +175,24 @@ def test_threads_follow_the_cpu_quota(scene):
     assert ", 1 I/O threads" in node.log() and "container CPU quota" in node.log()
 
 
-def press_in_256_mib(scene, **options):
-    if where.sanitized():
-        raise Skip("a sanitizer needs more memory than the container has")
-    node = scene.node(prefix=cgroup.with_memory(scene, 256 * MIB), **options)
+def assert_survives(node):
     pressure.press(node.wire)
     assert info(node, "evicted_clients") > 0
-    with open(f"/proc/{node.process.pid}/status") as status:
-        print("       peak resident memory:", re.search(r"VmHWM:\s*(.*)", status.read())[1])
 
 
 def test_survives_in_256_mib(scene):
-    press_in_256_mib(scene)
+    assert_survives(scene.node(prefix=in_256_mib(scene)))
 
 
 @long
 def test_survives_in_256_mib_with_a_wal(scene):
-    press_in_256_mib(scene, server__persistence_enabled="true", persistence__dir=scene.directory / "wal")
+    assert_survives(wal_node(scene, prefix=in_256_mib(scene)))
+
+
+@long
+def test_survives_in_256_mib_through_a_follower(scene):
+    cluster = Cluster(scene, persistence__sync="never")
+    for i in range(3):
+        cluster.start(i, prefix=in_256_mib(scene, f"node-{i}"))
+    assert_survives(follower_of(cluster.ready()))
+    cluster.ready()

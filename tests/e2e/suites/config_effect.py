@@ -72,7 +72,9 @@ def test_output_limit_of_each_class(scene):
     assert changed(node, name, "normal 2097152 0 0 pubsub 1048576 0 0") == "OK"
     assert changed(node, name, "pubsub 3145728 0 0") == "OK"
     assert shown(node, name) == "normal 2097152 0 0 slave 0 0 0 pubsub 3145728 0 0"
-    assert "replicas are not clients" in changed(node, name, "normal 2097152 0 0 replica 1048576 0 0")
+    assert changed(node, name, "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60") == "OK"
+    assert shown(node, name) == "normal 0 0 0 slave 0 0 0 pubsub 33554432 8388608 60"
+    node.wait_log("replicas are not clients")
 
 
 def test_encoding_thresholds(scene):

@@ -506,7 +506,7 @@ static void gather_parts(struct submit_queue *queue, struct scatter *scatter)
         request_reply(scatter->parts[i].request, &gather.parts[i]);
     }
     if (gather.kind == GATHER_ANY) random_entropy(&gather.draw, sizeof gather.draw);
-    reply_begin(&queue->reply, parent->proto, pending_reply_limit());
+    pending_reply_begin(&queue->reply, parent->proto);
     gather_replies(&gather, &queue->reply);
     request_keep_reply(parent, &queue->reply);
     for (uint32_t i = 0; i < scatter->n_parts; i++) reply_free(&gather.parts[i]);

@@ -18,6 +18,12 @@
 
 /* Payload bytes cached for each group. A node with a single group caches four times as much. */
 #define CACHE_BYTES (8u << 20)
+
+static uint64_t cache_bytes_of(const struct replica *r)
+{
+    if (r->settings.cache_bytes != 0) return r->settings.cache_bytes / r->n_groups;
+    return r->n_groups == 1 ? 4 * CACHE_BYTES : CACHE_BYTES;
+}
 #define VOTERS_MIN 1u /* Operators may shrink a group to one voter with loomctl cluster. */
 
 /* ---- opening --------------------------------------------------------------------------------- */
@@ -51,7 +57,7 @@ static struct member *member_new(struct group *group, struct error *error)
         error_set(error, LOOM_E_NOMEM, "cannot open Raft group %u: out of memory", group->index);
         return NULL;
     }
-    cache_init(&m->cache, CACHE_BYTES * (group->replica->n_groups == 1 ? 4 : 1));
+    cache_init(&m->cache, cache_bytes_of(group->replica));
     m->outbox.held_last = &m->outbox.held;
     m->reads.last = &m->reads.first;
     m->is_membership_group = group->index == group->replica->n_groups;

@@ -150,7 +150,7 @@ void apply_request(struct submit_queue *queue, struct request *request, struct r
     session->proto = request->proto;
     session->no_touch = request->no_touch;
     session->permissions = request->permissions;
-    reply_begin(&queue->reply, request->proto, pending_reply_limit());
+    pending_reply_begin(&queue->reply, request->proto);
     if (request->chunk_bytes != 0) apply_chunk(stage, request_chunk(request), &call);
     else if (has_values(stage, request->upload, &call, request->transaction))
         apply_command(request, dedup, &call);

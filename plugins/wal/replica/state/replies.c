@@ -5,8 +5,10 @@
 
 #include "core/base/mem.h"
 #include "core/base/pack.h"
+#include "core/command/pending_reply.h"
 
 #define CHUNK_HEAD_BYTES 12u
+#define SHORT_REPLY_BYTES 256u /* A reply of at most this size is always kept. */
 
 /* ---- one session ----------------------------------------------------------------------------- */
 
@@ -104,6 +106,17 @@ static struct kept_session *replies_use(struct replies *replies, uint64_t sessio
     return kept;
 }
 
+/* may_keep() returns false if the session's replies would need more than a third of the memory that
+ * this node allows for the replies of clients. Every member keeps them, although the client is
+ * charged on one node only. */
+static bool may_keep(const struct kept_session *kept, const struct reply *reply)
+{
+    uint64_t most = pending_reply_limit() / 3, bytes = reply->bytes - reply->start;
+
+    return bytes <= SHORT_REPLY_BYTES || most == 0 ||
+           kept->bytes.bytes - kept->bytes.start + bytes <= most;
+}
+
 void replies_add(struct replies *replies, const struct record_number *numbered,
                  const struct reply *reply)
 {
@@ -114,7 +127,7 @@ void replies_add(struct replies *replies, const struct record_number *numbered,
     kept->applied = numbered->number;
     replies_forget(kept, reply == NULL ? numbered->number : numbered->acknowledged);
     if (reply == NULL || numbered->number <= kept->forgotten) return;
-    if (reply->failed || reply_waiting(reply) == 0)
+    if (reply->failed || reply_waiting(reply) == 0 || !may_keep(kept, reply))
         reply_error(
             &kept->bytes,
             "ERR the command was executed but its reply could not be stored; do not retry it");

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "core/server/sizing.h"
 #include "tests/kit/scratch.h"
@@ -10,7 +11,13 @@
 
 #define MIB (UINT64_C(1) << 20)
 
-TestSuite(config_sizing, .init = scratch_open, .fini = scratch_close);
+static void enter_scratch(void)
+{
+    scratch_open();
+    cr_assert(chdir(scratch_dir()) == 0);
+}
+
+TestSuite(config_sizing, .init = enter_scratch, .fini = scratch_close);
 
 /* put() writes a file below the directory "root", and creates its parent directories. */
 static void put(const char *name, const char *text)
@@ -94,4 +101,10 @@ Test(config_sizing, derived_settings_follow_max_memory)
     cr_expect(c->server.client_memory_bytes == 1000000 && c->storage.max_memory_bytes == 1024 * MIB);
     cr_expect(set(c, "maxmemory-clients", "101%") == LOOM_E_CONFIG);
     config_free(c);
+}
+
+Test(config_sizing, many_groups_share_the_log_cache)
+{
+    cr_expect(sizing_log_cache(48 * MIB, 1) == 32 * MIB && sizing_log_cache(48 * MIB, 16) == 32 * MIB);
+    cr_expect(sizing_log_cache(512 * MIB, 16) == 64 * MIB && sizing_log_cache(0, 16) == 128 * MIB);
 }
