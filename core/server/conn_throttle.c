@@ -16,9 +16,9 @@
 #define REQUESTS_SCARCE_BYTES_MAX (256u << 10)
 /* A throttled client that has read nothing for this long is probably blocked in a write. */
 #define WRITER_BLOCKED_MS 200
-#define WINDOW_FIRST 2u
+#define WINDOW_MIN 2u
 /* At the start of a pipeline, the window is small enough for replies of this size. */
-#define ASSUMED_REPLY_BYTES (512u << 10)
+#define ASSUMED_REPLY_BYTES (1u << 20)
 /* A write that adds no data, such as GETDEL or LPOP, may return a copied value of this size. */
 #define ASSUMED_WRITE_REPLY_BYTES (16u << 10)
 #define LARGE_WRITE_BYTES (256u << 10)
@@ -88,7 +88,7 @@ void throttle_proposed(struct conn_requests *t, const struct command *command)
             t->conn->session.waiting = SESSION_HELD;
         return;
     }
-    if (t->window == 0) t->window = WINDOW_FIRST;
+    if (t->window == 0) t->window = window_for(t, ASSUMED_REPLY_BYTES);
     if (t->n >= t->window) t->conn->session.waiting = SESSION_HELD;
 }
 
@@ -106,7 +106,7 @@ void throttle_answered(struct conn_requests *t, const struct pending_reply *requ
 
 void throttle_reset(struct conn_requests *t)
 {
-    if (t->window <= WINDOW_FIRST) return;
+    if (t->window <= WINDOW_MIN) return;
     uint32_t most = window_for(t, ASSUMED_REPLY_BYTES);
 
     if (t->window < most) return;

@@ -74,11 +74,12 @@ static uint64_t total_without_clients(const struct config *config, uint64_t max_
     return bytes;
 }
 
-/* total_with() returns the whole formula. The clients get a quarter more than their budget, because
- * an evicted client frees its memory only when its thread runs next. */
+/* total_with() returns the whole formula. The clients get half as much again as their budget,
+ * because an evicted client frees its memory only when its thread runs next, and the allocator
+ * keeps some of the freed memory. */
 static uint64_t total_with(const struct config *config, uint64_t max_memory, uint64_t clients)
 {
-    return total_without_clients(config, max_memory) + clients + clients / 4;
+    return total_without_clients(config, max_memory) + clients + clients / 2;
 }
 
 uint64_t sizing_total(const struct config *config)
@@ -117,7 +118,7 @@ uint64_t sizing_client_memory(const struct config *config)
 
     if (limit == 0) return max_memory == 0 ? 0 : clients_for(max_memory);
     if (max_memory == 0) return clients_for(limit / 4);
-    uint64_t left = limit > others ? (limit - others) / 5 * 4 / MIB * MIB : 0;
+    uint64_t left = limit > others ? (limit - others) / 3 * 2 / MIB * MIB : 0;
 
     return clamp_bytes(left, CLIENT_MEMORY_MIN / 2, clients_for(max_memory));
 }
@@ -137,8 +138,9 @@ uint64_t sizing_logged_write_max(const struct config *config)
     uint64_t others = total_without_clients(config, config->storage.max_memory_bytes);
 
     if (limit == 0 || config->server.client_memory_bytes == 0) return 0;
-    /* The copies are the request, the log entry and the WAL's buffer. */
-    return clamp_bytes(limit > others ? (limit - others) / 3 : 0, LOGGED_WRITE_MIN, UINT64_MAX);
+    /* The copies are the request, the log entry and the WAL's buffer. The last quarter is for
+     * the other clients. */
+    return clamp_bytes(limit > others ? (limit - others) / 4 : 0, LOGGED_WRITE_MIN, UINT64_MAX);
 }
 
 bool sizing_misfit(const struct config *config, char *ret, size_t capacity)

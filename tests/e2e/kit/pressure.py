@@ -7,9 +7,9 @@ from kit.wire import Closed, command
 MIB = 1 << 20
 
 
-def send_only(wire, data):
+def send_only(wire, data, limit_s=20):
     """Sends data and never reads. The server may disconnect the client or stop reading at any time."""
-    wire.socket.settimeout(2)
+    wire.socket.settimeout(limit_s)
     with contextlib.suppress(OSError):
         wire.send(data)
     return wire
@@ -26,7 +26,7 @@ def press(connect):
     """Fills a node that has 256 MiB, and then holds every kind of client memory. connect() returns a Wire."""
     with contextlib.ExitStack() as stack:
         def hog(data):
-            return send_only(stack.enter_context(connect()), data)
+            return send_only(stack.enter_context(connect()), data, limit_s=0.5)
 
         with connect() as wire:
             fill(wire, "small", 10_000, 120 * MIB)

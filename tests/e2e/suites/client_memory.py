@@ -163,7 +163,7 @@ def test_defaults_follow_the_container(scene):
     memory = cgroup.with_memory(scene, (1024 if where.sanitized() else 256) * MIB)
     node = scene.node(prefix=memory)
     with node.wire() as wire:
-        assert setting(wire, "storage.max_memory") == ("387MiB" if where.sanitized() else "87MiB")
+        assert setting(wire, "storage.max_memory") == ("352MiB" if where.sanitized() else "79MiB")
         assert "derived from that limit" in node.log() and "does not fit" not in node.log()
         assert wire.ask("CONFIG", "SET", "maxmemory", "1gb") == "OK"
         node.wait_log("memory limit does not fit in the container")

@@ -18,6 +18,14 @@
 /* Size limit of a kept reply. It is about the largest message that one node can send to another. */
 #define KEEP_MAX (1u << 30)
 
+/* kept_reply_max() lowers KEEP_MAX to the size that replies_add() would keep. */
+static size_t kept_reply_max(void)
+{
+    uint64_t most = pending_reply_limit() / 3;
+
+    return most != 0 && most < KEEP_MAX ? most : KEEP_MAX;
+}
+
 /* ---- LOOM.ONCE ------------------------------------------------------------------------------- */
 
 static void dedup_reply(struct reply *reply, uint8_t proto, struct slice stored)
@@ -347,7 +355,7 @@ static int run_record(struct applier *a, const struct record *record, struct err
 
     a->session.proto = record->numbered.proto3 ? 3 : 2;
     reply_begin(&a->reply, a->session.proto,
-                record->numbered.session_id != 0 ? KEEP_MAX : DISCARD_MAX);
+                record->numbered.session_id != 0 ? kept_reply_max() : DISCARD_MAX);
     a->executor.n_nomem = 0;
     a->executor.quota.max_bytes = a->reader.quota_bytes;
     a->session.one_db = a->n_partitions > 0 && a->reader.version < RECORD_VERSION_DBS;

@@ -75,11 +75,11 @@ Test(config_sizing, derived_limits_fit_and_explicit_ones_are_checked)
     put("c g/pod/cpu.max", "100000 100000\n");
     struct config *c = load_good(NULL, NULL, NULL);
 
-    cr_expect(c->storage.max_memory_bytes == 87 * MIB && c->server.client_memory_bytes == 87 * MIB);
+    cr_expect(c->storage.max_memory_bytes == 79 * MIB && c->server.client_memory_bytes == 79 * MIB);
     cr_expect(sizing_total(c) <= 256 * MIB && c->n_warnings == 0 && config_threads(c) == 1);
     config_free(c);
     c = load_good(NULL, NULL, "storage.max_memory=128MiB");
-    cr_expect(c->server.client_memory_bytes == 44 * MIB && c->n_warnings == 0);
+    cr_expect(c->server.client_memory_bytes == 37 * MIB && c->n_warnings == 0);
     config_free(c);
     c = load_good(NULL, NULL, "storage.max_memory=200MiB");
     cr_expect(c->n_warnings == 1 && strstr(c->warnings[0], "does not fit in the container") != NULL);
