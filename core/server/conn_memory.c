@@ -223,13 +223,16 @@ bool conn_memory_is_backlogged(const struct conn *conn)
  * blobs of the reply still belong to the store, so only the buffered bytes need new memory. */
 static bool may_build(struct conn *conn, size_t waiting, size_t buffered)
 {
-    const struct server *server = conn->loop->server;
+    struct server *server = conn->loop->server;
     uint64_t budget = budget_of(server);
 
     if (budget == 0 || conn->session.no_evict) return true;
     charge_conn(conn, buffered);
     if (waiting > METRIC_READ(server->limits.transfer_max)) return false;
     if (buffered <= CONN_REPLY_STEP_BYTES) return true;
+    /* Each growth of the buffer frees the previous one. Locks are held, but a purge costs less than
+     * building the replies that made it necessary. */
+    purge_released(server);
     return charged_total(server) <= limit_during_transfer(server, budget + budget / 4, buffered);
 }
 
