@@ -119,7 +119,8 @@ void conn_memory_evict(struct conn *conn)
     conn_close(conn, "evicted because of server.client_memory_max");
 }
 
-/* limit_during_transfer() returns the limit for all clients while one of them transfers this many bytes. */
+/* limit_during_transfer() returns the limit for all clients while one of them transfers this many
+ * bytes. */
 static uint64_t limit_during_transfer(const struct server *server, uint64_t limit,
                                       uint64_t transfer_bytes)
 {
