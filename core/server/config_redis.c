@@ -5,6 +5,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "core/base/log.h"
+
 enum output_class { CLASS_NORMAL, CLASS_PUBSUB, CLASS_REPLICA };
 #define CLASS_SETTINGS 3
 
@@ -50,6 +52,9 @@ static int translate_group(char words[4][32], struct config_translation *ret, st
         !bytes_to_u64(slice_of_text(words[3]), &n[2]))
         return error_set(error, LOOM_E_CONFIG,
                          "expected two sizes and a whole number of seconds after the client class");
+    if (class == CLASS_REPLICA && (n[0] != 0 || n[1] != 0))
+        LOG_WARN("config", "CONFIG SET has no effect: client-output-buffer-limit is always 0 for "
+                           "the class replica, because replicas do not connect as clients");
     for (int i = 0; class != CLASS_REPLICA && i < CLASS_SETTINGS; i++) {
         size_t at = (size_t)(class * CLASS_SETTINGS + i);
 

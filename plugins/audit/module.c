@@ -30,6 +30,14 @@ static struct auditing *auditing_of(const struct server *server)
 
 /* ---- settings -------------------------------------------------------------------------------- */
 
+static const char *audit_why_unused(const struct config *config, const struct config_key *key)
+{
+    const struct audit_config *audit_config = config_values(config, audit_module.options);
+
+    (void)key;
+    return *audit_config->dir == '\0' ? "[audit] dir is empty" : NULL;
+}
+
 static int check_audit(const struct config *config, struct error *error)
 {
     const struct audit_config *audit_config = config_values(config, audit_module.options);
@@ -166,7 +174,7 @@ const struct module audit_module = {
     .state_bytes = sizeof(struct auditing),
     .options =
         &(const struct config_table){audit_settings, .values_bytes = sizeof(struct audit_config),
-                                     .check = check_audit},
+                                     .check = check_audit, .why_unused = audit_why_unused},
     .statistics =
         (const struct statistics_source[]){
             {STATISTICS_LOOMCACHE, auditing_statistics, .health = true, .files = true}, {0}},

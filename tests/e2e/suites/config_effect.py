@@ -55,8 +55,9 @@ def test_groups_of_the_directory(scene):
 
 
 def test_settings_of_unused_features(scene):
-    node = scene.node(persistence__sync="never", cluster__lease="true", storage__readers=2, snapshot__entries=10000)
-    for name in "[persistence] sync", "[cluster] lease", "[storage] readers":
+    node = scene.node(persistence__sync="never", cluster__lease="true", storage__readers=2, snapshot__entries=10000,
+                      audit__keep=3)
+    for name in "[persistence] sync", "[cluster] lease", "[storage] readers", "[audit] keep":
         assert f"setting without effect: {name} is ignored" in node.log(), node.log()
     assert "[snapshot] entries" not in node.log()  # It has its default value.
     assert "has no effect, because [server] persistence_enabled is false" in changed(node, "snapshot.entries", 5)
@@ -72,7 +73,8 @@ def test_output_limit_of_each_class(scene):
     assert changed(node, name, "normal 2097152 0 0 pubsub 1048576 0 0") == "OK"
     assert changed(node, name, "pubsub 3145728 0 0") == "OK"
     assert shown(node, name) == "normal 2097152 0 0 slave 0 0 0 pubsub 3145728 0 0"
-    assert "replicas are not clients" in changed(node, name, "normal 2097152 0 0 replica 1048576 0 0")
+    assert changed(node, name, "replica 1048576 0 0") == "OK"  # Tools send all classes at once.
+    node.wait_log("CONFIG SET has no effect: client-output-buffer-limit is always 0 for the class replica")
 
 
 def test_encoding_thresholds(scene):

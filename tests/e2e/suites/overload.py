@@ -59,7 +59,7 @@ def test_fewer_descriptors_than_clients(scene):
     wire = wires.pop()
     assert b"maxclients:32" in wire.ask("INFO", "clients")
     assert "open files is 64" in str(wire.ask("CONFIG", "SET", "maxclients", 100))
-    assert wire.ask("CONFIG", "GET", "maxclients") == [b"maxclients", b"10000"]
+    assert wire.ask("CONFIG", "GET", "maxclients") == [b"maxclients", b"32"]
     assert wire.ask("CONFIG", "SET", "maxclients", 10) == "OK"
     assert b"maxclients:10" in wire.ask("INFO", "clients")
 
