@@ -9,6 +9,7 @@
 
 #include "core/base/hash.h"
 #include "core/base/mem.h"
+#include "plugins/wal/files/segment.h"
 
 #define NAMES_MAX 2048u
 #define READS_MAX 16 /* One poll reads at most this many buffers of events. */
@@ -34,13 +35,18 @@ static pthread_mutex_t own_lock = PTHREAD_MUTEX_INITIALIZER;
 /* ---- file names ------------------------------------------------------------------------------ */
 
 /* data_file_hash() returns the hash of a segment's or a snapshot file's name, or 0 for any other
- * file. */
+ * file. Unfinished files count too, because a slow copy can spend a long time on one of them before
+ * it opens any other. */
 static uint64_t data_file_hash(const char *name)
 {
     const char *suffix = strrchr(name, '.');
 
-    if (suffix == NULL || (strcmp(suffix, ".dat") != 0 && strcmp(suffix, ".snap") != 0)) return 0;
-    return hash_key(name, strlen(name), 0, 0) | 1;
+    if (suffix == NULL) return 0;
+    bool counts = strcmp(suffix, ".dat") == 0 || strcmp(suffix, ".snap") == 0 ||
+                  strcmp(name, SEGMENT_PREPARED) == 0 ||
+                  (strcmp(suffix, ".part") == 0 && strncmp(name, "snapshot-", 9) == 0);
+
+    return counts ? hash_key(name, strlen(name), 0, 0) | 1 : 0;
 }
 
 static void name_set_add(struct name_set *set, uint64_t hash)
@@ -62,6 +68,16 @@ static bool name_set_remove(struct name_set *set, uint64_t hash)
 
 static struct disk_ops recording_ops;
 
+/* take_own_open() removes one record of an open, and returns false if there is none. */
+static bool take_own_open(uint64_t hash)
+{
+    pthread_mutex_lock(&own_lock);
+    bool own = name_set_remove(&own_opens, hash);
+
+    pthread_mutex_unlock(&own_lock);
+    return own;
+}
+
 static int recording_open(struct disk *disk, const char *path, enum disk_open_mode how)
 {
     const char *slash = strrchr(path, '/');
@@ -73,7 +89,10 @@ static int recording_open(struct disk *disk, const char *path, enum disk_open_mo
         name_set_add(&own_opens, hash);
         pthread_mutex_unlock(&own_lock);
     }
-    return disk_real()->ops->open(disk_real(), path, how);
+    int fd = disk_real()->ops->open(disk_real(), path, how);
+
+    if (fd < 0 && hash != 0) take_own_open(hash); /* A failed open causes no event. */
+    return fd;
 }
 
 static void recording_init(void)
@@ -91,16 +110,20 @@ struct disk *copy_watch_disk(void)
     return &recording;
 }
 
-static bool was_own_open(uint64_t hash)
+/* ---- the watch ------------------------------------------------------------------------------- */
+
+/* start_watching() also forgets the earlier opens, for which no event will arrive. It returns -1 and
+ * sets errno on failure. */
+static int start_watching(int fd, const char *dir)
 {
     pthread_mutex_lock(&own_lock);
-    bool own = name_set_remove(&own_opens, hash);
+    own_opens.n_added = 0;
+    /* The kernel merges equal events that follow each other. The close events separate them. */
+    int rc = inotify_add_watch(fd, dir, IN_OPEN | IN_CLOSE_NOWRITE | IN_CREATE | IN_MOVED_TO);
 
     pthread_mutex_unlock(&own_lock);
-    return own;
+    return rc;
 }
-
-/* ---- the watch ------------------------------------------------------------------------------- */
 
 int copy_watch_open(const char *dir, uint64_t quiet_ms, struct copy_watch **ret,
                     struct error *error)
@@ -108,14 +131,9 @@ int copy_watch_open(const char *dir, uint64_t quiet_ms, struct copy_watch **ret,
     struct copy_watch *watch = mem_zalloc(MEM_OTHER, sizeof *watch);
 
     if (watch == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
-    pthread_mutex_lock(&own_lock);
-    own_opens.n_added = 0;
-    pthread_mutex_unlock(&own_lock);
     watch->quiet_ms = quiet_ms;
     watch->fd = inotify_init1(IN_NONBLOCK | IN_CLOEXEC);
-    /* The kernel merges equal events that follow each other. The close events separate them. */
-    if (watch->fd < 0 ||
-        inotify_add_watch(watch->fd, dir, IN_OPEN | IN_CLOSE_NOWRITE | IN_MOVED_TO) < 0) {
+    if (watch->fd < 0 || start_watching(watch->fd, dir) < 0) {
         error_set(error, LOOM_E_IO, "inotify failed: %s", strerror(errno));
         copy_watch_close(watch);
         return LOOM_E_IO;
@@ -136,8 +154,11 @@ static bool begins_copy(struct copy_watch *watch, const struct inotify_event *ev
 {
     uint64_t hash = event->len > 0 ? data_file_hash(event->name) : 0;
 
-    if (hash != 0 && (event->mask & IN_MOVED_TO)) name_set_add(&watch->excluded, hash);
-    if (hash == 0 || !(event->mask & IN_OPEN) || was_own_open(hash)) return false;
+    /* The name of the preallocated segment is reused, so the current copy may have listed it. */
+    if (hash != 0 && (event->mask & (IN_CREATE | IN_MOVED_TO)) &&
+        strcmp(event->name, SEGMENT_PREPARED) != 0)
+        name_set_add(&watch->excluded, hash);
+    if (hash == 0 || !(event->mask & IN_OPEN) || take_own_open(hash)) return false;
     bool begins = !watch->copying || name_set_remove(&watch->excluded, hash);
 
     if (begins) watch->excluded.n_added = 0;

@@ -180,8 +180,7 @@ static enum deletion choose_deletion(struct wal *wal, uint64_t now_ms, uint64_t 
         found.copy_bytes > wal_atomic_load(&wal->copy_max_bytes))
         return DELETE_NOW;
     if (found.other_bytes == 0) return DELETE_NOTHING;
-    if (METRIC_READ(wal->stats.disk_bytes) - found.copy_bytes >
-        wal_atomic_load(&wal->total_max_bytes))
+    if (METRIC_READ(wal->stats.disk_bytes) > wal_atomic_load(&wal->total_max_bytes))
         return DELETE_NOW;
     due = wal->segments[found.first_other].released_ms + wal->settings.retain_ms;
     if (now_ms >= due) return DELETE_WHEN_IDLE;

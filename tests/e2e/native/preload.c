@@ -4,6 +4,7 @@
  *   PRELOAD_SYNC_HANGS   While the file at this path exists, fdatasync() and fsync() block.
  *   PRELOAD_WRITE_HANGS  While the file at this path exists, pwrite() blocks.
  *   PRELOAD_OPEN_FAILS   While the file at this path exists, creating a file fails.
+ *   PRELOAD_SNAPSHOT_HANGS  While the file at this path exists, creating a snapshot file blocks.
  *   PRELOAD_UNIX_MS      The wall clock starts at this time and advances normally.
  *   PRELOAD_CLOCK_LINK   The target of the symbolic link at this path is a clock offset in milliseconds.
  */
@@ -14,6 +15,7 @@
 #include <stdarg.h>
 #include <stdbool.h>
 #include <stdlib.h>
+#include <string.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -51,6 +53,8 @@ PWRITE(pwrite64)
 
 static int open_or_not(const char *name, const char *path, int flags, mode_t mode)
 {
+    while ((flags & O_CREAT) != 0 && strstr(path, "/snapshot-") != NULL && is_there("PRELOAD_SNAPSHOT_HANGS"))
+        usleep(10000);
     if ((flags & O_CREAT) != 0 && is_there("PRELOAD_OPEN_FAILS")) {
         errno = EMFILE;
         return -1;

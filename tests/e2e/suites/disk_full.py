@@ -97,12 +97,13 @@ def test_full_and_free_again(scene):
 
 
 def test_reserve_with_one_quiet_client(scene):
-    """The reserve also holds when an I/O thread syncs the few writes of its only client itself."""
+    """The reserve also holds if the only client writes little, whichever thread writes the WAL."""
     disk, durable = small(scene)
     with durable.start().wire() as wire:
         until(lambda: (durable.directory / "prepared.tmp").exists(), "the next segment to be allocated")
-        for leave in RESERVE_MIB * MIB // 2, RESERVE_MIB * MIB // 4:
-            disk.fill(leave=leave)
+        for sync in "always", "interval", "never":
+            assert wire.ask("CONFIG", "SET", "persistence.sync", sync) == "OK"
+            disk.fill(leave=RESERVE_MIB * MIB // 2)
             until(lambda: wire.ask("SET", "k", "1") != "OK", "writes to be refused")
             disk.clear()
             until(lambda: wire.ask("SET", "k", "1") == "OK", "writes to be accepted again")
@@ -143,6 +144,8 @@ def test_old_snapshots_make_room(scene):
             assert filler.write(wire)
         for i in range(20):
             assert wire.ask("SAVE") == "OK", f"snapshot {i + 1}: {node.log()[-500:]}"
+            if i == 1:
+                next(durable.directory.glob("*.snap")).read_bytes()  # The node takes this for a copy.
         assert len(list(durable.directory.glob("*.manifest"))) > 2
         disk.fill(leave=RESERVE_MIB * MIB // 2)
         until(lambda: not filler.write(wire), "writes to be refused")

@@ -5,18 +5,20 @@ import subprocess
 
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
+from kit.preload import preloaded
 from kit.runner import lasting, long
 from kit.small_disk import MIB, SmallDisk
 from kit.until import until
 from kit.wire import Refused
 from suites.loomctl import ctl
 
-VALUE = os.urandom(50000)  # Random data does not compress away.
 N_KEYS = 40
-DATA_BYTES = N_KEYS * len(VALUE)
+VALUES = [os.urandom(50000) for _ in range(N_KEYS)]  # Equal values in one log entry would compress away.
+DATA_BYTES = sum(map(len, VALUES))
 INTERVAL_BYTES = 2 * MIB
 SMALL = {"snapshot__wal_size": "2MiB", "persistence__sync": "interval"}
 BOUND_BYTES = 3 * DATA_BYTES + 6 * INTERVAL_BYTES + 3 * MIB  # The segments have 1 MiB.
+COPY_BYTES = 2 * DATA_BYTES + 4 * INTERVAL_BYTES + 2 * MIB
 
 
 def size_of(directory):
@@ -32,7 +34,7 @@ def overwrite(wire, n_rounds, directories=(), tag="", first=0):
     most = 0
     for i in range(first, first + n_rounds):
         for at in range(0, N_KEYS, 10):
-            replies = ask_all(wire, [("SET", f"{tag}k{k}", b"%06d" % i + VALUE) for k in range(at, at + 10)])
+            replies = ask_all(wire, [("SET", f"{tag}k{k}", b"%06d" % i + VALUES[k]) for k in range(at, at + 10)])
             assert set(replies) == {"OK"}, set(replies)
             most = max([most, *map(size_of, directories)])
     return most
@@ -51,6 +53,20 @@ def test_slow_snapshots(scene):
         most = overwrite(wire, 40, [durable.directory])
     assert most <= BOUND_BYTES, f"{most / MIB:.1f} MiB"
     assert rounds_of(durable.restart()) == [39] * N_KEYS
+
+
+@lasting(120)
+def test_hanging_snapshot(scene):
+    """Writes do not wait forever for a snapshot, and the WAL shrinks again when snapshots continue."""
+    switch = scene.file("hang", "")
+    durable = Durable(scene, env=preloaded(snapshot_hangs=switch), **SMALL)
+    with durable.start().wire(limit_s=60) as wire:
+        try:
+            assert overwrite(wire, 14, [durable.directory]) > BOUND_BYTES
+        finally:
+            switch.unlink()
+        assert "snapshot makes no progress" in durable.node.log()
+        until(lambda: overwrite(wire, 1, [durable.directory]) <= BOUND_BYTES, "the WAL to shrink", 60)
 
 
 def small_volume(scene, mib, n_rounds):
@@ -79,22 +95,31 @@ def test_volume_of_1_gib(scene):
     small_volume(scene, 1024, 300)
 
 
+def prepared_first(durable):
+    """Lists the data directory with the preallocated segment first. Returns None while the files are changing."""
+    names = sorted(os.listdir(durable.directory), key=lambda name: name != "prepared.tmp")
+    with durable.node.wire() as wire:
+        idle = b"rdb_bgsave_in_progress:0" in wire.ask("INFO", "persistence")
+    return names if idle and names[0] == "prepared.tmp" and (durable.directory / names[0]).stat().st_size >= MIB else None
+
+
 @lasting(120)
 def test_slow_tar(scene):
-    """Several times the bound is written while tar runs. Each copy restores, and at most doubles the directory."""
+    """Several times the bound is written while tar runs. Each copy restores, whichever file it reads first."""
     durable = Durable(scene, **SMALL)
     with durable.start().wire(limit_s=60) as wire:
         n = 8
         overwrite(wire, n)
-        for name in "first", "second":
+        for name in "unfinished", "usual":
             began, other = n - 1, Durable(scene, directory=scene.directory / name)
-            with subprocess.Popen(["tar", "cf", "-", "-C", durable.directory, "."], stdout=subprocess.PIPE,
-                                  stderr=subprocess.DEVNULL) as tar:
+            files = ["."] if name == "usual" else until(lambda: prepared_first(durable), "the node to be idle", 60)
+            with subprocess.Popen(["tar", "cf", "-", "--ignore-failed-read", "-C", durable.directory, *files],
+                                  stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as tar:
                 archive = tar.stdout.read(200000)  # tar now waits in its first large file.
                 most = overwrite(wire, 25, [durable.directory], first=n)
                 n += 25
                 archive += tar.stdout.read()
-            assert tar.returncode in (0, 1) and most <= 2 * BOUND_BYTES, (tar.returncode, most / MIB)
+            assert tar.returncode in (0, 1) and most <= BOUND_BYTES + COPY_BYTES, (tar.returncode, most / MIB)
             other.directory.mkdir()
             subprocess.run(["tar", "xf", "-", "-C", other.directory], input=archive, timeout=60, check=True)
             assert min(rounds_of(other.start())) >= began

@@ -1,6 +1,7 @@
 /* This file computes the limits on the size of the WAL (bound.h). */
 #include "plugins/wal/replica/snapshot/bound.h"
 
+#include "core/base/log.h"
 #include "plugins/wal/replica/state/delivery.h"
 
 #define INTERVAL_MIN_BYTES (1ull << 20)
@@ -48,7 +49,22 @@ static uint64_t first_counted(const struct bound *bound, const struct replica *r
     return smaller(bound->older, larger(wal_released(r->log), minus(bound->older, interval)));
 }
 
-void bound_publish(const struct bound *bound, struct replica *r, enum bound_mode mode)
+/* is_stuck() returns true if writes have been waiting at the same limit for too long. */
+static bool is_stuck(struct bound *bound, const struct replica *r, uint64_t limit, uint64_t now_ms)
+{
+    if (wal_position(r->log) <= limit) limit = 0;
+    if (limit != bound->waiting_at) bound->waiting_since_ms = now_ms;
+    bound->waiting_at = limit;
+    if (limit == 0 || now_ms < bound->waiting_since_ms + BOUND_STUCK_MS) return false;
+    if (METRIC_READ(r->limits.writes_until) != UINT64_MAX)
+        LOG_WARN("replica",
+                 "snapshot makes no progress: writes have waited %u ms for it and now continue, so "
+                 "the WAL grows beyond its bound. Check the disk of %s",
+                 BOUND_STUCK_MS, r->dir);
+    return true;
+}
+
+void bound_publish(struct bound *bound, struct replica *r, enum bound_mode mode, uint64_t now_ms)
 {
     uint64_t interval = METRIC_READ(r->limits.interval_bytes);
     uint64_t limit = first_counted(bound, r, interval) + BOUND_INTERVALS * interval;
@@ -62,6 +78,7 @@ void bound_publish(const struct bound *bound, struct replica *r, enum bound_mode
     }
     entries = limit + interval / 2;
     if (mode == BOUND_OFF || interval == 0) due = hurry = writes = entries = UINT64_MAX;
+    if (is_stuck(bound, r, writes, now_ms)) writes = entries = UINT64_MAX;
     METRIC_SET(r->limits.snapshot_at, mode == BOUND_IDLE ? due : UINT64_MAX);
     METRIC_SET(r->limits.hurry_at, hurry);
     METRIC_SET(r->limits.writes_until, writes);

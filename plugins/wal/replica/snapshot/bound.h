@@ -10,7 +10,8 @@
  * - A follower cannot delay the writes of its leader. It drops entries half an interval later.
  * - Obsolete segments are kept only while all segments together fit into four intervals.
  *
- * Writes never wait while snapshots fail or are disabled, or while the disk is full.
+ * Writes never wait while snapshots fail or are disabled, or while the disk is full. They also
+ * stop waiting for a snapshot that has made no progress for BOUND_STUCK_MS.
  *
  * Thread: The caller holds the snapshotter's lock. The results are published in r->limits, which
  * any thread may read.
@@ -21,11 +22,14 @@
 #include "plugins/wal/replica/state/node.h"
 
 #define BOUND_INTERVALS 4u
+#define BOUND_STUCK_MS 10000u
 
 struct bound {
     /* WAL positions at which the running, the newest and the second newest snapshot began. */
     uint64_t running, newest, older;
     uint32_t percent; /* Progress of the running snapshot. */
+    /* The limit at which writes are waiting, or 0, and the time at which they began to wait. */
+    uint64_t waiting_at, waiting_since_ms;
 };
 
 enum bound_mode {
@@ -38,7 +42,8 @@ enum bound_mode {
 /* bound_resize() computes the interval from the size of the last snapshot and from the disk space.
  * Do not call it during a snapshot, whose unfinished files would count as missing space. */
 void bound_resize(struct replica *r, uint64_t snapshot_bytes);
-/* bound_publish() updates r->limits, and wakes the submit queues if waiting writes may proceed. */
-void bound_publish(const struct bound *bound, struct replica *r, enum bound_mode mode);
+/* bound_publish() updates r->limits, and wakes the submit queues if waiting writes may proceed.
+ * now_ms is a monotonic time. */
+void bound_publish(struct bound *bound, struct replica *r, enum bound_mode mode, uint64_t now_ms);
 
 #endif

@@ -38,10 +38,13 @@ bool prune_old(struct replica *r, enum prune_need (*need_of)(void *arg, uint64_t
         bool wanted =
             need == PRUNE_COPIED || (fresh && (interval == 0 || obsolete_bytes <= interval));
 
-        obsolete_bytes -= found[i].totals.disk_bytes;
         if (need == PRUNE_PINNED) continue;
-        if (wanted && i + 1 < SNAPSHOT_FOUND_MAX && !is_low_on_space(r, &found[0])) spare = true;
-        else snapshot_delete(r->disk, r->dir, &found[i]);
+        if (wanted && i + 1 < SNAPSHOT_FOUND_MAX && !is_low_on_space(r, &found[0])) {
+            spare = true;
+            continue;
+        }
+        obsolete_bytes -= found[i].totals.disk_bytes;
+        snapshot_delete(r->disk, r->dir, &found[i]);
     }
     for (size_t i = 0; i < n && i < KEPT; i++)
         if (found[i].cut.position < position) position = found[i].cut.position;

@@ -63,14 +63,15 @@ static void wait_ms(struct snapshotter *s, uint64_t ms)
 static void publish_limits(struct snapshotter *s)
 {
     struct replica *r = s->r;
-    enum bound_mode mode = retry_due(&s->retry, clock_boot_ms()) ? BOUND_IDLE : BOUND_DELAYED;
+    uint64_t now_ms = clock_boot_ms();
+    enum bound_mode mode = retry_due(&s->retry, now_ms) ? BOUND_IDLE : BOUND_DELAYED;
 
     if (s->state != SNAPSHOT_IDLE) mode = BOUND_SNAPSHOT;
     /* The pause is set after a failure, but not after a snapshot that FLUSHALL canceled. */
     if (s->stop || METRIC_READ(r->snapshot_entries) == 0 || !wal_accepts(r->log) ||
         (s->retry.pause_ms != 0 && mode != BOUND_IDLE))
         mode = BOUND_OFF;
-    bound_publish(&s->bound, r, mode);
+    bound_publish(&s->bound, r, mode, now_ms);
 }
 
 /* ---- beginning ------------------------------------------------------------------------------- */
@@ -144,8 +145,8 @@ static void yield_briefly(struct capture *t)
 }
 
 /* limit_rate() sleeps to keep the write rate below snapshot.rate. The limit is ignored if the
- * snapshot is urgent, or if a group cannot finish installing a
- * received snapshot until this snapshot is durable. */
+ * snapshot is urgent, or if a group cannot finish installing a received snapshot until this snapshot
+ * is durable. */
 static void limit_rate(struct capture *t)
 {
     const struct replica *r = t->r;
