@@ -54,7 +54,7 @@ static int check_persistence(const struct config *config, struct error *error)
     return 0;
 }
 
-/* A container image sets persistence.dir in the environment for all nodes, so that is no mistake. */
+/* A container image sets persistence.dir in the environment of all nodes. That is no mistake. */
 static const char *wal_why_unused(const struct config *config, const struct config_key *key)
 {
     if (config->server.persistence_enabled ||
@@ -176,7 +176,8 @@ static const struct config_def defs[] = {
         "stalled. The node then refuses writes or, in a cluster, stops leading."),
     CONFIG_DEF("persistence", "retain", MS, persistence.retain_ms, "60s", 0, DAY_MS,
         "The files that a copy of the data directory needs are kept for this long after it last "
-        "opened a file. Other obsolete files are kept at most this long. 0 deletes them immediately."),
+        "opened a file. Other obsolete files are kept at most this long. 0 deletes them "
+        "immediately."),
     CONFIG_DEF("persistence", "retain_size", SIZE, persistence.retain_bytes, "1GiB", 0,
         1024 * TIB_BYTES,
         "Maximum total size of the obsolete WAL segments that are kept. Above it, the oldest "
@@ -197,8 +198,8 @@ static const struct config_def defs[] = {
         "being taken. auto is 1/16 of storage.max_memory, and at most 64MiB.",
         .automatic = default_snapshot_memory, .accepts = "auto, or a size of at least 1MiB"),
     CONFIG_DEF("snapshot", "rate", SIZE, snapshot.rate_bytes, "0", 0, 1024 * TIB_BYTES,
-        "Maximum number of bytes per second that a snapshot writes. The limit is lifted when writes "
-        "would have to wait for the snapshot. 0 means no limit.",
+        "Maximum number of bytes per second that a snapshot writes. The limit is lifted when "
+        "writes would have to wait for the snapshot. 0 means no limit.",
         .verify = wal_verify_rate, .accepts = WAL_ACCEPTS_RATE),
 
     CONFIG_DEF("cluster", "groups", U32, groups, "1", 1, 256,

@@ -112,8 +112,8 @@ struct disk *copy_watch_disk(void)
 
 /* ---- the watch ------------------------------------------------------------------------------- */
 
-/* start_watching() also forgets the earlier opens, for which no event will arrive. It returns -1 and
- * sets errno on failure. */
+/* start_watching() also forgets the earlier opens, for which no event will arrive. It returns -1
+ * and sets errno on failure. */
 static int start_watching(int fd, const char *dir)
 {
     pthread_mutex_lock(&own_lock);

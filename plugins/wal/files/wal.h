@@ -222,7 +222,8 @@ void wal_release(struct wal *wal, uint64_t position);
 uint64_t wal_released(const struct wal *wal);
 /* wal_set_retention() limits the released segments further than retain_bytes does. They are deleted
  * early while all segments together exceed total_bytes. The segments that are kept for a copy count
- * towards that total, but are deleted only if they exceed copy_bytes. Initially there are no limits. */
+ * towards that total, but are deleted only if they exceed copy_bytes. Initially there are no
+ * limits. */
 void wal_set_retention(struct wal *wal, uint64_t total_bytes, uint64_t copy_bytes);
 /* wal_keep_for_copy(true) keeps the segments that are not released yet beyond their release,
  * because a copy of the directory has begun. Later segments are deleted as usual. This leaves a

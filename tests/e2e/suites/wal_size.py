@@ -100,7 +100,8 @@ def prepared_first(durable):
     names = sorted(os.listdir(durable.directory), key=lambda name: name != "prepared.tmp")
     with durable.node.wire() as wire:
         idle = b"rdb_bgsave_in_progress:0" in wire.ask("INFO", "persistence")
-    return names if idle and names[0] == "prepared.tmp" and (durable.directory / names[0]).stat().st_size >= MIB else None
+    prepared = names[0] == "prepared.tmp" and (durable.directory / names[0]).stat().st_size >= MIB
+    return names if idle and prepared else None
 
 
 @lasting(120)

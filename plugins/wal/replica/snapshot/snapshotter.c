@@ -145,8 +145,8 @@ static void yield_briefly(struct capture *t)
 }
 
 /* limit_rate() sleeps to keep the write rate below snapshot.rate. The limit is ignored if the
- * snapshot is urgent, or if a group cannot finish installing a received snapshot until this snapshot
- * is durable. */
+ * snapshot is urgent, or if a group cannot finish installing a received snapshot until this
+ * snapshot is durable. */
 static void limit_rate(struct capture *t)
 {
     const struct replica *r = t->r;

@@ -8,8 +8,8 @@
 #include "plugins/wal/replica/snapshot/install.h"
 
 /* Some entries before a snapshot are kept, so that a slightly lagging member does not need the
- * whole snapshot. They must lie within the last TRAILING_BYTES and the last interval (bound.h) of the WAL, and their number is
- * limited by TRAILING_ENTRIES. */
+ * whole snapshot. They must lie within the last TRAILING_BYTES and the last interval (bound.h) of
+ * the WAL, and their number is limited by TRAILING_ENTRIES. */
 #define TRAILING_BYTES (64ull << 20)
 #define TRAILING_ENTRIES 262144u /* This limit is divided among the groups. */
 #define TRAILING_SHARES 16u      /* The limit is divided by at most this number. */
