@@ -55,8 +55,9 @@ def test_groups_of_the_directory(scene):
 
 
 def test_settings_of_unused_features(scene):
-    node = scene.node(persistence__sync="never", cluster__lease="true", storage__readers=2, snapshot__entries=10000)
-    for name in "[persistence] sync", "[cluster] lease", "[storage] readers":
+    node = scene.node(persistence__sync="never", cluster__lease="true", storage__readers=2, snapshot__entries=10000,
+                      audit__keep=3)
+    for name in "[persistence] sync", "[cluster] lease", "[storage] readers", "[audit] keep":
         assert f"setting without effect: {name} is ignored" in node.log(), node.log()
     assert "[snapshot] entries" not in node.log()  # It has its default value.
     assert "has no effect, because [server] persistence_enabled is false" in changed(node, "snapshot.entries", 5)
