@@ -7,7 +7,7 @@
  *   node was removed from its cluster. It returns 200 with "recovering" and a "percent" field while
  *   data is loaded from disk, and with "disk_full" or "disk_stalled", because a restart would not
  *   help. It returns 200 with the status "waiting" if the cluster has not formed, or if
- *   a Raft group has no reachable leader. That case is not an error, because an orchestrator may
+ *   no data group has a reachable leader. That case is not an error, because an orchestrator may
  *   start or publish the other nodes only once this one is healthy.
  * - /livez returns 200 unless a plugin call is stuck. A failure means that the node should be
  *   restarted. It takes no lock, so its body lists no other problem.

@@ -74,7 +74,7 @@ def test_the_smallest_backend_counts(scene):
         cluster.start(i, **on_disk(scene.directory / f"values-{i}", storage__max_stored="64MiB" if i else "8MiB"))
     small = cluster.ready().calm(90).nodes[0]
     with cluster.nodes[1].wire(limit_s=30) as wire:
-        assert wire.ask("LOOM.CLUSTER", "DRAIN", cluster.name(0)) == "OK"
+        assert wire.ask("LOOM.CLUSTER", "DRAIN", cluster.name(0), "ON") == "OK"
         until(lambda: cluster.name(0) not in cluster.status(1)["leaders"], "the small node to lead nothing")
         write(wire, "old", 8000, 4000)
         write(wire, "new", 100, 4000)

@@ -6,6 +6,7 @@
 #include "plugins/wal/replica/check/check.h"
 #include "plugins/wal/replica/group/member.h"
 #include "plugins/wal/replica/group/read_report.h"
+#include "plugins/wal/replica/group/share.h"
 
 #define READS_MAX 4096u /* Maximum number of waiting reads. Further reads are forwarded. */
 #define READ_BYTES_MAX (64u << 10)
@@ -327,10 +328,11 @@ void follower_announce_commit(struct group *group)
     char at[24];
     struct pack p = pack_into(at, sizeof at);
 
-    if (!waiters_expected(group->replica->store) || group->applied != group->last_index ||
-        group->applied == f->announced_index || group->member->is_membership_group ||
-        !member_leads(group) || !protocol_is_active(c, PROTOCOL_2))
+    if (group->applied != group->last_index || group->applied == f->announced_index ||
+        group->member->is_membership_group || !member_leads(group) ||
+        !protocol_is_active(c, PROTOCOL_2))
         return;
+    if (!waiters_expected(group->replica->store) && !share_note_change(group)) return;
     f->announced_index = group->applied;
     pack_u8(&p, READ_COMMIT);
     pack_u16(&p, group->index);

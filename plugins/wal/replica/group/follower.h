@@ -73,7 +73,7 @@ void follower_answer(const struct group *group, struct peer *peer, uint64_t numb
 
 /* follower_announce_commit() sends the commit index to the other voters once the leader has applied
  * its whole log. They would otherwise get it only with the next heartbeat, which would delay their
- * blocked clients. */
+ * blocked clients and their memory levels (share.h). It sends nothing if neither is affected. */
 void follower_announce_commit(struct group *group);
 
 #endif

@@ -10,6 +10,7 @@
 /* The number of removals in flight is limited, because clients' writes queue after them. */
 #define KEYS_IN_FLIGHT_MAX 65536u
 #define ENTRY_BYTES_MAX (4u << 20)
+#define TRIM_BUDGET_US 500u
 
 /* housekeeping_expire() adds the expired keys of one partition to the entry. It returns true if
  * more expired keys remain. */
@@ -81,7 +82,8 @@ static bool housekeeping_evict(struct key_removal *removal, uint32_t budget_us)
 
 /* housekeeping_fill() collects the keys that one entry removes. It returns true if more keys
  * remain. */
-static bool housekeeping_fill(struct group *group, struct entry *entry, uint32_t budget_us)
+static bool housekeeping_fill(struct group *group, struct entry *entry, uint32_t budget_us,
+                              bool expires)
 {
     struct key_removal expired = {group, entry, RECORD_EXPIRE},
                        victims = {group, entry, RECORD_EVICT};
@@ -91,14 +93,15 @@ static bool housekeeping_fill(struct group *group, struct entry *entry, uint32_t
 
     for (const struct entry *e = group->head; e != NULL; e = e->next) n_in_flight += e->n_keys;
     if (n_in_flight >= KEYS_IN_FLIGHT_MAX) return true;
+    if (!expires) return housekeeping_evict(&victims, budget_us);
     for (uint32_t i = 0; i < group->n_partitions; i++)
         has_more |= housekeeping_expire(&expired, group->first_partition + i, each_us);
     has_more |= housekeeping_expire_elements(&expired, budget_us);
     return housekeeping_evict(&victims, budget_us) || has_more;
 }
 
-bool housekeeping_step(struct submit_queue *queue, struct group *group, uint64_t now_ms,
-                       uint32_t budget_us)
+static bool housekeeping_propose(struct submit_queue *queue, struct group *group, uint64_t now_ms,
+                                 uint32_t budget_us, bool expires)
 {
     struct entry *entry = entry_new();
     bool has_more = false;
@@ -111,9 +114,21 @@ bool housekeeping_step(struct submit_queue *queue, struct group *group, uint64_t
     record_epochs(&group->buffer, &entry->epochs);
     if (group->replica->sequencer->leads(group) &&
         METRIC_READ(group->replica->swaps_in_flight) == 0)
-        has_more = housekeeping_fill(group, entry, budget_us);
+        has_more = housekeeping_fill(group, entry, budget_us, expires);
     if (entry->n_keys > 0) group_propose_keys(group, entry);
     else entry_free(entry);
     group_advance_and_unlock(queue, group);
     return has_more;
+}
+
+bool housekeeping_step(struct submit_queue *queue, struct group *group, uint64_t now_ms,
+                       uint32_t budget_us)
+{
+    return housekeeping_propose(queue, group, now_ms, budget_us, true);
+}
+
+void housekeeping_trim(struct submit_queue *queue, struct group *group, uint64_t now_ms)
+{
+    if (replica_ready(group->replica) && replica_disk_fault(group->replica) == DISK_FAULT_NONE)
+        housekeeping_propose(queue, group, now_ms, TRIM_BUDGET_US, false);
 }

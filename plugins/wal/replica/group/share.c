@@ -1,10 +1,14 @@
 /* This file keeps a group within its share (see share.h). */
 #include "plugins/wal/replica/group/share.h"
 
+#include <stdlib.h>
+
 #include "core/store/dry_run.h"
 
 /* A write is large if it exceeds 1/8 of one partition's part of the share. */
 #define LARGE_PARTS 8
+/* A change of size is notable if it exceeds 1/64 of the share. */
+#define NOTABLE_PARTS 64
 /* Maximum number of victims for one write. Housekeeping evicts the rest. */
 #define WRITE_VICTIMS_MAX 65536
 
@@ -139,14 +143,41 @@ void share_reserve(struct group *group, struct entry *entry, int64_t bytes, int6
     group->share.reserved_items += items;
 }
 
+/* applied_excess() ignores the reservations, because they are only upper bounds. */
+static struct amount applied_excess(const struct group *group)
+{
+    return share_excess(group, -group->share.reserved_bytes, -group->share.reserved_items);
+}
+
+bool share_needs_trim(const struct group *group)
+{
+    if (!group->share.is_limited || !share_can_evict(group)) return false;
+    struct amount excess = applied_excess(group);
+
+    return excess.bytes > 0 || excess.items > 0;
+}
+
 bool share_trim(struct key_removal *victims)
 {
     const struct group *group = victims->group;
 
-    if (!group->share.is_limited || !share_can_evict(group)) return false;
-    /* Reservations are upper bounds, so only applied writes are paid for here. */
-    struct amount excess =
-        share_excess(group, -group->share.reserved_bytes, -group->share.reserved_items);
+    if (!share_needs_trim(group)) return false;
+    struct amount excess = applied_excess(group);
 
     return claim_batch(victims, group->first_partition, group->n_partitions, &excess);
+}
+
+bool share_note_change(struct group *group)
+{
+    struct group_share *share = &group->share;
+
+    if (!share->is_limited) return false;
+    struct amount usage = group_usage(group);
+
+    if (llabs(usage.bytes - share->noted_bytes) <= share->levels.bytes / NOTABLE_PARTS &&
+        llabs(usage.items - share->noted_items) <= share->levels.items / NOTABLE_PARTS)
+        return false;
+    share->noted_bytes = usage.bytes;
+    share->noted_items = usage.items;
+    return true;
 }

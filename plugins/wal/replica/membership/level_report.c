@@ -5,6 +5,8 @@
 
 #include "core/base/mem.h"
 #include "core/store/tier.h"
+#include "plugins/wal/replica/group/housekeeping.h"
+#include "plugins/wal/replica/group/share.h"
 #include "plugins/wal/replica/membership/reconciler.h"
 #include "plugins/wal/replica/placement/level.h"
 
@@ -15,6 +17,8 @@
  * at least 1/1024 of the limit. */
 #define DISTANCE_PARTS 8
 #define LIMIT_PARTS 1024
+/* Reports must not expire between two heartbeats, however far apart these are. */
+#define INTERVAL_MAX_MS (RECONCILE_FRESH_MS / 5u)
 /* Reports are at least 2 ms apart, and 1 ms more for every 16 groups. */
 #define PAUSE_MS(n_groups) (2u + (n_groups) / 16u)
 
@@ -288,7 +292,10 @@ static void update_share(struct cluster *c, struct group *group, bool holds_all,
     group->share.levels = levels;
     group->share.is_limited = memcmp(&levels, &no_levels, sizeof levels) != 0;
     group->share.is_one_of_many = c->replica->n_groups > 1;
+    bool trims = member_leads(group) && share_needs_trim(group);
+
     pthread_mutex_unlock(&group->lock);
+    if (trims) housekeeping_trim(c->queue, group, c->queue->now_ms);
 }
 
 static bool holds_group(const struct group *group)
@@ -296,12 +303,24 @@ static bool holds_group(const struct group *group)
     return group->member != NULL && METRIC_READ(group->member->voters.belongs);
 }
 
+/* keeps_group() also asks the ring, because a node may learn only seconds later that it was removed
+ * from a group. Its copy does not grow during that time. */
+static bool keeps_group(struct cluster *c, uint32_t group)
+{
+    const uint64_t *ids;
+    uint32_t n = reconciler_placement(c, group, &ids);
+
+    for (uint32_t i = 0; i < n; i++)
+        if (ids[i] == c->replica->self) return holds_group(cluster_group_at(c, group));
+    return false;
+}
+
 static void update_shares(struct cluster *c, uint64_t now_ms)
 {
     bool holds_all = true;
 
-    for (uint32_t i = 0; i < c->replica->n_groups; i++)
-        holds_all &= holds_group(cluster_group_at(c, i));
+    for (uint32_t i = 0; c->replica->n_groups > 1 && i < c->replica->n_groups; i++)
+        holds_all &= keeps_group(c, i);
     for (uint32_t i = 0; i < c->replica->n_groups; i++)
         if (holds_group(cluster_group_at(c, i)))
             update_share(c, cluster_group_at(c, i), holds_all, now_ms);
@@ -314,6 +333,7 @@ uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms)
     struct level_reports *s = c->level_reports;
     uint64_t pause_ms = PAUSE_MS(c->replica->n_groups), heartbeat_ms = c->settings.heartbeat_ms;
 
+    if (heartbeat_ms > INTERVAL_MAX_MS) heartbeat_ms = INTERVAL_MAX_MS;
     if (!cluster_belongs(c)) return now_ms + heartbeat_ms;
     uint64_t due_ms = s->own.time_ms + (own_is_outdated(c) ? pause_ms : heartbeat_ms);
 

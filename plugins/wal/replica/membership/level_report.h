@@ -20,7 +20,8 @@
 int level_reports_open(struct cluster *c, struct error *error);
 void level_reports_close(struct cluster *c);
 /* level_reports_tick() sends this node's report if it is due, and updates the shares if a report
- * has changed. It takes the groups' locks. It returns the time at which it must be called again. */
+ * has changed. It proposes evictions for the groups that this node leads and that exceed their new
+ * share. It takes the groups' locks. It returns the time at which it must be called again. */
 uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms);
 /* level_report_receive() stores a peer's report. It ignores a malformed one. */
 void level_report_receive(struct cluster *c, const struct peer *peer, struct unpack *u,

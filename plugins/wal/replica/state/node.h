@@ -56,6 +56,7 @@ struct group_share {
     bool is_one_of_many;
     struct levels levels;
     int64_t reserved_bytes, reserved_items; /* Expected growth from the entries in flight. */
+    int64_t noted_bytes, noted_items;       /* The size that share_note_change() last noted. */
 };
 
 struct group {
