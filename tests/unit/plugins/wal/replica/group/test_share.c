@@ -296,3 +296,25 @@ Test(share, the_loss_of_one_group_leaves_the_nodes_ready_and_within_their_limit)
     cr_expect(!view.ready && view.n_leaderless == 17);
     finish();
 }
+
+Test(share, no_node_is_ready_when_the_only_data_group_has_lost_its_majority)
+{
+    struct cluster_view view;
+
+    start_five((struct kit_setup){.n_groups = 1});
+    const struct group *leader = leading(0);
+
+    for (uint32_t i = 0; i < 5; i++) {
+        const struct group *group = cluster_group_at(kit.nodes[i].cluster, 0);
+
+        for (uint32_t k = 0; k < 2; k++)
+            if (kit.nodes[i].up && leader->member->voters.others[k] == group->replica->self) kit_stop(&kit, i);
+    }
+    kit_run(&kit, 6000);
+    for (uint32_t i = 0; i < 5; i++) {
+        if (!kit.nodes[i].up) continue;
+        cluster_view(kit.nodes[i].cluster, &view);
+        cr_expect(!view.ready, "%s is ready", kit.nodes[i].name);
+    }
+    finish();
+}
