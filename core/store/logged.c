@@ -418,8 +418,8 @@ struct partition *logged_rebalance(struct store *store, uint32_t first, uint32_t
     return claim_surplus(store, first, n, reservation, victim, arg, now_ms);
 }
 
-/* claim_some() claims up to n_victims entries of p, and returns false if it found none. Cold entries
- * go first if the number of keys is the reason. */
+/* claim_some() claims up to n_victims entries of p, and returns false if it found none. Cold
+ * entries go first if the number of keys is the reason. */
 static bool claim_some(struct partition *p, uint32_t n_victims, int64_t bytes, int64_t items,
                        struct logged_reservation *reservation,
                        void (*victim)(void *arg, const struct loom_key *key), void *arg)

@@ -27,8 +27,8 @@ static void replication_statistics(struct statistics_reader *f)
         "loomcache_raft_reads_total",                                                              \
         "Linearizable reads, confirmed by a majority (index) or by the leader's lease (lease).")
 
-/* A node that can serve some keys stays ready. Otherwise the loss of one group would take every node
- * out of a load balancer. */
+/* A node that can serve some keys stays ready. Otherwise the loss of one group would take every
+ * node out of a load balancer. */
 static enum health_problem quorum_problem(const struct cluster *cluster,
                                           const struct cluster_view *v)
 {

@@ -9,7 +9,8 @@ from suites.cli_tools import cli
 from suites.storage import on_disk, value
 
 MIB = 1 << 20
-PATIENT = {"persistence__sync": "never", "cluster__election_timeout": "2s", "cluster__wait": "15s", "server__threads": 1}
+PATIENT = {"persistence__sync": "never", "cluster__election_timeout": "2s", "cluster__wait": "15s",
+           "server__threads": 1}
 
 
 def info_number(node, name):
@@ -19,7 +20,8 @@ def info_number(node, name):
 
 def write(wire, prefix, n, size):
     for first in range(0, n, 100):
-        assert set(ask_all(wire, [("SET", f"{prefix}{i}", value(i, size)) for i in range(first, first + 100)])) == {"OK"}
+        writes = [("SET", f"{prefix}{i}", value(i, size)) for i in range(first, first + 100)]
+        assert set(ask_all(wire, writes)) == {"OK"}
 
 
 def holders(cluster, group):

@@ -11,8 +11,8 @@
  * more work remains that should not wait for the next tick. */
 bool housekeeping_step(struct submit_queue *queue, struct group *group, uint64_t now_ms,
                        uint32_t budget_us);
-/* housekeeping_trim() proposes one entry that evicts keys if this node leads the group and the group
- * exceeds its share (share.h). Call it when the share has changed, so that the other groups cannot
+/* housekeeping_trim() proposes one entry that evicts keys if this node leads a group that exceeds
+ * its share (share.h). Call it when the share has changed, so that the other groups cannot
  * overfill a member until the next tick. It takes the group's lock. */
 void housekeeping_trim(struct submit_queue *queue, struct group *group, uint64_t now_ms);
 

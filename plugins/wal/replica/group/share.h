@@ -31,7 +31,7 @@ int share_make_space(struct key_removal *victims, struct partition *preferred, i
                      int64_t items);
 /* share_reserve() counts the growth of an admitted write until group_release(). */
 void share_reserve(struct group *group, struct entry *entry, int64_t bytes, int64_t items);
-/* share_needs_trim() returns true if the group exceeds its share and has keys that may be evicted. */
+/* share_needs_trim() returns true if the group exceeds its share and has evictable keys. */
 bool share_needs_trim(const struct group *group);
 /* share_trim() adds a batch of victims to the entry if the group exceeds its share. It returns true
  * if it added any, in which case the caller should call again. */

@@ -41,7 +41,7 @@ uint32_t group_set_count(const struct group_set *set);
  * there is none. */
 uint32_t group_set_next(const struct group_set *set, uint32_t i);
 
-/* These are the levels of one group (placement/level.h). Each is LEVEL_NONE if it does not apply. */
+/* These are the levels of one group (placement/level.h). LEVEL_NONE means no limit. */
 struct levels {
     int64_t bytes, items;
     /* Estimated number of keys that fit, while the node is over its capacity. It replaces `bytes`
