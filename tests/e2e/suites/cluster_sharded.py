@@ -9,7 +9,8 @@ from suites.cli_tools import cli
 from suites.storage import on_disk, value
 
 MIB = 1 << 20
-PATIENT = {"persistence__sync": "never", "cluster__election_timeout": "2s", "cluster__wait": "15s", "server__threads": 1}
+PATIENT = {"persistence__sync": "never", "cluster__election_timeout": "2s", "cluster__wait": "15s",
+           "server__threads": 1}
 
 
 def info_number(node, name):
@@ -19,7 +20,8 @@ def info_number(node, name):
 
 def write(wire, prefix, n, size):
     for first in range(0, n, 100):
-        assert set(ask_all(wire, [("SET", f"{prefix}{i}", value(i, size)) for i in range(first, first + 100)])) == {"OK"}
+        writes = [("SET", f"{prefix}{i}", value(i, size)) for i in range(first, first + 100)]
+        assert set(ask_all(wire, writes)) == {"OK"}
 
 
 def holders(cluster, group):
@@ -74,7 +76,7 @@ def test_the_smallest_backend_counts(scene):
         cluster.start(i, **on_disk(scene.directory / f"values-{i}", storage__max_stored="64MiB" if i else "8MiB"))
     small = cluster.ready().calm(90).nodes[0]
     with cluster.nodes[1].wire(limit_s=30) as wire:
-        assert wire.ask("LOOM.CLUSTER", "DRAIN", cluster.name(0)) == "OK"
+        assert wire.ask("LOOM.CLUSTER", "DRAIN", cluster.name(0), "ON") == "OK"
         until(lambda: cluster.name(0) not in cluster.status(1)["leaders"], "the small node to lead nothing")
         write(wire, "old", 8000, 4000)
         write(wire, "new", 100, 4000)

@@ -41,7 +41,7 @@ uint32_t group_set_count(const struct group_set *set);
  * there is none. */
 uint32_t group_set_next(const struct group_set *set, uint32_t i);
 
-/* These are the levels of one group (placement/level.h). Each is LEVEL_NONE if it does not apply. */
+/* These are the levels of one group (placement/level.h). LEVEL_NONE means no limit. */
 struct levels {
     int64_t bytes, items;
     /* Estimated number of keys that fit, while the node is over its capacity. It replaces `bytes`
@@ -56,6 +56,7 @@ struct group_share {
     bool is_one_of_many;
     struct levels levels;
     int64_t reserved_bytes, reserved_items; /* Expected growth from the entries in flight. */
+    int64_t noted_bytes, noted_items;       /* The size that share_note_change() last noted. */
 };
 
 struct group {
