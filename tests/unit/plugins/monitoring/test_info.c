@@ -47,7 +47,7 @@ static bool is_field(const char *line)
 /* Every line ends with CRLF and is a title after a blank line, or name:value with a new name. */
 static size_t check_shape(const char *text)
 {
-    static char names[200][64];
+    static char names[400][64];
     char line[512];
     size_t n = 0, titles = 0;
     bool blank = true;
@@ -68,7 +68,7 @@ static size_t check_shape(const char *text)
             cr_expect(is_field(line), "neither title nor field: %s", line);
             snprintf(names[n], sizeof names[n], "%.*s", (int)strcspn(line, ":"), line);
             for (size_t i = 0; i < n; i++) cr_expect_str_neq(names[i], names[n]);
-            cr_assert_lt(++n, 200);
+            cr_assert_lt(++n, 400);
         }
         blank = bytes == 0;
     }

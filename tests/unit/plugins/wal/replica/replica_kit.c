@@ -4,12 +4,14 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "core/base/clock.h"
 #include "core/base/hash.h"
 #include "core/protocol/inline.h"
 #include "plugins/keyspace/keyspace.h"
 #include "plugins/wal/replica/state/dedup.h"
+#include "plugins/wal/replica/state/delivery.h"
 #include "tests/kit/commands_kit.h"
 #include "tests/kit/scratch.h"
 #include "tests/kit/store_kit.h"
@@ -126,8 +128,12 @@ const char *node_say(struct node *node, const char *line)
 
     reply_begin(&node->reply, 2, 0);
     execute_batch(&node->executor, &node->session, &node->reply, &item, 1, now_ms);
-    for (int i = 0; i < NODE_PARTITIONS; i++)
-        submit_queue_flush_all(node->queue, now_ms); /* SCAN: one for each group */
+    /* The WAL's writer thread completes a write, and SCAN needs one round for each group. */
+    while (node->queue->n_in_flight > 0) {
+        submit_queue_flush_all(node->queue, now_ms);
+        submit_queue_run(node->queue);
+        if (node->queue->n_in_flight > 0) usleep(50);
+    }
     if (node->done != NULL) {
         request_reply(node->done, &node->reply);
         request_free(node->done);

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "core/base/mem.h"
 #include "core/base/random.h"
@@ -27,6 +28,12 @@ static void open_kit(struct replica_kit_setup setup)
 /* What a submit queue has in progress, nothing of it durable: the disk is held. */
 static void hold(void) { disk_sim_hold(kit.sim, true); }
 static void let_go(void) { disk_sim_hold(kit.sim, false); }
+
+/* await_answers() runs queue 0 until n of its commands have been answered. */
+static void await_answers(uint32_t n)
+{
+    for (; replica_kit_answered(&kit, 0) < n; usleep(100)) replica_kit_run(&kit, 0);
+}
 
 static void says(uint32_t queue, const char *line, const char *reply)
 {
@@ -90,7 +97,7 @@ Test(queue, does_not_wait_otherwise)
         replica_kit_send(&kit, 0, "SET a 1");
         replica_kit_send(&kit, 0, "MSET b 1 c 2 d 3");
         replica_kit_turn(&kit, 0);
-        cr_assert_eq(replica_kit_answered(&kit, 0), 2, "within the turn");
+        await_answers(2); /* No sync can complete meanwhile. */
         let_go();
         cr_assert_str_eq(replica_kit_wait(&kit, 0), "+OK\r\n+OK\r\n");
         replica_kit_free(&kit);
@@ -513,7 +520,7 @@ Test(queue, sync_is_switched_with_entries_in_progress)
     hold();
     replica_kit_send(&kit, 0, "SET a 1");
     replica_kit_turn(&kit, 0);
-    cr_assert_eq(replica_kit_answered(&kit, 0), 1, "interval: at once");
+    await_answers(1); /* With interval, the reply needs no sync. */
     replica_set_sync(kit.replica, WAL_SYNC_ALWAYS, 5);
     replica_kit_send(&kit, 0, "APPEND a 2");
     replica_kit_turn(&kit, 0);
