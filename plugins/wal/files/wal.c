@@ -293,45 +293,7 @@ uint64_t wal_append_deferred(struct wal *wal, struct wal_frame *frames, size_t n
     return position;
 }
 
-/* ---- write, flush ---------------------------------------------------------------------------- */
-
-/* wait_for_retired() wakes the WAL thread and waits until it has synced some of the full (retired)
- * segments. The caller holds wal->writing. */
-static void wait_for_retired(struct wal *wal)
-{
-    pthread_mutex_lock(&wal->lock);
-    pthread_cond_signal(&wal->wake);
-    pthread_mutex_unlock(&wal->lock);
-    pthread_cond_wait(&wal->retired_less, &wal->writing);
-}
-
-int wal_write(struct wal *wal)
-{
-    struct error error = {0};
-    int rc = 0;
-
-    if (wal_failed(wal)) return LOOM_E_IO;
-    if (__atomic_load_n(&wal->sync, __ATOMIC_RELAXED) == WAL_SYNC_ALWAYS) {
-        pthread_mutex_lock(&wal->lock);
-        if (wal->idle && wal->append.used > 0) pthread_cond_signal(&wal->wake);
-        pthread_mutex_unlock(&wal->lock);
-        return 0;
-    }
-    pthread_mutex_lock(&wal->writing);
-    if (wal_flag(&wal->stuck) && wal_now_ms() < wal_atomic_load(&wal->retry_ms)) {
-        pthread_mutex_unlock(&wal->writing);
-        return LOOM_E_NOSPACE;
-    }
-    while ((rc = wal_write_pending(wal, false, &error)) == LOOM_E_BUSY && !wal_failed(wal))
-        wait_for_retired(wal);
-    if (rc == 0) rc = wal_ensure_space(wal, &error);
-    if (rc == LOOM_E_NOSPACE) wal_accepts_update(wal);
-    pthread_mutex_unlock(&wal->writing);
-    wal_notify_thread(wal);
-    if (rc == 0 || rc == LOOM_E_NOSPACE) return rc;
-    if (rc != LOOM_E_BUSY) wal_fail(wal, &error);
-    return LOOM_E_IO;
-}
+/* ---- flushing -------------------------------------------------------------------------------- */
 
 void wal_sync_soon(struct wal *wal)
 {
