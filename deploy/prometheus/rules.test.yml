@@ -45,6 +45,8 @@ tests:
       - {series: 'loomcache_disk_stalled{job="loomcache", instance="full"}', values: '0x3'}
       - {series: 'loomcache_disk_stalled{job="loomcache", instance="hung"}', values: '0 0 1 0'}
       - {series: 'loomcache_log_failing{job="loomcache", instance="mute"}', values: '0 0 1 0'}
+      - {series: 'loomcache_audit_failing{job="loomcache", instance="audit"}', values: '0 0 1 0'}
+      - {series: 'loomcache_storage_failing{job="loomcache", instance="tier"}', values: '0 0 1 0'}
     promql_expr_test:
       - expr: ALERTS
         eval_time: 1m
@@ -54,6 +56,8 @@ tests:
           - {labels: '{alertname="LoomcacheDiskFull", instance="full"}', value: 1}
           - {labels: '{alertname="LoomcacheDiskStalled", instance="hung"}', value: 1}
           - {labels: '{alertname="LoomcacheLogFailing", instance="mute"}', value: 1}
+          - {labels: '{alertname="LoomcacheAuditFailing", instance="audit"}', value: 1}
+          - {labels: '{alertname="LoomcacheStorageFailing", instance="tier"}', value: 1}
       - expr: ALERTS
         eval_time: 3m
 

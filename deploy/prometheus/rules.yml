@@ -110,9 +110,16 @@ groups:
           description: >-
             Log lines are being lost. Check the disk of log.file, or the reader of standard error.
 
+      - alert: LoomcacheAuditFailing
+        expr: loomcache_audit_failing == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its audit log"
+          description: >-
+            Audit events are delayed or lost. Check the disk of audit.dir.
+
       - alert: LoomcacheStorageFailing
         expr: loomcache_storage_failing == 1
-        for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The storage backend of {{ $labels.instance }} is full, failing or unresponsive"
