@@ -458,6 +458,7 @@ struct pending_reply *requests_defer(const struct call *call)
     if (request == NULL) return NULL;
     request->done = false;
     request->silent = call->silent;
+    t->deferred_write = NULL;
     requests_append(t, request);
     return request;
 }

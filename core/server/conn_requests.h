@@ -90,6 +90,10 @@ bool requests_tick(struct loop *loop, uint32_t budget_us);
 /* requests_defer() reserves a position in the reply order for the running command, which must not
  * write a reply now. Later commands are answered after it. It returns NULL if memory ran out. */
 struct pending_reply *requests_defer(const struct call *call);
+/* requests_defer_write() is requests_defer() for a command that waits for writes of its own, and
+ * that holds the commands after it. If a disk fault lasts, the client gets -UNCERTAIN, and
+ * requests_answer() later drops the true reply. */
+struct pending_reply *requests_defer_write(const struct call *call);
 /* requests_answer() completes a request from requests_defer(), and frees reply. If the connection
  * has closed in the meantime, the reply is dropped. */
 void requests_answer(struct pending_reply *request, struct loop *loop, struct reply *reply);

@@ -1,7 +1,7 @@
 /* This header handles suspended connections. A connection is suspended while a module holds its
  * next command (for example during CLIENT PAUSE), or while the store's fence (observer.h) delays
  * its next reply. Suspended connections are retried after requests_wake() and at every tick. The
- * header is private to conn_requests.c, conn_suspend.c, conn_throttle.c and conn_timeout.c.
+ * header is private to conn_requests.c, conn_suspend.c and conn_throttle.c.
  *
  * Thread: the connection's loop. */
 #ifndef CORE_SERVER_CONN_SUSPEND_H
@@ -17,6 +17,8 @@ struct conn_requests {
     uint32_t n;
     /* Time since which the first request has been waiting for a blocked WAL, or 0. */
     uint64_t waiting_since_ms;
+    /* The latest deferred request if it waits for the WAL, or NULL. It is only compared. */
+    const struct pending_reply *deferred_write;
     /* The most requests that may be pending when a reply can be large, or 0 if it is not set. */
     uint32_t window;
     size_t bytes;       /* The memory of the requests and held commands, without replies. */
@@ -65,7 +67,8 @@ void suspend_release(struct conn_requests *t);
 /* suspend_remove() removes a closing connection from the list of suspended connections. */
 void suspend_remove(struct conn_requests *t);
 /* timeout_abandon_overdue() is called at every tick. If a connection's first request has waited for
- * wal_ops.wait_limit_ms(), all its unfinished requests are answered with wal_ops.abandon(). */
+ * wal_ops.wait_limit_ms(), its unfinished requests that depend on the WAL are answered with an
+ * error. */
 void timeout_abandon_overdue(struct loop *loop);
 
 #endif

@@ -105,6 +105,8 @@ struct acl_state {
     /* True if the marker file `users` exists in the data directory, which records that the log
      * stores users. */
     bool has_users_marker;
+    /* True if a change of that file has timed out, and so may have happened later. */
+    bool is_marker_uncertain;
     /* True if the marker file `users-asked` exists, which records that this node once read from the
      * cluster that the log stored no users. */
     bool has_asked_marker;

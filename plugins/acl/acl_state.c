@@ -98,10 +98,13 @@ static int update_users_marker(struct acl_state *state, bool has_users)
     static const char text[] = "The write-ahead log in this directory contains ACL users.\n";
     int rc;
 
-    if (state->data_dir == NULL || state->has_users_marker == has_users) return 0;
+    if (state->data_dir == NULL) return 0;
+    if (state->has_users_marker == has_users && !state->is_marker_uncertain) return 0;
     rc = disk_bounded_replace(state->data_dir, MARK_FILE, has_users ? text : NULL, sizeof text - 1,
                               DISK_BOUNDED_WAIT_MS);
-    if (rc == 0) state->has_users_marker = has_users;
+    if (rc != 0 && rc != -ETIMEDOUT) return rc;
+    state->is_marker_uncertain = rc != 0;
+    state->has_users_marker = rc == 0 && has_users;
     return rc;
 }
 

@@ -44,7 +44,7 @@ void update_queue_submit(struct call *call, enum acl_update_kind kind)
     } else if (queue->n_updates >= UPDATES_MAX) {
         reply_error(call->reply,
                     "TRYAGAIN ACL update refused: too many updates are pending on this node");
-    } else if (update == NULL || (update->request = requests_defer(call)) == NULL) {
+    } else if (update == NULL || (update->request = requests_defer_write(call)) == NULL) {
         call_failed(call, LOOM_E_NOMEM);
     } else {
         call->session->waiting = SESSION_HELD;

@@ -145,7 +145,7 @@ static bool migrator_start(struct migrator *g, struct call *call)
         close(pair[1]);
         return false;
     }
-    g->request = requests_defer(call);
+    g->request = requests_defer_write(call);
     if (g->request == NULL) {
         close(pair[1]);
         pthread_join(g->thread, NULL);

@@ -8,8 +8,8 @@ from kit import where
 def preloaded(**settings):
     """Builds the preload library and returns the environment for Durable or Scene.node().
 
-    The settings are sync_fails=path, sync_hangs=path, write_hangs=path, open_fails=path, unix_ms=number and
-    clock_link=path.
+    The settings are sync_fails=path, sync_hangs=path, write_hangs=path, read_hangs=path, open_fails=path,
+    unix_ms=number and clock_link=path.
     """
     library = where.work() / "preload.so"
     new = library.with_suffix(f".{os.getpid()}")  # Other suites may load the library during the build.

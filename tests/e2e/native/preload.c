@@ -3,6 +3,7 @@
  *   PRELOAD_SYNC_FAILS   While the file at this path exists, fdatasync() fails with EIO.
  *   PRELOAD_SYNC_HANGS   While the file at this path exists, fdatasync() and fsync() block.
  *   PRELOAD_WRITE_HANGS  While the file at this path exists, pwrite() blocks.
+ *   PRELOAD_READ_HANGS   While the file at this path exists, pread() of a snapshot blocks.
  *   PRELOAD_OPEN_FAILS   While the file at this path exists, creating a file fails.
  *   PRELOAD_UNIX_MS      The wall clock starts at this time and advances normally.
  *   PRELOAD_CLOCK_LINK   The target of the symbolic link at this path is a clock offset in milliseconds.
@@ -13,7 +14,9 @@
 #include <fcntl.h>
 #include <stdarg.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -48,6 +51,23 @@ int fsync(int fd)
     }
 PWRITE(pwrite)
 PWRITE(pwrite64)
+
+static int is_snapshot(int fd)
+{
+    char link[32], path[4096] = "";
+
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    return readlink(link, path, sizeof path - 1) > 0 && path[0] == '/' && strstr(strrchr(path, '/'), "snap") != NULL;
+}
+
+#define PREAD(name)                                                                                                    \
+    ssize_t name(int fd, void *to, size_t bytes, off_t at)                                                             \
+    {                                                                                                                  \
+        while (is_there("PRELOAD_READ_HANGS") && is_snapshot(fd)) usleep(10000);                                       \
+        return ((ssize_t(*)(int, void *, size_t, off_t))dlsym(RTLD_NEXT, #name))(fd, to, bytes, at);                   \
+    }
+PREAD(pread)
+PREAD(pread64)
 
 static int open_or_not(const char *name, const char *path, int flags, mode_t mode)
 {

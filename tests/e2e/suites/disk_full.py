@@ -97,7 +97,7 @@ def test_full_and_free_again(scene):
 
 
 def test_reserve_with_one_quiet_client(scene):
-    """The reserve also holds when an I/O thread syncs the few writes of its only client itself."""
+    """The reserve also holds when a single client writes only a little."""
     disk, durable = small(scene)
     with durable.start().wire() as wire:
         until(lambda: (durable.directory / "prepared.tmp").exists(), "the next segment to be allocated")

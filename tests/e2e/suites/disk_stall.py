@@ -3,7 +3,7 @@ import contextlib
 import json
 import os
 
-from kit.cluster import Cluster, lead
+from kit.cluster import Cluster, lead, status
 from kit.durable import Durable
 from kit.preload import preloaded
 from kit.runner import lasting, long
@@ -25,8 +25,8 @@ def hanging(*switches):
 
 
 def health(node):
-    status, body = node.http("/health")
-    assert status == 200, body
+    code, body = node.http("/health")
+    assert code == 200, body
     return json.loads(body)["status"]
 
 
@@ -73,6 +73,49 @@ def test_write_hangs(scene):
     stall_one_node(scene, "interval", "write_hangs")
 
 
+def test_internal_and_blocking_writes(scene):
+    """An ACL update and a blocking command reach the WAL by paths of their own."""
+    switch = scene.directory / "hang"
+    node = Durable(scene, server__threads=1, env=preloaded(sync_hangs=switch)).start()
+    with node.wire() as admin, node.wire() as popper, node.wire() as batch:
+        assert admin.ask("ACL", "SETUSER", "first", "on") == "OK" and popper.ask("RPUSH", "list", "a") == 1
+        with hanging(switch):
+            admin.send(command("ACL", "SETUSER", "second", "on") + command("PING"))
+            popper.send(command("BLPOP", "list", 0) + command("PING"))
+            batch.send(command("MULTI") + command("SET", "k", "v") + command("EXEC") + command("PING"))
+            assert [batch.reply(), batch.reply()] == ["OK", "QUEUED"]
+            for wire in (admin, popper, batch):
+                assert wire.reply().startswith(("UNCERTAIN ", "MISCONF ")) and wire.reply() == "PONG"
+        writes(node)
+        assert admin.ask("ACL", "SETUSER", "third", "on") == "OK"
+    node.stop()
+
+
+def stall_recovery(scene, call):
+    switch = scene.directory / "hang"
+    durable = Durable(scene, persistence__stall_timeout="1s", env=preloaded(**{call: switch}))
+    writes(durable.start())
+    with durable.node.wire() as wire:
+        assert wire.ask("SAVE") == "OK"
+    durable.kill()
+    with hanging(switch):
+        node = durable.start(wait=False)
+        node.wait_log("disk stalled: ")
+        assert health(node) == "recovering" and "disk stalled" in node.http("/health")[1]
+        assert node.http("/livez")[0] == 200 and node.http("/readyz")[0] == 503
+        with node.wire() as wire:
+            assert wire.ask("PING").startswith("LOADING ")
+    until(lambda: node.http("/readyz")[0] == 200, "the recovery to end")
+
+
+def test_snapshot_read_hangs_in_recovery(scene):
+    stall_recovery(scene, "read_hangs")
+
+
+def test_sync_hangs_in_recovery(scene):
+    stall_recovery(scene, "sync_hangs")
+
+
 def test_idle_disk_fills(scene):
     disk = SmallDisk(scene)
     node = Durable(scene, directory=disk.at / "data", persistence__reserve="8MiB").start()
@@ -111,6 +154,17 @@ def test_idle_leader_hands_over(scene):
     cluster.stop_all()
 
 
+@lasting(120)
+def test_writes_outlast_the_handover(scene):
+    cluster, switches = stallable_cluster(scene, persistence__stall_timeout="2s")
+    lead(cluster, 0)
+    with cluster.nodes[1].wire(limit_s=60) as wire, hanging(switches[0]):
+        while status(wire)["groups"][0]["leader"] in ("", cluster.name(0)):
+            replies = [wire.ask("SET", "k", "v") for _ in range(20)]
+            assert not any(reply.startswith("MISCONF ") for reply in replies), replies
+    cluster.stop_all()
+
+
 def stall_a_majority(scene, stalled):
     cluster, switches = stallable_cluster(scene)
     lead(cluster, 0)
@@ -138,6 +192,27 @@ def test_both_followers_stall(scene):
 @lasting(120)
 def test_all_members_stall(scene):
     stall_a_majority(scene, (0, 1, 2))
+
+
+@lasting(120)
+def test_two_of_three_disks_fill(scene):
+    disk, cluster = SmallDisk(scene), Cluster(scene, persistence__reserve="8MiB")
+    for i in range(3):
+        cluster.start(i, **({"persistence__dir": disk.at / cluster.name(i)} if i < 2 else {}))
+    lead(cluster.ready().calm(), 0)
+    writes(cluster.nodes[0])
+    disk.fill(leave=0)
+    for node in cluster.nodes:
+        until(lambda node=node: doctor(node).count("bad disk full") == 2, "the doctor to report both disks")
+    until(lambda: cluster.status(2)["leaders"][0] == cluster.name(2), "the node with free space to lead")
+    for node in cluster.nodes[:2]:
+        assert health(node) == "disk_full" and node.http("/readyz")[0] == 503
+    for node in cluster.nodes:
+        with node.wire(limit_s=60) as wire:
+            assert wire.ask("SET", "refused", "v").startswith("MISCONF ") and wire.ask("GET", "after") == b"v"
+    disk.clear()
+    writes(cluster.nodes[0])
+    cluster.stop_all()
 
 
 def test_log_output_stalls(scene):

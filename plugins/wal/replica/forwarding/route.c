@@ -54,8 +54,8 @@ struct step {
     bool leads, open;
     const char *refusal; /* Error reply if this leader refuses writes, or NULL. */
     bool has_kept;       /* True once this step has returned a kept reply. */
-    /* writes_wait is true if this leader's writes must wait for a snapshot. delayed is true if they
-     * had to recently. */
+    /* writes_wait is true if this leader's writes must wait for a snapshot or for the next leader.
+     * delayed is true if they recently had to wait for a snapshot. */
     bool writes_wait, delayed;
     struct request_list taken;
     uint32_t n;
@@ -257,16 +257,23 @@ static const char *majority_refusal(const struct group *group)
            "loomctl cluster doctor";
 }
 
-/* step_check_wal() decides whether a leader refuses or delays writes because of its WAL. */
+/* step_check_wal() decides whether a leader refuses or delays writes because of the WAL of its
+ * own node or of the other members. */
 static void step_check_wal(struct step *step, char *why, size_t capacity)
 {
     struct replica *r = step->queue->replica;
     uint64_t waited_ms = METRIC_READ(r->limits.waited_ms);
 
     step->refusal = replica_refusal(r, why, capacity);
+    if (step->refusal == NULL) step->refusal = majority_refusal(step->group);
     step->writes_wait = step->refusal == NULL && replica_writes_wait(r);
     if (step->writes_wait) METRIC_SET(r->limits.waited_ms, waited_ms = step->boot_ms);
     step->delayed = waited_ms != 0 && step->boot_ms <= waited_ms + SNAPSHOT_RECENT_MS;
+    /* A leader with a stalled disk is about to hand over, and its successor can store the writes. */
+    if (METRIC_READ(r->disk_stalled) && !replica_is_blocked(r) && !METRIC_READ(r->stopping)) {
+        step->refusal = NULL;
+        step->writes_wait = true;
+    }
 }
 
 /* route_step() routes one batch of waiting requests. It returns true if more requests may be
@@ -286,7 +293,6 @@ static bool route_step(struct submit_queue *queue, struct group *group, uint64_t
     step.open =
         forward_set_target(group, target, boot_ms) && target.id != 0 && boot_ms >= all->retry_ms;
     if (step.leads) step_check_wal(&step, why, sizeof why);
-    if (step.leads && step.refusal == NULL) step.refusal = majority_refusal(group);
     /* The first session varies, so that a busy session cannot starve the others. */
     for (uint32_t i = 0; i < n_sessions; i++)
         step_through(&step, &all->of[(all->last_order + i) % n_sessions]);

@@ -106,7 +106,7 @@ static void *load_groups(void *arg)
 
         if (i >= load->found->cut.n_groups || __atomic_load_n(&load->rc, __ATOMIC_ACQUIRE) != 0)
             return NULL;
-        rc = snapshot_load(r->disk, r->dir, load->found, load->found->cut.groups[i].group,
+        rc = snapshot_load(&r->watch.disk, r->dir, load->found, load->found->cut.groups[i].group,
                            load_block, load, &error);
         if (rc != 0 && __atomic_compare_exchange_n(&load->rc, &(int){0}, rc, false,
                                                    __ATOMIC_ACQ_REL, __ATOMIC_ACQUIRE))
@@ -217,7 +217,7 @@ static int newest_snapshot(struct recovery *recovery, struct error *error)
     struct replica *r = recovery->r;
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
     size_t n = 0;
-    int rc = snapshot_list(r->disk, r->dir, found, &n, unusable_snapshots_skip,
+    int rc = snapshot_list(&r->watch.disk, r->dir, found, &n, unusable_snapshots_skip,
                            &recovery->skip_reason, error);
 
     for (size_t i = 0; rc == 0 && i < n && recovery->used == 0; i++) {
@@ -226,7 +226,7 @@ static int newest_snapshot(struct recovery *recovery, struct error *error)
     }
     for (size_t i = 0; i < n; i++) snapshot_found_free(&found[i]);
     if (rc == 0 && recovery->used == 0)
-        rc = unusable_snapshots_check(r->disk, r->dir, &recovery->skip_reason, error);
+        rc = unusable_snapshots_check(&r->watch.disk, r->dir, &recovery->skip_reason, error);
     return rc;
 }
 
@@ -433,8 +433,8 @@ static void quarantine_skipped(struct recovery *recovery)
     uint32_t n = 0;
 
     if (recovery->skip_reason.text[0] == '\0') return;
-    if (unusable_snapshots_quarantine(r->disk, r->dir, recovery->used, &n, &recovery->sequence,
-                                      &error) != 0)
+    if (unusable_snapshots_quarantine(&r->watch.disk, r->dir, recovery->used, &n,
+                                      &recovery->sequence, &error) != 0)
         LOG_WARN("replica",
                  "cannot quarantine a corrupt snapshot in %s; move its files away manually: %s",
                  r->dir, error.text);
@@ -483,7 +483,7 @@ int replica_recover(struct replica *r, struct error *error)
     /* Delete files without a manifest only now, because until here they were evidence of a lost
      * snapshot. */
     if (rc == 0) {
-        snapshot_sweep(r->disk, r->dir);
+        snapshot_sweep(&r->watch.disk, r->dir);
         replica_set_phase(r, REPLICA_REPLAYING);
         rc = open_wal(recovery, error);
     }
