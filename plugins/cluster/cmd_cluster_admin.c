@@ -182,20 +182,20 @@ static void report(struct findings *f, const char *format, ...)
 static void diagnose_disks(struct findings *f, const struct cluster_node *node)
 {
     if (node->disk_fault == DISK_FAULT_FULL)
-        report(
-            f,
-            "bad disk full: %s has no space for its WAL, so it cannot lead or store writes. Free some space in its persistence.dir",
-            node->name);
+        report(f,
+               "bad disk full: %s has no space for its WAL, so it cannot lead or store writes. "
+               "Free some space in its persistence.dir",
+               node->name);
     if (node->disk_fault == DISK_FAULT_STALLED)
-        report(
-            f,
-            "bad disk stalled: the disk of %s does not respond, so the node cannot lead or store writes. Check the device and the kernel's log",
-            node->name);
+        report(f,
+               "bad disk stalled: the disk of %s does not respond, so the node cannot lead or "
+               "store writes. Check the device and the kernel's log",
+               node->name);
     if (node->file_faults & FILE_FAULT_STORAGE)
-        report(
-            f,
-            "bad storage backend failing: the backend of %s is full, failing or not responding. Check its disk",
-            node->name);
+        report(f,
+               "bad storage backend failing: the backend of %s is full, failing or not "
+               "responding. Check its disk",
+               node->name);
     if (node->file_faults & FILE_FAULT_AUDIT)
         report(f, "bad audit log failing: %s cannot write to audit.dir. Check that disk",
                node->name);

@@ -457,11 +457,10 @@ static void log_output_statistics(struct statistics_reader *f)
 {
     bool is_failing = log_output_is_failing();
 
-    STATISTIC(
-        f, "log_failing", is_failing,
-        GAUGE(
-            "loomcache_log_failing",
-            "1 while the server log is stalled or its last line could not be written, otherwise 0."));
+    STATISTIC(f, "log_failing", is_failing,
+              GAUGE("loomcache_log_failing",
+                    "1 while the server log is stalled or its last line could not be "
+                    "written, otherwise 0."));
     STATISTIC(f, "log_dropped_lines", log_output_dropped(),
               COUNTER("loomcache_log_dropped_lines_total",
                       "Log lines that were lost because the output was full or stalled."));

@@ -269,7 +269,7 @@ static void step_check_wal(struct step *step, char *why, size_t capacity)
     step->writes_wait = step->refusal == NULL && replica_writes_wait(r);
     if (step->writes_wait) METRIC_SET(r->limits.waited_ms, waited_ms = step->boot_ms);
     step->delayed = waited_ms != 0 && step->boot_ms <= waited_ms + SNAPSHOT_RECENT_MS;
-    /* A leader with a stalled disk is about to hand over, and its successor can store the writes. */
+    /* A leader with a stalled disk is about to hand over, and its successor takes the writes. */
     if (METRIC_READ(r->disk_stalled) && !replica_is_blocked(r) && !METRIC_READ(r->stopping)) {
         step->refusal = NULL;
         step->writes_wait = true;
