@@ -54,8 +54,8 @@ struct step {
     bool leads, open;
     const char *refusal; /* Error reply if this leader refuses writes, or NULL. */
     bool has_kept;       /* True once this step has returned a kept reply. */
-    /* writes_wait is true if this leader's writes must wait for a snapshot. delayed is true if they
-     * had to recently. */
+    /* writes_wait is true if this leader's writes must wait for a snapshot or for the next leader.
+     * delayed is true if they recently had to wait for a snapshot. */
     bool writes_wait, delayed;
     struct request_list taken;
     uint32_t n;
@@ -269,6 +269,11 @@ static void step_check_wal(struct step *step, char *why, size_t capacity)
     step->writes_wait = step->refusal == NULL && replica_writes_wait(r);
     if (step->writes_wait) METRIC_SET(r->limits.waited_ms, waited_ms = step->boot_ms);
     step->delayed = waited_ms != 0 && step->boot_ms <= waited_ms + SNAPSHOT_RECENT_MS;
+    /* A leader with a stalled disk is about to hand over, and its successor takes the writes. */
+    if (METRIC_READ(r->disk_stalled) && !replica_is_blocked(r) && !METRIC_READ(r->stopping)) {
+        step->refusal = NULL;
+        step->writes_wait = true;
+    }
 }
 
 /* route_step() routes one batch of waiting requests. It returns true if more requests may be
