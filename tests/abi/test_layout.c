@@ -138,7 +138,6 @@ static const struct golden all[] = {
     AT(loom_type, object_size, 24), AT(loom_type, encode, 32), AT(loom_type, decode, 40), AT(loom_type, release, 48),
     AT(loom_type, share, 56), AT(loom_type, fingerprint, 64), AT(loom_type, encoding, 72), AT(loom_type, dump, 80),
     AT(loom_type, restore, 88),
-    AT(loom_heap, relocate, 32), AT(loom_type, compact, 96), /* 1.4 */
     IS(LOOM_OPT_U32, 1), IS(LOOM_OPT_SIZE, 2), IS(LOOM_OPT_MS, 3), IS(LOOM_OPT_BOOL, 4), IS(LOOM_OPT_STR, 5),
     IS(LOOM_OPT_FLOAT, 6), IS(LOOM_OPT_CHOICE, 7), IS(LOOM_REQUIRED, 1), IS(LOOM_SECRET, 2), IS(LOOM_LIVE, 4),
     IS(LOOM_CLUSTER, 8), IS(LOOM_LOG_DEBUG, 0), IS(LOOM_LOG_INFO, 1), IS(LOOM_LOG_WARN, 2), IS(LOOM_LOG_ERROR, 3),
@@ -219,6 +218,10 @@ static const struct golden all[] = {
     IS(LOOM_CATEGORY_SCRIPTING, 1 << 20),
     /* 1.4 */
     AT(loom_eviction_ops, reweighed, 160), AT(loom_eviction_ops, missed_late, 168),
+    AT(loom_call_host, note_expired, 296), AT(loom_heap, relocate, 32),
+    AT(loom_type, next_expiry_ms, 96), AT(loom_type, count_expired, 104), AT(loom_type, remove_expired, 112),
+    AT(loom_type, expiry_event, 120), AT(loom_type, expiry_event_class, 128), AT(loom_type, expiry_epoch, 132),
+    AT(loom_type, compact, 136),
 };
 /* clang-format on */
 

@@ -1,6 +1,7 @@
 /* These checks test a command plugin. They apply random calls of its commands to two stores, as the
  * Raft log is applied to two replicas. The second store repeatedly encodes and decodes its values,
- * as a restart from a snapshot would. */
+ * as a restart from a snapshot would. The first store is compacted, and both remove expired
+ * elements. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -10,6 +11,7 @@
 #include "core/command/execute.h"
 #include "core/plugin/bundled.h"
 #include "core/plugin/stub_host.h"
+#include "core/store/element_expiry.h"
 #include "core/store/logged.h"
 #include "core/store/object.h"
 #include "core/store/types.h"
@@ -179,6 +181,28 @@ static const char *reload_object(const struct store_key *key, loom_entry *e)
     return rc == 0 ? NULL : "decode() rejected the output of encode()";
 }
 
+/* remove_expired_elements() does one step of the background expiry in the key's object. It returns
+ * NULL, or a description of the failure. */
+static const char *remove_expired_elements(const struct store_key *key, loom_entry *e)
+{
+    const struct object *object = object_of(e);
+    const struct loom_type *type = object->type;
+    uint64_t now_ms = key->partition->now_ms;
+
+    if (!LOOM_HAS(type, remove_expired)) return NULL;
+    uint64_t n = type->count_expired(object->data, now_ms);
+    uint64_t next_ms = type->next_expiry_ms(object->data);
+
+    if ((n > 0) != (next_ms != 0 && next_ms <= now_ms))
+        return "next_expiry_ms() and count_expired() contradict each other";
+    if (element_expiry_step(key, e) != 0) return "remove_expired() failed";
+    n -= n < ELEMENT_EXPIRY_STEP ? n : ELEMENT_EXPIRY_STEP;
+    object = object_of(partition_find(key, STORE_PEEK));
+    return type->count_expired(object->data, now_ms) == n
+               ? NULL
+               : "remove_expired() removed the wrong number of elements";
+}
+
 /* inspect_key() validates the key's value in replica i, and stores its hash, or 0 if the key is
  * absent. It returns NULL, or a description of the failure. */
 static const char *inspect_key(struct pair *pair, size_t i, const char *name, uint64_t *ret_hash)
@@ -194,7 +218,8 @@ static const char *inspect_key(struct pair *pair, size_t i, const char *name, ui
 
     *ret_hash = 0;
     if (type != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT) {
-        if (i == 1) fault = reload_object(&key, e);
+        fault = remove_expired_elements(&key, e);
+        if (fault == NULL && i == 1) fault = reload_object(&key, partition_find(&key, STORE_PEEK));
         e = partition_find(&key, STORE_PEEK);
     } else if (type != NULL && type->check != NULL && value_read(key.partition, e, &view) == 0) {
         if (!type->check((struct loom_span){view.at, view.bytes}))
@@ -222,6 +247,7 @@ static const char *step_pair(struct pair *pair)
         return "a command violated the plugin API (see the log line above)";
     if ((command->flags & COMMAND_WRITE) && !slice_equal(first, second))
         return "two replicas returned different replies";
+    conformance_compact(pair->replicas[0].store, pair->now_ms);
     for (size_t k = 0; fault == NULL && pair->now_ms % 8 == 0 && k < COUNT(keys); k++) {
         fault = inspect_key(pair, 0, keys[k], &hashes[0]);
         if (fault == NULL) fault = inspect_key(pair, 1, keys[k], &hashes[1]);

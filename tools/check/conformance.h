@@ -33,5 +33,8 @@ extern const struct conformance_check storage_checks[], node_wide_checks[];
  * another kind. The function returns NULL and sets error on failure. */
 struct store *conformance_store_open(const struct subject *subject, const char *policy,
                                      uint64_t max_items, uint64_t seed, struct error *error);
+/* conformance_compact() moves entries and objects, as background compaction does. It does this only
+ * for one in 256 consecutive values of now_ms. The caller holds no lock. */
+void conformance_compact(struct store *store, uint64_t now_ms);
 
 #endif

@@ -209,6 +209,7 @@ static int run_model(struct model *m, bool logged, struct error *error)
     for (i = 0; i < m->subject->n_steps / (m->weighs ? 4 : 1) && m->fault == NULL;
          i++, m->now_ms++) {
         if (m->fails && draw(m, 64) == 0) mem_fail_at(1 + draw(m, 3));
+        conformance_compact(m->store, m->now_ms);
         if (logged && draw(m, 3) == 0) step_log(m);
         else step_client(m);
         if (draw(m, 4096) == 0)

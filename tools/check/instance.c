@@ -4,6 +4,7 @@
 
 #include "core/base/mem.h"
 #include "core/plugin/stub_host.h"
+#include "core/store/compact.h"
 #include "tools/check/conformance.h"
 
 #define ALLOCATIONS_MAX 1000u
@@ -92,4 +93,13 @@ struct store *conformance_store_open(const struct subject *s, const char *policy
             return NULL;
     }
     return store_open(&settings, &choice, error);
+}
+
+void conformance_compact(struct store *store, uint64_t now_ms)
+{
+    if (now_ms % 256 != 128) return;
+    store_set_compact(store, STORE_COMPACT_EAGER);
+    /* The store starts at most one pass per second, so its clock runs faster. */
+    store_compact(store, 0, 1, now_ms * 4);
+    store_set_compact(store, STORE_COMPACT_OFF);
 }

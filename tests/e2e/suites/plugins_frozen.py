@@ -81,11 +81,22 @@ def weigh_with(scene, release):
         assert scales_metric(node, "bytes") == wire.ask("MEMORY", "USAGE", "k") > 50_000
 
 
+def expire_with(scene, release):
+    node = scene.node(plugins__load=FIXTURES / f"{release}_alarms.so", plugins__commands="alarms")
+    with node.wire() as wire, node.wire() as listener:
+        assert wire.ask("CONFIG", "SET", "notify-keyspace-events", "Kg") == "OK"
+        listener.ask("SUBSCRIBE", "__keyspace@0__:k")
+        assert wire.ask("ALARMS.ADD", "k", 9_000_000) == 1 and wire.ask("ALARMS.ADD", "k", 1) == 2
+        assert listener.reply() == [b"message", b"__keyspace@0__:k", b"rang"]
+        assert wire.ask("ALARMS.ADD", "k", 9_000_000) == 2 and wire.ask("TTL", "k") == -1
+
+
 def test_as_they_were_frozen(scene):
     serve_with(scene, "v1.0")
     store_with(scene, "v1.2")
     declare_with(scene, "v1.3")
     weigh_with(scene, "v1.4")
+    expire_with(scene, "v1.4")
 
 
 def test_with_structs_that_have_grown(scene):
@@ -93,6 +104,7 @@ def test_with_structs_that_have_grown(scene):
     store_with(scene, "v1.2_grown")
     declare_with(scene, "v1.3_grown")
     weigh_with(scene, "v1.4_grown")
+    expire_with(scene, "v1.4_grown")
 
 
 @long
@@ -115,5 +127,6 @@ def test_on_a_host_whose_structs_have_grown(scene):
         store_with(scene, "v1.2")
         declare_with(scene, "v1.3")
         weigh_with(scene, "v1.4")
+        expire_with(scene, "v1.4")
     finally:
         where.set_build(own)

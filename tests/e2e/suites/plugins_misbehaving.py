@@ -187,3 +187,13 @@ def test_the_checker_finds_what_is_wrong_and_passes_what_ships(_):
             assert code == 1 and "is an internal plugin" in said, said
         else:
             assert code == 0 and "not ok" not in said, said
+
+
+def test_the_checker_tests_compaction_and_expiring_elements(_):
+    for name, why in (("stack_compact", "two replicas hold different values"),
+                      ("stack_expiry", "removed the wrong number of elements")):
+        code, said = check("--quick", fixture(name))
+        assert code == 1 and why in said, said
+    for name in "v1.4_alarms", "v1.4_scales", "v1.0_random":
+        code, said = check("--quick", fixture(name))
+        assert code == 0 and "not ok" not in said, said
