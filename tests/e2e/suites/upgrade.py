@@ -5,7 +5,9 @@ import subprocess
 
 from kit import where
 from kit.cluster import Clients, Cluster, kill_the_leader, lead
+from kit.durable import ask_all
 from kit.runner import Skip, lasting, long
+from kit.until import until
 from suites.failover import Survivors, pipeline
 
 PREVIOUS_RELEASE = where.SOURCE / "tests" / "fixtures" / "previous-release"
@@ -64,7 +66,7 @@ def test_node_by_node(scene):
                     cluster.start(victim, program=its_program)
                     cluster.ready()
     clients.check()
-    # Both releases speak the same peer protocol, so there is no new version to wait for.
+    # The previous release has these commands too, so there is no new protocol version to wait for.
     with cluster.calm().nodes[0].wire() as wire:
         assert wire.ask("FUNCTION", "LOAD", LIBRARY) in ("kept", b"kept")
         assert wire.ask("FCALL", "size", 1, "kept") == wire.ask("LLEN", "list") == 2
@@ -75,4 +77,30 @@ def test_node_by_node(scene):
     with Survivors(cluster, [pipeline] * 2) as clients:  # An ACL change must survive the loss of its leader.
         kill_the_leader(cluster, lambda: clients.wait(100))
     assert not any("quarantin" in node.log() for node in cluster.nodes)
+    cluster.stop_all()
+
+
+@long
+@lasting(900)
+def test_reads_and_expiry_beside_the_previous_release(scene):
+    """Each release leads in turn, while the other one serves reads and receives the reports of this release."""
+    cluster = Cluster(scene, cluster__election_timeout="2s", cluster__wait="15s", cluster__scrub_interval="1s",
+                      storage__max_items=2000)
+    for i, program in enumerate((previous_program(), where.program(), where.program())):
+        cluster.start(i, program=program)
+    cluster.ready()
+    names = [f"{i:0400}" for i in range(300)]  # These keys fill more than one read-index request.
+    for leader, follower in (0, 1), (1, 0):
+        lead(cluster, leader)
+        with cluster.nodes[leader].wire(limit_s=60) as writer, cluster.nodes[follower].wire(limit_s=60) as reader:
+            assert set(ask_all(writer, [("SET", name, leader) for name in names[::2]])) == {"OK"}
+            assert writer.ask("HSET", f"h{leader}", "a", 1, "b", 2) == 2
+            assert writer.ask("HPEXPIRE", f"h{leader}", 50, "FIELDS", 1, "a") == [1]
+            until(lambda: reader.ask("HLEN", f"h{leader}") == 1, "the field to expire")  # noqa: B023
+            for _ in "linearizable", "READONLY":
+                assert ask_all(reader, [("GET", name) for name in names]) == [b"%d" % leader, None] * 150
+                assert reader.ask("READONLY") == "OK"
+            assert writer.ask("SET", "last", leader) == "OK"
+            until(lambda: reader.ask("GET", "last") == b"%d" % leader, "the follower to apply the write")  # noqa: B023
+    assert not any(word in node.log() for node in cluster.nodes for word in ("quarantin", "invalid"))
     cluster.stop_all()

@@ -12,6 +12,7 @@
 /* Maximum size of a read-index request. Reads whose keys do not fit wait for the next request. */
 #define ASK_BYTES (READ_BYTES_MAX + 64u)
 #define PAUSE_MS 1000u
+#define READONLY_LINGER_MS 10000u /* A read report causes commit announcements for this long. */
 
 /* ---- which reads ----------------------------------------------------------------------------- */
 
@@ -327,9 +328,12 @@ void follower_announce_commit(struct group *group)
     char at[24];
     struct pack p = pack_into(at, sizeof at);
 
-    if (!waiters_expected(group->replica->store) || group->applied != group->last_index ||
-        group->applied == f->announced_index || group->member->is_membership_group ||
-        !member_leads(group) || !protocol_is_active(c, PROTOCOL_2))
+    if (!waiters_expected(group->replica->store) &&
+        METRIC_READ(c->now_ms) >= METRIC_READ(f->readonly_until_ms))
+        return;
+    if (group->applied != group->last_index || group->applied == f->announced_index ||
+        group->member->is_membership_group || !member_leads(group) ||
+        !protocol_is_active(c, PROTOCOL_2))
         return;
     f->announced_index = group->applied;
     pack_u8(&p, READ_COMMIT);
@@ -348,7 +352,10 @@ static void on_ask(struct cluster *c, struct group *group, struct peer *peer, ui
     uint64_t term = unpack_u64(u);
 
     if (u->bad || !member_leads(group)) return;
-    if (term != READ_REPORT_TERM) {
+    if (term == READ_REPORT_TERM) {
+        METRIC_SET(group->member->follower.readonly_until_ms,
+                   METRIC_READ(c->now_ms) + READONLY_LINGER_MS);
+    } else {
         stall_lock(&group->lock);
         if (member_leads(group) && raft_term(group->raft) == term) {
             reads_confirm(c->queue, group, peer, number);

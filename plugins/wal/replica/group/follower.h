@@ -46,6 +46,8 @@ struct follower {
     uint64_t pause_until_ms;
     /* The newest commit index, and its term, that the leader has announced without a request. */
     uint64_t announced_index, announced_term;
+    /* A leader assumes until this time that followers serve READONLY reads (relaxed atomic). */
+    uint64_t readonly_until_ms;
 };
 
 /* follower_keep_reads() filters requests that are about to be forwarded to the leader of term. It
@@ -73,7 +75,8 @@ void follower_answer(const struct group *group, struct peer *peer, uint64_t numb
 
 /* follower_announce_commit() sends the commit index to the other voters once the leader has applied
  * its whole log. They would otherwise get it only with the next heartbeat, which would delay their
- * blocked clients. */
+ * blocked clients, and make READONLY reads miss the newest keys. The function does nothing if the
+ * cluster has neither kind of client. */
 void follower_announce_commit(struct group *group);
 
 #endif

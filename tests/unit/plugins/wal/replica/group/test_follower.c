@@ -135,3 +135,16 @@ Test(follower, readonly_reads_are_reported_and_sampled_if_there_are_too_many)
     reader.session.no_touch = true;
     cr_assert_eq(reported_of(100), 0);
 }
+
+Test(follower, a_follower_with_readonly_reads_applies_a_write_before_the_next_heartbeat)
+{
+    answer_of(&writer, "INCR key");
+    kit_run(&kit, 300);
+    reader.session.readonly = true;
+    reported_of(1);
+    for (int i = 0; i < 5; i++) {
+        answer_of(&writer, "INCR key");
+        kit_run(&kit, 5);
+        cr_assert_eq(cluster_group_at(from->cluster, 0)->applied, cluster_group_at(leader->cluster, 0)->applied);
+    }
+}
