@@ -94,16 +94,21 @@ def miss_ratio(reader, writer, trace, name):
 
 
 def test_the_miss_ratio_is_that_of_one_node(scene):
-    """Without reports, the loop misses always. The margin covers the random hash seeds on these short traces."""
+    """Without reports, the loop misses always. Each route has new nodes, because the policy's window adapts."""
+    def ratios_of(reader, writer):
+        return [miss_ratio(reader, writer, trace, name) for name, trace in (("loop", LOOP), ("skewed", SKEWED))]
+
     alone = scene.node(**CAPACITY).wire(limit_s=60)
-    cluster, (leader, follower, stale) = three(scene, persistence__sync="never", **CAPACITY)
-    assert stale.ask("READONLY") == "OK"
-    for name, trace in ("loop", LOOP), ("skewed", SKEWED):
-        ratios = [miss_ratio(reader, writer, trace, name)
-                  for reader, writer in ((alone, alone), (follower, follower), (stale, leader))]
-        print(name, ratios)
-        assert max(ratios) < ratios[0] + .05, (name, ratios)
-    cluster.stop_all()
+    expected = ratios_of(alone, alone)
+    for mode in "READWRITE", "READONLY":
+        (scene.directory / mode).mkdir()
+        cluster, (leader, follower, _) = three(scene, directory=scene.directory / mode, persistence__sync="never",
+                                               **CAPACITY)
+        assert mode == "READWRITE" or follower.ask(mode) == "OK"
+        ratios = ratios_of(follower, leader if mode == "READONLY" else follower)
+        print(mode, ratios, expected)
+        assert all(ratio < one + .03 for ratio, one in zip(ratios, expected)), (mode, ratios, expected)
+        cluster.stop_all()
 
 
 def test_readonly_hits_keep_a_key(scene):
