@@ -13,6 +13,7 @@
 /* Maximum size of a read-index request. Reads whose keys do not fit wait for the next request. */
 #define ASK_BYTES (READ_BYTES_MAX + 64u)
 #define PAUSE_MS 1000u
+#define READONLY_LINGER_MS 10000u /* A read report causes commit announcements for this long. */
 
 /* ---- which reads ----------------------------------------------------------------------------- */
 
@@ -332,7 +333,9 @@ void follower_announce_commit(struct group *group)
         group->member->is_membership_group || !member_leads(group) ||
         !protocol_is_active(c, PROTOCOL_2))
         return;
-    if (!waiters_expected(group->replica->store) && !share_note_change(group)) return;
+    if (!waiters_expected(group->replica->store) &&
+        METRIC_READ(c->now_ms) >= METRIC_READ(f->readonly_until_ms) && !share_note_change(group))
+        return;
     f->announced_index = group->applied;
     pack_u8(&p, READ_COMMIT);
     pack_u16(&p, group->index);
@@ -350,7 +353,10 @@ static void on_ask(struct cluster *c, struct group *group, struct peer *peer, ui
     uint64_t term = unpack_u64(u);
 
     if (u->bad || !member_leads(group)) return;
-    if (term != READ_REPORT_TERM) {
+    if (term == READ_REPORT_TERM) {
+        METRIC_SET(group->member->follower.readonly_until_ms,
+                   METRIC_READ(c->now_ms) + READONLY_LINGER_MS);
+    } else {
         stall_lock(&group->lock);
         if (member_leads(group) && raft_term(group->raft) == term) {
             reads_confirm(c->queue, group, peer, number);
