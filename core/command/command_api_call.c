@@ -10,7 +10,6 @@
 #include "core/command/execute.h"
 #include "core/command/script_host.h"
 #include "core/store/dry_run.h"
-#include "core/store/element_expiry.h"
 #include "core/store/tier.h"
 #include "core/store/types.h"
 
@@ -487,7 +486,7 @@ static void schedule_expiry(const struct call *call, const struct object *object
         loom_entry *e = key_index_find(&key->partition->keys, &key->key);
 
         if (e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT && object_of(e) == object)
-            element_expiry_schedule(key->partition, e, key->key.hash);
+            object_schedule(key->partition, e, key->key.hash);
     }
 }
 

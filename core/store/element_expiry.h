@@ -30,9 +30,6 @@
  * of the key. This counts as a write to the key, but not as an access. The function does nothing if
  * e has no expired elements. It returns 0 or LOOM_E_NOMEM. e may move. */
 int element_expiry_step(const struct store_key *key, loom_entry *e);
-/* element_expiry_schedule() sets the timer of e according to its value. Call it after an object has
- * been changed in place. It cannot fail. */
-void element_expiry_schedule(struct partition *p, loom_entry *e, uint64_t hash);
 
 /* These are the arguments and the results of logged_expired_elements(). */
 struct element_expiry_search {
@@ -51,15 +48,18 @@ void logged_expired_elements(struct partition *p, struct element_expiry_search *
 
 /* ---- internal to core/store ------------------------------------------------------------------ */
 
-/* element_expiry_cancel() frees the timer of e, if it has one. element_expiry_clear() frees all
- * timers. */
-void element_expiry_cancel(struct partition *p, const loom_entry *e, uint64_t hash);
+/* element_timer_set() makes the timer of e fire at due_ms, or frees it if due_ms is 0. It returns
+ * the number of bytes that the caller must charge, which is negative if a timer was freed. */
+int64_t element_timer_set(struct partition *p, const loom_entry *e, uint64_t hash, uint64_t due_ms);
+/* element_timer_first_due() returns false if no timer is due. Otherwise *ret is the key of the
+ * earliest timer, and borrows the name from that timer. */
+bool element_timer_first_due(const struct partition *p, struct loom_key *ret);
+/* element_timers_charge() returns the bytes that are charged for all timers, in O(n).
+ * element_expiry_clear() frees all timers, and the caller releases that charge. */
+int64_t element_timers_charge(const struct partition *p);
 void element_expiry_clear(struct partition *p);
 /* element_expiry_tick() replaces lost timers. In an in-memory store, it also removes expired
  * elements for about budget_us, and returns true if more remain. */
 bool element_expiry_tick(struct partition *p, uint32_t budget_us);
-/* element_expiry_report_end() is called before an expired entry is removed. If the entry ended with
- * its last element, the function counts the elements, publishes the events and returns true. */
-bool element_expiry_report_end(struct partition *p, loom_entry *e);
 
 #endif

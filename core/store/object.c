@@ -7,6 +7,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/store/element_expiry.h"
 #include "core/store/store_private.h"
 
 #define XXH_INLINE_ALL
@@ -332,4 +333,54 @@ int object_expire(const struct store_key *key, loom_entry **e, uint64_t expires_
     if (rc == 0) rc = entry_expire(key, e, expires_ms);
     if (rc == 0) set_end(key->partition, *e, object->ends_ms, was_ms);
     return rc;
+}
+
+void object_set_timer(struct partition *p, const loom_entry *e, uint64_t hash, uint64_t due_ms)
+{
+    int64_t grown = element_timer_set(p, e, hash, due_ms);
+
+    if (grown != 0) quota_account(p, grown, 0);
+}
+
+void object_schedule(struct partition *p, loom_entry *e, uint64_t hash)
+{
+    bool is_object = loom_entry_type(e) == LOOM_TYPE_OBJECT;
+
+    object_set_timer(p, e, hash, is_object ? object_due_ms(object_of(e)) : 0);
+}
+
+uint64_t object_count_expired(const struct object *object, uint64_t now_ms)
+{
+    const struct loom_type *type = object->type;
+
+    return LOOM_HAS(type, count_expired) ? type->count_expired(object->data, now_ms) : 0;
+}
+
+static void publish(struct partition *p, const loom_entry *e, uint32_t event_class,
+                    const char *name)
+{
+    if (!observer_is_enabled(p, event_class)) return;
+    const struct loom_key key = entry_key(p, e);
+
+    observer_notify_event(p, &key, event_class, name);
+}
+
+void object_report_expired(struct partition *p, loom_entry *e, uint64_t n)
+{
+    const struct loom_type *type = object_of(e)->type;
+
+    METRIC_ADD(p->stats.expired_elements, n);
+    publish(p, e, type->expiry_event_class, type->expiry_event);
+}
+
+bool object_report_end(struct partition *p, loom_entry *e)
+{
+    if (loom_entry_type(e) != LOOM_TYPE_OBJECT) return false;
+    const struct object *object = object_of(e);
+
+    if (!LOOM_HAS(object->type, count_expired) || object->ends_ms != entry_deadline_ms(e))
+        return false;
+    object_report_expired(p, e, object_count_expired(object, p->now_ms));
+    publish(p, e, LOOM_EVENT_GENERIC, "del");
+    return true;
 }

@@ -89,4 +89,19 @@ void partition_end_at(struct partition *p, loom_entry *e, uint64_t ends_ms);
  * the memory limit. The caller calls store_rebalance() afterwards. */
 void partition_settle(const struct store_key *key, struct object *object);
 
+/* ---- expiring elements (element_expiry.h), with the partition's lock held -------------------- */
+
+/* object_schedule() sets the timer of e according to its value. Call it after an object has been
+ * changed in place. object_set_timer() sets the timer to due_ms, or frees it if due_ms is 0. Both
+ * functions charge the timer to the partition, and cannot fail. */
+void object_schedule(struct partition *p, loom_entry *e, uint64_t hash);
+void object_set_timer(struct partition *p, const loom_entry *e, uint64_t hash, uint64_t due_ms);
+/* object_count_expired() returns the number of expired elements that are still stored. */
+uint64_t object_count_expired(const struct object *object, uint64_t now_ms);
+/* object_report_expired() counts n elements that were removed from e, and publishes the event. */
+void object_report_expired(struct partition *p, loom_entry *e, uint64_t n);
+/* object_report_end() is called before an expired entry is removed. If the entry ended with its
+ * last element, the function counts the elements, publishes the events and returns true. */
+bool object_report_end(struct partition *p, loom_entry *e);
+
 #endif

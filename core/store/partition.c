@@ -8,9 +8,6 @@
 #include "core/store/object.h"
 #include "core/store/tier_private.h"
 
-/* One tick frees this many allocations of dropped objects. The server's threads free the rest. */
-#define RECLAIM_BUDGET 16
-
 /* This bit of touch_kind enables access tracking. Storing it there saves a branch on each hit. */
 #define TOUCH_TRACKED 0x80u
 #define TOUCH_TIERED 0x20u   /* This bit of touch_kind is set if the store has a storage tier. */
@@ -126,7 +123,7 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     /* The caller notifies the observer once, with observer_changed_all(). */
     if (why == LOOM_CLEARED) watch_notify(p, e, hash, true);
     else watch_changed(p, e, hash, true);
-    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) element_expiry_cancel(p, e, hash);
+    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) object_set_timer(p, e, hash, 0);
     value_account(p, e, -1);
     count_items(p, e, -1);
     entry_release(p, e);
@@ -173,7 +170,7 @@ void partition_evict(struct partition *p, loom_entry *e, uint64_t hash)
 void partition_remove_expired(void *arg, loom_entry *e)
 {
     struct partition *p = arg;
-    bool has_ended = element_expiry_report_end(p, e);
+    bool has_ended = object_report_end(p, e);
 
     remove_lapsed(p, e, entry_hash(p, e), LOOM_EXPIRED, has_ended ? 0 : EVENT_EXPIRED);
     if (!has_ended) METRIC_ADD(p->stats.expired, 1);
@@ -200,7 +197,7 @@ static int insert(const struct store_key *key, const struct loom_value *v, int64
     METRIC_ADD(p->stats.inserts, 1);
     count_items(p, e, 1);
     use_entry(p, charge, 1);
-    if (v->type == LOOM_TYPE_OBJECT) element_expiry_schedule(p, e, key->key.hash);
+    if (v->type == LOOM_TYPE_OBJECT) object_schedule(p, e, key->key.hash);
     *ret = e;
     return 0;
 }
@@ -225,7 +222,7 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
     if (reinsert) policy_insert(p, e, key->key.hash);
     else policy_move(p, old, e);
     if (v->type == LOOM_TYPE_OBJECT || loom_entry_type(old) == LOOM_TYPE_OBJECT)
-        element_expiry_schedule(p, e, key->key.hash);
+        object_schedule(p, e, key->key.hash);
     value_account(p, old, -1);
     count_items(p, old, -1);
     /* A blob of the same size does not necessarily reuse the memory of the old blob. */
@@ -483,6 +480,7 @@ void partition_free_entries(struct partition *p)
     do cursor = key_index_scan(&p->keys, cursor, free_each, p);
     while (cursor != 0);
     key_index_clear(&p->keys);
+    quota_account(p, -element_timers_charge(p), 0);
     element_expiry_clear(p);
 }
 
@@ -583,25 +581,4 @@ void partition_record_lock_time(struct partition *p, uint64_t start_ns)
     uint64_t held_ns = clock_monotonic_ns() - start_ns;
 
     if (held_ns > p->stats.lock_max_ns) METRIC_SET(p->stats.lock_max_ns, held_ns);
-}
-
-uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, uint32_t budget_us)
-{
-    struct partition *p = &store->partitions[partition];
-    uint64_t removed = 0;
-
-    partition_lock(p, now_ms);
-    uint64_t start_ns = clock_monotonic_ns();
-    key_index_step(&p->keys, INDEX_TICK_BUCKETS);
-    METRIC_SET(p->compaction.has_oversized_index, key_index_is_oversized(&p->keys));
-    if (!p->logged)
-        removed = partition_expired(p, budget_us, UINT64_MAX, partition_remove_expired, p);
-    if (element_expiry_tick(p, budget_us)) METRIC_SET(p->expire_behind, true);
-    proxies_sweep(p, now_ms);
-    quota_release(p);
-    partition_record_lock_time(p, start_ns);
-    partition_unlock(p);
-    store_rebalance(store, now_ms);
-    objects_reclaim(RECLAIM_BUDGET);
-    return removed;
 }

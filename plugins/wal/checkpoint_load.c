@@ -11,7 +11,6 @@
 #include "core/base/blob.h"
 #include "core/base/clock.h"
 #include "core/store/checkpoint_record.h"
-#include "core/store/element_expiry.h"
 #include "core/store/object.h"
 #include "core/store/tier_private.h"
 
@@ -155,7 +154,7 @@ static int insert_chunk(struct load *l, const struct loaded *one, uint64_t i, lo
     int rc = load_chunk(object, one->chunk);
 
     object_recharge(&one->key, object);
-    if (rc == 0) element_expiry_schedule(one->key.partition, e, one->key.key.hash);
+    if (rc == 0) object_schedule(one->key.partition, e, one->key.key.hash);
     return rc == 0 ? 0 : load_failed(l, one, i, rc);
 }
 

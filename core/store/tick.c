@@ -1,0 +1,29 @@
+/* This file runs the periodic maintenance of a partition (see store_tick() in store.h). */
+#include "core/base/clock.h"
+#include "core/store/element_expiry.h"
+#include "core/store/object.h"
+#include "core/store/store_private.h"
+
+/* One tick frees this many allocations of dropped objects. The server's threads free the rest. */
+#define RECLAIM_BUDGET 16
+
+uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, uint32_t budget_us)
+{
+    struct partition *p = &store->partitions[partition];
+    uint64_t removed = 0;
+
+    partition_lock(p, now_ms);
+    uint64_t start_ns = clock_monotonic_ns();
+    key_index_step(&p->keys, INDEX_TICK_BUCKETS);
+    METRIC_SET(p->compaction.has_oversized_index, key_index_is_oversized(&p->keys));
+    if (!p->logged)
+        removed = partition_expired(p, budget_us, UINT64_MAX, partition_remove_expired, p);
+    if (element_expiry_tick(p, budget_us)) METRIC_SET(p->expire_behind, true);
+    proxies_sweep(p, now_ms);
+    quota_release(p);
+    partition_record_lock_time(p, start_ns);
+    partition_unlock(p);
+    store_rebalance(store, now_ms);
+    objects_reclaim(RECLAIM_BUDGET);
+    return removed;
+}
