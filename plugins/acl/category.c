@@ -140,13 +140,21 @@ uint32_t category_stored_key(uint32_t argc, const struct slice *argv)
     return found;
 }
 
-uint32_t category_migrated_key(uint32_t argc, const struct slice *argv)
+uint32_t category_keys_option(uint32_t argc, const struct slice *argv)
 {
-    for (uint32_t i = 6; i < argc && argv[3].bytes == 0; i++) {
+    for (uint32_t i = 6; i < argc; i++) {
         if (slice_is(argv[i], "keys")) return i + 1;
         i += slice_is(argv[i], "auth") ? 1 : slice_is(argv[i], "auth2") ? 2 : 0;
     }
-    return 3;
+    return 0;
+}
+
+/* migrated_key() returns the index of the first key of a MIGRATE command. */
+static uint32_t migrated_key(uint32_t argc, const struct slice *argv)
+{
+    uint32_t first = category_keys_option(argc, argv);
+
+    return first != 0 && argv[3].bytes == 0 ? first : 3;
 }
 
 uint32_t category_refused_key(const struct command *def, uint32_t argc, const struct slice *argv,
@@ -160,7 +168,7 @@ uint32_t category_refused_key(const struct command *def, uint32_t argc, const st
     struct key_positions positions;
 
     if (def->shape == SHAPE_KEYS_OPTION) {
-        uint32_t first = category_migrated_key(argc, argv);
+        uint32_t first = migrated_key(argc, argv);
 
         for (uint32_t i = first; i < (first == 3 ? 4 : argc); i++)
             if (!allows(arg, argv[i], KEY_BOTH)) return i;

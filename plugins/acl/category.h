@@ -40,9 +40,9 @@ uint32_t category_refused_key(const struct command *def, uint32_t argc, const st
 uint32_t category_key_pattern(const struct command *def, uint32_t argc, const struct slice *argv);
 /* category_stored_key() returns the index in argv of the key that SORT writes, or 0 for none. */
 uint32_t category_stored_key(uint32_t argc, const struct slice *argv);
-/* category_migrated_key() returns the index of the first key of MIGRATE. With the KEYS option, all
- * arguments from that index on are keys. The result 3 means that argv[3] is the only key. */
-uint32_t category_migrated_key(uint32_t argc, const struct slice *argv);
+/* category_keys_option() returns the index of the argument after the KEYS option of MIGRATE, or 0
+ * if the command does not have that option. */
+uint32_t category_keys_option(uint32_t argc, const struct slice *argv);
 /* category_has_read_write_option() returns true if an option makes the command both read and write
  * its keys, as GET does for SET. */
 bool category_has_read_write_option(const struct command *def, uint32_t argc,

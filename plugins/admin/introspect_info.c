@@ -61,23 +61,6 @@ size_t introspect_n_children(const struct command *command)
     return n;
 }
 
-void introspect_reply_words(struct reply *reply, struct slice words,
-                            void (*reply_word)(struct reply *reply, const char *word))
-{
-    uint64_t n = words.bytes > 0;
-
-    for (size_t i = 0; i < words.bytes; i++) n += words.at[i] == ' ';
-    reply_set(reply, n);
-    for (size_t start = 0, i = 1; i <= words.bytes; i++) {
-        char word[48];
-
-        if (i < words.bytes && words.at[i] != ' ') continue;
-        snprintf(word, sizeof word, "%.*s", (int)(i - start), words.at + start);
-        reply_word(reply, word);
-        start = i + 1;
-    }
-}
-
 /* reply_key_range() writes the fixed key positions, which older clients use. */
 static void reply_key_range(struct reply *reply, const struct command *command)
 {
@@ -112,6 +95,5 @@ void introspect_reply_command(struct reply *reply, const struct command *command
     introspect_reply_key_specs(reply, command);
     if (n_children > 0) reply_array(reply, n_children);
     else reply_set(reply, 0); /* Valkey uses this type if there are no subcommands. */
-    ;
     for (size_t i = 0; i < n_children; i++) introspect_reply_command(reply, &command->children[i]);
 }

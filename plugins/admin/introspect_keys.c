@@ -45,6 +45,23 @@ static struct slice group_flags(const struct command *command, const struct loom
 
 /* ---- key specifications ---------------------------------------------------------------------- */
 
+void introspect_reply_words(struct reply *reply, struct slice words,
+                            void (*reply_word)(struct reply *reply, const char *word))
+{
+    uint64_t n = words.bytes > 0;
+
+    for (size_t i = 0; i < words.bytes; i++) n += words.at[i] == ' ';
+    reply_set(reply, n);
+    for (size_t start = 0, i = 1; i <= words.bytes; i++) {
+        char word[48];
+
+        if (i < words.bytes && words.at[i] != ' ') continue;
+        snprintf(word, sizeof word, "%.*s", (int)(i - start), words.at + start);
+        reply_word(reply, word);
+        start = i + 1;
+    }
+}
+
 /* reply_spec() begins a {type, spec} map. The caller writes the spec's fields. */
 static void reply_spec(struct reply *reply, const char *type, uint64_t n_fields)
 {
@@ -131,6 +148,15 @@ static void query_set_run(struct key_query *q, size_t run, uint32_t first, uint3
     q->positions.n += n;
 }
 
+/* query_find_migrated() finds the keys of MIGRATE. With the option KEYS, the key must be empty. */
+static void query_find_migrated(struct key_query *q)
+{
+    uint32_t first = category_keys_option(q->argc, q->argv);
+
+    if (first == 0 || first == q->argc) query_set_run(q, 0, 3, 1);
+    else if (q->argv[3].bytes == 0) query_set_run(q, 0, first, q->argc - first);
+}
+
 static void query_find_keys(struct key_query *q)
 {
     struct command by_groups = *q->command;
@@ -138,9 +164,7 @@ static void query_find_keys(struct key_query *q)
     introspect_key_groups(q->command, q->groups);
     q->positions = (struct key_positions){.step = 1};
     if (q->command->shape == SHAPE_KEYS_OPTION) {
-        uint32_t first = category_migrated_key(q->argc, q->argv);
-
-        query_set_run(q, 0, first, first == 3 ? 1 : q->argc - first);
+        query_find_migrated(q);
     } else if (q->command->shape == SHAPE_KEY_PATTERNS) {
         uint32_t stored = category_stored_key(q->argc, q->argv);
 
@@ -150,6 +174,10 @@ static void query_find_keys(struct key_query *q)
         by_groups.key_groups = q->groups;
         command_key_positions(&by_groups, q->argc, q->argv, &q->positions);
     }
+    /* An invalid number of keys also hides the other keys, such as a destination. */
+    for (size_t i = 0; i < LOOM_KEY_GROUPS; i++)
+        if (q->groups[i].count_at != 0 && q->positions.runs[i].n == 0)
+            q->positions = (struct key_positions){.step = 1};
 }
 
 /* As in Valkey, a malformed BITFIELD counts as a write. */

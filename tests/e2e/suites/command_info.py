@@ -11,9 +11,10 @@ ADDED_SINCE_8 = {
     "allow_busy": {"select", *(f"client|{name}" for name in
                                "caching capa getname getredir id no-evict no-touch reply setinfo setname".split())}}
 MORE_SHAPES = ["SET k v IFEQ a", "PFMERGE d a b", "EVAL s 0", "EVAL s 2 a", "ZUNION 3 a b", "SORT_RO k BY p", "PING",
-               "SORT k STORE a STORE b", "SORT k BY store GET store", "MSETEX 2 a 1 b 2 NX", "OBJECT ENCODING k"]
+               "SORT k STORE a STORE b", "SORT k BY store GET store", "MSETEX 2 a 1 b 2 NX", "OBJECT ENCODING k",
+               "ZUNIONSTORE d 0 a", "ZINTERSTORE d x a", "ZDIFFSTORE d 2 a", "MIGRATE h 1 k 0 1 KEYS a"]
 MIGRATIONS = [["MIGRATE", "h", 1, "", 0, 1, *rest.split()]
-              for rest in ("KEYS a b", "COPY AUTH keys KEYS a", "AUTH2 u keys KEYS a b")]
+              for rest in ("KEYS a b", "KEYS", "COPY AUTH keys KEYS a", "AUTH2 u keys KEYS a b")]
 
 
 def both(scene):
