@@ -38,4 +38,12 @@ bool client_text_set(struct call *call, char **field, struct slice text);
 void client_list(struct call *call);
 void client_kill(struct call *call);
 
+/* kill_wait_begin() postpones a CLIENT KILL that has killed other connections, until their event
+ * loops have freed them or a second has passed. It returns false if the command must reply now, for
+ * example inside a transaction. Whenever the command runs, it first calls kill_wait_continue(),
+ * which stores the number of killed connections unless it returns KILL_WAIT_NONE. */
+enum kill_wait_state { KILL_WAIT_NONE, KILL_WAIT_POSTPONED, KILL_WAIT_OVER };
+bool kill_wait_begin(struct call *call, uint64_t n_killed);
+enum kill_wait_state kill_wait_continue(struct call *call, uint64_t *ret_n_killed);
+
 #endif

@@ -89,6 +89,14 @@ static bool parse_ids(struct call *call, uint32_t *arg, struct text *ids)
     return !ids->failed;
 }
 
+/* is_capa_list() returns true if each character names a capability. Only "r" (redirect) exists. */
+static bool is_capa_list(struct slice text)
+{
+    for (size_t i = 0; i < text.bytes; i++)
+        if (text.at[i] != 'r') return false;
+    return true;
+}
+
 static bool parse_value(struct call *call, enum filter_kind kind, struct filter *filter)
 {
     struct slice text = filter->text;
@@ -103,7 +111,7 @@ static bool parse_value(struct call *call, enum filter_kind kind, struct filter 
         call_error(call, "No such user '%.*s'", CMD_SHOWN(text, 128));
     else if (kind == FILTER_DB && (!is_number || filter->number >= STORE_DBS))
         call_error(call, "DB number should be between 0 and %u", STORE_DBS - 1);
-    else if (kind == FILTER_CAPA && !slice_equal_text(text, "r"))
+    else if (kind == FILTER_CAPA && !is_capa_list(text))
         call_error(call, "Unknown capa found in the provided filter: %.*s", CMD_SHOWN(text, 128));
     else if (is_time && !bytes_to_i64(text, &seconds))
         call_error(call, "%s is not an integer or out of range", time_name);
@@ -187,7 +195,7 @@ static bool filter_matches(const struct choice *choice, enum filter_kind kind,
     case FILTER_LIB_VER: return text_is(filter->text, s->lib_version);
     case FILTER_DB: return METRIC_READ(s->db) == filter->number;
     case FILTER_FLAGS: return flags_match(conn, filter->text);
-    case FILTER_CAPA: return METRIC_READ(s->accepts_redirect);
+    case FILTER_CAPA: return filter->text.bytes == 0 || METRIC_READ(s->accepts_redirect);
     case FILTER_MAXAGE: return seconds_since(choice, conn->created_ms) >= filter->number;
     case FILTER_IDLE: return seconds_since(choice, METRIC_READ(conn->active_ms)) >= filter->number;
     case FILTER_SKIPME: return s->id != choice->caller_id || slice_is(filter->text, "no");
@@ -255,6 +263,13 @@ static void kill_caller(struct conn *conn)
     pthread_mutex_unlock(&conn->loop->conns_lock);
 }
 
+static void reply_killed(struct call *call, uint64_t n)
+{
+    if (call->argc > 3) reply_int(call->reply, (int64_t)n);
+    else if (n == 0) call_error(call, "No such client");
+    else reply_ok(call->reply);
+}
+
 /* kill_chosen() closes the matching connections. A connection that has closed in the meantime is
  * not counted. */
 static void kill_chosen(struct call *call, struct choice *choice)
@@ -272,16 +287,18 @@ static void kill_chosen(struct call *call, struct choice *choice)
         if (ids[i] == choice->caller_id) kill_caller(conn_of(call->session));
         n += ids[i] == choice->caller_id || conn_kill(server_of(call), ids[i]);
     }
-    if (call->argc > 3) reply_int(call->reply, (int64_t)n);
-    else if (n == 0) call_error(call, "No such client");
-    else reply_ok(call->reply);
+    if (n == 0 || !kill_wait_begin(call, n)) reply_killed(call, n);
 }
 
 void client_kill(struct call *call)
 {
     struct choice choice = {.caller_id = call->session->id, .now_ms = call->now_ms};
     bool old_form = call->argc == 3;
+    uint64_t n_killed = 0;
+    enum kill_wait_state state = kill_wait_continue(call, &n_killed);
 
+    if (state == KILL_WAIT_OVER) reply_killed(call, n_killed);
+    if (state != KILL_WAIT_NONE) return;
     choice.filters[0][FILTER_SKIPME] = (struct filter){!old_form, .text = slice_of_text("yes")};
     if (old_form) choice.filters[0][FILTER_ADDR] = (struct filter){true, .text = call->argv[2]};
     if (old_form || parse_filters(call, &choice)) kill_chosen(call, &choice);

@@ -7,7 +7,6 @@
 #include "core/base/glob.h"
 #include "core/base/mem.h"
 #include "core/command/call.h"
-#include "core/command/transaction.h"
 #include "core/server/cmd_defs.h"
 #include "plugins/common/rdb.h"
 #include "plugins/scripting/functions.h"
@@ -323,11 +322,15 @@ static void run_function_dump(struct call *call)
 
 /* ---- STATS ----------------------------------------------------------------------------------- */
 
-static void reply_function_stats(struct reply *reply, const uint64_t n[METADATA_KINDS])
+/* Inside a transaction no script is reported, because every replica must give the same reply. */
+static void reply_function_stats(struct call *call, const uint64_t n[METADATA_KINDS])
 {
+    struct reply *reply = call->reply;
+
     reply_map(reply, 2);
     reply_text(reply, "running_script");
-    busy_describe(reply);
+    if (call->locked || call->applying) reply_null(reply);
+    else busy_describe(reply);
     reply_text(reply, "engines");
     reply_map(reply, 1);
     reply_text(reply, "LUA");
@@ -338,22 +341,21 @@ static void reply_function_stats(struct reply *reply, const uint64_t n[METADATA_
 
 static void run_function_stats(struct call *call)
 {
-    reply_function_stats(call->reply, metadata_of(call)->n);
+    reply_function_stats(call, metadata_of(call)->n);
 }
 
 void function_stats_local(struct call *call)
 {
     const struct script_cache_totals count = script_cache_totals(call->store);
 
-    reply_function_stats(call->reply, count.n);
+    reply_function_stats(call, count.n);
 }
 
 #define STATS_ROUTED_EPOCH 5
 
 /* function_stats_on_arrival() decides where FUNCTION STATS runs. In a cluster, it is routed like
  * FUNCTION LIST, so that a connection sees its own writes. It runs on this node without locks if a
- * script is running here, because the command must then report that script without waiting for it.
- * It also stays here in a transaction, since its reply differs between replicas. */
+ * script is running here, because the command must then report that script without waiting for it. */
 static int function_stats_on_arrival(struct call *call, struct normalized *n)
 {
     static const struct command local =
@@ -361,7 +363,7 @@ static int function_stats_on_arrival(struct call *call, struct normalized *n)
     const struct executor *x = call->executor;
 
     (void)n;
-    if (!x->propose_reads || METRIC_READ(x->loading) || session_in_multi(call->session) ||
+    if (!x->propose_reads || METRIC_READ(x->loading) ||
         METRIC_READ(x->epochs->of[EPOCH_OWN_SET]) < STATS_ROUTED_EPOCH || busy_is_running())
         call->command = &local;
     return 0;

@@ -23,6 +23,19 @@ def test_a_killed_client_is_not_listed(scene):
                 assert [killer.reply() for _ in range(3)] == [1, 0, b""]
 
 
+def test_a_killed_client_is_not_counted(scene):
+    node = scene.node(server__threads=2)
+    with node.wire() as killer:
+        until(lambda: b"connected_clients:1\r" in killer.ask("INFO", "clients"), "the other connections to close")
+        for _ in range(10):
+            with node.wire() as first, node.wire() as second:
+                first.ask("SUBSCRIBE", "news"), second.ask("SUBSCRIBE", "news")
+                killer.send(command("CLIENT", "KILL", "TYPE", "pubsub") + command("PUBSUB", "NUMSUB", "news") +
+                            command("INFO", "clients"))
+                assert [killer.reply(), killer.reply()] == [2, [b"news", 0]]
+                assert b"connected_clients:1\r" in killer.reply()
+
+
 def test_client_capa(scene):
     node = scene.node()
     with node.wire() as wire, node.wire() as other:
@@ -67,6 +80,9 @@ def test_a_connection_sees_its_own_metadata_writes(scene):
                 assert wire.ask("FUNCTION", "STATS")[3][1][1::2] == [1, 1]
                 assert wire.ask("FUNCTION", "FLUSH") == "OK"
                 assert wire.ask("FUNCTION", "STATS")[3][1][1::2] == [0, 0] and wire.ask("FUNCTION", "LIST") == []
+                assert wire.ask("FUNCTION", "LOAD", LIBRARY) == b"library" and wire.ask("FUNCTION", "FLUSH") == "OK"
+                wire.send(command("MULTI") + command("FUNCTION", "STATS") + command("EXEC"))
+                assert [wire.reply() for _ in range(3)][2][0][3][1][1::2] == [0, 0]
                 sha = wire.ask("SCRIPT", "LOAD", "return 1")
                 assert wire.ask("SCRIPT", "EXISTS", sha) == [1]
                 assert wire.ask("SCRIPT", "FLUSH") == "OK" and wire.ask("SCRIPT", "EXISTS", sha) == [0]

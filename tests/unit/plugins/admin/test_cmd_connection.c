@@ -211,7 +211,7 @@ Test(cmd_client, kill)
     kit.now_ms += 10000;
     CMD_STEPS(&kit, {"CLIENT KILL SKIPME no MAXAGE 10", ":1\r\n"});
     cr_expect(session->close_after_reply);
-    session->close_after_reply = false;
+    session->close_after_reply = conn_of(session)->killed = false;
     CMD_STEPS(&kit, {"CLIENT KILL ID 1 SKIPME no", ":1\r\n"});
     cr_expect(session->close_after_reply);
     cmd_kit_close(&kit);
