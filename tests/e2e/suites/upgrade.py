@@ -6,6 +6,7 @@ import subprocess
 from kit import where
 from kit.cluster import Clients, Cluster, kill_the_leader, lead
 from kit.runner import Skip, lasting, long
+from kit.until import until
 from suites.failover import Survivors, pipeline
 
 PREVIOUS_RELEASE = where.SOURCE / "tests" / "fixtures" / "previous-release"
@@ -37,6 +38,15 @@ def previous_program():
     return source / "build" / "dev" / "loomcache"
 
 
+def write_expiring_fields(cluster):
+    """Writes hashes whose fields expire. Both releases must compute the same checksums for them."""
+    with cluster.calm().nodes[0].wire() as wire:
+        assert wire.ask("HSETEX", "brief", "PX", 1, "FIELDS", 1, "a", 1) == 1
+        assert wire.ask("HSETEX", "lasting", "EX", 9000, "FIELDS", 1, "a", 1) == 1
+        assert wire.ask("EXPIRE", "lasting", 9999) == wire.ask("PERSIST", "lasting") == 1
+        assert wire.ask("HSETEX", "kept", "PX", 1, "FIELDS", 1, "c", "v" * 50000) == 1
+
+
 @long
 @lasting(900)
 def test_node_by_node(scene):
@@ -54,6 +64,8 @@ def test_node_by_node(scene):
             cluster.stop(i)
             cluster.start(i, program=program or where.program(), cluster__scrub_interval=None if program else "1s")
             cluster.ready()
+            if i < 2:
+                write_expiring_fields(cluster)
             clients.wait(500)
             if i < 2:  # Kill a leader of each release while the cluster has members of both.
                 for victim, its_program in ((0, program or where.program()), (2, previous)):
@@ -64,8 +76,9 @@ def test_node_by_node(scene):
                     cluster.start(victim, program=its_program)
                     cluster.ready()
     clients.check()
-    # Both releases speak the same peer protocol, so there is no new version to wait for.
     with cluster.calm().nodes[0].wire() as wire:
+        until(lambda: wire.ask("DELEX", "lasting") == 1, "the new peer protocol to be active")
+        until(lambda: wire.ask("MEMORY", "USAGE", "kept") < 50000, "the expired field to be removed")
         assert wire.ask("FUNCTION", "LOAD", LIBRARY) in ("kept", b"kept")
         assert wire.ask("FCALL", "size", 1, "kept") == wire.ask("LLEN", "list") == 2
         assert wire.ask("ZCARD", "ranks") == wire.ask("SCARD", "set") == wire.ask("XLEN", "stream") == 1
