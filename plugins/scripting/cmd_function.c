@@ -355,7 +355,7 @@ void function_stats_local(struct call *call)
 
 /* function_stats_on_arrival() decides where FUNCTION STATS runs. In a cluster, it is routed like
  * FUNCTION LIST, so that a connection sees its own writes. It runs on this node without locks if a
- * script is running here, because the command must then report that script without waiting for it. */
+ * script is running here, because it must then report that script without waiting for it. */
 static int function_stats_on_arrival(struct call *call, struct normalized *n)
 {
     static const struct command local =
