@@ -2,6 +2,7 @@
 
 The plugin tests/abi/fixtures/moody.c is the backend that fails on demand.
 """
+import contextlib
 import hashlib
 import random
 import re
@@ -120,11 +121,20 @@ def test_every_type_as_valkey(scene):
         raise AssertionError("the values stay in memory")
 
 
+def allocated_bytes(directory):
+    """Returns the disk space of the directory's files. The node may delete a file after it has been listed."""
+    n_blocks = 0
+    for file in directory.iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            n_blocks += file.stat().st_blocks
+    return n_blocks * 512
+
+
 def test_full_backend_drops_the_oldest(scene):
     directory = scene.directory / "values"
     with scene.node(**on_disk(directory, storage__max_stored="16MiB", eviction__policy="fifo")).wire() as wire:
         fill(wire, range(9000))
-        assert sum(file.stat().st_blocks * 512 for file in directory.iterdir()) <= 16 * MIB
+        assert allocated_bytes(directory) <= 16 * MIB
         assert wire.ask("EXISTS", *range(3000)) == 0 and wire.ask("EXISTS", *range(7000, 9000)) == 2000
         assert len(present(wire, range(9000))) > 2000
 
