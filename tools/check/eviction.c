@@ -38,56 +38,56 @@ static struct store_key key_of(struct store *store, const uint32_t *number)
 
 /* ---- the sum of the sizes -------------------------------------------------------------------- */
 
-/* The ledger intercepts the callbacks of one policy instance, and sums env->charged() as a
+/* This struct intercepts the callbacks of one policy instance, and sums env->charged() as a
  * size-aware policy would. */
 static struct {
     const struct policy *policy;
     struct loom_eviction_ops ops; /* The plugin's own callbacks. */
     uint64_t bytes;
-} ledger;
+} charge_sum;
 
-static uint64_t ledger_charged(const loom_entry *e)
+static uint64_t charge_sum_charged(const loom_entry *e)
 {
-    return ledger.policy->env.charged(&ledger.policy->instance->host, e);
+    return charge_sum.policy->env.charged(&charge_sum.policy->instance->host, e);
 }
 
-static void ledger_inserted(void *self, loom_entry *e, uint64_t hash)
+static void charge_sum_inserted(void *self, loom_entry *e, uint64_t hash)
 {
-    ledger.bytes += ledger_charged(e);
-    ledger.ops.inserted(self, e, hash);
+    charge_sum.bytes += charge_sum_charged(e);
+    charge_sum.ops.inserted(self, e, hash);
 }
 
-static void ledger_reweighed(void *self, loom_entry *e, uint64_t before)
+static void charge_sum_reweighed(void *self, loom_entry *e, uint64_t before)
 {
-    ledger.bytes += ledger_charged(e) - before;
-    if (ledger.ops.reweighed != NULL) ledger.ops.reweighed(self, e, before);
+    charge_sum.bytes += charge_sum_charged(e) - before;
+    if (charge_sum.ops.reweighed != NULL) charge_sum.ops.reweighed(self, e, before);
 }
 
-static void ledger_removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
+static void charge_sum_removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
 {
-    ledger.bytes -= ledger_charged(e);
-    ledger.ops.removed(self, e, hash, why);
+    charge_sum.bytes -= charge_sum_charged(e);
+    charge_sum.ops.removed(self, e, hash, why);
 }
 
 /* Without cleared(), the host reports the removal of every entry. */
-static void ledger_begin(struct policy *policy)
+static void charge_sum_begin(struct policy *policy)
 {
-    ledger.policy = policy;
-    ledger.ops = policy->ops;
-    ledger.bytes = 0;
-    policy->ops.inserted = ledger_inserted;
-    policy->ops.reweighed = ledger_reweighed;
-    policy->ops.removed = ledger_removed;
+    charge_sum.policy = policy;
+    charge_sum.ops = policy->ops;
+    charge_sum.bytes = 0;
+    policy->ops.inserted = charge_sum_inserted;
+    policy->ops.reweighed = charge_sum_reweighed;
+    policy->ops.removed = charge_sum_removed;
     policy->ops.cleared = NULL;
 }
 
-static void ledger_end(struct model *m)
+static void charge_sum_end(struct model *m)
 {
     if (store_logged(m->store)) partition_apply(m->p, m->now_ms);
     else partition_lock(m->p, m->now_ms);
     partition_clear(m->p, -1);
     partition_unlock(m->p);
-    if (ledger.bytes != 0)
+    if (charge_sum.bytes != 0)
         m->fault = "the sum of charged() over inserted(), reweighed() and removed() is not 0 after "
                    "the last entry was removed";
 }
@@ -205,7 +205,7 @@ static int run_model(struct model *m, bool logged, struct error *error)
     m->p = store_partition(m->store, 0);
     m->now_ms = CONFORMANCE_NOW_MS;
     random_seed(&m->random, 1);
-    if (m->weighs) ledger_begin(m->p->policy);
+    if (m->weighs) charge_sum_begin(m->p->policy);
     for (i = 0; i < m->subject->n_steps / (m->weighs ? 4 : 1) && m->fault == NULL;
          i++, m->now_ms++) {
         if (m->fails && draw(m, 64) == 0) mem_fail_at(1 + draw(m, 3));
@@ -218,7 +218,7 @@ static int run_model(struct model *m, bool logged, struct error *error)
         if (i % VERIFY_EVERY == 0 || m->p->policy->n_faults > 0) verify_model(m);
     }
     mem_fail_at(0);
-    if (m->weighs && m->fault == NULL) ledger_end(m);
+    if (m->weighs && m->fault == NULL) charge_sum_end(m);
     if (m->fault != NULL)
         return error_set(error, LOOM_E_STATE, "step %" PRIu64 ": %s", i, m->fault);
     store_close(m->store);
@@ -228,7 +228,7 @@ static int run_model(struct model *m, bool logged, struct error *error)
                      mem_used(MEM_PLUGIN) - before);
 }
 
-/* run_models() runs one model with policy swaps, and a shorter one with the ledger. */
+/* run_models() runs one model with policy swaps, and a shorter one that sums the charges. */
 static int run_models(const struct subject *s, bool logged, struct error *error)
 {
     int rc = run_model(&(struct model){.subject = s, .swaps = true}, logged, error);

@@ -8,7 +8,7 @@ from suites.cluster_one_group import three
 from suites.plugins_frozen import scales, scales_metric
 from suites.storage import fill, on_disk, present
 
-# ---- sizes ------------------------------------------------------------------------------------------------------------
+# ---- sizes -----------------------------------------------------------------------------------------------------------
 
 
 def resizing_command(rng):
@@ -73,7 +73,7 @@ def test_gdsf_evicts_a_list_that_has_grown(scene):
         assert wire.ask("EXISTS", "list") == 0 and wire.ask("DBSIZE") == 10
 
 
-# ---- reads ------------------------------------------------------------------------------------------------------------
+# ---- reads -----------------------------------------------------------------------------------------------------------
 
 CAPACITY = {"storage__max_items": 1000, "storage__partitions": 2}
 LOOP = [i % 1200 for i in range(12_000)]
