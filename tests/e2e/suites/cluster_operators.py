@@ -182,9 +182,7 @@ def lines_of(wire, *words):
 
 
 def test_metrics_of_a_cluster(scene):
-    # The memory budget for clients would limit the number of reads that one connection has in flight.
-    cluster = Cluster(scene, cluster__election_timeout="1s", cluster__wait="10s", cluster__groups=16,
-                      server__client_memory_max=0).start_all().calm()
+    cluster = Cluster(scene, cluster__election_timeout="1s", cluster__wait="10s", cluster__groups=16).start_all().calm()
     wires = [node.wire(limit_s=30) for node in cluster.nodes]
     agree(cluster, wires)
     forwards_are_counted(cluster, wires[0])
