@@ -68,7 +68,8 @@ static void compact_value(struct partition *p, loom_entry *e, int64_t *budget)
     uint64_t cursor = p->compaction.object_cursor;
 
     p->compaction.object_cursor = 0;
-    if (cursor == 0 && loom_entry_type(e) == LOOM_TYPE_OBJECT) element_expiry_compact(p, e, budget);
+    if (cursor == 0 && loom_entry_type(e) == LOOM_TYPE_OBJECT && p->timers.by_key.n != 0)
+        element_expiry_compact(p, e, entry_hash(p, e), budget);
     if (blob == NULL || __atomic_load_n(&blob->refs, __ATOMIC_ACQUIRE) != 1) return;
     struct object *object = object_in(blob);
 

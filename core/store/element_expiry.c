@@ -143,10 +143,11 @@ int64_t element_timers_charge(const struct partition *p)
     return bytes;
 }
 
-void element_expiry_compact(struct partition *p, const loom_entry *e, int64_t *budget)
+void element_expiry_compact(struct partition *p, const loom_entry *e, uint64_t hash,
+                            int64_t *budget)
 {
     struct index *by_key = &p->timers.by_key;
-    struct element_timer *timer = by_key->n != 0 ? timer_find(p, e, entry_hash(p, e)) : NULL;
+    struct element_timer *timer = timer_find(p, e, hash);
 
     if (timer == NULL) return;
     struct index_node **link = &by_key->chains[timer->node.hash & (by_key->n_chains - 1)];

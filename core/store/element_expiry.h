@@ -59,7 +59,8 @@ bool element_timer_first_due(const struct partition *p, struct loom_key *ret);
 int64_t element_timers_charge(const struct partition *p);
 void element_expiry_clear(struct partition *p);
 /* element_expiry_compact() relocates the timer of e, if it has one (compact.h). */
-void element_expiry_compact(struct partition *p, const loom_entry *e, int64_t *budget);
+void element_expiry_compact(struct partition *p, const loom_entry *e, uint64_t hash,
+                            int64_t *budget);
 /* element_expiry_tick() replaces lost timers. In an in-memory store, it also removes expired
  * elements for about budget_us, and returns true if more remain. */
 bool element_expiry_tick(struct partition *p, uint32_t budget_us);
