@@ -127,12 +127,17 @@ def eviction(scene, policy, **limits):
     durable.stop()
 
 
-def test_eviction(scene):
-    """Eviction survives a restart with every policy. Reads influence it and are not logged, but the victims are."""
-    for file in sorted((where.build() / "plugins").glob("eviction_*.so")):
-        policy = file.stem.split("_", 1)[1]
-        if policy != "none":
-            eviction(scene, policy, storage__max_items=1000)
+def define_eviction_test(policy):
+    def test(scene):
+        """Eviction survives a restart. Reads influence it and are not logged, but the victims are."""
+        eviction(scene, policy, storage__max_items=1000)
+    test.__qualname__ = f"test_eviction_with_{policy}"  # Worker processes find the test by this name.
+    globals()[test.__qualname__] = test
+
+
+for plugin in sorted(where.SOURCE.glob("plugins/eviction_*")):
+    if plugin.name != "eviction_none":
+        define_eviction_test(plugin.name.removeprefix("eviction_"))
 
 
 def test_eviction_by_memory(scene):
