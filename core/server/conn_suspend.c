@@ -208,10 +208,9 @@ static bool waits_for_wal(const struct conn_requests *t, const struct pending_re
 void timeout_abandon_overdue(struct loop *loop)
 {
     uint32_t limit_ms = loop->server->wal->wait_limit_ms(loop->queue);
-    struct conn *conn;
 
     if (limit_ms == 0) return;
-    LIST_FOREACH (conn, &loop->conns, link) {
+    for (struct conn *conn = LIST_FIRST(&loop->conns); conn != NULL; conn = LIST_NEXT(conn, link)) {
         struct conn_requests *t = conn->requests;
 
         if (t == NULL || !waits_for_wal(t, t->first)) continue;
