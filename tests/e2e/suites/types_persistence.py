@@ -31,6 +31,9 @@ def changes(rng, n):
 def change(node, rng, n):
     with node.wire(limit_s=60) as wire:
         assert not [said for said in ask_all(wire, list(changes(rng, n))) if isinstance(said, Refused)]
+        # Expired fields count in the digest until they are removed, which happens in the order of their times.
+        assert wire.ask("HSETEX", "h0", "PX", 2, "FIELDS", 1, "last", "v" * 10**6) == 1
+        until(lambda: wire.ask("MEMORY", "USAGE", "h0", "SAMPLES", 0) < 10**6, "expired fields to be removed")
 
 
 def digest(node):
