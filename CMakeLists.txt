@@ -32,6 +32,8 @@ add_library(loom_core STATIC ${core_sources})
 if(BUILD_TESTING OR LOOM_FUZZ)
     set_source_files_properties(core/base/buffer_poison.c
         PROPERTIES COMPILE_DEFINITIONS LOOM_POISON_BUFFERS=1)
+    set_source_files_properties(core/store/lock_rule.c
+        PROPERTIES COMPILE_DEFINITIONS LOOM_CHECK_LOCKS=1)
 endif()
 target_link_libraries(loom_core PUBLIC loom_flags loom_libraries loom_allocator
                       PRIVATE loom_hardening)

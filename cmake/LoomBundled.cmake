@@ -13,8 +13,8 @@
 #   ORDER     Plugins load and start in ascending order, and stop in reverse.
 #   NEEDS     The listed plugins cannot be disabled while this plugin is enabled.
 #   REQUIRED  The plugin cannot be disabled.
-#   LOGGED    The WAL, a snapshot, a script or a forwarded request may contain the plugin's
-#             commands or data. It is implied for command plugins. Set it on every internal
+#   LOGGED    The WAL, a snapshot or a forwarded request may contain the plugin's data or
+#             commands. It is implied for command plugins. Set it on every internal
 #             plugin that has commands. The only exception is `cluster`, which has commands
 #             but is not LOGGED.
 #   SETTINGS  These settings are refused while the plugin is disabled: "section", "section.key",

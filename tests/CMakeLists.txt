@@ -34,7 +34,7 @@ file(GLOB kit CONFIGURE_DEPENDS kit/*.c)
 add_library(loom_kit STATIC ${kit})
 target_link_libraries(loom_kit PUBLIC loom_node)
 file(GLOB sim CONFIGURE_DEPENDS sim/*.c)
-list(REMOVE_ITEM sim ${CMAKE_CURRENT_SOURCE_DIR}/sim/main.c)
+list(FILTER sim EXCLUDE REGEX "/(main|worker_hooks)[.]c$")
 add_library(loom_sim STATIC ${sim})
 target_link_libraries(loom_sim PUBLIC loom_kit)
 
@@ -113,7 +113,7 @@ function(loom_criterion name directory)
 endfunction()
 
 file(GLOB server_kit CONFIGURE_DEPENDS unit/core/server/*_kit.c unit/core/command/*_kit.c
-     unit/core/command/fixture.c)
+     unit/core/command/fixture.c unit/plugins/wal/replica/replica_kit.c)
 add_library(loom_server_kit STATIC ${server_kit})
 target_link_libraries(loom_server_kit PUBLIC loom_kit PkgConfig::CRITERION)
 
@@ -179,8 +179,14 @@ foreach(source IN LISTS fuzzers)
 endforeach()
 
 # The cluster simulator runs a few seeds here, 100 in .ci/run, and thousands in scripts/test-long.
-add_executable(sim sim/main.c)
+add_executable(sim sim/main.c sim/worker_hooks.c)
 target_link_libraries(sim PRIVATE loom_sim)
+# The simulator intercepts the functions that sim/worker_hooks.c declares with WRAPPED().
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS sim/worker_hooks.c)
+file(STRINGS sim/worker_hooks.c wrapped REGEX "^WRAPPED")
+string(REGEX MATCHALL "[a-z_]+" wrapped "${wrapped}")
+list(TRANSFORM wrapped PREPEND LINKER:--wrap=)
+target_link_options(sim PRIVATE ${wrapped})
 set(n_seeds 10)
 if(LOOM_SANITIZE)
     set(n_seeds 5) # This is one seed for each type.
@@ -201,6 +207,7 @@ loom_test(arch_command_names 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/command_names.p
 loom_test(bench_chart 60 ${CMAKE_CURRENT_SOURCE_DIR}/bench/chart --check)
 
 loom_test(mutation_table 60 ${CMAKE_CURRENT_SOURCE_DIR}/mutation/raft --table)
+loom_test(mutation_table_effects 60 ${CMAKE_CURRENT_SOURCE_DIR}/mutation/effects --table)
 
 if(TARGET loomcache)
     loom_test(docs 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/docs ${PROJECT_BINARY_DIR})
@@ -218,5 +225,5 @@ foreach(source IN LISTS suites)
 endforeach()
 
 # The longest tests start first, so that none of them runs alone at the end.
-set_tests_properties(unit_wal_replica e2e_self_check e2e_memory_limit e2e_kubernetes e2e_membership e2e_scaling
+set_tests_properties(unit_cluster e2e_self_check e2e_memory_limit e2e_kubernetes e2e_membership e2e_scaling
                      PROPERTIES COST 1000)

@@ -12,12 +12,12 @@ bool stall_is_expected;
 static uint64_t progress_ms; /* Relaxed atomic: the last time that any thread reported progress. */
 
 static __thread struct {
-    void (*callback)(void *arg, bool is_announced);
+    void (*callback)(void *arg);
     void *arg;
     uint64_t called_ms;
 } own;
 
-void stall_set_callback(void (*callback)(void *arg, bool is_announced), void *arg)
+void stall_set_callback(void (*callback)(void *arg), void *arg)
 {
     own.callback = callback;
     own.arg = arg;
@@ -32,7 +32,7 @@ static void run_callback_if_due(uint64_t now_ms)
 {
     if (now_ms < own.called_ms + STALL_EVERY_MS) return;
     own.called_ms = now_ms;
-    own.callback(own.arg, false);
+    own.callback(own.arg);
 }
 
 void stall_report_progress(void)
@@ -41,12 +41,6 @@ void stall_report_progress(void)
 
     METRIC_SET(progress_ms, now_ms);
     if (own.callback != NULL) run_callback_if_due(now_ms);
-}
-
-void stall_announce(void)
-{
-    METRIC_SET(progress_ms, clock_boot_ms());
-    if (own.callback != NULL) own.callback(own.arg, true);
 }
 
 void stall_wait(pthread_mutex_t *lock)

@@ -1,11 +1,10 @@
 /* These functions keep a thread responsive while long-running work, such as a busy script, keeps it
  * from its event loop.
  *
- * A script may hold its locks for longer than an election timeout. The thread that runs the script,
+ * A script may hold its locks for many seconds. The thread that runs the script,
  * and every thread that waits for one of its locks, then periodically calls its own stall callback.
- * In that callback the cluster thread sends heartbeats to the other nodes, and an I/O thread
- * replies -BUSY. A thread that is blocked for another reason (a disk, a debugger) does not run its
- * callback, so other nodes consider the node dead.
+ * In that callback an I/O thread replies -BUSY. A thread that is blocked for another reason (a
+ * disk, a debugger) does not run its callback.
  *
  * The callback interrupts the thread's current work, possibly with any locks held. It may take only
  * leaf locks and must not touch state that may be partly updated. */
@@ -17,19 +16,14 @@
 
 #define STALL_EVERY_MS 20u /* Interval between two calls of the stall callback. */
 
-/* stall_set_callback() sets the stall callback of the calling thread. is_announced is true if the
- * call comes from stall_announce(). */
-void stall_set_callback(void (*callback)(void *arg, bool is_announced), void *arg);
+/* stall_set_callback() sets the stall callback of the calling thread. */
+void stall_set_callback(void (*callback)(void *arg), void *arg);
 /* stall_expect() declares that long-running work may occur in this process from now on. Any thread
  * may call it. */
 void stall_expect(void);
 /* stall_report_progress() must be called every few milliseconds by the thread that does the
  * long-running work. It reads the clock and runs the thread's callback when that is due. */
 void stall_report_progress(void);
-
-/* stall_announce() runs the callback immediately. Call it before a long operation during which
- * stall_report_progress() cannot be called. */
-void stall_announce(void);
 
 extern bool stall_is_expected; /* Relaxed atomic, set by stall_expect(). */
 void stall_wait(pthread_mutex_t *lock);

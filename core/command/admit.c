@@ -4,6 +4,34 @@
 #include "core/command/transaction.h"
 #include "core/store/logged.h"
 
+/* admit_dry_run() adds the memory that a call with COMMAND_GROWS would need now to *dry. It locks
+ * the partitions of the keys, but changes no data, updates no statistics and writes no reply. It
+ * does not run scripts. */
+static void admit_dry_run(const struct call *call, struct dry_run *dry)
+{
+    struct executor *x = call->executor;
+    struct reply discarded = {0};
+    struct partition_set set = {{0}};
+    struct call copy = *call;
+
+    if (call->command->flags & COMMAND_SCRIPT) return;
+    /* With a limit of one byte, the reply overflows immediately, so no data are copied into it. */
+    reply_begin(&discarded, 2, 1);
+    copy.reply = &discarded;
+    copy.may_yield = false;
+    copy.executor = NULL; /* A failure in a dry run is not counted. */
+    if (execute_hash_keys(x, &copy) && copy.n_keys > 0) {
+        for (uint32_t i = 0; i < copy.n_keys; i++)
+            partition_set_add(&set, copy.keys[i].partition->index);
+        partition_set_lock(&set, copy.store, copy.now_ms);
+        dry_run_attach_all(copy.store, &set, dry);
+        copy.command->run(&copy);
+        dry_run_attach_all(copy.store, &set, NULL);
+        partition_set_unlock(&set, copy.store);
+    }
+    reply_free(&discarded);
+}
+
 static int admit_if_large(const struct call *call, const struct dry_run *dry)
 {
     if (dry->whole_bytes <= dry_run_large_bytes(call->store)) return 0;
@@ -19,10 +47,10 @@ int admit_call(const struct call *call)
     /* Even a small addition to a large collection can be a large write if keys must be evicted for
      * it. Commands of data types therefore skip the dry run only while enough memory is free. */
     if (!(call->command->flags & COMMAND_EXPANDS) && admit_argument_bytes(call) <= large_bytes &&
-        (!command_is_of_type(call->command) || logged_has_space(call->store, large_bytes, 0)))
+        (!command_is_of_type(call->command) || store_has_space(call->store, large_bytes)))
         return 0;
     dry_run_init(&dry);
-    execute_dry_run(call, &dry);
+    admit_dry_run(call, &dry);
     return admit_if_large(call, &dry);
 }
 
@@ -46,7 +74,7 @@ void admit_each_write(const struct call *exec, const struct transaction *t,
 
 static void admit_queued(void *dry, const struct call *call)
 {
-    if (call->command->flags & COMMAND_GROWS) execute_dry_run(call, dry);
+    if (call->command->flags & COMMAND_GROWS) admit_dry_run(call, dry);
 }
 
 int admit_transaction(const struct call *exec, const struct transaction *t)

@@ -1,9 +1,7 @@
 /* These functions check a write against the memory limit before it runs, by measuring it in a dry
  * run (store/dry_run.h).
  *
- * On an in-memory node, a small write evicts keys while it runs, so only large writes are checked
- * here. On a node with a WAL, every write is checked when it is proposed
- * (replica/group/admission.h).
+ * A small write evicts keys while it runs, so only large writes are checked here.
  * Thread: any. The caller must not hold a partition lock. */
 #ifndef CORE_COMMAND_ADMIT_H
 #define CORE_COMMAND_ADMIT_H

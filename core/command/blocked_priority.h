@@ -1,8 +1,8 @@
 /* These functions give blocked clients (store/waiter.h) priority over other commands on the same
  * key. This matches Redis, where a push serves the blocked clients before any other command runs.
  *
- * The client's node decides whether a command must yield, before the command is run or proposed.
- * Applying a log entry never waits. On a node with a WAL, a command that may supply data to a
+ * The client's node decides whether a command must yield, before the command is run or submitted.
+ * A group's worker never yields. On a node with a WAL, a command that may supply data to a
  * blocked client (a push, a transaction or a script) is announced on its keys while it goes through
  * the log. Such a command does not yield to other announcements, and a push never yields, so that
  * these commands can still be batched into one log entry.

@@ -5,10 +5,31 @@
 
 #include "core/base/mem.h"
 #include "core/base/pack.h"
+#include "core/store/effects.h"
+#include "core/store/types.h"
 #include "core/store/waiter.h"
 
 #define HEAD_BYTES 21
 #define ELEMENT_MIN_BYTES 6 /* The size of an empty bulk string: "$0", CRLF, CRLF. */
+
+static void log_waiter(const struct store_key *key, enum effect_kind kind, uint64_t wait_id)
+{
+    if (effects_are_logged()) effects_add_for(key, kind, wait_id, slice_of("", 0));
+}
+
+static void log_new_waiter(const struct store_key *key, const struct waiter *waiter,
+                           uint64_t timeout_ms)
+{
+    char body[17 + TYPES_NAME_MAX];
+    struct pack p = pack_into(body, sizeof body);
+
+    if (!effects_are_logged()) return;
+    pack_u64(&p, waiter->queue_id);
+    pack_u64(&p, timeout_ms);
+    pack_u8(&p, waiter->on_removal);
+    if (waiter->type != NULL) pack_bytes(&p, waiter->type->name, strlen(waiter->type->name));
+    effects_add_for(key, EFFECT_WAITER_ADD, waiter->wait_id, packed(&p));
+}
 
 static void join_wait_queues(const struct call *call, const struct loom_wait *wait)
 {
@@ -17,15 +38,23 @@ static void join_wait_queues(const struct call *call, const struct loom_wait *wa
                                   .wait_id = call->wait_id & ~BLOCKING_RETRY,
                                   .on_removal = wait->on_removal};
 
-    for (uint32_t i = 0; i < call->n_keys && (wait->n_keys == 0 || i < wait->n_keys); i++)
-        if (call->wait_id & BLOCKING_RETRY) proxy_clear_signal(&call->keys[i], waiter.wait_id);
-        else proxy_add(&waiter, &call->keys[i], wait->timeout_ms);
+    for (uint32_t i = 0; i < call->n_keys && (wait->n_keys == 0 || i < wait->n_keys); i++) {
+        if (call->wait_id & BLOCKING_RETRY) {
+            proxy_clear_signal(&call->keys[i], waiter.wait_id);
+            log_waiter(&call->keys[i], EFFECT_WAITER_RETRY, waiter.wait_id);
+        } else {
+            proxy_add(&waiter, &call->keys[i], wait->timeout_ms);
+            log_new_waiter(&call->keys[i], &waiter, wait->timeout_ms);
+        }
+    }
 }
 
 static void leave_wait_queues(const struct call *call, uint64_t wait_id)
 {
-    for (uint32_t i = 0; i < call->n_keys; i++)
+    for (uint32_t i = 0; i < call->n_keys; i++) {
         proxy_remove(&call->keys[i], wait_id & ~BLOCKING_RETRY);
+        log_waiter(&call->keys[i], EFFECT_WAITER_REMOVE, wait_id & ~BLOCKING_RETRY);
+    }
 }
 
 void blocking_served(const struct call *call)
@@ -43,9 +72,8 @@ static void run_unwait(struct call *call)
 }
 
 const struct command command_defs_blocking[] = {
-    CMD_DEF(BLOCKING_UNWAIT, run_unwait, -3,
-            COMMAND_WRITE | COMMAND_FAST | COMMAND_NO_SCRIPT | COMMAND_PROTOCOL_3, "cluster",
-            "1.0.0", "wait-id key [key ...]",
+    CMD_DEF(BLOCKING_UNWAIT, run_unwait, -3, COMMAND_WRITE | COMMAND_FAST | COMMAND_NO_SCRIPT,
+            "cluster", "1.0.0", "wait-id key [key ...]",
             "Internal command that a node sends to remove its blocked client from the wait queues "
             "of the keys.",
             CMD_KEYS(2, -1, 1)),

@@ -1,7 +1,7 @@
 /* A blocking command, such as BLPOP, replies with a "would-block marker" when it has no data to
  * return. This header defines that internal reply.
  *
- * A blocking command is logged, forwarded and applied like any other command. If it finds no data,
+ * A blocking command is queued, forwarded and executed like any other command. If it finds no data,
  * it changes nothing and replies with the marker. The client's node does not send the marker to the
  * client. It waits until one of the keys is written, and then submits the command again
  * (server/conn_blocked.h). Replicas and snapshots therefore contain no state about blocked clients,
@@ -12,7 +12,7 @@
  *
  *   >n | u64 timeout_ms, u64 line, u32 n_keys, u8 on_removal | arguments for the retry... | reply
  *
- * In a cluster, each attempt is logged with the wait id of its client. Every member uses that id to
+ * In a cluster, each attempt logs the wait id of its client. Every member uses that id to
  * keep the client's position in the wait queues of the keys (store/waiter.h). LOOM.UNWAIT removes a
  * client that was not served from these queues. Neither the id nor LOOM.UNWAIT affects data or
  * replies. */

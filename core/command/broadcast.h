@@ -19,11 +19,12 @@ struct partition;
 enum broadcast_topic {
     BROADCAST_MESSAGE,
     BROADCAST_SCRIPT,
-    BROADCAST_EVENTS, /* This topic and the following topics need peer protocol 3. */
+    BROADCAST_EVENTS,
     BROADCAST_TRACKING,
     BROADCAST_WAIT,
     BROADCAST_SUBSCRIBER_COUNTS,
-    BROADCAST_USERS, /* This topic needs peer protocol 4. */
+    BROADCAST_USERS,
+    BROADCAST_SLOW, /* A leader is executing a slow command. */
     BROADCAST_TOPICS
 };
 
@@ -58,13 +59,12 @@ struct broadcast_ops {
     bool (*to_one)(struct cluster *cluster, uint64_t id, enum broadcast_topic topic,
                    const struct slice *parts, size_t n_parts);
     /* relay() sends such a message to the nodes that are not members of the partition's Raft group.
-     * It has an effect only on the leader of that group, and may be called only while an entry of
-     * the group is being applied. */
+     * It has an effect only on the leader of that group, and may be called only for a committed
+     * change of the group. */
     void (*relay)(struct cluster *cluster, const struct partition *p, enum broadcast_topic topic,
                   const struct slice *parts, size_t n_parts);
-    /* carries() returns true if all members support the topic. Until they do, no message of that
-     * topic is sent. */
-    bool (*carries)(const struct cluster *cluster, enum broadcast_topic topic);
+    /* is_formed() returns true if the cluster has formed. Until then, no message is sent. */
+    bool (*is_formed)(const struct cluster *cluster);
     /* refusal() returns the error reply for a client if a message would not reach some node that is
      * considered alive. It returns NULL if all such nodes are reachable. */
     const char *(*refusal)(struct cluster *cluster);

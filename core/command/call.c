@@ -61,14 +61,3 @@ bool call_timeout(struct call *call, uint32_t arg, int64_t *ret)
     if (*ret < 0) return call_error(call, "timeout is negative");
     return *ret <= INT64_MAX - (int64_t)call->now_ms || call_error(call, "timeout is out of range");
 }
-
-#define SPARE_MIN_BYTES (1u << 20)
-
-struct loom_blob *call_spare_blob(const struct call *call, uint32_t arg)
-{
-    struct loom_blob *blob = call->blobs != NULL && call->applying ? call->blobs[arg] : NULL;
-
-    if (blob == NULL || blob->bytes < SPARE_MIN_BYTES || call->keys[0].partition->dry_run != NULL)
-        return NULL;
-    return __atomic_load_n(&blob->refs, __ATOMIC_ACQUIRE) == 1 ? blob : NULL;
-}

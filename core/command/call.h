@@ -25,10 +25,4 @@ static inline struct loom_blob *call_blob(const struct call *call, uint32_t arg)
 {
     return call->blobs != NULL ? call->blobs[arg] : NULL;
 }
-/* call_spare_blob() returns the blob of a large argument if the command may overwrite it, and NULL
- * otherwise. Overwriting is safe when the bytes are already in the WAL and the blob has no other
- * reference. Building a value in that blob is several times faster than in newly mapped pages,
- * which matters because the whole Raft group waits for the command. */
-struct loom_blob *call_spare_blob(const struct call *call, uint32_t arg);
-
 #endif

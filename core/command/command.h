@@ -6,9 +6,7 @@
  * documentation and the executor all read the same definitions.
  *
  * When a command's run() function is called, its keys (see first_key) are already hashed and their
- * partitions are locked. It must write exactly one reply and must not block. Its result must depend
- * only on the store, the arguments and call->now_ms, so that a log of commands can be replayed on
- * another node.
+ * partitions are locked. It must write exactly one reply and must not block.
  *
  * Ownership (see base/buffer_poison.h): the arguments and keys of a call are valid until run()
  * returns. A decoded log record is valid as long as its payload. A transaction owns copies of all
@@ -59,8 +57,8 @@ enum command_flag {
     COMMAND_BLOCKS = 1 << 14, /* The command may reply with a would-block marker (blocking.h). */
     /* The command is allowed for a RESP2 client that has subscriptions. */
     COMMAND_SUBSCRIBED = 1 << 27,
-    /* The command publishes a message. In a transaction, it runs when the log entry is applied, on
-     * the node that produces the reply. */
+    /* The command publishes a message. In a transaction, it runs where the writes run, and the
+     * message is held until they are committed. */
     COMMAND_PUBLISHES = 1 << 28,
     /* The command runs a script. With COMMAND_ALL_KEYS in a cluster, it locks only the partitions
      * of the Raft group of its keys. */
@@ -68,11 +66,7 @@ enum command_flag {
     COMMAND_NO_SCRIPT = 1 << 15, /* A script cannot call the command. */
     /* The command does not read the values of its keys, so they are not prefetched from storage
      * (fetch.h). */
-    COMMAND_BLIND = 1 << 18,
-    /* A cluster refuses the command until all members support peer protocol 2. */
-    COMMAND_PROTOCOL_2 = 1 << 16,
-    /* The command likewise needs peer protocol 3. It belongs to epoch 2 (epoch.h). */
-    COMMAND_PROTOCOL_3 = 1 << 17
+    COMMAND_BLIND = 1 << 18
 };
 /* loomctl recognizes this error by the words "to be upgraded", so they must not change. */
 #define COMMAND_TOO_NEW "TRYAGAIN this command needs all nodes of the cluster to be upgraded"
@@ -140,10 +134,6 @@ struct command {
      * means that the command has always existed. */
     uint8_t set, epoch;
     bool always_touches; /* It counts as an access to its keys even in a no-touch session. */
-    bool swaps_dbs;      /* It changes which physical database a database number refers to. */
-    /* If not NULL, the log records the command under this name while memory is full.  The command
-     * of that name may read and delete, but not add data. */
-    const char *name_when_full;
 };
 /* CMD_DEF() initializes a struct command. The argument after syntax_ is the summary. Designated
  * initializers for other members, such as CMD_KEYS(), may follow it. */
@@ -162,9 +152,7 @@ struct command {
  * update *epochs concurrently. */
 static inline bool command_is_active(const struct command *command, const struct epochs *epochs)
 {
-    uint8_t epoch = __atomic_load_n(&epochs->of[command->set], __ATOMIC_RELAXED);
-
-    return epoch >= (command->flags & COMMAND_PROTOCOL_3 ? 2 : command->epoch);
+    return __atomic_load_n(&epochs->of[command->set], __ATOMIC_RELAXED) >= command->epoch;
 }
 
 /* command_is_of_type() returns true if the command belongs to a data type other than strings.
@@ -216,9 +204,7 @@ struct call {
     /* In a cluster, a command without keys applies to this range of partitions, which is one Raft
      * group. If n_partitions is 0, it applies to all partitions. */
     uint32_t first_partition, n_partitions;
-    /* The sequence number of this command within its script. It gives each command a different
-     * random seed. */
-    uint32_t ordinal;
+    uint64_t seed; /* The seed of loom_random(), or 0 until one is chosen. */
     /* The id of the blocked client, for a blocking command in a cluster's Raft log (blocking.h). It
      * is 0 for other calls. */
     uint64_t wait_id;
@@ -227,10 +213,10 @@ struct call {
     bool may_yield, yielded;
     /* True if EXEC already holds the partition locks, so call_lock() does nothing. */
     bool locked;
-    /* True if the call is applied from the log. now_ms is then the timestamp of the log entry, and
-     * partitions are locked with partition_apply(). */
-    bool applying;
-    bool silent; /* True if the client has suppressed this reply with CLIENT REPLY. */
+    /* True if a read was not run, because it would have seen an uncommitted write. */
+    bool met_hazard;
+    bool is_from_script; /* True if a script has called the command. */
+    bool silent;         /* True if the client has suppressed this reply with CLIENT REPLY. */
     /* True if the session belongs to no connection, because the call runs for the log or for
      * another node. */
     bool detached;
@@ -290,14 +276,6 @@ static inline bool command_takes(const struct command *command, uint32_t argc)
     return command->arity > 0 ? argc == (uint32_t)command->arity
                               : argc >= (uint32_t)-command->arity;
 }
-/* command_logged() returns true if a log entry may contain this command with argc arguments. Code
- * that reads a log must check this, because the executor has not validated the bytes of the log. */
-static inline bool command_logged(const struct command *command, uint32_t argc)
-{
-    return (command->flags & COMMAND_LOGGED) && !(command->flags & COMMAND_SUBCOMMANDS) &&
-           command_takes(command, argc);
-}
-
 /* These are the command tables of this directory. */
 extern const struct command command_defs_transaction[];
 extern const struct command command_defs_blocking[];

@@ -8,6 +8,7 @@
 #include "core/command/blocked_priority.h"
 #include "core/command/blocking.h"
 #include "core/command/script_host.h"
+#include "core/store/effects.h"
 #include "core/store/types.h"
 
 /* This is the limit for the subcommands of all commands together, including the terminator of each
@@ -33,13 +34,6 @@ static bool reserve_memory(struct call *call, const struct store_key *key)
     return rc == 0 && key->partition->dry_run == NULL;
 }
 
-/* builds_in_dry_run() returns true if this is a dry run on a node with a WAL. In that case, a
- * command that builds a new value is really executed, to measure the value. */
-static bool builds_in_dry_run(const struct call *call)
-{
-    return call->keys[0].partition->dry_run != NULL && call->keys[0].partition->logged;
-}
-
 /* written_key() returns the key that grows. That is the last key if the command reads its first key
  * group or updates its second (as LMOVE does), and the first key otherwise. */
 static const struct store_key *written_key(const struct call *call)
@@ -51,14 +45,40 @@ static const struct store_key *written_key(const struct call *call)
     return &call->keys[last ? call->n_keys - 1 : 0];
 }
 
-/* spend_on_targets() counts the values that a command has built against the quota of the log entry.
- * The destination is either the first key or all keys except the first. */
-static void spend_on_targets(const struct call *call)
+static void log_command(const struct call *call, struct effects *fx)
 {
-    bool first = written_key(call) == call->keys;
+    struct effect_record record = {EFFECT_COMMAND, call->session->db, call->now_ms,
+                                   .body = {NULL, 8}};
+    char scratch[VARINT_BYTES], *at;
 
-    for (uint32_t i = first ? 0 : 1; i < (first ? 1 : call->n_keys); i++)
-        build_quota_spend_key(call, &call->keys[i]);
+    for (uint32_t i = 0; i < call->argc; i++)
+        record.body.bytes +=
+            (size_t)(varint_put(scratch, call->argv[i].bytes) - scratch) + call->argv[i].bytes;
+    if ((at = effects_add(fx, &record)) == NULL) return;
+    at = le_put(at, call->seed, 8);
+    for (uint32_t i = 0; i < call->argc; i++)
+        at = mempcpy(varint_put(at, call->argv[i].bytes), call->argv[i].at, call->argv[i].bytes);
+    for (uint32_t i = 0; i < call->n_keys; i++) effects_add_check(&call->keys[i]);
+}
+
+/* run_repeatable() runs a third-party command on a node with a log. If the command changes a large
+ * object without describing the change, the command itself replaces its redo records. */
+static void run_repeatable(struct command_api_call *api, struct effects *fx)
+{
+    const struct call *call = api->call;
+
+    /* Expired keys are removed first, so that the replicas start from the same state. */
+    for (uint32_t i = 0; i < call->n_keys; i++) partition_find(&call->keys[i], STORE_PEEK);
+    size_t before = fx->redo.bytes;
+
+    fx->may_repeat = true;
+    command_api_enter(api);
+    command_api_call_end(api);
+    if (fx->must_repeat) {
+        fx->redo.bytes = before;
+        log_command(call, fx);
+    }
+    fx->may_repeat = fx->must_repeat = false;
 }
 
 static void run_type_command(struct call *call)
@@ -69,15 +89,17 @@ static void run_type_command(struct call *call)
     /* With only one key, the command either has no source key or stores nothing. */
     bool builds = (call->command->flags & COMMAND_EXPANDS) && call->n_keys > 1;
 
-    if (builds && !build_quota_check(call)) return;
     if ((call->command->flags & COMMAND_GROWS) && call->n_keys > 0 &&
-        !(builds && builds_in_dry_run(call)) && !reserve_memory(call, written_key(call)))
+        !reserve_memory(call, written_key(call)))
         return;
     command_api_call_begin(&api, call, call->command->set);
     if (builds) command_api_call_set_limits(&api);
-    command_api_enter(&api);
-    command_api_call_end(&api);
-    if (builds) spend_on_targets(call);
+    if (call->command->set != EPOCH_OWN_SET && effects_are_logged()) {
+        run_repeatable(&api, effects_current);
+    } else {
+        command_api_enter(&api);
+        command_api_call_end(&api);
+    }
     if (call->wait_id != 0 && !api.blocked) blocking_served(call);
 }
 
@@ -148,13 +170,11 @@ static void make_script(struct command *def)
     def->last_key = -1;
 }
 
-/* make_strings() adjusts the definition of a command with LOOM_CMD_STRINGS. The bundled string
- * commands are older than the plugin API, so every peer protocol version supports them. */
+/* make_strings() adjusts the definition of a command with LOOM_CMD_STRINGS. */
 static void make_strings(struct command *def)
 {
     if (def->api_def->run == NULL) return;
     def->run = def->set == EPOCH_OWN_SET ? run_bundled_string_command : run_plugin_string_command;
-    if (def->set == EPOCH_OWN_SET) def->flags &= ~(uint32_t)COMMAND_PROTOCOL_2;
     if (def->api_def->flags & LOOM_CMD_EXPANDS) def->flags |= COMMAND_EXPANDS;
 }
 
@@ -165,7 +185,6 @@ static struct command translate_def(const struct loom_command *from,
     struct command def = {.name = from->name,
                           .run = run_type_command,
                           .arity = (int16_t)from->arity,
-                          .flags = COMMAND_PROTOCOL_2,
                           .group = group,
                           .since = from->since != NULL ? from->since : "1.0.0",
                           .syntax = from->syntax != NULL ? from->syntax : "",
@@ -276,7 +295,7 @@ int command_api_restore(struct call *call, struct slice rdb)
     struct command_api_call api = {0};
     int rc = LOOM_E_UNSUPPORTED;
 
-    if (!builds_in_dry_run(call) && !reserve_memory(call, &call->keys[0])) return LOOM_E_CANCELLED;
+    if (!reserve_memory(call, &call->keys[0])) return LOOM_E_CANCELLED;
     for (size_t i = 0; rc == LOOM_E_UNSUPPORTED && (type = types_at(i)) != NULL; i++) {
         uint8_t set = command_api_set_of_type(type);
 

@@ -14,15 +14,14 @@
  * - A command with LOOM_CMD_STRINGS needs no estimate. The store can simulate its writes, so the
  *   command itself is executed as a dry run, and each real write evicts keys as needed.
  * - A command that builds a new value only reads and overwrites keys (SUNIONSTORE, RESTORE), and
- *   may need far more memory than any estimate. It is stopped when it reaches the memory limit.
- *   Applying a log entry must not fail for that reason, so a node with a WAL builds the value
- *   twice, first in a dry run on the node that proposes the command. */
+ *   may need far more memory than any estimate. It is stopped when it reaches the memory limit. */
 #ifndef CORE_COMMAND_COMMAND_API_H
 #define CORE_COMMAND_COMMAND_API_H
 
 #include <loomcache/script.h>
 
 #include "core/command/execute.h"
+#include "core/command/unit.h"
 #include "core/protocol/scratch.h"
 #include "core/store/object.h"
 
@@ -80,6 +79,7 @@ struct command_api_call {
     loom_entry *found;
     struct value_view view; /* The value that the last loom_read() returned. */
     struct random random;
+    struct unit unit; /* It begins at the first loom_interrupted() outside another unit. */
 };
 
 /* COMMAND_API_FLAGS is the mask of all known LOOM_CMD_* flags. The next three constants are the
@@ -213,6 +213,8 @@ int command_api_string_build(struct loom_call *c, uint32_t key, uint64_t bytes, 
                              int (*fill)(struct loom_call *, char *, uint64_t, void *), void *arg);
 int command_api_string_allow(struct loom_call *c, uint64_t bytes);
 int command_api_string_edit(struct loom_call *c, uint32_t key, uint64_t bytes, char **ret_at);
+int command_api_string_edit_range(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t from,
+                                  uint64_t n, char **ret_at);
 int command_api_string_edit_argument(struct loom_call *c, uint32_t key, uint64_t offset,
                                      uint32_t arg);
 

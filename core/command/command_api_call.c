@@ -4,12 +4,14 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/base/clock.h"
 #include "core/command/blocking.h"
 #include "core/command/call.h"
 #include "core/command/command_api.h"
 #include "core/command/execute.h"
 #include "core/command/script_host.h"
 #include "core/store/dry_run.h"
+#include "core/store/effects.h"
 #include "core/store/tier.h"
 #include "core/store/types.h"
 
@@ -20,6 +22,8 @@ LOOM_STATIC_ASSERT(sizeof(struct loom_span) == sizeof(struct slice) &&
 
 /* The length of the format prefix of a verbatim string, such as "txt:". */
 #define VERBATIM_BYTES 4u
+/* One scratch allocation may have this size even if storage.max_memory is lower. */
+#define SCRATCH_ALWAYS_BYTES (256u << 20)
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
@@ -99,6 +103,9 @@ static struct call *begin_error(struct command_api_call *api)
 
 int command_api_failed(struct command_api_call *api, int rc)
 {
+    /* A replica would not meet the same failure, so it must get the result instead of the
+     * command. */
+    if (effects_are_recorded()) effects_current->may_repeat = false;
     call_failed(begin_error(api), rc);
     return rc;
 }
@@ -133,7 +140,6 @@ static int host_reply_nomem(struct loom_call *c)
 
     for (const struct object *object = api->held_objects; object != NULL; object = object->next)
         over_limit |= object->heap_max_bytes == 0;
-    if (over_limit && command_api_is_dry_run(api)) dry_run_overflow(api->call->keys[0].partition);
     command_api_failed(api, over_limit ? LOOM_E_NOSPACE : LOOM_E_NOMEM);
     return LOOM_E_NOMEM;
 }
@@ -146,6 +152,11 @@ static void *host_scratch(struct loom_call *c, size_t bytes)
     char *at = NULL;
 
     api->needs_cleanup = true;
+    /* A command that names one key many times could otherwise ask for any amount. */
+    if (bytes > SCRATCH_ALWAYS_BYTES && store_max_memory(api->call->store) != 0 &&
+        bytes > store_max_memory(api->call->store) &&
+        (c->n_keys == 0 || !api->call->keys[0].partition->applies))
+        api->scratch_left_bytes = 0;
     if (bytes < SIZE_MAX / 2) {
         api->scratch_left_bytes -=
             bytes < api->scratch_left_bytes ? bytes : api->scratch_left_bytes;
@@ -251,7 +262,8 @@ int command_api_put(struct command_api_call *api, uint32_t key, struct store_put
 static int host_write(struct loom_call *c, uint32_t key, const struct loom_type *type,
                       struct loom_span packed, uint64_t expires_ms)
 {
-    struct store_put put = {.value = {packed.at, packed.bytes}, .kind = types_kind(type)};
+    struct store_put put = {
+        .value = {packed.at, packed.bytes}, .kind = types_kind(type), .is_update = true};
 
     if (packed.bytes > STORE_VALUE_MAX) return command_api_failed(command_api_of(c), LOOM_E_LIMIT);
     return command_api_put(command_api_of(c), key, &put, expires_ms);
@@ -262,7 +274,8 @@ static int host_adopt(struct loom_call *c, uint32_t key, struct loom_object crea
 {
     struct object *object =
         (struct object *)(void *)((char *)created.at - offsetof(struct object, data));
-    struct store_put put = {.value = {"", 0}, .blob = &object->blob, .kind = LOOM_TYPE_OBJECT};
+    struct store_put put = {
+        .value = {"", 0}, .blob = &object->blob, .kind = LOOM_TYPE_OBJECT, .is_changing = true};
 
     LOOM_ASSERT(object->key == NULL);
     object->charge = object->heap_bytes;
@@ -302,7 +315,7 @@ static int host_end_at(struct loom_call *c, uint32_t key, uint64_t ends_ms)
 
     if (command_api_is_dry_run(api)) return 0;
     LOOM_ASSERT(e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT);
-    partition_end_at(command_api_key(api, key)->partition, e, ends_ms);
+    partition_end_at(e, ends_ms);
     return 0;
 }
 
@@ -310,7 +323,11 @@ static void host_note_expired(struct loom_call *c, uint32_t key, uint64_t n)
 {
     struct partition *p = command_api_key(command_api_of(c), key)->partition;
 
-    if (p->dry_run == NULL) METRIC_ADD(p->stats.expired_elements, n);
+    if (p->dry_run != NULL || n == 0) return;
+    METRIC_ADD(p->stats.expired_elements, n);
+    if (effects_are_logged())
+        effects_add_for(command_api_key(command_api_of(c), key), EFFECT_ELEMENTS_EXPIRED, n,
+                        slice_of("", 0));
 }
 
 static void publish_removal(struct command_api_call *api)
@@ -369,33 +386,18 @@ static int host_expire(struct loom_call *c, uint32_t key, uint64_t expires_ms)
 
 /* ---- randomness and blocking ---------------------------------------------------------------- */
 
-/* deterministic_seed() returns a random seed that is the same on every replica. All commands of one
- * log entry have the same timestamp, so the seed also includes the first key and its value. */
-static uint64_t deterministic_seed(struct command_api_call *api)
-{
-    const struct call *call = api->call;
-    loom_entry *e = call->n_keys > 0 ? command_api_find(api, 0, STORE_PEEK) : NULL;
-    uint64_t seed = call->now_ms + ((uint64_t)call->ordinal << 42);
-
-    if (e == NULL) return seed;
-    struct partition *p = call->keys[0].partition;
-
-    seed = hash_key(loom_entry_key(e), e->key_bytes, 0, seed);
-    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) return seed + object_of(e)->generation;
-    if (value_hash(p, e, seed, &seed) != 0) host_reply_nomem(&api->public);
-    return seed;
-}
-
 static uint64_t host_random(struct loom_call *c)
 {
     struct command_api_call *api = command_api_of(c);
 
     if (!api->seeded) {
-        bool own = !api->call->applying && c->n_keys > 0;
+        struct call *call = api->call;
 
-        random_seed(&api->random, c->script != NULL ? script_host->random_seed(c->script)
-                                  : own ? random_next(&api->call->keys[0].partition->random)
-                                        : deterministic_seed(api));
+        if (call->seed == 0)
+            call->seed = 1 | (c->script != NULL ? script_host->random_seed(c->script)
+                              : c->n_keys > 0   ? random_next(&call->keys[0].partition->random)
+                                                : clock_monotonic_ns());
+        random_seed(&api->random, call->seed);
         api->seeded = true;
     }
     return random_next(&api->random);
@@ -412,6 +414,29 @@ static bool host_block(struct loom_call *c, const struct loom_wait *wait)
 }
 
 /* ---- the call -------------------------------------------------------------------------------- */
+
+static bool has_changed_data(const struct command_api_call *api)
+{
+    for (const struct object *object = api->held_objects; object != NULL; object = object->next)
+        if (object->key != NULL) return true;
+    return api->has_written || api->removed_key != COMMAND_API_NO_KEY;
+}
+
+/* A command that is repeated from the log is never interrupted. One that has changed data is
+ * interrupted only inside a unit that will be rolled back. */
+static bool host_interrupted(struct loom_call *c)
+{
+    struct command_api_call *api = command_api_of(c);
+
+    if (c->script != NULL) return c->script->go_on(c->script) != 0;
+    if (c->n_keys > 0 && api->call->keys[0].partition->applies) return false;
+    if (unit_current == NULL) unit_begin(&api->unit, api->call, UNIT_COMMAND, false);
+    api->needs_cleanup = true;
+    if (!unit_current->has_savepoint && has_changed_data(api)) return false;
+    if (unit_poll() == UNIT_RUNS) return false;
+    host_reply_error(c, "ERR command interrupted"); /* unit_end() writes the real error. */
+    return true;
+}
 
 static int64_t host_clock_skew_ms(struct loom_call *c)
 {
@@ -461,15 +486,16 @@ const struct loom_call_host command_api_host = {.struct_size = sizeof command_ap
                                                 .edit = command_api_string_edit,
                                                 .edit_argument = command_api_string_edit_argument,
                                                 .find_type = host_find_type,
-                                                .note_expired = host_note_expired};
+                                                .note_expired = host_note_expired,
+                                                .edit_range = command_api_string_edit_range,
+                                                .interrupted = host_interrupted};
 
 void command_api_call_set_limits(struct command_api_call *api)
 {
     const struct store *store = api->call->store;
     uint64_t max_bytes = store_max_memory(store);
 
-    if (max_bytes == 0 || (api->call->keys[0].partition->logged && !command_api_is_dry_run(api)))
-        return;
+    if (max_bytes == 0 || api->call->keys[0].partition->applies) return;
     api->build_max_bytes = api->scratch_left_bytes = max_bytes;
     if (store_evicts(store) || tier_handles_limit(store) || command_api_is_dry_run(api)) return;
     uint64_t used_bytes = store_used_bytes(store);
@@ -477,32 +503,37 @@ void command_api_call_set_limits(struct command_api_call *api)
     api->build_max_bytes = used_bytes < max_bytes ? max_bytes - used_bytes : 1;
 }
 
-/* schedule_expiry() sets the timer of the key that holds a modified object. The timer of an object
- * without expiring elements is left alone, because finding it costs more than letting it fire. */
-static void schedule_expiry(const struct call *call, const struct object *object)
+/* settle_object() updates the accounts and the timer of an object if it is still stored under its
+ * key. The timer of an object without expiring elements is left alone, because finding it costs
+ * more than letting it fire. */
+static void settle_object(struct object *object)
 {
-    if (object_due_ms(object) == 0) return;
-    for (const struct store_key *key = call->keys; key < call->keys + call->n_keys; key++) {
+    const struct store_key *key = object->key;
+    /* Without undo records, only a key can hold a second reference. */
+    bool is_stored = key != NULL && METRIC_READ(object->blob.refs) > 1;
+
+    if (is_stored && (effects_are_recorded() || object_due_ms(object) != 0)) {
         loom_entry *e = key_index_find(&key->partition->keys, &key->key);
 
-        if (e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT && object_of(e) == object)
+        is_stored = e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT && object_of(e) == object;
+        if (is_stored && object_due_ms(object) != 0)
             object_schedule(key->partition, e, key->key.hash);
     }
+    if (is_stored) partition_settle(key, object);
+    else object->charge = object->heap_bytes;
 }
 
 void command_api_call_cleanup(struct command_api_call *api)
 {
+    if (unit_current == &api->unit) unit_end(&api->unit, api->reply_start);
     publish_removal(api);
     if (api->has_view) value_release(&api->view);
+    if (effects_are_recorded()) effects_finish_command();
     while (api->held_objects != NULL) {
         struct object *object = api->held_objects;
-        /* Nothing else can take a reference to an object that was modified under this lock. A
-         * second reference therefore means that the object is stored in a key. */
-        bool resident = METRIC_READ(object->blob.refs) > 1;
 
         api->held_objects = object->next;
-        if (resident) partition_settle(object->key, object);
-        if (resident) schedule_expiry(api->call, object);
+        settle_object(object);
         object->key = NULL;
         object->heap_max_bytes = UINT64_MAX;
         loom_blob_drop(&object->blob);

@@ -14,8 +14,7 @@
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyz0123456789._-"
 #define NAME_BYTES_MAX 31u
 #define DEFS_MAX 256u
-/* All replicas must agree on these flags, so they are part of the plugin's digest. The last two
- * determine how much of a script's budget the command uses. */
+/* All replicas must agree on these flags, so they are part of the plugin's digest. */
 #define SHAPE_FLAGS                                                                                \
     (LOOM_CMD_BLOCKS | LOOM_CMD_CALLS | LOOM_CMD_PAIRS | LOOM_CMD_STRINGS | LOOM_CMD_EXPANDS)
 
@@ -477,7 +476,7 @@ static int guard_write_argument(struct loom_call *c, uint32_t key, uint32_t arg,
     return guard_of(c)->real->write_argument(c, key, arg, ms);
 }
 /* guard_fill() zeroes the buffer before it calls the plugin's fill(). Bytes that the plugin leaves
- * unwritten are then the same on every replica, and cannot leak other data. */
+ * unwritten then cannot leak other data. */
 static int guard_fill(struct loom_call *c, char *at, uint64_t bytes, void *arg)
 {
     int rc = guard_of(c)->fill(c, memset(at, 0, bytes), bytes, arg);
@@ -498,6 +497,12 @@ static int guard_edit(struct loom_call *c, uint32_t key, uint64_t bytes, char **
 {
     if (!may_store(c, key, 0, true)) return LOOM_E_INVALID;
     return guard_of(c)->real->edit(c, key, bytes, ret_at);
+}
+static int guard_edit_range(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t from,
+                            uint64_t n, char **ret_at)
+{
+    if (!may_store(c, key, 0, true)) return LOOM_E_INVALID;
+    return guard_of(c)->real->edit_range(c, key, bytes, from, n, ret_at);
 }
 static int guard_edit_argument(struct loom_call *c, uint32_t key, uint64_t offset, uint32_t arg)
 {
@@ -536,6 +541,7 @@ static void guard_open(struct guard *guard, struct command_api_call *api, bool n
     host->write_argument = guard_write_argument;
     host->build = guard_build;
     host->edit = guard_edit;
+    host->edit_range = guard_edit_range;
     host->edit_argument = guard_edit_argument;
     api->public.host = host;
 }

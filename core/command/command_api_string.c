@@ -4,9 +4,9 @@
  * A large value is stored in a reference-counted blob and is not copied. A reply takes a reference
  * to the blob, and the blob of a large argument becomes the stored value. */
 #include "core/base/blob.h"
-#include "core/command/build_quota.h"
 #include "core/command/call.h"
 #include "core/command/command_api.h"
+#include "core/store/effects.h"
 
 LOOM_STATIC_ASSERT((int)LOOM_AS_READ == STORE_READ && (int)LOOM_AS_WRITE == STORE_WRITE &&
                        (int)LOOM_AS_PEEK == STORE_PEEK && LOOM_STRING_MAX_BYTES == STORE_VALUE_MAX,
@@ -142,9 +142,7 @@ int command_api_string_write_argument(struct loom_call *c, uint32_t key, uint32_
 
 int command_api_string_allow(struct loom_call *c, uint64_t bytes)
 {
-    if (build_quota_is_spent(command_api_of(c)->call))
-        return loom_reply_error(c, BUILD_QUOTA_EXCEEDED_ERROR);
-    build_quota_spend(command_api_of(c)->call, bytes);
+    (void)c, (void)bytes;
     return 0;
 }
 
@@ -173,17 +171,27 @@ static int edit_done(struct command_api_call *api, int rc)
 {
     api->found_key = COMMAND_API_NO_KEY; /* The edit may have moved the entry. */
     api->has_written |= rc == 0;
+    api->needs_cleanup |= effects_are_recorded();
     return rc == 0 ? 0 : command_api_failed(api, rc);
 }
 
-int command_api_string_edit(struct loom_call *c, uint32_t key, uint64_t bytes, char **ret_at)
+int command_api_string_edit_range(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t from,
+                                  uint64_t n, char **ret_at)
 {
     struct command_api_call *api = command_api_of(c);
     loom_entry *e;
 
     if (bytes > STORE_VALUE_MAX) return command_api_failed(api, LOOM_E_LIMIT);
     if (find_string(c, key, LOOM_AS_PEEK, &e) != 0) return LOOM_E_INVALID;
-    return edit_done(api, partition_edit(command_api_key(api, key), e, bytes, ret_at));
+    if (from > bytes) from = bytes;
+    if (n > bytes - from) n = bytes - from;
+    return edit_done(api,
+                     partition_edit_range(command_api_key(api, key), e, bytes, from, n, ret_at));
+}
+
+int command_api_string_edit(struct loom_call *c, uint32_t key, uint64_t bytes, char **ret_at)
+{
+    return command_api_string_edit_range(c, key, bytes, 0, bytes, ret_at);
 }
 
 int command_api_string_edit_argument(struct loom_call *c, uint32_t key, uint64_t offset,
@@ -196,6 +204,11 @@ int command_api_string_edit_argument(struct loom_call *c, uint32_t key, uint64_t
     if (offset > STORE_VALUE_MAX || part.bytes > STORE_VALUE_MAX - offset)
         return command_api_failed(api, LOOM_E_LIMIT);
     if (find_string(c, key, LOOM_AS_PEEK, &e) != 0) return LOOM_E_INVALID;
-    return edit_done(api, partition_write(command_api_key(api, key), e, offset, part,
-                                          call_spare_blob(api->call, arg)));
+    uint64_t was = e != NULL ? value_bytes(e) : 0, end = offset + part.bytes;
+    char *at;
+    int rc = partition_edit_range(command_api_key(api, key), e, end > was ? end : was, offset,
+                                  part.bytes, &at);
+
+    if (rc == 0) memcpy(at + offset, part.at, part.bytes);
+    return edit_done(api, rc);
 }

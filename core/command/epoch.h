@@ -4,9 +4,9 @@
  * A set is either LoomCache's own commands or the commands of one third-party plugin. A build
  * increases the epoch of a set when it adds a command or changes a command's behavior. The nodes of
  * a cluster may support different epochs. The active epoch is the newest that all members support
- * (plugins/wal/replica/membership/agreement.c). Each log entry records the epochs that were active
- * when it was proposed (record.h). Every replica, and every later recovery, therefore executes the
- * entry in the same way, even after an upgrade.
+ * (plugins/cluster/replica/membership/agreement.c). A node refuses a command until its epoch is
+ * active, because the leader might lack it. Replicas repeat some commands of third-party plugins,
+ * so each log entry records the active epochs of those plugins (plugins/wal/log_entry.h).
  *
  * Thread: sets are added before threads start. The other functions may be called on any thread. */
 #ifndef CORE_COMMAND_EPOCH_H
@@ -19,7 +19,7 @@
 #define EPOCH_NAME_BYTES 48u
 #define EPOCH_OWN_SET 0u
 /* This is the epoch of LoomCache's own commands. It equals the peer protocol version minus one. */
-#define EPOCH_OWN 5u
+#define EPOCH_OWN 6u
 
 /* This struct holds one epoch for each set. Epoch 0 means that no command of the set may be
  * used. */

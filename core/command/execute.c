@@ -10,6 +10,7 @@
 #include "core/command/call.h"
 #include "core/command/normalize.h"
 #include "core/command/stats.h"
+#include "core/command/validate.h"
 #include "core/store/compact.h"
 #include "core/store/logged.h"
 #include "core/store/waiter.h"
@@ -27,17 +28,17 @@ struct prepared {
 
 /* ---- statistics ------------------------------------------------------------------------------ */
 
+/* These are the commands of a batch that were timed individually, and their total time. */
+struct timed_commands {
+    uint64_t n, ns;
+};
+
 /* count_batch() updates the statistics for a batch. Commands that were not timed individually get
  * equal shares of the batch's remaining time. */
-static void count_batch(struct executor *x, const struct prepared *all, size_t n, uint64_t batch_ns)
+static void count_batch(struct executor *x, const struct prepared *all, size_t n, uint64_t batch_ns,
+                        struct timed_commands timed)
 {
-    uint64_t shared = 0;
-
-    for (size_t i = 0; i < n; i++) {
-        if (all[i].ns != 0) batch_ns -= all[i].ns < batch_ns ? all[i].ns : batch_ns;
-        else shared++;
-    }
-    uint64_t mean = shared ? batch_ns / shared : 0;
+    uint64_t mean = n > timed.n && batch_ns > timed.ns ? (batch_ns - timed.ns) / (n - timed.n) : 0;
 
     for (size_t i = 0, run; i < n; i += run) {
         run = 1;
@@ -65,9 +66,7 @@ static bool key_fits(struct call *call, struct slice name)
                       STORE_KEY_MAX);
 }
 
-/* keys_make() hashes all keys of the call into x->keys. On failure, it writes an error reply and
- * returns false. */
-static bool keys_make(struct executor *x, struct call *call)
+bool execute_hash_keys(struct executor *x, struct call *call)
 {
     struct key_positions positions;
 
@@ -118,10 +117,49 @@ static inline void run_locked(struct call *call)
     else call->command->run(call);
 }
 
-static void lock_set(const struct call *call, const struct partition_set *set)
+/* take_time() sets the time of a call that has locked p in a logged store. */
+static inline void take_time(struct call *call, const struct partition *p)
 {
-    if (call->applying) partition_set_apply(set, call->store, call->now_ms);
-    else partition_set_lock(set, call->store, call->now_ms);
+    if (METRIC_READ(p->log->is_writable)) call->now_ms = store_log_advance(p->log, call->now_ms);
+    if (call->now_ms < p->now_ms) call->now_ms = p->now_ms;
+}
+
+void execute_lock(struct call *call, const struct partition_set *set)
+{
+    partition_set_lock(set, call->store, call->now_ms);
+    for (int pass = 0; pass < 2 && store_logged(call->store); pass++)
+        for (uint32_t w = 0; w < STORE_PARTITIONS_MAX / 64; w++)
+            for (uint64_t bits = set->bits[w]; bits != 0; bits &= bits - 1) {
+                struct partition *p =
+                    store_partition(call->store, w * 64 + (uint32_t)__builtin_ctzll(bits));
+
+                if (pass == 0) take_time(call, p);
+                else p->now_ms = call->now_ms;
+            }
+}
+
+/* meets_hazard() returns true if a client's read must not run now, because an uncommitted write has
+ * changed one of its keys. The writer of the log checks the hazards of detached calls itself. */
+static bool meets_hazard(struct call *call)
+{
+    if (call->detached || !(call->command->flags & COMMAND_READ)) return false;
+    for (uint32_t i = 0; i < call->n_keys; i++) call->met_hazard |= hazard_of(&call->keys[i]) != 0;
+    return call->met_hazard;
+}
+
+/* key_meets_hazard() is meets_hazard() for a call with one key. */
+static inline bool key_meets_hazard(struct call *call)
+{
+    if (call->detached || !(call->command->flags & COMMAND_READ)) return false;
+    return call->met_hazard |= hazard_of(call->keys) != 0;
+}
+
+__attribute__((noinline)) static void run_one_logged_key(struct call *call, struct partition *p)
+{
+    take_time(call, p);
+    p->now_ms = call->now_ms;
+    /* Most reads find no uncommitted write at all, and need not look at the key. */
+    if (store_log_is_quiet(p->log) || !key_meets_hazard(call)) run_locked(call);
 }
 
 /* The attribute flatten makes the compiler inline the locking, for the same reason as in
@@ -130,10 +168,10 @@ __attribute__((flatten, noinline)) static void run_one_key(struct call *call, st
 {
     call->keys = key;
     call->n_keys = 1;
-    if (call->applying) partition_apply(key->partition, call->now_ms);
-    else partition_lock(key->partition, call->now_ms);
+    partition_lock(key->partition, call->now_ms);
     key_refresh(call, key);
-    run_locked(call);
+    if (__builtin_expect(key->partition->log != NULL, 0)) run_one_logged_key(call, key->partition);
+    else run_locked(call);
     partition_unlock(key->partition);
 }
 
@@ -141,13 +179,22 @@ static void run_many_keys(struct executor *x, struct call *call)
 {
     struct partition_set set = {{0}};
 
-    if (!keys_make(x, call)) return;
+    if (!execute_hash_keys(x, call)) return;
     for (uint32_t i = 0; i < call->n_keys; i++)
         partition_set_add(&set, call->keys[i].partition->index);
-    lock_set(call, &set);
+    execute_lock(call, &set);
     for (uint32_t i = 0; i < call->n_keys; i++) key_refresh(call, &x->keys[i]);
-    run_locked(call);
+    if (!store_logged(x->store) || !meets_hazard(call)) run_locked(call);
     partition_set_unlock(&set, x->store);
+}
+
+/* meets_any_hazard() is meets_hazard() for a read that has locked all partitions. */
+static bool meets_any_hazard(struct call *call)
+{
+    if (call->detached || !(call->command->flags & COMMAND_READ)) return false;
+    for (uint32_t i = call_first(call); i < call_end(call); i++)
+        call->met_hazard |= !store_log_is_quiet(store_partition(call->store, i)->log);
+    return call->met_hazard;
 }
 
 void execute_call(struct executor *x, struct call *call)
@@ -158,8 +205,8 @@ void execute_call(struct executor *x, struct call *call)
         struct partition_set all = {{0}};
 
         for (uint32_t i = call_first(call); i < call_end(call); i++) partition_set_add(&all, i);
-        lock_set(call, &all);
-        command->run(call);
+        execute_lock(call, &all);
+        if (!store_logged(x->store) || !meets_any_hazard(call)) command->run(call);
         partition_set_unlock(&all, x->store);
     } else if (command->first_key == 0 || (command->flags & COMMAND_OWN_LOCKS)) {
         command->run(call);
@@ -176,37 +223,6 @@ void execute_call(struct executor *x, struct call *call)
     if (command->flags & COMMAND_WRITE) store_finish_write(x->store, call->now_ms);
 }
 
-void execute_dry_run(const struct call *call, struct dry_run *dry)
-{
-    /* SORT has this flag, because it reads keys that are not among its arguments. */
-    bool wide = call->command->flags & COMMAND_SCRIPT;
-    struct executor *x = call->executor;
-    uint64_t n_nomem = x->n_nomem;
-    struct reply discarded = {0};
-    struct partition_set set = {{0}};
-    struct call copy = *call;
-
-    if (wide && !((call->command->flags & COMMAND_EXPANDS) && store_logged(call->store))) return;
-    /* With a limit of one byte, the reply overflows immediately, so no data are copied into it. */
-    reply_begin(&discarded, 2, 1);
-    copy.reply = &discarded;
-    copy.may_yield = false;
-    if (!wide) copy.executor = NULL; /* A failure in a dry run is not counted. */
-    if (keys_make(x, &copy) && copy.n_keys > (wide ? 1 : 0)) {
-        uint32_t n = wide ? store_n_partitions(copy.store) : copy.n_keys;
-
-        for (uint32_t i = 0; i < n; i++)
-            partition_set_add(&set, wide ? i : copy.keys[i].partition->index);
-        partition_set_lock(&set, copy.store, copy.now_ms);
-        dry_run_attach_all(copy.store, &set, dry);
-        copy.command->run(&copy);
-        dry_run_attach_all(copy.store, &set, NULL);
-        partition_set_unlock(&set, copy.store);
-    }
-    x->n_nomem = n_nomem;
-    reply_free(&discarded);
-}
-
 /* ---- checks ---------------------------------------------------------------------------------- */
 
 /* reject() records that a command was refused, and aborts an open transaction. `def` is the
@@ -218,42 +234,6 @@ static void reject(struct executor *x, struct call *call, const struct command *
     call->session->audit_checked = false;
     transaction_mark_aborted(call->session);
     if (def != NULL) METRIC_ADD(x->stats[command_index(def)].rejected, 1);
-}
-
-/* validate_call() resolves a subcommand, and returns true if the call may run or be queued.
- * Otherwise, it writes an error reply and returns false. */
-static bool validate_call(struct call *call)
-{
-    const struct command *command = call->command;
-
-    if (command == NULL) return call_unknown(call);
-    if (command->flags & COMMAND_SUBCOMMANDS && call->argc > 1) {
-        const struct command *child = command_child(command, call->argv[1]);
-
-        if (child == NULL) return call_unknown(call);
-        call->command = command = child;
-    }
-    if (!command_takes(command, call->argc)) {
-        call_wrong_args(call);
-        return false;
-    }
-    if (!call->session->authenticated && !(command->flags & COMMAND_NO_AUTH)) {
-        const struct execute_hooks *hooks = &call->executor->hooks;
-
-        reply_error(call->reply, "NOAUTH Authentication required.");
-        if (hooks->failed != NULL) hooks->failed(hooks->arg, call, slice_of("NOAUTH", 6));
-        return false;
-    }
-    if (__builtin_expect(session_is_resp2_subscriber(call->session), 0) &&
-        !(command->flags & COMMAND_SUBSCRIBED))
-        return call_error(call, "Can't execute '%s': only %s are allowed in this context",
-                          command->name, call->executor->subscriber_commands);
-    if (__builtin_expect(METRIC_READ(call->executor->loading), 0) &&
-        !(command->flags & COMMAND_LOADING)) {
-        reply_error(call->reply, "LOADING LoomCache is loading the dataset in memory");
-        return false;
-    }
-    return true;
 }
 
 /* can_join_pending() returns true if the command may be submitted while earlier requests of its
@@ -280,13 +260,12 @@ static void hold_call(struct executor *x, struct call *call)
     x->hooks.hold(x->hooks.arg, call);
 }
 
-/* deferred() offers the command to hooks.propose. It returns true if the command was taken over or
- * held, and false if it must run now. */
+/* deferred() offers the command to hooks.propose, which must exist. It returns true if the command
+ * was taken over or held, and false if it must run now. */
 static bool deferred(struct executor *x, struct call *call, struct prepared *prepared)
 {
-    if (x->hooks.propose == NULL) return false;
     if (!(call->command->flags & COMMAND_WRITE) && call->session->waiting == SESSION_CLEAR &&
-        !(x->propose_reads && (call->command->flags & COMMAND_ROUTED)))
+        !call->met_hazard && !(x->propose_reads && (call->command->flags & COMMAND_ROUTED)))
         return false;
     enum execute_action action =
         x->hooks.propose(x->hooks.arg, call, prepared->hashed ? &prepared->key : NULL);
@@ -316,6 +295,51 @@ static void run_blocking(struct executor *x, struct call *call, struct prepared 
     else call_failed(call, LOOM_E_NOMEM);
 }
 
+/* sum_of_marks() returns a number that grows when any batch begins to change the store. It sets
+ * *ret_is_quiet to false if a batch is unresolved. */
+static uint64_t sum_of_marks(const struct store *store, bool *ret_is_quiet)
+{
+    uint64_t sum = 0;
+
+    for (uint32_t i = 0; i < store_n_partitions(store); i++) {
+        const struct store_log *log = store_partition(store, i)->log;
+
+        sum += __atomic_load_n(&log->marked, __ATOMIC_SEQ_CST);
+        *ret_is_quiet &= store_log_is_quiet(log);
+    }
+    return sum;
+}
+
+/* run_if_committed() runs a read that may see any key of a logged store. It discards the reply if
+ * the read may have seen an uncommitted write. */
+__attribute__((noinline)) static void run_if_committed(struct executor *x, struct call *call)
+{
+    size_t before = call->reply->bytes;
+    bool is_quiet = true;
+    uint64_t sum = sum_of_marks(x->store, &is_quiet);
+
+    if (is_quiet) execute_call(x, call);
+    call->met_hazard = !is_quiet || sum_of_marks(x->store, &is_quiet) != sum;
+    if (call->met_hazard) reply_rewind(call->reply, before);
+}
+
+/* defer_read() passes a read that met a hazard to hooks.propose, so that it waits for the write.
+ * The hook declines a command that has no destination, usually because its arguments are invalid.
+ * Such a command may report its error, but no data. */
+__attribute__((noinline)) static void defer_read(struct executor *x, struct call *call,
+                                                 struct prepared *prepared)
+{
+    struct reply *reply = call->reply;
+    size_t before = reply->bytes;
+    bool is_taken = x->hooks.propose != NULL && deferred(x, call, prepared);
+
+    if (!is_taken) execute_call(x, call);
+    call->met_hazard = false;
+    if (is_taken || (reply->bytes > before && reply->at[before] == '-')) return;
+    reply_rewind(reply, before);
+    reply_error(reply, "TRYAGAIN the data has uncommitted changes");
+}
+
 /* A script locks every partition. Two threads that alternated after each script would wake each
  * other every time. This lock is held until the end of a batch, so that they alternate once per
  * batch instead. It must be taken before any other lock. */
@@ -343,7 +367,7 @@ __attribute__((no_stack_protector)) static void run_checked(struct executor *x, 
         call_failed(call, LOOM_E_NOSPACE);
         return;
     }
-    if (deferred(x, call, prepared)) return;
+    if (x->hooks.propose != NULL && deferred(x, call, prepared)) return;
     if ((command->flags & COMMAND_GROWS) && admit_call(call) != 0) {
         call_failed(call, LOOM_E_NOSPACE);
     } else if (prepared->hashed) {
@@ -351,6 +375,10 @@ __attribute__((no_stack_protector)) static void run_checked(struct executor *x, 
         if (command->flags & COMMAND_WRITE) store_finish_write(x->store, call->now_ms);
     } else if (command->flags & COMMAND_BLOCKS) {
         run_blocking(x, call, prepared);
+    } else if ((command->flags & (COMMAND_READ | COMMAND_ALL_KEYS)) == COMMAND_READ &&
+               store_logged(x->store) &&
+               (command->first_key == 0 || (command->flags & COMMAND_OWN_LOCKS))) {
+        run_if_committed(x, call);
     } else {
         if ((command->flags & COMMAND_SCRIPT) && !x->has_script_lock && !store_logged(x->store)) {
             stall_lock(&script_lock);
@@ -366,6 +394,7 @@ static void run_normalized(struct executor *x, struct call *call, struct prepare
 
     if (normalize_begin(call, &normalized) == 0) {
         run_checked(x, call, prepared);
+        if (call->met_hazard) defer_read(x, call, prepared);
     } else {
         transaction_mark_aborted(call->session);
         call_failed(call, LOOM_E_NOMEM);
@@ -392,14 +421,17 @@ run_after_blocked_clients(struct executor *x, struct call *call, struct prepared
     prepared->not_run = true;
 }
 
-void execute_apply(struct executor *x, struct call *call, struct store_key *key)
+void execute_detached(struct executor *x, struct call *call, struct store_key *key)
 {
-    if (key == NULL) {
+    if ((call->command->flags & COMMAND_GROWS) &&
+        (!store_can_write(x->store) || admit_call(call) != 0)) {
+        call_failed(call, LOOM_E_NOSPACE);
+    } else if (key == NULL) {
         execute_call(x, call);
-        return;
+    } else {
+        run_one_key(call, key);
+        if (call->command->flags & COMMAND_WRITE) store_finish_write(x->store, call->now_ms);
     }
-    run_one_key(call, key);
-    if (call->command->flags & COMMAND_WRITE) store_finish_write(x->store, call->now_ms);
 }
 
 void execute_locked(struct executor *x, struct call *call)
@@ -445,6 +477,7 @@ run_authorized(struct executor *x, struct call *call, struct prepared *prepared)
     else if (call->command->flags & COMMAND_NORMALIZED) run_normalized(x, call, prepared);
     else if (is_plain_read(x, call, prepared)) run_one_key(call, &prepared->key);
     else run_checked(x, call, prepared);
+    if (__builtin_expect(call->met_hazard, 0) && !prepared->not_run) defer_read(x, call, prepared);
 }
 
 /* run_administrative() runs a command that has COMMAND_ADMIN or COMMAND_ALL_KEYS, and passes it to
@@ -483,7 +516,7 @@ static __attribute__((noinline)) bool is_unauthorized(struct executor *x, struct
 }
 
 static void run_item(struct executor *x, struct call *call, struct prepared *prepared,
-                     uint64_t batch_ns)
+                     uint64_t batch_ns, struct timed_commands *all_timed)
 {
     struct session *session = call->session;
     struct reply *reply = call->reply;
@@ -515,6 +548,8 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
     else run_authorized(x, call, prepared);
     if (timed) {
         prepared->ns = clock_monotonic_ns() - start_ns + 1;
+        all_timed->n++;
+        all_timed->ns += prepared->ns;
         if (prepared->ns >= slow_ns && !prepared->not_run && x->hooks.slow != NULL)
             x->hooks.slow(x->hooks.arg, call, prepared->ns);
     }
@@ -528,7 +563,7 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
 /* ---- the batch ------------------------------------------------------------------------------- */
 
 /* runs_now() returns true if the command accesses its key now. Logged writes run later, so their
- * keys are prefetched when they are applied. */
+ * keys are prefetched when they are executed. */
 static bool runs_now(const struct executor *x, const struct prepared *p)
 {
     return x->hooks.propose == NULL || !(p->command->flags & COMMAND_WRITE);
@@ -559,29 +594,37 @@ __attribute__((flatten)) static void prepare(struct executor *x, const struct se
             if (all[i].hashed && runs_now(x, &all[i])) store_prefetch(&all[i].key, stage);
 }
 
+#define CALL_ZEROED_FROM offsetof(struct call, n_keys)
+LOOM_STATIC_ASSERT(CALL_ZEROED_FROM <= 9 * sizeof(uint64_t),
+                   "run_chunk() must set every member of struct call before n_keys");
+
 static size_t run_chunk(struct executor *x, struct session *session, struct reply *reply,
                         const struct execute_item *items, size_t n, uint64_t now_ms)
 {
     struct prepared all[EXECUTE_BATCH];
     uint64_t start_ns = clock_monotonic_ns();
+    struct timed_commands timed = {0};
     uint8_t db = session->db;
     size_t i = 0;
 
     prepare(x, session, items, n, all);
     for (; i < n && !session->close_after_reply; i++) {
-        struct call call = {.command = all[i].command,
-                            .executor = x,
-                            .store = x->store,
-                            .session = session,
-                            .reply = reply,
-                            .argc = items[i].argc,
-                            .argv = items[i].argv,
-                            .blobs = items[i].blobs,
-                            .now_ms = now_ms};
+        struct call call;
 
+        /* For an initializer, GCC would clear the struct with a slow string instruction. */
+        memset((char *)&call + CALL_ZEROED_FROM, 0, sizeof call - CALL_ZEROED_FROM);
+        call.command = all[i].command;
+        call.executor = x;
+        call.store = x->store;
+        call.session = session;
+        call.reply = reply;
+        call.argc = items[i].argc;
+        call.argv = items[i].argv;
+        call.blobs = items[i].blobs;
+        call.now_ms = now_ms;
         /* An earlier SELECT changed the database. */
         if (session->db != db) all[i].hashed = false;
-        run_item(x, &call, &all[i], start_ns);
+        run_item(x, &call, &all[i], start_ns, &timed);
     }
     if (__builtin_expect(x->has_script_lock, 0)) {
         x->has_script_lock = false;
@@ -591,7 +634,7 @@ static size_t run_chunk(struct executor *x, struct session *session, struct repl
         METRIC_SET(session->last_command, (uint16_t)command_index(all[i - 1].command));
     uint64_t ns = clock_monotonic_ns() - start_ns;
 
-    count_batch(x, all, i, ns);
+    count_batch(x, all, i, ns, timed);
     return i;
 }
 

@@ -8,9 +8,9 @@
 #ifndef CORE_COMMAND_EXECUTE_H
 #define CORE_COMMAND_EXECUTE_H
 
-#include "core/command/build_quota.h"
 #include "core/command/command.h"
 #include "core/command/session.h"
+#include "core/store/effects.h"
 
 #define EXECUTE_BATCH 64
 /* If the slow-log threshold is below this value, every command is timed individually, including
@@ -95,7 +95,7 @@ struct execute_hooks {
 struct executor {
     struct store *store;
     struct execute_hooks hooks;
-    /* The epochs of the log entry that is being applied, or else the active epochs. */
+    /* The epochs of the present batch or log entry, or else the active epochs. */
     const struct epochs *epochs;
     /* An array of command_count() elements, indexed by command_index(). */
     struct command_stats *stats;
@@ -103,10 +103,10 @@ struct executor {
      * METRIC_SET(). */
     uint64_t slow_ns;
     uint64_t n_errors; /* The number of error replies sent. */
-    /* A recent measurement of the time to apply one short command from the log. */
+    /* A recent measurement of the time that a group's worker takes for one short command. */
     uint64_t apply_ns;
-    /* The number of calls that failed because memory was exhausted. Log replay must stop if it
-     * increases. */
+    /* The number of calls that failed because memory was exhausted. A script, or a command that a
+     * replica repeats, must stop if it increases. */
     uint64_t n_nomem;
     /* True if this executor holds script_lock (execute.c), which it releases at the end of the
      * batch. */
@@ -120,10 +120,8 @@ struct executor {
     uint32_t intercept_mask;
     struct store_key *keys; /* A reusable array that executor_keys() grows. */
     uint32_t keys_capacity;
-    uint32_t n_untimed;       /* The number of commands applied since apply_ns was measured. */
-    struct build_quota quota; /* The memory quota of the log entry that is being applied. */
+    uint32_t n_untimed; /* The number of commands executed since apply_ns was measured. */
     struct script_buffers *script;
-    bool error_is_counted; /* The next error reply repeats that of a nested command. */
     struct error_stats errors;
     /* This text lists the commands with COMMAND_SUBSCRIBED, for the error that a subscribed client
      * receives for other commands. It must be static. A plugin sets it before it creates a
@@ -131,6 +129,7 @@ struct executor {
     const char *subscriber_commands;
     /* A context pointer of the executor's creator, for use by the commands that it registers. */
     void *owner;
+    struct effects effects; /* The savepoints of an in-memory store record here (unit.h). */
 };
 
 /* executor_open() initializes a zeroed executor. All commands must already be registered. It
@@ -160,14 +159,17 @@ size_t execute_batch(struct executor *x, struct session *session, struct reply *
                      const struct execute_item *items, size_t n, uint64_t now_ms);
 /* execute_call() locks the partitions of one validated call, runs it, and unlocks them. */
 void execute_call(struct executor *x, struct call *call);
-/* execute_apply() runs one call from the log, without counting it in the statistics (stats.h).
- * `key` is the already hashed key of a single-key command. If it is NULL, the function hashes the
- * keys itself. */
-void execute_apply(struct executor *x, struct call *call, struct store_key *key);
-/* execute_dry_run() adds the memory that a call with COMMAND_GROWS would need now to *dry. It locks
- * the partitions of the keys, but changes no data, updates no statistics and writes no reply. It
- * does not run scripts. */
-void execute_dry_run(const struct call *call, struct dry_run *dry);
+/* execute_detached() checks the memory limit for a call that no connection waits for on this
+ * thread, and runs it. It does not count the call in the statistics (stats.h). `key` is the already
+ * hashed key of a single-key command. If it is NULL, the function hashes the keys itself. */
+void execute_detached(struct executor *x, struct call *call, struct store_key *key);
+
+/* execute_lock() locks partitions for a call. In a logged store, it then advances the log's clock
+ * and call->now_ms to the same time. */
+void execute_lock(struct call *call, const struct partition_set *set);
+/* execute_hash_keys() hashes all keys of the call into x->keys. On failure, it writes an error
+ * reply and returns false. */
+bool execute_hash_keys(struct executor *x, struct call *call);
 /* execute_locked() runs one call that already has its keys hashed and its partitions locked. The
  * call is timed and counted in the statistics unless it is detached. EXEC runs its queued commands
  * with this function. */

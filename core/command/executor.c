@@ -29,6 +29,7 @@ bool executor_keys(struct executor *x, uint32_t n)
 
 void executor_close(struct executor *x)
 {
+    effects_free(&x->effects);
     for (size_t i = 0; x->stats != NULL && i < command_count(); i++)
         mem_free(MEM_METRIC, x->stats[i].latency);
     mem_free(MEM_METRIC, x->stats);

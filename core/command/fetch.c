@@ -63,10 +63,12 @@ struct fetched fetch_call(const struct call *call)
     return f.fetched;
 }
 
-void fetch_ahead(struct store *store, const struct command *command, uint32_t argc,
-                 const struct slice *argv, uint8_t db, uint64_t now_ms)
+enum tier_value fetch_ahead(struct store *store, const struct command *command, uint32_t argc,
+                            const struct slice *argv, uint8_t db, uint64_t now_ms)
 {
-    if (!store_has_tier(store)) return;
-    fetch_keys(&(struct fetching){store, now_ms, tier_fetch_budget_bytes(store), {0}}, command,
-               argc, argv, db);
+    if (!store_has_tier(store)) return TIER_READY;
+    struct fetching f = {store, now_ms, tier_fetch_budget_bytes(store), {0}};
+
+    fetch_keys(&f, command, argc, argv, db);
+    return f.fetched.worst;
 }

@@ -19,9 +19,9 @@ struct fetched {
  * all queued commands. */
 struct fetched fetch_call(const struct call *call);
 /* fetch_ahead() starts fetching the values of a command that will run soon and that does not wait
- * for the result. The arguments must match the command's arity. The function does nothing without
- * tiered storage. */
-void fetch_ahead(struct store *store, const struct command *command, uint32_t argc,
-                 const struct slice *argv, uint8_t db, uint64_t now_ms);
+ * for the result. The arguments must match the command's arity. The function returns the highest
+ * result of tier_fetch(), and does nothing without tiered storage. */
+enum tier_value fetch_ahead(struct store *store, const struct command *command, uint32_t argc,
+                            const struct slice *argv, uint8_t db, uint64_t now_ms);
 
 #endif

@@ -1,6 +1,6 @@
 /* Normalization rewrites the arguments of a command on the node that receives it, before the
- * command is queued, logged or forwarded. The command then has the same meaning wherever and
- * whenever it is applied.
+ * command is queued or forwarded. The command then has the same meaning wherever and whenever it is
+ * executed.
  *
  * - A Unix time (EXAT, PXAT, EXPIREAT, ABSTTL) refers to the current system clock. It is converted
  *   to the steady clock, which timestamps log entries and expires keys.

@@ -18,7 +18,7 @@ struct script_host {
     int (*register_language)(const struct loom_language *ops, uint8_t set);
     /* run_command() runs a command that has LOOM_CMD_CALLS. */
     void (*run_command)(struct call *call);
-    /* random_seed() returns a seed for loom_random() that is the same on every replica. */
+    /* random_seed() returns a seed for loom_random() in a script. */
     uint64_t (*random_seed)(struct loom_script *script);
     /* free_buffers() frees executor.script. */
     void (*free_buffers)(struct script_buffers *buffers);

@@ -75,8 +75,6 @@ struct session {
     bool readonly; /* True after READONLY: the client accepts stale reads from a follower. */
     /* True if the last request takes several steps, so later commands must wait for it. */
     bool in_steps;
-    /* True while the session applies a cluster log entry of version 1 (see record.h). */
-    bool one_db;
     uint8_t waiting; /* A value of enum session_waiting. */
     /* The command_index() of the last command, or UINT16_MAX if there was none. */
     uint16_t last_command;

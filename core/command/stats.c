@@ -48,20 +48,18 @@ void stats_count_error(struct executor *x, const struct command *def, struct sli
     bool has_code = n > 0 && (n == text.bytes || text.at[n] == ' ' || text.at[n] == '\r');
 
     if (def != NULL) METRIC_ADD(x->stats[command_index(def)].failed, 1);
-    if (x->error_is_counted) {
-        x->error_is_counted = false;
-        return;
-    }
     error_stats_add(&x->errors, has_code ? slice_of(text.at, n) : slice_of("ERR", 3), 1);
     METRIC_ADD(x->n_errors, 1);
 }
 
-void stats_count_nested(struct executor *x, const struct command *def, struct slice error,
-                        bool has_run)
+void stats_count_nested(struct executor *x, const struct command *def, bool has_run,
+                        bool has_failed)
 {
-    if (def != NULL && has_run) METRIC_ADD(x->stats[command_index(def)].calls, 1);
-    else if (def != NULL) METRIC_ADD(x->stats[command_index(def)].rejected, 1);
-    if (error.at != NULL) stats_count_error(x, has_run ? def : NULL, error);
+    struct command_stats *stats = &x->stats[command_index(def)];
+
+    if (has_run) METRIC_ADD(stats->calls, 1);
+    else METRIC_ADD(stats->rejected, 1);
+    if (has_run && has_failed) METRIC_ADD(stats->failed, 1);
 }
 
 static bool count_if_error(struct executor *x, const struct command *def, struct slice reply_start)

@@ -15,6 +15,7 @@
 #include "core/command/admit.h"
 #include "core/command/arguments.h"
 #include "core/command/execute.h"
+#include "core/command/unit.h"
 #include "core/store/compact.h"
 #include "core/store/logged.h"
 
@@ -191,7 +192,6 @@ static struct call queued_call(const struct call *exec, const struct queued *q)
                          .now_ms = exec->now_ms,
                          .first_partition = exec->first_partition,
                          .n_partitions = exec->n_partitions,
-                         .applying = exec->applying,
                          .detached = exec->detached};
 }
 
@@ -204,7 +204,7 @@ static void run_queued(struct call *exec, struct transaction *t, const struct qu
         reply_raw(call.reply, q->argv[0].at, q->argv[0].bytes);
         return;
     }
-    if (exec->applying) exec->session->db = q->db;
+    if (exec->detached) exec->session->db = q->db;
     if (!command_key_positions(q->command, q->argc, q->argv, &positions)) {
         call_syntax_error(&call);
         return;
@@ -215,19 +215,22 @@ static void run_queued(struct call *exec, struct transaction *t, const struct qu
     for (uint32_t i = 0; i < positions.n; i++)
         store_key_make(call.store, call.argv[key_positions_at(&positions, i)], call.session->db,
                        &t->keys[i]);
-    bool freeze = exec->applying && !(q->command->flags & COMMAND_WRITE);
-
-    for (uint32_t i = 0; freeze && i < positions.n; i++)
-        partition_freeze(t->keys[i].partition, true);
     execute_locked(call.executor, &call);
-    for (uint32_t i = 0; freeze && i < positions.n; i++)
-        partition_freeze(t->keys[i].partition, false);
 }
 
 void transaction_run(struct call *exec, struct transaction *t)
 {
+    const size_t reply_start = exec->reply->bytes;
+    const uint8_t db = exec->session->db;
+    struct unit unit;
+
+    unit_begin(&unit, exec, UNIT_TRANSACTION, t->flags & COMMAND_WRITE);
     reply_array(exec->reply, t->n_commands);
-    for (const struct queued *q = t->first; q != NULL; q = q->next) run_queued(exec, t, q);
+    for (const struct queued *q = t->first; q != NULL && unit.stop == UNIT_RUNS; q = q->next) {
+        run_queued(exec, t, q);
+        unit_after_command(q->command);
+    }
+    if (unit_end(&unit, reply_start) != UNIT_RUNS) exec->session->db = db;
 }
 
 int transaction_run_early(struct call *exec, struct transaction *t, struct queued *q)
@@ -319,7 +322,7 @@ static void run_exec(struct call *call)
     } else {
         const struct execute_hooks *hooks = &call->executor->hooks;
 
-        if (((t->flags & COMMAND_WRITE) || call->executor->propose_reads) &&
+        if (((t->flags & (COMMAND_READ | COMMAND_WRITE)) || call->executor->propose_reads) &&
             hooks->propose != NULL && hooks->propose(hooks->arg, call, NULL) != EXECUTE_NOW) {
             /* This frees a refused transaction. An accepted one no longer belongs to the
              * session. */

@@ -160,7 +160,7 @@ void transaction_watch_complete(struct session *session, uint64_t version)
     }
 }
 
-/* watch_apply() applies a WATCH from a cluster's Raft log. All its keys belong to one Raft group.
+/* watch_apply() executes a WATCH at the leader of the Raft group to which all its keys belong.
  * It replies with their version, which the client's node uses internally. */
 static void watch_apply(struct call *call)
 {
@@ -176,7 +176,7 @@ static void watch_apply(struct call *call)
 
 void transaction_run_watch(struct call *call)
 {
-    if (call->applying) watch_apply(call);
+    if (call->detached) watch_apply(call);
     else if (session_in_multi(call->session)) transaction_refuse(call);
     else if (watch_keys(call, WATCHED_LOCAL)) reply_ok(call->reply);
 }

@@ -1,4 +1,5 @@
-/* This file implements CONFIG GET, CONFIG SET and the lock of the configuration. */
+/* This file implements CONFIG GET, CONFIG SET, the lock of the configuration and the lookup of the
+ * client ports. */
 #include <inttypes.h>
 #include <string.h>
 #include <strings.h>
@@ -281,4 +282,14 @@ int config_set(struct config *config, const struct config_pair *pairs, size_t n_
     config_unlock(config);
     for (size_t i = 0; i < batch.n; i++) mem_free(MEM_CONFIG, batch.changes[i].text);
     return rc;
+}
+
+uint32_t config_second_port(const struct config *config)
+{
+    return config->second_port != NULL ? (uint32_t)config->second_port->value.as.integer : 0;
+}
+
+uint32_t config_client_port(const struct config *config)
+{
+    return config->server.port != 0 ? config->server.port : config_second_port(config);
 }

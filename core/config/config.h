@@ -63,6 +63,8 @@ struct config {
         uint32_t args_max;                /* Live. */
         uint64_t inline_max_bytes;        /* Live. */
         uint64_t output_buffer_max_bytes; /* Live. */
+        uint64_t transaction_max_bytes;   /* Live. 0 means no limit. */
+        uint32_t command_timeout_ms;      /* Live. 0 disables the timeout. */
         uint64_t client_memory_bytes;     /* Live. 0 means no limit. */
         /* Live. These are the soft limits for the output of ordinary clients and of subscribers. */
         uint64_t output_soft_bytes, subscriber_soft_bytes;

@@ -42,16 +42,6 @@ uint32_t config_threads(const struct config *config)
     return n < 1 ? 1 : n > 64 ? 64 : (uint32_t)n;
 }
 
-uint32_t config_second_port(const struct config *config)
-{
-    return config->second_port != NULL ? (uint32_t)config->second_port->value.as.integer : 0;
-}
-
-uint32_t config_client_port(const struct config *config)
-{
-    return config->server.port != 0 ? config->server.port : config_second_port(config);
-}
-
 /* --- checks ----------------------------------------------------------------------------------- */
 
 static int verify_id(const struct option_value *value, struct error *error)
@@ -423,6 +413,17 @@ static const struct config_def defs[] = {
     CONFIG_DEF("server", "subscriber_buffer_soft_time", MS, server.subscriber_soft_ms, "0", 0,
         30 * DAY_MS,
         "The time for which a subscriber may exceed subscriber_buffer_soft_max.",
+        .apply = server_apply_limits),
+    CONFIG_DEF("server", "command_timeout", MS, server.command_timeout_ms, "30s", 0, DAY_MS,
+        "A script, a transaction or a command that runs for longer than this is interrupted and "
+        "rolled back. 0 means no limit.",
+        .apply = server_apply_limits),
+    CONFIG_DEF("server", "transaction_max", SIZE, server.transaction_max_bytes, "auto", 0,
+        TIB_BYTES,
+        "A script or a transaction is rolled back if it adds more data than this, or if the "
+        "records of its changes are larger. auto is storage.max_memory, but from 64MiB to 1GiB. 0 "
+        "means no limit.",
+        .automatic = sizing_transaction_max, .accepts = "auto, or a size such as 256MiB",
         .apply = server_apply_limits),
     CONFIG_DEF("server", "client_memory_max", SIZE, server.client_memory_bytes, "auto", 0,
         1024 * TIB_BYTES,

@@ -26,13 +26,13 @@
 #include "core/server/conn_output.h"
 #include "core/server/conn_requests.h"
 #include "core/server/conn_unauth.h"
-#include "core/server/listen.h"
 #include "core/server/login.h"
 #include "core/server/module.h"
 
 /* The maximum number of direct writes per flush. Any remainder goes to the connection's output
  * buffer. */
 #define WRITE_ROUNDS 16
+#define UNSENT_BYTES_MAX (128 << 10)
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
@@ -501,6 +501,23 @@ void conn_resume_reading(struct conn *conn)
     if (conn->closing == CONN_OPEN) start_reading(conn);
 }
 
+static void set_socket_options(const struct server *server, int fd)
+{
+    int seconds = (int)((METRIC_READ(server->limits.tcp_keepalive_ms) + 999) / 1000);
+    int third = seconds / 3 > 0 ? seconds / 3 : 1, on = 1, probes = 3;
+
+    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+    /* The kernel charges a container for socket buffers. A client that never reads would pin
+     * several megabytes there, outside server.client_memory_max. */
+    if (server->config->cgroup.memory_bytes != 0)
+        setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){UNSENT_BYTES_MAX}, sizeof(int));
+    if (seconds == 0) return;
+    setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
+    setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &seconds, sizeof seconds);
+    setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &third, sizeof third);
+    setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof probes);
+}
+
 struct conn *conn_open(struct loop *loop, int fd)
 {
     struct server *server = loop->server;
@@ -512,7 +529,7 @@ struct conn *conn_open(struct loop *loop, int fd)
         loop_count_client(loop, -1);
         return NULL;
     }
-    listen_set_options(server, fd);
+    set_socket_options(server, fd);
     conn->loop = loop;
     conn->tcp.data = conn;
     conn->fd = fd;

@@ -5,7 +5,7 @@
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
 #include "core/server/conn_priority.h"
-#include "core/server/conn_requests.h"
+#include "core/server/conn_suspend.h"
 #include "core/store/waiter.h"
 #include <malloc.h>
 
@@ -27,14 +27,10 @@ struct blocked {
     uint8_t state; /* An enum blocked_state. */
     uint8_t db;    /* The physical database in which the waiters are registered. */
     bool silent;
-    bool due;     /* True if the command must be rerun. */
     bool polling; /* True if the timer triggers the next rerun. */
     /* True if the command is rerun because its -WRONGTYPE error may have been out of date. */
     bool retrying_wrong_type;
-    /* The next three members are protected by the loop's post_lock. */
-    struct blocked *next_woken;
-    bool woken;
-    uint8_t ending; /* An enum blocked_ending. Without the lock, read it with METRIC_READ(). */
+    uint8_t ending; /* An enum blocked_ending. It is atomic. */
     uint32_t n_waiters;
     struct waiter waiters[];
 };
@@ -50,38 +46,11 @@ size_t blocked_bytes(const struct conn *conn)
 
 static void blocked_wake(struct blocked *b, enum blocked_ending ending)
 {
-    struct loop *loop = b->conn->loop;
-
-    pthread_mutex_lock(&loop->post_lock);
-    bool is_new = !b->woken;
-
     if (ending != ENDING_NONE) METRIC_SET(b->ending, (uint8_t)ending);
-    if (is_new) {
-        b->woken = true;
-        b->next_woken = loop->woken;
-        loop->woken = b;
-    }
-    pthread_mutex_unlock(&loop->post_lock);
-    if (is_new) uv_async_send(&loop->wake);
+    suspend_wake(b->conn->requests, SUSPEND_KEYS);
 }
 
 static void on_key_changed(struct waiter *waiter) { blocked_wake(waiter->owner, ENDING_NONE); }
-
-void blocked_run_woken(struct loop *loop)
-{
-    bool any;
-
-    pthread_mutex_lock(&loop->post_lock);
-    any = loop->woken != NULL;
-    for (struct blocked *b = loop->woken; b != NULL; b = b->next_woken) {
-        b->woken = false;
-        b->due = true;
-        requests_mark_ready(b->conn);
-    }
-    loop->woken = NULL;
-    pthread_mutex_unlock(&loop->post_lock);
-    if (priority_clients_run(loop) || any) requests_process(loop);
-}
 
 bool blocked_unblock(struct server *server, uint64_t client_id, bool with_error)
 {
@@ -151,11 +120,7 @@ static void rearm_waiters(struct blocked *b)
 
     for (uint32_t i = 0; i < b->n_waiters; i++) {
         partition_lock(b->waiters[i].partition, loop->now_ms);
-        pthread_mutex_lock(&loop->post_lock);
-        bool again = b->due || b->woken;
-
-        pthread_mutex_unlock(&loop->post_lock);
-        if (!again) waiter_clear_signal(&b->waiters[i]);
+        if (!suspend_is_woken(b->conn->requests, SUSPEND_KEYS)) waiter_clear_signal(&b->waiters[i]);
         partition_unlock(b->waiters[i].partition);
     }
 }
@@ -272,6 +237,7 @@ static int blocked_begin(struct conn *conn, struct blocking_marker *marker, uint
     if (marker->wait.timeout_ms != 0) b->until_ms = uv_now(&loop->uv) + marker->wait.timeout_ms + 1;
     uv_timer_init(&loop->uv, &b->timer);
     b->timer.data = b;
+    suspend_begin(conn->requests, SUSPEND_KEYS);
     set_blocked(conn, b);
     return join_wait_queues(b, &positions);
 }
@@ -296,14 +262,7 @@ void blocked_end(struct conn *conn)
         blocked_unwait(loop, b->wait_id, conn->session.db, b->marker->wait.argc, b->marker->argv);
     leave_wait_queues(b);
     set_blocked(conn, NULL); /* After this, no other thread can find or wake b. */
-    pthread_mutex_lock(&loop->post_lock);
-    if (b->woken) {
-        struct blocked **at = &loop->woken;
-
-        while (*at != b) at = &(*at)->next_woken;
-        *at = b->next_woken;
-    }
-    pthread_mutex_unlock(&loop->post_lock);
+    suspend_end(conn->requests, SUSPEND_KEYS);
     uv_close((uv_handle_t *)&b->timer, on_blocked_closed);
 }
 
@@ -352,8 +311,6 @@ static bool any_key_is_due(const struct blocked *b)
  * returns false. */
 static bool wrong_type_is_transient(struct blocked *b)
 {
-    struct loop *loop = b->conn->loop;
-
     if (!applies_key_writes(b) || follow_database(b) != 0) return false;
     if (!any_key_is_due(b)) {
         b->retrying_wrong_type = false;
@@ -361,9 +318,8 @@ static bool wrong_type_is_transient(struct blocked *b)
     }
     /* A value of the right type may have arrived after the command ran, so retry. Retry only once,
      * because a busy source key would wake the client forever. */
-    pthread_mutex_lock(&loop->post_lock);
-    b->retrying_wrong_type = !b->retrying_wrong_type && (b->due || b->woken);
-    pthread_mutex_unlock(&loop->post_lock);
+    b->retrying_wrong_type =
+        !b->retrying_wrong_type && suspend_is_woken(b->conn->requests, SUSPEND_KEYS);
     return b->retrying_wrong_type;
 }
 
@@ -433,8 +389,8 @@ bool blocked_step(struct conn *conn)
         struct reply *reply = &loop->reply;
         size_t before = reply->bytes;
 
-        if (!b->due || yields_on_other_key(b)) return false;
-        b->due = false;
+        if (is_suspended(conn->requests, SUSPEND_KEYS) || yields_on_other_key(b)) return false;
+        suspend_begin(conn->requests, SUSPEND_KEYS); /* A change from now on is a new wake-up. */
         b->state = BLOCKED_RUNNING;
         session->waiting = SESSION_CLEAR;
         session->reply_skip_next = b->silent && !session->reply_off;

@@ -42,9 +42,6 @@ bool blocked_step(struct conn *conn);
 bool blocked_is_parked(const struct conn *conn);
 /* blocked_end() ends the wait without a reply. It does nothing if the client is not blocked. */
 void blocked_end(struct conn *conn);
-/* blocked_run_woken() processes the blocked clients that have been woken. The loop calls it after
- * each wake-up. */
-void blocked_run_woken(struct loop *loop);
 
 /* blocked_unblock() implements CLIENT UNBLOCK, and may be called from any thread. It returns false
  * if no client with this id is blocked. */

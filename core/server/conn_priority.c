@@ -3,7 +3,7 @@
 
 #include "core/base/mem.h"
 #include "core/command/blocked_priority.h"
-#include "core/server/conn_requests.h"
+#include "core/server/conn_suspend.h"
 #include "core/store/waiter.h"
 
 struct announcement {
@@ -16,11 +16,9 @@ struct announcement {
 
 struct priority_client {
     struct conn *conn;
-    /* The link in loop->yielding, used while the connection yields. */
-    LIST_ENTRY(priority_client) link;
     struct waiter waiter;
     uv_timer_t timer;
-    bool yields, woken; /* woken is accessed atomically. */
+    bool yields; /* True while the waiter is registered with a key. */
     struct announcement *first, **last;
     /* The first announcement that has no request yet, or NULL if all have one. */
     struct announcement **fresh;
@@ -44,8 +42,7 @@ static void on_priority_progress(struct waiter *waiter)
 {
     struct priority_client *c = waiter->owner;
 
-    if (!__atomic_exchange_n(&c->woken, true, __ATOMIC_RELAXED))
-        uv_async_send(&c->conn->loop->wake);
+    suspend_wake(c->conn->requests, SUSPEND_PRIORITY);
 }
 
 static void on_priority_timeout(uv_timer_t *timer)
@@ -64,7 +61,7 @@ static void stop_yielding(struct priority_client *c)
     waiter_priority_leave(&c->waiter);
     partition_unlock(p);
     uv_timer_stop(&c->timer);
-    LIST_REMOVE(c, link);
+    suspend_end(c->conn->requests, SUSPEND_PRIORITY);
     c->yields = false;
 }
 
@@ -77,31 +74,19 @@ bool priority_client_yield(struct conn *conn, struct partition *p, struct watch 
     /* A reply caused the command to be retried before the connection was woken. */
     if (c->yields) return true;
     c->waiter = (struct waiter){.wake = on_priority_progress, .owner = c};
-    METRIC_SET(c->woken, false);
     uint64_t ms = waiter_priority_yield(&c->waiter, p, watch,
                                         METRIC_READ(loop->server->limits.blocked_priority_max_ms));
 
     if (ms == 0) return false;
     uv_timer_start(&c->timer, on_priority_timeout, ms, 0);
-    LIST_INSERT_HEAD(&loop->yielding, c, link);
+    suspend_begin(conn->requests, SUSPEND_PRIORITY);
     c->yields = true;
     return true;
 }
 
-/* loop->yielding has the newest connection first. Each connection is pushed onto the front of
- * loop->ready, so the oldest is processed first. */
-bool priority_clients_run(struct loop *loop)
+void priority_client_resume(struct conn *conn)
 {
-    bool any = false;
-
-    for (struct priority_client *c = LIST_FIRST(&loop->yielding), *next; c != NULL; c = next) {
-        next = LIST_NEXT(c, link);
-        if (!METRIC_READ(c->woken)) continue;
-        stop_yielding(c);
-        requests_mark_ready(c->conn);
-        any = true;
-    }
-    return any;
+    if (!is_suspended(conn->requests, SUSPEND_PRIORITY)) stop_yielding(conn->priority);
 }
 
 /* ---- announcing ------------------------------------------------------------------------------ */

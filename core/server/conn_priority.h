@@ -1,10 +1,8 @@
 /* This header gives blocked clients priority over other connections (see
  * command/blocked_priority.h). After a push, a command on the same key yields: it is held
  * (conn_requests.h) until the blocked clients have been served, or for at most
- * server.blocked_priority_max. A
- * connection also announces its pending writes that may wake a
- * blocked client, so that other
- * commands yield in time. If memory runs out, a command does not
+ * server.blocked_priority_max. A connection also announces its pending writes that may wake a
+ * blocked client, so that other commands yield in time. If memory runs out, a command does not
  * yield.
  *
  * Thread: the connection's loop. */
@@ -19,9 +17,8 @@ struct pending_reply;
  * partition's lock must be held. It returns true if the command must be held. It is used by
  * hooks.yield. */
 bool priority_client_yield(struct conn *conn, struct partition *p, struct watch *watch);
-/* priority_clients_run() schedules the yielding connections that have been woken, and returns true
- * if there were any. The loop calls it after each wake-up. */
-bool priority_clients_run(struct loop *loop);
+/* priority_client_resume() ends the yielding of a connection that has been woken. */
+void priority_client_resume(struct conn *conn);
 
 /* priority_client_announce() announces the keys on which the call may wake a blocked client. Call
  * it before the call is proposed. */

@@ -63,39 +63,13 @@ static void held_free(struct held *held)
 
 /* ---- hooks ----------------------------------------------------------------------------------- */
 
-struct conn_requests *requests_of(struct conn *conn)
-{
-    struct conn_requests *t = conn->requests;
-
-    if (t != NULL) return t;
-    t = mem_zalloc(MEM_CONN, sizeof *t);
-    if (t == NULL) return NULL;
-    t->conn = conn;
-    t->last = &t->first;
-    t->held_last = &t->held_first;
-    conn->requests = t;
-    return t;
-}
-
-static void make_ready(struct conn_requests *t)
-{
-    struct loop *loop = t->conn->loop;
-
-    if (t->ready) return;
-    t->ready = true;
-    t->next_ready = loop->ready;
-    loop->ready = t;
-}
-
-void requests_mark_ready(struct conn *conn) { make_ready(conn->requests); }
-
 /* count_reply_bytes() adds the stored reply of a completed request to the connection's backlog. */
 static void count_reply_bytes(struct conn_requests *t, const struct pending_reply *request)
 {
     if (request->long_reply != NULL) t->reply_bytes += reply_waiting(request->long_reply);
 }
 
-void requests_append(struct conn_requests *t, struct pending_reply *request)
+static void requests_append(struct conn_requests *t, struct pending_reply *request)
 {
     request->owner = t;
     request->conn_next = NULL;
@@ -106,7 +80,7 @@ void requests_append(struct conn_requests *t, struct pending_reply *request)
     if (t->conn->session.waiting == SESSION_CLEAR) t->conn->session.waiting = SESSION_REQUESTS;
     if (!request->done) return;
     count_reply_bytes(t, request);
-    make_ready(t);
+    suspend_schedule(t);
 }
 
 static enum execute_action on_propose(void *arg, struct call *call, const struct store_key *key)
@@ -247,7 +221,47 @@ void requests_done(struct loop *loop, struct pending_reply *request)
         return;
     }
     count_reply_bytes(request->owner, request);
-    make_ready(request->owner);
+    suspend_schedule(request->owner);
+}
+
+/* ---- replies that wait ----------------------------------------------------------------------- */
+
+/* The connection is suspended before the final check of the fence, so that the wake-up cannot be
+ * missed if the fence advances in between. */
+static bool suspend_if_fenced(struct conn_requests *t, const struct pending_reply *request)
+{
+    if (request->fence_seq == 0) return false;
+    const struct fence *fence = store_fence(t->conn->loop->server->store);
+
+    if (fence_holds(fence, request->fence_seq)) suspend_begin(t, SUSPEND_CONDITION);
+    return fence_holds(fence, request->fence_seq);
+}
+
+void requests_fence(struct conn *conn)
+{
+    struct loop *loop = conn->loop;
+    bool has_notified = store_change_notified;
+
+    store_change_notified = false;
+    /* With a WAL, requests_done() reads the fence for each request instead. */
+    if (loop->queue != NULL) return;
+    store_writer.client = 0;
+    MODULES_NOTIFY(client_served, conn);
+    uint64_t sequence = has_notified ? fence_wait_id(store_fence(loop->server->store)) : 0;
+
+    if (sequence == 0 || reply_waiting(&loop->reply) == 0 || loop->reply.failed) return;
+    struct conn_requests *t = requests_of(conn);
+    struct pending_reply *delayed = t != NULL ? pending_reply_new_done(&loop->reply, false) : NULL;
+
+    if (delayed == NULL) {
+        conn_close(conn, "out of memory for delayed replies");
+        return;
+    }
+    delayed->fence_seq = sequence;
+    requests_append(t, delayed);
+    conn->session.waiting = SESSION_HELD;
+    /* The fence has already advanced, so wake the loop to call suspend_collect(). */
+    if (!suspend_if_fenced(t, delayed)) uv_async_send(&loop->wake);
 }
 
 /* ---- answering ------------------------------------------------------------------------------- */
@@ -274,7 +288,7 @@ void requests_after_serve(struct conn *conn, bool had_requests)
     t->n++;
     t->bytes += queued->bytes;
     count_reply_bytes(t, queued);
-    make_ready(t);
+    suspend_schedule(t);
 }
 
 bool requests_are_pending(const struct conn *conn)
@@ -374,7 +388,7 @@ static void resume(struct conn_requests *t, struct reply *reply)
     struct session *session = &conn->session;
 
     session->waiting = t->first != NULL ? SESSION_REQUESTS : SESSION_CLEAR;
-    t->throttled = false;
+    if (is_suspended(t, SUSPEND_OUTPUT)) suspend_end(t, SUSPEND_OUTPUT);
     if (t->held_first == NULL) throttle_reset(t);
     else if (conn_memory_is_backlogged(conn)) requests_throttle(conn);
     while (t->held_first != NULL && session->waiting != SESSION_HELD &&
@@ -396,6 +410,7 @@ static void process_connection(struct conn_requests *t)
     struct loop *loop = conn->loop;
     bool close;
 
+    if (conn->priority != NULL) priority_client_resume(conn);
     if (!conn_begin_reply(conn)) return;
     if (send_completed(t, &loop->reply)) {
         if (conn->session.subscriber != NULL) MODULES_NOTIFY(subscriber_served, conn);
@@ -410,10 +425,8 @@ static void process_connection(struct conn_requests *t)
 
 static void process_ready(struct loop *loop)
 {
-    while (loop->ready != NULL) {
-        struct conn_requests *t = loop->ready;
-
-        loop->ready = t->next_ready;
+    for (struct conn_requests *t; (t = LIST_FIRST(&loop->ready)) != NULL;) {
+        LIST_REMOVE(t, ready_link);
         t->ready = false;
         if (t->conn->closing != CONN_CLOSED) process_connection(t);
     }
@@ -423,12 +436,12 @@ void requests_process(struct loop *loop)
 {
     for (int i = 0; i < ROUNDS_MAX; i++) {
         if (loop->queue != NULL) loop->server->wal->flush(loop->queue, loop->now_ms);
-        if (loop->ready == NULL) break;
+        if (LIST_EMPTY(&loop->ready)) break;
         process_ready(loop);
     }
     /* Handle the remaining connections in the next event-loop iteration. */
-    if (loop->ready != NULL) uv_async_send(&loop->wake);
-    if (loop->paused != NULL) throttle_resume_paused(loop);
+    if (!LIST_EMPTY(&loop->ready)) uv_async_send(&loop->wake);
+    if (!LIST_EMPTY(&loop->suspended[SUSPEND_INPUT])) throttle_resume_paused(loop);
 }
 
 static void on_queue_wake(void *arg)
@@ -463,6 +476,14 @@ struct pending_reply *requests_defer(const struct call *call)
     request->silent = call->silent;
     t->deferred_write = NULL;
     requests_append(t, request);
+    return request;
+}
+
+struct pending_reply *requests_defer_write(const struct call *call)
+{
+    struct pending_reply *request = requests_defer(call);
+
+    if (request != NULL) conn_of(call->session)->requests->deferred_write = request;
     return request;
 }
 
@@ -519,23 +540,6 @@ int requests_submit(struct loop *loop, uint32_t argc, const struct slice *argv,
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
-static void unlink_from_loop(struct conn_requests *t)
-{
-    struct loop *loop = t->conn->loop;
-
-    for (struct conn_requests **at = &loop->ready; *at != NULL; at = &(*at)->next_ready)
-        if (*at == t) {
-            *at = t->next_ready;
-            break;
-        }
-    for (struct conn_requests **at = &loop->paused; *at != NULL; at = &(*at)->next_paused)
-        if (*at == t) {
-            *at = t->next_paused;
-            break;
-        }
-    suspend_remove(t);
-}
-
 void requests_drop(struct conn *conn)
 {
     struct conn_requests *t = conn->requests;
@@ -543,7 +547,7 @@ void requests_drop(struct conn *conn)
     if (t == NULL) return;
     blocked_end(conn);
     priority_client_end(conn);
-    unlink_from_loop(t);
+    suspend_remove(t);
     throttle_drained(t);
     for (struct pending_reply *request = t->first, *next; request != NULL; request = next) {
         next = request->conn_next;

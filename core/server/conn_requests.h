@@ -66,8 +66,6 @@ bool requests_postpone(struct call *call);
 /* requests_wake() wakes the loops that have suspended connections. Call it when the store's fence
  * has advanced, or when a module stops holding commands. [any-thread] */
 void requests_wake(struct server *server);
-/* requests_retry() retries all suspended connections of this loop. */
-void requests_retry(struct loop *loop);
 /* requests_expect_wake() makes the next requests_wake() wake this loop. If it returns false, an
  * earlier requests_wake() may have skipped the loop. The caller must then check its condition again
  * before it holds a command. */
@@ -81,9 +79,6 @@ void requests_pause_if_full(struct conn *conn);
 /* requests_process() submits the collected requests to the WAL and sends the replies of the
  * completed requests. It repeats both steps while replies allow held commands to run. */
 void requests_process(struct loop *loop);
-/* requests_mark_ready() makes the next requests_process() examine this connection, for example
- * because its blocked command may be ready to run. */
-void requests_mark_ready(struct conn *conn);
 /* requests_tick() runs the periodic housekeeping of the submit queue, such as expiry and deferred
  * eviction, and then calls requests_process(). It returns true if work remains after budget_us. */
 bool requests_tick(struct loop *loop, uint32_t budget_us);

@@ -1,42 +1,102 @@
-/* This file suspends and resumes connections that wait for a module or for the store's fence, and
- * bounds the time for which they wait for a disk (see conn_suspend.h). */
+/* This file suspends and resumes connections, and lets modules hold commands. */
 #include "core/server/conn_suspend.h"
 
-#include "core/server/conn_priority.h"
+#include "core/base/mem.h"
 #include "core/server/module.h"
 
-void suspend_until_wake(struct conn_requests *t)
+struct conn_requests *requests_of(struct conn *conn)
+{
+    struct conn_requests *t = conn->requests;
+
+    if (t != NULL) return t;
+    t = mem_zalloc(MEM_CONN, sizeof *t);
+    if (t == NULL) return NULL;
+    t->conn = conn;
+    t->last = &t->first;
+    t->held_last = &t->held_first;
+    conn->requests = t;
+    return t;
+}
+
+void suspend_schedule(struct conn_requests *t)
+{
+    if (t->ready) return;
+    t->ready = true;
+    LIST_INSERT_HEAD(&t->conn->loop->ready, t, ready_link);
+}
+
+void suspend_begin(struct conn_requests *t, enum suspend_reason reason)
 {
     struct loop *loop = t->conn->loop;
 
-    __atomic_store_n(&loop->has_suspended, true, __ATOMIC_SEQ_CST);
-    if (t->suspended) return;
-    t->suspended = true;
-    t->next_suspended = loop->suspended;
-    loop->suspended = t;
+    if (reason == SUSPEND_CONDITION) __atomic_store_n(&loop->has_suspended, true, __ATOMIC_SEQ_CST);
+    if (reason < SUSPEND_LISTS && !is_suspended(t, reason))
+        LIST_INSERT_HEAD(&loop->suspended[reason], t, links[reason]);
+    t->reasons |= (uint8_t)(1u << reason);
 }
 
-static void suspend_command(struct conn_requests *t)
+void suspend_end(struct conn_requests *t, enum suspend_reason reason)
 {
-    METRIC_ADD(t->conn->loop->stats.n_blocked, !t->postponed);
-    t->postponed = true;
-    suspend_until_wake(t);
+    struct loop *loop = t->conn->loop;
+
+    if (reason < SUSPEND_LISTS && is_suspended(t, reason)) LIST_REMOVE(t, links[reason]);
+    t->reasons &= (uint8_t)~(1u << reason);
+    if (reason < SUSPEND_KEYS) return; /* Only the later reasons are ended by suspend_wake(). */
+    pthread_mutex_lock(&loop->post_lock);
+    if (t->woken == 1u << reason) TAILQ_REMOVE(&loop->woken, t, woken_link);
+    t->woken &= (uint8_t)~(1u << reason);
+    pthread_mutex_unlock(&loop->post_lock);
 }
 
-void suspend_release(struct conn_requests *t)
+void suspend_wake(struct conn_requests *t, enum suspend_reason reason)
 {
-    if (t->postponed) METRIC_ADD(t->conn->loop->stats.n_blocked, UINT64_MAX);
-    t->postponed = t->conn->session.intercepted = false;
+    struct loop *loop = t->conn->loop;
+
+    pthread_mutex_lock(&loop->post_lock);
+    bool is_new = t->woken == 0;
+
+    /* The store wakes blocked clients oldest first, but yielding connections newest first. */
+    if (is_new && reason == SUSPEND_PRIORITY) TAILQ_INSERT_HEAD(&loop->woken, t, woken_link);
+    else if (is_new) TAILQ_INSERT_TAIL(&loop->woken, t, woken_link);
+    t->woken |= (uint8_t)(1u << reason);
+    pthread_mutex_unlock(&loop->post_lock);
+    if (is_new) uv_async_send(&loop->wake);
+}
+
+bool suspend_is_woken(const struct conn_requests *t, enum suspend_reason reason)
+{
+    pthread_mutex_lock(&t->conn->loop->post_lock);
+    bool is_woken = t->woken >> reason & 1;
+
+    pthread_mutex_unlock(&t->conn->loop->post_lock);
+    return is_woken || !is_suspended(t, reason);
+}
+
+/* Each connection goes to the front of loop->ready, so the last one here is processed first. */
+void suspend_collect(struct loop *loop)
+{
+    struct conn_requests *t;
+
+    while ((t = LIST_FIRST(&loop->suspended[SUSPEND_CONDITION])) != NULL) {
+        suspend_end(t, SUSPEND_CONDITION);
+        suspend_schedule(t);
+    }
+    pthread_mutex_lock(&loop->post_lock);
+    TAILQ_FOREACH_REVERSE(t, &loop->woken, woken_list, woken_link)
+    {
+        t->reasons &= (uint8_t)~t->woken;
+        t->woken = 0;
+        suspend_schedule(t);
+    }
+    TAILQ_INIT(&loop->woken);
+    pthread_mutex_unlock(&loop->post_lock);
 }
 
 void suspend_remove(struct conn_requests *t)
 {
-    struct conn_requests **at = &t->conn->loop->suspended;
-
     suspend_release(t);
-    if (!t->suspended) return;
-    while (*at != t) at = &(*at)->next_suspended;
-    *at = t->next_suspended;
+    for (enum suspend_reason r = 0; r <= SUSPEND_PRIORITY; r++) suspend_end(t, r);
+    if (t->ready) LIST_REMOVE(t, ready_link);
 }
 
 void requests_wake(struct server *server)
@@ -51,16 +111,20 @@ bool requests_expect_wake(struct loop *loop)
     return __atomic_exchange_n(&loop->has_suspended, true, __ATOMIC_SEQ_CST);
 }
 
-void requests_retry(struct loop *loop)
+/* ---- commands that wait ---------------------------------------------------------------------- */
+
+static void suspend_command(struct conn_requests *t)
 {
-    for (; loop->suspended != NULL; loop->suspended = loop->suspended->next_suspended) {
-        loop->suspended->suspended = false;
-        requests_mark_ready(loop->suspended->conn);
-    }
-    if (loop->ready != NULL) requests_process(loop);
+    METRIC_ADD(t->conn->loop->stats.n_blocked, !t->postponed);
+    t->postponed = true;
+    suspend_begin(t, SUSPEND_CONDITION);
 }
 
-/* ---- commands that wait ---------------------------------------------------------------------- */
+void suspend_release(struct conn_requests *t)
+{
+    if (t->postponed) METRIC_ADD(t->conn->loop->stats.n_blocked, UINT64_MAX);
+    t->postponed = t->conn->session.intercepted = false;
+}
 
 size_t requests_bytes(const struct conn *conn)
 {
@@ -109,116 +173,4 @@ bool requests_postpone(struct call *call)
     call->executor->hooks.hold(call->executor->hooks.arg, call);
     suspend_command(t);
     return true;
-}
-
-/* ---- replies that wait ----------------------------------------------------------------------- */
-
-/* The connection is suspended before the final check of the fence, so that the wake-up cannot be
- * missed if the fence advances in between. */
-bool suspend_if_fenced(struct conn_requests *t, const struct pending_reply *request)
-{
-    if (request->fence_seq == 0) return false;
-    const struct fence *fence = store_fence(t->conn->loop->server->store);
-
-    if (fence_holds(fence, request->fence_seq)) suspend_until_wake(t);
-    return fence_holds(fence, request->fence_seq);
-}
-
-void requests_fence(struct conn *conn)
-{
-    struct loop *loop = conn->loop;
-    bool has_notified = store_change_notified;
-
-    store_change_notified = false;
-    /* With a WAL, requests_done() reads the fence for each request instead. */
-    if (loop->queue != NULL) return;
-    store_writer.client = 0;
-    MODULES_NOTIFY(client_served, conn);
-    uint64_t sequence = has_notified ? fence_wait_id(store_fence(loop->server->store)) : 0;
-
-    if (sequence == 0 || reply_waiting(&loop->reply) == 0 || loop->reply.failed) return;
-    struct conn_requests *t = requests_of(conn);
-    struct pending_reply *delayed = t != NULL ? pending_reply_new_done(&loop->reply, false) : NULL;
-
-    if (delayed == NULL) {
-        conn_close(conn, "out of memory for delayed replies");
-        return;
-    }
-    delayed->fence_seq = sequence;
-    requests_append(t, delayed);
-    conn->session.waiting = SESSION_HELD;
-    /* The fence has already advanced, so wake the loop to call requests_retry(). */
-    if (!suspend_if_fenced(t, delayed)) uv_async_send(&loop->wake);
-}
-
-/* ---- requests that wait for a disk ----------------------------------------------------------- */
-
-struct pending_reply *requests_defer_write(const struct call *call)
-{
-    struct pending_reply *request = requests_defer(call);
-
-    if (request != NULL) conn_of(call->session)->requests->deferred_write = request;
-    return request;
-}
-
-/* timeout_reply() returns a completed request with the error for `request`, or NULL if memory ran
- * out. */
-static struct pending_reply *timeout_reply(const struct loop *loop,
-                                           const struct pending_reply *request)
-{
-    struct reply reply = {0};
-
-    if (request->queue != NULL) return loop->server->wal->abandon(request);
-    reply_begin(&reply, 2, 0);
-    reply_error(&reply, "UNCERTAIN timed out waiting for a full or stalled disk: this command "
-                        "may or may not be executed");
-    struct pending_reply *error =
-        reply.failed ? NULL : pending_reply_new_done(&reply, request->silent);
-
-    reply_free(&reply);
-    return error;
-}
-
-/* abandon() replaces the unfinished request *at with an error reply. The request continues without
- * a client. The function returns false if memory ran out. */
-static bool abandon(struct conn_requests *t, struct pending_reply **at)
-{
-    struct pending_reply *request = *at;
-    struct pending_reply *error = timeout_reply(t->conn->loop, request);
-
-    if (error == NULL) return false;
-    if (t->conn->priority != NULL) priority_client_answered(t->conn, request);
-    error->owner = t;
-    error->conn_next = request->conn_next;
-    if (t->last == &request->conn_next) t->last = &error->conn_next;
-    t->bytes += error->bytes;
-    t->bytes -= request->bytes;
-    if (error->long_reply != NULL) t->reply_bytes += reply_waiting(error->long_reply);
-    request->owner = NULL;
-    *at = error;
-    return true;
-}
-
-static bool waits_for_wal(const struct conn_requests *t, const struct pending_reply *request)
-{
-    return request != NULL && !request->done &&
-           (request->queue != NULL || request == t->deferred_write);
-}
-
-void timeout_abandon_overdue(struct loop *loop)
-{
-    uint32_t limit_ms = loop->server->wal->wait_limit_ms(loop->queue);
-
-    if (limit_ms == 0) return;
-    for (struct conn *conn = LIST_FIRST(&loop->conns); conn != NULL; conn = LIST_NEXT(conn, link)) {
-        struct conn_requests *t = conn->requests;
-
-        if (t == NULL || !waits_for_wal(t, t->first)) continue;
-        if (t->waiting_since_ms == 0) t->waiting_since_ms = loop->now_ms;
-        if (loop->now_ms < t->waiting_since_ms + limit_ms) continue;
-        /* The next tick tries again if memory runs out. */
-        for (struct pending_reply **at = &t->first; *at != NULL; at = &(*at)->conn_next)
-            if (waits_for_wal(t, *at) && !abandon(t, at)) break;
-        requests_mark_ready(conn);
-    }
 }

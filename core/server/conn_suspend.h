@@ -1,9 +1,10 @@
-/* This header handles suspended connections. A connection is suspended while a module holds its
- * next command (for example during CLIENT PAUSE), or while the store's fence (observer.h) delays
- * its next reply. Suspended connections are retried after requests_wake() and at every tick. The
- * header is private to conn_requests.c, conn_suspend.c and conn_throttle.c.
+/* This header is the one way in which a connection waits. suspend_begin() records a reason (enum
+ * suspend_reason in loop.h), and the connection's further commands are held (conn_requests.h). When
+ * the reason ends, the connection joins loop->ready. requests_process() then retries whatever was
+ * waiting, which may suspend the connection again. A connection can have several reasons at once.
  *
- * Thread: the connection's loop. */
+ * The header is private to core/server.
+ * Thread: the connection's loop, unless stated otherwise. */
 #ifndef CORE_SERVER_CONN_SUSPEND_H
 #define CORE_SERVER_CONN_SUSPEND_H
 
@@ -11,7 +12,10 @@
 
 struct conn_requests {
     struct conn *conn;
-    struct conn_requests *next_ready, *next_paused, *next_suspended;
+    uint8_t reasons; /* A bit for each enum suspend_reason that applies. */
+    uint8_t woken;   /* The reasons that suspend_wake() has ended. post_lock protects them. */
+    LIST_ENTRY(conn_requests) ready_link, links[SUSPEND_LISTS];
+    TAILQ_ENTRY(conn_requests) woken_link;
     struct pending_reply *first, **last;
     struct held *held_first, **held_last;
     uint32_t n;
@@ -21,16 +25,13 @@ struct conn_requests {
     const struct pending_reply *deferred_write;
     /* The most requests that may be pending when a reply can be large, or 0 if it is not set. */
     uint32_t window;
-    size_t bytes;       /* The memory of the requests and held commands, without replies. */
-    size_t held_bytes;  /* The part of `bytes` that belongs to held commands. */
-    size_t reply_bytes; /* The memory of the replies of completed requests. */
-    size_t large_bytes; /* Its part of server->large_write_bytes. */
-    bool throttled;     /* True while commands are held until the client has read its replies. */
-    bool keeps_reading; /* True if a throttled client must not be paused. */
+    size_t bytes;           /* The memory of the requests and held commands, without replies. */
+    size_t held_bytes;      /* The part of `bytes` that belongs to held commands. */
+    size_t reply_bytes;     /* The memory of the replies of completed requests. */
+    size_t large_bytes;     /* Its part of server->large_write_bytes. */
+    bool keeps_reading;     /* True if a throttled client must not be paused. */
     bool has_large_replies; /* True if the window applies to writes too. */
-    bool ready;     /* True while it is in loop->ready, the list of connections to process. */
-    bool paused;    /* True while reading is paused because of too many pending requests. */
-    bool suspended; /* True while it is in loop->suspended. */
+    bool ready; /* True while it is in loop->ready, the list of connections to process. */
     /* True while a module holds its next command. It then counts as a blocked client. */
     bool postponed;
     /* True while a held command is being executed. The command may be held again. */
@@ -41,7 +42,27 @@ struct conn_requests {
 /* requests_of() returns the connection's request state, and creates it if necessary. It returns
  * NULL if memory ran out. */
 struct conn_requests *requests_of(struct conn *conn);
-void requests_append(struct conn_requests *t, struct pending_reply *request);
+
+static inline bool is_suspended(const struct conn_requests *t, enum suspend_reason reason)
+{
+    return t->reasons >> reason & 1;
+}
+/* suspend_begin() adds a reason. suspend_end() removes it, together with any wake-up for it that
+ * the loop has not yet seen. Neither function schedules the connection. */
+void suspend_begin(struct conn_requests *t, enum suspend_reason reason);
+void suspend_end(struct conn_requests *t, enum suspend_reason reason);
+/* suspend_schedule() makes the next requests_process() examine the connection. */
+void suspend_schedule(struct conn_requests *t);
+/* suspend_wake() makes the connection's loop end a reason and schedule the connection. The caller
+ * keeps the connection from closing, and may hold partition locks or conns_lock. [any-thread] */
+void suspend_wake(struct conn_requests *t, enum suspend_reason reason);
+/* suspend_is_woken() returns true if the reason has ended, or if a wake-up for it is on its way. */
+bool suspend_is_woken(const struct conn_requests *t, enum suspend_reason reason);
+/* suspend_collect() schedules the connections that have been woken, and those that wait for a
+ * condition. The loop calls it after each wake-up and at every tick. */
+void suspend_collect(struct loop *loop);
+/* suspend_remove() ends all reasons of a closing connection, which nothing may wake any more. */
+void suspend_remove(struct conn_requests *t);
 
 /* The reply of a request is stored before the connection can react to its size. A window therefore
  * limits the pending requests of a pipeline. It starts small, grows with each reply, and shrinks so
@@ -57,10 +78,8 @@ void throttle_reset(struct conn_requests *t);
  * throttle_drained() must be called when the connection has no request left. */
 enum execute_action throttle_admit(struct conn_requests *t, struct call *call);
 void throttle_drained(struct conn_requests *t);
-/* suspend_until_wake() has the connection processed after requests_wake() or at the next tick. */
-void suspend_until_wake(struct conn_requests *t);
 /* throttle_resume_paused() resumes reading from each paused connection that now has a small enough
- * backlog. */
+ * backlog. At least one connection must be paused. */
 void throttle_resume_paused(struct loop *loop);
 
 /* These two functions are the executor's hooks for intercepting commands. suspend_intercept()
@@ -68,16 +87,10 @@ void throttle_resume_paused(struct loop *loop);
  * suspend_intercept_nested() passes on a command that EXEC or a script runs. */
 bool suspend_intercept(void *arg, struct call *call);
 void suspend_intercept_nested(void *arg, const struct call *call);
-/* suspend_if_fenced() returns true, and suspends the connection, if the reply of this request must
- * still wait for the store's fence. */
-bool suspend_if_fenced(struct conn_requests *t, const struct pending_reply *request);
 /* suspend_release() clears the postponed state after a held command has been run or proposed. */
 void suspend_release(struct conn_requests *t);
-/* suspend_remove() removes a closing connection from the list of suspended connections. */
-void suspend_remove(struct conn_requests *t);
 /* timeout_abandon_overdue() is called at every tick. If a connection's first request has waited for
- * wal_ops.wait_limit_ms(), its unfinished requests that depend on the WAL are answered with an
- * error. */
+ * wal_ops.wait_limit_ms(), its unfinished requests that depend on the WAL get an error reply. */
 void timeout_abandon_overdue(struct loop *loop);
 
 #endif

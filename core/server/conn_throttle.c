@@ -30,13 +30,13 @@ void requests_throttle(struct conn *conn)
     struct conn_requests *t = requests_of(conn);
 
     if (t == NULL) return;
-    t->throttled = true;
+    suspend_begin(t, SUSPEND_OUTPUT);
     conn->session.waiting = SESSION_HELD;
 }
 
 static void process_soon(struct conn *conn)
 {
-    requests_mark_ready(conn);
+    suspend_schedule(conn->requests);
     uv_async_send(&conn->loop->wake);
 }
 
@@ -44,8 +44,9 @@ void requests_unthrottle(struct conn *conn)
 {
     struct conn_requests *t = conn->requests;
 
-    if (t == NULL || !t->throttled || conn->output != NULL) return;
-    t->throttled = t->keeps_reading = false;
+    if (t == NULL || !is_suspended(t, SUSPEND_OUTPUT) || conn->output != NULL) return;
+    suspend_end(t, SUSPEND_OUTPUT);
+    t->keeps_reading = false;
     process_soon(conn);
 }
 
@@ -53,14 +54,14 @@ bool requests_sweep_throttled(struct conn *conn, uint64_t unread_ms)
 {
     struct conn_requests *t = conn->requests;
 
-    if (t == NULL || !t->throttled || conn->output == NULL) return false;
+    if (t == NULL || !is_suspended(t, SUSPEND_OUTPUT) || conn->output == NULL) return false;
     t->keeps_reading = unread_ms >= WRITER_BLOCKED_MS;
     if (!conn_memory_is_scarce(conn->loop->server)) {
-        t->throttled = false;
+        suspend_end(t, SUSPEND_OUTPUT);
         process_soon(conn);
         return false;
     }
-    if (t->paused && t->keeps_reading) process_soon(conn);
+    if (is_suspended(t, SUSPEND_INPUT) && t->keeps_reading) process_soon(conn);
     return t->held_first != NULL;
 }
 
@@ -176,7 +177,7 @@ enum execute_action throttle_admit(struct conn_requests *t, struct call *call)
                                  "was discarded. Send it again");
         return EXECUTE_TAKEN;
     }
-    suspend_until_wake(t);
+    suspend_begin(t, SUSPEND_CONDITION);
     return EXECUTE_HOLD;
 }
 
@@ -197,7 +198,7 @@ static bool is_full(const struct conn_requests *t, uint32_t divisor)
 {
     const struct loop *loop = t->conn->loop;
 
-    if (t->throttled && t->keeps_reading) return false;
+    if (is_suspended(t, SUSPEND_OUTPUT) && t->keeps_reading) return false;
     if (t->n > REQUESTS_MAX / divisor || t->bytes > REQUESTS_BYTES_MAX / divisor) return true;
     if (t->bytes > REQUESTS_SCARCE_BYTES_MAX / divisor && conn_memory_is_scarce(loop->server))
         return true;
@@ -206,31 +207,24 @@ static bool is_full(const struct conn_requests *t, uint32_t divisor)
 
 void throttle_resume_paused(struct loop *loop)
 {
-    struct conn_requests *list = loop->paused;
+    /* Resuming can close or suspend connections, so the loop's list is moved here first. */
+    struct requests_list list = loop->suspended[SUSPEND_INPUT];
 
-    loop->paused = NULL;
-    while (list != NULL) {
-        struct conn_requests *t = list;
-
-        list = t->next_paused;
-        if (!is_full(t, 2)) {
-            t->paused = false;
-            conn_resume_reading(t->conn); /* This call may close the connection. */
-        } else {
-            t->next_paused = loop->paused;
-            loop->paused = t;
-        }
+    LIST_FIRST(&list)->links[SUSPEND_INPUT].le_prev = &list.lh_first;
+    LIST_INIT(&loop->suspended[SUSPEND_INPUT]);
+    for (struct conn_requests *t; (t = LIST_FIRST(&list)) != NULL;) {
+        suspend_end(t, SUSPEND_INPUT);
+        if (is_full(t, 2)) suspend_begin(t, SUSPEND_INPUT);
+        else conn_resume_reading(t->conn);
     }
 }
 
 void requests_pause_if_full(struct conn *conn)
 {
     struct conn_requests *t = conn->requests;
-    struct loop *loop = conn->loop;
 
-    if (t == NULL || t->paused || conn->closing != CONN_OPEN || !is_full(t, 1)) return;
-    t->paused = true;
+    if (t == NULL || is_suspended(t, SUSPEND_INPUT) || conn->closing != CONN_OPEN || !is_full(t, 1))
+        return;
+    suspend_begin(t, SUSPEND_INPUT);
     conn_pause_reading(conn);
-    t->next_paused = loop->paused;
-    loop->paused = t;
 }

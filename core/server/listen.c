@@ -8,7 +8,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -44,25 +43,6 @@ struct listeners {
 };
 
 /* ---- accepting ------------------------------------------------------------------------------- */
-
-#define UNSENT_BYTES_MAX (128 << 10)
-
-void listen_set_options(const struct server *server, int fd)
-{
-    int seconds = (int)((METRIC_READ(server->limits.tcp_keepalive_ms) + 999) / 1000);
-    int third = seconds / 3 > 0 ? seconds / 3 : 1, on = 1, probes = 3;
-
-    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-    /* The kernel charges a container for socket buffers. A client that never reads would pin
-     * several megabytes there, outside server.client_memory_max. */
-    if (server->config->cgroup.memory_bytes != 0)
-        setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){UNSENT_BYTES_MAX}, sizeof(int));
-    if (seconds == 0) return;
-    setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
-    setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &seconds, sizeof seconds);
-    setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &third, sizeof third);
-    setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof probes);
-}
 
 void listen_refuse(struct server *server, int fd, const char *message)
 {
@@ -206,7 +186,7 @@ static void accept_some(struct listener *listener)
         if (METRIC_READ(server->n_clients) + excess_count(server) >=
             METRIC_READ(server->limits.max_clients))
             excess_post(crowded, fd);
-        else loop_adopt(least_busy(server), fd);
+        else listen_pass_to(least_busy(server), fd);
     }
 }
 
@@ -356,3 +336,15 @@ void listeners_close(struct listeners *all)
         uv_close((uv_handle_t *)&all->at[i].poll, on_listener_closed);
     if (all->n == 0) listeners_free(all);
 }
+
+static void open_accepted(struct loop *loop, void *fd) { conn_open(loop, (int)(intptr_t)fd); }
+
+void listen_pass_to(struct loop *loop, int fd)
+{
+    loop_count_client(loop, 1);
+    if (loop_post(loop, open_accepted, (void *)(intptr_t)fd) == 0) return;
+    close(fd);
+    loop_count_client(loop, -1);
+}
+
+bool listen_open_accepted(struct loop *loop) { return loop_run_posted_early(loop, open_accepted); }

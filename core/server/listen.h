@@ -17,6 +17,13 @@ int listeners_open(struct server *server, struct listeners **ret, struct error *
  * listeners may be NULL. */
 void listeners_close(struct listeners *listeners);
 
+/* listen_pass_to() passes an accepted socket to a loop. On failure it closes fd. [any-thread] */
+void listen_pass_to(struct loop *loop, int fd);
+/* listen_open_accepted() opens one connection that is queued for the loop, ahead of other posted
+ * calls. It returns false if there is none. The loop's thread may call it during a stall
+ * (stall.h). */
+bool listen_open_accepted(struct loop *loop);
+
 /* This is the reply to a connection that exceeds server.max_clients. */
 #define LISTEN_MAX_CLIENTS_ERROR "-ERR max number of clients reached\r\n"
 /* listen_refuse() sends an error message to an accepted socket, closes the socket and counts it as
@@ -31,7 +38,5 @@ socklen_t listen_sockaddr(const struct config_address *address, uint32_t port,
  * not call listen(). On a machine without IPv6, "*" falls back to 0.0.0.0, and *address is
  * updated. */
 int listen_on(struct config_address *address, uint32_t port, uint32_t backlog);
-/* listen_set_options() sets TCP_NODELAY and TCP keepalive on an accepted socket. [any-thread] */
-void listen_set_options(const struct server *server, int fd);
 
 #endif

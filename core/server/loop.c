@@ -9,10 +9,9 @@
 #include "core/base/mem.h"
 #include "core/server/audit.h"
 #include "core/server/conn.h"
-#include "core/server/conn_blocked.h"
 #include "core/server/conn_filter.h"
 #include "core/server/conn_memory.h"
-#include "core/server/conn_requests.h"
+#include "core/server/conn_suspend.h"
 #include "core/server/conn_unauth.h"
 #include "core/server/login.h"
 #include "core/server/module.h"
@@ -26,53 +25,18 @@
 #define RECLAIM_STEP 256
 #define IDLE_SWEEP 512 /* The number of connections checked for timeouts per tick. */
 
-struct loop_request {
-    struct loop_request *next;
-    void (*run)(struct loop *loop, void *arg);
-    void *arg;
-};
-
 /* ---- requests from other threads ------------------------------------------------------------- */
 
-int loop_post(struct loop *loop, void (*run)(struct loop *loop, void *arg), void *arg)
+static void resume_connections(struct loop *loop)
 {
-    struct loop_request *request = mem_alloc(MEM_CONN, sizeof *request);
-
-    if (request == NULL) return LOOM_E_NOMEM;
-    *request = (struct loop_request){NULL, run, arg};
-    pthread_mutex_lock(&loop->post_lock);
-    *loop->posted_tail = request;
-    loop->posted_tail = &request->next;
-    pthread_mutex_unlock(&loop->post_lock);
-    uv_async_send(&loop->wake);
-    return 0;
+    suspend_collect(loop);
+    if (!LIST_EMPTY(&loop->ready)) requests_process(loop);
 }
 
-void loop_post_all(struct server *server, void (*run)(struct loop *loop, void *arg), void *arg)
+static void on_loop_wake(uv_async_t *wake)
 {
-    for (uint32_t i = 0; i < server->n_loops; i++) loop_post(server->loops[i], run, arg);
-}
-
-static void run_loop_posts(uv_async_t *wake)
-{
-    struct loop *loop = wake->data;
-    struct loop_request *request;
-
-    pthread_mutex_lock(&loop->post_lock);
-    request = loop->posted;
-    loop->posted = NULL;
-    loop->posted_tail = &loop->posted;
-    pthread_mutex_unlock(&loop->post_lock);
-    loop_time(loop);
-    while (request != NULL) {
-        struct loop_request *next = request->next;
-
-        request->run(loop, request->arg);
-        mem_free(MEM_CONN, request);
-        request = next;
-    }
-    blocked_run_woken(loop);
-    requests_retry(loop);
+    loop_run_posted(wake->data);
+    resume_connections(wake->data);
 }
 
 static void on_before_sleep(uv_prepare_t *prepare)
@@ -86,22 +50,6 @@ void loop_before_sleep(struct loop *loop)
     loop->before_sleep.data = loop;
     if (loop->before_sleep.type == UV_PREPARE && !uv_is_closing((uv_handle_t *)&loop->before_sleep))
         uv_prepare_start(&loop->before_sleep, on_before_sleep);
-}
-
-void loop_count_client(struct loop *loop, int change)
-{
-    __atomic_fetch_add(&loop->n_conns, (uint32_t)change, __ATOMIC_RELAXED);
-    __atomic_fetch_add(&loop->server->n_clients, (uint32_t)change, __ATOMIC_RELAXED);
-}
-
-static void adopt(struct loop *loop, void *fd) { conn_open(loop, (int)(intptr_t)fd); }
-
-void loop_adopt(struct loop *loop, int fd)
-{
-    loop_count_client(loop, 1);
-    if (loop_post(loop, adopt, (void *)(intptr_t)fd) == 0) return;
-    close(fd);
-    loop_count_client(loop, -1);
 }
 
 /* ---- housekeeping ---------------------------------------------------------------------------- */
@@ -182,7 +130,7 @@ static void on_tick(uv_timer_t *timer)
     sweep_idle(loop);
     if (loop->index == 0) conn_memory_tick(server);
     on_reclaim(&loop->reclaim);
-    requests_retry(loop);
+    resume_connections(loop);
     if (loop->index == 0 && __atomic_load_n(&server->is_attached, __ATOMIC_ACQUIRE))
         MODULES_NOTIFY(tick, server, uv_timer_get_repeat(timer));
 }
@@ -193,10 +141,7 @@ void loop_set_tick(struct loop *loop, void *arg)
     uv_timer_again(&loop->tick);
 }
 
-static void on_busy_script(void *loop, bool is_announced)
-{
-    if (!is_announced) MODULES_NOTIFY(script_busy, loop);
-}
+static void on_busy_script(void *loop) { MODULES_NOTIFY(script_busy, loop); }
 
 static void on_slow(void *arg, const struct call *call, uint64_t ns)
 {
@@ -247,6 +192,7 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
     loop->reply.extend = conn_memory_extend;
     loop->posted_tail = &loop->posted;
     TAILQ_INIT(&loop->unauth.list);
+    TAILQ_INIT(&loop->woken);
     pthread_mutex_init(&loop->post_lock, NULL);
     pthread_mutex_init(&loop->conns_lock, NULL);
     loop->read_buffer = mem_alloc(MEM_BUFFER, LOOP_BUFFER_BYTES);
@@ -263,7 +209,7 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
     loop->executor.hooks.refused = login_script_refused;
     loop->executor.hooks.clock_skew_s = timekeeping_skew_s;
     rc = uv_loop_init(&loop->uv);
-    if (rc == 0) rc = uv_async_init(&loop->uv, &loop->wake, run_loop_posts);
+    if (rc == 0) rc = uv_async_init(&loop->uv, &loop->wake, on_loop_wake);
     if (rc == 0) rc = uv_timer_init(&loop->uv, &loop->tick);
     if (rc == 0) rc = uv_timer_init(&loop->uv, &loop->catch_up);
     if (rc == 0) rc = uv_timer_init(&loop->uv, &loop->reclaim);

@@ -19,6 +19,19 @@
 struct conn;
 struct conn_requests; /* It is described in conn_requests.h. */
 
+/* The reasons for which a connection can be suspended (conn_suspend.h), and what ends them. */
+enum suspend_reason {
+    /* A module holds the next command, the store's fence delays the next reply, or too many large
+     * writes are pending. requests_wake() and every tick end it. */
+    SUSPEND_CONDITION,
+    SUSPEND_INPUT,   /* The socket is not read until the backlog of requests has shrunk. */
+    SUSPEND_OUTPUT,  /* The client must first read its replies. */
+    SUSPEND_KEYS,    /* A blocking command waits for a key or its timeout (conn_blocked.h). */
+    SUSPEND_PRIORITY /* A command waits until blocked clients are served (conn_priority.h). */
+};
+/* The loop lists the connections for this many reasons, which have no wake-up of their own. */
+#define SUSPEND_LISTS (SUSPEND_INPUT + 1)
+
 /* The counters of one loop. Only the loop writes them. Any thread may read them with
  * METRIC_READ(). */
 struct loop_stats {
@@ -83,21 +96,14 @@ struct loop {
     /* The filter's state (conn_filter.h), or NULL until a connection is filtered. */
     struct loop_filter *filter;
     struct loop_stats stats;
-    /* The submit queue (wal_ops.h), or NULL on a node without a WAL. The next four lines belong to
-     * the code in conn_requests.h. */
-    struct submit_queue *queue;
+    struct submit_queue *queue; /* The submit queue (wal_ops.h), or NULL without a WAL. */
     struct waker queue_waker;
-    struct conn_requests *ready, *paused;
-    /* The connections that wait for a module or for the store's fence. */
-    struct conn_requests *suspended;
+    /* The connections to process and the suspended connections (conn_suspend.h), newest first. */
+    LIST_HEAD(requests_list, conn_requests) ready, suspended[SUSPEND_LISTS];
     bool has_suspended; /* An atomic flag. If it is true, requests_wake() wakes this thread. */
-    /* The connections that yield to blocked clients (conn_priority.h). */
-    LIST_HEAD(priority_list, priority_client) yielding;
-    pthread_mutex_t post_lock;
+    pthread_mutex_t post_lock; /* This lock protects the remaining members. */
     struct loop_request *posted, **posted_tail;
-    /* The blocked clients that have been woken (conn_blocked.h). post_lock protects this list
-     * too. */
-    struct blocked *woken;
+    TAILQ_HEAD(woken_list, conn_requests) woken; /* They are in the order of processing. */
 };
 
 /* loop_start() creates a loop and starts its thread. On failure it sets error and returns NULL. */
@@ -132,11 +138,14 @@ void loop_before_sleep(struct loop *loop);
 int loop_post(struct loop *loop, void (*run)(struct loop *loop, void *arg), void *arg);
 /* loop_post_all() calls loop_post() for every loop of the node, and ignores failures. */
 void loop_post_all(struct server *server, void (*run)(struct loop *loop, void *arg), void *arg);
+/* loop_run_posted() runs the queued calls. */
+void loop_run_posted(struct loop *loop);
 
 /* loop_count_client() adds change (1 or -1) to the client counts of this loop and of the node.
  * [any-thread] */
 void loop_count_client(struct loop *loop, int change);
-/* loop_adopt() passes an accepted socket to this loop. On failure it closes fd. [any-thread] */
-void loop_adopt(struct loop *loop, int fd);
+/* loop_run_posted_early() makes the oldest posted call of `run` now, or returns false if there is
+ * none. Only the loop's thread may call it. */
+bool loop_run_posted_early(struct loop *loop, void (*run)(struct loop *loop, void *arg));
 
 #endif

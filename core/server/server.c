@@ -12,6 +12,7 @@
 #include "core/command/command_api.h"
 #include "core/command/pending_reply.h"
 #include "core/command/script_host.h"
+#include "core/command/unit.h"
 #include "core/config/config_table.h"
 #include "core/plugin/bundled.h"
 #include "core/server/audit.h"
@@ -31,11 +32,6 @@ uint64_t server_uptime_ms(const struct server *server)
     uint64_t now_ms = clock_unix_ms();
 
     return now_ms > server->started_ms ? now_ms - server->started_ms : 0;
-}
-
-bool server_password_required(const struct server *server)
-{
-    return __atomic_load_n(&server->password_required, __ATOMIC_ACQUIRE);
 }
 
 /* ---- live configuration ---------------------------------------------------------------------- */
@@ -65,6 +61,8 @@ int server_apply_limits(struct server *server, struct error *error)
     METRIC_SET(limits->logged_write_max, sizing_logged_write_max(config));
     pending_reply_set_limit(config->server.client_memory_bytes != 0 ? limits->transfer_max : 0,
                             &server->client_memory_kib);
+    METRIC_SET(unit_limits.timeout_ms, config->server.command_timeout_ms);
+    METRIC_SET(unit_limits.max_bytes, config->server.transaction_max_bytes);
     METRIC_SET(limits->args_max, config->server.args_max);
     METRIC_SET(limits->idle_timeout_ms, config->server.idle_timeout_ms);
     METRIC_SET(limits->login_timeout_ms, config->server.login_timeout_ms);

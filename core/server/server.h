@@ -141,7 +141,8 @@ enum intercept_reason {
     INTERCEPT_PAUSE = 1,
     INTERCEPT_MONITOR = 2,
     INTERCEPT_TRACKING = 4,
-    INTERCEPT_TIER = 8
+    INTERCEPT_TIER = 8,
+    INTERCEPT_BUSY = 16
 };
 /* server_set_intercept() switches one reason on or off. While any reason is on, every command is
  * passed to the modules' command_arrived hooks (module.h). Otherwise interception costs one branch
@@ -151,7 +152,10 @@ void server_set_intercept(struct server *server, enum intercept_reason reason, b
  * [any-thread] */
 void server_stop(struct server *server, const char *reason);
 /* server_password_required() returns true if a new connection must log in. [any-thread] */
-bool server_password_required(const struct server *server);
+static inline bool server_password_required(const struct server *server)
+{
+    return __atomic_load_n(&server->password_required, __ATOMIC_ACQUIRE);
+}
 /* These functions are the setters of keys that can change at run time (see config_table.h). */
 int server_apply_limits(struct server *server, struct error *error);
 int server_apply_max_clients(struct server *server, struct error *error);

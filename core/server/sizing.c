@@ -16,6 +16,7 @@
 #define CLUSTER_BYTES (32 * MIB) /* Kept replies and the queues for peers. */
 #define LOG_CACHE_MIN (32 * MIB)
 #define LOG_CACHE_PER_GROUP (8 * MIB)
+#define TRANSACTION_MIN (64 * MIB)
 #define LOGGED_WRITE_MIN (8 * MIB)
 
 static uint64_t clamp_bytes(uint64_t bytes, uint64_t least, uint64_t most)
@@ -121,6 +122,13 @@ uint64_t sizing_client_memory(const struct config *config)
     uint64_t left = limit > others ? (limit - others) / 3 * 2 / MIB * MIB : 0;
 
     return clamp_bytes(left, CLIENT_MEMORY_MIN / 2, clients_for(max_memory));
+}
+
+uint64_t sizing_transaction_max(const struct config *config)
+{
+    uint64_t max_memory = config->storage.max_memory_bytes;
+
+    return max_memory == 0 ? GIB : clamp_bytes(max_memory, TRANSACTION_MIN, GIB);
 }
 
 uint64_t sizing_transfer_max(const struct config *config)

@@ -19,6 +19,8 @@
 uint64_t sizing_max_memory(const struct config *config);
 uint64_t sizing_client_memory(const struct config *config);
 uint64_t sizing_share(const struct config *config, uint64_t most);
+/* sizing_transaction_max() computes the value "auto" of server.transaction_max. */
+uint64_t sizing_transaction_max(const struct config *config);
 /* sizing_transfer_max() returns the memory that one client may use to write or read one large
  * value. It is enough for any value that fits in storage.max_memory, whatever the value of
  * server.client_memory_max is. */

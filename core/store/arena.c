@@ -416,8 +416,8 @@ static char *block_at(const struct sparse_span *s, uint32_t i)
     return s->first + (size_t)i * s->size;
 }
 
-/* find_free_blocks() fills s->is_free. It returns false if an allocated block is pinned. */
-static bool find_free_blocks(struct sparse_span *s)
+/* find_free_blocks() fills s->is_free. */
+static void find_free_blocks(struct sparse_span *s)
 {
     memset(s->is_free, 0, s->desc->n_fresh);
     for (uint32_t ref = s->desc->free_ref; ref != 0;) {
@@ -428,10 +428,6 @@ static bool find_free_blocks(struct sparse_span *s)
         memcpy(&ref, at, sizeof ref);
         ASAN_HIDE(at, s->size);
     }
-    for (uint32_t i = 0; s->mover->is_pinned != NULL && i < s->desc->n_fresh; i++)
-        if (!s->is_free[i] && s->mover->is_pinned(s->mover->arg, block_at(s, i), s->size))
-            return false;
-    return true;
 }
 
 static void move_block(const struct sparse_span *s, uint32_t i, char *to)
@@ -510,7 +506,7 @@ static int64_t span_compact(struct arena *arena, const struct arena_mover *mover
     if (!evacuates && pages_bytes(pages_of(unit, live)) == resident) return 0;
     int64_t cost = desc->n_fresh / 8;
 
-    if (!find_free_blocks(&s)) return cost + s.desc->n_used / 8;
+    find_free_blocks(&s);
     arena->n_fruitless = 0;
     return cost + (evacuates ? evacuate(&s) : fill_holes(&s)) * mem_move_cost(size);
 }

@@ -80,8 +80,6 @@ size_t arena_charge(size_t bytes);
 
 /* These are the callbacks of arena_compact(). They must not allocate or free blocks. */
 struct arena_mover {
-    /* is_pinned() returns true if the block must stay where it is. It may be NULL. */
-    bool (*is_pinned)(void *arg, void *block, size_t bytes);
     /* moved() is called after a block was copied, with its side word. It must redirect all
      * references. `from` is readable until it returns. */
     void (*moved)(void *arg, void *from, void *to, size_t bytes);

@@ -14,8 +14,8 @@
  *
  * Compaction changes only addresses. Clients, checkpoints, digests and the eviction order are not
  * affected, so each node of a cluster compacts independently. The following are never moved: a
- * claimed entry, because its policy may not be called for it; a blob, object or tree node with more
- * than one reference; and an object whose type has no compact() function.
+ * blob, object or tree node with more than one reference, and an object whose type has no compact()
+ * function.
  *
  * Thread: any. Each step takes one partition's lock for a bounded amount of work, and skips a
  * partition whose lock is taken. */

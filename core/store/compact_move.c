@@ -2,8 +2,8 @@
  * the partition's lock.
  *
  * Between two holds of the lock, only the index, the eviction policy, the cold list and
- * partition.refused refer to an entry by its address. Watches, blocked clients, claims in the Raft
- * log, the timers of expiring elements and the tier's queues refer to its key. Checkpoints, digests
+ * partition.refused refer to an entry by its address. Watches, blocked clients, undo records,
+ * the timers of expiring elements and the tier's queues refer to its key. Checkpoints, digests
  * and expiry keep a position in the index and marks in the entry itself. */
 #include <string.h>
 
@@ -28,13 +28,6 @@ static bool is_overflow_bucket(struct partition *p, const loom_entry *e, size_t 
     return key_index_find(&p->keys, &key) != e;
 }
 
-static bool is_claimed_entry(void *p, void *block, size_t bytes)
-{
-    const loom_entry *e = block;
-
-    return (e->size_flags & LOOM_ENTRY_CLAIMED) && !is_overflow_bucket(p, e, bytes);
-}
-
 static void block_moved(void *arg, void *from, void *to, size_t bytes)
 {
     struct partition *p = arg;
@@ -53,8 +46,7 @@ static void block_moved(void *arg, void *from, void *to, size_t bytes)
 
 bool compact_arena(struct partition *p)
 {
-    const struct arena_mover mover = {p->claimed_items != 0 ? is_claimed_entry : NULL, block_moved,
-                                      p};
+    const struct arena_mover mover = {block_moved, p};
 
     return arena_compact(&p->arena, &mover, STEP_BUDGET);
 }

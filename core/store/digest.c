@@ -1,9 +1,10 @@
-/* This file computes the checksum of writes and the digest of all data (see digest.h). */
+/* This file computes the digest of all data (see digest.h). */
 #include "core/store/digest.h"
 
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/store/lock_rule.h"
 #include "core/store/object.h"
 #include "core/store/tier_private.h"
 #include "core/store/types.h"
@@ -22,43 +23,6 @@
 #define READING_HARD_MAX 65536u
 #define UNMARKED_MAX 64u
 #define SEARCH_VISITS 256u
-
-/* ---- the checksum of writes ------------------------------------------------------------------ */
-
-uint64_t *digest_track_changes(struct store *store, uint32_t first, uint32_t n)
-{
-    uint64_t *checksum = &store->partitions[first].digest.checksum;
-
-    for (uint32_t i = first; i < first + n; i++) store->partitions[i].checksum = checksum;
-    return checksum;
-}
-
-/* digest_add_change() is kept as one non-inlined function, so that a profile shows its whole cost
- * (see tests/bench/checks). */
-__attribute__((noinline, flatten)) void digest_add_change(struct partition *p, const loom_entry *e,
-                                                          struct slice value, uint64_t how)
-{
-    size_t prefix_bytes = value.bytes < DIGEST_PREFIX_BYTES ? value.bytes : DIGEST_PREFIX_BYTES;
-    uint64_t seed = XXH3_64bits(value.at, prefix_bytes) + entry_deadline_ms(e);
-
-    seed += ((uint64_t)value.bytes << 32) + how;
-    *p->checksum += XXH3_64bits_withSeed(loom_entry_key(e), e->key_bytes, seed);
-}
-
-void digest_add_edit(struct partition *p, loom_entry *e, uint64_t bytes)
-{
-    struct value_view view;
-
-    /* If the value cannot be read, the edit fails too. */
-    if (value_read(p, e, &view) != 0) return;
-    digest_add_change(p, e, slice_of(view.at, view.bytes), DIGEST_EDITED + bytes);
-    value_release(&view);
-}
-
-void digest_add_metadata(struct partition *p)
-{
-    if (p->checksum != NULL) *p->checksum += metadata_digest(p->metadata);
-}
 
 /* ---- one entry ------------------------------------------------------------------------------- */
 
@@ -214,12 +178,18 @@ int64_t digest_add_entry(struct partition *p, loom_entry *e)
 
 /* ---- the scan -------------------------------------------------------------------------------- */
 
+static void lock_for_digest(struct partition *p)
+{
+    lock_rule_assert();
+    stall_lock(&p->lock);
+}
+
 void digest_begin(struct partition *p, uint64_t stamp_ms)
 {
     struct partition_digest *d = &p->digest;
     size_t n = DIGEST_RANGES / p->store->n_partitions;
 
-    stall_lock(&p->lock);
+    lock_for_digest(p);
     LOOM_ASSERT(!d->walking && d->large == NULL);
     memset(&p->store->digests[p->index * n], 0, n * sizeof(struct digest_range));
     if (p->metadata != NULL) p->store->digests[p->index * n].sum = metadata_digest(p->metadata);
@@ -270,7 +240,7 @@ bool digest_step_held(struct partition *p, int64_t *budget)
 {
     bool done;
 
-    stall_lock(&p->lock);
+    lock_for_digest(p);
     hash_held(p, budget);
     done = p->digest.large == NULL;
     pthread_mutex_unlock(&p->lock);
@@ -281,7 +251,7 @@ bool digest_step(struct partition *p, int64_t *budget)
 {
     bool done;
 
-    stall_lock(&p->lock);
+    lock_for_digest(p);
     hash_held(p, budget);
     while (*budget > 0 && p->digest.walking && p->digest.n_reading < READING_MAX) {
         scan_bucket(p, budget);
@@ -306,7 +276,7 @@ bool digest_end(struct partition *p, struct digest_range ret[DIGEST_RANGES])
     size_t n = DIGEST_RANGES / p->store->n_partitions, first = p->index * n;
     bool whole;
 
-    stall_lock(&p->lock);
+    lock_for_digest(p);
     memcpy(&ret[first], &p->store->digests[first], n * sizeof *ret);
     whole = !p->digest.lost;
     pthread_mutex_unlock(&p->lock);
@@ -334,7 +304,7 @@ bool digest_search(struct partition *p, struct digest_search *search)
 {
     uint32_t n = 0;
 
-    stall_lock(&p->lock);
+    lock_for_digest(p);
     do search->cursor = key_index_scan(&p->keys, search->cursor, search_each, search);
     while (search->cursor != 0 && ++n < SEARCH_VISITS);
     pthread_mutex_unlock(&p->lock);

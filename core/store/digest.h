@@ -1,13 +1,8 @@
-/* The checksum and the digest let replicas compare their stores without transferring the data.
+/* The digest lets replicas compare their stores without transferring the data.
  *
- * Both depend only on keys, values and expiry times. They do not depend on the number of
+ * It depends only on keys, values and expiry times. It does not depend on the number of
  * partitions, the hash seed, the eviction policy or compression. An expired entry counts as absent,
  * even if it has not been removed yet.
- *
- * The checksum covers writes. Each write adds a hash of the key, the expiry time, the value's
- * length and the first DIGEST_PREFIX_BYTES of the value. An in-place edit (APPEND, SETBIT) adds the
- * value as it was before the edit. A write to an object adds the object's generation and
- * fingerprint (object.h).
  *
  * The digest covers everything that a partition held at digest_begin(). For each range of hash
  * slots, it is the sum of the hashes of the complete entries. Like a checkpoint (checkpoint.h), it
@@ -21,21 +16,9 @@
 
 #include "core/store/store.h"
 
-#define DIGEST_PREFIX_BYTES 128u
 /* With this many ranges, each range lies within one partition. */
 #define DIGEST_RANGES STORE_PARTITIONS_MAX
 #define DIGEST_RANGE_SLOTS (HASH_SLOTS / DIGEST_RANGES)
-
-/* digest_track_changes() adds every future write in partitions [first, first + n) to one shared
- * checksum. It returns the address of the checksum, which is valid as long as the store. The caller
- * ensures that only one thread at a time writes to these partitions.
- * Thread: call it during initialization. */
-uint64_t *digest_track_changes(struct store *store, uint32_t first, uint32_t n);
-
-/* digest_add_metadata() updates the checksum after the replicated metadata (membership_table.h) of
- * p may have changed. The caller holds the lock. The digest includes the metadata in the
- * partition's first range. */
-void digest_add_metadata(struct partition *p);
 
 struct digest_range {
     uint64_t sum; /* Sum of the hashes of the entries. */

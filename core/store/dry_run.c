@@ -1,6 +1,7 @@
 /* This file implements dry runs and the admission of large writes (see dry_run.h). */
 #include "core/store/dry_run.h"
 
+#include "core/base/mem.h"
 #include "core/store/logged.h"
 #include "core/store/tier_private.h"
 
@@ -13,12 +14,9 @@
 
 /* ---- counting -------------------------------------------------------------------------------- */
 
-/* dry_run_charge() returns the current size of e. An entry that is claimed for eviction counts as
- * 0, because its space is already reserved for another write. */
 static int64_t dry_run_charge(const loom_entry *e)
 {
-    if (e == NULL || (e->size_flags & LOOM_ENTRY_CLAIMED)) return 0;
-    return (int64_t)entry_charge(e);
+    return e != NULL ? (int64_t)entry_charge(e) : 0;
 }
 
 /* dry_run_key() finds or adds the record for a key. It returns NULL if the table is full. */
@@ -43,6 +41,16 @@ loom_entry *dry_run_found(const struct store_key *key, loom_entry *e)
     return e;
 }
 
+/* dry_run_charge_of() returns the memory charged for an entry of this size, before compression. */
+static int64_t dry_run_charge_of(const struct store *store, size_t key_bytes, uint64_t value_bytes)
+{
+    size_t head = sizeof(loom_entry) + key_bytes;
+
+    if (value_bytes <= store->inline_max) return (int64_t)arena_charge(head + value_bytes);
+    return (int64_t)(arena_charge(head + sizeof(struct loom_blob *)) +
+                     mem_charge_of(sizeof(struct loom_blob) + value_bytes));
+}
+
 void dry_run_put(const struct store_key *key, const loom_entry *old, uint64_t bytes, bool expires)
 {
     struct partition *p = key->partition;
@@ -50,7 +58,7 @@ void dry_run_put(const struct store_key *key, const loom_entry *old, uint64_t by
     struct dry_run_key *known = dry_run_key(key, old);
     int64_t was = known != NULL ? known->charge : dry_run_charge(old);
     int64_t charge =
-        logged_growth(p->store, key->key.bytes + (expires ? sizeof(uint64_t) : 0), bytes);
+        dry_run_charge_of(p->store, key->key.bytes + (expires ? sizeof(uint64_t) : 0), bytes);
 
     dry->n_changes++;
     dry->items += was == 0;
@@ -79,15 +87,6 @@ void dry_run_attach_all(struct store *store, const struct partition_set *set, st
     for (uint32_t word = 0; word < STORE_PARTITIONS_MAX / 64; word++)
         for (uint64_t bits = set->bits[word]; bits != 0; bits &= bits - 1)
             store->partitions[word * 64 + (uint32_t)__builtin_ctzll(bits)].dry_run = dry;
-}
-
-void dry_run_overflow(struct partition *p)
-{
-    int64_t bytes = METRIC_READ(p->store->max_memory) + 1;
-
-    p->dry_run->n_changes++;
-    p->dry_run->bytes += bytes;
-    p->dry_run->whole_bytes += bytes;
 }
 
 /* ---- large writes ---------------------------------------------------------------------------- */
@@ -129,12 +128,12 @@ static bool dry_run_fits(const struct store *store, const struct dry_run *dry)
 
 int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_ms)
 {
-    if (dry->n_changes == 0 || (dry->bytes <= 0 && !store->logged)) return 0;
+    if (dry->n_changes == 0 || dry->bytes <= 0) return 0;
     if (!dry_run_fits(store, dry)) return quota_refuse_write(store->partitions);
     for (uint32_t i = 0; i < dry->n_keys; i++)
         METRIC_SET(store->protected_keys.hashes[i], dry->keys[i].hash);
     METRIC_SET(store->protected_keys.n, dry->n_keys);
     METRIC_SET(store->protected_keys.until_ms, now_ms + PROTECTED_MS);
-    if (!store->logged) quota_make_space(store, dry->bytes, now_ms);
+    quota_make_space(store, dry->bytes, now_ms);
     return 0;
 }

@@ -39,15 +39,11 @@ static inline void dry_run_init(struct dry_run *dry)
  * call it again with NULL before it releases them. */
 void dry_run_attach_all(struct store *store, const struct partition_set *set, struct dry_run *dry);
 
-/* dry_run_overflow() records that the command was stopped because it would store more than the
- * whole memory limit. */
-void dry_run_overflow(struct partition *p);
-
 /* dry_run_large_bytes() returns the size above which a write is large, or INT64_MAX if memory is
  * unlimited. */
 int64_t dry_run_large_bytes(const struct store *store);
-/* dry_run_admit() admits a large write and protects its keys from eviction. Unless the store is
- * logged (logged.h), it also evicts until the write fits. The caller holds no lock. It returns
+/* dry_run_admit() admits a large write and protects its keys from eviction. It also
+ * evicts until the write fits. The caller holds no lock. It returns
  * LOOM_E_NOSPACE, without evicting, if the write could not be kept. */
 int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_ms);
 

@@ -10,8 +10,7 @@
  * between replicas. A timer may fire too early, and is then set again. If a timer cannot be
  * allocated, periodic maintenance scans the partition for the keys that lack one.
  *
- * An in-memory store removes the elements in store_tick(). In a logged store,
- * logged_expired_elements() reports the keys, and log entries call element_expiry_step().
+ * store_tick() removes the elements. In a logged store, it does so only for a writer.
  *
  * Thread: the caller holds the partition's lock, unless a function takes it.
  * Cost: O(log n) to set or cancel one of n timers. */
@@ -20,8 +19,7 @@
 
 #include "core/store/store.h"
 
-/* One step removes at most this many elements. The value must never change, because it determines
- * the result of replaying the WAL. */
+/* One step removes at most this many elements. */
 #define ELEMENT_EXPIRY_STEP 128u
 /* A key is examined again after this time if its elements were reported but not removed. */
 #define ELEMENT_EXPIRY_RETRY_MS 1000u
@@ -30,21 +28,6 @@
  * of the key. This counts as a write to the key, but not as an access. The function does nothing if
  * e has no expired elements. It returns 0 or LOOM_E_NOMEM. e may move. */
 int element_expiry_step(const struct store_key *key, loom_entry *e);
-
-/* These are the arguments and the results of logged_expired_elements(). */
-struct element_expiry_search {
-    uint64_t now_ms;
-    /* The time that applying the steps may take. It is reduced by an estimate for each step. */
-    int64_t budget_us;
-    bool only_ended; /* True to report only objects that have reached their end time. */
-    bool has_more;   /* This is set to true if the budget did not cover all expired elements. */
-    void (*each)(void *arg, const struct loom_key *key); /* logged.h describes the callback. */
-    void *arg;
-};
-/* logged_expired_elements() calls each() once for every step that should be proposed, so it may
- * report a key several times. It reports the key again only after the key has changed, or after
- * ELEMENT_EXPIRY_RETRY_MS. It takes the lock. */
-void logged_expired_elements(struct partition *p, struct element_expiry_search *search);
 
 /* ---- internal to core/store ------------------------------------------------------------------ */
 

@@ -1,13 +1,11 @@
 /* This file finds and removes the expired elements of objects (see element_expiry.h). */
 #include "core/base/clock.h"
+#include "core/store/effects.h"
 #include "core/store/element_expiry.h"
 #include "core/store/object.h"
 #include "core/store/store_private.h"
 
 #define RESCAN_BUCKETS 1024u /* One tick scans this many index buckets for lost timers. */
-/* These are estimates of the time that it takes to apply a step. */
-#define STEP_US 2
-#define ELEMENT_US 1
 
 static void schedule_each(void *p, loom_entry *e)
 {
@@ -52,11 +50,14 @@ int element_expiry_step(const struct store_key *key, loom_entry *e)
     if (rc != 0) return rc;
     SLOW_CALL(rc = object->type->remove_expired(object->data, &object->heap, p->now_ms,
                                                 ELEMENT_EXPIRY_STEP));
+    if (effects_are_recorded()) effects_finish_command();
     partition_settle(key, object);
     uint64_t n_left = object_count_expired(object, p->now_ms);
 
     if (n_left >= n_before) return rc;
     object_report_expired(p, e, n_before - n_left);
+    if (effects_are_logged())
+        effects_add_for(key, EFFECT_ELEMENTS_EXPIRED, n_before - n_left, slice_of("", 0));
     /* If elements remain, the key moves behind the other keys that are due, so that one large
      * object cannot delay them. */
     if (n_left > 0) object_set_timer(p, e, key->key.hash, p->now_ms);
@@ -80,7 +81,7 @@ bool element_expiry_tick(struct partition *p, uint32_t budget_us)
     struct store_key key;
 
     replace_lost_timers(p);
-    loom_entry *e = p->logged || budget_us == 0 ? NULL : first_due(p, &key);
+    loom_entry *e = p->frozen || budget_us == 0 ? NULL : first_due(p, &key);
 
     if (e == NULL) return false;
     uint64_t end_ns = clock_monotonic_ns() + budget_us * UINT64_C(1000);
@@ -90,40 +91,4 @@ bool element_expiry_tick(struct partition *p, uint32_t budget_us)
         else if (timer_fire(p, e, key.key.hash)) element_expiry_step(&key, e);
     } while ((e = first_due(p, &key)) != NULL && clock_monotonic_ns() < end_ns);
     return e != NULL;
-}
-
-/* report_steps() reports the key of e once for each step that it needs, within the budget. A single
- * step removes an expired key, regardless of its size. */
-static void report_steps(struct store_key *key, loom_entry *e, struct element_expiry_search *search)
-{
-    struct partition *p = key->partition;
-    bool is_gone = entry_expired(e, p->now_ms);
-    uint64_t n_left = is_gone              ? 1
-                      : search->only_ended ? 0
-                                           : object_count_expired(object_of(e), p->now_ms);
-
-    key->key.db = store_db_logical(p->store, key->key.db);
-    while (n_left > 0 && search->budget_us > 0) {
-        uint64_t n = n_left < ELEMENT_EXPIRY_STEP ? n_left : ELEMENT_EXPIRY_STEP;
-
-        search->each(search->arg, &key->key);
-        search->budget_us -= (int64_t)n * ELEMENT_US;
-        n_left -= n;
-    }
-    search->has_more |= n_left > 0;
-}
-
-void logged_expired_elements(struct partition *p, struct element_expiry_search *search)
-{
-    struct store_key key;
-    loom_entry *e;
-
-    partition_lock(p, search->now_ms);
-    uint64_t start_ns = clock_monotonic_ns();
-
-    for (; (e = first_due(p, &key)) != NULL && search->budget_us > 0; search->budget_us -= STEP_US)
-        if (timer_fire(p, e, key.key.hash)) report_steps(&key, e, search);
-    search->has_more |= e != NULL;
-    partition_record_lock_time(p, start_ns);
-    partition_unlock(p);
 }

@@ -1,10 +1,11 @@
 /* This file enforces the memory and item limits with one node-wide pool and a quota per partition.
  * store.h explains the scheme.
  *
- * Only the thread that holds a partition's lock writes its quota. store_rebalance() and
- * logged_rebalance() read the quotas of all partitions without their locks. */
+ * Only the thread that holds a partition's lock writes its quota. store_rebalance()
+ * reads the quotas of all partitions without their locks. */
 
 #include "core/base/clock.h"
+#include "core/store/effects.h"
 #include "core/store/tier_private.h"
 
 /* Maximum victims per lock acquisition. After that, another partition may be the largest. */
@@ -84,7 +85,6 @@ static bool evict_one(struct partition *p, struct loom_room *request)
 
     if (protected_keys_active(p->store, p->now_ms)) {
         if ((e = partition_claim(p, request)) == NULL) return false;
-        if (!(e->size_flags & ENTRY_UNTRACKED)) partition_claim_over(p, e);
         hash = entry_hash(p, e);
     } else {
         /* This count drops below if the victim was already cold. */
@@ -104,7 +104,7 @@ bool quota_can_fit(const struct partition *p, int64_t bytes, enum quota_mode mod
 {
     int64_t max = METRIC_READ(p->store->max_memory);
 
-    return max == 0 || bytes <= max || mode == QUOTA_BORROW || p->logged;
+    return max == 0 || bytes <= max || mode == QUOTA_BORROW || p->ignores_limit;
 }
 
 int quota_acquire(struct partition *p, int64_t bytes, int64_t items, enum quota_mode mode)
@@ -119,9 +119,7 @@ int quota_acquire_for(struct partition *p, int64_t bytes, int64_t items, enum qu
     struct store *store = p->store;
     int64_t max_bytes = METRIC_READ(store->max_memory), max_items = METRIC_READ(store->max_items);
 
-    /* logged_reserve() already made space when the write was proposed. */
-    if (p->logged) mode = QUOTA_BORROW;
-    if (p->borrows) mode = QUOTA_BORROW;
+    if (p->borrows || p->ignores_limit) mode = QUOTA_BORROW;
     if (!quota_can_fit(p, bytes, mode)) goto no_space;
     for (;;) {
         int64_t lack_bytes = grow(p, &p->bytes, &store->pool_bytes, max_bytes, bytes);
@@ -215,9 +213,9 @@ struct partition *quota_pick_partition(struct store *store, uint32_t first, uint
 
     for (uint32_t i = first; i < first + n; i++) {
         struct partition *p = &store->partitions[i];
-        int64_t has = evenly     ? METRIC_READ(p->items.used) - METRIC_READ(p->claimed_items)
-                      : by_bytes ? quota_held(&p->bytes) - METRIC_READ(p->claimed_bytes)
-                                 : quota_held(&p->items) - METRIC_READ(p->claimed_items);
+        int64_t has = evenly     ? METRIC_READ(p->items.used)
+                      : by_bytes ? quota_held(&p->bytes)
+                                 : quota_held(&p->items);
 
         if (has <= most || partition_set_has(empty, i)) continue;
         best = p;
@@ -240,18 +238,27 @@ static bool is_over_limit(const struct store *store, int64_t wanted_bytes)
            (METRIC_READ(store->max_items) != 0 && METRIC_READ(store->pool_items) < 0);
 }
 
+uint32_t quota_range(const struct store *store, uint32_t *ret_first)
+{
+    const struct effects *fx = effects_current;
+
+    *ret_first = store->logged && fx != NULL ? fx->first_partition : 0;
+    if (!store->logged) return store->n_partitions;
+    return fx != NULL && !fx->ignores_limit ? fx->n_partitions : 0;
+}
+
 /* quota_collect() evicts until the pool holds wanted_bytes or victims_max entries have been
  * evicted. */
 static void quota_collect(struct store *store, int64_t wanted_bytes, uint64_t victims_max,
                           uint64_t now_ms)
 {
     struct partition_set empty = {{0}};
+    uint32_t first, n_partitions = quota_range(store, &first);
 
     for (uint64_t n_evicted = 0; n_evicted < victims_max && is_over_limit(store, wanted_bytes);) {
         uint32_t n;
-        struct partition *p =
-            quota_pick_partition(store, 0, store->n_partitions,
-                                 is_short_of_bytes(store, wanted_bytes), &empty, now_ms, &n);
+        struct partition *p = quota_pick_partition(
+            store, first, n_partitions, is_short_of_bytes(store, wanted_bytes), &empty, now_ms, &n);
 
         if (p == NULL) return;
         partition_lock(p, now_ms);
@@ -272,7 +279,9 @@ static void quota_collect(struct store *store, int64_t wanted_bytes, uint64_t vi
  * borrowed quota. */
 static void evict_refused(struct store *store, uint64_t now_ms)
 {
-    for (uint32_t i = 0; i < store->n_partitions; i++) {
+    uint32_t first, n = quota_range(store, &first);
+
+    for (uint32_t i = first; i < first + n; i++) {
         struct partition *p = &store->partitions[i];
 
         if (METRIC_READ(p->refused) == NULL) continue;
@@ -289,7 +298,7 @@ static void evict_refused(struct store *store, uint64_t now_ms)
 static __attribute__((noinline)) void quota_rebalance(struct store *store, uint64_t now_ms)
 {
     if (store->tier != NULL) tier_rebalance(store, now_ms);
-    if (!is_over_limit(store, 0) || store->logged) return;
+    if (!is_over_limit(store, 0)) return;
     evict_refused(store, now_ms);
     quota_collect(store, 0, REBALANCE_CALL_VICTIMS, now_ms);
 }
@@ -298,6 +307,41 @@ void store_rebalance(struct store *store, uint64_t now_ms)
 {
     if (__builtin_expect(store->tier != NULL || is_over_limit(store, 0), 0))
         quota_rebalance(store, now_ms);
+}
+
+bool store_evict_from(struct store *store, uint32_t first, uint32_t n, int64_t bytes, int64_t items,
+                      uint64_t n_most, uint64_t now_ms)
+{
+    struct partition_set empty = {{0}};
+
+    while ((bytes > 0 || items > 0) && n_most > 0) {
+        uint32_t n_victims;
+        struct partition *p =
+            quota_pick_partition(store, first, n, bytes > 0, &empty, now_ms, &n_victims);
+
+        if (p == NULL) return false;
+        partition_lock(p, now_ms);
+        for (; n_victims > 0 && n_most > 0 && (bytes > 0 || items > 0); n_victims--, n_most--) {
+            struct loom_room request = {.struct_size = sizeof request, .items = 1};
+            bytes -= p->bytes.used;
+            items -= p->items.used;
+            bool has_victim = evict_one(p, &request);
+
+            bytes += p->bytes.used;
+            items += p->items.used;
+            if (has_victim) continue;
+            partition_set_add(&empty, p->index);
+            break;
+        }
+        quota_release_all(p);
+        partition_unlock(p);
+    }
+    return true;
+}
+
+bool store_has_space(const struct store *store, int64_t bytes)
+{
+    return !is_over_limit(store, bytes);
 }
 
 bool store_evicts(const struct store *store)

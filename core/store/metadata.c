@@ -7,6 +7,8 @@
 #include "core/base/hash.h"
 #include "core/base/mem.h"
 #include "core/base/metric.h"
+#include "core/store/effects.h"
+#include "core/store/logged.h"
 
 #define HEAD_BYTES 4u
 
@@ -94,10 +96,35 @@ static void metadata_count(struct metadata *c, const struct metadata_item *item,
     c->sum += (uint64_t)sign * item_fingerprint(item);
 }
 
+/* ---- recording ------------------------------------------------------------------------------- */
+
+static struct slice item_section(const struct metadata_item *item)
+{
+    return slice_of(item->section, HEAD_BYTES + item->name.bytes + item->body.bytes);
+}
+
+static int undo_link(void *c, struct slice section) { return metadata_apply(c, section, false); }
+static int undo_unlink(void *c, struct slice section) { return metadata_apply(c, section, true); }
+
+/* metadata_record() records that an item is being added or removed. */
+static void metadata_record(struct metadata *c, const struct metadata_item *item, bool is_added)
+{
+    struct slice section = item_section(item);
+
+    if (!effects_are_recorded() || !c->is_stored) return;
+    effects_on_undo(is_added ? undo_link : undo_unlink, c, section);
+    hazard_mark_other(effects_current);
+    if (!is_added) section.bytes -= item->body.bytes;
+    effects_add(effects_current,
+                &(struct effect_record){is_added ? EFFECT_METADATA_ADD : EFFECT_METADATA_REMOVE,
+                                        .number = c->slot, .body = section});
+}
+
 static void metadata_link(struct metadata *c, struct metadata_item *item)
 {
     struct metadata_item **chain = &c->chains[metadata_chain(item->name)];
 
+    metadata_record(c, item, true);
     item->chain = *chain;
     *chain = item;
     metadata_enqueue(c, item);
@@ -110,6 +137,7 @@ static void metadata_unlink(struct metadata *c, const struct metadata_item *item
 {
     struct metadata_item **at = &c->chains[metadata_chain(item->name)];
 
+    metadata_record(c, item, false);
     while (*at != item) at = &(*at)->chain;
     *at = item->chain;
     metadata_dequeue(c, item);
@@ -124,14 +152,18 @@ void metadata_touch(struct metadata *c, struct metadata_item *script)
     metadata_enqueue(c, script);
 }
 
+/* Functions are removed before their library, so that an undo adds them after it. */
 void metadata_remove(struct metadata *c, struct metadata_item *item)
 {
-    while (item != NULL) {
-        struct metadata_item *next = metadata_next_function(item);
+    struct metadata_item *last = item;
 
-        metadata_unlink(c, item);
-        item_drop(item);
-        item = next;
+    while (last != NULL && metadata_next_function(last) != NULL) last = last->newer;
+    while (last != NULL) {
+        struct metadata_item *previous = last != item ? last->older : NULL;
+
+        metadata_unlink(c, last);
+        item_drop(last);
+        last = previous;
     }
 }
 
@@ -176,6 +208,7 @@ int metadata_add(struct metadata *c, enum metadata_kind kind, struct slice name,
 static void metadata_clear_users(struct metadata *c)
 {
     if (c->users == NULL) return;
+    metadata_record(c, c->users, false);
     c->sum -= item_fingerprint(c->users);
     item_drop(c->users);
     c->users = NULL;
@@ -187,6 +220,7 @@ int metadata_set_users(struct metadata *c, struct slice version, struct slice te
 
     if (item == NULL) return LOOM_E_NOMEM;
     metadata_clear_users(c);
+    metadata_record(c, item, true);
     c->users = item;
     c->sum += item_fingerprint(item);
     return 0;
@@ -210,7 +244,6 @@ void metadata_clear(struct metadata *c)
     metadata_clear_scripts(c);
     metadata_clear_libraries(c);
     metadata_clear_users(c);
-    c->settled_us = 0;
 }
 
 uint64_t metadata_library_bytes(const struct metadata_item *library)
@@ -230,7 +263,7 @@ void metadata_move_libraries(struct metadata *to, struct metadata *from)
     }
 }
 
-uint64_t metadata_digest(const struct metadata *c) { return c->sum + c->settled_us; }
+uint64_t metadata_digest(const struct metadata *c) { return c->sum; }
 
 /* ---- snapshots ------------------------------------------------------------------------------- */
 
@@ -238,7 +271,7 @@ int metadata_copy(const struct metadata *c, struct metadata_copy *ret)
 {
     size_t n = c->users != NULL;
 
-    *ret = (struct metadata_copy){.settled = {METADATA_TAG, METADATA_KINDS}};
+    *ret = (struct metadata_copy){0};
     for (unsigned kind = 0; kind < METADATA_KINDS; kind++) n += c->n[kind];
     if (n > 0 && (ret->items = mem_alloc(MEM_OTHER, n * sizeof(struct metadata_item *))) == NULL)
         return LOOM_E_NOMEM;
@@ -251,17 +284,12 @@ int metadata_copy(const struct metadata *c, struct metadata_copy *ret)
         __atomic_fetch_add(&c->users->refs, 1, __ATOMIC_RELAXED);
         ret->items[ret->n_items++] = c->users;
     }
-    memcpy(ret->settled + 2, &c->settled_us, sizeof c->settled_us);
-    ret->n_sections = n + (c->settled_us != 0);
     return 0;
 }
 
 struct slice metadata_copy_section(const struct metadata_copy *copy, size_t i)
 {
-    if (i == copy->n_items) return slice_of(copy->settled, sizeof copy->settled);
-    const struct metadata_item *item = copy->items[i];
-
-    return slice_of(item->section, HEAD_BYTES + item->name.bytes + item->body.bytes);
+    return item_section(copy->items[i]);
 }
 
 void metadata_copy_drop(struct metadata_copy *copy)
@@ -271,25 +299,36 @@ void metadata_copy_drop(struct metadata_copy *copy)
     *copy = (struct metadata_copy){0};
 }
 
-int metadata_load_section(struct metadata *c, struct slice section, struct error *error)
+int metadata_apply(struct metadata *c, struct slice section, bool adds)
 {
     const unsigned char *head = (const unsigned char *)section.at;
     size_t name_bytes = section.bytes >= HEAD_BYTES ? head[2] | (size_t)head[3] << 8 : 0;
-    int rc = LOOM_E_CORRUPT;
 
-    if (section.bytes == METADATA_SETTLED_BYTES && head[1] == METADATA_KINDS) {
-        memcpy(&c->settled_us, head + 2, sizeof c->settled_us);
+    if (name_bytes == 0 || HEAD_BYTES + name_bytes > section.bytes) return LOOM_E_CORRUPT;
+    struct slice name = slice_of(head + HEAD_BYTES, name_bytes);
+    struct slice body = slice_of(name.at + name_bytes, section.bytes - HEAD_BYTES - name_bytes);
+
+    if (head[1] == METADATA_USERS) {
+        if (adds) return c->users == NULL ? metadata_set_users(c, name, body) : LOOM_E_CORRUPT;
+        metadata_clear_users(c);
         return 0;
     }
-    if (name_bytes > 0 && HEAD_BYTES + name_bytes <= section.bytes) {
-        struct slice name = slice_of(head + HEAD_BYTES, name_bytes);
-        struct slice body = slice_of(name.at + name_bytes, section.bytes - HEAD_BYTES - name_bytes);
+    if (head[1] >= METADATA_KINDS) return LOOM_E_CORRUPT;
+    struct metadata_item *known = metadata_find(c, head[1], name);
 
-        if (head[1] == METADATA_USERS && c->users == NULL) rc = metadata_set_users(c, name, body);
-        else if (head[1] < METADATA_KINDS && metadata_find(c, head[1], name) == NULL &&
-                 (head[1] != METADATA_FUNCTION || c->n[METADATA_LIBRARY] > 0))
-            rc = metadata_add(c, head[1], name, body);
-    }
+    if (!adds) metadata_remove(c, known);
+    if (!adds) return 0;
+    if (known != NULL || (head[1] == METADATA_FUNCTION && c->n[METADATA_LIBRARY] == 0))
+        return LOOM_E_CORRUPT;
+    return metadata_add(c, head[1], name, body);
+}
+
+int metadata_load_section(struct metadata *c, struct slice section, struct error *error)
+{
+    /* Earlier releases saved a budget for scripts in a section of this kind. */
+    if (section.bytes > 1 && section.at[1] == METADATA_KINDS) return 0;
+    int rc = metadata_apply(c, section, true);
+
     if (rc == LOOM_E_NOMEM)
         return error_set(error, rc,
                          "cannot load scripts and functions from the snapshot: out of memory");

@@ -62,9 +62,10 @@ struct metadata {
     } queues[METADATA_FUNCTION];
     uint64_t n[METADATA_KINDS], script_bytes, library_bytes;
     uint64_t sum; /* Sum of the hashes of all items, for the digest. */
-    /* Raft log time in microseconds by which eviction is assumed to have caught up with the data
-     * that scripts added. Scripts that write are refused while it is too far in the future. */
-    uint64_t settled_us;
+    /* True for the instance of a store or Raft group, of which `slot` is the first slot. Its
+     * changes are recorded (effects.h). */
+    bool is_stored;
+    uint16_t slot;
     struct metadata_item *users; /* The ACL users, or NULL. The item's name is its version. */
     uint64_t n_evicted; /* Number of scripts that this node evicted. It is not replicated. */
     struct metadata_item *chains[METADATA_CHAINS];
@@ -109,22 +110,21 @@ uint64_t metadata_digest(const struct metadata *c);
 /* ---- for snapshots: a section for each item, in the order of the queues ---------------------- */
 
 #define METADATA_TAG 'C'
-/* This is the size of the extra snapshot section that holds settled_us: u8 METADATA_TAG | u8
- * METADATA_KINDS | u64. */
-#define METADATA_SETTLED_BYTES 10u
 
 /* A copy holds references to all items, for writing a snapshot. A zeroed copy is empty. Any one
  * thread may read it and drop it. */
 struct metadata_copy {
     struct metadata_item **items;
-    size_t n_items, n_sections;
-    char settled[METADATA_SETTLED_BYTES];
+    size_t n_items;
 };
 /* metadata_copy() fills *ret in O(items). It returns 0 or LOOM_E_NOMEM. */
 int metadata_copy(const struct metadata *c, struct metadata_copy *ret);
 /* metadata_copy_section() returns snapshot section i, which is borrowed from the copy. */
 struct slice metadata_copy_section(const struct metadata_copy *copy, size_t i);
 void metadata_copy_drop(struct metadata_copy *copy);
+/* metadata_apply() adds or removes the item that a section describes. It returns 0, LOOM_E_CORRUPT
+ * or LOOM_E_NOMEM. */
+int metadata_apply(struct metadata *c, struct slice section, bool adds);
 /* metadata_load_section() adds the next section of a snapshot. It returns 0, LOOM_E_CORRUPT or
  * LOOM_E_NOMEM. */
 int metadata_load_section(struct metadata *c, struct slice section, struct error *error);

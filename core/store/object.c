@@ -7,6 +7,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/store/effects_private.h"
 #include "core/store/element_expiry.h"
 #include "core/store/store_private.h"
 
@@ -127,8 +128,8 @@ struct object *object_new(const struct loom_type *type, uint64_t now_ms)
     object->blob = (struct loom_blob){.refs = 1, .destroy = object_destroy};
     object->type = type;
     object->heap_max_bytes = UINT64_MAX;
-    object->heap =
-        (struct loom_heap){sizeof object->heap, heap_alloc, heap_free, heap_disown, heap_relocate};
+    object->heap = (struct loom_heap){sizeof object->heap, heap_alloc, heap_free, heap_disown,
+                                      heap_relocate,       NULL,       NULL};
     object->charge = object->heap_bytes = mem_charge_of(bytes);
     object->generation = now_ms << GENERATION_BITS;
     return object;
@@ -189,6 +190,13 @@ size_t object_hash_chunk(const struct object *object, uint64_t *cursor, uint64_t
     return h.bytes;
 }
 
+uint32_t object_check(const struct object *object)
+{
+    uint64_t fingerprint = object->type->fingerprint ? object->type->fingerprint(object->data) : 0;
+
+    return (uint32_t)XXH3_64bits(&fingerprint, sizeof fingerprint);
+}
+
 uint64_t object_fingerprint(const struct object *object)
 {
     uint64_t fingerprint = object->type->fingerprint ? object->type->fingerprint(object->data) : 0;
@@ -215,10 +223,8 @@ int object_copy_by_chunks(const struct object *from, struct object *to)
     return rc;
 }
 
-/* unshare_object() replaces the object of *e with a private copy. */
-static int unshare_object(const struct store_key *key, loom_entry **e, struct object **object)
+int object_copy(const struct object *from, struct object **ret)
 {
-    const struct object *from = *object;
     struct object *copy = object_new(from->type, 0);
     int rc = 0;
 
@@ -233,10 +239,22 @@ static int unshare_object(const struct store_key *key, loom_entry **e, struct ob
     copy->generation = from->generation;
     copy->ends_ms = from->ends_ms;
     copy->key_expires_ms = from->key_expires_ms;
+    if (rc == 0) *ret = copy;
+    else loom_blob_drop(&copy->blob);
+    return rc;
+}
+
+/* unshare_object() replaces the object of *e with a private copy. */
+static int unshare_object(const struct store_key *key, loom_entry **e, struct object **object)
+{
+    struct object *copy;
+    int rc = object_copy(*object, &copy);
+
+    if (rc != 0) return rc;
     const struct loom_value v = {
         .blob = &copy->blob, .type = LOOM_TYPE_OBJECT, .expires_ms = loom_entry_expires_ms(*e)};
 
-    if (rc == 0) rc = partition_install(key, *e, &v, QUOTA_BORROW, e);
+    rc = partition_install(key, *e, &v, QUOTA_BORROW, e);
     if (rc == 0) *object = copy;
     loom_blob_drop(&copy->blob);
     return rc;
@@ -254,7 +272,7 @@ int object_own(const struct store_key *key, loom_entry **e, struct object **ret)
     return unshare_object(key, e, ret);
 }
 
-int partition_change(const struct store_key *key, loom_entry **e, struct object **ret)
+int partition_change_plain(const struct store_key *key, loom_entry **e, struct object **ret)
 {
     struct partition *p = key->partition;
 
@@ -263,12 +281,16 @@ int partition_change(const struct store_key *key, loom_entry **e, struct object 
 
     if (rc != 0) return rc;
     (*ret)->generation++;
-    if (p->checksum != NULL) digest_add_change(p, *e, slice_of("", 0), DIGEST_EDITED);
     watch_changed(p, *e, key->key.hash, false);
     return 0;
 }
 
-void object_recharge(const struct store_key *key, struct object *object)
+int partition_change(const struct store_key *key, loom_entry **e, struct object **ret)
+{
+    return (effects_are_recorded() ? effects_change : partition_change_plain)(key, e, ret);
+}
+
+void partition_settle(const struct store_key *key, struct object *object)
 {
     struct partition *p = key->partition;
     int64_t grown = (int64_t)(object->heap_bytes - object->charge);
@@ -279,14 +301,6 @@ void object_recharge(const struct store_key *key, struct object *object)
     /* The entry is looked up only if a policy needs it. */
     if (p->policy->ops.reweighed != NULL || p->former != NULL)
         policy_reweigh(p, key_index_find(&p->keys, &key->key), grown);
-}
-
-void partition_settle(const struct store_key *key, struct object *object)
-{
-    struct partition *p = key->partition;
-
-    object_recharge(key, object);
-    if (p->checksum != NULL) *p->checksum += object_fingerprint(object);
 }
 
 /* ---- objects that expire by themselves ------------------------------------------------------- */
@@ -307,31 +321,21 @@ uint64_t object_due_ms(const struct object *object)
     return earlier_ms(type->next_expiry_ms(object->data), object->ends_ms);
 }
 
-/* set_end() stores ends_ms and the entry's expiry time in the object. The checksum changes only if
- * the deadline differs from was_ms, as it does in every earlier release. */
-static void set_end(struct partition *p, loom_entry *e, uint64_t ends_ms, uint64_t was_ms)
+void partition_end_at(loom_entry *e, uint64_t ends_ms)
 {
     struct object *object = object_of(e);
 
     object->ends_ms = ends_ms;
     object->key_expires_ms = ends_ms != 0 ? loom_entry_expires_ms(e) : 0;
-    if (p->checksum != NULL && object_deadline_ms(e) != was_ms)
-        digest_add_change(p, e, slice_of("", 0), DIGEST_EXPIRY_SET);
-}
-
-void partition_end_at(struct partition *p, loom_entry *e, uint64_t ends_ms)
-{
-    set_end(p, e, ends_ms, object_deadline_ms(e));
 }
 
 int object_expire(const struct store_key *key, loom_entry **e, uint64_t expires_ms)
 {
-    uint64_t was_ms = object_deadline_ms(*e);
     struct object *object;
-    int rc = partition_change(key, e, &object);
+    int rc = partition_change_plain(key, e, &object);
 
     if (rc == 0) rc = entry_expire(key, e, expires_ms);
-    if (rc == 0) set_end(key->partition, *e, object->ends_ms, was_ms);
+    if (rc == 0) partition_end_at(*e, object->ends_ms);
     return rc;
 }
 

@@ -24,9 +24,8 @@ struct object {
     uint64_t heap_max_bytes;
     /* Size charged to the key, which is heap_bytes as of the last partition_settle(). */
     uint64_t charge;
-    /* The generation increases with every command that changes the object. Its initial value is
-     * derived from the Raft log timestamp. WATCH and the replicas' checksum compare it instead of
-     * the whole value. */
+    /* The generation increases with every command that changes the object. It may differ between
+     * replicas. WATCH compares it instead of the whole value. */
     uint64_t generation;
     /* If ends_ms is not 0, the object is empty from that time on, and its key counts as missing
      * (entry_deadline_ms()). The key has no TTL because of this. key_expires_ms is then a copy of
@@ -46,6 +45,14 @@ struct object *object_new(const struct loom_type *type, uint64_t now_ms);
 /* object_copy_by_chunks() copies `from` into the empty object `to` with the type's encode() and
  * decode(). It returns LOOM_E_NOMEM or the error of decode(). */
 int object_copy_by_chunks(const struct object *from, struct object *to);
+/* object_copy() returns a copy with one reference. It uses share() if the type has it, and has the
+ * same errors as object_copy_by_chunks(). */
+int object_copy(const struct object *from, struct object **ret);
+
+/* object_check() returns a hash of the fingerprint that the object's type computes. It is the same
+ * on every replica. */
+uint32_t object_check(const struct object *object);
+
 /* object_of() returns a borrowed pointer to the object of an entry of type LOOM_TYPE_OBJECT. */
 struct object *object_of(loom_entry *e);
 /* object_in() returns the object that a blob represents, or NULL if the blob holds plain bytes. */
@@ -84,7 +91,7 @@ void object_buffer_write(struct loom_writer *to, const void *at, size_t bytes);
  * nothing has changed. */
 int partition_change(const struct store_key *key, loom_entry **e, struct object **ret);
 /* partition_end_at() sets ends_ms of an object that is being changed. */
-void partition_end_at(struct partition *p, loom_entry *e, uint64_t ends_ms);
+void partition_end_at(loom_entry *e, uint64_t ends_ms);
 /* partition_settle() charges the new size of a stored object after a write, even if that exceeds
  * the memory limit. The caller calls store_rebalance() afterwards. */
 void partition_settle(const struct store_key *key, struct object *object);

@@ -2,6 +2,9 @@
  * observer.h). */
 #include "core/store/observer.h"
 
+#include <string.h>
+
+#include "core/store/effects.h"
 #include "core/store/store_private.h"
 
 _Thread_local struct store_writer store_writer;
@@ -22,25 +25,66 @@ void store_enable_changes(struct store *store, bool on)
         __atomic_store_n(&store->partitions[i].notifies_changes, on, __ATOMIC_SEQ_CST);
 }
 
+void observer_deliver_event(const struct key_event *event)
+{
+    const struct observers *to = &event->partition->store->observers;
+
+    /* The acquire load makes the callbacks visible, which were set before events were enabled. */
+    if (__atomic_load_n(&event->partition->events, __ATOMIC_ACQUIRE) & event->event_class)
+        to->event(to->event_arg, event);
+}
+
+/* The payload is the event, followed by its key and its NUL-terminated name. */
+static void send_held_event(void *arg, struct slice payload)
+{
+    struct key_event event;
+
+    (void)arg;
+    memcpy(&event, payload.at, sizeof event);
+    event.key.at = payload.at + sizeof event;
+    event.name = event.key.at + event.key.bytes;
+    observer_deliver_event(&event);
+}
+
 void observer_notify_event(const struct partition *p, const struct loom_key *key,
                            uint32_t event_class, const char *name)
 {
-    const struct observers *to = &p->store->observers;
     const struct key_event event = {p, event_class, name, slice_of(key->at, key->bytes),
                                     store_db_logical(p->store, key->db)};
+    const struct slice parts[] = {slice_of(&event, sizeof event), event.key,
+                                  slice_of(name, strlen(name) + 1)};
+    struct effects *fx = effects_current;
 
-    /* The acquire load makes the callbacks visible, which were set before events were enabled. */
-    if (p->dry_run == NULL && __atomic_load_n(&p->events, __ATOMIC_ACQUIRE) != 0)
-        to->event(to->event_arg, &event);
+    if (p->dry_run != NULL || store_writer.is_muted || store_writer.replays) return;
+    if (fx != NULL && fx->logs_events && event_class != EVENT_MISS)
+        effects_add(
+            fx, &(struct effect_record){EFFECT_EVENT, event.db, event_class, event.key, parts[2]});
+    if (!effects_hold(send_held_event, NULL, parts, 3)) observer_deliver_event(&event);
 }
 
-void observer_notify_change(const struct partition *p, const struct slice *key)
+static void deliver_change(const struct partition *p, const struct slice *key)
 {
     const struct observers *to = &p->store->observers;
 
     if (!__atomic_load_n(&p->notifies_changes, __ATOMIC_ACQUIRE)) return;
     store_change_notified = true;
     to->changed(to->changed_arg, p, key);
+}
+
+static void send_held_change(void *p, struct slice key) { deliver_change(p, &key); }
+
+static void send_held_change_of_all(void *p, struct slice nothing)
+{
+    (void)nothing;
+    deliver_change(p, NULL);
+}
+
+void observer_notify_change(const struct partition *p, const struct slice *key)
+{
+    if (store_writer.is_muted) return;
+    if (!effects_hold(key != NULL ? send_held_change : send_held_change_of_all,
+                      (void *)(uintptr_t)p, key, key != NULL))
+        deliver_change(p, key);
 }
 
 /* ---- reads ----------------------------------------------------------------------------------- */

@@ -4,7 +4,8 @@
  *   changes   the key that was modified, for client-side caching
  *   reads     the key that a read hit or missed, for the eviction policy of another node
  *
- * All are delivered on the thread that performs the operation, with the key's partition locked. An
+ * They are delivered on the thread that performs the operation, with the key's partition locked.
+ * While effects are recorded, events and changes are held messages instead (effects.h). An
  * observer must not call the store. Notifications are not part of the data, and a dry run sends
  * none. While notifications are disabled, each call site costs one load and one branch. */
 #ifndef CORE_STORE_OBSERVER_H
@@ -55,8 +56,10 @@ void partition_record_read(const struct store_key *key, bool is_miss);
 struct store_writer {
     uint64_t client; /* Client id, or 0 if unknown. */
     uint64_t node;   /* Cluster node that the client is connected to, or 0 for this node. */
-    bool answers;    /* True while applying a request that this node replies to. */
-    /* True while applying a Raft log entry that another node, or no node, replies to. */
+    bool answers;    /* True while executing a request that this node replies to. */
+    bool tracks;     /* True if that request's client uses client-side caching. */
+    bool is_muted;   /* True if no changes are reported, as during a rollback. */
+    /* True while log records are applied. Their events are in the log, so none are generated. */
     bool replays;
 };
 extern _Thread_local struct store_writer store_writer;
@@ -86,6 +89,8 @@ extern _Thread_local bool store_change_notified;
 
 void observer_notify_event(const struct partition *p, const struct loom_key *key,
                            uint32_t event_class, const char *name);
+/* observer_deliver_event() passes an event to the observer at once, if its class is enabled. */
+void observer_deliver_event(const struct key_event *event);
 void observer_notify_change(const struct partition *p, const struct slice *key);
 void observer_notify_read(const struct partition *p, const struct loom_key *key, bool is_miss);
 void observer_notify_hit(const struct partition *p, const loom_entry *e);

@@ -4,6 +4,7 @@
 
 #include "core/base/clock.h"
 #include "core/store/access.h"
+#include "core/store/effects_private.h"
 #include "core/store/element_expiry.h"
 #include "core/store/object.h"
 #include "core/store/tier_private.h"
@@ -58,23 +59,35 @@ static void missed(const struct store_key *key, enum store_lookup_mode look)
     if (__builtin_expect(p->notifies_reads, 0)) observer_notify_read(p, &key->key, true);
 }
 
+/* The two rare cases of partition_find() are not inlined, because they would give it a large stack
+ * frame and a stack protector. */
+__attribute__((noinline)) static loom_entry *found_in_dry_run(const struct store_key *key,
+                                                              loom_entry *e)
+{
+    return dry_run_found(key, e);
+}
+
+__attribute__((noinline)) static loom_entry *
+found_expired(const struct store_key *key, loom_entry *e, enum store_lookup_mode look)
+{
+    if (!key->partition->frozen) partition_remove_expired(key->partition, e);
+    missed(key, look);
+    return NULL;
+}
+
 loom_entry *partition_find(const struct store_key *key, enum store_lookup_mode look)
 {
     struct partition *p = key->partition;
     loom_entry *e = key_index_find(&p->keys, &key->key);
 
-    if (__builtin_expect(p->dry_run != NULL, 0)) return dry_run_found(key, e);
+    if (__builtin_expect(p->dry_run != NULL, 0)) return found_in_dry_run(key, e);
     if (e == NULL) {
         missed(key, look);
         return NULL;
     }
     /* An object, which can end without a TTL, is always stored outside its entry. */
-    if ((e->size_flags & (LOOM_ENTRY_EXPIRES | LOOM_ENTRY_OUTLINE)) &&
-        entry_expired(e, p->now_ms)) {
-        if (!p->frozen) partition_remove_expired(p, e);
-        missed(key, look);
-        return NULL;
-    }
+    if ((e->size_flags & (LOOM_ENTRY_EXPIRES | LOOM_ENTRY_OUTLINE)) && entry_expired(e, p->now_ms))
+        return found_expired(key, e, look);
     if (look == STORE_PEEK) return e;
     if (look == STORE_READ) METRIC_ADD(p->stats.hits, 1);
     partition_touch(p, e, key->key.hash);
@@ -113,8 +126,6 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     int64_t charged = (int64_t)entry_charge(e);
 
     checkpoint_keep(p, e);
-    if (p->checksum != NULL && why != LOOM_CLEARED && !entry_expired(e, p->now_ms))
-        digest_add_change(p, e, slice_of("", 0), DIGEST_REMOVED);
     if (e == p->pinned) p->pinned = NULL;
     if (e == p->refused) METRIC_SET(p->refused, NULL);
     LOOM_ASSERT(!p->frozen);
@@ -138,6 +149,7 @@ void partition_remove(const struct store_key *key, loom_entry *e)
         key->partition->dry_run->n_changes++;
         return;
     }
+    if (effects_are_recorded()) effects_removing(key->partition, e, key->key.hash, EFFECT_DELETED);
     remove_hashed(key->partition, e, key->key.hash, LOOM_DELETED);
     METRIC_ADD(key->partition->stats.deletes, 1);
 }
@@ -154,6 +166,8 @@ static void remove_lapsed(struct partition *p, loom_entry *e, uint64_t hash, enu
 
         observer_notify_event(p, &key, event_class, why == LOOM_EXPIRED ? "expired" : "evicted");
     }
+    if (effects_are_recorded())
+        effects_removing(p, e, hash, why == LOOM_EXPIRED ? EFFECT_EXPIRED : EFFECT_EVICTED);
     store_writer.client = 0;
     remove_hashed(p, e, hash, why);
     store_writer.client = client;
@@ -164,7 +178,6 @@ void partition_evict(struct partition *p, loom_entry *e, uint64_t hash)
     bool from_policy =
         (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) == LOOM_ENTRY_CLAIMED;
 
-    if (from_policy && p->logged) partition_claim_over(p, e);
     remove_lapsed(p, e, hash, from_policy ? LOOM_EVICTED : LOOM_DELETED, EVENT_EVICTED);
     METRIC_ADD(p->stats.evictions, 1);
 }
@@ -290,7 +303,7 @@ static bool overwrite(struct partition *p, loom_entry *e, const struct loom_valu
     return true;
 }
 
-int partition_put(const struct store_key *key, const struct store_put *put, loom_entry **ret)
+int partition_put_plain(const struct store_key *key, const struct store_put *put, loom_entry **ret)
 {
     struct partition *p = key->partition;
     loom_entry *e = put->old;
@@ -314,7 +327,6 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
         rc = partition_install(key, e, &v, put->borrow ? QUOTA_BORROW : QUOTA_EVICT, &e);
     if (rc == 0) {
         value_account(p, e, 1);
-        if (p->checksum != NULL) digest_add_change(p, e, put->value, DIGEST_PUT);
         if (put->old != NULL) {
             METRIC_ADD(p->stats.overwrites, 1);
             if (put->kind == LOOM_TYPE_STRING)
@@ -330,6 +342,13 @@ int partition_put(const struct store_key *key, const struct store_put *put, loom
     return rc;
 }
 
+int partition_put(const struct store_key *key, const struct store_put *put, loom_entry **ret)
+{
+    if (effects_are_recorded() && key->partition->dry_run == NULL)
+        return effects_put(key, put, ret);
+    return partition_put_plain(key, put, ret);
+}
+
 int partition_reserve(const struct store_key *key, uint64_t bytes)
 {
     struct partition *p = key->partition;
@@ -338,7 +357,7 @@ int partition_reserve(const struct store_key *key, uint64_t bytes)
         dry_run_grow(key, partition_find(key, STORE_PEEK), bytes);
         return 0;
     }
-    if (p->logged) return 0; /* The space was reserved when the write was proposed. */
+    if (p->ignores_limit) return 0;
     bool is_new = store_max_items(p->store) != 0 && partition_find(key, STORE_PEEK) == NULL;
 
     return quota_acquire(p, (int64_t)bytes, is_new, QUOTA_EVICT);
@@ -407,8 +426,8 @@ int entry_expire(const struct store_key *key, loom_entry **e, uint64_t expires_m
     return rc;
 }
 
-int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms,
-                     loom_entry **ret)
+int partition_expire_plain(const struct store_key *key, loom_entry *e, uint64_t expires_ms,
+                           loom_entry **ret)
 {
     struct partition *p = key->partition;
     bool ends = loom_entry_type(e) == LOOM_TYPE_OBJECT && object_of(e)->ends_ms != 0;
@@ -417,9 +436,15 @@ int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expire
     if (rc != 0) return rc;
     if (ret != NULL) *ret = e;
     if (ends) return 0;
-    if (p->checksum != NULL) digest_add_change(p, e, slice_of("", 0), DIGEST_EXPIRY_SET);
     watch_changed(p, e, key->key.hash, false);
     return 0;
+}
+
+int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms,
+                     loom_entry **ret)
+{
+    return (effects_are_recorded() ? effects_expire : partition_expire_plain)(key, e, expires_ms,
+                                                                              ret);
 }
 
 /* ---- clearing and scanning ------------------------------------------------------------------- */
@@ -495,12 +520,9 @@ static void clear_all(struct partition *p)
     METRIC_SET(p->refused, NULL);
     partition_free_entries(p);
     p->digest.lost |= p->digest.walking;
-    METRIC_SET(p->claimed_bytes, 0);
-    METRIC_SET(p->claimed_items, 0);
     p->tier.cold = (struct loom_list){0};
     METRIC_SET(p->tier.n_cold, 0);
     METRIC_SET(p->tier.cold_bytes, 0);
-    METRIC_SET(p->tier.claimed_stored_bytes, 0);
     METRIC_SET(p->stats.n_items, 0);
     METRIC_SET(p->stats.n_expiring, 0);
     METRIC_SET(p->stats.raw_bytes, 0);

@@ -110,10 +110,11 @@ static inline void policy_move(struct partition *p, const loom_entry *from, loom
  * ignores an entry that no policy tracks. */
 static inline void policy_reweigh(struct partition *p, loom_entry *e, int64_t grown)
 {
+    /* A swap skips untracked entries, so their ENTRY_SIDE flag may name a policy that is gone. */
+    if (grown == 0 || (e->size_flags & ENTRY_UNTRACKED)) return;
     const struct policy *policy = policy_of(p, e);
 
-    if (policy == NULL || policy->ops.reweighed == NULL) return;
-    if (grown != 0 && !(e->size_flags & ENTRY_UNTRACKED))
+    if (policy != NULL && policy->ops.reweighed != NULL)
         SLOW_POLICY_CALL(policy->ops.reweighed(policy->self, e, entry_charge(e) - (uint64_t)grown));
 }
 /* policy_needs_reinsert() returns true if e must be removed from its policy and inserted again when

@@ -7,8 +7,10 @@
 
 #include "core/base/mem.h"
 #include "core/store/checkpoint.h"
+#include "core/store/effects_private.h"
 #include "core/store/object.h"
 #include "core/store/tier_private.h"
+#include "core/store/versions.h"
 
 LOOM_STATIC_ASSERT(sizeof(loom_entry) + 8 + STORE_KEY_MAX + STORE_INLINE_MAX <= ARENA_BLOCK_MAX,
                    "the largest entry must fit in an arena block");
@@ -99,6 +101,7 @@ struct store *store_open(const struct store_settings *settings, const struct sto
         return NULL;
     }
     store->partitions[0].metadata = &store->metadata;
+    store->metadata.is_stored = true;
     return store;
 no_memory:
     error_set(error, LOOM_E_NOMEM, "cannot create %u partitions: out of memory", n);
@@ -147,18 +150,65 @@ uint8_t store_db_logical(const struct store *store, uint8_t physical)
 
 uint32_t store_mark(const struct store *store) { return 1 + (uint32_t)(store->hash_seed % 31); }
 
+/* forget_versions() invalidates the WATCH versions of a database in partitions [first, first +
+ * n). */
+static void forget_versions(struct store *store, uint32_t first, uint32_t n, int db,
+                            bool absent_too)
+{
+    for (struct partition *p = &store->partitions[first]; n > 0; n--, p++)
+        if (p->versions != NULL && (n == 1 || p[1].versions != p->versions))
+            versions_forget_db(p->versions, db, absent_too);
+}
+
+static int undo_swap(void *store, struct slice dbs)
+{
+    store_swap_dbs(store, (uint8_t)dbs.at[0], (uint8_t)dbs.at[1]);
+    return 0;
+}
+
 void store_swap_dbs(struct store *store, uint8_t a, uint8_t b)
 {
     uint8_t was = store->db_map[a];
 
     if (a == b) return;
+    if (effects_are_recorded()) {
+        effects_on_undo(undo_swap, store, slice_of((const uint8_t[]){a, b}, 2));
+        effects_add(effects_current,
+                    &(struct effect_record){.kind = EFFECT_SWAP, .db = a, .number = b});
+        hazard_mark_all(effects_current);
+    }
     __atomic_store_n(&store->db_map[a], store->db_map[b], __ATOMIC_RELAXED);
     __atomic_store_n(&store->db_map[b], was, __ATOMIC_RELAXED);
-    if (store->logged) logged_swapped(store, store->db_map[a], store->db_map[b]);
     for (uint32_t i = 0; i < store->n_partitions; i++) {
         watch_bump_all(&store->partitions[i], store->db_map[a]);
         watch_bump_all(&store->partitions[i], store->db_map[b]);
     }
+    forget_versions(store, 0, store->n_partitions, a, true);
+    forget_versions(store, 0, store->n_partitions, b, true);
+    observer_changed_all(store->partitions);
+}
+
+void store_flush(struct store *store, uint32_t first, uint32_t n, int db)
+{
+    int physical = db < 0 ? db : store_db(store, (uint8_t)db);
+    uint64_t n_keys = 0;
+
+    for (struct partition *p = &store->partitions[first]; p < &store->partitions[first + n]; p++) {
+        n_keys += db < 0 ? p->stats.n_items : p->db_items[physical];
+        partition_clear(p, physical);
+    }
+    if (effects_are_recorded() && n_keys > 0) {
+        uint64_t slots = ((uint64_t)first << 16 | n) << store->slot_shift;
+
+        effects_current->n_losses++;
+        effects_add(effects_current,
+                    &(struct effect_record){.kind = EFFECT_FLUSH,
+                                            .db = db < 0 ? EFFECT_ALL_DBS : (uint8_t)db,
+                                            .number = slots});
+        hazard_mark_all(effects_current);
+    }
+    forget_versions(store, first, n, db, false);
+    observer_changed_all(&store->partitions[first]);
 }
 
 void store_key_make(const struct store *store, struct slice name, uint8_t db, struct store_key *ret)
@@ -276,7 +326,7 @@ void partition_lock(struct partition *p, uint64_t now_ms)
 {
     stall_lock(&p->lock);
     p->now_ms = now_ms;
-    if (__builtin_expect(p->logged, 0)) logged_read(p);
+    if (__builtin_expect(p->log != NULL, 0)) logged_locked(p);
 }
 
 void partition_unlock(struct partition *p) { pthread_mutex_unlock(&p->lock); }

@@ -85,16 +85,11 @@ struct quota {
     int64_t used, granted;
 };
 
-/* These are the amounts that proposals in a logged store have reserved and have claimed for
- * eviction, until logged_settled() (logged.h). */
-struct in_flight {
-    int64_t reserved, claimed;
-};
-
 struct dry_run; /* Defined in dry_run.h. */
 struct policy;  /* Defined in policy.h. */
 struct watch;
 struct versions;
+struct store_log;
 struct metadata;
 
 struct checkpoint_chunk;
@@ -120,7 +115,6 @@ struct partition_digest {
     /* Map from physical to logical databases when the digest began. */
     uint8_t logical[STORE_DBS];
     bool walking, lost;
-    uint64_t checksum; /* Storage for the checksum that partition.checksum points to. */
 };
 
 /* This is a partition's state in the storage tier (tier.h). The counters are relaxed atomics. */
@@ -128,8 +122,6 @@ struct partition_tier {
     struct loom_list cold;
     int64_t n_cold, cold_bytes;
     int64_t writing_bytes; /* Memory that this partition's queued backend writes will free. */
-    /* Backend space that evicting this partition's claimed entries will free. */
-    int64_t claimed_stored_bytes;
     /* Demotion pauses until this time, because a command is about to read a large fetched value. */
     uint64_t paused_until_ms;
     uint64_t cursor; /* Position of the tier's index scan. */
@@ -179,13 +171,14 @@ struct partition {
     uint32_t checkpoint_mark;
     uint32_t checkpointing; /* True while a checkpoint is in progress. */
     struct store *store;
-    bool tracks_access; /* True if accesses are tracked (access.h). */
-    bool logged;        /* True in a logged store (logged.h). */
+    bool tracks_access;    /* True if accesses are tracked (access.h). */
+    struct store_log *log; /* NULL unless the store is logged (logged.h). */
     /* True if the lock holder must not change anything, which applies to reads in a logged
      * store. */
     bool frozen;
-    /* True if the lock was taken by partition_apply(), whether or not `frozen` is set. */
+    /* True if the lock was taken by partition_apply(), which implies ignores_limit. */
     bool applies;
+    bool ignores_limit; /* True if the lock holder may neither evict nor be refused. */
     /* True if every write currently behaves as with store_put.borrow, because a script has started
      * writing. */
     bool borrows;
@@ -196,8 +189,6 @@ struct partition {
     struct dry_run *dry_run;
     /* The mark (ENTRY_DIGESTED or 0) of entries that the digest need not add. */
     uint32_t digest_mark;
-    /* Checksum of writes, stored in the first partition that shares it, or NULL if none is kept. */
-    uint64_t *checksum;
     struct partition_stats stats;
     struct quota bytes, items;
     /* The part of bytes.used that is charged to entries. The rest is the index and the policy. */
@@ -205,10 +196,6 @@ struct partition {
     int64_t churn_bytes; /* Bytes added or removed since the last compact_note_churn(). */
     /* The entry being overwritten. It is set to NULL if that entry is evicted. */
     loom_entry *pinned;
-    /* Size and number of the entries that are claimed for eviction. Only logged stores use them. */
-    int64_t claimed_bytes, claimed_items;
-    /* Timestamp of the newest applied Raft log entry. Only logged stores use it. */
-    uint64_t timestamp_ms;
     uint64_t db_items[STORE_DBS]; /* Number of keys per physical database. */
     uint64_t db_expiring[STORE_DBS];
     uint64_t expire_cursor;
@@ -219,7 +206,7 @@ struct partition {
      * group. */
     struct versions *versions;
     struct partition_waiting waiting;
-    /* The replicated metadata (membership_table.h) in the first partition of a store or Raft group,
+    /* The replicated metadata (metadata.h) in the first partition of a store or Raft group,
      * otherwise NULL. */
     struct metadata *metadata;
     struct random random;
@@ -310,6 +297,15 @@ void store_set_write_guard(struct store *store, bool refuse);
 
 void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_items);
 void store_set_compress(struct store *store, enum store_compress compress, uint64_t min_bytes);
+/* store_has_space() returns true if the store can probably grow by this much without evicting. */
+bool store_has_space(const struct store *store, int64_t bytes);
+
+/* store_evict_from() evicts from partitions [first, first + n), largest first, until it has freed
+ * `bytes` and `items` or has evicted n_most keys. It returns false if it ran out of victims. The
+ * caller holds no lock, and must be a writer if the store is logged. */
+bool store_evict_from(struct store *store, uint32_t first, uint32_t n, int64_t bytes, int64_t items,
+                      uint64_t n_most, uint64_t now_ms);
+
 uint64_t store_max_memory(const struct store *store);
 uint64_t store_max_items(const struct store *store);
 
@@ -323,8 +319,10 @@ void store_reset_stats(struct store *store);
 
 /* store_tick() runs periodic maintenance on one partition: rehashing, and active expiry for at most
  * budget_us. A budget of 0 disables expiry. It takes the lock itself and returns the number of
- * expired entries that it removed. A logged store uses logged_expired() for expiry instead. */
+ * expired entries that it removed. In a logged store, only a writer removes any. */
 uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, uint32_t budget_us);
+/* store_expire() does only the active expiry of store_tick(). */
+void store_expire(struct store *store, uint32_t partition, uint64_t now_ms, uint32_t budget_us);
 
 /* ---- locks -------------------------------------------------------------------------- */
 
@@ -354,7 +352,7 @@ enum store_lookup_mode {
     STORE_PEEK   /* Counts as neither. TTL, TYPE, OBJECT and EXISTS use it. */
 };
 /* partition_find() returns the key's entry, or NULL if it is absent or expired. It removes an
- * expired entry, but in a logged store only while a Raft log entry is applied. */
+ * expired entry, but in a logged store only for a writer. */
 loom_entry *partition_find(const struct store_key *key, enum store_lookup_mode look);
 
 /* A view gives read access to a value. The bytes are borrowed from the entry, or decompressed or
@@ -392,6 +390,11 @@ struct store_put {
     bool borrow;
     /* LOOM_TYPE_STRING, a result of types_kind(), or LOOM_TYPE_OBJECT if `blob` is an object. */
     uint8_t kind;
+    /* The remaining members only help to record the write (effects.h). is_update is true if the
+     * value is probably similar to the old value. */
+    bool is_update;
+    bool is_changing;             /* True if the command may go on changing the object in `blob`. */
+    const struct store_key *from; /* A key that holds the same blob, or NULL. */
 };
 /* partition_put() inserts or overwrites a key and evicts as needed. An overwrite keeps the entry's
  * position in the eviction order and counts as one access. If ret is not NULL, *ret is the
@@ -409,12 +412,15 @@ int partition_reserve(const struct store_key *key, uint64_t bytes);
  * *ret_at is valid until the lock is released or the next call. The errors are the same as for
  * partition_put(). */
 int partition_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, char **ret_at);
-/* partition_write() writes `part` at an offset in the value, which grows as with partition_edit().
- * spare is NULL, or the blob that contains `part` if its content may be overwritten. That blob
- * becomes the value if this avoids allocating new pages. The resulting value and checksum are the
- * same either way. */
-int partition_write(const struct store_key *key, loom_entry *e, uint64_t offset, struct slice part,
-                    struct loom_blob *spare);
+/* partition_edit_range() is partition_edit() for a caller that writes only n bytes at `from`. */
+int partition_edit_range(const struct store_key *key, loom_entry *e, uint64_t bytes, uint64_t from,
+                         uint64_t n, char **ret_at);
+
+/* partition_put_delta() replaces the value of e with the result of a delta (effect_record.h).
+ * Besides the errors of partition_put(), it returns LOOM_E_CORRUPT if the delta does not fit the
+ * value. */
+int partition_put_delta(const struct store_key *key, loom_entry *e, struct slice delta,
+                        uint64_t expires_ms);
 
 /* partition_expire() sets the expiry time, or removes it if expires_ms is 0. The entry may move. If
  * ret is not NULL, *ret is the resulting entry. */
@@ -427,6 +433,10 @@ void partition_remove(const struct store_key *key, loom_entry *e);
 /* partition_clear() deletes all keys of one physical database, or of all databases if db is
  * negative. */
 void partition_clear(struct partition *p, int db);
+
+/* store_flush() implements FLUSHDB and FLUSHALL for partitions [first, first + n), which the caller
+ * has locked. db is a logical database, or negative for all. */
+void store_flush(struct store *store, uint32_t first, uint32_t n, int db);
 
 /* partition_scan() calls each() for a bounded number of unexpired entries and returns the next
  * cursor (see key_index_scan()). each() must not change the partition. */

@@ -5,6 +5,7 @@
 
 #include "core/store/digest.h"
 #include "core/store/dry_run.h"
+#include "core/store/logged.h"
 #include "core/store/metadata.h"
 #include "core/store/observer.h"
 #include "core/store/policy.h"
@@ -65,6 +66,7 @@ struct store {
         uint32_t n;
         uint64_t hashes[DRY_RUN_KEYS];
     } protected_keys;
+    struct store_log log; /* A logged store uses this log until others are attached. */
     struct store_checkpoint checkpoint;
     struct observers observers;
     struct fence fence __attribute__((aligned(64)));
@@ -72,7 +74,6 @@ struct store {
      * means that partitions have borrowed (see store_rebalance()). */
     int64_t pool_bytes __attribute__((aligned(64)));
     int64_t pool_items;
-    struct in_flight in_flight_bytes, in_flight_items;
     struct store_compaction compaction __attribute__((aligned(64)));
     /* Each range is protected by the lock of its partition. */
     struct digest_range digests[DIGEST_RANGES];
@@ -121,8 +122,12 @@ bool quota_under_share(const struct store *store, int64_t used, int64_t max);
 /* quota_refuse_write() counts a write that was refused for lack of space and returns
  * LOOM_E_NOSPACE. It takes the partition's lock. */
 int quota_refuse_write(struct partition *p);
-/* quota_make_space() evicts from all partitions until the pool has `bytes` free. It is not for
- * logged stores. The caller holds no lock. */
+/* quota_range() returns the number of partitions in which the calling thread may evict for the
+ * node's limit, and stores the first in *ret_first. */
+uint32_t quota_range(const struct store *store, uint32_t *ret_first);
+
+/* quota_make_space() evicts from all partitions until the pool has `bytes` free.
+ * The caller holds no lock. */
 void quota_make_space(struct store *store, int64_t bytes, uint64_t now_ms);
 /* quota_pick_partition() returns the partition in [first, first + n) that should evict next to
  * bring the node under its limit. It skips the partitions in `empty` and returns NULL if no
@@ -214,12 +219,22 @@ void partition_record_lock_time(struct partition *p, uint64_t start_ns);
 int partition_install(const struct store_key *key, loom_entry *old, const struct loom_value *v,
                       enum quota_mode mode, loom_entry **ret);
 
-/* ---- logged.c ----------------------------------------------------------------------------- */
+/* ---- the operations that effects_keys.c and effects_objects.c wrap --------------------------- */
 
-/* logged_read() marks a partition of a logged store that has just been locked as read-only. */
-void logged_read(struct partition *p);
+struct object;
+int partition_put_plain(const struct store_key *key, const struct store_put *put, loom_entry **ret);
+int partition_expire_plain(const struct store_key *key, loom_entry *e, uint64_t expires_ms,
+                           loom_entry **ret);
+int partition_edit_plain(const struct store_key *key, loom_entry *e, uint64_t bytes, char **ret_at);
+int partition_change_plain(const struct store_key *key, loom_entry **e, struct object **ret);
+
+/* ---- logged.c and claim.c -------------------------------------------------------------------- */
+
+/* logged_locked() sets the mode of a partition of a logged store that has just been locked. */
+void logged_locked(struct partition *p);
+
 /* partition_claim() claims the next eviction victim that is not protected by a large write. The
- * entry stays and is still served. It returns NULL if there is no victim. */
+ * caller evicts or unclaims it before unlocking. It returns NULL if there is no victim. */
 loom_entry *partition_claim(struct partition *p, struct loom_room *request);
 /* partition_unclaim() returns a claimed or cold entry to the eviction policy. */
 void partition_unclaim(struct partition *p, loom_entry *e);
@@ -229,12 +244,6 @@ static inline void partition_revive(struct partition *p, loom_entry *e)
 {
     if (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) partition_unclaim(p, e);
 }
-/* partition_claim_over() subtracts e from the partition's totals of claimed entries. */
-void partition_claim_over(struct partition *p, const loom_entry *e);
-/* logged_swapped() cancels all claims in the physical databases a and b after SWAPDB. The Raft log
- * entries that list the victims by logical database would no longer find them. The caller holds all
- * locks. */
-void logged_swapped(struct store *store, uint8_t a, uint8_t b);
 
 /* ---- value.c ------------------------------------------------------------------------------ */
 
@@ -257,12 +266,9 @@ uint64_t value_blob_charge(const struct loom_blob *blob);
 
 /* ---- object.c ----------------------------------------------------------------------------- */
 
-/* object_own() makes the object of *e unshared, and object_recharge() charges its current size.
- * They are the parts of partition_change() and partition_settle() that snapshot loading also
- * needs. */
-struct object;
+/* object_own() makes the object of *e unshared. It is the part of partition_change() that snapshot
+ * loading also needs. */
 int object_own(const struct store_key *key, loom_entry **e, struct object **ret);
-void object_recharge(const struct store_key *key, struct object *object);
 /* object_expire() implements partition_expire() for an object that has ends_ms set. */
 int object_expire(const struct store_key *key, loom_entry **e, uint64_t expires_ms);
 
@@ -275,11 +281,6 @@ int object_expire(const struct store_key *key, loom_entry **e, uint64_t expires_
  * done. */
 int64_t digest_add_entry(struct partition *p, loom_entry *e);
 void digest_close(struct partition *p);
-/* digest_add_change() and digest_add_edit() update the checksum of writes and require that
- * p->checksum is not NULL. Call digest_add_edit() before e is resized to `bytes`. */
-enum { DIGEST_PUT, DIGEST_REMOVED, DIGEST_EXPIRY_SET, DIGEST_EDITED };
-void digest_add_change(struct partition *p, const loom_entry *e, struct slice value, uint64_t how);
-void digest_add_edit(struct partition *p, loom_entry *e, uint64_t bytes);
 
 /* ---- checkpoint_preimage.c ------------------------------------------------------------------- */
 

@@ -7,6 +7,28 @@
 /* One tick frees this many allocations of dropped objects. The server's threads free the rest. */
 #define RECLAIM_BUDGET 16
 
+/* remove_due() removes expired keys and elements, and returns the number of keys. */
+static uint64_t remove_due(struct partition *p, uint32_t budget_us)
+{
+    uint64_t n =
+        p->frozen ? 0 : partition_expired(p, budget_us, UINT64_MAX, partition_remove_expired, p);
+
+    if (element_expiry_tick(p, budget_us)) METRIC_SET(p->expire_behind, true);
+    return n;
+}
+
+void store_expire(struct store *store, uint32_t partition, uint64_t now_ms, uint32_t budget_us)
+{
+    struct partition *p = &store->partitions[partition];
+
+    partition_lock(p, now_ms);
+    uint64_t start_ns = clock_monotonic_ns();
+
+    remove_due(p, budget_us);
+    partition_record_lock_time(p, start_ns);
+    partition_unlock(p);
+}
+
 uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, uint32_t budget_us)
 {
     struct partition *p = &store->partitions[partition];
@@ -16,9 +38,7 @@ uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, ui
     uint64_t start_ns = clock_monotonic_ns();
     key_index_step(&p->keys, INDEX_TICK_BUCKETS);
     METRIC_SET(p->compaction.has_oversized_index, key_index_is_oversized(&p->keys));
-    if (!p->logged)
-        removed = partition_expired(p, budget_us, UINT64_MAX, partition_remove_expired, p);
-    if (element_expiry_tick(p, budget_us)) METRIC_SET(p->expire_behind, true);
+    removed = remove_due(p, budget_us);
     proxies_sweep(p, now_ms);
     quota_release(p);
     partition_record_lock_time(p, start_ns);

@@ -2,7 +2,7 @@
  * to demote hot entries and when to evict cold entries (see tier.h). The amount of memory to free
  * is:
  *
- *   shortfall = headroom - pool - memory that queued writes will free - size of claimed victims */
+ *   shortfall = headroom - pool - memory that queued writes will free */
 #include "core/base/clock.h"
 #include "core/store/tier_private.h"
 
@@ -83,7 +83,7 @@ static int64_t shortfall_bytes(const struct store *store)
 {
     if (store_max_memory(store) == 0) return INT64_MIN / 2;
     return tier_headroom_bytes(store) - METRIC_READ(store->pool_bytes) -
-           METRIC_READ(store->tier->writing_bytes) - METRIC_READ(store->in_flight_bytes.claimed);
+           METRIC_READ(store->tier->writing_bytes);
 }
 
 static bool is_far_over(const struct store *store)
@@ -114,11 +114,8 @@ static int64_t stored_excess_bytes(const struct tier *tier, int64_t part)
 
 bool tier_has_surplus(const struct store *store)
 {
-    int64_t bytes = stored_excess_bytes(store->tier, 16);
-
-    for (uint32_t i = 0; bytes > 0 && i < store->n_partitions; i++)
-        bytes -= METRIC_READ(store->partitions[i].tier.claimed_stored_bytes);
-    return bytes > 0 || (shortfall_bytes(store) > 0 && cold_excess_bytes(store) > 0);
+    return stored_excess_bytes(store->tier, 16) > 0 ||
+           (shortfall_bytes(store) > 0 && cold_excess_bytes(store) > 0);
 }
 
 /* items_for() returns how many of n items, which use all_bytes together, make up `bytes`. */
@@ -302,7 +299,7 @@ static uint32_t demote_some(struct tier *tier, struct partition *p, uint64_t now
     uint32_t n = 0;
 
     partition_lock(p, now_ms);
-    uint64_t n_hot = p->stats.n_items - p->tier.cold.n - (uint64_t)p->claimed_items;
+    uint64_t n_hot = p->stats.n_items - p->tier.cold.n;
     /* After this many entries, another partition may have the most hot data. */
     uint64_t n_most = n_hot / 16 + 1;
 
@@ -371,12 +368,13 @@ static bool free_memory(struct tier *tier, uint64_t now_ms, uint32_t *n_steps)
 {
     struct store *store = tier->store;
     struct partition_set no_hot = {{0}}, no_cold = {{0}};
-    bool is_short = shortfall_bytes(store) > 0, evicts = !store->logged && store_evicts(store);
+    uint32_t first, n_partitions = quota_range(store, &first);
+    bool is_short = shortfall_bytes(store) > 0, evicts = n_partitions > 0 && store_evicts(store);
     bool any_paused = false;
 
     for (uint32_t n; *n_steps < STEPS_PER_CALL; *n_steps += n) {
         struct partition *p = evicts && tier_has_surplus(store)
-                                  ? tier_coldest(store, 0, store->n_partitions, &no_cold)
+                                  ? tier_coldest(store, first, n_partitions, &no_cold)
                                   : NULL;
 
         if (p != NULL) {

@@ -40,7 +40,6 @@ void locator_attach(struct partition *p, loom_entry *e, struct loom_blob *blob)
     loom_blob_drop(locator->blob);
     locator->blob = blob;
     grown += (int64_t)entry_charge(e);
-    if (e->size_flags & LOOM_ENTRY_CLAIMED) METRIC_ADD(p->claimed_bytes, grown);
     partition_recharge(p, grown);
     policy_reweigh(p, e, grown);
 }

@@ -263,7 +263,7 @@ static void finish_fetch(struct tier_read *read, int rc)
         }
         locator->is_awaited = rc == 0;
         if (rc == 0) locator_attach(p, e, loom_blob_hold(read->value));
-        else if (is_lost && !p->logged) partition_evict(p, e, read->key.key.hash);
+        else if (is_lost && p->log == NULL) partition_evict(p, e, read->key.key.hash);
         else locator->is_unreadable = true;
     }
     pthread_mutex_unlock(&p->lock);

@@ -5,8 +5,10 @@
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
+#include "core/store/effects_private.h"
 #include "core/store/object.h"
 #include "core/store/tier_private.h"
+#include "core/store/types.h"
 
 /* Larger values are not compressed, because compression runs under the partition's lock. LZ4 needs
  * about half a millisecond for 256 KiB. */
@@ -227,19 +229,12 @@ static int edit_moving(const struct store_key *key, loom_entry **e, uint64_t byt
     return rc;
 }
 
-static void edit_begin(struct partition *p, loom_entry *e, uint64_t bytes)
-{
-    if (e != NULL) partition_revive(p, e);
-    if (e != NULL && p->checksum != NULL) digest_add_edit(p, e, bytes);
-}
-
-int partition_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, char **ret_at)
+int partition_edit_plain(const struct store_key *key, loom_entry *e, uint64_t bytes, char **ret_at)
 {
     struct partition *p = key->partition;
     char *at = NULL;
 
-    if (p->dry_run != NULL) return edit_dry_run(key, e, bytes);
-    edit_begin(p, e, bytes);
+    if (e != NULL) partition_revive(p, e);
     if (e != NULL) at = edit_in_place(p, e, bytes);
     if (at == NULL) {
         int rc = edit_moving(key, &e, bytes);
@@ -254,33 +249,38 @@ int partition_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, c
     return 0;
 }
 
-/* write_into_spare() builds the new value in `spare`, the blob that contains `part`. `part` is the
- * end of the new value. It is moved to its offset, and the old bytes are copied in front of it. */
-static int write_into_spare(const struct store_key *key, loom_entry *e, uint64_t offset,
-                            struct slice part, struct loom_blob *spare)
+int partition_edit_range(const struct store_key *key, loom_entry *e, uint64_t bytes, uint64_t from,
+                         uint64_t n, char **ret_at)
 {
-    struct partition *p = key->partition;
-
-    edit_begin(p, e, offset + part.bytes);
-    memmove(loom_blob_at(spare) + offset, part.at, part.bytes);
-    spare->bytes = offset + part.bytes;
-    int rc = edit_copy(p, e, loom_blob_at(spare), offset);
-    if (rc == 0) rc = edit_install(key, &e, spare);
-    if (rc == 0) watch_changed(p, e, key->key.hash, false);
-    return rc;
+    if (key->partition->dry_run != NULL) return edit_dry_run(key, e, bytes);
+    if (effects_are_recorded()) return effects_edit(key, e, bytes, from, n, ret_at);
+    return partition_edit_plain(key, e, bytes, ret_at);
 }
 
-int partition_write(const struct store_key *key, loom_entry *e, uint64_t offset, struct slice part,
-                    struct loom_blob *spare)
+int partition_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, char **ret_at)
 {
-    uint64_t was = e != NULL ? value_bytes(e) : 0, end = offset + part.bytes;
-    char *at;
-    int rc;
+    return partition_edit_range(key, e, bytes, 0, bytes, ret_at);
+}
 
-    if (spare != NULL && end > was && end > key->partition->store->inline_max &&
-        end <= blob_capacity(spare))
-        return write_into_spare(key, e, offset, part, spare);
-    rc = partition_edit(key, e, end > was ? end : was, &at);
-    if (rc == 0) memcpy(at + offset, part.at, part.bytes);
+int partition_put_delta(const struct store_key *key, loom_entry *e, struct slice delta,
+                        uint64_t expires_ms)
+{
+    uint8_t kind =
+        loom_entry_type(e) == LOOM_TYPE_STRING_LZ4 ? LOOM_TYPE_STRING : loom_entry_type(e);
+    struct store_put put = {.expires_ms = expires_ms, .old = e, .borrow = true, .kind = kind};
+    const struct loom_type *type = value_type(e);
+    struct value_view old;
+    char *at = NULL;
+    int rc = kind == LOOM_TYPE_OBJECT ? LOOM_E_CORRUPT : value_read(key->partition, e, &old);
+
+    if (rc != 0) return rc;
+    rc = effect_delta_apply(delta, slice_of(old.at, old.bytes), &at, &put.value.bytes);
+    value_release(&old);
+    put.value.at = at;
+    if (rc == 0 && type != NULL && type->check != NULL &&
+        !type->check((struct loom_span){at, put.value.bytes}))
+        rc = LOOM_E_CORRUPT;
+    if (rc == 0) rc = partition_put(key, &put, NULL);
+    mem_free(MEM_BUFFER, at);
     return rc;
 }

@@ -138,74 +138,8 @@ void versions_forget_db(struct versions *v, int db, bool absent_too)
     generation_remove_db(&v->old, db, absent_too);
 }
 
-/* ---- for snapshots --------------------------------------------------------------------------- */
-
-LOOM_STATIC_ASSERT(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
-                   "slots are saved in host byte order, which must be little-endian");
-
-static char *generation_save(const struct versions_generation *g, char *at)
+void versions_restart(struct versions *v, uint64_t term)
 {
-    for (uint32_t i = 0; i < g->capacity; i++) {
-        if (g->slots[i].since == 0) continue;
-        memcpy(at, &g->slots[i], sizeof *g->slots);
-        at += sizeof *g->slots;
-    }
-    return at;
-}
-
-int versions_save(const struct versions *v, char **ret_at, size_t *ret_bytes)
-{
-    char *at;
-
-    *ret_at = NULL;
-    *ret_bytes = HEAD_BYTES + (v->young.n + v->old.n) * sizeof(struct versions_slot);
-    if (v->clock == 0) return 0;
-    at = *ret_at = mem_alloc(MEM_BUFFER, *ret_bytes);
-    if (at == NULL) return LOOM_E_NOMEM;
-    at[0] = VERSIONS_TAG;
-    memcpy(at + 1, &v->clock, 8);
-    memcpy(at + 9, &v->young.n, 4);
-    generation_save(&v->old, generation_save(&v->young, at + HEAD_BYTES));
-    return 0;
-}
-
-int versions_load(struct versions *v, struct slice saved, struct error *error)
-{
-    struct versions_slot slot;
-    uint32_t n_young;
-
     versions_clear(v);
-    if (saved.bytes < HEAD_BYTES || (saved.bytes - HEAD_BYTES) % sizeof slot != 0)
-        return error_set(error, LOOM_E_CORRUPT,
-                         "cannot load the WATCH version table: truncated after %zu bytes",
-                         saved.bytes);
-    memcpy(&v->clock, saved.at + 1, 8);
-    memcpy(&n_young, saved.at + 9, 4);
-    for (size_t at = HEAD_BYTES; at < saved.bytes; at += sizeof slot) {
-        struct versions_generation *g = v->young.n < n_young ? &v->young : &v->old;
-
-        memcpy(&slot, saved.at + at, sizeof slot);
-        if (slot.since >> 1 == VERSIONS_NEVER || slot.since >> 1 > v->clock ||
-            g->n == VERSIONS_GENERATION_KEYS || generation_since(g, slot.key) != 0)
-            return error_set(error, LOOM_E_CORRUPT,
-                             "cannot load the WATCH version table: invalid entry at byte %zu", at);
-        if (generation_add(g, slot) != 0)
-            return error_set(error, LOOM_E_NOMEM,
-                             "cannot load the WATCH version table: out of memory");
-    }
-    return 0;
-}
-
-static uint64_t generation_digest(const struct versions_generation *g)
-{
-    uint64_t sum = 0;
-
-    for (uint32_t i = 0; i < g->capacity; i++)
-        if (g->slots[i].since != 0) sum += hash_key(&g->slots[i], sizeof *g->slots, 0, 0);
-    return sum;
-}
-
-uint64_t versions_digest(const struct versions *v)
-{
-    return v->clock + generation_digest(&v->young) + 3 * generation_digest(&v->old);
+    v->clock = term << VERSIONS_TERM_SHIFT;
 }

@@ -1,9 +1,9 @@
-/* The version table implements WATCH for a logged store. It is the same on every member of a Raft
- * group.
+/* The version table implements WATCH in a cluster. It exists only in the memory of a Raft group's
+ * leader.
  *
- *   WATCH k is applied    k is added unless present, and the client gets the table's clock
+ *   WATCH k is executed   k is added unless present, and the client gets the table's clock
  *   k is written          k is removed from the table
- *   EXEC is applied       it runs if k is present and was added no later than the client's clock
+ *   EXEC is executed      it runs if k is present and was added no later than the client's clock
  *
  * Only watched keys use memory, and clients need not send UNWATCH. A key that was changed and
  * changed back is detected, because it was removed in between. Removing a key is always safe,
@@ -11,9 +11,7 @@
  * old generation is discarded when the young generation is full. A key is identified by 60 bits of
  * an unseeded hash. If two keys collide, a write to either counts for both.
  *
- * The content of the table depends only on the Raft log, and snapshots contain it.
- *
- * Thread: the thread that applies the group's log entries.
+ * Thread: the thread that changes the group's data.
  * Cost: O(1) per operation, and nothing while the table is empty. It uses 32 to 64 bytes per key
  * and at most 8 MiB. */
 #ifndef CORE_STORE_VERSIONS_H
@@ -54,16 +52,11 @@ void versions_forget(struct versions *v, struct slice name, uint8_t db);
  * table). */
 void versions_forget_db(struct versions *v, int db, bool absent_too);
 
-/* The snapshot format is: u8 VERSIONS_TAG | u64 clock | u32 young keys | (u64 key | u64 since) ...
- *
- * versions_save() serializes the table in O(size of the table). The caller frees *ret_at
- * (MEM_BUFFER), which is NULL if no key was ever added. versions_load() replaces the content of the
- * table and can return LOOM_E_CORRUPT. Both can return LOOM_E_NOMEM. */
-#define VERSIONS_TAG 'V'
-int versions_save(const struct versions *v, char **ret_at, size_t *ret_bytes);
-int versions_load(struct versions *v, struct slice saved, struct error *error);
-/* versions_digest() returns a hash that is equal for tables with the same content. It costs O(size
- * of the table). */
-uint64_t versions_digest(const struct versions *v);
+/* versions_restart() empties the table for a new leader. The versions of one term have that term in
+ * the bits from VERSIONS_TERM_SHIFT on, so a version from another leader never matches. */
+#define VERSIONS_TERM_SHIFT 36
+void versions_restart(struct versions *v, uint64_t term);
+
+#define VERSIONS_TAG 'V' /* Snapshots of earlier releases have a section with this tag. */
 
 #endif

@@ -7,11 +7,12 @@
  * keys, calls the function and sends the reply. The definition is all that the host needs for
  * COMMAND, MULTI, scripts, statistics, the write-ahead log (WAL) and forwarding to other nodes.
  *
- * Determinism. On a node with a WAL, a command that writes a key is logged first, and run() is
- * called when the log entry is applied. That happens on every replica, and again during recovery
- * after a restart. The effect of a command must therefore depend only on the data, the arguments,
- * call->now_ms and loom_random(). It must not depend on a clock, a memory address, the thread or
- * the locale.
+ * Determinism. A command runs once, on the leader, and the host logs its effects. It need not be
+ * deterministic, with one exception. If it calls change() on an object whose type has no patch()
+ * (type.h), the host may log the command itself. run() is then called again on every replica, and
+ * during recovery after a restart. The effect of such a command must depend only on the data, the
+ * arguments, call->now_ms and loom_random(). It must not depend on a clock, a memory address, the
+ * thread or the locale. Hosts before ABI 1.4 repeat every write command in this way.
  *
  * Thread: run() is an [owner] function (see plugin.h). It runs on any thread, with the partitions
  * of its keys locked. The functions of struct loom_call_host may be called only from within that
@@ -157,8 +158,8 @@ enum loom_key_use {
     LOOM_USE_METADATA /* Needs %R or %W: only the key's existence, type or size is revealed. */
 };
 
-/* This struct describes a command for ACL rules. Zeros select the defaults. Every replica uses
- * these values to authorize the commands that a script calls, so they must never change after a
+/* This struct describes a command for ACL rules. Zeros select the defaults. All nodes of a
+ * cluster must authorize a command in the same way, so the values must never change after the
  * command is released. Since ABI 1.3; an older host ignores the struct. */
 struct loom_acl {
     /* Bits of enum loom_category. They are added to the categories that the host derives from the
@@ -185,7 +186,7 @@ struct loom_acl {
  * A command is a write if any of its keys has an access other than LOOM_KEY_READ. A command with
  * LOOM_CMD_GROWS that reads some keys and overwrites all others, such as SUNIONSTORE, may build a
  * very large value. Its allocations fail when they exceed the memory limit. To detect that before
- * the command is logged, the host may call run() one additional time as a dry run, which has no
+ * anything is evicted, the host may call run() one additional time as a dry run, which has no
  * effect.
  *
  * Since ABI 1.3, the host generates the reply of a subcommand "help" that has arity 2, no keys and
@@ -285,8 +286,8 @@ struct loom_call {
     uint32_t argc, n_keys;
     const struct loom_span *argv; /* The arguments. They are valid until run() returns. */
 
-    /* The Unix time of the call in milliseconds. For a logged command, it is the timestamp of the
-     * log entry, which is the same on every replica. */
+    /* The Unix time of the call in milliseconds. A replica that repeats the command sees the same
+     * time. */
     uint64_t now_ms;
     const void *self; /* The plugin's instance. */
     uint32_t epoch;   /* The epoch of the plugin that determines how this call must behave. */
@@ -458,7 +459,7 @@ struct loom_call_host {
     int (*reply_error)(struct loom_call *, const char *format, ...) LOOM_PRINTF(2, 3);
 
     /* reply_nomem() replaces the whole reply with an -OOM error. Call it when an allocation has
-     * failed. If that happens while a replica applies a log entry, the replica stops, because its
+     * failed. If that happens while a replica repeats the command, the replica stops, because its
      * data would diverge.
      * Returns: always LOOM_E_NOMEM. */
     int (*reply_nomem)(struct loom_call *);
@@ -517,8 +518,8 @@ struct loom_call_host {
      * Errors: LOOM_E_INVALID ("ERR value is not an integer or out of range"). */
     int (*to_int)(struct loom_call *, struct loom_span text, int64_t *ret);
 
-    /* random() returns 64 pseudorandom bits, which are not suitable for cryptography. In a write
-     * command, every replica receives the same sequence. */
+    /* random() returns 64 pseudorandom bits, which are not suitable for cryptography. A replica
+     * that repeats the command receives the same sequence. */
     uint64_t (*random)(struct loom_call *);
 
     /* scratch() allocates `bytes` of uninitialized temporary memory, aligned to 16 bytes.
@@ -593,10 +594,7 @@ struct loom_call_host {
     int (*build)(struct loom_call *, uint32_t key, uint64_t bytes, uint64_t expires_ms,
                  int (*fill)(struct loom_call *, char *at, uint64_t bytes, void *arg), void *arg);
 
-    /* allow() must be called before a command builds a string from other keys. All commands of one
-     * log entry together may build up to half of the memory limit. If this quota is not used up
-     * yet, allow() adds `bytes` to the amount used. Pass 0 to check the quota only.
-     * Errors: LOOM_E_INVALID (-OOM) if earlier commands have used up the quota. */
+    /* allow() does nothing and returns 0. Hosts before ABI 1.4 counted `bytes` against a quota. */
     int (*allow)(struct loom_call *, uint64_t bytes);
 
     /* edit() gives the key's string a length of `bytes`, and stores a pointer to it in *ret_at for
@@ -624,6 +622,19 @@ struct loom_call_host {
     /* note_expired() adds n to the statistic expired_fields. Call it when the command itself has
      * removed n expired elements from the key's value. */
     void (*note_expired)(struct loom_call *, uint32_t key, uint64_t n);
+
+    /* edit_range() is an edit() for a command that writes only the `n` bytes at the offset `from`.
+     * *ret_at still points to the beginning of the string. The host then saves and logs only that
+     * range, where edit() costs time in proportion to the whole string. */
+    int (*edit_range)(struct loom_call *, uint32_t key, uint64_t bytes, uint64_t from, uint64_t n,
+                      char **ret_at);
+
+    /* interrupted() returns true if the command must return now, because it has exceeded
+     * server.command_timeout or its script was killed. The error reply has then been written. A
+     * loop that may take long should call it about once per millisecond, before the first write:
+     * after a write it returns true only where the host can roll the command back.
+     * Cost: about as much as reading the clock. */
+    bool (*interrupted)(struct loom_call *);
     /* --- 1.4 --- */
 };
 
@@ -650,6 +661,7 @@ struct loom_call_host {
 #define loom_reply_end(c, place, kind, n) ((c)->host->reply_end(c, place, kind, n))
 #define loom_reply_full(c) ((c)->host->reply_full(c))
 #define loom_reply_error(c, ...) ((c)->host->reply_error(c, __VA_ARGS__))
+#define loom_interrupted(c) ((c)->host->interrupted(c))
 #define loom_reply_nomem(c) ((c)->host->reply_nomem(c))
 #define loom_look(c, key, type, ret) ((c)->host->look(c, key, type, ret))
 #define loom_has(c, key, type) ((c)->host->has(c, key, type))
@@ -684,9 +696,11 @@ struct loom_call_host {
  * LOOM_HAS(c->host, find_type). */
 #define loom_find_type(c, name) ((c)->host->find_type(c, name))
 
-/* This macro needs ABI 1.4. A plugin that must also run on an older host first checks
+/* These macros need ABI 1.4. A plugin that must also run on an older host first checks
  * LOOM_HAS(c->host, note_expired). */
 #define loom_note_expired(c, key, n) ((c)->host->note_expired(c, key, n))
+#define loom_edit_range(c, key, bytes, from, n, ret)                                               \
+    ((c)->host->edit_range(c, key, bytes, from, n, ret))
 
 /* loom_find_string() is like loom_find(), but it also writes the -WRONGTYPE error reply when it
  * returns LOOM_HOLDS_OTHER. */

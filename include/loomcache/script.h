@@ -8,22 +8,20 @@
  * partitions of that group are locked, and the script may use any key in them. Each command that it
  * calls is checked against the ACL permissions of the client's user.
  *
- * A script that writes runs on every replica (see command.h), and must stop at the same point on
- * each. Its limits are therefore counts instead of timeouts: LOOM_SCRIPT_STEPS steps, and 64 MiB of
- * new data. The host counts the steps of the called commands. The script counts its own work with
- * loom_spend(). Other replicas have no information about the client, so call->resp3 is always
- * false, and the script must not act on loom_reply_full() before it has called its last command.
+ * A script runs once, on the node that executes the client's command, and only its effects are
+ * logged. It need not be deterministic. A script that may run for long must poll the host about
+ * every 10 to 20 ms, by calling go_on() or loom_spend().
  *
  * Errors: any function here that returns int may return LOOM_E_CANCELLED. It means that the script
- * has exceeded a limit, was killed, or ran out of memory. The error reply has been written, and the
- * script must return. Its earlier writes are not undone. */
+ * has exceeded a limit, was killed, or ran out of memory. The host writes the error reply and rolls
+ * back the script's writes, and the script must return. */
 #ifndef LOOMCACHE_SCRIPT_H
 #define LOOMCACHE_SCRIPT_H
 
 #include <loomcache/command.h>
 
-/* LOOM_SCRIPT_STEPS is the maximum number of steps of one script. A step corresponds to one
- * instruction of an interpreter, or about 5 ns. */
+/* A step corresponds to one instruction of an interpreter, or about 5 ns. Before ABI 1.4, a script
+ * was limited to LOOM_SCRIPT_STEPS steps. Steps now only determine how often loom_spend() polls. */
 #define LOOM_SCRIPT_STEPS 100000000
 
 /* Parsing, encoding or copying LOOM_SCRIPT_STEP_BYTES bytes counts as one step. */
@@ -52,8 +50,7 @@ struct loom_script {
     /* True if ACL rules may deny some commands or keys to the script's user. */
     bool is_restricted;
 
-    /* These fields are the state of loom_spend(). A script may read steps_left, which is the number
-     * of steps that remain. It must not write either field directly. */
+    /* These fields are the state of loom_spend(). A script must not write them directly. */
     int64_t steps_left, steps_due;
 
     /* [any-thread] This heap is for data that are kept between calls, such as compiled code. It
@@ -69,8 +66,7 @@ struct loom_script {
      *   permission. *ret is then a NUL-terminated error message, and the script may continue.
      * - LOOM_E_CANCELLED if the script must return.
      * Ownership: *ret is borrowed until the next run() has returned, so it may supply arguments for
-     * that call.
-     * Cost: 100 steps, plus steps for the data that the command may traverse, store and return. */
+     * that call. */
     int (*run)(struct loom_script *, uint32_t argc, const struct loom_span *argv, bool resp3,
                struct loom_span *ret);
 
@@ -89,27 +85,34 @@ struct loom_script {
      * It returns 1 if the command is permitted, and 0 if it is denied or is not a valid command. */
     int (*may_run)(struct loom_script *, uint32_t argc, const struct loom_span *argv);
 
-    /* go_on() is the slow path of loom_spend(). Do not call it directly. */
+    /* go_on() polls the host, which checks for SCRIPT KILL and the timeout, and may send -BUSY
+     * replies to other clients. Before ABI 1.4, only loom_spend() may call it.
+     * Returns: 0, or LOOM_E_CANCELLED if the script must return. */
     int (*go_on)(struct loom_script *);
 
-    /* count_from() resets the number of remaining steps to n_steps, or to LOOM_SCRIPT_STEPS if that
-     * is less. Call it after work that a node may have cached, such as compiling, so that every
-     * replica has the same number of steps left. It has no effect after the first run(), or after
-     * it has been called eight times. */
+    /* count_from() has no effect since ABI 1.4, because there is no limit of steps to reset. */
     void (*count_from)(struct loom_script *, int64_t n_steps);
 
     /* seed() restarts the sequence of loom_random() from the given seed. */
     void (*seed)(struct loom_script *, uint64_t seed);
 
-    /* log() writes the NUL-terminated `line` to the diagnostic log of the node that replies to the
-     * client. It writes nothing on other replicas or during recovery. */
+    /* log() writes the NUL-terminated `line` to the diagnostic log of the node that runs the
+     * script. */
     void (*log)(struct loom_script *, enum loom_log_level level, const char *line);
     /* --- 1.1 --- */
+
+    /* The number of bytes that the script may allocate for its own variables. The host derives it
+     * from the node's memory limit, and the language enforces it. */
+    uint64_t memory_bytes;
+
+    /* roll_back() undoes the script's writes so far and drops its messages, unless it has made a
+     * change without undo. A language calls it when it aborts a script for a limit of its own. */
+    void (*roll_back)(struct loom_script *);
+    /* --- 1.4 --- */
 };
 
-/* loom_spend() counts n_steps steps of the script's own work. n_steps must be deterministic. A long
- * script must call it regularly, because the call also detects SCRIPT KILL and shows the watchdog
- * that the script is making progress.
+/* loom_spend() counts n_steps steps of the script's own work, and calls go_on() when that is due.
+ * It suits a script that has no timer.
  * Returns: 0, or LOOM_E_CANCELLED if the script must return.
  * Cost: a subtraction and a comparison, and a call into the host every 250,000 steps. */
 static inline int loom_spend(struct loom_script *script, uint64_t n_steps)

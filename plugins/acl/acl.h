@@ -15,9 +15,6 @@
 #define VERSION_ANNOUNCED 1u
 /* The first version that contains users. */
 #define VERSION_FIRST 2u
-/* The epoch (epoch.h) that introduced these commands. A script that calls one of them therefore
- * gets the same result on every replica. */
-#define ACL_EPOCH 3
 #define ACL_NO_EXPIRY UINT64_MAX
 #define USERS_UNCONFIRMED                                                                          \
     "CLUSTERDOWN cannot confirm the ACL users with a majority of the cluster: only users defined " \

@@ -187,7 +187,8 @@ static bool acl_state_apply_reply(struct acl *acl, const struct acl_request *rea
 }
 
 /* acl_state_read_local() reads the ACL state from the local store, without contacting other nodes.
- * It returns false on failure. */
+ * It returns false on failure. That state is committed on a standalone node, which calls this only
+ * while it has no update in progress. A member calls it at startup, and gets no lease from it. */
 static bool acl_state_read_local(struct acl *acl)
 {
     struct partition *first = store_partition(acl->server->store, 0);
@@ -225,7 +226,7 @@ bool acl_state_step(struct acl *acl, uint64_t now_ns)
         state->refresh_after_ns = 0;
         acl_state_renew_lease(acl, now_ns);
     }
-    if (cluster == NULL || !acl->server->broadcast->carries(cluster, BROADCAST_USERS)) return false;
+    if (cluster == NULL || !acl->server->broadcast->is_formed(cluster)) return false;
     bool is_renewed = acl_request_take(read) && acl_state_apply_reply(acl, read);
 
     if (is_renewed) acl_state_renew_lease(acl, read->sent_ns);
@@ -245,8 +246,7 @@ void acl_state_tick(struct server *server, uint64_t every_ms)
     if (!__atomic_load_n(&server->serving, __ATOMIC_ACQUIRE) || server->cluster == NULL ||
         acl_state_has_lease(state, clock_monotonic_ns()))
         return;
-    if (!METRIC_READ(state->is_provisional) ||
-        server->broadcast->carries(server->cluster, BROADCAST_USERS))
+    if (!METRIC_READ(state->is_provisional) || server->broadcast->is_formed(server->cluster))
         __atomic_fetch_add(&state->unconfirmed_ns, every_ms * MS, __ATOMIC_RELAXED);
 }
 
@@ -369,8 +369,8 @@ int acl_state_load(struct acl *acl, struct error *error)
 
     /* If a member has the `users-asked` marker but no `users` marker, the log cannot contain users.
      * The first ACL update would have needed this member to write the `users` marker. */
-    if (cluster == NULL || (!has_users && state->has_asked_marker &&
-                            acl->server->broadcast->carries(cluster, BROADCAST_USERS)))
+    if (cluster == NULL ||
+        (!has_users && state->has_asked_marker && acl->server->broadcast->is_formed(cluster)))
         acl_state_renew_lease(acl, 0);
     else if (has_users) METRIC_SET(state->is_provisional, false);
     return 0;

@@ -220,7 +220,7 @@ static bool may_use_file_users(const struct acl *acl, bool needs_data)
 
     if (!__atomic_load_n(&acl->state.is_provisional, __ATOMIC_ACQUIRE)) return false;
     return !needs_data || cluster == NULL || !METRIC_READ(acl->server->serving) ||
-           !acl->server->broadcast->carries(cluster, BROADCAST_USERS);
+           !acl->server->broadcast->is_formed(cluster);
 }
 
 static bool accesses_data(const struct call *call)

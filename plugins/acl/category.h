@@ -2,9 +2,8 @@
  * ACL categories and the kind of access that it makes to each of its keys.
  *
  * A command definition declares both (struct loom_acl). The defaults follow from its group, flags
- * and keys. Every replica authorizes a script's commands by these values, so changing one changes
- * how existing log entries are applied (epoch.h). tests/fixtures/acl-permissions.txt records the
- * values.
+ * and keys. Changing one changes what existing ACL rules allow.
+ * tests/fixtures/acl-permissions.txt records the values.
  *
  * Thread: any.
  * Cost: one memory load for a command, and a search of the group names for a subcommand. */

@@ -221,7 +221,7 @@ static void run_genpass(struct call *call)
 
 #define SUBCOMMAND(name_, run_, arity_, flags_, syntax_, summary_)                                 \
     CMD_DEF("acl|" name_, run_, arity_, COMMAND_NO_SCRIPT | (flags_), "server", "6.0.0", syntax_,  \
-            summary_, .epoch = ACL_EPOCH)
+            summary_)
 /* BASE_SUBCOMMAND defines a subcommand that exists in every epoch (epoch.h). */
 #define BASE_SUBCOMMAND(name, run, arity, flags, syntax, summary)                                  \
     CMD_DEF("acl|" name, run, arity, COMMAND_NO_SCRIPT | (flags), "server", "6.0.0", syntax,       \

@@ -8,7 +8,6 @@
 
 #include "core/command/normalize.h"
 #include "core/server/cmd_defs.h"
-#include "core/store/digest.h"
 #include "core/store/metadata.h"
 #include "plugins/acl/acl.h"
 
@@ -98,7 +97,6 @@ static void run_users_set(struct call *call)
                            text_bytes(&text)) != 0)
         call_failed(call, LOOM_E_NOMEM);
     else reply_int(call->reply, 1);
-    digest_add_metadata(first);
     text_free(&text);
 }
 
@@ -120,12 +118,12 @@ static int refuse_client_call(struct call *call, struct normalized *n)
 }
 
 #define SUBCOMMAND(name_, run_, arity_, access_, syntax_, summary_)                                \
-    CMD_DEF(                                                                                       \
-        "loom.users|" name_, run_, arity_,                                                         \
-        (access_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT | COMMAND_ADMIN |        \
-            COMMAND_NO_SLOWLOG | COMMAND_NORMALIZED,                                               \
-        "server", "1.0.0", syntax_, summary_, .normalize = refuse_client_call, .epoch = ACL_EPOCH, \
-        .excluded_categories = LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE | LOOM_CATEGORY_KEYSPACE)
+    CMD_DEF("loom.users|" name_, run_, arity_,                                                     \
+            (access_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT | COMMAND_ADMIN |    \
+                COMMAND_NO_SLOWLOG | COMMAND_NORMALIZED,                                           \
+            "server", "1.0.0", syntax_, summary_, .normalize = refuse_client_call,                 \
+            .excluded_categories =                                                                 \
+                LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE | LOOM_CATEGORY_KEYSPACE)
 
 static const struct command users_subcommands[] = {
     SUBCOMMAND("get", run_users_get, 3, COMMAND_READ, "fingerprint",
@@ -141,6 +139,6 @@ static const struct command users_subcommands[] = {
 const struct command command_defs_loom_users[] = {
     CMD_DEF("loom.users", cmd_help, -2, COMMAND_SUBCOMMANDS, "server", "1.0.0", "",
             "Replicates the ACL users between nodes. This command is internal; clients use ACL.",
-            .epoch = ACL_EPOCH, .children = users_subcommands),
+            .children = users_subcommands),
     CMD_END,
 };

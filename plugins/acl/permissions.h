@@ -5,9 +5,9 @@
  * key patterns, channel patterns and a set of databases. A command is allowed if a single selector
  * allows all of it.
  *
- * Users and their passwords are in user.h. Other plugins use this header too, because a log entry
- * carries the permissions of a script's caller as text (record.h). Every replica authorizes the
- * script's commands by that text alone.
+ * Users and their passwords are in user.h. Other plugins use this header too, because a forwarded
+ * script carries the permissions of its caller as text (plugins/wal/forward_record.h). The leader
+ * authorizes the script's commands by that text alone.
  *
  * Thread: permissions from permissions_parse() are immutable, and any thread may use, hold and drop
  * them.

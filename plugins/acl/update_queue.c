@@ -207,8 +207,8 @@ static const char *current_obstacle(struct acl *acl, const struct acl_update *up
     const struct acl_state *state = &acl->state;
     const struct cluster *cluster = acl->server->cluster;
 
-    if (cluster != NULL && !acl->server->broadcast->carries(cluster, BROADCAST_USERS))
-        return COMMAND_TOO_NEW;
+    if (cluster != NULL && !acl->server->broadcast->is_formed(cluster))
+        return "TRYAGAIN cannot change users yet: the cluster has not formed";
     if (!acl_state_has_lease(state, now_ns) || state->refresh_after_ns != 0)
         return USERS_UNCONFIRMED;
     if (state->version != VERSION_ANNOUNCED || update->kind == ACL_UPDATE_SAVE) return NULL;

@@ -10,7 +10,9 @@
 #include "core/base/hash.h"
 #include "core/base/mem.h"
 #include "core/server/cmd_defs.h"
+#include "core/server/conn_requests.h"
 #include "core/server/server.h"
+#include "core/store/logged.h"
 #include "core/store/types.h"
 #include "plugins/keyspace/keyspace.h"
 
@@ -44,8 +46,23 @@ static void run_active_expire(struct call *call)
     reply_ok(call->reply);
 }
 
+/* waits_for_commit() postpones a client's command, and returns true, if one of its keys has an
+ * uncommitted change. The command inspects this node's copy, so the log cannot run it. */
+static bool waits_for_commit(struct call *call)
+{
+    if (!store_logged(call->store) || call->locked || call->detached || call->is_from_script)
+        return false;
+    for (uint32_t i = 0; i < call->n_keys; i++) {
+        if (call->keys[i].partition->log == NULL || hazard_of(&call->keys[i]) == 0) continue;
+        if (!requests_postpone(call)) call_failed(call, LOOM_E_NOMEM);
+        return true;
+    }
+    return false;
+}
+
 static void run_object(struct call *call)
 {
+    if (waits_for_commit(call)) return;
     loom_entry *e = partition_find(&call->keys[0], STORE_PEEK);
     const char *encoding;
     char line[160];
@@ -171,6 +188,7 @@ static void run_digest_value(struct call *call)
     size_t before = call->reply->bytes;
     char text[41];
 
+    if (waits_for_commit(call)) return;
     reply_array(call->reply, call->n_keys);
     for (uint32_t i = 0; i < call->n_keys; i++) {
         loom_entry *e = partition_find(&call->keys[i], STORE_PEEK);

@@ -41,7 +41,7 @@ static void on_client(uv_poll_t *poll, int status, int events)
     if (fd < 0) return;
     METRIC_ADD(server->stats.connections_received, 1);
     if (METRIC_READ(server->n_clients) < METRIC_READ(server->limits.max_clients) + EXTRA_CLIENTS)
-        loop_adopt(server->loops[0], fd);
+        listen_pass_to(server->loops[0], fd);
     else listen_refuse(server, fd, LISTEN_MAX_CLIENTS_ERROR);
 }
 

@@ -14,13 +14,12 @@
 #include "core/server/login.h"
 #include "core/server/timekeeping.h"
 #include "core/server/watchdog.h"
+#include "core/store/lock_rule.h"
 #include "plugins/cluster/bus_private.h"
-#include "plugins/wal/replica/membership/cluster_time.h"
+#include "plugins/cluster/replica/membership/cluster_time.h"
 
 #define TRANSFER_MS 50 /* Interval between attempts to transfer leadership. */
 #define STOP_MS 1000   /* Time allowed at shutdown for writing queued messages. */
-/* Peers are notified of a busy script once the event loop has been blocked for this long. */
-#define BUSY_SCRIPT_MS 30
 #define HELLO_QUEUE_BYTES 65536
 /* Maximum number of 1 ms iterations to wait at close for a pending DNS lookup. */
 #define CLOSE_ITERATIONS 2000
@@ -260,18 +259,13 @@ static void run_iteration(void *arg)
 
 /* ---- the thread ------------------------------------------------------------------------------ */
 
-/* on_busy_script() is called while a script blocks this thread, and notifies the peers. bus->now_ms
- * is the time when the thread last left its event loop. */
-static void on_busy_script(void *arg, bool is_announced)
-{
-    struct bus *bus = arg;
-    uint64_t now_ms = clock_boot_ms();
+static const struct cluster *checked_cluster;
+static _Thread_local bool is_cluster_thread;
 
-    if (!is_announced && now_ms < bus->now_ms + BUSY_SCRIPT_MS) return;
-    cluster_announce_busy(bus->cluster, now_ms);
-    bus->in_busy_script = true;
-    send_all(bus);
-    bus->in_busy_script = false;
+/* may_wait_for_partition() states the rule that keeps elections independent of slow commands. */
+static bool may_wait_for_partition(void)
+{
+    return !is_cluster_thread && !cluster_holds_group_lock(checked_cluster);
 }
 
 static void *run(void *arg)
@@ -281,8 +275,13 @@ static void *run(void *arg)
     pthread_setname_np(pthread_self(), "peers");
     bus->now_ms = clock_boot_ms();
     bus->calls->start(bus->cluster, bus->queue, bus->now_ms);
-    if (bus->queue != NULL) stall_set_callback(on_busy_script, bus);
+    is_cluster_thread = true;
+    if (bus->queue != NULL) {
+        checked_cluster = bus->cluster;
+        lock_rule_set(may_wait_for_partition);
+    }
     watchdog_run(&bus->uv);
+    lock_rule_set(NULL);
     __atomic_store_n(&bus->ended, 1, __ATOMIC_RELEASE);
     return NULL;
 }

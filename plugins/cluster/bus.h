@@ -26,7 +26,7 @@
 #define PLUGINS_CLUSTER_BUS_H
 
 #include "core/server/server.h"
-#include "plugins/wal/replica/cluster.h"
+#include "plugins/cluster/replica/cluster.h"
 #include "plugins/wal/replica/forwarding/submit_queue.h"
 
 /* The functions that the bus calls. bus_calls_cluster holds the functions of cluster.h, and tests

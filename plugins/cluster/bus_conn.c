@@ -313,8 +313,7 @@ static void on_written(uv_write_t *req, int status)
 static bool write_failed(struct bus_conn *conn, struct bus_write *write, int rc)
 {
     write_put(conn->bus, write);
-    if (conn->bus->in_busy_script) conn->write_error = rc;
-    else bus_conn_close(conn, uv_strerror(rc));
+    bus_conn_close(conn, uv_strerror(rc));
     return false;
 }
 
@@ -369,10 +368,6 @@ void bus_conn_send(struct bus_conn *conn)
     struct bus *bus = conn->bus;
     struct link_out *out = bus->calls->out(bus->cluster, conn->peer);
 
-    if (conn->write_error != 0) {
-        if (!bus->in_busy_script) bus_conn_close(conn, uv_strerror(conn->write_error));
-        return;
-    }
     for (int i = 0; conn->n_writes < BUS_WRITES_MAX && link_waiting(out); i++) {
         struct bus_write *write = i < ROUNDS_MAX ? write_get(bus) : NULL;
         size_t n;

@@ -63,7 +63,6 @@ struct bus_conn {
     uint32_t peer;   /* Index of the peer. Valid in state BUS_LINKED. */
     uint64_t since_ms, until_ms, last_read_ms;
     uint32_t n_writes;             /* Number of pending writes. */
-    int write_error;               /* Error of a write that failed during a busy script, or 0. */
     char at[BUS_ADDRESS_BYTES];    /* IP address of the peer. */
     char name[CLUSTER_NAME_BYTES]; /* Node name of an outgoing connection's target, else empty. */
 };
@@ -107,8 +106,6 @@ struct bus {
     uint32_t stopping, ended, transferring, n_led, queue_woken; /* Accessed atomically. */
     uint64_t now_ms, timers_ran_ms, next_refresh_ms, next_tick_ms, next_transfer_ms, stop_until_ms;
     bool closed_all;
-    /* True while the bus writes from within a busy script. No connection may be closed then. */
-    bool in_busy_script;
 
     struct executor executor;
     struct pace pace;

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "plugins/cluster/clustering.h"
-#include "plugins/wal/replica/check/check.h"
+#include "plugins/cluster/replica/check/check.h"
 
 #define LAG_MANY 10000u
 #define INSTALLS_SHOWN 8

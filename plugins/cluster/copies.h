@@ -14,7 +14,7 @@
 #ifndef PLUGINS_CLUSTER_COPIES_H
 #define PLUGINS_CLUSTER_COPIES_H
 
-#include "plugins/wal/replica/cluster.h"
+#include "plugins/cluster/replica/cluster.h"
 
 struct server;
 

@@ -9,7 +9,7 @@
 #include "core/plugin/slow.h"
 #include "core/server/plugins.h"
 #include "plugins/cluster/clustering.h"
-#include "plugins/wal/replica/transport/peer_check.h"
+#include "plugins/cluster/replica/transport/peer_check.h"
 
 _Static_assert(PEERS_MAX <= PEER_CHECK_MAX, "every discovered peer must be validated");
 

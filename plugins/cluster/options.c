@@ -5,9 +5,9 @@
 #include <string.h>
 
 #include "core/plugin/bundled.h"
+#include "plugins/cluster/replica/cluster.h"
 #include "plugins/tls/api.h"
 #include "plugins/wal/options.h"
-#include "plugins/wal/replica/cluster.h"
 
 #define NODES "LOOMCACHE_NODES"
 
@@ -51,15 +51,29 @@ static int imply_cluster(struct config *config, char *const *environment, struct
     return rc;
 }
 
-/* check_logged_plugins() requires all bundled plugins with replicated commands. Every member must
- * be able to apply every log entry and to execute every forwarded command. */
+/* is_optional_on_member() returns true for the bundled plugins that only provide commands. A leader
+ * that lacks one answers with an error. The others provide a data type, which every member must
+ * store, or they notify the clients of other nodes, who would not notice that the leader lacks
+ * them. */
+static bool is_optional_on_member(const char *name)
+{
+    static const char *const names[] = {"bitmaps",    "hyperloglog", "lua",  "migrate",
+                                        "monitoring", "scripting",   "sort", "strings"};
+
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+        if (strcmp(name, names[i]) == 0) return true;
+    return false;
+}
+
 static int check_logged_plugins(struct error *error)
 {
     BUNDLED_EACH (entry)
-        if ((entry->flags & BUNDLED_LOGGED) && bundled_is_left_out(entry))
+        if ((entry->flags & BUNDLED_LOGGED) && bundled_is_left_out(entry) &&
+            !is_optional_on_member(entry->name))
             return error_set(error, LOOM_E_CONFIG,
                              "invalid configuration: [cluster] enabled = true needs the bundled "
-                             "plugin %s (%s), because all members must run the same commands. "
+                             "plugin %s (%s), because every member must store all data types and "
+                             "deliver all notifications. "
                              "Remove %s from [plugins] disable and from [plugins] commands",
                              entry->name, entry->file, entry->name);
     return 0;

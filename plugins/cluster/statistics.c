@@ -3,8 +3,8 @@
 #include <stdio.h>
 
 #include "plugins/cluster/clustering.h"
+#include "plugins/cluster/replica/check/check.h"
 #include "plugins/cluster/topology.h"
-#include "plugins/wal/replica/check/check.h"
 
 static void replication_statistics(struct statistics_reader *f)
 {

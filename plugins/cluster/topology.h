@@ -16,7 +16,7 @@
 
 #include "core/base/text.h"
 #include "core/protocol/reply.h"
-#include "plugins/wal/replica/cluster.h"
+#include "plugins/cluster/replica/cluster.h"
 
 #define SUSPECT_PHI 8.0 /* A node is suspected when its failure detector reaches this value. */
 

@@ -40,7 +40,7 @@ static void run_setbit(struct loom_call *call)
     bool grows = offset / 8 >= found.bytes;
     uint64_t bytes = grows ? offset / 8 + 1 : found.bytes;
 
-    if (loom_edit(call, 0, bytes, &at) != 0) return;
+    if (loom_edit_range(call, 0, bytes, offset / 8, 1, &at) != 0) return;
     int64_t old = (int64_t)bits_read(at, bytes, offset, 1);
 
     loom_reply_int(call, old);
@@ -157,6 +157,7 @@ static int combine(struct loom_call *call, char *into, uint64_t bytes, void *arg
     enum bits_operation operation = *(enum bits_operation *)arg;
 
     for (uint32_t i = 1; i < call->n_keys; i++) {
+        if (i > 2 && loom_interrupted(call)) return LOOM_E_CANCELLED;
         struct loom_span value;
         int rc = loom_read(call, i, LOOM_AS_PEEK, &value);
 

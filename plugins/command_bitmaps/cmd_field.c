@@ -8,6 +8,10 @@
 #include "plugins/command_bitmaps/bits.h"
 #include "plugins/common/collection/argument.h"
 
+/* If the written fields span more bytes than this, each field is announced to the host
+ * separately. */
+#define NEAR_BYTES 256u
+
 enum verb { VERB_GET, VERB_SET, VERB_INCRBY };
 enum overflow { OVERFLOW_WRAP, OVERFLOW_SAT, OVERFLOW_FAIL };
 static const char *const overflows[] = {"wrap", "sat", "fail", NULL};
@@ -128,15 +132,23 @@ static bool operate(struct loom_call *call, const struct operation *op, char *at
     return grown || value != old;
 }
 
+/* operate_all() executes all operations. If is_scattered is true, it calls edit_range() for each
+ * field that it writes. Those calls need no memory, because the value is already writable. */
 static void operate_all(struct loom_call *call, uint64_t n_operations, char *at, uint64_t bytes,
-                        bool grown)
+                        bool grown, bool is_scattered)
 {
     bool changed = false;
     struct walk walk = {2, OVERFLOW_WRAP};
     struct operation op;
 
     loom_reply_array(call, n_operations);
-    while (walk_next(call, &walk, &op) > 0) changed |= operate(call, &op, at, bytes, grown);
+    while (walk_next(call, &walk, &op) > 0) {
+        if (is_scattered && op.verb != VERB_GET &&
+            loom_edit_range(call, 0, bytes, op.offset / 8, (op.offset % 8 + op.n_bits + 7) / 8,
+                            &at) != 0)
+            return;
+        changed |= operate(call, &op, at, bytes, grown);
+    }
     if (changed) loom_notify(call, 0, LOOM_EVENT_STRING, "setbit");
 }
 
@@ -145,7 +157,7 @@ static void bitfield(struct loom_call *call, bool read_only)
     struct walk walk = {2, OVERFLOW_WRAP};
     struct operation op;
     int rc;
-    uint64_t n = 0, needed = 0;
+    uint64_t n = 0, needed = 0, first = UINT64_MAX;
     struct loom_found found;
     struct loom_span value;
     char *at;
@@ -153,6 +165,7 @@ static void bitfield(struct loom_call *call, bool read_only)
     while ((rc = walk_next(call, &walk, &op)) > 0) {
         uint64_t end = (op.offset + op.n_bits + 7) / 8;
         if (op.verb != VERB_GET && end > needed) needed = end;
+        if (op.verb != VERB_GET && op.offset / 8 < first) first = op.offset / 8;
         n++;
     }
     if (rc != 0) return;
@@ -162,7 +175,7 @@ static void bitfield(struct loom_call *call, bool read_only)
     }
     if (needed == 0) { /* The command has only GET operations. */
         if (loom_read(call, 0, LOOM_AS_READ, &value) != 0) return;
-        operate_all(call, n, (char *)(uintptr_t)value.at, value.bytes, false);
+        operate_all(call, n, (char *)(uintptr_t)value.at, value.bytes, false, false);
         return;
     }
     if (needed > LOOM_STRING_MAX_BYTES) {
@@ -172,8 +185,10 @@ static void bitfield(struct loom_call *call, bool read_only)
     if (loom_find_string(call, 0, LOOM_AS_WRITE, &found) == LOOM_HOLDS_OTHER) return;
     bool grows = found.bytes < needed;
     uint64_t bytes = grows ? needed : found.bytes;
+    bool is_scattered = needed - first > NEAR_BYTES;
 
-    if (loom_edit(call, 0, bytes, &at) == 0) operate_all(call, n, at, bytes, grows);
+    if (loom_edit_range(call, 0, bytes, first, is_scattered ? 0 : needed - first, &at) == 0)
+        operate_all(call, n, at, bytes, grows, is_scattered);
 }
 
 void bitmap_field(struct loom_call *call) { bitfield(call, false); }

@@ -4,9 +4,7 @@
 #include "plugins/command_lua/convert.h"
 #include "plugins/command_lua/library.h"
 
-#define LOG_STEPS 10000
-/* Scripts see this as the Redis version. Changing it could change the result of replaying a script
- * from the WAL. */
+/* Scripts see this as the Redis version. */
 #define VERSION_TEXT "7.2.4"
 #define VERSION_NUMBER 0x070204
 
@@ -51,7 +49,6 @@ static int api_sha1hex(lua_State *lua)
 
     if (lua_gettop(lua) != 1) return api_raise(lua, "wrong number of arguments");
     text.at = lua_tolstring(lua, 1, &text.bytes);
-    engine_charge(e, 100 + text.bytes);
     if (!api_sha1(text, sha)) engine_abort(e, ENGINE_NOMEM);
     lua_pushstring(lua, sha);
     return 1;
@@ -107,7 +104,6 @@ static int api_log(lua_State *lua)
         return api_raise(lua, "First argument must be a number (log level).");
     if (!(level >= LEVEL_DEBUG && level <= LEVEL_WARNING))
         return api_raise(lua, "Invalid log level.");
-    engine_charge(engine_of(lua), level >= LEVEL_NOTICE ? LOG_STEPS : 100);
     for (int i = 2; i <= lua_gettop(lua) && used < sizeof line; i++)
         if (lua_isstring(lua, i))
             used += (size_t)snprintf(line + used, sizeof line - used, "%s%.500s", i > 2 ? " " : "",
@@ -129,8 +125,8 @@ static int api_replicate_commands(lua_State *lua)
     return 1;
 }
 
-/* api_set_repl() validates its argument but has no effect, because every replica runs the whole
- * script. */
+/* api_set_repl() validates its argument but has no effect, because all writes are
+ * replicated. */
 static int api_set_repl(lua_State *lua)
 {
     double flags = lua_tonumber(lua, 1);

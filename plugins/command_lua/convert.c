@@ -5,7 +5,6 @@
 
 #include "plugins/command_lua/library.h"
 
-#define VALUE_STEPS 10
 #define KIND_BYTES 4u /* Length of the format prefix of a verbatim string, such as "txt:". */
 
 /* ---- from a reply ---------------------------------------------------------------------------- */
@@ -47,9 +46,11 @@ static void convert_from_verbatim(lua_State *lua, struct loom_span text)
 
 void convert_from_reply(lua_State *lua, struct loom_span *reply)
 {
+    struct engine *engine = engine_of(lua);
     struct loom_element e;
 
-    engine_of(lua)->run.script->take(reply, &e);
+    engine_check(engine);
+    engine->run.script->take(reply, &e);
     switch (e.kind) {
     case LOOM_INT: lua_pushnumber(lua, (double)e.n); break;
     case LOOM_BULK: convert_push(lua, e.text, NULL); break;
@@ -82,19 +83,9 @@ bool convert_field(lua_State *lua, const char *name, int type)
     return false;
 }
 
-/* convert_text() returns the string on top of the stack, and charges the script steps for its
- * length. */
-static struct loom_span convert_text(lua_State *lua)
-{
-    struct loom_span text = library_string(lua, -1);
-
-    engine_charge(engine_of(lua), text.bytes / LOOM_SCRIPT_STEP_BYTES);
-    return text;
-}
-
 void convert_line(lua_State *lua, enum loom_reply kind)
 {
-    const struct loom_span text = convert_text(lua);
+    const struct loom_span text = library_string(lua, -1);
     struct engine *e = engine_text_begin(lua);
     char *line = engine_text_extend(e, text.bytes);
 
@@ -137,7 +128,7 @@ static bool convert_verbatim(lua_State *lua, struct loom_call *call)
         is = convert_field(lua, "string", LUA_TSTRING);
     }
     if (is) {
-        const struct loom_span text = convert_text(lua);
+        const struct loom_span text = library_string(lua, -1);
         char *all = engine_text_extend(engine_text_begin(lua), KIND_BYTES + text.bytes);
 
         memcpy(all, kind, KIND_BYTES - 1);
@@ -166,7 +157,6 @@ static void convert_array(lua_State *lua, struct loom_call *call, int depth)
 
 static void convert_table(lua_State *lua, struct loom_call *call, int depth)
 {
-    engine_charge(engine_of(lua), 5 * VALUE_STEPS);
     if (depth > ENGINE_DEPTH_MAX || !lua_checkstack(lua, 8)) {
         static const char error[] = "ERR reached lua stack limit";
 
@@ -194,10 +184,10 @@ static void convert_value(lua_State *lua, struct loom_call *call, int depth)
     struct engine *e = engine_of(lua);
     struct loom_span text;
 
-    engine_charge(e, VALUE_STEPS);
+    engine_check(e);
     switch (loom_reply_full(call) ? LUA_TNONE : lua_type(lua, -1)) {
     case LUA_TSTRING:
-        text = convert_text(lua);
+        text = library_string(lua, -1);
         loom_reply_bulk(call, text.at, text.bytes);
         break;
     case LUA_TNUMBER: loom_reply_int(call, library_integer(lua_tonumber(lua, -1))); break;

@@ -5,8 +5,9 @@
 #include "plugins/command_lua/convert.h"
 #include "plugins/command_lua/library.h"
 
-#define ARGUMENT_STEPS 5
-#define FRACTION_STEPS 400
+/* The host is also polled after this many commands. The ticker misses the time in which commands
+ * wait for a disk, and a simulation needs polls that do not depend on a real clock. */
+#define POLL_COMMANDS 64u
 
 /* dispatch_push_digits() pushes the text of a number argument. The text is an integer if possible,
  * and otherwise the shortest form (from 15 digits on) that parses back to the same number. */
@@ -21,7 +22,6 @@ static void dispatch_push_digits(lua_State *lua, double x)
 
         lua_pushlstring(lua, digits.at, digits.bytes);
     } else {
-        engine_charge(engine_of(lua), FRACTION_STEPS);
         for (int n_digits = 15; n_digits <= 17; n_digits++) {
             snprintf(text, sizeof text, "%.*g", n_digits, x);
             if (strtod(text, NULL) == x) break;
@@ -45,7 +45,6 @@ static const char *dispatch_parse(lua_State *lua, struct engine *e, uint32_t *re
         }
         e->argv[i - 1].at = lua_tolstring(lua, i, &e->argv[i - 1].bytes);
         if (e->argv[i - 1].at == NULL) return "Command arguments must be strings or integers";
-        engine_charge(e, ARGUMENT_STEPS + e->argv[i - 1].bytes / LOOM_SCRIPT_STEP_BYTES);
     }
     *ret_argc = (uint32_t)n;
     return NULL;
@@ -75,25 +74,15 @@ static void dispatch_push_refusal(lua_State *lua, const char *reason, bool is_de
     convert_wrap(lua, "err");
 }
 
-/* dispatch_charge_for_keys() allocates an unused block of Lua memory for a KEYS reply. The host now
- * sorts that reply, but the sort used to take this much of the Lua heap. Scripts can observe heap
- * addresses, so the allocation must stay for WAL replay to give the same results. */
-static void dispatch_charge_for_keys(lua_State *lua, struct loom_span reply)
-{
-    struct loom_element array;
-
-    engine_of(lua)->run.script->take(&reply, &array);
-    lua_newuserdata(lua, (size_t)array.n * sizeof reply);
-}
-
 bool dispatch_command(lua_State *lua)
 {
     struct engine *e = engine_of(lua);
     struct loom_span reply;
     uint32_t argc;
+
+    if (++e->run.n_commands % POLL_COMMANDS == 0) engine_poll(e);
     const char *error = dispatch_parse(lua, e, &argc);
-    /* Call run() even if parsing failed, so that a failed call costs the same number of steps as
-     * any other. */
+    /* Call run() even if parsing failed, so that the host counts the failed call. */
     int rc = e->run.script->run(e->run.script, argc, e->argv, e->run.resp3, &reply);
 
     if (rc == LOOM_E_CANCELLED) engine_abort(e, ENGINE_CANCELLED);
@@ -101,12 +90,9 @@ bool dispatch_command(lua_State *lua)
         dispatch_push_refusal(lua, error != NULL ? error : reply.at, rc == LOOM_E_DENIED);
         return false;
     }
-    const bool good = *reply.at != LOOM_SIMPLE_ERROR,
-               is_keys = argc == 2 && span_is(e->argv[0], "keys");
+    const bool good = *reply.at != LOOM_SIMPLE_ERROR;
 
     lua_settop(lua, 0);
-    if (good && is_keys) dispatch_charge_for_keys(lua, reply);
     convert_from_reply(lua, &reply);
-    if (good && is_keys) lua_replace(lua, -2);
     return good;
 }

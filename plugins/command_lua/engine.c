@@ -1,186 +1,35 @@
-/* This file implements the Lua engine that engine.h describes. */
+/* This file manages the engines and their Lua states, and runs scripts. See engine.h. */
 #include "plugins/command_lua/engine.h"
 
+#include <luajit.h>
 #include <stdio.h>
 
 #include "plugins/command_lua/convert.h"
 #include "plugins/command_lua/functions.h"
 #include "plugins/command_lua/heap.h"
 #include "plugins/command_lua/library.h"
+#include "plugins/command_lua/ticker.h"
 
-#define HOOK_STEPS 500
-#define ALLOCATION_STEPS 8
-#define ALLOCATED_STEP_BYTES 16
-/* Images are aligned to cache lines like the heap, which makes copying faster. */
-#define LINE_BYTES 64u
-#define TEXT_KEPT_BYTES (64u << 10)
 #define IDLE_ENGINES_MAX 8u
-#define IMAGES_BYTES_MAX (32u << 20)
-/* With this pause, most scripts end before the first garbage collection. */
-#define FIRST_PAUSE_PERCENT 2000
-#define PAUSE_PERCENT 200
-
-/* The Lua stack slots of every image. The base image has no AT_SCRIPT. For a function library, that
- * slot holds its table of functions (see functions.h). */
-enum { AT_GLOBALS = 1, AT_HANDLER, AT_SCRIPT };
-
-struct image {
-    uint64_t last_run;
-    size_t code_bytes, heap_bytes;
-    char *bytes; /* The heap contents followed by the source code, stored after this header. */
-};
+/* A state is kept for the next run if its heap has at most KEPT_BYTES, plus KEPT_PER_CODE_BYTE for
+ * each byte of cached source code. */
+#define KEPT_BYTES (4u << 20)
+#define KEPT_PER_CODE_BYTE 8u
+#define COMPILED_MAX (ENGINE_SLOTS / 4 * 3)
+/* The collector starts a cycle whenever the heap has doubled. An unused block of this size keeps it
+ * from marking all libraries again after every few scripts. */
+#define BALLAST_BYTES (256u << 10)
 
 static pthread_mutex_t idle_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct engine *idle;
-/* Total size of the cached images of all engines. It is accessed atomically. */
-static uint64_t all_image_bytes;
+/* The sum of code_bytes of all engines. It is accessed atomically. */
+static uint64_t all_code_bytes;
 
-/* ---- limits ---------------------------------------------------------------------------------- */
-
-void engine_abort(struct engine *e, enum engine_end reason)
-{
-    e->run.end = reason;
-    longjmp(e->exit, 1);
-}
-
-static void engine_grant(struct engine *e, int64_t n_steps)
-{
-    e->run.script->count_from(e->run.script, n_steps);
-}
-
-static void *engine_allocate(void *arg, void *at, size_t old_bytes, size_t bytes)
-{
-    struct engine *e = arg;
-    void *to = heap_resize(e->heap, at, old_bytes, bytes);
-
-    if (bytes == 0) return NULL;
-    if (to == NULL) engine_abort(e, ENGINE_OUT_OF_HEAP);
-    engine_charge(e, ALLOCATION_STEPS + bytes / ALLOCATED_STEP_BYTES);
-    return to;
-}
-
-static void engine_count(lua_State *lua, lua_Debug *where)
-{
-    (void)where;
-    engine_charge(engine_of(lua), HOOK_STEPS);
-}
+/* ---- the state ------------------------------------------------------------------------------- */
 
 /* engine_panic() handles a Lua error outside a protected call. Such an error can only be about
  * memory or a size limit. */
 static int engine_panic(lua_State *lua) { engine_abort(engine_of(lua), ENGINE_OUT_OF_HEAP); }
-
-/* ---- text buffer ----------------------------------------------------------------------------- */
-
-struct engine *engine_text_begin(lua_State *lua)
-{
-    struct engine *e = engine_of(lua);
-
-    e->text.bytes = 0;
-    return e;
-}
-
-static void engine_text_free(struct engine *e)
-{
-    if (e->text.at != NULL) e->memory->free(e->memory, e->text.at, e->text.capacity);
-    e->text = (struct text){0};
-}
-
-char *engine_text_extend(struct engine *e, size_t bytes)
-{
-    const size_t used = e->text.bytes;
-
-    if (bytes > HEAP_BYTES - used) engine_abort(e, ENGINE_OUT_OF_HEAP);
-    if (used + bytes >= e->text.capacity) {
-        size_t capacity = used + bytes + used / 2 + 1024;
-        char *at = e->memory->alloc(e->memory, capacity);
-
-        if (at == NULL) engine_abort(e, ENGINE_NOMEM);
-        if (used > 0) memcpy(at, e->text.at, used);
-        engine_text_free(e);
-        e->text = (struct text){at, used, capacity};
-    }
-    e->text.bytes += bytes;
-    return e->text.at + used;
-}
-
-void engine_text_add(struct engine *e, const void *at, size_t bytes)
-{
-    engine_charge(e, 2 + bytes / LOOM_SCRIPT_STEP_BYTES);
-    if (bytes > 0) memcpy(engine_text_extend(e, bytes), at, bytes);
-}
-
-void engine_text_push(lua_State *lua)
-{
-    const struct text *text = &engine_of(lua)->text;
-
-    lua_pushlstring(lua, text->bytes > 0 ? text->at : "", text->bytes);
-}
-
-/* ---- images ---------------------------------------------------------------------------------- */
-
-static struct image *image_take(const struct engine *e, struct loom_span code)
-{
-    struct loom_span heap = heap_contents(e->heap);
-    struct image *image =
-        e->memory->alloc(e->memory, sizeof *image + LINE_BYTES + heap.bytes + code.bytes);
-
-    if (image == NULL) return NULL;
-    char *after_header = (char *)(image + 1);
-
-    *image = (struct image){e->n_runs, code.bytes, heap.bytes,
-                            after_header + -(uintptr_t)after_header % LINE_BYTES};
-    memcpy(image->bytes, heap.at, heap.bytes);
-    memcpy(image->bytes + heap.bytes, code.at, code.bytes);
-    return image;
-}
-
-static void image_free(const struct engine *e, struct image *image)
-{
-    if (image != NULL)
-        e->memory->free(e->memory, image,
-                        sizeof *image + LINE_BYTES + image->heap_bytes + image->code_bytes);
-}
-
-static void image_restore(struct engine *e, struct image *image)
-{
-    heap_restore(e->heap, span_of(image->bytes, image->heap_bytes));
-    image->last_run = e->n_runs;
-}
-
-static void images_count(struct engine *e, const struct image *image, int sign)
-{
-    size_t by = (size_t)sign * (image->heap_bytes + image->code_bytes);
-
-    e->image_bytes += by;
-    __atomic_fetch_add(&all_image_bytes, by, __ATOMIC_RELAXED);
-}
-
-static void images_drop_oldest(struct engine *e)
-{
-    uint32_t oldest = 0;
-
-    for (uint32_t i = 1; i < e->n_images; i++)
-        if (e->images[i]->last_run < e->images[oldest]->last_run) oldest = i;
-    images_count(e, e->images[oldest], -1);
-    image_free(e, e->images[oldest]);
-    e->images[oldest] = e->images[--e->n_images];
-    e->hashes[oldest] = e->hashes[e->n_images];
-}
-
-/* images_keep() caches the current heap as the script's image. If the image is too large or memory
- * is exhausted, the next run compiles the script again. */
-static void images_keep(struct engine *e, struct loom_span code, uint64_t hash)
-{
-    size_t bytes = heap_contents(e->heap).bytes + code.bytes;
-    struct image *image = bytes <= IMAGES_BYTES_MAX / 2 ? image_take(e, code) : NULL;
-
-    if (image == NULL) return;
-    while (e->n_images == ENGINE_IMAGES || e->image_bytes + bytes > IMAGES_BYTES_MAX)
-        images_drop_oldest(e);
-    images_count(e, image, 1);
-    e->hashes[e->n_images] = hash;
-    e->images[e->n_images++] = image;
-}
 
 /* engine_on_error() is the Lua error handler. It records the source and the line of the error. */
 static int engine_on_error(lua_State *lua)
@@ -198,79 +47,100 @@ static int engine_on_error(lua_State *lua)
     return 1;
 }
 
-static void engine_make_base(struct engine *e)
+static void engine_create_state(struct engine *e)
 {
+    lua_State *lua = lua_newstate(engine_allocate, e);
+
+    if (lua == NULL) engine_abort(e, ENGINE_NOMEM);
+    lua_atpanic(lua, engine_panic);
+    luaJIT_setmode(lua, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_OFF);
+    sandbox_open(lua);
+    functions_push_globals(lua);
+    lua_createtable(lua, ENGINE_SLOTS, 0);
+    lua_pushcfunction(lua, engine_on_error);
+    lua_newuserdata(lua, BALLAST_BYTES);
+    lua_setfield(lua, LUA_REGISTRYINDEX, "ballast");
+    e->lua = lua;
+    engine_unhook(e);
+}
+
+/* engine_discard_state() does not call lua_close(), because an abort may have left the state
+ * inconsistent. A state owns nothing outside its heap. */
+static void engine_discard_state(struct engine *e)
+{
+    __atomic_fetch_sub(&all_code_bytes, e->code_bytes, __ATOMIC_RELAXED);
     heap_clear(e->heap);
-    e->lua = lua_newstate(engine_allocate, e);
-    lua_atpanic(e->lua, engine_panic);
-    sandbox_open(e->lua);
-    lua_pushcfunction(e->lua, engine_on_error);
-    lua_sethook(e->lua, engine_count, LUA_MASKCOUNT, HOOK_STEPS);
-    e->base = image_take(e, span_of("", 0));
-    if (e->base == NULL) engine_abort(e, ENGINE_NOMEM);
+    memset(e->compiled, 0, sizeof e->compiled);
+    e->lua = NULL;
+    e->text = (struct text){0};
+    e->code_bytes = e->n_compiled = 0;
+    e->may_hook = false;
+    e->is_due = false;
 }
 
-/* engine_compile() compiles the source onto the stack of the base state, and runs the top-level
- * code of a library. It returns false after an error reply. */
-static bool engine_compile(struct engine *e, const struct loom_source *source)
+static bool engine_keeps_state(const struct engine *e)
 {
-    struct run *run = &e->run;
-    lua_State *lua = e->lua;
+    const size_t bytes = heap_used(e->heap);
 
-    if (sandbox_load(lua, source->code, source->is_library ? "@user_function" : "@user_script") !=
-        0) {
-        loom_reply_error(run->call, "ERR Error compiling %s: %s",
-                         source->is_library ? "function" : "script (new function)",
-                         lua_tostring(lua, -1));
-        return false;
-    }
-    if (!source->is_library) return true;
-    engine_grant(e, ENGINE_LOAD_STEPS_MAX);
-    run->is_loading = true;
-    bool good = functions_load(lua);
-
-    run->is_loading = false;
-    engine_grant(e, LOOM_SCRIPT_STEPS);
-    if (good) return true;
-    bool has_code = convert_field(lua, "err", LUA_TSTRING);
-
-    loom_reply_error(run->call, "ERR Error registering functions: %s%s", has_code ? "" : "ERR ",
-                     lua_isstring(lua, -1) ? lua_tostring(lua, -1) : "unknown error");
-    return false;
+    return e->run.end == 0 && !e->run.is_spoiled && e->n_compiled < COMPILED_MAX &&
+           bytes <= KEPT_BYTES + KEPT_PER_CODE_BYTE * e->code_bytes &&
+           bytes <= e->run.memory_bytes / 4;
 }
 
-/* engine_load() puts the heap into the state of the script's image, compiling the script if no
- * image is cached. It returns false after an error reply. */
-static bool engine_load(struct engine *e, const struct loom_source *source)
+/* engine_push_compiled() pushes the function for the source, and compiles it if it is not cached.
+ * It returns false after an error reply. */
+static bool engine_push_compiled(struct engine *e, const struct loom_source *source)
 {
     const struct loom_span code = source->code;
     const uint64_t hash = source->hash << 1 | source->is_library;
+    uint32_t i = source->hash % ENGINE_SLOTS;
 
-    for (uint32_t i = 0; i < e->n_images; i++) {
-        if (e->hashes[i] != hash) continue;
-        struct image *image = e->images[i];
-
-        if (!span_equal(code, span_of(image->bytes + image->heap_bytes, image->code_bytes)))
-            continue;
-        image_restore(e, image);
+    for (; e->compiled[i].code.at != NULL; i = (i + 1) % ENGINE_SLOTS) {
+        if (e->compiled[i].hash != hash || !span_equal(code, e->compiled[i].code)) continue;
+        lua_rawgeti(e->lua, ENGINE_COMPILED, (int)i + 1);
         return true;
     }
-    engine_grant(e, LOOM_SCRIPT_STEPS);
-    if (e->base == NULL) engine_make_base(e);
-    else image_restore(e, e->base);
-    engine_grant(e, LOOM_SCRIPT_STEPS);
-    if (!engine_compile(e, source)) return false;
-    lua_gc(e->lua, LUA_GCSETPAUSE, FIRST_PAUSE_PERCENT);
-    lua_gc(e->lua, LUA_GCCOLLECT, 0);
-    lua_gc(e->lua, LUA_GCSETPAUSE, PAUSE_PERCENT);
-    images_keep(e, code, hash);
+    if (compile_text(e->lua, code, source->is_library ? "@user_function" : "@user_script") != 0) {
+        loom_reply_error(e->run.call, "ERR Error compiling %s: %s",
+                         source->is_library ? "function" : "script (new function)",
+                         lua_tostring(e->lua, -1));
+        return false;
+    }
+    char *copy = memcpy(engine_allocate(e, NULL, 0, code.bytes + 1), code.at, code.bytes);
+
+    lua_pushvalue(e->lua, -1);
+    lua_rawseti(e->lua, ENGINE_COMPILED, (int)i + 1);
+    e->compiled[i] = (struct compiled){hash, span_of(copy, code.bytes)};
+    e->n_compiled++;
+    e->code_bytes += code.bytes;
+    __atomic_fetch_add(&all_code_bytes, code.bytes, __ATOMIC_RELAXED);
     return true;
+}
+
+/* engine_load_library() runs the top-level code of the library on top of the stack (see
+ * functions_load()). It returns false after an error reply. */
+static bool engine_load_library(struct engine *e)
+{
+    lua_State *lua = e->lua;
+
+    __atomic_store_n(&e->n_ticks, 0, __ATOMIC_RELAXED);
+    e->run.is_loading = true;
+    const bool good = functions_load(lua);
+
+    e->run.is_loading = false;
+    if (good) return true;
+    const bool has_code = convert_field(lua, "err", LUA_TSTRING);
+
+    loom_reply_error(e->run.call, "ERR Error registering functions: %s%s", has_code ? "" : "ERR ",
+                     lua_isstring(lua, -1) ? lua_tostring(lua, -1) : "unknown error");
+    return false;
 }
 
 /* ---- a run ----------------------------------------------------------------------------------- */
 
 /* engine_push_list() builds the table of keys or of arguments. For a function it stays on the stack
- * as an argument. For a script it becomes the global variable `name`. */
+ * as an argument, and the global variable `name` is removed. For a script it becomes that
+ * variable. */
 static void engine_push_list(struct engine *e, const char *name, const struct loom_span *all,
                              uint32_t n)
 {
@@ -281,7 +151,10 @@ static void engine_push_list(struct engine *e, const char *name, const struct lo
         lua_pushlstring(lua, all[i].at, all[i].bytes);
         lua_rawseti(lua, -2, (int)i + 1);
     }
-    if (!e->run.source->is_library) lua_setfield(lua, AT_GLOBALS, name);
+    if (e->run.source->is_library) lua_pushnil(lua);
+    lua_pushstring(lua, name);
+    lua_insert(lua, -2);
+    lua_rawset(lua, ENGINE_GLOBALS);
 }
 
 /* engine_reply_error() replies with the error on top of the stack, adding the script's name and the
@@ -309,17 +182,16 @@ static bool engine_evaluate(struct engine *e)
 {
     const struct loom_source *source = e->run.source;
 
-    if (!engine_load(e, source)) return false;
-    engine_grant(e, LOOM_SCRIPT_STEPS);
+    heap_allow(e->heap, e->run.memory_bytes);
+    if (e->lua == NULL) engine_create_state(e);
+    if (!engine_push_compiled(e, source)) return false;
+    if (source->is_library && !engine_load_library(e)) return false;
     if (e->run.only_compiles) return !source->is_library || functions_list(e->lua);
     e->run.has_begun = true;
-    if (source->is_library) {
-        lua_pushlstring(e->lua, source->function.at, source->function.bytes);
-        lua_rawget(e->lua, AT_SCRIPT);
-    }
     engine_push_list(e, "KEYS", source->keys, source->n_keys);
     engine_push_list(e, "ARGV", source->args, source->n_args);
-    if (lua_pcall(e->lua, source->is_library ? 2 : 0, 1, AT_HANDLER) == 0) convert_to_reply(e->lua);
+    if (lua_pcall(e->lua, source->is_library ? 2 : 0, 1, ENGINE_HANDLER) == 0)
+        convert_to_reply(e->lua);
     else engine_reply_error(e);
     return true;
 }
@@ -330,13 +202,15 @@ static bool engine_guard(struct engine *e)
     if (setjmp(e->exit) == 0) return engine_evaluate(e);
     const struct run *run = &e->run;
 
+    if (run->end == ENGINE_OUT_OF_HEAP) run->script->roll_back(run->script);
     if (run->end == ENGINE_NOMEM) loom_reply_nomem(run->call);
     else if (run->end == ENGINE_OUT_OF_HEAP)
-        loom_reply_error(run->call,
-                         "ERR script aborted: it exceeded the memory limit of %u MiB. Its earlier "
-                         "writes are not rolled back",
-                         HEAP_BYTES >> 20);
-    else if (run->is_loading && run->script->steps_left < 0)
+        loom_reply_error(run->call, "ERR script aborted: it exceeded the memory limit of %zu MiB",
+                         run->memory_bytes >> 20);
+    else if (run->end == ENGINE_FFI_LITERAL)
+        loom_reply_error(run->call, "ERR Error compiling script: malformed number: the suffixes "
+                                    "LL, ULL and i are not part of Lua 5.1");
+    else if (run->end == ENGINE_LOAD_TIMEOUT)
         loom_reply_error(run->call, "ERR Error registering functions: ERR FUNCTION LOAD timeout");
     return run->has_begun;
 }
@@ -379,8 +253,6 @@ static struct engine *engine_acquire(struct loom_heap *memory)
 
 static void engine_release(struct engine *e)
 {
-    heap_trim(e->heap);
-    if (e->text.capacity > TEXT_KEPT_BYTES) engine_text_free(e);
     pthread_mutex_lock(&idle_lock);
     e->thread = pthread_self();
     e->next = idle;
@@ -396,11 +268,26 @@ static bool engine_use(struct loom_call *call, const struct loom_source *source,
         loom_reply_nomem(call);
         return false;
     }
-    e->n_runs++;
-    e->run = (struct run){
-        .call = call, .script = call->script, .source = source, .only_compiles = only_compiles};
-    bool compiled = engine_guard(e);
+    const uint64_t allowed_bytes = call->script->memory_bytes;
+    bool compiled = false;
 
+    e->run = (struct run){.call = call,
+                          .script = call->script,
+                          .source = source,
+                          .stack = __builtin_frame_address(0),
+                          .memory_bytes = allowed_bytes < HEAP_BYTES ? allowed_bytes : HEAP_BYTES,
+                          .only_compiles = only_compiles};
+    if (ticker_start(engine_on_tick, e)) compiled = engine_guard(e);
+    else
+        loom_reply_error(call, "ERR cannot create the timer that interrupts scripts. Raise the "
+                               "limit of pending signals (ulimit -i)");
+    ticker_stop();
+    if (e->lua == NULL || !engine_keeps_state(e)) {
+        engine_discard_state(e);
+    } else {
+        lua_settop(e->lua, ENGINE_HANDLER);
+        if (__atomic_load_n(&e->is_due, __ATOMIC_RELAXED)) engine_unhook(e);
+    }
     engine_release(e);
     return compiled;
 }
@@ -420,7 +307,7 @@ static bool engine_compiles(struct loom_call *call, const struct loom_source *so
 static uint64_t engines_bytes(const void *self)
 {
     (void)self;
-    return __atomic_load_n(&all_image_bytes, __ATOMIC_RELAXED);
+    return __atomic_load_n(&all_code_bytes, __ATOMIC_RELAXED);
 }
 
 static void engines_close(const void *self)
@@ -429,9 +316,7 @@ static void engines_close(const void *self)
     pthread_mutex_lock(&idle_lock);
     for (struct engine *e; (e = idle) != NULL;) {
         idle = e->next;
-        while (e->n_images > 0) images_drop_oldest(e);
-        image_free(e, e->base);
-        engine_text_free(e);
+        engine_discard_state(e);
         heap_close(e->heap);
         e->memory->free(e->memory, e, sizeof *e);
     }

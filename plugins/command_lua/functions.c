@@ -3,11 +3,13 @@
 #include "plugins/command_lua/functions.h"
 
 #include <ctype.h>
+#include <strings.h>
 
 #include "plugins/command_lua/library.h"
 
 #define REGISTER_NAME "server.register_function"
-#define REGISTER_STEPS 200
+/* The registry field in which the registrations collect the result of functions_load(). */
+#define RESULT_FIELD "registered"
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
 #define BAD_NAME                                                                                   \
     "Library names can only contain letters, numbers, or underscores(_) and must be at least one " \
@@ -33,7 +35,7 @@ static unsigned functions_parse_flags(lua_State *lua)
 
         while (bit < FLAGS && !span_is(word, flag_names[bit])) bit++;
         if (bit == FLAGS) api_raise(lua, "unknown flag given");
-        engine_charge(engine_of(lua), 10);
+        engine_check(engine_of(lua));
         flags |= 1u << bit;
     }
     return flags;
@@ -91,14 +93,25 @@ static void functions_append(lua_State *lua, int table)
     lua_rawseti(lua, table, (int)lua_objlen(lua, table) + 1);
 }
 
-/* functions_register() implements redis.register_function(). Its upvalue is the library's table of
- * functions. */
+/* functions_select() keeps the callback if it belongs to the function that FCALL names. */
+static int functions_select(lua_State *lua, struct loom_span wanted)
+{
+    const struct loom_span name = library_string(lua, AT_NAME);
+
+    if (name.bytes != wanted.bytes || strncasecmp(name.at, wanted.at, name.bytes) != 0) return 0;
+    lua_pushvalue(lua, AT_CALLBACK);
+    lua_setfield(lua, LUA_REGISTRYINDEX, RESULT_FIELD);
+    return 0;
+}
+
+/* functions_register() implements redis.register_function(). */
 static int functions_register(lua_State *lua)
 {
-    const int table = lua_upvalueindex(1), n = lua_gettop(lua);
+    const struct run *run = &engine_of(lua)->run;
+    const int table = AT_FLAGS + 1, n = lua_gettop(lua);
     char lower[LOOM_FUNCTION_NAME_BYTES];
 
-    if (!engine_of(lua)->run.is_loading)
+    if (!run->is_loading)
         return api_raise(lua, REGISTER_NAME " can only be called on FUNCTION LOAD command");
     if (n < 1 || n > 2) return api_raise(lua, "wrong number of arguments to " REGISTER_NAME);
     if (n == 1) functions_spread(lua);
@@ -106,13 +119,14 @@ static int functions_register(lua_State *lua)
         return api_raise(lua, "first argument to " REGISTER_NAME " must be a string");
     if (!lua_isfunction(lua, AT_CALLBACK))
         return api_raise(lua, "second argument to " REGISTER_NAME " must be a function");
+    if (!run->only_compiles) return functions_select(lua, run->source->function);
     lua_settop(lua, AT_FLAGS);
+    lua_getfield(lua, LUA_REGISTRYINDEX, RESULT_FIELD);
     const struct loom_span name = library_string(lua, AT_NAME);
     bool is_described = !lua_isnil(lua, AT_DESCRIPTION);
     char flags = (char)((lua_isnil(lua, AT_FLAGS) ? 0 : functions_parse_flags(lua)) |
                         (is_described ? DESCRIBED : 0));
 
-    engine_charge(engine_of(lua), REGISTER_STEPS + name.bytes);
     if (name.bytes == 0 || name.bytes > sizeof lower || strspn(name.at, NAME_LETTERS) != name.bytes)
         return api_raise(lua, BAD_NAME);
     for (size_t i = 0; i < name.bytes; i++) lower[i] = (char)tolower(name.at[i]);
@@ -136,28 +150,22 @@ static int functions_register(lua_State *lua)
 
 /* ---- loading --------------------------------------------------------------------------------- */
 
-/* functions_swap_globals() exchanges the table on top of the stack with the table that backs the
- * read-only _G. */
-static void functions_swap_globals(lua_State *lua)
+/* functions_show_globals() makes the read-only _G show the table at this stack index. */
+static void functions_show_globals(lua_State *lua, int table)
 {
     lua_getmetatable(lua, LUA_GLOBALSINDEX);
-    lua_getfield(lua, -1, "__index");
-    lua_insert(lua, -3);
-    lua_insert(lua, -2);
+    lua_pushvalue(lua, table);
     lua_setfield(lua, -2, "__index");
     lua_pop(lua, 1);
 }
 
-/* functions_push_globals() pushes the globals that a library sees while it is loaded. They give no
- * access to data, time or random numbers. */
-static void functions_push_globals(lua_State *lua, int table)
+void functions_push_globals(lua_State *lua)
 {
     lua_newtable(lua);
     sandbox_forbid_unknown(lua, lua_gettop(lua));
     lua_newtable(lua);
     api_open_loading(lua);
-    lua_pushvalue(lua, table);
-    lua_pushcclosure(lua, functions_register, 1);
+    lua_pushcfunction(lua, functions_register);
     lua_setfield(lua, -2, "register_function");
     sandbox_forbid_unknown(lua, lua_gettop(lua));
     sandbox_protect(lua);
@@ -168,21 +176,15 @@ static void functions_push_globals(lua_State *lua, int table)
 
 bool functions_load(lua_State *lua)
 {
-    const int table = lua_gettop(lua);
+    if (engine_of(lua)->run.only_compiles) lua_newtable(lua);
+    else lua_pushboolean(lua, false);
+    lua_setfield(lua, LUA_REGISTRYINDEX, RESULT_FIELD);
+    functions_show_globals(lua, ENGINE_LOADING_GLOBALS);
+    const bool good = lua_pcall(lua, 0, 0, 0) == 0;
 
-    lua_newtable(lua);
-    lua_insert(lua, table);
-    functions_push_globals(lua, table);
-    functions_swap_globals(lua);
-    lua_insert(lua, -2);
-    if (lua_pcall(lua, 0, 0, 0) != 0) return false;
-    lua_pushnil(lua); /* Remove KEYS and ARGV, because a function receives them as arguments. */
-    lua_setfield(lua, -2, "KEYS");
-    lua_pushnil(lua);
-    lua_setfield(lua, -2, "ARGV");
-    functions_swap_globals(lua);
-    lua_settop(lua, table);
-    return true;
+    functions_show_globals(lua, ENGINE_GLOBALS);
+    if (good) lua_getfield(lua, LUA_REGISTRYINDEX, RESULT_FIELD);
+    return good;
 }
 
 bool functions_list(lua_State *lua)
@@ -191,6 +193,7 @@ bool functions_list(lua_State *lua)
     const int table = lua_gettop(lua), n = (int)lua_objlen(lua, table);
 
     for (int i = 1; i < n; i += 2, lua_settop(lua, table)) {
+        engine_check(engine_of(lua));
         lua_rawgeti(lua, table, i);
         lua_rawgeti(lua, table, i + 1);
         const struct loom_span about = library_string(lua, -1);

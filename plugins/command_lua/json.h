@@ -5,8 +5,6 @@
 
 #include "plugins/command_lua/library.h"
 
-#define JSON_VALUE_STEPS 20
-
 struct json_settings *json_settings_of(lua_State *lua);
 int json_decode(lua_State *lua);
 

@@ -150,7 +150,7 @@ static void json_read_value(struct json_reader *r)
 {
     char first = json_peek(r);
 
-    engine_charge(engine_of(r->lua), JSON_VALUE_STEPS);
+    engine_check(engine_of(r->lua));
     if (first == '"') json_read_string(r);
     else if (first == '{' || first == '[') json_read_table(r, first == '{');
     else if (json_skip(r, "true")) lua_pushboolean(r->lua, true);
@@ -165,7 +165,6 @@ int json_decode(lua_State *lua)
     struct loom_span text = library_string(lua, 1);
     struct json_reader r = {lua, text.at, text.at, 0};
 
-    engine_charge(engine_of(lua), text.bytes / LOOM_SCRIPT_STEP_BYTES);
     json_read_value(&r);
     if (json_peek(&r) != '\0') json_unexpected(&r, "the end");
     return 1;

@@ -1,6 +1,6 @@
 /* This header declares the libraries that are available to scripts. All of this code runs under an
- * engine (see engine.h), so it must be deterministic, must own no memory, and must charge steps for
- * work that grows with its arguments. */
+ * engine (see engine.h), so it must own no memory, and must call engine_check() in every loop that
+ * may take long. */
 #ifndef PLUGINS_COMMAND_LUA_LIBRARY_H
 #define PLUGINS_COMMAND_LUA_LIBRARY_H
 
@@ -17,8 +17,9 @@ void sandbox_protect(lua_State *lua);
 /* sandbox_forbid_unknown() makes it an error to read a missing field of the table at this stack
  * index. */
 void sandbox_forbid_unknown(lua_State *lua, int table);
-/* sandbox_load() works like luaL_loadbuffer(), but rejects precompiled bytecode. */
-int sandbox_load(lua_State *lua, struct loom_span code, const char *name);
+/* compile_text() works like luaL_loadbuffer(), but rejects bytecode and can be interrupted. It uses
+ * the engine's text buffer. */
+int compile_text(lua_State *lua, struct loom_span code, const char *name);
 
 /* Each of these functions adds a library's functions to the table on top of the stack. */
 void api_open(lua_State *lua); /* Adds the `redis` (or `server`) API. */
@@ -28,7 +29,6 @@ void pattern_open(lua_State *lua); /* Adds string.find, match, gmatch and gsub. 
 void json_open(lua_State *lua);    /* Adds `cjson`. */
 void msgpack_open(lua_State *lua); /* Adds `cmsgpack`. */
 void packing_open(lua_State *lua); /* Adds `struct`. */
-void bitop_open(lua_State *lua);   /* Adds `bit`. */
 
 #define API_SHA1_BYTES 41u
 /* api_sha1() writes the SHA-1 of text as a NUL-terminated hex string. It returns false if OpenSSL

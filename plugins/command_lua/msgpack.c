@@ -6,7 +6,6 @@
 #include "plugins/command_lua/library.h"
 
 #define NESTING_MAX 16 /* Deeper tables are packed as nil, which also ends reference cycles. */
-#define VALUE_STEPS 15
 
 enum {
     FIX_MAP = 0x80,
@@ -107,7 +106,7 @@ static void msgpack_add_value(lua_State *lua, int depth)
 {
     int type = lua_type(lua, -1);
 
-    engine_charge(engine_of(lua), VALUE_STEPS);
+    engine_check(engine_of(lua));
     if (type == LUA_TSTRING) msgpack_add_string(lua, library_string(lua, -1));
     else if (type == LUA_TNUMBER) msgpack_add_number(lua, lua_tonumber(lua, -1));
     else if (type == LUA_TBOOLEAN) msgpack_add(lua, lua_toboolean(lua, -1) ? YES : NO, 0, 0);
@@ -153,7 +152,6 @@ static uint64_t msgpack_read_number(lua_State *lua, struct loom_span *in, unsign
 static void msgpack_read_string(lua_State *lua, struct loom_span *in, uint64_t bytes)
 {
     lua_pushlstring(lua, msgpack_take(lua, in, bytes), bytes);
-    engine_charge(engine_of(lua), bytes / LOOM_SCRIPT_STEP_BYTES);
 }
 
 static void msgpack_read_value(lua_State *lua, struct loom_span *in, int depth);
@@ -191,7 +189,7 @@ static void msgpack_read_value(lua_State *lua, struct loom_span *in, int depth)
 {
     unsigned type_byte = (unsigned)msgpack_read_number(lua, in, 1);
 
-    engine_charge(engine_of(lua), VALUE_STEPS);
+    engine_check(engine_of(lua));
     luaL_checkstack(lua, 4,
                     "too many return values at once; use unpack_one or unpack_limit instead.");
     if (type_byte < FIX_MAP || type_byte >= FIX_NEGATIVE) lua_pushinteger(lua, (int8_t)type_byte);

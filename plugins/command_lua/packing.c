@@ -32,7 +32,6 @@ static struct packing packing_begin(lua_State *lua)
 {
     struct loom_span format = library_string(lua, 1);
 
-    engine_charge(engine_of(lua), 10 * format.bytes);
     return (struct packing){.lua = lua, .format = format.at, .alignment = 1};
 }
 
@@ -71,6 +70,7 @@ static size_t packing_size(struct packing *p)
 static bool packing_next(struct packing *p, size_t offset)
 {
     while ((p->kind = *p->format) != '\0') {
+        engine_check(engine_of(p->lua));
         p->format++;
         if (p->kind == '>' || p->kind == '<') {
             p->is_big = p->kind == '>';
@@ -160,7 +160,6 @@ static void packing_read_string(struct packing *p, struct loom_span rest)
         p->bytes = (size_t)n;
         lua_pop(lua, 1);
     }
-    engine_charge(engine_of(lua), p->bytes / LOOM_SCRIPT_STEP_BYTES);
     lua_pushlstring(lua, rest.at, p->bytes - (p->kind == 's'));
 }
 

@@ -1,15 +1,13 @@
 /* This file implements string.find, match, gmatch and gsub as section 5.4.1 of the Lua 5.1 manual
  * specifies them.
  *
- * Lua's own matcher backtracks without a limit, and recurses until the stack overflows. One short
- * script could then stop every replica, and stop each again when it replays its WAL. This matcher
- * charges steps for backtracking, and limits the recursion depth. */
+ * LuaJIT's own matcher backtracks without a limit, and no hook can interrupt it. This matcher polls
+ * the host, and limits the recursion depth. */
 #include <ctype.h>
 
 #include "plugins/command_lua/library.h"
 
 #define CAPTURES_MAX 32
-#define SCANNED_STEP_BYTES 16
 
 enum { CAPTURE_OPEN = -1, CAPTURE_POSITION = -2 };
 
@@ -80,13 +78,12 @@ static const char *item_end(const struct matcher *m, const char *item)
         if (*at == '\0') luaL_error(m->lua, "malformed pattern (missing ']')");
         at += at[0] == '%' && at[1] != '\0' ? 2 : 1;
     } while (*at != ']');
-    engine_charge(m->engine, (uint64_t)(at - item));
     return at + 1;
 }
 
 static bool item_holds(const struct matcher *m, const char *item, const char *end, char c)
 {
-    engine_charge(m->engine, (uint64_t)(end - item));
+    engine_check(m->engine);
     if (*item == '%') return class_holds((unsigned char)item[1], (unsigned char)c);
     if (*item != '[') return *item == '.' || *item == c;
     return set_holds((const unsigned char *)item + 1, (const unsigned char *)end - 1,
@@ -138,7 +135,6 @@ static const char *match_again(const struct matcher *m, const char *at, int i)
     ptrdiff_t n = m->captures[i].bytes;
 
     if (n < 0 || n > m->end - at) return NULL;
-    engine_charge(m->engine, (uint64_t)n / SCANNED_STEP_BYTES);
     return memcmp(m->captures[i].at, at, (size_t)n) == 0 ? at + n : NULL;
 }
 
@@ -148,7 +144,7 @@ static const char *match_balanced(const struct matcher *m, const char *at, const
     if (pair[0] == '\0' || pair[1] == '\0') luaL_error(m->lua, "unbalanced pattern");
     if (at == m->end || *at != pair[0]) return NULL;
     for (int n_open = 1; ++at < m->end;) {
-        engine_charge(m->engine, 1);
+        engine_check(m->engine);
         n_open += *at == pair[1] ? -1 : *at == pair[0];
         if (n_open == 0) return at + 1;
     }
@@ -198,7 +194,7 @@ static const char *match_items(struct matcher *m, const char *at, const char *pa
     while (at != NULL && *pattern != '\0') {
         unsigned char next = (unsigned char)pattern[1];
 
-        engine_charge(m->engine, 1);
+        engine_check(m->engine);
         if (*pattern == '(') return match_capture(m, at, pattern);
         if (*pattern == ')') return match_capture_end(m, at, pattern);
         if (*pattern == '$' && next == '\0') return at == m->end ? at : NULL;
@@ -219,7 +215,7 @@ static const char *match_items(struct matcher *m, const char *at, const char *pa
 static const char *match_rest(struct matcher *m, const char *at, const char *pattern)
 {
     if (++m->depth > ENGINE_DEPTH_MAX) luaL_error(m->lua, "pattern too complex");
-    engine_charge(m->engine, 1);
+    engine_check(m->engine);
     at = match_items(m, at, pattern);
     m->depth--;
     return at;
@@ -276,9 +272,7 @@ static int pattern_search(lua_State *lua, bool is_find)
     matcher_init(&m, lua, subject);
     if (is_find && (lua_toboolean(lua, 4) || strpbrk(pattern.at, "^$*+?.([%-") == NULL)) {
         const char *found = memmem(at, (size_t)(m.end - at), pattern.at, pattern.bytes);
-        size_t n_scanned = pattern.bytes + (size_t)((found != NULL ? found : m.end) - at);
 
-        engine_charge(m.engine, n_scanned / SCANNED_STEP_BYTES);
         m.n_captures = 0;
         if (found != NULL) at = found, end = found + pattern.bytes;
     } else {
@@ -334,8 +328,8 @@ static void pattern_expand(const struct matcher *m, luaL_Buffer *out, const char
 {
     struct loom_span with = library_string(m->lua, 3);
 
-    engine_charge(m->engine, with.bytes);
     for (size_t i = 0; i < with.bytes; i++) {
+        engine_check(m->engine);
         if (with.at[i] != '%' || !isdigit((unsigned char)with.at[++i])) {
             luaL_addlstring(out, &with.at[i], 1);
             continue;
@@ -355,7 +349,6 @@ static void pattern_replace(const struct matcher *m, luaL_Buffer *out, const cha
         pattern_expand(m, out, at, end);
         return;
     }
-    engine_charge(m->engine, 20);
     if (lua_istable(lua, 3)) {
         matcher_push(m, 0, at, end);
         lua_gettable(lua, 3);
@@ -383,6 +376,7 @@ static int pattern_gsub(lua_State *lua)
 
     luaL_argcheck(lua, lua_isstring(lua, 3) || lua_istable(lua, 3) || lua_isfunction(lua, 3), 3,
                   "string/function/table expected");
+    engine_check_stack(lua);
     matcher_init(&m, lua, subject);
     luaL_buffinit(lua, &out);
     while (n < most) {

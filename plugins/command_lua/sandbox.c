@@ -1,19 +1,17 @@
-/* This file sets up Lua's standard libraries for scripts. It removes the functions that access the
- * system, and charges steps for functions that can take a long time.
+/* This file sets up Lua's standard libraries for scripts, and isolates the scripts that share a
+ * state from each other.
  *
- * As in Redis, globals and libraries are read-only: a script sees empty proxy tables that forward
- * reads to the real tables. Isolation does not depend on this, because every change that a run
- * makes to the Lua state is discarded afterwards. */
+ * A script can reach the globals and the libraries only through views: empty tables that forward
+ * reads to the real tables, refuse writes and hide their metatables. No function may return a real
+ * table or write to a view. The functions that could do so are replaced here, as are those that
+ * could run for long or overflow the C stack. Only listed functions of LuaJIT are exposed, so a new
+ * version of it adds none. */
 #include <lualib.h>
 #include <math.h>
+#include <time.h>
 
 #include "plugins/command_lua/convert.h"
-#include "plugins/command_lua/heap.h"
 #include "plugins/command_lua/library.h"
-
-#define STEP_SECONDS 2e-8 /* Duration of one step, as os.clock() reports it. */
-#define SORT_STEPS 100    /* Steps charged per element that table.sort sorts. */
-#define COMPILE_STEPS 8   /* Steps charged per byte of compiled source code. */
 
 /* ---- read-only tables ------------------------------------------------------------------------ */
 
@@ -36,11 +34,10 @@ void sandbox_forbid_unknown(lua_State *lua, int table)
     lua_setmetatable(lua, table);
 }
 
-/* getmetatable() of the view returns the view itself, so a script cannot modify the real
- * metatable. */
-void sandbox_protect(lua_State *lua)
+/* sandbox_make_view() turns the empty table on top of the stack into a view of the table below it,
+ * which it removes from the stack. getmetatable() of the view returns the view itself. */
+static void sandbox_make_view(lua_State *lua)
 {
-    lua_newtable(lua);
     lua_createtable(lua, 0, 3);
     lua_pushvalue(lua, -3);
     lua_setfield(lua, -2, "__index");
@@ -52,6 +49,12 @@ void sandbox_protect(lua_State *lua)
     lua_replace(lua, -2);
 }
 
+void sandbox_protect(lua_State *lua)
+{
+    lua_newtable(lua);
+    sandbox_make_view(lua);
+}
+
 static bool sandbox_is_view(lua_State *lua, int at)
 {
     if (!luaL_getmetafield(lua, at, "__newindex")) return false;
@@ -61,84 +64,150 @@ static bool sandbox_is_view(lua_State *lua, int at)
     return is;
 }
 
-/* ---- wrappers around Lua's functions --------------------------------------------------------- */
-
-/* sandbox_original() charges n_steps and calls the original Lua function, which every wrapper has
- * as its upvalue. */
-static int sandbox_original(lua_State *lua, int64_t n_steps)
+/* sandbox_check_writable() raises an error unless the first argument is a table and not a view. */
+static void sandbox_check_writable(lua_State *lua)
 {
-    if (n_steps > 0) engine_charge(engine_of(lua), (uint64_t)n_steps);
+    luaL_checktype(lua, 1, LUA_TTABLE);
+    if (sandbox_is_view(lua, 1)) sandbox_refuse(lua);
+}
+
+/* ---- wrappers around LuaJIT's functions ------------------------------------------------------ */
+
+/* Every wrapper has the original function as its upvalue. sandbox_original() runs it in the
+ * wrapper's own frame, which works only for a function that LuaJIT implements in C. */
+static int sandbox_original(lua_State *lua)
+{
+    engine_check_stack(lua);
     return lua_tocfunction(lua, lua_upvalueindex(1))(lua);
 }
 
-static int64_t sandbox_length(lua_State *lua)
+/* sandbox_nested() calls any kind of original function, in a frame of its own. */
+static int sandbox_nested(lua_State *lua)
 {
-    return lua_istable(lua, 1) ? (int64_t)lua_objlen(lua, 1) : 0;
+    engine_check_stack(lua);
+    lua_pushvalue(lua, lua_upvalueindex(1));
+    lua_insert(lua, 1);
+    lua_call(lua, lua_gettop(lua) - 1, LUA_MULTRET);
+    return lua_gettop(lua);
 }
 
-static int sandbox_change(lua_State *lua)
+static int sandbox_wrap(lua_State *lua)
 {
-    return sandbox_is_view(lua, 1) ? sandbox_refuse(lua) : sandbox_original(lua, 0);
+    luaL_checktype(lua, 1, LUA_TFUNCTION);
+    sandbox_nested(lua);
+    lua_pushcclosure(lua, sandbox_nested, 1);
+    return 1;
 }
 
-static int sandbox_walk(lua_State *lua) { return sandbox_original(lua, 4 * sandbox_length(lua)); }
-static int sandbox_rep(lua_State *lua) { return sandbox_original(lua, luaL_checkint(lua, 2)); }
-static int sandbox_format(lua_State *lua) { return sandbox_original(lua, 40 * lua_gettop(lua)); }
-/* sandbox_create() charges in advance, because a new coroutine starts its own instruction count for
- * the step hook. */
-static int sandbox_create(lua_State *lua) { return sandbox_original(lua, 500); }
+/* sandbox_setfenv() may change a function that later scripts would use, so it spoils the state. */
+static int sandbox_setfenv(lua_State *lua)
+{
+    engine_of(lua)->run.is_spoiled = true;
+    return sandbox_original(lua);
+}
 
+static int sandbox_less(lua_State *lua)
+{
+    lua_pushboolean(lua, lua_lessthan(lua, 1, 2));
+    return 1;
+}
+
+/* sandbox_sort() always supplies a comparison function, whose calls the hook can interrupt. */
 static int sandbox_sort(lua_State *lua)
 {
-    return sandbox_original(lua, SORT_STEPS * sandbox_length(lua));
+    sandbox_check_writable(lua);
+    if (lua_isnoneornil(lua, 2)) {
+        lua_settop(lua, 1);
+        lua_pushcfunction(lua, sandbox_less);
+    }
+    return sandbox_original(lua);
 }
 
-static int sandbox_insert(lua_State *lua)
-{
-    int64_t n_moved = lua_gettop(lua) == 3 ? sandbox_length(lua) - luaL_checkint(lua, 2) : 0;
-
-    return sandbox_original(lua, 2 * n_moved);
-}
-
-static int sandbox_remove(lua_State *lua)
-{
-    int first = luaL_optint(lua, 2, 0);
-
-    return sandbox_original(lua, first > 0 ? 2 * (sandbox_length(lua) - first) : 0);
-}
-
-/* sandbox_unpack() checks the number of results first, because that calculation overflows in Lua's
- * own unpack(). */
-static int sandbox_unpack(lua_State *lua)
-{
-    int64_t n = (int64_t)luaL_optint(lua, 3, (int)sandbox_length(lua)) - luaL_optint(lua, 2, 1);
-
-    if (n >= LUAI_MAXCSTACK) return luaL_error(lua, "too many results to unpack");
-    return sandbox_original(lua, n);
-}
-
-/* sandbox_collect() ignores attempts to tune the garbage collector, which would let a script cause
- * work that is not counted in steps. */
+/* sandbox_collect() ignores attempts to stop or tune the garbage collector, which would affect
+ * later scripts. */
 static int sandbox_collect(lua_State *lua)
 {
     const char *option = luaL_optstring(lua, 1, "collect");
-    size_t bytes = heap_contents(engine_of(lua)->heap).bytes;
+    const bool is_setting = strncmp(option, "set", 3) == 0;
 
-    if (strncmp(option, "set", 3) != 0)
-        return sandbox_original(lua, strcmp(option, "count") == 0 ? 0 : (int64_t)bytes / 8);
-    lua_pushinteger(lua, 200);
+    if (!is_setting && strcmp(option, "stop") != 0 && strcmp(option, "restart") != 0)
+        return sandbox_original(lua);
+    lua_pushinteger(lua, is_setting ? 200 : 0);
     return 1;
+}
+
+/* sandbox_tohex() limits bit.tohex() to eight digits, as Lua BitOp does. */
+static int sandbox_tohex(lua_State *lua)
+{
+    const double n_digits = luaL_optnumber(lua, 2, 8);
+
+    luaL_checknumber(lua, 1);
+    lua_settop(lua, 1);
+    lua_pushnumber(lua, fmax(-8, fmin(n_digits, 8)));
+    return sandbox_original(lua);
 }
 
 /* ---- functions of our own -------------------------------------------------------------------- */
 
-/* sandbox_pairs() implements pairs(), and iterates over the real table if it is given a read-only
- * view. Its upvalue is next(). */
+static int sandbox_rawset(lua_State *lua)
+{
+    sandbox_check_writable(lua);
+    luaL_checkany(lua, 2);
+    luaL_checkany(lua, 3);
+    lua_settop(lua, 3);
+    lua_rawset(lua, 1);
+    return 1;
+}
+
+static int sandbox_setmetatable(lua_State *lua)
+{
+    sandbox_check_writable(lua);
+    luaL_argcheck(lua, lua_isnil(lua, 2) || lua_istable(lua, 2), 2, "nil or table expected");
+    if (luaL_getmetafield(lua, 1, "__metatable"))
+        return luaL_error(lua, "cannot change a protected metatable");
+    lua_settop(lua, 2);
+    lua_setmetatable(lua, 1);
+    return 1;
+}
+
+/* sandbox_insert() implements table.insert(). A position far below 1, or a sparse table, makes it
+ * move billions of nils. */
+static int sandbox_insert(lua_State *lua)
+{
+    const int n = lua_gettop(lua);
+
+    sandbox_check_writable(lua);
+    if (n != 2 && n != 3) return luaL_error(lua, "wrong number of arguments to 'insert'");
+    const size_t length = lua_objlen(lua, 1);
+
+    luaL_argcheck(lua, length < INT32_MAX, 1, "table is too long");
+    const int end = (int)length + 1, at = n == 3 ? luaL_checkint(lua, 2) : end;
+
+    for (int i = end; i > at; i--) {
+        engine_check(engine_of(lua));
+        lua_rawgeti(lua, 1, i - 1);
+        lua_rawseti(lua, 1, i);
+    }
+    lua_rawseti(lua, 1, at);
+    return 0;
+}
+
+/* sandbox_pairs() implements pairs(). For a view, it iterates over a copy of the real table. Its
+ * upvalue is next(). */
 static int sandbox_pairs(lua_State *lua)
 {
     luaL_checktype(lua, 1, LUA_TTABLE);
+    lua_settop(lua, 1);
+    if (sandbox_is_view(lua, 1) && luaL_getmetafield(lua, 1, "__index")) {
+        lua_newtable(lua);
+        lua_replace(lua, 1);
+        for (lua_pushnil(lua); lua_next(lua, 2); lua_rawset(lua, 1)) {
+            lua_pushvalue(lua, -2);
+            lua_insert(lua, -2);
+        }
+    }
     lua_pushvalue(lua, lua_upvalueindex(1));
-    if (!sandbox_is_view(lua, 1) || !luaL_getmetafield(lua, 1, "__index")) lua_pushvalue(lua, 1);
+    lua_pushvalue(lua, 1);
     lua_pushnil(lua);
     return 3;
 }
@@ -148,55 +217,48 @@ static int sandbox_pairs(lua_State *lua)
 static int sandbox_pcall(lua_State *lua)
 {
     luaL_checkany(lua, 1);
+    engine_check_stack(lua);
     bool good = lua_pcall(lua, lua_gettop(lua) - 1, LUA_MULTRET, 0) == 0;
 
     if (!good && convert_field(lua, "err", LUA_TSTRING)) lua_replace(lua, -2);
-    if (!good) engine_charge(engine_of(lua), 50);
     lua_pushboolean(lua, good);
     lua_insert(lua, 1);
     return lua_gettop(lua);
 }
 
-int sandbox_load(lua_State *lua, struct loom_span code, const char *name)
+/* sandbox_xpcall() implements xpcall(). LuaJIT calls an error handler from C, and lets a handler
+ * that has caught an error be entered again. Every function that catches errors must therefore
+ * check the C stack. */
+static int sandbox_xpcall(lua_State *lua)
 {
-    engine_charge(engine_of(lua), COMPILE_STEPS * code.bytes);
-    if (code.bytes == 0 || code.at[0] != LUA_SIGNATURE[0])
-        return luaL_loadbuffer(lua, code.at, code.bytes, name);
-    lua_pushliteral(lua, "compiled code is not accepted");
-    return LUA_ERRSYNTAX;
+    luaL_checktype(lua, 2, LUA_TFUNCTION);
+    engine_check_stack(lua);
+    lua_pushvalue(lua, 2);
+    lua_insert(lua, 1);
+    lua_remove(lua, 3);
+    lua_pushboolean(lua, lua_pcall(lua, lua_gettop(lua) - 2, LUA_MULTRET, 1) == 0);
+    lua_replace(lua, 1);
+    return lua_gettop(lua);
 }
 
 static int sandbox_loadstring(lua_State *lua)
 {
     struct loom_span code = library_string(lua, 1);
 
-    if (sandbox_load(lua, code, luaL_optstring(lua, 2, code.at)) == 0) return 1;
+    engine_check_stack(lua); /* The parser catches errors. See sandbox_xpcall(). */
+    if (compile_text(lua, code, luaL_optstring(lua, 2, code.at)) == 0) return 1;
     lua_pushnil(lua);
     lua_insert(lua, -2);
     return 2;
 }
 
-/* sandbox_tostring() implements tostring(). It prints only the low 32 bits of an address, which are
- * the same on every node. */
-static int sandbox_tostring(lua_State *lua)
-{
-    char text[32];
-
-    luaL_checkany(lua, 1);
-    if (luaL_callmeta(lua, 1, "__tostring")) return 1;
-    if (lua_type(lua, 1) == LUA_TNUMBER) engine_charge(engine_of(lua), 50);
-    if (lua_topointer(lua, 1) == NULL) return sandbox_original(lua, 0);
-    snprintf(text, sizeof text, "%s: 0x%08x", luaL_typename(lua, 1),
-             (unsigned)(uintptr_t)lua_topointer(lua, 1));
-    lua_pushstring(lua, text);
-    return 1;
-}
-
+/* sandbox_clock() implements os.clock(), which returns the CPU time of the thread. */
 static int sandbox_clock(lua_State *lua)
 {
-    int64_t n_steps = LOOM_SCRIPT_STEPS - engine_of(lua)->run.script->steps_left;
+    struct timespec now;
 
-    lua_pushnumber(lua, (double)n_steps * STEP_SECONDS);
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
+    lua_pushnumber(lua, (double)now.tv_sec + (double)now.tv_nsec * 1e-9);
     return 1;
 }
 
@@ -208,6 +270,7 @@ static int sandbox_randomseed(lua_State *lua)
     return 0;
 }
 
+/* sandbox_random() uses the host's generator, which is seeded again for each run. */
 static int sandbox_random(lua_State *lua)
 {
     struct engine *e = engine_of(lua);
@@ -216,8 +279,6 @@ static int sandbox_random(lua_State *lua)
     if (n > 2) return luaL_error(lua, "wrong number of arguments");
     double x = (double)(loom_random(e->run.call) >> 11) * 0x1p-53;
 
-    /* Abort if the host has cancelled the script because it had no memory for the seed. */
-    engine_charge(e, 0);
     if (n > 0) {
         double low = n == 2 ? trunc(luaL_checknumber(lua, 1)) : 1;
         double high = trunc(luaL_checknumber(lua, n));
@@ -231,85 +292,116 @@ static int sandbox_random(lua_State *lua)
 
 /* ---- the globals ----------------------------------------------------------------------------- */
 
-/* sandbox_replace() replaces functions in the table on top of the stack. An entry with a NULL
- * function removes that function. */
-static void sandbox_replace(lua_State *lua, const luaL_Reg *all)
+/* sandbox_open_math() adds math.mod, which Lua 5.1 has and LuaJIT lacks. */
+static void sandbox_open_math(lua_State *lua)
 {
-    for (; all->name != NULL; all++) {
-        if (all->func != NULL) {
-            lua_getfield(lua, -1, all->func == sandbox_pairs ? "next" : all->name);
-            lua_pushcclosure(lua, all->func, 1);
-        } else {
-            lua_pushnil(lua);
-        }
-        lua_setfield(lua, -2, all->name);
-    }
+    lua_getfield(lua, -1, "fmod");
+    lua_setfield(lua, -2, "mod");
 }
 
 static const struct sandbox_library {
-    const char *name; /* Name of the library's table, or NULL for the global table. */
+    const char *name; /* Name of the library's table. */
+    const char *kept; /* The fields of LuaJIT's table that are exposed, each followed by a space. */
     void (*open)(lua_State *lua);
     const luaL_Reg *replaced;
 } sandbox_libraries[] = {
     /* clang-format off */
-    {NULL, NULL, (const luaL_Reg[]){
-        {"dofile", NULL}, {"loadfile", NULL}, {"load", NULL}, {"print", NULL}, {"newproxy", NULL},
+    {"_G", "_VERSION assert error gcinfo getfenv getmetatable ipairs next rawequal rawget select "
+           "tonumber tostring type unpack ", NULL, (const luaL_Reg[]){
         {"loadstring", sandbox_loadstring}, {"pairs", sandbox_pairs}, {"pcall", sandbox_pcall},
-        {"rawset", sandbox_change}, {"setmetatable", sandbox_change}, {"unpack", sandbox_unpack},
-        {"tostring", sandbox_tostring}, {"collectgarbage", sandbox_collect}, {0}}},
-    {"coroutine", NULL, (const luaL_Reg[]){
-        {"create", sandbox_create}, {"wrap", sandbox_create}, {0}}},
-    {"table", NULL, (const luaL_Reg[]){
-        {"insert", sandbox_insert}, {"remove", sandbox_remove}, {"sort", sandbox_sort},
-        {"concat", sandbox_walk}, {"maxn", sandbox_walk}, {"foreach", sandbox_walk},
-        {"foreachi", sandbox_walk}, {0}}},
-    {"string", pattern_open, (const luaL_Reg[]){
-        {"rep", sandbox_rep}, {"format", sandbox_format}, {0}}},
-    {"math", NULL, (const luaL_Reg[]){
-        {"random", sandbox_random}, {"randomseed", sandbox_randomseed}, {0}}},
-    {"os", NULL, (const luaL_Reg[]){{"clock", sandbox_clock}, {0}}},
-    {"redis", api_open, NULL}, {"cjson", json_open, NULL}, {"cmsgpack", msgpack_open, NULL},
-    {"struct", packing_open, NULL}, {"bit", bitop_open, NULL},
+        {"rawset", sandbox_rawset}, {"setmetatable", sandbox_setmetatable},
+        {"setfenv", sandbox_setfenv}, {"collectgarbage", sandbox_collect},
+        {"xpcall", sandbox_xpcall}, {0}}},
+    {"coroutine", "create running status yield ", NULL, (const luaL_Reg[]){
+        {"resume", sandbox_nested}, {"wrap", sandbox_wrap}, {0}}},
+    {"table", "concat foreach foreachi getn maxn remove ", NULL, (const luaL_Reg[]){
+        {"insert", sandbox_insert}, {"sort", sandbox_sort}, {0}}},
+    {"string", "byte char len lower rep reverse sub upper ", pattern_open, (const luaL_Reg[]){
+        {"format", sandbox_original}, {0}}},
+    {"math", "abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp huge ldexp log log10 "
+             "max min modf pi pow rad sin sinh sqrt tan tanh ", sandbox_open_math,
+        (const luaL_Reg[]){{"random", sandbox_random}, {"randomseed", sandbox_randomseed}, {0}}},
+    {"bit", "arshift band bnot bor bswap bxor lshift rol ror rshift tobit ", NULL,
+        (const luaL_Reg[]){{"tohex", sandbox_tohex}, {0}}},
+    {"os", "", NULL, (const luaL_Reg[]){{"clock", sandbox_clock}, {0}}},
+    {"redis", "", api_open, NULL}, {"cjson", "", json_open, NULL},
+    {"cmsgpack", "", msgpack_open, NULL}, {"struct", "", packing_open, NULL},
     /* clang-format on */
 };
 
-/* sandbox_fill() sets up one library. The table of globals must be the only value on the stack. */
-static void sandbox_fill(lua_State *lua, const struct sandbox_library *library)
+/* sandbox_push_library() pushes the real table of a library. */
+static void sandbox_push_library(lua_State *lua, const struct sandbox_library *library)
 {
-    if (library->name == NULL) {
-        sandbox_replace(lua, library->replaced);
-        return;
+    luaL_findtable(lua, LUA_GLOBALSINDEX, library->name, 0);
+    const int original = lua_gettop(lua);
+
+    lua_newtable(lua);
+    for (const char *at = library->kept, *end; (end = strchr(at, ' ')) != NULL; at = end + 1) {
+        lua_pushlstring(lua, at, (size_t)(end - at));
+        lua_pushvalue(lua, -1);
+        lua_rawget(lua, original);
+        lua_rawset(lua, -3);
     }
-    luaL_findtable(lua, 1, library->name, 0);
     if (library->open != NULL) library->open(lua);
-    if (library->replaced != NULL) sandbox_replace(lua, library->replaced);
+    for (const luaL_Reg *at = library->replaced; at != NULL && at->name != NULL; at++) {
+        lua_getfield(lua, original, at->func == sandbox_pairs ? "next" : at->name);
+        lua_pushcclosure(lua, at->func, 1);
+        lua_setfield(lua, -2, at->name);
+    }
+    lua_remove(lua, original);
+}
+
+/* sandbox_protect_strings() makes the view on top of the stack provide the methods of strings, and
+ * hides their metatable behind another view. */
+static void sandbox_protect_strings(lua_State *lua)
+{
+    lua_pushliteral(lua, "");
+    lua_createtable(lua, 0, 2);
+    luaL_getmetafield(lua, -3, "__index");
+    lua_setfield(lua, -2, "__index");
+    lua_createtable(lua, 0, 1);
+    lua_pushvalue(lua, -4);
+    lua_setfield(lua, -2, "__index");
     sandbox_protect(lua);
-    lua_setfield(lua, 1, library->name);
+    lua_setfield(lua, -2, "__metatable");
+    lua_setmetatable(lua, -2);
+    lua_pop(lua, 1);
+}
+
+/* sandbox_protect_globals() turns LuaJIT's own table of globals into the view. A new table would
+ * not do, because getfenv() returns the old one for some built-in functions. */
+static void sandbox_protect_globals(lua_State *lua)
+{
+    for (lua_pushnil(lua); lua_next(lua, LUA_GLOBALSINDEX);) {
+        lua_pop(lua, 1);
+        lua_pushvalue(lua, -1);
+        lua_pushnil(lua);
+        lua_rawset(lua, LUA_GLOBALSINDEX);
+    }
+    lua_pushvalue(lua, ENGINE_GLOBALS);
+    lua_pushvalue(lua, LUA_GLOBALSINDEX);
+    sandbox_make_view(lua);
+    lua_setfield(lua, ENGINE_GLOBALS, "_G");
+    sandbox_forbid_unknown(lua, ENGINE_GLOBALS);
 }
 
 void sandbox_open(lua_State *lua)
 {
-    static const lua_CFunction own[] = {luaopen_base, luaopen_table, luaopen_string, luaopen_math};
+    static const lua_CFunction own[] = {luaopen_base, luaopen_table, luaopen_string, luaopen_math,
+                                        luaopen_bit};
 
     for (size_t i = 0; i < sizeof own / sizeof *own; i++) {
         lua_pushcfunction(lua, own[i]);
         lua_call(lua, 0, 0);
     }
-    lua_pushvalue(lua, LUA_GLOBALSINDEX);
-    for (size_t i = 0; i < sizeof sandbox_libraries / sizeof *sandbox_libraries; i++)
-        sandbox_fill(lua, &sandbox_libraries[i]);
-    lua_getfield(lua, 1, "redis");
-    lua_setfield(lua, 1, "server");
-    /* Create KEYS and ARGV now, so that a run need not add them to the table. */
-    lua_pushboolean(lua, false);
-    lua_setfield(lua, 1, "KEYS");
-    lua_pushboolean(lua, false);
-    lua_setfield(lua, 1, "ARGV");
-
-    sandbox_forbid_unknown(lua, 1);
-    lua_pushvalue(lua, 1);
-    sandbox_protect(lua);
-    lua_pushvalue(lua, -1);
-    lua_setfield(lua, 1, "_G");
-    lua_replace(lua, LUA_GLOBALSINDEX);
+    sandbox_push_library(lua, &sandbox_libraries[0]);
+    for (size_t i = 1; i < sizeof sandbox_libraries / sizeof *sandbox_libraries; i++) {
+        sandbox_push_library(lua, &sandbox_libraries[i]);
+        sandbox_protect(lua);
+        if (sandbox_libraries[i].open == pattern_open) sandbox_protect_strings(lua);
+        lua_setfield(lua, ENGINE_GLOBALS, sandbox_libraries[i].name);
+    }
+    lua_getfield(lua, ENGINE_GLOBALS, "redis");
+    lua_setfield(lua, ENGINE_GLOBALS, "server");
+    sandbox_protect_globals(lua);
 }

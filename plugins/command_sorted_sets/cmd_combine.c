@@ -16,6 +16,8 @@ enum aggregate { AGGREGATE_SUM, AGGREGATE_MIN, AGGREGATE_MAX };
 
 /* Number of members of the first input that are looked up in the other inputs as one batch. */
 #define FILTER_BATCH 1024
+/* Work on fewer members than this is not worth a call of loom_interrupted(). */
+#define POLL_MEMBERS 64
 
 struct input {
     struct loom_held held;
@@ -175,8 +177,11 @@ static int filter_first(struct combination *c)
         struct member *batch = c->members + (counts ? 0 : c->n_members);
         size_t n = count - first < FILTER_BATCH ? count - first : FILTER_BATCH;
         if (read_input(c->call, &c->inputs[0], first, n, batch)) return LOOM_E_NOMEM;
-        for (uint32_t i = 1; n && i < c->n_inputs; i++)
+        for (uint32_t i = 1; n && i < c->n_inputs; i++) {
+            if ((count > POLL_MEMBERS || i % POLL_MEMBERS == 0) && loom_interrupted(c->call))
+                return LOOM_E_CANCELLED;
             n = filter_members(c, &c->inputs[i], batch, n);
+        }
         c->n_members += n;
     }
     if (c->n_members > limit) c->n_members = limit;
@@ -206,6 +211,7 @@ static int unite(struct combination *c)
     if (!all || !(c->members = loom_scratch(c->call, n * sizeof *c->members))) return LOOM_E_NOMEM;
     n = 0;
     for (uint32_t i = 0; i < c->n_inputs; i++) {
+        if (n > POLL_MEMBERS && loom_interrupted(c->call)) return LOOM_E_CANCELLED;
         if (read_input(c->call, &c->inputs[i], 0, c->inputs[i].count, c->members))
             return LOOM_E_NOMEM;
         for (size_t j = 0; j < c->inputs[i].count; j++)
@@ -213,6 +219,7 @@ static int unite(struct combination *c)
                 (struct occurrence){c->members[j], collection_hash(c->members[j].name) << 32 | i};
     }
     qsort(all, n, sizeof *all, compare_occurrences);
+    if (n > POLL_MEMBERS && loom_interrupted(c->call)) return LOOM_E_CANCELLED;
     for (size_t i = 0; i < n;) {
         struct member member = all[i].member;
         while (++i < n && span_equal(all[i].member.name, member.name))
@@ -241,6 +248,7 @@ static void combine(struct loom_call *call, enum operation operation, enum outpu
         return;
     }
     qsort(c.members, c.n_members, sizeof *c.members, compare_members);
+    if (c.n_members > POLL_MEMBERS && loom_interrupted(call)) return;
     if (output == OUTPUT_STORE) {
         sorted_set_store(call, 0, c.members, c.n_members, call->name);
         return;

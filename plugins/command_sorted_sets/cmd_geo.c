@@ -44,10 +44,7 @@ void geo_reply_distance(struct loom_call *call, double distance)
 {
     char text[32]; /* The longest distance, half the equator, has 8 integer digits in feet. */
     long long n = llrint(distance * 10000);
-    /* Before epoch 3 of this plugin, one distance in 100,000 was rounded differently from Valkey. A
-     * script may have stored such a result, so calls of an older epoch keep the old rounding. */
-    int bytes = call->epoch < 3 ? snprintf(text, sizeof text, "%.4f", distance)
-                                : snprintf(text, sizeof text, "%lld.%04lld", n / 10000, n % 10000);
+    int bytes = snprintf(text, sizeof text, "%lld.%04lld", n / 10000, n % 10000);
 
     loom_reply_bulk(call, text, (size_t)bytes);
 }

@@ -349,6 +349,7 @@ int sorted_set_cut(struct collection *set, uint32_t key, uint64_t first, uint64_
      * are then removed, or none. */
     for (uint64_t i = 0; !rc && i < n && !collection_is_packed(set); i++) {
         collection_seek(set, SORTED_SET_BY_SCORE, first + i, &at);
+        if (i == 0 && n > 1 && (rc = cursor_expect_removal(&at, n))) break;
         if (!(rc = cursor_prepare_removal(&at)) && find_named(set, member_at(&at), &named))
             rc = cursor_prepare_removal(&named);
     }

@@ -111,10 +111,10 @@ static void run_xackdel(struct loom_call *call) { delete_entries(call, true); }
 #define IDS "[KEEPREF|DELREF|ACKED] IDS numids id [id ...]"
 /* clang-format off */
 const struct loom_command stream_delete_commands[] = {
-    {"xdelex", run_xdelex, -5, LOOM_CMD_FAST | LOOM_CMD_SINCE(2), UPDATES, "8.2.0", "key " IDS,
+    {"xdelex", run_xdelex, -5, LOOM_CMD_FAST, UPDATES, "8.2.0", "key " IDS,
      "Deletes stream entries, with a choice of how to treat references from consumer groups.",
      LOOM_USES(LOOM_USE_WRITE)},
-    {"xackdel", run_xackdel, -6, LOOM_CMD_FAST | LOOM_CMD_SINCE(2), UPDATES, "8.2.0",
+    {"xackdel", run_xackdel, -6, LOOM_CMD_FAST, UPDATES, "8.2.0",
      "key group " IDS,
      "Acknowledges stream entries for a consumer group, and deletes them as XDELEX does.",
      LOOM_USES(LOOM_USE_WRITE)},

@@ -172,21 +172,24 @@ static int append_entry(struct stream *s, struct stream_id id, struct words word
     size_t bytes = chunk_write_entry(NULL, chunk.id, id, words, own_names);
     if (chunk.added >= CHUNK_ENTRIES || chunk.entries.bytes + bytes > CHUNK_ENTRIES_BYTES)
         return begin_chunk(s, id, words);
-    char *in_place = NULL;
+    char entry[CHUNK_ENTRIES_BYTES], counts[CHUNK_COUNTS_BYTES];
+    chunk_write_entry(entry, chunk.id, id, words, own_names);
+    counts[CHUNK_LIVE_AT] = (char)(chunk.live + 1);
+    counts[CHUNK_ADDED_AT] = (char)(chunk.added + 1);
     /* If a corrupt chunk is too short for its counts, chunk.whole points to a substitute and cannot
      * be extended in place. */
-    int rc = chunk.whole.at == at.element.value.at ? cursor_extend_value(&at, bytes, &in_place) : 0;
-    char *to = rc || in_place ? in_place : buffer_of(s, chunk.whole.bytes + bytes);
-    if (!to) return rc ? rc : LOOM_E_NOMEM;
-    if (!in_place) {
-        /* Decode the chunk again, because its leaf may have been copied. */
-        chunk_read(&at.element, &chunk);
-        memcpy(to, chunk.whole.at, chunk.whole.bytes);
-    }
-    chunk_write_entry(to + chunk.whole.bytes, chunk.id, id, words, own_names);
-    to[CHUNK_LIVE_AT]++;
-    to[CHUNK_ADDED_AT]++;
-    return in_place ? 0 : cursor_set_value(&at, span_of(to, chunk.whole.bytes + bytes));
+    int rc = chunk.whole.at == at.element.value.at
+                 ? cursor_extend_value(&at, span_of(counts, sizeof counts), span_of(entry, bytes))
+                 : 0;
+    if (rc) return rc < 0 ? rc : 0;
+    char *to = buffer_of(s, chunk.whole.bytes + bytes);
+    if (!to) return LOOM_E_NOMEM;
+    /* Decode the chunk again, because its leaf may have been copied. */
+    chunk_read(&at.element, &chunk);
+    memcpy(to, chunk.whole.at, chunk.whole.bytes);
+    memcpy(to, counts, sizeof counts);
+    memcpy(to + chunk.whole.bytes, entry, bytes);
+    return cursor_set_value(&at, span_of(to, chunk.whole.bytes + bytes));
 }
 
 /* undo_header_on_error() restores the old header if rc is an error, and returns rc. Callers save

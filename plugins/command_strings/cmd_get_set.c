@@ -35,8 +35,6 @@ __attribute__((noinline)) static void set_with_options(struct loom_call *call)
     struct set_options parsed;
     uint64_t expires_ms;
 
-    /* A log entry of an older epoch must fail here as it does on a node of that epoch. */
-    if (call->epoch < 5) allowed &= ~(uint32_t)SET_OPTION_SINCE_5;
     if (set_options_parse(call, 3, allowed, &parsed) != 0) return;
     if (set_options_expiry(call, &parsed, &expires_ms) != 0) return;
     int may = may_set(call, &parsed);

@@ -13,7 +13,6 @@
 #include "plugins/keyspace/keyspace.h"
 
 #define DUMP_SMALL_BYTES 1024u
-#define RDB_TYPE_NONE 0xffu /* In an RDB file it marks the end, so no type will ever have it. */
 
 /* ---- DUMP ----------------------------------------------------------------------------------- */
 
@@ -132,17 +131,6 @@ static bool parse_ttl(struct call *call, struct restore *ret)
     return true;
 }
 
-/* reuse_payload() turns a large payload's buffer into the value, to avoid a copy. */
-static void reuse_payload(const struct call *call, struct store_put *put)
-{
-    struct loom_blob *blob = call_spare_blob(call, 3);
-
-    if (blob == NULL) return;
-    put->value.at = memmove(loom_blob_at(blob), put->value.at, put->value.bytes);
-    blob->bytes = put->value.bytes;
-    put->blob = blob;
-}
-
 /* notify_restored() sends the keyspace event. Restoring a key that has already expired only deletes
  * the old value. */
 static void notify_restored(const struct call *call, const struct restore *restore, bool replaced)
@@ -168,8 +156,6 @@ static int store_restored(struct call *call, const struct restore *restore,
         if (rc != 0) goto out;
         put.value = slice_of(loom_blob_at(blob), string->bytes);
         put.blob = blob;
-    } else {
-        reuse_payload(call, &put);
     }
     put.old = partition_find(key, STORE_PEEK);
     if (put.expires_ms == 0 || put.expires_ms > call->now_ms) rc = partition_put(key, &put, NULL);
@@ -210,19 +196,6 @@ static void restore_typed(struct call *call, const struct restore *restore)
     else reply_restored(call, restore);
 }
 
-/* is_busy() returns true if the key exists. In a dry run before logging it returns false for a
- * collection, because the key may be deleted before the entry is applied, and the memory must then
- * be available. */
-static bool is_busy(const struct call *call)
-{
-    const struct partition *p = call->keys[0].partition;
-    struct slice payload = call->argv[3];
-
-    if (p->dry_run != NULL && p->logged && payload.bytes > 0 && payload.at[0] != RDB_TYPE_STRING)
-        return false;
-    return partition_find(&call->keys[0], STORE_PEEK) != NULL;
-}
-
 static void run_restore(struct call *call)
 {
     struct restore restore = {.access.count = ACCESS_COUNT_NEW};
@@ -230,7 +203,7 @@ static void run_restore(struct call *call)
     int rc;
 
     if (!parse_options(call, &restore)) return;
-    if (!restore.replace && is_busy(call)) {
+    if (!restore.replace && partition_find(&call->keys[0], STORE_PEEK) != NULL) {
         reply_error(call->reply, "BUSYKEY Target key name already exists.");
         return;
     }
@@ -240,9 +213,7 @@ static void run_restore(struct call *call)
         return;
     }
     rc = rdb_parse(call->argv[3], STORE_VALUE_MAX, &string);
-    /* With one_db, members of the previous release may also apply this entry, and they support only
-     * strings. */
-    if (rc == LOOM_E_UNSUPPORTED && !call->session->one_db) {
+    if (rc == LOOM_E_UNSUPPORTED) {
         restore_typed(call, &restore);
         return;
     }
@@ -250,27 +221,6 @@ static void run_restore(struct call *call)
     if (rc == LOOM_E_UNSUPPORTED || rc == LOOM_E_CORRUPT) call_error(call, "Bad data format");
     else if (rc != 0) call_failed(call, rc);
     else reply_restored(call, &restore);
-}
-
-static bool is_of_missing_type(struct slice payload)
-{
-    const char *name = rdb_type_name(payload);
-
-    return name != NULL && types_find(slice_of_text(name)) == NULL &&
-           (rdb_verify(payload) || rdb_is_newer(payload));
-}
-
-/* void_payload() replaces the payload with one of an invalid type. RESTORE fails while the plugin
- * for its type is disabled, and must fail in the same way if the WAL is later replayed with that
- * plugin enabled. */
-static int void_payload(struct call *call, struct normalized *n, uint32_t arg)
-{
-    n->payload = blob_new(1 + RDB_TAIL_BYTES);
-    if (n->payload == NULL) return LOOM_E_NOMEM;
-    char *at = loom_blob_at(n->payload);
-
-    *at = (char)RDB_TYPE_NONE;
-    return normalize_replace(call, n, arg, slice_of(at, rdb_seal(at, 1, 0)), n->payload);
 }
 
 /* normalize_restore() gives the payload an RDB version that every LoomCache release accepts. That
@@ -283,9 +233,7 @@ static int normalize_restore(struct call *call, struct normalized *n)
     if (call->argc <= key + 2) return 0; /* Nothing has checked the arity of a wrapped command. */
     struct slice payload = call->argv[key + 2];
 
-    if (is_of_missing_type(payload) && store_logged(call->store)) {
-        if (void_payload(call, n, key + 2) != 0) return LOOM_E_NOMEM;
-    } else if (rdb_is_newer(payload)) {
+    if (rdb_is_newer(payload)) {
         n->payload = blob_new(payload.bytes);
         if (n->payload == NULL) return LOOM_E_NOMEM;
         payload.at = memcpy(loom_blob_at(n->payload), payload.at, payload.bytes);

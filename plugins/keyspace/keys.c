@@ -3,7 +3,6 @@
  *
  * Iteration is in scan.c, and expiry is in expire.c. */
 #include "core/base/mem.h"
-#include "core/command/build_quota.h"
 #include "core/command/call.h"
 #include "core/command/session.h"
 #include "core/store/types.h"
@@ -58,17 +57,19 @@ static void run_type(struct call *call)
  *
  * Any write to a partition may move or evict e, so a small value is copied to a temporary buffer
  * first. A large value (a blob or an object) is shared by reference instead. */
-static int copy_value(struct partition *p, loom_entry *e, const struct store_key *to, bool borrow)
+static int copy_value(const struct store_key *from, loom_entry *e, const struct store_key *to,
+                      bool borrow)
 {
     char small[COPY_SMALL_BYTES], *copy = small;
     struct value_view view;
-    int rc = value_read(p, e, &view);
+    int rc = value_read(from->partition, e, &view);
 
     if (rc != 0) return rc;
     struct store_put put = {.value = {view.at, view.bytes},
                             .blob = view.blob != NULL ? loom_blob_hold(view.blob) : NULL,
                             .expires_ms = loom_entry_expires_ms(e),
                             .borrow = borrow,
+                            .from = from,
                             .kind = call_is_string(e) ? LOOM_TYPE_STRING : loom_entry_type(e)};
 
     /* The value is stored inline in the entry. */
@@ -92,7 +93,7 @@ static int copy_value(struct partition *p, loom_entry *e, const struct store_key
 static int move_entry(const struct store_key *from, loom_entry *e, const struct store_key *to,
                       const char *const events[2])
 {
-    int rc = copy_value(from->partition, e, to, true);
+    int rc = copy_value(from, e, to, true);
 
     if (rc != 0) return rc;
     e = partition_find(from, STORE_PEEK);
@@ -146,15 +147,6 @@ static bool parse_db(struct call *call, uint32_t arg, const char *not_a_number, 
     return true;
 }
 
-/* one_db() replies with an error and returns true if members of the previous release may also apply
- * this entry, because they refuse commands across databases. */
-static bool one_db(struct call *call, const char *operation)
-{
-    if (!call->session->one_db) return false;
-    call_error(call, "%s is not allowed until all nodes of the cluster are upgraded", operation);
-    return true;
-}
-
 static bool parse_copy(struct call *call, uint8_t *ret_db, bool *ret_replace)
 {
     *ret_db = call->session->db;
@@ -185,7 +177,6 @@ static void run_copy(struct call *call)
     int rc;
 
     if (!parse_copy(call, &db, &replace)) return;
-    if (db != 0 && one_db(call, "Copying to another database")) return;
     if (db == call->session->db && same_name(call)) {
         same_objects(call);
         return;
@@ -197,11 +188,7 @@ static void run_copy(struct call *call)
         reply_int(call->reply, 0);
         return;
     }
-    /* A copied string is duplicated in full at its first change. A copied object keeps sharing its
-     * unchanged parts. */
-    if (call_is_string(e) && !build_quota_check(call)) return;
-    if (call_is_string(e)) build_quota_spend(call, value_bytes(e));
-    rc = copy_value(call->keys[0].partition, e, &to, false);
+    rc = copy_value(&call->keys[0], e, &to, false);
     if (rc == 0) observer_event(&to, LOOM_EVENT_GENERIC, "copy_to");
     if (rc != 0) call_failed(call, rc);
     else reply_int(call->reply, 1);
@@ -214,7 +201,7 @@ static void run_move(struct call *call)
     uint8_t db = 0;
     int rc;
 
-    if (one_db(call, "MOVE") || !parse_db(call, 2, NULL, &db)) return;
+    if (!parse_db(call, 2, NULL, &db)) return;
     if (db == call->session->db) {
         same_objects(call);
         return;
@@ -241,28 +228,13 @@ static void run_select(struct call *call)
     reply_ok(call->reply);
 }
 
-/* forget_versions() invalidates the WATCH versions of a whole database. Only a cluster keeps
- * versions, and there a call covers one Raft group. */
-static void forget_versions(const struct call *call, int db, bool absent_too)
-{
-    struct versions *versions = store_partition(call->store, call_first(call))->versions;
-
-    if (versions != NULL) versions_forget_db(versions, db, absent_too);
-}
-
 static void run_swapdb(struct call *call)
 {
     uint8_t a = 0, b = 0;
 
-    if (one_db(call, "SWAPDB")) return;
     if (!parse_db(call, 1, "invalid first DB index", &a)) return;
     if (!parse_db(call, 2, "invalid second DB index", &b)) return;
     store_swap_dbs(call->store, a, b);
-    if (a != b) {
-        forget_versions(call, a, true);
-        forget_versions(call, b, true);
-        observer_changed_all(store_partition(call->store, call_first(call)));
-    }
     reply_ok(call->reply);
 }
 
@@ -274,17 +246,11 @@ static void flush(struct call *call, int db)
         call_syntax_error(call);
         return;
     }
-    for (uint32_t i = call_first(call); i < call_end(call); i++)
-        partition_clear(store_partition(call->store, i), db);
-    forget_versions(call, db < 0 ? db : call->session->db, false);
-    observer_changed_all(store_partition(call->store, call_first(call)));
+    store_flush(call->store, call_first(call), call_end(call) - call_first(call), db);
     reply_ok(call->reply);
 }
 
-static void run_flushdb(struct call *call)
-{
-    flush(call, store_db(call->store, call->session->db));
-}
+static void run_flushdb(struct call *call) { flush(call, call->session->db); }
 static void run_flushall(struct call *call) { flush(call, -1); }
 
 /* ---- the table ------------------------------------------------------------------------------ */
@@ -323,7 +289,7 @@ const struct command keyspace_key_commands[] = {
             "Selects this connection's database, from 0 to 15.", .shape = SHAPE_CHOOSES_DB),
     CMD_DEF("swapdb", run_swapdb, 3, COMMAND_WRITE | COMMAND_FAST | COMMAND_ALL_KEYS, "server",
             "4.0.0", "index1 index2", "Swaps two databases for all connections.",
-            .acl.categories = LOOM_CATEGORY_DANGEROUS, .shape = SHAPE_TWO_DBS, .swaps_dbs = true),
+            .acl.categories = LOOM_CATEGORY_DANGEROUS, .shape = SHAPE_TWO_DBS),
     CMD_DEF("flushdb", run_flushdb, -1, COMMAND_WRITE | COMMAND_ALL_KEYS, "server", "1.0.0",
             "[ASYNC | SYNC]", "Deletes all keys of the selected database.",
             .acl.categories = LOOM_CATEGORY_DANGEROUS),

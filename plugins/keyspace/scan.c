@@ -22,6 +22,7 @@
 #include "core/base/glob.h"
 #include "core/command/command.h"
 #include "core/command/session.h"
+#include "core/command/unit.h"
 #include "core/store/types.h"
 #include "plugins/keyspace/keyspace.h"
 
@@ -40,6 +41,7 @@
 #define SCAN_STEPS_MAX 65536u
 #define SCAN_OUTPUT_BYTES (1u << 20)
 
+#define POLL_STEPS 64u /* KEYS polls for a timeout after this many buckets. */
 #define RANDOM_DRAWS 8u
 #define SEARCH_STEPS_PER_LOCK 256u
 
@@ -223,9 +225,12 @@ static void run_keys(struct call *call)
         call_failed(call, LOOM_E_NOMEM);
         return;
     }
-    size_t header_at = reply_later(call->reply);
+    size_t reply_start = call->reply->bytes, header_at = reply_later(call->reply);
+    uint32_t n_steps = 0;
+    struct unit unit;
 
-    for (uint32_t i = call_first(call); i < call_end(call); i++) {
+    unit_begin(&unit, call, UNIT_COMMAND, false);
+    for (uint32_t i = call_first(call); i < call_end(call) && !unit_current->stop; i++) {
         struct partition *p = store_partition(call->store, i);
         uint64_t cursor = 0;
 
@@ -235,10 +240,12 @@ static void run_keys(struct call *call)
         call_lock(call, p);
         scan.db = physical_db(call);
         do cursor = partition_scan(p, cursor, scan_each, &scan);
-        while (cursor != 0 && !call->reply->failed);
+        while (cursor != 0 && !call->reply->failed &&
+               (++n_steps % POLL_STEPS != 0 || !unit_poll()));
         call_unlock(call, p);
     }
     reply_array_at(call->reply, header_at, scan.n_found);
+    unit_end(&unit, reply_start);
     glob_free(scan.glob);
 }
 

@@ -183,6 +183,7 @@ void broker_unsubscribe(struct broker *b, struct subscriber *s, enum topic_kind 
 /* ---- messages -------------------------------------------------------------------------------- */
 
 struct publication {
+    bool only_counts; /* True if the receivers are counted, but get no message. */
     struct slice channel, text;
     /* A shared copy of a large message, created for its first subscriber. */
     struct loom_blob *shared;
@@ -214,7 +215,8 @@ static void topic_deliver(struct broker *b, const struct topic *topic, struct pu
 
     if (topic == NULL) return;
     p->n_remote += topic->n_remote;
-    if (topic->n_subscriptions == 0) return;
+    p->n_receivers += topic->n_subscriptions;
+    if (topic->n_subscriptions == 0 || p->only_counts) return;
     if (p->shared == NULL && p->text.bytes >= SHARED_BYTES_MIN) {
         /* If this allocation fails, each subscriber gets its own copy. */
         p->shared = blob_new(p->text.bytes);
@@ -227,7 +229,6 @@ static void topic_deliver(struct broker *b, const struct topic *topic, struct pu
         if (same->bytes > 0) reply_raw(out, same->at, same->bytes);
         else *same = push_write(out, topic, p);
     }
-    p->n_receivers += topic->n_subscriptions;
 }
 
 static void patterns_deliver(struct broker *b, struct publication *p)
@@ -240,6 +241,17 @@ static void patterns_deliver(struct broker *b, struct publication *p)
         LIST_FOREACH (pattern, &prefix->patterns, of_prefix)
             if (glob_match(pattern->glob, p->channel)) topic_deliver(b, pattern, p);
     }
+}
+
+uint64_t broker_count_receivers(struct broker *b, enum topic_kind kind, struct slice channel)
+{
+    struct publication p = {.only_counts = true, .channel = channel};
+
+    pthread_mutex_lock(&b->lock);
+    topic_deliver(b, broker_find(b, kind, channel), &p);
+    if (kind == TOPIC_CHANNEL && b->n_topics[TOPIC_PATTERN] > 0) patterns_deliver(b, &p);
+    pthread_mutex_unlock(&b->lock);
+    return p.n_receivers + p.n_remote;
 }
 
 uint64_t broker_publish(struct broker *b, struct loop *current_loop, enum topic_kind kind,

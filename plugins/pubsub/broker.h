@@ -130,5 +130,7 @@ void broker_unsubscribe(struct broker *b, struct subscriber *s, enum topic_kind 
  * Returns: the number of receivers on all nodes. */
 uint64_t broker_publish(struct broker *b, struct loop *current_loop, enum topic_kind kind,
                         struct slice channel, struct slice text);
+/* broker_count_receivers() returns what broker_publish() would return, but sends nothing. */
+uint64_t broker_count_receivers(struct broker *b, enum topic_kind kind, struct slice channel);
 
 #endif

@@ -20,6 +20,23 @@ int publish_receive(void *arg, struct slice payload)
     return 0;
 }
 
+static void publish_to_nodes(struct server *server, const struct slice *parts, size_t n_parts)
+{
+    if (server->cluster == NULL) return;
+    uint32_t n_dropped =
+        server->broadcast->to_all(server->cluster, BROADCAST_MESSAGE, parts, n_parts);
+
+    if (n_dropped > 0)
+        __atomic_fetch_add(&broker_of(server)->n_dropped, n_dropped, __ATOMIC_RELAXED);
+}
+
+static void publish_held(void *server, struct slice payload)
+{
+    publish_to_nodes(server, &payload, 1);
+    publish_receive(broker_of(server), payload);
+}
+
+/* A message from a script or a transaction is held until their writes can no longer be undone. */
 static void publish_message(struct call *call, enum topic_kind kind)
 {
     struct server *server = server_of(call);
@@ -32,26 +49,26 @@ static void publish_message(struct call *call, enum topic_kind kind)
                    BROKER_NAME_MAX);
         return;
     }
-    /* A follower or a recovery is applying the script. Only the node that replies to the client
-     * publishes. */
+    /* The simulator and the tools run commands without a server. */
     if (server == NULL) {
         reply_int(call->reply, 0);
         return;
     }
     struct broker *b = broker_of(server);
 
-    if (server->cluster != NULL) {
-        const char *refusal = call->applying ? NULL : server->broadcast->refusal(server->cluster);
-
-        if (refusal != NULL) {
-            reply_error(call->reply, "%s", refusal);
-            return;
-        }
-        uint32_t n_dropped =
-            server->broadcast->to_all(server->cluster, BROADCAST_MESSAGE, parts, 3);
-
-        if (n_dropped > 0) __atomic_fetch_add(&b->n_dropped, n_dropped, __ATOMIC_RELAXED);
+    if (effects_hold(publish_held, server, parts, 3)) {
+        reply_int(call->reply, (int64_t)broker_count_receivers(b, kind, channel));
+        return;
     }
+    const char *refusal = server->cluster != NULL && !call->detached
+                              ? server->broadcast->refusal(server->cluster)
+                              : NULL;
+
+    if (refusal != NULL) {
+        reply_error(call->reply, "%s", refusal);
+        return;
+    }
+    publish_to_nodes(server, parts, 3);
     struct loop *current_loop = call->detached ? NULL : conn_of(call->session)->loop;
 
     reply_int(call->reply, (int64_t)broker_publish(b, current_loop, kind, channel, text));
@@ -122,7 +139,7 @@ static void run_numpat(struct call *call)
 
 #define PUBSUB_COMMAND(name, run, arity, flags, since, syntax, ...)                                \
     CMD_DEF(name, run, arity, COMMAND_LOADING | (flags), "pubsub", since, syntax, __VA_ARGS__)
-#define PUBLISHES (COMMAND_FAST | COMMAND_PUBLISHES | COMMAND_PROTOCOL_2)
+#define PUBLISHES (COMMAND_FAST | COMMAND_PUBLISHES)
 
 static const struct command pubsub_subcommands[] = {
     PUBSUB_COMMAND("pubsub|channels", run_channels, -2, 0, "2.8.0", "[pattern]",

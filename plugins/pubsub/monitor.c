@@ -98,7 +98,8 @@ bool monitor_arrived(struct call *call, bool is_retry)
 
 void monitor_nested(const struct call *call)
 {
-    if (call->ordinal > 0 && !call->suppress_events && is_watched(call)) monitors_show(call, "lua");
+    if (call->is_from_script && !call->suppress_events && is_watched(call))
+        monitors_show(call, "lua");
 }
 
 static void monitor_count(struct broker *b, struct conn *conn, bool on)

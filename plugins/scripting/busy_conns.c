@@ -7,22 +7,32 @@
 
 #include "core/server/conn_filter.h"
 #include "core/server/conn_requests.h"
+#include "core/server/conn_unauth.h"
+#include "core/server/listen.h"
 #include "core/server/login.h"
 
 #define INPUT_BYTES 16384u
 /* No further command is answered once the replies reach this size, so that an empty socket accepts
  * them in one send(). */
 #define OUTPUT_BYTES 2048u
+#define OPENS_MAX 128u /* The most new connections that one call opens. */
 
 static bool is_idle_conn(const struct conn *conn)
 {
     const struct session *s = &conn->session;
 
     return conn != conn->loop->reply_target && conn->closing == CONN_OPEN && !conn->http &&
-           !conn->queued && conn->pending == NULL && conn->output == NULL &&
-           conn->blocked == NULL && !conn_has_requests(conn) && s->authenticated &&
+           conn->pending == NULL && conn->output == NULL && conn->blocked == NULL &&
+           !conn_has_requests(conn) && !s->close_after_reply &&
            METRIC_READ(conn->tracker) == NULL && session_watched(s) == 0 && s->subscriber == NULL &&
            !s->reply_off && !s->reply_skip_next;
+}
+
+static bool is_permitted(const struct conn *conn, const struct call *call)
+{
+    if (call->command == NULL || conn->session.close_after_reply) return false;
+    return (call->command->flags & COMMAND_NO_AUTH) ||
+           (conn->session.authenticated && conn->loop->server->logins->permits(call));
 }
 
 /* answer_input() answers the commands at the front of `input` and returns the number of input bytes
@@ -51,8 +61,8 @@ static size_t answer_input(struct conn *conn, struct slice input, struct reply *
                             .argc = command.argc,
                             .argv = command.argv};
 
-        if (call.command == NULL || !conn->loop->server->logins->permits(&call) || !answer(&call))
-            break;
+        if (!is_permitted(conn, &call) || !answer(&call)) break;
+        if (conn->unauth.listed) unauth_count_command(conn);
         bytes = input.bytes - rest.bytes;
     }
     resp_forget(&pending);
@@ -85,6 +95,8 @@ static bool serve_filtered(struct conn *conn, struct reply *reply,
                            bool (*answer)(struct call *call))
 {
     struct slice input = filter_of(conn)->peek(conn);
+
+    if (conn->filter == NULL) return true; /* The client has chosen plaintext. */
     size_t bytes =
         input.bytes > 0 && is_send_queue_empty(conn) ? answer_input(conn, input, reply, answer) : 0;
 
@@ -92,14 +104,46 @@ static bool serve_filtered(struct conn *conn, struct reply *reply,
            (bytes == 0 || filter_of(conn)->try_send(conn, slice_of(reply->at, reply->bytes)));
 }
 
+/* queued_input() returns the input that the loop has read from a connection but not served, or
+ * NULL. */
+static struct slice *queued_input(const struct conn *conn)
+{
+    for (uint32_t i = 0; conn->queued && i < conn->loop->n_reads; i++) {
+        struct loop_read *read = &conn->loop->reads[i];
+
+        if (read->conn == conn && read->input.bytes > 0) return &read->input;
+    }
+    return NULL;
+}
+
+static bool serve_queued(struct conn *conn, struct reply *reply, bool (*answer)(struct call *call))
+{
+    struct slice *input = queued_input(conn);
+    size_t bytes = is_send_queue_empty(conn) ? answer_input(conn, *input, reply, answer) : 0;
+
+    if (bytes == 0) return true;
+    *input = slice_of(input->at + bytes, input->bytes - bytes);
+    if (conn->filter != NULL)
+        return filter_of(conn)->try_send(conn, slice_of(reply->at, reply->bytes));
+    return send(conn->fd, reply->at, reply->bytes, MSG_DONTWAIT | MSG_NOSIGNAL) ==
+           (ssize_t)reply->bytes;
+}
+
+static bool serve_one(struct conn *conn, struct reply *reply, bool (*answer)(struct call *call))
+{
+    if (queued_input(conn) != NULL) return serve_queued(conn, reply, answer);
+    return (conn->filter != NULL ? serve_filtered : serve_plain)(conn, reply, answer);
+}
+
 void busy_conns_serve(struct loop *loop, bool (*answer)(struct call *call))
 {
     struct reply reply = {0};
 
+    for (uint32_t n = 0; n < OPENS_MAX && listen_open_accepted(loop); n++) continue;
     for (struct conn *conn = LIST_FIRST(&loop->conns); conn != NULL; conn = LIST_NEXT(conn, link)) {
         if (!is_idle_conn(conn)) continue;
         reply_begin(&reply, conn->session.proto, 0);
-        if (!(conn->filter != NULL ? serve_filtered : serve_plain)(conn, &reply, answer))
+        if (!serve_one(conn, &reply, answer))
             /* The event loop detects the shutdown later and closes the connection. */
             shutdown(conn->fd, SHUT_RDWR);
     }

@@ -1,6 +1,7 @@
 /* This header lets an I/O thread answer clients while a busy script blocks its event loop
  * (core/base/stall.h).
  *
+ * New connections are opened, and input that the loop has already read is answered first.
  * Only connections that have no pending replies and watch no keys are served, by reading their
  * sockets directly instead of through libuv. Each complete command at the front of the socket is
  * passed to answer(), and is consumed if answer() has replied. A command that answer() declines

@@ -5,16 +5,9 @@
  * Its SHA-1 is replaced by the script's text when the command arrives. */
 #include "core/command/normalize.h"
 #include "core/server/cmd_defs.h"
-#include "core/store/digest.h"
 #include "core/store/logged.h"
 #include "plugins/scripting/functions.h"
 #include "plugins/scripting/scripting.h"
-
-/* The leader logs a script under one of these names when memory is full. The script may then read
- * and delete data, but not add any. */
-#define COMMAND_EVAL_FULL "loom.eval_full"
-#define COMMAND_EVALSHA_FULL "loom.evalsha_full"
-#define COMMAND_FCALL_FULL "loom.fcall_full"
 
 #define FIRST_KEY 3u
 
@@ -30,7 +23,7 @@ static int eval_remember(struct call *call, struct normalized *n)
 
     (void)n;
     if (server_of(call) == NULL || !store_logged(call->store)) return 0;
-    if (!eval_is_write(call) || !script_cache_is_replicated(call))
+    if (!eval_is_write(call))
         local_scripts_add(local_scripts_of(server_of(call)), call->argv[1], METADATA_EVAL, sha);
     return 0;
 }
@@ -41,8 +34,8 @@ static int eval_resolve(struct call *call, struct normalized *n)
     struct slice name = slice_of("eval_ro", eval_is_write(call) ? 4 : 7);
 
     if (server_of(call) == NULL || !store_logged(call->store)) return 0;
-    n->payload = local_scripts_find(local_scripts_of(server_of(call)), call->argv[1],
-                                    eval_is_write(call) && script_cache_is_replicated(call));
+    n->payload =
+        local_scripts_find(local_scripts_of(server_of(call)), call->argv[1], eval_is_write(call));
     if (n->payload == NULL) return 0;
     int rc = normalize_replace(call, n, 0, name, NULL);
 
@@ -69,18 +62,11 @@ static bool eval_count_keys(struct call *call, uint32_t *ret)
     return true;
 }
 
-/* eval_is_old() returns true for a logged write from an epoch without the replicated script
- * cache. */
-static bool eval_is_old(const struct call *call)
-{
-    return call->applying && eval_is_write(call) && !script_cache_is_replicated(call);
-}
-
 /* eval_may_cache() returns true if the call may modify the group's script cache. With a log, a
- * read-only script may not, because it does not run on every member. */
+ * read-only script may not, because its effects are not logged. */
 static bool eval_may_cache(const struct call *call)
 {
-    return call->applying ? eval_is_write(call) && !eval_is_old(call) : !store_logged(call->store);
+    return !store_logged(call->store) || eval_is_write(call);
 }
 
 /* eval_start() runs the script. It returns false if the script was refused or did not compile. */
@@ -96,9 +82,7 @@ static bool eval_start(struct call *call, struct script *script, uint32_t n_keys
     source->args = source->keys + n_keys;
     source->n_args = call->argc - FIRST_KEY - n_keys;
     options->read_only |= !eval_is_write(call);
-    /* The leader changes only argv[0], not the command definition. Only the LOOM.*_FULL names are
-     * longer than "evalsha_ro". */
-    options->is_full = call->argv[0].bytes > strlen("evalsha_ro") || script_is_full(call);
+    options->is_full = store_is_full(call->store);
     if (declares_writes && !eval_is_write(call))
         return call_error(call, "Can not execute a script with write flag using *_ro command.");
     if (declares_writes && options->is_full && !options->allows_oom)
@@ -106,19 +90,13 @@ static bool eval_start(struct call *call, struct script *script, uint32_t n_keys
     return language_run(script->language, call, source, *options);
 }
 
-static void eval_cache_script(struct call *call, size_t reply_start)
+/* A script that cannot be cached has still run. EVALSHA then returns NOSCRIPT. */
+static void eval_cache_script(struct call *call)
 {
     char sha[SHA_BYTES + 1];
-    int rc = LOOM_E_NOMEM;
 
     if (sha_of(call->argv[1], sha))
-        rc =
-            metadata_add(metadata_of(call), METADATA_EVAL, slice_of(sha, SHA_BYTES), call->argv[1]);
-    digest_add_metadata(store_partition(call->store, call_first(call)));
-    if (rc != LOOM_E_NOMEM || !call->applying) return;
-    /* Report the failure, because the other members have cached the script. */
-    reply_rewind(call->reply, reply_start);
-    call_failed(call, rc);
+        metadata_add(metadata_of(call), METADATA_EVAL, slice_of(sha, SHA_BYTES), call->argv[1]);
 }
 
 static void run_evalsha(struct call *call)
@@ -127,8 +105,7 @@ static void run_evalsha(struct call *call)
     uint32_t n_keys = 0;
 
     if (!eval_count_keys(call, &n_keys)) return;
-    struct metadata_item *item =
-        eval_is_old(call) ? NULL : sha_find(metadata_of(call), call->argv[1]);
+    struct metadata_item *item = sha_find(metadata_of(call), call->argv[1]);
 
     if (item == NULL) {
         reply_error(call->reply, SCRIPT_UNKNOWN);
@@ -140,23 +117,18 @@ static void run_evalsha(struct call *call)
 
 static void run_eval(struct call *call)
 {
-    const size_t reply_start = call->reply->bytes;
     struct script script;
     uint32_t n_keys = 0;
 
     if (!eval_count_keys(call, &n_keys) || !script_parse(call, call->argv[1], 0, &script)) return;
-    script.options.is_old = eval_is_old(call);
-    if (eval_start(call, &script, n_keys) && eval_may_cache(call))
-        eval_cache_script(call, reply_start);
+    if (eval_start(call, &script, n_keys) && eval_may_cache(call)) eval_cache_script(call);
 }
 
 /* run_sha_or_text() dispatches on argv[0], because eval_resolve() rewrites the arguments but not
  * the command definition. */
 static void run_sha_or_text(struct call *call)
 {
-    if (slice_is(call->argv[0], "eval") || slice_is(call->argv[0], "eval_ro") ||
-        slice_is(call->argv[0], COMMAND_EVAL_FULL))
-        run_eval(call);
+    if (slice_is(call->argv[0], "eval") || slice_is(call->argv[0], "eval_ro")) run_eval(call);
     else run_evalsha(call);
 }
 
@@ -195,37 +167,21 @@ static void run_fcall(struct call *call)
         .key_groups = (const struct loom_keys[LOOM_KEY_GROUPS]){LOOM_KEYS_COUNTED(access_, 2)},    \
         .normalize = normalize_, .excluded_categories = LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE)
 #define WRITES (COMMAND_WRITE | COMMAND_GROWS)
-#define EVAL (COMMAND_NORMALIZED | COMMAND_PROTOCOL_2)
-#define FCALL COMMAND_PROTOCOL_3
+#define EVAL (COMMAND_NORMALIZED)
+#define FCALL 0
 
 const struct command command_defs_eval[] = {
     EVAL_COMMAND("eval", run_eval, LOOM_KEY_UPDATE, WRITES | EVAL, eval_remember, "2.6.0", "script",
-                 "Runs a Lua script atomically.", .name_when_full = COMMAND_EVAL_FULL),
+                 "Runs a Lua script atomically."),
     EVAL_COMMAND("evalsha", run_sha_or_text, LOOM_KEY_UPDATE, WRITES | EVAL, eval_resolve, "2.6.0",
-                 "sha1", "Runs a cached Lua script, identified by its SHA-1.",
-                 .name_when_full = COMMAND_EVALSHA_FULL),
+                 "sha1", "Runs a cached Lua script, identified by its SHA-1."),
     EVAL_COMMAND("eval_ro", run_eval, LOOM_KEY_READ, COMMAND_READ | EVAL, eval_remember, "7.0.0",
                  "script", "Runs a read-only Lua script."),
     EVAL_COMMAND("evalsha_ro", run_sha_or_text, LOOM_KEY_READ, COMMAND_READ | EVAL, eval_resolve,
                  "7.0.0", "sha1", "Runs a cached read-only Lua script, identified by its SHA-1."),
     EVAL_COMMAND("fcall", run_fcall, LOOM_KEY_UPDATE, WRITES | FCALL, NULL, "7.0.0", "function",
-                 "Runs a library function atomically.", .name_when_full = COMMAND_FCALL_FULL),
+                 "Runs a library function atomically."),
     EVAL_COMMAND("fcall_ro", run_fcall, LOOM_KEY_READ, COMMAND_READ | FCALL, NULL, "7.0.0",
                  "function", "Runs a function that has the flag no-writes."),
-    EVAL_COMMAND(COMMAND_EVAL_FULL, run_eval, LOOM_KEY_UPDATE, COMMAND_WRITE | EVAL, eval_remember,
-                 "1.0.0", "script",
-                 "Runs a Lua script as if memory were full. A node that is out of memory logs EVAL "
-                 "as this command.",
-                 .authorized_as = "eval"),
-    EVAL_COMMAND(COMMAND_EVALSHA_FULL, run_evalsha, LOOM_KEY_UPDATE,
-                 COMMAND_WRITE | COMMAND_PROTOCOL_3, NULL, "1.0.0", "sha1",
-                 "Runs a cached Lua script as if memory were full. A node that is out of memory "
-                 "logs EVALSHA as this command.",
-                 .authorized_as = "evalsha"),
-    EVAL_COMMAND(COMMAND_FCALL_FULL, run_fcall, LOOM_KEY_UPDATE, COMMAND_WRITE | FCALL, NULL,
-                 "1.0.0", "function",
-                 "Runs a library function as if memory were full. A node that is out of memory "
-                 "logs FCALL as this command.",
-                 .authorized_as = "fcall"),
     CMD_END,
 };

@@ -95,7 +95,7 @@ static int staging_commit(struct metadata *c, void *arg)
 
 static bool staging_may_begin(struct call *call)
 {
-    if (call->applying || !store_is_full(call->store)) return script_cache_is_all_locked(call);
+    if (!store_is_full(call->store)) return script_cache_is_all_locked(call);
     return call_failed(call, LOOM_E_NOSPACE);
 }
 
@@ -322,14 +322,14 @@ static void run_function_dump(struct call *call)
 
 /* ---- STATS ----------------------------------------------------------------------------------- */
 
-/* Inside a transaction no script is reported, because every replica must give the same reply. */
+/* No script is reported by a call that holds the locks, because none can be running then. */
 static void reply_function_stats(struct call *call, const uint64_t n[METADATA_KINDS])
 {
     struct reply *reply = call->reply;
 
     reply_map(reply, 2);
     reply_text(reply, "running_script");
-    if (call->locked || call->applying) reply_null(reply);
+    if (call->locked || call->detached) reply_null(reply);
     else busy_describe(reply);
     reply_text(reply, "engines");
     reply_map(reply, 1);
@@ -351,8 +351,6 @@ void function_stats_local(struct call *call)
     reply_function_stats(call, count.n);
 }
 
-#define STATS_ROUTED_EPOCH 5
-
 /* function_stats_on_arrival() decides where FUNCTION STATS runs. In a cluster, it is routed like
  * FUNCTION LIST, so that a connection sees its own writes. It runs on this node without locks if a
  * script is running here, because it must then report that script without waiting for it. */
@@ -363,9 +361,7 @@ static int function_stats_on_arrival(struct call *call, struct normalized *n)
     const struct executor *x = call->executor;
 
     (void)n;
-    if (!x->propose_reads || METRIC_READ(x->loading) ||
-        METRIC_READ(x->epochs->of[EPOCH_OWN_SET]) < STATS_ROUTED_EPOCH || busy_is_running())
-        call->command = &local;
+    if (!x->propose_reads || METRIC_READ(x->loading) || busy_is_running()) call->command = &local;
     return 0;
 }
 
@@ -378,9 +374,8 @@ static const struct command function_subcommands[] = {
                "Returns all libraries, serialized in Redis' format.",
                .excluded_categories = LOOM_CATEGORY_READ),
     SUBCOMMAND("flush", run_function_flush, -2, WRITES, "[ASYNC | SYNC]", "Deletes all libraries."),
-    SUBCOMMAND(
-        "kill", busy_kill, 2, NODE_LOCAL, "",
-        "Stops a function running on this node, unless it has written data or is a logged write."),
+    SUBCOMMAND("kill", busy_kill, 2, NODE_LOCAL, "",
+               "Stops a running function on any node, and rolls back its writes."),
     SUBCOMMAND(
         "list", run_function_list, -2, READS, "[LIBRARYNAME library-name-pattern] [WITHCODE]",
         "Describes libraries and their functions.", .excluded_categories = LOOM_CATEGORY_READ),

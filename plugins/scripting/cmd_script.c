@@ -1,7 +1,4 @@
-/* This file implements SCRIPT, which manages the replicated script cache.
- *
- * While a cluster member may run a release without that cache, each subcommand is redirected on
- * arrival to this node's local script cache (local_scripts.h). */
+/* This file implements SCRIPT, which manages the replicated script cache. */
 #include "core/server/cmd_defs.h"
 #include "plugins/scripting/scripting.h"
 
@@ -34,79 +31,18 @@ static void script_reply_loaded(struct call *call, int rc, const char *sha)
                    METADATA_BYTES_MAX >> 20);
 }
 
-/* ---- the local script cache ------------------------------------------------------------------ */
-
-/* broadcast_to_nodes() sends a load or flush to the local caches of the other nodes. A node that
- * misses a load replies NOSCRIPT, and clients then resend the script. */
-static void broadcast_to_nodes(const struct call *call, enum local_scripts_message type,
-                               struct slice body)
+/* script_flush_on_arrival() clears the local caches of all nodes (local_scripts.h), because no log
+ * entry affects them. */
+static int script_flush_on_arrival(struct call *call, struct normalized *n)
 {
-    const struct slice parts[] = {slice_of(&(char){(char)type}, 1), body};
-    struct cluster *cluster = server_of(call)->cluster;
-
-    if (cluster != NULL) server_of(call)->broadcast->to_all(cluster, BROADCAST_SCRIPT, parts, 2);
-}
-
-static void run_local_load(struct call *call)
-{
-    char sha[SHA_BYTES + 1];
-
-    if (!script_compiles(call)) return;
-    int rc =
-        local_scripts_add(local_scripts_of(server_of(call)), call->argv[2], METADATA_LOAD, sha);
-
-    if (rc == 0) broadcast_to_nodes(call, LOCAL_SCRIPTS_LOAD, call->argv[2]);
-    script_reply_loaded(call, rc, sha);
-}
-
-static void run_local_exists(struct call *call)
-{
-    reply_array(call->reply, call->argc - 2);
-    for (uint32_t i = 2; i < call->argc; i++) {
-        struct loom_blob *body =
-            local_scripts_find(local_scripts_of(server_of(call)), call->argv[i], false);
-
-        reply_int(call->reply, body != NULL);
-        loom_blob_drop(body);
-    }
-}
-
-static void run_local_show(struct call *call)
-{
-    struct loom_blob *body =
-        local_scripts_find(local_scripts_of(server_of(call)), call->argv[2], false);
-
-    if (body == NULL) script_reply_unknown(call);
-    else reply_bulk(call->reply, loom_blob_at(body), body->bytes);
-    loom_blob_drop(body);
-}
-
-static void run_local_flush(struct call *call)
-{
-    if (script_flush_is_valid(call)) reply_ok(call->reply);
-    else call_error(call, "SCRIPT FLUSH only support SYNC|ASYNC option");
-}
-
-#define LOCAL_SUBCOMMAND(name, run)                                                                \
-    CMD_DEF(name, run, -2, COMMAND_NO_SCRIPT, "scripting", "2.6.0", "", "")
-
-/* script_on_arrival() redirects a subcommand to the local cache if necessary. SCRIPT FLUSH always
- * clears the local caches here, because no log entry affects them. */
-static int script_on_arrival(struct call *call, struct normalized *n)
-{
-    static const struct command defs[] = {LOCAL_SUBCOMMAND("script|load", run_local_load),
-                                          LOCAL_SUBCOMMAND("script|exists", run_local_exists),
-                                          LOCAL_SUBCOMMAND("script|show", run_local_show),
-                                          LOCAL_SUBCOMMAND("script|flush", run_local_flush)};
+    const struct slice message = slice_of(&(char){SCRIPT_MESSAGE_FLUSH}, 1);
+    struct server *server = server_of(call);
 
     (void)n;
-    if (server_of(call) == NULL) return 0;
-    if (slice_is(call->argv[1], "flush") && script_flush_is_valid(call)) {
-        local_scripts_clear(local_scripts_of(server_of(call)));
-        broadcast_to_nodes(call, LOCAL_SCRIPTS_FLUSH, slice_of("", 0));
-    }
-    for (size_t i = 0; !script_cache_is_replicated(call) && i < sizeof defs / sizeof *defs; i++)
-        if (strcmp(defs[i].name, call->command->name) == 0) call->command = &defs[i];
+    if (server == NULL || !script_flush_is_valid(call)) return 0;
+    local_scripts_clear(local_scripts_of(server));
+    if (server->cluster != NULL)
+        server->broadcast->to_all(server->cluster, BROADCAST_SCRIPT, &message, 1);
     return 0;
 }
 
@@ -155,23 +91,26 @@ static int script_clear(struct metadata *c, void *arg)
 static void run_flush(struct call *call)
 {
     if (!script_cache_is_all_locked(call)) return;
-    if (script_flush_is_valid(call)) script_cache_update(call, script_clear, NULL);
-    run_local_flush(call);
+    if (!script_flush_is_valid(call)) {
+        call_error(call, "SCRIPT FLUSH only support SYNC|ASYNC option");
+        return;
+    }
+    script_cache_update(call, script_clear, NULL);
+    reply_ok(call->reply);
 }
 
-#define SUBCOMMAND(name_, run_, arity_, access_, since_, syntax_, summary_)                        \
-    CMD_DEF(name_, run_, arity_, (access_) | SCRIPT_CACHE_FLAGS | COMMAND_NORMALIZED, "scripting", \
-            since_, syntax_, summary_, .normalize = script_on_arrival,                             \
-            .excluded_categories = LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE)
+#define SUBCOMMAND(name_, run_, arity_, access_, since_, syntax_, ...)                             \
+    CMD_DEF(name_, run_, arity_, (access_) | SCRIPT_CACHE_FLAGS, "scripting", since_, syntax_,     \
+            __VA_ARGS__, .excluded_categories = LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE)
 
 static const struct command script_subcommands[] = {
     SUBCOMMAND("script|exists", run_exists, -3, COMMAND_READ, "2.6.0", "sha1 [sha1 ...]",
                "Checks which of the given scripts are in the script cache."),
-    SUBCOMMAND("script|flush", run_flush, -2, COMMAND_WRITE, "2.6.0", "[ASYNC | SYNC]",
-               "Removes all scripts from the script cache on every node."),
-    CMD_DEF(
-        "script|kill", busy_kill, 2, COMMAND_LOADING | COMMAND_NO_SCRIPT, "scripting", "2.6.0", "",
-        "Stops a script running on this node, unless it has written data or is a logged write."),
+    SUBCOMMAND("script|flush", run_flush, -2, COMMAND_WRITE | COMMAND_NORMALIZED, "2.6.0",
+               "[ASYNC | SYNC]", "Removes all scripts from the script cache on every node.",
+               .normalize = script_flush_on_arrival),
+    CMD_DEF("script|kill", busy_kill, 2, COMMAND_LOADING | COMMAND_NO_SCRIPT, "scripting", "2.6.0",
+            "", "Stops a running script on any node, and rolls back its writes."),
     SUBCOMMAND("script|load", run_load, 3, COMMAND_WRITE, "2.6.0", "script",
                "Adds a script to the script cache on every node and returns its SHA-1."),
     SUBCOMMAND("script|show", run_show, 3, COMMAND_READ, "8.0.0", "sha1",

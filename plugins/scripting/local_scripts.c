@@ -65,13 +65,3 @@ void local_scripts_clear(struct local_scripts *cache)
     metadata_clear(&cache->store);
     pthread_mutex_unlock(&cache->lock);
 }
-
-int local_scripts_receive(void *arg, struct slice payload)
-{
-    char sha[SHA_BYTES + 1], type = payload.bytes > 0 ? payload.at[0] : '\0';
-
-    if (type == LOCAL_SCRIPTS_FLUSH) local_scripts_clear(arg);
-    else if (type != LOCAL_SCRIPTS_LOAD) return LOOM_E_INVALID;
-    else local_scripts_add(arg, slice_of(payload.at + 1, payload.bytes - 1), METADATA_LOAD, sha);
-    return 0;
-}

@@ -1,9 +1,7 @@
 /* The local script cache holds scripts that exist only on this node and are not in any log. On a
- * node with a WAL, these are the scripts of EVAL_RO. While a cluster member may run a release
- * without the replicated script cache, it holds all scripts.
+ * node with a WAL, these are the scripts of EVAL_RO.
  *
- * It is consulted only when a command arrives, never when a log entry is applied. It is not stored
- * on disk.
+ * It is consulted only when a command arrives. It is not stored on disk.
  *
  * Thread: any. The lock is a leaf lock. A zeroed struct is an empty cache.
  * Cost: see core/store/metadata.h, which also gives the size limits. */
@@ -39,13 +37,5 @@ int local_scripts_add(struct local_scripts *cache, struct slice body, enum metad
 struct loom_blob *local_scripts_find(struct local_scripts *cache, struct slice sha,
                                      bool then_remove);
 void local_scripts_clear(struct local_scripts *cache);
-
-/* The first byte of a BROADCAST_SCRIPT message. The script's text follows LOCAL_SCRIPTS_LOAD. */
-enum local_scripts_message { LOCAL_SCRIPTS_LOAD = 'L', LOCAL_SCRIPTS_FLUSH = 'F' };
-
-/* local_scripts_receive() applies a BROADCAST_SCRIPT message from another node. It returns
- * LOOM_E_INVALID if the message is malformed.
- * Thread: the cluster thread. */
-int local_scripts_receive(void *arg, struct slice payload);
 
 #endif

@@ -20,7 +20,7 @@ static int scripting_apply_options(struct server *server, struct error *error)
         config_values(server->config, scripting_module.options);
 
     (void)error;
-    busy_set_threshold(settings->busy_after_ms);
+    METRIC_SET(unit_limits.busy_after_ms, settings->busy_after_ms);
     return 0;
 }
 
@@ -38,18 +38,25 @@ static int set_milliseconds(const char *value, struct config_translation *ret, s
 /* clang-format off */
 static const struct config_def scripting_settings[] = {
     CONFIG_DEF("server", "script_busy_after", MS, busy_after_ms, "5s", 0, DAY_MS,
-        "If a script runs for longer than this, other clients get a -BUSY error until it ends. 0 "
-        "makes them wait instead.",
+        "If a script, a transaction or a command runs for longer than this, other clients get a "
+        "-BUSY error until it ends. 0 makes them wait instead.",
         .apply = scripting_apply_options, .redis = "busy-reply-threshold",
         .redis_old_name = "lua-time-limit", .set = set_milliseconds),
     {0},
 };
 /* clang-format on */
 
+static int scripting_receive(void *cache, struct slice message)
+{
+    if (message.bytes != 1 || *message.at != SCRIPT_MESSAGE_FLUSH) return busy_receive(message);
+    local_scripts_clear(cache);
+    return 0;
+}
+
 static int scripting_attach(struct server *server, struct error *error)
 {
     if (server->cluster != NULL)
-        server->broadcast->listen(server->cluster, BROADCAST_SCRIPT, local_scripts_receive,
+        server->broadcast->listen(server->cluster, BROADCAST_SCRIPT, scripting_receive,
                                   local_scripts_of(server));
     return scripting_apply_options(server, error);
 }
@@ -99,6 +106,7 @@ const struct module scripting_module = {
                                             .values_bytes = sizeof(struct scripting_config)},
     .install = script_host_install,
     .script_busy = scripting_on_busy,
+    .command_arrived = scripting_on_command,
     .start = {[MODULE_ATTACH] = scripting_attach},
     .stop = {[MODULE_CLOSE] = scripting_close},
 };

@@ -1,11 +1,10 @@
 /* The script host implements the server's side of loomcache/script.h. A "run" is one execution of a
- * script, or of a plugin command that calls other commands. Its work is measured in deterministic
- * steps.
+ * script, or of a plugin command that calls other commands. Each run is a unit, which can be
+ * interrupted and rolled back (core/command/unit.h).
  *
- *   script.c       starts and ends a run, counts its steps and seeds its random numbers
+ *   script.c       starts and ends a run, and seeds its random numbers
  *   script_call.c  checks and executes the commands that a script calls
- *   budget.h       computes the cost of these commands
- *   busy.h         tracks long-running scripts
+ *   busy.h         kills slow scripts
  *   language.h     registers the languages that run EVAL and FCALL
  *
  * Thread: the executor's thread, with all partitions of the call locked. */
@@ -15,6 +14,7 @@
 #include <loomcache/script.h>
 
 #include "core/command/command_api.h"
+#include "core/command/unit.h"
 #include "core/store/metadata.h"
 #include "plugins/acl/permissions.h"
 #include "plugins/scripting/busy.h"
@@ -23,9 +23,6 @@
 struct script_options {
     bool read_only, allows_oom;
     bool is_full; /* True if memory is full and nothing may be evicted. */
-    /* True for a log entry from before command budgets (budget.h) existed. Only the step limit
-     * applies to it. */
-    bool is_old;
     bool is_function, only_compiles;
 };
 
@@ -34,11 +31,9 @@ struct script_buffers {
     /* Consecutive commands alternate between the two entries, because one command's reply may be an
      * argument of the next. */
     struct script_reply {
-        struct reply result, text; /* The command's reply, and a contiguous or sorted copy of it. */
+        struct reply result, text; /* The command's reply, and a contiguous copy of it. */
     } replies[2];
-    /* Number of runs, and the steps of short runs since the last call of
-     * stall_report_progress(). */
-    uint64_t n_runs, n_steps;
+    uint64_t n_runs;
 };
 
 struct script_run {
@@ -46,16 +41,15 @@ struct script_run {
     struct command_api_call api_call;
     struct script_options options;
     struct script_buffers *buffers;
-    /* True if other nodes, or a recovery, run this script too and must produce the same data. */
-    bool is_replayed;
+    struct unit unit;
     bool has_written, has_ended;
-    /* True if the last nested command failed and its error is already in the statistics. */
-    bool has_counted_error;
-    /* Number of bytes that the script may still add to the dataset. */
-    int64_t bytes_left;
-    uint32_t n_commands, n_recounts;
+    /* The start of the last nested command's error, or empty. It is not in the statistics yet,
+     * because it counts only once if the script returns it. */
+    char last_error[32];
+    uint32_t n_commands;
+    uint64_t time_us; /* The reply to TIME, or 0 until the script has asked. */
+    uint64_t n_nomem; /* The value of executor.n_nomem when the run began. */
     struct session session;
-    struct busy busy;
     /* Must be the last member, because script_begin() does not zero it. */
     char refusal[REFUSAL_TEXT_BYTES];
 };
@@ -73,12 +67,9 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set,
                   struct script_options options);
 void script_end(struct script_run *run);
 
-/* script_is_full() returns true if this node's memory is full and the call does not come from a log
- * entry. For a logged script, the leader makes that decision. */
-static inline bool script_is_full(const struct call *call)
-{
-    return !call->applying && store_is_full(call->store);
-}
+/* script_announce() tells the other nodes about the script that this thread is running, if there is
+ * one and if that is due. */
+void script_announce(struct server *server);
 
 /* metadata_of() returns the replicated metadata, which includes the script cache, of the first
  * partition that the call has locked. */
@@ -89,8 +80,6 @@ static inline struct metadata *metadata_of(const struct call *call)
 
 /* ---- shared by the files of the script host -------------------------------------------------- */
 
-enum script_stop { SCRIPT_OUT_OF_STEPS, SCRIPT_OUT_OF_BYTES, SCRIPT_KILLED, SCRIPT_NOMEM };
-
 static inline struct script_run *script_run_of(struct loom_script *script)
 {
     return (struct script_run *)(void *)script;
@@ -99,9 +88,11 @@ static inline struct script_reply *script_reply_of(const struct script_run *run)
 {
     return &run->buffers->replies[run->n_commands % 2];
 }
-/* script_stop() ends the run with the error reply for `reason`, unless it has already ended. It
- * returns LOOM_E_CANCELLED. */
-int script_stop(struct script_run *run, enum script_stop reason);
+/* script_stop() ends the run for `reason`, unless it has already ended. script_end() then rolls it
+ * back. The function returns LOOM_E_CANCELLED. */
+int script_stop(struct script_run *run, enum unit_stop reason);
+/* script_count_error() adds run->last_error to the statistics, and clears it. */
+void script_count_error(struct script_run *run);
 
 /* These functions implement the members `run` and `may_run` of struct loom_script. */
 int script_call(struct loom_script *script, uint32_t argc, const struct loom_span *argv, bool resp3,

@@ -3,13 +3,6 @@
 #include "core/store/digest.h"
 #include "plugins/scripting/scripting.h"
 
-#define SCRIPT_CACHE_EPOCH 2
-
-bool script_cache_is_replicated(const struct call *call)
-{
-    return METRIC_READ(call->executor->epochs->of[EPOCH_OWN_SET]) >= SCRIPT_CACHE_EPOCH;
-}
-
 int script_cache_update(struct call *call, int (*update)(struct metadata *c, void *arg), void *arg)
 {
     int rc = 0;
@@ -19,7 +12,6 @@ int script_cache_update(struct call *call, int (*update)(struct metadata *c, voi
 
         if (p->metadata == NULL) continue;
         rc = update(p->metadata, arg);
-        digest_add_metadata(p);
     }
     return rc;
 }

@@ -1,27 +1,12 @@
-/* This file checks and executes the commands that a script calls. A script can catch the error
- * texts in this file and store them, so they must be identical on every replica. */
-#include <stdlib.h>
+/* This file checks and executes the commands that a script calls. */
+#include <stdio.h>
 
-#include "core/base/mem.h"
+#include "core/base/clock.h"
 #include "core/command/call.h"
+#include "core/command/pending_reply.h"
 #include "core/command/stats.h"
-#include "core/protocol/reply_parse.h"
-#include "core/store/logged.h"
 #include "plugins/acl/category.h"
-#include "plugins/scripting/budget.h"
-
-/* These costs in steps determine how log entries are applied, so they must be the same on every
- * replica. */
-#define COMMAND_STEPS 100
-/* For each argument, a permission check costs one step per this many bytes of the user's rules. */
-#define PERMISSIONS_STEP_BYTES 16
-#define ALL_KEYS_STEPS 100000
-
-/* Before a command that costs more steps than this, the thread announces that it will be busy. */
-#define EXPENSIVE_STEPS 2000000
-/* The size limit of a nested reply. A larger reply also exceeds the remaining steps, so the exact
- * point of truncation cannot affect the result. */
-#define RESULT_BYTES_MAX(n_steps) ((size_t)(n_steps) * LOOM_SCRIPT_STEP_BYTES + 4096)
+#include "plugins/scripting/script.h"
 
 /* ---- may it run? ----------------------------------------------------------------------------- */
 
@@ -37,19 +22,31 @@ static bool nested_is_wide(const struct command *def)
     return def->flags & (COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS);
 }
 
-/* nested_is_local() returns true if the command's reply depends on one node's hash tables, eviction
- * policy or memory. */
-static bool nested_is_local(const struct command *def)
-{
-    return nested_is(def, "scan") || nested_is(def, "randomkey") || nested_is(def, "dbsize") ||
-           strncmp(def->name, "object|", 7) == 0 || strncmp(def->name, "memory|", 7) == 0;
-}
-
 /* nested_is_wait() returns true for WAIT and WAITAOF. In a script they return 0 immediately,
  * because a script cannot block and its writes have not been replicated yet. */
-static bool nested_is_wait(const struct script_run *run, const struct command *def)
+static bool nested_is_wait(const struct command *def)
 {
-    return !run->options.is_old && (nested_is(def, "wait") || nested_is(def, "waitaof"));
+    return nested_is(def, "wait") || nested_is(def, "waitaof");
+}
+
+/* nested_is_callable() returns true if a script may call a command that accesses no keys. Such a
+ * command must need no connection, and must not wait for a thread that may need a partition. */
+static bool nested_is_callable(const struct call *call, const struct command *def)
+{
+    static const char *const anywhere[] = {"time", "select", "ping", "echo", "wait", "waitaof"};
+    static const char *const on_server[] = {
+        "asking", "cluster",    "command", "commandlog", "info",      "lastsave", "lolwut",
+        "memory", "pfselftest", "pubsub",  "readonly",   "readwrite", "slowlog"};
+    const struct slice parent = slice_of(def->name, strcspn(def->name, "|"));
+
+    if (def->run == cmd_help) return true;
+    for (size_t i = 0; i < sizeof anywhere / sizeof *anywhere; i++)
+        if (slice_is(parent, anywhere[i])) return true;
+    if (server_of(call) == NULL || (slice_is(parent, "cluster") && (def->flags & COMMAND_ADMIN)))
+        return false;
+    for (size_t i = 0; i < sizeof on_server / sizeof *on_server; i++)
+        if (slice_is(parent, on_server[i])) return true;
+    return false;
 }
 
 /* nested_refusal() returns an error message if the command may not run in this script, and NULL
@@ -58,20 +55,12 @@ static const char *nested_refusal(const struct script_run *run, const struct com
 {
     const struct call *call = run->api_call.call;
 
-    if (!(def->flags & (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES))) {
-        bool is_pure = nested_is(def, "time") || nested_is(def, "select") ||
-                       nested_is(def, "ping") || nested_is(def, "echo") || nested_is_wait(run, def);
-
-        return is_pure ? NULL : "This command is not allowed from script";
-    }
-    if ((def->flags & (COMMAND_NO_SCRIPT | COMMAND_NO_MULTI)) ||
-        (nested_is_wide(def) && nested_is(def, "swapdb")))
+    if ((def->flags & (COMMAND_NO_SCRIPT | COMMAND_NO_MULTI | COMMAND_UNLOCKED)) ||
+        (!(def->flags & (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES)) &&
+         !nested_is_callable(call, def)))
         return "This command is not allowed from script";
     if (run->options.read_only && (def->flags & (COMMAND_WRITE | COMMAND_PUBLISHES)))
         return "Write commands are not allowed from read-only scripts.";
-    if (run->is_replayed && !(def->flags & COMMAND_WRITE) && nested_is_local(def))
-        return "This command is not allowed from a script that goes into the log, since its answer "
-               "differs between nodes and restarts: use EVAL_RO, or the flag no-writes";
     if (nested_is_wide(def) && !(def->flags & COMMAND_SCRIPT) &&
         call_end(call) - call_first(call) < store_n_partitions(call->store))
         return "This command is not allowed from script: it is about all keys, and this cluster "
@@ -103,7 +92,6 @@ static bool nested_is_allowed(struct script_run *run, const struct call *call, s
     const struct permissions *permissions = run->session.permissions;
 
     if (permissions == NULL) return true;
-    loom_spend(&run->public, call->argc * (permissions->text.bytes / PERMISSIONS_STEP_BYTES));
     return permissions_allow(permissions, call->command, call->argc, call->argv, run->session.db,
                              ret);
 }
@@ -130,7 +118,7 @@ static const char *nested_make_keys(struct script_run *run, struct call *call)
     if (!command_key_positions(call->command, call->argc, call->argv, &positions) ||
         positions.n > LOOM_SCRIPT_ARGS)
         return "syntax error";
-    if (!executor_keys(x, positions.n)) return script_stop(run, SCRIPT_NOMEM), "out of memory";
+    if (!executor_keys(x, positions.n)) return script_stop(run, UNIT_NOMEM), "out of memory";
     for (uint32_t i = 0; i < positions.n; i++) {
         struct slice name = call->argv[key_positions_at(&positions, i)];
 
@@ -149,76 +137,35 @@ static const char *nested_make_keys(struct script_run *run, struct call *call)
 
 /* ---- running it ------------------------------------------------------------------------------ */
 
-/* nested_string_bytes() returns the length of the string at the first key, or 0 if that key holds
- * no string. */
-static uint64_t nested_string_bytes(const struct call *call)
-{
-    loom_entry *entry = partition_find(&call->keys[0], STORE_PEEK);
-
-    return entry != NULL && call_is_string(entry) ? value_bytes(entry) : 0;
-}
-
-/* nested_prepare() sets (`on`) or restores the partitions' flags around a command. As in EXEC, a
- * read from a log entry does not remove expired keys. A script that has already written may exceed
- * the memory limit, so that it is not stopped halfway and none of its keys is evicted while it
- * runs. */
+/* nested_prepare() sets (`on`) or restores the partitions' flags around a command. A script that
+ * has already written may exceed the memory limit, so that it is not stopped halfway and none of
+ * its keys is evicted while it runs. server.transaction_max limits it instead. */
 static void nested_prepare(const struct script_run *run, const struct call *call, bool on)
 {
     for (uint32_t i = 0; i < call->n_keys; i++) {
         struct partition *p = call->keys[i].partition;
 
-        if (call->applying) partition_freeze(p, on && !(call->command->flags & COMMAND_WRITE));
         p->borrows = on && (run->has_written || run->options.allows_oom);
     }
 }
 
-/* nested_execute() runs the command and charges its cost. It disables the clock skew correction, so
- * that all times follow the log's timestamps. The offset to the system clock differs between
- * nodes. */
-static void nested_execute(struct script_run *run, struct call *call)
-{
-    struct executor *x = call->executor;
-    int64_t (*skew)(const struct executor *x) = x->hooks.clock_skew_s;
-    bool is_old = run->options.is_old;
-    bool expands = is_old && call->n_keys > 0 && (call->command->flags & COMMAND_EXPANDS);
-    uint64_t before = expands ? nested_string_bytes(call) : 0, n_nomem = x->n_nomem;
-    struct command_cost cost = {0};
-
-    x->hooks.clock_skew_s = NULL;
-    nested_prepare(run, call, true);
-    bool runs = is_old || budget_estimate(run, call, &cost);
-
-    if (runs && cost.n_steps > EXPENSIVE_STEPS) stall_announce();
-    if (runs) execute_locked(x, call);
-    if (runs) budget_measure(call, &cost);
-    nested_prepare(run, call, false);
-    x->hooks.clock_skew_s = skew;
-    if (x->n_nomem != n_nomem) script_stop(run, SCRIPT_NOMEM);
-    else budget_charge(run, &cost, runs);
-    uint64_t after = expands ? nested_string_bytes(call) : 0;
-
-    if (after > before) loom_spend(&run->public, (after - before) / LOOM_SCRIPT_STEP_BYTES);
-}
-
 /* nested_answer() replies to commands that the host answers without executing them. It returns true
- * if it has replied. */
-static bool nested_answer(const struct script_run *run, struct call *call)
+ * if it has replied. As in Valkey, the time stands still during a script. */
+static bool nested_answer(struct script_run *run, struct call *call)
 {
     const struct command *def = call->command;
 
     if (call->n_keys == 0 && nested_is(def, "time")) {
+        if (run->time_us == 0) run->time_us = clock_unix_us();
         reply_array(call->reply, 2);
-        reply_bulk_int(call->reply, (int64_t)(call->now_ms / 1000));
-        reply_bulk_int(call->reply, (int64_t)(call->now_ms % 1000 * 1000));
-    } else if (call->n_keys == 0 && nested_is_wait(run, def)) {
+        reply_bulk_int(call->reply, (int64_t)(run->time_us / 1000000));
+        reply_bulk_int(call->reply, (int64_t)(run->time_us % 1000000));
+    } else if (call->n_keys == 0 && nested_is_wait(def)) {
         const char *none = nested_is(def, "wait") ? ":0\r\n" : "*2\r\n:0\r\n:0\r\n";
 
         reply_raw(call->reply, none, strlen(none));
     } else if ((def->flags & COMMAND_GROWS) && run->options.is_full && !run->options.allows_oom &&
-               !run->has_written &&
-               /* Before epoch 2, SMOVE was not refused when memory was full. */
-               (epochs_load(call->executor->epochs).of[EPOCH_OWN_SET] >= 2 ||
-                !nested_is(def, "smove"))) {
+               !run->has_written) {
         call_failed(call, LOOM_E_NOSPACE);
     } else {
         return false;
@@ -226,37 +173,32 @@ static bool nested_answer(const struct script_run *run, struct call *call)
     return true;
 }
 
+/* nested_run() runs the command, and stops the script if it has reached a limit. The reply may be
+ * as large as a reply to a client. */
 static void nested_run(struct script_run *run, struct call *call)
 {
-    const uint32_t flags = call->command->flags;
-    const bool has_effects = flags & (COMMAND_WRITE | COMMAND_PUBLISHES);
+    const struct reply *result = call->reply;
+    struct executor *x = call->executor;
 
-    reply_begin(
-        call->reply, call->session->proto,
-        RESULT_BYTES_MAX(run->options.is_old ? 2 * LOOM_SCRIPT_STEPS : run->public.steps_left));
-    if (nested_answer(run, call)) return;
-    if (run->busy.call != NULL && !run->has_written && has_effects &&
-        !busy_begin_write(&run->busy)) {
-        script_stop(run, SCRIPT_KILLED);
-        return;
+    reply_begin(call->reply, call->session->proto, pending_reply_limit());
+    if (!nested_answer(run, call)) {
+        /* The client of a forwarded script may track keys although no local client does. */
+        if (store_writer.tracks && x->hooks.nested != NULL && !METRIC_READ(x->intercept_mask))
+            x->hooks.nested(x->hooks.arg, call);
+        nested_prepare(run, call, true);
+        execute_locked(x, call);
+        nested_prepare(run, call, false);
     }
-    /* Record the write now, because the script may become busy during this very command. */
-    if (run->busy.call == NULL && has_effects) run->busy.has_effects = true;
-    nested_execute(run, call);
-    if (run->has_ended || call->reply->failed != REPLY_NO_FAILURE || *call->reply->at == '-')
-        return;
-    if (flags & COMMAND_WRITE) run->has_written = true;
-    if ((flags & COMMAND_PUBLISHES) && run->is_replayed) {
-        /* Return 0, because the number of subscribers differs between nodes. */
-        reply_rewind(call->reply, 0);
-        reply_int(call->reply, 0);
-    }
+    enum unit_stop stop = unit_after_command(call->command);
+
+    if (stop == UNIT_RUNS && (result->failed || x->n_nomem != run->n_nomem)) stop = UNIT_NOMEM;
+    if (stop != UNIT_RUNS) script_stop(run, stop);
+    else if ((call->command->flags & COMMAND_WRITE) && *result->at != '-') run->has_written = true;
 }
 
 /* ---- its reply ------------------------------------------------------------------------------- */
 
-/* result_flatten() copies a reply that references blobs into one buffer. It costs no steps, because
- * a node's own settings decide which values are blobs. */
+/* result_flatten() copies a reply that references blobs into one buffer. */
 static void result_flatten(const struct reply *result, struct reply *to)
 {
     struct iovec iovecs[64];
@@ -269,54 +211,16 @@ static void result_flatten(const struct reply *result, struct reply *to)
     }
 }
 
-static int result_compare(const void *left, const void *right)
-{
-    const struct loom_span *a = left, *b = right;
-    int order = memcmp(a->at, b->at, a->bytes < b->bytes ? a->bytes : b->bytes);
-
-    return order != 0 ? order : (a->bytes > b->bytes) - (a->bytes < b->bytes);
-}
-
-/* result_sort() sorts the array of strings that KEYS returned, because its order depends on one
- * node's hash tables. */
-static void result_sort(const struct reply *result, struct reply *to)
-{
-    struct loom_span rest = {result->at, result->bytes};
-    struct loom_element element;
-
-    reply_parse_next(&rest, &element);
-    const size_t n = (size_t)element.n;
-    struct loom_span *all = mem_alloc(MEM_BUFFER, (n + 1) * sizeof *all);
-
-    reply_begin(to, 2, 0);
-    if (all == NULL) {
-        to->failed = REPLY_NOMEM;
-        return;
-    }
-    for (size_t i = 0; i < n; all[i++] = element.text) reply_parse_next(&rest, &element);
-    qsort(all, n, sizeof *all, result_compare);
-    reply_array(to, n);
-    for (size_t i = 0; i < n; i++) reply_bulk(to, all[i].at, all[i].bytes);
-    mem_free(MEM_BUFFER, all);
-}
-
-/* nested_result() charges the steps for the command's reply and returns the reply as one contiguous
- * buffer. */
+/* nested_result() returns the command's reply as one contiguous buffer. */
 static int nested_result(struct script_run *run, const struct call *call, struct loom_span *ret)
 {
-    const struct reply *result = call->reply;
     struct reply *text = &script_reply_of(run)->text;
 
-    if (run->has_ended || result->failed != REPLY_NO_FAILURE)
-        return script_stop(run, result->failed == REPLY_NOMEM ? SCRIPT_NOMEM : SCRIPT_OUT_OF_STEPS);
-    if (loom_spend(&run->public, reply_waiting(result) / LOOM_SCRIPT_STEP_BYTES) != 0)
-        return LOOM_E_CANCELLED;
-    if (result->n_blobs > 0) result_flatten(result, text);
-    else if (call->n_keys == 0 && *result->at == '*' && nested_is(call->command, "keys"))
-        result_sort(result, text);
+    if (run->has_ended) return LOOM_E_CANCELLED;
+    if (call->reply->n_blobs > 0) result_flatten(call->reply, text);
     else text = call->reply;
     *ret = (struct loom_span){text->at, text->bytes};
-    return text->failed == REPLY_NO_FAILURE ? 0 : script_stop(run, SCRIPT_NOMEM);
+    return text->failed == REPLY_NO_FAILURE ? 0 : script_stop(run, UNIT_NOMEM);
 }
 
 /* ---- for the script -------------------------------------------------------------------------- */
@@ -334,33 +238,43 @@ static struct call nested_make(struct script_run *run, uint32_t argc, const stru
                          .now_ms = outer->now_ms,
                          .first_partition = outer->first_partition,
                          .n_partitions = outer->n_partitions,
-                         .ordinal = run->n_commands,
                          .locked = true,
-                         .applying = outer->applying,
+                         .is_from_script = true,
                          .detached = true};
 }
 
-/* nested_count() updates the command statistics, but only on the thread of the script's client.
- * result.at is NULL if the command was refused. */
+void script_count_error(struct script_run *run)
+{
+    if (run->last_error[0] == '\0') return;
+    stats_count_error(run->api_call.call->executor, NULL,
+                      slice_of(run->last_error, strlen(run->last_error)));
+    run->last_error[0] = '\0';
+}
+
+/* nested_count() updates the command statistics of the node that runs the script. result.at is NULL
+ * if the command was refused. */
 static void nested_count(struct script_run *run, const struct call *call, struct loom_span result)
 {
     struct slice error = {0};
 
-    if (run->api_call.call->detached) return;
     if (result.at == NULL) error = slice_of("ERR", 3);
     else if (*result.at == '-') error = slice_of(result.at + 1, result.bytes - 1);
     bool is_oom = error.bytes > 4 && memcmp(error.at, "OOM ", 4) == 0;
 
-    stats_count_nested(call->executor, call->command, error, result.at != NULL && !is_oom);
-    run->has_counted_error = error.at != NULL;
+    if (call->command != NULL)
+        stats_count_nested(call->executor, call->command, result.at != NULL && !is_oom,
+                           error.at != NULL);
+    script_count_error(run);
+    if (error.at != NULL)
+        snprintf(run->last_error, sizeof run->last_error, "%.*s",
+                 CMD_SHOWN(error, sizeof run->last_error - 1));
 }
 
 int script_may_call(struct loom_script *script, uint32_t argc, const struct loom_span *argv)
 {
     struct script_run *run = script_run_of(script);
     struct call call = nested_make(run, argc, argv);
-    /* A script may never call LOOM.ONCE. Its wrapped command is not checked, because it may exist
-     * on only one replica. */
+    /* A script may never call LOOM.ONCE. */
     bool may = nested_find(&call) == NULL && call.command->shape != SHAPE_WRAPPER &&
                nested_is_allowed(run, &call, &(struct refusal){0});
 
@@ -374,7 +288,7 @@ int script_call(struct loom_script *script, uint32_t argc, const struct loom_spa
 
     run->n_commands++;
     run->session.proto = resp3 ? 3 : 2;
-    if (loom_spend(script, COMMAND_STEPS) != 0) return LOOM_E_CANCELLED;
+    if (run->has_ended) return LOOM_E_CANCELLED;
     struct call call = nested_make(run, argc, argv);
     const char *error =
         run->options.only_compiles ? "No command runs while code is compiled" : nested_find(&call);
@@ -382,7 +296,7 @@ int script_call(struct loom_script *script, uint32_t argc, const struct loom_spa
     if (error == NULL) error = nested_refusal(run, call.command);
     if (error == NULL) error = nested_authorize(run, &call);
     if (error == NULL) error = nested_make_keys(run, &call);
-    if (error == NULL && nested_is_wide(call.command)) loom_spend(script, ALL_KEYS_STEPS);
+    if (error != NULL) script->go_on(script);
     if (run->has_ended) return LOOM_E_CANCELLED;
     if (error != NULL) {
         nested_count(run, &call, (struct loom_span){0});

@@ -10,8 +10,7 @@
 
 /* Flags for a command that accesses the script cache. Such a command takes locks and is routed to
  * its Raft group like a script. */
-#define SCRIPT_CACHE_FLAGS                                                                         \
-    (COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT | COMMAND_PROTOCOL_3)
+#define SCRIPT_CACHE_FLAGS (COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT)
 
 extern const struct command command_defs_eval[], command_defs_script[], command_defs_function[];
 
@@ -21,13 +20,12 @@ struct local_scripts *local_scripts_of(const struct server *server);
 /* function_stats_local() answers FUNCTION STATS from this node's state. It locks no partition. */
 void function_stats_local(struct call *call);
 
-/* scripting_on_busy() is called while a script blocks an I/O thread. Once the script exceeds
- * server.script_busy_after, it answers the thread's idle clients. */
+/* scripting_on_busy() is called while a slow unit blocks an I/O thread. Once the unit exceeds
+ * server.script_busy_after, it answers the thread's idle clients. From then on,
+ * scripting_on_command() refuses commands on the threads that are not blocked. */
 void scripting_on_busy(struct loop *loop);
+bool scripting_on_command(struct call *call, bool is_retry);
 
-/* script_cache_is_replicated() returns true if all members support the replicated script cache. For
- * a call from a log entry, the result refers to the time when the entry was created. */
-bool script_cache_is_replicated(const struct call *call);
 /* script_cache_update() calls update() for the metadata of each Raft group that the call has
  * locked. It stops at the first error and returns it. A standalone node can have several groups,
  * because it may become a cluster later. */

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/command/build_quota.h"
+#include "core/command/unit.h"
 #include "core/store/dry_run.h"
 #include "core/store/object.h"
 #include "plugins/common/collection/rdb_value.h"
@@ -78,16 +78,10 @@ static bool sort_parse(struct call *call, struct sort *s)
 static bool sort_buffer_fits(struct sort *s, const struct object_buffer *buffer)
 {
     struct call *call = s->source.call;
-    struct partition *p = store_partition(call->store, call_first(call));
-    /* A logged entry must not depend on this node's memory limit. */
-    bool is_applied = p->logged && p->dry_run == NULL;
-    uint64_t max_bytes = is_applied || s->store == 0 ? 0 : store_max_memory(call->store);
+    uint64_t max_bytes = s->store == 0 ? 0 : store_max_memory(call->store);
 
     if (buffer->failed) return source_fail(&s->source, NULL);
-    if (max_bytes != 0 && buffer->bytes > max_bytes) {
-        if (p->dry_run != NULL) dry_run_overflow(p);
-        return call_failed(call, LOOM_E_NOSPACE);
-    }
+    if (max_bytes != 0 && buffer->bytes > max_bytes) return call_failed(call, LOOM_E_NOSPACE);
     return buffer->bytes <= STORE_VALUE_MAX || source_fail(&s->source, TOO_LARGE);
 }
 
@@ -135,7 +129,7 @@ static bool sort_arrange(struct sort *s)
     /* A set has no order to keep or reverse. It is sorted anyway if the result is stored or
      * returned to a script, so that the result is deterministic. */
     if (s->unsorted && s->source.kind == SOURCE_SET) {
-        s->unsorted = s->store == 0 && s->source.call->ordinal == 0;
+        s->unsorted = s->store == 0 && !s->source.call->is_from_script;
         s->descending &= !s->unsorted;
         s->alpha = true;
         s->by = 0;
@@ -190,7 +184,6 @@ static void sort_store(struct sort *s, uint64_t n_values)
     if (!sort_buffer_fits(s, &s->payload)) return;
     size_t bytes = n_values > 0 ? rdb_seal(s->payload.at, s->payload.bytes - sizeof tail, 0) : 0;
 
-    build_quota_spend(call, bytes);
     if (source_restore(&s->source, call->argv[s->store], slice_of(s->payload.at, bytes)))
         reply_int(call->reply, (int64_t)n_values);
 }
@@ -211,15 +204,19 @@ static void sort_reply(struct sort *s)
     }
     for (uint64_t i = first; i < first + count; i++)
         if (!sort_put_item(s, s->items[s->descending ? n - 1 - i : i].element)) return;
-    if (s->store != 0) sort_store(s, n_values);
+    if (s->store != 0 && unit_poll() == UNIT_RUNS) sort_store(s, n_values);
 }
 
 static void run_sort(struct call *call)
 {
     struct sort s = {.count = -1, .weights = OBJECT_BUFFER, .payload = OBJECT_BUFFER};
+    const size_t reply_start = call->reply->bytes;
+    struct unit unit;
 
-    if (!sort_parse(call, &s) || (s.store != 0 && !build_quota_check(call))) return;
+    if (!sort_parse(call, &s)) return;
+    unit_begin(&unit, call, UNIT_COMMAND, false);
     if (source_open(&s.source, call) && sort_arrange(&s)) sort_reply(&s);
+    unit_end(&unit, reply_start);
     source_close(&s.source);
     mem_free(MEM_BUFFER, s.items);
     mem_free(MEM_BUFFER, s.weights.at);
@@ -228,7 +225,7 @@ static void run_sort(struct call *call)
 
 /* ---- the table ------------------------------------------------------------------------------- */
 
-#define LIKE_A_SCRIPT (COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_PROTOCOL_2)
+#define LIKE_A_SCRIPT (COMMAND_SCRIPT | COMMAND_ALL_KEYS)
 #define SYNTAX "key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA]"
 
 static const struct loom_keys sort_keys[LOOM_KEY_GROUPS] = {

@@ -7,12 +7,14 @@
 #define PLUGINS_SORT_SORT_H
 
 #include "core/command/call.h"
+#include "core/command/unit.h"
 
 extern const struct command sort_commands[];
 
 enum source_kind { SOURCE_NONE, SOURCE_LIST, SOURCE_SET, SOURCE_SORTED_SET };
 
 struct source {
+    uint32_t n_lookups;
     struct call *call;
     enum source_kind kind;
     uint64_t n_elements;

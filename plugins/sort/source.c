@@ -10,6 +10,7 @@
 #include "core/store/types.h"
 #include "plugins/sort/sort.h"
 
+#define POLL_LOOKUPS 256u /* SORT polls for a timeout after this many patterns. */
 #define WORD(text) {text, sizeof text - 1}
 
 bool source_fail(struct source *s, const char *text)
@@ -31,21 +32,6 @@ static bool source_key(struct source *s, struct slice name, struct store_key *re
         return true;
     return source_fail(s, "ERR SORT cannot access a key in a different Raft group than the sorted "
                           "key: give both keys the same {hash tag}");
-}
-
-/* source_find() looks up a key without removing it if it has expired, because SORT_RO in a
- * transaction runs on only one member. A key that is found has not expired, so a nested command
- * that reads it removes nothing either. */
-static loom_entry *source_find(const struct source *s, const struct store_key *key,
-                               enum store_lookup_mode look)
-{
-    bool was_frozen = key->partition->frozen;
-
-    partition_freeze(key->partition, was_frozen || s->call->applying);
-    loom_entry *e = partition_find(key, look);
-
-    partition_freeze(key->partition, was_frozen);
-    return e;
 }
 
 static bool source_is(loom_entry *e, const char *type_name)
@@ -103,7 +89,7 @@ bool source_open(struct source *s, struct call *call)
 
     *s = (struct source){.call = call, .reply_start = call->reply->bytes};
     if (!source_key(s, call->argv[1], &key)) return false;
-    loom_entry *e = source_find(s, &key, STORE_PEEK);
+    loom_entry *e = partition_find(&key, STORE_PEEK);
 
     if (e == NULL) return true;
     for (enum source_kind kind = SOURCE_LIST; kind <= SOURCE_SORTED_SET; kind++)
@@ -134,7 +120,7 @@ static bool source_read(struct source *s, struct slice name, struct slice field,
     struct store_key key;
 
     if (!source_key(s, name, &key)) return false;
-    loom_entry *e = source_find(s, &key, field.at == NULL ? STORE_READ : STORE_PEEK);
+    loom_entry *e = partition_find(&key, field.at == NULL ? STORE_READ : STORE_PEEK);
 
     if (e == NULL || !(field.at == NULL ? call_is_string(e) : source_is(e, "hash"))) return true;
     if (field.at == NULL) {
@@ -155,6 +141,7 @@ bool source_lookup(struct source *s, struct slice pattern, struct slice element,
     const char *star = memchr(pattern.at, '*', pattern.bytes), *end = pattern.at + pattern.bytes;
     struct slice field = {NULL, 0};
 
+    if (++s->n_lookups % POLL_LOOKUPS == 0 && unit_poll() != UNIT_RUNS) return false;
     value_release(&s->view);
     s->view = (struct value_view){0};
     *ret = slice_is(pattern, "#") ? element : field;

@@ -10,12 +10,8 @@
 #include "core/server/conn_output.h"
 #include "core/server/conn_unauth.h"
 #include "core/server/login.h"
-#include "plugins/tls/certificates.h"
+#include "plugins/tls/conn_tls_private.h"
 
-/* The size of a socket read. Its plaintext, plus one record left incomplete by the previous read,
- * must fit in the loop's read buffer. */
-#define READ_BYTES (LOOP_READ_BYTES - TLS_RECORD_BYTES - 1024)
-#define PEEK_BYTES 16384u
 #define ENCRYPT_IOVECS 16
 /* Maximum number of encrypt-and-send steps in one call of conn_tls_write(). */
 #define ENCRYPT_ROUNDS 16
@@ -27,44 +23,9 @@
 #define GRACE_MS 1000u
 /* Queueing delay above which the newest handshakes are served first. */
 #define BACKLOG_MS 1000u
-#define UNAUTHENTICATED_MIN                                                                        \
-    128u /* Lower bound on one thread's limit of unauthenticated sessions. */
 /* Maximum number of refused connections per thread that are kept open to receive their error
  * message. */
 #define REFUSED_MAX 8u
-
-struct conn_filter {
-    struct conn *conn;
-    /* NULL until the first bytes from the client have been processed. */
-    struct tls_session *session;
-    TAILQ_ENTRY(conn_filter) in_queue, in_unauthenticated;
-    /* Time when the connection was queued, and time when its ClientHello was answered (0 until
-     * then). */
-    uint64_t queued_ms, answered_ms;
-    /* If not NULL, the connection is refused. It receives this error reply and is then closed. */
-    const char *refusal_reply;
-    /* Unprocessed plaintext that was decrypted from the first peeked_bytes in the socket. */
-    struct reply *peeked;
-    /* Number of bytes that were fed to the session with MSG_PEEK. They stay in the socket, so that
-     * the event loop reports it as readable. */
-    uint32_t peeked_bytes;
-    uint32_t revocation_generation; /* State for certificates_is_revoked(). */
-    bool is_queued, is_unauthenticated, may_be_plain, is_established;
-};
-
-TAILQ_HEAD(conn_tls_list, conn_filter);
-
-struct loop_filter {
-    /* Must be the first member, because the timer's close callback frees this struct. */
-    uv_timer_t timer;
-    /* Handshakes waiting to start (index 0) and handshakes in progress (index 1). */
-    struct conn_tls_list queues[2];
-    struct conn_tls_list unauthenticated;
-    bool begun_next; /* Index of the queue served last. The two queues alternate. */
-    uint32_t n_unauthenticated, n_refused;
-    uint64_t spent_ns, pause_until_ms;
-    char input[READ_BYTES];
-};
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
@@ -140,7 +101,7 @@ static bool conn_tls_refuse(struct loop *loop, int fd, const char *refusal_reply
     return true;
 }
 
-static void leave_queue(struct conn_filter *t)
+void conn_tls_leave_queue(struct conn_filter *t)
 {
     if (t->is_queued) TAILQ_REMOVE(&t->conn->loop->filter->queues[t->session != NULL], t, in_queue);
     t->is_queued = false;
@@ -169,12 +130,12 @@ static void conn_tls_end(struct conn *conn)
 static void conn_tls_close(struct conn *conn)
 {
     conn_tls_end(conn);
-    leave_queue(conn->filter);
+    conn_tls_leave_queue(conn->filter);
     unlist_unauthenticated(conn->filter);
     conn->loop->filter->n_refused -= conn->filter->refusal_reply != NULL;
 }
 
-static void free_peeked(struct conn_filter *t)
+void conn_tls_free_peeked(struct conn_filter *t)
 {
     if (t->peeked != NULL) reply_free(t->peeked);
     mem_free(MEM_BUFFER, t->peeked);
@@ -183,7 +144,7 @@ static void free_peeked(struct conn_filter *t)
 
 static void conn_tls_free(struct conn *conn)
 {
-    free_peeked(conn->filter);
+    conn_tls_free_peeked(conn->filter);
     tls_session_close(conn->filter->session);
     mem_free(MEM_CONN, conn->filter);
     conn->filter = NULL;
@@ -240,7 +201,7 @@ static size_t encrypt_chunk(struct conn_filter *t, const struct reply *reply, si
     return bytes;
 }
 
-static bool conn_tls_has_output(const struct conn *conn)
+bool conn_tls_has_output(const struct conn *conn)
 {
     return conn->filter->session != NULL && tls_output(conn->filter->session).bytes > 0;
 }
@@ -314,7 +275,7 @@ static ssize_t read_plaintext(struct conn_filter *t, char *at, size_t capacity)
 
     memcpy(at, t->peeked->at + t->peeked->start, n);
     reply_cut(t->peeked, n);
-    if (reply_waiting(t->peeked) == 0) free_peeked(t);
+    if (reply_waiting(t->peeked) == 0) conn_tls_free_peeked(t);
     ssize_t more = tls_read(t->session, at + n, capacity - n);
 
     return (ssize_t)n + (more > 0 ? more : 0);
@@ -373,54 +334,11 @@ static void on_cipher_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buffe
     if (n == READ_BYTES && conn->queued) conn_serve_reads(conn->loop);
 }
 
-static struct slice conn_tls_peek(struct conn *conn)
-{
-    struct conn_filter *t = conn->filter;
-    char input[PEEK_BYTES], text[4096];
-    ssize_t n =
-        t->is_established ? recv(conn->fd, input, sizeof input, MSG_DONTWAIT | MSG_PEEK) : 0;
-
-    if (n > (ssize_t)t->peeked_bytes) {
-        if (t->peeked == NULL && (t->peeked = mem_zalloc(MEM_BUFFER, sizeof *t->peeked)) == NULL)
-            return (struct slice){0};
-        tls_feed(t->session, slice_of(input + t->peeked_bytes, (size_t)n - t->peeked_bytes));
-        t->peeked_bytes = (uint32_t)n;
-        while ((n = tls_read(t->session, text, sizeof text)) > 0)
-            reply_raw(t->peeked, text, (size_t)n);
-        tls_feed(t->session, (struct slice){0});
-    }
-    if (t->peeked == NULL || t->peeked->at == NULL) return (struct slice){0};
-    return slice_of(t->peeked->at + t->peeked->start, reply_waiting(t->peeked));
-}
-
-static bool conn_tls_consume(struct conn *conn, size_t bytes)
-{
-    struct conn_filter *t = conn->filter;
-    char dropped[PEEK_BYTES];
-
-    if (t->peeked == NULL) return true;
-    if (t->peeked->failed) {
-        free_peeked(t);
-        /* Input was lost, so the bytes that follow must not be parsed as commands. */
-        conn->closing = CONN_FINISHING;
-        return false;
-    }
-    if (bytes > 0) reply_cut(t->peeked, bytes);
-    if (reply_waiting(t->peeked) > 0) return true;
-    free_peeked(t);
-    /* Leave the bytes in the socket, so that the event loop notices the end of the session. */
-    if (tls_read(t->session, dropped, 0) != TLS_MORE) return true;
-    ssize_t n = recv(conn->fd, dropped, t->peeked_bytes, MSG_DONTWAIT);
-
-    if (n > 0) t->peeked_bytes -= (uint32_t)n;
-    return true;
-}
-
 /* ---- the handshake --------------------------------------------------------------------------- */
 
 /* conn_tls_log_in() logs the client in under its certificate's common name, if that is enabled. If
  * the name matches no user, the connection is unchanged and may still send AUTH. */
-static void conn_tls_log_in(struct conn *conn)
+void conn_tls_log_in(struct conn *conn)
 {
     char name[TLS_NAME_BYTES];
 
@@ -448,7 +366,7 @@ static void begin_serving_session(struct conn *conn)
     if (conn->queued) conn_serve_reads(conn->loop);
 }
 
-static bool open_session(struct conn_filter *t)
+bool conn_tls_open_session(struct conn_filter *t)
 {
     struct loop *loop = t->conn->loop;
 
@@ -460,9 +378,9 @@ static bool open_session(struct conn_filter *t)
     return true;
 }
 
-/* start_grace_period() protects the session for GRACE_MS once its ClientHello has been answered. An
- * incomplete ClientHello gets no protection, because it costs an attacker nothing. */
-static void start_grace_period(struct conn_filter *t)
+/* conn_tls_start_grace_period() protects the session for GRACE_MS once its ClientHello has been
+ * answered. An incomplete ClientHello gets no protection, because it costs an attacker nothing. */
+void conn_tls_start_grace_period(struct conn_filter *t)
 {
     struct loop *loop = t->conn->loop;
 
@@ -478,7 +396,7 @@ static void step_handshake(struct conn_filter *t)
     char *input = conn->loop->filter->input;
     ssize_t n = recv(conn->fd, input, READ_BYTES, MSG_DONTWAIT);
 
-    leave_queue(t);
+    conn_tls_leave_queue(t);
     if (conn->closing != CONN_OPEN || (n == 0 && t->session == NULL)) {
         conn_close(conn, "the connection ended before the TLS handshake");
     } else if (n < 0 && (errno == EAGAIN || errno == EINTR)) {
@@ -487,14 +405,14 @@ static void step_handshake(struct conn_filter *t)
         refuse_session(conn, "the client disconnected during the TLS handshake");
     } else if (t->session == NULL && !tls_is_client_hello(slice_of(input, (size_t)n))) {
         refuse_session(conn, "the client sent plaintext to a port that requires TLS");
-    } else if (t->session == NULL && !open_session(t)) {
+    } else if (t->session == NULL && !conn_tls_open_session(t)) {
         conn_close(conn, "cannot create a TLS session: out of memory");
     } else {
         tls_feed(t->session, slice_of(input, (size_t)n));
         enum tls_result result = tls_handshake(t->session);
 
         if (result == TLS_FAILED) refuse_session(conn, tls_failure(t->session));
-        else start_grace_period(t);
+        else conn_tls_start_grace_period(t);
         send_protocol_output(conn);
         if (result == TLS_DONE && conn->closing == CONN_OPEN) begin_serving_session(conn);
         else conn_resume_reading(conn);
@@ -569,10 +487,10 @@ static void on_handshakes_due(uv_timer_t *timer)
         wait_for_handshakes(loop, 1);
 }
 
-/* try_plaintext() inspects the first bytes on a port where TLS is optional. It returns true if the
- * client sent plaintext, in which case the connection continues without the filter or has been
- * closed. */
-static bool try_plaintext(struct conn *conn)
+/* conn_tls_try_plaintext() inspects the first bytes on a port where TLS is optional. It returns
+ * true if the client sent plaintext, in which case the connection continues without the filter or
+ * has been closed. */
+bool conn_tls_try_plaintext(struct conn *conn)
 {
     const char *refusal_reply = conn->filter->refusal_reply;
     char first[3];
@@ -610,7 +528,7 @@ static void on_handshake_readable(uv_stream_t *stream, ssize_t n, const uv_buf_t
     uv_read_stop(stream);
     if (conn->closing != CONN_OPEN) {
         conn_close(conn, "the connection ended before the TLS handshake");
-    } else if (!t->is_queued && !(t->may_be_plain && try_plaintext(conn))) {
+    } else if (!t->is_queued && !(t->may_be_plain && conn_tls_try_plaintext(conn))) {
         t->is_queued = true;
         t->queued_ms = uv_now(&conn->loop->uv);
         TAILQ_INSERT_TAIL(&conn->loop->filter->queues[t->session != NULL], t, in_queue);

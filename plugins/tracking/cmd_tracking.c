@@ -220,9 +220,8 @@ static bool may_begin(struct tracking *t, struct call *call)
     struct cluster *cluster = t->server->cluster;
 
     if (cluster == NULL) return true;
-    if (!t->server->broadcast->carries(cluster, BROADCAST_TRACKING)) {
-        reply_error(call->reply, "TRYAGAIN cannot enable tracking yet: the cluster must have "
-                                 "formed, and all of its nodes must be upgraded");
+    if (!t->server->broadcast->is_formed(cluster)) {
+        reply_error(call->reply, "TRYAGAIN cannot enable tracking yet: the cluster has not formed");
         return false;
     }
     pthread_mutex_lock(&t->lock);

@@ -6,8 +6,9 @@
  *           A node that has readers sends this to all nodes, eight times per lease period.
  *   ANSWER  series | u64 the time from the ASK
  *           It is ordered after all CHANGE messages that were sent earlier.
- *   CHANGE  series | u64 client | u8 all keys | key
- *           The node that applies a write for its client sends this invalidation.
+ *   CHANGE  series | u64 client | u8 scope | key
+ *           The node that applies a write for its client sends this invalidation. With SCOPE_READ,
+ *           it instead reports that a script of the receiver's client has read the key.
  *   ACK     u64 session | u64 fence sequence number
  *           The sender has written the invalidations up to this number to its clients.
  *
@@ -25,6 +26,7 @@
 #define LEASE_MAX_MS 60000u
 
 enum { NODES_ASK = 1, NODES_ANSWER, NODES_CHANGE, NODES_ACK };
+enum { SCOPE_KEY, SCOPE_ALL, SCOPE_READ };
 
 static uint64_t with_margin(uint64_t lease_ms) { return lease_ms + lease_ms / 4; }
 
@@ -95,9 +97,23 @@ void nodes_send_invalidation(struct tracking *t, const struct slice *key)
         outbound->n_sent++;
         pack_series(&p, outbound);
         pack_u64(&p, store_writer.node == node->id ? store_writer.client : 0);
-        pack_u8(&p, key == NULL);
+        pack_u8(&p, key == NULL ? SCOPE_ALL : SCOPE_KEY);
         message_send(t, node, &p, key != NULL ? *key : slice_of("", 0));
     }
+}
+
+void nodes_send_read(struct tracking *t, struct slice key)
+{
+    struct tracking_node *node = node_find(t, store_writer.node);
+    char at[HEAD_BYTES];
+    struct pack p = message_begin(t, at, NODES_CHANGE);
+
+    if (node == NULL || node->outbound.session == 0) return;
+    node->outbound.n_sent++;
+    pack_series(&p, &node->outbound);
+    pack_u64(&p, store_writer.client);
+    pack_u8(&p, SCOPE_READ);
+    message_send(t, node, &p, key);
 }
 
 static void receive_ask(struct tracking *t, struct tracking_node *node, struct unpack *u)
@@ -262,9 +278,7 @@ bool nodes_request_lease(struct tracking *t)
 {
     uint64_t now_ms = clock_boot_ms();
 
-    if (nodes_check_lease(t) ||
-        !t->server->broadcast->carries(t->server->cluster, BROADCAST_TRACKING))
-        return true;
+    if (nodes_check_lease(t) || !t->server->broadcast->is_formed(t->server->cluster)) return true;
     if (now_ms >= t->waiting_since_ms + 2 * t->lease_ms) t->waiting_since_ms = now_ms;
     broadcast_ask(t, now_ms);
     return now_ms >= t->waiting_since_ms + t->lease_ms;
@@ -301,7 +315,7 @@ static void receive_inbound(struct tracking *t, struct tracking_inbound *inbound
 {
     uint64_t session = unpack_u64(u), n_sent = unpack_u64(u), seq = unpack_u64(u);
     uint64_t number = unpack_u64(u);
-    bool is_all = is_change && unpack_u8(u) != 0;
+    uint8_t scope = is_change ? unpack_u8(u) : SCOPE_KEY;
     const struct slice key = unpack_rest(u);
 
     if (key.bytes > STORE_KEY_MAX || (!is_change && number > clock_boot_ms())) u->bad = true;
@@ -312,7 +326,8 @@ static void receive_inbound(struct tracking *t, struct tracking_inbound *inbound
         caches_drop(t);
     inbound->session = session;
     inbound->n_received = n_sent;
-    if (is_change) table_invalidate(t, is_all ? NULL : &key, number);
+    if (scope == SCOPE_READ) nodes_track_read(t, number, key);
+    else if (is_change) table_invalidate(t, scope != SCOPE_KEY ? NULL : &key, number);
     else inbound->until_ms = number + t->lease_ms;
     invalidations_wake(t);
     *(inbound->ack.peer_seq == 0 ? &inbound->ack : &inbound->next_ack) =
@@ -342,4 +357,16 @@ int nodes_receive(void *arg, struct slice payload)
     pthread_mutex_unlock(&t->lock);
     if (may_gain_lease) update_lease(t);
     return u.bad ? LOOM_E_INVALID : 0;
+}
+
+void nodes_track_read(struct tracking *t, uint64_t client, struct slice key)
+{
+    struct tracker *reader = tracker_find(t, client);
+
+    if (reader == NULL || !METRIC_READ(reader->tracks_scripts) || reader->mode == 0 ||
+        (reader->mode & MODE_BCAST))
+        return;
+    if (!nodes_check_lease(t) || table_add(t, reader, key, false) != 0)
+        invalidation_add(t, reader, &key, 0, true);
+    table_trim(t, TRIM_PER_KEY);
 }

@@ -3,14 +3,13 @@
  * A key is tracked before it is read, wherever the read runs, so no write can be missed between the
  * two. On an in-memory node, the commands in EXEC and in scripts are tracked as they run. With a
  * WAL they run later or on another node, so the keys of a transaction's reads and a script's KEYS
- * are tracked in advance. */
+ * are tracked in advance. The node that runs the script reports each key that it reads, ahead of
+ * any later invalidation. */
 #include "core/command/transaction.h"
 #include "core/store/logged.h"
 #include "plugins/tracking/tracking.h"
 
-#define TRIM_PER_KEY 2u
-
-/* On an in-memory node, the tracking client for which this thread is running a command. */
+/* The tracking client for which this thread is running a command, unless that is a request. */
 static _Thread_local struct tracker *running;
 
 static bool should_track(const struct tracker *reader)
@@ -43,10 +42,33 @@ static void keys_track(struct tracker *reader, const struct command *def, uint32
     pthread_mutex_unlock(&t->lock);
 }
 
+/* script_track() prepares for the keys that a script will read later or on another node. */
+static void script_track(struct tracker *reader)
+{
+    reader->has_reads = true;
+    if (should_track(reader)) METRIC_SET(reader->tracks_scripts, true);
+}
+
+static void report_script_reads(const struct call *call)
+{
+    struct tracking *t = tracking_of(server_of(call));
+
+    pthread_mutex_lock(&t->lock);
+    for (uint32_t i = 0; i < call->n_keys; i++) {
+        const struct slice key = slice_of(call->keys[i].key.at, call->keys[i].key.bytes);
+
+        if (store_writer.node == 0) nodes_track_read(t, store_writer.client, key);
+        else nodes_send_read(t, key);
+    }
+    invalidations_wake(t);
+    pthread_mutex_unlock(&t->lock);
+}
+
 static void transaction_track(struct tracker *reader, const struct transaction *transaction)
 {
     for (const struct queued *q = transaction->first; q != NULL; q = q->next) {
         if (strcmp(q->command->name, "client|caching") == 0) reader->caching = true;
+        if (q->command->flags & COMMAND_SCRIPT) script_track(reader);
         if (q->command->flags & (COMMAND_READ | COMMAND_SCRIPT))
             keys_track(reader, q->command, q->argc, q->argv);
     }
@@ -59,7 +81,7 @@ bool reads_arrived(struct call *call, bool is_retry)
     struct tracker *reader = session->tracks ? conn_of(call->session)->tracker : NULL;
     bool is_logged = store_logged(call->store), in_multi = session_in_multi(session);
 
-    running = is_logged ? NULL : reader;
+    running = reader;
     if (reader == NULL) return true;
     reader->in_exec = in_multi && strcmp(def->name, "exec") == 0;
     if (reader->in_exec && is_logged) transaction_track(reader, session->transaction);
@@ -68,6 +90,7 @@ bool reads_arrived(struct call *call, bool is_retry)
         reader->caching = reader->caching_next;
         reader->caching_next = false;
     }
+    if ((def->flags & COMMAND_SCRIPT) && is_logged) script_track(reader);
     if (def->flags & COMMAND_SCRIPT ? is_logged : (def->flags & COMMAND_READ) != 0)
         keys_track(reader, def, call->argc, call->argv);
     return true;
@@ -75,9 +98,12 @@ bool reads_arrived(struct call *call, bool is_retry)
 
 void reads_nested(const struct call *call)
 {
-    if (running != NULL && running->mode != 0 &&
-        (call->command->flags & (COMMAND_READ | COMMAND_SCRIPT)) == COMMAND_READ)
+    if ((call->command->flags & (COMMAND_READ | COMMAND_SCRIPT)) != COMMAND_READ) return;
+    if (store_writer.answers) {
+        if (store_writer.tracks && call->is_from_script) report_script_reads(call);
+    } else if (running != NULL && running->mode != 0) {
         keys_track(running, call->command, call->argc, call->argv);
+    }
 }
 
 void reads_served(struct conn *conn)

@@ -67,6 +67,8 @@ struct tracker {
     LIST_ENTRY(tracker) of_readers;
     /* Reader state that any thread may modify. */
     struct interest_list interests;
+    /* True once the reader has sent a script whose reads must be tracked (relaxed atomic). */
+    bool tracks_scripts;
     bool is_broken; /* True if the target of REDIRECT has disconnected. */
     /* Receiver state; see invalidations.c. */
     struct reply before_replies; /* Invalidations that are sent before any further reply. */
@@ -164,6 +166,8 @@ void tracking_observe(struct tracking *t);
 
 /* ---- table.c --------------------------------------------------------------------------------- */
 
+#define TRIM_PER_KEY 2u /* The argument of table_trim() after one key has been added. */
+
 static inline struct slice subject_name(const struct subject *subject)
 {
     return slice_of(subject->name, subject->bytes);
@@ -215,6 +219,8 @@ void fence_tick(struct tracking *t, uint64_t now_ms);
 /* nodes_send_invalidation() sends an invalidation of `key`, or of all keys if it is NULL, to every
  * node that has readers. */
 void nodes_send_invalidation(struct tracking *t, const struct slice *key);
+/* nodes_send_read() reports a key that a script has read to the node of store_writer's client. */
+void nodes_send_read(struct tracking *t, struct slice key);
 /* nodes_acknowledge() sends the ACK messages that are due now that the local invalidations up to
  * sent_seq have been written. It returns the sequence number up to which all other nodes have
  * acknowledged. */
@@ -225,6 +231,9 @@ uint64_t nodes_wait_ms(const struct tracking *t);
 /* nodes_check_lease() returns true if this node is guaranteed to receive every invalidation in
  * time. When it finds that the lease has expired, it invalidates the caches of all readers. */
 bool nodes_check_lease(struct tracking *t);
+/* nodes_track_read() tracks a key that a script of a local client has read, on any node. The caller
+ * holds the lock. */
+void nodes_track_read(struct tracking *t, uint64_t client, struct slice key);
 /* nodes_request_lease() requests a lease from the other nodes before a reader enables tracking. It
  * returns false if the caller should postpone the command. requests_wake() is called when the lease
  * is granted. */

@@ -1,4 +1,3 @@
 loom_internal_plugin(ORDER 140 ABOUT "Persistence: the write-ahead log, snapshots and backups."
     LOGGED NEEDS acl
-    SETTINGS server.persistence_enabled=false persistence snapshot cluster.groups
-    LIBS PkgConfig::CRYPTO)
+    SETTINGS server.persistence_enabled=false persistence snapshot cluster.groups)

@@ -153,7 +153,7 @@ static int insert_chunk(struct load *l, const struct loaded *one, uint64_t i, lo
     if (object_own(&one->key, &e, &object) != 0) return load_failed(l, one, i, LOOM_E_NOMEM);
     int rc = load_chunk(object, one->chunk);
 
-    object_recharge(&one->key, object);
+    partition_settle(&one->key, object);
     if (rc == 0) object_schedule(one->key.partition, e, one->key.key.hash);
     return rc == 0 ? 0 : load_failed(l, one, i, rc);
 }

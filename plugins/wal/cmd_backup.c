@@ -15,7 +15,7 @@
 #include "core/server/audit.h"
 #include "core/server/cmd_defs.h"
 #include "plugins/wal/files/copy_watch.h"
-#include "plugins/wal/replica/cluster.h"
+#include "plugins/wal/replica/state/sequencer.h"
 #include "plugins/wal/wal_plugin.h"
 
 #define NAME_MAX_BYTES 128
@@ -182,16 +182,18 @@ static void reply_ready(struct call *call, uint64_t sequence)
  * set. */
 static int catch_up(struct backup *backup, struct error *error)
 {
+    const struct sequencer *sequencer = replica_sequencer(backup->server->replica);
     struct cluster *cluster = backup->server->cluster;
-    int rc = backup->barrier == 0 ? cluster_holds_all(cluster, error) : 0;
+    int rc = backup->barrier == 0 ? sequencer->holds_all(cluster, error) : 0;
 
     if (rc != 0) return rc;
     if (backup->barrier == 0) {
-        backup->barrier = cluster_barrier(cluster);
+        backup->barrier = sequencer->barrier(cluster);
         backup->begun_ms = now_ms();
     }
     /* Check again, because the barrier does not wait for a group that moved to another node. */
-    if (cluster_barrier_reached(cluster, backup->barrier)) return cluster_holds_all(cluster, error);
+    if (sequencer->barrier_reached(cluster, backup->barrier))
+        return sequencer->holds_all(cluster, error);
     if (now_ms() - backup->begun_ms < BARRIER_MS) return LOOM_E_TIMEOUT;
     return error_set(error, LOOM_E_STATE,
                      "this node could not catch up with the cluster within %u s. Check with "
@@ -218,7 +220,8 @@ static int advance(struct backup *backup, bool partial, struct error *error)
             return rc == 0 || rc == LOOM_E_BUSY ? LOOM_E_TIMEOUT : rc;
         }
         rc = replica_snapshot_wait(replica, 0, error);
-        if (rc == 0 && whole) rc = cluster_holds_all(backup->server->cluster, error);
+        if (rc == 0 && whole)
+            rc = replica_sequencer(replica)->holds_all(backup->server->cluster, error);
         if (rc != 0) return rc;
     }
     return replica_snapshot_pin(replica, backup->owner, backup->sequence, BACKUP_LEASE_MS,

@@ -1,7 +1,7 @@
 /* This file runs the timer that watches the disk of the data directory, and logs when the disk
  * stalls and when it responds again. The timer itself never calls the disk. */
 #include "core/base/log.h"
-#include "plugins/wal/replica/cluster.h"
+#include "plugins/wal/replica/state/sequencer.h"
 #include "plugins/wal/wal_plugin.h"
 
 #define OBSERVE_MS 100
@@ -18,7 +18,7 @@ static void share_file_faults(struct server *server)
         for (const struct statistics_source *s = module->statistics; s != NULL && s->report != NULL;
              s++)
             if (s->files) s->report(&reader);
-    cluster_set_file_faults(server->cluster, reader.file_faults);
+    replica_sequencer(server->replica)->set_file_faults(server->cluster, reader.file_faults);
 }
 
 static void on_observe(uv_timer_t *timer)

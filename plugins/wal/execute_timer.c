@@ -1,4 +1,4 @@
-/* This file measures the duration of commands that are applied from the Raft log. See
+/* This file measures the duration of commands that a group's worker executes. See
  * execute_timer.h. */
 #include "plugins/wal/execute_timer.h"
 

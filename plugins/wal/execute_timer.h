@@ -1,4 +1,4 @@
-/* The execute timer measures the duration of commands that are applied from the Raft log.
+/* The execute timer measures the duration of commands that a group's worker executes.
  *
  * Thread: the thread that owns the executor. */
 #ifndef PLUGINS_WAL_EXECUTE_TIMER_H

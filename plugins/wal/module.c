@@ -49,13 +49,11 @@ static void report_restore(struct server *server)
                  wal_data_dir(server), status.restored_ms);
 }
 
-/* wal_module_prepare() checks that no required plugin is disabled. It runs before any plugin opens
+/* wal_module_prepare() checks that this node can recover its data. It runs before any plugin opens
  * a port or a directory, so a refused start changes nothing. */
 static int wal_module_prepare(struct server *server, struct error *error)
 {
-    int rc = plugin_check_directory(server->config, error);
-
-    return rc != 0 ? rc : plugin_check_config(server->config, error);
+    return plugin_check_directory(server->config, error);
 }
 
 /* volume_bytes() returns the size of the file system on which dir is or will be created, or 0 if
@@ -255,8 +253,6 @@ const struct module wal_module = {
     .commands = (const struct command *const[]){command_defs_persistence, dedup_command_defs, NULL},
     .statistics = wal_statistics,
     .phases = wal_shutdown_phases,
-    .install = plugin_check_install,
-    .check_config = plugin_check_config,
     .start = {[MODULE_PREPARE] = wal_module_prepare,
               [MODULE_OPEN] = wal_module_open,
               [MODULE_LOAD] = recovery_begin,

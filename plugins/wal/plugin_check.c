@@ -1,14 +1,13 @@
-/* This file refuses a start if recovery would need a disabled or replaced plugin. See
+/* This file refuses a start if recovery would need a disabled plugin or an earlier release. See
  * plugin_check.h. */
 #include "plugins/wal/plugin_check.h"
 
 #include <limits.h>
-#include <strings.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "core/command/command_api.h"
 #include "core/plugin/bundled.h"
-#include "core/server/module.h"
 #include "plugins/wal/options.h"
 #include "plugins/wal/plugin_scan.h"
 
@@ -24,56 +23,7 @@ static bool is_replaced(const struct config *config, const struct bundled_entry 
     return false;
 }
 
-/* ---- the configuration ----------------------------------------------------------------------- */
-
-/* check_callee() fails if the plugin caller is enabled while callee, which it can call, is
- * disabled. A call that failed because callee was missing would succeed in a later recovery with
- * callee enabled. A replaced callee is safe, because each log entry lists the third-party plugins
- * of the node that wrote it. */
-static int check_callee(const struct config *config, const char *caller,
-                        const struct bundled_entry *callee, struct error *error)
-{
-    if (bundled_is_left_out(bundled_find(caller)) || !is_logged_and_left_out(callee) ||
-        is_replaced(config, callee))
-        return 0;
-    return error_set(error, LOOM_E_CONFIG,
-                     "invalid plugin selection: with persistence, plugin %s needs plugin %s (%s), "
-                     "which is disabled. Its commands run again during recovery and must have the "
-                     "same result. Disable %s too, or remove %s from [plugins] disable",
-                     caller, callee->name, callee->file, caller, callee->name);
-}
-
-int plugin_check_config(const struct config *config, struct error *error)
-{
-    if (!config->server.persistence_enabled) return 0;
-    BUNDLED_EACH (entry)
-        if (check_callee(config, "scripting", entry, error) != 0) return LOOM_E_CONFIG;
-    /* SORT can read only types that are loaded, but SORT ... STORE creates a list. */
-    return check_callee(config, "sort", bundled_find("lists"), error);
-}
-
 /* ---- which plugin is needed ------------------------------------------------------------------ */
-
-static bool command_plugin_provides(const struct loom_command_ops *ops,
-                                    const struct plugin_need *need)
-{
-    if (need->kind == NEED_TYPE)
-        return ops->type != NULL && strcmp(ops->type->name, need->name) == 0;
-    for (size_t i = 0; ops->commands != NULL && ops->commands[i] != NULL; i++)
-        for (const struct loom_command *command = ops->commands[i]; command->name != NULL;
-             command = command_api_next_def(ops, command))
-            if (strcasecmp(command->name, need->name) == 0) return true;
-    return false;
-}
-
-static bool module_provides(const struct module *module, const struct plugin_need *need)
-{
-    if (need->kind != NEED_COMMAND) return false;
-    for (size_t i = 0; module->commands != NULL && module->commands[i] != NULL; i++)
-        for (const struct command *command = module->commands[i]; command->name != NULL; command++)
-            if (strcasecmp(command->name, need->name) == 0) return true;
-    return false;
-}
 
 /* find_provider() returns the disabled or replaced bundled plugin that provides need. It returns
  * NULL if the provider is a third-party plugin or its file cannot be loaded. */
@@ -84,14 +34,12 @@ static const struct bundled_entry *find_provider(const struct config *config,
     BUNDLED_EACH (entry) {
         struct error ignored;
 
-        if (!is_logged_and_left_out(entry) ||
-            bundled_open(entry, config->plugins.path, &ignored) != 0)
+        if (need->kind != NEED_TYPE || !(entry->flags & BUNDLED_COMMANDS) ||
+            !bundled_is_left_out(entry) || bundled_open(entry, config->plugins.path, &ignored) != 0)
             continue;
-        const void *ops = bundled_plugin(entry)->ops;
+        const struct loom_command_ops *ops = bundled_plugin(entry)->ops;
 
-        if (entry->flags & BUNDLED_COMMANDS ? command_plugin_provides(ops, need)
-                                            : module_provides(ops, need))
-            return entry;
+        if (ops->type != NULL && strcmp(ops->type->name, need->name) == 0) return entry;
     }
     return NULL;
 }
@@ -121,6 +69,25 @@ static int refuse_without_provider(const struct config *config, const char *evid
         wal_config(config)->persistence.dir, evidence, config->plugins.disable);
 }
 
+static int refuse_commands(const char *dir, struct error *error)
+{
+    return error_set(error, LOOM_E_CONFIG,
+                     "cannot start: the WAL holds commands of an earlier release, which this "
+                     "release does not replay: data directory %.160s. Start the earlier release, "
+                     "stop its clients, and run DEBUG SET-ACTIVE-EXPIRE 0 and then SHUTDOWN SAVE. "
+                     "For a cluster, see docs/guides/upgrading.md. Nothing was changed",
+                     dir);
+}
+
+/* is_member() returns true for a member of a cluster, which has every data type. It stores the
+ * scripts of other members even if it cannot run them. */
+static bool is_member(const struct config *config)
+{
+    const struct config_key *key = config_find(config, "cluster.enabled");
+
+    return key != NULL && key->value.as.boolean;
+}
+
 static int check_membership(const struct config *config, const char *dir, struct error *error)
 {
     const struct bundled_entry *cluster = bundled_find("cluster");
@@ -146,7 +113,9 @@ int plugin_check_directory(const struct config *config, struct error *error)
     if (!config->server.persistence_enabled) return 0;
     int rc = check_membership(config, dir, error);
 
-    if (rc != 0 || !lacks_logged_plugin() || access(dir, F_OK) != 0) return rc;
+    if (rc != 0 || access(dir, F_OK) != 0) return rc;
+    if (plugin_scan_finds_commands(dir)) return refuse_commands(dir, error);
+    if (!lacks_logged_plugin() || is_member(config)) return 0;
     rc = plugin_scan(dir, &need, error);
     if (need.kind == NEED_NOTHING) return rc;
     const struct bundled_entry *provider = find_provider(config, &need);

@@ -1,5 +1,5 @@
-/* This file scans a data directory for data that needs a missing plugin (see plugin_scan.h). It
- * must choose the same snapshot and the same log entries as recovery does
+/* This file scans a data directory for data that this node cannot recover (see plugin_scan.h).
+ * It must choose the same snapshot and the same log entries as recovery does
  * (replica/recovery/recover.c). */
 #include "plugins/wal/plugin_scan.h"
 
@@ -11,24 +11,22 @@
 #include "core/plugin/bundled.h"
 #include "core/store/checkpoint_record.h"
 #include "core/store/metadata.h"
-#include "plugins/common/rdb.h"
 #include "plugins/wal/files/recover.h"
 #include "plugins/wal/files/snapshot.h"
-#include "plugins/wal/record.h"
-#include "plugins/wal/replica/placement/members.h"
-#include "plugins/wal/replica/raft/raft.h"
-#include "plugins/wal/replica/state/dedup.h"
+#include "plugins/wal/redo.h"
+#include "plugins/wal/replica/raft/raft_config.h"
+#include "plugins/wal/replica/recovery/identity.h"
 
-#define ONCE_WORDS 2u      /* LOOM.ONCE and its token precede the wrapped command. */
-#define RESTORE_PAYLOAD 3u /* Index of the payload in "RESTORE key ttl payload". */
+#define SCAN_ENOUGH 1 /* This result ends the reading of the WAL without an error. */
 
 struct scan {
     const char *dir;
     struct plugin_need *need;
     uint64_t position;                       /* The WAL is read from this position. */
     uint64_t snapshot_index[WAL_GROUPS_MAX]; /* The snapshot holds the entries up to this one. */
-    struct record_reader reader;
-    struct epochs epochs; /* Command-set versions (epoch.h) of the entry that is being read. */
+    uint64_t n_read[WAL_GROUPS_MAX]; /* The number of entries after the snapshot that were read. */
+    uint32_t n_groups;               /* The number of data groups. */
+    bool is_brief; /* True if only the version of the first entry is of interest. */
 };
 
 static int found_need(struct scan *scan, enum need_kind kind, const char *evidence,
@@ -79,18 +77,23 @@ static int scan_value(struct scan *scan, struct unpack *rest)
     return found_need(scan, NEED_TYPE, "its snapshot holds a value of type", name);
 }
 
-static int scan_section(struct scan *scan, struct unpack *rest)
+static int scan_metadata(struct scan *scan, struct slice section)
 {
     const struct bundled_entry *scripting = bundled_find("scripting");
-    struct slice section;
-
-    if (checkpoint_other_parse(rest, &section) != NULL) return LOOM_E_CORRUPT;
     bool is_code = section.bytes >= 2 && section.at[0] == METADATA_TAG &&
                    (uint8_t)section.at[1] < METADATA_KINDS;
 
     if (!is_code || !bundled_is_left_out(scripting)) return 0;
-    return found_need(scan, NEED_PLUGIN, "its snapshot holds scripts or functions for plugin",
+    return found_need(scan, NEED_PLUGIN, "it holds scripts or functions for plugin",
                       slice_of_text(scripting->name));
+}
+
+static int scan_section(struct scan *scan, struct unpack *rest)
+{
+    struct slice section;
+
+    return checkpoint_other_parse(rest, &section) == NULL ? scan_metadata(scan, section)
+                                                          : LOOM_E_CORRUPT;
 }
 
 static int scan_block(void *scan, uint16_t group, struct slice records, uint64_t n,
@@ -113,14 +116,7 @@ static int scan_block(void *scan, uint16_t group, struct slice records, uint64_t
 static int scan_second_of_two(void *scan, uint16_t group, struct slice records, uint64_t n,
                               struct error *error)
 {
-    struct members *members = mem_zalloc(MEM_OTHER, sizeof *members);
-
-    if (members == NULL)
-        return error_set(error, LOOM_E_NOMEM, "cannot scan a snapshot: out of memory");
-    bool is_membership = n == 1 && members_decode(records, members, NULL) == 0;
-
-    mem_free(MEM_OTHER, members);
-    return is_membership ? 0 : scan_block(scan, group, records, n, error);
+    return snapshot_is_membership(records, n) ? 0 : scan_block(scan, group, records, n, error);
 }
 
 static int scan_snapshot(struct scan *scan, const struct snapshot_found *found, struct error *error)
@@ -133,7 +129,7 @@ static int scan_snapshot(struct scan *scan, const struct snapshot_found *found, 
     /* The number of data groups is a power of two. A cluster's backup has one more group for the
      * membership table. */
     if ((n & (n - 1)) != 0) n--;
-    for (uint16_t i = 0; i < n; i++) {
+    for (uint16_t i = 0; !scan->is_brief && i < n; i++) {
         int rc = snapshot_load(disk_real(), scan->dir, found, i,
                                i == 1 && n == 2 ? scan_second_of_two : scan_block, scan, error);
 
@@ -165,94 +161,65 @@ static int scan_newest_snapshot(struct scan *scan, struct error *error)
 
 /* ---- the WAL --------------------------------------------------------------------------------- */
 
-/* entry_has_set() returns true if the node that wrote the current entry had the given command set.
- * A node without a replacement plugin ran the bundled plugin instead. */
-static bool entry_has_set(const struct scan *scan, uint32_t set)
+static int scan_record(struct scan *scan, const struct effect_record *record)
 {
-    return set == EPOCH_OWN_SET || scan->epochs.of[set] != 0;
+    struct slice name = redo_needs(record);
+
+    if (record->kind == EFFECT_METADATA_ADD) return scan_metadata(scan, record->body);
+    if (name.bytes == 0) return 0;
+    if (record->kind == EFFECT_COMMAND)
+        return command_find(name) != NULL
+                   ? 0
+                   : found_need(scan, NEED_COMMAND, "its WAL holds the command", name);
+    return types_find(name) != NULL
+               ? 0
+               : found_need(scan, NEED_TYPE, "its WAL holds a value of type", name);
 }
 
-static int scan_restore(struct scan *scan, struct slice payload)
+/* is_replayed() returns true if the frame is an entry of a data group that continues the group's
+ * log after the snapshot. */
+static bool is_replayed(struct scan *scan, const struct wal_frame *frame)
 {
-    const char *name = rdb_type_name(payload);
+    if (frame->kind != WAL_ENTRY || frame->group >= scan->n_groups) return false;
+    uint64_t before = scan->snapshot_index[frame->group];
 
-    if (name == NULL) return 0;
-    const struct loom_type *type = types_find(slice_of_text(name));
-
-    if ((type != NULL && entry_has_set(scan, command_api_set_of_type(type))) ||
-        !rdb_verify(payload))
-        return 0;
-    return found_need(scan, NEED_TYPE, "its WAL holds a RESTORE of type", slice_of_text(name));
+    if (frame->index <= before || frame->index - before > scan->n_read[frame->group] + 1)
+        return false;
+    scan->n_read[frame->group] = frame->index - before;
+    return true;
 }
 
-/* A script may call any command, so scan_script() checks every replaced plugin.
- * plugin_check_config() ensures that none is disabled. */
-static int scan_script(struct scan *scan)
+/* No build writes after an entry that it cannot read, so the first entry decides for all. */
+static int scan_version(struct scan *scan, const struct wal_frame *frame)
 {
-    for (uint32_t set = EPOCH_OWN_SET + 1; epoch_set_at(set) != NULL; set++) {
-        const struct bundled_entry *replaced = bundled_find(epoch_set_at(set)->name);
+    uint64_t timestamp_ms;
+    struct slice rest;
+    uint8_t version = log_entry_peek(frame->payload, &timestamp_ms, &rest);
 
-        if (replaced != NULL && (replaced->flags & BUNDLED_COMMANDS) && !entry_has_set(scan, set))
-            return found_need(scan, NEED_PLUGIN, "its WAL holds a script or SORT that may call",
-                              slice_of_text(replaced->name));
-    }
-    return 0;
-}
-
-static int scan_command(struct scan *scan, uint32_t argc, const struct slice *argv)
-{
-    const struct command *command = command_find(argv[0]);
-
-    if (command != NULL && dedup_is_command(command) && argc > ONCE_WORDS) {
-        argc -= ONCE_WORDS;
-        argv += ONCE_WORDS;
-        command = command_find(argv[0]);
-    }
-    if (command == NULL || !entry_has_set(scan, command->set))
-        return found_need(scan, NEED_COMMAND, "its WAL holds the command", argv[0]);
-    if (argc > RESTORE_PAYLOAD && strcmp(command->name, "restore") == 0)
-        return scan_restore(scan, argv[RESTORE_PAYLOAD]);
-    const struct command *resolved = command_resolve(argc, argv);
-
-    return resolved != NULL && (resolved->flags & COMMAND_SCRIPT) ? scan_script(scan) : 0;
-}
-
-static int scan_transaction(struct scan *scan, uint32_t n_watched, struct error *error)
-{
-    struct record inner;
-    uint64_t fingerprint;
-    uint32_t n_commands = 0;
-    int rc = 0;
-
-    for (; rc == 0 && n_watched > 0; n_watched--)
-        rc = record_read_watched(&scan->reader, &inner.db, &inner.key, &fingerprint, error);
-    if (rc == 0) rc = record_read_count(&scan->reader, &n_commands, error);
-    for (; rc == 0 && n_commands > 0; n_commands--) {
-        rc = record_read_inner(&scan->reader, &inner, error);
-        if (rc == 0) rc = scan_command(scan, inner.argc, inner.argv);
-    }
-    return rc;
+    if (version > 0 && version < LOG_ENTRY_VERSION) scan->need->kind = NEED_EARLIER_RELEASE;
+    return SCAN_ENOUGH;
 }
 
 static int scan_frame(void *arg, const struct wal_frame *frame, uint64_t position, bool last,
                       struct error *error)
 {
     struct scan *scan = arg;
-    struct record record;
+    struct effect_record record = {0};
+    struct log_entry entry;
 
     (void)position, (void)last;
-    if (frame->kind != WAL_ENTRY || frame->type != RAFT_COMMAND || frame->group >= WAL_GROUPS_MAX ||
-        frame->index <= scan->snapshot_index[frame->group])
-        return 0;
-    int rc = record_read_begin(&scan->reader, frame->payload, error);
+    if (!is_replayed(scan, frame)) return 0;
+    /* Only a member writes parts. It has every type, and a standalone node refuses its WAL. */
+    if (frame->type == RAFT_PART) return SCAN_ENOUGH;
+    if (frame->type != RAFT_COMMAND) return 0;
+    if (scan->is_brief) return scan_version(scan, frame);
+    int rc = log_entry_parse(frame->payload, &entry, error);
 
-    if (rc == 0) rc = record_read_epochs(&scan->reader, &scan->epochs, error);
-    while (rc == 0 && (rc = record_read(&scan->reader, &record, error)) == 1) {
-        if (record.kind == RECORD_COMMAND) rc = scan_command(scan, record.argc, record.argv);
-        else if (record.kind == RECORD_EXEC) rc = scan_transaction(scan, record.n_watched, error);
-        else rc = 0;
-    }
-    return rc == LOOM_E_CORRUPT ? error_wrap(error, "data directory %.160s", scan->dir) : rc;
+    if (rc != 0) return error_wrap(error, "data directory %.160s", scan->dir);
+    /* Recovery reports a malformed record. */
+    while (rc == 0 && log_entry_next(&entry.records, &record, NULL) == 1)
+        rc = scan_record(scan, &record);
+    return rc;
 }
 
 /* read_node_uuid() takes the node's UUID from the first segment. The scan need not check that the
@@ -281,17 +248,28 @@ static int scan_wal_entries(struct scan *scan, struct error *error)
 
     if (rc == 0) rc = recover_read(&settings, &reading, &recovered, &report, error);
     if (rc == 0) recover_free(&recovered);
-    return rc;
+    return rc == SCAN_ENOUGH ? 0 : rc;
+}
+
+static int scan_directory(struct scan *scan, struct error *error)
+{
+    *scan->need = (struct plugin_need){.kind = NEED_NOTHING};
+    scan->n_groups = identity_peek_groups(disk_real(), scan->dir);
+    int rc = scan_newest_snapshot(scan, error);
+
+    return rc != 0 ? rc : scan_wal_entries(scan, error);
 }
 
 int plugin_scan(const char *dir, struct plugin_need *ret, struct error *error)
 {
-    struct scan scan = {.dir = dir, .need = ret};
+    return scan_directory(&(struct scan){.dir = dir, .need = ret}, error);
+}
 
-    *ret = (struct plugin_need){.kind = NEED_NOTHING};
-    int rc = scan_newest_snapshot(&scan, error);
+bool plugin_scan_finds_commands(const char *dir)
+{
+    struct plugin_need need = {.kind = NEED_NOTHING};
+    struct error ignored;
 
-    if (rc == 0) rc = scan_wal_entries(&scan, error);
-    record_reader_free(&scan.reader);
-    return rc;
+    scan_directory(&(struct scan){.dir = dir, .need = &need, .is_brief = true}, &ignored);
+    return need.kind == NEED_EARLIER_RELEASE;
 }

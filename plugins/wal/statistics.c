@@ -159,6 +159,22 @@ static void report_snapshot_stats(struct statistics_reader *f, const struct repl
               COUNTER("loomcache_snapshot_failures_total", "Snapshots that failed."));
 }
 
+static void report_batch_stats(struct statistics_reader *f, const struct replica_status *s)
+{
+    STATISTIC(f, "rolled_back_batches", s->n_undone,
+              COUNTER("loomcache_rolled_back_batches_total",
+                      "Batches of uncommitted writes that were rolled back, after a change of "
+                      "leader or for a snapshot."));
+    STATISTIC(f, "group_reloads", s->n_reloads,
+              COUNTER("loomcache_group_reloads_total",
+                      "Times that a Raft group was reloaded from disk, because uncommitted writes "
+                      "could not be rolled back in memory."));
+    STATISTIC(
+        f, "reads_waited_for_commit", s->n_waiting_reads,
+        COUNTER("loomcache_reads_waited_for_commit_total",
+                "Reads that saw an uncommitted write, and whose reply waited for its commit."));
+}
+
 static void report_group_stats(struct statistics_reader *f, uint32_t n_groups)
 {
     STATISTICS_EACH (f, i, n_groups) {
@@ -195,6 +211,7 @@ static void report_persistence_stats(struct statistics_reader *f)
     statistics_line(f, "persistence_phase:%s", recovery_phase_name(s.phase));
     report_wal_stats(f, &s, wal);
     report_snapshot_stats(f, &s);
+    report_batch_stats(f, &s);
     STATISTIC(
         f, NULL, ready ? 1 : s.percent / 100.0,
         GAUGE("loomcache_recovery_progress_ratio",

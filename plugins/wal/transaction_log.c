@@ -1,21 +1,23 @@
-/* This file encodes, decodes and applies transactions that pass through the Raft log. See
+/* This file encodes, decodes and executes the transactions that go to a group's worker. See
  * transaction_log.h. */
 #include "plugins/wal/transaction_log.h"
 
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/command/admit.h"
 #include "core/command/execute.h"
 #include "core/command/transaction.h"
+#include "core/store/compact.h"
 #include "core/store/logged.h"
 #include "core/store/object.h"
 #include "core/store/types.h"
 #include "core/store/versions.h"
 
 #define FINGERPRINT_ABSENT 0u
-/* Commands with one of these flags run when the entry is applied. run_sides() runs the others
+/* Commands with one of these flags run on the group's worker. run_sides() runs the others
  * earlier. */
-#define RUN_AT_APPLY (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES)
+#define RUN_BY_WORKER (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES)
 
 /* fingerprint_of() returns a hash of the key's value and expiry time, or FINGERPRINT_ABSENT if the
  * key does not exist. The caller holds the partition's lock. */
@@ -97,14 +99,14 @@ void transaction_partitions(const struct call *exec, struct partition_set *ret)
 
 /* run_sides() immediately runs the queued commands that touch no data, such as SELECT, PING, CLIENT
  * and INFO. They need the client's session, which may be closed or belong to another thread when
- * the entry is applied. */
+ * the worker executes the transaction. */
 static int run_sides(struct call *exec, struct transaction *t)
 {
     int rc = 0;
 
     for (struct queued *q = t->first; rc == 0 && q != NULL; q = q->next) {
         q->db = exec->session->db;
-        if (!q->has_reply && !(q->command->flags & RUN_AT_APPLY))
+        if (!q->has_reply && !(q->command->flags & RUN_BY_WORKER))
             rc = transaction_run_early(exec, t, q);
     }
     return rc;
@@ -145,21 +147,7 @@ uint64_t transaction_bytes(const struct transaction *t)
 
 uint32_t transaction_flags_of(const struct transaction *t) { return t->flags; }
 
-bool transaction_swaps(const struct transaction *t)
-{
-    for (const struct queued *q = t->locks_all ? t->first : NULL; q != NULL; q = q->next)
-        if (q->command->swaps_dbs) return true;
-    return false;
-}
-
 /* ---- encoding and decoding ------------------------------------------------------------------- */
-
-/* logged() returns true for the write commands. The other commands matter only to the client, so
- * they are not logged. */
-static bool logged(const struct queued *q)
-{
-    return !q->has_reply && (q->command->flags & COMMAND_WRITE);
-}
 
 static void encode_watched(const struct transaction *t, struct record_buffer *b)
 {
@@ -172,19 +160,8 @@ static void encode_watched(const struct transaction *t, struct record_buffer *b)
     }
 }
 
-void transaction_encode(const struct transaction *t, struct record_buffer *b)
-{
-    uint32_t n = 0;
-
-    encode_watched(t, b);
-    for (const struct queued *q = t->first; q != NULL; q = q->next) n += logged(q);
-    record_commands(b, n);
-    for (const struct queued *q = t->first; q != NULL; q = q->next)
-        if (logged(q)) record_inner(b, q->db, q->argc, q->argv);
-}
-
 /* A command that has already run is encoded as an empty command name followed by its reply. */
-void transaction_encode_whole(const struct transaction *t, struct record_buffer *b)
+void transaction_encode(const struct transaction *t, struct record_buffer *b)
 {
     encode_watched(t, b);
     record_commands(b, t->n_commands);
@@ -210,7 +187,8 @@ static int decode_watched(struct record_reader *r, uint32_t n, struct call *exec
         fingerprint.by_version = fingerprint.db & RECORD_BY_VERSION;
         fingerprint.db &= (uint8_t)~RECORD_BY_VERSION;
         if (fingerprint.db >= STORE_DBS || fingerprint.key.bytes > STORE_KEY_MAX)
-            return error_set(error, LOOM_E_CORRUPT, "corrupt log entry: invalid watched key");
+            return error_set(error, LOOM_E_CORRUPT,
+                             "invalid forwarded transaction: invalid watched key");
         if (add_fingerprint(t, fingerprint) != 0)
             return error_set(error, LOOM_E_NOMEM, "cannot decode a transaction: out of memory");
         store_key_make(exec->store, fingerprint.key, fingerprint.db, &key);
@@ -236,36 +214,34 @@ static int add_executed(struct transaction *t, struct call *call, const struct r
 }
 
 static int decode_command(struct record_reader *r, struct call *exec, struct transaction *t,
-                          bool whole, struct error *error)
+                          struct error *error)
 {
     struct record inner;
     int rc = record_read_inner(r, &inner, error);
     struct call call = {.store = exec->store, .session = exec->session, .reply = exec->reply};
 
     if (rc != 0) return rc;
-    if (whole && inner.argv[0].bytes == 0) return add_executed(t, &call, &inner, error);
+    if (inner.argv[0].bytes == 0) return add_executed(t, &call, &inner, error);
     call.argc = inner.argc;
     call.argv = inner.argv;
     call.command = command_resolve(inner.argc, inner.argv);
-    if (call.command == NULL || inner.db >= STORE_DBS ||
-        !(call.command->flags & (whole ? RUN_AT_APPLY : COMMAND_WRITE))) {
+    if (call.command == NULL || inner.db >= STORE_DBS || !(call.command->flags & RUN_BY_WORKER)) {
         t->aborted = true;
-        rc = error_set(
-            error, LOOM_E_CORRUPT, "%sa transaction contains the unknown or invalid command '%.*s'",
-            whole ? "" : "corrupt log entry: ",
-            (int)(inner.argv[0].bytes < 64 ? inner.argv[0].bytes : 64), inner.argv[0].at);
+        error_set(error, LOOM_E_CORRUPT,
+                  "a transaction contains the unknown or invalid command '%.*s'",
+                  (int)(inner.argv[0].bytes < 64 ? inner.argv[0].bytes : 64), inner.argv[0].at);
         /* Keep decoding, because commands of other clients follow in the message. */
-        return whole ? 0 : rc;
+        return 0;
     }
     exec->session->db = inner.db; /* transaction_add() takes the database from the session. */
     rc = transaction_add(t, &call);
     if (rc == 0) return 0;
     return error_set(error, rc == LOOM_E_NOMEM ? rc : LOOM_E_CORRUPT,
-                     "cannot queue the transaction of a log entry: %s", error_name(rc));
+                     "cannot queue a forwarded transaction: %s", error_name(rc));
 }
 
-static int decode(struct record_reader *r, const struct record *head, struct call *exec, bool whole,
-                  struct transaction **ret, struct error *error)
+int transaction_decode(struct record_reader *r, const struct record *head, struct call *exec,
+                       struct transaction **ret, struct error *error)
 {
     struct transaction *t = mem_zalloc(MEM_CONN, sizeof *t);
     uint32_t n;
@@ -275,7 +251,7 @@ static int decode(struct record_reader *r, const struct record *head, struct cal
         return error_set(error, LOOM_E_NOMEM, "cannot decode a transaction: out of memory");
     rc = decode_watched(r, head->n_watched, exec, t, error);
     if (rc == 0) rc = record_read_count(r, &n, error);
-    for (uint32_t i = 0; rc == 0 && i < n; i++) rc = decode_command(r, exec, t, whole, error);
+    for (uint32_t i = 0; rc == 0 && i < n; i++) rc = decode_command(r, exec, t, error);
     if (rc == 0 && t->aborted) rc = LOOM_E_UNSUPPORTED;
     if (rc != 0) {
         transaction_destroy(t);
@@ -286,19 +262,7 @@ static int decode(struct record_reader *r, const struct record *head, struct cal
     return 0;
 }
 
-int transaction_decode(struct record_reader *r, const struct record *head, struct call *exec,
-                       struct transaction **ret, struct error *error)
-{
-    return decode(r, head, exec, false, ret, error);
-}
-
-int transaction_decode_whole(struct record_reader *r, const struct record *head, struct call *exec,
-                             struct transaction **ret, struct error *error)
-{
-    return decode(r, head, exec, true, ret, error);
-}
-
-/* ---- applying -------------------------------------------------------------------------------- */
+/* ---- executing ------------------------------------------------------------------------------- */
 
 static bool version_is_lost(const struct store *store, const struct watched_fingerprint *w)
 {
@@ -308,7 +272,7 @@ static bool version_is_lost(const struct store *store, const struct watched_fing
     return versions == NULL || !versions_unchanged(versions, w->key, w->db, w->fingerprint);
 }
 
-bool transaction_is_doomed(const struct store *store, const struct transaction *t)
+static bool transaction_is_doomed(const struct store *store, const struct transaction *t)
 {
     for (uint32_t i = 0; i < t->n_fingerprints; i++)
         if (t->fingerprints[i].by_version && version_is_lost(store, &t->fingerprints[i]))
@@ -334,12 +298,17 @@ static bool changed(const struct call *exec, const struct transaction *t)
     return false;
 }
 
-void transaction_apply(struct call *exec, struct transaction *t)
+void transaction_execute(struct call *exec, struct transaction *t)
 {
+    if (!transaction_is_doomed(exec->store, t) && admit_transaction(exec, t) != 0) {
+        call_failed(exec, LOOM_E_NOSPACE);
+        return;
+    }
     for (uint32_t i = call_first(exec); (t->flags & COMMAND_SCRIPT) && i < call_end(exec); i++)
         partition_set_add(&t->partitions, i);
-    partition_set_apply(&t->partitions, exec->store, exec->now_ms);
+    execute_lock(exec, &t->partitions);
     if (changed(exec, t)) reply_null_array(exec->reply);
     else transaction_run(exec, t);
     partition_set_unlock(&t->partitions, exec->store);
+    store_finish_write(exec->store, exec->now_ms);
 }

@@ -220,8 +220,10 @@ static const struct golden all[] = {
     AT(loom_eviction_ops, reweighed, 160), AT(loom_eviction_ops, missed_late, 168),
     AT(loom_call_host, note_expired, 296), AT(loom_heap, relocate, 32),
     AT(loom_type, next_expiry_ms, 96), AT(loom_type, count_expired, 104), AT(loom_type, remove_expired, 112),
-    AT(loom_type, expiry_event, 120), AT(loom_type, expiry_event_class, 128), AT(loom_type, expiry_epoch, 132),
-    AT(loom_type, compact, 136),
+    AT(loom_type, expiry_event, 120), AT(loom_type, expiry_event_class, 128),
+    AT(loom_type, compact, 136), AT(loom_type, patch, 144), AT(loom_heap, describe, 40), AT(loom_heap, keep, 48),
+    AT(loom_type, patch_epoch, 152), AT(loom_call_host, edit_range, 304), IS(LOOM_EDIT_REDO, 0), IS(LOOM_EDIT_UNDO, 1),
+    AT(loom_call_host, interrupted, 312), AT(loom_script, memory_bytes, 104), AT(loom_script, roll_back, 112),
 };
 /* clang-format on */
 

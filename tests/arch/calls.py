@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
 """Usage: calls.py BUILD_DIR
 
-This test checks that the files of plugins/wal/replica call only into their own layer or a lower one.
+This test checks that the files of plugins/*/replica call only into their own layer or a lower one.
 
 It reads the symbol tables of the compiled objects. A dependency is a pair of files in which the first uses a function
-or variable that the second defines. It points upward if the second file comes later in FLOORS. UPWARD lists the known
+or variable that the second defines. It points upward if the second file comes later in LAYERS. UPWARD lists the known
 upward dependencies and may only shrink: a new one fails the test, and so does a listed one that no longer exists. The
 test prints each finding, then "N passed, N failed", counted in dependencies.
 """
@@ -15,50 +15,52 @@ import shlex
 import subprocess
 import sys
 
-REPLICA = pathlib.Path(__file__).resolve().parents[2] / "plugins/wal/replica"
+PLUGINS = pathlib.Path(__file__).resolve().parents[2] / "plugins"
+ROOTS = PLUGINS / "wal/replica", PLUGINS / "cluster/replica"
 
 LAYERS = [  # Each entry is (directory, files). Both the entries and the files are ordered from the lowest layer up.
-    ("raft", "raft_config valid engine_log engine_state engine_replication engine_election engine_membership "
-             "engine"),
+    ("raft", "raft_config boot valid engine_log engine_state engine_replication engine_election "
+             "engine_membership engine"),
     ("codec", "message"),
     ("placement", "ring level plan members_codec members"),
-    ("state", "dedup dedup_command stage replies node request delivery apply"),
+    ("state", "dedup dedup_command stage replies node request delivery request_execute prefetch apply"),
     ("transport", "link link_in detector breaker peer_check peer"),
-    ("group", "cache membership_table entry share admission forward_sessions member_post "
-              "reads member_ready read_report follower member_advance "
-              "member group housekeeping"),
+    ("group", "cache membership_table group worker share write_batch housekeeping forward_sessions member_post "
+              "reads member_ready read_report follower member_reload member_write member_apply "
+              "member_advance member"),
     ("check", "check_voters check_evidence check_quarantine check_vote check_scrub check_report check"),
     ("snapshot", "pins retry bound capture prune retention snapshotter install_frame install_send install_receive "
                  "install_load install trailing"),
-    ("forwarding", "gather forward route batch upload scatter forward_in submit_queue"),
-    ("sequencer", "multi_group standalone replicated"),
+    ("forwarding", "gather forward slow_command route batch upload scatter forward_in submit_queue"),
     ("membership", "agreement cluster_file view targets cluster_time log_loss "
                    "level_report table_changes join bootstrap gossip hello "
                    "barrier membership_change force_new_cluster reconciler admin"),
     ("recovery", "unusable_snapshots identity history recover"),
+    ("sequencer", "standalone replicated"),
     (".", "replica cluster"),
 ]
 UPWARD = {  # This maps each caller to its callees.
     "members_codec": "members",
-    "request": "forward_in scatter upload",
+    "group": "write_batch",
     "member_post": "install_send",
     "reads": "follower",
     "follower": "member_advance check",
+    "member_reload": "member_apply",
+    "member_apply": "check",
     "member_advance": "check",
     "member": "check",
     "check_report": "install_send",
-    "snapshotter": "install",
     "join": "identity",
 }
 
 
 def objects_of(build):
-    """Returns {source file: object file} for plugins/wal/replica."""
+    """Returns {source file: object file} for ROOTS. The source is relative to its root."""
     objects = {}
     for entry in json.loads((build / "compile_commands.json").read_text()):
         source, words = pathlib.Path(entry["file"]).resolve(), shlex.split(entry["command"])
-        if source.is_relative_to(REPLICA):
-            objects[source] = pathlib.Path(entry["directory"], words[words.index("-o") + 1])
+        for root in filter(source.is_relative_to, ROOTS):
+            objects[source.relative_to(root)] = pathlib.Path(entry["directory"], words[words.index("-o") + 1])
     return objects
 
 
@@ -81,8 +83,8 @@ def arrows_of(objects):
 
 def main(build):
     objects = objects_of(build)
-    order = [REPLICA / room / f"{name}.c" for room, names in LAYERS for name in names.split()]
-    failed = [f"{path}: FLOORS and the build must both have it" for path in sorted(set(order) ^ set(objects))]
+    order = [pathlib.Path(room, f"{name}.c") for room, names in LAYERS for name in names.split()]
+    failed = [f"{path}: LAYERS and the build must both have it" for path in sorted(set(order) ^ set(objects))]
     arrows = {}
     if not failed:
         height = {path.stem: i for i, path in enumerate(order)}

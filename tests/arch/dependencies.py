@@ -17,11 +17,14 @@ import subprocess
 import sys
 
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
-CORE_LINES_MAX = 38_900  # This includes comments.
+CORE_LINES_MAX = 40_500  # This includes comments.
 LAYERS = {"base": 0, "protocol": 1, "plugin": 1, "store": 2, "command": 3, "config": 4, "server": 5}
 PUBLIC_KINDS = ("command_", "discovery_", "eviction_", "exporter_", "storage_")
 PREFIX = "__wrap_"  # of the executable's exports: see cmake/LoomBundled.cmake
 CYCLES = SOURCE / "tests/arch/cycles.txt"
+SERVER_CYCLE_MAX = 8  # files
+# wal.so must not define the functions of the Raft engine, the membership, the transport, forwarding or the checker.
+CLUSTER_ONLY = re.compile(r"(raft(?!_config_(en|de)code)|cluster|members?|link|peer|scatter|check)_")
 BUILD = pathlib.Path(sys.argv[1]).resolve() if len(sys.argv) == 2 else sys.exit(__doc__)
 
 PLUGINS = sorted(path.name for path in (SOURCE / "plugins").iterdir() if path.is_dir() and path.name != "common")
@@ -170,6 +173,16 @@ def rule_internal_plugins_declare_their_needs():
                 yield f"{plugin} needs {needed}, which has a higher ORDER"
 
 
+def rule_wal_needs_no_cluster_code():
+    """The code of a standalone node neither includes nor calls the code that only a cluster needs."""
+    for path in sources("plugins/wal", "tools"):
+        yield from (f"{path.relative_to(SOURCE)} includes {used}. Add a member to struct sequencer instead"
+                    for used in includes(path) if used.startswith("plugins/cluster/"))
+    for source, file in objects().items():
+        if source.startswith("plugins/wal/"):
+            yield from (f"{source} defines {name}" for name in sorted(symbols(file)[0]) if CLUSTER_ONLY.match(name))
+
+
 def rule_tools_contain_no_server():
     """The tools link the formats and the store, but neither the server nor a plugin's shared object."""
     server = {name for source, file in objects().items() if source.startswith("core/server/")
@@ -184,17 +197,22 @@ def rule_no_new_cycle():
     for user, used in references():
         uses[user].add(used)
 
-    def is_in_cycle(start):
+    @functools.cache
+    def reachable(start):
         seen, todo = set(), [start]
         while todo:
             new = uses[todo.pop()] - seen
             seen |= new
             todo += new
-        return start in seen
+        return seen
     # Every plugin finds its state by the address of its table, so module.c is used by the files that it lists.
     for user in uses:
         uses[user] = {used for used in uses[user] if not re.fullmatch(r"plugins/.*/module\.c", used)}
-    actual, listed = set(filter(is_in_cycle, objects())), set(words_of(CYCLES))
+    actual, listed = {file for file in objects() if file in reachable(file)}, set(words_of(CYCLES))
+    cycles = {tuple(sorted(other for other in reachable(file) if file in reachable(other)))
+              for file in actual if file.startswith("core/server/")}
+    yield from (f"a cycle has more than {SERVER_CYCLE_MAX} files: {' '.join(cycle)}" for cycle in sorted(cycles)
+                if len(cycle) > SERVER_CYCLE_MAX)
     yield from (f"{file} is part of a new cycle" for file in sorted(actual - listed))
     yield from (f"{file} is in no cycle: remove it from {CYCLES.name}" for file in sorted(listed - actual))
 

@@ -1,6 +1,6 @@
 /* This fuzz target tests collections, sorted and unsorted. Packed bytes that pass validation and chunks that decode
  * must be safe to read and modify. Any bytes must be safe to parse as an RDB value. The first byte selects the format:
- * 0 is packed, 1 is a chunk, and 2 to 7 are RDB containers. */
+ * 0 is packed, 1 is a chunk, 2 to 7 are RDB containers, and 255 is a series of edits for patch(). */
 #include <stdlib.h>
 
 #include "core/base/error.h"
@@ -35,6 +35,29 @@ static void use(struct fake_call *fake, struct loom_span input)
     fake_object_free(fake_object_recode(fake->object, &hash), 10);
 }
 
+/* patch_all() applies edits, each of which follows a byte with its length. A copy of the trees must not change. */
+static void patch_all(struct fake_call *fake, struct loom_span input)
+{
+    struct fake_object *copy = NULL;
+    uint64_t before = 0, after;
+
+    fake->object = fake_object_new();
+    for (size_t i = 0, bytes; i < input.bytes; i += 1 + bytes) {
+        bytes = (uint8_t)input.at[i] < input.bytes - i ? (uint8_t)input.at[i] : input.bytes - i - 1;
+        int rc = fake_type.patch(&fake->object->root, &fake->object->heap, span_of(input.at + i + 1, bytes));
+
+        LOOM_ASSERT(rc == 0 || rc == LOOM_E_CORRUPT);
+        if (bytes != 0 || copy != NULL) continue;
+        copy = fake_object_share(fake->object);
+        fake_object_free(fake_object_recode(copy, &before), 10);
+    }
+    fake_object_audit(fake->object);
+    if (copy == NULL) return;
+    fake_object_free(fake_object_recode(copy, &after), 10);
+    LOOM_ASSERT(before == after);
+    fake_object_free(copy, 10);
+}
+
 static void read_container(struct fake_call *fake, struct loom_span input, enum rdb_container kind)
 {
     struct rdb_reader r = {&fake->call, input, 0};
@@ -62,6 +85,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     } else if (data[0] == 1) {
         fake.object = fake_object_new();
         if (fake_type.decode(&fake.object->root, &fake.object->heap, input) == 0) use(&fake, input);
+    } else if (data[0] == 255) {
+        patch_all(&fake, input);
     } else if (data[0] > 1) {
         read_container(&fake, input, (enum rdb_container)((data[0] - 2) % 6));
     }

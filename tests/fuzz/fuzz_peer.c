@@ -24,8 +24,8 @@
 #include "core/base/mem.h"
 #include "core/command/command.h"
 #include "core/protocol/inline.h"
+#include "plugins/cluster/replica/codec/message.h"
 #include "plugins/keyspace/keyspace.h"
-#include "plugins/wal/replica/codec/message.h"
 #include "plugins/wal/replica/forwarding/submit_queue.h"
 #include "plugins/wal/replica/state/dedup.h"
 #include "tests/kit/commands_kit.h"
@@ -337,7 +337,7 @@ static enum execute_action on_propose(void *arg, struct call *call, const struct
 {
     struct sim_node *node = arg;
     struct request *request;
-    enum execute_action way = submit_queue_propose(node->queue, call, key, &request);
+    enum execute_action way = submit_queue_propose(node->threads[0].queue, call, key, &request);
 
     if (way == EXECUTE_TAKEN && request != NULL && request->done) client_done(node, request);
     return way;
@@ -359,9 +359,10 @@ static void ask(struct run *run)
         session_init(&run->sessions[i], i + 1);
         run->sessions[i].authenticated = true;
         reply_begin(&node->reply, 2, 0);
-        node->executor.hooks = (struct execute_hooks){.propose = on_propose, .arg = node};
-        execute_batch(&node->executor, &run->sessions[i], &node->reply, &item, 1, SIM_UNIX_MS + run->sim.now_us / 1000);
-        node->executor.hooks = (struct execute_hooks){0};
+        node->threads[0].executor.hooks = (struct execute_hooks){.propose = on_propose, .arg = node};
+        execute_batch(&node->threads[0].executor, &run->sessions[i], &node->reply, &item, 1,
+                      SIM_UNIX_MS + run->sim.now_us / 1000);
+        node->threads[0].executor.hooks = (struct execute_hooks){0};
     }
 }
 

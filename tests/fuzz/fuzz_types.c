@@ -2,7 +2,7 @@
  * All commands of that type must then handle the value, and its checkpoint must load again. The first byte selects how
  * the input arrives:
  *
- *   0       through RESTORE with a correct checksum, from a client and then in a log entry, with equal results
+ *   0       through RESTORE with a correct checksum, whose log entry must give a replica the same value
  *   n > 0   as n snapshot records, from a file or from a peer
  */
 #include <stdio.h>
@@ -14,14 +14,12 @@
 #include "core/command/execute.h"
 #include "core/plugin/registry.h"
 #include "core/store/checkpoint.h"
-#include "core/store/logged.h"
 #include "plugins/common/rdb.h"
 #include "plugins/keyspace/keyspace.h"
 #include "plugins/scripting/script.h"
 #include "plugins/wal/checkpoint_load.h"
-#include "plugins/wal/replica/state/apply.h"
-#include "plugins/wal/replica/state/node.h"
 #include "tests/kit/commands_kit.h"
+#include "tests/kit/effects_kit.h"
 
 #define INPUT_MAX (8u << 10)
 #define NOW_MS 1700000000000ull
@@ -104,21 +102,18 @@ static void say(struct client *c, const char *line)
 
 static void apply_too(const struct slice argv[4], uint64_t n_items)
 {
-    struct store *store = open_store();
-    struct record_buffer entry = {0};
-    struct error error;
-    uint64_t stamp_ms, n = 0;
+    struct effects_node leader, follower;
+    uint32_t mismatches;
 
-    store_set_logged(store);
-    struct applier *applier = applier_open(store, &error);
-
-    record_begin(&entry, NOW_MS);
-    record_command(&entry, 0, 4, argv);
-    LOOM_ASSERT(applier != NULL && applier_run(applier, slice_of(entry.at, entry.bytes), &stamp_ms, &n, &error) == 0);
-    LOOM_ASSERT(store_db_items(store, 0, NULL) == n_items);
-    record_free(&entry);
-    applier_close(applier);
-    store_close(store);
+    effects_node_open(&leader, open_store(), NOW_MS);
+    effects_node_open(&follower, open_store(), NOW_MS);
+    effects_node_begin(&leader);
+    effects_node_run(&leader, 4, argv);
+    LOOM_ASSERT(effects_node_apply(&follower, effects_node_seal(&leader), &mismatches) == 0 && mismatches == 0);
+    LOOM_ASSERT(store_db_items(follower.store, 0, NULL) == n_items);
+    LOOM_ASSERT(effects_node_digest(&follower) == effects_node_digest(&leader));
+    effects_node_close(&leader);
+    effects_node_close(&follower);
 }
 
 static void restore(struct client *c, struct slice body)

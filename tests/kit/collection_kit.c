@@ -60,7 +60,8 @@ struct fake_object *fake_object_new(void)
     struct fake_object *object = calloc(1, sizeof *object);
 
     LOOM_ASSERT(object != NULL);
-    object->heap = (struct loom_heap){sizeof object->heap, heap_alloc, heap_free, heap_disown, heap_relocate};
+    object->heap =
+        (struct loom_heap){sizeof object->heap, heap_alloc, heap_free, heap_disown, heap_relocate, NULL, NULL};
     return object;
 }
 

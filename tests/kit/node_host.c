@@ -379,7 +379,7 @@ int node_exporter_start(struct node_host *h, const char *file, const char *setti
     return started(h, rc != 0 ? rc : ops->init(h->self, &h->host, &source));
 }
 
-void node_stop(struct node_host *h)
+void node_host_stop(struct node_host *h)
 {
     if (h->self == NULL) return;
     h->fini(h->self);
@@ -393,7 +393,7 @@ void node_refresh(struct node_host *h)
 
 void node_host_fini(struct node_host *h)
 {
-    node_stop(h);
+    node_host_stop(h);
     free(h->answers.peers);
     h->answers.peers = NULL;
 }

@@ -111,7 +111,7 @@ void node_host_fini(struct node_host *h);
  * return the result of init(). A plugin that fails is discarded. An unknown or out-of-range setting ends the test. */
 int node_discovery_start(struct node_host *h, const char *file, const char *settings);
 int node_exporter_start(struct node_host *h, const char *file, const char *settings);
-void node_stop(struct node_host *h); /* node_stop() calls the plugin's fini(). A leak ends the test. */
+void node_host_stop(struct node_host *h); /* node_host_stop() calls the plugin's fini(). A leak ends the test. */
 void node_refresh(struct node_host *h);
 /* node_has_peer() returns true if the most recently reported set contains exactly this peer. */
 bool node_has_peer(const struct node_host *h, const char *name, const char *host, uint16_t port);

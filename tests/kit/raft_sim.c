@@ -393,7 +393,6 @@ static void on_timer(struct sim *sim, struct node *node)
         if (node->timer != UINT64_MAX) arm(sim, node, sim->now < node->timer ? node->timer : node->paused_until);
         return;
     }
-    if (!sim->quiet && below(sim, 50) == 0) raft_postpone(node->raft, now_ms);
     rc = raft_tick(node->raft, now_ms, &update, &error);
     if (rc == 0 && update.deadline_ms <= now_ms) engine_sim_wrong(sim, "node %d wants tick after tick", (int)node->id);
     engine_sim_settle(sim, node, rc, &update, &error);

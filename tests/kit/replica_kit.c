@@ -493,20 +493,4 @@ uint64_t replica_kit_items(struct replica_kit *kit)
     return digest.n;
 }
 
-bool replica_kit_verify(struct replica_kit *kit)
-{
-    const struct store *store = kit->store;
-    bool settled = store->in_flight_bytes.reserved == 0 && store->in_flight_bytes.claimed == 0 &&
-                   store->in_flight_items.reserved == 0 && store->in_flight_items.claimed == 0;
-
-    if (!settled)
-        fprintf(stderr, "replica_kit: %ld bytes of %ld items are reserved, %ld of %ld claimed\n",
-                (long)store->in_flight_bytes.reserved, (long)store->in_flight_items.reserved,
-                (long)store->in_flight_bytes.claimed, (long)store->in_flight_items.claimed);
-    for (uint32_t i = 0; i < store->n_partitions; i++)
-        if (store->partitions[i].claimed_items != 0) {
-            fprintf(stderr, "replica_kit: partition %u has claims of nobody\n", i);
-            settled = false;
-        }
-    return store_kit_verify(kit->store) && settled;
-}
+bool replica_kit_verify(struct replica_kit *kit) { return store_kit_verify(kit->store); }

@@ -39,35 +39,6 @@ struct store *store_kit_open_expiring(const char *policy, const struct store_set
     return open_with(policy, true, settings, error);
 }
 
-struct claims {
-    struct partition *p;
-    int64_t bytes, items;
-};
-
-static void add_claim(void *arg, loom_entry *e)
-{
-    struct claims *claims = arg;
-
-    if (!(e->size_flags & LOOM_ENTRY_CLAIMED)) return;
-    claims->bytes += (int64_t)entry_charge(e);
-    claims->items++;
-}
-
-/* claims_agree - what is claimed is what is counted as claimed; the index is not grown meanwhile, so
- * that no entry is seen twice. */
-static bool claims_agree(struct partition *p)
-{
-    struct claims claims = {.p = p};
-    uint64_t cursor = 0;
-
-    do cursor = key_index_scan(&p->keys, cursor, add_claim, &claims);
-    while (cursor != 0);
-    if (claims.bytes == p->claimed_bytes && claims.items == p->claimed_items) return true;
-    fprintf(stderr, "partition %u: %ld items of %ld bytes are claimed, %ld of %ld are counted\n", p->index,
-            (long)claims.items, (long)claims.bytes, (long)p->claimed_items, (long)p->claimed_bytes);
-    return false;
-}
-
 bool store_kit_verify(struct store *store)
 {
     bool good = true;
@@ -81,11 +52,8 @@ bool store_kit_verify(struct store *store)
             fprintf(stderr, "partition %u: the index does not hold its %zu items\n", i, n);
             good = false;
         }
-        size_t n_claimed = (size_t)p->claimed_items;
-
-        if (!claims_agree(p)) good = false;
-        if (p->policy->ops.verify != NULL && !p->policy->ops.verify(p->policy->self, n - n_claimed - p->tier.cold.n)) {
-            fprintf(stderr, "partition %u: the policy does not order its %zu items, %zu claimed\n", i, n, n_claimed);
+        if (p->policy->ops.verify != NULL && !p->policy->ops.verify(p->policy->self, n - p->tier.cold.n)) {
+            fprintf(stderr, "partition %u: the policy does not order its %zu items\n", i, n);
             good = false;
         }
         if (!arena_verify(&p->arena)) {

@@ -13,6 +13,7 @@
 
 #include "core/protocol/inline.h"
 #include "plugins/wal/replica/forwarding/submit_queue.h"
+#include "plugins/wal/replica/group/group.h"
 #include "tests/sim/sim_private.h"
 
 #define THINK_US 20000
@@ -21,6 +22,7 @@
 /* Until a link that carries nothing one way is given up, and cluster.wait for the next leader. */
 #define TIMEOUT_US (5000000 + SIM_WAIT_MS * 1000)
 #define LOST_US 4000000 /* so long after an answer the same is asked again, at most */
+#define HOT_US 60000    /* All clients read a key for this long while a write to it cannot be committed. */
 #define PIPE_MAX 5
 #define KEYS_MAX 3
 #define BRIEF_KEYS 200 /* with a short life */
@@ -49,6 +51,11 @@ static uint32_t n_clients(const struct sim *sim) { return sim->setup.n_nodes * s
 
 /* timeout_of - in microseconds.  Each chunk of a value may wait for a leader again. */
 static uint32_t timeout_of(const struct sim *sim) { return sim->setup.chunk_bytes != 0 ? 4 * TIMEOUT_US : TIMEOUT_US; }
+
+static struct sim_thread *thread_of(const struct sim_client *client)
+{
+    return &client->sim->nodes[client->node].threads[client->index % SIM_THREADS];
+}
 
 static void begin_session(struct sim_client *client)
 {
@@ -188,7 +195,7 @@ static void answered(struct asked *a)
 
     sim_note(sim, a->client->index, strlen(text));
     if (is(text, "-CLUSTERDOWN") || is(text, "-TRYAGAIN") || is(text, "-MISCONF") || is(text, "-MOVED") ||
-        (sim->setup.max_items > 0 && is(text, "-OOM"))) {
+        ((sim->setup.max_items > 0 || sim->may_lack_memory) && is(text, "-OOM"))) {
         /* Of several keys some may have been changed. */
         record(a, a->n > 1 && changes(a) ? LIN_UNKNOWN : LIN_FAILED);
     } else if (is(text, "-UNCERTAIN")) {
@@ -224,6 +231,7 @@ static const char *add_key(struct asked *a, enum lin_kind kind, char family, uin
 
     do snprintf(a->of[i].key, sizeof a->of[i].key, "%c%u", family, (unsigned)sim_below(sim, n_keys));
     while (has_key(a, i, a->of[i].key));
+    if (sim->now_us < sim->reads_until_us && sim->hot_key[0] != '\0') strcpy(a->of[i].key, sim->hot_key);
     snprintf(a->of[i].value, sizeof a->of[i].value, "%llu", (unsigned long long)++sim->next_value);
     *op = (struct lin_op){.client = a->client->index + a->client->connection * n_clients(sim),
                           .kind = kind,
@@ -257,6 +265,14 @@ static void ask_one(struct asked *a, enum lin_kind kind, const char *name)
     snprintf(a->line, sizeof a->line, "%s %s%s%s", name, key, value ? " " : "", value ? a->of[0].value : "");
 }
 
+/* ask_undeclared() reads a key in a script that declares only another key of the same slot. */
+static void ask_undeclared(struct asked *a)
+{
+    const char *key = add_key(a, LIN_READ, 'k', a->client->sim->setup.n_keys);
+
+    snprintf(a->line, sizeof a->line, "EVAL_RO return(redis.call([[get]],ARGV[1])) 1 {%s} %s", key, key);
+}
+
 /* ask_several - keys of any groups. */
 static void ask_several(struct asked *a, enum lin_kind kind, const char *name)
 {
@@ -283,14 +299,28 @@ static void ask_brief(struct asked *a)
                  1 + (unsigned)sim_below(sim, 500));
 }
 
+/* delay_commit() stalls all disks, and makes all clients read the key that a command is about to change. A leader that
+ * showed the uncommitted change would then contradict its followers. */
+static void delay_commit(const struct asked *a)
+{
+    struct sim *sim = a->client->sim;
+
+    strcpy(sim->hot_key, a->of[0].key);
+    sim->reads_until_us = sim->now_us + HOT_US;
+    for (struct sim_node *node = sim->nodes; node < sim->nodes + sim->setup.n_nodes; node++)
+        if (node->stalled_until_us < sim->reads_until_us) node->stalled_until_us = sim->reads_until_us;
+}
+
 static struct asked *think_of(struct sim_client *client)
 {
     struct asked *a = calloc(1, sizeof *a);
     uint64_t dice = sim_below(client->sim, 100);
 
     a->client = client;
+    if (client->sim->now_us < client->sim->reads_until_us) dice = dice < 40 ? 15 : 20; /* Both are reads of one key. */
     if (client->sim->setup.max_items > 0 && dice < 70) ask_brief(a);
     else if (dice < 15) ask_counter(a, dice >= 10);
+    else if (dice < 20 && client->sim->setup.mixers) ask_undeclared(a);
     else if (dice < 50) ask_one(a, LIN_READ, "GET");
     else if (dice < 76) ask_one(a, LIN_WRITE, "SET");
     else if (dice < 80) ask_one(a, LIN_DELETE, "DEL");
@@ -300,6 +330,9 @@ static struct asked *think_of(struct sim_client *client)
     else if (dice < 93) ask_several(a, LIN_DELETE, "DEL");
     else ask_brief(a);
     if (client->sim->setup.max_items > 0 && !a->once) a->n = 0; /* any key may be evicted */
+    if (a->n == 1 && a->of[0].op.kind == LIN_DELETE && client->sim->setup.faults.worker != 0 &&
+        sim_below(client->sim, 8) == 0)
+        delay_commit(a);
     return a;
 }
 
@@ -311,7 +344,7 @@ static enum execute_action on_propose(void *arg, struct call *call, const struct
     struct asked *a = arg;
     struct sim_client *client = a->client;
     struct request *request;
-    enum execute_action way = submit_queue_propose(client->sim->nodes[client->node].queue, call, key, &request);
+    enum execute_action way = submit_queue_propose(thread_of(client)->queue, call, key, &request);
 
     if (way != EXECUTE_TAKEN || request == NULL) return way;
     a->request = request;
@@ -363,9 +396,9 @@ static void execute(struct asked *a)
     const struct execute_item item = {(uint32_t)inline_split(line, strlen(line), argv), argv, NULL};
 
     reply_begin(&node->reply, 2, 0);
-    node->executor.hooks = (struct execute_hooks){.propose = on_propose, .hold = on_hold, .arg = a};
-    execute_batch(&node->executor, &client->session, &node->reply, &item, 1, SIM_UNIX_MS + client->sim->now_us / 1000);
-    node->executor.hooks = (struct execute_hooks){0};
+    thread_of(client)->executor.hooks = (struct execute_hooks){.propose = on_propose, .hold = on_hold, .arg = a};
+    execute_batch(&thread_of(client)->executor, &client->session, &node->reply, &item, 1, node_unix_ms(node));
+    thread_of(client)->executor.hooks = (struct execute_hooks){0};
     if (a->request != NULL && a->request->done) take_reply(node, a);
     else if (a->request == NULL && !a->held) keep_reply(a, &node->reply);
     node_turn_soon(node, 5);
@@ -418,6 +451,27 @@ static void go_on(struct sim_client *client)
     else come_again(client, timeout_us);
 }
 
+static bool is_uncommitted(const struct group *group, const struct request *request)
+{
+    for (const struct write_batch *batch = group->head; batch != NULL; batch = batch->next)
+        for (const struct request *t = batch->requests.first; t != NULL; t = t->next)
+            if (t == request) return true;
+    return false;
+}
+
+/* check_order() checks that a read has not finished before an earlier write of its connection to the same group is
+ * committed. That write could be rolled back and run again, and would then take effect after the read. The history
+ * cannot show this, because each key is checked separately. */
+static void check_order(struct sim_node *node, const struct asked *read)
+{
+    if (read->n != 1 || changes(read) || read->text[0] == '-') return;
+    const struct group *group = &node->replica->groups[node_group_of(node, read->of[0].key)];
+
+    for (const struct asked *a = read->client->first; a != read; a = a->next)
+        if (a->request != NULL && a->request->logged && is_uncommitted(group, a->request))
+            sim_wrong(node->sim, "client %u: %s has overtaken %s", read->client->index, read->line, a->line);
+}
+
 void client_done(struct sim_node *node, struct request *request)
 {
     struct asked *a = request->owner;
@@ -429,6 +483,7 @@ void client_done(struct sim_node *node, struct request *request)
     }
     client = a->client;
     take_reply(node, a);
+    check_order(node, a);
     if ((is(a->text, "-UNCERTAIN") || is(a->text, "-TRYAGAIN the leader was lost")) &&
         node->sim->now_us < a->asked_us + SIM_WAIT_MS * 1000)
         sim_wrong(node->sim, "client %u: %s is given up before cluster.wait: %s", client->index, a->line, a->text);
@@ -460,6 +515,10 @@ void client_event(struct sim *sim, const struct sim_event *event)
     bool can = node->up && !node->broken && !node->paused;
 
     if (event->life != client->number) return; /* that is over */
+    if (sim->paused == thread_of(client)) {
+        come_again(client, THINK_US / 4);
+        return;
+    }
     if (client->first != NULL && sim->now_us >= client->since_us + timeout_of(sim)) {
         /* A leader whose majority answers, but has no space, lets changes wait for their answer. */
         if (can && client->since_us >= sim->full_until_us)

@@ -1,9 +1,12 @@
 /* This program runs the cluster simulation for a range of seeds, by default 1 to 100.
  *
- *   sim [FROM [TO]] [-v]
+ *   sim [FROM [TO]] [-v] [-1]
  *
- * It prints each failure with its seed, which is enough to reproduce the failure. The last lines give the simulated
- * seconds of the seeds that passed, and "N passed, N failed".
+ * -v prints every fault, command and log line. The first seed is run twice, and both runs must be equal; -1 omits
+ * that.
+ *
+ * It prints each failure with its seed, which is enough to reproduce the failure. The last lines count the rare
+ * cases, and give the simulated seconds of the seeds that passed, and "N passed, N failed".
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -20,7 +23,7 @@
 #include "plugins/sort/sort.h"
 #include "plugins/wal/replica/state/dedup.h"
 #include "tests/kit/commands_kit.h"
-#include "tests/sim/sim.h"
+#include "tests/sim/sim_private.h"
 
 /* The one administrative command that reads a key. */
 static const struct command memory_usage[] = {{.name = "memory|usage",
@@ -34,6 +37,20 @@ static const struct command memory_usage[] = {{.name = "memory|usage",
 static const struct command memory[] = {
     {.name = "memory", .arity = -2, .flags = COMMAND_SUBCOMMANDS, .children = memory_usage}, {0}};
 
+static const char *const count_names[SIM_COUNTS] = {[COUNT_ROLLBACKS] = "rollbacks after a leader change",
+                                                    [COUNT_SNAPSHOT_ROLLBACKS] = "rollbacks for a snapshot",
+                                                    [COUNT_SURVIVING_BATCHES] =
+                                                        "batches committed after a leader change",
+                                                    [COUNT_RELOADS] = "group reloads",
+                                                    [COUNT_BATCHES_IN_PARTS] = "batches in several parts",
+                                                    [COUNT_UNFINISHED_BATCHES] = "leaders killed between two parts",
+                                                    [COUNT_PAUSED_WORKERS] = "paused workers",
+                                                    [COUNT_DEPOSED_WORKERS] = "leaders deposed within a batch",
+                                                    [COUNT_FAILED_ALLOCATIONS] = "failed allocations",
+                                                    [COUNT_KILLED_SCRIPTS] = "killed scripts",
+                                                    [COUNT_RENEWED_LOCKS] = "renewed locks",
+                                                    [COUNT_MESSAGES] = "messages"};
+
 static void register_commands(void)
 {
     static const struct command *const tables[] = {
@@ -44,6 +61,7 @@ static void register_commands(void)
     script_host_install();
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) command_register(tables[i]);
     command_register(memory);
+    command_register(probe_commands);
     command_register(command_defs_eval);
     command_register(command_defs_script);
     command_register(command_defs_function);
@@ -68,11 +86,12 @@ static void say(uint64_t seed, const struct sim_setup *setup, const struct sim_r
 int main(int argc, char **argv)
 {
     static struct sim_result result, again;
-    uint64_t from = 1, to = 100, n_bad = 0, numbers = 0, held_ms = 0;
-    bool verbose = false;
+    uint64_t from = 1, to = 100, n_bad = 0, numbers = 0, held_ms = 0, counts[SIM_COUNTS] = {0};
+    bool verbose = false, repeats = true;
 
     for (int i = 1; i < argc; i++) {
         if (!strcmp(argv[i], "-v")) verbose = true;
+        else if (!strcmp(argv[i], "-1")) repeats = false;
         else if (numbers++ == 0) from = to = strtoull(argv[i], NULL, 10);
         else to = strtoull(argv[i], NULL, 10);
     }
@@ -82,8 +101,7 @@ int main(int argc, char **argv)
 
         setup.verbose = verbose;
         sim_run(&setup, &result);
-        /* The first one twice: a seed must say the same thing every time. */
-        if (seed == from && result.wrong[0] == 0) {
+        if (repeats && seed == from && result.wrong[0] == 0) {
             sim_run(&setup, &again);
             if (again.digest != result.digest)
                 snprintf(result.wrong, sizeof result.wrong, "the same seed went another way: digest %016" PRIx64,
@@ -92,7 +110,9 @@ int main(int argc, char **argv)
         say(seed, &setup, &result);
         n_bad += result.wrong[0] != 0;
         if (result.wrong[0] == 0) held_ms += result.now_ms;
+        for (int i = 0; i < SIM_COUNTS; i++) counts[i] += result.counts[i];
     }
+    for (int i = 0; i < SIM_COUNTS; i++) printf("count of %s: %" PRIu64 "\n", count_names[i], counts[i]);
     printf("%" PRIu64 " simulated seconds\n", held_ms / 1000);
     printf("%" PRIu64 " passed, %" PRIu64 " failed\n", to - from + 1 - n_bad, n_bad);
     return n_bad != 0;

@@ -1,7 +1,7 @@
 /* This file implements the mixer, a simulated client on each node that sends every data command: directly, in
  * LOOM.ONCE, and in MULTI with WATCH. It uses databases 1 and 2, which are not in the history; replicas.c checks the
  * results. The mixer also increments a counter under WATCH in database 3, where no two EXECs may succeed from the same
- * value. Finally, it watches keys that no other command writes, and such an EXEC must never be aborted. */
+ * value. Finally, it watches keys that no other command writes, and only a new leader may abort such an EXEC. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -85,7 +85,7 @@ static const char *const scripts[] = {
     "FUNCTION LIST", "FUNCTION DUMP", "FUNCTION RESTORE & REPLACE", "FCALL_RO f% 0", "LOOM.FCALL_FULL f% 1 @",
     "SCRIPT FLUSH", "SCRIPT EXISTS " COUNT_SHA " " APPEND_SHA, "SCRIPT SHOW " COUNT_SHA,
     "LOOM.EVALSHA_FULL " COUNT_SHA " 1 @",
-    "EVAL redis.call([[set]],KEYS[1],math.random(99)..tostring({})) 1 @",
+    "EVAL redis.call([[set]],KEYS[1],math.random(999999)) 1 @",
     "EVAL redis.call([[set]],KEYS[1],redis.call([[keys]],[[*]])[1]or[[0]],[[px]],#1) 1 @",
     "EVAL redis.call([[set]],KEYS[1],redis.call([[pttl]],ARGV[1])) 1 @ @",
     "EVAL redis.call([[set]],KEYS[1],redis.sha1hex(cjson.encode(redis.call([[hscan]],ARGV[1],0)))) 1 @ @h",
@@ -93,7 +93,7 @@ static const char *const scripts[] = {
     "EVAL redis.call([[rpush]],KEYS[1],0,unpack(redis.call([[srandmember]],ARGV[1],2))) 1 @l @s",
     "EVAL_RO return(redis.call([[get]],ARGV[1])) 1 @ @", "EVALSHA_RO $ 0",
     "LOOM.USERS SET = 0 0 $", "LOOM.USERS SET = 1 1 #", "LOOM.USERS GET #",
-    "LOOM.EVAL_FULL redis.pcall([[incr]],KEYS[1])redis.call([[del]],ARGV[1]) 1 @ @", NULL};
+    "EVAL redis.pcall([[incr]],KEYS[1])redis.call([[del]],ARGV[1]) 1 @ @", NULL};
 /* clang-format on */
 static const char *const *const tables[] = {strings, hashes, lists, sets, sorted_sets, streams, scripts};
 #define N_TABLES (sizeof tables / sizeof tables[0])
@@ -183,9 +183,9 @@ static void mixer_fill(struct sim *sim, const struct sim_mixer *m, const char *p
         unsigned n = (unsigned)sim_below(sim, 12);
 
         if (*pattern == '@') at += sprintf(at, sim->setup.n_groups > 1 ? "{%c}%u" : "%c%u", m->tag, n % 3);
-        else if (*pattern == '$') at += sprintf(at, "%0*u", n < 4 && sim->setup.chunk_bytes == 0 ? 90 : 1, n);
+        else if (*pattern == '$') at += sprintf(at, "%0*u", n < 4 && sim->setup.chunk_bytes != 1 ? 90 : 1, n);
         else if (*pattern == '_' && pattern[-1] == ' ')
-            at += sprintf(at, "%0*u", sim->setup.chunk_bytes == 0 ? LONG_VALUE_BYTES : 1, n);
+            at += sprintf(at, "%0*u", sim->setup.chunk_bytes != 1 ? LONG_VALUE_BYTES : 1, n);
         else if (*pattern == '#') at += sprintf(at, "%u", n + 1);
         else if (*pattern == '%') at += sprintf(at, "%u", 1 + n % 2);
         else if (*pattern == '~') at += sprintf(at, "%llu", now_ms + n * 10);
@@ -198,6 +198,14 @@ static void mixer_fill(struct sim *sim, const struct sim_mixer *m, const char *p
 }
 
 /* ---- what is answered ------------------------------------------------------------------------ */
+
+static uint64_t own_term(const struct sim_node *node)
+{
+    char key[16];
+
+    snprintf(key, sizeof key, "own%u", node->mixer.own_key);
+    return node->sim->terms[node_group_of(node, key)];
+}
 
 static void mixer_hears(struct sim_node *node)
 {
@@ -222,7 +230,7 @@ static void mixer_hears(struct sim_node *node)
         else m->next = m->n;
     } else if (m->own_key != 0) {
         if (output[0] == '-' && !session_in_multi(&m->session)) m->next = m->n; /* the SET may still be on its way */
-        if (strncmp(output, "*-1", 3) == 0 && m->has_versions)
+        if (strncmp(output, "*-1", 3) == 0 && m->own_term == own_term(node))
             sim_wrong(sim, "%s: EXEC was refused, though own%u had not changed", node->name, m->own_key);
     } else if (m->counts && strncmp(output, "*1\r\n+OK", 7) == 0 && sim->setup.max_items == 0) {
         LOOM_ASSERT(m->seen >= 0 && (size_t)m->seen < sizeof sim->counted);
@@ -249,7 +257,7 @@ void mixer_done(struct sim_node *node)
 static enum execute_action mixer_propose(void *arg, struct call *call, const struct store_key *key)
 {
     struct sim_node *node = arg;
-    enum execute_action way = submit_queue_propose(node->queue, call, key, &node->mixer.request);
+    enum execute_action way = submit_queue_propose(node->threads[0].queue, call, key, &node->mixer.request);
 
     if (node->mixer.request != NULL) node->mixer.request->owner = &node->mixer;
     return way;
@@ -285,14 +293,13 @@ void mixer_event(struct sim_node *node)
     struct slice argv[32];
     char line[400 + 2 * LONG_VALUE_BYTES], print[24];
 
-    if (node->paused) {
+    if (!thread_can_run(&node->threads[0])) {
         mixer_later(node, THINK_US);
         return;
     }
     if (m->next == m->n) {
-        /* A cluster that loses a member as it opens speaks the oldest protocol until that is back. */
-        m->has_versions = epochs_load(&node->replica->epochs).of[EPOCH_OWN_SET] > 0;
         mixer_plan(node->sim, m);
+        m->own_term = own_term(node);
     }
     mixer_fill(node->sim, m, m->plan[m->next], line);
     const struct execute_item item = {(uint32_t)inline_split(line, strlen(line), argv), argv, NULL};
@@ -303,9 +310,10 @@ void mixer_event(struct sim_node *node)
     /* Every other node's scripts are refused some keys and commands: its replicas must refuse the same. */
     m->session.permissions = node->index % 2 == 1 ? few_permissions() : NULL;
     reply_begin(&node->reply, 2, 0);
-    node->executor.hooks = (struct execute_hooks){.propose = mixer_propose, .block = mixer_block, .arg = node};
-    execute_batch(&node->executor, &m->session, &node->reply, &item, 1, SIM_UNIX_MS + node->sim->now_us / 1000);
-    node->executor.hooks = (struct execute_hooks){0};
+    node->threads[0].executor.hooks =
+        (struct execute_hooks){.propose = mixer_propose, .block = mixer_block, .arg = node};
+    execute_batch(&node->threads[0].executor, &m->session, &node->reply, &item, 1, node_unix_ms(node));
+    node->threads[0].executor.hooks = (struct execute_hooks){0};
     if (m->request == NULL) mixer_hears(node);
     else if (m->request->done) mixer_done(node);
     else node_turn_soon(node, 5);

@@ -2,7 +2,7 @@
  * and restarted empty. Losses stay within the cluster's fault tolerance. A disk is lost only if every group has a
  * leader and three voters, none of which is a previously lost disk. A majority therefore always has every acknowledged
  * write. Every replacement must complete once the faults stop. */
-#include "plugins/wal/replica/membership/reconciler.h"
+#include "plugins/cluster/replica/membership/reconciler.h"
 #include "tests/sim/sim_private.h"
 
 #define LOOK_US 250000
@@ -70,7 +70,7 @@ static bool may_lose_one(struct sim *sim)
 static void wipe(struct sim *sim, struct sim_node *node)
 {
     if (node->up) {
-        node_stop(node, true);
+        node_host_stop(node, true);
         sim_at(sim, 10000 + sim_below(sim, 4000000),
                (struct sim_event){.kind = EVENT_START, .node = node->index, .life = node->life});
     }
@@ -109,6 +109,8 @@ void moves_event(struct sim *sim)
 {
     uint32_t n_leaving = 0;
 
+    look_later(sim);
+    if (sim->paused != NULL) return;
     for (uint32_t i = 0; i < sim->setup.n_nodes; i++) {
         struct sim_node *node = &sim->nodes[i];
 
@@ -117,7 +119,6 @@ void moves_event(struct sim *sim)
     }
     if (!sim->calm && n_leaving == 0 && sim_below(sim, 60000000) < (uint64_t)sim->setup.faults.move * LOOK_US)
         begin(sim);
-    look_later(sim);
 }
 
 /* ---- the end ----------------------------------------------------------------------------------------- */

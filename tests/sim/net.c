@@ -12,6 +12,11 @@
 #define MESSAGE_LIMIT (64u << 20)
 #define POSTPONE_US 10000u
 
+struct backlog {
+    struct backlog *next;
+    struct sim_event event;
+};
+
 static struct sim_conn *conn_of(struct sim *sim, uint32_t a, uint32_t b)
 {
     return a < b ? &sim->conns[a][b] : &sim->conns[b][a];
@@ -37,6 +42,10 @@ void net_lose(struct sim *sim, uint32_t a, uint32_t b)
 
         link_in_free(conn->in[side]);
         conn->in[side] = NULL;
+        for (struct backlog *first; (first = conn->backlog[side]) != NULL; free(first)) {
+            conn->backlog[side] = first->next;
+            free(first->event.data);
+        }
         if (!node->up) continue;
         cluster_link_down(node->cluster, conn->peer[side], clock_boot_ms());
         node_turn_soon(node, 10);
@@ -81,7 +90,6 @@ static void dial(struct sim *sim, uint32_t a, uint32_t b)
     for (int i = 0; i < 2; i++) {
         conn->in[i] = link_in_new();
         conn->free_us[i] = sim->now_us;
-        conn->sent[i] = conn->come[i] = 0;
         cluster_link_up(nodes[i]->cluster, conn->peer[i], clock_boot_ms());
         node_turn_soon(nodes[i], 10);
     }
@@ -129,8 +137,7 @@ static void send_to(struct sim_node *node, uint32_t other)
                                   .other = node->index,
                                   .life = conn->life,
                                   .data = at,
-                                  .bytes = bytes,
-                                  .number = conn->sent[to]++});
+                                  .bytes = bytes});
     }
 }
 
@@ -188,27 +195,19 @@ static int on_message(void *arg, uint8_t kind, uint16_t stream, struct slice pay
     return strange(a, kind, stream, payload) ? 0 : deliver(a, kind, stream, payload, error);
 }
 
-/* postponed - bytes wait in the network until somebody gives up; those behind them, too. */
-static bool postponed(struct sim *sim, const struct sim_event *event)
+static bool receives(const struct sim *sim, const struct sim_event *event)
 {
-    struct sim_conn *conn = conn_of(sim, event->node, event->other);
-    uint64_t *come = &conn->come[side_of(event->node, event->other)];
-    const struct sim_node *node = &sim->nodes[event->node];
-    struct sim_event again = *event;
-
-    if (net_hears(sim, event->node, event->other) && !node->paused && event->number == *come) {
-        ++*come;
-        return false;
-    }
-    /* They all try again soon, one behind the other. */
-    uint64_t behind = event->number - *come, next_us = (sim->now_us / POSTPONE_US + 1) * POSTPONE_US;
-
-    next_us += behind < POSTPONE_US ? behind : POSTPONE_US - 1;
-    sim_at(sim, next_us - sim->now_us, again);
-    return true;
+    return net_hears(sim, event->node, event->other) && !sim->nodes[event->node].paused;
 }
 
-void net_arrive(struct sim *sim, const struct sim_event *event)
+static void backlog_later(struct sim *sim, const struct sim_event *event, uint64_t delay_us)
+{
+    sim_at(sim, delay_us,
+           (struct sim_event){.kind = EVENT_BACKLOG, .node = event->node, .other = event->other, .life = event->life});
+}
+
+/* feed() passes the bytes of an event to their node, and frees them. */
+static void feed(struct sim *sim, const struct sim_event *event)
 {
     struct sim_conn *conn = conn_of(sim, event->node, event->other);
     struct sim_node *node = &sim->nodes[event->node];
@@ -216,15 +215,9 @@ void net_arrive(struct sim *sim, const struct sim_event *event)
     struct incoming_message a = {sim, node, event->other, conn->peer[side]};
     struct error error = {0};
 
-    if (!conn->open || conn->life != event->life || node->broken) {
-        free(event->data);
-        return;
-    }
-    if (postponed(sim, event)) return;
-    submit_queue_set_time(node->bus_queue, SIM_UNIX_MS + sim->now_us / 1000);
+    submit_queue_set_time(node->bus_queue, node_unix_ms(node));
     rc = link_feed(conn->in[side], slice_of(event->data, event->bytes), MESSAGE_LIMIT, on_message, &a, &error);
     free(event->data);
-    ((struct sim_event *)(uintptr_t)event)->data = NULL;
     if (rc != 0 && !node->broken) {
         /* Who was removed is not spoken to any more. */
         if (!node->leaving && !sim->nodes[event->other].leaving)
@@ -232,6 +225,43 @@ void net_arrive(struct sim *sim, const struct sim_event *event)
         net_lose(sim, event->node, event->other);
     }
     node_turn_soon(node, 5);
+}
+
+void net_arrive(struct sim *sim, const struct sim_event *event)
+{
+    struct sim_conn *conn = conn_of(sim, event->node, event->other);
+    int side = side_of(event->node, event->other);
+
+    if (!conn->open || conn->life != event->life || sim->nodes[event->node].broken) {
+        free(event->data);
+    } else if (conn->backlog[side] == NULL && receives(sim, event)) {
+        feed(sim, event);
+    } else {
+        struct backlog *b = malloc(sizeof *b);
+
+        if (conn->backlog[side] == NULL) {
+            conn->backlog_last[side] = &conn->backlog[side];
+            backlog_later(sim, event, POSTPONE_US);
+        }
+        *b = (struct backlog){NULL, *event};
+        *conn->backlog_last[side] = b;
+        conn->backlog_last[side] = &b->next;
+    }
+}
+
+void net_backlog(struct sim *sim, const struct sim_event *event)
+{
+    struct sim_conn *conn = conn_of(sim, event->node, event->other);
+    struct backlog **first = &conn->backlog[side_of(event->node, event->other)], *b = *first;
+
+    if (conn->life != event->life) return;
+    if (!receives(sim, event)) {
+        backlog_later(sim, event, POSTPONE_US);
+        return;
+    }
+    if ((*first = b->next) != NULL) backlog_later(sim, event, 1);
+    feed(sim, &b->event);
+    free(b);
 }
 
 void net_frame(struct sim *sim, const struct sim_event *event)

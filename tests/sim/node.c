@@ -4,7 +4,7 @@
 #include <sys/stat.h>
 
 #include "core/base/clock.h"
-#include "plugins/wal/replica/check/check.h"
+#include "plugins/cluster/replica/check/check.h"
 #include "plugins/wal/replica/forwarding/submit_queue.h"
 #include "plugins/wal/replica/state/delivery.h"
 #include "tests/kit/scratch.h"
@@ -18,7 +18,7 @@ static void on_fatal(void *arg, const struct error *error)
     struct sim_node *node = arg;
 
     if (node->sim->setup.verbose) fprintf(stderr, "%s: fatal: %s\n", node->name, error->text);
-    /* A disk without power says so; anything else is a defect. */
+    /* A node may stop only if its disk fails. */
     if (!disk_sim_dark(node->disk) && error->code != LOOM_E_IO && error->code != LOOM_E_NOSPACE)
         sim_wrong(node->sim, "%s ended itself: %s", node->name, error->text);
     node->broken = true;
@@ -26,10 +26,10 @@ static void on_fatal(void *arg, const struct error *error)
 
 static void on_queue_wake(void *arg)
 {
-    struct sim_node *node = arg;
+    struct sim_thread *thread = arg;
 
-    node->queue_woken = true;
-    node_turn_soon(node, 10 + sim_below(node->sim, 50));
+    thread->is_woken = true;
+    node_turn_soon(thread->node, 10 + sim_below(thread->node->sim, 50));
 }
 
 static void on_bus_wake(void *arg)
@@ -44,9 +44,11 @@ static void on_wake(void *arg) { node_turn_soon(arg, 10 + sim_below(((struct sim
 
 static void on_done(void *arg, struct request *request)
 {
-    struct sim_node *node = arg;
+    struct sim_thread *thread = arg;
+    struct sim_node *node = thread->node;
 
     if (request->owner == &node->mixer) mixer_done(node);
+    else if (request->owner == &thread->probe) probe_done(&thread->probe);
     else client_done(node, request);
 }
 
@@ -57,6 +59,7 @@ void node_init(struct sim *sim, uint32_t index)
     node->sim = sim;
     node->index = index;
     node->disk = disk_sim_new();
+    node->clock_offset_ms = sim->setup.clock_offset_ms != 0 ? sim_below(sim, sim->setup.clock_offset_ms) : 0;
     snprintf(node->name, sizeof node->name, "node%u", index + 1);
     snprintf(node->dir, sizeof node->dir, "%.200s/node%u", scratch_dir(), index + 1);
     mkdir(node->dir, 0700);
@@ -64,7 +67,7 @@ void node_init(struct sim *sim, uint32_t index)
 
 void node_forget(struct sim_node *node)
 {
-    if (node->up) node_stop(node, false);
+    if (node->up) node_host_stop(node, false);
     disk_sim_free(node->disk);
 }
 
@@ -125,37 +128,40 @@ static void discover_all_nodes(struct sim_node *node)
     cluster_discovered(node->cluster, all, n);
 }
 
-static int open_queues(struct sim_node *node, struct error *error)
-{
-    const struct submit_queue_hooks client = {.wake = on_queue_wake, .done = on_done, .arg = node};
-    const struct submit_queue_hooks bus = {.wake = on_bus_wake, .done = cluster_done, .arg = node->cluster};
-    /* One argument for both hooks: wake() of the bus's submit queue is reached through the cluster's. */
-    struct submit_queue_hooks bus_hooks = bus;
-    int rc = executor_open(&node->executor, node->store, error);
-
-    bus_hooks.wake = NULL;
-    if (rc == 0) rc = executor_open(&node->bus_executor, node->store, error);
-    if (rc != 0) return rc;
-    node->executor.propose_reads = true;
-    node->queue = submit_queue_open(node->replica, &node->executor, &client, error);
-    if (node->queue == NULL) return LOOM_E_NOMEM;
-    bus_hooks.wake = on_bus_wake;
-    bus_hooks.arg = node;
-    bus_hooks.done = NULL;
-    node->bus_queue = submit_queue_open(node->replica, &node->bus_executor, &bus_hooks, error);
-    return node->bus_queue != NULL ? 0 : LOOM_E_NOMEM;
-}
-
 static void on_bus_done(void *arg, struct request *request)
 {
     cluster_done(((struct sim_node *)arg)->cluster, request);
+}
+
+static int open_queues(struct sim_node *node, struct error *error)
+{
+    const struct submit_queue_hooks bus = {.wake = on_bus_wake, .done = on_bus_done, .arg = node};
+
+    for (struct sim_thread *thread = node->threads; thread < node->threads + SIM_THREADS; thread++) {
+        const struct submit_queue_hooks hooks = {.wake = on_queue_wake, .done = on_done, .arg = thread};
+
+        *thread = (struct sim_thread){.node = node};
+        if (executor_open(&thread->executor, node->store, error) != 0) return LOOM_E_NOMEM;
+        thread->executor.propose_reads = true;
+        thread->queue = submit_queue_open(node->replica, &thread->executor, &hooks, error);
+        if (thread->queue == NULL) return LOOM_E_NOMEM;
+    }
+    if (executor_open(&node->bus_executor, node->store, error) != 0) return LOOM_E_NOMEM;
+    node->bus_queue = submit_queue_open(node->replica, &node->bus_executor, &bus, error);
+    return node->bus_queue != NULL ? 0 : LOOM_E_NOMEM;
+}
+
+uint32_t node_group_of(const struct sim_node *node, const char *key)
+{
+    return group_of_slot(node->replica, hash_slot(key, strlen(key)))->index;
 }
 
 void node_start(struct sim_node *node)
 {
     struct sim *sim = node->sim;
     bool odd = sim->setup.mixers && node->index % 2 == 1; /* no setting may decide what a replica holds */
-    const struct store_settings settings = {.n_partitions = odd ? sim->setup.n_groups : 16,
+    uint32_t n_partitions = sim->setup.mixers && sim->setup.n_groups < 16 ? (odd ? 1 : 2) * sim->setup.n_groups : 16;
+    const struct store_settings settings = {.n_partitions = n_partitions,
                                             .inline_max = odd ? 64 : 4096,
                                             .compress = odd ? STORE_COMPRESS_LZ4 : STORE_COMPRESS_NONE,
                                             .compress_min = 64,
@@ -176,13 +182,14 @@ void node_start(struct sim_node *node)
         sim_wrong(sim, "%s does not start: %s", node->name, error.text);
         return;
     }
-    node->bus_queue->hooks.done = on_bus_done;
+    memset(node->members, 0, sizeof node->members);
     node->up = true;
     node->id = node->replica->self;
     sim->result->starts++;
     discover_all_nodes(node);
     mixer_start(node);
-    submit_queue_set_time(node->bus_queue, SIM_UNIX_MS + sim->now_us / 1000);
+    for (int i = 0; i < SIM_THREADS; i++) probe_start(&node->threads[i]);
+    submit_queue_set_time(node->bus_queue, node_unix_ms(node));
     cluster_start(node->cluster, node->bus_queue, clock_boot_ms());
     node_turn_soon(node, 1);
 }
@@ -196,7 +203,6 @@ void node_turn_soon(struct sim_node *node, uint64_t delay_us)
     if (node->turn_due && node->turn_at_us <= at_us) return;
     node->turn_due = true;
     node->turn_at_us = at_us;
-    sim_at(node->sim, delay_us, (struct sim_event){.kind = EVENT_TURN, .node = node->index, .life = node->life});
 }
 
 static void sync_soon(struct sim_node *node)
@@ -219,36 +225,51 @@ void node_sync(struct sim_node *node)
     node_turn_soon(node, 1);
 }
 
+static void thread_turn(struct sim_thread *thread)
+{
+    struct sim_node *node = thread->node;
+    struct sim *sim = node->sim;
+
+    if (!thread_can_run(thread)) return;
+    sim->running = thread;
+    submit_queue_set_time(thread->queue, node_unix_ms(node));
+    if (thread->is_woken) {
+        thread->is_woken = false;
+        submit_queue_run(thread->queue);
+    }
+    submit_queue_flush_all(thread->queue, node_unix_ms(node));
+    if (sim->now_us >= thread->next_tick_us && !node->broken) {
+        thread->next_tick_us = sim->now_us + TICK_US;
+        submit_queue_tick(thread->queue, node_unix_ms(node), 1000);
+    }
+    sim->running = NULL;
+}
+
 void node_turn(struct sim_node *node)
 {
     struct sim *sim = node->sim;
-    uint64_t unix_ms = SIM_UNIX_MS + sim->now_us / 1000, next_ms;
+    uint64_t next_ms;
 
     node->turn_due = false;
     if (node->broken || node->paused) return;
     /* A scrub's barrier is an entry, and at the end all members are to stand at the same one. */
     if (sim->calm && sim->now_us + 2000000 > sim->end_us) node->cluster->settings.scrub_interval_ms = 600000;
-    submit_queue_set_time(node->queue, unix_ms);
-    submit_queue_set_time(node->bus_queue, unix_ms);
-    if (node->queue_woken) {
-        node->queue_woken = false;
-        submit_queue_run(node->queue);
-    }
-    submit_queue_flush_all(node->queue, unix_ms);
+    for (int i = 0; i < SIM_THREADS; i++) thread_turn(&node->threads[i]);
+    submit_queue_set_time(node->bus_queue, node_unix_ms(node));
     if (node->bus_woken) {
         node->bus_woken = false;
         submit_queue_run(node->bus_queue);
     }
     if (sim->now_us >= node->next_tick_us && !node->broken) {
         node->next_tick_us = sim->now_us + TICK_US;
-        submit_queue_tick(node->queue, unix_ms, 1000);
-        submit_queue_tick(node->bus_queue, unix_ms, 1000);
+        submit_queue_tick(node->bus_queue, node_unix_ms(node), 1000);
     }
     if (node->broken) return;
     next_ms = cluster_run_once(node->cluster, clock_boot_ms());
-    if (!node->broken && replica_snapshot_step(node->replica)) sim->result->snapshots++;
+    /* A snapshot would wait in real time for the paused worker. */
+    if (!node->broken && !node_has_paused_worker(node) && replica_snapshot_step(node->replica))
+        sim->result->snapshots++;
     if (node->broken) return;
-    submit_queue_flush_all(node->queue, unix_ms);
     net_send(node);
     sync_soon(node);
     uint64_t next_us = next_ms * 1000, wait_us = next_us > sim->now_us ? next_us - sim->now_us : 1000;
@@ -269,6 +290,7 @@ static void count(struct sim_node *node)
     store_stats(node->store, &stats);
     node->sim->result->evicted += stats.evictions;
     node->sim->result->expired += stats.expired;
+    node->sim->result->counts[COUNT_RELOADS] += node->replica->n_reloads;
     cluster_view(node->cluster, &view);
     node->sim->result->elections += view.elections;
     node->sim->result->forwards += view.forwards;
@@ -278,7 +300,7 @@ static void count(struct sim_node *node)
     node->sim->result->uncertain += view.uncertain;
 }
 
-void node_stop(struct sim_node *node, bool power)
+void node_host_stop(struct sim_node *node, bool power)
 {
     struct disk_sim *keep = NULL;
 
@@ -290,14 +312,15 @@ void node_stop(struct sim_node *node, bool power)
     net_lose_all(node);
     clients_lost(node);
     mixer_stop(node);
+    for (int i = 0; i < SIM_THREADS; i++) probe_stop(&node->threads[i].probe);
     replica_stop(node->replica);
-    submit_queue_mute(node->queue);
+    for (int i = 0; i < SIM_THREADS; i++) submit_queue_mute(node->threads[i].queue);
     submit_queue_mute(node->bus_queue);
     replica_halt(node->replica);
-    submit_queue_close(node->queue);
+    for (int i = 0; i < SIM_THREADS; i++) submit_queue_close(node->threads[i].queue);
     submit_queue_close(node->bus_queue);
     reply_free(&node->reply);
-    executor_close(&node->executor);
+    for (int i = 0; i < SIM_THREADS; i++) executor_close(&node->threads[i].executor);
     executor_close(&node->bus_executor);
     cluster_close(node->cluster);
     replica_close(node->replica);

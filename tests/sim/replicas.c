@@ -1,22 +1,28 @@
-/* This file checks after every simulation event that the members of a group hold the same data at the same applied
- * index. It shares no code with the cluster's own consistency checks. */
+/* This file checks that the data of a group's member depend only on a position in the log, which is an index and a
+ * term. That position is the member's newest batch that is not undone, or else its last applied entry. So a leader
+ * after executing, a follower after applying and a former leader after a rollback must all agree.
+ *
+ * The file shares no code with the cluster's own consistency checks. */
 #include <stdlib.h>
 
 #include "core/store/object.h"
 #include "core/store/types.h"
-#include "plugins/wal/replica/group/member.h"
+#include "plugins/cluster/replica/group/member.h"
+#include "plugins/wal/replica/group/group.h"
 #include "tests/sim/sim_private.h"
 
-#define REMEMBERED 4096u /* indexes of each group */
+#define REMEMBERED 4096u /* Number of positions that are remembered for each group. */
+/* Members drop old tokens at different times, so tokens are compared only until the first can be that old. */
+#define TOKENS_UNTIL_US (SIM_START_US + (DEDUP_WINDOW_MS - 1000) * UINT64_C(1000))
 
 struct sim_state {
-    uint64_t index, digest;
+    uint64_t index, term, digest, tokens;
     const char *node;
 };
 
 struct summing {
     struct partition *p;
-    uint64_t sum;
+    uint64_t sum, n_left;
 };
 
 static void sum_entry(void *arg, loom_entry *e)
@@ -25,64 +31,90 @@ static void sum_entry(void *arg, loom_entry *e)
     uint8_t db = store_db_logical(s->p->store, loom_entry_db(e));
     uint64_t hash = hash_key(loom_entry_key(e), e->key_bytes, db, entry_deadline_ms(e));
 
+    s->n_left--;
     if (value_hash(s->p, e, hash, &hash) == 0) s->sum += hash;
-    if (loom_entry_type(e) == LOOM_TYPE_OBJECT) s->sum += object_of(e)->generation;
 }
 
-/* digest_of_dedup - what is remembered of LOOM.ONCE, however it lies in its chunks. */
-static uint64_t digest_of_dedup(const struct request_dedup *dedup)
-{
-    struct dedup_copy copy;
-    char head[DEDUP_HEAD_BYTES];
-    uint64_t sum = dedup->clock_ms * 31 + dedup->n;
-    struct slice body;
-
-    dedup_copy(dedup, &copy);
-    while (dedup_copy_next(&copy, head, &body))
-        for (size_t i = 0; i < body.bytes; i++) sum = (sum ^ (uint8_t)body.at[i]) * UINT64_C(0x100000001b3);
-    return sum;
-}
-
-/* digest_of_state - keys that have expired count until the log removes them; of tokens, their number and size. */
+/* digest_of_state() includes expired keys until the log removes them. */
 static uint64_t digest_of_state(const struct group *g)
 {
-    struct summing s = {.sum = versions_digest(&g->versions) + (g->dedup.n << 32) + g->dedup.bytes};
+    struct summing s = {0};
 
     s.sum += metadata_digest(&g->metadata);
-    for (const struct metadata_item *at = g->metadata.queues[METADATA_EVAL].oldest; at != NULL; at = at->newer)
-        s.sum = s.sum * 31 + at->hash;
     for (uint32_t i = 0; i < g->n_partitions; i++) {
         uint64_t cursor = 0;
 
         s.p = store_partition(g->replica->store, g->first_partition + i);
-        if (s.p->stats.n_items == 0) continue;
+        if ((s.n_left = s.p->keys.n_items) == 0) continue;
         do cursor = key_index_scan(&s.p->keys, cursor, sum_entry, &s);
-        while (cursor != 0);
+        while (cursor != 0 && s.n_left > 0);
     }
     return s.sum;
 }
 
 uint64_t replicas_digest(const struct sim_node *node, uint32_t group)
 {
-    return digest_of_state(&node->replica->groups[group]) ^ digest_of_dedup(&node->replica->groups[group].dedup);
+    return digest_of_state(&node->replica->groups[group]);
+}
+
+/* position_of() returns false if the newest batch is not in the log yet. It also checks the order of the batches. */
+static bool position_of(struct sim_node *node, const struct group *g, struct sim_state *ret)
+{
+    uint64_t previous = 0;
+
+    *ret = (struct sim_state){g->applied, g->applied_term, .node = node->name};
+    for (const struct write_batch *batch = g->head; batch != NULL; batch = batch->next) {
+        if (!batch->is_undone) ret->index = batch->index, ret->term = batch->term;
+        if (!batch->is_undone && batch->term < g->applied_term)
+            sim_wrong(node->sim, "group %u: %s keeps the changes of a lost batch", g->index, node->name);
+        if (batch->is_abandoned) continue;
+        if (batch->term != raft_term(g->raft) || (batch->first_index != 0 && batch->first_index <= previous))
+            sim_wrong(node->sim, "group %u: %s has a batch of another term or out of order", g->index, node->name);
+        previous = batch->index != 0 ? batch->index : UINT64_MAX;
+    }
+    return ret->index != 0;
+}
+
+void replicas_compare_group(struct sim_node *node, const struct group *g)
+{
+    struct sim *sim = node->sim;
+    struct sim_member *seen = &node->members[g->index];
+    struct sim_state now;
+
+    if (member_leads(g) && raft_term(g->raft) > sim->terms[g->index]) sim->terms[g->index] = raft_term(g->raft);
+    if (!position_of(node, g, &now) || g->member->data == DATA_LOADING || g->member->data == DATA_RELOADING ||
+        (now.index == seen->index && now.term == seen->term && g->replica->n_undone == seen->n_undone))
+        return;
+    seen->index = now.index, seen->term = now.term, seen->n_undone = g->replica->n_undone;
+    if (sim->states == NULL) sim->states = calloc((size_t)sim->setup.n_groups * REMEMBERED, sizeof *sim->states);
+    struct sim_state *first = &sim->states[g->index * REMEMBERED + now.index % REMEMBERED];
+
+    now.digest = digest_of_state(g);
+    now.tokens = g->dedup.n << 32 | g->dedup.bytes;
+    if (first->index < now.index || (first->index == now.index && first->term < now.term)) *first = now;
+    if (first->index != now.index || first->term != now.term) return;
+    if (first->digest != now.digest || (first->tokens != now.tokens && sim->now_us < TOKENS_UNTIL_US))
+        sim_wrong(sim, "group %u: the %s of %s differ from those of %s at entry %llu", g->index,
+                  first->digest != now.digest ? "data" : "tokens", now.node, first->node,
+                  (unsigned long long)now.index);
 }
 
 void replicas_compare(struct sim_node *node)
 {
-    struct sim *sim = node->sim;
+    for (const struct group *g = node->replica->groups; g < node->replica->groups + node->sim->setup.n_groups; g++)
+        if (!g->worker.is_active && (g->head != NULL || g->applied != node->members[g->index].index ||
+                                     g->applied_term != node->members[g->index].term))
+            replicas_compare_group(node, g);
+}
 
-    if (sim->states == NULL) sim->states = calloc((size_t)sim->setup.n_groups * REMEMBERED, sizeof *sim->states);
-    for (uint32_t i = 0; i < sim->setup.n_groups; i++) {
-        const struct group *g = &node->replica->groups[i];
+void replicas_check_time(struct sim_node *node, const struct group *g, uint64_t from_ms, uint64_t until_ms)
+{
+    struct sim_member *seen = &node->members[g->index];
 
-        if (g->applied == node->compared[i] || g->applied == 0 || g->member->data == DATA_LOADING) continue;
-        struct sim_state *first = &sim->states[i * REMEMBERED + g->applied % REMEMBERED];
-        const struct sim_state now = {g->applied, digest_of_state(g), node->name};
-
-        node->compared[i] = g->applied;
-        if (first->index < now.index) *first = now;
-        if (first->index == now.index && first->digest != now.digest)
-            sim_wrong(sim, "group %u: %s differs from %s at entry %llu", i, now.node, first->node,
-                      (unsigned long long)now.index);
-    }
+    /* A member that was removed and added again may apply old entries. */
+    if (until_ms < from_ms || (g->applied >= seen->timed_index && from_ms < seen->time_ms))
+        sim_wrong(node->sim, "group %u: the time goes back at %s, near entry %llu", g->index, node->name,
+                  (unsigned long long)g->applied);
+    seen->timed_index = g->applied;
+    seen->time_ms = until_ms;
 }

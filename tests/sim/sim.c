@@ -8,12 +8,15 @@
 
 #include "core/base/clock.h"
 #include "core/base/log.h"
+#include "plugins/cluster/replica/group/member.h"
 #include "tests/kit/scratch.h"
 #include "tests/sim/sim_private.h"
 
 #define DIAL_US 50000
 #define GRACE_US 500000
 #define SETTLE_MS 3000 /* of the calm time: until then things may still go wrong for clients */
+
+struct sim *sim_current;
 
 void sim_wrong(struct sim *sim, const char *format, ...)
 {
@@ -76,13 +79,13 @@ static uint64_t on_clock(void *arg) { return ((struct sim *)arg)->now_us; }
 
 /* ---- faults --------------------------------------------------------------------------------------- */
 
-enum fault { CRASH, KILL, CUT, ONE_WAY, ISOLATE, FLAP, STALL, PAUSE, FULL, SNAPSHOT, TRANSFER, N_FAULTS };
+enum fault { CRASH, KILL, CUT, ONE_WAY, ISOLATE, FLAP, STALL, PAUSE, FULL, SNAPSHOT, TRANSFER, WORKER, N_FAULTS };
 
 static uint32_t rate_of(const struct sim_setup *setup, enum fault fault)
 {
     const struct sim_faults *f = &setup->faults;
-    const uint32_t rates[N_FAULTS] = {f->crash, f->kill,  f->cut,  f->one_way,  f->isolate, f->flap,
-                                      f->stall, f->pause, f->full, f->snapshot, f->transfer};
+    const uint32_t rates[N_FAULTS] = {f->crash, f->kill,  f->cut,  f->one_way,  f->isolate,  f->flap,
+                                      f->stall, f->pause, f->full, f->snapshot, f->transfer, f->worker};
 
     return rates[fault];
 }
@@ -103,10 +106,31 @@ static void heal_later(struct sim *sim, enum fault fault, uint32_t a, uint32_t b
 
 static void stop(struct sim *sim, struct sim_node *node, bool power)
 {
-    if (!node->up) return;
-    node_stop(node, power);
+    if (!node->up || node_has_paused_worker(node)) return;
+    node_host_stop(node, power);
     sim_at(sim, 10000 + sim_below(sim, 4000000),
            (struct sim_event){.kind = EVENT_START, .node = node->index, .life = node->life});
+}
+
+void sim_hand_over(struct sim *sim, uint32_t group)
+{
+    uint32_t n = sim->setup.n_nodes;
+
+    for (struct sim_node *node = sim->nodes; node < sim->nodes + n; node++) {
+        if (!node->up || node->broken || node->paused || !member_leads(&node->replica->groups[group])) continue;
+        cluster_transfer(node->cluster, group, sim->nodes[(node->index + 1 + sim_below(sim, n - 1)) % n].name,
+                         &(struct error){0});
+        node_turn_soon(node, 5);
+    }
+}
+
+void sim_isolate(struct sim_node *node)
+{
+    struct sim *sim = node->sim;
+    uint32_t a = node->index;
+
+    for (uint32_t i = 0; i < sim->setup.n_nodes; i++) sim->deaf[a][i] = sim->deaf[i][a] = i != a;
+    heal_later(sim, ISOLATE, a, a, 1500000);
 }
 
 static void fault(struct sim *sim, enum fault what)
@@ -148,6 +172,7 @@ static void fault(struct sim *sim, enum fault what)
             cluster_transfer(node->cluster, (uint32_t)sim_below(sim, sim->setup.n_groups), sim->nodes[b].name,
                              &(struct error){0});
         break;
+    case WORKER: sim->due_pauses |= 1u << sim_below(sim, SIM_STEPS); break;
     default: break;
     }
     if (what == CUT || what == ONE_WAY || what == ISOLATE || what == PAUSE || what == FULL) {
@@ -275,10 +300,6 @@ static void do_event(struct sim *sim, struct sim_event *event)
     struct sim_node *node = &sim->nodes[event->node % SIM_NODES_MAX];
 
     switch (event->kind) {
-    case EVENT_TURN:
-        if (node->up && event->life == node->life && node->turn_due && event->at_us == node->turn_at_us)
-            node_turn(node);
-        break;
     case EVENT_SYNC:
         if (node->up && event->life == node->life && node->sync_due) {
             if (node->paused) break; /* node_sync() comes when it goes on */
@@ -286,6 +307,7 @@ static void do_event(struct sim *sim, struct sim_event *event)
         }
         break;
     case EVENT_BYTES: net_arrive(sim, event); break;
+    case EVENT_BACKLOG: net_backlog(sim, event); break;
     case EVENT_FRAME: net_frame(sim, event); break;
     case EVENT_DIAL:
         silence(sim);
@@ -298,20 +320,66 @@ static void do_event(struct sim *sim, struct sim_event *event)
     case EVENT_MIXER:
         if (node->up && event->life == node->life && !sim->calm) mixer_event(node);
         break;
+    case EVENT_PROBE:
+        if (event->life == node->threads[event->other].probe.number && !sim->calm)
+            probe_event(&node->threads[event->other].probe);
+        break;
     case EVENT_FAULT:
         if (!sim->calm) fault(sim, (enum fault)event->other);
         break;
     case EVENT_HEAL: heal(sim, event); break;
+    case EVENT_KILL:
+        if (event->life == node->life && !sim->calm) stop(sim, node, false);
+        break;
     case EVENT_START:
         if (!node->up && event->life == node->life) node_start(node);
         break;
     case EVENT_CALM: calm(sim); break;
     case EVENT_MOVE: moves_event(sim); break;
     }
+}
+
+/* next_turn() returns the node whose turn comes before all events, or NULL. Turns are moved so often that they are not
+ * kept in the heap. */
+static struct sim_node *next_turn(struct sim *sim, uint64_t *ret_us)
+{
+    struct sim_node *first = NULL;
+
+    *ret_us = sim->heap[0].at_us;
+    for (struct sim_node *node = sim->nodes; node < sim->nodes + sim->setup.n_nodes; node++)
+        if (node->up && node->turn_due && node->turn_at_us < *ret_us) first = node, *ret_us = node->turn_at_us;
+    return first;
+}
+
+/* run_event() runs the next turn or event, unless it is later than until_us. Only a turn changes a node's data. */
+static bool run_event(struct sim *sim, uint64_t until_us)
+{
+    uint64_t at_us;
+    struct sim_node *node = next_turn(sim, &at_us);
+
+    if (at_us > until_us || sim->result->wrong[0] != 0) return false;
+    if (at_us > sim->now_us) sim->now_us = at_us; /* A slow script may have moved the clock. */
+    sim->result->events++;
+    if (node != NULL) {
+        node_turn(node);
+        if (!node->broken) replicas_compare(node);
+    } else {
+        struct sim_event event = next(sim);
+
+        do_event(sim, &event);
+        if (event.kind == EVENT_FRAME) free(event.data);
+    }
     /* The process ends by itself when its log fails. */
-    for (uint32_t i = 0; i < sim->setup.n_nodes; i++)
-        if (sim->nodes[i].up && sim->nodes[i].broken) stop(sim, &sim->nodes[i], true);
-        else if (sim->nodes[i].up) replicas_compare(&sim->nodes[i]);
+    for (node = sim->nodes; node < sim->nodes + sim->setup.n_nodes; node++)
+        if (node->up && node->broken) stop(sim, node, true);
+    return true;
+}
+
+void sim_run_for(struct sim *sim, uint64_t duration_us)
+{
+    uint64_t until_us = sim->now_us + duration_us;
+
+    while (run_event(sim, until_us)) continue;
 }
 
 /* who_misses_a_leader - a node that knows of none for some group; NULL: nobody. */
@@ -325,14 +393,11 @@ static struct sim_node *who_misses_a_leader(struct sim *sim, struct cluster_view
     return NULL;
 }
 
-/* is_over - when it is time; a group that was handed over in the last moment has another one. */
-static bool is_over(struct sim *sim, uint64_t at_us)
+static bool is_at_rest(struct sim *sim)
 {
     struct cluster_view view;
     uint64_t applied = 0;
 
-    if (at_us <= sim->end_us) return false;
-    if (at_us > sim->end_us + GRACE_US) return true;
     for (uint32_t i = 0; i < sim->setup.n_groups; i++)
         if (!caught_up(sim, i, &applied)) return false;
     return who_misses_a_leader(sim, &view) == NULL;
@@ -349,28 +414,12 @@ static void check_answers(struct sim *sim, uint64_t answered_when_calm)
 
 static void run(struct sim *sim)
 {
-    uint64_t answered = 0;
-    bool settled = false;
+    sim_run_for(sim, (sim->setup.run_ms + SETTLE_MS) * 1000);
+    uint64_t answered = sim->result->answered;
 
-    while (sim->n_heap > 0 && sim->result->wrong[0] == 0) {
-        struct sim_event event = next(sim);
-
-        if (is_over(sim, event.at_us)) {
-            free(event.data);
-            break;
-        }
-        sim->now_us = event.at_us;
-        sim->result->events++;
-        if (sim->calm && !settled && sim->now_us > sim->calm_us + SETTLE_MS * 1000ull) {
-            settled = true;
-            answered = sim->result->answered;
-        }
-        void *data = event.data;
-
-        do_event(sim, &event);
-        /* A postponed message lives on in its new event. */
-        if (event.kind == EVENT_FRAME) free(data);
-    }
+    while (run_event(sim, sim->end_us)) continue;
+    /* A group may have been handed over at the last moment. */
+    while (!is_at_rest(sim) && run_event(sim, sim->end_us + GRACE_US)) continue;
     if (sim->result->wrong[0] == 0) check_answers(sim, answered);
     if (sim->result->wrong[0] == 0) moves_check(sim);
     if (sim->result->wrong[0] == 0) check_groups(sim);
@@ -385,6 +434,8 @@ void sim_run(const struct sim_setup *setup, struct sim_result *ret)
     memset(ret, 0, sizeof *ret);
     sim->setup = *setup;
     sim->result = ret;
+    sim->may_lack_memory = setup->faults.no_memory != 0;
+    sim_current = sim;
     random_seed(&sim->random, setup->seed);
     random_seed(&sim->entropy, setup->seed ^ UINT64_C(0x5eed));
     sim->now_us = SIM_START_US;
@@ -413,6 +464,7 @@ void sim_run(const struct sim_setup *setup, struct sim_result *ret)
     free(sim->states);
     free(sim->heap);
     scratch_close();
+    sim_current = NULL;
     random_simulate(NULL);
     clock_simulate(NULL, NULL, 0);
 }
@@ -455,7 +507,10 @@ struct sim_setup sim_setup_of(uint64_t seed)
         setup.faults.move = 10;
         setup.calm_ms = 30000;
     }
-    setup.chunk_bytes = SOMETIMES(4, 1);
+    setup.chunk_bytes = SOMETIMES(3, random_below(&random, 2) == 0 ? 1 : 200);
+    setup.faults.worker = random_below(&random, 4) != 0 ? 300 : 0;
+    setup.faults.no_memory = SOMETIMES(4, 1000);
+    setup.clock_offset_ms = SOMETIMES(2, 100);
 #undef SOMETIMES
     return setup;
 }

@@ -20,20 +20,22 @@
 #define SIM_NODES_MAX 7
 #define SIM_WAIT_MS 1500 /* Value of the setting cluster.wait. */
 
-struct sim_faults {    /* Fault rates in events per virtual minute. 0 disables a fault. */
-    uint32_t crash;    /* A node loses power, and may lose unsynced data. */
-    uint32_t kill;     /* A process is killed, and the page cache survives. */
-    uint32_t cut;      /* Two nodes are temporarily partitioned from each other. */
-    uint32_t one_way;  /* Traffic between two nodes is lost in one direction. */
-    uint32_t isolate;  /* A node is partitioned from all other nodes. */
-    uint32_t flap;     /* Connections are closed. */
-    uint32_t stall;    /* The syncs of a disk become slow. */
-    uint32_t pause;    /* A node is paused while its clock advances, as with SIGSTOP. */
-    uint32_t full;     /* A disk is temporarily full. */
-    uint32_t snapshot; /* A node takes a snapshot. */
-    uint32_t transfer; /* An operator transfers the leadership of a group. */
-    uint32_t move;     /* A node leaves or loses its disk, and an empty node replaces it. */
-    uint32_t repeat;   /* Number of Raft messages per 10,000 that are duplicated. As many are delayed. */
+struct sim_faults {     /* Fault rates in events per virtual minute. 0 disables a fault. */
+    uint32_t crash;     /* A node loses power, and may lose unsynced data. */
+    uint32_t kill;      /* A process is killed, and the page cache survives. */
+    uint32_t cut;       /* Two nodes are temporarily partitioned from each other. */
+    uint32_t one_way;   /* Traffic between two nodes is lost in one direction. */
+    uint32_t isolate;   /* A node is partitioned from all other nodes. */
+    uint32_t flap;      /* Connections are closed. */
+    uint32_t stall;     /* The syncs of a disk become slow. */
+    uint32_t pause;     /* A node is paused while its clock advances, as with SIGSTOP. */
+    uint32_t full;      /* A disk is temporarily full. */
+    uint32_t snapshot;  /* A node takes a snapshot. */
+    uint32_t transfer;  /* An operator transfers the leadership of a group. */
+    uint32_t move;      /* A node leaves or loses its disk, and an empty node replaces it. */
+    uint32_t worker;    /* A group's worker is paused between two steps, and may be deposed meanwhile. */
+    uint32_t no_memory; /* Number of writes per 10,000 in which an allocation fails. */
+    uint32_t repeat;    /* Number of Raft messages per 10,000 that are duplicated. As many are delayed. */
 };
 
 struct sim;
@@ -46,6 +48,7 @@ struct sim_setup {
     uint64_t run_ms, calm_ms; /* Durations of the phase with faults and of the final phase without faults. */
     uint32_t chunk_bytes; /* Upload chunk size, or 0 for the default. A small size makes short values use uploads. */
     bool mixers; /* True to send every kind of command (mixer.c) and to configure the nodes' stores differently. */
+    uint32_t clock_offset_ms; /* Maximum difference between the clocks of two nodes. */
     bool lease;
     bool verbose;
     struct sim_faults faults;
@@ -53,6 +56,23 @@ struct sim_setup {
      * sim. */
     void (*heard)(struct sim *sim, uint32_t node, uint32_t from, uint8_t kind, uint16_t stream, const void *at,
                   size_t bytes);
+};
+
+/* These are the rare cases that a long series of seeds must reach. main.c has their names. */
+enum sim_count {
+    COUNT_ROLLBACKS,          /* A former leader undid its batches. */
+    COUNT_SNAPSHOT_ROLLBACKS, /* A leader undid its batches for a snapshot. */
+    COUNT_SURVIVING_BATCHES,  /* A batch was committed after its leader was deposed. */
+    COUNT_RELOADS,            /* A member reloaded a group, because a batch had no undo. */
+    COUNT_BATCHES_IN_PARTS,
+    COUNT_UNFINISHED_BATCHES, /* A leader was killed between two parts of a batch. */
+    COUNT_PAUSED_WORKERS,
+    COUNT_DEPOSED_WORKERS, /* A leader was deposed while it executed a batch. */
+    COUNT_FAILED_ALLOCATIONS,
+    COUNT_KILLED_SCRIPTS,
+    COUNT_RENEWED_LOCKS,
+    COUNT_MESSAGES,
+    SIM_COUNTS
 };
 
 struct sim_result {
@@ -63,7 +83,8 @@ struct sim_result {
     uint64_t starts, crashes, kills, pauses, cuts, elections, forwards, transfers, reads_index, reads_lease;
     uint64_t snapshots, uncertain, moves;
     uint64_t evicted, expired; /* Numbers of keys, summed over all nodes. */
-    uint64_t digest;           /* Hash of all events. Equal seeds give equal digests. */
+    uint64_t counts[SIM_COUNTS];
+    uint64_t digest; /* Hash of all events. Equal seeds give equal digests. */
 };
 
 void sim_run(const struct sim_setup *setup, struct sim_result *ret);

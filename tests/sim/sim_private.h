@@ -3,28 +3,35 @@
 #define TESTS_SIM_SIM_PRIVATE_H
 
 #include "core/base/random.h"
-#include "plugins/wal/replica/cluster_private.h"
+#include "plugins/cluster/replica/cluster_private.h"
 #include "tests/kit/disk_sim.h"
 #include "tests/kit/lin.h"
 #include "tests/sim/sim.h"
 
 #define SIM_UNIX_MS UINT64_C(1700000000000)
 #define SIM_START_US UINT64_C(1000000000)
+#define SIM_THREADS 2 /* Number of I/O threads of a node. */
+#define SIM_MESSAGES_MAX 4096
 
 enum sim_event_kind {
-    EVENT_TURN,   /* A node runs an event-loop iteration. */
-    EVENT_SYNC,   /* A node's disk completes a sync. */
-    EVENT_BYTES,  /* Bytes arrive at a node. */
-    EVENT_FRAME,  /* A delayed or duplicated message arrives. */
-    EVENT_DIAL,   /* All nodes connect to their disconnected peers. */
-    EVENT_CLIENT, /* A client sends a command or times out. */
-    EVENT_MIXER,  /* A node's mixer sends a command. */
+    EVENT_SYNC,    /* A node's disk completes a sync. */
+    EVENT_BYTES,   /* Bytes arrive at a node. */
+    EVENT_BACKLOG, /* Bytes that could not be delivered earlier arrive. */
+    EVENT_FRAME,   /* A delayed or duplicated message arrives. */
+    EVENT_DIAL,    /* All nodes connect to their disconnected peers. */
+    EVENT_CLIENT,  /* A client sends a command or times out. */
+    EVENT_MIXER,   /* A node's mixer sends a command. */
+    EVENT_PROBE,   /* A probe sends a command. */
     EVENT_FAULT,
     EVENT_HEAL,
+    EVENT_KILL,  /* A node that cannot finish a batch is killed (worker_hooks.c). */
     EVENT_START, /* A node restarts. */
     EVENT_CALM,
     EVENT_MOVE /* A node replacement advances (moves.c). */
 };
+
+/* A worker can be paused before each of these steps (worker_hooks.c). */
+enum sim_step { STEP_WRITE, STEP_READ, STEP_PROPOSE, STEP_UNDO, STEP_APPLY, STEP_APPLIED, SIM_STEPS };
 
 struct sim_event {
     uint64_t at_us, order;
@@ -33,7 +40,6 @@ struct sim_event {
     uint64_t life; /* Incarnation of the node or the connection. */
     void *data;
     size_t bytes;
-    uint64_t number; /* Sequence number of the data in its connection and direction. */
     uint8_t frame_kind;
     uint16_t stream;
 };
@@ -62,9 +68,44 @@ struct sim_mixer { /* A client that sends every kind of command (mixer.c). */
     bool counts;       /* True if the plan increments the counter. */
     int seen;          /* Last value read from the counter. */
     uint32_t own_key;  /* Key that the plan watches, or 0. */
-    bool has_versions; /* True if the active protocol supported versions of watched keys when the plan was made. */
+    uint64_t own_term; /* Term of the newest leader of that key when the plan was made. */
     char dump[320];
     size_t dump_bytes;
+};
+
+struct sim_lock { /* The lock that the probes share (probe.c). */
+    uint32_t number;
+    char key[16];
+    uint64_t ttl_us;
+    uint64_t until_us;  /* The lock lasts at least until this time. It is 0 until the lock is taken. */
+    uint64_t missed_us; /* Time of the first reply that did not find the lock, or 0. */
+    uint64_t next_us;   /* Earliest time for the next lock. */
+};
+
+struct sim_probe {             /* A client that tests locks and messages (probe.c). */
+    struct sim_thread *thread; /* NULL while the node is down. */
+    struct session session;
+    struct request *request; /* Pending request. */
+    uint64_t number;         /* Number of the expected event. Other events are stale. */
+    char line[200];
+    /* The time at which the line was sent, and what the probes knew then. */
+    uint64_t asked_us, until_us, announced;
+    uint32_t lock;
+    bool was_missed;
+};
+
+struct sim_thread { /* An I/O thread. */
+    struct sim_node *node;
+    struct executor executor;
+    struct submit_queue *queue;
+    bool is_woken;
+    uint64_t next_tick_us;
+    struct sim_probe probe;
+};
+
+struct sim_member { /* The state in which replicas.c last saw a member of a group. */
+    uint64_t index, term, n_undone;
+    uint64_t timed_index, time_ms; /* The applied index when an entry was last committed, and that entry's time. */
 };
 
 struct sim_node {
@@ -79,24 +120,27 @@ struct sim_node {
     struct store *store;
     struct replica *replica;
     struct cluster *cluster;
-    struct executor executor, bus_executor;
-    struct submit_queue *queue, *bus_queue;
+    struct sim_thread threads[SIM_THREADS];
+    struct executor bus_executor;
+    struct submit_queue *bus_queue;
+    uint64_t clock_offset_ms;
     struct reply reply;
-    bool queue_woken, bus_woken, turn_due, sync_due, broken;
+    bool bus_woken, turn_due, sync_due, broken;
     uint64_t turn_at_us, next_tick_us;
     uint64_t stalled_until_us;
+    uint64_t busy_until_us; /* Raft accepts no entry from this node before this time. */
     struct sim_mixer mixer;
-    uint64_t compared[REPLICA_GROUPS_MAX]; /* Applied index at which replicas.c last compared each group. */
+    struct sim_member members[REPLICA_GROUPS_MAX];
 };
 
 /* This struct is a connection between the nodes a and b, with a < b. Bytes in flight are events. */
 struct sim_conn {
     bool open;
     uint64_t life;
-    struct link_in *in[2];     /* Decoders of a and b. */
-    uint32_t peer[2];          /* Peer index of b on a, and of a on b. */
-    uint64_t free_us[2];       /* Arrival times of the latest bytes at a and b. They keep the bytes in order. */
-    uint64_t sent[2], come[2]; /* Sequence numbers of the data sent to and received by a and b. */
+    struct link_in *in[2]; /* Decoders of a and b. */
+    uint32_t peer[2];      /* Peer index of b on a, and of a on b. */
+    uint64_t free_us[2];   /* Arrival times of the latest bytes at a and b. They keep the bytes in order. */
+    struct backlog *backlog[2], **backlog_last[2]; /* The bytes that wait until a and b receive again. */
 };
 
 struct sim {
@@ -105,40 +149,80 @@ struct sim {
     struct random random, entropy;
     uint64_t now_us, order, end_us, calm_us;
     uint64_t full_until_us; /* Time at which every disk has free space again. */
-    bool calm;
+    bool calm, may_lack_memory;
     struct sim_event *heap;
     size_t n_heap, heap_capacity;
     struct sim_node nodes[SIM_NODES_MAX];
     struct sim_conn conns[SIM_NODES_MAX][SIM_NODES_MAX];
     bool deaf[SIM_NODES_MAX][SIM_NODES_MAX]; /* deaf[a][b] is true if a receives nothing from b. */
-    struct sim_node *current;                /* Node that the running hooks belong to. */
+    struct sim_thread *running, *paused;     /* The I/O thread that has its turn, and the one that is paused. */
+    uint32_t due_pauses;                     /* Bit set of the steps at which the next worker is paused. */
+    uint64_t terms[REPLICA_GROUPS_MAX];      /* Term of each group's newest leader. */
     struct sim_client *clients;
     struct lin *history;
     uint64_t next_value;
+    /* Until reads_until_us, the clients only read, and they read hot_key unless it is "". */
+    uint64_t reads_until_us;
+    char hot_key[16];
     uint32_t n_own_keys;      /* Number of keys that the mixers have used only for WATCH. */
     bool counted[8192];       /* True if an EXEC incremented the counter from this value (mixer.c). */
     struct sim_state *states; /* States that replicas.c compares. */
+    /* The following members belong to probe.c. */
+    struct sim_lock lock;
+    uint64_t n_probe_events;
+    uint32_t n_messages;
+    uint64_t announced; /* The highest value of the counter that a message has carried. */
+    bool heard[2][SIM_MESSAGES_MAX];
 };
+
+extern struct sim *sim_current; /* The simulation that sim_run() is running, or NULL. */
 
 static inline uint64_t sim_below(struct sim *sim, uint64_t n) { return random_below(&sim->random, n); }
 void sim_wrong(struct sim *sim, const char *format, ...) LOOM_PRINTF(2, 3);
 void sim_at(struct sim *sim, uint64_t delay_us, struct sim_event event);
 void sim_note(struct sim *sim, uint64_t a, uint64_t b); /* sim_note() adds a and b to the digest of the run. */
 
+/* sim_run_for() processes the events of the next duration_us, from within another event. */
+void sim_run_for(struct sim *sim, uint64_t duration_us);
+/* sim_hand_over() asks the leader of a group to transfer the leadership to a random node. */
+void sim_hand_over(struct sim *sim, uint32_t group);
+/* sim_isolate() partitions a node from all others for up to a few election timeouts. */
+void sim_isolate(struct sim_node *node);
+
+static inline uint64_t node_unix_ms(const struct sim_node *node)
+{
+    return SIM_UNIX_MS + node->sim->now_us / 1000 + node->clock_offset_ms;
+}
+
+/* node_has_paused_worker() returns true while an event runs within a step of this node, which cannot stop then. */
+static inline bool node_has_paused_worker(const struct sim_node *node)
+{
+    return node->sim->paused != NULL && node->sim->paused->node == node;
+}
+
+static inline bool thread_can_run(const struct sim_thread *thread)
+{
+    const struct sim_node *node = thread->node;
+
+    return node->up && !node->broken && !node->paused && node->sim->paused != thread;
+}
+
 /* These functions are in node.c. */
+uint32_t node_group_of(const struct sim_node *node, const char *key);
 void node_init(struct sim *sim, uint32_t index);
 void node_forget(struct sim_node *node);
 void node_start(struct sim_node *node);
 void node_turn(struct sim_node *node);
 void node_turn_soon(struct sim_node *node, uint64_t delay_us);
 void node_sync(struct sim_node *node);
-/* node_stop() simulates a power loss if power is true, and otherwise a killed process. */
-void node_stop(struct sim_node *node, bool power);
+/* node_host_stop() simulates a power loss if power is true, and otherwise a killed process. */
+void node_host_stop(struct sim_node *node, bool power);
 
 /* These functions are in net.c. */
 void net_dial(struct sim *sim);
 void net_send(struct sim_node *node); /* net_send() sends all data queued in the node's links. */
 void net_arrive(struct sim *sim, const struct sim_event *event);
+void net_backlog(struct sim *sim, const struct sim_event *event);
 void net_frame(struct sim *sim, const struct sim_event *event);
 void net_lose(struct sim *sim, uint32_t a, uint32_t b);
 void net_lose_all(struct sim_node *node);
@@ -155,7 +239,18 @@ void mixer_stop(struct sim_node *node);
 void mixer_event(struct sim_node *node);
 void mixer_done(struct sim_node *node); /* mixer_done() handles the completion of the mixer's request. */
 
-/* These functions are in replicas.c. */
+/* These declarations belong to probe.c. */
+extern const struct command probe_commands[];
+void probe_start(struct sim_thread *thread);
+void probe_stop(struct sim_probe *p);
+void probe_soon(struct sim_probe *p); /* probe_soon() schedules the next command, unless one is pending. */
+void probe_event(struct sim_probe *p);
+void probe_done(struct sim_probe *p);
+
+/* These functions are in replicas.c. replicas_compare_group() requires that the group's data are not being changed.
+ * replicas_check_time() checks a committed entry whose commands ran between two times. */
+void replicas_compare_group(struct sim_node *node, const struct group *g);
+void replicas_check_time(struct sim_node *node, const struct group *g, uint64_t from_ms, uint64_t until_ms);
 void replicas_compare(struct sim_node *node);
 uint64_t replicas_digest(const struct sim_node *node, uint32_t group);
 

@@ -1,7 +1,8 @@
-/* These checks test a command plugin. They apply random calls of its commands to two stores, as the
- * Raft log is applied to two replicas. The second store repeatedly encodes and decodes its values,
- * as a restart from a snapshot would. The first store is compacted, and both remove expired
- * elements. */
+/* These checks test a command plugin. A leader executes random calls of its commands and records
+ * their effects. It rolls some calls back, which must restore its values. A follower applies the
+ * log entries of the other calls, and must then hold the same values. The leader is compacted and
+ * removes expired elements. The follower repeatedly encodes and decodes its values, as a restart
+ * from a snapshot would. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -14,14 +15,17 @@
 #include "core/store/element_expiry.h"
 #include "core/store/logged.h"
 #include "core/store/object.h"
+#include "core/store/store_private.h"
 #include "core/store/types.h"
 #include "plugins/keyspace/keyspace.h"
 #include "plugins/scripting/script.h"
+#include "plugins/wal/redo.h"
 #include "tools/check/conformance.h"
 
 #define ARGUMENTS_MAX 12u
 #define PLUGIN_COMMANDS_MAX 512u
 #define REPLY_BYTES_MAX (1u << 20)
+#define DIFFERENT "two replicas hold different values"
 
 static const char *const keys[] = {"a", "b", "c", "d"};
 static const char *const words[] = {"0",
@@ -47,7 +51,9 @@ struct replica {
 };
 
 struct pair {
-    struct replica replicas[2];
+    struct replica leader, follower;
+    struct store_log log;
+    struct effects fx;
     struct plugin_instance *instance;
     const struct command *commands[PLUGIN_COMMANDS_MAX];
     size_t n_commands;
@@ -91,13 +97,18 @@ static int open_pair(struct pair *pair, const struct subject *s, struct error *e
             pair->commands[pair->n_commands++] = command;
     }
     for (size_t i = 0; rc == 0 && i < 2; i++) {
-        struct replica *r = &pair->replicas[i];
+        struct replica *r = i == 0 ? &pair->leader : &pair->follower;
 
         if ((r->store = conformance_store_open(s, "lru", 0, i + 1, error)) == NULL)
             return error->code;
         store_set_logged(r->store);
         rc = executor_open(&r->executor, r->store, error);
     }
+    if (rc == 0) rc = store_log_attach(&pair->log, pair->leader.store, 0, 1);
+    /* The values stay small here. A command that replicas would repeat on a large object is
+     * therefore repeated on every object. */
+    pair->fx = (struct effects){
+        .store = pair->leader.store, .log = &pair->log, .n_partitions = 1, .repeats_small = true};
     random_seed(&pair->random, 1);
     if (rc != 0 || pair->n_commands > 0) return rc;
     return LOOM_HAS((const struct loom_command_ops *)s->plugin->ops, language)
@@ -137,8 +148,11 @@ static const struct command *draw_call(struct pair *pair)
     return command;
 }
 
-static struct slice apply_call(struct pair *pair, struct replica *r, const struct command *command)
+/* ---- the leader's effects -------------------------------------------------------------------- */
+
+static void execute_at_leader(struct pair *pair, const struct command *command)
 {
+    struct replica *r = &pair->leader;
     struct session session;
     struct call call = {.command = command,
                         .executor = &r->executor,
@@ -148,13 +162,68 @@ static struct slice apply_call(struct pair *pair, struct replica *r, const struc
                         .argc = pair->argc,
                         .argv = pair->argv,
                         .now_ms = pair->now_ms,
-                        .applying = true,
+                        .n_partitions = 1,
                         .detached = true};
 
     session_init(&session, 0);
     reply_begin(&r->reply, 3, REPLY_BYTES_MAX);
-    execute_apply(&r->executor, &call, NULL);
-    return slice_of(r->reply.at, r->reply.bytes);
+    effects_current = &pair->fx;
+    execute_detached(&r->executor, &call, NULL);
+    effects_current = NULL;
+}
+
+static void begin_entry(struct pair *pair)
+{
+    effects_reset(&pair->fx);
+    pair->log.resolved = pair->fx.number++;
+    log_entry_begin(&pair->fx, epochs_newest());
+}
+
+/* replicate() applies the leader's entry to the follower. It returns NULL, or a description of the
+ * failure. */
+static const char *replicate(struct pair *pair)
+{
+    struct log_entry entry;
+    struct effect_record record = {0};
+    struct redo redo = {pair->follower.store, &pair->follower.executor, &entry, .n_partitions = 1};
+    bool is_same_key;
+
+    log_entry_finish(&pair->fx, pair->now_ms, LOG_ENTRY_SPANS);
+    effects_drop_undo(&pair->fx);
+    int rc = log_entry_parse(slice_of(pair->fx.redo.at, pair->fx.redo.bytes), &entry,
+                             &(struct error){0});
+
+    if (rc != 0) return "the log entry is malformed";
+    redo_begin(&redo);
+    while (rc == 0 && (rc = log_entry_next(&entry.records, &record, &is_same_key)) == 1)
+        rc = redo_apply(&redo, &record, is_same_key);
+    redo_end(&redo);
+    if (rc != 0) return "check() or decode() rejected a value that the plugin wrote";
+    return redo.mismatches != 0 ? DIFFERENT : NULL;
+}
+
+/* ---- values ---------------------------------------------------------------------------------- */
+
+/* find_key() also finds a key that has expired. */
+static loom_entry *find_key(struct store *store, const char *name, struct store_key *ret_key)
+{
+    store_key_make(store, slice_of_text(name), 0, ret_key);
+    return key_index_find(&ret_key->partition->keys, &ret_key->key);
+}
+
+static uint64_t hash_keys(struct store *store)
+{
+    uint64_t sum = 0;
+
+    for (size_t k = 0; k < COUNT(keys); k++) {
+        struct store_key key;
+        loom_entry *e = find_key(store, keys[k], &key);
+        uint64_t hash = 0;
+
+        if (e != NULL) value_hash(key.partition, e, entry_deadline_ms(e), &hash);
+        sum += hash * (2 * k + 1);
+    }
+    return sum;
 }
 
 /* reload_object() replaces the key's object with a copy made by encode() and decode(). It returns
@@ -203,57 +272,94 @@ static const char *remove_expired_elements(const struct store_key *key, loom_ent
                : "remove_expired() removed the wrong number of elements";
 }
 
-/* inspect_key() validates the key's value in replica i, and stores its hash, or 0 if the key is
- * absent. It returns NULL, or a description of the failure. */
-static const char *inspect_key(struct pair *pair, size_t i, const char *name, uint64_t *ret_hash)
+/* maintain_leader() removes expired elements, and sometimes all keys. It returns NULL, or a
+ * description of the failure. */
+static const char *maintain_leader(struct pair *pair, bool removes_keys)
 {
+    struct partition *p = store_partition(pair->leader.store, 0);
     const char *fault = NULL;
     struct store_key key;
 
-    store_key_make(pair->replicas[i].store, slice_of_text(name), 0, &key);
-    partition_apply(key.partition, pair->now_ms);
-    loom_entry *e = partition_find(&key, STORE_PEEK);
-    const struct loom_type *type = e != NULL ? value_type(e) : NULL;
-    struct value_view view;
+    effects_current = &pair->fx;
+    partition_lock(p, pair->now_ms);
+    for (size_t k = 0; fault == NULL && k < COUNT(keys); k++) {
+        find_key(pair->leader.store, keys[k], &key);
+        loom_entry *e = partition_find(&key, STORE_PEEK);
 
-    *ret_hash = 0;
-    if (type != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT) {
-        fault = remove_expired_elements(&key, e);
-        if (fault == NULL && i == 1) fault = reload_object(&key, partition_find(&key, STORE_PEEK));
-        e = partition_find(&key, STORE_PEEK);
-    } else if (type != NULL && type->check != NULL && value_read(key.partition, e, &view) == 0) {
-        if (!type->check((struct loom_span){view.at, view.bytes}))
-            fault = "check() rejected a value that the plugin wrote";
-        value_release(&view);
+        if (e != NULL && removes_keys) partition_remove(&key, e);
+        else if (e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT)
+            fault = remove_expired_elements(&key, e);
     }
-    if (e != NULL) value_hash(key.partition, e, entry_deadline_ms(e), ret_hash);
-    /* Without this, values would only grow. */
-    if (e != NULL && pair->now_ms % 512 == 0) partition_remove(&key, e);
-    partition_unlock(key.partition);
+    partition_unlock(p);
+    effects_current = NULL;
     return fault;
 }
 
-static const char *step_pair(struct pair *pair)
+static const char *reload_follower(struct pair *pair)
+{
+    struct partition *p = store_partition(pair->follower.store, 0);
+    const char *fault = NULL;
+    struct store_key key;
+
+    partition_apply(p, pair->now_ms);
+    for (size_t k = 0; fault == NULL && k < COUNT(keys); k++) {
+        loom_entry *e = find_key(pair->follower.store, keys[k], &key);
+
+        if (e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT) fault = reload_object(&key, e);
+    }
+    partition_unlock(p);
+    return fault;
+}
+
+/* roll_back() undoes the call, unless it has made a change that has no undo. `before` is the hash
+ * of the leader's keys before the call. */
+static const char *roll_back(struct pair *pair, const struct effects_position *to, uint64_t before)
+{
+    struct partition *p = store_partition(pair->leader.store, 0);
+
+    partition_apply(p, pair->now_ms);
+    int rc = effects_undo(&pair->fx, to);
+
+    partition_unlock(p);
+    if (rc == LOOM_E_STATE && !pair->fx.has_failed) return NULL;
+    effects_truncate(&pair->fx, to);
+    pair->fx.has_failed = false;
+    /* The change can be neither logged nor undone, so both stores start again without keys. */
+    if (rc == LOOM_E_STATE) {
+        for (size_t k = 0; k < COUNT(keys); k++)
+            effects_add(&pair->fx,
+                        &(struct effect_record){EFFECT_DELETE, .key = slice_of_text(keys[k])});
+        return maintain_leader(pair, true);
+    }
+    if (rc != 0) return "patch() rejected an inverse edit that the plugin described";
+    return hash_keys(pair->leader.store) == before ? NULL : "a rollback did not restore the values";
+}
+
+/* step_pair() runs one call, in which the allocation number fail_at fails unless that is 0. */
+static const char *step_pair(struct pair *pair, uint64_t fail_at)
 {
     const struct command *command = draw_call(pair);
+    bool undoes = random_below(&pair->random, 8) == 0, inspects = pair->now_ms % 8 == 0;
+    uint64_t before = undoes || fail_at != 0 ? hash_keys(pair->leader.store) : 0;
     const char *fault = NULL;
-    uint64_t hashes[2];
 
     if (command == NULL) return NULL;
-    struct slice first = apply_call(pair, &pair->replicas[0], command);
-    struct slice second = apply_call(pair, &pair->replicas[1], command);
+    begin_entry(pair);
+    const struct effects_position start = effects_position(&pair->fx);
 
+    mem_fail_at(fail_at);
+    execute_at_leader(pair, command);
+    mem_fail_at(0);
     if (pair->instance->n_faults > 0)
         return "a command violated the plugin API (see the log line above)";
-    if ((command->flags & COMMAND_WRITE) && !slice_equal(first, second))
-        return "two replicas returned different replies";
-    conformance_compact(pair->replicas[0].store, pair->now_ms);
-    for (size_t k = 0; fault == NULL && pair->now_ms % 8 == 0 && k < COUNT(keys); k++) {
-        fault = inspect_key(pair, 0, keys[k], &hashes[0]);
-        if (fault == NULL) fault = inspect_key(pair, 1, keys[k], &hashes[1]);
-        if (fault == NULL && hashes[0] != hashes[1]) fault = "two replicas hold different values";
-    }
-    return fault;
+    if (undoes || pair->fx.has_failed) fault = roll_back(pair, &start, before);
+    /* Without the removal, values would only grow. */
+    if (fault == NULL && inspects) fault = maintain_leader(pair, pair->now_ms % 512 == 0);
+    if (fault == NULL) fault = replicate(pair);
+    conformance_compact(pair->leader.store, pair->now_ms);
+    if (fault == NULL && inspects) fault = reload_follower(pair);
+    if (fault != NULL || !inspects) return fault;
+    return hash_keys(pair->leader.store) == hash_keys(pair->follower.store) ? NULL : DIFFERENT;
 }
 
 static int report_call(const struct pair *pair, const char *fault, struct error *error)
@@ -268,47 +374,38 @@ static int report_call(const struct pair *pair, const char *fault, struct error 
 
 static int close_pair(struct pair *pair, uint64_t before, struct error *error)
 {
-    store_close(pair->replicas[0].store);
-    store_close(pair->replicas[1].store);
+    effects_free(&pair->fx);
+    store_log_detach(&pair->log, pair->leader.store);
+    store_close(pair->leader.store);
+    store_close(pair->follower.store);
     if (mem_used(MEM_BLOB) == before) return 0;
     return error_set(error, LOOM_E_STATE,
                      "memory leak: %" PRIu64 " bytes are still allocated after release()",
                      mem_used(MEM_BLOB) - before);
 }
 
-static int try_replicas(const struct subject *s, struct error *error)
+static int run_pair(const struct subject *s, bool allocations_fail, struct error *error)
 {
     static struct pair pair = {.now_ms = CONFORMANCE_NOW_MS};
     uint64_t before = mem_used(MEM_BLOB);
 
     if (open_pair(&pair, s, error) != 0) return error->code;
-    for (uint64_t i = 0; i < s->n_steps / 4; i++, pair.now_ms++) {
-        const char *fault = step_pair(&pair);
+    for (uint64_t i = 0; i < s->n_steps / (allocations_fail ? 8 : 4); i++, pair.now_ms++) {
+        const char *fault = step_pair(&pair, allocations_fail ? random_below(&pair.random, 8) : 0);
 
         if (fault != NULL) return report_call(&pair, fault, error);
     }
     return close_pair(&pair, before, error);
 }
 
+static int try_replicas(const struct subject *s, struct error *error)
+{
+    return run_pair(s, false, error);
+}
+
 static int try_failing_calls(const struct subject *s, struct error *error)
 {
-    static struct pair pair = {.now_ms = CONFORMANCE_NOW_MS};
-    uint64_t before = mem_used(MEM_BLOB), hash;
-
-    if (open_pair(&pair, s, error) != 0) return error->code;
-    for (uint64_t i = 0; i < s->n_steps / 8; i++, pair.now_ms++) {
-        const struct command *command = draw_call(&pair);
-
-        mem_fail_at(random_below(&pair.random, 8));
-        if (command != NULL) apply_call(&pair, &pair.replicas[1], command);
-        mem_fail_at(0);
-        for (size_t k = 0; pair.now_ms % 8 == 0 && k < COUNT(keys); k++) {
-            const char *fault = inspect_key(&pair, 1, keys[k], &hash);
-
-            if (fault != NULL) return report_call(&pair, fault, error);
-        }
-    }
-    return close_pair(&pair, before, error);
+    return run_pair(s, true, error);
 }
 
 const struct conformance_check command_checks[] = {

@@ -1,5 +1,5 @@
 /* These checks test an eviction policy. They apply random operations to a store, of the kinds that
- * clients, the WAL and operators cause. The last check measures the policy's CPU cost and miss
+ * clients and operators cause. The last check measures the policy's CPU cost and miss
  * ratio. */
 #include <inttypes.h>
 #include <math.h>
@@ -8,14 +8,14 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
-#include "core/store/logged.h"
 #include "core/store/observer.h"
 #include "core/store/policy.h"
+#include "core/store/store_private.h"
 #include "tools/check/conformance.h"
 
 #define KEYS 3000u
 #define VERIFY_EVERY 2048u
-#define CLAIMS_MAX 32u
+#define CLAIMS_MAX 8u
 
 struct model {
     const struct subject *subject;
@@ -24,7 +24,6 @@ struct model {
     struct random random;
     uint64_t now_ms;
     bool fails, swaps, weighs;
-    uint32_t claims[CLAIMS_MAX], n_claims; /* Keys that were claimed as victims. */
     const char *fault;
 };
 
@@ -83,8 +82,7 @@ static void size_sum_begin(struct policy *policy)
 
 static void size_sum_end(struct model *m)
 {
-    if (store_logged(m->store)) partition_apply(m->p, m->now_ms);
-    else partition_lock(m->p, m->now_ms);
+    partition_lock(m->p, m->now_ms);
     partition_clear(m->p, -1);
     partition_unlock(m->p);
     if (size_sum.bytes != 0)
@@ -117,8 +115,7 @@ static void step_client(struct model *m)
     const struct store_key key = key_of(m->store, &number);
     uint64_t percent = draw(m, 100);
 
-    if (store_logged(m->store)) partition_apply(m->p, m->now_ms);
-    else partition_lock(m->p, m->now_ms);
+    partition_lock(m->p, m->now_ms);
     loom_entry *e = partition_find(&key, STORE_PEEK);
     const struct store_put put = {.value = {zeros, draw(m, draw(m, 50) ? 200 : sizeof zeros)},
                                   .expires_ms = draw_expiry(m),
@@ -134,35 +131,27 @@ static void step_client(struct model *m)
     store_rebalance(m->store, m->now_ms);
 }
 
-static void note_claim(void *arg, const struct loom_key *key)
+/* step_claims() claims several victims, as a node does while a large write protects its keys. It
+ * then evicts some of them, and restores the others. */
+static void step_claims(struct model *m)
 {
-    struct model *m = arg;
+    struct loom_room request = {.struct_size = sizeof request};
+    uint64_t n = 0, n_wanted = 1 + draw(m, CLAIMS_MAX);
+    loom_entry *claims[CLAIMS_MAX];
 
-    if (m->n_claims < CLAIMS_MAX) memcpy(&m->claims[m->n_claims++], key->at, sizeof(uint32_t));
-}
+    partition_lock(m->p, m->now_ms);
+    while (n < n_wanted && n < m->p->stats.n_items &&
+           (claims[n] = partition_claim(m->p, &request)) != NULL)
+        n++;
+    while (n > 0) {
+        uint64_t i = draw(m, n);
+        loom_entry *e = claims[i];
 
-/* step_log() imitates a node with a WAL, where a victim is claimed first, and is evicted or
- * restored much later. */
-static void step_log(struct model *m)
-{
-    struct logged_reservation reservation = {0};
-
-    if (m->n_claims < CLAIMS_MAX && draw(m, 2)) {
-        logged_reserve(m->p, 0, 1, &reservation, note_claim, m, m->now_ms);
-        logged_settled(m->store, &reservation);
-    } else if (m->n_claims > 0) {
-        uint32_t *claim = &m->claims[draw(m, m->n_claims)], number = *claim;
-        const struct store_key key = key_of(m->store, &number);
-
-        *claim = m->claims[--m->n_claims];
-        if (draw(m, 4) == 0) {
-            logged_restore(&key, m->now_ms);
-            return;
-        }
-        partition_apply(m->p, m->now_ms);
-        logged_evict(&key);
-        partition_unlock(m->p);
+        claims[i] = claims[--n];
+        if (draw(m, 4) == 0) partition_evict(m->p, e, entry_hash(m->p, e));
+        else partition_unclaim(m->p, e);
     }
+    partition_unlock(m->p);
 }
 
 /* step_swap() swaps to or away from the policy under test, for all keys or only for keys with a
@@ -191,17 +180,16 @@ static void verify_model(struct model *m)
         m->fault =
             "evict() returned an entry that the policy does not hold, or that is already claimed";
     else if (p->former == NULL && policy->ops.verify != NULL &&
-             !policy->ops.verify(policy->self, policy->n_items - (uint64_t)p->claimed_items))
+             !policy->ops.verify(policy->self, policy->n_items))
         m->fault = "verify() returned false";
 }
 
-static int run_model(struct model *m, bool logged, struct error *error)
+static int run_model(struct model *m, bool claims, struct error *error)
 {
     uint64_t before = mem_used(MEM_PLUGIN), i;
 
     if ((m->store = conformance_store_open(m->subject, NULL, KEYS / 3, 1, error)) == NULL)
         return error->code;
-    if (logged) store_set_logged(m->store);
     m->p = store_partition(m->store, 0);
     m->now_ms = CONFORMANCE_NOW_MS;
     random_seed(&m->random, 1);
@@ -210,7 +198,7 @@ static int run_model(struct model *m, bool logged, struct error *error)
          i++, m->now_ms++) {
         if (m->fails && draw(m, 64) == 0) mem_fail_at(1 + draw(m, 3));
         conformance_compact(m->store, m->now_ms);
-        if (logged && draw(m, 3) == 0) step_log(m);
+        if (claims && draw(m, 16) == 0) step_claims(m);
         else step_client(m);
         if (draw(m, 4096) == 0)
             store_set_limits(m->store, 0, 1 + draw(m, draw(m, 8) ? KEYS / 2 : 20));
@@ -230,11 +218,11 @@ static int run_model(struct model *m, bool logged, struct error *error)
 }
 
 /* run_models() runs one model with policy swaps, and a shorter one with the sum of the sizes. */
-static int run_models(const struct subject *s, bool logged, struct error *error)
+static int run_models(const struct subject *s, bool claims, struct error *error)
 {
-    int rc = run_model(&(struct model){.subject = s, .swaps = true}, logged, error);
+    int rc = run_model(&(struct model){.subject = s, .swaps = true}, claims, error);
 
-    return rc != 0 ? rc : run_model(&(struct model){.subject = s, .weighs = true}, logged, error);
+    return rc != 0 ? rc : run_model(&(struct model){.subject = s, .weighs = true}, claims, error);
 }
 
 static int try_operations(const struct subject *s, struct error *error)

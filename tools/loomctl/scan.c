@@ -3,9 +3,12 @@
 
 #include "core/base/mem.h"
 #include "plugins/wal/files/reader.h"
-#include "plugins/wal/record.h"
+#include "plugins/wal/log_entry.h"
+#include "plugins/wal/replica/raft/raft_config.h"
 
-#define ENTRY_COMMAND 1 /* The value of type in the frame of a command entry. */
+/* A scan may begin inside a payload, and the membership group has another format. A header with a
+ * later time, which is in the year 2527, is therefore not a header. */
+#define TIMESTAMP_MAX_MS (UINT64_C(1) << 44)
 
 struct scan {
     struct disk *disk;
@@ -13,17 +16,32 @@ struct scan {
     const struct scan_visitor *visitor;
     struct reader reader;
     uint64_t done, all;
+    /* For each group, the entry that would continue an unfinished payload. */
+    struct {
+        uint64_t index, term;
+    } next_part[WAL_GROUPS_MAX];
 };
 
-static uint64_t timestamp_of(const struct wal_frame *frame)
+/* describe_entry() sets the members of *found that depend on the payload. */
+static void describe_entry(struct scan *scan, struct scan_frame *found)
 {
-    struct record_reader records = {0};
-    uint64_t timestamp_ms = 0;
+    const struct wal_frame *frame = &found->frame;
+    uint64_t timestamp_ms;
+    struct slice rest;
 
-    if (frame->kind != WAL_ENTRY || frame->type != ENTRY_COMMAND) return 0;
-    if (record_read_begin(&records, frame->payload, NULL) == 0) timestamp_ms = records.timestamp_ms;
-    record_reader_free(&records);
-    return timestamp_ms;
+    if (frame->kind != WAL_ENTRY || frame->group >= WAL_GROUPS_MAX) return;
+    found->continues = scan->next_part[frame->group].index == frame->index &&
+                       scan->next_part[frame->group].term == frame->term;
+    bool is_open = frame->type == RAFT_PART || (frame->type == RAFT_CONFIG && found->continues);
+
+    scan->next_part[frame->group].index = is_open ? frame->index + 1 : 0;
+    scan->next_part[frame->group].term = frame->term;
+    if (found->continues || (frame->type != RAFT_COMMAND && frame->type != RAFT_PART)) return;
+    uint8_t version = log_entry_peek(frame->payload, &timestamp_ms, &rest);
+
+    if (version == 0 || version > LOG_ENTRY_VERSION || timestamp_ms > TIMESTAMP_MAX_MS) return;
+    found->version = version;
+    found->timestamp_ms = timestamp_ms;
 }
 
 static int scan_frame(struct scan *scan, uint64_t *offset, uint64_t end, struct error *error)
@@ -38,7 +56,7 @@ static int scan_frame(struct scan *scan, uint64_t *offset, uint64_t end, struct 
     found.position = found.frame.position;
     found.bytes = *offset - found.offset;
     found.last = *offset == end;
-    found.timestamp_ms = timestamp_of(&found.frame);
+    describe_entry(scan, &found);
     return scan->visitor->each(scan->visitor->arg, &found, error);
 }
 

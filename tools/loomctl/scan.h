@@ -10,7 +10,9 @@ struct scan_frame {
     uint64_t segment, offset, position;
     uint64_t bytes;        /* Size of the frame in the file. */
     bool last;             /* True for the last frame of an atomic batch. */
-    uint64_t timestamp_ms; /* Unix time of a command entry, or 0 if the frame has none. */
+    bool continues;        /* True if the entry continues the payload of a RAFT_PART. */
+    uint8_t version;       /* Version of the payload that begins in this entry, or 0. */
+    uint64_t timestamp_ms; /* Unix time of that payload, or 0. */
 };
 struct scan_visitor {
     /* each() is called for every frame. A non-zero result ends the scan with that code. */

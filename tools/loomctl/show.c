@@ -1,10 +1,11 @@
-/* This file implements `loomctl wal show`, which prints the WAL frame by frame. It prints command
- * names but no keys or values, because people copy the output into bug reports. */
+/* This file implements `loomctl wal show`, which prints the WAL frame by frame. It prints kinds of
+ * changes but no keys or values, because people copy the output into bug reports. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
-#include "plugins/wal/record.h"
+#include "plugins/wal/log_entry.h"
+#include "plugins/wal/replica/raft/raft_config.h"
 #include "tools/loomctl/files.h"
 #include "tools/loomctl/print.h"
 #include "tools/loomctl/scan.h"
@@ -20,41 +21,66 @@ struct show {
 
 /* ---- summary of an entry --------------------------------------------------------------------- */
 
-static void name_of(const struct record *record, char at[SUMMARY_BYTES])
+static const char *name_of(const struct effect_record *record)
 {
-    switch (record->kind) {
-    case RECORD_COMMAND:
-        if (record->argc > 0) print_plain(at, 24, record->argv[0]);
-        return;
-    case RECORD_EVICT: snprintf(at, SUMMARY_BYTES, "(evict)"); return;
-    case RECORD_EXPIRE: snprintf(at, SUMMARY_BYTES, "(expire)"); return;
-    case RECORD_EXEC: snprintf(at, SUMMARY_BYTES, "EXEC"); return;
-    case RECORD_CHUNK: snprintf(at, SUMMARY_BYTES, "(chunk)"); return;
-    case RECORD_UPLOAD: snprintf(at, SUMMARY_BYTES, "(upload)"); return;
-    case RECORD_PART: snprintf(at, SUMMARY_BYTES, "(part of group %u)", record->group); return;
+    switch ((enum effect_kind)record->kind) {
+    case EFFECT_STRING:
+    case EFFECT_PACKED:
+    case EFFECT_OBJECT:
+    case EFFECT_LINK:
+    case EFFECT_NAMED: return "write";
+    case EFFECT_DELTA:
+    case EFFECT_SPLICE:
+    case EFFECT_PATCH:
+    case EFFECT_PATCH_END: return "edit";
+    case EFFECT_DELETE:
+        return record->number == EFFECT_EXPIRED   ? "expire"
+               : record->number == EFFECT_EVICTED ? "evict"
+                                                  : "delete";
+    case EFFECT_EXPIRY: return "set expiry time";
+    case EFFECT_SWAP: return "swap databases";
+    case EFFECT_FLUSH: return "flush";
+    case EFFECT_METADATA_ADD:
+    case EFFECT_METADATA_REMOVE: return "scripts or users";
+    case EFFECT_WAITER_ADD:
+    case EFFECT_WAITER_RETRY:
+    case EFFECT_WAITER_REMOVE: return "blocked client";
+    case EFFECT_COMMAND: return "plugin command";
+    case EFFECT_UPLOAD_CHUNK:
+    case EFFECT_UPLOAD: return "upload";
+    case EFFECT_TOKEN: return "token";
+    default: return "(not readable)";
     }
 }
 
-/* summarize_entry() describes an entry by its first record, as in "SET" or "SET and more". */
-static void summarize_entry(struct slice payload, char at[SUMMARY_BYTES])
+/* summarize_entry() describes an entry by its first record, as in "write" or "write and more". */
+static void summarize_entry(const struct scan_frame *f, char at[SUMMARY_BYTES])
 {
-    struct record_reader reader = {0};
-    struct record record;
+    const char *name = "(not readable)";
+    struct effect_record record = {0};
+    struct slice rest = {0};
+    uint64_t timestamp_ms;
 
-    snprintf(at, SUMMARY_BYTES, "(not readable)");
-    if (record_read_begin(&reader, payload, NULL) == 0) {
-        int rc = record_read(&reader, &record, NULL);
-        if (rc == 0) snprintf(at, SUMMARY_BYTES, "(nothing)");
-        if (rc == 1) name_of(&record, at);
-        if (rc == 1 && record.kind != RECORD_EXEC && reader.at < reader.end)
-            strncat(at, " and more", SUMMARY_BYTES - strlen(at) - 1);
+    if (f->continues) {
+        name = "(continued)";
+    } else if (f->version != 0 && f->version < LOG_ENTRY_VERSION) {
+        name = "(commands of an earlier release)";
+    } else if (f->version != 0 && f->frame.type == RAFT_PART) {
+        name = "(start of a large entry)";
+    } else if (f->version != 0) {
+        log_entry_peek(f->frame.payload, &timestamp_ms, &rest);
+        int rc = log_entry_cut_notes(&rest) ? log_entry_next(&rest, &record, NULL) : -1;
+
+        if (rc >= 0) name = rc == 0 ? "(no change)" : name_of(&record);
+        if (rc != 1) rest.bytes = 0;
     }
-    record_reader_free(&reader);
+    snprintf(at, SUMMARY_BYTES, "%s%s", name, rest.bytes > 0 ? " and more" : "");
 }
 
-static const char *kind_of(const struct wal_frame *frame, char at[SUMMARY_BYTES])
+static const char *kind_of(const struct scan_frame *f, char at[SUMMARY_BYTES])
 {
-    static const char *const types[] = {"entry", "entry", "barrier", "config"};
+    static const char *const types[] = {"entry", "entry", "barrier", "config", "part"};
+    const struct wal_frame *frame = &f->frame;
 
     *at = '\0';
     if (frame->kind == WAL_META) {
@@ -64,7 +90,7 @@ static const char *kind_of(const struct wal_frame *frame, char at[SUMMARY_BYTES]
     if (frame->kind == WAL_RESET) return "reset";
     if (frame->kind == WAL_COMMIT) return "commit";
     if (frame->kind != WAL_ENTRY || frame->type >= sizeof types / sizeof *types) return "unknown";
-    if (frame->type == 1) summarize_entry(frame->payload, at);
+    if (frame->type == RAFT_COMMAND || frame->type == RAFT_PART) summarize_entry(f, at);
     return types[frame->type];
 }
 
@@ -113,7 +139,7 @@ static int on_frame(void *arg, const struct scan_frame *f, struct error *error)
                 f->position);
         return ENOUGH;
     }
-    kind = kind_of(&f->frame, summary);
+    kind = kind_of(f, summary);
     if (args->json) print_frame_json(f, kind, summary);
     else print_frame_text(f, kind, summary);
     return ferror(stdout) ? ENOUGH : 0;

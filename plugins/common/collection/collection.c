@@ -3,6 +3,7 @@
 #include "plugins/common/collection/collection.h"
 
 #include "plugins/common/collection/argument.h"
+#include "plugins/common/collection/edit.h"
 
 #define XXH_INLINE_ALL
 #include <xxhash.h>
@@ -11,6 +12,8 @@
 #define NO_SEQUENCE COLLECTION_SEQUENCES
 /* A removed range with more elements than this is freed later, in steps. */
 #define MANY_ELEMENTS 8192
+/* The inverse of a larger removal is a shared copy of the trees instead of a list of edits. */
+#define MANY_BYTES (1u << 20)
 
 uint64_t collection_hash(struct loom_span name) { return XXH3_64bits(name.at, name.bytes) >> 32; }
 
@@ -21,7 +24,7 @@ void collection_new(struct collection *c, struct loom_call *call, const struct l
     c->call = call;
     c->type = type;
     c->key = NO_KEY;
-    c->changed = c->created = false;
+    c->changed = c->created = c->prepared = false;
     c->owner = (struct owner){0};
     c->packed = span_of(c->buffer, 0);
 }
@@ -187,32 +190,6 @@ bool collection_search(struct collection *c, unsigned sequence, struct loom_span
     ret->rank = ret->index = index;
     ret->offset = offset;
     return cursor_load(ret);
-}
-
-bool cursor_next(struct cursor *cursor)
-{
-    if (!cursor->valid) {
-        if (cursor->rank != UINT64_MAX) return false;
-        cursor->rank = 0;
-        return cursor_load(cursor);
-    }
-    cursor->rank++;
-    cursor->index++;
-    cursor->offset += cursor->size;
-    if (cursor_load(cursor)) return true;
-    return cursor->tree != NULL && tree_seek(cursor->tree, cursor->rank, cursor);
-}
-
-bool cursor_previous(struct cursor *cursor)
-{
-    if (cursor->rank == 0 || cursor->rank == UINT64_MAX) {
-        cursor->rank = UINT64_MAX;
-        return cursor->valid = false;
-    }
-    cursor->rank--;
-    if (cursor->index == 0) return tree_seek(cursor->tree, cursor->rank, cursor);
-    cursor->offset -= block_size(&cursor->block, --cursor->index);
-    return cursor_load(cursor);
 }
 
 /* ---- from packed to tree -------------------------------------------------------------------- */
@@ -398,6 +375,11 @@ BLOCK_INLINE int edit_tree(struct cursor *cursor)
     return 0;
 }
 
+BLOCK_INLINE bool is_described(const struct collection *c)
+{
+    return __builtin_expect(c->owner.heap->describe != NULL, 0);
+}
+
 int cursor_insert(struct cursor *cursor, const struct element *element)
 {
     struct collection *c = cursor->collection;
@@ -417,7 +399,21 @@ int cursor_insert(struct cursor *cursor, const struct element *element)
                                 "ERR too many elements: a value holds at most 4294967295 elements");
     int rc = edit_tree(cursor);
     if (rc != 0) return rc;
-    return tree_insert(&c->owner, cursor, &item.element) == 0 ? 0 : loom_reply_nomem(c->call);
+    if (tree_insert(&c->owner, cursor, &item.element) != 0) return loom_reply_nomem(c->call);
+    if (is_described(c)) edit_describe_insert(c->owner.heap, cursor);
+    return 0;
+}
+
+/* The change is described first, because it destroys the old value. After a failure, the opposite
+ * change cancels that description. */
+static int set_described_value(struct cursor *cursor, struct loom_span value)
+{
+    struct collection *c = cursor->collection;
+
+    edit_describe_value(c->owner.heap, cursor, cursor->element.value, value);
+    if (tree_set_value(&c->owner, cursor, value) == 0) return 0;
+    edit_describe_value(c->owner.heap, cursor, value, cursor->element.value);
+    return loom_reply_nomem(c->call);
 }
 
 int cursor_set_value(struct cursor *cursor, struct loom_span value)
@@ -434,17 +430,51 @@ int cursor_set_value(struct cursor *cursor, struct loom_span value)
     }
     int rc = edit_tree(cursor);
     if (rc != 0) return rc;
+    if (is_described(c)) return set_described_value(cursor, value);
     return tree_set_value(&c->owner, cursor, value) == 0 ? 0 : loom_reply_nomem(c->call);
 }
 
-int cursor_extend_value(struct cursor *cursor, size_t more, char **ret)
+int cursor_extend_value(struct cursor *cursor, struct loom_span head, struct loom_span tail)
 {
-    *ret = NULL;
-    if (!cursor->valid || cursor->tree == NULL) return 0;
-    int rc = edit_tree(cursor);
+    struct collection *c = cursor->collection;
 
-    if (rc == 0) *ret = tree_extend_value(&cursor->collection->owner, cursor, more);
-    return rc;
+    if (!cursor->valid || cursor->tree == NULL || head.bytes > cursor->element.value.bytes)
+        return 0;
+    size_t old_bytes = cursor->element.value.bytes;
+    int rc = edit_tree(cursor);
+    char *at = rc == 0 ? tree_extend_value(&c->owner, cursor, tail.bytes) : NULL;
+
+    if (at == NULL) return rc;
+    if (is_described(c))
+        edit_describe_extension(c->owner.heap, cursor, span_of(at, old_bytes), head, tail);
+    memcpy(at, head.at, head.bytes);
+    memcpy(at + old_bytes, tail.at, tail.bytes);
+    return 1;
+}
+
+/* keep_if_many() asks the host to keep a shared copy of the trees if the n elements at the cursor
+ * are many or large. It estimates their size from the first element and from the average. */
+static void keep_if_many(const struct cursor *cursor, uint64_t n)
+{
+    const struct collection *c = cursor->collection;
+    uint64_t first_bytes = cursor->element.name.bytes + cursor->element.value.bytes;
+
+    if (c->prepared) return;
+    if (n > MANY_ELEMENTS || first_bytes > MANY_BYTES ||
+        (n > 1 && c->owner.root->bytes / cursor->tree->count * n > MANY_BYTES))
+        c->owner.heap->keep(c->owner.heap);
+}
+
+/* describe_removal() makes sure that the removal of n elements cannot fail, and describes it. */
+static int describe_removal(struct cursor *cursor, uint64_t n)
+{
+    struct collection *c = cursor->collection;
+
+    if (n > cursor->tree->count - cursor->rank) n = cursor->tree->count - cursor->rank;
+    keep_if_many(cursor, n);
+    if (tree_own_range(&c->owner, cursor, n) != 0) return LOOM_E_NOMEM;
+    edit_describe_remove(c->owner.heap, cursor, n);
+    return 0;
 }
 
 /* remove_many() moves n elements into a temporary object that belongs to no key. The core frees
@@ -456,6 +486,7 @@ static int remove_many(struct cursor *cursor, uint64_t n)
     int rc = loom_create(c->call, c->type, &waste);
 
     if (rc != 0) return rc;
+    if (is_described(c) && describe_removal(cursor, n) != 0) return loom_reply_nomem(c->call);
     rc = tree_remove_many(&c->owner, cursor, n, &(struct owner){waste.at, waste.heap});
     return rc == 0 ? 0 : loom_reply_nomem(c->call);
 }
@@ -475,6 +506,7 @@ int cursor_remove(struct cursor *cursor, uint64_t n)
     if (rc != 0) return rc;
     if (n > MANY_ELEMENTS && cursor->tree->count - cursor->rank > MANY_ELEMENTS)
         return remove_many(cursor, n);
+    if (is_described(c) && describe_removal(cursor, n) != 0) return removal_failed(c);
     return tree_remove(&c->owner, cursor, n) == 0 ? 0 : removal_failed(c);
 }
 
@@ -485,7 +517,17 @@ int cursor_prepare_removal(struct cursor *cursor)
     if (!cursor->valid || cursor->tree == NULL) return 0;
     int rc = edit_tree(cursor);
     if (rc != 0) return rc;
+    c->prepared = true;
     return tree_own_range(&c->owner, cursor, 1) == 0 ? 0 : removal_failed(c);
+}
+
+int cursor_expect_removal(struct cursor *cursor, uint64_t n)
+{
+    if (!cursor->valid || cursor->tree == NULL) return 0;
+    int rc = edit_tree(cursor);
+
+    if (rc == 0 && is_described(cursor->collection)) keep_if_many(cursor, n);
+    return rc;
 }
 
 int collection_append(struct collection *c, unsigned sequence, const struct element *element)

@@ -37,8 +37,9 @@ struct collection {
     /* The remaining members are private. */
     const struct loom_type *type;
     uint32_t key;
-    bool changed; /* True if the collection was modified since it was opened or committed. */
-    bool created; /* True if the trees are new and not yet stored under a key. */
+    bool changed;  /* True if the collection was modified since it was opened or committed. */
+    bool created;  /* True if the trees are new and not yet stored under a key. */
+    bool prepared; /* True if a removal was prepared, so the trees must not become shared. */
     /* The trees. owner.root is NULL for a packed collection. owner.heap is NULL until the trees
      * have been made writable. */
     struct owner owner;
@@ -54,11 +55,13 @@ struct collection {
     .struct_size = sizeof(struct loom_type), .check = collection_check,                            \
     .object_size = sizeof(struct collection_root), .encode = collection_encode,                    \
     .decode = collection_decode, .release = collection_release, .share = collection_share,         \
-    .fingerprint = collection_fingerprint, .compact = collection_compact
+    .fingerprint = collection_fingerprint, .compact = collection_compact,                          \
+    .patch = collection_patch
 bool collection_check(struct loom_span packed);
 void collection_encode(const void *object, uint64_t *cursor, struct loom_writer *to);
 int collection_decode(void *object, struct loom_heap *heap, struct loom_span chunk);
 uint64_t collection_fingerprint(const void *object);
+int collection_patch(void *object, struct loom_heap *heap, struct loom_span edit);
 
 /* Key specifications for the common case of a command with one key, in argument 1. */
 #define READS {LOOM_KEY(LOOM_KEY_READ, 1)}
@@ -127,11 +130,10 @@ int cursor_insert(struct cursor *cursor, const struct element *element);
 bool cursor_value_fits(const struct cursor *cursor, struct loom_span value);
 /* cursor_set_value() replaces the value of the cursor's element. */
 int cursor_set_value(struct cursor *cursor, struct loom_span value);
-/* cursor_extend_value() tries to lengthen the value of the cursor's element in place by `more`
- * uninitialized bytes. On success *ret points to the start of the value, and the caller must fill
- * in the new bytes immediately. Otherwise *ret is NULL, and the caller must use
- * cursor_set_value(). */
-int cursor_extend_value(struct cursor *cursor, size_t more, char **ret);
+/* cursor_extend_value() tries to append `tail` to the value of the cursor's element in place, and
+ * to overwrite the beginning of the old value with `head`. It returns 1 if it did. It returns 0 if
+ * the value would have to move, and the caller must then use cursor_set_value(). */
+int cursor_extend_value(struct cursor *cursor, struct loom_span head, struct loom_span tail);
 /* cursor_remove() removes n elements, starting at the cursor, and leaves the cursor at the
  * following element. It can fail, because modifying a shared tree needs memory. It then removes
  * nothing. */
@@ -140,6 +142,9 @@ int cursor_remove(struct cursor *cursor, uint64_t n);
  * command. It counts as a modification. The commit of a packed collection can still fail, which
  * leaves the key unchanged. */
 int cursor_prepare_removal(struct cursor *cursor);
+/* cursor_expect_removal() announces that n elements from the cursor on will be removed. Call it
+ * before cursor_prepare_removal(). If they are many, a rollback then needs no copy of them. */
+int cursor_expect_removal(struct cursor *cursor, uint64_t n);
 /* collection_append() adds an element at the end of a sequence. */
 int collection_append(struct collection *c, unsigned sequence, const struct element *element);
 

@@ -1,7 +1,9 @@
-/* This file finds a position in a tree by rank or by (order, name). See tree.h. */
+/* This file finds a position in a tree by rank or by (order, name), and moves cursors. See
+ * tree.h. */
 #include "plugins/common/collection/tree.h"
 
 #include "plugins/common/collection/argument.h"
+#include "plugins/common/collection/collection.h"
 
 /* From this size on, the two lowest levels of a tree are rarely in the CPU cache. */
 #define COLD_ELEMENTS 4096
@@ -124,4 +126,30 @@ void tree_find(struct tree *tree, uint64_t order, struct loom_span name, struct 
     ret->index = block_find(&ret->block, order, name, &ret->offset);
     ret->rank = rank + ret->index;
     if (!cursor_load(ret) && ret->rank < tree->count) tree_seek(tree, ret->rank, ret);
+}
+
+bool cursor_next(struct cursor *cursor)
+{
+    if (!cursor->valid) {
+        if (cursor->rank != UINT64_MAX) return false;
+        cursor->rank = 0;
+        return cursor_load(cursor);
+    }
+    cursor->rank++;
+    cursor->index++;
+    cursor->offset += cursor->size;
+    if (cursor_load(cursor)) return true;
+    return cursor->tree != NULL && tree_seek(cursor->tree, cursor->rank, cursor);
+}
+
+bool cursor_previous(struct cursor *cursor)
+{
+    if (cursor->rank == 0 || cursor->rank == UINT64_MAX) {
+        cursor->rank = UINT64_MAX;
+        return cursor->valid = false;
+    }
+    cursor->rank--;
+    if (cursor->index == 0) return tree_seek(cursor->tree, cursor->rank, cursor);
+    cursor->offset -= block_size(&cursor->block, --cursor->index);
+    return cursor_load(cursor);
 }

@@ -158,4 +158,8 @@ int snapshot_delete(struct disk *disk, const char *dir, const struct snapshot_fo
  * call it while a snapshot is being written. */
 int snapshot_sweep(struct disk *disk, const char *dir);
 
+/* snapshot_is_membership() returns true if a block has the layout of a cluster's membership table.
+ * It does not validate the values in the table. */
+bool snapshot_is_membership(struct slice records, uint64_t n_records);
+
 #endif

@@ -32,6 +32,10 @@ static int open_groups(struct replica *r, struct error *error)
         group->first_partition = i < r->n_groups ? i * each : 0;
         group->n_partitions = i < r->n_groups ? each : 0;
         group->tail = &group->head;
+        group->ready.last = &group->ready.first;
+        group->metadata.is_stored = true;
+        group->metadata.slot = (uint16_t)(i % r->n_groups * (HASH_SLOTS / r->n_groups));
+        pthread_cond_init(&group->worker.is_free, NULL);
     }
     for (uint32_t i = 0; i < n_partitions; i++)
         store_partition(r->store, i)->versions = &group_of_partition(r, i)->versions;
@@ -93,11 +97,12 @@ int replica_open(const struct replica_settings *settings, struct store *store, s
     if (rc == 0) rc = lock_data_dir(r, error);
     if (rc == 0) rc = identity_open(r, error);
     if (rc == 0) rc = open_groups(r, error);
+    if (rc == 0) store_set_logged(store);
+    if (rc == 0) rc = replica_attach_logs(r, error);
     if (rc != 0) {
         replica_close(r);
         return rc;
     }
-    store_set_logged(store);
     checkpoint_set_bound(store, settings->snapshot_memory_bytes);
     *ret = r;
     return 0;
@@ -116,6 +121,9 @@ void replica_status(const struct replica *r, struct replica_status *ret)
     ret->phase = (enum replica_phase)__atomic_load_n(&r->phase, __ATOMIC_ACQUIRE);
     ret->n_groups = r->n_groups;
     ret->applied = METRIC_READ(r->applied);
+    ret->n_undone = METRIC_READ(r->n_undone);
+    ret->n_reloads = METRIC_READ(r->n_reloads);
+    ret->n_waiting_reads = METRIC_READ(r->n_waiting_reads);
     ret->replayed_entries = METRIC_READ(r->replayed);
     ret->entries_since_snapshot = METRIC_READ(r->entries_since_snapshot);
     ret->snapshot_interval_bytes = METRIC_READ(r->limits.interval_bytes);
@@ -149,7 +157,7 @@ void replica_group_status(const struct replica *r, uint32_t group, struct replic
     memset(ret, 0, sizeof *ret);
     if (!replica_ready(r)) return;
     pthread_mutex_lock(&g->lock);
-    ret->term = g->raft != NULL ? raft_term(g->raft) : g->applied_term;
+    ret->term = g->raft != NULL ? r->sequencer->term(g->raft) : g->applied_term;
     ret->commit = g->commit;
     ret->applied = g->applied;
     ret->last = g->last_index;
@@ -165,6 +173,8 @@ uint64_t replica_newest_timestamp_ms(const struct replica *r)
 {
     return METRIC_READ(r->newest_timestamp_ms);
 }
+
+const struct sequencer *replica_sequencer(const struct replica *r) { return r->sequencer; }
 
 void replica_cancel(struct replica *r) { __atomic_store_n(&r->cancelled, 1, __ATOMIC_RELEASE); }
 
@@ -201,20 +211,6 @@ void replica_stop(struct replica *r)
     snapshotter_close(r);
 }
 
-static void free_queue(struct group *group)
-{
-    for (struct entry *entry = group->head, *next; entry != NULL; entry = next) {
-        next = entry->next;
-        request_free_all(entry->requests);
-        if (entry->multi_group != NULL && --entry->multi_group->n_left == 0) {
-            if (!entry->multi_group->done) request_free(entry->multi_group->request);
-            mem_free(MEM_CONN, entry->multi_group);
-        }
-        entry_free(entry);
-    }
-    group->head = NULL;
-}
-
 void replica_halt(struct replica *r)
 {
     if (METRIC_READ(r->phase) == REPLICA_LOADING || METRIC_READ(r->phase) == REPLICA_REPLAYING)
@@ -233,8 +229,9 @@ void replica_close(struct replica *r)
     replica_halt(r);
     snapshotter_free(r);
     for (uint32_t i = 0; r->groups != NULL && i <= r->n_groups; i++) {
-        free_queue(&r->groups[i]);
-        raft_close(r->groups[i].raft);
+        group_free_batches(&r->groups[i]);
+        store_log_detach(&r->groups[i].log, r->store);
+        pthread_cond_destroy(&r->groups[i].worker.is_free);
         record_free(&r->groups[i].buffer);
         group_clear_sections(&r->groups[i]);
         pthread_mutex_destroy(&r->groups[i].lock);

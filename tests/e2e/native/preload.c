@@ -3,7 +3,8 @@
  *   PRELOAD_SYNC_FAILS   While the file at this path exists, fdatasync() fails with EIO.
  *   PRELOAD_SYNC_HANGS   While the file at this path exists, fdatasync() and fsync() block.
  *   PRELOAD_WRITE_HANGS  While the file at this path exists, pwrite() blocks.
- *   PRELOAD_READ_HANGS   While the file at this path exists, pread() of a snapshot blocks.
+ *   PRELOAD_READ_HANGS   While the file at this path exists, pread() of a snapshot blocks, except on the main
+ *                        thread, which reads only its header before it opens a port.
  *   PRELOAD_OPEN_FAILS   While the file at this path exists, creating a file fails.
  *   PRELOAD_SNAPSHOT_HANGS  While the file at this path exists, creating a snapshot file blocks.
  *   PRELOAD_UNIX_MS      The wall clock starts at this time and advances normally.
@@ -64,7 +65,7 @@ static int is_snapshot(int fd)
 #define PREAD(name)                                                                                                    \
     ssize_t name(int fd, void *to, size_t bytes, off_t at)                                                             \
     {                                                                                                                  \
-        while (is_there("PRELOAD_READ_HANGS") && is_snapshot(fd)) usleep(10000);                                       \
+        while (is_there("PRELOAD_READ_HANGS") && gettid() != getpid() && is_snapshot(fd)) usleep(10000);               \
         return ((ssize_t(*)(int, void *, size_t, off_t))dlsym(RTLD_NEXT, #name))(fd, to, bytes, at);                   \
     }
 PREAD(pread)

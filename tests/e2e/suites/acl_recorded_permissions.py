@@ -97,10 +97,3 @@ def test_every_command_is_as_recorded(scene):
         found = describe_all(wire)
     difference = difflib.unified_diff(recorded, found, RECORD.name, "the node", lineterm="", n=0)
     assert found == recorded, "\n".join(difference)
-
-
-def test_a_script_on_a_full_node_is_authorized_as_the_original_command(scene):
-    with scene.node().wire() as wire:
-        for name in ("eval", "evalsha", "fcall"):
-            assert wire.ask("ACL", "SETUSER", "probe", "reset", "on", "+@all", f"-{name}") == "OK"
-            assert f"'{name}' command" in text(wire.ask("ACL", "DRYRUN", "probe", f"loom.{name}_full", "x", 0))

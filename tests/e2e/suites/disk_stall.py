@@ -2,6 +2,7 @@
 import contextlib
 import json
 import os
+import select
 
 from kit.cluster import Cluster, lead, status
 from kit.durable import Durable
@@ -65,6 +66,21 @@ def stall_one_node(scene, sync, call):
     durable.stop()
 
 
+def test_only_uncommitted_keys_are_hidden_while_the_batches_are_at_their_limit(scene):
+    switch = scene.directory / "hang"
+    node = Durable(scene, server__threads=1, persistence__sync="always", storage__max_memory="16MiB",
+                   env=preloaded(sync_hangs=switch)).start()
+    writer, reader, debugger = node.wire(), node.wire(), node.wire()
+    assert writer.ask("SET", "old", "v") == "OK"
+    with hanging(switch):
+        writer.send(command("SET", "new", "x" * 3_000_000))
+        until(lambda: b"db0:keys=2" in reader.ask("INFO", "keyspace"), "the write to be executed")
+        debugger.send(command("DEBUG", "DIGEST-VALUE", "new"))
+        assert reader.ask("GET", "old") == b"v" and reader.ask("MGET", "old", "old") == [b"v", b"v"]
+        assert not select.select([debugger.socket], [], [], 0)[0]
+    assert len(debugger.reply()) == 1
+
+
 def test_sync_hangs(scene):
     stall_one_node(scene, "always", "sync_hangs")
 
@@ -86,6 +102,7 @@ def test_internal_and_blocking_writes(scene):
             assert [batch.reply(), batch.reply()] == ["OK", "QUEUED"]
             for wire in (admin, popper, batch):
                 assert wire.reply().startswith(("UNCERTAIN ", "MISCONF ")) and wire.reply() == "PONG"
+            assert b"second" not in admin.ask("ACL", "USERS"), "a user is active before it is durable"
         writes(node)
         assert admin.ask("ACL", "SETUSER", "third", "on") == "OK"
     node.stop()

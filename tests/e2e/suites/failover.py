@@ -74,9 +74,46 @@ def pipeline(clients, client, rng, wire):
         clients.note(client, key, op, result(replies[end - 1]), began, ended)
 
 
+class Locks:
+    """Locks takes one lock after another, and renews each just before it expires, while other clients read it.
+
+    In the history, the expiry is a deletion at an unknown time, and a renewal is a read. A lock that comes back after a
+    client has missed it is therefore not linearizable.
+    """
+    TTL_MS = 20
+
+    def __init__(self):
+        self.key = None
+
+    @staticmethod
+    def look(clients, client, wire, *command):
+        began = time.monotonic_ns()
+        found = ask_well(wire, command)[0]
+        clients.note(client, command[1], "read", "held" if found else "nil", began, time.monotonic_ns())
+        return found
+
+    def hold(self, clients, client, rng, wire):
+        key, began = f"lock{next(clients.values)}", time.monotonic_ns()
+        assert ask_well(wire, ("SET", key, "held", "NX", "PX", self.TTL_MS))[0] is not None
+        clients.note(client, key, "write held", "ok", began, time.monotonic_ns())
+        self.key = key
+        for _ in range(3):
+            clients.pass_by(self.TTL_MS * rng.uniform(.7, 1) / 1000)
+            if not self.look(clients, client, wire, "PEXPIRE", key, self.TTL_MS):
+                break
+        while self.look(clients, client, wire, "GET", key):
+            pass
+        clients.note(client + 100, key, "delete", 1, began, time.monotonic_ns())
+
+    def watch(self, clients, client, _, wire):
+        self.look(clients, client, wire, "GET", self.key or "lock")
+        clients.pass_by(.001)
+
+
 def history(scene, n_operations, n_kills):
     cluster, n_kept = Cluster(scene, **PATIENT).start_all(), 0
-    with Survivors(cluster, [pipeline] * 6) as clients:
+    locks = Locks()
+    with Survivors(cluster, [pipeline] * 6 + [locks.hold, locks.watch, locks.watch]) as clients:
         for kills in itertools.count(1):
             kill_the_leader(cluster, lambda: clients.wait(n_operations // (4 * n_kills)))
             n_kept = sum(node.metrics()["loomcache_replies_repeated_total"] for node in cluster.nodes[:2])

@@ -2,6 +2,7 @@
 
 The fixtures are tests/fixtures/all-types-*. Every data type, script, function library and ACL user must be preserved.
 """
+import pathlib
 import subprocess
 
 from kit import where
@@ -10,9 +11,12 @@ from kit.contents import ask, contents
 from kit.durable import Durable
 from kit.runner import lasting, needs_wal
 from kit.wire import Refused
+from suites.plugins_data import EXIT_CONFIG, assert_message, assert_refused, fingerprint
 
 # The long timeouts prevent a busy machine from causing an election or a refused command.
 TIMEOUTS = {"cluster__election_timeout": "2s", "cluster__wait": "15s"}
+WITH_COMMANDS = where.SOURCE / "tests" / "fixtures" / "all-types-1"  # Its WALs hold commands, not effects.
+REFUSAL = ("the WAL holds commands of an earlier release", "SHUTDOWN SAVE", "Nothing was changed")
 
 
 def fixtures():
@@ -21,9 +25,14 @@ def fixtures():
     return found
 
 
+def loadable_directories():
+    return [fixture for fixture in fixtures() if fixture != WITH_COMMANDS]
+
+
 def run(*words, cwd=None):
     done = subprocess.run(words, capture_output=True, text=True, timeout=60, check=False, cwd=cwd)
     assert done.returncode == 0, f"{words}: {done.stdout} {done.stderr}"
+    return done.stdout
 
 
 def unpack(scene, archive):
@@ -51,7 +60,7 @@ def compare(node, file, n_databases):
 @needs_wal
 def test_node_directory(scene):
     """The old snapshot and WAL load, and so does a new snapshot of them."""
-    for fixture in fixtures():
+    for fixture in loadable_directories():
         durable = Durable(scene, directory=unpack(scene, fixture / "node.tar.gz"))
         run(where.build() / "loomctl", "wal", "verify", durable.directory)
         compare(durable.start(), fixture / "node.expected", 16)
@@ -60,6 +69,23 @@ def test_node_directory(scene):
             assert wire.ask("SAVE") == "OK"
         compare(durable.restart(), fixture / "node.expected", 16)
         durable.stop()
+
+
+@needs_wal
+def test_a_node_with_logged_commands_is_refused(scene):
+    durable = Durable(scene, directory=unpack(scene, WITH_COMMANDS / "node.tar.gz"))
+    assert_refused(durable, *REFUSAL)
+    run(where.build() / "loomctl", "wal", "verify", durable.directory)
+    assert "(commands of an earlier release)" in run(where.build() / "loomctl", "wal", "show", durable.directory)
+
+
+@needs_wal
+def test_a_member_with_logged_commands_is_refused(scene):
+    cluster = Cluster(scene, directory=unpack(scene, WITH_COMMANDS / "cluster.tar.gz"))
+    before = fingerprint(cluster.directory)
+    for i in range(3):
+        assert_message(cluster.start(i), EXIT_CONFIG, REFUSAL)
+    assert fingerprint(cluster.directory) == before
 
 
 @needs_wal
@@ -74,7 +100,8 @@ def test_node_backup(scene):
 @needs_wal
 @lasting(120)
 def test_cluster_directories(scene):
-    for fixture in fixtures():
+    """In all-types-2, the third member lags. It must get a snapshot, and not the commands that it has missed."""
+    for fixture in loadable_directories():
         cluster = Cluster(scene, directory=unpack(scene, fixture / "cluster.tar.gz"), **TIMEOUTS)
         for node in cluster.start_all().calm().nodes:
             compare(node, fixture / "cluster.expected", 1)
@@ -96,6 +123,19 @@ def test_cluster_backup(scene):
         for node in cluster.ready().calm().nodes:
             compare(node, fixture / "cluster.expected", 1)
         cluster.stop_all()
+
+
+@needs_wal
+def test_without_the_cluster_plugin(scene):
+    """The backups of a node and of a cluster load although the cluster plugin is not mapped."""
+    for fixture in fixtures():
+        for kind, n_databases in ("node", 16), ("cluster", 1):
+            durable = Durable(scene, directory=scene.directory / f"{fixture.name}-{kind}", plugins__disable="cluster")
+            run(where.build() / "loomctl", "restore", fixture / f"{kind}.loom", durable.directory)
+            compare(durable.start(), fixture / f"{kind}.expected", n_databases)
+            mapped = pathlib.Path(f"/proc/{durable.node.process.pid}/maps").read_text()
+            assert "/wal.so" in mapped and "/cluster.so" not in mapped
+            durable.stop()
 
 
 @needs_wal

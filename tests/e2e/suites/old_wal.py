@@ -1,6 +1,7 @@
 """This suite tests that data directories written by earlier releases load with exactly their original contents.
 
-The fixtures are tests/fixtures/log-* for single nodes and tests/fixtures/cluster-* for clusters.
+The fixtures are tests/fixtures/log-* for single nodes and tests/fixtures/cluster-* for clusters. Those in
+WITH_COMMANDS are refused, because their WAL holds commands instead of effects.
 """
 import json
 import subprocess
@@ -11,8 +12,16 @@ from kit.durable import Durable, picture
 from kit.keyspace_dump import lines_of, pictures
 from kit.preload import preloaded
 from kit.wire import Refused
+from suites.plugins_data import assert_refused
 
 FIXTURES = where.SOURCE / "tests" / "fixtures"
+WITH_COMMANDS = ("log-1", "log-2", "cluster-1")
+
+
+def loadable(pattern):
+    names = sorted(path.name for path in FIXTURES.glob(pattern) if path.name not in WITH_COMMANDS)
+    assert names
+    return names
 
 
 def unpacked(scene, name):
@@ -31,9 +40,7 @@ def compare(durable, expected, what):
 
 
 def each(scene):
-    names = sorted(path.parent.name for path in FIXTURES.glob("log-*/folder.tar.gz"))
-    assert names and names[0] == "log-1", names
-    for name in names:
+    for name in loadable("log-*"):
         directory, expected = unpacked(scene, name)
         yield name, Durable(scene, directory=directory), expected
 
@@ -53,6 +60,18 @@ def test_load(scene):
         with durable.node.wire() as wire:
             assert wire.ask("DEL", "zzz") == 1
         compare(durable, expected, f"{name}, from a snapshot of today")
+        durable.stop()
+
+
+def test_logged_commands_are_refused_but_their_snapshot_loads(scene):
+    for name in WITH_COMMANDS[:2]:
+        durable = Durable(scene, directory=unpacked(scene, name)[0])
+        assert_refused(durable, "the WAL holds commands of an earlier release")
+        for segment in durable.segments():
+            segment.unlink()
+        with durable.start().wire() as wire:
+            assert wire.ask("DBSIZE") > 0
+        assert "quarantine" not in durable.node.log()
         durable.stop()
 
 
@@ -106,9 +125,7 @@ def ask_again(wire, said):
 
 def test_once(scene):
     """LOOM.ONCE tokens from a snapshot and from the WAL after it are remembered until they expire."""
-    names = [path.parent.name for path in FIXTURES.glob("log-*/once.json")]
-    assert names
-    for name in names:
+    for name in loadable("log-*"):
         directory, expected = unpacked(scene, name)
         said, env = soon_after(name)
         durable = Durable(scene, directory=directory, env=env)
@@ -122,9 +139,7 @@ def test_once(scene):
 
 def test_clusters(scene):
     """All members of a cluster fixture restart as one cluster, at different addresses."""
-    names = sorted(path.parent.name for path in FIXTURES.glob("cluster-*/folder.tar.gz"))
-    assert names and names[0] == "cluster-1", names
-    for name in names:
+    for name in loadable("cluster-*"):
         directory, expected = unpacked(scene, name)
         said, env = soon_after(name)
         cluster = Cluster(scene, directory=directory, env=env).start_all()

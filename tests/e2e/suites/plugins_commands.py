@@ -1,6 +1,6 @@
 """This suite tests a plugin's commands and data type with persistence, in a cluster, and across a plugin upgrade."""
 from kit import where
-from kit.cluster import Cluster
+from kit.cluster import Cluster, lead
 from kit.until import until
 from kit.wire import Refused
 
@@ -13,6 +13,10 @@ def answer(node, *words):
     """Repeats a command until the reply is not an error, and returns that reply."""
     with node.wire() as wire:
         return until(lambda: not isinstance(said := wire.ask(*words), Refused) and [said], f"{words} to work")[0]
+
+
+def wal_bytes(node):
+    return node.metrics()["loomcache_wal_bytes_total"]
 
 
 def test_a_log_is_read_as_it_was_meant(scene):
@@ -40,7 +44,7 @@ def test_a_rolling_upgrade_adds_a_plugin_and_then_an_epoch(scene):
     def restart(i, **options):
         cluster.stop(i)
         cluster.start(i, **options)
-        return cluster.ready().calm().nodes[i]
+        return cluster.ready().nodes[i]
 
     def is_too_new(node, *words):
         with node.wire() as wire:
@@ -49,16 +53,75 @@ def test_a_rolling_upgrade_adds_a_plugin_and_then_an_epoch(scene):
     for i in range(2):
         assert is_too_new(restart(i, **stack()), "STACK.PUSH", "s", 1)
     assert answer(restart(2, **stack()), "STACK.PUSH", "s", 1) == 1
+    # The new build describes its changes, but the leader must not log them while a member cannot apply them.
     for i in range(2):
-        node = restart(i, **stack("stack_2"))
+        node = restart(i, **stack("stack_patch_2"))
+        lead(cluster, i)
         assert is_too_new(node, "STACK.DEPTH", "s") and answer(node, "STACK.PUSH", "s", 2) == 2
         assert answer(node, "EVAL", script, 0) == "OK" and answer(cluster.nodes[2], "GET", "seen") == b"table"
-    restart(2, **stack("stack_2"))
+    restart(2, **stack("stack_patch_2"))
     for node in cluster.nodes:
         node.wait_log("all members support epoch 2 of plugin stack")
     assert answer(node, "STACK.PUSH", "s", 3) == 6 and answer(node, "EVAL", script, 0) == "OK"
     for node in cluster.nodes:
         assert answer(node, "STACK.ALL", "s") == [6, 2, 2, 1] and answer(node, "GET", "seen") == b"number"
+        assert "quarantin" not in node.log()
+    cluster.stop_all()
+
+
+def test_a_large_object_is_logged_by_its_commands_or_edits(scene):
+    for build in "stack", "stack_patch":
+        options = {"server__persistence_enabled": "true", "persistence__dir": scene.directory / build, **stack(build)}
+        node = scene.node(**options)
+        with node.wire() as wire:
+            wire.ask("EVAL", "for i = 1, 1000 do redis.call('stack.push', 's', i) end", 0)
+            before = wal_bytes(node)
+            for i in range(100):
+                assert wire.ask("STACK.PUSH", "s", i) == i
+            assert 0 < wal_bytes(node) - before < 100 * 160
+            numbers = wire.ask("STACK.ALL", "s")
+        node.kill()
+        with scene.node(**options).wire() as wire:
+            assert len(numbers) == 1100 and wire.ask("STACK.ALL", "s") == numbers
+
+
+def test_replicas_follow_small_and_large_objects_and_a_newer_type_version(scene):
+    cluster = Cluster(scene, **stack()).start_all()
+    for newer in range(4):
+        # The nodes with the newer build come to be the majority, and finally the only ones.
+        assert answer(cluster.nodes[0], "STACK.PUSH", f"small{newer}", 7) == 7
+        answer(cluster.nodes[1], "EVAL", "for i = 1, 600 do redis.call('stack.push', 's', i) end", 0)
+        for node in cluster.nodes:
+            with node.wire() as wire:
+                wire.ask("READONLY")
+                until(lambda: wire.ask("STACK.ALL", "s") == list(range(600, 0, -1)) * (newer + 1), "the pushes")
+                assert wire.ask("STACK.ALL", f"small{newer}") == [7]
+            assert "quarantin" not in node.log()
+        if newer < 3:
+            cluster.stop(newer)
+            cluster.start(newer, **stack("stack_version"))
+            cluster.ready().calm()
+    cluster.stop_all()
+
+
+def test_a_log_with_a_newer_type_version_of_the_same_epoch_is_read(scene):
+    durable = {"server__persistence_enabled": "true", "persistence__dir": scene.directory / "data"}
+    node = scene.node(**durable, **stack("stack_version"))
+    assert answer(node, "STACK.PUSH", "s", 1) == 1
+    node.kill()
+    assert answer(scene.node(**durable, **stack()), "STACK.ALL", "s") == [1]
+
+
+def test_a_command_on_small_values_need_not_be_deterministic(scene):
+    cluster = Cluster(scene, **stack("stack_counter")).start_all()
+    for i in range(6):
+        answer(cluster.nodes[i % 3], "STACK.PUSH", "s", 0)
+    cluster.kill(0)
+    cluster.start(0)
+    for node in cluster.ready().nodes:
+        with node.wire() as wire:
+            wire.ask("READONLY")
+            until(lambda: wire.ask("STACK.ALL", "s") == answer(cluster.nodes[1], "STACK.ALL", "s"), "equal stacks")
         assert "quarantin" not in node.log()
     cluster.stop_all()
 

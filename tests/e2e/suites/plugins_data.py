@@ -5,9 +5,10 @@ A data directory that does not need the disabled plugin must load normally.
 import hashlib
 
 from kit import where
-from kit.cluster import Cluster
+from kit.cluster import Cluster, lead
 from kit.durable import Durable, ask_all
 from kit.runner import lasting
+from kit.until import until
 from kit.wire import Refused
 from suites.persistence_tools import tool
 from suites.storage import BACKENDS, on_disk
@@ -72,24 +73,24 @@ def hash_writes(scene):
     return {"command": [("HSET", "h", "f", "v")],
             "transaction": [("WATCH", "s"), ("MULTI",), ("SET", "s", 1), ("HSET", "h", "f", "v"), ("EXEC",)],
             "once": [("LOOM.ONCE", "token", "HSET", "h", "f", "v")],
+            "script": [("EVAL", "return redis.call('HSET', 'h', 'f', 'v')", 0), ("SCRIPT", "FLUSH")],
             "restore": [restore],
             "restore-in-transaction": [("MULTI",), restore, ("EXEC",)],
             "restore-once": [("LOOM.ONCE", "token", *restore)]}
 
 
 @lasting(120)
-def test_a_log_with_a_disabled_or_replaced_type(scene):
+def test_a_log_with_a_disabled_type(scene):
     for name, commands in hash_writes(scene).items():
         life = written(scene, name, commands)
         assert_refused(life, HASHES, "its WAL holds", "Remove hashes from [plugins] disable",
-                       plugins__disable=NO_HASHES)
-        assert_refused(life, HASHES, "replaced", "Remove hashes from [plugins] commands", **REPLACED_HASHES)
+                       plugins__disable="hashes")
         assert run(life, [("HGET", "h", "f")]) == [b"v"]
 
 
 def test_the_message_names_the_needed_plugin_among_many(scene):
     life = written(scene, "data", [("SET", "s", 1), ("XGROUP", "CREATE", "x", "g", "$", "MKSTREAM")], cluster__groups=4)
-    assert_refused(life, "plugin streams (command_streams.so)", "XGROUP", plugins__disable=ONLY_STRINGS)
+    assert_refused(life, "plugin streams (command_streams.so)", "type stream", plugins__disable=ONLY_STRINGS)
     assert_refused(life, "plugin streams (command_streams.so)", plugins__disable="streams")
 
 
@@ -121,16 +122,16 @@ def test_scripts_and_functions(scene):
     for i, command in enumerate((("EVAL", "return redis.call('SET', 's', 1)", 0), ("SCRIPT", "LOAD", "return 1"),
                                  ("FUNCTION", "LOAD", LIBRARY))):
         life = written(scene, f"data-{i}", [command])
-        assert_refused(life, SCRIPTING, "its WAL holds", plugins__disable=NO_SCRIPTS)
+        assert_refused(life, SCRIPTING, "it holds scripts", plugins__disable=NO_SCRIPTS)
         assert run(life, [("SAVE",)]) == ["OK"]
-        assert_refused(life, SCRIPTING, "its snapshot holds", plugins__disable=NO_SCRIPTS)
+        assert_refused(life, SCRIPTING, "it holds scripts", plugins__disable=NO_SCRIPTS)
         assert run(life, [("SCRIPT", "FLUSH"), ("FUNCTION", "FLUSH"), ("SAVE",)]) == ["OK"] * 3
         assert run(life, [("SET", "s", 2)], plugins__disable=NO_SCRIPTS) == ["OK"]
 
 
-def test_a_type_is_replaced_after_a_snapshot(scene):
+def test_a_type_is_replaced_with_or_without_a_snapshot(scene):
     life = written(scene, "data", [("EVAL", "return redis.call('HSET', 'h', 'f', 'v')", 0)])
-    assert_refused(life, HASHES, "a script", **REPLACED_HASHES)
+    assert run(life, [("HLEN", "h")], **REPLACED_HASHES) == [1]
     assert run(life, [("SAVE",)]) == ["OK"]
     assert run(life, [("HSET", "h", "g", "w"), ("EVAL", "return redis.call('HSET', 'h', 'i', 'x')", 0),
                       ("RESTORE", "copy", 0, hash_payload(scene))], **REPLACED_HASHES) == [1, 1, "OK"]
@@ -173,7 +174,6 @@ def test_a_restore_that_failed_also_fails_after_the_type_is_enabled(scene):
 
 
 def test_a_restore_of_each_type_names_its_plugin(scene):
-    """The check relies on rdb_type_name() for the payloads of RESTORE."""
     with scene.node().wire() as wire:
         ask_all(wire, [("RPUSH", "lists", 1), ("SADD", "sets", 1), ("ZADD", "sorted_sets", 1, 1),
                        ("XADD", "streams", "*", "f", "v"), ("HSET", "hashes", "f", "v"),
@@ -185,26 +185,6 @@ def test_a_restore_of_each_type_names_its_plugin(scene):
         assert_refused(life, f"plugin {name} (command_{name}.so)", plugins__disable=ONLY_STRINGS)
 
 
-def test_a_script_that_waits_is_replayed_without_the_cluster_plugin(scene):
-    script = "redis.call('WAIT', 0, 0) redis.call('WAITAOF', 0, 0, 0) return redis.call('INCR', 's')"
-    life = written(scene, "data", [("EVAL", script, 0)])
-    assert run(life, [("EVAL", script, 0)], plugins__disable="cluster") == [2]
-    assert run(life, [("GET", "s")]) == [b"2"]
-
-
-def test_a_script_learns_the_same_about_commands_whichever_plugins_a_log_allows(scene):
-    def answers(**options):
-        with scene.node(**options).wire() as wire:
-            return {entry[0]: (entry[1], entry[6]) for parent in wire.ask("COMMAND") for entry in [parent, *parent[9]]}
-    # The name, the arity and the ACL categories decide the result of acl_check_cmd and the text of each refusal.
-    assert answers(plugins__disable="cluster, tls, audit, tiering, admin_socket") == answers()
-    script = "redis.acl_check_cmd('role') return redis.call('SET', 'k', redis.pcall('CLUSTER', 'INFO').err)"
-    life = written(scene, "data", [("EVAL", script, 0)])
-    assert run(life, [("GET", "k")], plugins__disable="cluster") == run(life, [("GET", "k")]) != [None]
-    for name in ("migrate", "tracking"):
-        assert_invalid(Durable(scene, scene.directory / name), f"scripting needs plugin {name}", plugins__disable=name)
-
-
 def assert_invalid(life, *words, **options):
     """Both --check-config and a start refuse these settings, and the directory is not created."""
     for arguments in (["--check-config", life.scene.file("empty.ini", "")], []):
@@ -213,12 +193,14 @@ def assert_invalid(life, *words, **options):
     assert not life.directory.exists()
 
 
-def test_plugins_that_call_other_commands_need_them(scene):
-    life = Durable(scene)
-    for name, file in (("hashes", "command_hashes.so"), ("lua", "command_lua.so"), ("pubsub", "pubsub.so")):
-        assert_invalid(life, f"plugin scripting needs plugin {name} ({file})", "Disable scripting",
-                       plugins__disable=name)
-    assert_invalid(life, "plugin sort needs plugin lists (command_lists.so)", plugins__disable=f"lists,{NO_SCRIPTS}")
+def test_recovery_needs_no_plugin_that_only_provides_commands(scene):
+    life = written(scene, "data", [("EVAL", "redis.call('WAIT', 0, 0) return redis.call('SETBIT', 's', 1, 1)", 0),
+                                   ("RPUSH", "l", 2, 1), ("SORT", "l", "STORE", "l"), ("PFADD", "p", 1)])
+    for disabled in ("lua", "bitmaps,hyperloglog,sort,cluster,hashes,pubsub,migrate,tracking"):
+        assert run(life, [("GET", "s"), ("LINDEX", "l", 0), ("DBSIZE",)], plugins__disable=disabled) == [b"@", b"1", 3]
+    replies = run(Durable(scene, scene.directory / "sets"),
+                  [("SADD", "s", 1), ("SORT", "s", "STORE", "l"), ("DBSIZE",)], plugins__disable="lists")
+    assert isinstance(replies[1], Refused) and replies[2] == 1, replies
 
 
 def test_persistence_needs_the_wal_plugin(scene):
@@ -229,11 +211,32 @@ def test_persistence_needs_the_wal_plugin(scene):
     assert fingerprint(life.directory) == before
 
 
-def test_a_cluster_member_needs_every_logged_plugin(scene):
+def test_a_cluster_member_needs_every_data_type(scene):
     life = Durable(scene, cluster__enabled="true")
     assert_invalid(life, "[cluster] enabled", HASHES, "[plugins] disable", plugins__disable=NO_HASHES)
     assert_invalid(life, "[cluster] enabled", HASHES, "[plugins] commands", **REPLACED_HASHES)
-    assert_invalid(life, "[cluster] enabled", "plugin sort (sort.so)", plugins__disable="sort")
+    assert_invalid(life, "[cluster] enabled", "plugin tracking (tracking.so)", plugins__disable="tracking")
+
+
+@lasting(120)
+def test_a_member_follows_commands_that_it_lacks(scene):
+    cluster, fewer = Cluster(scene, cluster__groups=1), f"bitmaps,hyperloglog,sort,migrate,{NO_SCRIPTS}"
+    cluster.start(0)
+    cluster.start(1)
+    cluster.start(2, plugins__disable=fewer)
+    lead(cluster.ready().calm(), 0)
+    with cluster.nodes[0].wire(limit_s=30) as wire:
+        until(lambda: wire.ask("FUNCTION", "LOAD", "REPLACE", LIBRARY) in ("library", b"library"), "a leader with Lua")
+        until(lambda: not isinstance(wire.ask("EVAL", "redis.call('SETBIT', KEYS[1], 1, 1)", 1, "s"), Refused), "EVAL")
+    for _ in range(2):
+        with cluster.nodes[2].wire(limit_s=30) as wire:
+            assert wire.ask("READONLY") == "OK"
+            until(lambda wire=wire: wire.ask("GET", "s") == b"@", "the member to apply the script's write")
+            assert wire.ask("SAVE") == "OK"
+        cluster.kill(2)
+        cluster.start(2, plugins__disable=fewer)
+        cluster.ready()
+    cluster.stop_all()
 
 
 @lasting(120)

@@ -177,16 +177,31 @@ def test_the_checker_finds_what_is_wrong_with_a_backend(_):
 
 
 def test_the_checker_finds_what_is_wrong_and_passes_what_ships(_):
-    for only, why in (("command.rude", "violated the plugin API"), ("command.differ", "hold different values"),
+    for only, why in (("command.rude", "violated the plugin API"),
                       ("exporter.wrong", "options that check() accepted")):
         code, said = check("--steps", "2000", "--only", only, fixture("wrong"))
         assert code == 1 and why in said, said
-    for path in (fixture("stack_2"), fixture("text"), *(where.build() / "plugins").glob("*.so")):
+    for path in (*map(fixture, ("stack_2", "text", "note")), *(where.build() / "plugins").glob("*.so")):
         code, said = check("--steps", "20000", path)
         if path.stem in INTERNAL_PLUGINS:
             assert code == 1 and "is an internal plugin" in said, said
         else:
             assert code == 0 and "not ok" not in said, said
+
+
+def test_the_checker_demands_determinism_only_of_repeated_commands(_):
+    code, said = check("--steps", "2000", "--only", "command.differ", fixture("wrong"))
+    assert code == 0 and "not ok" not in said, said
+    code, said = check("--steps", "2000", fixture("stack_counter"))
+    assert code == 1 and "hold different values" in said, said
+
+
+def test_the_checker_tests_edits_and_their_inverses(_):
+    for name, why in (("stack_no_undo", "a rollback did not restore"), ("stack_no_redo", "hold different values")):
+        code, said = check("--steps", "2000", fixture(name))
+        assert code == 1 and why in said, said
+    code, said = check("--steps", "2000", fixture("stack_patch"))
+    assert code == 0 and "not ok" not in said, said
 
 
 def test_the_checker_tests_compaction_and_expiring_elements(_):

@@ -14,7 +14,7 @@ LIBRARY = "#!macro name=site\nVisit:\nINCR $1\nforget:\nDEL $1"
 def plugins(release="v1.1"):
     directory = where.build() / "tests" / "fixtures"
     return {"plugins__load": f"{directory / f'{release}_macro.so'},{directory / 'unruly.so'}",
-            "plugins__commands": "macro,unruly,mute"}
+            "plugins__commands": "macro,unruly,mute", "server__transaction_max": "64KiB"}
 
 
 def use(wire):
@@ -24,7 +24,7 @@ def use(wire):
     assert "WRONGTYPE" in wire.ask("PUSHCAP", "n", 2, "a")
     wire.send(command("MULTI") + command("PUSHCAP", "l", 3, "d") + command("EXEC"))
     assert [wire.reply() for _ in range(3)][-1] == [[b"d", b"c", b"b"]]
-    assert "step limit exceeded" in wire.ask("UNRULY.ENDLESS", "k")
+    assert "server.transaction_max" in wire.ask("UNRULY.ENDLESS", "k")
     assert wire.ask("ACL", "SETUSER", "pusher", "on", "nopass", "~*", "+pushcap", "+lpush") == "OK"
     assert wire.ask("AUTH", "pusher", "any") == "OK"
     assert "no permissions to run the 'ltrim'" in wire.ask("PUSHCAP", "l", 1, "e")
@@ -32,7 +32,7 @@ def use(wire):
 
 def holds(wire):
     assert wire.ask("LRANGE", "l", 0, -1) == [b"e", b"d", b"c", b"b"]
-    assert wire.ask("MGET", "n", "rounds") == [b"2", b"87"]
+    assert wire.ask("MGET", "n", "rounds") == [b"2", None]
     assert wire.ask("FUNCTION", "LIST")[0][:4] == [b"library_name", b"site", b"engine", b"MACRO"]
 
 
@@ -44,7 +44,7 @@ def test_on_one_node_as_frozen_and_with_structs_that_have_grown(scene):
             holds(other)
 
 
-def test_a_recovery_runs_them_again(scene):
+def test_a_recovery_restores_their_effects(scene):
     durable = {"server__persistence_enabled": "true", "persistence__dir": scene.directory / "data"}
     node = scene.node(**durable, **plugins())
     with node.wire() as wire:
@@ -90,9 +90,9 @@ def test_what_misbehaves_is_refused_or_ended(scene):
         assert other.ask("SCRIPT", "KILL") == "OK" and "killed by user" in wire.reply()
 
 
-def test_a_reply_may_be_the_next_argument_and_the_protocol_is_not_told(scene):
+def test_a_reply_may_be_the_next_argument_and_the_protocol_is_told(scene):
     with scene.node(**plugins()).wire() as wire:
-        wire.ask("HELLO", 3)
         for value in b"abc", b"0123456789" * 50_000:
             assert wire.ask("SET", "k", value) == "OK" and wire.ask("UNRULY.ECHO", "k") == value
-        assert wire.ask("SET", "k", "x") == "OK" and "step limit exceeded" in wire.ask("UNRULY.ECHO", "k")
+        assert wire.ask("SET", "k", "x") == "OK" and wire.ask("UNRULY.ECHO", "k") == b"x"
+        assert wire.ask("HELLO", 3) and wire.ask("UNRULY.ECHO", "k") == "OK"

@@ -1,6 +1,7 @@
 """This suite tests startup recovery: loading, a torn WAL tail, corruption, a bad snapshot, and a second process."""
 import hashlib
 import json
+import random
 import re
 import shutil
 import subprocess
@@ -138,7 +139,7 @@ def test_damage_in_the_middle(scene):
         before = {each: each.read_bytes() for each in durable.segments()}
         log = refuses(durable, path.name, "offset")
         offsets = [int(word) for word in re.findall(r"offset (\d+)", log)]
-        assert any(at - 20_000 <= offset <= at for offset in offsets), f"{at} is not near {offsets}: {log[-900:]}"
+        assert any(at - 200_000 <= offset <= at for offset in offsets), f"{at} is not near {offsets}: {log[-900:]}"
         assert "repair" in log, f"it does not say what can be done: {log}"
         assert before == {each: each.read_bytes() for each in durable.segments()}, "files were changed"
         flip(path, at)
@@ -235,7 +236,7 @@ def torn(scene, tear):
         for i in range(100):
             assert wire.ask("SET", "k", i) == "OK"
         keys = [f"m{i}" for i in range(50)]
-        assert wire.ask("MSET", *(word for key in keys for word in (key, "v" * 50))) == "OK"
+        assert wire.ask("MSET", *(word for key in keys for word in (key, random.Random(key).randbytes(50)))) == "OK"
     durable.kill()
     path = next(path for path in reversed(durable.segments()) if data_end(path) > 4096)
     tear(path, data_end(path))

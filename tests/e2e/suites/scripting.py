@@ -8,7 +8,6 @@ import redis
 
 from kit.cluster import Cluster
 from kit.durable import Durable
-from kit.runner import lasting, long
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -22,7 +21,7 @@ seen[#seen + 1] = redis.call('pttl', 'passing') .. '/' .. redis.call('publish', 
 redis.call('set', 'passing', 1, 'px', 3)
 redis.call('set', 'chancy:' .. ARGV[1], table.concat(seen, ' '))
 return redis.call('get', 'chancy:' .. ARGV[1])"""
-ENDLESS = "pcall(string.rep, nil, 99e6) while true do redis.call('incr', KEYS[1]) end"
+FAILS = "redis.call('incr', KEYS[1]) error('halfway')"
 MOVE = "return redis.call('decr', KEYS[1]) + redis.call('incr', 'to')"
 
 
@@ -41,7 +40,7 @@ def write_chancy(wire, tag, n=10):
     wire.send(command("MULTI") + command("EVALSHA", sha, 0, tag) + command("EVALSHA", "f" * 40, 0) + command("EXEC"))
     written[f"chancy:{tag}"], unknown = [wire.reply() for _ in range(4)][-1]
     assert unknown.startswith("NOSCRIPT")
-    assert "step limit exceeded" in wire.ask("EVAL", ENDLESS, 1, f"n{tag}")
+    assert "halfway" in wire.ask("EVAL", FAILS, 1, f"n{tag}")
     written[f"n{tag}"] = wire.ask("GET", f"n{tag}")
     assert all(isinstance(value, bytes) for value in written.values()), written
     return written
@@ -98,7 +97,7 @@ def test_a_restart_comes_to_the_same_data(scene):
         assert wire.ask("FCALL", "bump", 1, "f") == 1 and wire.ask("EVAL", "return 2", 0) == 2
         assert wire.ask("FUNCTION", "LOAD", "REPLACE", LIBRARY % ("lib", 10)) == b"lib"
         written |= write_chancy(wire, "b")
-        assert "differs between nodes" in wire.ask("EVAL", "return redis.call('randomkey')", 0)
+        assert isinstance(wire.ask("EVAL", "return redis.call('randomkey')", 0), bytes)
         assert isinstance(wire.ask("EVAL_RO", "return redis.call('randomkey')", 0), bytes)
         wire = durable.restart(storage__partitions=32).wire()
         assert holds(wire, written) and wire.ask("GET", "to") == b"303"
@@ -201,7 +200,7 @@ def test_a_script_stays_in_its_group(scene):
     cluster.stop_all()
 
 
-def test_a_long_script_is_killed_or_not_and_others_are_told(scene):
+def test_a_long_script_is_killed_and_others_are_told(scene):
     for threads in 1, 2:
         node = scene.node(server__threads=threads)
         runner, other = node.wire(), node.wire()
@@ -219,9 +218,6 @@ def test_a_long_script_is_killed_or_not_and_others_are_told(scene):
 
         assert until(lambda: caught("while true do pcall(redis.call, 'ping') end", "SCRIPT"), "a kill") == (
             "OK", "ERR Script killed by user with SCRIPT KILL...")
-        if threads == 1:
-            kill, said = until(lambda: caught("redis.call('set', 'k', 1) while true do end", "SCRIPT"), "a refusal")
-            assert kill.startswith("UNKILLABLE") and "step limit exceeded" in said
         assert other.ask("PING") == runner.ask("PING") == "PONG"
 
 
@@ -244,33 +240,10 @@ def test_a_transaction_that_meets_a_long_script_runs_whole_or_not_at_all(scene):
 
 
 def test_a_pipeline_of_scripts_cannot_outrun_the_memory_limit(scene):
-    durable = Durable(scene, server__threads=1, cluster__groups=1)
+    durable = Durable(scene, server__threads=1, cluster__groups=1, storage__max_memory="64MiB")
     wire = durable.start().wire()
     grow = [command("EVAL", "return redis.call('setrange', KEYS[1], 4e7, 'x')", 1, i) for i in range(50)]
     wire.send(command("MULTI") + b"".join(grow) + command("EXEC"))
-    said = [wire.reply() for _ in range(52)][-1]
-    assert said[:2] == [40_000_001] * 2 and all(each.startswith("TRYAGAIN") for each in said[2:]), said
-    assert "64 MiB of new data" in until(lambda: (said := wire.ask("EVAL", "redis.call('setbit', 'k', 4e9, 1)", 0))
-                                         and not said.startswith("TRYAGAIN") and said, "the account to be settled")
-    assert durable.restart().wire().ask("DBSIZE") == 2
-
-
-@long
-@lasting(300)
-def test_a_cluster_keeps_its_leader_through_scripts_that_do_not_end(scene):
-    """Each script stalls every member for longer than an election timeout."""
-    cluster = Cluster(scene, server__threads=1, cluster__wait="60s").start_all().calm()
-    wires = [takes_scripts(node) for node in cluster.nodes]
-    for i in range(100):
-        wires[0].ask("SADD", "set", *range(i * 2000, i * 2000 + 2000))
-    before = [node.log() for node in cluster.nodes]
-    loops = ["", "redis.call('sunionstore', 'to', 'set')", "redis.call('incr', 'm')"]
-    for i, wire in enumerate(wires):
-        wire.send(command("EVAL", f"redis.call('incr', 'n') while true do {loops[i]} end", 0) * 2)
-        said = [wire.reply() for _ in range(2)]
-        assert all("step limit exceeded" in each for each in said), said
-        said = [other.ask("GET", "n") for other in wires]
-        assert said == [b"%d" % (2 * i + 2)] * 3, said
-    news = [node.log()[len(old):] for node, old in zip(cluster.nodes, before)]
-    assert not any(word in each for each in news for word in ("term", "leader", "quarantine")), news
-    cluster.stop_all()
+    assert "server.transaction_max" in [wire.reply() for _ in range(52)][-1]
+    assert wire.ask("EVAL", "redis.call('set', 'a', 1) redis.call('setbit', 'k', 1e9, 1)", 0).startswith("OOM")
+    assert wire.ask("DBSIZE") == durable.restart().wire().ask("DBSIZE") == 0

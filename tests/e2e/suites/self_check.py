@@ -81,7 +81,7 @@ def test_a_follower_and_then_a_leader_are_healed_under_load(scene):
     cluster.stop_all()
 
 
-def test_the_command_is_named_and_the_copy_serves_nobody(scene):
+def test_the_key_is_named_and_the_copy_serves_nobody(scene):
     cluster = start(scene, 0)
     node = cluster.nodes[(leader(cluster) + 1) % 3]
     flip(node)
@@ -96,7 +96,7 @@ def test_the_command_is_named_and_the_copy_serves_nobody(scene):
             assert said == VALUE + b"!" or str(said).startswith("MOVED"), said
             return counted(node, "reinstalls")
         until(healed, "the node to be reinstalled", 60)
-    assert re.search(r"the checksum of entry \d+ \(append victim\) differs", await_reinstall(node))
+    assert re.search(r"the checksum of entry \d+ \(change to victim\) differs", await_reinstall(node))
     cluster.stop_all()
 
 

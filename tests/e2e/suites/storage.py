@@ -220,12 +220,11 @@ def test_unreadable_value_under_a_log(scene):
         until(lambda: wire.ask("SAVE") == "OK", "a snapshot")
         assert present(wire, range(2000)) == list(range(2000))
         moody.become("get_lies")
-        # A logged command does not prefetch its values.
-        wire.send(command("EVAL", "return redis.call('RENAME', '0', 'to')", 0))
-        assert life.node.ended() == 3 and "has lost a value that the entry needs" in life.node.log()
+        # A script reads values under its lock. A failed read is an error of the script, and nothing is logged.
+        assert "IOERR" in wire.ask("EVAL", "return redis.call('RENAME', '0', 'to')", 0)
     moody.calm()
-    with life.start().wire() as wire:
-        assert wire.ask("GET", "to") == value(0)
+    with life.restart().wire() as wire:
+        assert wire.ask("MGET", 0, "to") == [value(0), None]
 
 
 def test_large_reads_hold_no_lock(scene):
@@ -283,6 +282,24 @@ def test_under_a_log(scene):
     with life.restart().wire() as wire:
         assert info(wire, "used_memory_dataset") < 2 * MEMORY and info(wire, "evicted_keys") == 0
         assert len(present(wire, range(8000))) == 8000
+
+
+@lasting(120)
+def test_members_fetch_before_an_edit(scene):
+    """The leader fetches the values of forwarded writes, and a follower fetches the values that an entry edits."""
+    cluster = Cluster(scene, persistence__sync="never", cluster__election_timeout="2s", eviction__policy="fifo")
+    for i in range(3):
+        cluster.start(i, **on_disk(scene.directory / f"values-{i}"))
+    cluster.ready().calm()
+    leader = [cluster.name(i) for i in range(3)].index(cluster.status(0)["leaders"][0])
+    with cluster.nodes[(leader + 1) % 3].wire() as wire:
+        fill(wire, range(2500))
+        for i in range(0, 2500, 25):
+            assert wire.ask("SETRANGE", i, 0, "edited") == 4000
+    for node in cluster.nodes:
+        with node.wire() as wire:
+            assert wire.ask("GETRANGE", 2475, 0, 5) == b"edited"
+            assert info(wire, "storage_locked_reads") < info(wire, "storage_reads") / 2
 
 
 @lasting(180)

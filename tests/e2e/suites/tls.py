@@ -161,8 +161,7 @@ def test_a_script_that_keeps_the_thread_can_be_killed(scene):
         assert killer.ask("CONFIG", "SET", "busy-reply-threshold", 10) == "OK"
 
         def is_killed():
-            """Returns True if the script was killed. It may instead reach its step limit first, while the PING waits.
-            """
+            """Returns True if the script was killed."""
             runner.send(command("EVAL", "while true do end", 0))
             while not select.select([runner.socket], [], [], 0.002)[0] and not killer.ask("PING").startswith("BUSY"):
                 pass
@@ -174,6 +173,18 @@ def test_a_script_that_keeps_the_thread_can_be_killed(scene):
             assert killer.reply() == b"half" and killer.ask("PING") == "PONG"
             return said == "OK"
         until(is_killed, "a script to be killed")
+
+
+def test_a_new_connection_can_kill_a_script(scene):
+    ca = Authority(scene)
+    node = ca.node(server__threads=1, server__script_busy_after="1ms", tls__clients="optional")
+    runner = node.wire()
+    for i, tls in enumerate((ca.client(), None)):
+        runner.send(command("EVAL", f"redis.log(redis.LOG_WARNING, 'spinning ' .. {i}) while true do end", 0))
+        node.wait_log(f"spinning {i}")
+        with node.wire(tls=tls) as killer:
+            assert killer.ask("SCRIPT", "KILL") == "OK" and "killed by user" in runner.reply()
+            assert killer.ask("ECHO", "after") == b"after"
 
 
 def test_the_refusal_of_one_too_many_is_encrypted(scene):

@@ -89,9 +89,9 @@ def nothing_is_built_beyond_the_limit(scene, start):
         assert wire.ask("EXISTS", "bystander") == 1 and info(wire, "evicted_keys") == 0
 
 
-@on(durable, durable_in_groups, clustered)
+@on(in_memory, durable, durable_in_groups, clustered)
 def what_is_filled_and_multiplied_at_once_is_bounded(scene, start):
-    """The leader cannot estimate the memory of these commands in advance, because their source is still empty."""
+    """A dry run cannot estimate the memory of these commands, because their source is still empty."""
     members = [f"{k:01000}" for k in range(300)]
     node = start(storage__max_memory=LIMIT)
     with node.wire(limit_s=60) as wire:
@@ -103,8 +103,8 @@ def what_is_filled_and_multiplied_at_once_is_bounded(scene, start):
             wire.ask("FLUSHALL")
             targets = [f"to{i}" for i in range(100)]
             said = ask_all(wire, [("MULTI",), fill, *map(build, targets), ("EXISTS", *targets), ("EXEC",)])[-1]
-            n = said[-1]
-            assert 3 <= n <= 7 and [is_oom(one) for one in said[1:-1]] == [False] * n + [True] * (100 - n), build("to")
+            assert not any(map(is_oom, said[1:-1])), build("to")
+            until(lambda: info(wire, "used_memory_dataset") <= LIMIT, "the excess to be evicted")
             assert not is_oom(wire.ask(*build("again")))
 
 
@@ -113,9 +113,11 @@ def test_replay_builds_what_was_built_whatever_the_limit_is_now(scene):
     with node.start().wire(limit_s=60) as wire:
         ask_all(wire, [("MULTI",), ("SADD", "from", *(f"{k:01000}" for k in range(300))),
                        *(("SUNIONSTORE", f"to{i}", "from") for i in range(100)), ("EXEC",)])
+        until(lambda: info(wire, "used_memory_dataset") <= LIMIT, "the excess to be evicted")
+        keys = sorted(wire.ask("KEYS", "*"))
     node.kill()
     with node.start(storage__max_memory=LIMIT * 100).wire() as wire:
-        assert wire.ask("DBSIZE") == 8
+        assert 0 < len(keys) < 100 and sorted(wire.ask("KEYS", "*")) == keys
 
 
 @on(in_memory, durable)

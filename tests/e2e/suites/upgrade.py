@@ -1,16 +1,20 @@
-"""This suite tests a rolling upgrade of a cluster from the previous release, under load."""
+"""This suite tests a rolling upgrade from the previous release under load, and the upgrade that needs a full stop."""
 import os
 import pathlib
 import subprocess
 
 from kit import where
 from kit.cluster import Clients, Cluster, kill_the_leader, lead
-from kit.durable import ask_all
+from kit.durable import Durable, ask_all
 from kit.runner import Skip, lasting, long
 from kit.until import until
+from kit.wire import command
 from suites.failover import Survivors, pipeline
+from suites.old_data import REFUSAL, TIMEOUTS
+from suites.plugins_data import assert_refused
 
 PREVIOUS_RELEASE = where.SOURCE / "tests" / "fixtures" / "previous-release"
+LAST_WITH_COMMANDS = "560a489755c1b87c0575286657acd8c79b5011d5"  # The last release that replicated commands.
 LIBRARY = "#!lua name=kept\nredis.register_function('size', function(keys) return redis.call('HLEN', keys[1]) end)"
 
 
@@ -21,13 +25,20 @@ def previous_commit():
 
 
 def previous_program():
-    """Returns the previous release's program: LOOMCACHE_PREVIOUS, or else a build from the repository's history."""
-    if "LOOMCACHE_PREVIOUS" in os.environ:
+    """Returns the program from which a rolling upgrade starts.
+
+    No release can run beside LAST_WITH_COMMANDS. While that is the previous release, this build takes its place.
+    """
+    return where.program() if previous_commit() == LAST_WITH_COMMANDS else program_of(previous_commit())
+
+
+def program_of(commit):
+    """Returns a build from the repository's history, or LOOMCACHE_PREVIOUS if commit is the previous release."""
+    if "LOOMCACHE_PREVIOUS" in os.environ and commit == previous_commit():
         return pathlib.Path(os.environ["LOOMCACHE_PREVIOUS"])
-    commit = previous_commit()
     if subprocess.run(["git", "cat-file", "-e", commit], cwd=where.SOURCE, capture_output=True, check=False).returncode:
-        raise Skip(f"this checkout lacks commit {commit}, which {PREVIOUS_RELEASE.name} names: fetch the whole "
-                   "history, or name the previous release's program in LOOMCACHE_PREVIOUS")
+        raise Skip(f"this checkout lacks commit {commit}: fetch the whole history, or name the previous release's "
+                   "program in LOOMCACHE_PREVIOUS")
     # Each commit needs its own directory, because the build globs for sources.
     source = where.work() / f"previous-{commit[:12]}"
     source.mkdir(exist_ok=True)
@@ -78,7 +89,7 @@ def test_node_by_node(scene):
                     cluster.ready()
     clients.check()
     with cluster.calm().nodes[0].wire() as wire:
-        until(lambda: wire.ask("DELEX", "lasting") == 1, "the new peer protocol to be active")
+        assert wire.ask("DELEX", "lasting") == 1
         until(lambda: wire.ask("MEMORY", "USAGE", "kept") < 50000, "the expired field to be removed")
         assert wire.ask("FUNCTION", "LOAD", LIBRARY) in ("kept", b"kept")
         assert wire.ask("FCALL", "size", 1, "kept") == wire.ask("LLEN", "list") == 2
@@ -115,4 +126,51 @@ def test_reads_and_expiry_beside_the_previous_release(scene):
             assert writer.ask("SET", "last", leader) == "OK"
             until(lambda: reader.ask("GET", "last") == b"%d" % leader, "the follower to apply the write")  # noqa: B023
     assert not any(word in node.log() for node in cluster.nodes for word in ("quarantin", "invalid"))
+    cluster.stop_all()
+
+
+def write_and_save(nodes):
+    """Follows the procedure of docs/guides/upgrading.md, while keys keep expiring."""
+    with nodes[0].wire(limit_s=60) as wire:
+        assert wire.ask("HSET", "kept", "a", 1) == 1
+        assert set(ask_all(wire, [("SET", i, 1, "PX", 1 + 10 * i) for i in range(2000)])) == {"OK"}
+    for node in nodes:
+        assert node.wire().ask("DEBUG", "SET-ACTIVE-EXPIRE", 0) == "OK"
+    for node in nodes:  # These writes follow the last removals in every group, and the reads wait for them.
+        assert node.wire(limit_s=60).ask("DEL", *(f"absent{i}" for i in range(32))) == 0
+    for node in nodes:
+        assert node.wire(limit_s=60).ask("EXISTS", *(f"absent{i}" for i in range(32))) == 0
+    for node in nodes:
+        node.wire().send(command("SHUTDOWN", "SAVE"))
+        assert node.ended() == 0
+
+
+@long
+@lasting(900)
+def test_a_node_that_logged_commands(scene):
+    old, durable = program_of(LAST_WITH_COMMANDS), Durable(scene, cluster__groups=2)
+    assert durable.start(program=old).wire().ask("SET", "s", 1) == "OK"
+    durable.stop()  # An ordinary shutdown takes no snapshot.
+    assert_refused(durable, *REFUSAL)
+    write_and_save([durable.start(program=old)])
+    with durable.start().wire() as wire:
+        assert wire.ask("GET", "s") == wire.ask("HGET", "kept", "a") == b"1"
+
+
+@long
+@lasting(900)
+def test_a_cluster_that_replicated_commands(scene):
+    old, cluster = program_of(LAST_WITH_COMMANDS), Cluster(scene, cluster__groups=2, **TIMEOUTS)
+    for i in range(3):
+        cluster.start(i, program=old)
+    write_and_save(cluster.ready().calm().nodes)
+    cluster.start(0)
+    cluster.start(1)
+    cluster.start(2, program=old)
+    until(lambda: any("Stop all nodes and upgrade them together" in node.log() for node in cluster.nodes[:2]),
+          "the old peer to be refused", 30)
+    cluster.kill(2)
+    cluster.start(2)
+    for i, node in enumerate(cluster.ready().nodes):
+        assert node.wire(limit_s=60).ask("HINCRBY", "kept", "a", 1) == 2 + i
     cluster.stop_all()

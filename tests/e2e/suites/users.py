@@ -51,7 +51,6 @@ def test_commands_keys_and_databases(scene):
         setuser(admin, "app", "-incr -eval")
         assert "'incr'" in app.ask("LOOM.ONCE", "token", "INCR", "app:1")
         assert app.ask("LOOM.ONCE", "token", "SET", "other", 1) == NO_KEY
-        assert "'eval'" in app.ask("LOOM.EVAL_FULL", "return 1", 0)
         assert "internal command" in admin.ask("LOOM.USERS", "SET", 0, 0, 0, "x") == admin.ask("LOOM.USERS", "GET", 1)
         assert app.ask("RESET") == "RESET" and app.ask("ACL", "WHOAMI") == b"default"
         assert info(admin, "acl_access_denied_db") == 2

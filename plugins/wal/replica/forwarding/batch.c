@@ -41,7 +41,6 @@ struct request *submit_queue_request(struct submit_queue *queue, struct call *ca
         return NULL;
     }
     request->logged = logged;
-    request->swaps = key == NULL && call->command->swaps_dbs;
     request->follows = call->session->waiting != SESSION_CLEAR;
     return request;
 }
@@ -97,14 +96,15 @@ struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
 
 void submit_queue_flush(struct submit_queue *queue, uint32_t i, uint64_t now_ms)
 {
-    struct request *requests = queue->batches[i].first;
+    struct request_list requests = queue->batches[i];
 
     queue->batch_bytes[i] = 0;
     group_set_remove(&queue->dirty, i);
-    if (requests == NULL) return;
+    if (requests.first == NULL) return;
     queue->batches[i] = (struct request_list){NULL, &queue->batches[i].first};
     queue->batch += 2;
-    queue->replica->sequencer->submit(queue, &queue->replica->groups[i], requests, now_ms);
+    if (queue->now_ms < now_ms) queue->now_ms = now_ms;
+    queue->replica->sequencer->submit(queue, &queue->replica->groups[i], &requests);
 }
 
 void submit_queue_add(struct submit_queue *queue, struct request *request, uint32_t group,

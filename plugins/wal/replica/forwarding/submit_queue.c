@@ -2,11 +2,11 @@
 #include "plugins/wal/replica/forwarding/submit_queue.h"
 
 #include "core/base/mem.h"
+#include "core/base/stall.h"
 #include "plugins/wal/replica/forwarding/batch.h"
-#include "plugins/wal/replica/forwarding/scatter.h"
-#include "plugins/wal/replica/forwarding/upload.h"
 #include "plugins/wal/replica/group/group.h"
 #include "plugins/wal/replica/group/housekeeping.h"
+#include "plugins/wal/replica/group/worker.h"
 #include "plugins/wal/replica/snapshot/snapshotter.h"
 
 /* Above these limits on the requests in flight, the queue reports congestion. */
@@ -44,7 +44,7 @@ struct submit_queue *submit_queue_open(struct replica *replica, struct executor 
     list_clear(&queue->done);
     list_clear(&queue->inbox);
     pthread_mutex_init(&queue->inbox_lock, NULL);
-    queue->open = true;
+    queue->open = queue->is_worker = true;
     queue->batch = 1;
     queue->index = replica->n_queues;
     replica->queues[queue->index] = queue;
@@ -117,11 +117,8 @@ static void deliver_done(struct submit_queue *queue)
             request->done = true;
             METRIC_SET(queue->n_in_flight, queue->n_in_flight - 1);
             queue->bytes_in_flight -= request->bytes;
-            if (request->origin == REQUEST_OF_UPLOAD) {
-                upload_done(queue, request);
-                continue;
-            }
-            if (request->origin == REQUEST_OF_SCATTER) request = scatter_done(queue, request);
+            if (request->origin == REQUEST_OF_UPLOAD || request->origin == REQUEST_OF_SCATTER)
+                request = r->sequencer->part_done(queue, request);
             if (request != NULL) queue->hooks.done(queue->hooks.arg, request);
         }
     }
@@ -129,15 +126,20 @@ static void deliver_done(struct submit_queue *queue)
 
 /* ---- the event-loop iteration ---------------------------------------------------------------- */
 
-/* advance_all() applies the entries that have become durable in all groups. */
+/* advance_all() releases the batches that have become durable, and does the work for which this
+ * thread was woken. */
 static void advance_all(struct submit_queue *queue)
 {
     struct replica *r = queue->replica;
-    struct group_set waiting = {{0}};
 
-    for (uint32_t i = 0; i < r->n_groups; i++)
-        if (__atomic_load_n(&r->groups[i].waiting, __ATOMIC_ACQUIRE)) group_set_add(&waiting, i);
-    group_advance(queue, waiting);
+    for (struct group *group = r->groups; group < r->groups + r->n_groups; group++) {
+        if (!__atomic_load_n(&group->waiting, __ATOMIC_ACQUIRE) &&
+            !__atomic_load_n(&group->worker.woken_ms, __ATOMIC_ACQUIRE))
+            continue;
+        stall_lock(&group->lock);
+        worker_run(queue, group);
+        pthread_mutex_unlock(&group->lock);
+    }
 }
 
 void submit_queue_set_time(struct submit_queue *queue, uint64_t now_ms) { queue->now_ms = now_ms; }
@@ -178,7 +180,8 @@ void submit_queue_run(struct submit_queue *queue)
 bool submit_queue_tick(struct submit_queue *queue, uint64_t now_ms, uint32_t budget_us)
 {
     struct replica *r = queue->replica;
-    uint32_t n = METRIC_READ(r->n_queues), n_mine = (r->n_groups + n - 1) / n;
+    uint32_t n = METRIC_READ(r->n_queues),
+             n_mine = r->cluster != NULL ? (r->n_groups + n - 1) / n : 1;
     bool has_more = false;
 
     if (!replica_ready(r)) return false;
@@ -187,7 +190,7 @@ bool submit_queue_tick(struct submit_queue *queue, uint64_t now_ms, uint32_t bud
         struct group *group = &r->groups[i];
 
         if (r->sequencer->leads(group) && replica_disk_fault(r) == DISK_FAULT_NONE)
-            has_more |= housekeeping_step(queue, group, now_ms, (budget_us + n_mine - 1) / n_mine);
+            has_more |= housekeeping_request(queue, group, (budget_us + n_mine - 1) / n_mine);
     }
     deliver_done(queue);
     if (queue->index == 0) snapshotter_start_if_due(r);

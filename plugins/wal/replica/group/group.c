@@ -1,170 +1,206 @@
-/* This file turns the requests of one group into an entry that respects the memory limit. The
- * sequencer then assigns the entry's position in the log.
- *
- *   queue:  head -> ... -> committed -> ... -> durable -> ... -> proposed (tail)
- *
- * Applied entries have been removed from the queue. */
+/* This file maintains the queue of a group's unresolved write batches (see group.h). */
 #include "plugins/wal/replica/group/group.h"
 
-#include "core/base/pack.h"
-#include "plugins/wal/replica/group/admission.h"
+#include "core/base/mem.h"
+#include "core/base/stall.h"
+#include "plugins/wal/log_entry.h"
+#include "plugins/wal/replica/state/apply.h"
 
-/* ---- the limit ------------------------------------------------------------------------------- */
+/* No batch is opened while the unresolved batches of a group use more than this much memory, or
+ * more than the group's part of 1/UNRESOLVED_PARTS of the memory limit. */
+#define UNRESOLVED_BYTES_MAX (64u << 20)
+#define UNRESOLVED_PARTS 8u
+/* In a cluster, only the worker frees a batch that uses more memory than this. */
+#define GARBAGE_BYTES_MIN (1u << 20)
+#define SPARES_MAX 4u /* The number of empty batches that are kept for their buffers. */
 
-void group_refuse(struct submit_queue *queue, struct request *request, int rc)
+void group_refuse_all(struct submit_queue *queue, struct request *requests)
 {
-    request_fail(queue, request,
-                 rc == LOOM_E_NOSPACE ? REQUEST_OVER_LIMIT
-                                      : "OOM cannot append this write to the WAL: out of memory");
+    while (requests != NULL) request_fail(queue, request_pop(&requests), REQUEST_NOT_LOGGED);
 }
 
-/* upload_abort() builds a chunk that makes every member drop the values staged for a request. No
- * client waits for this chunk. The function returns NULL if nothing is staged or memory is
- * exhausted. In the latter case the staged values expire later. */
-static struct request *upload_abort(struct submit_queue *queue, const struct request *request)
+bool group_has_capacity(const struct group *group)
 {
-    char head[STAGE_HEADS_BYTES] = {0};
-    struct pack p = pack_into(head, sizeof head);
-    struct request *chunk;
+    const struct replica *r = group->replica;
+    uint64_t part =
+        store_max_memory(r->store) / UNRESOLVED_PARTS / (r->cluster != NULL ? r->n_groups : 1);
 
-    if (request->upload == 0) return NULL;
-    pack_u64(&p, request->upload);
-    pack_u64(&p, 0);
-    pack_u64(&p, UINT64_MAX); /* An offset that leaves a gap aborts the upload. */
-    chunk = request_new_chunk(queue, slice_of(head, sizeof head));
-    if (chunk == NULL) return NULL;
-    request_in_group(chunk, group_of_partition(queue->replica, request->first_partition));
-    submit_queue_count(queue, chunk);
-    return chunk;
+    return group->unresolved_bytes <=
+           (part != 0 && part < UNRESOLVED_BYTES_MAX ? part : UNRESOLVED_BYTES_MAX);
 }
 
-/* reserve_all() reserves memory for each request and adds the request to the entry. The eviction
- * records come first in the payload. A request that does not fit is refused. */
-static void reserve_all(struct submit_queue *queue, struct group *group, struct entry *entry,
-                        struct request *requests, uint64_t now_ms)
-{
-    struct request **last = &entry->requests;
-
-    while (requests != NULL) {
-        struct request *request = request_pop(&requests);
-        struct admission admission;
-
-        if (admission_measure(queue, request, now_ms, &admission) != 0 ||
-            admission_reserve(&admission, group, entry, &entry->reservation) != 0) {
-            struct request *refused = request;
-
-            request = upload_abort(queue, refused);
-            group_refuse(queue, refused, LOOM_E_NOSPACE);
-            if (request == NULL) continue;
-        }
-        *last = request;
-        last = &request->next;
-    }
-}
-
-/* ---- proposing ------------------------------------------------------------------------------- */
-
-/* may_build() returns true if a write among the requests needs a memory quota (build_quota.h). A
- * command with a single key does not, because it has no source keys from which to build a large
- * value. */
-static bool may_build(const struct request *requests)
-{
-    while (requests != NULL && (!requests->logged || requests->hashed)) requests = requests->next;
-    return requests != NULL;
-}
-
-static bool encode_requests(struct group *group, struct entry *entry)
+bool group_open_batch(struct submit_queue *queue, struct group *group)
 {
     struct replica *r = group->replica;
-    struct record_buffer *b = &group->buffer;
-    bool any = false;
+    struct write_batch *batch =
+        group->spares != NULL ? group->spares : mem_zalloc(MEM_CONN, sizeof *batch);
 
-    if (may_build(entry->requests)) entry->quota_bytes = quota_to_propose(r->store, &entry->epochs);
-    record_quota(b, entry->quota_bytes);
-    for (const struct request *t = entry->requests; t != NULL; t = t->next) {
-        if (!t->logged && !request_is_numbered(t)) continue;
-        const struct kept_session *kept = replies_of(&group->replies, t->session_id);
+    if (batch == NULL) return false;
+    if (batch == group->spares) group->spares = batch->next, group->n_spares--;
+    *batch = (struct write_batch){.effects = batch->effects,
+                                  .epochs = epochs_load(&r->epochs),
+                                  .requests.last = &batch->requests.first,
+                                  .reads.last = &batch->reads.first,
+                                  .waiting.last = &batch->waiting.first,
+                                  .start_ms = group_timestamp(group, queue->now_ms)};
+    struct effects *fx = &batch->effects;
 
-        any = true;
-        request_encode(t, true, kept != NULL ? kept->forgotten : 0, b);
-        entry->n_swaps += t->swaps;
+    fx->store = r->store;
+    fx->log = &group->log;
+    fx->number = ++group->last_batch;
+    fx->first_partition = group->first_partition;
+    fx->n_partitions = r->cluster != NULL ? group->n_partitions : store_n_partitions(r->store);
+    fx->logs_events = r->cluster != NULL;
+    fx->ignores_limit = group->share.is_one_of_many && store_evicts(r->store);
+    log_entry_begin(fx, &batch->epochs);
+    batch->head_bytes = fx->redo.bytes;
+    group->open = batch;
+    group->open_share = group->share;
+    if (!fx->has_failed) return true;
+    group_close_batch(group);
+    return false;
+}
+
+static void batch_free(struct write_batch *batch)
+{
+    staged_free_all(batch->uploads);
+    effects_free(&batch->effects);
+    mem_free(MEM_CONN, batch);
+}
+
+/* batch_end() disposes of a batch that is not queued, and publishes that it is resolved. */
+static void batch_end(struct group *group, struct write_batch *batch)
+{
+    const struct write_batch *oldest = group->head != NULL ? group->head : group->open;
+
+    __atomic_store_n(&group->log.resolved,
+                     oldest != NULL ? oldest->effects.number - 1 : group->last_batch,
+                     __ATOMIC_RELEASE);
+    if (group->member != NULL &&
+        (batch->uploads != NULL || effects_bytes(&batch->effects) > GARBAGE_BYTES_MIN)) {
+        batch->next = group->garbage;
+        group->garbage = batch;
+        return;
     }
-    if (entry->n_swaps > 0)
-        __atomic_fetch_add(&r->swaps_in_flight, entry->n_swaps, __ATOMIC_RELAXED);
-    return any;
+    staged_free_all(batch->uploads);
+    batch->uploads = NULL;
+    if (group->n_spares == SPARES_MAX) {
+        batch_free(batch);
+        return;
+    }
+    effects_reset(&batch->effects);
+    batch->next = group->spares;
+    group->spares = batch;
+    group->n_spares++;
 }
 
-static void refuse_all(struct submit_queue *queue, struct request *requests)
+static void free_list(struct write_batch *first)
 {
-    while (requests != NULL) group_refuse(queue, request_pop(&requests), LOOM_E_NOMEM);
+    for (struct write_batch *batch; (batch = first) != NULL; batch_free(batch)) first = batch->next;
 }
 
-struct request *group_propose(struct submit_queue *queue, struct group *group,
-                              struct request *requests, uint64_t now_ms)
+bool group_free_garbage(struct group *group)
 {
-    const struct sequencer *sequencer = group->replica->sequencer;
-    struct entry *entry = entry_new();
+    struct write_batch *garbage = group->garbage;
 
-    if (entry == NULL) {
-        refuse_all(queue, requests);
+    if (garbage == NULL) return false;
+    group->garbage = NULL;
+    pthread_mutex_unlock(&group->lock);
+    free_list(garbage);
+    stall_lock(&group->lock);
+    return true;
+}
+
+struct write_batch *group_close_batch(struct group *group)
+{
+    struct write_batch *batch = group->open;
+
+    group->open = NULL;
+    if (!batch->has_entry && batch->requests.first == NULL) {
+        batch_end(group, batch);
         return NULL;
     }
-    entry->timestamp_ms = group_timestamp(group, now_ms);
-    entry->epochs = epochs_load(&group->replica->epochs);
-    record_begin(&group->buffer, entry->timestamp_ms);
-    record_epochs(&group->buffer, &entry->epochs);
-    reserve_all(queue, group, entry, requests, entry->timestamp_ms);
-    bool kept = group_keep_keys(group, entry), any = encode_requests(group, entry);
+    batch->bytes += effects_bytes(&batch->effects);
+    group->unresolved_bytes += batch->bytes;
+    *group->tail = batch;
+    group->tail = &batch->next;
+    __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE);
+    return batch;
+}
 
-    if (!kept || group->buffer.failed) {
-        refuse_all(queue, group_put_back(group, entry));
-    } else if (any || entry->n_keys > 0) {
-        int rc = sequencer->append(group, entry);
+void group_drop_batch(struct group *group)
+{
+    struct write_batch *batch = group->head;
 
-        if (rc == LOOM_E_BUSY || rc == LOOM_E_STATE) return group_put_back(group, entry);
-        if (rc != 0) refuse_all(queue, group_put_back(group, entry));
-    } else if (entry->requests != NULL) {
-        sequencer->append_reads(queue, group, entry);
-    } else {
-        entry_free(entry);
+    if ((group->head = batch->next) == NULL) group->tail = &group->head;
+    group->unresolved_bytes -= batch->bytes;
+    batch_end(group, batch);
+}
+
+void group_release_batch(struct submit_queue *queue, struct group *group)
+{
+    struct write_batch *batch = group->head;
+    struct request *requests = batch->requests.first;
+
+    apply_notes(group, slice_of(batch->effects.notes.at, batch->effects.notes.bytes), false);
+    if (batch->local.number != 0) group->released_number = batch->local.number;
+    effects_send_held(&batch->effects);
+    group_drop_batch(group);
+    __atomic_fetch_add(&group->replica->applied, request_count(requests), __ATOMIC_RELAXED);
+    request_deliver_all(queue, requests);
+}
+
+bool group_has_changes(const struct group *group)
+{
+    for (const struct write_batch *batch = group->head; batch != NULL; batch = batch->next)
+        if (!batch->is_undone) return true;
+    return false;
+}
+
+/* undo_from() undoes the batches of a list, which is ordered from the newest. */
+static int undo_from(struct group *group, struct write_batch *newest)
+{
+    int rc = 0;
+
+    write_batch_lock(newest);
+    for (struct write_batch *batch = newest; rc == 0 && batch != NULL; batch = batch->older) {
+        rc = effects_undo(&batch->effects, &(struct effects_position){0});
+        stage_put_back(&group->stage, batch->uploads);
+        batch->uploads = NULL;
     }
-    return NULL;
+    write_batch_unlock(newest);
+    return rc;
 }
 
-void group_propose_keys(struct group *group, struct entry *entry)
+int group_undo_batches(struct group *group)
 {
-    uint64_t timestamp_ms = entry->timestamp_ms;
+    struct write_batch *newest = NULL;
 
-    if (!group_keep_keys(group, entry) || group->buffer.failed ||
-        group->replica->sequencer->append(group, entry) != 0)
-        group_put_back(group, entry);
-    /* The group's clock advances only for a timestamp that is in the log. */
-    else group_timestamp(group, timestamp_ms);
-}
-
-/* ---- applying -------------------------------------------------------------------------------- */
-
-void group_advance(struct submit_queue *queue, struct group_set set)
-{
-    struct replica *r = queue->replica;
-
-    for (uint32_t i = group_set_next(&set, 0); i != REPLICA_GROUPS_MAX;
-         i = group_set_next(&set, 0)) {
-        struct group *group = &r->groups[i];
-
-        group_set_remove(&set, i);
-        if (!__atomic_load_n(&group->waiting, __ATOMIC_ACQUIRE)) continue;
-        stall_lock(&group->lock);
-        r->sequencer->advance(queue, group, &set);
-        pthread_mutex_unlock(&group->lock);
+    for (const struct write_batch *batch = group->head; batch != NULL; batch = batch->next)
+        if (!batch->is_undone && batch->effects.n_losses > 0) return LOOM_E_STATE;
+    /* Other threads do not release a batch that is marked as undone. */
+    for (struct write_batch *batch = group->head; batch != NULL; batch = batch->next) {
+        if (batch->is_undone) continue;
+        batch->is_undone = true;
+        batch->older = newest;
+        newest = batch;
+        __atomic_fetch_add(&group->replica->n_undone, 1, __ATOMIC_RELAXED);
     }
-}
-
-void group_advance_and_unlock(struct submit_queue *queue, struct group *group)
-{
-    struct group_set more = {{0}};
-
-    group->replica->sequencer->advance(queue, group, &more);
+    if (newest == NULL) return 0;
     pthread_mutex_unlock(&group->lock);
-    if (group_set_next(&more, 0) != REPLICA_GROUPS_MAX) group_advance(queue, more);
+    int rc = undo_from(group, newest);
+
+    stall_lock(&group->lock);
+    return rc;
+}
+
+void group_free_batches(struct group *group)
+{
+    while (group->head != NULL) {
+        request_free_all(group->head->requests.first);
+        group_drop_batch(group);
+    }
+    request_free_all(group->ready.first);
+    free_list(group->spares);
+    free_list(group->garbage);
 }

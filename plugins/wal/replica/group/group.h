@@ -1,68 +1,103 @@
-/* This header declares how a group's entries are proposed, queued and applied. */
+/* A write batch is the set of requests that a group's worker (worker.h) executes together. Its
+ * effects become one log entry, and its replies and messages are held until that entry is
+ * committed.
+ *
+ *   open --seal--> sealed --propose--> proposed --commit--> released
+ *
+ * In a cluster, two more things can happen to a batch before it is released:
+ * - It is abandoned if this node stops leading. Its requests then return to their sessions. The
+ *   batch itself stays, because its entry may still be committed.
+ * - It is undone if the store must return to the committed state, for another leader's entries or
+ *   for a snapshot. If its entry is committed after that, the entry is applied as on a follower.
+ *
+ * A standalone node has one log for all groups, and keeps its batches in group 0. It undoes them
+ * only for a snapshot on a full disk. */
 #ifndef PLUGINS_WAL_REPLICA_GROUP_GROUP_H
 #define PLUGINS_WAL_REPLICA_GROUP_GROUP_H
 
-#include "plugins/wal/replica/state/apply.h"
+#include "plugins/wal/replica/state/delivery.h"
+#include "plugins/wal/replica/state/node.h"
 
-/* A multi_group is a command that spans several groups. It has one entry in each group, and it runs
- * when these entries are at the head of all their queues. */
-struct multi_group {
-    struct request *request;
-    struct group_set groups;
-    uint32_t n_groups;
-    /* Number of groups that have reached the command, and number of groups that still reference it
-     * (atomic). */
-    uint32_t n_arrived, n_left;
-    uint32_t done; /* Non-zero once the command has run (atomic). */
-    uint64_t timestamp_ms, quota_bytes;
-    struct logged_reservation reservation;
-};
-
-/* An entry holds the requests of one log entry. An entry with index 0 is not logged. It holds reads
- * that must run after the preceding entry. */
-struct entry {
-    struct entry *next;
-    /* Index in the group's log, and the WAL position after the entry. */
-    uint64_t index, position;
-    uint64_t before; /* A WAL position at or before the start of the entry. */
-    /* Raft term. In a cluster, another leader's entry may replace this entry at its index. */
-    uint64_t term;
-    uint64_t timestamp_ms, quota_bytes;
-    struct request *requests;
-    struct multi_group *multi_group;
-    /* Number of SWAPDB requests that this entry contributes to replica.swaps_in_flight. */
-    uint32_t n_swaps;
+struct write_batch {
+    struct write_batch *next;
+    struct write_batch *older; /* The next batch to undo, during an undo. */
+    struct effects effects;    /* Once the batch is sealed, effects.redo is the entry's payload. */
     struct epochs epochs;
-    bool arrived; /* True if the entry is already counted in multi_group->n_arrived. */
-    struct logged_reservation reservation;
-    int64_t share_bytes, share_items; /* The entry's part of the reservations in group->share. */
-    uint32_t n_keys;                  /* Number of keys that the entry evicts or expires. */
-    /* The records of these keys, as a separate payload for applying. */
-    struct record_buffer keys;
+    struct request_list requests; /* The executed requests whose replies wait for the commit. */
+    struct request_list reads;    /* Executed reads that wait for no batch. */
+    struct request_list waiting;  /* Executed reads that wait for batch `waiting_for`. */
+    uint64_t waiting_for;
+    struct staged *uploads;     /* The uploads that the requests have consumed. */
+    uint64_t start_ms;          /* No request of the batch ran at an earlier time. */
+    size_t head_bytes;          /* The size of the payload's header. */
+    uint64_t bytes;             /* The batch's part of group->unresolved_bytes. */
+    uint64_t session_id;        /* The forwarding session of the latest note. */
+    struct record_number local; /* The highest number among the requests of local clients. */
+    uint8_t flags;              /* The flags of the log entry. */
+    bool has_entry;             /* False if the batch holds only replies. */
+    bool is_abandoned, is_undone;
+    bool is_broken; /* True if a rollback has failed, which stops the node. */
+
+    /* The indexes of the first and the last Raft entry of the payload, or 0 until they are
+     * proposed. */
+    uint64_t first_index, index, term;
+    size_t proposed_bytes;
+    /* On a standalone node: the WAL positions of the entry and after the entry. */
+    uint64_t first_position, position;
 };
 
-/* ---- entry.c --------------------------------------------------------------------------------- */
+/* ---- write_batch.c: for the group's worker, without the group's lock
+ * -------------------------- */
 
-struct entry *entry_new(void);
-void entry_free(struct entry *entry);
+/* write_batch_execute() executes requests in order. It returns the requests that it has left
+ * because the batch is full. */
+struct request *write_batch_execute(struct submit_queue *queue, struct group *group,
+                                    struct request *requests);
 
-/* The caller of the following functions holds the group's lock. group_push() appends an entry to
- * the group's queue. */
-void group_push(struct group *group, struct entry *entry);
-/* group_keep_keys() copies the eviction and expiry records from the group's buffer into the entry,
- * which needs them when it is applied. It returns false if memory is exhausted.
- * group_restore_keys() returns the victims to the eviction policy when the entry will not be
- * applied. */
-bool group_keep_keys(struct group *group, struct entry *entry);
-void group_restore_keys(struct group *group, const struct entry *entry);
-/* group_release() releases the reservations of an entry that is no longer in flight. */
-void group_release(struct group *group, struct entry *entry);
-/* group_put_back() cancels an entry that will not be applied in this form. It restores the victims,
- * frees the entry and returns its requests, which the caller then owns. */
-struct request *group_put_back(struct group *group, struct entry *entry);
-/* group_apply() applies an entry's requests to the store and delivers them to their submit
- * queues. */
-void group_apply(struct submit_queue *queue, struct group *group, struct entry *entry);
+/* write_batch_seal() completes the payload of the open batch. If memory is exhausted, it undoes the
+ * batch and gives its requests an error reply. */
+void write_batch_seal(struct submit_queue *queue, struct group *group);
+
+/* write_batch_lock() locks the partitions of a batch for an undo. */
+void write_batch_lock(const struct write_batch *batch);
+void write_batch_unlock(const struct write_batch *batch);
+
+/* ---- group.c: with the group's lock held
+ * ------------------------------------------------------ */
+
+/* group_has_capacity() returns false while the unresolved batches use too much memory to open
+ * another. */
+bool group_has_capacity(const struct group *group);
+
+/* group_open_batch() sets group->open to an empty batch. It returns false if memory is
+ * exhausted. */
+bool group_open_batch(struct submit_queue *queue, struct group *group);
+
+/* group_close_batch() ends group->open. It queues and returns the batch if it has an entry or held
+ * replies, and otherwise frees it and returns NULL. The caller has taken its reads. */
+struct write_batch *group_close_batch(struct group *group);
+
+/* group_release_batch() removes the oldest batch, which is committed. It sends the batch's messages
+ * and delivers its requests. group_drop_batch() removes it without doing so. */
+void group_release_batch(struct submit_queue *queue, struct group *group);
+void group_drop_batch(struct group *group);
+
+/* group_undo_batches() takes back the changes of all queued batches. The caller is the group's
+ * worker, and the lock is released meanwhile.
+ * Errors: LOOM_E_STATE, with nothing changed, if a batch has no undo. After any other error the
+ * group's data must not be used. */
+int group_undo_batches(struct group *group);
+
+/* group_free_garbage() frees group->garbage, and returns false if there is none. The caller is the
+ * group's worker, and the lock is released meanwhile. */
+bool group_free_garbage(struct group *group);
+
+/* group_has_changes() returns true if the store holds changes of a queued batch. */
+bool group_has_changes(const struct group *group);
+
+/* group_free_batches() frees all batches and their requests when the node stops. */
+void group_free_batches(struct group *group);
+
 /* group_applied() records that the log has been applied up to index. */
 static inline void group_applied(struct group *group, uint64_t index)
 {
@@ -70,34 +105,8 @@ static inline void group_applied(struct group *group, uint64_t index)
     METRIC_ADD(group->n_entries, 1);
     __atomic_fetch_add(&group->replica->entries_since_snapshot, 1, __ATOMIC_RELAXED);
 }
-/* A key_removal is the argument of the callback group_record_removal(), which appends the record of
- * an evicted or expired key to the group's buffer. */
-struct key_removal {
-    struct group *group;
-    struct entry *entry;
-    enum record_kind kind;
-};
-void group_record_removal(void *arg, const struct loom_key *key);
 
-/* ---- group.c: with the group's lock held ----------------------------------------------------- */
-
-/* group_propose() builds one entry from the requests and appends it to the log. In a cluster, it
- * returns the requests if this node cannot propose them at the moment. Otherwise it returns
- * NULL. */
-struct request *group_propose(struct submit_queue *queue, struct group *group,
-                              struct request *requests, uint64_t now_ms);
-/* group_refuse() completes a request with the error reply for rc, which is LOOM_E_NOSPACE or
- * LOOM_E_NOMEM. */
-void group_refuse(struct submit_queue *queue, struct request *request, int rc);
-/* group_propose_keys() proposes an entry that contains only the eviction and expiry records in the
- * group's buffer. */
-void group_propose_keys(struct group *group, struct entry *entry);
-/* group_advance_and_unlock() commits and applies the durable entries, and then releases the group's
- * lock. */
-void group_advance_and_unlock(struct submit_queue *queue, struct group *group);
-
-/* group_advance() commits and applies the durable entries of the groups in set, and of any groups
- * that wait for them. It takes the groups' locks itself. */
-void group_advance(struct submit_queue *queue, struct group_set set);
+/* group_refuse_all() completes requests with the error for exhausted memory. */
+void group_refuse_all(struct submit_queue *queue, struct request *requests);
 
 #endif

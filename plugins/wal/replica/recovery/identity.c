@@ -15,7 +15,6 @@
 #include "core/base/mem.h"
 #include "core/base/random.h"
 #include "plugins/wal/files/segment.h"
-#include "plugins/wal/replica/placement/members.h"
 #include "plugins/wal/replica/recovery/identity.h"
 #include "plugins/wal/replica/recovery/unusable_snapshots.h"
 
@@ -62,6 +61,16 @@ static int identity_parse(struct replica *r, const char *path, char *text, struc
     return 0;
 }
 
+uint32_t identity_peek_groups(struct disk *disk, const char *dir)
+{
+    char text[FILE_BYTES + 1] = "";
+    unsigned groups = 0;
+
+    if (disk_read_file(disk, dir, FILE_NAME, text, FILE_BYTES) > 0)
+        sscanf(text, "loomcache node 1\nuuid %*32s\ngroups %u", &groups);
+    return groups <= REPLICA_GROUPS_MAX ? groups : 0;
+}
+
 /* ---- writing --------------------------------------------------------------------------------- */
 
 int identity_write(struct replica *r, uint32_t n_groups, struct error *error)
@@ -84,8 +93,10 @@ int identity_write(struct replica *r, uint32_t n_groups, struct error *error)
 static int read_membership_table(void *arg, uint16_t group, struct slice records, uint64_t n,
                                  struct error *error)
 {
+    (void)arg;
     (void)group;
-    return n == 1 ? members_decode(records, arg, error) : LOOM_E_CORRUPT;
+    (void)error;
+    return snapshot_is_membership(records, n) ? 0 : LOOM_E_CORRUPT;
 }
 
 /* is_membership_group() returns true if the second group of a two-group snapshot is a cluster's
@@ -93,15 +104,9 @@ static int read_membership_table(void *arg, uint16_t group, struct slice records
 static bool is_membership_group(const struct replica *r, const struct snapshot_found *found)
 {
     const struct snapshot_file *file = snapshot_manifest_file(found, 1);
-    struct members *members;
-    bool decoded;
 
     if (file == NULL || file->n_records == 0) return r->n_groups == 1;
-    members = mem_zalloc(MEM_OTHER, sizeof *members);
-    decoded = members != NULL &&
-              snapshot_load(r->disk, r->dir, found, 1, read_membership_table, members, NULL) == 0;
-    mem_free(MEM_OTHER, members);
-    return decoded;
+    return snapshot_load(r->disk, r->dir, found, 1, read_membership_table, NULL, NULL) == 0;
 }
 
 /* data_groups() returns the number of data groups in a snapshot. The snapshot of a cluster node has

@@ -14,10 +14,9 @@
 #include "core/base/mem.h"
 #include "plugins/wal/checkpoint_load.h"
 #include "plugins/wal/replica/group/group.h"
-#include "plugins/wal/replica/group/membership_table.h"
-#include "plugins/wal/replica/recovery/history.h"
 #include "plugins/wal/replica/recovery/unusable_snapshots.h"
 #include "plugins/wal/replica/snapshot/snapshotter.h"
+#include "plugins/wal/replica/state/apply.h"
 
 #define LOAD_THREADS_MAX 8
 
@@ -31,7 +30,7 @@ struct past {
 
 struct recovery {
     struct replica *r;
-    struct past past[CLUSTER_GROUPS_MAX];
+    struct past past[REPLICA_GROUPS_MAX + 1];
     /* A cluster node uses this instead of `past`. NULL on a standalone node. */
     struct history *history;
     struct applier *applier;
@@ -85,7 +84,7 @@ static int load_block(void *arg, uint16_t group, struct slice records, uint64_t 
     int rc = check_cancelled(r, error);
 
     if (rc == 0 && group == r->n_groups)
-        return r->cluster != NULL ? membership_table_load(r->cluster, records, error) : 0;
+        return r->cluster != NULL ? r->sequencer->section->load(r->cluster, records, error) : 0;
     if (rc == 0) rc = checkpoint_load(r->store, records, n, load_section, &r->groups[group], error);
     if (rc == 0)
         set_progress(r, REPLICA_LOADING,
@@ -156,7 +155,8 @@ static int adopt_snapshot(struct recovery *recovery, const struct snapshot_found
                               .skip = g->index,
                               .config = g->index > 0};
         if (rc == 0 && recovery->history != NULL && g->index > 0)
-            rc = history_begin(recovery->history, g, is_from_other_node(r, found), error);
+            rc = r->sequencer->history->begin(recovery->history, g, is_from_other_node(r, found),
+                                              error);
     }
     recovery->position = found->cut.position;
     recovery->stamp_ms = found->cut.timestamp_ms;
@@ -236,7 +236,7 @@ static int replay_entry(struct recovery *recovery, const struct wal_frame *frame
                         struct error *error)
 {
     struct past *past = &recovery->past[frame->group];
-    uint64_t n = 0, stamp_ms = 0;
+    struct applied applied = {0};
     int rc = 0;
 
     if (frame->index <= past->skip) return 0;
@@ -252,10 +252,13 @@ static int replay_entry(struct recovery *recovery, const struct wal_frame *frame
                          frame->group, frame->index);
     applier_set_group(recovery->applier, &recovery->r->groups[frame->group], false);
     if (frame->type == RAFT_COMMAND)
-        rc = applier_run(recovery->applier, frame->payload, &stamp_ms, &n, error);
+        rc = applier_run(recovery->applier, frame->payload, &applied, error);
+    if (rc == 0 && applied.mismatches != 0)
+        rc = error_set(error, LOOM_E_CORRUPT,
+                       "corrupt WAL: a record does not match the value that it changes");
     /* Each group has its own timestamps, so the last entry in the WAL does not always have the
      * newest. */
-    if (stamp_ms > recovery->stamp_ms) recovery->stamp_ms = stamp_ms;
+    if (applied.timestamp_ms > recovery->stamp_ms) recovery->stamp_ms = applied.timestamp_ms;
     if (rc != 0)
         return error_wrap(error, "cannot replay group %u, entry %" PRIu64, frame->group,
                           frame->index);
@@ -264,7 +267,7 @@ static int replay_entry(struct recovery *recovery, const struct wal_frame *frame
     past->term = frame->term;
     recovery->r->groups[frame->group].n_entries++;
     METRIC_ADD(recovery->r->entries_since_snapshot, 1);
-    METRIC_ADD(recovery->r->replayed, n);
+    METRIC_ADD(recovery->r->replayed, applied.n_records);
     return 0;
 }
 
@@ -282,7 +285,8 @@ static int replay_frame(void *arg, const struct wal_frame *frame, uint64_t posit
             frame->group, recovery->r->n_groups);
     if (METRIC_READ(recovery->r->cancelled)) return check_cancelled(recovery->r, error);
     if (recovery->history != NULL)
-        return history_frame(recovery->history, frame, last, &recovery->stamp_ms, error);
+        return recovery->r->sequencer->history->frame(recovery->history, frame, last,
+                                                      &recovery->stamp_ms, error);
     switch (frame->kind) {
     case WAL_ENTRY: return replay_entry(recovery, frame, error);
     case WAL_META: past->current_term = frame->term; return 0;
@@ -411,7 +415,7 @@ static int start_groups(struct recovery *recovery, struct error *error)
         frames[n++] = entry;
         group->applied = group->commit = group->last_index = entry.index;
         group->applied_term = entry.term;
-        group->timestamp_ms = recovery->stamp_ms;
+        group_timestamp(group, recovery->stamp_ms);
         /* Saved replies can only come from a cluster's backup, and its nodes will never request
          * them. */
         replies_clear(&group->replies);
@@ -453,6 +457,8 @@ static void recovery_finished(struct recovery *recovery)
 
     METRIC_SET(r->newest_timestamp_ms, recovery->stamp_ms);
     r->sequence = recovery->sequence;
+    /* Replay borrows quota. Its unused part would make a store that is just full evict keys. */
+    store_set_limits(r->store, store_max_memory(r->store), store_max_items(r->store));
     pthread_mutex_lock(&r->status_lock);
     r->status.recovery_ms = took_ms;
     r->status.percent = 100;
@@ -473,7 +479,7 @@ int replica_recover(struct replica *r, struct error *error)
     recovery->applier = applier_open(r->store, error);
     rc = recovery->applier == NULL ? LOOM_E_NOMEM : encode_config(r, error);
     if (rc == 0 && r->cluster != NULL) {
-        recovery->history = history_open(r, recovery->applier, error);
+        recovery->history = r->sequencer->history->open(r, recovery->applier, error);
         if (recovery->history == NULL) rc = LOOM_E_NOMEM;
     }
     if (rc == 0) {
@@ -489,13 +495,13 @@ int replica_recover(struct replica *r, struct error *error)
     }
     if (rc == 0)
         rc = recovery->history != NULL
-                 ? history_start(recovery->history, &recovery->stamp_ms, error)
+                 ? r->sequencer->history->start(recovery->history, &recovery->stamp_ms, error)
                  : start_groups(recovery, error);
     /* Do this only now that all data of the skipped snapshots has been recovered. */
     if (rc == 0) quarantine_skipped(recovery);
     if (rc == 0) rc = snapshotter_open(r, error);
     if (rc == 0) recovery_finished(recovery);
-    history_close(recovery->history);
+    if (recovery->history != NULL) r->sequencer->history->close(recovery->history);
     applier_close(recovery->applier);
     mem_free(MEM_OTHER, recovery);
     /* The sync settings may have changed while the WAL was being read. */

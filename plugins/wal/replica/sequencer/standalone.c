@@ -1,139 +1,216 @@
-/* This file implements the sequencer of a standalone node. An entry gets the next index and is
+/* This file implements the sequencer of a standalone node. A batch gets the next index and is
  * committed once it is durable. If the sync policy does not wait for the disk, it is committed
  * once it has been passed to the kernel.
  *
- * The WAL has the format of a Raft group with one voter, so that the node can bootstrap a cluster
- * later. A read that follows a write on the same connection becomes an entry with index 0. Such an
- * entry is queued to preserve the order, but it is not logged. */
-#include "plugins/wal/replica/sequencer/standalone.h"
+ * The WAL has the format of Raft groups with one voter, so that the node can bootstrap a cluster
+ * later. All entries belong to group 0, whatever keys they change. */
 
+#include "core/base/stall.h"
+#include "core/command/transaction.h"
+#include "core/store/observer.h"
 #include "plugins/wal/replica/forwarding/batch.h"
+#include "plugins/wal/replica/group/housekeeping.h"
+#include "plugins/wal/replica/group/worker.h"
+#include "plugins/wal/replica/state/apply.h"
+#include "plugins/wal/replica/state/sequencer.h"
+
+/* A batch with a payload of this size may not fit on the disk, so it keeps its undo records. */
+#define UNDOABLE_BYTES_MIN (64u << 10)
 
 /* ---- commands -------------------------------------------------------------------------------- */
-
-/* groups_of() finds every group that the command may touch. It returns false if the command's keys
- * are missing or invalid. */
-static bool groups_of(struct replica *r, const struct call *call, struct group_set *ret)
-{
-    struct key_positions keys;
-
-    memset(ret, 0, sizeof *ret);
-    if (call->command->flags & COMMAND_ALL_KEYS) {
-        for (uint32_t i = 0; i < r->n_groups; i++) group_set_add(ret, i);
-        return true;
-    }
-    if (!command_key_positions(call->command, call->argc, call->argv, &keys) || keys.n == 0)
-        return false;
-    for (uint32_t i = 0; i < keys.n; i++) {
-        struct slice name = call->argv[key_positions_at(&keys, i)];
-
-        if (name.bytes > STORE_KEY_MAX) return false;
-        group_set_add(ret, group_of_slot(r, hash_slot(name.at, name.bytes))->index);
-    }
-    return true;
-}
 
 static enum execute_action standalone_propose(struct submit_queue *queue, struct call *call,
                                               const struct store_key *key, struct request **ret)
 {
-    struct replica *r = queue->replica;
-    bool exec = call_is_exec(call), logged = exec || (call->command->flags & COMMAND_WRITE);
-    struct group_set groups = {{0}};
-    struct request *request;
+    bool is_exec = call_is_exec(call);
+    bool writes =
+        (is_exec ? transaction_flags(call->session) : call->command->flags) & COMMAND_WRITE;
+    struct group_set groups;
     char why[400];
 
     if (call->command->flags & COMMAND_WATCHES) return EXECUTE_NOW;
-    if (key != NULL) group_set_add(&groups, group_of_partition(r, key->partition->index)->index);
-    else if (!exec && !groups_of(r, call, &groups)) return here_or_held(call);
-    if (!logged && group_set_count(&groups) != 1) return EXECUTE_HOLD;
-    const char *refusal = logged ? replica_refusal(r, why, sizeof why) : NULL;
+    const char *refusal = writes ? replica_refusal(queue->replica, why, sizeof why) : NULL;
 
     if (refusal != NULL) return submit_queue_refuse(queue, call, refusal, ret);
-    request = exec ? submit_queue_exec(queue, call, &groups)
-                   : submit_queue_request(queue, call, key, ret);
+    struct request *request = is_exec ? submit_queue_exec(queue, call, &groups)
+                                      : submit_queue_request(queue, call, key, ret);
+
     if (request == NULL) return EXECUTE_TAKEN;
+    request->logged = writes;
     submit_queue_count(queue, *ret = request);
-    if (key != NULL || group_set_count(&groups) == 1) {
-        submit_queue_add(queue, request, group_set_next(&groups, 0), call->now_ms);
-        return EXECUTE_TAKEN;
-    }
-    /* Requests that were batched earlier must be ordered before this command. */
-    for (uint32_t i = 0; i < r->n_groups; i++)
-        if (group_set_has(&groups, i)) submit_queue_flush(queue, i, call->now_ms);
-    multi_group_propose(queue, request, &groups, call->now_ms);
+    submit_queue_add(queue, request, 0, call->now_ms);
     return EXECUTE_TAKEN;
 }
 
 static void standalone_submit(struct submit_queue *queue, struct group *group,
-                              struct request *requests, uint64_t now_ms)
+                              struct request_list *requests)
 {
+    /* A worker that has been busy has an old time, which must not be used for these requests. */
+    group_timestamp(group, queue->now_ms);
     stall_lock(&group->lock);
-    group_propose(queue, group, requests, now_ms);
-    group_advance_and_unlock(queue, group);
+    *group->ready.last = requests->first;
+    group->ready.last = requests->last;
+    worker_run(queue, group);
+    pthread_mutex_unlock(&group->lock);
 }
 
-/* ---- entries --------------------------------------------------------------------------------- */
+/* ---- batches --------------------------------------------------------------------------------- */
 
-static int standalone_append(struct group *group, struct entry *entry)
+/* append_batch() writes the open batch to the WAL. A failure of the WAL stops the node, and the
+ * batch is then never committed. */
+static void append_batch(struct group *group, struct write_batch *batch)
 {
-    struct wal *log = group->replica->log;
-    struct wal_frame frame = standalone_frame(group);
-    uint64_t before = wal_position(log), position = wal_append_deferred(log, &frame, 1);
+    struct wal_frame frame = {.kind = WAL_ENTRY,
+                              .type = RAFT_COMMAND,
+                              .group = group->index,
+                              .index = batch->index = group->last_index + 1,
+                              .term = group->applied_term,
+                              .payload =
+                                  slice_of(batch->effects.redo.at, batch->effects.redo.bytes)};
 
-    if (position == 0) return LOOM_E_IO;
-    standalone_push(group, entry, before, position);
-    return 0;
+    batch->position = wal_append_deferred(group->replica->log, &frame, 1);
+    batch->first_position = frame.position;
+    if (batch->position == 0) batch->position = UINT64_MAX;
 }
 
-static void standalone_append_reads(struct submit_queue *queue, struct group *group,
-                                    struct entry *entry)
+/* execute_open() fills the open batch. It returns the requests that did not fit in the batch. */
+static struct request *execute_open(struct submit_queue *queue, struct group *group,
+                                    struct request *requests, uint32_t housekeeping_us,
+                                    bool follows_undoable)
 {
-    (void)queue;
-    group_push(group, entry);
-}
+    struct write_batch *batch = group->open;
 
-static void standalone_advance(struct submit_queue *queue, struct group *group,
-                               struct group_set *more)
-{
-    uint64_t durable = wal_stored_position(group->replica->log);
-
-    for (struct entry *entry; (entry = group->head) != NULL;) {
-        if (entry->index > group->commit) {
-            if (entry->position > durable) return;
-            group->commit = entry->index;
-        }
-        if (entry->multi_group == NULL) group_apply(queue, group, entry);
-        else if (!multi_group_apply(queue, entry, more)) return;
-        if (entry->index != 0) group_applied(group, entry->index);
-        group->head = entry->next;
-        entry_free(entry);
+    if (housekeeping_us != 0) housekeeping_execute(group, housekeeping_us - 1);
+    requests = write_batch_execute(queue, group, requests);
+    write_batch_seal(queue, group);
+    if (batch->has_entry && !follows_undoable && batch->effects.redo.bytes < UNDOABLE_BYTES_MIN) {
+        effects_drop_undo(&batch->effects);
+        batch->effects.n_losses++;
     }
-    group->tail = &group->head;
-    __atomic_store_n(&group->waiting, 0, __ATOMIC_RELEASE);
+    if (batch->has_entry) append_batch(group, batch);
+    request_deliver_all(queue, batch->reads.first);
+    *batch->requests.last = batch->waiting.first;
+    return requests;
+}
+
+/* redo_oldest() applies the oldest batch again, which was undone for a snapshot. It returns false
+ * while the batch is not durable. */
+static bool redo_oldest(struct group *group)
+{
+    struct write_batch *batch = group->head;
+    const struct slice payload = slice_of(batch->effects.redo.at, batch->effects.redo.bytes);
+    struct error error;
+
+    if (batch->position > wal_stored_position(group->replica->log)) return false;
+    pthread_mutex_unlock(&group->lock);
+    struct applier *applier = applier_open(group->replica->store, &error);
+    int rc = applier != NULL ? 0 : LOOM_E_NOMEM;
+
+    store_writer.is_muted = true;
+    if (rc == 0) applier_set_group(applier, group, false);
+    if (rc == 0 && batch->has_entry)
+        rc = applier_run(applier, payload, &(struct applied){0}, &error);
+    store_writer.is_muted = false;
+    applier_close(applier);
+    stall_lock(&group->lock);
+    if (rc != 0) {
+        batch->position = UINT64_MAX;
+        replica_broken(group->replica, &error);
+    }
+    batch->is_undone = rc != 0;
+    return rc == 0;
+}
+
+static bool has_undoable(const struct group *group)
+{
+    if (group->head == NULL) return false;
+    const struct write_batch *newest =
+        (const void *)((const char *)group->tail - offsetof(struct write_batch, next));
+
+    return newest->effects.n_losses == 0;
+}
+
+static bool standalone_work(struct submit_queue *queue, struct group *group)
+{
+    struct request_list taken = group->ready;
+    uint32_t housekeeping_us = group->housekeeping_us;
+
+    if (group->head != NULL && group->head->is_undone) return redo_oldest(group);
+    if ((taken.first == NULL && housekeeping_us == 0) || !group_has_capacity(group)) return false;
+    group->ready = (struct request_list){NULL, &group->ready.first};
+    group->housekeeping_us = 0;
+    if (!group_open_batch(queue, group)) {
+        group_refuse_all(queue, taken.first);
+        return false;
+    }
+    bool follows_undoable = group->unresolved_bytes >= UNDOABLE_BYTES_MIN && has_undoable(group);
+
+    pthread_mutex_unlock(&group->lock);
+    struct request *left =
+        execute_open(queue, group, taken.first, housekeeping_us, follows_undoable);
+
+    stall_lock(&group->lock);
+    if (group->open->has_entry) group->last_index++;
+    group_close_batch(group);
+    if (left == NULL) return true;
+    if ((*taken.last = group->ready.first) == NULL) group->ready.last = taken.last;
+    group->ready.first = left;
+    return true;
+}
+
+static void standalone_advance(struct submit_queue *queue, struct group *group)
+{
+    uint64_t stored = wal_stored_position(group->replica->log);
+
+    while (group->head != NULL && group->head->position <= stored) {
+        if (group->head->is_undone) {
+            worker_wake(group);
+            return;
+        }
+        if (group->head->index != 0) group_applied(group, group->commit = group->head->index);
+        group_release_batch(queue, group);
+    }
+    if (group->head == NULL) __atomic_store_n(&group->waiting, 0, __ATOMIC_RELEASE);
+    else if (group->head->is_undone) return;
+    if (group->ready.first != NULL && group_has_capacity(group)) worker_wake(group);
 }
 
 /* ---- checkpoints ----------------------------------------------------------------------------- */
 
-/* A multi-group command that has run counts as applied in all of its groups, even if its entry is
- * still in a group's queue. */
+/* A checkpoint may include batches that are not durable yet, because the WAL is flushed before the
+ * snapshot is used. On a full disk, however, that flush may need the space that only the snapshot
+ * can free. The batches are then undone if possible, and applied again once they are durable. */
+static bool standalone_settle(struct group *group, bool may_undo)
+{
+    struct error error;
+
+    if (group->head == NULL || wal_accepts(group->replica->log)) return true;
+    if (!may_undo) return false;
+    int rc = group_undo_batches(group);
+
+    if (rc == 0 || rc == LOOM_E_STATE) return true;
+    error_set(&error, rc, "cannot roll back writes for a snapshot: %s. Restart the node",
+              error_name(rc));
+    replica_broken(group->replica, &error);
+    return false;
+}
+
 static uint64_t standalone_position(struct group *group, struct snapshot_group *ret)
 {
     const struct replica *r = group->replica;
-    const struct entry *e = group->head;
+    const struct write_batch *left_out = group->head;
 
-    *ret = (struct snapshot_group){.group = group->index,
-                                   .index = group->applied,
-                                   .term = group->applied_term,
-                                   .config_index = 1,
-                                   .config = slice_of(r->config_payload, r->config_bytes),
-                                   .current_term = group->applied_term,
-                                   .vote = r->self};
-    for (; e != NULL && e->multi_group != NULL &&
-           __atomic_load_n(&e->multi_group->done, __ATOMIC_ACQUIRE);
-         e = e->next)
-        ret->index = e->index;
-    while (e != NULL && e->index == 0) e = e->next;
-    return e != NULL ? e->before : UINT64_MAX;
+    while (left_out != NULL && !(left_out->is_undone && left_out->has_entry))
+        left_out = left_out->next;
+    *ret =
+        (struct snapshot_group){.group = group->index,
+                                .index = left_out != NULL ? left_out->index - 1 : group->last_index,
+                                .term = group->applied_term,
+                                .config_index = 1,
+                                .config = slice_of(r->config_payload, r->config_bytes),
+                                .current_term = group->applied_term,
+                                .vote = r->self};
+    return left_out != NULL ? left_out->first_position : UINT64_MAX;
 }
 
 static int standalone_checkpointed(struct group *group, const struct snapshot_group *at,
@@ -149,7 +226,9 @@ static uint64_t standalone_wal_needed(const struct group *group)
     return UINT64_MAX;
 }
 
-static bool standalone_always(const struct group *group)
+static bool standalone_leads(const struct group *group) { return group->index == 0; }
+
+static bool standalone_applies(const struct group *group)
 {
     (void)group;
     return true;
@@ -157,11 +236,11 @@ static bool standalone_always(const struct group *group)
 
 const struct sequencer sequencer_standalone = {.propose = standalone_propose,
                                                .submit = standalone_submit,
-                                               .leads = standalone_always,
-                                               .applies = standalone_always,
-                                               .append = standalone_append,
-                                               .append_reads = standalone_append_reads,
+                                               .leads = standalone_leads,
+                                               .applies = standalone_applies,
                                                .advance = standalone_advance,
+                                               .work = standalone_work,
+                                               .settle = standalone_settle,
                                                .position = standalone_position,
                                                .checkpointed = standalone_checkpointed,
                                                .wal_needed = standalone_wal_needed};

@@ -5,9 +5,15 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
-#include "plugins/wal/replica/group/member.h"
+#include "plugins/wal/replica/group/worker.h"
 
 #define CONFIG_BYTES 8192u /* This exceeds the size of any encoded Raft configuration. */
+
+/* Writes pause for this long while a checkpoint waits for a busy group or for a commit. The wait
+ * for a busy group doubles with every attempt. */
+#define TIMEOUT_MS 100u
+#define TIMEOUT_MAX_MS 2000u
+#define SETTLE_POLL_NS 200000
 
 static uint32_t n_all(const struct replica *r) { return r->n_groups + (r->cluster != NULL); }
 
@@ -20,8 +26,6 @@ static void drop_sections(struct capture *t, uint32_t group)
     metadata_copy_drop(&t->catalogs[group]);
     replies_copy_drop(t->replies[group]);
     t->replies[group] = NULL;
-    mem_free(MEM_BUFFER, t->versions[group].at);
-    t->versions[group].at = NULL;
 }
 
 void capture_free(struct capture *t)
@@ -56,45 +60,93 @@ static int record_positions(struct capture *t, bool *ret_loading)
     for (uint32_t i = 0; i < t->cut.n_groups && rc == 0; i++) {
         struct group *group = &r->groups[i];
 
-        if (group->member != NULL && group->member->data == DATA_LOADING) *ret_loading = true;
+        if (r->cluster != NULL && r->sequencer->section->group_is_loading(group))
+            *ret_loading = true;
         rc = record_group(t, group);
-        if (group->timestamp_ms > t->cut.timestamp_ms) t->cut.timestamp_ms = group->timestamp_ms;
+        if (group_timestamp(group, 0) > t->cut.timestamp_ms)
+            t->cut.timestamp_ms = group_timestamp(group, 0);
         t->n_entries[i] = group->n_entries;
         if (i == r->n_groups) break;
         /* Free the copies left by an earlier attempt that started no checkpoint. */
         drop_sections(t, i);
         dedup_copy(&group->dedup, &t->dedup[i]);
-        if (rc == 0)
-            rc = versions_save(&group->versions, &t->versions[i].at, &t->versions[i].bytes);
         if (rc == 0) rc = stage_copy(&group->stage, &t->stages[i]);
         if (rc == 0) rc = metadata_copy(&group->metadata, &t->catalogs[i]);
         if (rc == 0) rc = replies_copy(&group->replies, &t->replies[i]);
     }
     t->membership.bytes = t->membership.n = 0;
     if (rc == 0 && r->cluster != NULL && t->groups[r->n_groups].index != 0)
-        rc = membership_table_capture(r->cluster, &t->membership, NULL);
+        rc = r->sequencer->section->capture(r->cluster, &t->membership, NULL);
     return rc;
+}
+
+/* settle_group() waits until a group's batches are committed, and undoes them after until_ms. The
+ * caller is the group's worker. */
+static bool settle_group(struct group *group, uint64_t until_ms)
+{
+    const struct replica *r = group->replica;
+
+    for (;; nanosleep(&(struct timespec){.tv_nsec = SETTLE_POLL_NS}, NULL)) {
+        bool is_last = r->settings.inline_snapshots || clock_boot_ms() >= until_ms;
+
+        stall_lock(&group->lock);
+        bool is_settled = r->sequencer->settle(group, is_last);
+
+        pthread_mutex_unlock(&group->lock);
+        if (is_settled || is_last) return is_settled;
+    }
+}
+
+/* pause_groups() becomes the worker of every data group, and brings their data to a position in
+ * their logs. It returns false if that fails. *ret_n groups must be released in any case. */
+static bool pause_groups(struct capture *t, uint32_t *ret_n)
+{
+    struct replica *r = t->r;
+    bool is_paused = true;
+
+    /* A reload may take long, and the other groups must not pause for it. */
+    *ret_n = 0;
+    for (uint32_t i = 0; r->cluster != NULL && i < r->n_groups; i++)
+        if (r->sequencer->section->group_is_reloading(&r->groups[i])) return false;
+    t->timeout_ms = 2 * t->timeout_ms + TIMEOUT_MS;
+    if (t->timeout_ms > TIMEOUT_MAX_MS) t->timeout_ms = TIMEOUT_MAX_MS;
+    for (; is_paused && *ret_n < r->n_groups; *ret_n += is_paused) {
+        stall_lock(&r->groups[*ret_n].lock);
+        is_paused = worker_acquire(&r->groups[*ret_n], t->timeout_ms);
+        pthread_mutex_unlock(&r->groups[*ret_n].lock);
+    }
+    uint64_t until_ms = clock_boot_ms() + TIMEOUT_MS;
+
+    for (uint32_t i = 0; is_paused && i < r->n_groups; i++)
+        is_paused = settle_group(&r->groups[i], until_ms);
+    return is_paused;
 }
 
 int capture_begin(struct capture *t, bool *ret_loading, struct error *error)
 {
     struct replica *r = t->r;
-    uint32_t n = n_all(r);
+    uint32_t n = n_all(r), n_paused;
     int rc = 0;
 
     if (t->configs == NULL) {
         t->configs = mem_alloc(MEM_OTHER, n * (size_t)CONFIG_BYTES);
         if (t->configs == NULL) rc = LOOM_E_NOMEM;
     }
-    *ret_loading = false;
+    *ret_loading = !pause_groups(t, &n_paused);
     t->cut = (struct snapshot_cut){.sequence = r->sequence + 1, .n_groups = n, .groups = t->groups};
     memcpy(t->cut.node_uuid, r->uuid, sizeof r->uuid);
     uint64_t cpu_ns = clock_thread_ns(), start_ns = clock_monotonic_ns();
 
     for (uint32_t i = 0; i < n; i++) stall_lock(&r->groups[i].lock);
-    if (rc == 0) rc = record_positions(t, ret_loading);
-    if (rc == 0 && !*ret_loading) rc = checkpoint_begin(r->store);
+    if (rc == 0 && !*ret_loading) rc = record_positions(t, ret_loading);
     for (uint32_t i = n; i > 0; i--) pthread_mutex_unlock(&r->groups[i - 1].lock);
+    /* The data still match these positions, because this thread is the worker of every group. */
+    if (rc == 0 && !*ret_loading) rc = checkpoint_begin(r->store);
+    for (uint32_t i = 0; i < n_paused; i++) {
+        stall_lock(&r->groups[i].lock);
+        worker_release(&r->groups[i]);
+        pthread_mutex_unlock(&r->groups[i].lock);
+    }
     t->held_ns = clock_monotonic_ns() - start_ns;
     t->held_cpu_ns = clock_thread_ns() - cpu_ns;
     if (rc != 0) return error_set(error, rc, "cannot start snapshot: %s", error_name(rc));
@@ -154,12 +206,9 @@ int capture_write_sections(struct capture *t, struct error *error)
             rc = write_section(t, (uint16_t)i, slice_of(head, sizeof head), body, error);
         if (rc == 0) rc = write_stage(t, (uint16_t)i, error);
         if (rc == 0) rc = write_replies(t, (uint16_t)i, error);
-        for (size_t k = 0; rc == 0 && k < t->catalogs[i].n_sections; k++)
+        for (size_t k = 0; rc == 0 && k < t->catalogs[i].n_items; k++)
             rc = write_section(t, (uint16_t)i, slice_of("", 0),
                                metadata_copy_section(&t->catalogs[i], k), error);
-        if (rc == 0 && t->versions[i].at != NULL)
-            rc = write_section(t, (uint16_t)i, slice_of("", 0),
-                               slice_of(t->versions[i].at, t->versions[i].bytes), error);
     }
     return rc;
 }

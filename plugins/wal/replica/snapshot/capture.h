@@ -22,10 +22,6 @@ struct capture {
     struct stage stages[REPLICA_GROUPS_MAX];
     struct metadata_copy catalogs[REPLICA_GROUPS_MAX];
     struct replies *replies[REPLICA_GROUPS_MAX];
-    struct capture_versions {
-        char *at; /* Serialized WATCH versions, or NULL. */
-        size_t bytes;
-    } versions[REPLICA_GROUPS_MAX];
     struct snapshot_writer *writer;
     struct checkpoint_records records;
     uint64_t started_ns, raw_bytes, expected_bytes;
@@ -33,14 +29,15 @@ struct capture {
      * time. */
     uint64_t held_ns, held_cpu_ns;
     bool checkpoint_open;
+    uint32_t timeout_ms; /* The time for which the next attempt waits for a busy group. */
 };
 
-/* capture_begin() locks all groups, records their positions and calls checkpoint_begin(). If a
- * group is partly loaded from another node's snapshot, it sets *ret_loading to true and starts no
- * checkpoint. */
+/* capture_begin() becomes the worker of all groups, records their positions and calls
+ * checkpoint_begin(). If a group is partly loaded or stays busy, it sets *ret_loading to true and
+ * starts no checkpoint. */
 int capture_begin(struct capture *t, bool *ret_loading, struct error *error);
 /* capture_write_sections() writes the state that groups keep besides their keys, as of the
- * checkpoint: LOOM.ONCE tokens, staged uploads, scripts, saved replies and WATCH versions. */
+ * checkpoint: LOOM.ONCE tokens, staged uploads, scripts and saved replies. */
 int capture_write_sections(struct capture *t, struct error *error);
 /* capture_notify_groups() notifies every group that the snapshot is durable and is now the newest.
  * It takes each group's lock. */

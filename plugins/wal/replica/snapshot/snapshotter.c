@@ -1,7 +1,7 @@
 /* This file takes snapshots in a background thread. A snapshot is one checkpoint of all groups, and
  * it is written while the data continues to change. The steps are:
  *
- * 1. Briefly lock all groups, record their positions and call checkpoint_begin().
+ * 1. Briefly pause all groups, record their positions and call checkpoint_begin().
  * 2. Visit the partitions in round-robin order with checkpoint_step() and snapshot_add().
  * 3. Call wal_flush(), because the WAL must be durable up to the checkpoint before the snapshot may
  *    be used.
@@ -14,7 +14,6 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/base/sm.h"
-#include "plugins/wal/replica/snapshot/install.h"
 #include "plugins/wal/replica/snapshot/prune.h"
 #include "plugins/wal/replica/snapshot/snapshotter_private.h"
 
@@ -152,7 +151,8 @@ static void limit_rate(struct capture *t)
     const struct replica *r = t->r;
     uint64_t rate = METRIC_READ(r->settings.snapshot_rate_bytes);
 
-    if (r->settings.inline_snapshots || (r->cluster != NULL && installs_pending(r->cluster)))
+    if (r->settings.inline_snapshots ||
+        (r->cluster != NULL && r->sequencer->section->installs_pending(r->cluster)))
         return;
     while (rate != 0 && !is_urgent(r) && !METRIC_READ(t->s->stop)) {
         uint64_t took_ms = (clock_monotonic_ns() - t->started_ns) / 1000000;
@@ -353,7 +353,8 @@ bool replica_snapshot_step(struct replica *r)
     struct snapshotter *s = r->snapshotter;
     bool taken = false;
 
-    if (s == NULL || (r->cluster != NULL && installs_loading(r->cluster))) return false;
+    if (s == NULL || (r->cluster != NULL && r->sequencer->section->installs_loading(r->cluster)))
+        return false;
     LOOM_ASSERT(r->settings.inline_snapshots);
     pthread_mutex_lock(&s->lock);
     if (s->state == SNAPSHOT_WANTED && !s->stop) taken = take_requested(s) == 0;

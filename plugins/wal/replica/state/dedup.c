@@ -210,6 +210,28 @@ void dedup_add(struct request_dedup *dedup, struct slice idempotency_key, struct
     while (dedup->n > DEDUP_ENTRIES_MAX || dedup->bytes > DEDUP_BYTES_MAX) forget_oldest(dedup);
 }
 
+void dedup_remove_newest(struct request_dedup *dedup, struct slice idempotency_key)
+{
+    size_t slot = dedup->n != 0 ? slot_find(dedup, idempotency_key) : 0;
+    const char *entry = dedup->n != 0 ? dedup->slots[slot] : NULL;
+    struct dedup_chunk *chunk = dedup->first;
+
+    if (entry == NULL) return; /* Later tokens have displaced it. */
+    slot_free(dedup, slot);
+    dedup->n--;
+    dedup->bytes -= entry_bytes(entry);
+    while ((uintptr_t)entry - (uintptr_t)chunk->at >= CHUNK_BYTES) chunk = chunk->next;
+    chunk->used = (uint32_t)(entry - chunk->at);
+    chunk_drop(chunk->next);
+    chunk->next = NULL;
+    dedup->last = chunk;
+}
+
+void dedup_forget_through(struct request_dedup *dedup, struct slice idempotency_key)
+{
+    while (dedup->slots[slot_find(dedup, idempotency_key)] != NULL) forget_oldest(dedup);
+}
+
 /* ---- copies ---------------------------------------------------------------------------------- */
 
 void dedup_copy(const struct request_dedup *dedup, struct dedup_copy *ret)

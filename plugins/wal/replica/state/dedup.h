@@ -7,15 +7,15 @@
  *            ^           ^                         ^
  *   slots    |           |                         |            hash table: token -> entry
  *
- * The table depends only on the entries of the group's log and on their timestamps. It is therefore
- * identical on every member, including a member that started from a snapshot. The age, number and
- * total size of the entries are limited, and the oldest entries are removed when any limit is
- * reached. Age is measured by the newest timestamp seen, so it never decreases.
+ * The leader logs each new token with its reply, so every member has the recent tokens, including a
+ * member that started from a snapshot. The age, number and total size of the entries are limited,
+ * and the oldest entries are removed when any limit is reached. Age is measured by the newest
+ * timestamp seen, so it never decreases.
  *
  * Entries are immutable and chunks are reference-counted. A snapshot can therefore copy the whole
  * table in constant time and read the copy later while the group continues.
  *
- * Thread: The caller holds the group's lock or is recovering the group. A copy belongs to the
+ * Thread: The caller is the group's worker or is recovering the group. A copy belongs to the
  * thread that owns it.
  * Cost: Lookup and insertion are O(1). An entry uses its token, its reply, 11 bytes of header and
  * 16 to 32 bytes of slots. A group uses at most DEDUP_BYTES_MAX plus one chunk plus 2 MiB. */
@@ -57,6 +57,11 @@ bool dedup_find(struct request_dedup *dedup, struct slice idempotency_key, uint6
  * succeeded. A reply that exceeds DEDUP_REPLY_MAX or has a NULL .at is recorded as too long. */
 int dedup_reserve(struct request_dedup *dedup);
 void dedup_add(struct request_dedup *dedup, struct slice idempotency_key, struct slice reply);
+
+/* dedup_remove_newest() takes back the latest dedup_add(), which stored this token. No copy may
+ * have been taken since. dedup_forget_through() removes a known token and all older tokens. */
+void dedup_remove_newest(struct request_dedup *dedup, struct slice idempotency_key);
+void dedup_forget_through(struct request_dedup *dedup, struct slice idempotency_key);
 
 /* ---- snapshots ----------------------------------------------------------------------------------
  *

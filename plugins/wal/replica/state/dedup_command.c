@@ -1,13 +1,13 @@
 /* This file defines the command LOOM.ONCE token COMMAND key ... and decides which commands it may
- * wrap. apply.c executes the command when its log entry is applied. */
+ * wrap. request_execute.c executes the command. */
 #include <stdio.h>
 
 #include "plugins/wal/replica/state/dedup.h"
 
 #define FIRST 2u /* Index of the argument that names the wrapped command. */
 
-/* dedup_command_run() runs only on a node without a log. With a log, the command is proposed and
- * apply.c executes it. */
+/* dedup_command_run() runs only on a node without a log. With a log, the command becomes a request,
+ * and request_execute.c executes it. */
 static void dedup_command_run(struct call *call)
 {
     call_error(call, "LOOM.ONCE requires persistence or a cluster: this node runs in memory only "

@@ -15,6 +15,17 @@ void submit_queue_wake(struct submit_queue *queue)
     pthread_mutex_unlock(&queue->inbox_lock);
 }
 
+bool submit_queue_wake_worker(struct submit_queue *queue)
+{
+    if (!METRIC_READ(queue->is_worker)) return false;
+    pthread_mutex_lock(&queue->inbox_lock);
+    bool is_open = queue->open;
+
+    if (is_open) queue->hooks.wake(queue->hooks.arg);
+    pthread_mutex_unlock(&queue->inbox_lock);
+    return is_open;
+}
+
 static void list_splice(struct request_list *list, struct request *first, struct request *last)
 {
     last->next = NULL;

@@ -33,6 +33,7 @@ struct submit_queue {
     /* True if the queue is woken whenever WAL data becomes durable, even without requests in
      * flight. */
     bool wake_always;
+    bool is_worker; /* True if the thread may become a group's worker (relaxed atomic). */
 };
 
 /* submit_queue_count() counts a request as in flight. */
@@ -40,6 +41,8 @@ void submit_queue_count(struct submit_queue *queue, const struct request *reques
 /* submit_queue_wake() wakes the queue's thread if it has requests in flight or `always` is set. Any
  * thread may call it. */
 void submit_queue_wake(struct submit_queue *queue);
+/* submit_queue_wake_worker() wakes the queue's thread and returns true if it can be a worker. */
+bool submit_queue_wake_worker(struct submit_queue *queue);
 void request_deliver(struct submit_queue *from, struct request *request);
 void request_deliver_all(struct submit_queue *from, struct request *chain);
 /* request_fail() delivers a request with the given error as its reply. */

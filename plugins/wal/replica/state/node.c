@@ -84,29 +84,44 @@ bool id_parse(const char *text, uint8_t ret[16])
 
 /* ---- groups ---------------------------------------------------------------------------------- */
 
-uint64_t group_timestamp(struct group *group, uint64_t now_ms)
+int replica_attach_logs(struct replica *r, struct error *error)
 {
-    if (now_ms > group->timestamp_ms) METRIC_SET(group->timestamp_ms, now_ms);
-    return group->timestamp_ms;
+    uint32_t n = r->cluster != NULL ? r->n_groups : 1, each = store_n_partitions(r->store) / n;
+
+    store_log_detach(&r->groups[0].log, r->store);
+    r->groups[0].log.is_writable = r->cluster == NULL;
+    for (uint32_t i = 0; i < n; i++)
+        if (store_log_attach(&r->groups[i].log, r->store, i * each, each) != 0)
+            return error_set(error, LOOM_E_NOMEM, "cannot open the WAL: out of memory");
+    return 0;
 }
 
 int group_load_section(struct group *group, struct slice section, struct error *error)
 {
     switch (section.bytes > 0 ? section.at[0] : 0) {
     case STAGE_TAG: return stage_load(&group->stage, section, error);
-    case VERSIONS_TAG: return versions_load(&group->versions, section, error);
+    case VERSIONS_TAG: return 0; /* Earlier releases replicated the versions of watched keys. */
     case METADATA_TAG: return metadata_load_section(&group->metadata, section, error);
     case REPLIES_TAG: return replies_load(&group->replies, section, error);
     default: return dedup_load(&group->dedup, section, error);
     }
 }
 
-void group_clear_sections(struct group *group)
+void group_clear_worker_sections(struct group *group)
 {
+    /* A leader may be repaired within its term, and must not give out a version twice. */
+    uint64_t versions_clock = group->versions.clock;
+
     dedup_clear(&group->dedup);
     versions_clear(&group->versions);
+    group->versions.clock = versions_clock;
     stage_clear(&group->stage);
     metadata_clear(&group->metadata);
+}
+
+void group_clear_sections(struct group *group)
+{
+    group_clear_worker_sections(group);
     replies_clear(&group->replies);
 }
 

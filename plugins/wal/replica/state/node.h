@@ -11,8 +11,8 @@
 #include "core/store/metadata.h"
 #include "core/store/versions.h"
 #include "plugins/wal/files/disk_watch.h"
-#include "plugins/wal/record.h"
-#include "plugins/wal/replica/raft/raft.h"
+#include "plugins/wal/forward_record.h"
+#include "plugins/wal/replica/raft/raft_config.h"
 #include "plugins/wal/replica/replica.h"
 #include "plugins/wal/replica/state/dedup.h"
 #include "plugins/wal/replica/state/replies.h"
@@ -55,30 +55,55 @@ struct group_share {
     /* True in a cluster with several groups, where a group never evicts for the node's excess. */
     bool is_one_of_many;
     struct levels levels;
-    int64_t reserved_bytes, reserved_items; /* Expected growth from the entries in flight. */
-    int64_t noted_bytes, noted_items;       /* The size that share_note_change() last noted. */
+    int64_t noted_bytes, noted_items; /* The size that share_note_change() last noted. */
 };
 
+/* This struct says which thread may change a group's data (group/worker.h). */
+struct worker {
+    bool is_active;
+    uint32_t queue;     /* Index of the submit queue that is woken first. */
+    uint64_t woken_ms;  /* Time of a wakeup that no thread has answered yet, or 0 (atomic). */
+    uint32_t n_waiting; /* Number of threads that wait for is_free in worker_acquire(). */
+    pthread_cond_t is_free;
+    /* These atomic members describe the running command for forwarding/slow_command.h. n_steps
+     * rises before and after each command, so it is odd while one runs. origin_node is 0 unless the
+     * command comes from a peer and is not a fast one. */
+    uint64_t n_steps, origin_node, origin_number;
+    const char *command_name;
+};
+
+#define GROUP_CLIENT_SLOTS 512u
+
+/* The lock protects Raft, the queue of batches and the kept replies. It is never held while a
+ * command runs. The members marked [worker] belong to the group's worker instead. */
 struct group {
     pthread_mutex_t lock;
     struct replica *replica;
     uint16_t index;
     uint32_t first_partition, n_partitions;
     struct raft *raft; /* The Raft engine. It is NULL on a standalone node. */
-    /* Queue of the entries that are proposed but not yet applied, in log order. */
-    struct entry *head, **tail;
+    struct worker worker;
+    /* The unresolved write batches in log order, and the batch that is being executed (group.h). */
+    struct write_batch *head, **tail, *open, *spares;
+    uint32_t n_spares;
+    struct write_batch *garbage; /* Large resolved batches that the worker must free. */
+    uint64_t last_batch, unresolved_bytes;
+    /* The highest sequence number of a local client's request that has been released (atomic). */
+    uint64_t released_number;
+    uint64_t client_batches[GROUP_CLIENT_SLOTS]; /* [worker] See write_batch.c. */
+    struct request_list ready; /* On a standalone node: the requests that wait for the worker. */
+    struct store_log log;      /* The clock and the hazards of the group's partitions. */
     uint64_t applied, applied_term, last_index;
     uint64_t commit;
-    uint64_t timestamp_ms;
-    uint64_t n_entries; /* Number of entries applied since the last snapshot. */
-    /* Index of the last entry that left expired elements for later entries (housekeeping.c). */
-    uint64_t elements_backlog_index;
-    uint32_t elements_first_partition; /* The search for expired elements starts here. */
-    /* LOOM.ONCE tokens. Like the keys in the store, they are replicated state. */
+    uint64_t n_entries;              /* Number of entries applied since the last snapshot. */
+    uint32_t housekeeping_us;        /* 1 plus the budget of the housekeeping that is due, or 0. */
+    uint32_t housekeeping_partition; /* [worker] Housekeeping continues with this partition. */
+    bool housekeeping_is_behind;     /* Relaxed atomic. */
+    /* [worker] LOOM.ONCE tokens. Like the keys in the store, they are replicated state. */
     struct request_dedup dedup;
-    struct stage stage;       /* Uploaded large values (replicated state). */
-    struct versions versions; /* Versions of watched keys (replicated state). */
-    struct record_buffer buffer;
+    struct stage stage;          /* [worker] Uploaded large values (replicated state). */
+    struct versions versions;    /* [worker] Versions of watched keys, at the leader. */
+    struct record_buffer buffer; /* For encoding forwarded commands. */
     /* Atomic flag that is 1 while the queue is not empty. In a cluster it is 1 while any entry is
      * not yet durable, reported to the engine, or applied. */
     uint64_t waiting;
@@ -90,9 +115,8 @@ struct group {
      * members. */
     struct replies replies;
     struct group_share share;
+    struct group_share open_share; /* [worker] The share when the open batch began. */
 };
-
-#define REPLICA_CHANGED_SLOTS 16384u
 
 /* The limits on the size of the WAL, which snapshot/bound.h explains. All members are relaxed
  * atomics. */
@@ -125,8 +149,9 @@ struct replica {
     uint32_t n_queues;
     /* The active command epochs. Access them with epochs_load() and epochs_raise(). */
     struct epochs epochs;
-    /* Number of SWAPDB requests that are proposed but not yet applied (atomic). */
-    uint32_t swaps_in_flight;
+    uint64_t n_undone; /* Number of write batches that were undone (atomic). */
+    /* Numbers of reloads of a group, and of reads that waited for a commit (atomic). */
+    uint64_t n_reloads, n_waiting_reads;
     uint64_t newest_timestamp_ms; /* Newest timestamp among the recovered entries (atomic). */
     /* Numbers of applied requests and of replayed entries (atomic). */
     uint64_t applied, replayed;
@@ -153,12 +178,6 @@ struct replica {
     const struct sequencer *sequencer;
     /* NULL on a standalone node. In a cluster, groups[n_groups] is the membership group. */
     struct cluster *cluster;
-    /* Index of the last entry that writes a key, by group and key hash (admission.c). The group's
-     * lock protects its slots. */
-    uint64_t changed_at[REPLICA_CHANGED_SLOTS];
-    /* For each partition, the index that must be applied before expiry resumes (housekeeping.c).
-     * The group's lock protects it. */
-    uint64_t expiry_paused_until[STORE_PARTITIONS_MAX];
 };
 
 /* replica_writes_wait() returns true while new writes must wait for a snapshot to shorten the
@@ -187,24 +206,27 @@ static inline struct group *group_of_slot(struct replica *r, uint16_t slot)
 }
 struct group_set groups_of_partitions(struct replica *r, const struct partition_set *set);
 
-/* The caller of the following group functions holds the group's lock. */
-/* group_timestamp() returns and records the timestamp of the next entry. It is now_ms, or the
- * previous entry's timestamp if that is later. */
-uint64_t group_timestamp(struct group *group, uint64_t now_ms);
-/* group_timestamp_peek() returns the time for a read. It is never earlier than the newest entry's
- * timestamp. */
-static inline uint64_t group_timestamp_peek(const struct group *group, uint64_t now_ms)
+/* group_timestamp() moves the group's clock forward to now_ms and returns it. Any thread may call
+ * it. The caller of the other group functions holds the group's lock. */
+static inline uint64_t group_timestamp(struct group *group, uint64_t now_ms)
 {
-    return now_ms > group->timestamp_ms ? now_ms : group->timestamp_ms;
+    return store_log_advance(&group->log, now_ms);
 }
 /* A group's state outside the store is saved in sections of its snapshot. group_load_section()
  * loads one section. It fails with LOOM_E_CORRUPT or LOOM_E_NOMEM. */
 int group_load_section(struct group *group, struct slice section, struct error *error);
 void group_clear_sections(struct group *group);
+/* The group's worker calls the next two functions without the group's lock.
+ * group_clear_worker_sections() clears all sections except the kept replies. */
+void group_clear_worker_sections(struct group *group);
 /* group_clear_partition() removes all keys from the group's i-th partition. */
 void group_clear_partition(struct group *group, uint32_t i);
-/* group_clear() empties all sections and partitions of the group. */
+/* group_clear() empties all sections and partitions of the group during recovery. */
 void group_clear(struct group *group);
+
+/* replica_attach_logs() gives each group of a cluster its own log. On a standalone node, all
+ * partitions share the log of group 0. Call it during initialization. */
+int replica_attach_logs(struct replica *r, struct error *error);
 
 /* replica_broken() reports an error after which the node cannot continue. It calls
  * settings.fatal(). Any thread may call it. */

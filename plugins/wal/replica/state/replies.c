@@ -6,6 +6,7 @@
 #include "core/base/mem.h"
 #include "core/base/pack.h"
 #include "core/command/pending_reply.h"
+#include "plugins/wal/replica/state/request.h"
 
 #define CHUNK_HEAD_BYTES 12u
 #define SHORT_REPLY_BYTES 256u /* A reply of at most this size is always kept. */
@@ -66,10 +67,12 @@ bool replies_find(const struct kept_session *kept, uint64_t number, struct reply
         if (kept->all[middle].number < number) low = middle + 1;
         else high = middle;
     }
-    if (low == kept->end || kept->all[low].number != number) return false;
+    if (low == kept->end || number <= kept->forgotten) return false;
     uint64_t begin = low > kept->first ? kept->all[low - 1].end : kept->cut_bytes;
 
-    reply_copy(to, &kept->bytes, begin - kept->cut_bytes, kept->all[low].end - begin);
+    if (kept->all[low].end - begin == 1) reply_error(to, REQUEST_AT_ORIGIN);
+    else if (kept->all[low].number != number) return false;
+    else reply_copy(to, &kept->bytes, begin - kept->cut_bytes, kept->all[low].end - begin);
     return true;
 }
 
@@ -125,8 +128,8 @@ void replies_add(struct replies *replies, const struct record_number *numbered,
     /* A correct leader never proposes a number that is already applied. */
     if (numbered->number <= kept->applied) return;
     kept->applied = numbered->number;
-    replies_forget(kept, reply == NULL ? numbered->number : numbered->acknowledged);
-    if (reply == NULL || numbered->number <= kept->forgotten) return;
+    replies_forget(kept, numbered->acknowledged);
+    if (numbered->number <= kept->forgotten) return;
     if (reply->failed || reply_waiting(reply) == 0 || !may_keep(kept, reply))
         reply_error(
             &kept->bytes,

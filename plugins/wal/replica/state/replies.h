@@ -7,10 +7,11 @@
  *   ... 16 17 18 | 19  21  22  25 |  26 ...        20, 23, 24: reads, or refused before logging
  *      discarded |  replies kept  |  not applied
  *
- * Every member executes every entry, so any member that becomes leader can reply to a resent
- * command. Only a leader consults this state, before it proposes. Applying never depends on it.
- * Members may therefore discard replies at different times, and the consistency check does not
- * compare them.
+ * The log holds the replies to forwarded commands, so any member that becomes leader can reply to a
+ * resent command. For the leader's own clients, it holds only the mark REPLIES_AT_ORIGIN. Only a
+ * leader consults this state, before it executes a command. Applying never depends on it. Members
+ * may therefore discard replies at different times, and the consistency check does not compare
+ * them.
  *
  * Thread: The caller holds the group's lock or is recovering the group. A copy belongs to the
  * thread that owns it.
@@ -19,11 +20,15 @@
 #define PLUGINS_WAL_REPLICA_STATE_REPLIES_H
 
 #include "core/protocol/reply.h"
-#include "plugins/wal/record.h"
+#include "plugins/wal/forward_record.h"
 
 /* The limit is twice the maximum number of nodes, because a node has a new session after each
  * restart. When the table is full, the least recently used session is removed. */
 #define REPLIES_SESSIONS_MAX 128u
+
+/* A reply of this single byte stands for all commands since the previous kept reply. Their own node
+ * executed them, and has their replies. */
+#define REPLIES_AT_ORIGIN '#'
 
 struct kept_session {
     uint64_t id;
@@ -52,7 +57,7 @@ void replies_clear(struct replies *replies);
  * The cost is linear in the number of sessions. */
 struct kept_session *replies_of(struct replies *replies, uint64_t session_id);
 /* replies_add() records that a command has been applied and keeps its reply. It discards the
- * replies that the command acknowledges. reply is NULL if the sending node already has the reply.
+ * replies that the command acknowledges.
  * An error is kept instead of a long reply that would exceed the session's share of the memory.
  * The function never fails: if memory is exhausted, it discards the session's replies. */
 void replies_add(struct replies *replies, const struct record_number *numbered,

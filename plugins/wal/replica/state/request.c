@@ -7,10 +7,8 @@
 #include "core/command/arguments.h"
 #include "core/command/transaction.h"
 #include "plugins/acl/permissions.h"
-#include "plugins/wal/record.h"
-#include "plugins/wal/replica/forwarding/forward.h"
-#include "plugins/wal/replica/forwarding/scatter.h"
-#include "plugins/wal/replica/forwarding/upload.h"
+#include "plugins/wal/forward_record.h"
+#include "plugins/wal/replica/state/delivery.h"
 #include "plugins/wal/transaction_log.h"
 
 struct request *request_new(struct submit_queue *queue, const struct call *call,
@@ -65,12 +63,10 @@ void request_set_transaction(struct request *request, struct transaction *transa
 {
     request->transaction = transaction;
     request->logged = true;
-    request->swaps = transaction_swaps(transaction);
     request->bytes += transaction_bytes(transaction);
 }
 
-void request_encode(const struct request *request, bool for_log, uint64_t acknowledged,
-                    struct record_buffer *to)
+void request_encode(const struct request *request, uint64_t acknowledged, struct record_buffer *to)
 {
     bool numbered = request_is_numbered(request);
 
@@ -83,8 +79,21 @@ void request_encode(const struct request *request, bool for_log, uint64_t acknow
     if (request->chunk_bytes != 0) record_chunk(to, request_chunk(request));
     else if (request->transaction == NULL)
         record_command(to, request->db, request->argc, request->argv);
-    else if (for_log && !numbered) transaction_encode(request->transaction, to);
-    else transaction_encode_whole(request->transaction, to);
+    else transaction_encode(request->transaction, to);
+}
+
+void request_keep_reply(struct request *request, struct reply *reply)
+{
+    static const char at_origin[] = "-" REQUEST_AT_ORIGIN "\r\n";
+    bool keeps_own = request->has_own_reply && reply->n_blobs == 0 &&
+                     slice_equal(slice_of(reply->at + reply->start, reply_waiting(reply)),
+                                 slice_of_text(at_origin));
+
+    request->has_own_reply = false;
+    if (keeps_own) return;
+    if (request->long_reply != NULL) pending_reply_clear(&request->head);
+    request->inline_reply_bytes = 0;
+    pending_reply_store_one(&request->head, reply);
 }
 
 struct request *request_new_completed(struct submit_queue *queue, struct reply *reply, bool silent)
@@ -154,9 +163,7 @@ void request_take_reply(struct request *request, struct reply *to)
 
 void request_free(struct request *request)
 {
-    if (request->origin == REQUEST_OF_SCATTER) scatter_forget(request);
-    if (request->origin == REQUEST_OF_UPLOAD) upload_forget(request);
-    if (request->origin == REQUEST_OF_PEER) forward_forget(request);
+    if (request->origin != REQUEST_OF_CLIENT) request->forget(request);
     if (request->permissions != NULL) permissions_drop(request->permissions);
     arguments_drop(request->argc, request->blobs);
     if (request->transaction != NULL) transaction_destroy(request->transaction);

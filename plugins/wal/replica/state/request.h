@@ -1,8 +1,8 @@
 /* A request is one client command on its way through the log. It holds a copy of the command and
  * later the reply.
  *
- *   created by the connection's submit queue -> batched for a group -> in an entry
- *     -> applied, possibly by another queue's thread -> delivered to its submit queue
+ *   created by the connection's submit queue -> batched for a group
+ *     -> executed, possibly by another queue's thread -> delivered to its submit queue
  *
  * Thread: The submit queue's thread owns the request while it is batched and after it is delivered.
  * In between, the thread that holds the group's lock owns it. The connection sees only the member
@@ -15,6 +15,10 @@
 struct record_buffer;
 
 #define REQUEST_OVER_LIMIT "OOM command not allowed when used memory > 'maxmemory'."
+
+#define REQUEST_NOT_LOGGED "OOM cannot append this write to the WAL: out of memory"
+/* A leader gives this reply to a resent command that its own node has executed. */
+#define REQUEST_AT_ORIGIN "UNCERTAIN the command was executed, but its reply was lost"
 
 /* The origin of a request determines the type to which its `owner` points. */
 enum request_origin {
@@ -33,6 +37,9 @@ struct request {
         };
     };
     struct request *next;
+    /* Unless the origin is REQUEST_OF_CLIENT, request_free() calls this to detach the request from
+     * its owner. */
+    void (*forget)(struct request *request);
     /* Reference to the ACL permissions for the request's scripts, or NULL if they are
      * unrestricted. */
     struct permissions *permissions;
@@ -41,7 +48,9 @@ struct request {
     bool hashed; /* True if `key` is set, which is the case for a command with one key. */
     /* True for a write. False for a read that is queued only to preserve the order. */
     bool logged;
-    bool swaps;     /* True if the request swaps databases. See replica.swaps_in_flight. */
+    /* In a cluster: true if the stored reply is from an execution on this node that was abandoned.
+     * It is the right reply if the new leader says that this execution was committed. */
+    bool has_own_reply;
     bool concludes; /* True if the result changes the client's session. See request_conclude(). */
     bool no_touch;
     /* True if the client uses tracking. The executing node then receives the client's id. */
@@ -52,6 +61,10 @@ struct request {
      * that precedes a write. */
     bool once;
     bool repeated; /* In a cluster: true if the request has been sent before and may have run. */
+    /* In a cluster: true if the request may have brought down a leader. It then gets the reply of
+     * an earlier execution or an error, but is not executed again. */
+    bool is_suspect;
+    uint32_t lost_term; /* The low bits of the term of a leader that was lost with it, or 0. */
     /* For a peer's request: true if it is the first numbered request in its message. */
     bool first_in_message;
     /* For a peer's request: true if it is returned unexecuted because this node is not the
@@ -66,9 +79,10 @@ struct request {
     uint64_t upload;
     uint64_t until_ms; /* In a cluster: deadline for finding a leader, by clock_boot_ms(). */
     uint64_t order;    /* In a cluster: position among this node's requests for the group. */
-    /* Forwarding session id and sequence number (record.h). The id is 0 until peer protocol 5 is
-     * active. */
+    /* Forwarding session id and sequence number (forward_record.h). The id is 0 on a standalone
+     * node. */
     uint64_t session_id, number;
+    uint64_t acknowledged; /* For a peer's request: as in struct record_number. */
     uint64_t term;   /* For a peer's request: the term of the leader to which it is addressed. */
     uint64_t client; /* The client's session->id. */
     uint64_t node;   /* For a peer's request: the peer's node id. */
@@ -95,7 +109,8 @@ struct request *request_new_completed(struct submit_queue *queue, struct reply *
  * for `pending`. It reads only members that do not change while another thread owns `pending`. It
  * returns NULL if memory is exhausted. */
 struct request *request_new_timeout(const struct request *pending);
-#define request_keep_reply(request, reply) pending_reply_store_one(&(request)->head, reply)
+/* request_keep_reply() moves *reply into the request, in place of any earlier reply. */
+void request_keep_reply(struct request *request, struct reply *reply);
 #define request_peek_reply(request) pending_reply_peek(&(request)->head)
 #define request_reply_starts_with(request, prefix)                                                 \
     pending_reply_starts_with(&(request)->head, prefix)
@@ -121,10 +136,13 @@ static inline bool request_is_numbered(const struct request *request)
 {
     return request->once && request->session_id != 0;
 }
-/* request_encode() appends the request's records to `to`, either for the log or for forwarding.
+static inline bool request_may_be_slow(const struct request *request)
+{
+    return request->command != NULL && !(request->command->flags & COMMAND_FAST);
+}
+/* request_encode() appends the request's records to `to` for forwarding.
  * acknowledged has the same meaning as in struct record_number. */
-void request_encode(const struct request *request, bool for_log, uint64_t acknowledged,
-                    struct record_buffer *to);
+void request_encode(const struct request *request, uint64_t acknowledged, struct record_buffer *to);
 
 /* A list of requests. An empty list is {NULL, &list.first}. */
 struct request_list {

@@ -1,4 +1,4 @@
-/* This file stages the chunks of large values until their command is applied. */
+/* This file stages the chunks of large values until their command is executed. */
 #include "plugins/wal/replica/state/stage.h"
 
 #include "core/base/blob.h"
@@ -35,6 +35,7 @@ void staged_clear(struct staged *staged)
 {
     for (uint32_t i = 0; i < staged->n; i++) loom_blob_drop(staged->values[i].blob);
     mem_free(MEM_OTHER, staged->values);
+    mem_free(MEM_OTHER, staged->named);
     *staged = (struct staged){0};
 }
 
@@ -103,8 +104,7 @@ static struct staged **find_staged(struct stage *stage, uint64_t id)
 
 static int begin_staged(struct stage *stage, struct staged **end, uint64_t id, uint64_t bytes)
 {
-    if (stage->n == STAGE_UPLOADS_MAX || bytes > STAGE_BYTES_MAX - stage->bytes)
-        return LOOM_E_LIMIT;
+    if (bytes > STAGE_BYTES_MAX) return LOOM_E_LIMIT;
     *end = mem_alloc(MEM_OTHER, sizeof **end);
     if (*end == NULL) return LOOM_E_NOMEM;
     **end = (struct staged){.id = id, .bytes = bytes};
@@ -171,7 +171,7 @@ static int stage_fragment(struct staged *staged, struct unpack *u)
     return 0;
 }
 
-int stage_put(struct stage *stage, struct slice chunk, uint64_t timestamp_ms)
+int stage_apply(struct stage *stage, struct slice chunk, uint64_t timestamp_ms)
 {
     struct unpack u = unpack_of(chunk);
     uint64_t id = unpack_u64(&u), bytes = unpack_u64(&u), offset = unpack_u64(&u);
@@ -188,7 +188,25 @@ int stage_put(struct stage *stage, struct slice chunk, uint64_t timestamp_ms)
     return rc;
 }
 
+int stage_put(struct stage *stage, struct slice chunk, uint64_t timestamp_ms)
+{
+    struct unpack u = unpack_of(chunk);
+    uint64_t id = unpack_u64(&u), bytes = unpack_u64(&u), offset = unpack_u64(&u);
+    bool is_new = !u.bad && offset == 0 && *find_staged(stage, id) == NULL;
+
+    if (is_new && (stage->n >= STAGE_UPLOADS_MAX || stage->bytes + bytes > STAGE_BYTES_MAX))
+        return LOOM_E_LIMIT;
+    return stage_apply(stage, chunk, timestamp_ms);
+}
+
 /* ---- inserting values into commands ---------------------------------------------------------- */
+
+/* This struct is a position in the values of an upload while they are inserted into commands. */
+struct stage_filling {
+    const struct staged *staged;
+    uint32_t value; /* Index of the next value to insert. */
+    uint64_t first; /* Number of the next command's first argument. */
+};
 
 static void fill_command(struct stage_filling *f, const struct command *command, uint32_t argc,
                          struct slice *argv, struct loom_blob **blobs)
@@ -223,15 +241,7 @@ static int fill_transaction(struct stage_filling *f, struct transaction *t)
     return 0;
 }
 
-struct stage_filling stage_peek(struct stage *stage, uint64_t id)
-{
-    const struct staged *staged = *find_staged(stage, id);
-    bool whole = staged != NULL && staged->end.offset == staged->bytes;
-
-    return (struct stage_filling){.staged = whole ? staged : NULL};
-}
-
-int stage_borrow(struct stage *stage, struct stage_filling *f, struct call *call)
+static int stage_borrow(struct stage *stage, struct stage_filling *f, struct call *call)
 {
     stage->argc = call->argc;
     stage->argv = mem_alloc(MEM_BUFFER, call->argc * sizeof *stage->argv);
@@ -247,16 +257,63 @@ int stage_borrow(struct stage *stage, struct stage_filling *f, struct call *call
     return 0;
 }
 
-int stage_fill(struct stage *stage, uint64_t id, struct call *call, struct transaction *t)
+struct staged *stage_take(struct stage *stage, uint64_t id)
 {
-    struct staged **at = find_staged(stage, id);
-    struct stage_filling f = stage_peek(stage, id);
-    int rc = LOOM_E_INVALID;
+    struct staged **at = find_staged(stage, id), *staged = *at;
 
-    if (*at == NULL) return rc;
-    if (f.staged != NULL) rc = t != NULL ? fill_transaction(&f, t) : stage_borrow(stage, &f, call);
-    drop_staged(stage, at);
-    return rc;
+    if (staged == NULL) return NULL;
+    *at = staged->next;
+    stage->n--;
+    stage->bytes -= staged->bytes;
+    staged->next = NULL;
+    return staged;
+}
+
+void stage_put_back(struct stage *stage, struct staged *list)
+{
+    for (struct staged *staged; (staged = list) != NULL;) {
+        list = staged->next;
+        staged_free_all(stage_take(stage, staged->id));
+        staged->next = stage->first;
+        stage->first = staged;
+        stage->n++;
+        stage->bytes += staged->bytes;
+    }
+}
+
+void staged_free_all(struct staged *list)
+{
+    for (struct staged *staged; (staged = list) != NULL; mem_free(MEM_OTHER, staged)) {
+        list = staged->next;
+        staged_clear(staged);
+    }
+}
+
+static bool is_complete(const struct staged *staged)
+{
+    return staged != NULL && staged->end.offset == staged->bytes;
+}
+
+int staged_name(struct staged *staged, struct loom_blob *const **ret, uint32_t *ret_n)
+{
+    *ret_n = 0;
+    if (!is_complete(staged)) return 0;
+    if (staged->named == NULL)
+        staged->named = mem_alloc(MEM_OTHER, (staged->n + 1) * sizeof(struct loom_blob *));
+    if (staged->named == NULL) return LOOM_E_NOMEM;
+    for (uint32_t i = 0; i < staged->n; i++) staged->named[i] = staged->values[i].blob;
+    *ret = staged->named;
+    *ret_n = staged->n;
+    return 0;
+}
+
+int stage_fill(struct stage *stage, const struct staged *staged, struct call *call,
+               struct transaction *t)
+{
+    struct stage_filling f = {.staged = staged};
+
+    if (!is_complete(staged)) return LOOM_E_INVALID;
+    return t != NULL ? fill_transaction(&f, t) : stage_borrow(stage, &f, call);
 }
 
 void stage_release(struct stage *stage)
@@ -319,7 +376,7 @@ int stage_load(struct stage *stage, struct slice section, struct error *error)
         return error_set(
             error, LOOM_E_CORRUPT,
             "invalid staged value in snapshot: this release does not support its format version");
-    rc = stage_put(stage, unpack_rest(&u), timestamp_ms);
+    rc = stage_apply(stage, unpack_rest(&u), timestamp_ms);
     if (rc == 0) return 0;
     if (rc == LOOM_E_NOMEM)
         return error_set(error, rc, "cannot load a staged value from the snapshot: out of memory");

@@ -10,19 +10,19 @@
  * Arguments are numbered from 0. In a transaction, the numbering continues through all write
  * commands. upload.h describes the sending side.
  *
- * The stage is replicated state and depends only on the entries and their timestamps. Every member
- * accepts or refuses the same chunks and discards an abandoned upload at the same entry. A command
- * therefore finds its values on all members or is refused on all members.
+ * The leader logs the chunks that it accepts, and decides whether a command finds its values. A
+ * follower keeps an abandoned upload for twice as long as the leader, so its stage may exceed the
+ * limits. It must never refuse a chunk that the leader has accepted.
  *
  * Ownership: The functions copy the chunks and sections that they are given.
- * Thread: The caller holds the group's lock or is recovering the group. A copy belongs to the
+ * Thread: The caller is the group's worker or is recovering the group. A copy belongs to the
  * thread that owns it. */
 #ifndef PLUGINS_WAL_REPLICA_STATE_STAGE_H
 #define PLUGINS_WAL_REPLICA_STATE_STAGE_H
 
 #include "core/command/command.h"
 
-/* Limit on the total announced size of a group's uploads. */
+/* The leader's limits on the total announced size and the number of a group's uploads. */
 #define STAGE_BYTES_MAX (UINT64_C(1) << 30)
 #define STAGE_UPLOADS_MAX 1024u
 #define STAGE_IDLE_MS 60000u  /* An upload that receives no chunk for this long is discarded. */
@@ -51,6 +51,7 @@ struct staged {
     struct staged_cursor end; /* End of the data that is present. */
     uint32_t n, capacity;
     struct staged_value *values;
+    struct loom_blob **named; /* The result of staged_name(), or NULL. */
 };
 
 /* staged_add() appends a value and takes its own reference to the blob. It can fail with
@@ -80,29 +81,32 @@ struct stage {
     struct loom_blob **blobs;
 };
 void stage_clear(struct stage *stage);
-/* stage_expire() discards abandoned uploads. Call it before applying each entry. */
+/* stage_expire() discards abandoned uploads. Call it before each batch or entry. */
 void stage_expire(struct stage *stage, uint64_t timestamp_ms);
 /* stage_put() stores a chunk. A duplicate chunk changes nothing.
  * Errors: LOOM_E_LIMIT if the stage is full, LOOM_E_INVALID if the chunk does not continue the
  * staged data, and LOOM_E_NOMEM. */
 int stage_put(struct stage *stage, struct slice chunk, uint64_t timestamp_ms);
-/* stage_fill() moves the values of an upload from the stage into the arguments of transaction t, or
- * of call if t is NULL. The call's arguments are then valid until stage_release().
- * Errors: LOOM_E_INVALID if the upload is missing or incomplete, and LOOM_E_NOMEM. */
-int stage_fill(struct stage *stage, uint64_t id, struct call *call, struct transaction *t);
-void stage_release(struct stage *stage);
+/* stage_apply() is like stage_put(), for a chunk from the log or a snapshot. It fails with
+ * LOOM_E_LIMIT only if this upload alone exceeds STAGE_BYTES_MAX. */
+int stage_apply(struct stage *stage, struct slice chunk, uint64_t timestamp_ms);
+/* stage_take() removes an upload from the stage and returns it, or NULL if it is missing. The
+ * caller frees a list of such uploads with staged_free_all(), or returns it with
+ * stage_put_back(). */
+struct staged *stage_take(struct stage *stage, uint64_t id);
+void stage_put_back(struct stage *stage, struct staged *list);
+void staged_free_all(struct staged *list);
 
-/* A stage_filling inserts staged values into calls without removing them from the stage. Admission
- * uses it to inspect a command before it is proposed. */
-struct stage_filling {
-    const struct staged *staged; /* The upload, or NULL if it is missing or incomplete. */
-    uint32_t value;              /* Index of the next value to insert. */
-    uint64_t first;              /* Number of the next call's first argument. */
-};
-struct stage_filling stage_peek(struct stage *stage, uint64_t id);
-/* stage_borrow() inserts the staged values into the next write call. They stay valid until
- * stage_release(). The function can fail with LOOM_E_NOMEM. */
-int stage_borrow(struct stage *stage, struct stage_filling *f, struct call *call);
+/* staged_name() lists the blobs of a complete upload, for EFFECT_NAMED. The list belongs to the
+ * upload, and is empty if the upload is NULL or incomplete. It can fail with LOOM_E_NOMEM. */
+int staged_name(struct staged *staged, struct loom_blob *const **ret, uint32_t *ret_n);
+
+/* stage_fill() inserts the values of an upload into the arguments of transaction t, or of call if t
+ * is NULL. The call's arguments are then valid until stage_release().
+ * Errors: LOOM_E_INVALID if the upload is NULL or incomplete, and LOOM_E_NOMEM. */
+int stage_fill(struct stage *stage, const struct staged *staged, struct call *call,
+               struct transaction *t);
+void stage_release(struct stage *stage);
 
 /* ---- for snapshots ----------------------------------------------------------------------------
  *

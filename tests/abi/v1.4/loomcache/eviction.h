@@ -15,10 +15,10 @@
  *                        \-> removed(e, LOOM_DELETED | LOOM_EXPIRED | LOOM_CLEARED)
  *
  * evict() unlinks one entry from the policy's data structures and returns it. The entry is then
- * "claimed". It may stay claimed for a long time, because a replicated eviction takes effect only
- * when its log entry is applied. A read may still update `touch` or the timestamp of a claimed
- * entry, but the only callbacks for it are removed(LOOM_EVICTED), restored() and reweighed(). For
- * every other reason of removal, removed() must unlink the entry itself.
+ * "claimed". The host may claim several entries before it removes or restores them. Hosts before
+ * ABI 1.4 may keep an entry claimed for a long time. A read may still update `touch` or the
+ * timestamp of a claimed entry, but the only callbacks for it are removed(LOOM_EVICTED), restored()
+ * and reweighed(). For every other reason of removal, removed() must unlink the entry itself.
  *
  * Overwriting a key counts as a hit, and the entry keeps its position in the policy. If the entry's
  * address changes, moved() is called first. A GET that misses and the following SET are one access,

@@ -10,9 +10,13 @@
  *            write. The host allocates object_size bytes for its root and provides a heap. The
  *            memory that is allocated from the heap counts as the memory usage of the key.
  *
- * The representation is part of the data: snapshots preserve it, and replicas compare it. All
- * functions must be deterministic and depend only on their arguments, because every replica must
- * arrive at the same data. Serialize numbers in little-endian byte order.
+ * The representation is part of the data: snapshots preserve it, and replicas compare it. The
+ * functions of a type must be deterministic and depend only on their arguments, because every
+ * replica must arrive at the same data. Serialize numbers in little-endian byte order.
+ *
+ * Logging. The host logs a packed value or a new object by its content. It logs a change to an
+ * existing object as the edits that the type describes, if the type has patch(). Otherwise it logs
+ * the whole object if that uses at most 8 KiB, or else the command, which replicas then repeat.
  *
  * Threads. An object is never modified while a checkpoint, a digest computation or a second key
  * refers to it. The command receives a copy instead (see share()). encode() and release() of one
@@ -28,6 +32,8 @@ struct __attribute__((may_alias)) loom_span {
     const char *at;
     size_t bytes;
 };
+
+enum loom_edit { LOOM_EDIT_REDO, LOOM_EDIT_UNDO };
 
 /* A heap allocates the memory of one object and accounts it to the object's key. Pass the heap
  * itself as the first argument. The host owns it. Use it only during the call that received it. */
@@ -53,6 +59,20 @@ struct loom_heap {
      * allocation must not be shared with a copy. It subtracts its cost from *budget.
      * Returns: the address of the allocation, which is `at` if it has not moved. */
     void *(*relocate)(struct loom_heap *heap, void *at, size_t bytes, int64_t *budget);
+
+    /* describe() is for types with patch(), and is NULL while the host needs no description.
+     * Otherwise the type must describe every change that it makes to the object, in order: as an
+     * edit that repeats the change (LOOM_EDIT_REDO), and as one that takes it back
+     * (LOOM_EDIT_UNDO). The host applies inverse edits in reverse order. If a described change
+     * fails, describe the opposite change too.
+     * Returns: space for one edit of `bytes` bytes, which the caller must fill in before it calls
+     * any other host function, or NULL if the edit is not needed. */
+    char *(*describe)(struct loom_heap *heap, enum loom_edit direction, size_t bytes);
+
+    /* keep() may be called while describe is not NULL, before a change that would have a large
+     * inverse. The host copies the object, with share() if the type has it. Unless that fails, it
+     * needs no further inverse edits from this command. */
+    void (*keep)(struct loom_heap *heap);
     /* --- 1.4 --- */
 };
 
@@ -77,14 +97,14 @@ struct loom_type {
     uint32_t struct_size;
 
     /* The format version of packed values and encoded chunks, at most 255. The host refuses a
-     * snapshot that has a newer version. */
+     * snapshot that has a newer version. For a log entry, the plugin's epoch decides instead. */
     uint32_t version;
 
     /* The name that TYPE returns and that snapshots contain: 1 to 31 characters of [a-z0-9_]. It
      * must never change. */
     const char *name;
 
-    /* [any-thread] check() is optional. It validates a packed value that is loaded from a snapshot,
+    /* [any-thread] check() is optional. It validates a packed value from a snapshot or a log entry,
      * and returns true if the type's commands can safely use these bytes. */
     bool (*check)(struct loom_span packed);
 
@@ -161,7 +181,8 @@ struct loom_type {
     uint64_t (*count_expired)(const void *object, uint64_t now_ms);
 
     /* remove_expired() removes the `limit` expired elements with the earliest times, or all expired
-     * elements if there are fewer. Every build of the plugin must choose the same elements.
+     * elements if there are fewer. A type that has this function should also have patch(), because
+     * the host otherwise logs the whole object after each call.
      * Returns: 0 or LOOM_E_NOMEM. The object must be consistent in both cases. */
     int (*remove_expired)(void *object, struct loom_heap *heap, uint64_t now_ms, uint32_t limit);
 
@@ -169,10 +190,6 @@ struct loom_type {
      * "hexpired", and its class (enum loom_event). "del" follows if the key has been deleted. */
     const char *expiry_event;
     uint32_t expiry_event_class;
-
-    /* The first epoch of the plugin (command.h) that has remove_expired(), or 0 if the type has
-     * always had it. The host does not call the function while an older epoch is active. */
-    uint32_t expiry_epoch;
 
     /* [owner] compact() is optional, and lets the host defragment the memory of an object. It
      * passes each allocation that is not shared with a copy to heap->relocate(), and stores the
@@ -182,6 +199,17 @@ struct loom_type {
      * must be accepted. The host also moves the root of a type that has this function, so nothing
      * may point to the root. */
     void (*compact)(void *object, struct loom_heap *heap, uint64_t *cursor, int64_t *budget);
+
+    /* [owner] patch() is optional, and applies one edit that the type has described through
+     * heap->describe(). With it, a change to a large object is logged as its edits. Edits come from
+     * disks and from other nodes, so the function must validate them.
+     * Returns: 0, LOOM_E_CORRUPT if the edit is malformed or does not fit the object, or
+     * LOOM_E_NOMEM. The object must be consistent in every case. */
+    int (*patch)(void *object, struct loom_heap *heap, struct loom_span edit);
+
+    /* The first epoch of the plugin (command.h) that has patch(), or 0 if the type has always had
+     * it. While an older epoch is active, the host logs changes as if the type had no patch(). */
+    uint32_t patch_epoch;
     /* --- 1.4 --- */
 };
 

@@ -6,7 +6,7 @@
 #include "core/base/buffer_poison.h"
 #include "core/protocol/reply.h"
 #include "core/protocol/scratch.h"
-#include "plugins/wal/record.h"
+#include "plugins/wal/forward_record.h"
 
 static bool poisoned(const char *at) { return (unsigned char)*at == BUFFER_POISON; }
 
@@ -42,9 +42,8 @@ Test(buffer_poison, a_payload_ends_with_the_next)
 {
     struct record_buffer buffer = {0};
 
-    record_begin(&buffer, 1);
-    record_part(&buffer, 1);
-    record_begin(&buffer, 2);
-    cr_assert(poisoned(buffer.at + RECORD_HEAD_BYTES));
+    record_upload(&buffer, 1);
+    record_reset(&buffer);
+    cr_assert(poisoned(buffer.at));
     record_free(&buffer);
 }

@@ -330,6 +330,8 @@ Test(transaction, memory_is_given_back)
 
     FIXTURE_STEPS(&f, {"WATCH a b c d e f g h i j k l m n o p", OK}, {"UNWATCH", OK}, {"MULTI", OK},
                   {"EXEC", ARRAY("0")}, {"MULTI", OK}, {"DISCARD", OK}, {"SET a 1", OK}, {"GET a", BULK("1", "1")});
+    /* The executor keeps the buffers for undo records after the first transaction that writes. */
+    FIXTURE_STEPS(&f, {"MULTI", OK}, {"SET a 1", QUEUED}, {"EXEC", ARRAY("1") OK});
     conn = mem_used(MEM_CONN);
     buffer = mem_used(MEM_BUFFER);
     for (int i = 0; i < 3; i++) {

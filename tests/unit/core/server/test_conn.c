@@ -8,6 +8,7 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/server/conn.h"
+#include "core/server/listen.h"
 #include "core/server/module.h"
 #include "tests/kit/commands_kit.h"
 #include "tests/unit/core/server/server_kit.h"
@@ -79,7 +80,7 @@ Test(conn, a_reply_beyond_the_limit_is_not_kept_when_it_is_closed)
     uint64_t before, until_ms;
 
     before = mem_used(MEM_BUFFER);
-    loop_adopt(loop, fds[0]);
+    listen_pass_to(loop, fds[0]);
     ask_too_much(fds[1]);
     read_to_end(fds[1]);
     close(fds[1]);
@@ -128,7 +129,7 @@ Test(conn, a_peer_that_lingers_is_not_waited_for_for_ever)
 {
     char output[512] = "";
 
-    loop_adopt(loop, fds[0]);
+    listen_pass_to(loop, fds[0]);
     say(fds[1], "*1\r\n$4\r\nMGET\r\n*x\r\n", 18);
     while (state_after(0) == CONN_OPEN) usleep(1000);
     cr_expect_eq(state_after(CONN_LINGER_MS), CONN_LINGERING);
@@ -143,7 +144,7 @@ Test(conn, a_peer_that_has_read_everything_is_not_waited_for)
 {
     char output[256];
 
-    loop_adopt(loop, fds[0]);
+    listen_pass_to(loop, fds[0]);
     say(fds[1], "*x\r\n", 4);
     cr_assert_gt(read(fds[1], output, sizeof output), 0);
     while (state_after(0) != CONN_CLOSED) usleep(1000);
@@ -194,8 +195,8 @@ Test(conn, it_does_not_leave_while_a_command_is_read_and_not_served)
     int others[2];
 
     cr_assert_eq(socketpair(AF_UNIX, SOCK_STREAM, 0, others), 0);
-    loop_adopt(loop, others[0]);
-    loop_adopt(loop, fds[0]);
+    listen_pass_to(loop, others[0]);
+    listen_pass_to(loop, fds[0]);
     cr_assert_eq(loop_post(loop, let_hang, NULL), 0);
     say(fds[1], get, sizeof get - 1);
     cr_assert_eq(read(fds[1], output, sizeof output), 5);

@@ -68,11 +68,6 @@ static inline loom_entry *peek(struct store *store, uint32_t i, uint8_t db)
     return key_index_find(&key->partition->keys, &key->key);
 }
 
-static inline bool claimed(struct store *store, uint32_t i)
-{
-    return (peek(store, i, 0)->size_flags & LOOM_ENTRY_CLAIMED) != 0;
-}
-
 static inline struct partition_stats stats(const struct store *store)
 {
     struct partition_stats sum;
@@ -81,62 +76,19 @@ static inline struct partition_stats stats(const struct store *store)
     return sum;
 }
 
-static inline void set_clear(struct store *store, int db)
+/* writer_begin() makes this thread the writer of the store's log. writer_end() commits its batch. */
+static inline void writer_begin(struct store *store, struct effects *fx)
 {
-    struct partition_set all = {{0}};
-
-    partition_set_all(&all, store);
-    partition_set_apply(&all, store, NOW_MS);
-    for (uint32_t i = 0; i < store->n_partitions; i++) partition_clear(&store->partitions[i], db);
-    partition_set_unlock(&all, store);
+    *fx = (struct effects){
+        .store = store, .log = &store->log, .number = store->log.resolved + 1, .n_partitions = store->n_partitions};
+    effects_current = fx;
 }
 
-/* Victims as they are named. */
-struct victims {
-    uint32_t n, keys[2 * LOGGED_VICTIMS_MAX];
-    uint8_t dbs[2 * LOGGED_VICTIMS_MAX];
-};
-
-static inline void victim(void *arg, const struct loom_key *key)
+static inline void writer_end(struct effects *fx)
 {
-    struct victims *victims = arg;
-    char text[32] = {0};
-
-    cr_assert(victims->n < 2 * LOGGED_VICTIMS_MAX && key->bytes < sizeof text);
-    memcpy(text, key->at, key->bytes);
-    victims->dbs[victims->n] = key->db;
-    victims->keys[victims->n++] = (uint32_t)atoi(text + 4);
-}
-
-static inline bool evict(struct store *store, uint32_t i, uint8_t db)
-{
-    struct named_key named;
-    struct store_key *key = make(store, i, db, &named);
-
-    partition_apply(key->partition, NOW_MS);
-    bool removed = logged_evict(key);
-
-    partition_unlock(key->partition);
-    return removed;
-}
-
-static inline void restore(struct store *store, uint32_t i)
-{
-    struct named_key named;
-
-    logged_restore(make(store, i, 0, &named), NOW_MS);
-}
-
-static inline void check_nothing_in_flight(const struct store *store)
-{
-    cr_assert_eq(store->in_flight_bytes.reserved, 0);
-    cr_assert_eq(store->in_flight_bytes.claimed, 0);
-    cr_assert_eq(store->in_flight_items.reserved, 0);
-    cr_assert_eq(store->in_flight_items.claimed, 0);
-    for (uint32_t i = 0; i < store->n_partitions; i++) {
-        cr_assert_eq(store->partitions[i].claimed_items, 0);
-        cr_assert_eq(store->partitions[i].claimed_bytes, 0);
-    }
+    effects_current = NULL;
+    fx->log->resolved = fx->number;
+    effects_free(fx);
 }
 
 #endif

@@ -74,24 +74,6 @@ static struct compact_stats stats_of(const struct store *store)
 #define MODEL_KEYS 2500
 #define MODEL_STEPS 16000
 
-/* toggle_claim() claims a victim as a logged store does, or returns the last one to the policy. */
-static void toggle_claim(struct store *store, loom_entry **claimed_entry, uint32_t *claimed_key)
-{
-    struct partition *p = store->partitions;
-
-    partition_lock(p, NOW_MS);
-    if (p->claimed_items > 0) {
-        cr_assert_eq(peek(store, *claimed_key, 0), *claimed_entry, "a claimed entry has moved");
-        partition_unclaim(p, *claimed_entry);
-    } else if ((*claimed_entry = partition_claim(p, &(struct loom_room){sizeof(struct loom_room), .items = 1}))) {
-        char text[32] = {0};
-
-        memcpy(text, loom_entry_key(*claimed_entry), (*claimed_entry)->key_bytes);
-        *claimed_key = (uint32_t)atoi(text + 4);
-    }
-    partition_unlock(p);
-}
-
 /* Small entries share the size class of the index's overflow buckets in every other phase. */
 static size_t drifting_bytes(struct random *random, uint32_t step)
 {
@@ -113,8 +95,6 @@ ParameterizedTest(struct policy_name *policy, compact, changes_neither_data_nor_
 {
     struct store_settings settings = {.n_partitions = 1, .max_items = 610, .track_access = true};
     struct store *stores[2] = {open_store(policy->text, settings), open_store(policy->text, settings)};
-    loom_entry *claimed_entries[2];
-    uint32_t claimed_keys[2];
     struct random random;
 
     random_seed(&random, 5);
@@ -126,8 +106,7 @@ ParameterizedTest(struct policy_name *policy, compact, changes_neither_data_nor_
 
         for (int k = 0; k < 2; k++) {
             if (dice < 50) set_key(stores[k], i, bytes, i % 3 ? 0 : 2 * NOW_MS + step);
-            else if (dice < 99) states[k] = use_key(stores[k], i, dice >= 85);
-            else toggle_claim(stores[k], &claimed_entries[k], &claimed_keys[k]);
+            else states[k] = use_key(stores[k], i, dice >= 85);
         }
         if (states[0] != states[1]) cr_assert_fail("%s: key %u differs in step %u", policy->text, i, step);
         if (random_below(&random, 20) == 0) store_compact(stores[1], 0, 1, NOW_MS + step * 10);

@@ -71,12 +71,10 @@ Test(digest, depends_on_the_data_at_its_beginning_alone)
     const struct store_settings packed = {
         .n_partitions = 16, .inline_max = 64, .hash_seed = 2, .compress = STORE_COMPRESS_LZ4, .compress_min = 100};
     struct store *a = open_logged("lru", plain), *b = open_logged("sieve", packed);
-    const uint64_t *checksum_a = digest_track_changes(a, 0, 1), *checksum_b = digest_track_changes(b, 0, 16);
     struct digest_range of_a[DIGEST_RANGES], of_b[DIGEST_RANGES];
 
     change(a, 1, 6000);
     change(b, 1, 6000);
-    cr_assert(*checksum_a == *checksum_b && *checksum_a != 0);
     digest(a, 0, of_a);
     digest(b, 0, of_b);
     cr_assert_arr_eq(of_a, of_b, sizeof of_a);

@@ -45,12 +45,11 @@ Test(catalog, a_copy_outlives_changes_and_is_loaded_in_order)
     metadata_add(&one, METADATA_EVAL, word("a"), word("1"));
     metadata_add(&one, METADATA_LIBRARY, word("a"), word("3"));
     metadata_add(&one, METADATA_FUNCTION, word("f"), word("4"));
-    one.settled_us = 7;
     uint64_t digest = metadata_digest(&one);
 
     cr_assert_eq(metadata_copy(&one, &copy), 0);
     metadata_clear(&one);
-    for (size_t i = 0; i < copy.n_sections; i++)
+    for (size_t i = 0; i < copy.n_items; i++)
         cr_expect_eq(metadata_load_section(&other, metadata_copy_section(&copy, i), &error), 0);
     cr_expect_eq(metadata_load_section(&other, metadata_copy_section(&copy, 0), &error), LOOM_E_CORRUPT);
     metadata_copy_drop(&copy);

@@ -84,7 +84,7 @@ static void verify_and_close(struct store *store)
         cr_assert(loom_list_verify(&p->space, &p->tier.cold));
         cr_assert(all.n_cold == p->tier.cold.n && all.n_cold == p->tier.n_cold);
         cr_assert_eq(all.entry_bytes, p->entry_bytes);
-        cr_assert(p->tier.writing_bytes == 0 && p->tier.claimed_stored_bytes == 0);
+        cr_assert(p->tier.writing_bytes == 0);
     }
     cr_assert_eq((uint64_t)all.n_placed, status_of(store).n_values);
     cr_assert_eq((uint64_t)all.stored_bytes, status_of(store).stored_bytes);
@@ -263,19 +263,14 @@ Test(tier, keeps_its_sums_whichever_allocation_fails)
 
 /* ---- when the tier is full ------------------------------------------------------------------- */
 
-/* evict_by_log - what housekeeping would; some proposals fail. */
-static void evict_by_log(struct store *store, uint32_t round)
+/* evict_by_log() evicts as the writer of the log does. */
+static void evict_by_log(struct store *store)
 {
-    static struct victims victims;
-    struct logged_reservation reservation = {0};
+    struct effects fx;
 
-    victims.n = 0;
-    while (victims.n < LOGGED_VICTIMS_MAX && logged_rebalance(store, 0, 4, &reservation, victim, &victims, NOW_MS))
-        continue;
-    for (uint32_t i = 0; i < victims.n; i++)
-        if (round % 50 == 0) restore(store, victims.keys[i]);
-        else evict(store, victims.keys[i], 0);
-    logged_settled(store, &reservation);
+    writer_begin(store, &fx);
+    store_rebalance(store, NOW_MS);
+    writer_end(&fx);
 }
 
 static void fill_by_log(uint32_t n, uint32_t value_bytes, uint64_t max_stored_bytes, uint32_t n_kept_min)
@@ -288,7 +283,7 @@ static void fill_by_log(uint32_t n, uint32_t value_bytes, uint64_t max_stored_by
         put(store, i, value_bytes);
         store_rebalance(store, NOW_MS);
         catch_up(store);
-        if (i % 16 == 15) evict_by_log(store, i / 16);
+        if (i % 16 == 15) evict_by_log(store);
     }
     tier_halt(store);
     for (uint32_t i = 0; i < n_kept_min / 2; i++) {
@@ -299,7 +294,6 @@ static void fill_by_log(uint32_t n, uint32_t value_bytes, uint64_t max_stored_by
     cr_assert(n_old < n_kept_min / 50 && n_new == n_kept_min / 2, "%u of the oldest, %u of the newest", n_old, n_new);
     cr_assert_leq(store_used_bytes(store), MEMORY_BYTES + MEMORY_BYTES / 16);
     cr_assert_leq(status_of(store).stored_bytes, max_stored_bytes);
-    check_nothing_in_flight(store);
     verify_and_close(store);
 }
 

@@ -45,7 +45,7 @@ Test(users, are_in_snapshots_and_in_the_digest)
     cr_assert_eq(metadata_set_users(&from, text_of("2"), text_of("2 u")), 0);
     metadata_clear_scripts(&from);
     metadata_clear_libraries(&from);
-    cr_assert(metadata_copy(&from, &copy) == 0 && copy.n_sections == 1);
+    cr_assert(metadata_copy(&from, &copy) == 0 && copy.n_items == 1);
     cr_assert_eq(metadata_load_section(&to, metadata_copy_section(&copy, 0), NULL), 0);
     cr_expect_eq(metadata_load_section(&to, metadata_copy_section(&copy, 0), NULL), LOOM_E_CORRUPT);
     cr_expect(metadata_digest(&to) == metadata_digest(&from) && metadata_digest(&to) != announced);

@@ -9,6 +9,7 @@
 
 TestSuite(libraries, .init = script_kit_open, .fini = script_kit_close);
 
+/* No pattern contains a NUL, because LuaJIT's string.find treats it differently from Lua 5.1's. */
 static const char drawn_patterns[] =
     "local x, out = 1, {} "
     "local function draw(n) x = x * 16807 % 2147483647 return x % n + 1 end "
@@ -16,7 +17,7 @@ static const char drawn_patterns[] =
     "local letters = {'a', 'a', 'b', 'B', '1', ' ', '(', ')', '-', ']', '\\0', '\\200'} "
     "local items = {'a', 'a', 'b', '.', '.', '*', '+', '-', '?', '(', ')', '()', '(.)', '(a*)', '%a', '%D', '%s', "
     "  '%z', '%', '%1', '%2', '[', ']', '[a-b]', '[^%d]', '[]-]', '^', '$', '%b()', '%b', '%f[%w]', '%f', "
-    "  '%(', '\\0'} "
+    "  '%('} "
     "local function all(s, p) local t = {} for a, b in s:gmatch(p) do t[#t + 1] = a .. (b or '') end "
     "  return table.concat(t, '/') end "
     "local function note(...) for i = 1, select('#', ...) do "

@@ -135,13 +135,13 @@ Test(discovery_dns, only_what_is_wanted_is_asked_for)
     cr_assert_eq(h.answers.n_peers, 1);
     cr_assert(node_has_peer(&h, "peers.test", "10.0.0.1", 7654));
     cr_assert_eq(r.n_srv + r.n_aaaa, 0);
-    node_stop(&h);
+    node_host_stop(&h);
     cr_assert_eq(start("service = \nfamily = ipv6"), 0);
     wait_for(2, 0);
     cr_assert_eq(h.answers.n_peers, 1);
     cr_assert(node_has_peer(&h, "peers.test", "fd00::7", 7654));
     cr_assert_eq(r.n_a, 1, "that of the first");
-    node_stop(&h);
+    node_host_stop(&h);
     r.n = 0;
     responder_srv(&r, "_other._udp.peers.test", 30, 9, "x.test");
     cr_assert_eq(start("service = _other._udp"), 0);
@@ -388,7 +388,7 @@ Test(discovery_dns, the_ttl_says_when_within_the_bounds)
         wait_for((uint32_t)i + 1, 0);
         cr_assert_eq(node_host_next_ms(&h), refreshes[i].next_ms, "ttl %u: %zu", refreshes[i].ttl_s,
                      (size_t)node_host_next_ms(&h));
-        node_stop(&h);
+        node_host_stop(&h);
     }
 }
 
@@ -456,7 +456,7 @@ Test(discovery_dns, it_stops_in_the_middle_of_a_look_up)
     r.fault = ANSWER_NEVER;
     cr_assert_eq(start(""), 0);
     cr_assert(node_host_until(&h, DEADLINE_MS, asked, NULL));
-    node_stop(&h); /* the kit sees what is left behind */
+    node_host_stop(&h); /* the kit sees what is left behind */
     cr_assert_eq(h.answers.n_found + h.answers.n_failed, 0);
 }
 
@@ -533,7 +533,7 @@ Test(discovery_dns, the_kth_failure_of_the_host_is_survived)
         int rc = start("timeout = 30ms");
         if (rc == 0) recovers("host", k);
         else cr_assert_eq(rc, LOOM_E_NOMEM);
-        node_stop(&h);
+        node_host_stop(&h);
         if (k > h.n_asked) break;
     }
     cr_assert_geq(k, 10, "only %zu things were asked for", (size_t)k - 1);
@@ -569,7 +569,7 @@ Test(discovery_dns, the_kth_failure_inside_the_resolver_library_is_survived)
     many_srv(20);
     cr_assert_eq(start(""), 0); /* the plugin brings c-ares along */
     wait_for(1, 0);
-    node_stop(&h);
+    node_host_stop(&h);
     library = dlopen("libcares.so.2", RTLD_NOW | RTLD_NOLOAD);
     cr_assert_not_null(library);
     *(void **)&library_init_mem = dlsym(library, "ares_library_init_mem");
@@ -583,7 +583,7 @@ Test(discovery_dns, the_kth_failure_inside_the_resolver_library_is_survived)
         if (rc == 0) recovers("c-ares", k);
         else cr_assert_eq(rc, LOOM_E_NOMEM);
         uint64_t asked_for = n_mallocs;
-        node_stop(&h);
+        node_host_stop(&h);
         cr_assert_eq(n_live, 0, "malloc %zu: %d blocks left", (size_t)k, (int)n_live);
         if (k > asked_for) break;
     }

@@ -64,7 +64,7 @@ Test(discovery_env, every_accepted_form_gives_its_peers)
             cr_assert_str_eq(got->host, want->host, "%s: %s", accepted[i].list, got->host);
             cr_assert_eq(got->port, want->port, "%s: %u", accepted[i].list, got->port);
         }
-        node_stop(&h);
+        node_host_stop(&h);
     }
 }
 
@@ -150,14 +150,14 @@ Test(discovery_env, long_texts_are_bounded)
     dotted[253] = '\0'; /* the longest DNS name there is */
     cr_assert_eq(start(dotted, NULL), 0, "%s", h.failure);
     cr_assert_str_eq(h.answers.peers[0].host, dotted);
-    node_stop(&h);
+    node_host_stop(&h);
     dotted[253] = 'a';
     dotted[254] = '\0';
     cr_assert_eq(start(dotted, NULL), LOOM_E_CONFIG);
 
     snprintf(list, sizeof list, "%.253s=x", dotted);
     cr_assert_eq(start(list, NULL), 0, "%s", h.failure);
-    node_stop(&h);
+    node_host_stop(&h);
     snprintf(list, sizeof list, "%.254s=x", dotted);
     cr_assert_eq(start(list, NULL), LOOM_E_CONFIG);
     cr_assert(strstr(h.failure, "longer than 253 characters"), "%s", h.failure);
@@ -178,7 +178,7 @@ Test(discovery_env, a_list_holds_1024_peers_and_not_one_more)
     cr_assert_eq(start(list, NULL), 0, "%s", h.failure);
     cr_assert_eq(h.answers.n_peers, 1024);
     cr_assert(node_has_peer(&h, "n1023", "n1023", 0));
-    node_stop(&h);
+    node_host_stop(&h);
     free(list);
     list = many(1025);
     cr_assert_eq(start(list, NULL), LOOM_E_LIMIT);
@@ -193,7 +193,7 @@ Test(discovery_env, nothing_set_is_the_empty_set)
     cr_assert_eq(start(NULL, NULL), 0);
     cr_assert_eq(h.answers.n_found, 1);
     cr_assert_eq(h.answers.n_peers, 0);
-    node_stop(&h);
+    node_host_stop(&h);
     cr_assert_eq(start("", ""), 0);
     cr_assert_eq(h.answers.n_found, 2);
     cr_assert_eq(h.answers.n_peers, 0);
@@ -206,7 +206,7 @@ Test(discovery_env, seeds_speak_when_there_are_no_nodes)
     cr_assert_eq(h.answers.n_peers, 1);
     cr_assert(node_has_peer(&h, "s", "x", 1));
     cr_assert_eq(h.n_lines, 0);
-    node_stop(&h);
+    node_host_stop(&h);
     cr_assert_eq(start("", "s=x:y"), LOOM_E_CONFIG);
     cr_assert(strstr(h.failure, "LOOMCACHE_SEEDS: invalid list element 1 \"s=x:y\"") == h.failure, "%s", h.failure);
 }

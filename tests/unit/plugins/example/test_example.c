@@ -10,6 +10,7 @@
 #include "core/plugin/bundled.h"
 #include "core/server/cmd_defs.h"
 #include "core/server/config_core.h"
+#include "core/server/listen.h"
 #include "core/server/loop.h"
 #include "core/server/module.h"
 #include "core/server/run.h"
@@ -129,7 +130,7 @@ static const char *ask(const char *lines)
     cr_assert_eq(socketpair(AF_UNIX, SOCK_STREAM, 0, fds), 0);
     cr_assert_gt(dprintf(fds[1], "%s\r\n", lines), 0);
     shutdown(fds[1], SHUT_WR);
-    loop_adopt(node.loops[0], fds[0]);
+    listen_pass_to(node.loops[0], fds[0]);
     return read_and_close(fds[1]);
 }
 

@@ -224,12 +224,12 @@ Test(exporter_prometheus, it_serves_where_the_options_say)
     cr_assert_str_eq(h.served[0].bind, "localhost");
     cr_assert_str_eq(h.served[0].path, "/metrics");
     cr_assert_str_eq(h.served[0].content_type, "text/plain; version=0.0.4; charset=utf-8");
-    node_stop(&h);
+    node_host_stop(&h);
     cr_assert_eq(node_exporter_start(&h, "exporter_prometheus", "port = 9999\nbind = 10.0.0.1, ::1\npath = /m"), 0);
     cr_assert_eq(h.served[0].port, 9999);
     cr_assert_str_eq(h.served[0].bind, "10.0.0.1, ::1");
     cr_assert_str_eq(h.served[0].path, "/m");
-    node_stop(&h);
+    node_host_stop(&h);
     cr_assert_eq(node_exporter_start(&h, "exporter_prometheus", "port = 0"), 0);
     cr_assert_eq(h.n_served, 0);
 }
@@ -272,7 +272,7 @@ Test(exporter_prometheus, the_kth_failure_is_a_503_or_a_whole_page)
         else
             cr_assert_str_eq(page, "# HELP a_total A.\n# TYPE a_total counter\na_total 1\n"
                                    "# HELP b B.\n# TYPE b gauge\nb 2\n");
-        node_stop(&h);
+        node_host_stop(&h);
         if (k > h.n_asked) break;
     }
     cr_assert_geq(k, 5); /* 2 counters, serve, the table, one write */

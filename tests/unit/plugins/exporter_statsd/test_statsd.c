@@ -139,7 +139,7 @@ Test(exporter_statsd, a_gauge_below_zero_is_set_and_not_subtracted)
     add(LOOM_GAUGE, "drift", "", -2.5);
     cr_assert_eq(start(""), 0);
     cr_assert_str_eq(after_interval(1), "loomcache.drift:0|g\nloomcache.drift:-2.5|g\n");
-    node_stop(&h);
+    node_host_stop(&h);
     cr_assert_eq(start("tags = dogstatsd"), 0);
     cr_assert_str_eq(after_interval(1), "loomcache.drift:-2.5|g\n");
 }
@@ -179,10 +179,10 @@ Test(exporter_statsd, labels_are_tags_or_parts_of_the_name)
         x->labels = labels[i].labels;
         cr_assert_eq(start("tags = none"), 0);
         cr_assert_str_eq(after_interval(1), labels[i].none);
-        node_stop(&h);
+        node_host_stop(&h);
         cr_assert_eq(start("tags = dogstatsd"), 0);
         cr_assert_str_eq(after_interval(1), labels[i].dogstatsd);
-        node_stop(&h);
+        node_host_stop(&h);
     }
 }
 
@@ -273,7 +273,7 @@ Test(exporter_statsd, datagrams_hold_as_many_lines_as_fit)
         cr_assert(strstr(got, line), "%s", line);
     }
     cr_assert_eq(node_counter(&h, "datagrams_sent"), 57);
-    node_stop(&h);
+    node_host_stop(&h);
     cr_assert_eq(start(""), 0);
     after_interval(5);
     cr_assert_leq(longest, 1432);
@@ -291,7 +291,7 @@ Test(exporter_statsd, a_line_longer_than_a_datagram_is_dropped_and_counted)
     cr_assert_eq(start("mtu = 128"), 0);
     cr_assert_str_eq(after_interval(1), "loomcache.b:2|g\n");
     cr_assert_eq(node_counter(&h, "lines_dropped"), 1);
-    node_stop(&h);
+    node_host_stop(&h);
     long_label[200] = 'v';
     cr_assert_eq(start("mtu = 9000"), 0); /* longer than any line may be */
     cr_assert_str_eq(after_interval(1), "loomcache.b:2|g\n");
@@ -308,7 +308,7 @@ Test(exporter_statsd, the_newline_between_two_lines_counts)
     cr_assert_eq(start("mtu = 129"), 0);
     after_interval(1);
     cr_assert_eq(longest, 129);
-    node_stop(&h);
+    node_host_stop(&h);
     longest = 0;
     cr_assert_eq(start("mtu = 128"), 0);
     after_interval(2);
@@ -346,11 +346,11 @@ Test(exporter_statsd, addresses_and_names_are_targets)
     add(LOOM_GAUGE, "a", "", 1);
     cr_assert_eq(start("host = 127.0.0.1"), 0);
     after_interval(1);
-    node_stop(&h);
+    node_host_stop(&h);
     if (v6 >= 0) {
         cr_assert_eq(start("host = ::1"), 0);
         after_interval(1);
-        node_stop(&h);
+        node_host_stop(&h);
     }
     cr_assert_eq(start("host = localhost"), 0);
     after_interval(1);
@@ -444,7 +444,7 @@ Test(exporter_statsd, the_kth_failure_loses_no_delta)
         }
         cr_assert(node_host_until(&h, DEADLINE_MS, sum_is_20, NULL), "k %zu: %s", (size_t)k, got);
         cr_assert_eq(sum_of_a(), 20, "k %zu: %s", (size_t)k, got);
-        node_stop(&h);
+        node_host_stop(&h);
         if (k > h.n_asked) break;
     }
     cr_assert_geq(k, 8); /* 4 counters, the datagram, the timer, two tables */

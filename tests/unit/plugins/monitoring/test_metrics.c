@@ -151,7 +151,8 @@ Test(metrics, every_name_is_documented_and_every_def_is_sampled)
                                   FNM_EXTMATCH) == 0;
         bool of_tls = fnmatch("loomcache_tls_*", defs[i].name, 0) == 0;
 
-        of_disk |= fnmatch("loomcache_storage_!(failing)", defs[i].name, FNM_EXTMATCH) == 0;
+        of_disk |= fnmatch("loomcache_@(storage_!(failing)|rolled_back_*|group_reloads_*|reads_waited_*)", defs[i].name,
+                           FNM_EXTMATCH) == 0;
         cr_assert_eq(seen[i], !of_disk && !of_cluster && !of_tls, "%s is %s", defs[i].name,
                      seen[i] ? "sampled, without a disk, a cluster or TLS" : "not sampled");
     }

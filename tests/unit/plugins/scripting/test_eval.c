@@ -34,8 +34,8 @@ Test(eval, known_scripts)
               {"SCRIPT EXISTS x E0E1F9FABFC9D4800C877A703B823AC0578FF8DB", "*2\r\n:0\r\n:1\r\n"},
               {"SCRIPT SHOW " SHA, "$8\r\nreturn 1\r\n"}, {"SCRIPT FLUSH ASYNC", OK}, {"EVALSHA " SHA " 0", UNKNOWN},
               {"EVAL 'return 1' 0", ":1\r\n"}, {"EVALSHA " SHA " 0", ":1\r\n"});
-    cr_expect_eq(local_scripts_receive(local_scripts_of(&kit.server), slice_of("Lreturn 1", 9)), 0);
-    cr_expect_eq(local_scripts_receive(local_scripts_of(&kit.server), slice_of("", 0)), LOOM_E_INVALID);
+    cr_expect_eq(busy_receive(slice_of("K123", 4)), LOOM_E_INVALID);
+    cr_expect_eq(busy_receive(slice_of("", 0)), LOOM_E_INVALID);
     cmd_say(&kit, "SCRIPT LOAD 'return 1'");
     for (unsigned i = 2; i < METADATA_EVALS_MAX + 10; i++) {
         char script[32];
@@ -61,8 +61,8 @@ Test(eval, values_and_replies)
                  {"local v = string.rep('ab', 50000) redis.call('set', 'v', v) "
                   "return redis.call('mget', 'v', 'k', 'v')[3] == v",
                   ":1\r\n"},
-                 {"return redis.call('time')", "*2\r\n$10\r\n1700000000\r\n$1\r\n0\r\n"},
-                 {"redis.call('mset', 'c', 1, 'a', 1, 'b', 1) return table.concat(redis.call('keys', '*'))", "abckv"},
+                 {"return redis.call('time')[2] == redis.call('time')[2]", ":1\r\n"},
+                 {"redis.call('mset', 'c', 1, 'a', 1, 'b', 1) return #redis.call('keys', '*')", ":5\r\n"},
                  {"return redis.call('select', 1) and redis.call('exists', 'k')", ":0\r\n"},
                  {"return server.call('exists', 'k')", ":1\r\n"}, {"return redis.error_reply('oh')", "-ERR oh\r\n"},
                  {"return redis.sha1hex('return 1')", SHA},
@@ -72,7 +72,7 @@ Test(eval, values_and_replies)
                  {"error({})", "-ERR unknown error"}, {"redis.call('get')", "Wrong number of args"},
                  {"redis.call('get', {})", "must be strings or integers"}, {"redis.call()", "at least one argument"},
                  {"redis.call('multi')", "not allowed"}, {"redis.call('eval', '', 0)", "not allowed"},
-                 {"redis.call('subscribe', 'a')", "not allowed"}, {"redis.call('swapdb', 0, 1)", "not allowed"},
+                 {"redis.call('subscribe', 'a')", "not allowed"}, {"redis.call('config', 'get', 'x')", "not allowed"},
                  {"redis.call('watch', 'k')", "not allowed"}, {"redis.call('client', 'list')", "not allowed"},
                  {"redis.call('get', string.rep('k', 70000))", "key is too long"});
     cmd_say(&kit, "HELLO 3");
@@ -81,8 +81,18 @@ Test(eval, values_and_replies)
                   "*6\r\n%1\r\n$1\r\na\r\n:1\r\n~1\r\n$1\r\na\r\n,0.5\r\n#f\r\n(1\r\n=5\r\ntxt:a\r\n"});
 }
 
-/* Where a log is applied, an allocation that failed must be known: the node would differ. */
-Test(eval, a_failed_allocation_is_counted_or_harmless)
+Test(eval, a_script_that_is_too_large_is_rolled_back_unless_it_has_no_undo)
+{
+    unit_limits.max_bytes = 10000;
+    SCRIPT_STEPS(
+        {"redis.call('set', 'k', 1)", "$-1"},
+        {"redis.call('incr', 'k') redis.pcall('setrange', 'large', 20000, 'x')", "-OOM the command was rolled"},
+        {"return redis.call('get', 'k') .. redis.call('dbsize')", "$2\r\n11\r\n"},
+        {"redis.call('flushall') return redis.call('setrange', 'large', 20000, 'x')", ":20001\r\n"});
+    unit_limits.max_bytes = 0;
+}
+
+Test(eval, a_failed_allocation_stops_the_script_or_is_harmless)
 {
     static const char script[] = "redis.pcall('set', 'k', cjson.encode({1})) return redis.pcall('get', 'k')";
 

@@ -34,16 +34,17 @@ Test(functions, are_loaded_called_and_removed)
 
 Test(functions, a_library_is_loaded_without_data_time_or_chance)
 {
-    CMD_STEPS(&kit, {"FUNCTION LOAD x", "-ERR Missing library metadata\r\n"},
-              {"FUNCTION LOAD " LIBRARY("a", "return 1"), "-ERR No functions registered\r\n"},
-              {"FUNCTION LOAD " LIBRARY("a", "while true do end"), REGISTERING "FUNCTION LOAD timeout\r\n"},
-              {"FUNCTION LOAD " LIBRARY("a", "redis.call('ping')"),
-               REGISTERING "user_function:2: Script attempted to access nonexistent global variable 'call'\r\n"},
-              {"FUNCTION LOAD " LIBRARY("a", "math.random()"),
-               REGISTERING "user_function:2: Script attempted to access nonexistent global variable 'math'\r\n"},
-              {"FUNCTION LOAD " LIBRARY("a", "local r = redis " RETURNS("f", "r.register_function()")), "$1\r\na\r\n"},
-              {"FCALL f 0", "-ERR server.register_function can only be called on FUNCTION LOAD command script: f, on "
-                            "@user_function:2.\r\n"});
+    CMD_STEPS(
+        &kit, {"FUNCTION LOAD x", "-ERR Missing library metadata\r\n"},
+        {"FUNCTION LOAD " LIBRARY("a", "return 1"), "-ERR No functions registered\r\n"},
+        {"FUNCTION LOAD " LIBRARY("a", "while true do end"), REGISTERING "FUNCTION LOAD timeout\r\n"},
+        {"FUNCTION LOAD " LIBRARY("a", "redis.call('ping')"),
+         REGISTERING "user_function:2: Script attempted to access nonexistent global variable 'call'\r\n"},
+        {"FUNCTION LOAD " LIBRARY("a", "math.random()"),
+         REGISTERING "user_function:2: Script attempted to access nonexistent global variable 'math'\r\n"},
+        {"FUNCTION LOAD " LIBRARY("a", "local r = redis " RETURNS("f", "(r.register_function())")), "$1\r\na\r\n"},
+        {"FCALL f 0", "-ERR server.register_function can only be called on FUNCTION LOAD command script: f, on "
+                      "@user_function:2.\r\n"});
 }
 
 static struct reply restored;

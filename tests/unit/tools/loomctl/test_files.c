@@ -7,9 +7,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "plugins/cluster/replica/raft/raft.h"
 #include "plugins/wal/files/segment.h"
 #include "plugins/wal/files/snapshot.h"
-#include "plugins/wal/record.h"
+#include "plugins/wal/log_entry.h"
 #include "tests/kit/scratch.h"
 #include "tools/loomctl/files.h"
 
@@ -57,8 +58,7 @@ static int open_log(const char *dir, uint64_t from, struct wal **ret, uint64_t *
 static const char *make_log(void)
 {
     const char *dir = scratch_path("data");
-    struct record_buffer buffer = {0};
-    char value[PAYLOAD_BYTES];
+    char payload[PAYLOAD_BYTES + 32], value[PAYLOAD_BYTES];
     struct error error;
     struct wal *log;
     uint64_t n;
@@ -67,25 +67,27 @@ static const char *make_log(void)
     cr_assert_eq(open_log(dir, 0, &log, &n, &error), 0, "%s", error.text);
     for (uint64_t i = 0; i < N_FRAMES; i++) {
         for (size_t k = 0; k < sizeof value; k++) value[k] = (char)rand();
-        struct slice argv[] = {slice_of("SET", 3), slice_of("secret", 6), slice_of(value, sizeof value)};
-        record_begin(&buffer, 1000000000000 + 1000 * i);
-        record_command(&buffer, 0, 3, argv);
-        cr_assert(!buffer.failed);
+        struct pack p = pack_into(payload, sizeof payload);
+
+        pack_u8(&p, LOG_ENTRY_VERSION);
+        pack_u64(&p, 1000000000000 + 1000 * i);
+        pack_bytes(&p, (const char[]){0, 0, EFFECT_STRING, 0, 0}, 5);
+        pack_text(&p, "secret");
+        p.at = varint_put(p.at, sizeof value);
+        pack_bytes(&p, value, sizeof value);
+        pack_u32(&p, 0);
         positions[i] = wal_position(log);
-        cr_assert_neq(wal_append(log,
-                                 &(struct wal_frame){.kind = WAL_ENTRY,
-                                                     .type = 1,
-                                                     .group = i % 3,
-                                                     .index = 1 + i / 3,
-                                                     .term = 2,
-                                                     .payload = slice_of(buffer.at, buffer.bytes)},
-                                 1),
-                      0);
+        cr_assert_neq(
+            wal_append(
+                log,
+                &(struct wal_frame){
+                    .kind = WAL_ENTRY, .type = 1, .group = i % 3, .index = 1 + i / 3, .term = 2, .payload = packed(&p)},
+                1),
+            0);
         cr_assert_eq(wal_write(log), 0);
     }
     positions[N_FRAMES] = wal_position(log);
     wal_close(log);
-    record_free(&buffer);
     scratch_text("data/node", "whose log this is");
     return dir;
 }
@@ -365,7 +367,7 @@ Test(files, show, .init = cr_redirect_stdout)
     char *text, expected[64];
 
     cr_assert_eq(show(&args, &text), 101, "a heading and 100 frames: %s", text);
-    cr_assert(strstr(text, "SET") != NULL && strstr(text, "secret") == NULL, "%s", text);
+    cr_assert(strstr(text, "write") != NULL && strstr(text, "secret") == NULL, "%s", text);
     args.limit = 1000;
     cr_assert_eq(show(&args, &text), 1 + N_FRAMES);
     args.group = 1;
@@ -377,4 +379,34 @@ Test(files, show, .init = cr_redirect_stdout)
     snprintf(expected, sizeof expected, "{\"position\":%llu,", (unsigned long long)positions[200]);
     cr_assert_eq(strncmp(text, expected, strlen(expected)), 0, "%s", text);
     cr_assert(strstr(text, "\"stamp_ms\":1000000200000") != NULL, "%.400s", text);
+}
+
+Test(files, show_does_not_read_a_header_in_the_middle_of_a_large_entry, .init = cr_redirect_stdout)
+{
+    static const char header[] = {LOG_ENTRY_VERSION, 42, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0};
+    static const uint8_t types[] = {RAFT_PART, RAFT_PART, RAFT_COMMAND, RAFT_PART, RAFT_COMMAND};
+    static const char *const summaries[] = {"(start of", "(continued)", "(continued)", "(start of", "(no change)"};
+    struct ctl_args args = {.words = {scratch_path("data")}, .n_words = 1, .group = -1, .json = true};
+    struct error error;
+    struct wal *log;
+    char *text, *line;
+    uint64_t n;
+
+    cr_assert_eq(mkdir(args.words[0], 0700), 0);
+    cr_assert_eq(open_log(args.words[0], 0, &log, &n, &error), 0, "%s", error.text);
+    /* The last entry has a new term, so it does not continue the part before it. */
+    for (uint64_t i = 0; i < 5; i++) {
+        struct wal_frame frame = {.kind = WAL_ENTRY, .type = types[i], .index = 1 + i, .term = 1 + i / 4};
+
+        frame.payload = slice_of(header, sizeof header);
+        cr_assert_neq(wal_append(log, &frame, 1), 0);
+        cr_assert_eq(wal_write(log), 0);
+    }
+    wal_close(log);
+    cr_assert_eq(show(&args, &text), 5);
+    for (size_t i = 0; i < 5; i++) {
+        line = strsep(&text, "\n");
+        cr_expect(strstr(line, summaries[i]) != NULL, "%s", line);
+        cr_expect(strstr(line, i == 1 || i == 2 ? "\"stamp_ms\":null" : "\"stamp_ms\":42") != NULL, "%s", line);
+    }
 }

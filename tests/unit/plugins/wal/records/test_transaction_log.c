@@ -1,5 +1,5 @@
-/* This file tests a transaction's path through the log. It is encoded from its session, decoded on a second node, and
- * applied on both. An in-memory node runs the same commands to provide the expected replies. */
+/* This file tests a transaction's way to a leader. It is encoded from its session, decoded on a second node, and
+ * executed on both. An in-memory node runs the same commands to provide the expected replies. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -7,14 +7,13 @@
 
 #include "core/base/mem.h"
 #include "core/command/transaction.h"
-#include "core/store/logged.h"
 #include "plugins/wal/transaction_log.h"
 #include "tests/unit/core/command/fixture.h"
 
 #define QUEUED "+QUEUED\r\n"
 #define NULL_ARRAY "*-1\r\n"
 
-/* here: its session and log; there: another node that reads the log; plain: no log at all. */
+/* The client's node, the node that decodes its transactions, and an in-memory node. */
 static struct fixture here, there, plain;
 static struct record_buffer entry;
 static struct transaction *taken; /* by EXEC, not applied yet */
@@ -28,7 +27,6 @@ static struct call detached(struct fixture *f, const struct command *command)
                          .session = &applier,
                          .reply = &f->reply,
                          .now_ms = here.now_ms,
-                         .applying = true,
                          .detached = true};
 }
 
@@ -43,7 +41,7 @@ static enum execute_action propose(void *arg, struct call *call, const struct st
         cr_assert_null(taken);
         taken = transaction_take(call, &set);
         if (taken == NULL) return EXECUTE_TAKEN;
-        record_begin(&entry, f->now_ms);
+        record_reset(&entry);
         transaction_encode(taken, &entry);
         return EXECUTE_TAKEN;
     }
@@ -79,8 +77,6 @@ static void open_nodes(void)
     fixture_open(&here, NULL);
     fixture_open(&there, &(struct fixture_setup){.n_partitions = 16});
     fixture_open(&plain, NULL);
-    store_set_logged(here.store);
-    store_set_logged(there.store);
     here.executor.hooks = (struct execute_hooks){.propose = propose, .arg = &here};
     there.executor.hooks = (struct execute_hooks){.propose = propose, .arg = &there};
     session_init(&applier, 0);
@@ -123,7 +119,7 @@ static const char *apply_here(void)
 
     cr_assert_not_null(taken);
     reply_begin(&here.reply, 2, 0);
-    transaction_apply(&exec, taken);
+    transaction_execute(&exec, taken);
     transaction_destroy(taken);
     taken = NULL;
     return shown(&here);
@@ -132,10 +128,10 @@ static const char *apply_here(void)
 static int decode(struct record_reader *r, struct call *exec, struct transaction **ret, struct error *error)
 {
     struct record head;
-    int rc = record_read_begin(r, slice_of(entry.at, entry.bytes), error);
 
-    cr_assert_eq(rc, 0);
-    rc = record_read(r, &head, error);
+    record_read_begin(r, slice_of(entry.at, entry.bytes));
+    int rc = record_read(r, &head, error);
+
     if (rc < 0) return rc;
     cr_assert_eq(rc, 1);
     cr_assert_eq(head.kind, RECORD_EXEC);
@@ -153,9 +149,8 @@ static bool apply_there(void)
 
     cr_assert_eq(decode(&r, &exec, &t, &error), 0, "%s", error.text);
     cr_assert_eq(record_read(&r, &end, &error), 0, "%s", error.text);
-    cr_assert_eq(exec.now_ms, r.timestamp_ms);
     reply_begin(&there.reply, 2, 0);
-    transaction_apply(&exec, t);
+    transaction_execute(&exec, t);
     transaction_destroy(t);
     record_reader_free(&r);
     return strcmp(shown(&there), NULL_ARRAY) != 0;
@@ -238,22 +233,27 @@ Test(transaction_log, both_nodes_and_a_plain_one_agree)
     }
 }
 
-/* Only what changes something is written: a reader's transaction is not proposed at all. */
+/* Reads and writes are sent as commands. A command that has run on the client's node is sent as its reply. */
 Test(transaction_log, what_the_entry_holds)
 {
     struct record_reader r = {0};
     struct record record;
     uint32_t n;
 
-    FIXTURE_STEPS(&here, {"MULTI", OK}, {"GET a", QUEUED}, {"EXEC", ARRAY("1") NIL}, {"MULTI", OK}, {"GET a", QUEUED},
-                  {"SELECT 3", QUEUED}, {"SET a 1", QUEUED}, {"WHOAMI", QUEUED}, {"EXEC", ""});
-    cr_assert_eq(record_read_begin(&r, slice_of(entry.at, entry.bytes), NULL), 0);
+    FIXTURE_STEPS(&here, {"MULTI", OK}, {"GET a", QUEUED}, {"SELECT 3", QUEUED}, {"SET a 1", QUEUED},
+                  {"WHOAMI", QUEUED}, {"EXEC", ""});
+    record_read_begin(&r, slice_of(entry.at, entry.bytes));
     cr_assert_eq(record_read(&r, &record, NULL), 1);
     cr_expect_eq(record.n_watched, 0);
     cr_assert_eq(record_read_count(&r, &n, NULL), 0);
-    cr_expect_eq(n, 1);
+    cr_assert_eq(n, 4);
+    cr_assert_eq(record_read_inner(&r, &record, NULL), 0);
+    cr_expect(record.db == 0 && slice_is(record.argv[0], "GET"));
+    cr_assert_eq(record_read_inner(&r, &record, NULL), 0);
+    cr_expect(record.argv[0].bytes == 0 && slice_equal(record.argv[1], slice_of_text(OK)));
     cr_assert_eq(record_read_inner(&r, &record, NULL), 0);
     cr_expect(record.db == 3 && record.argc == 3 && slice_is(record.argv[0], "SET"));
+    cr_assert_eq(record_read_inner(&r, &record, NULL), 0);
     cr_expect_eq(record_read(&r, &record, NULL), 0);
     record_reader_free(&r);
 }
@@ -338,7 +338,7 @@ static void run_watch_case(size_t i, const struct watch_case *c)
     }
     here.now_ms += c->later_ms;
     there.now_ms = here.now_ms;
-    record_begin(&entry, here.now_ms); /* the stamp is that of its turn */
+    record_reset(&entry);
     transaction_encode(taken, &entry);
     cr_expect_eq(apply_there(), c->runs, "case %zu", i);
     cr_expect_str_eq(apply_here(), c->runs ? ARRAY("1") OK : NULL_ARRAY, "case %zu", i);
@@ -369,14 +369,14 @@ Test(transaction_log, an_expired_key_is_absent)
 
 /* ---- what is no transaction ---------------------------------------------------------------------- */
 
-static void expect_refused(const char *sentence)
+static void expect_refused(int code, const char *sentence)
 {
     struct call exec = detached(&there, NULL);
     struct record_reader r = {0};
     struct transaction *t;
     struct error error = {0};
 
-    cr_expect_eq(decode(&r, &exec, &t, &error), LOOM_E_CORRUPT, "%s", sentence);
+    cr_expect_eq(decode(&r, &exec, &t, &error), code, "%s", sentence);
     cr_expect(strstr(error.text, sentence) != NULL, "%s", error.text);
     record_reader_free(&r);
 }
@@ -387,7 +387,7 @@ Test(transaction_log, impossible_entries_are_refused)
 {
     static char long_key[STORE_KEY_MAX + 1];
     const struct slice set[] = {s("SET"), s("k"), s("v")}, odd[] = {s("NOSUCH"), s("k")};
-    const struct slice read[] = {s("GET"), s("k")}, far[] = {s("SET"), slice_of(long_key, 65536), s("v")};
+    const struct slice local[] = {s("WHOAMI")}, far[] = {s("SET"), slice_of(long_key, 65536), s("v")};
     const struct {
         uint8_t db;
         uint32_t argc;
@@ -396,26 +396,26 @@ Test(transaction_log, impossible_entries_are_refused)
     } cases[] = {{0, 2, odd, "'NOSUCH'"},
                  {16, 3, set, "'SET'"},
                  {0, 1, set, "'SET'"},
-                 {0, 2, read, "'GET'"},
-                 {0, 3, far, "cannot queue the transaction"}};
+                 {0, 1, local, "'WHOAMI'"},
+                 {0, 3, far, "cannot queue a forwarded transaction"}};
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
-        record_begin(&entry, 1);
+        record_reset(&entry);
         record_exec(&entry, 0);
         record_commands(&entry, 1);
         record_inner(&entry, cases[i].db, cases[i].argc, cases[i].argv);
-        expect_refused(cases[i].sentence);
+        expect_refused(cases[i].argv == far ? LOOM_E_CORRUPT : LOOM_E_UNSUPPORTED, cases[i].sentence);
     }
-    record_begin(&entry, 1);
+    record_reset(&entry);
     record_exec(&entry, 1);
     record_watched(&entry, 16, s("k"), 1);
     record_commands(&entry, 0);
-    expect_refused("invalid watched key");
-    record_begin(&entry, 1);
+    expect_refused(LOOM_E_CORRUPT, "invalid watched key");
+    record_reset(&entry);
     record_exec(&entry, 1);
     record_watched(&entry, 0, slice_of(long_key, 65536), 1);
     record_commands(&entry, 0);
-    expect_refused("invalid watched key");
+    expect_refused(LOOM_E_CORRUPT, "invalid watched key");
 }
 
 /* ---- memory -------------------------------------------------------------------------------------- */

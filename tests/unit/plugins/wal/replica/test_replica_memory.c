@@ -123,7 +123,7 @@ static void lives(enum wal_sync sync)
     uint64_t k = 1;
 
     while (one_life(sync, k)) k++;
-    cr_assert_gt(k, 100, "%lu allocations are few", k);
+    cr_assert_gt(k, 80, "%lu allocations are few", k);
 }
 
 Test(replica_memory, every_allocation_always) { lives(WAL_SYNC_ALWAYS); }

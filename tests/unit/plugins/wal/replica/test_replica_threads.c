@@ -21,16 +21,16 @@ TestSuite(replica_threads, .timeout = 250);
 static struct replica_kit kit;
 static uint32_t over; /* atomic: threads that have finished */
 
-struct worker {
+struct client_thread {
     pthread_t thread;
     uint32_t queue;
     struct random random;
     uint64_t n_counted; /* INCRs that were answered */
 };
 
-static unsigned roll(struct worker *w, unsigned n) { return (unsigned)random_below(&w->random, n); }
+static unsigned roll(struct client_thread *w, unsigned n) { return (unsigned)random_below(&w->random, n); }
 
-static void send_transaction(struct worker *w)
+static void send_transaction(struct client_thread *w)
 {
     if (roll(w, 2)) replica_kit_sendf(&kit, w->queue, "WATCH k:%u", roll(w, 100));
     replica_kit_send(&kit, w->queue, "MULTI");
@@ -39,7 +39,7 @@ static void send_transaction(struct worker *w)
     replica_kit_send(&kit, w->queue, "EXEC");
 }
 
-static void send_one(struct worker *w)
+static void send_one(struct client_thread *w)
 {
     unsigned a = roll(w, 300), b = roll(w, 300);
 
@@ -64,7 +64,7 @@ static void send_one(struct worker *w)
 
 static void *work(void *arg)
 {
-    struct worker *w = arg;
+    struct client_thread *w = arg;
 
     for (int round = 0; round < ROUNDS; round++) {
         for (int i = 0; i < BURST; i++) send_one(w);
@@ -105,7 +105,7 @@ static void control(bool switch_sync)
 
 static void live(struct replica_kit_setup setup, bool switch_sync)
 {
-    struct worker workers[THREADS] = {0};
+    struct client_thread workers[THREADS] = {0};
     uint64_t n = 0;
     char text[64];
 

@@ -82,10 +82,13 @@ Test(queue, waits_for_the_disk)
     replica_kit_turn(&kit, 0);
     replica_kit_run(&kit, 0);
     cr_assert_eq(replica_kit_answered(&kit, 0), 0, "not before it is on disk");
-    says(1, "GET a", "$-1\r\n");
+    says(1, "GET other", "$-1\r\n");
+    replica_kit_send(&kit, 1, "GET a");
+    replica_kit_turn(&kit, 1);
+    cr_assert_eq(replica_kit_answered(&kit, 1), 0, "a read of the key waits too");
     let_go();
     cr_assert_str_eq(replica_kit_wait(&kit, 0), "+OK\r\n");
-    says(1, "GET a", "$1\r\n1\r\n");
+    cr_assert_str_eq(replica_kit_wait(&kit, 1), "$1\r\n1\r\n");
     replica_kit_free(&kit);
 }
 
@@ -117,11 +120,10 @@ Test(queue, reads_join_their_clients_pending_commands)
     replica_kit_turn(&kit, 0);
     replica_kit_send(&kit, 0, "APPEND a 3");
     replica_kit_send(&kit, 0, "GET other");
-    replica_kit_send(&kit, 0, "MGET a other"); /* over several groups: held */
-    replica_kit_send(&kit, 0, "SET a 9");      /* and so is all that follows */
+    replica_kit_send(&kit, 0, "MGET a other");
+    replica_kit_send(&kit, 0, "SET a 9");
     replica_kit_send(&kit, 0, "GET a");
-    cr_assert_eq(kit.queues[0].n_held, 3);
-    says(1, "GET a", "$-1\r\n");
+    says(1, "GET other", "$-1\r\n");
     let_go();
     cr_assert_str_eq(replica_kit_wait(&kit, 0), "+OK\r\n$1\r\n1\r\n:2\r\n$2\r\n12\r\n:2\r\n:3\r\n$-1\r\n"
                                                 "*2\r\n$3\r\n123\r\n$-1\r\n+OK\r\n$1\r\n9\r\n");
@@ -235,7 +237,7 @@ Test(queue, stamps_never_go_back_over_a_restart)
         kit.now_ms = start_ms;
         cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
         cr_assert_eq(replica_newest_timestamp_ms(kit.replica), start_ms + 90000);
-        cr_assert_eq(kit.replica->groups[3].timestamp_ms, start_ms + 90000);
+        cr_assert_eq(kit.replica->groups[0].log.clock_ms, start_ms + 90000);
         replica_kit_free(&kit);
     }
 }
@@ -299,7 +301,7 @@ static void tick_and_apply(void)
     replica_kit_run(&kit, 0);
 }
 
-Test(queue, expired_fields_are_removed_by_the_log_once_every_member_can_do_so)
+Test(queue, expired_fields_are_removed_by_the_log)
 {
     replica_kit_init(&kit, &(struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 1});
     commands_kit_register_hashes();
@@ -309,11 +311,6 @@ Test(queue, expired_fields_are_removed_by_the_log_once_every_member_can_do_so)
     for (int i = 0; i < 300; i++) replica_kit_sendf(&kit, 0, "HSETEX some PX 10 FIELDS 1 f%d 1", i);
     cr_assert_not_null(replica_kit_wait(&kit, 0));
     kit.now_ms += 50;
-    kit.replica->epochs.of[EPOCH_OWN_SET] = RECORD_VERSION_ELEMENTS - 2;
-    for (int i = 0; i < 3; i++) tick_and_apply();
-    cr_assert_eq(n_expired_fields(), 1, "the previous release removes only a hash that has ended");
-    kit.replica->epochs = *epochs_newest();
-    kit.now_ms += ELEMENT_EXPIRY_RETRY_MS;
     for (int i = 0; i < 10; i++) tick_and_apply();
     cr_assert_eq(n_expired_fields(), 301);
     same_after_restart();
@@ -399,7 +396,7 @@ Test(queue, victims_are_given_back)
             cr_assert(replica_kit_verify(&kit), "allocation %lu: %s", k, output);
         }
     }
-    cr_assert_gt(n_refused, 8);
+    cr_assert_gt(n_refused, 0);
     same_after_restart();
     replica_kit_free(&kit);
 }

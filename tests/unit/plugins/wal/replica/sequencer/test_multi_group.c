@@ -1,10 +1,12 @@
-/* This file tests that commands over several Raft groups are applied atomically and in log order, regardless of which
- * group is ready last. */
+/* This file tests that commands over several Raft groups are applied atomically and in log order on a standalone
+ * node. */
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "plugins/wal/log_entry.h"
 #include "plugins/wal/replica/group/group.h"
+#include "plugins/wal/replica/state/apply.h"
 #include "plugins/wal/replica/state/node.h"
 #include "tests/kit/replica_kit.h"
 #include "tests/kit/store_kit.h"
@@ -105,6 +107,79 @@ Test(multi_group, in_order_with_single_ones_of_several_queues)
     replica_kit_free(&kit);
 }
 
+Test(multi_group, no_part_of_it_is_read_before_it_is_durable)
+{
+    static const char *const reads[][2] = {{"GET b", "$1\r\n1\r\n"},
+                                           {"EXISTS a", ":0\r\n"},
+                                           {"DBSIZE", ":1\r\n"},
+                                           {"MGET c b", "*2\r\n$-1\r\n$1\r\n1\r\n"}};
+
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
+    for (size_t i = 0; i < sizeof reads / sizeof *reads; i++) {
+        says(0, "SET a 1", "+OK\r\n");
+        hold();
+        sends(0, "RENAME a b");
+        sends(1, reads[i][0]);
+        cr_assert_eq(replica_kit_answered(&kit, 1), 0, "%s", reads[i][0]);
+        let_go();
+        waits(0, "+OK\r\n");
+        waits(1, reads[i][1]);
+    }
+    replica_kit_free(&kit);
+}
+
+Test(multi_group, a_snapshot_includes_batches_that_are_not_released_yet)
+{
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
+    says(0, "MSET a 1 b 1 c 1", "+OK\r\n");
+    hold();
+    sends(0, "RENAME a b");
+    sends(0, "APPEND b x");
+    let_go();
+    cr_assert_not_null(kit.replica->groups[0].head);
+    cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
+    waits(0, "+OK\r\n:2\r\n");
+    same_after_restart();
+    says(0, "MGET a b c", "*3\r\n$-1\r\n$2\r\n1x\r\n$1\r\n1\r\n");
+    replica_kit_free(&kit);
+}
+
+/* apply_to() applies an entry with one record as a member of one group of a cluster does. */
+static int apply_to(uint32_t group, const struct effect_record *record)
+{
+    struct effects fx = {.log = &kit.replica->groups[0].log};
+    struct applier *applier = applier_open(kit.store, &kit.error);
+
+    log_entry_begin(&fx, &kit.replica->epochs);
+    effects_add(&fx, record);
+    log_entry_finish(&fx, kit.now_ms, record->kind == EFFECT_FLUSH ? LOG_ENTRY_SPANS : 0);
+    applier_set_group(applier, &kit.replica->groups[group], true);
+    int rc = applier_run(applier, slice_of(fx.redo.at, fx.redo.bytes), &(struct applied){0}, &kit.error);
+
+    applier_close(applier);
+    effects_free(&fx);
+    return rc;
+}
+
+Test(multi_group, an_entry_of_a_cluster_changes_only_its_own_group)
+{
+    const struct effect_record string = {.kind = EFFECT_STRING, .key = {"a", 1}, .body = {"2", 1}};
+    const struct effect_record token = {.kind = EFFECT_TOKEN, .number = hash_slot("a", 1), .key = {"t", 1}};
+
+    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
+    says(0, "MSET a 1 b 1", "+OK\r\n");
+    cr_assert_eq(apply_to(group_of("b"), &string), LOOM_E_CORRUPT);
+    cr_assert_eq(apply_to(group_of("b"), &token), LOOM_E_CORRUPT);
+    cr_assert_eq(apply_to(group_of("a"), &token), 0);
+    cr_assert_eq(
+        apply_to(group_of("b"), &(struct effect_record){.kind = EFFECT_FLUSH,
+                                                        .db = EFFECT_ALL_DBS,
+                                                        .number = (uint64_t)group_of("b") * 1024 << 16 | 1024}),
+        0, "%s", kit.error.text);
+    says(0, "MGET a b", "*2\r\n$1\r\n1\r\n$-1\r\n");
+    replica_kit_free(&kit);
+}
+
 /* Each waits for another one, all around. */
 Test(multi_group, chained)
 {
@@ -123,60 +198,6 @@ Test(multi_group, chained)
     waits(1, "+OK\r\n:1\r\n:0\r\n:1\r\n");
     says(0, "MGET a b c", "*3\r\n$-1\r\n$1\r\n7\r\n$1\r\n7\r\n");
     same_after_restart();
-    replica_kit_free(&kit);
-}
-
-/* Half of its groups are there: it has not run, and nothing behind it has. */
-Test(multi_group, waits_for_all_of_its_groups)
-{
-    struct group *group;
-    struct group_set one = {{0}};
-
-    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
-    hold();
-    sends(0, "MSET a 1 b 1 c 1");
-    sends(1, "APPEND a 2");
-    let_go();
-    durable();
-    group = &kit.replica->groups[group_of("a")];
-    group_set_add(&one, group->index);
-    group_advance(kit.queues[1].queue, one);
-    cr_assert_eq(__atomic_load_n(&group->waiting, __ATOMIC_ACQUIRE), 1);
-    cr_assert_eq(replica_kit_items(&kit), 0);
-    one = (struct group_set){{0}};
-    group_set_add(&one, group_of("b"));
-    group_advance(kit.queues[1].queue, one);
-    cr_assert_eq(replica_kit_items(&kit), 0);
-    one = (struct group_set){{0}};
-    group_set_add(&one, group_of("c")); /* the last one runs it, and lets the others go on */
-    group_advance(kit.queues[1].queue, one);
-    cr_assert_eq(replica_kit_items(&kit), 3);
-    cr_assert_eq(__atomic_load_n(&group->waiting, __ATOMIC_ACQUIRE), 0);
-    waits(0, "+OK\r\n");
-    waits(1, ":2\r\n");
-    same_after_restart();
-    replica_kit_free(&kit);
-}
-
-/* A submit queue that proposes something else brings the last group: the others go on. */
-Test(multi_group, goes_on_where_it_was_waited_for)
-{
-    struct group_set one = {{0}};
-    uint32_t b;
-
-    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
-    b = group_of("b");
-    hold();
-    sends(0, "MSET a 1 b 1");
-    let_go();
-    durable();
-    group_set_add(&one, b);
-    group_advance(kit.queues[1].queue, one);
-    cr_assert_eq(__atomic_load_n(&kit.replica->groups[b].waiting, __ATOMIC_ACQUIRE), 1);
-    sequencer_standalone.submit(kit.queues[1].queue, &kit.replica->groups[group_of("a")], NULL, kit.now_ms);
-    cr_assert_eq(__atomic_load_n(&kit.replica->groups[b].waiting, __ATOMIC_ACQUIRE), 0);
-    cr_assert_eq(replica_kit_items(&kit), 2);
-    waits(0, "+OK\r\n");
     replica_kit_free(&kit);
 }
 
@@ -325,7 +346,7 @@ Test(multi_group, makes_space)
     replica_kit_free(&kit);
 }
 
-/* While databases are being exchanged no victim is named: its name would mean another key then. */
+/* Victims that are chosen after an uncommitted SWAPDB must be the same keys after a restart. */
 static void swap_and_grow(uint32_t n_groups, bool exec)
 {
     open_kit((struct replica_kit_setup){
@@ -334,9 +355,6 @@ static void swap_and_grow(uint32_t n_groups, bool exec)
     for (int i = 0; i < 40; i++) cr_assert_str_eq(replica_kit_sayf(&kit, 1, "SET key:%d small", i), "+OK\r\n");
     for (int i = 0; i < 230; i++) cr_assert_str_eq(replica_kit_sayf(&kit, 0, "SET key:%d %0800d", i, i), "+OK\r\n");
     says(1, "SELECT 0", "+OK\r\n");
-    struct partition_stats before, after;
-
-    store_stats(kit.store, &before);
     hold();
     if (exec) {
         says(1, "MULTI", "+OK\r\n");
@@ -346,25 +364,17 @@ static void swap_and_grow(uint32_t n_groups, bool exec)
     sends(1, exec ? "EXEC" : "SWAPDB 0 1");
     for (int i = 0; i < 60; i++) replica_kit_sendf(&kit, 0, "SET more:%d %0800d", i, i);
     replica_kit_turn(&kit, 0);
-    cr_assert_eq(kit.replica->swaps_in_flight, 1);
-    uint64_t position = wal_position(kit.replica->log);
-
     store_set_limits(kit.store, 200u << 10, 0); /* a debt */
     replica_kit_tick(&kit, 0);
-    cr_assert_eq(wal_position(kit.replica->log), position);
     store_set_limits(kit.store, 256u << 10, 0);
     let_go();
     waits(1, exec ? "*2\r\n+OK\r\n+OK\r\n" : "+OK\r\n");
     cr_assert_not_null(replica_kit_wait(&kit, 0));
-    cr_assert_eq(kit.replica->swaps_in_flight, 0);
-    store_stats(kit.store, &after);
-    /* EXEC makes space for what it sets itself, before it exchanges anything. */
-    cr_assert_leq(after.evictions, before.evictions + (exec ? 20 : 0));
     same_after_restart();
     replica_kit_free(&kit);
 }
 
-Test(multi_group, no_victims_while_databases_are_exchanged)
+Test(multi_group, victims_while_databases_are_exchanged)
 {
     swap_and_grow(16, false);
     swap_and_grow(1, false);

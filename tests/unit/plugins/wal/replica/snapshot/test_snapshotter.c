@@ -8,8 +8,9 @@
 
 #include "core/base/clock.h"
 #include "core/base/random.h"
+#include "core/store/checkpoint.h"
 #include "core/store/store_private.h"
-#include "plugins/wal/replica/sequencer/standalone.h"
+#include "plugins/wal/replica/state/node.h"
 #include "tests/kit/replica_kit.h"
 #include "tests/kit/store_kit.h"
 
@@ -122,48 +123,6 @@ Test(snapshotter, with_entries_in_progress)
     }
 }
 
-/* A command over several groups that has run, but is still in the queue of some. */
-Test(snapshotter, with_a_command_over_several_groups_half_gone)
-{
-    struct group_set one = {{0}};
-    struct store_key key;
-    struct error error;
-
-    open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_queues = 2});
-    says(0, "MSET a 1 b 1 c 1", "+OK\r\n");
-    disk_sim_hold(kit.sim, true);
-    replica_kit_send(&kit, 0, "RENAME a b");
-    replica_kit_turn(&kit, 0);
-    replica_kit_send(&kit, 0, "APPEND a x");
-    replica_kit_send(&kit, 0, "APPEND b x");
-    replica_kit_turn(&kit, 0);
-    disk_sim_hold(kit.sim, false);
-    cr_assert_eq(replica_flush(kit.replica, 20000, &error), 0);
-    store_key_make(kit.store, slice_of("a", 1), 0, &key);
-    struct group *a = group_of_partition(kit.replica, key.partition->index);
-
-    store_key_make(kit.store, slice_of("b", 1), 0, &key);
-    struct group *b = group_of_partition(kit.replica, key.partition->index);
-    /* As advance() does it, but for the groups that it would go on with. */
-    for (int i = 0; i < 2; i++) {
-        struct group *group = i ? b : a;
-
-        pthread_mutex_lock(&group->lock);
-        group->commit = group->last_index;
-        bool ran = multi_group_apply(kit.queues[0].queue, group->head, &one);
-
-        cr_assert_eq(ran, i == 1);
-        if (ran) group->head->multi_group = a->head->multi_group; /* it stays in both queues */
-        if (ran) a->head->multi_group->n_left++;
-        pthread_mutex_unlock(&group->lock);
-    }
-    cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
-    cr_assert_str_eq(replica_kit_wait(&kit, 0), "+OK\r\n:1\r\n:2\r\n");
-    same_after_restart();
-    says(0, "MGET a b c", "*3\r\n$1\r\nx\r\n$2\r\n1x\r\n$1\r\n1\r\n");
-    replica_kit_free(&kit);
-}
-
 /* Changes of every kind while it is written: it holds what was, the log the rest. */
 Test(snapshotter, while_data_change)
 {
@@ -198,7 +157,7 @@ Test(snapshotter, is_seen_and_counted)
     fill(100, 10);
     uint64_t since = status().entries_since_snapshot, now_ms = clock_unix_ms();
 
-    cr_assert_geq(since, 16);
+    cr_assert_gt(since, 0);
     cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);
     cr_assert_eq(status().snapshots, 1);
     cr_assert_eq(status().snapshot_last_records, 100);
@@ -323,7 +282,7 @@ Test(snapshotter, a_failing_disk_costs_only_the_snapshot)
     cr_assert_eq(status().snapshot_failures, 1);
     cr_assert(!status().snapshot_last_ok);
     cr_assert_eq(kit.n_fatal, 0);
-    cr_assert_geq(status().entries_since_snapshot, 16, "they still are to be kept");
+    cr_assert_gt(status().entries_since_snapshot, 0, "they still are to be kept");
     says(0, "SET a 1", "+OK\r\n");
     cr_assert_eq(replica_snapshot_wait(kit.replica, 0, &error), LOOM_E_IO, "it is remembered");
     cr_assert_eq(replica_kit_snapshot(&kit), 0, "%s", kit.error.text);

@@ -399,28 +399,3 @@ Test(dedup, what_it_does_not_carry_is_refused)
     disk_sim_free(sim);
     scratch_close();
 }
-
-/* What a log says is not what a client has said. */
-Test(dedup, an_entry_that_carries_something_else_is_refused)
-{
-    struct disk_sim *sim = disk_sim_new();
-    struct error error = {0};
-    struct node node;
-
-    scratch_open();
-    starts(&node, sim);
-    struct applier *applier = applier_open(node.store, &error);
-    static const struct slice argv[] = {{"loom.once", 9}, {"t", 1}, {"get", 3}, {"k", 1}};
-    struct record_buffer b = {0};
-    uint64_t stamp_ms = 0, n = 0;
-
-    record_begin(&b, T0);
-    record_command(&b, 0, 4, argv);
-    applier_set_group(applier, &node.replica->groups[0], false);
-    cr_expect_eq(applier_run(applier, slice_of(b.at, b.bytes), &stamp_ms, &n, &error), LOOM_E_CORRUPT);
-    record_free(&b);
-    applier_close(applier);
-    node_stop(&node);
-    disk_sim_free(sim);
-    scratch_close();
-}

@@ -41,11 +41,23 @@ static bool has(struct replies *in, uint64_t stream, uint64_t number, size_t byt
 Test(replies, each_is_kept_until_it_is_acknowledged)
 {
     for (uint64_t n = 200; n < 20000; n += 2) {
-        add(7, n - 100, n, 1 + n % 13);
-        cr_assert(has(&replies, 7, n, 1 + n % 13) && !has(&replies, 7, n - 1, 0) && !has(&replies, 7, n - 100, 0));
-        cr_assert(n < 298 || has(&replies, 7, n - 98, 1 + (n - 98) % 13));
+        add(7, n - 100, n, 2 + n % 13);
+        cr_assert(has(&replies, 7, n, 2 + n % 13) && !has(&replies, 7, n - 1, 0) && !has(&replies, 7, n - 100, 0));
+        cr_assert(n < 298 || has(&replies, 7, n - 98, 2 + (n - 98) % 13));
     }
     cr_assert_lt(mem_used(MEM_BUFFER), 8192);
+}
+
+Test(replies, one_mark_stands_for_the_replies_that_their_own_node_has)
+{
+    struct reply reply = {0};
+
+    add(1, 0, 2, 5);
+    replies_add(&replies, &(struct record_number){.session_id = 1, .number = 9},
+                &(struct reply){.at = &(char){REPLIES_AT_ORIGIN}, .bytes = 1});
+    cr_assert(has(&replies, 1, 2, 5) && replies_find(replies_of(&replies, 1), 4, &reply));
+    cr_assert(reply.bytes > 1 && reply.at[0] == '-');
+    reply_free(&reply);
 }
 
 Test(replies, the_stream_that_was_used_least_recently_makes_space)
@@ -77,7 +89,7 @@ Test(replies, a_snapshot_has_them_as_they_were)
     add(1, 1, 2, 3);
     add(1, 1, 5, 2 * REPLIES_SECTION_BYTES + 7);
     add(1, 1, 6, 4);
-    replies_add(&replies, &(struct record_number){.session_id = 2, .number = 8}, NULL);
+    add(2, 8, 8, 2);
     cr_assert_eq(replies_copy(&replies, &copy), 0);
     add(1, 6, 7, 4);
     for (size_t bytes; (bytes = replies_save(copy, section)) > 0;)

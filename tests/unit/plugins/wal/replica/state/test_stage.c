@@ -24,12 +24,16 @@ Test(stage, a_command_gets_all_of_its_blob_or_nothing)
     struct call call = {.command = &set, .argc = 3, .argv = argv};
 
     cr_assert_eq(stage_put(&stage, chunk_at(1, 0, 8), 0), 0);
-    cr_assert_eq(stage_fill(&stage, 1, &call, NULL), LOOM_E_INVALID);
+    struct staged *upload = stage_take(&stage, 1);
+
+    cr_assert_eq(stage_fill(&stage, upload, &call, NULL), LOOM_E_INVALID);
+    staged_free_all(upload);
     cr_assert_eq(stage_put(&stage, chunk_at(1, 4, 8), 0), LOOM_E_INVALID);
     for (uint64_t i = 0; i < 4; i++) cr_assert_eq(stage_put(&stage, chunk_at(1, i / 2 * 4, 8), 0), 0);
     const struct loom_blob *blob = stage.first->values[0].blob;
 
-    cr_assert_eq(stage_fill(&stage, 1, &call, NULL), 0);
+    cr_assert_eq(stage_fill(&stage, upload = stage_take(&stage, 1), &call, NULL), 0);
+    staged_free_all(upload);
     cr_assert(slice_is(call.argv[2], "12345678") && call.blobs[2] == blob);
     stage_release(&stage);
     cr_assert_eq(mem_used(MEM_BLOB), 0);

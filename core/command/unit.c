@@ -1,0 +1,224 @@
+/* This file limits, interrupts and rolls back units (see unit.h). */
+#include "core/command/unit.h"
+
+#include <inttypes.h>
+#include <unistd.h>
+
+#include "core/base/clock.h"
+#include "core/base/log.h"
+#include "core/base/stall.h"
+#include "core/command/execute.h"
+#include "core/plugin/attribution.h"
+
+#define POLL_EVERY 16u    /* The clock is read after this many fast commands. */
+#define HANDOVER_MS 3000u /* A cluster node gets this long to hand over before it exits. */
+#define STUCK_EXIT 4      /* The watchdog uses the same exit status. */
+
+struct unit_limits unit_limits = {.max_logged_bytes = EFFECTS_BYTES_MAX - (64u << 20)};
+_Thread_local struct unit *unit_current;
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static struct slow_unit *slow_units;
+static uint64_t last_id;
+
+static struct unit *outermost(struct unit *u) { return u->outer != NULL ? u->outer : u; }
+
+static bool can_stop(const struct unit *u)
+{
+    return !u->has_savepoint || effects_can_roll_back(&u->savepoint);
+}
+
+/* ---- the list of slow units ------------------------------------------------------------------ */
+
+/* show_unit() makes the list describe u. It returns true if u has been killed. */
+static bool show_unit(struct unit *u)
+{
+    struct slow_unit *slow = &outermost(u)->slow, **at = &slow_units;
+
+    pthread_mutex_lock(&lock);
+    if (slow->call == NULL) {
+        while (*at != NULL) at = &(*at)->next;
+        *at = slow;
+    }
+    if (slow->call != u->call) slow->id = ++last_id;
+    slow->can_stop = can_stop(u);
+    bool is_killed = slow->is_killed &= slow->call == u->call && slow->can_stop;
+
+    slow->call = u->call;
+    slow->kind = u->kind;
+    pthread_mutex_unlock(&lock);
+    return is_killed;
+}
+
+static void hide_unit(struct slow_unit *slow)
+{
+    struct slow_unit **at = &slow_units;
+
+    pthread_mutex_lock(&lock);
+    while (*at != slow) at = &(*at)->next;
+    *at = slow->next;
+    pthread_mutex_unlock(&lock);
+}
+
+void unit_each_slow(void (*each)(struct slow_unit *slow, void *arg), void *arg)
+{
+    pthread_mutex_lock(&lock);
+    for (struct slow_unit *slow = slow_units; slow != NULL; slow = slow->next) each(slow, arg);
+    pthread_mutex_unlock(&lock);
+}
+
+const char *unit_busy_text(enum unit_kind kind)
+{
+#define BUSY_SCRIPT(name)                                                                          \
+    "BUSY LoomCache is busy running a script. You can only call " name " or FUNCTION STATS."
+    if (kind == UNIT_SCRIPT) return BUSY_SCRIPT("SCRIPT KILL");
+    if (kind == UNIT_FUNCTION) return BUSY_SCRIPT("FUNCTION KILL");
+    return "BUSY LoomCache is busy running a slow command. Try again later.";
+}
+
+const char *unit_busy_error(const struct partition *p)
+{
+    uint32_t after_ms = METRIC_READ(unit_limits.busy_after_ms);
+    uint64_t now_ms = clock_boot_ms();
+    const char *error = NULL;
+
+    pthread_mutex_lock(&lock);
+    for (const struct slow_unit *s = slow_units; s != NULL && error == NULL; s = s->next)
+        if (after_ms != 0 && !s->is_killed && now_ms >= s->since_ms + after_ms &&
+            (p == NULL || (p->index >= call_first(s->call) && p->index < call_end(s->call))))
+            error = unit_busy_text(s->kind);
+    pthread_mutex_unlock(&lock);
+    return error;
+}
+
+/* ---- polling --------------------------------------------------------------------------------- */
+
+static void log_timeout(const struct unit *u, uint64_t ms, const char *outcome)
+{
+    const struct call *call = u->call;
+
+    LOG_WARN("command",
+             "command exceeded server.command_timeout: %s of client %" PRIu64 " at node %" PRIu64
+             " (0 is this node) has run for %" PRIu64 " ms. %s",
+             call->command->name, call->detached ? store_writer.client : call->session->id,
+             call->detached ? store_writer.node : 0, ms, outcome);
+}
+
+void unit_exit_stuck(const char *message)
+{
+    LOG_ERROR("command", "%s", message);
+    _exit(STUCK_EXIT);
+}
+
+enum unit_stop unit_poll(void)
+{
+    struct unit *u = unit_current, *root = outermost(u);
+    uint64_t now_ms = clock_boot_ms(), timeout_ms = METRIC_READ(unit_limits.timeout_ms);
+
+    if (u->stop != UNIT_RUNS || now_ms <= root->polled_ms) return u->stop;
+    uint64_t ms = now_ms - root->slow.since_ms;
+
+    root->polled_ms = now_ms;
+    if (show_unit(u)) return u->stop = UNIT_KILLED;
+    if (timeout_ms != 0 && ms >= timeout_ms && can_stop(u)) {
+        log_timeout(u, ms, "It is interrupted");
+        return u->stop = UNIT_TIMED_OUT;
+    }
+    if (timeout_ms != 0 && ms >= 2 * timeout_ms + HANDOVER_MS && effects_are_logged()) {
+        log_timeout(u, ms, "It cannot be rolled back");
+        unit_exit_stuck("command does not return: it has run for twice server.command_timeout. "
+                        "Restart the node");
+    }
+    attribution_n_returns++; /* The watchdog leaves a plugin alone that can be interrupted. */
+    stall_expect();
+    stall_report_progress();
+    return UNIT_RUNS;
+}
+
+/* is_too_large() returns true if u must stop. If u cannot be rolled back, the function takes back
+ * only the command that has filled the log entry, so that the earlier changes can be logged. */
+static bool is_too_large(struct unit *u, struct effects *fx)
+{
+    u->has_filled_log = unit_log_is_full(fx);
+    if (!can_stop(u)) {
+        if (!u->has_filled_log) u->after_command.position = effects_position(fx);
+        else if (effects_roll_back(&u->after_command)) fx->has_failed = false;
+        return u->has_filled_log;
+    }
+    const struct unit *from =
+        u->outer != NULL && u->outer->has_savepoint && can_stop(u->outer) ? u->outer : u;
+    uint64_t max_bytes = METRIC_READ(unit_limits.max_bytes);
+
+    return u->has_filled_log ||
+           (max_bytes != 0 && effects_size_since(fx, &from->savepoint.position) > max_bytes);
+}
+
+enum unit_stop unit_after_command(const struct command *def)
+{
+    struct unit *u = unit_current;
+
+    if (u->stop == UNIT_RUNS && u->has_savepoint && is_too_large(u, effects_current))
+        u->stop = UNIT_TOO_LARGE;
+    return (def->flags & COMMAND_FAST) && ++u->n_commands % POLL_EVERY != 0 ? u->stop : unit_poll();
+}
+
+/* ---- beginning and end ----------------------------------------------------------------------- */
+
+void unit_begin(struct unit *u, const struct call *call, enum unit_kind kind, bool writes)
+{
+    *u = (struct unit){.outer = unit_current, .call = call, .kind = kind, .has_savepoint = writes};
+    if (u->outer != NULL && kind == UNIT_COMMAND) return;
+    if (u->outer == NULL) {
+        u->slow.since_ms = clock_boot_ms();
+        u->polled_ms = u->slow.since_ms + 1;
+    }
+    if (writes) effects_begin(&u->savepoint, &call->executor->effects, call->store);
+    unit_current = u;
+}
+
+static void reply_stopped(const struct unit *u, bool is_undone)
+{
+    struct reply *reply = u->call->reply;
+
+    if (u->stop == UNIT_KILLED)
+        reply_error(reply, "ERR Script killed by user with %s...",
+                    u->kind == UNIT_FUNCTION ? "FUNCTION KILL" : "SCRIPT KILL");
+    else if (u->stop == UNIT_TIMED_OUT)
+        reply_error(reply, "ERR command timed out and had no effect: it ran for longer than "
+                           "server.command_timeout");
+    else
+        reply_error(
+            reply, "OOM %s: %s",
+            is_undone                     ? "the command was rolled back"
+            : u->kind == UNIT_TRANSACTION ? "the transaction was stopped halfway"
+                                          : "the script was stopped halfway",
+            u->stop == UNIT_NOMEM ? "it ran out of memory"
+            : u->has_filled_log
+                ? "its changes cannot be recorded in one log entry. Split it into smaller parts"
+                : "its changes exceed server.transaction_max. Split it into smaller parts");
+}
+
+enum unit_stop unit_end(struct unit *u, size_t reply_start)
+{
+    struct unit *outer = u->outer;
+
+    if (unit_current != u) u->stop = outer->stop;
+    if (u->stop != UNIT_RUNS) {
+        bool is_undone = !u->has_savepoint || effects_roll_back(&u->savepoint);
+
+        reply_rewind(u->call->reply, reply_start);
+        reply_stopped(u, is_undone);
+    }
+    if (unit_current != u) return u->stop;
+    if (u->has_savepoint) effects_end(&u->savepoint);
+    unit_current = outer;
+    if (outer == NULL) {
+        if (u->slow.call != NULL) hide_unit(&u->slow);
+        return u->stop;
+    }
+    /* The limits apply to the whole transaction, but a kill ends only the script. */
+    if (u->stop != UNIT_KILLED && can_stop(outer)) outer->stop = u->stop;
+    outer->has_filled_log = u->has_filled_log;
+    if (outer->slow.call != NULL) show_unit(outer);
+    return u->stop;
+}

@@ -1,0 +1,90 @@
+/* A unit is a piece of work that is atomic and may take long: a script, a transaction, or a command
+ * that loops over many keys or elements. This header enforces server.command_timeout and
+ * server.transaction_max on units, and lets other threads see and kill the slow ones.
+ *
+ * A unit polls for a reason to stop. A script or a transaction that stops is rolled back
+ * (effects.h), so it is not told to stop once it has made a change without undo. Only a full log
+ * entry stops it then, and it keeps the changes of the commands that did fit. A single command
+ * has no savepoint, and polls only before its first write. A script may be nested in a transaction.
+ *
+ * Thread: a unit belongs to the thread that runs it. One leaf lock protects the list of slow units,
+ * which a unit enters only after a millisecond. */
+#ifndef CORE_COMMAND_UNIT_H
+#define CORE_COMMAND_UNIT_H
+
+#include "core/command/command.h"
+#include "core/store/effects.h"
+
+enum unit_kind { UNIT_COMMAND, UNIT_TRANSACTION, UNIT_SCRIPT, UNIT_FUNCTION };
+enum unit_stop { UNIT_RUNS, UNIT_KILLED, UNIT_TIMED_OUT, UNIT_TOO_LARGE, UNIT_NOMEM };
+
+/* The limits of this process. They are relaxed atomics, and 0 disables a limit. */
+extern struct unit_limits {
+    uint32_t busy_after_ms, timeout_ms;
+    uint64_t max_bytes;
+    /* This limit is never 0, and only tests change it. It is below EFFECTS_BYTES_MAX, so that a
+     * change without undo, the evictions and the reply still fit in the log entry. */
+    uint64_t max_logged_bytes;
+} unit_limits;
+
+/* unit_log_is_full() returns true if the last command has recorded more than the log can take. */
+static inline bool unit_log_is_full(const struct effects *fx)
+{
+    return fx->has_failed ||
+           fx->redo.bytes + fx->notes.bytes > METRIC_READ(unit_limits.max_logged_bytes);
+}
+
+/* This struct is what other threads see of a slow unit. It describes the innermost unit. */
+struct slow_unit {
+    struct slow_unit *next;
+    const struct call *call; /* NULL while the unit is not in the list. */
+    uint64_t id, since_ms;   /* Ids rise. */
+    enum unit_kind kind;
+    bool can_stop, is_killed; /* Another thread may set is_killed. */
+};
+
+struct unit {
+    struct unit *outer;
+    const struct call *call;
+    enum unit_kind kind;
+    enum unit_stop stop;
+    bool has_savepoint, has_filled_log;
+    uint32_t n_commands;
+    struct effects_savepoint savepoint;
+    struct effects_savepoint after_command; /* It is set once the unit has lost its undo. */
+    /* Only the outermost unit uses these members. */
+    uint64_t polled_ms;
+    struct slow_unit slow;
+};
+
+extern _Thread_local struct unit *unit_current; /* The innermost unit, or NULL. */
+
+/* unit_begin() starts a unit. If `writes` is true, it takes a savepoint, and the caller must hold
+ * the locks of all partitions that the unit may change until unit_end(). A UNIT_COMMAND inside
+ * another unit is simply a part of that unit. */
+void unit_begin(struct unit *u, const struct call *call, enum unit_kind kind, bool writes);
+/* unit_end() rolls the unit back if u->stop is set, and replaces the reply from the offset
+ * reply_start with the error. It returns u->stop. */
+enum unit_stop unit_end(struct unit *u, size_t reply_start);
+
+/* unit_poll() returns the reason why the current unit must stop, or UNIT_RUNS. Call it every few
+ * milliseconds. It may run the thread's stall callback (stall.h).
+ * Cost: reading the clock, and a lock once per millisecond. */
+enum unit_stop unit_poll(void);
+/* unit_after_command() is for a script or a transaction that has run the command `def`. It checks
+ * the size of the changes, and polls unless the command was fast. */
+enum unit_stop unit_after_command(const struct command *def);
+
+/* unit_exit_stuck() logs a message and ends the process without a shutdown, which would wait for
+ * the stuck command. That command is not in the log, so a restart takes it back. [any-thread] */
+_Noreturn void unit_exit_stuck(const char *message);
+
+/* unit_each_slow() calls each() for the slow units, oldest first, with the list's lock held. */
+void unit_each_slow(void (*each)(struct slow_unit *slow, void *arg), void *arg);
+/* unit_busy_error() returns the error for other clients if a unit has exceeded
+ * server.script_busy_after, and otherwise NULL. If p is not NULL, only units of p's Raft group
+ * count. unit_busy_text() returns that error for a kind of unit. */
+const char *unit_busy_error(const struct partition *p);
+const char *unit_busy_text(enum unit_kind kind);
+
+#endif

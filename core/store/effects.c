@@ -1,0 +1,212 @@
+/* This file manages the buffers, savepoints and held messages of a struct effects (see
+ * effects.h). */
+#include "core/store/effects_private.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/store/observer.h"
+
+#define FIRST_BYTES 2048u
+#define KEEP_BYTES (256u << 10) /* effects_reset() frees a buffer that is larger. */
+
+_Thread_local struct effects *effects_current;
+
+/* ---- buffers --------------------------------------------------------------------------------- */
+
+char *effects_buffer_grow(struct effects_buffer *b, size_t bytes)
+{
+    size_t capacity = b->bytes + bytes + b->bytes / 2 + FIRST_BYTES;
+    char *at = mem_realloc(MEM_BUFFER, b->at, capacity);
+
+    if (at == NULL) return NULL;
+    b->at = at;
+    b->capacity = capacity;
+    return at + b->bytes;
+}
+
+static void buffer_empty(struct effects_buffer *b, size_t keep_bytes)
+{
+    b->bytes = 0;
+    if (b->capacity <= keep_bytes) return;
+    mem_free(MEM_BUFFER, b->at);
+    *b = (struct effects_buffer){0};
+}
+
+static void effects_empty(struct effects *fx, size_t keep_bytes)
+{
+    effects_truncate(fx, &(struct effects_position){0});
+    buffer_empty(&fx->redo, keep_bytes);
+    buffer_empty(&fx->notes, keep_bytes);
+    buffer_empty(&fx->undo, keep_bytes);
+    buffer_empty(&fx->held, keep_bytes);
+    buffer_empty(&fx->changing, keep_bytes);
+    fx->has_failed = false;
+}
+
+void effects_reset(struct effects *fx) { effects_empty(fx, KEEP_BYTES); }
+void effects_free(struct effects *fx) { effects_empty(fx, 0); }
+
+void effects_truncate(struct effects *fx, const struct effects_position *from)
+{
+    undo_discard(fx, from->undo);
+    fx->redo.bytes = from->redo;
+    fx->notes.bytes = from->notes;
+    fx->held.bytes = from->held;
+    fx->n_losses = from->n_losses;
+    fx->added_bytes = from->added_bytes;
+    fx->retained_bytes = from->retained_bytes;
+    fx->removed_bytes = from->removed_bytes;
+    fx->last_key = NULL;
+}
+
+void effects_drop_undo(struct effects *fx)
+{
+    undo_discard(fx, 0);
+    fx->retained_bytes = fx->removed_bytes = 0;
+}
+
+uint64_t effects_size_since(const struct effects *fx, const struct effects_position *from)
+{
+    uint64_t before = from->redo + from->notes + from->undo + from->held + from->retained_bytes;
+    uint64_t recorded = effects_bytes(fx) - before - (fx->removed_bytes - from->removed_bytes);
+    uint64_t added = fx->added_bytes - from->added_bytes;
+
+    return recorded > added ? recorded : added;
+}
+
+/* ---- records --------------------------------------------------------------------------------- */
+
+char *effects_add(struct effects *fx, const struct effect_record *record)
+{
+    struct effects_buffer *b = record->kind >= EFFECT_EVENT ? &fx->notes : &fx->redo;
+    size_t bytes = 2 + 3 * VARINT_BYTES + record->key.bytes + record->body.bytes;
+
+    if (fx->log == NULL) return NULL;
+    bool fits = fx->redo.bytes + fx->notes.bytes + bytes <= EFFECTS_BYTES_MAX;
+    char *at = fits ? effects_buffer_reserve(b, bytes) : NULL;
+
+    if (b == &fx->redo) fx->last_key = NULL;
+    if (at == NULL) {
+        fx->has_failed = true;
+        return NULL;
+    }
+    *at++ = (char)record->kind;
+    *at++ = (char)record->db;
+    at = varint_put(varint_put(at, record->number), record->key.bytes);
+    if (record->key.bytes != 0) at = mempcpy(at, record->key.at, record->key.bytes);
+    at = varint_put(at, record->body.bytes);
+    if (record->body.at != NULL) memcpy(at, record->body.at, record->body.bytes);
+    b->bytes = (size_t)(at - b->at) + record->body.bytes;
+    return at;
+}
+
+void effects_append(struct effects *fx, struct slice bytes)
+{
+    char *at = effects_buffer_reserve(&fx->redo, bytes.bytes);
+
+    fx->has_failed |= at == NULL;
+    if (at == NULL || bytes.bytes == 0) return;
+    memcpy(at, bytes.at, bytes.bytes);
+    fx->redo.bytes += bytes.bytes;
+}
+
+char *effects_add_for(const struct store_key *key, enum effect_kind kind, uint64_t number,
+                      struct slice body)
+{
+    struct effects *fx = effects_current;
+
+    return effects_add(fx, &(struct effect_record){kind,
+                                                   store_db_logical(fx->store, key->key.db),
+                                                   number,
+                                                   {key->key.at, key->key.bytes},
+                                                   body});
+}
+
+/* ---- held messages --------------------------------------------------------------------------- */
+
+/* The payload follows this struct. */
+struct held {
+    effects_callback *send;
+    void *arg;
+    struct store_writer writer;
+    size_t bytes;
+};
+
+bool effects_hold(effects_callback *send, void *arg, const struct slice *parts, size_t n_parts)
+{
+    struct effects *fx = effects_current;
+    struct held held = {send, arg, store_writer, 0};
+
+    if (fx == NULL) return false;
+    for (size_t i = 0; i < n_parts; i++) held.bytes += parts[i].bytes;
+    char *at = effects_buffer_reserve(&fx->held, sizeof held + effects_aligned(held.bytes));
+
+    if (at == NULL) {
+        /* Without a log, nothing can hide the change, so the message may be sent at once. */
+        fx->has_failed |= fx->log != NULL;
+        return fx->log != NULL;
+    }
+    at = mempcpy(at, &held, sizeof held);
+    for (size_t i = 0; i < n_parts; i++)
+        if (parts[i].bytes != 0) at = mempcpy(at, parts[i].at, parts[i].bytes);
+    fx->held.bytes += sizeof held + effects_aligned(held.bytes);
+    return true;
+}
+
+void effects_send_held(struct effects *fx)
+{
+    if (fx->held.bytes == 0) return;
+    const struct store_writer writer = store_writer;
+    struct effects *current = effects_current;
+
+    effects_current = NULL;
+    for (size_t i = 0; i < fx->held.bytes;) {
+        const struct held *held = (const struct held *)(void *)(fx->held.at + i);
+
+        store_writer = held->writer;
+        held->send(held->arg, slice_of(held + 1, held->bytes));
+        i += sizeof *held + effects_aligned(held->bytes);
+    }
+    fx->held.bytes = 0;
+    store_writer = writer;
+    effects_current = current;
+}
+
+/* ---- savepoints ------------------------------------------------------------------------------ */
+
+void effects_begin(struct effects_savepoint *ret, struct effects *own, struct store *store)
+{
+    ret->is_outermost = effects_current == NULL;
+    if (ret->is_outermost) {
+        own->store = store;
+        effects_current = own;
+    }
+    ret->position = effects_position(effects_current);
+}
+
+void effects_end(const struct effects_savepoint *savepoint)
+{
+    struct effects *fx = effects_current;
+
+    if (!savepoint->is_outermost) return;
+    effects_current = NULL;
+    effects_send_held(fx);
+    effects_reset(fx);
+}
+
+bool effects_roll_back(const struct effects_savepoint *savepoint)
+{
+    int rc = effects_undo(effects_current, &savepoint->position);
+
+    if (rc == LOOM_E_STATE) return false;
+    if (rc != 0) {
+        LOG_ERROR("store", "cannot roll back a command: %s. The node stops to protect its data",
+                  error_name(rc));
+        abort();
+    }
+    effects_truncate(effects_current, &savepoint->position);
+    return true;
+}

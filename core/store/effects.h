@@ -1,0 +1,186 @@
+/* The store can record the effects of the commands that one thread executes. A struct effects
+ * collects four things:
+ *
+ *   redo    records that repeat the changes in another store (effect_record.h); only with a log
+ *   notes   records that accompany the changes, such as keyspace events; only with a log
+ *   undo    records that take the changes back
+ *   held    messages that must not be sent unless the changes last
+ *
+ * Recording is active while effects_current is set. In a logged store (logged.h) that is the case
+ * for every write, and one struct effects holds a whole batch of commands. An in-memory store
+ * records only within a savepoint, so that a script can be rolled back.
+ *
+ * The store's own functions call the recorder, so a command needs no code for it. A value is logged
+ * as a whole or as its difference from the old value. A large object is logged as the edits that
+ * its type describes (loomcache/type.h), or else by the command that changed it.
+ *
+ * Some changes have no undo: FLUSHALL and FLUSHDB, a change to a large object of a type that can
+ * neither describe nor share it, and any change for which the undo record cannot be allocated.
+ *
+ * Thread: one thread at a time uses a struct effects. */
+#ifndef CORE_STORE_EFFECTS_H
+#define CORE_STORE_EFFECTS_H
+
+#include "core/store/effect_record.h"
+#include "core/store/store.h"
+
+/* The redo records and notes of one batch may not exceed this size, which fits in one WAL frame. */
+#define EFFECTS_BYTES_MAX (896u << 20)
+
+struct effects_buffer {
+    char *at;
+    size_t bytes, capacity;
+};
+
+/* A position in a struct effects. A zeroed position is the beginning. */
+struct effects_position {
+    size_t redo, notes, undo, held;
+    uint64_t n_losses, added_bytes, retained_bytes, removed_bytes;
+};
+
+/* This struct describes a string that a command is editing through a pointer. */
+struct effects_edit {
+    const struct store_key *key; /* NULL if no string is being edited. */
+    uint64_t from, n;            /* The range that the command may write. */
+    size_t undo_at;
+};
+
+/* A zeroed struct is empty. The owner sets the members up to n_named. */
+struct effects {
+    struct store *store;
+    struct store_log *log; /* NULL if only undo records and held messages are needed. */
+    uint64_t number;       /* The batch number in that log. */
+    /* The partitions that the batch may change, and in which it may evict. */
+    uint32_t first_partition, n_partitions;
+    bool logs_events;   /* True if other nodes need the keyspace events. */
+    bool ignores_limit; /* True if the owner enforces a limit of its own instead of the node's. */
+    bool
+        repeats_small; /* True if may_repeat also applies to small objects, for testing a plugin. */
+    /* Bit types_kind(type) is set if some replica may not have the type's patch() yet. */
+    uint16_t undescribed_kinds;
+    /* Values that the replicas already have. EFFECT_NAMED refers to them by their index. */
+    struct loom_blob *const *named;
+    uint32_t n_named;
+
+    /* True if a redo record, a note or a held message was lost. The command must be rolled back. */
+    bool has_failed;
+    /* The command API sets may_repeat while a third-party command runs. The recorder then sets
+     * must_repeat instead of logging a large object as a whole. */
+    bool may_repeat, must_repeat;
+    struct effects_buffer redo, notes, undo, held;
+    uint64_t n_losses;       /* The number of changes that have no undo. */
+    uint64_t added_bytes;    /* The bytes that were added to the store. Removals do not count. */
+    uint64_t retained_bytes; /* The size of the old values that the undo records reference. */
+    uint64_t removed_bytes;  /* The part of effects_bytes() that is due to removed keys. */
+    struct effects_edit edit;
+    struct effects_buffer changing;   /* The objects that the running command is changing. */
+    const struct store_key *last_key; /* The key of the last redo record if it is a patch. */
+};
+
+extern _Thread_local struct effects *effects_current;
+
+static inline bool effects_are_recorded(void)
+{
+    return __builtin_expect(effects_current != NULL, 0);
+}
+
+static inline bool effects_are_logged(void)
+{
+    return effects_are_recorded() && effects_current->log != NULL;
+}
+
+/* effects_bytes() returns the memory that the records use or keep allocated. */
+static inline uint64_t effects_bytes(const struct effects *fx)
+{
+    return fx->redo.bytes + fx->notes.bytes + fx->undo.bytes + fx->held.bytes + fx->retained_bytes;
+}
+
+static inline struct effects_position effects_position(const struct effects *fx)
+{
+    return (struct effects_position){fx->redo.bytes,     fx->notes.bytes,  fx->undo.bytes,
+                                     fx->held.bytes,     fx->n_losses,     fx->added_bytes,
+                                     fx->retained_bytes, fx->removed_bytes};
+}
+
+/* effects_size_since() returns the amount that server.transaction_max limits: the bytes recorded or
+ * the bytes added to the store, whichever is larger. Removing keys is free. */
+uint64_t effects_size_since(const struct effects *fx, const struct effects_position *from);
+
+/* effects_undo() takes back the changes after a position, newest first. It keeps the redo records,
+ * the notes and the held messages. It wakes blocked clients and updates the eviction policy, but
+ * evicts nothing and notifies no observer. The caller holds the lock of every changed partition.
+ * Errors: LOOM_E_STATE if some change has no undo, and nothing has changed then. After any other
+ * error, the data are partly restored and must not be used. */
+int effects_undo(struct effects *fx, const struct effects_position *from);
+
+/* effects_truncate() discards everything that was recorded after a position. */
+void effects_truncate(struct effects *fx, const struct effects_position *from);
+
+/* effects_drop_undo() frees the undo records once no rollback is possible. It needs no lock. */
+void effects_drop_undo(struct effects *fx);
+
+/* effects_send_held() sends the held messages in order, with recording suspended. */
+void effects_send_held(struct effects *fx);
+
+/* effects_reset() empties fx but keeps small buffers. effects_free() frees all memory. */
+void effects_reset(struct effects *fx);
+void effects_free(struct effects *fx);
+
+/* ---- savepoints, with the locks of all partitions that may be changed ------------------------ */
+
+struct effects_savepoint {
+    struct effects_position position;
+    bool is_outermost; /* True if nothing was being recorded before. */
+};
+
+/* effects_begin() starts a savepoint. If nothing is being recorded, as in an in-memory store, it
+ * records into `own`, which must be empty. effects_end() ends the savepoint. For the outermost one
+ * it sends the held messages and resets `own`. */
+void effects_begin(struct effects_savepoint *ret, struct effects *own, struct store *store);
+void effects_end(const struct effects_savepoint *savepoint);
+
+static inline bool effects_can_roll_back(const struct effects_savepoint *savepoint)
+{
+    return effects_current->n_losses == savepoint->position.n_losses;
+}
+
+/* effects_roll_back() calls effects_undo() and effects_truncate() for the savepoint, which stays
+ * open. It returns false, and changes nothing, if a change has no undo. It ends the process if the
+ * undo fails halfway, because the data are then inconsistent. */
+bool effects_roll_back(const struct effects_savepoint *savepoint);
+
+/* ---- for other components, while effects are recorded ---------------------------------------- */
+
+/* The payload is valid only during the call, and is aligned to 8 bytes. */
+typedef void effects_callback(void *arg, struct slice payload);
+
+/* effects_hold() calls send() with the concatenation of the parts when the changes so far are
+ * committed, and never if they are rolled back. That may happen on any thread, with the present
+ * value of store_writer, and with partition locks or a Raft group's lock held. The function returns
+ * false if nothing is being recorded, and the caller then sends the message itself. */
+bool effects_hold(effects_callback *send, void *arg, const struct slice *parts, size_t n_parts);
+
+/* effects_on_undo() registers a callback that takes back a change outside the keys. It returns 0
+ * or a LOOM_E_* code. */
+void effects_on_undo(int (*undo)(void *arg, struct slice payload), void *arg, struct slice payload);
+
+/* effects_add() appends a redo record, or a note if its kind is one. If record->body.at is NULL,
+ * the caller fills in the body. The function returns the body, or NULL if the batch has no log or
+ * the record does not fit. */
+char *effects_add(struct effects *fx, const struct effect_record *record);
+
+/* effects_append() appends bytes that are not a record to the redo buffer. */
+void effects_append(struct effects *fx, struct slice bytes);
+
+/* effects_add_for() appends a redo record for a key. */
+char *effects_add_for(const struct store_key *key, enum effect_kind kind, uint64_t number,
+                      struct slice body);
+
+/* effects_finish_command() logs the strings and objects that the running command has changed
+ * through pointers. Call it at the end of the command, before its keys are unlocked. */
+void effects_finish_command(void);
+
+/* effects_add_check() appends an EFFECT_PATCH_END if the key holds an object. */
+void effects_add_check(const struct store_key *key);
+
+#endif

@@ -1,0 +1,119 @@
+/* This header declares how the store reports its changes to the recorder (effects.h), and the
+ * format of undo records. Every function requires that effects are being recorded. */
+#ifndef CORE_STORE_EFFECTS_PRIVATE_H
+#define CORE_STORE_EFFECTS_PRIVATE_H
+
+#include "core/store/effects.h"
+#include "core/store/types.h"
+
+/* ---- effects.c ------------------------------------------------------------------------------- */
+
+char *effects_buffer_grow(struct effects_buffer *b, size_t bytes);
+
+/* effects_buffer_reserve() returns space for `bytes` at the end of b, or NULL if there is none. */
+static inline char *effects_buffer_reserve(struct effects_buffer *b, size_t bytes)
+{
+    return b->capacity - b->bytes > bytes ? b->at + b->bytes : effects_buffer_grow(b, bytes);
+}
+
+static inline size_t effects_aligned(size_t bytes) { return (bytes + 7) & ~(size_t)7; }
+
+/* ---- effects_undo.c -------------------------------------------------------------------------- */
+
+/* The comments give the meaning of `number` and of the payload. */
+enum undo_kind {
+    UNDO_ABSENT,  /* The key did not exist. */
+    UNDO_VALUE,   /* expiry time; the value in its stored form, unless it is in `blob` */
+    UNDO_DELTA,   /* expiry time; a delta from the new value to the old value */
+    UNDO_EXPIRY,  /* expiry time */
+    UNDO_RANGE,   /* the string's length; its bytes at `offset` */
+    UNDO_OBJECT,  /* the object's ends_ms */
+    UNDO_EDIT,    /* an edit of the object that the UNDO_OBJECT at `offset` names */
+    UNDO_CALLBACK /* the argument of the callback */
+};
+
+/* An undo record consists of its payload, its key, padding and this struct, in that order, because
+ * the records are read backward. The position of a record is the offset of the struct. */
+struct undo {
+    uint8_t kind, db, type; /* db is physical, and type is a LOOM_TYPE_* value. */
+    uint16_t key_bytes;
+    uint64_t bytes; /* The size of the payload. */
+    union {
+        uint64_t number;
+        int (*callback)(void *arg, struct slice payload);
+    };
+    union {
+        uint64_t offset;
+        struct loom_blob *blob; /* Only UNDO_VALUE has one, and holds a reference. */
+        void *arg;
+    };
+};
+
+#define UNDO_NOWHERE SIZE_MAX
+
+static inline struct undo *undo_at(const struct effects *fx, size_t position)
+{
+    return (struct undo *)(void *)(fx->undo.at + position);
+}
+
+static inline char *undo_payload(struct undo *undo)
+{
+    return (char *)undo - effects_aligned(undo->bytes + undo->key_bytes);
+}
+
+/* undo_add() appends a record for a key, which may be NULL, and returns its position. The caller
+ * fills in the payload. If memory is exhausted, it counts a loss and returns UNDO_NOWHERE. */
+size_t undo_add(struct effects *fx, const struct loom_key *key, struct undo undo);
+
+/* undo_add_value() appends a record that restores entry e, or removes the key if e is NULL. */
+size_t undo_add_value(struct effects *fx, struct partition *p, const struct loom_key *key,
+                      loom_entry *e);
+
+/* undo_old_value() returns the value that an UNDO_VALUE holds, or {NULL, 0} if the record does not
+ * hold plain bytes. */
+struct slice undo_old_value(const struct effects *fx, size_t position);
+
+/* undo_shrink() replaces the last record, an UNDO_VALUE, with a delta from the new value. */
+void undo_shrink(struct effects *fx, const struct loom_key *key, struct slice next);
+
+/* undo_discard() frees the records after a position. */
+void undo_discard(struct effects *fx, size_t from);
+
+/* ---- effects_keys.c -------------------------------------------------------------------------- */
+
+/* These functions wrap the operations of store.h. Each calls the unrecorded operation, which has
+ * the suffix _plain (store_private.h). */
+int effects_put(const struct store_key *key, const struct store_put *put, loom_entry **ret);
+int effects_expire(const struct store_key *key, loom_entry *e, uint64_t expires_ms,
+                   loom_entry **ret);
+int effects_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, uint64_t from,
+                 uint64_t n, char **ret_at);
+
+/* effects_removing() is called before e is removed. */
+void effects_removing(struct partition *p, loom_entry *e, uint64_t hash, enum effect_reason reason);
+
+/* effects_finish_edit() logs the string that is being edited, if there is one. */
+void effects_finish_edit(struct effects *fx);
+
+/* effects_add_sized() appends a redo record with a body of unknown size, of which up to `bytes` may
+ * be written at the result. effects_end_sized() completes the record that begins its body at
+ * `offset` in the redo buffer, and ends with that buffer. */
+char *effects_add_sized(const struct store_key *key, enum effect_kind kind, uint64_t number,
+                        size_t bytes);
+void effects_end_sized(struct effects *fx, size_t offset);
+
+/* effects_put_type() writes a type's name and version, and returns their end. */
+char *effects_put_type(char *to, const struct loom_type *type);
+#define EFFECTS_TYPE_BYTES_MAX (TYPES_NAME_MAX + 2)
+
+/* ---- effects_objects.c ----------------------------------------------------------------------- */
+
+struct object;
+
+int effects_change(const struct store_key *key, loom_entry **e, struct object **ret);
+
+/* effects_object_stored() is called after partition_put() has stored an object. If is_changing is
+ * true, the object is logged at the end of the command. */
+void effects_object_stored(const struct store_key *key, loom_entry *e, bool is_changing);
+
+#endif

@@ -1,0 +1,219 @@
+/* This file writes and applies undo records (see effects_private.h). */
+#include "core/store/effects_private.h"
+
+#include <string.h>
+
+#include "core/base/blob.h"
+#include "core/base/mem.h"
+#include "core/store/element_expiry.h"
+#include "core/store/object.h"
+#include "core/store/store_private.h"
+#include "core/store/tier_private.h"
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+size_t undo_add(struct effects *fx, const struct loom_key *key, struct undo undo)
+{
+    undo.db = key != NULL ? key->db : 0;
+    undo.key_bytes = key != NULL ? key->bytes : 0;
+    size_t bytes = effects_aligned(undo.bytes + undo.key_bytes);
+    char *at = effects_buffer_reserve(&fx->undo, bytes + sizeof undo);
+
+    if (at == NULL) {
+        fx->n_losses++;
+        return UNDO_NOWHERE;
+    }
+    if (undo.key_bytes != 0) memcpy(at + undo.bytes, key->at, undo.key_bytes);
+    memcpy(at + bytes, &undo, sizeof undo);
+    fx->undo.bytes += bytes + sizeof undo;
+    return fx->undo.bytes - sizeof undo;
+}
+
+size_t undo_add_value(struct effects *fx, struct partition *p, const struct loom_key *key,
+                      loom_entry *e)
+{
+    if (e == NULL) return undo_add(fx, key, (struct undo){.kind = UNDO_ABSENT});
+    const struct loom_value v = entry_value(e);
+    struct undo undo = {.kind = UNDO_VALUE, .type = v.type, .number = loom_entry_expires_ms(e)};
+
+    if (v.blob != NULL) undo.blob = loom_blob_hold(v.blob);
+    else if (v.at != NULL) undo.bytes = v.bytes;
+    else if ((undo.blob = tier_hold(p, e)) == NULL) return fx->n_losses++, UNDO_NOWHERE;
+    size_t position = undo_add(fx, key, undo);
+
+    if (position == UNDO_NOWHERE) loom_blob_drop(undo.blob);
+    else if (undo.blob != NULL) fx->retained_bytes += 1 + (v.blob ? value_blob_charge(v.blob) : 0);
+    else memcpy(undo_payload(undo_at(fx, position)), v.at, undo.bytes);
+    return position;
+}
+
+struct slice undo_old_value(const struct effects *fx, size_t position)
+{
+    struct undo *undo = position != UNDO_NOWHERE ? undo_at(fx, position) : NULL;
+
+    if (undo == NULL || undo->kind != UNDO_VALUE || undo->type == LOOM_TYPE_STRING_LZ4 ||
+        undo->type == LOOM_TYPE_OBJECT || (undo->blob != NULL && tier_is_hold(undo->blob)))
+        return slice_of(NULL, 0);
+    return undo->blob != NULL ? slice_of(loom_blob_at(undo->blob), undo->blob->bytes)
+                              : slice_of(undo_payload(undo), undo->bytes);
+}
+
+void undo_shrink(struct effects *fx, const struct loom_key *key, struct slice next)
+{
+    size_t position = fx->undo.bytes - sizeof(struct undo);
+    const struct undo was = *undo_at(fx, position);
+    char *delta =
+        effects_buffer_reserve(&fx->undo, effect_delta_bound(undo_old_value(fx, position).bytes));
+
+    if (delta == NULL) return;
+    const struct slice old = undo_old_value(fx, position);
+    size_t bytes = (size_t)(effect_delta_write(delta, next, old) - delta);
+    char *payload = undo_payload(undo_at(fx, position));
+
+    if (bytes >= old.bytes) return;
+    /* The new record fits in the reserved space, so undo_add() moves nothing and cannot fail. */
+    if (effects_aligned(bytes + key->bytes) + sizeof was >=
+        fx->undo.capacity - (size_t)(payload - fx->undo.at))
+        return;
+    if (was.blob != NULL) fx->retained_bytes -= 1 + value_blob_charge(was.blob);
+    loom_blob_drop(was.blob);
+    memmove(payload, delta, bytes);
+    fx->undo.bytes = (size_t)(payload - fx->undo.at);
+    undo_add(
+        fx, key,
+        (struct undo){.kind = UNDO_DELTA, .type = was.type, .bytes = bytes, .number = was.number});
+}
+
+void effects_on_undo(int (*callback)(void *arg, struct slice payload), void *arg,
+                     struct slice payload)
+{
+    struct effects *fx = effects_current;
+    size_t position = undo_add(
+        fx, NULL,
+        (struct undo){
+            .kind = UNDO_CALLBACK, .bytes = payload.bytes, .callback = callback, .arg = arg});
+
+    if (position != UNDO_NOWHERE)
+        memcpy(undo_payload(undo_at(fx, position)), payload.at, payload.bytes);
+}
+
+/* undo_pop() removes the last record. It stays readable until the next record is added. */
+static struct undo *undo_pop(struct effects *fx)
+{
+    struct undo *undo = undo_at(fx, fx->undo.bytes - sizeof *undo);
+
+    fx->undo.bytes = (size_t)(undo_payload(undo) - fx->undo.at);
+    return undo;
+}
+
+void undo_discard(struct effects *fx, size_t from)
+{
+    /* Every referenced blob counts for at least one retained byte. */
+    if (fx->retained_bytes == 0 && fx->undo.bytes > from) fx->undo.bytes = from;
+    while (fx->undo.bytes > from) {
+        const struct undo *undo = undo_pop(fx);
+
+        if (undo->kind == UNDO_VALUE) loom_blob_drop(undo->blob);
+    }
+}
+
+/* ---- applying -------------------------------------------------------------------------------- */
+
+static int restore_value(const struct store_key *key, loom_entry *e, struct undo *undo)
+{
+    struct value_view view = {.at = undo_payload(undo), .bytes = undo->bytes, .blob = undo->blob};
+    int rc = 0;
+
+    if (undo->blob != NULL) view.at = loom_blob_at(undo->blob), view.bytes = undo->blob->bytes;
+    if (undo->blob != NULL && tier_is_hold(undo->blob)) {
+        view.blob = NULL;
+        view.at = view.unpacked = mem_alloc(MEM_BUFFER, view.bytes + 1);
+        rc = view.at != NULL ? tier_read_hold(undo->blob, view.unpacked) : LOOM_E_NOMEM;
+    }
+    if (rc == 0) rc = value_unpack(undo->type, &view);
+    const struct store_put put = {.value = {view.at, view.bytes},
+                                  .blob = view.blob,
+                                  .expires_ms = undo->number,
+                                  .old = e,
+                                  .kind = undo->type == LOOM_TYPE_STRING_LZ4 ? LOOM_TYPE_STRING
+                                                                             : undo->type};
+
+    if (rc == 0) rc = partition_put(key, &put, NULL);
+    value_release(&view);
+    loom_blob_drop(undo->blob);
+    return rc;
+}
+
+static int restore_range(const struct store_key *key, loom_entry *e, struct undo *undo)
+{
+    char *at;
+    int rc = partition_edit(key, e, undo->number, &at);
+
+    if (rc == 0 && undo->bytes != 0) memcpy(at + undo->offset, undo_payload(undo), undo->bytes);
+    return rc;
+}
+
+static int restore_object(const struct store_key *key, loom_entry *e, struct undo *undo)
+{
+    struct object *object;
+    int rc = loom_entry_type(e) == LOOM_TYPE_OBJECT ? partition_change(key, &e, &object)
+                                                    : LOOM_E_CORRUPT;
+
+    if (rc != 0) return rc;
+    if (undo->kind == UNDO_EDIT)
+        rc = object->type->patch(object->data, &object->heap,
+                                 (struct loom_span){undo_payload(undo), undo->bytes});
+    else partition_end_at(e, undo->number);
+    partition_settle(key, object);
+    if (undo->kind == UNDO_OBJECT) object_schedule(key->partition, e, key->key.hash);
+    return rc;
+}
+
+static int restore_key(const struct store_key *key, struct undo *undo)
+{
+    loom_entry *e = key_index_find(&key->partition->keys, &key->key);
+
+    if (undo->kind == UNDO_VALUE) return restore_value(key, e, undo);
+    if (e == NULL) return undo->kind == UNDO_ABSENT ? 0 : LOOM_E_CORRUPT;
+    switch (undo->kind) {
+    case UNDO_ABSENT: partition_remove(key, e); return 0;
+    case UNDO_DELTA:
+        return partition_put_delta(key, e, slice_of(undo_payload(undo), undo->bytes), undo->number);
+    case UNDO_EXPIRY: return partition_expire(key, e, undo->number, NULL);
+    case UNDO_RANGE: return restore_range(key, e, undo);
+    default: return restore_object(key, e, undo);
+    }
+}
+
+static int undo_apply(struct effects *fx, struct undo *undo)
+{
+    struct undo *named = undo->kind == UNDO_EDIT ? undo_at(fx, undo->offset) : undo;
+    struct store_key key;
+
+    if (undo->kind == UNDO_CALLBACK)
+        return undo->callback(undo->arg, slice_of(undo_payload(undo), undo->bytes));
+    store_key_make_physical(
+        fx->store, slice_of(undo_payload(named) + named->bytes, named->key_bytes), named->db, &key);
+    bool borrowed = key.partition->borrows;
+
+    key.partition->borrows = true;
+    int rc = restore_key(&key, undo);
+
+    key.partition->borrows = borrowed;
+    return rc;
+}
+
+int effects_undo(struct effects *fx, const struct effects_position *from)
+{
+    struct effects *current = effects_current;
+    bool was_muted = store_writer.is_muted;
+    int rc = 0;
+
+    if (fx->n_losses != from->n_losses) return LOOM_E_STATE;
+    effects_current = NULL;
+    store_writer.is_muted = true;
+    while (rc == 0 && fx->undo.bytes > from->undo) rc = undo_apply(fx, undo_pop(fx));
+    store_writer.is_muted = was_muted;
+    effects_current = current;
+    return rc;
+}

@@ -1,0 +1,52 @@
+/* In a cluster, a command that spans several groups is split into one part for each group.
+ *
+ *   MGET a b c d            MGET a c -> group 3   values of a, c --+
+ *     the client's      --< MGET b   -> group 7   value of b     --+-> values of a, b, c, d
+ *     request               MGET d   -> group 9   value of d     --+
+ *
+ * Each part is handled like any other command: it is batched for its group and then proposed, read
+ * or forwarded. Each part is atomic, but the whole command is not. Other clients may see one part
+ * applied before another, and if one part fails, others may have been applied. The reply is then
+ * the error of the first part that failed.
+ *
+ * The following commands are split. For any other command, all keys must be in one group, or it is
+ * refused with -CROSSSLOT as in Redis.
+ * - MGET, MSET, DEL, UNLINK, EXISTS and TOUCH are split by their keys.
+ * - DBSIZE, KEYS, RANDOMKEY, FLUSHALL, FLUSHDB, SCRIPT EXISTS and the commands that change scripts
+ *   or functions get one part for each group.
+ * - SCAN gets one part for the group that its cursor is in, and then a part for the next group
+ *   while the page is not full.
+ *
+ * Cluster-aware clients (the parameter `strict`) send each command to the responsible node. Their
+ * keys must be in one group, and a command without keys covers only the groups that this node
+ * leads. A node that leads no group appears to them as a replica and replies for the whole
+ * cluster. */
+#ifndef PLUGINS_CLUSTER_REPLICA_FORWARDING_SCATTER_H
+#define PLUGINS_CLUSTER_REPLICA_FORWARDING_SCATTER_H
+
+#include "plugins/wal/replica/state/node.h"
+
+enum scatter_where {
+    /* The command touches no data or is malformed. It runs locally, which produces the right
+     * reply. */
+    SCATTER_NOWHERE,
+    SCATTER_ONE,     /* All data that the command touches is in group *ret_group. */
+    SCATTER_SEVERAL, /* The command must be split with scatter_propose(). */
+    SCATTER_REFUSED  /* The command is refused with the error in *ret_error. */
+};
+/* scatter_classify() determines which groups a command touches. For EXEC, call it before the
+ * transaction is taken from the session. */
+enum scatter_where scatter_classify(struct replica *r, const struct call *call, bool strict,
+                                    uint32_t *ret_group, const char **ret_error);
+/* scatter_propose() splits a SCATTER_SEVERAL command and batches its parts. It returns
+ * EXECUTE_TAKEN. *ret is the parent request, which completes when all parts do and may be complete
+ * already. If *ret is NULL, the reply has been written directly. */
+enum execute_action scatter_propose(struct submit_queue *queue, struct call *call, bool strict,
+                                    struct request **ret);
+/* scatter_done() takes ownership of a finished part. After the last part it returns the parent
+ * request with the combined reply, and otherwise NULL. It runs on the submit queue's thread. */
+struct request *scatter_done(struct submit_queue *queue, struct request *request);
+/* scatter_forget() is called when a part is freed unfinished because its submit queue is closed. */
+void scatter_forget(struct request *request);
+
+#endif

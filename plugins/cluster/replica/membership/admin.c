@@ -1,0 +1,109 @@
+/* This file implements the operator commands that remove a node, transfer leadership, drain a node
+ * and rebalance the leaders. */
+#include "plugins/cluster/replica/membership/reconciler.h"
+
+#include <stdio.h>
+
+#include "core/base/clock.h"
+
+/* send_to_node() delivers a LINK_RECONCILE message to node `id`, which may be this node. */
+static void send_to_node(struct cluster *c, uint64_t id, const char *at, size_t bytes)
+{
+    struct unpack u = unpack_of(slice_of(at, bytes));
+
+    if (id == c->replica->self) reconciler_receive(c, NULL, &u, METRIC_READ(c->now_ms));
+    else peer_send_control(peer_of_id(c, id), LINK_RECONCILE, slice_of(at, bytes));
+    cluster_wake(c);
+}
+
+/* node_named() returns the id of the member with this name. If none exists, it sets the error and
+ * returns 0. */
+static uint64_t node_named(struct cluster *c, const char *name, struct error *error)
+{
+    const struct members_node *node;
+    uint64_t id;
+
+    pthread_mutex_lock(&c->lock);
+    node = members_named(c->members, name);
+    id = node != NULL ? node->id : 0;
+    pthread_mutex_unlock(&c->lock);
+    if (id == 0)
+        error_set(error, LOOM_E_INVALID, "unknown node: no cluster member is named '%s'", name);
+    return id;
+}
+
+int cluster_leave(struct cluster *c, const char *name, struct error *error)
+{
+    struct members_command command = {.kind = MEMBERS_LEAVE, .id = node_named(c, name, error)};
+    uint32_t n_left = 0;
+    int rc;
+
+    if (command.id == 0) return LOOM_E_INVALID;
+    pthread_mutex_lock(&c->lock);
+    for (uint32_t i = 0; i < c->members->n; i++)
+        n_left += c->members->all[i].id != command.id && c->members->all[i].state != MEMBER_LEAVING;
+    pthread_mutex_unlock(&c->lock);
+    if (n_left == 0)
+        return error_set(error, LOOM_E_STATE,
+                         "cannot remove '%s': it is the last node, and one node must hold the data",
+                         name);
+    rc = membership_table_propose(c, &command, error);
+    if (rc != 0) return rc;
+    command = (struct members_command){.kind = MEMBERS_AUDIT, .at_ms = clock_unix_ms()};
+    snprintf(command.text, sizeof command.text, "removal of %s requested on node %s", name,
+             c->replica->node_id);
+    membership_table_propose(c, &command, &(struct error){0});
+    return 0;
+}
+
+int cluster_transfer(struct cluster *c, uint32_t group, const char *name, struct error *error)
+{
+    uint64_t to = node_named(c, name, error), leader;
+
+    if (to == 0) return LOOM_E_INVALID;
+    if (group >= c->n_all)
+        return error_set(error, LOOM_E_INVALID, "invalid group %u: the highest group number is %u",
+                         group, c->n_all - 1);
+    leader = leader_of(c, group);
+    if (leader == to) return 0;
+    if (leader == 0 || !node_is_present(c, leader))
+        return error_set(error, LOOM_E_STATE,
+                         "cannot transfer leadership of group %u: it has no reachable leader",
+                         group);
+    if (!node_is_present(c, to))
+        return error_set(
+            error, LOOM_E_STATE,
+            "cannot transfer leadership of group %u: the target node '%s' is unreachable", group,
+            name);
+    char at[11] = {RECONCILE_HOLD};
+
+    le_put(le_put(at + 1, group, 2), to, 8);
+    send_to_node(c, to, at, 3);
+    at[0] = RECONCILE_TRANSFER;
+    send_to_node(c, leader, at, sizeof at);
+    return 0;
+}
+
+int cluster_drain(struct cluster *c, const char *name, bool on, struct error *error)
+{
+    uint64_t id = node_named(c, name, error);
+    const char at[2] = {RECONCILE_DRAIN, (char)on};
+
+    if (id == 0) return LOOM_E_INVALID;
+    if (!node_is_present(c, id))
+        return error_set(error, LOOM_E_STATE,
+                         "cannot change the drain state of '%s': the node is unreachable", name);
+    send_to_node(c, id, at, sizeof at);
+    return 0;
+}
+
+int cluster_rebalance(struct cluster *c, struct error *error)
+{
+    const char at[1] = {RECONCILE_REBALANCE};
+
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED)
+        return error_set(error, LOOM_E_STATE, "cannot rebalance: the cluster has not formed yet");
+    peers_send_control_all(c, LINK_RECONCILE, slice_of(at, sizeof at));
+    send_to_node(c, c->replica->self, at, sizeof at);
+    return 0;
+}

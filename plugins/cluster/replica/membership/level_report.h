@@ -1,0 +1,30 @@
+/* Each node reports the levels (placement/level.h) of all data groups to its peers. From these
+ * reports and its own levels, a node derives the share of each group that it holds (group/share.h).
+ * A new leader therefore knows its share at once.
+ *
+ *   LINK_RECONCILE  u8 RECONCILE_LEVELS | u8 flags | u64 max_memory | u64 max_items | u16 n |
+ *                   n x (u64 bytes | u64 items | u64 fitting_items)     see struct levels
+ *   flags:          1 the node has a storage backend
+ *
+ * A report is sent at every heartbeat, and sooner if the node is filling up quickly. It includes
+ * the groups that the node does not hold, so a learner counts before it receives any data. A member
+ * that is unreachable or has sent no recent report does not count. Older releases ignore the
+ * message and send none. Bytes after the last group are ignored.
+ *
+ * Thread: The cluster thread. */
+#ifndef PLUGINS_CLUSTER_REPLICA_MEMBERSHIP_LEVEL_REPORT_H
+#define PLUGINS_CLUSTER_REPLICA_MEMBERSHIP_LEVEL_REPORT_H
+
+#include "plugins/cluster/replica/cluster_private.h"
+
+int level_reports_open(struct cluster *c, struct error *error);
+void level_reports_close(struct cluster *c);
+/* level_reports_tick() sends this node's report if it is due, and updates the shares if a report
+ * has changed. It proposes evictions for the groups that this node leads and that exceed their new
+ * share. It takes the groups' locks. It returns the time at which it must be called again. */
+uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms);
+/* level_report_receive() stores a peer's report. It ignores a malformed one. */
+void level_report_receive(struct cluster *c, const struct peer *peer, struct unpack *u,
+                          uint64_t now_ms);
+
+#endif

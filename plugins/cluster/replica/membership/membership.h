@@ -1,0 +1,110 @@
+/* This header declares the handshake between nodes, gossip, cluster bootstrap, joining and unsafe
+ * recovery.
+ * Thread: The cluster thread, or the recovery thread before the cluster thread starts. */
+#ifndef PLUGINS_CLUSTER_REPLICA_MEMBERSHIP_MEMBERSHIP_H
+#define PLUGINS_CLUSTER_REPLICA_MEMBERSHIP_MEMBERSHIP_H
+
+#include "plugins/cluster/replica/group/member.h"
+#include "plugins/cluster/replica/membership/cluster_file.h"
+
+/* ---- hello.c, gossip.c, targets.c ------------------------------------------------------------ */
+
+/* hello_prove() sends the peer our proof of the cluster secret. hello_receive_proof() verifies the
+ * peer's proof and accepts the peer, or returns LOOM_E_INVALID. */
+void hello_prove(struct cluster *c, struct peer *peer);
+int hello_receive_proof(struct cluster *c, struct peer *peer, struct slice message, uint64_t now_ms,
+                        struct error *error);
+/* hello_accept() completes the handshake. From then on, all messages can be exchanged with the
+ * peer. */
+void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms);
+/* gossip_receive() handles a LINK_GOSSIP message. It returns LOOM_E_INVALID if the connection must
+ * be closed. */
+int gossip_receive(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
+                   struct error *error);
+/* Sends gossip to all peers if it is due. */
+void gossip_send(struct cluster *c, uint64_t now_ms);
+/* targets_n_nodes() estimates the number of nodes, including this one. It returns the number of
+ * discovered nodes or of connected nodes, whichever is larger. */
+uint32_t targets_n_nodes(struct cluster *c);
+
+/* ---- bootstrap.c, join.c --------------------------------------------------------------------- */
+
+/* The first byte of a LINK_BOOTSTRAP message gives its type. */
+enum bootstrap_message {
+    BOOTSTRAP_MSG_PROOF = 1,
+    BOOTSTRAP_MSG_JOIN_REFUSED = 3,
+    BOOTSTRAP_MSG_LOG_STATE,
+    BOOTSTRAP_MSG_LOG_LOST,
+    BOOTSTRAP_MSG_RELEASE_VOTE
+};
+/* bootstrap_tick() advances the bootstrap state machine (bootstrap.c). */
+void bootstrap_tick(struct cluster *c, uint64_t now_ms);
+/* bootstrap_vote_seen() handles the vote in a peer's gossip. If the peer voted for a cluster id
+ * that this node has abandoned, it releases that vote. */
+void bootstrap_vote_seen(struct cluster *c, struct peer *peer);
+/* bootstrap_receive_release() withdraws this node's vote for cluster `id` if the sender is its
+ * bootstrap node. */
+void bootstrap_receive_release(struct cluster *c, const struct peer *peer, struct slice id);
+/* bootstrap_has_all() returns true if all nodes expected for the first start have joined. */
+bool bootstrap_has_all(struct cluster *c);
+/* join_tick() sends a join request if a peer is in a cluster that does not list this node yet. */
+void join_tick(struct cluster *c, uint64_t now_ms);
+void join_pack(const struct cluster *c, struct pack *p); /* Writes the payload of LINK_JOIN. */
+void join_receive(struct cluster *c, struct peer *peer, uint64_t now_ms);
+/* join_refused() logs the reason given in a BOOTSTRAP_MSG_JOIN_REFUSED message. */
+void join_refused(struct cluster *c, const struct peer *peer, struct slice reason);
+
+/* ---- log_loss.c ------------------------------------------------------------------------------ */
+
+/* log_loss_remember() records the entries that the peer has acknowledged so far.
+ * log_loss_send_state() sends the peer the last persisted index of each group. Both are called when
+ * a connection has been established. */
+void log_loss_remember(struct cluster *c, struct peer *peer);
+void log_loss_send_state(struct cluster *c, struct peer *peer);
+/* log_loss_receive_state() compares the peer's log state with its earlier acknowledgments.
+ * log_loss_receive_report() shuts this node down when a leader reports that it has lost entries.
+ * Both return LOOM_E_INVALID for an invalid message. */
+int log_loss_receive_state(struct cluster *c, struct peer *peer, struct unpack *u,
+                           struct error *error);
+int log_loss_receive_report(struct cluster *c, const struct peer *peer, struct unpack *u,
+                            struct error *error);
+
+/* ---- force_new_cluster.c --------------------------------------------------------------------- */
+
+/* force_new_cluster() records on disk that this node forms a new single-node cluster. The Raft
+ * groups are changed afterwards, during recovery. force_is_new_cluster() returns true while that
+ * change is pending. force_is_sole_voter() returns true if this node must become the only member of
+ * `group`, in a new cluster or in the existing cluster. force_done() records that the groups have
+ * been changed. */
+int force_new_cluster(struct cluster *c, struct error *error);
+bool force_is_new_cluster(const struct cluster *c);
+bool force_is_sole_voter(const struct cluster *c, uint32_t group);
+int force_done(struct cluster *c, struct error *error);
+/* force_command() encodes the MEMBERS_DETACH command for the log of the membership group. `at` must
+ * hold MEMBERS_COMMAND_BYTES. It returns the number of bytes, or a negative error code. */
+int force_command(struct cluster *c, char *at, struct error *error);
+/* force_tick() tracks leaderless groups and carries out a granted unsafe recovery. */
+void force_tick(struct cluster *c, uint64_t now_ms);
+void force_receive_log_ends(struct cluster *c, struct peer *peer, struct unpack *u,
+                            uint64_t now_ms);
+
+/* ---- agreement.c ----------------------------------------------------------------------------- */
+
+struct agreement {
+    uint32_t protocol; /* An enum protocol value. */
+    struct epochs epochs;
+};
+/* agreement_offer() writes the plugin list at the end of a hello message. agreement_receive()
+ * parses and checks a peer's list, which is empty for an older release. agreement_check() checks
+ * that the peer supports all active epochs. Both checks return LOOM_E_INVALID for an incompatible
+ * peer. */
+void agreement_offer(const struct cluster *c, struct pack *p);
+int agreement_receive(const struct cluster *c, const char *peer_name, struct slice offer,
+                      struct peer_epochs *ret, struct error *error);
+int agreement_check(const struct cluster *c, const char *peer_name, const struct peer_epochs *peer,
+                    struct error *error);
+/* agreement_now() returns the newest protocol version and plugin epochs that can be activated in
+ * cluster `id`. */
+struct agreement agreement_now(struct cluster *c, const uint8_t id[16]);
+
+#endif

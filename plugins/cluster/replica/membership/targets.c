@@ -1,0 +1,142 @@
+/* This file computes the nodes to connect to: the members, the discovered nodes, and nodes that
+ * were connected recently. */
+#include <stdio.h>
+
+#include "core/base/mem.h"
+#include "plugins/cluster/replica/membership/membership.h"
+
+/* This node reconnects to a non-member for this long after the connection was lost. */
+#define REMEMBER_MS 600000u
+
+void cluster_discovered(struct cluster *c, const struct cluster_target *all, size_t n)
+{
+    struct cluster_target *copy = mem_alloc(MEM_OTHER, (n > 0 ? n : 1) * sizeof *copy), *old;
+
+    if (copy == NULL) return; /* Without memory, keep the previous list. */
+    if (n > 0) memcpy(copy, all, n * sizeof *copy);
+    pthread_mutex_lock(&c->lock);
+    old = c->discovered;
+    c->discovered = copy;
+    c->n_discovered = n;
+    pthread_mutex_unlock(&c->lock);
+    mem_free(MEM_OTHER, old);
+    cluster_wake(c);
+}
+
+/* nodes_of() returns the number of nodes that the name of discovered target i represents. A name
+ * with several addresses, such as a service name, counts once per address. If it has both IPv4 and
+ * IPv6 addresses, the larger count is used. */
+static uint32_t nodes_of(const struct cluster *c, size_t i)
+{
+    const char *name = c->discovered[i].name;
+    uint32_t n[2] = {0, 0};
+
+    for (size_t k = 0; k < c->n_discovered; k++) {
+        if (strcmp(c->discovered[k].name, name) != 0) continue;
+        if (k < i) return 0; /* This name was already counted. */
+        n[strchr(c->discovered[k].host, ':') != NULL]++;
+    }
+    return n[0] > n[1] ? n[0] : n[1];
+}
+
+uint32_t targets_n_nodes(struct cluster *c)
+{
+    uint32_t connected = 1, all = 0;
+    /* True if a name has several addresses. This node is then assumed to be among them. */
+    bool service = false;
+
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++) connected += peer_is_linked(&c->peers[i]);
+    pthread_mutex_lock(&c->lock);
+    for (size_t i = 0; i < c->n_discovered; i++) {
+        uint32_t n = strcmp(c->discovered[i].name, c->replica->node_id) != 0 ? nodes_of(c, i) : 0;
+
+        service |= n > 1;
+        all += n;
+    }
+    pthread_mutex_unlock(&c->lock);
+    all += !service;
+    return all > connected ? all : connected;
+}
+
+struct targets {
+    struct cluster *c;
+    struct cluster_target *all;
+    size_t n, capacity;
+};
+
+static void add_target(struct targets *t, const char *name, const char *host, uint16_t port,
+                       bool wanted)
+{
+    const struct cluster *c = t->c;
+    struct cluster_target *at = t->all;
+
+    if (host[0] == '\0' || port == 0 || strcmp(name, c->replica->node_id) == 0 ||
+        (port == c->settings.peer_port && strcmp(host, c->settings.host) == 0))
+        return;
+    while (at < t->all + t->n && (at->port != port || strcmp(at->host, host) != 0)) at++;
+    if (at < t->all + t->n) {
+        at->wanted |= wanted;
+        return;
+    }
+    if (t->n == t->capacity) return;
+    *at = (struct cluster_target){.port = port, .wanted = wanted};
+    snprintf(at->name, sizeof at->name, "%s", name);
+    snprintf(at->host, sizeof at->host, "%s", host);
+    t->n++;
+}
+
+static void add_members(struct targets *t)
+{
+    const struct members *m = t->c->members;
+    char host[CLUSTER_NAME_BYTES];
+    uint16_t port;
+
+    for (uint32_t i = 0; i < m->n; i++)
+        if (m->all[i].id != t->c->replica->self &&
+            peer_address_split(m->all[i].peer, host, sizeof host, &port))
+            add_target(t, m->all[i].name, host, port, true);
+}
+
+static void add_recent_peers(struct targets *t, uint64_t now_ms)
+{
+    for (uint32_t i = 0; i < t->c->n_peers; i++) {
+        const struct peer *peer = &t->c->peers[i];
+
+        if (peer->id == 0 || members_state(t->c->members, peer->id) == MEMBER_REMOVED ||
+            (peer->link == PEER_DOWN && now_ms - peer->down_ms > REMEMBER_MS))
+            continue;
+        add_target(t, peer->name, peer->host, peer->peer_port, false);
+    }
+}
+
+static bool is_connected(const struct cluster *c, const struct cluster_target *target)
+{
+    for (uint32_t i = 0; i < c->n_peers; i++) {
+        const struct peer *peer = &c->peers[i];
+
+        if (peer->link == PEER_DOWN) continue;
+        if (strcmp(peer->name, target->name) == 0) return true;
+        if (peer->peer_port == target->port && strcmp(peer->host, target->host) == 0) return true;
+    }
+    return false;
+}
+
+size_t cluster_targets(struct cluster *c, struct cluster_target *ret, size_t capacity)
+{
+    struct targets t = {.c = c, .all = ret, .capacity = capacity};
+
+    if (cluster_is_removed(c)) return 0;
+    pthread_mutex_lock(&c->lock);
+    add_members(&t);
+    for (size_t i = 0; i < c->n_discovered; i++)
+        add_target(&t, c->discovered[i].name, c->discovered[i].host, c->discovered[i].port, false);
+    add_recent_peers(&t, METRIC_READ(c->now_ms));
+    for (size_t i = 0; i < t.n; i++) {
+        const struct members_node *node = members_named(c->members, t.all[i].name);
+
+        t.all[i].linked = is_connected(c, &t.all[i]);
+        t.all[i].dials = node != NULL && node->id < c->replica->self;
+    }
+    pthread_mutex_unlock(&c->lock);
+    return t.n;
+}

@@ -1,0 +1,113 @@
+"""This suite checks that a slow or large command in a cluster causes no election, and no error for other clients."""
+import concurrent.futures
+import threading
+import time
+
+from kit.cluster import Cluster, lead
+from kit.runner import long
+from kit.until import until
+from kit.wire import Wire, command
+
+SPIN = "for i = 1, 1e6 do end return redis.call('incr', KEYS[1])"
+FILL = "for i = ARGV[1] + 1, ARGV[1] + 10000 do redis.call('zadd', KEYS[1], i, 'player' .. i) end"
+
+
+def start(scene, **options):
+    cluster = Cluster(scene, cluster__election_timeout="1s", cluster__wait="60s", **options)
+    cluster.start_all()
+    cluster.ready().calm()
+    lead(cluster, 0)
+    return cluster
+
+
+def connect(cluster, i):
+    return Wire(cluster.ports[i], limit_s=120)
+
+
+def run_beside_others(cluster, work):
+    """Runs work(wire) at the leader while a client of each node writes and reads."""
+    done, terms = threading.Event(), cluster.status(0)["terms"]
+
+    def keep_busy(i):
+        with connect(cluster, i) as wire:
+            while not done.wait(.02):
+                assert wire.ask("SET", f"other:{i}", 1) == "OK"
+                assert wire.ask("GET", f"other:{i}") == b"1"
+
+    with concurrent.futures.ThreadPoolExecutor(3) as pool, connect(cluster, 0) as wire:
+        others = [pool.submit(keep_busy, i) for i in range(3)]
+        try:
+            work(wire)
+            assert wire.ask("SET", "last", 1) == "OK"
+            assert wire.ask("WAIT", 2, 100000) == 2
+        finally:
+            done.set()
+        for other in others:
+            other.result()
+    assert [cluster.status(i)["terms"] for i in range(3)] == [terms] * 3
+    cluster.stop_all()
+
+
+def test_three_seconds_of_scripts_during_scrubs(scene):
+    def seconds_of(wire, n):
+        """Runs n scripts in a transaction, which holds its locks throughout."""
+        began = time.monotonic()
+        wire.send(command("MULTI") + command("EVAL", SPIN, 1, "counter") * n + command("EXEC"))
+        assert len([wire.reply() for _ in range(n + 2)][-1]) == n
+        return time.monotonic() - began
+
+    def work(wire):
+        n = 10
+        while (seconds := seconds_of(wire, n)) < 3:
+            n = min(10 * n, int(n * 3.5 / seconds))
+    run_beside_others(start(scene, cluster__scrub_interval="200ms", server__script_busy_after="100s"), work)
+
+
+def test_a_leader_that_loses_a_flush_reloads_its_data(scene):
+    cluster = start(scene)
+    node = cluster.nodes[0]
+    with connect(cluster, 0) as wire:
+        assert wire.ask("SET", "kept", 1) == "OK"
+        cluster.kill(1)
+        cluster.kill(2)
+        before = node.metrics()["loomcache_wal_bytes_total"]
+        wire.send(command("FLUSHALL"))
+        until(lambda: node.metrics()["loomcache_wal_bytes_total"] > before, "the flush to be logged")
+        cluster.pause(0)
+        cluster.start(1)
+        cluster.start(2)
+        until(lambda: cluster.is_ready(cluster.nodes[1]), "a new leader", 60)
+        cluster.resume(0)
+        assert wire.reply() == "OK"  # The new leader has executed the command.
+    node.wait_log("reload complete")
+    metrics = node.metrics()
+    assert metrics["loomcache_group_reloads_total"] == 1 and metrics["loomcache_rolled_back_batches_total"] >= 1
+    cluster.stop_all()
+
+
+@long
+def test_a_union_of_a_million_members(scene):
+    cluster = start(scene)
+    with connect(cluster, 0) as wire:
+        for first in range(0, 1000000, 10000):
+            assert wire.ask("EVAL", FILL, 1, "board", first) is None
+
+    def work(wire):
+        assert wire.ask("ZUNIONSTORE", "sum", 2, "board", "board") == 1000000
+    run_beside_others(cluster, work)
+
+
+@long
+def test_the_highest_bit(scene):
+    def work(wire):
+        assert wire.ask("SETBIT", "bits", 4294967295, 1) == 0
+    run_beside_others(start(scene, storage__max_memory="2GiB"), work)
+
+
+@long
+def test_a_pipeline_of_600_large_values(scene):
+    def work(wire):
+        for i in range(600):
+            wire.send(command("SET", f"large:{i % 100}", b"x" * (1 << 20)))
+        assert [wire.reply() for _ in range(600)] == ["OK"] * 600
+    run_beside_others(start(scene), work)

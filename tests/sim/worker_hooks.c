@@ -1,0 +1,171 @@
+/* This file intercepts the steps of a group's worker, with the linker's --wrap option (tests/CMakeLists.txt).
+ *
+ * The worker runs these steps without the group's lock, so in a real node anything can happen between them. To pause
+ * the worker, a hook runs the simulation's event loop inside itself. The node's cluster thread and its other I/O thread
+ * go on meanwhile. At most one thread of the whole cluster is paused at a time. */
+#include "core/base/mem.h"
+#include "core/store/observer.h"
+#include "plugins/cluster/replica/group/member.h"
+#include "plugins/wal/log_entry.h"
+#include "plugins/wal/replica/state/apply.h"
+#include "plugins/wal/replica/state/request_execute.h"
+#include "tests/sim/sim_private.h"
+
+#define SHORT_PAUSE_US 20000
+#define LONG_PAUSE_US 1000000
+#define KILL_US 10000     /* A leader that cannot finish a batch is killed within this time. */
+#define ALLOCATIONS_MAX 4 /* One of this many first allocations of a command fails. */
+
+#define WRAPPED(name) __typeof__(name) __real_##name, __wrap_##name
+WRAPPED(member_execute);
+WRAPPED(request_execute);
+WRAPPED(write_batch_seal);
+WRAPPED(member_submit);
+WRAPPED(write_batch_lock);
+WRAPPED(group_undo_batches);
+WRAPPED(group_release_batch);
+WRAPPED(applier_run);
+
+static struct sim_node *node_of(const struct replica *r) { return r->settings.arg; }
+
+/* ---- pauses ---------------------------------------------------------------------------------- */
+
+static void expect_unlocked(struct sim_node *node)
+{
+    for (uint32_t i = 0; i < node->sim->setup.n_groups; i++)
+        if (pthread_mutex_trylock(&node->replica->groups[i].lock) == 0)
+            pthread_mutex_unlock(&node->replica->groups[i].lock);
+        else sim_wrong(node->sim, "%s works on its data while it holds the lock of group %u", node->name, i);
+}
+
+/* pause_at() pauses the running I/O thread if a pause is due at this step. group may be NULL. */
+static void pause_at(struct sim_node *node, const struct group *group, enum sim_step step)
+{
+    struct sim *sim = node->sim;
+    struct sim_thread *thread = sim->running;
+
+    if (thread == NULL || sim->paused != NULL || sim->calm || !(sim->due_pauses >> step & 1)) return;
+    struct effects *effects = effects_current;
+    const struct store_writer writer = store_writer;
+    uint64_t dice = sim_below(sim, 16);
+
+    sim->due_pauses &= ~(1u << step);
+    expect_unlocked(node);
+    if (dice < 4 && group != NULL) sim_hand_over(sim, group->index);
+    sim->paused = thread;
+    sim->running = NULL;
+    effects_current = NULL;
+    store_writer = (struct store_writer){0};
+    sim_run_for(sim, 1 + sim_below(sim, dice == 0 ? LONG_PAUSE_US : SHORT_PAUSE_US));
+    store_writer = writer;
+    effects_current = effects;
+    sim->running = thread;
+    sim->paused = NULL;
+    sim->result->counts[COUNT_PAUSED_WORKERS]++;
+    sim->result->counts[COUNT_DEPOSED_WORKERS] += group != NULL && group->open != NULL && group->open->is_abandoned;
+    node_turn_soon(node, 1);
+}
+
+/* ---- executing ------------------------------------------------------------------------------- */
+
+void __wrap_member_execute(struct submit_queue *queue, struct group *group, struct request *requests)
+{
+    replicas_compare_group(node_of(group->replica), group);
+    __real_member_execute(queue, group, requests);
+    replicas_compare_group(node_of(group->replica), group);
+}
+
+void __wrap_request_execute(struct submit_queue *queue, struct request *request, struct staged *upload, uint64_t now_ms)
+{
+    struct sim_node *node = node_of(queue->replica);
+    struct sim *sim = node->sim;
+    uint64_t k = 0;
+
+    pause_at(node, group_of_partition(queue->replica, request->first_partition),
+             request->logged ? STEP_WRITE : STEP_READ);
+    if (request->logged && sim->setup.faults.no_memory != 0 && sim_below(sim, 10000) < sim->setup.faults.no_memory)
+        mem_fail_at(k = 1 + sim_below(sim, ALLOCATIONS_MAX));
+    __real_request_execute(queue, request, upload, now_ms);
+    if (k == 0) return;
+    sim->result->counts[COUNT_FAILED_ALLOCATIONS] += mem_count() >= k;
+    mem_fail_at(0);
+    /* The node must reload the group if it loses a batch that has no undo. */
+    if (effects_current->n_losses > 0 && sim_below(sim, 8) == 0) sim_isolate(node);
+}
+
+void __wrap_write_batch_seal(struct submit_queue *queue, struct group *group)
+{
+    __real_write_batch_seal(queue, group);
+    if (group->open->has_entry) pause_at(node_of(group->replica), group, STEP_PROPOSE);
+}
+
+/* Raft sometimes refuses the entry after a part, as it does if too many entries are in flight. The leader is then
+ * killed, so that the next leader finds a batch without its end. */
+int __wrap_member_submit(struct group *group, enum raft_entry_type type, struct slice payload)
+{
+    struct sim_node *node = node_of(group->replica);
+    struct sim *sim = node->sim;
+
+    if (sim->now_us < node->busy_until_us) return LOOM_E_BUSY;
+    int rc = __real_member_submit(group, type, payload);
+
+    if (rc != 0 || type != RAFT_PART || sim->setup.faults.worker == 0 || sim_below(sim, 1000) != 0) return rc;
+    node->busy_until_us = sim->now_us + KILL_US;
+    sim_at(sim, sim_below(sim, KILL_US),
+           (struct sim_event){.kind = EVENT_KILL, .node = node->index, .life = node->life});
+    sim->result->counts[COUNT_UNFINISHED_BATCHES]++;
+    return 0;
+}
+
+/* ---- committing and rolling back ------------------------------------------------------------- */
+
+void __wrap_group_release_batch(struct submit_queue *queue, struct group *group)
+{
+    const struct write_batch *batch = group->head;
+    struct sim_node *node = node_of(group->replica);
+    struct log_entry entry;
+
+    LOOM_ASSERT(log_entry_parse(slice_of(batch->effects.redo.at, batch->effects.redo.bytes), &entry, NULL) == 0);
+    if (!batch->is_undone) replicas_check_time(node, group, batch->start_ms, entry.timestamp_ms);
+    node->sim->result->counts[COUNT_SURVIVING_BATCHES] += batch->is_abandoned;
+    node->sim->result->counts[COUNT_BATCHES_IN_PARTS] += batch->first_index != batch->index;
+    __real_group_release_batch(queue, group);
+}
+
+void __wrap_write_batch_lock(const struct write_batch *batch)
+{
+    struct sim_thread *thread = sim_current->running;
+
+    if (thread != NULL) pause_at(thread->node, NULL, STEP_UNDO);
+    __real_write_batch_lock(batch);
+}
+
+int __wrap_group_undo_batches(struct group *group)
+{
+    struct sim_node *node = node_of(group->replica);
+    bool has_changes = group_has_changes(group), is_abandoned = has_changes && group->head->is_abandoned;
+    int rc = __real_group_undo_batches(group);
+
+    if (rc != 0 || !has_changes) return rc;
+    node->sim->result->counts[is_abandoned ? COUNT_ROLLBACKS : COUNT_SNAPSHOT_ROLLBACKS]++;
+    replicas_compare_group(node, group);
+    return 0;
+}
+
+int __wrap_applier_run(struct applier *a, struct slice payload, struct applied *ret, struct error *error)
+{
+    struct sim_thread *thread = sim_current->running;
+
+    if (thread == NULL) return __real_applier_run(a, payload, ret, error); /* The node is recovering. */
+    struct group *group = thread->node->replica->groups;
+
+    while (group->member->applier != a) group++;
+    pause_at(thread->node, NULL, STEP_APPLY);
+    int rc = __real_applier_run(a, payload, ret, error);
+
+    /* A reload applies old entries again. */
+    if (rc == 0 && group->member->data != DATA_RELOADING)
+        replicas_check_time(thread->node, group, ret->timestamp_ms, ret->timestamp_ms);
+    pause_at(thread->node, NULL, STEP_APPLIED);
+    return rc;
+}
