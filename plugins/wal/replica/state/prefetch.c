@@ -89,8 +89,11 @@ static bool fetch_records(struct store *store, const struct log_entry *entry, ui
         if (!needed_key(store, &record, &key)) continue;
         enum tier_value value = tier_fetch(&key, &budget_bytes, entry->timestamp_ms);
 
-        while (paused_for(value, &n_pauses))
-            value = tier_fetch(&key, &(int64_t){1}, entry->timestamp_ms);
+        while (paused_for(value, &n_pauses)) {
+            int64_t one_value_bytes = 1;
+
+            value = tier_fetch(&key, &one_value_bytes, entry->timestamp_ms);
+        }
         has_missed |= value != TIER_READY;
     }
     return has_missed;
