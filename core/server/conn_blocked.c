@@ -328,7 +328,8 @@ bool blocked_keeps_waiting(struct conn *conn, struct slice reply)
     struct blocked *b = conn->blocked;
 
     if (b == NULL) return false; /* Parking the client again failed for lack of memory. */
-    if (slice_begins(reply, "-CLUSTERDOWN") || slice_begins(reply, "-TRYAGAIN")) {
+    if (slice_begins(reply, "-CLUSTERDOWN") || slice_begins(reply, "-TRYAGAIN") ||
+        slice_begins(reply, "-BUSY ")) {
         b->polling = true;
     } else if (!slice_begins(reply, "-WRONGTYPE") || !wrong_type_is_transient(b)) {
         /* Applying the successful command has removed the client from all members' wait queues. */
