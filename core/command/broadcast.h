@@ -77,6 +77,9 @@ struct broadcast_ops {
     size_t (*others)(struct cluster *cluster, struct broadcast_node ret[CLUSTER_NODES_MAX]);
     /* leads() returns true if this node is the last known leader of the partition's Raft group. */
     bool (*leads)(struct cluster *cluster, const struct partition *p);
+    /* slow_ms() returns for how long a slow command has been delaying the requests of this node
+     * for Raft group 0, or 0 if there is no such command. */
+    uint64_t (*slow_ms)(const struct cluster *cluster);
     /* group() describes the Raft group `index` in *ret, and takes that group's lock to do so. It
      * returns false if no such group exists. */
     bool (*group)(struct cluster *cluster, uint32_t index, struct broadcast_group *ret);

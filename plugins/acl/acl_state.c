@@ -246,6 +246,8 @@ void acl_state_tick(struct server *server, uint64_t every_ms)
     if (!__atomic_load_n(&server->serving, __ATOMIC_ACQUIRE) || server->cluster == NULL ||
         acl_state_has_lease(state, clock_monotonic_ns()))
         return;
+    /* A slow command delays the read, but does not mean that the majority is lost. */
+    if (server->broadcast->slow_ms(server->cluster) != 0) return;
     if (!METRIC_READ(state->is_provisional) || server->broadcast->is_formed(server->cluster))
         __atomic_fetch_add(&state->unconfirmed_ns, every_ms * MS, __ATOMIC_RELAXED);
 }

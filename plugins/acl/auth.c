@@ -10,6 +10,7 @@
 
 #include "core/base/socket_peer.h"
 #include "core/command/transaction.h"
+#include "core/command/unit.h"
 #include "core/server/audit.h"
 #include "core/server/cmd_defs.h"
 #include "core/server/conn_filter.h"
@@ -198,12 +199,34 @@ static bool auth_postpone(struct call *call)
            requests_postpone(call);
 }
 
+/* slow_leader_ms() returns for how long a slow command has delayed the renewal of the lease. */
+static uint64_t slow_leader_ms(const struct acl *acl)
+{
+    const struct server *server = acl->server;
+
+    return server->cluster != NULL ? server->broadcast->slow_ms(server->cluster) : 0;
+}
+
+/* may_kill_without_lease() returns true for SCRIPT KILL and FUNCTION KILL while a slow command
+ * delays the lease. Only they can end that delay, so the last confirmed users authorize them. */
+static bool may_kill_without_lease(const struct acl *acl, const struct call *call)
+{
+    const char *name = call->command->name;
+
+    return (strcmp(name, "script|kill") == 0 || strcmp(name, "function|kill") == 0) &&
+           slow_leader_ms(acl) != 0;
+}
+
 /* auth_wait_for_lease() handles a call while the node cannot confirm that its users are current. It
  * postpones the call for up to cluster.wait and then refuses it. */
 static enum execute_action auth_wait_for_lease(struct acl *acl, struct call *call)
 {
     if (!METRIC_READ(acl->server->serving))
         return auth_refuse(call, "LOADING LoomCache is loading the dataset in memory");
+    uint32_t busy_after_ms = METRIC_READ(unit_limits.busy_after_ms);
+
+    if (busy_after_ms != 0 && slow_leader_ms(acl) >= busy_after_ms)
+        return auth_refuse(call, unit_busy_text(UNIT_COMMAND));
     if (METRIC_READ(acl->state.unconfirmed_ns) < acl->state.wait_ns && auth_postpone(call))
         return EXECUTE_HOLD;
     return auth_refuse(call, USERS_UNCONFIRMED);
@@ -319,6 +342,8 @@ static enum execute_action auth_authorize(struct call *call)
     if (until_ns == ACL_NO_EXPIRY || clock_monotonic_ns() < until_ns) {
         if (conn_login_is_stale(acl, conn)) return refuse_unauthenticated(call, false);
         conn->login.is_verified = true;
+    } else if (may_kill_without_lease(acl, call)) {
+        if (conn_login_is_stale(acl, conn)) return refuse_unauthenticated(call, false);
     } else if (!may_use_file_users(acl, accesses_data(call))) {
         if (until_ns != METRIC_READ(acl->state.lease_expiry_ns)) return auth_authorize(call);
         enum execute_action way = auth_wait_for_lease(acl, call);
@@ -339,7 +364,9 @@ static bool auth_permits(const struct call *call)
 
     if (conn->login.is_trusted) return true;
     if (!conn_refresh_user(acl, conn) || conn_login_is_stale(acl, conn)) return false;
-    if (!has_lease && !conn->login.is_local_user && !may_use_file_users(acl, false)) return false;
+    if (!has_lease && !conn->login.is_local_user && !may_use_file_users(acl, false) &&
+        !may_kill_without_lease(acl, call))
+        return false;
     return conn->session.permissions == NULL ||
            permissions_allow(conn->session.permissions, call->command, call->argc, call->argv,
                              conn->session.db, &(struct refusal){0});
@@ -408,7 +435,9 @@ static bool auth_by_password(struct call *call, struct slice name, struct slice 
     socket_peer_address(conn->fd, &from);
     uint64_t key = throttle_key(&acl->throttle, &from, user != NULL ? name : slice_of("", 0));
 
-    if (!has_lease && !is_local && !may_use_file_users(acl, user == NULL)) {
+    /* A client must be able to log in to kill a script. The next lease verifies its login. */
+    if (!has_lease && !is_local && !may_use_file_users(acl, user == NULL) &&
+        (user == NULL || slow_leader_ms(acl) == 0)) {
         auth_wait_for_lease(acl, call);
     } else if (attempt_may_begin(acl, call, name, key)) {
         if (user_accepts_password(user, password)) {

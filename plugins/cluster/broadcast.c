@@ -4,6 +4,7 @@
 
 #include "core/base/hash.h"
 #include "plugins/cluster/clustering.h"
+#include "plugins/cluster/replica/forwarding/slow_command.h"
 
 static size_t list_others(struct cluster *cluster, struct broadcast_node ret[CLUSTER_NODES_MAX])
 {
@@ -41,5 +42,6 @@ const struct broadcast_ops clustering_broadcast = {
     .self = cluster_self,
     .others = list_others,
     .leads = cluster_leads,
+    .slow_ms = slow_command_ms,
     .group = view_group,
 };

@@ -90,6 +90,8 @@ struct cluster {
     uint32_t stopping;
     /* Non-zero if a state change should be gossiped immediately (atomic). */
     uint32_t gossip_soon;
+    /* When the leader of group 0, or this node, was first and last seen to be slow (atomic). */
+    uint64_t slow_first_ms, slow_last_ms;
     /* Counter from which the ids of forwarded batches are derived (atomic). */
     uint64_t next_batch;
     /* Id of this node's forwarding sessions. It is random for each start and never 0. */

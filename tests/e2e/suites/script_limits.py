@@ -200,3 +200,20 @@ def test_a_slow_script_causes_no_election_and_no_error(scene):
     news = [node.log()[len(old):] for node, old in zip(nodes, before)]
     assert sum(each.count("begun") for each in news) == 1 and not any(" term " in each for each in news), news
     cluster.stop_all()
+
+
+def test_a_script_that_outlasts_the_lease_of_the_users_can_be_killed(scene):
+    cluster, nodes = start_cluster(scene, server__script_busy_after="4s", cluster__wait="500ms")
+    runner = nodes[1].wire()
+    assert runner.ask("ACL", "SETUSER", "admin", "on", ">secret", "+@all", "~*") == "OK"
+    assert runner.ask("ACL", "SETUSER", "reader", "on", ">secret", "+get", "~*") == "OK"
+    runner.send(command("EVAL", ENDLESS, 0))
+    with nodes[2].wire() as wire:
+        until(lambda: wire.ask("ACL", "WHOAMI") != b"default", "the lease to expire")
+        assert wire.ask("GET", "n").startswith("BUSY")
+    with nodes[2].wire() as wire:
+        assert wire.ask("AUTH", "reader", "secret") == "OK" and wire.ask("SCRIPT", "KILL").startswith("NOPERM")
+        assert wire.ask("AUTH", "admin", "secret") == "OK" and wire.ask("SCRIPT", "KILL") == "OK"
+        assert runner.reply().startswith("ERR Script killed")
+        until(lambda: wire.ask("GET", "n") is None, "the lease to be renewed")
+    cluster.stop_all()

@@ -31,6 +31,20 @@ const char *slow_command_refusal(const struct group *group)
     return error != NULL ? error : unit_busy_text(UNIT_COMMAND);
 }
 
+uint64_t slow_command_ms(const struct cluster *c)
+{
+    uint64_t first_ms = METRIC_READ(c->slow_first_ms), last_ms = METRIC_READ(c->slow_last_ms);
+
+    if (last_ms < first_ms || last_ms == 0 || clock_boot_ms() > last_ms + GAP_MAX_MS) return 0;
+    return FORWARD_SLOW_MS + last_ms - first_ms;
+}
+
+static void note_slow(struct cluster *c, uint64_t now_ms)
+{
+    if (now_ms > c->slow_last_ms + GAP_MAX_MS) METRIC_SET(c->slow_first_ms, now_ms);
+    METRIC_SET(c->slow_last_ms, now_ms);
+}
+
 /* extend_deadlines() is for a slow leader. It covers all groups of that node, because they share
  * its threads. */
 static void extend_deadlines(struct cluster *c, uint64_t leader, uint64_t now_ms)
@@ -43,6 +57,8 @@ static void extend_deadlines(struct cluster *c, uint64_t leader, uint64_t now_ms
 
         pthread_mutex_lock(&group->lock);
         if (all->target.id == leader) all->slow_ms = now_ms;
+        if (i == 0 && (all->target.id == leader || leader == c->replica->self))
+            note_slow(c, now_ms);
         pthread_mutex_unlock(&group->lock);
     }
 }

@@ -24,5 +24,7 @@ int slow_command_receive(void *cluster, struct slice message);
  * server.script_busy_after, and otherwise NULL. Any thread may call it with the group's lock
  * held. */
 const char *slow_command_refusal(const struct group *group);
+/* slow_command_ms() implements slow_ms() of struct broadcast_ops. Any thread may call it. */
+uint64_t slow_command_ms(const struct cluster *c);
 
 #endif
