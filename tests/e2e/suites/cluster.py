@@ -4,7 +4,7 @@ import re
 import subprocess
 
 from kit import where
-from kit.cluster import Cluster, Clients
+from kit.cluster import Cluster, Clients, as_map
 from kit.durable import ask_all
 from kit.until import until
 from kit.wire import Refused
@@ -131,7 +131,15 @@ def test_a_member_with_damage_before_its_snapshot(scene):
         with cluster.nodes[0].wire(limit_s=30) as wire:  # An election may be in progress.
             until(lambda: set(ask_all(wire, changes)) == {"OK"}, "every write to be acknowledged", 30)
         expected.update(some)
+
+    def commit_indexes(node):
+        with node.wire() as wire:
+            said = wire.ask("LOOM.CLUSTER", "STATUS")
+        groups = [group for name in (b"groups", b"registry") for group in said[said.index(name) + 1]]
+        return tuple(as_map(group)["commit"] for group in groups)
     fill("a")
+    # An entry that the first node has not applied would make its recovery start too early in the WAL.
+    until(lambda: len(set(map(commit_indexes, cluster.nodes))) == 1, "all nodes to know the commit indexes")
     cluster.kill(2)
     fill("b")
     with cluster.nodes[0].wire(limit_s=30) as wire:
