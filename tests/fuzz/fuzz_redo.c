@@ -48,7 +48,7 @@ static void open_node(struct effects_node *node, bool compresses)
 /* The plugins lie beside the directory of the test programs. */
 static void prepare(void)
 {
-    static struct effects_node leader;
+    struct effects_node leader;
     struct registry *registry;
     struct error error;
     char text[4096 + 16];
@@ -72,7 +72,12 @@ static void prepare(void)
             effects_node_say(&leader, text);
         }
     for (size_t k = 0; k < sizeof before / sizeof *before; k++) effects_node_say(&leader, before[k]);
-    first_entry = effects_node_seal(&leader);
+    const struct slice sealed = effects_node_seal(&leader);
+    char *copy = malloc(sealed.bytes);
+
+    LOOM_ASSERT(copy != NULL);
+    first_entry = slice_of(memcpy(copy, sealed.at, sealed.bytes), sealed.bytes);
+    effects_node_close(&leader);
 }
 
 /* has_long_string() returns true if a record asks for so much memory that the fuzzer would be slow. */
