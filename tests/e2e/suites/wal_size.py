@@ -120,9 +120,7 @@ def test_slow_tar(scene):
                 most = overwrite(wire, 25, [durable.directory], first=n)
                 n += 25
                 archive += tar.stdout.read()
-            # The usual peak is 25 MiB, but a busy machine has once exceeded the formula by half an interval.
-            assert most <= BOUND_BYTES + COPY_BYTES + 2 * INTERVAL_BYTES, f"{most / MIB:.1f} MiB"
-            assert tar.returncode in (0, 1)
+            assert tar.returncode in (0, 1) and most <= BOUND_BYTES + COPY_BYTES, (tar.returncode, most / MIB)
             other.directory.mkdir()
             subprocess.run(["tar", "xf", "-", "-C", other.directory], input=archive, timeout=60, check=True)
             assert min(rounds_of(other.start())) >= began

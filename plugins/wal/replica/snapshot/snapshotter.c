@@ -379,6 +379,8 @@ int snapshotter_open(struct replica *r, struct error *error)
     s->bound.older = s->bound.newest = r->recovered_from;
     s->spare = true;
     retention_open(s);
+    /* A fast client would otherwise pass the bound before the first tick publishes it. */
+    resize_and_publish(s);
     if (!r->settings.inline_snapshots &&
         pthread_create(&s->thread, NULL, snapshotter_main, s) != 0) {
         copy_watch_close(s->copies);
