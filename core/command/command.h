@@ -63,6 +63,8 @@ enum command_flag {
     /* The command runs a script. With COMMAND_ALL_KEYS in a cluster, it locks only the partitions
      * of the Raft group of its keys. */
     COMMAND_SCRIPT = 1 << 29,
+    /* The command reports on the data of the node that runs it, as DEBUG DIGEST does. */
+    COMMAND_INSPECTS = 1 << 16,
     COMMAND_NO_SCRIPT = 1 << 15, /* A script cannot call the command. */
     /* The command does not read the values of its keys, so they are not prefetched from storage
      * (fetch.h). */

@@ -379,6 +379,8 @@ __attribute__((no_stack_protector)) static void run_checked(struct executor *x, 
                store_logged(x->store) &&
                (command->first_key == 0 || (command->flags & COMMAND_OWN_LOCKS))) {
         run_if_committed(x, call);
+    } else if ((command->flags & COMMAND_INSPECTS) && x->hooks.inspect != NULL) {
+        x->hooks.inspect(x->hooks.arg, call);
     } else {
         if ((command->flags & COMMAND_SCRIPT) && !x->has_script_lock && !store_logged(x->store)) {
             stall_lock(&script_lock);

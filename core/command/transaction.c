@@ -322,7 +322,7 @@ static void run_exec(struct call *call)
     } else {
         const struct execute_hooks *hooks = &call->executor->hooks;
 
-        if (((t->flags & (COMMAND_READ | COMMAND_WRITE)) || call->executor->propose_reads) &&
+        if (((t->flags & (COMMAND_ROUTED | COMMAND_INSPECTS)) || call->executor->propose_reads) &&
             hooks->propose != NULL && hooks->propose(hooks->arg, call, NULL) != EXECUTE_NOW) {
             /* This frees a refused transaction. An accepted one no longer belongs to the
              * session. */

@@ -580,6 +580,7 @@ int requests_open(struct loop *loop, struct error *error)
     loop->queue = loop->server->wal->open(loop, error);
     if (loop->queue == NULL) return error->code;
     loop->executor.hooks.propose = on_propose;
+    loop->executor.hooks.inspect = loop->server->wal->inspect;
     loop->executor.propose_reads = loop->server->routes_reads;
     return 0;
 }

@@ -25,6 +25,8 @@ struct wal_ops {
      * error. *ret is NULL if the reply was written directly instead. */
     enum execute_action (*propose)(struct submit_queue *queue, struct call *call,
                                    const struct store_key *key, struct pending_reply **ret);
+    /* inspect() runs a COMMAND_INSPECTS, and holds its reply until the data are committed. */
+    void (*inspect)(void *loop, struct call *call);
     /* flush() submits the queued requests to the WAL, and is cheap if there are none. run() returns
      * the completed requests to the loop. tick() does periodic housekeeping, and returns true if
      * work remains. */

@@ -210,6 +210,7 @@ int effects_undo(struct effects *fx, const struct effects_position *from)
     int rc = 0;
 
     if (fx->n_losses != from->n_losses) return LOOM_E_STATE;
+    if (fx->log != NULL) __atomic_fetch_add(&fx->log->n_rollbacks, 1, __ATOMIC_SEQ_CST);
     effects_current = NULL;
     store_writer.is_muted = true;
     while (rc == 0 && fx->undo.bytes > from->undo) rc = undo_apply(fx, undo_pop(fx));

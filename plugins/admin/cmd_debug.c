@@ -10,9 +10,7 @@
 #include "core/base/hash.h"
 #include "core/base/mem.h"
 #include "core/server/cmd_defs.h"
-#include "core/server/conn_requests.h"
 #include "core/server/server.h"
-#include "core/store/logged.h"
 #include "core/store/types.h"
 #include "plugins/keyspace/keyspace.h"
 
@@ -46,23 +44,8 @@ static void run_active_expire(struct call *call)
     reply_ok(call->reply);
 }
 
-/* waits_for_commit() postpones a client's command, and returns true, if one of its keys has an
- * uncommitted change. The command inspects this node's copy, so the log cannot run it. */
-static bool waits_for_commit(struct call *call)
-{
-    if (!store_logged(call->store) || call->locked || call->detached || call->is_from_script)
-        return false;
-    for (uint32_t i = 0; i < call->n_keys; i++) {
-        if (call->keys[i].partition->log == NULL || hazard_of(&call->keys[i]) == 0) continue;
-        if (!requests_postpone(call)) call_failed(call, LOOM_E_NOMEM);
-        return true;
-    }
-    return false;
-}
-
 static void run_object(struct call *call)
 {
-    if (waits_for_commit(call)) return;
     loom_entry *e = partition_find(&call->keys[0], STORE_PEEK);
     const char *encoding;
     char line[160];
@@ -168,7 +151,7 @@ static void run_digest(struct call *call)
 
     for (uint8_t db = 0; db < STORE_DBS; db++)
         digest.logical[store_db(call->store, db)] = (int8_t)db;
-    for (uint32_t i = 0; i < store_n_partitions(call->store); i++) {
+    for (uint32_t i = call_first(call); i < call_end(call); i++) {
         struct partition *p = store_partition(call->store, i);
         uint64_t cursor = 0;
 
@@ -188,7 +171,6 @@ static void run_digest_value(struct call *call)
     size_t before = call->reply->bytes;
     char text[41];
 
-    if (waits_for_commit(call)) return;
     reply_array(call->reply, call->n_keys);
     for (uint32_t i = 0; i < call->n_keys; i++) {
         loom_entry *e = partition_find(&call->keys[i], STORE_PEEK);
@@ -245,12 +227,12 @@ static void run_protocol(struct call *call)
     CMD_DEF("debug|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING | (flags), "server",        \
             "1.0.0", syntax, summary)
 #define KEY_SUBCOMMAND(name_, run_, arity_, last_, syntax_, summary_)                              \
-    CMD_DEF("debug|" name_, run_, arity_, COMMAND_ADMIN, "server", "1.0.0", syntax_, summary_,     \
-            CMD_KEYS(2, last_, 1))
+    CMD_DEF("debug|" name_, run_, arity_, COMMAND_ADMIN | COMMAND_INSPECTS, "server", "1.0.0",     \
+            syntax_, summary_, CMD_KEYS(2, last_, 1))
 
 const struct command debug_subcommands[] = {
     SUBCOMMAND(
-        "digest", run_digest, 2, COMMAND_OWN_LOCKS, "",
+        "digest", run_digest, 2, COMMAND_OWN_LOCKS | COMMAND_INSPECTS, "",
         "Returns a digest of all keys, their values and whether they expire, as 40 hex digits."),
     KEY_SUBCOMMAND("digest-value", run_digest_value, -3, -1, "key [key ...]",
                    "Returns a digest of each given key's value."),

@@ -143,16 +143,25 @@ static void run_keyslot(struct call *call)
     reply_int(call->reply, hash_slot(call->argv[2].at, call->argv[2].bytes));
 }
 
+/* A script or a transaction has locked only the partitions of its own Raft group. */
+static bool slot_is_in_reach(const struct call *call, uint16_t slot)
+{
+    uint32_t i = store_partition_of_slot(call->store, slot)->index;
+
+    return i >= call_first(call) && i < call_end(call);
+}
+
+/* For a script, a slot of another group is empty, like a slot of another shard in Valkey. */
 static bool parse_slot(struct call *call, uint16_t *ret)
 {
     int64_t slot;
 
-    if (bytes_to_i64(call->argv[2], &slot) && slot >= 0 && slot < HASH_SLOTS) {
-        *ret = (uint16_t)slot;
-        return true;
-    }
-    call_error(call, "Invalid slot");
-    return false;
+    if (!bytes_to_i64(call->argv[2], &slot) || slot < 0 || slot >= HASH_SLOTS)
+        return call_error(call, "Invalid slot");
+    *ret = (uint16_t)slot;
+    return call->is_from_script || slot_is_in_reach(call, *ret) ||
+           call_error(call,
+                      "cannot list the slot: it is in another Raft group than the transaction");
 }
 
 /* The state of a scan for the keys of one slot. The slot's whole partition must be scanned. */
@@ -178,6 +187,7 @@ static void search_slot(const struct call *call, struct search *search)
     struct partition *p = store_partition_of_slot(call->store, search->slot);
     uint64_t cursor = 0;
 
+    if (!slot_is_in_reach(call, search->slot)) return;
     do {
         call_lock(call, p);
         search->db = store_db(call->store, 0);
@@ -277,10 +287,12 @@ static const struct command cluster_subcommands[] = {
                .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
     SUBCOMMAND("links", run_links, 2, "7.0.0", "", "Lists the connections to other nodes."),
     SUBCOMMAND("keyslot", run_keyslot, 3, "3.0.0", "key", "Returns the hash slot of a key."),
-    CMD_DEF("cluster|countkeysinslot", run_count_keys, 3, COMMAND_OWN_LOCKS, "cluster", "3.0.0",
-            "slot", "Counts the local keys in a slot by scanning its partition."),
-    CMD_DEF("cluster|getkeysinslot", run_get_keys, 4, COMMAND_OWN_LOCKS, "cluster", "3.0.0",
-            "slot count", "Lists the local keys in a slot by scanning its partition."),
+    CMD_DEF("cluster|countkeysinslot", run_count_keys, 3, COMMAND_OWN_LOCKS | COMMAND_INSPECTS,
+            "cluster", "3.0.0", "slot",
+            "Counts the local keys in a slot by scanning its partition."),
+    CMD_DEF("cluster|getkeysinslot", run_get_keys, 4, COMMAND_OWN_LOCKS | COMMAND_INSPECTS,
+            "cluster", "3.0.0", "slot count",
+            "Lists the local keys in a slot by scanning its partition."),
     SUBCOMMAND("count-failure-reports", run_failure_reports, 3, "3.0.0", "node-id",
                "Always returns 0, because nodes do not exchange failure reports.",
                .acl.categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),

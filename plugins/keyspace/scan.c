@@ -57,6 +57,17 @@ static struct slice key_of(const loom_entry *e)
     return slice_of(loom_entry_key(e), e->key_bytes);
 }
 
+/* items_in() returns the number of keys that a partition has in the selected database. Without a
+ * log, only the lock hides the changes of a running script, which may still be rolled back. */
+static uint64_t items_in(const struct call *call, struct partition *p)
+{
+    if (p->log == NULL) call_lock(call, p);
+    uint64_t n = METRIC_READ(p->db_items[physical_db(call)]);
+
+    if (p->log == NULL) call_unlock(call, p);
+    return n;
+}
+
 /* ---- SCAN ----------------------------------------------------------------------------------- */
 
 struct scan {
@@ -169,7 +180,7 @@ static uint64_t scan_partition(struct call *call, struct scan *scan, struct part
                                uint64_t cursor)
 {
     /* An empty partition cannot hold a key that exists during the whole scan. */
-    if (cursor == 0 && METRIC_READ(p->stats.n_items) == 0) return 0;
+    if (cursor == 0 && items_in(call, p) == 0) return 0;
     call_lock(call, p);
     scan->db = physical_db(call);
     do {
@@ -234,7 +245,7 @@ static void run_keys(struct call *call)
         struct partition *p = store_partition(call->store, i);
         uint64_t cursor = 0;
 
-        if (METRIC_READ(p->stats.n_items) == 0) continue;
+        if (items_in(call, p) == 0) continue;
         /* The reply has exceeded its limit, and the connection will be closed. */
         if (call->reply->failed) break;
         call_lock(call, p);
@@ -264,11 +275,10 @@ static uint64_t draw_below(const struct call *call, uint64_t n)
 /* items_of() returns the number of keys in the selected database. */
 static uint64_t items_of(const struct call *call)
 {
-    uint8_t db = physical_db(call);
     uint64_t n = 0;
 
     for (uint32_t i = call_first(call); i < call_end(call); i++)
-        n += METRIC_READ(store_partition(call->store, i)->db_items[db]);
+        n += items_in(call, store_partition(call->store, i));
     return n;
 }
 
@@ -323,7 +333,7 @@ static bool reply_searched(struct call *call, struct partition *p)
     struct search search = {0};
     uint64_t cursor = 0;
 
-    if (METRIC_READ(p->stats.n_items) == 0) return false;
+    if (items_in(call, p) == 0) return false;
     do {
         call_lock(call, p);
         search.db = physical_db(call);
@@ -334,7 +344,7 @@ static bool reply_searched(struct call *call, struct partition *p)
         if (search.found != NULL)
             reply_bulk(call->reply, loom_entry_key(search.found), search.found->key_bytes);
         call_unlock(call, p);
-    } while (search.found == NULL && cursor != 0 && METRIC_READ(p->db_items[search.db]) != 0);
+    } while (search.found == NULL && cursor != 0 && items_in(call, p) != 0);
     return search.found != NULL;
 }
 

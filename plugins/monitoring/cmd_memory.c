@@ -23,13 +23,26 @@ static void stat_double(struct reply *reply, const char *name, double value)
     reply_double(reply, value);
 }
 
+static uint64_t count_keys(const struct call *call)
+{
+    uint64_t n = 0;
+
+    for (uint32_t i = call_first(call); i < call_end(call); i++) {
+        struct partition *p = store_partition(call->store, i);
+
+        call_lock(call, p);
+        n += p->stats.n_items;
+        call_unlock(call, p);
+    }
+    return n;
+}
+
 static void run_stats(struct call *call)
 {
     struct reply *reply = call->reply;
-    uint64_t n_keys = 0, expires;
+    uint64_t n_keys = count_keys(call);
     const struct info_memory m = info_memory(server_of(call));
 
-    for (uint8_t db = 0; db < STORE_DBS; db++) n_keys += store_db_items(call->store, db, &expires);
     reply_map(reply, 21);
     reply_pair_int(reply, "peak.allocated", m.peak);
     reply_pair_int(reply, "total.allocated", m.used);
@@ -141,7 +154,8 @@ const struct command cmd_defs_memory[] = {
     SUBCOMMAND("malloc-stats", run_malloc_stats, "4.0.0",
                "Returns the internal statistics of the memory allocator."),
     SUBCOMMAND("purge", run_purge, "4.0.0", "Returns unused memory pages to the operating system."),
-    SUBCOMMAND("stats", run_stats, "4.0.0", "Returns a breakdown of the node's memory usage."),
+    CMD_DEF("memory|stats", run_stats, 2, COMMAND_OWN_LOCKS | COMMAND_INSPECTS, "server", "4.0.0",
+            "", "Returns a breakdown of the node's memory usage."),
     CMD_DEF("memory|usage", command_memory_usage, -3, COMMAND_READ, "server", "4.0.0",
             "key [SAMPLES count]", "Returns the number of bytes that a key and its value use.",
             CMD_KEYS(2, 2, 1), LOOM_USES(LOOM_USE_METADATA),

@@ -61,7 +61,7 @@ static const char *nested_refusal(const struct script_run *run, const struct com
         return "This command is not allowed from script";
     if (run->options.read_only && (def->flags & (COMMAND_WRITE | COMMAND_PUBLISHES)))
         return "Write commands are not allowed from read-only scripts.";
-    if (nested_is_wide(def) && !(def->flags & COMMAND_SCRIPT) &&
+    if (nested_is_wide(def) && !(def->flags & (COMMAND_SCRIPT | COMMAND_INSPECTS)) &&
         call_end(call) - call_first(call) < store_n_partitions(call->store))
         return "This command is not allowed from script: it is about all keys, and this cluster "
                "has several Raft groups";

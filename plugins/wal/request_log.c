@@ -52,6 +52,7 @@ const struct wal_ops wal_request_log = {
     .stop_waking = submit_queue_mute,
     .close = submit_queue_close,
     .propose = queue_propose,
+    .inspect = inspection_run,
     .flush = submit_queue_flush_all,
     .run = queue_run,
     .tick = submit_queue_tick,

@@ -17,7 +17,9 @@
 #define FINGERPRINT_ABSENT 0u
 /* Commands with one of these flags run on the group's worker. run_sides() runs the others
  * earlier. */
-#define RUN_BY_WORKER (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES)
+#define RUN_BY_WORKER (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES | COMMAND_INSPECTS)
+/* Commands with one of these flags may touch any key of the transaction's group. */
+#define USES_WHOLE_GROUP (COMMAND_SCRIPT | COMMAND_INSPECTS)
 
 /* fingerprint_of() returns a hash of the key's value and expiry time, or FINGERPRINT_ABSENT if the
  * key does not exist. The caller holds the partition's lock. */
@@ -90,7 +92,7 @@ void transaction_partitions(const struct call *exec, struct partition_set *ret)
     *ret = t->partitions;
     if (t->accesses_all) partition_set_all(ret, exec->store);
     watched_partitions(&t->watched, ret);
-    if (!(t->flags & COMMAND_SCRIPT)) return;
+    if (!(t->flags & USES_WHOLE_GROUP)) return;
     /* A script may touch any key of a standalone node. In a cluster it may touch any key of the
      * Raft group that its declared keys belong to. */
     if (!exec->executor->propose_reads) partition_set_all(ret, exec->store);
@@ -304,7 +306,7 @@ void transaction_execute(struct call *exec, struct transaction *t)
         call_failed(exec, LOOM_E_NOSPACE);
         return;
     }
-    for (uint32_t i = call_first(exec); (t->flags & COMMAND_SCRIPT) && i < call_end(exec); i++)
+    for (uint32_t i = call_first(exec); (t->flags & USES_WHOLE_GROUP) && i < call_end(exec); i++)
         partition_set_add(&t->partitions, i);
     execute_lock(exec, &t->partitions);
     if (changed(exec, t)) reply_null_array(exec->reply);

@@ -67,6 +67,9 @@ const char *recovery_phase_name(enum replica_phase phase);
 void disk_monitor_start(struct server *server);
 void disk_monitor_stop(struct server *server);
 
+/* inspection_run() implements wal_ops.inspect(). */
+void inspection_run(void *loop, struct call *call);
+
 static inline const char *wal_data_dir(const struct server *server)
 {
     return wal_config(server->config)->persistence.dir;

@@ -81,6 +81,32 @@ def test_only_uncommitted_keys_are_hidden_while_the_batches_are_at_their_limit(s
     assert len(debugger.reply()) == 1
 
 
+def test_inspections_wait_for_the_commit(scene):
+    """The commands that describe a node's own data wait like other reads, also inside a transaction."""
+    switch = scene.directory / "hang"
+    node = Cluster(scene, n=1, cluster__expect=1, server__threads=1, persistence__sync="always",
+                   persistence__stall_timeout="60s", cluster__wait="60s",
+                   env=preloaded(sync_hangs=switch)).start_all().nodes[0]
+    writer, other = node.wire(), node.wire()
+    slot = other.ask("CLUSTER", "KEYSLOT", "new")
+    inspections = [("CLUSTER", "COUNTKEYSINSLOT", slot), ("CLUSTER", "GETKEYSINSLOT", slot, 9), ("DEBUG", "DIGEST"),
+                   ("DEBUG", "DIGEST-VALUE", "new"), ("DEBUG", "OBJECT", "new"), ("MEMORY", "STATS")]
+    alone, queued = [node.wire() for _ in inspections], [node.wire() for _ in inspections]
+    for wire, words in zip(queued, inspections):
+        assert wire.ask("MULTI") == "OK" and wire.ask(*words) == "QUEUED"
+    assert writer.ask("SET", "old", "v") == "OK" and all(wire.ask("PING") == "PONG" for wire in alone)
+    with hanging(switch):
+        writer.send(command("SET", "new", "v"))
+        until(lambda: b"db0:keys=2" in other.ask("INFO", "keyspace"), "the write to be executed")
+        for wire, words in zip(alone + queued, inspections + [("EXEC",)] * len(queued)):
+            wire.send(command(*words))
+        assert other.ask("PING") == other.ask("PING") == "PONG"  # The only I/O thread has now read all of them.
+        assert not select.select([wire.socket for wire in alone + queued], [], [], 0)[0]
+    for replies in [wire.reply() for wire in alone], [wire.reply()[0] for wire in queued]:
+        assert replies[:5] == [1, [b"new"]] + [other.ask(*words) for words in inspections[2:5]]
+        assert replies[5][replies[5].index(b"keys.count") + 1] == 2
+
+
 def test_sync_hangs(scene):
     stall_one_node(scene, "always", "sync_hangs")
 

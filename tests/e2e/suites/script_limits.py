@@ -135,6 +135,19 @@ def test_through_a_follower(scene):
     cluster.stop_all()
 
 
+def test_counts_of_keys_do_not_show_a_running_script(scene):
+    node = scene.node(server__threads=2, server__transaction_max="1MiB", server__script_busy_after="60s")
+    runner, readers = node.wire(), [node.wire() for _ in range(4)]  # Some readers are on the other I/O thread.
+    assert runner.ask("SET", "old", "kept") == "OK"
+    for i, (words, expected) in enumerate(((["DBSIZE"], 1), (["KEYS", "*"], [b"old"]), (["RANDOMKEY"], b"old"))):
+        runner.send(command("EVAL", f"redis.call('del', 'old') redis.log(3, 'deleted {i}') for i = 1, 5e7 do end "
+                                    "redis.call('setrange', 'large', 2000000, 'x')", 0))
+        node.wait_log(f"deleted {i}")
+        for reader in readers:
+            reader.send(command(*words))
+        assert [reader.reply() for reader in readers] == [expected] * 4 and runner.reply().startswith(TOO_LARGE)
+
+
 def test_a_killed_script_does_not_end_its_transaction(scene):
     node = scene.node(server__threads=1, server__script_busy_after="1ms")
     runner, other = node.wire(), node.wire()

@@ -128,13 +128,19 @@ struct write_batch *group_close_batch(struct group *group)
     return batch;
 }
 
-void group_drop_batch(struct group *group)
+static void remove_oldest(struct group *group)
 {
     struct write_batch *batch = group->head;
 
     if ((group->head = batch->next) == NULL) group->tail = &group->head;
     group->unresolved_bytes -= batch->bytes;
     batch_end(group, batch);
+}
+
+void group_drop_batch(struct group *group)
+{
+    __atomic_fetch_add(&group->log.n_rollbacks, 1, __ATOMIC_SEQ_CST);
+    remove_oldest(group);
 }
 
 void group_release_batch(struct submit_queue *queue, struct group *group)
@@ -145,7 +151,7 @@ void group_release_batch(struct submit_queue *queue, struct group *group)
     apply_notes(group, slice_of(batch->effects.notes.at, batch->effects.notes.bytes), false);
     if (batch->local.number != 0) group->released_number = batch->local.number;
     effects_send_held(&batch->effects);
-    group_drop_batch(group);
+    remove_oldest(group);
     __atomic_fetch_add(&group->replica->applied, request_count(requests), __ATOMIC_RELAXED);
     request_deliver_all(queue, requests);
 }
