@@ -9,23 +9,9 @@
 #include "core/base/mem.h"
 #include "core/store/observer.h"
 
-#define FIRST_BYTES 2048u
 #define KEEP_BYTES (256u << 10) /* effects_reset() frees a buffer that is larger. */
 
-_Thread_local struct effects *effects_current;
-
 /* ---- buffers --------------------------------------------------------------------------------- */
-
-char *effects_buffer_grow(struct effects_buffer *b, size_t bytes)
-{
-    size_t capacity = b->bytes + bytes + b->bytes / 2 + FIRST_BYTES;
-    char *at = mem_realloc(MEM_BUFFER, b->at, capacity);
-
-    if (at == NULL) return NULL;
-    b->at = at;
-    b->capacity = capacity;
-    return at + b->bytes;
-}
 
 static void buffer_empty(struct effects_buffer *b, size_t keep_bytes)
 {
@@ -43,6 +29,7 @@ static void effects_empty(struct effects *fx, size_t keep_bytes)
     buffer_empty(&fx->undo, keep_bytes);
     buffer_empty(&fx->held, keep_bytes);
     buffer_empty(&fx->changing, keep_bytes);
+    buffer_empty(&fx->watches, keep_bytes);
     fx->has_failed = false;
 }
 
@@ -55,6 +42,7 @@ void effects_truncate(struct effects *fx, const struct effects_position *from)
     fx->redo.bytes = from->redo;
     fx->notes.bytes = from->notes;
     fx->held.bytes = from->held;
+    fx->watches.bytes = from->watches;
     fx->n_losses = from->n_losses;
     fx->added_bytes = from->added_bytes;
     fx->retained_bytes = from->retained_bytes;
@@ -206,6 +194,12 @@ bool effects_roll_back(const struct effects_savepoint *savepoint)
         LOG_ERROR("store", "cannot roll back a command: %s. The node stops to protect its data",
                   error_name(rc));
         abort();
+    }
+    for (struct effects_buffer *b = &effects_current->watches;
+         b->bytes > savepoint->position.watches;) {
+        const struct effects_watch *saved = (void *)(b->at + (b->bytes -= sizeof *saved));
+
+        saved->restore(saved);
     }
     effects_truncate(effects_current, &savepoint->position);
     return true;

@@ -36,6 +36,7 @@ struct effects_buffer {
 struct effects_position {
     size_t redo, notes, undo, held;
     uint64_t n_losses, added_bytes, retained_bytes, removed_bytes;
+    size_t watches;
 };
 
 /* This struct describes a string that a command is editing through a pointer. */
@@ -74,6 +75,7 @@ struct effects {
     uint64_t removed_bytes;  /* The part of effects_bytes() that is due to removed keys. */
     struct effects_edit edit;
     struct effects_buffer changing;   /* The objects that the running command is changing. */
+    struct effects_buffer watches;    /* An array of struct effects_watch. */
     const struct store_key *last_key; /* The key of the last redo record if it is a patch. */
 };
 
@@ -97,9 +99,9 @@ static inline uint64_t effects_bytes(const struct effects *fx)
 
 static inline struct effects_position effects_position(const struct effects *fx)
 {
-    return (struct effects_position){fx->redo.bytes,     fx->notes.bytes,  fx->undo.bytes,
-                                     fx->held.bytes,     fx->n_losses,     fx->added_bytes,
-                                     fx->retained_bytes, fx->removed_bytes};
+    return (struct effects_position){fx->redo.bytes,     fx->notes.bytes,   fx->undo.bytes,
+                                     fx->held.bytes,     fx->n_losses,      fx->added_bytes,
+                                     fx->retained_bytes, fx->removed_bytes, fx->watches.bytes};
 }
 
 /* effects_size_since() returns the amount that server.transaction_max limits: the bytes recorded or
@@ -163,6 +165,15 @@ bool effects_hold(effects_callback *send, void *arg, const struct slice *parts, 
 /* effects_on_undo() registers a callback that takes back a change outside the keys. It returns 0
  * or a LOOM_E_* code. */
 void effects_on_undo(int (*undo)(void *arg, struct slice payload), void *arg, struct slice payload);
+
+/* effects_keep_watch() saves the state of a WATCH that a change is about to invalidate. Only
+ * effects_roll_back() restores it, because no client can have seen the change in that case. */
+struct effects_watch {
+    void (*restore)(const struct effects_watch *saved);
+    void *owner;
+    uint64_t key, version;
+};
+void effects_keep_watch(struct effects_watch saved);
 
 /* effects_add() appends a redo record, or a note if its kind is one. If record->body.at is NULL,
  * the caller fills in the body. The function returns the body, or NULL if the batch has no log or

@@ -6,11 +6,11 @@
 #include "core/base/hash.h"
 #include "core/base/mem.h"
 #include "core/base/random.h"
+#include "core/store/effects.h"
 
 #define CAPACITY_MIN 16u
 #define DB_MASK UINT64_C(15)
 #define EXISTS UINT64_C(1)
-#define HEAD_BYTES 13u
 
 struct versions_slot {
     uint64_t key;   /* Hash of the key name, with the database in the DB_MASK bits. */
@@ -63,6 +63,11 @@ static int generation_add(struct versions_generation *g, struct versions_slot sl
     return 0;
 }
 
+static void restore_slot(const struct effects_watch *saved)
+{
+    generation_add(saved->owner, (struct versions_slot){saved->key, saved->version});
+}
+
 /* generation_remove() removes a key and moves later slots back to close the gap in their probe
  * sequence (Knuth, section 6.4, algorithm R). */
 static void generation_remove(struct versions_generation *g, uint64_t key)
@@ -70,6 +75,7 @@ static void generation_remove(struct versions_generation *g, uint64_t key)
     if (generation_since(g, key) == 0) return;
     uint32_t mask = g->capacity - 1, gap = (uint32_t)(generation_probe(g, key) - g->slots);
 
+    effects_keep_watch((struct effects_watch){restore_slot, g, key, g->slots[gap].since});
     for (uint32_t i = (gap + 1) & mask; g->slots[i].since != 0; i = (i + 1) & mask) {
         if (((i - generation_home(g, g->slots[i].key)) & mask) < ((i - gap) & mask)) continue;
         g->slots[gap] = g->slots[i];

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/store/effects.h"
 #include "core/store/store_private.h"
 #include "core/store/types.h"
 
@@ -62,13 +63,23 @@ void partition_unwatch(struct partition *p, struct watch *watch)
     mem_free(MEM_CONN, watch);
 }
 
+static void restore_version(const struct effects_watch *saved)
+{
+    ((struct watch *)saved->owner)->version = saved->version;
+}
+
+static void watch_invalidate(struct watch *w)
+{
+    effects_keep_watch((struct effects_watch){restore_version, w, .version = w->version++});
+}
+
 void watch_bump(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
 {
     struct watch *w = watch_lookup(
         p, &(struct loom_key){loom_entry_key(e), hash, e->key_bytes, loom_entry_db(e)});
 
     if (w == NULL) return;
-    w->version++;
+    watch_invalidate(w);
     if (w->queues != NULL) waiters_wake(w, leaving ? NULL : value_type(e));
 }
 
@@ -79,7 +90,7 @@ void watch_bump_all(struct partition *p, int db)
             struct watch *w = (struct watch *)node;
 
             if (db >= 0 && w->db != db) continue;
-            w->version += db >= 0 || watch_entry(p, w) != NULL;
+            if (db >= 0 || watch_entry(p, w) != NULL) watch_invalidate(w);
             waiters_wake_all(w);
         }
 }

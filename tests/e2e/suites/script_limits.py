@@ -112,8 +112,26 @@ def check_replies(nodes):
         assert said == [b"invalidate", None], said
 
 
+def check_watches(nodes):
+    """A rollback leaves a WATCH intact, and a change that lasts still aborts the transaction."""
+    wire, watcher = nodes[-1].wire(), nodes[-1].wire()
+    too_large = "redis.call('setrange', 'new1', 2000000, 'x')"
+    configure(nodes, "server.transaction_max", "1MiB")
+    for script in WRITES + WRITES + too_large, "redis.call('swapdb', 0, 1) " + WRITES + too_large:
+        for changes in False, True:
+            assert watcher.ask("WATCH", "n", "old", "list", "new1") == "OK"
+            assert not changes or wire.ask("SET", "n", 1) == "OK"
+            assert wire.ask("EVAL", script, 0).startswith(TOO_LARGE)
+            assert transaction(wire, ("INCR", "n"), ("EVAL", script, 0)).startswith(TOO_LARGE)
+            assert transaction(watcher, ("GET", "n")) == (None if changes else [b"1"])
+    assert watcher.ask("WATCH", "n") == "OK" and wire.ask("EVAL", WRITES + too_large, 0).startswith(TOO_LARGE)
+    assert wire.ask("SET", "n", 1) == "OK" and transaction(watcher, ("GET", "n")) is None
+    configure(nodes, "server.transaction_max", "auto")
+
+
 def check_all(nodes):
     check_rollbacks(nodes)
+    check_watches(nodes)
     check_kills(nodes)
     check_replies(nodes)
 
