@@ -30,6 +30,18 @@ static void index_resize(struct index *index, size_t n_chains)
     *index = to;
 }
 
+void index_relink(struct index *index)
+{
+    for (size_t i = 0; i < index->n_chains; i++) {
+        struct index_node *node = index->chains[i], *next;
+
+        for (index->chains[i] = NULL; node != NULL; node = next) {
+            next = node->next;
+            index_link(index, node);
+        }
+    }
+}
+
 int index_add(struct index *index, struct index_node *node)
 {
     if (index->n >= index->n_chains)

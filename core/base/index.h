@@ -27,6 +27,8 @@ static inline struct index_node *index_chain(const struct index *index, uint64_t
 }
 /* index_add() inserts a node that has its hash set. It returns 0 or LOOM_E_NOMEM. */
 int index_add(struct index *index, struct index_node *node);
+/* index_relink() puts every node into the right chain after the hashes of nodes have changed. */
+void index_relink(struct index *index);
 void index_remove(struct index *index, const struct index_node *node);
 
 #endif

@@ -25,7 +25,6 @@ struct blocked {
     /* The id in the other members' wait queues, or 0 if they do not track this client. */
     uint64_t wait_id;
     uint8_t state; /* An enum blocked_state. */
-    uint8_t db;    /* The physical database in which the waiters are registered. */
     bool silent;
     bool polling; /* True if the timer triggers the next rerun. */
     /* True if the command is rerun because its -WRONGTYPE error may have been out of date. */
@@ -160,11 +159,12 @@ void blocked_unwait(struct loop *loop, uint64_t wait_id, uint8_t db, uint32_t ar
 static int join_wait_queues(struct blocked *b, const struct key_positions *positions)
 {
     struct loop *loop = b->conn->loop;
+    struct store *store = loop->server->store;
     const struct loom_wait *wait = &b->marker->wait;
     int rc = 0;
 
-    b->db = store_db(loop->server->store, b->conn->session.db);
     for (uint32_t i = 0; rc == 0 && i < b->n_waiters; i++) {
+        const struct slice name = b->marker->argv[key_positions_at(positions, i)];
         struct store_key key;
 
         b->waiters[i] = (struct waiter){.type = b->command->type,
@@ -173,28 +173,14 @@ static int join_wait_queues(struct blocked *b, const struct key_positions *posit
                                         .on_removal = wait->on_removal,
                                         .wake = on_key_changed,
                                         .owner = b};
-        store_key_make(loop->server->store, b->marker->argv[key_positions_at(positions, i)],
-                       b->conn->session.db, &key);
-        partition_lock(key.partition, loop->now_ms);
+        /* The lock comes first, so that no SWAPDB can make the key out of date. */
+        partition_lock(store_partition_of_slot(store, hash_slot(name.at, name.bytes)),
+                       loop->now_ms);
+        store_key_make(store, name, b->conn->session.db, &key);
         rc = waiter_add(&b->waiters[i], &key);
         partition_unlock(key.partition);
     }
-    /* If a SWAPDB ran while the waiters were being added, it did not wake them. */
-    if (b->db != store_db(loop->server->store, b->conn->session.db)) blocked_wake(b, ENDING_NONE);
     return rc;
-}
-
-/* follow_database() moves the waiters if SWAPDB has mapped the client's database number to another
- * physical database. */
-static int follow_database(struct blocked *b)
-{
-    struct key_positions positions;
-
-    if (b->db == store_db(b->conn->loop->server->store, b->conn->session.db)) return 0;
-    leave_wait_queues(b);
-    b->wait_id = 0; /* The other members queued this client in the previous database. */
-    command_key_positions(b->command, b->marker->wait.argc, b->marker->argv, &positions);
-    return join_wait_queues(b, &positions);
 }
 
 /* ---- blocking and unblocking ----------------------------------------------------------------- */
@@ -271,15 +257,14 @@ void blocked_end(struct conn *conn)
 bool blocked_park(struct conn *conn, const struct reply *reply, size_t offset, bool silent,
                   uint64_t wait_id)
 {
-    int rc = LOOM_E_NOMEM;
+    int rc = 0;
 
     if (conn->blocked != NULL) {
-        rc = follow_database(conn->blocked);
-        if (rc == 0) rearm_waiters(conn->blocked);
+        rearm_waiters(conn->blocked);
     } else {
         struct blocking_marker *marker = blocking_parse(reply, offset);
 
-        if (marker != NULL) rc = blocked_begin(conn, marker, wait_id);
+        rc = marker != NULL ? blocked_begin(conn, marker, wait_id) : LOOM_E_NOMEM;
     }
     if (rc != 0) {
         blocked_end(conn);
@@ -311,7 +296,7 @@ static bool any_key_is_due(const struct blocked *b)
  * returns false. */
 static bool wrong_type_is_transient(struct blocked *b)
 {
-    if (!applies_key_writes(b) || follow_database(b) != 0) return false;
+    if (!applies_key_writes(b)) return false;
     if (!any_key_is_due(b)) {
         b->retrying_wrong_type = false;
         return true;

@@ -516,7 +516,7 @@ static void clear_all(struct partition *p)
     int64_t n = (int64_t)p->stats.n_items;
 
     LOOM_ASSERT(!p->frozen);
-    watch_bump_all(p, -1);
+    watch_bump_all(p);
     METRIC_SET(p->refused, NULL);
     partition_free_entries(p);
     p->digest.lost |= p->digest.walking;

@@ -179,10 +179,8 @@ void store_swap_dbs(struct store *store, uint8_t a, uint8_t b)
     }
     __atomic_store_n(&store->db_map[a], store->db_map[b], __ATOMIC_RELAXED);
     __atomic_store_n(&store->db_map[b], was, __ATOMIC_RELAXED);
-    for (uint32_t i = 0; i < store->n_partitions; i++) {
-        watch_bump_all(&store->partitions[i], store->db_map[a]);
-        watch_bump_all(&store->partitions[i], store->db_map[b]);
-    }
+    for (uint32_t i = 0; i < store->n_partitions; i++)
+        watch_swap_dbs(&store->partitions[i], store->db_map[a], store->db_map[b]);
     forget_versions(store, 0, store->n_partitions, a, true);
     forget_versions(store, 0, store->n_partitions, b, true);
     observer_changed_all(store->partitions);

@@ -303,7 +303,7 @@ struct watch {
     struct index_node node; /* This member must be first. */
     /* The key's wait queues, and the clients that yield to them (waiter.h). */
     struct waiter *queues, *yielding;
-    uint64_t version;
+    uint64_t version, first_hash; /* Unlike node.hash, first_hash does not change in a SWAPDB. */
     /* Deadline of the blocked clients' priority, or 0 if no command has yielded yet. */
     uint64_t priority_ends_ms;
     uint32_t n_signaled, n_announced;
@@ -318,7 +318,6 @@ struct loom_type;
 /* waiters_wake() signals the first waiter of each matching queue after a write. `holds` is the type
  * of the key's new value, or NULL for a string or a removed key. */
 void waiters_wake(const struct watch *watch, const struct loom_type *holds);
-void waiters_wake_all(const struct watch *watch);
 /* waiter_enqueue() and waiter_dequeue() add a waiter to its queue and remove it. waiter->watch must
  * be set. */
 void waiter_enqueue(struct waiter *waiter);
@@ -354,9 +353,10 @@ static inline void watch_changed(struct partition *p, loom_entry *e, uint64_t ha
     if (__builtin_expect(METRIC_READ(p->notifies_changes), 0))
         observer_notify_change(p, &(struct slice){loom_entry_key(e), e->key_bytes});
 }
-/* watch_bump_all() invalidates all watches of a database and wakes their waiters. If db is
- * negative, it invalidates the watches of all existing keys, and must be called before the keys are
- * removed. */
-void watch_bump_all(struct partition *p, int db);
+/* watch_bump_all() invalidates the watches of all existing keys, before these are removed. */
+void watch_bump_all(struct partition *p);
+/* watch_swap_dbs() invalidates the watches of two physical databases and moves each to the other
+ * database. Blocked clients thus keep their logical database and their order. */
+void watch_swap_dbs(struct partition *p, uint8_t a, uint8_t b);
 
 #endif

@@ -48,15 +48,6 @@ void waiters_wake(const struct watch *watch, const struct loom_type *holds)
         if (first->on_removal || (holds != NULL && first->type == holds)) waiter_signal(first);
 }
 
-void waiters_wake_all(const struct watch *watch)
-{
-    for (struct waiter *first = watch->queues; first != NULL; first = first->next_queue) {
-        waiter_signal(first);
-        for (struct waiter *w = first->next; w != first; w = w->next)
-            if (w->wake != NULL) w->wake(w);
-    }
-}
-
 bool waiter_is_due(const struct waiter *waiter)
 {
     loom_entry *e = watch_entry(waiter->partition, waiter->watch);

@@ -31,7 +31,8 @@ struct watch *partition_watch(const struct store_key *key)
 
     if (w == NULL) {
         if ((w = mem_alloc(MEM_CONN, sizeof *w + k->bytes)) == NULL) return NULL;
-        *w = (struct watch){.node.hash = k->hash, .key_bytes = k->bytes, .db = k->db};
+        *w = (struct watch){
+            .node.hash = k->hash, .first_hash = k->hash, .key_bytes = k->bytes, .db = k->db};
         memcpy(w->key, k->at, k->bytes);
         if (index_add(&key->partition->watches, &w->node) != 0) {
             mem_free(MEM_CONN, w);
@@ -48,7 +49,7 @@ loom_entry *watch_entry(struct partition *p, const struct watch *w)
 }
 
 uint64_t watch_version(const struct watch *watch) { return watch->version; }
-uint64_t watch_hash(const struct watch *watch) { return watch->node.hash; }
+uint64_t watch_hash(const struct watch *watch) { return watch->first_hash; }
 
 struct slice watch_key(const struct watch *watch, uint8_t *ret_db)
 {
@@ -83,14 +84,30 @@ void watch_bump(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
     if (w->queues != NULL) waiters_wake(w, leaving ? NULL : value_type(e));
 }
 
-void watch_bump_all(struct partition *p, int db)
+void watch_bump_all(struct partition *p)
 {
     for (size_t i = 0; i < p->watches.n_chains; i++)
         for (struct index_node *node = p->watches.chains[i]; node != NULL; node = node->next) {
             struct watch *w = (struct watch *)node;
 
-            if (db >= 0 && w->db != db) continue;
-            if (db >= 0 || watch_entry(p, w) != NULL) watch_invalidate(w);
-            waiters_wake_all(w);
+            if (watch_entry(p, w) != NULL) watch_invalidate(w);
+            waiters_wake(w, NULL);
         }
+}
+
+void watch_swap_dbs(struct partition *p, uint8_t a, uint8_t b)
+{
+    for (size_t i = 0; i < p->watches.n_chains; i++)
+        for (struct index_node *node = p->watches.chains[i]; node != NULL; node = node->next) {
+            struct watch *w = (struct watch *)node;
+
+            if (w->db != a && w->db != b) continue;
+            w->db = w->db == a ? b : a;
+            node->hash = hash_key(w->key, w->key_bytes, w->db, p->store->hash_seed);
+            loom_entry *e = watch_entry(p, w);
+
+            watch_invalidate(w);
+            waiters_wake(w, e != NULL ? value_type(e) : NULL);
+        }
+    index_relink(&p->watches);
 }

@@ -122,9 +122,19 @@ def it_follows_a_swap_to_another_type(node, pusher):
     assert wire.reply() == [b"typed", b"x"]
 
 
+def swaps_and_flushes_keep_the_order(node, pusher):
+    push = ("RPUSH", "q", *"abcd")
+    for commands in ([("SELECT", 4), push, ("SELECT", 0), ("SWAPDB", 0, 4)], [("SWAPDB", 0, 4), push],
+                     [("FLUSHALL",), push]) * 3:
+        waiting = [blocked(node, "BLPOP", "q", 0) for _ in range(4)]
+        ask_all(pusher, commands)
+        assert [wire.reply()[1] for wire in waiting] == [b"a", b"b", b"c", b"d"], commands
+
+
 def everything(node, pusher):
     for check in (served_in_order, keys_are_counted, what_follows_waits, destination_is_not_waited_for,
-                  streams_serve_every_reader, operators_end_it, it_follows_a_swap_to_another_type):
+                  streams_serve_every_reader, operators_end_it, it_follows_a_swap_to_another_type,
+                  swaps_and_flushes_keep_the_order):
         check(node, pusher)
 
 
@@ -188,6 +198,7 @@ def test_one_order_over_all_nodes(scene):
         waiting = [blocked(node, "BLPOP", "q", 0) for node in (first, second, first, third, third, second, first)]
         waiting.pop(2).close()
         until(lambda: n_blocked(first) == 2, "the client that left to be forgotten")
+        assert pusher.ask("SWAPDB", 0, 1) == "OK"
         assert pusher.ask("RPUSH", "q", 0) == 1 and pusher.ask("RPUSH", "q", 1, 2, 3, 4, 5) >= 5
         assert [int(wire.reply()[1]) for wire in waiting] == list(range(6))
         # The clients of a dead node delay the queue only once, and no element is lost to them.

@@ -411,6 +411,8 @@ Test(command_api, only_the_first_of_a_line_is_woken, .init = open_plain, .fini =
     FIXTURE_STEPS(&f, {"DEL k", INT("1")});
     waiter_remove(&all[1]);
     expect_woken("");
+    FIXTURE_STEPS(&f, {"SWAPDB 0 1", OK}, {"SELECT 1", OK}, {"ADD k x", OK});
+    expect_woken(""); /* The waiter stays in database 0. */
     FIXTURE_STEPS(&f, {"SWAPDB 0 1", OK});
     expect_woken("c");
     waiter_remove(&all[2]);
