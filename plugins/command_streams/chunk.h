@@ -19,10 +19,10 @@
 #include "plugins/command_streams/id.h"
 #include "plugins/common/collection/collection.h"
 
-/* These limits are Valkey's defaults for stream nodes, so that approximate trimming removes entries
- * in similar steps. */
+/* A chunk ends where a stream node of Valkey ends with the default settings (node_size.h), so that
+ * approximate trimming removes the same entries. */
 #define CHUNK_ENTRIES 100
-#define CHUNK_ENTRIES_BYTES 4096 /* Only a chunk with a single entry may exceed this size. */
+#define CHUNK_NODE_BYTES 4096
 enum { CHUNK_LIVE_AT, CHUNK_ADDED_AT, CHUNK_COUNTS_BYTES };
 
 /* A decoded chunk. All spans point into the collection element. */

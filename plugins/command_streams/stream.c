@@ -4,6 +4,8 @@
 
 #include <string.h>
 
+#include "plugins/command_streams/node_size.h"
+
 /* ---- the header ----------------------------------------------------------------------------- */
 
 void stream_record_read(struct loom_span value, void *ret, size_t bytes)
@@ -160,19 +162,36 @@ static int begin_chunk(struct stream *s, struct stream_id id, struct words words
         &(struct element){id.ms, stream_id_to_raw(raw, id), span_of(to, bytes)});
 }
 
-static int append_entry(struct stream *s, struct stream_id id, struct words words)
+/* choose_chunk() returns true if the entry belongs in the last chunk, and false if it begins a new
+ * chunk. It updates header.node_bytes for either case. */
+static bool choose_chunk(struct stream *s, struct stream_id id, struct words words,
+                         bool *ret_own_names)
 {
-    uint64_t n_chunks = collection_count(&s->data, STREAM_CHUNKS);
+    uint64_t n_chunks = collection_count(&s->data, STREAM_CHUNKS), *bytes = &s->header.node_bytes;
     struct cursor at;
     struct chunk chunk;
-    if (!n_chunks) return begin_chunk(s, id, words);
-    collection_seek(&s->data, STREAM_CHUNKS, n_chunks - 1, &at);
+    if (n_chunks) {
+        collection_seek(&s->data, STREAM_CHUNKS, n_chunks - 1, &at);
+        chunk_read(&at.element, &chunk);
+        if (!*bytes) *bytes = node_size_of_chunk(&chunk);
+    }
+    bool fits = n_chunks && chunk.added < CHUNK_ENTRIES && !node_is_full(*bytes, words);
+    *ret_own_names = fits && !chunk_has_names(&chunk, words);
+    if (!fits) *bytes = node_size_of_head(words);
+    *bytes += node_size_of_entry(fits ? chunk.id : id, id, words, *ret_own_names);
+    return fits;
+}
+
+static int extend_chunk(struct stream *s, struct stream_id id, struct words words, bool own_names)
+{
+    struct cursor at;
+    struct chunk chunk;
+    collection_seek(&s->data, STREAM_CHUNKS, collection_count(&s->data, STREAM_CHUNKS) - 1, &at);
     chunk_read(&at.element, &chunk);
-    bool own_names = !chunk_has_names(&chunk, words);
     size_t bytes = chunk_write_entry(NULL, chunk.id, id, words, own_names);
-    if (chunk.added >= CHUNK_ENTRIES || chunk.entries.bytes + bytes > CHUNK_ENTRIES_BYTES)
-        return begin_chunk(s, id, words);
-    char entry[CHUNK_ENTRIES_BYTES], counts[CHUNK_COUNTS_BYTES];
+    char entry[CHUNK_NODE_BYTES], counts[CHUNK_COUNTS_BYTES];
+    /* Only an entry with very many fields can be this much larger than its words. */
+    if (bytes > sizeof entry) return begin_chunk(s, id, words);
     chunk_write_entry(entry, chunk.id, id, words, own_names);
     counts[CHUNK_LIVE_AT] = (char)(chunk.live + 1);
     counts[CHUNK_ADDED_AT] = (char)(chunk.added + 1);
@@ -209,8 +228,11 @@ int stream_append(struct stream *s, struct stream_id id, struct words words)
     s->header.length++;
     s->header.added++;
     s->header.last = id;
+    bool own_names, fits = choose_chunk(s, id, words, &own_names);
     int rc = stream_save(s);
-    return rc ? rc : undo_header_on_error(s, &old, append_entry(s, id, words));
+    if (rc) return rc;
+    rc = fits ? extend_chunk(s, id, words, own_names) : begin_chunk(s, id, words);
+    return undo_header_on_error(s, &old, rc);
 }
 
 /* cut_entries() removes n entries, which occupy `bytes` bytes at `offset`, from the chunk at this
@@ -238,6 +260,8 @@ int stream_delete(struct stream *s, struct stream_id id)
     size_t offset = (size_t)(walk.entry.whole.at - walk.chunk.whole.at);
     s->header.length--;
     if (stream_id_compare(id, old.max_deleted) > 0) s->header.max_deleted = id;
+    if (walk.chunk.live == 1 && walk.cursor.rank + 1 == collection_count(&s->data, STREAM_CHUNKS))
+        s->header.node_bytes = 0;
     int rc = stream_save(s);
     if (rc) return rc;
     rc = cut_entries(s, walk.cursor.rank, offset, walk.entry.whole.bytes, 1);

@@ -4,9 +4,10 @@ import random
 from compare_redis import TYPES, Comparison
 from kit import valkey
 from kit.cluster import Cluster
-from kit.durable import Durable
+from kit.durable import Durable, ask_all
 from kit.runner import lasting, long
 from kit.until import until
+from kit.wire import Wire
 
 
 def in_memory(scene, n, seed):
@@ -80,3 +81,23 @@ def test_durable_at_length(scene):
 @lasting(1800)
 def test_clustered_at_length(scene):
     clustered(scene, 60_000, random.randrange(10**6))
+
+
+def test_approximate_trimming_keeps_the_same_entries(scene):
+    """The number of entries that `MAXLEN ~` keeps depends on the sizes of the fields and on the IDs."""
+    rng, commands, ms = random.Random(1), [], 0
+
+    def word(longest):
+        number = rng.choice((1, -1)) * (2 ** rng.randrange(65) - rng.randrange(2))
+        return rng.choice((number, f"0{number}", "x" * rng.randrange(longest)))
+
+    for longest in 1, 20, 70, 140, 1500:
+        for i in range(1000):
+            ms += rng.choice((1, 200, 40_000))
+            fields = [part for name in rng.choice(("ab", "ab", "abc", "7")) for part in (name, word(longest))]
+            commands += [("XADD", "s", "MAXLEN", "~", 10, f"{ms}-{rng.randrange(300)}", *fields), ("XLEN", "s")]
+            if i % 300 == 299:
+                commands += [("XTRIM", "s", "MINID", "~", ms), ("XTRIM", "s", "MAXLEN", 3)]
+        commands += [("XADD", "s", f"{ms}-300", "large", "x" * 5000), ("XDEL", "s", f"{ms}-300"), ("DEL", "s")]
+    ours, theirs = scene.node().wire(), Wire(valkey.start(scene))
+    assert ask_all(ours, commands) == ask_all(theirs, commands)

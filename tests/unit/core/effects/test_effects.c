@@ -318,7 +318,7 @@ Test(effects, small_changes_to_large_values_have_small_records)
     expect_small("SADD s new", 40);
     expect_small("ZINCRBY z 1 m5", 96);
     expect_small("ZREMRANGEBYRANK z 0 8999", 9000 * 10);
-    expect_small("XADD x 9999-1 field value", 96);
+    expect_small("XADD x 9999-1 field value", 104);
     expect_small("XDEL x 1550-1", 96);
     expect_small("XACK x g 77-1", 64);
     expect_small("SETBIT b 4000000 1", 32);
