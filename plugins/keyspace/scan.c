@@ -116,12 +116,15 @@ static bool parse_cursor(const struct call *call, struct scan *scan)
     return true;
 }
 
-/* cursor_of() encodes the cursor for the client. It returns 0 when the scan is complete. */
+/* cursor_of() encodes the cursor for the client. It returns 0 when the scan is complete. The scan
+ * of a script is complete at the end of the script's Raft group. */
 static uint64_t cursor_of(const struct call *call, const struct scan *scan)
 {
     uint64_t mark = call->n_partitions != 0 ? store_mark(call->store) : 0;
 
-    if (scan->partition >= store_n_partitions(call->store)) return 0;
+    if (scan->partition >=
+        (call->is_from_script ? call_end(call) : store_n_partitions(call->store)))
+        return 0;
     if (scan->cursor == 0) mark = 0;
     return mark << MARK_SHIFT |
            (uint64_t)(scan->partition * positions_per_partition(call)) << CURSOR_BITS |

@@ -15,13 +15,6 @@ static bool nested_is(const struct command *def, const char *name)
     return strcmp(def->name, name) == 0;
 }
 
-/* nested_is_wide() returns true if the command may access all partitions, as KEYS and FLUSHALL
- * do. */
-static bool nested_is_wide(const struct command *def)
-{
-    return def->flags & (COMMAND_ALL_KEYS | COMMAND_OWN_LOCKS);
-}
-
 /* nested_is_wait() returns true for WAIT and WAITAOF. In a script they return 0 immediately,
  * because a script cannot block and its writes have not been replicated yet. */
 static bool nested_is_wait(const struct command *def)
@@ -61,10 +54,10 @@ static const char *nested_refusal(const struct script_run *run, const struct com
         return "This command is not allowed from script";
     if (run->options.read_only && (def->flags & (COMMAND_WRITE | COMMAND_PUBLISHES)))
         return "Write commands are not allowed from read-only scripts.";
-    if (nested_is_wide(def) && !(def->flags & (COMMAND_SCRIPT | COMMAND_INSPECTS)) &&
+    /* Other commands for all keys apply to the script's Raft group, as to a shard in Valkey. */
+    if (def->shape == SHAPE_TWO_DBS &&
         call_end(call) - call_first(call) < store_n_partitions(call->store))
-        return "This command is not allowed from script: it is about all keys, and this cluster "
-               "has several Raft groups";
+        return "SWAPDB is not supported in a cluster with more than one Raft group";
     return NULL;
 }
 
