@@ -25,6 +25,7 @@ enum broadcast_topic {
     BROADCAST_SUBSCRIBER_COUNTS,
     BROADCAST_USERS,
     BROADCAST_SLOW, /* A leader is executing a slow command. */
+    BROADCAST_MONITOR,
     BROADCAST_TOPICS
 };
 

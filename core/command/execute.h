@@ -43,6 +43,15 @@ enum execute_action {
     EXECUTE_HOLD   /* The command must wait until the session's pending requests have finished. */
 };
 
+/* The reasons for intercepting commands. They are bits, so several can be active together. */
+enum intercept_reason {
+    INTERCEPT_PAUSE = 1,
+    INTERCEPT_MONITOR = 2,
+    INTERCEPT_TRACKING = 4,
+    INTERCEPT_TIER = 8,
+    INTERCEPT_BUSY = 16
+};
+
 struct refusal;        /* Defined by the ACL plugin. */
 struct script_buffers; /* Defined by the scripting plugin; see script_host.h. */
 

@@ -136,14 +136,6 @@ uint64_t server_uptime_ms(const struct server *server);
  * if it cannot. Commands that need data get -LOADING until every such module has succeeded.
  * [control] */
 void server_loaded(struct server *server, const struct error *failure);
-/* The reasons for intercepting commands. They are bits, so several can be active together. */
-enum intercept_reason {
-    INTERCEPT_PAUSE = 1,
-    INTERCEPT_MONITOR = 2,
-    INTERCEPT_TRACKING = 4,
-    INTERCEPT_TIER = 8,
-    INTERCEPT_BUSY = 16
-};
 /* server_set_intercept() switches one reason on or off. While any reason is on, every command is
  * passed to the modules' command_arrived hooks (module.h). Otherwise interception costs one branch
  * per command. [any-thread] */

@@ -54,11 +54,12 @@ void partition_record_read(const struct store_key *key, bool is_miss);
 /* This struct identifies the client on behalf of which the current thread writes to the store. It
  * is zeroed if there is no client. */
 struct store_writer {
-    uint64_t client; /* Client id, or 0 if unknown. */
-    uint64_t node;   /* Cluster node that the client is connected to, or 0 for this node. */
-    bool answers;    /* True while executing a request that this node replies to. */
-    bool tracks;     /* True if that request's client uses client-side caching. */
-    bool is_muted;   /* True if no changes are reported, as during a rollback. */
+    uint64_t client;   /* Client id, or 0 if unknown. */
+    uint64_t node;     /* Cluster node that the client is connected to, or 0 for this node. */
+    bool answers;      /* True while executing a request that this node replies to. */
+    bool tracks;       /* True if that request's client uses client-side caching. */
+    bool is_monitored; /* True if that request comes from a node that has a MONITOR. */
+    bool is_muted;     /* True if no changes are reported, as during a rollback. */
     /* True while log records are applied. Their events are in the log, so none are generated. */
     bool replays;
 };

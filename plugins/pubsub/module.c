@@ -79,8 +79,10 @@ static int pubsub_attach(struct server *server, struct error *error)
     struct broker *b = broker_of(server);
 
     random_entropy(&b->seed, sizeof b->seed);
-    if (server->cluster != NULL)
+    if (server->cluster != NULL) {
         server->broadcast->listen(server->cluster, BROADCAST_MESSAGE, publish_receive, b);
+        server->broadcast->listen(server->cluster, BROADCAST_MONITOR, monitor_receive, b);
+    }
     subscriber_counts_attach(counts_of(server), b, server->broadcast, server->cluster);
     keyspace_attach(server, pubsub_config(server)->keyspace_events);
     return pubsub_apply_limit(server, error);

@@ -1,5 +1,6 @@
 /* This file implements MONITOR. A monitor is a subscriber that receives one line for each command
- * of this node's clients, when the command arrives. Its outbox has the same size limit as that of
+ * of this node's clients, when the command arrives. The leader that runs a forwarded script sends
+ * back the lines for the script's commands. A monitor's outbox has the same size limit as that of
  * any other subscriber. */
 #include <inttypes.h>
 #include <stdio.h>
@@ -62,22 +63,52 @@ static void line_write(struct reply *line, const struct call *call, const char *
     reply_raw(line, "\r\n", 2);
 }
 
-static void monitors_show(const struct call *call, const char *origin)
+/* line.at is NULL if the line could not be built. */
+static void monitors_deliver(struct broker *b, struct slice line)
 {
-    struct broker *b = broker_of(server_of(call));
-    struct reply line = {0};
     struct subscriber *s = NULL;
 
-    line_write(&line, call, origin);
     pthread_mutex_lock(&b->lock);
     LIST_FOREACH (s, &b->monitors, of_monitors) {
         struct reply *out = outbox_open(b, s);
 
-        if (line.failed == REPLY_NO_FAILURE) reply_raw(out, line.at, line.bytes);
+        if (line.at != NULL) reply_raw(out, line.at, line.bytes);
         else reply_simple(out, "(cannot show a command: out of memory)");
     }
     pthread_mutex_unlock(&b->lock);
+}
+
+static void monitors_show(const struct call *call, const char *origin)
+{
+    struct reply line = {0};
+
+    line_write(&line, call, origin);
+    monitors_deliver(broker_of(server_of(call)),
+                     slice_of(line.failed ? NULL : line.at, line.bytes));
     reply_free(&line);
+}
+
+/* monitors_send() sends a script's command to the node that has forwarded the script. */
+static void monitors_send(const struct call *call)
+{
+    const struct server *server = server_of(call);
+    struct reply line = {0};
+
+    line_write(&line, call, "lua");
+    if (line.failed == REPLY_NO_FAILURE)
+        server->broadcast->to_one(server->cluster, store_writer.node, BROADCAST_MONITOR,
+                                  (struct slice[]){slice_of(line.at, line.bytes)}, 1);
+    reply_free(&line);
+}
+
+int monitor_receive(void *broker, struct slice line)
+{
+    if (line.bytes < 3 || *line.at != '+' ||
+        memchr(line.at, '\n', line.bytes) != line.at + line.bytes - 1 ||
+        line.at[line.bytes - 2] != '\r')
+        return LOOM_E_INVALID;
+    monitors_deliver(broker, line);
+    return 0;
 }
 
 static bool is_watched(const struct call *call)
@@ -98,8 +129,10 @@ bool monitor_arrived(struct call *call, bool is_retry)
 
 void monitor_nested(const struct call *call)
 {
-    if (call->is_from_script && !call->suppress_events && is_watched(call))
-        monitors_show(call, "lua");
+    if (!call->is_from_script || call->suppress_events || (call->command->flags & COMMAND_ADMIN))
+        return;
+    if (is_watched(call)) monitors_show(call, "lua");
+    if (store_writer.is_monitored && store_writer.node != 0) monitors_send(call);
 }
 
 static void monitor_count(struct broker *b, struct conn *conn, bool on)

@@ -24,6 +24,8 @@ struct subscriber *subscriber_get(struct call *call);
  * lock held. */
 bool monitor_arrived(struct call *call, bool is_retry);
 void monitor_nested(const struct call *call);
+/* monitor_receive() shows a line that another node has sent. [any-thread] */
+int monitor_receive(void *broker, struct slice line);
 void monitor_end(struct broker *b, struct subscriber *s);
 
 /* publish_receive() delivers a message from another node to the local subscribers. `arg` is the

@@ -175,8 +175,9 @@ static void nested_run(struct script_run *run, struct call *call)
 
     reply_begin(call->reply, call->session->proto, pending_reply_limit());
     if (!nested_answer(run, call)) {
-        /* The client of a forwarded script may track keys although no local client does. */
-        if (store_writer.tracks && x->hooks.nested != NULL && !METRIC_READ(x->intercept_mask))
+        /* A forwarded script may be tracked or monitored although no local client is. */
+        if ((store_writer.tracks || store_writer.is_monitored) && x->hooks.nested != NULL &&
+            !METRIC_READ(x->intercept_mask))
             x->hooks.nested(x->hooks.arg, call);
         nested_prepare(run, call, true);
         execute_locked(x, call);

@@ -129,11 +129,24 @@ def check_watches(nodes):
     configure(nodes, "server.transaction_max", "auto")
 
 
+def check_monitor(nodes):
+    wire, monitor = nodes[-1].wire(), nodes[-1].wire()
+    script = "return redis.call('get', 'n')"
+    assert monitor.ask("MONITOR") == "OK"
+    for name in "EVAL", "EVAL_RO":
+        assert wire.ask(name, script, 0) == b"1" and f'"{name}"' in monitor.reply()
+        assert monitor.reply().endswith('[0 lua] "get" "n"')
+    assert transaction(wire, ("EVAL", script, 0)) == [b"1"]
+    assert [monitor.reply() for _ in range(4)][-1].endswith('[0 lua] "get" "n"')
+    monitor.close()
+
+
 def check_all(nodes):
     check_rollbacks(nodes)
     check_watches(nodes)
     check_kills(nodes)
     check_replies(nodes)
+    check_monitor(nodes)
 
 
 def test_in_memory(scene):

@@ -37,6 +37,8 @@ enum {
     FORWARD_TRACKS = 128, /* The client uses tracking. */
     FORWARD_TIMED = 64
 };
+/* This bit of a client id is set if the client's node has a MONITOR. */
+#define FORWARD_MONITORED (UINT64_C(1) << 63)
 enum { FORWARD_ANSWERED = 0, FORWARD_NOT_TAKEN = 1, FORWARD_IN_CHUNKS = 2, FORWARD_ASK_AGAIN = 3 };
 #define FORWARD_TIME_BYTES 8u
 

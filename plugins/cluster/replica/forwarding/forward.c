@@ -168,7 +168,7 @@ static bool batch_send(struct group *group, struct peer *peer, const struct forw
             (char)((r->is_suspect ? FORWARD_SUSPECT : 0) | (r->tracks ? FORWARD_TRACKS : 0));
         if (r->tracks || request_may_be_slow(r)) {
             flags[i] |= FORWARD_NAMED;
-            end = le_put(end, r->client, 8);
+            end = le_put(end, r->client | (r->is_monitored ? FORWARD_MONITORED : 0), 8);
         }
         request_encode(r, all->batches->acknowledged, b);
     }

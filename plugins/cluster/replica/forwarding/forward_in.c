@@ -394,6 +394,8 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
     request->owner = slot;
     request->node = t->peer_id;
     if (flags & FORWARD_NAMED) request->client = unpack_u64(&t->clients);
+    request->is_monitored = request->client & FORWARD_MONITORED;
+    request->client &= ~FORWARD_MONITORED;
     request->is_suspect = flags & FORWARD_SUSPECT;
     request->tracks = flags & FORWARD_TRACKS;
     request->follows = flags & FORWARD_FOLLOWS;

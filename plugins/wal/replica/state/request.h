@@ -55,6 +55,7 @@ struct request {
     bool no_touch;
     /* True if the client uses tracking. The executing node then receives the client's id. */
     bool tracks;
+    bool is_monitored; /* True if the node of the client has a MONITOR. */
     bool follows;   /* In a cluster: true if earlier requests of the same client are in flight. */
     uint8_t origin; /* An enum request_origin. */
     /* In a cluster: true if the request must not run twice. This applies to a write and to a read

@@ -145,8 +145,9 @@ void request_execute(struct submit_queue *queue, struct request *request, struct
                         .detached = true};
     const struct store_writer outer = store_writer;
 
-    store_writer = (struct store_writer){request->client, request->node, .answers = true,
-                                         .tracks = request->tracks};
+    store_writer =
+        (struct store_writer){request->client, request->node, .answers = true,
+                              .tracks = request->tracks, .is_monitored = request->is_monitored};
     session->db = request->db;
     session->proto = request->proto;
     session->no_touch = request->no_touch;
