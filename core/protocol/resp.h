@@ -68,13 +68,6 @@ struct resp_command {
     struct loom_blob **blobs;
 };
 
-/* resp_blob() returns the blob that holds argument i, or NULL if it is not in a blob. The blob is
- * borrowed, so take a reference to keep it. */
-static inline struct loom_blob *resp_blob(const struct resp_command *command, uint32_t i)
-{
-    return command->blobs ? command->blobs[i] : NULL;
-}
-
 /* A batch is owned by one thread. A zeroed batch is ready for use. */
 struct resp_batch {
     struct scratch scratch;

@@ -94,13 +94,6 @@ void partition_apply(struct partition *p, uint64_t now_ms)
     p->now_ms = now_ms;
 }
 
-void partition_set_apply(const struct partition_set *set, struct store *store, uint64_t now_ms)
-{
-    for (uint32_t w = 0; w < STORE_PARTITIONS_MAX / 64; w++)
-        for (uint64_t bits = set->bits[w]; bits != 0; bits &= bits - 1)
-            partition_apply(&store->partitions[w * 64 + (uint32_t)__builtin_ctzll(bits)], now_ms);
-}
-
 bool logged_expires_within(const struct store_key *key, uint64_t after_ms, uint64_t until_ms)
 {
     partition_lock(key->partition, until_ms);

@@ -65,9 +65,8 @@ void hazard_mark_all(const struct effects *fx);
 void hazard_mark_other(const struct effects *fx);
 
 /* partition_apply() locks a partition for applying or undoing records. partition_unlock() releases
- * the lock. partition_set_apply() does the same for several partitions. */
+ * the lock. */
 void partition_apply(struct partition *p, uint64_t now_ms);
-void partition_set_apply(const struct partition_set *set, struct store *store, uint64_t now_ms);
 
 /* logged_expires_within() returns true if the key, or one of its elements, expires after after_ms
  * and no later than until_ms. It may also return true for an element that expired earlier. It takes

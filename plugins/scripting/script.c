@@ -6,7 +6,7 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/command/script_host.h"
-#include "core/protocol/reply_parse.h"
+#include "plugins/common/reply_parse.h"
 #include "plugins/scripting/language.h"
 
 /* loom_spend() polls after this many steps, which is about one millisecond. */

@@ -5,9 +5,9 @@
 #include "core/base/mem.h"
 #include "core/command/execute.h"
 #include "core/command/session.h"
-#include "core/protocol/reply_parse.h"
 #include "core/store/logged.h"
 #include "core/store/types.h"
+#include "plugins/common/reply_parse.h"
 #include "plugins/sort/sort.h"
 
 #define POLL_LOOKUPS 256u /* SORT polls for a timeout after this many patterns. */

@@ -98,7 +98,8 @@ int effects_node_roll_back(struct effects_node *node, const struct effects_posit
     struct partition_set all = {{0}};
 
     partition_set_all(&all, node->store);
-    partition_set_apply(&all, node->store, node->now_ms);
+    for (uint32_t i = 0; i < store_n_partitions(node->store); i++)
+        partition_apply(store_partition(node->store, i), node->now_ms);
     int rc = effects_undo(&node->fx, to);
 
     partition_set_unlock(&all, node->store);

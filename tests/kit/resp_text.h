@@ -14,6 +14,13 @@
 
 #include "core/protocol/resp.h"
 
+/* resp_blob() returns the blob that holds argument i, or NULL if it is not in a blob. The blob is
+ * borrowed, so take a reference to keep it. */
+static inline struct loom_blob *resp_blob(const struct resp_command *command, uint32_t i)
+{
+    return command->blobs ? command->blobs[i] : NULL;
+}
+
 struct transcript {
     char *text;
     size_t bytes, capacity;

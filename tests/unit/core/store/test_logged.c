@@ -103,7 +103,7 @@ static void undo_all(struct store *store, struct effects *fx)
     struct partition_set all = {{0}};
 
     partition_set_all(&all, store);
-    partition_set_apply(&all, store, NOW_MS);
+    for (uint32_t i = 0; i < store_n_partitions(store); i++) partition_apply(store_partition(store, i), NOW_MS);
     cr_assert_eq(effects_undo(fx, &(struct effects_position){0}), 0);
     partition_set_unlock(&all, store);
     cr_assert(store_kit_verify(store));
