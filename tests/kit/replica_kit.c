@@ -7,12 +7,14 @@
 #include <string.h>
 #include <time.h>
 
+#include "core/base/clock.h"
 #include "core/base/hash.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "core/protocol/inline.h"
 #include "core/store/store_private.h"
 #include "plugins/keyspace/keyspace.h"
+#include "plugins/wal/replica/state/node.h"
 #include "tests/kit/commands_kit.h"
 #include "tests/kit/scratch.h"
 #include "tests/kit/store_kit.h"
@@ -335,25 +337,33 @@ static void collect(struct replica_kit_queue *queue)
     queue->session.waiting = SESSION_CLEAR;
 }
 
-static struct timespec deadline(void)
+/* lacks_worker() returns true if some group has woken a queue to become its worker. */
+static bool lacks_worker(const struct replica *r)
 {
-    struct timespec at;
-
-    clock_gettime(CLOCK_MONOTONIC, &at);
-    at.tv_sec += REPLICA_KIT_DEADLINE_MS / 1000;
-    return at;
+    for (uint32_t i = 0; i < r->n_groups; i++)
+        if (METRIC_READ(r->groups[i].worker.woken_ms) != 0) return true;
+    return false;
 }
 
+/* wait_for_wake() waits until the queue is woken. A group may choose any queue as its worker. A server has a thread
+ * for each, but here no thread runs the others during the wait, so this queue takes their place. */
 static void wait_for_wake(struct replica_kit_queue *queue)
 {
-    struct timespec at = deadline();
-    int rc = 0;
+    uint64_t until_ms = clock_boot_ms() + REPLICA_KIT_DEADLINE_MS;
 
     pthread_mutex_lock(&queue->lock);
-    while (!queue->woken && rc == 0) rc = pthread_cond_timedwait(&queue->changed, &queue->lock, &at);
+    while (!queue->woken && clock_boot_ms() < until_ms) {
+        uint64_t ns = clock_monotonic_ns() + 10000000;
+        const struct timespec at = {(time_t)(ns / 1000000000), (long)(ns % 1000000000)};
+
+        if (pthread_cond_timedwait(&queue->changed, &queue->lock, &at) != 0)
+            queue->woken |= lacks_worker(queue->kit->replica);
+    }
+    bool is_woken = queue->woken;
+
     pthread_mutex_unlock(&queue->lock);
-    if (rc == 0) return;
-    fprintf(stderr, "replica_kit: a lane was not woken\n");
+    if (is_woken) return;
+    fprintf(stderr, "replica_kit: timed out waiting for a submit queue to be woken\n");
     abort();
 }
 

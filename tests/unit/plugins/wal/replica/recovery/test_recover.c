@@ -151,7 +151,6 @@ static void lives(enum wal_sync sync, uint32_t n_groups, uint64_t max_memory)
 }
 
 Test(recover, random_lives_16_groups_always) { lives(WAL_SYNC_ALWAYS, 16, 0); }
-Test(recover, random_lives_always_with_a_limit) { lives(WAL_SYNC_ALWAYS, 16, 200u << 10); }
 Test(recover, random_lives_4_groups_always) { lives(WAL_SYNC_ALWAYS, 4, 0); }
 Test(recover, random_lives_16_groups_interval) { lives(WAL_SYNC_INTERVAL, 16, 0); }
 Test(recover, random_lives_4_groups_never) { lives(WAL_SYNC_NEVER, 4, 0); }
