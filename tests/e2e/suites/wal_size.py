@@ -18,6 +18,8 @@ DATA_BYTES = sum(map(len, VALUES))
 INTERVAL_BYTES = 2 * MIB
 SMALL = {"snapshot__wal_size": "2MiB", "persistence__sync": "interval"}
 BOUND_BYTES = 3 * DATA_BYTES + 6 * INTERVAL_BYTES + 3 * MIB  # The segments have 1 MiB.
+# A follower that falls behind a fast writer needs a snapshot, which can happen at any time.
+MEMBER_BYTES = BOUND_BYTES + DATA_BYTES + 4 * INTERVAL_BYTES
 COPY_BYTES = 2 * DATA_BYTES + 4 * INTERVAL_BYTES + 2 * MIB
 
 
@@ -137,13 +139,13 @@ def test_cluster_with_idle_groups(scene):
     directories = [cluster.directory_of(i) for i in range(3)]
     with cluster.nodes[0].wire(limit_s=60) as wire:
         assert set(ask_all(wire, [("SET", f"idle{k}", "1") for k in range(40)])) == {"OK"}
-        most = overwrite(wire, 15, directories, "{a}")
+        most = overwrite(wire, 20, directories, "{a}")
         cluster.stop(2)
-        most = max(most, overwrite(wire, 15, directories, "{a}", first=15))
-    assert most <= BOUND_BYTES, f"{most / MIB:.1f} MiB"
+        most = max(most, overwrite(wire, 20, directories, "{a}", first=20))
+    assert most <= MEMBER_BYTES, f"{most / MIB:.1f} MiB"
     cluster.start(2)
     cluster.ready()
-    assert rounds_of(cluster.nodes[2], "{a}") == [29] * N_KEYS
+    assert rounds_of(cluster.nodes[2], "{a}") == [39] * N_KEYS
 
 
 @lasting(180)
@@ -158,7 +160,7 @@ def test_group_without_quorum(scene):
         cluster.pause(2)
         waiting.send(b"SET %sx 1\r\n" % lost.encode())
         most = overwrite(wire, 30, [cluster.directory_of(0)], alive)
-    assert most <= BOUND_BYTES + 2 * INTERVAL_BYTES, f"{most / MIB:.1f} MiB"
+    assert most <= MEMBER_BYTES, f"{most / MIB:.1f} MiB"
     cluster.kill(0)
     cluster.resume(2)
     cluster.start(0)
