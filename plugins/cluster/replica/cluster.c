@@ -121,6 +121,9 @@ static uint64_t poll_groups(struct cluster *c, uint64_t now_ms)
         next_ms = earlier_ms(next_ms, slow_command_poll(c, group, now_ms));
         next_ms = earlier_ms(next_ms, route_poll(c, group, now_ms));
         next_ms = earlier_ms(next_ms, METRIC_READ(m->election.deadline_ms));
+        uint64_t apply_due_ms = METRIC_READ(m->apply_due_ms);
+
+        if (apply_due_ms > now_ms) next_ms = earlier_ms(next_ms, apply_due_ms);
     }
     return next_ms;
 }

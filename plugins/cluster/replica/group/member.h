@@ -139,7 +139,9 @@ struct member {
     uint64_t ready_applied;  /* A new leader may serve reads once this index is applied. */
     uint64_t barrier_index;  /* The leader opens no batch until this entry is applied. */
     bool is_applying;        /* True while the worker applies the next entry. */
-    uint64_t hinted;         /* Commit index last written to the WAL in a WAL_COMMIT frame. */
+    /* Time at which a follower wakes a worker for its committed entries, or 0 (atomic). */
+    uint64_t apply_due_ms;
+    uint64_t hinted; /* Commit index last written to the WAL in a WAL_COMMIT frame. */
 };
 
 static inline struct cluster *cluster_of(const struct group *g) { return g->replica->cluster; }

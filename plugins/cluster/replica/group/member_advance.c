@@ -2,12 +2,16 @@
  * committed entries and publishes the state that other threads read. */
 #include <inttypes.h>
 
+#include "core/store/waiter.h"
 #include "plugins/cluster/replica/check/check.h"
 #include "plugins/cluster/replica/group/member.h"
 #include "plugins/wal/replica/group/group.h"
 #include "plugins/wal/replica/group/worker.h"
 
 #define HINT_EVERY 1024u /* Number of entries between two WAL_COMMIT frames. */
+/* A follower applies its committed entries after this time, or once there are this many. */
+#define APPLY_DELAY_MS 4u
+#define APPLY_DELAY_ENTRIES 64u
 
 /* ---- durable --------------------------------------------------------------------------------- */
 
@@ -46,12 +50,41 @@ bool member_is_drained(const struct group *group)
     return group->head == NULL || group->head->is_abandoned;
 }
 
-static bool needs_worker(const struct group *group)
+/* may_apply_later() returns true if no client waits for the committed entries. The leader announces
+ * its commit index only if clients are blocked or read stale data. */
+static bool may_apply_later(const struct group *group)
 {
     const struct member *m = group->member;
 
+    return raft_state(group->raft) == RAFT_FOLLOWER && group->head == NULL && m->follower.n == 0 &&
+           m->follower.announced_index <= group->applied &&
+           group->commit - group->applied < APPLY_DELAY_ENTRIES &&
+           !waiters_expected(group->replica->store);
+}
+
+/* entries_are_due() returns true if a worker should be woken for the committed entries. Waking a
+ * thread costs more than applying a small entry, so a follower collects several entries first. */
+static bool entries_are_due(struct group *group)
+{
+    struct member *m = group->member;
+    bool has_entries = member_has_entries(group);
+
+    if (!has_entries || !may_apply_later(group)) {
+        METRIC_SET(m->apply_due_ms, 0);
+        return has_entries;
+    }
+    uint64_t now_ms = METRIC_READ(cluster_of(group)->now_ms);
+
+    if (m->apply_due_ms == 0) METRIC_SET(m->apply_due_ms, now_ms + APPLY_DELAY_MS);
+    return now_ms >= m->apply_due_ms;
+}
+
+static bool needs_worker(struct group *group)
+{
+    const struct member *m = group->member;
+
+    if (entries_are_due(group) || follower_is_ready(group)) return true;
     if (m->jobs != 0 || group->garbage != NULL) return true;
-    if (member_has_entries(group) || follower_is_ready(group)) return true;
     if (!member_leads(group)) return false;
     bool has_work =
         member_unproposed(group) != NULL || m->wanted_barrier.term != 0 ||
