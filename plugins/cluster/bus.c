@@ -17,6 +17,7 @@
 #include "core/store/lock_rule.h"
 #include "plugins/cluster/bus_private.h"
 #include "plugins/cluster/replica/membership/cluster_time.h"
+#include "plugins/wal/replica/state/wakeups.h"
 
 #define TRANSFER_MS 50 /* Interval between attempts to transfer leadership. */
 #define STOP_MS 1000   /* Time allowed at shutdown for writing queued messages. */
@@ -65,7 +66,7 @@ void bus_wake(void *arg)
 {
     struct bus *bus = arg;
 
-    waker_wake(&bus->waker);
+    if (!wakeups_defer(WAKEUP_CLUSTER_THREAD, bus_wake, bus)) waker_wake(&bus->waker);
 }
 
 static void on_queue_wake(void *arg)
@@ -73,7 +74,7 @@ static void on_queue_wake(void *arg)
     struct bus *bus = arg;
 
     __atomic_store_n(&bus->queue_woken, 1, __ATOMIC_RELEASE);
-    waker_wake(&bus->waker);
+    bus_wake(bus);
 }
 
 /* on_queue_done() passes a completed request to the cluster. The submit queue's callback argument
@@ -255,6 +256,8 @@ static void run_iteration(void *arg)
     if (bus->pace.has_backlog) next_ms = min_of(next_ms, bus->next_tick_ms);
     next_ms = next_ms > bus->now_ms ? min_of(next_ms - bus->now_ms, BUS_TICK_MS) : 1;
     uv_timer_start(&bus->timer, on_timer, next_ms, 0);
+    wakeups_send();
+    wakeups_collect(WAKEUP_IO_THREAD); /* This includes the frames that the poll will read. */
 }
 
 /* ---- the thread ------------------------------------------------------------------------------ */
@@ -281,6 +284,7 @@ static void *run(void *arg)
         lock_rule_set(may_wait_for_partition);
     }
     watchdog_run(&bus->uv);
+    wakeups_send();
     lock_rule_set(NULL);
     __atomic_store_n(&bus->ended, 1, __ATOMIC_RELEASE);
     return NULL;

@@ -8,6 +8,7 @@
 #include "plugins/wal/replica/group/housekeeping.h"
 #include "plugins/wal/replica/group/worker.h"
 #include "plugins/wal/replica/snapshot/snapshotter.h"
+#include "plugins/wal/replica/state/wakeups.h"
 
 /* Above these limits on the requests in flight, the queue reports congestion. */
 #define QUEUE_REQUESTS_MAX 65536u
@@ -126,6 +127,17 @@ static void deliver_done(struct submit_queue *queue)
 
 /* ---- the event-loop iteration ---------------------------------------------------------------- */
 
+/* collects_wakeups() returns true if the queue's thread wakes the cluster thread once for all
+ * groups, and then starts collecting. */
+static bool collects_wakeups(const struct submit_queue *queue)
+{
+    const struct replica *r = queue->replica;
+
+    if (r->cluster == NULL || r->n_groups == 1 || !queue->is_worker) return false;
+    wakeups_collect(WAKEUP_CLUSTER_THREAD);
+    return true;
+}
+
 /* advance_all() releases the batches that have become durable, and does the work for which this
  * thread was woken. */
 static void advance_all(struct submit_queue *queue)
@@ -151,12 +163,15 @@ void submit_queue_flush_all(struct submit_queue *queue, uint64_t now_ms)
 
     queue->now_ms = now_ms;
     if (queue->n_in_flight == 0 && queue->done.first == NULL) return;
+    bool collects = collects_wakeups(queue);
+
     /* Submit queues begin at different groups, so that they seldom wait for each other. */
     for (uint32_t k = 0; k < n; k++) {
         uint32_t i = (start + k) % n;
 
         if (group_set_has(&queue->dirty, i)) submit_queue_flush(queue, i, now_ms);
     }
+    if (collects) wakeups_send();
     queue->mixed = false;
     /* Fast writers would reach the bound of the WAL before the next tick. */
     if (wal_position(r->log) >= METRIC_READ(r->limits.snapshot_at)) snapshotter_start_if_due(r);
@@ -165,7 +180,10 @@ void submit_queue_flush_all(struct submit_queue *queue, uint64_t now_ms)
 
 void submit_queue_run(struct submit_queue *queue)
 {
+    bool collects = collects_wakeups(queue);
+
     advance_all(queue);
+    if (collects) wakeups_send();
     pthread_mutex_lock(&queue->inbox_lock);
     struct request *inbox = queue->inbox.first;
 

@@ -1,18 +1,33 @@
 /* This file delivers finished requests to their submit queues. */
 #include "plugins/wal/replica/state/delivery.h"
 
+#include "plugins/wal/replica/state/wakeups.h"
+
 void submit_queue_count(struct submit_queue *queue, const struct request *request)
 {
     METRIC_ADD(queue->n_in_flight, 1);
     queue->bytes_in_flight += request->bytes;
 }
 
-void submit_queue_wake(struct submit_queue *queue)
+static void wake_if_open(void *arg)
 {
-    if (METRIC_READ(queue->n_in_flight) == 0 && !METRIC_READ(queue->wake_always)) return;
+    struct submit_queue *queue = arg;
+
     pthread_mutex_lock(&queue->inbox_lock);
     if (queue->open) queue->hooks.wake(queue->hooks.arg);
     pthread_mutex_unlock(&queue->inbox_lock);
+}
+
+/* wake_soon() wakes the thread of an open queue. The caller holds the queue's inbox_lock. */
+static void wake_soon(struct submit_queue *queue)
+{
+    if (!METRIC_READ(queue->is_worker) || !wakeups_defer(WAKEUP_IO_THREAD, wake_if_open, queue))
+        queue->hooks.wake(queue->hooks.arg);
+}
+
+void submit_queue_wake(struct submit_queue *queue)
+{
+    if (METRIC_READ(queue->n_in_flight) > 0 || METRIC_READ(queue->wake_always)) wake_if_open(queue);
 }
 
 bool submit_queue_wake_worker(struct submit_queue *queue)
@@ -21,7 +36,7 @@ bool submit_queue_wake_worker(struct submit_queue *queue)
     pthread_mutex_lock(&queue->inbox_lock);
     bool is_open = queue->open;
 
-    if (is_open) queue->hooks.wake(queue->hooks.arg);
+    if (is_open) wake_soon(queue);
     pthread_mutex_unlock(&queue->inbox_lock);
     return is_open;
 }
@@ -44,7 +59,7 @@ static void deliver_to_inbox(struct submit_queue *queue, struct request *first,
     open = queue->open;
     idle = queue->inbox.first == NULL;
     if (open) list_splice(&queue->inbox, first, last);
-    if (open && idle) queue->hooks.wake(queue->hooks.arg);
+    if (open && idle) wake_soon(queue);
     pthread_mutex_unlock(&queue->inbox_lock);
     if (open) return;
     last->next = NULL;
