@@ -19,7 +19,7 @@
  * the key is already hashed. */
 struct prepared {
     const struct command *command; /* NULL if the command is unknown. */
-    bool hashed;
+    bool hashed, is_prefetched;
     /* True if the command was rejected, queued or postponed, so it is not counted as a call. */
     bool not_run;
     struct store_key key;
@@ -569,6 +569,13 @@ static bool runs_now(const struct executor *x, const struct prepared *p)
     return x->hooks.propose == NULL || !(p->command->flags & COMMAND_WRITE);
 }
 
+/* has_script_key() returns true for a script whose fourth word is probably its first key. */
+static bool has_script_key(const struct command *def, const struct execute_item *item)
+{
+    return def != NULL && (def->flags & COMMAND_SCRIPT) && item->argc > 3 &&
+           item->argv[3].bytes <= STORE_KEY_MAX;
+}
+
 /* prepare() looks up the commands of a batch, and hashes and prefetches their keys. The attribute
  * flatten forces the lookup and the hash functions to be inlined, which saves about 5% of a GET.
  * Without it, inlining would depend on the size of the whole program. */
@@ -582,16 +589,17 @@ __attribute__((flatten)) static void prepare(struct executor *x, const struct se
 
         p->command = command_find(item->argv[0]);
         p->ns = 0;
-        p->not_run = false;
+        p->not_run = p->is_prefetched = false;
         p->hashed = p->command != NULL && one_key(p->command, item->argc) &&
                     item->argv[p->command->first_key].bytes <= STORE_KEY_MAX;
-        if (!p->hashed) continue;
-        store_key_make(x->store, item->argv[p->command->first_key], session->db, &p->key);
-        if (n > 1 && runs_now(x, p)) store_prefetch(&p->key, 0);
+        if (!p->hashed && !has_script_key(p->command, item)) continue;
+        store_key_make(x->store, item->argv[p->hashed ? p->command->first_key : 3], session->db,
+                       &p->key);
+        if ((p->is_prefetched = n > 1 && runs_now(x, p))) store_prefetch(&p->key, 0);
     }
     for (int stage = 1; n > 1 && stage <= 2; stage++)
         for (size_t i = 0; i < n; i++)
-            if (all[i].hashed && runs_now(x, &all[i])) store_prefetch(&all[i].key, stage);
+            if (all[i].is_prefetched) store_prefetch(&all[i].key, stage);
 }
 
 #define CALL_ZEROED_FROM offsetof(struct call, n_keys)

@@ -16,9 +16,6 @@
 #define KEPT_BYTES (4u << 20)
 #define KEPT_PER_CODE_BYTE 8u
 #define COMPILED_MAX (ENGINE_SLOTS / 4 * 3)
-/* The collector starts a cycle whenever the heap has doubled. An unused block of this size keeps it
- * from marking all libraries again after every few scripts. */
-#define BALLAST_BYTES (256u << 10)
 
 static pthread_mutex_t idle_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct engine *idle;
@@ -58,8 +55,6 @@ static void engine_create_state(struct engine *e)
     functions_push_globals(lua);
     lua_createtable(lua, ENGINE_SLOTS, 0);
     lua_pushcfunction(lua, engine_on_error);
-    lua_newuserdata(lua, BALLAST_BYTES);
-    lua_setfield(lua, LUA_REGISTRYINDEX, "ballast");
     e->lua = lua;
     engine_unhook(e);
 }

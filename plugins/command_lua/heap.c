@@ -88,6 +88,8 @@ static void *heap_take(struct heap *heap, uint32_t class, uint32_t block_bytes)
     }
     if (offset != 0) {
         memcpy(&heap->free[class], base + offset, sizeof offset);
+        /* Freed blocks are scattered, and reading their link was a fifth of a short script. */
+        __builtin_prefetch(base + heap->free[class], 1);
         return base + offset;
     }
     heap->top += block_bytes;
