@@ -63,6 +63,21 @@ def test_three_seconds_of_scripts_during_scrubs(scene):
     run_beside_others(start(scene, cluster__scrub_interval="200ms", server__script_busy_after="100s"), work)
 
 
+def test_a_planned_transfer_waits_for_a_script(scene):
+    cluster = start(scene, server__threads=2, server__script_busy_after="3s", server__command_timeout="0")
+    term = cluster.status(0)["terms"][0]
+    with connect(cluster, 1) as runner, connect(cluster, 2) as operator:
+        runner.send(command("EVAL", "redis.log(redis.LOG_WARNING, 'spinning') while true do end", 0))
+        cluster.nodes[0].wait_log("spinning")
+        assert operator.ask("LOOM.CLUSTER", "TRANSFER", 0, cluster.name(2)) == "OK"
+        # This reply comes after three election timeouts, unless another node has taken over.
+        assert operator.ask("SET", "k", 1).startswith("BUSY")
+        until(lambda: operator.ask("SCRIPT", "KILL") == "OK", "the kill")
+        assert "killed by user" in runner.reply()
+    until(lambda: cluster.status(0)["terms"][0] > term, "the transfer", 60)
+    cluster.stop_all()
+
+
 def test_a_leader_that_loses_a_flush_reloads_its_data(scene):
     cluster = start(scene)
     node = cluster.nodes[0]

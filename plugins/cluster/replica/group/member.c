@@ -313,13 +313,25 @@ static int begin_transfer(struct group *group, uint64_t id, uint64_t now_ms, str
     struct raft_update update;
     int rc = raft_transfer(group->raft, id, now_ms, &update, error);
 
-    group->member->handover.id = 0;
+    group->member->handover = (struct handover){0};
     if (rc != 0) return rc;
     /* From now on a delayed TimeoutNow can end our leadership at any time, so the lease is void. */
     group->member->lease.forfeited_term = raft_term(group->raft);
     METRIC_SET(group->member->lease.until_ms, 0);
     member_handle_ready(group, &update);
     return 0;
+}
+
+/* review_planned_handover() keeps a planned transfer waiting while a batch is being executed or
+ * proposed. That can take long enough for the target to fail. */
+static void review_planned_handover(struct group *group, uint64_t now_ms)
+{
+    struct handover *handover = &group->member->handover;
+    const struct peer *target = peer_of_id(cluster_of(group), handover->id);
+
+    if (!peer_reachable(target) || peer_disk_fault(target) != DISK_FAULT_NONE) handover->id = 0;
+    else if (group->open != NULL || member_unproposed(group) != NULL)
+        handover->until_ms = now_ms + cluster_of(group)->settings.election_ms;
 }
 
 /* continue_handover() begins a waiting transfer if it is due. The engine refuses it if the leader
@@ -329,6 +341,7 @@ static void continue_handover(struct group *group, uint64_t now_ms)
     const struct handover *handover = &group->member->handover;
     struct error error;
 
+    if (handover->id != 0 && !handover->is_urgent) review_planned_handover(group, now_ms);
     if (handover->id == 0 || (!member_is_drained(group) && now_ms < handover->until_ms)) return;
     int rc = begin_transfer(group, handover->id, now_ms, &error);
 
@@ -372,8 +385,8 @@ int member_change(struct submit_queue *queue, struct group *group, enum raft_cha
     return rc;
 }
 
-int member_transfer(struct submit_queue *queue, struct group *group, uint64_t id, uint64_t now_ms,
-                    struct error *error)
+static int request_transfer(struct submit_queue *queue, struct group *group, uint64_t id,
+                            bool is_urgent, uint64_t now_ms, struct error *error)
 {
     struct handover *handover = &group->member->handover;
     int rc = 0;
@@ -381,14 +394,27 @@ int member_transfer(struct submit_queue *queue, struct group *group, uint64_t id
     stall_lock(&group->lock);
     if (member_is_drained(group)) {
         rc = begin_transfer(group, id, now_ms, error);
-    } else {
+    } else if (is_urgent || !handover->is_urgent) {
         if (handover->id == 0)
             handover->until_ms = now_ms + cluster_of(group)->settings.election_ms;
         handover->id = id;
+        handover->is_urgent = is_urgent;
     }
     member_advance(queue, group);
     pthread_mutex_unlock(&group->lock);
     return rc;
+}
+
+int member_transfer(struct submit_queue *queue, struct group *group, uint64_t id, uint64_t now_ms,
+                    struct error *error)
+{
+    return request_transfer(queue, group, id, true, now_ms, error);
+}
+
+int member_transfer_planned(struct submit_queue *queue, struct group *group, uint64_t id,
+                            uint64_t now_ms, struct error *error)
+{
+    return request_transfer(queue, group, id, false, now_ms, error);
 }
 
 int member_forget(struct submit_queue *queue, struct group *group, struct error *error)

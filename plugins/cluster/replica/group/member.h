@@ -106,6 +106,7 @@ struct reload {
 struct handover {
     uint64_t id; /* The next leader, or 0 if no transfer is waiting. */
     uint64_t until_ms;
+    bool is_urgent; /* True if the transfer does not wait for a slow command. */
 };
 
 /* A barrier that the worker proposes after the current batch (member_ready.c). */
@@ -188,6 +189,11 @@ int member_change(struct submit_queue *queue, struct group *group, enum raft_cha
                   const struct raft_member *member, uint64_t now_ms, struct error *error);
 int member_transfer(struct submit_queue *queue, struct group *group, uint64_t id, uint64_t now_ms,
                     struct error *error);
+/* member_transfer_planned() is member_transfer() for a healthy leader. Its election timeout counts
+ * only from the end of a running batch, whose slow command would otherwise fail. The transfer is
+ * dropped if the target fails meanwhile. */
+int member_transfer_planned(struct submit_queue *queue, struct group *group, uint64_t id,
+                            uint64_t now_ms, struct error *error);
 /* member_recall() abandons all batches (group.h). Their requests and the waiting reads return to
  * their forwarding sessions, so that they are sent again. It returns false if the worker still has
  * requests, which it returns when its batch ends. */

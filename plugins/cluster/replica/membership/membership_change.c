@@ -124,6 +124,16 @@ static void name_of(struct cluster *c, const struct raft_config *config, uint64_
         }
 }
 
+/* transfer() waits for a slow command, unless this node is stopping or its disk has failed. */
+static int transfer(struct group *group, uint64_t id, uint64_t now_ms, struct error *error)
+{
+    struct cluster *c = cluster_of(group);
+
+    if (METRIC_READ(c->stopping) || replica_disk_fault(c->replica) != DISK_FAULT_NONE)
+        return member_transfer(c->queue, group, id, now_ms, error);
+    return member_transfer_planned(c->queue, group, id, now_ms, error);
+}
+
 static void take_step(struct group *group, const struct group_view *view, struct plan plan,
                       uint64_t now_ms)
 {
@@ -138,7 +148,7 @@ static void take_step(struct group *group, const struct group_view *view, struct
 
     if (plan.step == PLAN_DONE || plan.step > PLAN_TRANSFER) return;
     if (plan.step == PLAN_ADD) name_of(c, &view->config, plan.id, member.address);
-    if (plan.step == PLAN_TRANSFER) rc = member_transfer(c->queue, group, plan.id, now_ms, &error);
+    if (plan.step == PLAN_TRANSFER) rc = transfer(group, plan.id, now_ms, &error);
     else rc = member_change(c->queue, group, changes[plan.step], &member, now_ms, &error);
     /* This log line bypasses the rate limit, because tests count it. It cannot flood the log, since
      * each step takes a Raft round trip. */

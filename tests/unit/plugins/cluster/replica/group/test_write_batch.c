@@ -283,6 +283,20 @@ Test(write_batch, a_handover_waits_for_the_batches)
     cr_assert(writer.n == 1 && leader->replica->n_undone == 0);
 }
 
+Test(write_batch, a_planned_handover_is_dropped_if_its_target_fails)
+{
+    struct group *group = group_of(leader);
+    uint64_t id = second->replica->self;
+
+    kit_crash(&kit, second->index);
+    KIT_WHILE(&kit, peer_reachable(peer_of_id(leader->cluster, id)));
+    ask(leader, &writer, "INCR old");
+    cr_assert_eq(member_transfer_planned(leader->queue, group, id, clock_boot_ms(), &(struct error){0}), 0);
+    cr_assert_eq(group->member->handover.id, id);
+    KIT_WHILE(&kit, group->member->handover.id != 0);
+    cr_assert(!raft_transferring(group->raft) && member_leads(group));
+}
+
 Test(write_batch, a_busy_worker_causes_no_election_and_loses_no_request)
 {
     struct group *group = group_of(leader);
