@@ -355,6 +355,7 @@ void member_tick(struct submit_queue *queue, struct group *group, uint64_t now_m
     struct error error;
 
     stall_lock(&group->lock);
+    group->member->awaits_tick = false;
     if (group->raft != NULL && now_ms >= group->member->election.deadline_ms) {
         if (raft_tick(group->raft, now_ms, &update, &error) != 0)
             replica_broken(group->replica, &error);

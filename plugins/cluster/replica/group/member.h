@@ -129,6 +129,7 @@ struct member {
     struct reload reload;
     struct handover handover;
     struct wanted_barrier wanted_barrier;
+    bool awaits_tick;      /* True from a full-size part until the next member_tick(). */
     uint32_t jobs;         /* The bits of enum member_job that are due. */
     enum member_data data; /* Other threads read this atomically. */
     bool
@@ -221,6 +222,10 @@ void member_execute(struct submit_queue *queue, struct group *group, struct requ
 /* member_propose_next() proposes the next part of the batch that member_unproposed() returns. It
  * returns false if it cannot. */
 bool member_propose_next(struct group *group);
+/* member_is_yielding() returns true if the worker must let the cluster thread run before it proposes
+ * the next part. A part is compressed and copied with the group's lock held. That lock is not fair,
+ * so a long series of parts would stop the heartbeats of all groups. */
+bool member_is_yielding(const struct group *group);
 
 /* ---- member_apply.c
  * --------------------------------------------------------------------------- */

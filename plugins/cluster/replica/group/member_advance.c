@@ -52,7 +52,7 @@ static bool needs_worker(const struct group *group)
 
     if (m->jobs != 0 || group->garbage != NULL) return true;
     if (member_has_entries(group) || follower_is_ready(group)) return true;
-    if (!member_leads(group)) return false;
+    if (!member_leads(group) || member_is_yielding(group)) return false;
     bool has_work =
         member_unproposed(group) != NULL || m->wanted_barrier.term != 0 ||
         ((m->sessions.n_waiting > 0 || group->housekeeping_us != 0) && member_may_execute(group));

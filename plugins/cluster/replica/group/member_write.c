@@ -25,6 +25,20 @@ bool member_may_execute(const struct group *group)
            member_unproposed(group) == NULL && group_has_capacity(group);
 }
 
+bool member_is_yielding(const struct group *group)
+{
+    const struct write_batch *batch = member_unproposed(group);
+
+    return group->member->awaits_tick && batch != NULL && batch->proposed_bytes > 0;
+}
+
+static void await_tick(struct group *group)
+{
+    group->member->awaits_tick = true;
+    __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE);
+    cluster_wake(cluster_of(group));
+}
+
 bool member_propose_next(struct group *group)
 {
     struct write_batch *batch = member_unproposed(group);
@@ -32,7 +46,7 @@ bool member_propose_next(struct group *group)
                             ? cluster_of(group)->settings.chunk_bytes
                             : PART_BYTES;
 
-    if (batch == NULL) return false;
+    if (batch == NULL || member_is_yielding(group)) return false;
     if (part_bytes < PART_BYTES_MIN) part_bytes = PART_BYTES_MIN;
     const struct effects_buffer *payload = &batch->effects.redo;
     size_t left = payload->bytes - batch->proposed_bytes;
@@ -47,6 +61,7 @@ bool member_propose_next(struct group *group)
     batch->proposed_bytes += part.bytes;
     if (batch->first_index == 0) batch->first_index = group->last_index;
     if (is_last) batch->index = group->last_index;
+    else if (part.bytes >= PART_BYTES) await_tick(group);
     return true;
 }
 

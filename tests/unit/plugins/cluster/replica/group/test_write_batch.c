@@ -179,6 +179,50 @@ Test(write_batch, a_snapshot_leaves_out_a_batch_that_commits_later)
     assert_same_data();
 }
 
+static void run_worker(void)
+{
+    pthread_mutex_lock(&group_of(leader)->lock);
+    worker_run(leader->queue, group_of(leader));
+    pthread_mutex_unlock(&group_of(leader)->lock);
+}
+
+/* execute_large() executes a transaction whose payload is proposed in parts of the real size. */
+static void execute_large(size_t bytes)
+{
+    char *value = mem_zalloc(MEM_OTHER, bytes);
+    const struct slice argv[] = {slice_of("SET", 3), slice_of("large", 5), slice_of(value, bytes)};
+    struct reply reply = {0};
+
+    leader->cluster->settings.chunk_bytes = (uint32_t)bytes; /* This avoids an upload. */
+    begin(leader, &writer);
+    say(&writer, "MULTI");
+    reply_begin(&reply, 2, 0);
+    execute_batch(&leader->executor, &writer.session, &reply, &(struct execute_item){3, argv, NULL}, 1,
+                  clock_unix_ms());
+    reply_free(&reply);
+    mem_free(MEM_OTHER, value);
+    leader->queue->is_worker = false;
+    say(&writer, "EXEC");
+    submit_queue_flush_all(leader->queue, clock_unix_ms());
+    leader->queue->is_worker = true;
+    leader->cluster->settings.chunk_bytes = 0;
+    run_worker();
+}
+
+Test(write_batch, the_cluster_thread_runs_between_two_parts)
+{
+    struct group *group = group_of(leader);
+    uint64_t before = group->last_index;
+
+    execute_large(5000000);
+    for (uint64_t n_parts = 1; n_parts <= 3; n_parts++) {
+        run_worker();
+        cr_assert_eq(group->last_index, before + n_parts);
+        member_tick(leader->cluster->queue, group, clock_boot_ms());
+    }
+    KIT_WHILE(&kit, !has(second, "large"));
+}
+
 Test(write_batch, parts_are_applied_together_and_after_a_restart)
 {
     uint64_t before = group_of(leader)->last_index;
