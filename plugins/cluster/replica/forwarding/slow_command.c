@@ -11,6 +11,7 @@
 #include "core/base/pack.h"
 #include "core/command/unit.h"
 #include "plugins/cluster/replica/forwarding/forward.h"
+#include "plugins/wal/replica/group/group.h"
 
 #define POLL_MS 50u
 #define HANDOVER_AFTER_MS 1000u
@@ -99,6 +100,33 @@ static void announce_slow(struct cluster *c, const struct group *group,
     cluster_broadcast(c, BROADCAST_SLOW, (struct slice[]){packed(&p)}, 1);
 }
 
+/* is_slow_batch_unresolved() returns true if a batch that was slow still waits for its commit, or
+ * to be applied after an undo. That can take as long again. A faulty disk may prevent it forever. */
+static bool is_slow_batch_unresolved(const struct group *group)
+{
+    const struct slow_watch_state *watch = &group->member->sessions.watch;
+    const struct write_batch *oldest = group->head;
+
+    return watch->batch_ms >= FORWARD_SLOW_MS && oldest != NULL && !oldest->is_abandoned &&
+           oldest->effects.number <= watch->batch &&
+           !METRIC_READ(group->replica->majority_at_fault);
+}
+
+static void watch_batch(struct group *group, uint64_t gap_ms)
+{
+    struct slow_watch_state *watch = &group->member->sessions.watch;
+
+    watch->has_batch = group->open != NULL || (member_unproposed(group) != NULL &&
+                                               !METRIC_READ(group->replica->majority_at_fault));
+    if ((watch->has_batch && watch->batch == group->last_batch) ||
+        is_slow_batch_unresolved(group)) {
+        watch->batch_ms += gap_ms;
+    } else {
+        watch->batch = group->last_batch;
+        watch->batch_ms = 0;
+    }
+}
+
 /* watch_worker() updates the times, and returns a member that could take the group over, or 0. The
  * members take turns, in case one of them cannot. */
 static uint64_t watch_worker(struct group *group, uint64_t now_ms)
@@ -109,10 +137,8 @@ static uint64_t watch_worker(struct group *group, uint64_t now_ms)
     uint64_t gap_ms =
         now_ms - watch->polled_ms < GAP_MAX_MS ? now_ms - watch->polled_ms : GAP_MAX_MS;
 
-    watch->batch_ms =
-        watch->batch == group->last_batch && group->open != NULL ? watch->batch_ms + gap_ms : 0;
+    watch_batch(group, gap_ms);
     watch->command_ms = watch->n_steps == n_steps && n_steps % 2 ? watch->command_ms + gap_ms : 0;
-    watch->batch = group->last_batch;
     watch->n_steps = n_steps;
     watch->polled_ms = now_ms;
     if (watch->command_ms == 0 || voters->n_others == 0 || !member_leads(group)) return 0;
@@ -149,7 +175,7 @@ uint64_t slow_command_poll(struct cluster *c, struct group *group, uint64_t now_
     const struct slow_watch_state *watch = &group->member->sessions.watch;
 
     if (METRIC_READ(group->worker.n_steps) == watch->n_steps && watch->n_steps % 2 == 0 &&
-        watch->batch_ms == 0)
+        watch->batch_ms == 0 && !watch->has_batch)
         return UINT64_MAX;
     if (now_ms < watch->polled_ms + POLL_MS) return watch->polled_ms + POLL_MS;
     pthread_mutex_lock(&group->lock);

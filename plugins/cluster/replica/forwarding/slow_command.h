@@ -1,8 +1,9 @@
 /* Heartbeats continue while a leader executes a slow command, so they do not prove progress. The
  * cluster thread therefore watches each group's worker, and acts on the time that it has spent:
  *
- *   100 ms in one batch     The leader announces this to all nodes, and repeats that. No request
- *                           for that leader reaches its deadline or is sent again meanwhile.
+ *   100 ms in one batch     The leader announces this to all nodes, and repeats that until the
+ *                           batch is resolved. No request for that leader reaches its deadline or
+ *                           is sent again meanwhile.
  *   100 ms in one command   The command is not executed again if its leader is lost, because it may
  *                           have been the cause. Its client gets the kept reply or -TRYAGAIN.
  *   script_busy_after       Other requests for the group get -BUSY.

@@ -26,6 +26,7 @@
 /* This is what the cluster thread last saw of the group's worker, and for how long. */
 struct slow_watch_state {
     uint64_t polled_ms, batch, batch_ms, n_steps, command_ms;
+    bool has_batch; /* True if a batch was being executed or proposed. */
 };
 
 struct forward_session {

@@ -223,6 +223,29 @@ Test(write_batch, the_cluster_thread_runs_between_two_parts)
     KIT_WHILE(&kit, !has(second, "large"));
 }
 
+Test(write_batch, a_request_behind_a_slow_batch_has_no_deadline_until_that_is_resolved)
+{
+    struct group *group = group_of(leader);
+
+    execute_large(3000000);
+    leader->has_no_worker = true;
+    ask(second, &reader, "INCR old");
+    kit_run(&kit, 5000);
+    cr_assert(member_unproposed(group) != NULL && reader.n == 0, "%s", reader.output);
+    /* A snapshot undoes the batch, so that the worker must apply it from the log. */
+    pthread_mutex_lock(&group->lock);
+    cr_assert(member_propose_next(group) && member_unproposed(group) == NULL && worker_acquire(group, 0));
+    cr_assert_eq(group_undo_batches(group), 0);
+    worker_release(group);
+    pthread_mutex_unlock(&group->lock);
+    kit_run(&kit, 5000);
+    cr_assert(group->head != NULL && reader.n == 0, "%s", reader.output);
+    leader->has_no_worker = false;
+    until_answered(&kit, &reader, 1);
+    cr_assert_str_eq(reader.output, ":2\r\n");
+    KIT_WHILE(&kit, group->member->sessions.watch.batch_ms != 0);
+}
+
 Test(write_batch, parts_are_applied_together_and_after_a_restart)
 {
     uint64_t before = group_of(leader)->last_index;
