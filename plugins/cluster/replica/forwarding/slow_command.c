@@ -101,7 +101,7 @@ static void announce_slow(struct cluster *c, const struct group *group,
 }
 
 /* is_slow_batch_unresolved() returns true if a batch that was slow still waits for its commit, or
- * to be applied after an undo. That can take as long again. A faulty disk may prevent it forever. */
+ * to be applied after an undo. That can take as long again, or forever with faulty disks. */
 static bool is_slow_batch_unresolved(const struct group *group)
 {
     const struct slow_watch_state *watch = &group->member->sessions.watch;

@@ -222,7 +222,7 @@ void member_execute(struct submit_queue *queue, struct group *group, struct requ
 /* member_propose_next() proposes the next part of the batch that member_unproposed() returns. It
  * returns false if it cannot. */
 bool member_propose_next(struct group *group);
-/* member_is_yielding() returns true if the worker must let the cluster thread run before it proposes
+/* member_is_yielding() returns true if the worker must let the cluster thread run before
  * the next part. A part is compressed and copied with the group's lock held. That lock is not fair,
  * so a long series of parts would stop the heartbeats of all groups. */
 bool member_is_yielding(const struct group *group);
