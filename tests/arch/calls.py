@@ -23,7 +23,7 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
              "engine_membership engine"),
     ("codec", "message"),
     ("placement", "ring level plan members_codec members"),
-    ("state", "dedup dedup_command stage replies node request delivery request_execute prefetch apply"),
+    ("state", "dedup dedup_command stage replies node request wakeups delivery request_execute prefetch apply"),
     ("transport", "link link_in detector breaker peer_check peer"),
     ("group", "cache membership_table group worker share write_batch housekeeping forward_sessions member_post "
               "reads member_ready read_report follower member_reload member_write member_apply "

@@ -179,6 +179,73 @@ Test(write_batch, a_snapshot_leaves_out_a_batch_that_commits_later)
     assert_same_data();
 }
 
+static void run_worker(void)
+{
+    pthread_mutex_lock(&group_of(leader)->lock);
+    worker_run(leader->queue, group_of(leader));
+    pthread_mutex_unlock(&group_of(leader)->lock);
+}
+
+/* execute_large() executes a transaction whose payload is proposed in parts of the real size. */
+static void execute_large(size_t bytes)
+{
+    char *value = mem_zalloc(MEM_OTHER, bytes);
+    const struct slice argv[] = {slice_of("SET", 3), slice_of("large", 5), slice_of(value, bytes)};
+    struct reply reply = {0};
+
+    leader->cluster->settings.chunk_bytes = (uint32_t)bytes; /* This avoids an upload. */
+    begin(leader, &writer);
+    say(&writer, "MULTI");
+    reply_begin(&reply, 2, 0);
+    execute_batch(&leader->executor, &writer.session, &reply, &(struct execute_item){3, argv, NULL}, 1,
+                  clock_unix_ms());
+    reply_free(&reply);
+    mem_free(MEM_OTHER, value);
+    leader->queue->is_worker = false;
+    say(&writer, "EXEC");
+    submit_queue_flush_all(leader->queue, clock_unix_ms());
+    leader->queue->is_worker = true;
+    leader->cluster->settings.chunk_bytes = 0;
+    run_worker();
+}
+
+Test(write_batch, the_cluster_thread_runs_between_two_parts)
+{
+    struct group *group = group_of(leader);
+    uint64_t before = group->last_index;
+
+    execute_large(5000000);
+    for (uint64_t n_parts = 1; n_parts <= 3; n_parts++) {
+        run_worker();
+        cr_assert_eq(group->last_index, before + n_parts);
+        member_tick(leader->cluster->queue, group, clock_boot_ms());
+    }
+    KIT_WHILE(&kit, !has(second, "large"));
+}
+
+Test(write_batch, a_request_behind_a_slow_batch_has_no_deadline_until_that_is_resolved)
+{
+    struct group *group = group_of(leader);
+
+    execute_large(3000000);
+    leader->has_no_worker = true;
+    ask(second, &reader, "INCR old");
+    kit_run(&kit, 5000);
+    cr_assert(member_unproposed(group) != NULL && reader.n == 0, "%s", reader.output);
+    /* A snapshot undoes the batch, so that the worker must apply it from the log. */
+    pthread_mutex_lock(&group->lock);
+    cr_assert(member_propose_next(group) && member_unproposed(group) == NULL && worker_acquire(group, 0));
+    cr_assert_eq(group_undo_batches(group), 0);
+    worker_release(group);
+    pthread_mutex_unlock(&group->lock);
+    kit_run(&kit, 5000);
+    cr_assert(group->head != NULL && reader.n == 0, "%s", reader.output);
+    leader->has_no_worker = false;
+    until_answered(&kit, &reader, 1);
+    cr_assert_str_eq(reader.output, ":2\r\n");
+    KIT_WHILE(&kit, group->member->sessions.watch.batch_ms != 0);
+}
+
 Test(write_batch, parts_are_applied_together_and_after_a_restart)
 {
     uint64_t before = group_of(leader)->last_index;
@@ -281,6 +348,20 @@ Test(write_batch, a_handover_waits_for_the_batches)
     cr_assert_null(group->head);
     KIT_WHILE(&kit, !member_leads(group_of(second)));
     cr_assert(writer.n == 1 && leader->replica->n_undone == 0);
+}
+
+Test(write_batch, a_planned_handover_is_dropped_if_its_target_fails)
+{
+    struct group *group = group_of(leader);
+    uint64_t id = second->replica->self;
+
+    kit_crash(&kit, second->index);
+    KIT_WHILE(&kit, peer_reachable(peer_of_id(leader->cluster, id)));
+    ask(leader, &writer, "INCR old");
+    cr_assert_eq(member_transfer_planned(leader->queue, group, id, clock_boot_ms(), &(struct error){0}), 0);
+    cr_assert_eq(group->member->handover.id, id);
+    KIT_WHILE(&kit, group->member->handover.id != 0);
+    cr_assert(!raft_transferring(group->raft) && member_leads(group));
 }
 
 Test(write_batch, a_busy_worker_causes_no_election_and_loses_no_request)
