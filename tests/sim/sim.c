@@ -9,6 +9,7 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "plugins/cluster/replica/group/member.h"
+#include "plugins/wal/replica/forwarding/submit_queue.h"
 #include "tests/kit/scratch.h"
 #include "tests/sim/sim_private.h"
 
@@ -114,12 +115,21 @@ static void stop(struct sim *sim, struct sim_node *node, bool power)
 
 void sim_hand_over(struct sim *sim, uint32_t group)
 {
+    sim_at(sim, 1, (struct sim_event){.kind = EVENT_HANDOVER, .other = group});
+}
+
+/* An operator's request would wait for the next membership tick, by which time the moment of interest has passed. */
+static void hand_over(struct sim *sim, uint32_t index)
+{
     uint32_t n = sim->setup.n_nodes;
 
     for (struct sim_node *node = sim->nodes; node < sim->nodes + n; node++) {
-        if (!node->up || node->broken || node->paused || !member_leads(&node->replica->groups[group])) continue;
-        cluster_transfer(node->cluster, group, sim->nodes[(node->index + 1 + sim_below(sim, n - 1)) % n].name,
-                         &(struct error){0});
+        if (!node->up || node->broken || node->paused || !member_leads(&node->replica->groups[index])) continue;
+        const struct sim_node *target = &sim->nodes[(node->index + 1 + sim_below(sim, n - 1)) % n];
+
+        submit_queue_set_time(node->bus_queue, node_unix_ms(node));
+        member_transfer(node->bus_queue, &node->replica->groups[index], target->id, clock_boot_ms(),
+                        &(struct error){0});
         node_turn_soon(node, 5);
     }
 }
@@ -328,6 +338,7 @@ static void do_event(struct sim *sim, struct sim_event *event)
         if (!sim->calm) fault(sim, (enum fault)event->other);
         break;
     case EVENT_HEAL: heal(sim, event); break;
+    case EVENT_HANDOVER: hand_over(sim, event->other); break;
     case EVENT_KILL:
         if (event->life == node->life && !sim->calm) stop(sim, node, false);
         break;

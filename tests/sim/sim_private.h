@@ -24,6 +24,7 @@ enum sim_event_kind {
     EVENT_PROBE,   /* A probe sends a command. */
     EVENT_FAULT,
     EVENT_HEAL,
+    EVENT_HANDOVER,
     EVENT_KILL,  /* A node that cannot finish a batch is killed (worker_hooks.c). */
     EVENT_START, /* A node restarts. */
     EVENT_CALM,
@@ -184,7 +185,7 @@ void sim_note(struct sim *sim, uint64_t a, uint64_t b); /* sim_note() adds a and
 
 /* sim_run_for() processes the events of the next duration_us, from within another event. */
 void sim_run_for(struct sim *sim, uint64_t duration_us);
-/* sim_hand_over() asks the leader of a group to transfer the leadership to a random node. */
+/* sim_hand_over() makes the leader of a group transfer the leadership to a random node, right after this event. */
 void sim_hand_over(struct sim *sim, uint32_t group);
 /* sim_isolate() partitions a node from all others for up to a few election timeouts. */
 void sim_isolate(struct sim_node *node);
