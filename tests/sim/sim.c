@@ -127,6 +127,7 @@ static void hand_over(struct sim *sim, uint32_t index)
         if (!node->up || node->broken || node->paused || !member_leads(&node->replica->groups[index])) continue;
         const struct sim_node *target = &sim->nodes[(node->index + 1 + sim_below(sim, n - 1)) % n];
 
+        if (sim->paused != NULL && sim->paused->node != node) target = sim->paused->node;
         submit_queue_set_time(node->bus_queue, node_unix_ms(node));
         member_transfer(node->bus_queue, &node->replica->groups[index], target->id, clock_boot_ms(),
                         &(struct error){0});

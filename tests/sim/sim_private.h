@@ -32,7 +32,16 @@ enum sim_event_kind {
 };
 
 /* A worker can be paused before each of these steps (worker_hooks.c). */
-enum sim_step { STEP_WRITE, STEP_READ, STEP_PROPOSE, STEP_UNDO, STEP_APPLY, STEP_APPLIED, SIM_STEPS };
+enum sim_step {
+    STEP_WRITE,
+    STEP_READ,
+    STEP_FOLLOWER_READ,
+    STEP_PROPOSE,
+    STEP_UNDO,
+    STEP_APPLY,
+    STEP_APPLIED,
+    SIM_STEPS
+};
 
 struct sim_event {
     uint64_t at_us, order;
@@ -185,7 +194,8 @@ void sim_note(struct sim *sim, uint64_t a, uint64_t b); /* sim_note() adds a and
 
 /* sim_run_for() processes the events of the next duration_us, from within another event. */
 void sim_run_for(struct sim *sim, uint64_t duration_us);
-/* sim_hand_over() makes the leader of a group transfer the leadership to a random node, right after this event. */
+/* sim_hand_over() makes the leader of a group transfer the leadership right after this event. The target is a
+ * follower whose worker is paused, or else a random node. */
 void sim_hand_over(struct sim *sim, uint32_t group);
 /* sim_isolate() partitions a node from all others for up to a few election timeouts. */
 void sim_isolate(struct sim_node *node);

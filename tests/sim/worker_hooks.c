@@ -51,7 +51,7 @@ static void pause_at(struct sim_node *node, const struct group *group, enum sim_
 
     sim->due_pauses &= ~(1u << step);
     expect_unlocked(node);
-    if (dice < 4 && group != NULL) sim_hand_over(sim, group->index);
+    if (step == STEP_FOLLOWER_READ || (dice < 4 && group != NULL)) sim_hand_over(sim, group->index);
     sim->paused = thread;
     sim->running = NULL;
     effects_current = NULL;
@@ -79,10 +79,10 @@ void __wrap_request_execute(struct submit_queue *queue, struct request *request,
 {
     struct sim_node *node = node_of(queue->replica);
     struct sim *sim = node->sim;
+    const struct group *group = group_of_partition(queue->replica, request->first_partition);
     uint64_t k = 0;
 
-    pause_at(node, group_of_partition(queue->replica, request->first_partition),
-             request->logged ? STEP_WRITE : STEP_READ);
+    pause_at(node, group, request->logged ? STEP_WRITE : group->open != NULL ? STEP_READ : STEP_FOLLOWER_READ);
     if (request->logged && sim->setup.faults.no_memory != 0 && sim_below(sim, 10000) < sim->setup.faults.no_memory)
         mem_fail_at(k = 1 + sim_below(sim, ALLOCATIONS_MAX));
     __real_request_execute(queue, request, upload, now_ms);

@@ -283,14 +283,17 @@ static bool may_be_renewed(const struct store_key *key, void *arg)
 
 /* run_reads() executes and delivers reads. It stops at a read that only the leader can answer, and
  * returns that read and all later reads. */
-static struct request *run_reads(struct submit_queue *queue, struct request *requests,
-                                 struct read_times times)
+static struct request *run_reads(struct submit_queue *queue, struct group *group,
+                                 struct request *requests, struct read_times times)
 {
     struct request_list done = {NULL, &done.first};
 
     while (requests != NULL &&
            !(times.safe_ms < times.now_ms && request_each_key(requests, may_be_renewed, &times))) {
         request_execute(queue, requests, NULL, times.now_ms);
+        /* The group's clock moves if this node is becoming the leader. The read may then have run
+         * at a later time than the one for which its keys were checked. */
+        if (group_timestamp(group, 0) != times.now_ms) break;
         request_keep_reply(requests, &queue->reply);
         request_list_add(&done, request_pop(&requests));
     }
@@ -307,7 +310,7 @@ void follower_run(struct submit_queue *queue, struct group *group)
 
     f->is_running = true;
     pthread_mutex_unlock(&group->lock);
-    requests = run_reads(queue, requests, times);
+    requests = run_reads(queue, group, requests, times);
     stall_lock(&group->lock);
     f->is_running = false;
     forward_sessions_put_back(group, requests, true);
