@@ -273,6 +273,16 @@ void probe_event(struct sim_probe *p)
     else node_turn_soon(node, 5);
 }
 
+void probe_check_start(struct sim_node *node, const struct request *request, uint64_t start_ms)
+{
+    for (const struct sim_thread *thread = node->threads; thread < node->threads + SIM_THREADS; thread++) {
+        const struct sim_probe *p = &thread->probe;
+
+        if (p->request == request && start_ms < SIM_UNIX_MS + p->asked_us / 1000 + node->clock_offset_ms)
+            sim_wrong(node->sim, "a command ran at a time before it was sent: %s", p->line);
+    }
+}
+
 void probe_start(struct sim_thread *thread)
 {
     struct sim_probe *p = &thread->probe;

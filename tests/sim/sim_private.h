@@ -257,6 +257,8 @@ void probe_stop(struct sim_probe *p);
 void probe_soon(struct sim_probe *p); /* probe_soon() schedules the next command, unless one is pending. */
 void probe_event(struct sim_probe *p);
 void probe_done(struct sim_probe *p);
+/* probe_check_start() checks that a leader does not run a request of its own probes at a time before it was sent. */
+void probe_check_start(struct sim_node *node, const struct request *request, uint64_t start_ms);
 
 /* These functions are in replicas.c. replicas_compare_group() requires that the group's data are not being changed.
  * replicas_check_time() checks a committed entry whose commands ran between two times. */

@@ -82,6 +82,7 @@ void __wrap_request_execute(struct submit_queue *queue, struct request *request,
     const struct group *group = group_of_partition(queue->replica, request->first_partition);
     uint64_t k = 0;
 
+    if (group->open != NULL) probe_check_start(node, request, now_ms);
     pause_at(node, group, request->logged ? STEP_WRITE : group->open != NULL ? STEP_READ : STEP_FOLLOWER_READ);
     if (request->logged && sim->setup.faults.no_memory != 0 && sim_below(sim, 10000) < sim->setup.faults.no_memory)
         mem_fail_at(k = 1 + sim_below(sim, ALLOCATIONS_MAX));

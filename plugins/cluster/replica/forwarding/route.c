@@ -383,14 +383,12 @@ void route(struct submit_queue *queue, struct group *group, struct request_list 
     stall_lock(&group->lock);
     uint64_t boot_ms = clock_boot_ms();
 
-    /* A worker that has been busy has an old time, which must not be used for these requests. */
-    if (group->raft != NULL && raft_state(group->raft) == RAFT_LEADER)
-        group_timestamp(group, queue->now_ms);
     while (requests != NULL) {
         struct request *request = request_pop(&requests);
 
         request_in_group(request, group);
         request->once |= request->logged;
+        request->arrived_ms = queue->now_ms;
         request->until_ms = boot_ms + c->settings.wait_ms;
         forward_sessions_add(all, request);
         if (request->from != FORWARD_SESSION_LOCAL) continue;

@@ -55,6 +55,9 @@ void member_execute(struct submit_queue *queue, struct group *group, struct requ
     uint32_t housekeeping_us = group->housekeeping_us;
 
     group->housekeeping_us = 0;
+    /* A worker that has been busy has an old time, which must not be used for these requests. */
+    for (const struct request *t = requests; t != NULL; t = t->next)
+        group_timestamp(group, t->arrived_ms);
     if (!group_open_batch(queue, group)) {
         group_refuse_all(queue, requests);
         return;

@@ -77,6 +77,8 @@ struct request {
     uint32_t chunk_bytes;
     /* In a cluster: id of the upload that carried the request's large values, or 0. */
     uint64_t upload;
+    /* In a cluster: the Unix time at which the request reached this node. */
+    uint64_t arrived_ms;
     uint64_t until_ms; /* In a cluster: deadline for finding a leader, by clock_boot_ms(). */
     uint64_t order;    /* In a cluster: position among this node's requests for the group. */
     /* Forwarding session id and sequence number (forward_record.h). The id is 0 on a standalone
