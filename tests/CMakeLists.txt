@@ -181,6 +181,7 @@ endforeach()
 # The cluster simulator runs a few seeds here, 100 in .ci/run, and thousands in scripts/test-long.
 add_executable(sim sim/main.c sim/worker_hooks.c)
 target_link_libraries(sim PRIVATE loom_sim)
+add_dependencies(sim eviction_fifo eviction_lru)
 # The simulator intercepts the functions that sim/worker_hooks.c declares with WRAPPED().
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS sim/worker_hooks.c)
 file(STRINGS sim/worker_hooks.c wrapped REGEX "^WRAPPED")
