@@ -207,6 +207,7 @@ static void plan_lock(struct sim *sim, struct sim_probe *p)
     } else if (sim->now_us >= sim->reads_until_us && sim_below(sim, 6) == 0) {
         snprintf(p->line, sizeof p->line, "PEXPIRE %s %u", lock->key, (unsigned)(lock->ttl_us / 1000));
         if (sim->setup.faults.worker != 0 && sim_below(sim, 4) == 0) sim->due_pauses |= 1u << STEP_WRITE;
+        if (sim->setup.faults.worker != 0 && sim_below(sim, 8) == 0) sim->due_pauses |= 1u << STEP_FOLLOWER_READ;
     } else {
         snprintf(p->line, sizeof p->line, "GET %s", lock->key);
     }
@@ -270,6 +271,16 @@ void probe_event(struct sim_probe *p)
     if (p->request == NULL) probe_hears(p);
     else if (p->request->done) probe_done(p);
     else node_turn_soon(node, 5);
+}
+
+void probe_check_start(struct sim_node *node, const struct request *request, uint64_t start_ms)
+{
+    for (const struct sim_thread *thread = node->threads; thread < node->threads + SIM_THREADS; thread++) {
+        const struct sim_probe *p = &thread->probe;
+
+        if (p->request == request && start_ms < SIM_UNIX_MS + p->asked_us / 1000 + node->clock_offset_ms)
+            sim_wrong(node->sim, "a command ran at a time before it was sent: %s", p->line);
+    }
 }
 
 void probe_start(struct sim_thread *thread)

@@ -24,6 +24,7 @@ enum sim_event_kind {
     EVENT_PROBE,   /* A probe sends a command. */
     EVENT_FAULT,
     EVENT_HEAL,
+    EVENT_HANDOVER,
     EVENT_KILL,  /* A node that cannot finish a batch is killed (worker_hooks.c). */
     EVENT_START, /* A node restarts. */
     EVENT_CALM,
@@ -31,7 +32,16 @@ enum sim_event_kind {
 };
 
 /* A worker can be paused before each of these steps (worker_hooks.c). */
-enum sim_step { STEP_WRITE, STEP_READ, STEP_PROPOSE, STEP_UNDO, STEP_APPLY, STEP_APPLIED, SIM_STEPS };
+enum sim_step {
+    STEP_WRITE,
+    STEP_READ,
+    STEP_FOLLOWER_READ,
+    STEP_PROPOSE,
+    STEP_UNDO,
+    STEP_APPLY,
+    STEP_APPLIED,
+    SIM_STEPS
+};
 
 struct sim_event {
     uint64_t at_us, order;
@@ -184,7 +194,8 @@ void sim_note(struct sim *sim, uint64_t a, uint64_t b); /* sim_note() adds a and
 
 /* sim_run_for() processes the events of the next duration_us, from within another event. */
 void sim_run_for(struct sim *sim, uint64_t duration_us);
-/* sim_hand_over() asks the leader of a group to transfer the leadership to a random node. */
+/* sim_hand_over() makes the leader of a group transfer the leadership right after this event. The target is a
+ * follower whose worker is paused, or else a random node. */
 void sim_hand_over(struct sim *sim, uint32_t group);
 /* sim_isolate() partitions a node from all others for up to a few election timeouts. */
 void sim_isolate(struct sim_node *node);
@@ -246,6 +257,8 @@ void probe_stop(struct sim_probe *p);
 void probe_soon(struct sim_probe *p); /* probe_soon() schedules the next command, unless one is pending. */
 void probe_event(struct sim_probe *p);
 void probe_done(struct sim_probe *p);
+/* probe_check_start() checks that a leader does not run a request of its own probes at a time before it was sent. */
+void probe_check_start(struct sim_node *node, const struct request *request, uint64_t start_ms);
 
 /* These functions are in replicas.c. replicas_compare_group() requires that the group's data are not being changed.
  * replicas_check_time() checks a committed entry whose commands ran between two times. */
