@@ -8,7 +8,6 @@ from kit.cluster import Clients, Cluster, kill_the_leader, lead
 from kit.durable import Durable, ask_all
 from kit.runner import Skip, lasting, long
 from kit.until import until
-from kit.wire import command
 from suites.failover import Survivors, pipeline
 from suites.old_data import REFUSAL, TIMEOUTS
 from suites.plugins_data import assert_refused
@@ -141,8 +140,9 @@ def write_and_save(nodes):
     for node in nodes:
         assert node.wire(limit_s=60).ask("EXISTS", *(f"absent{i}" for i in range(32))) == 0
     for node in nodes:
-        node.wire().send(command("SHUTDOWN", "SAVE"))
-        assert node.ended() == 0
+        assert node.wire(limit_s=60).ask("SAVE") == "OK"
+    for node in nodes:
+        node.stop()
 
 
 @long
