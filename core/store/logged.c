@@ -16,12 +16,20 @@
 #define TAG_BITS 16
 #define TAG_ANY 0u /* The slot stands for several keys, and matches every key. */
 
+/* The I/O threads already run their housekeeping while a node starts. */
+static void set_log(struct partition *p, struct store_log *log)
+{
+    pthread_mutex_lock(&p->lock);
+    p->log = log;
+    pthread_mutex_unlock(&p->lock);
+}
+
 void store_set_logged(struct store *store)
 {
     store->logged = true;
     for (uint32_t i = 0; i < store->n_partitions; i++) {
         LOOM_ASSERT(store->partitions[i].stats.n_items == 0);
-        store->partitions[i].log = &store->log;
+        set_log(&store->partitions[i], &store->log);
     }
 }
 
@@ -34,14 +42,14 @@ int store_log_attach(struct store_log *log, struct store *store, uint32_t first,
     log->n_hazards = share > HAZARDS_MIN ? share : HAZARDS_MIN;
     log->hazards = mem_zalloc(MEM_OTHER, log->n_hazards * sizeof *log->hazards);
     if (log->hazards == NULL) return LOOM_E_NOMEM;
-    for (uint32_t i = first; i < first + n; i++) store->partitions[i].log = log;
+    for (uint32_t i = first; i < first + n; i++) set_log(&store->partitions[i], log);
     return 0;
 }
 
 void store_log_detach(struct store_log *log, struct store *store)
 {
     for (uint32_t i = 0; i < store->n_partitions; i++)
-        if (store->partitions[i].log == log) store->partitions[i].log = &store->log;
+        if (store->partitions[i].log == log) set_log(&store->partitions[i], &store->log);
     mem_free(MEM_OTHER, log->hazards);
     log->hazards = NULL;
 }
