@@ -95,7 +95,9 @@ static bool replicated_settle(struct group *group, bool may_undo)
     if (m != NULL && (m->data == DATA_RELOADING || (m->jobs & JOB_CLEAR))) return false;
     int rc = may_undo ? group_undo_batches(group) : 0;
 
-    if (rc != 0 && rc != LOOM_E_STATE) {
+    /* A leader waits until a batch without undo is committed. A former leader must not wait: it may
+     * need a snapshot from another node, and cannot install one before its own is complete. */
+    if (rc != 0 && (rc != LOOM_E_STATE || group->head->is_abandoned)) {
         member_begin_reload(group);
         return false;
     }

@@ -247,6 +247,22 @@ Test(write_batch, a_lost_flush_reloads_the_group_from_its_snapshot_and_log)
     take_snapshot(leader);
 }
 
+Test(write_batch, an_abandoned_flush_does_not_block_a_snapshot)
+{
+    struct group *group = group_of(leader);
+
+    execute_alone("FLUSHALL");
+    KIT_WHILE(&kit, !group->head->is_abandoned);
+    cr_assert_eq(replica_snapshot_start(leader->replica, &(struct error){0}), 0);
+    cr_assert_not(replica_snapshot_step(leader->replica));
+    cr_assert_eq(leader->replica->n_reloads, 1);
+    KIT_WHILE(&kit, member_installing(group->member));
+    cr_assert(has(leader, "old"));
+    take_snapshot(leader);
+    return_as_follower();
+    assert_same_data();
+}
+
 Test(write_batch, a_reloading_member_votes_appends_and_hands_over)
 {
     struct group *group = group_of(second);
