@@ -148,6 +148,8 @@ def stall_recovery(scene, call):
         assert node.http("/livez")[0] == 200 and node.http("/readyz")[0] == 503
         with node.wire() as wire:
             assert wire.ask("PING").startswith("LOADING ")
+            assert wire.ask("MULTI") == "OK" and wire.ask("DEBUG", "DIGEST") == "QUEUED"
+            assert wire.ask("EXEC").startswith("LOADING ") and wire.ask("EXEC") == "ERR EXEC without MULTI"
     until(lambda: node.http("/readyz")[0] == 200, "the recovery to end")
 
 

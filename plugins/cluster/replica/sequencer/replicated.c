@@ -209,8 +209,7 @@ static enum execute_action propose_watch(struct submit_queue *queue, struct call
     char why[400];
 
     if (session_in_multi(call->session)) return EXECUTE_NOW;
-    if (refusal == NULL && METRIC_READ(call->executor->loading))
-        refusal = "LOADING LoomCache is loading the dataset in memory";
+    if (refusal == NULL && METRIC_READ(call->executor->loading)) refusal = REQUEST_LOADING;
     if (refusal == NULL && choose_route(queue, call, true, cluster_group_at(c, group), why,
                                         sizeof why) == ROUTE_REFUSED)
         refusal = why;

@@ -3,6 +3,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/stall.h"
+#include "core/command/transaction.h"
 #include "plugins/wal/replica/forwarding/batch.h"
 #include "plugins/wal/replica/group/group.h"
 #include "plugins/wal/replica/group/housekeeping.h"
@@ -84,6 +85,14 @@ void submit_queue_free(struct submit_queue *queue)
 
 /* ---- taking commands ------------------------------------------------------------------------- */
 
+/* exec_needs_recovery() returns true for a transaction that needs a worker before there is one. Its
+ * commands may be allowed during recovery because they otherwise run on the client's thread. */
+static bool exec_needs_recovery(const struct call *call)
+{
+    return call_is_exec(call) && METRIC_READ(call->executor->loading) &&
+           (transaction_flags(call->session) & (COMMAND_ROUTED | COMMAND_INSPECTS));
+}
+
 enum execute_action submit_queue_propose(struct submit_queue *queue, struct call *call,
                                          const struct store_key *key, struct request **ret)
 {
@@ -95,6 +104,7 @@ enum execute_action submit_queue_propose(struct submit_queue *queue, struct call
     if (call->session->in_steps) return EXECUTE_HOLD;
     if (dedup_is_command(call->command) && dedup_inner(call, &inner, why, sizeof why) != NULL)
         return submit_queue_refuse(queue, call, why, ret);
+    if (exec_needs_recovery(call)) return submit_queue_refuse(queue, call, REQUEST_LOADING, ret);
     return queue->replica->sequencer->propose(queue, call, key, ret);
 }
 

@@ -15,6 +15,7 @@
 struct record_buffer;
 
 #define REQUEST_OVER_LIMIT "OOM command not allowed when used memory > 'maxmemory'."
+#define REQUEST_LOADING "LOADING LoomCache is loading the dataset in memory"
 
 #define REQUEST_NOT_LOGGED "OOM cannot append this write to the WAL: out of memory"
 /* A leader gives this reply to a resent command that its own node has executed. */
