@@ -202,12 +202,19 @@ void cluster_listen(struct cluster *c, enum broadcast_topic topic,
     c->listeners[topic] = (struct broadcast_listener){receive, arg};
 }
 
+/* One script can produce any number of MONITOR lines. They may fill only a part of the queue, so
+ * that they do not displace published messages, invalidations and forwarded commands. */
+static bool may_queue(const struct peer *peer, enum broadcast_topic topic)
+{
+    return topic == BROADCAST_MONITOR ? !link_out_half_full(peer->out) : !link_out_full(peer->out);
+}
+
 bool cluster_send(struct cluster *c, uint64_t id, enum broadcast_topic topic,
                   const struct slice *parts, size_t n_parts)
 {
     struct peer *peer = peer_of_id(c, id);
     bool sent =
-        cluster_is_formed(c) && peer_is_linked(peer) && !link_out_full(peer->out) &&
+        cluster_is_formed(c) && peer_is_linked(peer) && may_queue(peer, topic) &&
         peer_send(peer, LINK_BROADCAST, (uint16_t)(LINK_CHANNEL_BROADCAST + topic), parts, n_parts);
 
     if (sent) cluster_wake(c);

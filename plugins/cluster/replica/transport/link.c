@@ -122,6 +122,11 @@ bool link_waiting(const struct link_out *out) { return link_out_bytes(out) > 0; 
 
 bool link_out_full(const struct link_out *out) { return link_out_bytes(out) > out->high_bytes; }
 
+bool link_out_half_full(const struct link_out *out)
+{
+    return link_out_bytes(out) > out->high_bytes / 2;
+}
+
 /* ---- queueing -------------------------------------------------------------------------------- */
 
 static bool is_bulk(uint16_t channel) { return channel >= LINK_CHANNEL_BULK; }

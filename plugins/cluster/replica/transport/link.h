@@ -104,6 +104,8 @@ bool link_waiting(const struct link_out *out); /* True if anything is queued. [a
 /* link_out_full() returns true above the high watermark. Senders that can wait should then do so.
  * [any-thread] */
 bool link_out_full(const struct link_out *out);
+/* link_out_half_full() returns true above half of the high watermark. [any-thread] */
+bool link_out_half_full(const struct link_out *out);
 /* link_out_bytes() returns the number of queued bytes. A large message counts in full until its
  * last chunk has been taken. [any-thread] */
 uint64_t link_out_bytes(const struct link_out *out);

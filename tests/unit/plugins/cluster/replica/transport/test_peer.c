@@ -325,3 +325,22 @@ Test(peer, gossip_that_cannot_be_closes_the_link)
     cr_assert_eq(gossip_receive(c, &c->peers[0], slice_of(bytes, 28), 1000, &error), LOOM_E_INVALID);
     kit_close(&kit);
 }
+
+Test(peer, monitor_lines_leave_space_for_other_messages)
+{
+    static const char zeros[16384];
+    const struct slice line = {zeros, sizeof zeros};
+    struct kit kit;
+
+    kit_open(&kit, 2, two);
+    kit_start_all(&kit);
+    kit_until(&kit, kit_all_led, 60000);
+    struct cluster *c = kit.nodes[0].cluster;
+    uint64_t to = kit.nodes[1].replica->self;
+
+    cr_assert(cluster_send(c, to, BROADCAST_MONITOR, &line, 1));
+    while (cluster_send(c, to, BROADCAST_MONITOR, &line, 1)) continue;
+    cr_assert_null(cluster_broadcast_refusal(c));
+    cr_assert(cluster_send(c, to, BROADCAST_MESSAGE, &line, 1));
+    kit_close(&kit);
+}
