@@ -149,7 +149,7 @@ void group_release_batch(struct submit_queue *queue, struct group *group)
     struct request *requests = batch->requests.first;
 
     apply_notes(group, slice_of(batch->effects.notes.at, batch->effects.notes.bytes), false);
-    if (batch->local.number != 0) group->released_number = batch->local.number;
+    if (batch->local.number != 0) METRIC_SET(group->released_number, batch->local.number);
     effects_send_held(&batch->effects);
     remove_oldest(group);
     __atomic_fetch_add(&group->replica->applied, request_count(requests), __ATOMIC_RELAXED);
