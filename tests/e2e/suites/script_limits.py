@@ -20,11 +20,15 @@ LIBRARY = "#!lua name=l\nredis.register_function('spin', function() " + SPINS % 
 TIMED_OUT, TOO_LARGE = "ERR command timed out", "OOM the command was rolled back"
 
 
+def leader_first(cluster):
+    leader = [cluster.name(i) for i in range(3)].index(cluster.calm().status(0)["leaders"][0])
+    return [cluster.nodes[(leader + i) % 3] for i in range(3)]
+
+
 def start_cluster(scene, **options):
     """Returns the cluster, and its nodes with the leader first."""
-    cluster = Cluster(scene, server__threads=2, cluster__election_timeout="2s", **options).start_all().calm()
-    leader = [cluster.name(i) for i in range(3)].index(cluster.status(0)["leaders"][0])
-    return cluster, [cluster.nodes[(leader + i) % 3] for i in range(3)]
+    cluster = Cluster(scene, server__threads=2, cluster__election_timeout="2s", **options).start_all()
+    return cluster, leader_first(cluster)
 
 
 def configure(nodes, name, value):
@@ -141,12 +145,12 @@ def check_monitor(nodes):
     monitor.close()
 
 
+CHECKS = check_rollbacks, check_watches, check_kills, check_replies, check_monitor
+
+
 def check_all(nodes):
-    check_rollbacks(nodes)
-    check_watches(nodes)
-    check_kills(nodes)
-    check_replies(nodes)
-    check_monitor(nodes)
+    for check in CHECKS:
+        check(nodes)
 
 
 def test_in_memory(scene):
@@ -161,7 +165,8 @@ def test_with_a_wal(scene):
 
 def test_through_a_follower(scene):
     cluster, nodes = start_cluster(scene)
-    check_all(nodes)
+    for check in CHECKS:  # On a slow machine, a command that times out can cost its node the leadership.
+        check(leader_first(cluster))
     assert not any("quarantin" in node.log() for node in nodes)
     cluster.stop_all()
 
