@@ -92,7 +92,7 @@ void pending_reply_store(struct pending_reply *pending, struct reply *reply)
     }
     struct counted_reply *counted = mem_zalloc(MEM_BUFFER, sizeof *counted);
 
-    /* If this allocation fails, pending_reply_append_to() later sends an -OOM error. */
+    /* If this allocation fails, pending_reply_append_to() later sends an error. */
     if (counted == NULL) return;
     if (reply->bytes - reply->start > UNCOUNTED_BYTES) {
         counted->counted_bytes = reply->bytes - reply->start;
@@ -135,7 +135,7 @@ void pending_reply_append_to(struct pending_reply *pending, struct reply *to)
     if (pending->long_reply != NULL) reply_move_rest(to, pending->long_reply, 0);
     else if (pending->inline_reply_bytes != 0)
         reply_raw(to, pending->inline_reply, pending->inline_reply_bytes);
-    else reply_error(to, "OOM out of system memory while storing the reply");
+    else reply_error(to, "UNCERTAIN out of memory for the reply: the command may have run");
 }
 
 void pending_reply_clear(struct pending_reply *pending)

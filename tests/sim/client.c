@@ -485,6 +485,7 @@ void client_done(struct sim_node *node, struct request *request)
     take_reply(node, a);
     check_order(node, a);
     if ((is(a->text, "-UNCERTAIN") || is(a->text, "-TRYAGAIN the leader was lost")) &&
+        !(node->sim->may_lack_memory && is(a->text, "-UNCERTAIN out of memory")) &&
         node->sim->now_us < a->asked_us + SIM_WAIT_MS * 1000)
         sim_wrong(node->sim, "client %u: %s is given up before cluster.wait: %s", client->index, a->line, a->text);
     settle(client);
