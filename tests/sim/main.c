@@ -18,6 +18,7 @@
 #include "core/command/command_api.h"
 #include "plugins/acl/acl.h"
 #include "plugins/keyspace/keyspace.h"
+#include "plugins/scripting/language.h"
 #include "plugins/scripting/script.h"
 #include "plugins/scripting/scripting.h"
 #include "plugins/sort/sort.h"
@@ -83,6 +84,13 @@ static void say(uint64_t seed, const struct sim_setup *setup, const struct sim_r
     fflush(stdout);
 }
 
+/* A Lua engine that an earlier seed has left behind would change which allocation fails. */
+static void run_afresh(const struct sim_setup *setup, struct sim_result *ret)
+{
+    languages_drop_caches();
+    sim_run(setup, ret);
+}
+
 int main(int argc, char **argv)
 {
     static struct sim_result result, again;
@@ -100,9 +108,9 @@ int main(int argc, char **argv)
         struct sim_setup setup = sim_setup_of(seed);
 
         setup.verbose = verbose;
-        sim_run(&setup, &result);
+        run_afresh(&setup, &result);
         if (repeats && seed == from && result.wrong[0] == 0) {
-            sim_run(&setup, &again);
+            run_afresh(&setup, &again);
             if (again.digest != result.digest)
                 snprintf(result.wrong, sizeof result.wrong, "the same seed went another way: digest %016" PRIx64,
                          again.digest);
