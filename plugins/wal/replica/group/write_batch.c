@@ -131,10 +131,13 @@ static void execute_write(struct submit_queue *queue, struct group *group, struc
 }
 
 /* client_batch() returns the slot that holds the newest batch for which a request of this client
- * waits. Clients share slots. */
+ * waits. Clients share slots. All clients of a peer share one, because only some of the forwarded
+ * requests name their client. */
 static uint64_t *client_batch(struct group *group, const struct request *request)
 {
-    return &group->client_batches[(request->client + request->from * 101u) % GROUP_CLIENT_SLOTS];
+    uint64_t client = request->origin == REQUEST_OF_PEER ? 0 : request->client;
+
+    return &group->client_batches[(client + request->from * 101u) % GROUP_CLIENT_SLOTS];
 }
 
 /* A read must also wait for the earlier requests of its client. If they were rolled back and

@@ -94,6 +94,17 @@ Test(write_batch, only_a_read_of_an_uncommitted_key_waits)
     cr_assert_str_eq(reader.output, "$1\r\n1\r\n");
 }
 
+/* A forwarded command that may be slow names its client, and GET does not. */
+Test(write_batch, a_forwarded_read_waits_for_a_slow_command_of_its_client)
+{
+    ask(second, &writer, "MSET new 1 other 2");
+    writer.session.waiting = SESSION_REQUESTS;
+    say(&writer, "GET old");
+    submit_queue_flush_all(second->queue, clock_unix_ms());
+    until_answered(&kit, &writer, 2);
+    cr_assert_str_eq(writer.output, "$1\r\n1\r\n", "the read was answered first");
+}
+
 Test(write_batch, an_invalid_read_that_meets_a_hazard_gets_its_error)
 {
     execute_alone("SET new 1");
