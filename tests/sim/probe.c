@@ -141,7 +141,9 @@ static void probe_hears(struct sim_probe *p)
     char text[80] = "";
     size_t bytes = reply_waiting(&node->reply);
 
-    reply_flatten(&node->reply, 0, text, bytes < sizeof text ? bytes : sizeof text - 1);
+    /* A server closes the connection if it had no memory for the reply. */
+    if (node->reply.failed && node->sim->may_lack_memory) strcpy(text, "-UNCERTAIN");
+    else reply_flatten(&node->reply, 0, text, bytes < sizeof text ? bytes : sizeof text - 1);
     reply_begin(&node->reply, 2, 0);
     if (node->sim->setup.verbose)
         fprintf(stderr, "%8.3f s: a probe at %s asked at %.3f s: %s: %.*s\n", (double)node->sim->now_us / 1e6,

@@ -76,7 +76,7 @@ enum sim_count {
 };
 
 struct sim_result {
-    char wrong[2000]; /* Description of the violation, or "". */
+    char wrong[8000]; /* Description of the violation, or "". */
     uint64_t events, now_ms;
     uint64_t operations, answered, unknown, failed; /* Counts of client operations. */
     uint64_t retries; /* Number of those operations that were unsuccessful attempts of a LOOM.ONCE. */
