@@ -52,6 +52,12 @@ static bool batch_is_next(const struct group *group)
            cache_at(&group->member->cache, batch->index)->term == batch->term;
 }
 
+static void release_oldest(struct submit_queue *queue, struct group *group)
+{
+    reads_release_through(queue, group, group->head->effects.number);
+    group_release_batch(queue, group);
+}
+
 /* ---- any thread ------------------------------------------------------------------------------ */
 
 static bool apply_membership(struct group *group)
@@ -85,7 +91,7 @@ void member_pass_committed(struct submit_queue *queue, struct group *group)
 
         if (batch_is_next(group) && !group->head->is_undone) {
             applied_through(group, group->head->index, 0);
-            group_release_batch(queue, group);
+            release_oldest(queue, group);
         } else if (group->member->is_membership_group) {
             if (next->type == RAFT_COMMAND && !apply_membership(group)) return;
             applied_through(group, group->applied + 1, 0);
@@ -213,7 +219,7 @@ static int apply_payload(struct submit_queue *queue, struct group *group, uint64
 
     if (rc != 0) return rc;
     applied_through(group, end, applied.mismatches);
-    if (is_own) group_release_batch(queue, group);
+    if (is_own) release_oldest(queue, group);
     else __atomic_fetch_add(&group->replica->applied, applied.n_records, __ATOMIC_RELAXED);
     return 0;
 }

@@ -38,8 +38,9 @@
 struct read_batch {
     struct read_batch *next;
     struct request *requests;
-    uint64_t round;   /* Round that must be confirmed, or 0 if no round is needed. */
-    uint64_t awaited; /* Write batch that must be resolved, or 0. */
+    uint64_t round;       /* Round that must be confirmed, or 0 if no round is needed. */
+    uint64_t awaited;     /* Write batch that must be resolved, or 0. */
+    uint64_t executed_in; /* Write batch in which the requests were executed. */
     /* For a follower's request: the index that must be applied, and the times of the answer. */
     uint64_t index, now_ms, safe_ms;
     /* If the batch is a follower's read-index request, the follower and the request's number.
@@ -134,6 +135,7 @@ void reads_add(struct submit_queue *queue, struct group *group, struct request *
     }
     batch->requests = requests;
     batch->awaited = awaited;
+    batch->executed_in = group->last_batch;
 }
 
 /* The follower was in our term after its reads arrived, and so is this node. With three voters,
@@ -182,6 +184,17 @@ void reads_run(struct submit_queue *queue, struct group *group)
         if (batch->peer != NULL)
             follower_answer(group, batch->peer, batch->number, batch->now_ms, batch->safe_ms);
         request_deliver_all(queue, take_batch(reads, at));
+    }
+}
+
+void reads_release_through(struct submit_queue *queue, struct group *group, uint64_t committed)
+{
+    struct reads *reads = &group->member->reads;
+
+    for (struct read_batch **at = &reads->first, *batch; (batch = *at) != NULL;) {
+        if (batch->executed_in > committed) return;
+        if (batch->peer != NULL) at = &batch->next;
+        else request_deliver_all(queue, take_batch(reads, at));
     }
 }
 

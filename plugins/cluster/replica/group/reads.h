@@ -26,6 +26,11 @@ void reads_confirm(struct submit_queue *queue, struct group *group, struct peer 
 /* reads_run() delivers the queued reads that need not wait any longer. The caller holds the group's
  * lock. */
 void reads_run(struct submit_queue *queue, struct group *group);
+/* reads_release_through() delivers the reads that were executed in a committed write batch or
+ * before it. The commit proves that this node was still the leader after them. They must not stay
+ * behind, because the batch may hold a later script of the same client, and a read that is executed
+ * again would see newer data than that script. The caller holds the group's lock. */
+void reads_release_through(struct submit_queue *queue, struct group *group, uint64_t committed);
 /* The caller of the next two functions holds the group's lock.
  * - reads_ask_again() requests a new round for the waiting reads after this node has become leader
  *   again.

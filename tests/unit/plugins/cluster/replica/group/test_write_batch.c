@@ -105,6 +105,24 @@ Test(write_batch, a_forwarded_read_waits_for_a_slow_command_of_its_client)
     cr_assert_str_eq(writer.output, "$1\r\n1\r\n", "the read was answered first");
 }
 
+/* The read would otherwise wait for a ReadIndex round, and run again if that failed. */
+Test(write_batch, a_commit_releases_the_reads_before_it)
+{
+    struct group *group = group_of(leader);
+
+    METRIC_SET(group->member->lease.forfeited_term, raft_term(group->raft));
+    METRIC_SET(group->member->lease.until_ms, 0);
+    ask(leader, &reader, "GET old");
+    ask(leader, &writer, "SET old 2");
+    pthread_mutex_lock(&group->lock);
+    METRIC_SET(group->member->leads, false); /* No round can end. */
+    group->member->ready_applied = UINT64_MAX;
+    pthread_mutex_unlock(&group->lock);
+    KIT_WHILE(&kit, writer.n == 0);
+    cr_assert_eq(reader.n, 1);
+    cr_assert_str_eq(reader.output, "$1\r\n1\r\n");
+}
+
 Test(write_batch, an_invalid_read_that_meets_a_hazard_gets_its_error)
 {
     execute_alone("SET new 1");
