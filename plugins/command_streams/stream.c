@@ -169,7 +169,7 @@ static bool choose_chunk(struct stream *s, struct stream_id id, struct words wor
 {
     uint64_t n_chunks = collection_count(&s->data, STREAM_CHUNKS), *bytes = &s->header.node_bytes;
     struct cursor at;
-    struct chunk chunk;
+    struct chunk chunk = {0};
     if (n_chunks) {
         collection_seek(&s->data, STREAM_CHUNKS, n_chunks - 1, &at);
         chunk_read(&at.element, &chunk);
