@@ -101,8 +101,9 @@ Test(write_batch, a_forwarded_read_waits_for_a_slow_command_of_its_client)
     writer.session.waiting = SESSION_REQUESTS;
     say(&writer, "GET old");
     submit_queue_flush_all(second->queue, clock_unix_ms());
+    KIT_WHILE(&kit, writer.n == 0);
+    cr_assert(has(leader, "new") && group_of(leader)->head == NULL, "the read was answered before the commit");
     until_answered(&kit, &writer, 2);
-    cr_assert_str_eq(writer.output, "$1\r\n1\r\n", "the read was answered first");
 }
 
 /* The read would otherwise wait for a ReadIndex round, and run again if that failed. */
