@@ -309,6 +309,15 @@ void store_rebalance(struct store *store, uint64_t now_ms)
         quota_rebalance(store, now_ms);
 }
 
+/* evict_cold() evicts the oldest cold entry. It returns false if none may be evicted. */
+static bool evict_cold(struct partition *p)
+{
+    loom_entry *e = cold_victim(p);
+
+    if (e != NULL) partition_evict(p, e, entry_hash(p, e));
+    return e != NULL;
+}
+
 bool store_evict_from(struct store *store, uint32_t first, uint32_t n, int64_t bytes, int64_t items,
                       uint64_t n_most, uint64_t now_ms)
 {
@@ -323,9 +332,12 @@ bool store_evict_from(struct store *store, uint32_t first, uint32_t n, int64_t b
         partition_lock(p, now_ms);
         for (; n_victims > 0 && n_most > 0 && (bytes > 0 || items > 0); n_victims--, n_most--) {
             struct loom_room request = {.struct_size = sizeof request, .items = 1};
+            /* A cold entry counts as much as a hot one, here and on a member that is full. */
+            bool prefers_cold = items > 0;
+
             bytes -= p->bytes.used;
             items -= p->items.used;
-            bool has_victim = evict_one(p, &request);
+            bool has_victim = (prefers_cold && evict_cold(p)) || evict_one(p, &request);
 
             bytes += p->bytes.used;
             items += p->items.used;

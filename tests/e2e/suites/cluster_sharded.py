@@ -84,3 +84,22 @@ def test_the_smallest_backend_counts(scene):
         assert wire.ask("EXISTS", *(f"new{i}" for i in range(100))) >= 98
         assert info_number(small, "evicted_keys") > 0
         assert wire.ask("DBSIZE") > 2000
+
+
+@lasting(180)
+def test_cold_keys_make_way_for_a_smaller_backend(scene):
+    """The small node returns after the writes. The leader must evict more keys than it has in memory."""
+    cluster = Cluster(scene, 3, cluster__groups=1, **PATIENT)
+    options = [on_disk(scene.directory / f"values-{i}", storage__max_stored="64MiB" if i else "8MiB") for i in range(3)]
+    for i in range(3):
+        cluster.start(i, **options[i])
+    cluster.ready().calm(90).stop(0)
+    with cluster.nodes[1].wire(limit_s=30) as wire:
+        write(wire, "old", 4000, 4000)
+        write(wire, "new", 100, 4000)
+        cluster.start(0, **options[0])
+        small = cluster.ready().nodes[0]
+        until(lambda: wire.ask("DBSIZE") < 3100, "the leader to evict what the small node cannot hold", 60)
+        until(lambda: info_number(small, "used_memory_dataset") <= 4 * MIB, "the small node to be within its limit")
+        assert wire.ask("EXISTS", *(f"new{i}" for i in range(100))) >= 90
+        assert wire.ask("DBSIZE") > 1500
