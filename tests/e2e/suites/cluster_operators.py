@@ -106,11 +106,9 @@ def outgrow_the_log(nodes, wire):
         until(lambda: wire.ask("SET", "big", big) == "OK", "a large value to be written")
     assert wire.ask("DEL", "big") == 1
     for node in nodes:
-        taken = total(node, "loomcache_snapshots_total")
-        with node.wire() as own:
-            assert own.ask("BGSAVE") == "Background saving started"
-        until(lambda node=node, taken=taken: total(node, "loomcache_snapshots_total") > taken,
-              "a snapshot")
+        with node.wire(limit_s=60) as own:
+            # SAVE is refused while the automatic snapshot that these writes have caused is in progress.
+            until(lambda own=own: own.ask("SAVE") == "OK", "a snapshot")
 
 
 def add(cluster):
