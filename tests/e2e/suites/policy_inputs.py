@@ -4,6 +4,7 @@ import random
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
 from kit.until import until
+from kit.wire import Wire
 from suites.cluster_one_group import three
 from suites.plugins_frozen import scales, scales_metric
 from suites.storage import fill, on_disk, present
@@ -80,14 +81,20 @@ LOOP = [i % 1200 for i in range(12_000)]
 SKEWED = [int(20_000 ** rng.random()) for rng in [random.Random(1)] for _ in range(12_000)]
 
 
-def miss_ratio(reader, writer, trace, name):
-    """Replays a trace as a look-aside cache is used, in batches of distinct keys."""
+def miss_ratio(reader, writer, trace, name, pacer):
+    """Replays a trace as a look-aside cache is used, in batches of distinct keys.
+
+    No write waits for the follower that serves READONLY reads, so it could sleep through much of the trace without
+    applying or reporting anything. `pacer` is an ordinary connection to the reader's node, on which a read waits for
+    that node to catch up. TYPE is not an access.
+    """
     n_reads = n_misses = 0
     for at in range(0, len(trace), 20):
         keys = list(dict.fromkeys(f"{name}{i}" for i in trace[at:at + 20]))
         values = ask_all(reader, [("GET", key) for key in keys])
         missed = [key for key, value in zip(keys, values) if value is None]
         assert set(ask_all(writer, [("SET", key, "v") for key in missed])) <= {"OK"}
+        assert pacer.ask("TYPE", "absent") == "none"
         n_reads, n_misses = n_reads + len(keys), n_misses + len(missed)
     assert writer.ask("FLUSHALL") == "OK"
     return n_misses / n_reads
@@ -95,17 +102,18 @@ def miss_ratio(reader, writer, trace, name):
 
 def test_the_miss_ratio_is_that_of_one_node(scene):
     """Without reports, the loop misses always. Each route has new nodes, because the policy's window adapts."""
-    def ratios_of(reader, writer):
-        return [miss_ratio(reader, writer, trace, name) for name, trace in (("loop", LOOP), ("skewed", SKEWED))]
+    def ratios_of(reader, writer, pacer):
+        return [miss_ratio(reader, writer, trace, name, pacer) for name, trace in (("loop", LOOP), ("skewed", SKEWED))]
 
     alone = scene.node(**CAPACITY).wire(limit_s=60)
-    expected = ratios_of(alone, alone)
+    expected = ratios_of(alone, alone, alone)
     for mode in "READWRITE", "READONLY":
         (scene.directory / mode).mkdir()
         cluster, (leader, follower, _) = three(scene, directory=scene.directory / mode, persistence__sync="never",
                                                **CAPACITY)
         assert mode == "READWRITE" or follower.ask(mode) == "OK"
-        ratios = ratios_of(follower, leader if mode == "READONLY" else follower)
+        with Wire(follower.socket.getpeername()[1], limit_s=60) as pacer:
+            ratios = ratios_of(follower, leader if mode == "READONLY" else follower, pacer)
         print(mode, ratios, expected)
         assert all(ratio < one + .03 for ratio, one in zip(ratios, expected)), (mode, ratios, expected)
         cluster.stop_all()
