@@ -5,6 +5,7 @@
  *   PRELOAD_WRITE_HANGS  While the file at this path exists, pwrite() blocks.
  *   PRELOAD_READ_HANGS   While the file at this path exists, pread() of a snapshot blocks, except on the main
  *                        thread, which reads only its header before it opens a port.
+ *   PRELOAD_REPLAY_HANGS While the file at this path exists, pread() of a WAL segment blocks beyond its first MiB.
  *   PRELOAD_OPEN_FAILS   While the file at this path exists, creating a file fails.
  *   PRELOAD_SNAPSHOT_HANGS  While the file at this path exists, creating a snapshot file blocks.
  *   PRELOAD_UNIX_MS      The wall clock starts at this time and advances normally.
@@ -54,18 +55,24 @@ int fsync(int fd)
 PWRITE(pwrite)
 PWRITE(pwrite64)
 
-static int is_snapshot(int fd)
+static bool name_contains(int fd, const char *part)
 {
     char link[32], path[4096] = "";
 
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    return readlink(link, path, sizeof path - 1) > 0 && path[0] == '/' && strstr(strrchr(path, '/'), "snap") != NULL;
+    return readlink(link, path, sizeof path - 1) > 0 && path[0] == '/' && strstr(strrchr(path, '/'), part) != NULL;
+}
+
+static bool read_hangs(int fd, off_t at)
+{
+    return (is_there("PRELOAD_READ_HANGS") && gettid() != getpid() && name_contains(fd, "snap")) ||
+           (at >= 1 << 20 && is_there("PRELOAD_REPLAY_HANGS") && name_contains(fd, ".dat"));
 }
 
 #define PREAD(name)                                                                                                    \
     ssize_t name(int fd, void *to, size_t bytes, off_t at)                                                             \
     {                                                                                                                  \
-        while (is_there("PRELOAD_READ_HANGS") && gettid() != getpid() && is_snapshot(fd)) usleep(10000);               \
+        while (read_hangs(fd, at)) usleep(10000);                                                                      \
         return ((ssize_t(*)(int, void *, size_t, off_t))dlsym(RTLD_NEXT, #name))(fd, to, bytes, at);                   \
     }
 PREAD(pread)

@@ -9,6 +9,7 @@ import signal
 import subprocess
 import time
 
+from kit.preload import held_replay
 from kit.runner import Skip
 from kit.until import until
 from kit.wire import Closed, Refused, command
@@ -57,9 +58,14 @@ def test_how_long_a_snapshot_has_been_running(scene):
         for i in range(1000):
             assert wire.ask("SET", f"k{i}", os.urandom(4000)) == "OK"
         assert all(info(wire)[name] == "-1" for name in names)
+        began = time.monotonic()
         assert wire.ask("BGSAVE") == "Background saving started"
-        assert all(info(wire)[name] == "0" for name in names)
-        until(lambda: all(info(wire)[name] == "1" for name in names), "a second of it")
+
+        def has_run_a_second():
+            seconds = [int(info(wire)[name]) for name in names]
+            assert all(0 <= each <= time.monotonic() - began + .1 for each in seconds), seconds
+            return min(seconds) >= 1
+        until(has_run_a_second, "a second of it")
         until(lambda: info(wire)["rdb_saves"] == "1", "the snapshot")
         said = info(wire)
         assert all(said[name] == "-1" for name in names)
@@ -219,11 +225,13 @@ def fill_noise(wire, megabytes):
         assert wire.ask("SET", f"noise{i % 16}", os.urandom(64 << 10)) == "OK"
 
 
-def long_log(scene, n=400_000):
-    """Creates a data directory whose WAL takes a while to replay."""
+def long_log(scene):
+    """Creates a data directory with 1000 keys, whose WAL is long enough for held_replay()."""
     node = durable(scene, persistence__sync="never", snapshot__entries=0)
     with node.wire() as wire:
-        fill(wire, n)
+        fill_noise(wire, 8)
+        assert wire.ask("FLUSHALL") == "OK"
+        fill(wire, 10_000)
     node.stop()
 
 
@@ -237,15 +245,13 @@ def is_loading(node):
 
 
 def while_recovering(scene, look):
-    """Returns a node and the result of look(node) during recovery. It retries if recovery finishes too early."""
-    for _ in range(5):
-        node = durable(scene, wait=False, snapshot__entries=0)
-        until(lambda node=node: is_loading(node) is not None, "the port to answer")
-        seen = look(node)
-        if is_loading(node):
-            return node, seen
-        node.kill()
-    raise AssertionError("five recoveries, and none said LOADING for long enough")
+    """Returns a node, the result of look(node) during its recovery, and a function that lets the recovery continue."""
+    switch, held = held_replay(scene)
+    node = durable(scene, wait=False, snapshot__entries=0, **held)
+    until(lambda: is_loading(node) is not None, "the port to answer")
+    seen = look(node)
+    assert is_loading(node), "the WAL is too short to hold the recovery"
+    return node, seen, switch.unlink
 
 
 def test_recovery_is_visible(scene):
@@ -255,7 +261,7 @@ def test_recovery_is_visible(scene):
                     (node.http("/readyz")[0], node.http("/livez")[0]))
 
     long_log(scene)
-    node, (pong, fields, (status, body), metrics, shown, probes) = while_recovering(scene, look)
+    node, (pong, fields, (status, body), metrics, shown, probes), resume = while_recovering(scene, look)
     assert pong == LOADING and probes == (503, 200), (pong, probes)
     assert fields["loading"] == "1" and "loading_loaded_perc" in fields, fields
     health = json.loads(body)
@@ -265,6 +271,7 @@ def test_recovery_is_visible(scene):
     assert "loading data" in shown, shown
     with node.wire() as wire:
         assert wire.ask("CONFIG", "SET", "snapshot.entries", 77) == "OK"
+        resume()
         node.wait_ready()
         assert wire.ask("GET", "k1") == b"x" * 20 and wire.ask("PING") == "PONG"
         assert info(wire)["loading"] == "0" and int(info(wire)["recovery_replayed_entries"]) > 0
@@ -274,8 +281,10 @@ def test_recovery_is_visible(scene):
 def test_stop_while_recovering(scene):
     """SIGTERM aborts recovery promptly, with all shutdown phases and exit code 0. No data is lost."""
     long_log(scene)
-    node, health = while_recovering(scene, lambda node: json.loads(node.http("/health")[1]))
+    node, health, resume = while_recovering(scene, lambda node: json.loads(node.http("/health")[1]))
     node.process.send_signal(signal.SIGTERM)
+    node.wait_log("shutdown 1/")
+    resume()
     began = time.monotonic()
     assert node.ended() == 0, node.log()
     assert time.monotonic() - began < 10

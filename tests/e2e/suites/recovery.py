@@ -8,6 +8,7 @@ import subprocess
 
 from kit import where
 from kit.durable import BATCH, Durable, ask_all, picture
+from kit.preload import held_replay
 from kit.until import until
 from kit.wire import Closed, Refused, command
 
@@ -58,15 +59,17 @@ def refuses(durable, *words, code=None):
     return node.log()
 
 
-def load_much(durable, mib):
-    """Quickly writes `mib` MiB of WAL by repeating the same large MSET commands."""
+def load_much(durable):
+    """Writes a WAL that is long enough for held_replay(), and returns the number of keys."""
     node = durable.start(persistence__sync="never", persistence__segment_size="16MiB")
     value = b"v" * 300
     batches = [command("MSET", *(word for i in range(1000) for word in (b"%d:%d" % (batch, i), value)))
                for batch in range(20)]
     with node.wire() as wire:
-        for at in range(0, mib * MIB // len(batches[0])):
-            wire.send(batches[at % 20])
+        for _ in range(64):  # The batches compress to almost nothing.
+            assert wire.ask("SET", "0:0", random.randbytes(MIB // 16)) == "OK"
+        for batch in batches * 2:
+            wire.send(batch)
             assert wire.reply() == "OK"
     return 20 * 1000
 
@@ -74,9 +77,10 @@ def load_much(durable, mib):
 def test_loading(scene):
     """During recovery, clients get LOADING, /readyz returns 503, and /health reports the progress."""
     durable = Durable(scene, snapshot__entries=0)
-    n_keys = load_much(durable, 40 if where.sanitized() else 300)
+    n_keys = load_much(durable)
     durable.kill()
-    node = durable.start(wait=False)
+    switch, held = held_replay(scene)
+    node = durable.start(wait=False, **held)
     said = {"get": [], "set": [], "info": [], "ready": [], "health": []}
 
     def watch():
@@ -90,6 +94,7 @@ def test_loading(scene):
             said["health"].append(node.http("/health"))
         except (Closed, OSError):
             return False  # The node is not listening yet.
+        switch.unlink(missing_ok=True)
         return said["get"][-1] == b"v" * 300 and said["ready"][-1] == 200
     until(watch, "the recovery to end", limit_s=60)
     loading = [reply for reply in said["get"] if isinstance(reply, Refused)]
@@ -110,9 +115,10 @@ def test_loading(scene):
 def test_stop_while_loading(scene):
     """SIGTERM aborts recovery, and the next recovery still succeeds."""
     durable = Durable(scene, snapshot__entries=0)
-    n_keys = load_much(durable, 40 if where.sanitized() else 200)
+    n_keys = load_much(durable)
     durable.kill()
-    node = durable.start(wait=False)
+    switch, held = held_replay(scene)
+    node = durable.start(wait=False, **held)
 
     def loads():
         try:
@@ -121,7 +127,10 @@ def test_stop_while_loading(scene):
         except (Closed, OSError):
             return False
     until(loads, "the recovery to begin")
-    node.stop()
+    node.process.terminate()
+    node.wait_log("shutdown 1/")
+    switch.unlink()
+    assert node.ended() == 0 and "WAL replay complete" not in node.log(), node.log()
     with durable.start().wire() as wire:
         assert wire.ask("DBSIZE") == n_keys
 
