@@ -324,8 +324,12 @@ def test_a_chain_continues_across_its_rename(scene):
 
     def deny_until_rotation(n_keep, is_done):
         node = scene.node(audit__dir=directory, audit__file_max="4KiB", audit__keep=n_keep, server__requirepass="x")
-        with node.wire() as wire:
-            until(lambda: pipeline(wire, 50, "GET", "k") and is_done(), "a rotation")
+
+        def deny():
+            with node.wire() as wire:  # The node closes a connection after 256 refusals.
+                pipeline(wire, 50, "GET", "k")
+            return is_done()
+        until(deny, "a rotation")
         node.stop()
         assert "audit log problem" not in node.log()
 
