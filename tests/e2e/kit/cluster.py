@@ -1,6 +1,7 @@
 """This module runs a cluster of local nodes, and clients whose history is checked for linearizability."""
 import contextlib
 import itertools
+import os
 import random
 import signal
 import subprocess
@@ -127,7 +128,10 @@ class Cluster:
         self.nodes[i] = None
 
     def pause(self, i):
-        self.nodes[i].process.send_signal(signal.SIGSTOP)
+        """Stops node i and waits for that, because its other threads run on until one has received the signal."""
+        process = self.nodes[i].process
+        process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def resume(self, i):
         self.nodes[i].process.send_signal(signal.SIGCONT)
@@ -139,11 +143,12 @@ class Cluster:
 
 
 def lead(cluster, i):
-    """Transfers leadership of the first Raft group to node i, and waits for the transfer to complete."""
+    """Transfers leadership of the first Raft group to node i, and waits until every running node knows it."""
     def leads():
         with cluster.nodes[0].wire() as wire:
             wire.ask("LOOM.CLUSTER", "TRANSFER", 0, cluster.name(i))
-        return cluster.status(0)["leaders"][0] == cluster.name(i)
+        return all(cluster.status(k)["leaders"][0] == cluster.name(i)
+                   for k, node in enumerate(cluster.nodes) if node is not None)
     until(leads, f"{cluster.name(i)} to lead", 60)
 
 
