@@ -64,6 +64,11 @@ def ask_all(wire, commands):
     return replies
 
 
+def save(wire):
+    """Returns the reply to SAVE. The command is repeated while an automatic snapshot is in progress."""
+    return until(lambda: "already in progress" not in (said := wire.ask("SAVE")) and said, "a snapshot to end")
+
+
 def picture(wire):
     """Returns {key: (value, expiry time in Unix ms or -1)} for the selected database."""
     keys = sorted(wire.ask("KEYS", "*"))

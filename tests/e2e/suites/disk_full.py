@@ -4,7 +4,7 @@ The tests mount a small file system, which needs root.
 """
 import os
 
-from kit.durable import Durable, ask_all
+from kit.durable import Durable, ask_all, save
 from kit.runner import lasting
 from kit.small_disk import DISK_MIB, MIB, SmallDisk
 from kit.until import until
@@ -143,12 +143,15 @@ def test_old_snapshots_make_room(scene):
         for _ in range(1000):  # This writes 4 MB, and LZ4 saves less than half.
             assert filler.write(wire)
         for i in range(20):
-            assert wire.ask("SAVE") == "OK", f"snapshot {i + 1}: {node.log()[-500:]}"
+            assert save(wire) == "OK", f"snapshot {i + 1}: {node.log()[-500:]}"
             if i == 1:
                 next(durable.directory.glob("*.snap")).read_bytes()  # The node takes this for a copy.
         assert len(list(durable.directory.glob("*.manifest"))) > 2
+        n_refusals = node.log().count("writes are refused")
         disk.fill(leave=RESERVE_MIB * MIB // 2)
-        until(lambda: not filler.write(wire), "writes to be refused")
+        # The node may notice the full disk and make room between two writes.
+        until(lambda: not filler.write(wire) or node.log().count("writes are refused") > n_refusals,
+              "writes to be refused")
         until(lambda: filler.write(wire), "writes to be accepted again")
         filler.check(wire)
 
