@@ -226,7 +226,8 @@ def test_a_script_without_undo_is_not_repeated_and_its_node_gives_up(scene):
     cluster, (leader, origin, third) = start_cluster(scene, server__command_timeout="500ms", cluster__wait="30s")
     runner, other = origin.wire(limit_s=60), third.wire(limit_s=60)
     assert runner.ask("SET", "k", "kept") == "OK"
-    runner.send(command("EVAL", "redis.call('flushall') while true do end", 0))
+    runner.send(command("EVAL", "redis.call('flushall') redis.log(3, 'has flushed') while true do end", 0))
+    leader.wait_log("has flushed")  # Until then, the script can be killed.
     until(lambda: other.ask("SCRIPT", "KILL").startswith("UNKILLABLE"), "the refusal to kill")
     assert runner.reply().startswith("TRYAGAIN the command had no effect") and other.ask("GET", "k") == b"kept"
     leader.wait_log("Handing over group 0")
