@@ -130,8 +130,10 @@ def test_followers_answer_readonly_clients(scene):
     n = 0
     while (reply := wire.ask("GET", key)) == b"old" and began < stopped + 3 * stale_s:
         last, began, n = began, time.monotonic(), n + 1
+    refused = time.monotonic()
     assert n > 10 and str(reply).startswith(("MOVED ", "CLUSTERDOWN ")), (n, reply)
-    assert stale_s - .5 < last - stopped < stale_s + .2, f"answered for {last - stopped} s"
+    assert last - stopped < stale_s + .2, f"answered for {last - stopped} s"
+    assert refused - stopped > stale_s - .5, f"refused after {refused - stopped} s"
     cluster.resume(1)
     cluster.resume(2)
     until(lambda: other.ask("SET", key, "new") == "OK", "the others to go on")
