@@ -151,8 +151,14 @@ def transfer_all(cluster, to):
         for group in range(16):
             reply = wire.ask("LOOM.CLUSTER", "TRANSFER", group, cluster.name(to))
             assert reply == "OK", reply
-        until(lambda: all(group["leader"] == cluster.name(to) for group in status(wire)["groups"]),
-              "the node to lead everything")
+
+        def leads_all():
+            """Repeats the requests, because a leader abandons a transfer after one election timeout."""
+            others = [group["group"] for group in status(wire)["groups"] if group["leader"] != cluster.name(to)]
+            for group in others:
+                wire.ask("LOOM.CLUSTER", "TRANSFER", group, cluster.name(to))
+            return not others
+        until(leads_all, "the node to lead everything")
 
 
 class MapWatcher(threading.Thread):
