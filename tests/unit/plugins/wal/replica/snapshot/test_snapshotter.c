@@ -380,15 +380,15 @@ Test(snapshotter, waits_a_moment_after_a_flushall)
     kit.replica->settings.snapshot_rate_bytes = 100000;
     cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
     UNTIL(METRIC_READ(kit.store->checkpoint.in_progress));
+    uint64_t flushed_ns = clock_monotonic_ns(); /* The pause begins after this time. */
+
     says(0, "FLUSHALL", "+OK\r\n");
     METRIC_SET(kit.replica->settings.snapshot_rate_bytes, 0);
     cr_assert_eq(replica_snapshot_wait(kit.replica, 20000, &kit.error), LOOM_E_CANCELLED);
-    uint64_t over_ns = clock_monotonic_ns();
-
     replica_set_snapshot_entries(kit.replica, 1);
     UNTIL((replica_kit_tick(&kit, 0), status().snapshots == 1));
-    cr_assert_geq(clock_monotonic_ns() - over_ns, 900000000ull, "not at once");
-    cr_assert_lt(clock_monotonic_ns() - over_ns, 4900000000ull, "and not as late as after a failure");
+    cr_assert_geq(clock_monotonic_ns() - flushed_ns, 900000000ull, "not at once");
+    cr_assert_lt(clock_monotonic_ns() - flushed_ns, 4900000000ull, "and not as late as after a failure");
     cr_assert_eq(status().snapshot_failures, 1);
     replica_kit_free(&kit);
 }
