@@ -282,6 +282,7 @@ int partition_change_plain(const struct store_key *key, loom_entry **e, struct o
     if (rc != 0) return rc;
     (*ret)->generation++;
     watch_changed(p, *e, key->key.hash, false);
+    sample_write(key, *e);
     return 0;
 }
 
@@ -301,6 +302,8 @@ void partition_settle(const struct store_key *key, struct object *object)
     /* The entry is looked up only if a policy needs it. */
     if (p->policy->ops.reweighed != NULL || p->former != NULL)
         policy_reweigh(p, key_index_find(&p->keys, &key->key), grown);
+    if (key->key.hash < p->sample_below)
+        sample_deliver(p, &key->key, key_index_find(&p->keys, &key->key), SAMPLE_RESIZE, false);
 }
 
 /* ---- objects that expire by themselves ------------------------------------------------------- */

@@ -123,8 +123,13 @@ void partition_record_read(const struct store_key *key, bool is_miss)
     loom_entry *e = partition_find(key, STORE_PEEK);
     bool is_linked = e != NULL && !(e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED));
     const struct policy *policy = is_linked ? policy_of(p, e) : NULL;
+    bool is_hit = e != NULL && !is_miss;
 
-    if (e != NULL && !is_miss) partition_touch(p, e, key->key.hash);
+    if (is_hit) METRIC_ADD(p->sampling.n_reported_hits, 1);
+    else METRIC_ADD(p->sampling.n_reported_misses, 1);
+    if (sample_is_due(p, key->key.hash))
+        sample_deliver(p, &key->key, e, is_hit ? SAMPLE_HIT : SAMPLE_MISS, true);
+    if (is_hit) partition_touch(p, e, key->key.hash);
     else if (policy != NULL && policy->ops.missed_late != NULL)
         SLOW_POLICY_CALL(policy->ops.missed_late(policy->self, e, key->key.hash));
     else policy_miss(p, key->key.hash);

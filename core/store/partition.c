@@ -56,10 +56,11 @@ static void missed(const struct store_key *key, enum store_lookup_mode look)
     observer_missed(key);
     METRIC_ADD(p->stats.misses, 1);
     policy_miss(p, key->key.hash);
+    if (sample_is_due(p, key->key.hash)) sample_deliver(p, &key->key, NULL, SAMPLE_MISS, false);
     if (__builtin_expect(p->notifies_reads, 0)) observer_notify_read(p, &key->key, true);
 }
 
-/* The two rare cases of partition_find() are not inlined, because they would give it a large stack
+/* The rare cases of partition_find() are not inlined, because they would give it a large stack
  * frame and a stack protector. */
 __attribute__((noinline)) static loom_entry *found_in_dry_run(const struct store_key *key,
                                                               loom_entry *e)
@@ -73,6 +74,14 @@ found_expired(const struct store_key *key, loom_entry *e, enum store_lookup_mode
     if (!key->partition->frozen) partition_remove_expired(key->partition, e);
     missed(key, look);
     return NULL;
+}
+
+__attribute__((noinline)) static loom_entry *found_sampled(const struct store_key *key,
+                                                           loom_entry *e)
+{
+    sample_deliver(key->partition, &key->key, e, SAMPLE_HIT, false);
+    partition_touch(key->partition, e, key->key.hash);
+    return e;
 }
 
 loom_entry *partition_find(const struct store_key *key, enum store_lookup_mode look)
@@ -89,7 +98,10 @@ loom_entry *partition_find(const struct store_key *key, enum store_lookup_mode l
     if ((e->size_flags & (LOOM_ENTRY_EXPIRES | LOOM_ENTRY_OUTLINE)) && entry_expired(e, p->now_ms))
         return found_expired(key, e, look);
     if (look == STORE_PEEK) return e;
-    if (look == STORE_READ) METRIC_ADD(p->stats.hits, 1);
+    if (look == STORE_READ) {
+        METRIC_ADD(p->stats.hits, 1);
+        if (sample_is_due(p, key->key.hash)) return found_sampled(key, e);
+    }
     partition_touch(p, e, key->key.hash);
     return e;
 }
@@ -150,6 +162,7 @@ void partition_remove(const struct store_key *key, loom_entry *e)
         return;
     }
     if (effects_are_recorded()) effects_removing(key->partition, e, key->key.hash, EFFECT_DELETED);
+    sample_removal(key->partition, e, key->key.hash, SAMPLE_DELETE);
     remove_hashed(key->partition, e, key->key.hash, LOOM_DELETED);
     METRIC_ADD(key->partition->stats.deletes, 1);
 }
@@ -168,6 +181,7 @@ static void remove_lapsed(struct partition *p, loom_entry *e, uint64_t hash, enu
     }
     if (effects_are_recorded())
         effects_removing(p, e, hash, why == LOOM_EXPIRED ? EFFECT_EXPIRED : EFFECT_EVICTED);
+    sample_removal(p, e, hash, why == LOOM_EXPIRED ? SAMPLE_EXPIRE : SAMPLE_EVICT);
     store_writer.client = 0;
     remove_hashed(p, e, hash, why);
     store_writer.client = client;
@@ -336,6 +350,7 @@ int partition_put_plain(const struct store_key *key, const struct store_put *put
             observer_event(key, EVENT_NEW, "new");
         }
         watch_changed(p, e, key->key.hash, false);
+        sample_write(key, e);
         if (ret != NULL) *ret = e;
     }
     loom_blob_drop(made);
@@ -435,6 +450,7 @@ int partition_expire_plain(const struct store_key *key, loom_entry *e, uint64_t 
 
     if (rc != 0) return rc;
     if (ret != NULL) *ret = e;
+    sample_write(key, e);
     if (ends) return 0;
     watch_changed(p, e, key->key.hash, false);
     return 0;
@@ -538,6 +554,7 @@ void partition_clear(struct partition *p, int db)
 {
     uint64_t n = db < 0 ? p->stats.n_items : p->db_items[db];
 
+    sample_clear(p, db);
     if (n > 0 && p->checkpointing) checkpoint_fail(p->store, LOOM_E_CANCELLED);
     if (n == p->stats.n_items && policy_clear(p)) clear_all(p);
     else if (n > 0) clear_each(p, db);

@@ -157,6 +157,22 @@ struct element_timers {
     bool has_lost;          /* True if a timer could not be allocated. */
 };
 
+/* This is a partition's state of sampling (sample.h). */
+#define STORE_SAMPLERS_MAX 4u
+struct sampler;
+struct sampler_slot {
+    const struct sampler *sampler; /* NULL if the slot is free. */
+    uint64_t hash_below;
+    uint32_t one_in;
+    uint32_t gap; /* Operations between the end of the countdown and the next random sample. */
+};
+struct partition_sampling {
+    struct sampler_slot slots[STORE_SAMPLERS_MAX];
+    struct random random;
+    /* Relaxed atomics that count the reads which other nodes have served and reported. */
+    uint64_t n_reported_hits, n_reported_misses;
+};
+
 struct partition {
     pthread_mutex_t lock;
     /* The following members are needed for a cache hit and are mostly read. */
@@ -189,6 +205,10 @@ struct partition {
     struct dry_run *dry_run;
     /* The mark (ENTRY_DIGESTED or 0) of entries that the digest need not add. */
     uint32_t digest_mark;
+    /* The number of operations until the next random sample, and the highest threshold of the
+     * samples by hash (sample.h). */
+    uint32_t sample_countdown;
+    uint64_t sample_below;
     struct partition_stats stats;
     struct quota bytes, items;
     /* The part of bytes.used that is charged to entries. The rest is the index and the policy. */
@@ -218,6 +238,7 @@ struct partition {
     struct partition_tier tier;
     struct element_timers timers;
     struct partition_compaction compaction;
+    struct partition_sampling sampling;
     /* Relaxed atomic. A new entry that the policy declined to admit, which store_rebalance()
      * evicts. */
     loom_entry *refused;

@@ -9,6 +9,7 @@
 #include "core/store/metadata.h"
 #include "core/store/observer.h"
 #include "core/store/policy.h"
+#include "core/store/sample.h"
 #include "core/store/store.h"
 #include "core/store/versions.h"
 

@@ -245,6 +245,7 @@ int partition_edit_plain(const struct store_key *key, loom_entry *e, uint64_t by
         at = blob ? loom_blob_at(blob) : loom_entry_value(e);
     }
     watch_changed(p, e, key->key.hash, false);
+    sample_write(key, e);
     *ret_at = at;
     return 0;
 }
