@@ -3,6 +3,7 @@
 
 #include "core/command/transaction.h"
 #include "core/store/logged.h"
+#include "core/store/pool.h"
 
 /* admit_dry_run() adds the memory that a call with COMMAND_GROWS would need now to *dry. It locks
  * the partitions of the keys, but changes no data, updates no statistics and writes no reply. It
@@ -32,26 +33,21 @@ static void admit_dry_run(const struct call *call, struct dry_run *dry)
     reply_free(&discarded);
 }
 
-static int admit_if_large(const struct call *call, const struct dry_run *dry)
-{
-    if (dry->whole_bytes <= dry_run_large_bytes(call->store)) return 0;
-    return dry_run_admit(call->store, dry, call->now_ms);
-}
-
 int admit_call(const struct call *call)
 {
-    int64_t large_bytes = dry_run_large_bytes(call->store);
+    const struct pool *pool = store_pool(call->store, call->session->db);
+    int64_t large_bytes = METRIC_READ(pool->large_bytes);
     struct dry_run dry;
 
     if (large_bytes == INT64_MAX) return 0;
     /* Even a small addition to a large collection can be a large write if keys must be evicted for
      * it. Commands of data types therefore skip the dry run only while enough memory is free. */
     if (!(call->command->flags & COMMAND_EXPANDS) && admit_argument_bytes(call) <= large_bytes &&
-        (!command_is_of_type(call->command) || store_has_space(call->store, large_bytes)))
+        (!command_is_of_type(call->command) || pool_has_space(pool, large_bytes)))
         return 0;
     dry_run_init(&dry);
     admit_dry_run(call, &dry);
-    return admit_if_large(call, &dry);
+    return dry_run_admit(call->store, &dry, call->now_ms);
 }
 
 void admit_each_write(const struct call *exec, const struct transaction *t,
@@ -59,11 +55,15 @@ void admit_each_write(const struct call *exec, const struct transaction *t,
 {
     struct session session = {0};
     struct call call = *exec;
+    uint64_t selected = STORE_DBS, n; /* The database that a queued SELECT will choose, if any. */
 
     call.session = &session;
     for (const struct queued *q = t->first; q != NULL; q = q->next) {
-        if (q->has_reply || !(q->command->flags & COMMAND_WRITE)) continue;
-        session.db = q->db;
+        if (q->has_reply) continue;
+        if (q->command->shape == SHAPE_CHOOSES_DB && bytes_to_u64(q->argv[1], &n) && n < STORE_DBS)
+            selected = n;
+        if (!(q->command->flags & COMMAND_WRITE)) continue;
+        session.db = selected < STORE_DBS ? (uint8_t)selected : q->db;
         call.command = q->command;
         call.argc = q->argc;
         call.argv = q->argv;
@@ -81,10 +81,11 @@ int admit_transaction(const struct call *exec, const struct transaction *t)
 {
     struct dry_run dry;
 
-    if (!(t->flags & COMMAND_GROWS) || store_max_memory(exec->store) == 0 ||
+    if (!(t->flags & COMMAND_GROWS) ||
+        METRIC_READ(store_pool(exec->store, 0)->large_bytes) == INT64_MAX ||
         watched_changed_now(&t->watched, exec->store, exec->now_ms)) /* EXEC will abort anyway. */
         return 0;
     dry_run_init(&dry);
     admit_each_write(exec, t, admit_queued, &dry);
-    return admit_if_large(exec, &dry);
+    return dry_run_admit(exec->store, &dry, exec->now_ms);
 }

@@ -12,7 +12,7 @@
 #include "core/command/script_host.h"
 #include "core/store/dry_run.h"
 #include "core/store/effects.h"
-#include "core/store/tier.h"
+#include "core/store/pool.h"
 #include "core/store/types.h"
 
 LOOM_STATIC_ASSERT(sizeof(struct loom_span) == sizeof(struct slice) &&
@@ -492,13 +492,13 @@ const struct loom_call_host command_api_host = {.struct_size = sizeof command_ap
 
 void command_api_call_set_limits(struct command_api_call *api)
 {
-    const struct store *store = api->call->store;
-    uint64_t max_bytes = store_max_memory(store);
+    const struct pool *pool = pool_of_key(&api->call->keys[0]);
+    uint64_t max_bytes = (uint64_t)pool->max_bytes;
 
     if (max_bytes == 0 || api->call->keys[0].partition->applies) return;
     api->build_max_bytes = api->scratch_left_bytes = max_bytes;
-    if (store_evicts(store) || tier_handles_limit(store) || command_api_is_dry_run(api)) return;
-    uint64_t used_bytes = store_used_bytes(store);
+    if (pool_evicts(pool) || pool_uses_tier(pool) || command_api_is_dry_run(api)) return;
+    uint64_t used_bytes = (uint64_t)pool_usage(pool, 0, store_n_partitions(pool->store)).bytes;
 
     api->build_max_bytes = used_bytes < max_bytes ? max_bytes - used_bytes : 1;
 }

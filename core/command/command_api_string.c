@@ -7,6 +7,7 @@
 #include "core/command/call.h"
 #include "core/command/command_api.h"
 #include "core/store/effects.h"
+#include "core/store/pool.h"
 
 LOOM_STATIC_ASSERT((int)LOOM_AS_READ == STORE_READ && (int)LOOM_AS_WRITE == STORE_WRITE &&
                        (int)LOOM_AS_PEEK == STORE_PEEK && LOOM_STRING_MAX_BYTES == STORE_VALUE_MAX,
@@ -115,7 +116,7 @@ bool command_api_string_reply_part(struct loom_call *c, uint32_t key, uint64_t f
  * refused. */
 __attribute__((noinline)) static bool all_values_fit(const struct call *call)
 {
-    uint64_t max_bytes = store_max_memory(call->store);
+    uint64_t max_bytes = (uint64_t)pool_of_key(&call->keys[0])->max_bytes;
     struct key_positions keys;
 
     if (max_bytes == 0) return true;

@@ -36,6 +36,7 @@ enum config_access { CONFIG_ACCESS_OWNER = 0, CONFIG_ACCESS_GROUP };
 #define CONFIG_EXPORTERS_MAX 8
 #define CONFIG_COMMANDS_MAX 15
 #define CONFIG_POLICY_BYTES 64
+#define CONFIG_DATABASES 16
 #define CONFIG_ADDRESSES_MAX 16
 #define CONFIG_WARNINGS_MAX 64
 
@@ -127,6 +128,8 @@ struct config {
         *discovery_plugin; /* Only storage_plugin may be NULL. */
     const struct plugin *exporter_plugins[CONFIG_EXPORTERS_MAX];
     const struct plugin *command_plugins[CONFIG_COMMANDS_MAX];
+    /* The eviction plugins that databases have chosen for themselves, or NULL. */
+    const struct plugin *database_policies[CONFIG_DATABASES];
     size_t n_exporters, n_commands;
     bool only_expiring; /* True for a volatile-* policy, which evicts only keys with a TTL. */
 
@@ -238,6 +241,8 @@ int config_choose_node_wide(struct config *config, struct error *error);
  * needs the lock. */
 const char *config_policy(const struct config *config, char ret[CONFIG_POLICY_BYTES]);
 const char *config_redis_policy(const struct config *config, char ret[CONFIG_POLICY_BYTES]);
+/* config_policy_for_redis() returns Redis' name for a policy, or else the name itself. */
+const char *config_policy_for_redis(const char *policy);
 
 /* --- changes at run time ---------------------------------------------------------------------- */
 

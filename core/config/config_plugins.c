@@ -101,6 +101,7 @@ bool config_uses(const struct config *config, const struct plugin *plugin)
 {
     return plugin == config->storage_plugin || plugin == config->eviction_plugin ||
            plugin == config->discovery_plugin ||
+           is_among(plugin, config->database_policies, CONFIG_DATABASES) ||
            is_among(plugin, config->exporter_plugins, config->n_exporters) ||
            is_among(plugin, config->command_plugins, config->n_commands);
 }
@@ -169,13 +170,17 @@ const char *config_policy(const struct config *config, char ret[CONFIG_POLICY_BY
 
 const char *config_redis_policy(const struct config *config, char ret[CONFIG_POLICY_BYTES])
 {
+    return config_policy_for_redis(config_policy(config, ret));
+}
+
+const char *config_policy_for_redis(const char *policy)
+{
     static const char *const names[] = {"noeviction", ALLKEYS "lru", ALLKEYS "lfu",
                                         ALLKEYS "random"};
 
-    config_policy(config, ret);
     for (size_t i = 0; i < sizeof names / sizeof *names; i++)
-        if (strcmp(config_policy_of_redis(names[i]), ret) == 0) return names[i];
-    return ret;
+        if (strcmp(config_policy_of_redis(names[i]), policy) == 0) return names[i];
+    return policy;
 }
 
 /* ---- choosing -------------------------------------------------------------------------------- */

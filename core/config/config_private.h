@@ -33,6 +33,7 @@ struct config_state {
     /* The index is the plugin's index in the registry. */
     struct config_plugin *plugins[REGISTRY_PLUGINS_MAX];
     bool is_loaded;
+    const struct ini *reloading; /* The sources of the reload in progress, or NULL. */
     char working_dir[PATH_MAX];
     int (*on_change)(void *arg, const struct config_key *key, struct error *error);
     void *arg;

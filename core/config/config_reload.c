@@ -94,6 +94,24 @@ static int reload_apply(struct reload *r, size_t first, size_t n, struct error *
     return why.code == LOOM_E_NOMEM ? config_no_memory(error) : 0;
 }
 
+/* reload_apply_all() postpones a change that is valid only after another change, such as a lower
+ * limit of the node that needs lower limits of its databases. */
+static int reload_apply_all(struct reload *r, struct error *error)
+{
+    bool is_postponed[CONFIG_KEYS_MAX] = {false};
+    int rc = 0;
+
+    for (size_t i = 0, n; i < r->n && rc == 0; i += n) {
+        n = reload_span(r, i);
+        is_postponed[i] = r->changes[i].key->def.apply != NULL &&
+                          config_verify(r->config, &r->changes[i], n, &(struct error){0}) != 0;
+        if (!is_postponed[i]) rc = reload_apply(r, i, n, error);
+    }
+    for (size_t i = 0; i < r->n && rc == 0; i++)
+        if (is_postponed[i]) rc = reload_apply(r, i, reload_span(r, i), error);
+    return rc;
+}
+
 void config_on_reload(struct config *config, struct server *server)
 {
     config->state->server = server;
@@ -108,6 +126,7 @@ int config_reload(struct config *config,
     int rc;
 
     config_lock(config);
+    config->state->reloading = &r.sources;
     rc = at_start->file ? ini_load(at_start->file, &r.sources, error) : 0;
     for (size_t i = 0; i < at_start->n && rc == 0; i++)
         if (at_start->entries[i].rank != CONFIG_FROM_FILE &&
@@ -119,8 +138,7 @@ int config_reload(struct config *config,
     if (rc == 0) rc = config_check_plugins(config, &r.sources, error);
     if (rc == 0) rc = config_adopt_plugins(config, error);
     if (rc == 0) rc = reload_stage(&r, error);
-    for (size_t i = 0; i < r.n && rc == 0; i += reload_span(&r, i))
-        rc = reload_apply(&r, i, reload_span(&r, i), error);
+    if (rc == 0) rc = reload_apply_all(&r, error);
     for (size_t i = 0; i < config->state->n_tables && rc == 0; i++) {
         const struct config_table *table = config->state->tables[i];
         struct error why;
@@ -129,6 +147,7 @@ int config_reload(struct config *config,
             table->reloaded(config->state->server, &r.sources, &why) != 0)
             report(arg, LOOM_LOG_ERROR, why.text);
     }
+    config->state->reloading = NULL;
     config_unlock(config);
     for (size_t i = 0; i < r.n; i++) mem_free(MEM_CONFIG, r.changes[i].text);
     ini_free(&r.sources);

@@ -40,6 +40,20 @@ int config_wrap_error(const struct config *config, const char *name, int rc, str
     return rc;
 }
 
+int config_locate_error(const struct config *config, const char *name, int rc, struct error *error)
+{
+    const struct config_key *key = config_find(config, name);
+    const struct ini *sources = config->state->reloading;
+    const char *section = key->def.section, *own = key->def.option.key;
+
+    if (!config->state->is_loaded) return config_wrap_error(config, name, rc, error);
+    const struct ini_entry *entry = sources != NULL ? ini_find(sources, section, own) : NULL;
+
+    if (rc != 0 && entry != NULL) option_wrap(error, entry->location, section, own, key->text);
+    else if (rc != 0) error_wrap(error, "[%s] %s = %s", section, own, key->text);
+    return rc;
+}
+
 /* --- the environment -------------------------------------------------------------------------- */
 
 struct variable {

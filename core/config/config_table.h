@@ -52,7 +52,8 @@ struct config_def {
     bool (*encode)(struct slice bytes, char ret[OPTION_TEXT_MAX]);
     /* If true, a restart cannot change the value either, because the first start fixes it. */
     bool is_permanent;
-    bool secret; /* If true, the value never appears in a log line or an error message. */
+    bool is_repeated; /* If true, --describe omits the key, because it describes one like it. */
+    bool secret;      /* If true, the value never appears in a log line or an error message. */
 
     /* apply() is the setter. A key with a setter is live, which means that CONFIG SET and SIGHUP
      * can change it. It runs on any thread with the lock held, after the field has received its new
@@ -180,6 +181,9 @@ int config_correct(struct config *config, const char *name, uint64_t value, stru
 /* config_wrap_error() prefixes the error message with the key's source location and value, such as
  * "loomcache.ini:31: [eviction] policy = siev: ". It does nothing if rc is 0, and returns rc. */
 int config_wrap_error(const struct config *config, const char *name, int rc, struct error *error);
+/* config_locate_error() is config_wrap_error() for a table's check(). It names the line of the file
+ * that is being loaded or reloaded, and no location for CONFIG SET. */
+int config_locate_error(const struct config *config, const char *name, int rc, struct error *error);
 /* config_warn() records a warning, which is printed after the configuration has been loaded. */
 void config_warn(struct config *config, const char *format, ...) LOOM_PRINTF(2, 3);
 

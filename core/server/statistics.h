@@ -88,6 +88,7 @@ enum file_fault { FILE_FAULT_STORAGE = 1, FILE_FAULT_AUDIT = 2, FILE_FAULT_LOG =
 struct statistics_reader {
     struct server *server;
     struct text *info;
+    uint8_t db; /* The database of the client that runs INFO. */
     void (*metric)(struct statistics_reader *reader, const struct statistic *statistic);
     void (*problem)(struct statistics_reader *reader, enum health_problem problem,
                     const char *message);

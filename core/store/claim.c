@@ -20,27 +20,28 @@ static loom_entry *claim(struct partition *p, loom_entry *e, uint64_t hash, bool
     return e;
 }
 
-static loom_entry *claim_next(struct partition *p, struct loom_room *request, uint32_t n_claimed)
+static loom_entry *claim_next(struct pool_part *part, struct loom_room *request, uint32_t n_claimed)
 {
     uint64_t hash;
     bool is_fallback;
 
-    if (n_claimed >= p->stats.n_items) return NULL;
-    loom_entry *e = quota_next_victim(p, request, &hash, &is_fallback);
+    if (n_claimed >= part->items.used) return NULL;
+    loom_entry *e = quota_next_victim(part, request, &hash, &is_fallback);
 
-    return e != NULL ? claim(p, e, hash, is_fallback) : NULL;
+    return e != NULL ? claim(part->partition, e, hash, is_fallback) : NULL;
 }
 
 /* Entries that are protected by a large write stay claimed until another victim is found. Otherwise
  * the policy might choose them again. */
-loom_entry *partition_claim(struct partition *p, struct loom_room *request)
+loom_entry *partition_claim(struct pool_part *part, struct loom_room *request)
 {
-    loom_entry *passed[DRY_RUN_KEYS], *e = claim_next(p, request, 0);
+    struct partition *p = part->partition;
+    loom_entry *passed[DRY_RUN_KEYS], *e = claim_next(part, request, 0);
     uint32_t n = 0;
 
-    if (!protected_keys_active(p->store, p->now_ms)) return e;
-    for (; e != NULL && n < DRY_RUN_KEYS && protected_keys_has(p->store, entry_hash(p, e));
-         e = claim_next(p, request, n))
+    if (!protected_keys_active(part->pool, p->now_ms)) return e;
+    for (; e != NULL && n < DRY_RUN_KEYS && protected_keys_has(part->pool, entry_hash(p, e));
+         e = claim_next(part, request, n))
         passed[n++] = e;
     for (uint32_t i = 0; i < n; i++) partition_unclaim(p, passed[i]);
     return e;

@@ -53,7 +53,7 @@ static void begin_heap_pass(struct store *store)
  * are left to jemalloc, which reuses them or returns them within ten seconds. */
 static bool needs_purge(const struct store *store, uint64_t dirty)
 {
-    int64_t max = METRIC_READ(store->max_memory), unused = METRIC_READ(store->pool_bytes);
+    int64_t max = METRIC_READ(store->max_memory), unused = pools_free_bytes(store);
 
     return max != 0 &&
            dirty > DIRTY_SLACK_BYTES + (uint64_t)(max / 32 + (unused > 0 ? unused / 2 : 0));

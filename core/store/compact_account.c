@@ -10,7 +10,7 @@ uint64_t compact_tolerated_bytes(const struct store *store, uint64_t used, uint6
     int64_t max = METRIC_READ(store->max_memory);
 
     if (METRIC_READ(store->compact) == STORE_COMPACT_EAGER) return 0;
-    return slack + (max != 0 && METRIC_READ(store->pool_bytes) < max / 4 ? used / 8 : used / 3);
+    return slack + (max != 0 && pools_free_bytes(store) < max / 4 ? used / 8 : used / 3);
 }
 
 uint64_t compact_arena_waste_bytes(const struct partition *p)

@@ -5,8 +5,6 @@
 #include "core/store/logged.h"
 #include "core/store/tier_private.h"
 
-/* A write is large if it exceeds 1/8 of a partition's fair share of the memory limit. */
-#define LARGE_PARTS 8
 /* 1/64 of the limit is kept as a margin, because a policy's ghost list grows while it evicts. */
 #define MARGIN_PARTS 64
 /* Keys stay protected long enough to apply the write and to evict any excess over the limit. */
@@ -19,6 +17,19 @@ static int64_t dry_run_charge(const loom_entry *e)
     return e != NULL ? (int64_t)entry_charge(e) : 0;
 }
 
+/* dry_run_add() records growth in the pool of a key, and the size that the key already had. */
+static void dry_run_add(const struct store_key *key, int64_t grown, int64_t existing)
+{
+    struct dry_run *dry = key->partition->dry_run;
+    const struct pool *pool = pool_of_key(key);
+    struct dry_run_size *size = &dry->sizes[pool->index];
+
+    if (!(dry->pools & pool->bit)) *size = (struct dry_run_size){0};
+    dry->pools |= pool->bit;
+    size->bytes += grown;
+    size->whole_bytes += grown + existing;
+}
+
 /* dry_run_key() finds or adds the record for a key. It returns NULL if the table is full. */
 static struct dry_run_key *dry_run_key(const struct store_key *key, const loom_entry *e)
 {
@@ -29,8 +40,8 @@ static struct dry_run_key *dry_run_key(const struct store_key *key, const loom_e
     if (dry->n_keys == DRY_RUN_KEYS) return NULL;
     struct dry_run_key *added = &dry->keys[dry->n_keys++];
 
-    *added = (struct dry_run_key){key->key.hash, dry_run_charge(e)};
-    dry->whole_bytes += added->charge;
+    *added = (struct dry_run_key){key->key.hash, dry_run_charge(e), pool_of_key(key)->index};
+    dry_run_add(key, 0, added->charge);
     return added;
 }
 
@@ -61,9 +72,7 @@ void dry_run_put(const struct store_key *key, const loom_entry *old, uint64_t by
         dry_run_charge_of(p->store, key->key.bytes + (expires ? sizeof(uint64_t) : 0), bytes);
 
     dry->n_changes++;
-    dry->items += was == 0;
-    dry->bytes += charge - was;
-    dry->whole_bytes += charge - was;
+    dry_run_add(key, charge - was, 0);
     if (known != NULL) known->charge = charge;
 }
 
@@ -77,8 +86,7 @@ void dry_run_grow(const struct store_key *key, const loom_entry *e, uint64_t byt
         return;
     }
     dry->n_changes++;
-    dry->bytes += (int64_t)bytes;
-    dry->whole_bytes += (int64_t)bytes;
+    dry_run_add(key, (int64_t)bytes, 0);
     if (known != NULL) known->charge += (int64_t)bytes;
 }
 
@@ -91,49 +99,69 @@ void dry_run_attach_all(struct store *store, const struct partition_set *set, st
 
 /* ---- large writes ---------------------------------------------------------------------------- */
 
-int64_t dry_run_large_bytes(const struct store *store)
+bool protected_keys_has(const struct pool *pool, uint64_t hash)
 {
-    int64_t max = METRIC_READ(store->max_memory);
-
-    return max == 0 ? INT64_MAX : (max >> __builtin_ctz(store->n_partitions)) / LARGE_PARTS;
-}
-
-bool protected_keys_has(const struct store *store, uint64_t hash)
-{
-    for (uint32_t i = METRIC_READ(store->protected_keys.n); i > 0; i--)
-        if (METRIC_READ(store->protected_keys.hashes[i - 1]) == hash) return true;
+    for (uint32_t i = METRIC_READ(pool->protected_keys.n); i > 0; i--)
+        if (METRIC_READ(pool->protected_keys.hashes[i - 1]) == hash) return true;
     return false;
 }
 
 /* dry_run_fits() returns true if the write would fit after every evictable entry had been
  * evicted. */
-static bool dry_run_fits(const struct store *store, const struct dry_run *dry)
+static bool dry_run_fits(const struct pool *pool, const struct dry_run_size *size)
 {
-    int64_t max = METRIC_READ(store->max_memory), used = 0, evictable = 0;
+    int64_t max = METRIC_READ(pool->max_bytes), used = 0, fixed = 0;
 
-    if (max == 0 || dry->bytes <= 0) return true;
-    for (uint32_t i = 0; i < store->n_partitions; i++) {
-        struct partition *p = &store->partitions[i];
+    for (uint32_t i = 0; i < pool->store->n_partitions; i++) {
+        struct pool_part *part = pool_part_at(pool, i);
 
-        stall_lock(&p->lock);
-        used += p->bytes.used;
-        evictable += p->entry_bytes;
-        quota_release_all(p);
-        pthread_mutex_unlock(&p->lock);
+        stall_lock(&part->partition->lock);
+        used += part->bytes.used;
+        fixed += part->fixed_bytes;
+        quota_release_all(part);
+        pthread_mutex_unlock(&part->partition->lock);
     }
-    if (used + dry->bytes <= max) return true;
-    return (store_evicts(store) || tier_handles_limit(store)) &&
-           used - evictable + dry->whole_bytes <= max - max / MARGIN_PARTS;
+    if (max == 0 || used + size->bytes <= max) return true;
+    return (pool_evicts(pool) || pool_uses_tier(pool)) &&
+           fixed + size->whole_bytes <= max - max / MARGIN_PARTS;
+}
+
+static void protect_keys(struct pool *pool, const struct dry_run *dry, uint64_t now_ms)
+{
+    uint32_t n = 0;
+
+    for (uint32_t i = 0; i < dry->n_keys; i++) {
+        if (dry->keys[i].pool != pool->index) continue;
+        METRIC_SET(pool->protected_keys.hashes[n], dry->keys[i].hash);
+        n++;
+    }
+    METRIC_SET(pool->protected_keys.n, n);
+    METRIC_SET(pool->protected_keys.until_ms, now_ms + PROTECTED_MS);
+}
+
+void dry_run_protect(const struct store_key *key)
+{
+    struct pool *pool = pool_of_key(key);
+
+    protect_keys(pool, &(struct dry_run){.n_keys = 1, .keys = {{key->key.hash, 0, pool->index}}},
+                 key->partition->now_ms);
 }
 
 int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_ms)
 {
-    if (dry->n_changes == 0 || dry->bytes <= 0) return 0;
-    if (!dry_run_fits(store, dry)) return quota_refuse_write(store->partitions);
-    for (uint32_t i = 0; i < dry->n_keys; i++)
-        METRIC_SET(store->protected_keys.hashes[i], dry->keys[i].hash);
-    METRIC_SET(store->protected_keys.n, dry->n_keys);
-    METRIC_SET(store->protected_keys.until_ms, now_ms + PROTECTED_MS);
-    quota_make_space(store, dry->bytes, now_ms);
+    uint32_t large = 0;
+
+    POOLS_EACH (i, dry->n_changes != 0 ? dry->pools : 0) {
+        const struct pool *pool = &store->pools[i];
+
+        if (dry->sizes[i].bytes <= 0 || dry->sizes[i].whole_bytes <= METRIC_READ(pool->large_bytes))
+            continue;
+        if (!dry_run_fits(pool, &dry->sizes[i])) return pool_refuse_write(pool);
+        large |= pool->bit;
+    }
+    POOLS_EACH (i, large) {
+        protect_keys(&store->pools[i], dry, now_ms);
+        quota_make_space(&store->pools[i], dry->sizes[i].bytes, now_ms);
+    }
     return 0;
 }

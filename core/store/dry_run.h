@@ -8,8 +8,8 @@
  *
  * A write is large if its own partition cannot free enough memory alone. All partitions then evict
  * before the write runs. Its keys are protected from eviction for a few seconds, or until the next
- * large write. A large write is therefore either kept or refused, however the eviction policy
- * treats new entries. */
+ * large write to its pool. A large write is therefore either kept or refused, however the eviction
+ * policy treats new entries. */
 #ifndef CORE_STORE_DRY_RUN_H
 #define CORE_STORE_DRY_RUN_H
 
@@ -19,32 +19,34 @@
 #define DRY_RUN_KEYS 64u
 
 struct dry_run {
-    int64_t bytes, items; /* Growth that the command would cause. */
-    /* Total size that all keys touched by the command would have afterwards. */
-    int64_t whole_bytes;
+    uint32_t pools; /* The mask of the pools that have valid sizes. */
+    struct dry_run_size {
+        int64_t bytes; /* Growth that the command would cause. */
+        /* Total size that all keys touched by the command would have afterwards. */
+        int64_t whole_bytes;
+    } sizes[STORE_POOLS];
     uint32_t n_changes;
     uint32_t n_keys;
     struct dry_run_key {
         uint64_t hash;
         int64_t charge; /* Size of the key so far in the dry run, or 0 if it is absent. */
+        uint32_t pool;
     } keys[DRY_RUN_KEYS];
 };
 
 static inline void dry_run_init(struct dry_run *dry)
 {
-    dry->bytes = dry->items = dry->whole_bytes = 0;
-    dry->n_changes = dry->n_keys = 0;
+    dry->pools = dry->n_changes = dry->n_keys = 0;
 }
 /* dry_run_attach_all() attaches dry to the partitions in set. The caller holds their locks and must
  * call it again with NULL before it releases them. */
 void dry_run_attach_all(struct store *store, const struct partition_set *set, struct dry_run *dry);
 
-/* dry_run_large_bytes() returns the size above which a write is large, or INT64_MAX if memory is
- * unlimited. */
-int64_t dry_run_large_bytes(const struct store *store);
-/* dry_run_admit() admits a large write and protects its keys from eviction. It also
- * evicts until the write fits. The caller holds no lock. It returns
+/* dry_run_admit() admits a write and, in each pool in which the write is large, protects its keys
+ * from eviction and evicts until the write fits. The caller holds no lock. It returns
  * LOOM_E_NOSPACE, without evicting, if the write could not be kept. */
 int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_ms);
+/* dry_run_protect() protects one key like the keys of a large write. The caller holds its lock. */
+void dry_run_protect(const struct store_key *key);
 
 #endif

@@ -53,8 +53,8 @@ struct effects {
     uint64_t number;       /* The batch number in that log. */
     /* The partitions that the batch may change, and in which it may evict. */
     uint32_t first_partition, n_partitions;
-    bool logs_events;   /* True if other nodes need the keyspace events. */
-    bool ignores_limit; /* True if the owner enforces a limit of its own instead of the node's. */
+    bool logs_events;       /* True if other nodes need the keyspace events. */
+    uint32_t ignores_limit; /* The mask of the pools whose limits the owner enforces itself. */
     bool
         repeats_small; /* True if may_repeat also applies to small objects, for testing a plugin. */
     /* Bit types_kind(type) is set if some replica may not have the type's patch() yet. */
@@ -69,8 +69,9 @@ struct effects {
      * must_repeat instead of logging a large object as a whole. */
     bool may_repeat, must_repeat;
     struct effects_buffer redo, notes, undo, held;
-    uint64_t n_losses;       /* The number of changes that have no undo. */
-    uint64_t added_bytes;    /* The bytes that were added to the store. Removals do not count. */
+    uint64_t n_losses;    /* The number of changes that have no undo. */
+    uint64_t added_bytes; /* The bytes that were added to the store. Removals do not count. */
+    uint32_t grown_dbs; /* The mask of the physical databases that got them. The owner clears it. */
     uint64_t retained_bytes; /* The size of the old values that the undo records reference. */
     uint64_t removed_bytes;  /* The part of effects_bytes() that is due to removed keys. */
     struct effects_edit edit;

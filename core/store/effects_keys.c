@@ -157,7 +157,7 @@ int effects_put(const struct store_key *key, const struct store_put *put, loom_e
     if (fx->n_losses != n_losses) undo_position = UNDO_NOWHERE;
     /* RENAME and MOVE borrow the memory until they remove the source. COPY does not. */
     if (entry_charge(e) > old_bytes && !(put->from != NULL && put->borrow))
-        fx->added_bytes += entry_charge(e) - old_bytes;
+        effects_count_growth(fx, key, entry_charge(e) - old_bytes);
     hazard_mark(fx, key->key.hash);
     record_stored(fx, key, put, e, undo_position);
     if (ret != NULL) *ret = e;
@@ -227,7 +227,7 @@ int effects_edit(const struct store_key *key, loom_entry *e, uint64_t bytes, uin
     int rc = partition_edit_plain(key, e, bytes, ret_at);
 
     if (rc != 0) return rc;
-    if (bytes > old_bytes) fx->added_bytes += bytes - old_bytes;
+    if (bytes > old_bytes) effects_count_growth(fx, key, bytes - old_bytes);
     hazard_mark(fx, key->key.hash);
     if (fx->log == NULL) return 0;
     /* The edit has evicted its own key, and has then stored the value again. */

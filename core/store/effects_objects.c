@@ -211,7 +211,7 @@ static void finish_object(struct effects *fx, const struct changing *changing)
 
     object->heap.describe = NULL;
     if (object->heap_bytes > changing->old_bytes)
-        fx->added_bytes += object->heap_bytes - changing->old_bytes;
+        effects_count_growth(fx, key, object->heap_bytes - changing->old_bytes);
     if (e == NULL || loom_entry_type(e) != LOOM_TYPE_OBJECT) return;
     if (changing->is_described) {
         /* A new object under the same key has a record of its own. */

@@ -116,4 +116,11 @@ int effects_change(const struct store_key *key, loom_entry **e, struct object **
  * true, the object is logged at the end of the command. */
 void effects_object_stored(const struct store_key *key, loom_entry *e, bool is_changing);
 
+static inline void effects_count_growth(struct effects *fx, const struct store_key *key,
+                                        uint64_t bytes)
+{
+    fx->added_bytes += bytes;
+    fx->grown_dbs |= 1u << key->key.db;
+}
+
 #endif

@@ -194,9 +194,9 @@ static int undo_apply(struct effects *fx, struct undo *undo)
         return undo->callback(undo->arg, slice_of(undo_payload(undo), undo->bytes));
     store_key_make_physical(
         fx->store, slice_of(undo_payload(named) + named->bytes, named->key_bytes), named->db, &key);
-    bool borrowed = key.partition->borrows;
+    uint32_t borrowed = key.partition->borrows;
 
-    key.partition->borrows = true;
+    key.partition->borrows = POOLS_ALL;
     int rc = restore_key(&key, undo);
 
     key.partition->borrows = borrowed;

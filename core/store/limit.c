@@ -1,4 +1,4 @@
-/* This file enforces the memory and item limits with one node-wide pool and a quota per partition.
+/* This file enforces the memory and item limits of each pool with a quota per partition.
  * store.h explains the scheme.
  *
  * Only the thread that holds a partition's lock writes its quota. store_rebalance()
@@ -13,6 +13,9 @@
 /* For a large write, a partition evicts at most 1/16 of its entries in one batch. */
 #define REBALANCE_PARTS 16
 
+/* A write is large if it exceeds 1/8 of a partition's fair share of its pool. */
+#define LARGE_PARTS 8
+
 /* Maximum victims per store_rebalance() call, which takes a few milliseconds. */
 #define REBALANCE_CALL_VICTIMS 8192
 
@@ -25,13 +28,16 @@ static int64_t chunk_of(int64_t max, uint32_t n_partitions)
     return chunk < 1 ? 1 : chunk > 65536 ? 65536 : chunk;
 }
 
-/* grow() raises the quota from the pool so that `need` more fits. It returns 0 on success, or the
- * missing amount if the pool has too little. */
-static int64_t grow(struct partition *p, struct quota *q, int64_t *pool, int64_t max, int64_t need)
+/* grow() raises the quota from a limited pool so that `need` more fits. It returns 0 on success,
+ * or the missing amount if the pool has too little. */
+static int64_t grow(const struct store *store, struct quota *q, int64_t *pool, int64_t max,
+                    int64_t need)
 {
-    int64_t lacking = q->used + need - q->granted, chunk = chunk_of(max, p->store->n_partitions);
+    int64_t lacking = q->used + need - q->granted;
 
-    if (max == 0 || lacking <= 0 || need <= 0) return 0;
+    if (lacking <= 0 || need <= 0) return 0;
+    int64_t chunk = chunk_of(max, store->n_partitions);
+
     for (int64_t have = METRIC_READ(*pool); have >= lacking;) {
         int64_t take = lacking > chunk ? lacking : chunk;
 
@@ -51,25 +57,32 @@ static void borrow(struct quota *q, int64_t *pool, int64_t lacking)
     __atomic_fetch_sub(pool, lacking, __ATOMIC_RELAXED);
 }
 
-bool quota_under_share(const struct store *store, int64_t used, int64_t max)
+/* quota_under_share() returns true if `used` is less than half of a partition's fair share. */
+static bool quota_under_share(const struct store *store, int64_t used, int64_t max)
 {
     return used < max / store->n_partitions / 2;
 }
 
+bool pool_uses_tier(const struct pool *pool)
+{
+    return METRIC_READ(pool->store->tier_handles_limit) && pool->index == POOL_SHARED;
+}
+
 /* Evicting a cold entry frees little memory. Cold entries are therefore preferred only when the
  * item limit or the tier's surplus is the reason for evicting. */
-loom_entry *quota_next_victim(struct partition *p, struct loom_room *request, uint64_t *ret_hash,
+loom_entry *quota_next_victim(struct pool_part *part, struct loom_room *request, uint64_t *ret_hash,
                               bool *ret_is_fallback)
 {
+    struct partition *p = part->partition;
     const struct store *store = p->store;
 
-    if (__builtin_expect(p->tier.cold.n == 0, 1))
-        return policy_victim(p, request, ret_hash, ret_is_fallback);
+    if (__builtin_expect(p->tier.cold.n == 0, 1) || part != &p->shared)
+        return policy_victim(part, request, ret_hash, ret_is_fallback);
     bool lacks_items = tier_handles_limit(store) && store_max_items(store) != 0;
     loom_entry *e = lacks_items || tier_has_surplus(store) ? cold_victim(p) : NULL;
 
     if (e == NULL &&
-        ((e = policy_victim(p, request, ret_hash, ret_is_fallback)) != NULL || request->refuse))
+        ((e = policy_victim(part, request, ret_hash, ret_is_fallback)) != NULL || request->refuse))
         return e;
     if (e == NULL && (!tier_is_pressed(store) || (e = cold_victim(p)) == NULL)) return NULL;
     *ret_hash = entry_hash(p, e);
@@ -77,21 +90,24 @@ loom_entry *quota_next_victim(struct partition *p, struct loom_room *request, ui
     return e;
 }
 
-static bool evict_one(struct partition *p, struct loom_room *request)
+static bool evict_one(struct pool_part *part, struct loom_room *request)
 {
+    struct partition *p = part->partition;
     loom_entry *e;
     uint64_t hash;
     bool is_fallback;
 
-    if (protected_keys_active(p->store, p->now_ms)) {
-        if ((e = partition_claim(p, request)) == NULL) return false;
+    /* A pool that is no longer in use has no entries and no policy. */
+    if (part->items.used == 0) return false;
+    if (protected_keys_active(part->pool, p->now_ms)) {
+        if ((e = partition_claim(part, request)) == NULL) return false;
         hash = entry_hash(p, e);
     } else {
         /* This count drops below if the victim was already cold. */
         uint32_t n_cold = p->tier.cold.n;
 
-        if ((e = quota_next_victim(p, request, &hash, &is_fallback)) == NULL) return false;
-        if (entry_locator(e) != NULL && p->tier.cold.n == n_cold &&
+        if ((e = quota_next_victim(part, request, &hash, &is_fallback)) == NULL) return false;
+        if (entry_locator(e) != NULL && p->tier.cold.n == n_cold && part == &p->shared &&
             cold_demote_stored(p, e, hash, is_fallback))
             return true;
         if (!is_fallback) e->size_flags |= LOOM_ENTRY_CLAIMED;
@@ -100,51 +116,61 @@ static bool evict_one(struct partition *p, struct loom_room *request)
     return true;
 }
 
-bool quota_can_fit(const struct partition *p, int64_t bytes, enum quota_mode mode)
+bool quota_can_fit(const struct pool_part *part, int64_t bytes, enum quota_mode mode)
 {
-    int64_t max = METRIC_READ(p->store->max_memory);
+    int64_t max = METRIC_READ(part->pool->max_bytes);
 
-    return max == 0 || bytes <= max || mode == QUOTA_BORROW || p->ignores_limit;
+    return max == 0 || bytes <= max || mode == QUOTA_BORROW ||
+           (part->partition->ignores_limit & part->pool->bit);
 }
 
-int quota_acquire(struct partition *p, int64_t bytes, int64_t items, enum quota_mode mode)
+static int count_refusal(struct pool_part *part)
 {
-    return quota_acquire_for(p, bytes, items, mode,
+    METRIC_ADD(part->partition->stats.oom, 1);
+    METRIC_ADD(part->oom, 1);
+    return LOOM_E_NOSPACE;
+}
+
+int quota_acquire(struct pool_part *part, int64_t bytes, int64_t items, enum quota_mode mode)
+{
+    return quota_acquire_for(part, bytes, items, mode,
                              &(struct loom_room){.struct_size = sizeof(struct loom_room)});
 }
 
-int quota_acquire_for(struct partition *p, int64_t bytes, int64_t items, enum quota_mode mode,
+int quota_acquire_for(struct pool_part *part, int64_t bytes, int64_t items, enum quota_mode mode,
                       struct loom_room *request)
 {
-    struct store *store = p->store;
-    int64_t max_bytes = METRIC_READ(store->max_memory), max_items = METRIC_READ(store->max_items);
+    struct pool *pool = part->pool;
+    const struct store *store = pool->store;
+    int64_t max_bytes = METRIC_READ(pool->max_bytes), max_items = METRIC_READ(pool->max_items);
 
-    if (p->borrows || p->ignores_limit) mode = QUOTA_BORROW;
-    if (!quota_can_fit(p, bytes, mode)) goto no_space;
+    if ((part->partition->borrows | part->partition->ignores_limit) & pool->bit)
+        mode = QUOTA_BORROW;
+    if (pool->index != POOL_SHARED) bytes += items * POOL_KEY_BYTES;
+    if (!quota_can_fit(part, bytes, mode)) return count_refusal(part);
     for (;;) {
-        int64_t lack_bytes = grow(p, &p->bytes, &store->pool_bytes, max_bytes, bytes);
-        int64_t lack_items = grow(p, &p->items, &store->pool_items, max_items, items);
+        int64_t lack_bytes =
+            max_bytes == 0 ? 0 : grow(store, &part->bytes, &pool->free_bytes, max_bytes, bytes);
+        int64_t lack_items =
+            max_items == 0 ? 0 : grow(store, &part->items, &pool->free_items, max_items, items);
 
-        if (lack_bytes > 0 && METRIC_READ(store->tier_handles_limit)) {
-            borrow(&p->bytes, &store->pool_bytes, lack_bytes);
+        if (lack_bytes > 0 && pool_uses_tier(pool)) {
+            borrow(&part->bytes, &pool->free_bytes, lack_bytes);
             lack_bytes = 0;
         }
         if (lack_bytes == 0 && lack_items == 0) return 0;
-        if (mode == QUOTA_EVICT && !store_evicts(store)) goto no_space;
+        if (mode == QUOTA_EVICT && !pool_evicts(pool)) return count_refusal(part);
         bool is_under_share =
-            (lack_bytes > 0 && quota_under_share(store, p->bytes.used, max_bytes)) ||
-            (lack_items > 0 && quota_under_share(store, p->items.used, max_items));
+            (lack_bytes > 0 && quota_under_share(store, part->bytes.used, max_bytes)) ||
+            (lack_items > 0 && quota_under_share(store, part->items.used, max_items));
 
         request->bytes = (uint64_t)lack_bytes;
         request->items = (uint64_t)lack_items;
-        if (mode == QUOTA_EVICT && !is_under_share && evict_one(p, request)) continue;
-        if (lack_bytes > 0) borrow(&p->bytes, &store->pool_bytes, lack_bytes);
-        if (lack_items > 0) borrow(&p->items, &store->pool_items, lack_items);
+        if (mode == QUOTA_EVICT && !is_under_share && evict_one(part, request)) continue;
+        if (lack_bytes > 0) borrow(&part->bytes, &pool->free_bytes, lack_bytes);
+        if (lack_items > 0) borrow(&part->items, &pool->free_items, lack_items);
         return 0;
     }
-no_space:
-    METRIC_ADD(p->stats.oom, 1);
-    return LOOM_E_NOSPACE;
 }
 
 static void return_to_pool(struct quota *q, int64_t *pool, int64_t max, int64_t keep)
@@ -156,39 +182,71 @@ static void return_to_pool(struct quota *q, int64_t *pool, int64_t max, int64_t 
     __atomic_fetch_add(pool, slack, __ATOMIC_RELAXED);
 }
 
-void quota_release(struct partition *p)
+void quota_release(struct pool_part *part)
 {
-    struct store *store = p->store;
-    int64_t max_bytes = METRIC_READ(store->max_memory), max_items = METRIC_READ(store->max_items);
-    uint32_t n = store->n_partitions;
+    struct pool *pool = part->pool;
+    int64_t max_bytes = METRIC_READ(pool->max_bytes), max_items = METRIC_READ(pool->max_items);
+    uint32_t n = pool->store->n_partitions;
 
-    return_to_pool(&p->bytes, &store->pool_bytes, max_bytes, 2 * chunk_of(max_bytes, n));
-    return_to_pool(&p->items, &store->pool_items, max_items, 2 * chunk_of(max_items, n));
+    return_to_pool(&part->bytes, &pool->free_bytes, max_bytes, 2 * chunk_of(max_bytes, n));
+    return_to_pool(&part->items, &pool->free_items, max_items, 2 * chunk_of(max_items, n));
 }
 
-void quota_release_all(struct partition *p)
+void quota_release_all(struct pool_part *part)
 {
-    struct store *store = p->store;
+    struct pool *pool = part->pool;
 
-    return_to_pool(&p->bytes, &store->pool_bytes, METRIC_READ(store->max_memory), 0);
-    return_to_pool(&p->items, &store->pool_items, METRIC_READ(store->max_items), 0);
+    return_to_pool(&part->bytes, &pool->free_bytes, METRIC_READ(pool->max_bytes), 0);
+    return_to_pool(&part->items, &pool->free_items, METRIC_READ(pool->max_items), 0);
 }
 
-void quota_account(struct partition *p, int64_t bytes, int64_t items)
+static inline void use_quota(struct pool_part *part, int64_t bytes, int64_t items)
 {
-    METRIC_SET(p->bytes.used, p->bytes.used + bytes);
-    METRIC_SET(p->items.used, p->items.used + items);
-    METRIC_SET(p->stats.used_bytes, (uint64_t)p->bytes.used);
-    if (bytes < 0 && p->store->n_partitions > 1) quota_release(p);
+    METRIC_SET(part->bytes.used, part->bytes.used + bytes);
+    METRIC_SET(part->items.used, part->items.used + items);
+    if (bytes < 0 && part->pool->store->n_partitions > 1) quota_release(part);
+}
+
+/* use_common() charges the shared pool for the common memory that the own pools do not pay for. */
+static void use_common(struct partition *p, int64_t bytes)
+{
+    int64_t was = p->common_bytes, is = p->common_bytes += bytes;
+    int64_t grown = (is > 0 ? is : 0) - (was > 0 ? was : 0);
+
+    p->shared.fixed_bytes += grown;
+    use_quota(&p->shared, grown, 0);
+}
+
+static __attribute__((noinline)) void use_own(struct pool_part *part, int64_t bytes, int64_t items)
+{
+    use_common(part->partition, -items * POOL_KEY_BYTES);
+    use_quota(part, bytes + items * POOL_KEY_BYTES, items);
+}
+
+void quota_account(struct pool_part *part, int64_t bytes, int64_t items)
+{
+    struct partition *p = part->partition;
+
+    METRIC_ADD(p->stats.used_bytes, (uint64_t)bytes);
+    if (__builtin_expect(part == &p->shared, 1)) use_quota(part, bytes, items);
+    else use_own(part, bytes, items);
+}
+
+void quota_account_common(struct partition *p, int64_t bytes)
+{
+    METRIC_ADD(p->stats.used_bytes, (uint64_t)bytes);
+    use_common(p, bytes);
 }
 
 /* ---- rebalancing ----------------------------------------------------------------------------- */
 
-int quota_refuse_write(struct partition *p)
+int pool_refuse_write(const struct pool *pool)
 {
-    stall_lock(&p->lock);
-    METRIC_ADD(p->stats.oom, 1);
-    pthread_mutex_unlock(&p->lock);
+    struct pool_part *part = pool_part_at(pool, 0);
+
+    stall_lock(&part->partition->lock);
+    count_refusal(part);
+    pthread_mutex_unlock(&part->partition->lock);
     return LOOM_E_NOSPACE;
 }
 
@@ -200,25 +258,36 @@ static int64_t quota_held(const struct quota *q)
     return granted > used ? granted : used;
 }
 
-/* After a large write, the partition with the most bytes is the one that holds the large value.
+/* can_free() returns false if a part has neither unused quota nor victims. A pool that stays over
+ * its limit must not make the writes to other pools lock every partition. */
+static bool can_free(const struct pool_part *part, const struct quota *q)
+{
+    return METRIC_READ(q->granted) > METRIC_READ(q->used) ||
+           (METRIC_READ(part->evicts) != EVICTS_NOTHING && METRIC_READ(part->items.used) > 0);
+}
+
+/* pick_part() returns the part in partitions [first, first + n) that should evict next to bring the
+ * pool under its limit. It skips the partitions in `empty` and returns NULL if no part has anything
+ * to evict. *ret_n_victims is the maximum number of evictions before the caller must pick again.
+ *
+ * After a large write, the partition with the most bytes is the one that holds the large value.
  * Evicting from it would remove all its small entries, new and old. Keys are spread evenly, so the
  * partition with the most entries has the oldest entries, and that partition is chosen instead. */
-struct partition *quota_pick_partition(struct store *store, uint32_t first, uint32_t n,
-                                       bool by_bytes, const struct partition_set *empty,
-                                       uint64_t now_ms, uint32_t *ret_n_victims)
+static struct pool_part *pick_part(const struct pool *pool, uint32_t first, uint32_t n,
+                                   bool by_bytes, const struct partition_set *empty,
+                                   uint64_t now_ms, uint32_t *ret_n_victims)
 {
-    bool evenly = protected_keys_active(store, now_ms);
-    struct partition *best = NULL;
+    bool evenly = protected_keys_active(pool, now_ms);
+    struct pool_part *best = NULL;
     int64_t most = 0;
 
     for (uint32_t i = first; i < first + n; i++) {
-        struct partition *p = &store->partitions[i];
-        int64_t has = evenly     ? METRIC_READ(p->items.used)
-                      : by_bytes ? quota_held(&p->bytes)
-                                 : quota_held(&p->items);
+        struct pool_part *part = pool_part_at(pool, i);
+        const struct quota *q = by_bytes ? &part->bytes : &part->items;
+        int64_t has = evenly ? METRIC_READ(part->items.used) : quota_held(q);
 
-        if (has <= most || partition_set_has(empty, i)) continue;
-        best = p;
+        if (has <= most || partition_set_has(empty, i) || !can_free(part, q)) continue;
+        best = part;
         most = has;
     }
     most = most / REBALANCE_PARTS + 1;
@@ -226,70 +295,72 @@ struct partition *quota_pick_partition(struct store *store, uint32_t first, uint
     return best;
 }
 
-static bool is_short_of_bytes(const struct store *store, int64_t wanted_bytes)
+static inline bool is_short_of_bytes(const struct pool *pool, int64_t wanted_bytes)
 {
-    return METRIC_READ(store->max_memory) != 0 && METRIC_READ(store->pool_bytes) < wanted_bytes &&
-           !METRIC_READ(store->tier_handles_limit);
+    return METRIC_READ(pool->max_bytes) != 0 && METRIC_READ(pool->free_bytes) < wanted_bytes &&
+           !pool_uses_tier(pool);
 }
 
-static bool is_over_limit(const struct store *store, int64_t wanted_bytes)
+static inline bool is_over_limit(const struct pool *pool, int64_t wanted_bytes)
 {
-    return is_short_of_bytes(store, wanted_bytes) ||
-           (METRIC_READ(store->max_items) != 0 && METRIC_READ(store->pool_items) < 0);
+    return is_short_of_bytes(pool, wanted_bytes) ||
+           (METRIC_READ(pool->max_items) != 0 && METRIC_READ(pool->free_items) < 0);
 }
 
-uint32_t quota_range(const struct store *store, uint32_t *ret_first)
+uint32_t quota_range(const struct pool *pool, uint32_t *ret_first)
 {
+    const struct store *store = pool->store;
     const struct effects *fx = effects_current;
 
     *ret_first = store->logged && fx != NULL ? fx->first_partition : 0;
     if (!store->logged) return store->n_partitions;
-    return fx != NULL && !fx->ignores_limit ? fx->n_partitions : 0;
+    return fx != NULL && !(fx->ignores_limit & pool->bit) ? fx->n_partitions : 0;
 }
 
 /* quota_collect() evicts until the pool holds wanted_bytes or victims_max entries have been
  * evicted. */
-static void quota_collect(struct store *store, int64_t wanted_bytes, uint64_t victims_max,
+static void quota_collect(struct pool *pool, int64_t wanted_bytes, uint64_t victims_max,
                           uint64_t now_ms)
 {
     struct partition_set empty = {{0}};
-    uint32_t first, n_partitions = quota_range(store, &first);
+    uint32_t first, n_partitions = quota_range(pool, &first);
 
-    for (uint64_t n_evicted = 0; n_evicted < victims_max && is_over_limit(store, wanted_bytes);) {
+    for (uint64_t n_evicted = 0; n_evicted < victims_max && is_over_limit(pool, wanted_bytes);) {
         uint32_t n;
-        struct partition *p = quota_pick_partition(
-            store, first, n_partitions, is_short_of_bytes(store, wanted_bytes), &empty, now_ms, &n);
+        struct pool_part *part = pick_part(
+            pool, first, n_partitions, is_short_of_bytes(pool, wanted_bytes), &empty, now_ms, &n);
 
-        if (p == NULL) return;
-        partition_lock(p, now_ms);
-        quota_release_all(p);
-        for (; n > 0 && is_over_limit(store, wanted_bytes); n--, n_evicted++) {
-            if (!evict_one(
-                    p, &(struct loom_room){.struct_size = sizeof(struct loom_room), .items = 1})) {
-                partition_set_add(&empty, p->index);
+        if (part == NULL) return;
+        partition_lock(part->partition, now_ms);
+        quota_release_all(part);
+        for (; n > 0 && is_over_limit(pool, wanted_bytes); n--, n_evicted++) {
+            struct loom_room request = {.struct_size = sizeof request, .items = 1};
+
+            if (!evict_one(part, &request)) {
+                partition_set_add(&empty, part->partition->index);
                 break;
             }
-            quota_release_all(p);
+            quota_release_all(part);
         }
-        partition_unlock(p);
+        partition_unlock(part->partition);
     }
 }
 
 /* evict_refused() evicts the new entries that the policy declined to admit. They were stored on
  * borrowed quota. */
-static void evict_refused(struct store *store, uint64_t now_ms)
+static void evict_refused(struct pool *pool, uint64_t now_ms)
 {
-    uint32_t first, n = quota_range(store, &first);
+    uint32_t first, n = quota_range(pool, &first);
 
     for (uint32_t i = first; i < first + n; i++) {
-        struct partition *p = &store->partitions[i];
+        struct partition *p = &pool->store->partitions[i];
 
         if (METRIC_READ(p->refused) == NULL) continue;
         partition_lock(p, now_ms);
         loom_entry *e = p->refused;
 
-        if (e != NULL) partition_evict(p, e, entry_hash(p, e));
-        quota_release_all(p);
+        if (e != NULL && part_of_entry(p, e)->pool == pool) partition_evict(p, e, entry_hash(p, e));
+        quota_release_all(p->parts[pool->index]);
         partition_unlock(p);
     }
 }
@@ -298,80 +369,123 @@ static void evict_refused(struct store *store, uint64_t now_ms)
 static __attribute__((noinline)) void quota_rebalance(struct store *store, uint64_t now_ms)
 {
     if (store->tier != NULL) tier_rebalance(store, now_ms);
-    if (!is_over_limit(store, 0)) return;
-    evict_refused(store, now_ms);
-    quota_collect(store, 0, REBALANCE_CALL_VICTIMS, now_ms);
+    POOLS_EACH (i, store_pools(store)) {
+        if (!is_over_limit(&store->pools[i], 0)) continue;
+        evict_refused(&store->pools[i], now_ms);
+        quota_collect(&store->pools[i], 0, REBALANCE_CALL_VICTIMS, now_ms);
+    }
 }
 
 void store_rebalance(struct store *store, uint64_t now_ms)
 {
-    if (__builtin_expect(store->tier != NULL || is_over_limit(store, 0), 0))
+    if (__builtin_expect(((uintptr_t)store->tier | METRIC_READ(store->own_pools)) != 0 ||
+                             is_over_limit(&store->pools[POOL_SHARED], 0),
+                         0))
         quota_rebalance(store, now_ms);
 }
 
-bool store_evict_from(struct store *store, uint32_t first, uint32_t n, int64_t bytes, int64_t items,
-                      uint64_t n_most, uint64_t now_ms)
+bool pool_evict_from(struct pool *pool, uint32_t first, uint32_t n, int64_t bytes, int64_t items,
+                     uint64_t n_most, uint64_t now_ms)
 {
     struct partition_set empty = {{0}};
 
     while ((bytes > 0 || items > 0) && n_most > 0) {
         uint32_t n_victims;
-        struct partition *p =
-            quota_pick_partition(store, first, n, bytes > 0, &empty, now_ms, &n_victims);
+        struct pool_part *part = pick_part(pool, first, n, bytes > 0, &empty, now_ms, &n_victims);
 
-        if (p == NULL) return false;
-        partition_lock(p, now_ms);
+        if (part == NULL) return false;
+        partition_lock(part->partition, now_ms);
         for (; n_victims > 0 && n_most > 0 && (bytes > 0 || items > 0); n_victims--, n_most--) {
             struct loom_room request = {.struct_size = sizeof request, .items = 1};
-            bytes -= p->bytes.used;
-            items -= p->items.used;
-            bool has_victim = evict_one(p, &request);
+            bytes -= part->bytes.used;
+            items -= part->items.used;
+            bool has_victim = evict_one(part, &request);
 
-            bytes += p->bytes.used;
-            items += p->items.used;
+            bytes += part->bytes.used;
+            items += part->items.used;
             if (has_victim) continue;
-            partition_set_add(&empty, p->index);
+            partition_set_add(&empty, part->partition->index);
             break;
         }
-        quota_release_all(p);
-        partition_unlock(p);
+        quota_release_all(part);
+        partition_unlock(part->partition);
     }
     return true;
 }
 
-bool store_has_space(const struct store *store, int64_t bytes)
-{
-    return !is_over_limit(store, bytes);
-}
+bool pool_has_space(const struct pool *pool, int64_t bytes) { return !is_over_limit(pool, bytes); }
 
-bool store_evicts(const struct store *store)
+bool pool_evicts(const struct pool *pool)
 {
-    if (METRIC_READ(store->partitions[0].evicts) != EVICTS_EXPIRING)
-        return METRIC_READ(store->partitions[0].evicts) == EVICTS_ALL;
-    for (uint32_t i = 0; i < store->n_partitions; i++)
-        if (METRIC_READ(store->partitions[i].stats.n_expiring) > 0) return true;
+    const struct pool_part *first = pool_part_at(pool, 0);
+
+    if (METRIC_READ(first->evicts) != EVICTS_EXPIRING)
+        return METRIC_READ(first->evicts) == EVICTS_ALL;
+    for (uint32_t i = 0; i < pool->store->n_partitions; i++)
+        if (METRIC_READ(pool_part_at(pool, i)->n_expiring) > 0) return true;
     return false;
 }
 
-bool store_is_full(const struct store *store)
+bool pool_is_full(const struct pool *pool)
 {
-    uint64_t max_bytes = store_max_memory(store), max_items = store_max_items(store);
-    struct partition_stats stats;
+    int64_t max_bytes = METRIC_READ(pool->max_bytes), max_items = METRIC_READ(pool->max_items);
 
-    if ((max_bytes == 0 && max_items == 0) || store_evicts(store)) return false;
-    store_stats(store, &stats);
-    return (max_bytes != 0 && stats.used_bytes >= max_bytes && !tier_handles_limit(store)) ||
-           (max_items != 0 && stats.n_items >= max_items);
+    if ((max_bytes == 0 && max_items == 0) || pool_evicts(pool)) return false;
+    struct pool_usage usage = pool_usage(pool, 0, pool->store->n_partitions);
+
+    return (max_bytes != 0 && usage.bytes >= max_bytes && !pool_uses_tier(pool)) ||
+           (max_items != 0 && usage.items >= max_items);
 }
 
 /* Other threads may refill the freed space, so the number of victims is limited to the current
  * number of entries. */
-void quota_make_space(struct store *store, int64_t bytes, uint64_t now_ms)
+void quota_make_space(struct pool *pool, int64_t bytes, uint64_t now_ms)
 {
-    struct partition_stats stats;
+    quota_collect(pool, bytes, (uint64_t)pool_usage(pool, 0, pool->store->n_partitions).items,
+                  now_ms);
+}
 
-    store_stats(store, &stats);
-    quota_collect(store, bytes, stats.n_items, now_ms);
+/* ---- setting limits -------------------------------------------------------------------------- */
+
+static void pool_reset(struct pool *pool, int64_t max_bytes, int64_t max_items)
+{
+    const struct store *store = pool->store;
+    /* With own pools, even a command in an unlimited database may write to a limited database. */
+    int64_t never_bytes = INT64_MAX - (store->own_pools != 0);
+
+    /* The protected keys were admitted under the old limit, so their protection ends. */
+    METRIC_SET(pool->protected_keys.until_ms, 0);
+    METRIC_SET(pool->max_bytes, max_bytes);
+    METRIC_SET(pool->max_items, max_items);
+    METRIC_SET(pool->large_bytes,
+               max_bytes == 0 ? never_bytes : max_bytes / store->n_partitions / LARGE_PARTS);
+    for (uint32_t i = 0; i < store->n_partitions; i++) {
+        struct pool_part *part = pool_part_at(pool, i);
+
+        METRIC_SET(part->bytes.granted, part->bytes.used);
+        METRIC_SET(part->items.granted, part->items.used);
+        max_bytes -= part->bytes.used;
+        max_items -= part->items.used;
+        policy_resize(part);
+    }
+    METRIC_SET(pool->free_bytes, max_bytes);
+    METRIC_SET(pool->free_items, max_items);
+}
+
+void pools_reset(struct store *store)
+{
+    int64_t rest = store->max_memory;
+
+    POOLS_EACH (i, store->own_pools) {
+        pool_reset(&store->pools[i], store->pools[i].max_bytes, 0);
+        rest -= store->pools[i].max_bytes;
+    }
+    /* If nothing is left, the limit is one byte, because 0 would mean unlimited. */
+    pool_reset(&store->pools[POOL_SHARED],
+               store->max_memory == 0 ? 0
+               : rest > 0             ? rest
+                                      : 1,
+               store->max_items);
 }
 
 void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_items)
@@ -380,22 +494,8 @@ void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_ite
 
     partition_set_all(&all, store);
     partition_set_lock(&all, store, clock_unix_ms());
-    __atomic_store_n(&store->max_memory, (int64_t)max_memory, __ATOMIC_RELAXED);
-    __atomic_store_n(&store->max_items, (int64_t)max_items, __ATOMIC_RELAXED);
-    int64_t bytes = (int64_t)max_memory, items = (int64_t)max_items;
-
-    for (uint32_t i = 0; i < store->n_partitions; i++) {
-        struct partition *p = &store->partitions[i];
-
-        METRIC_SET(p->bytes.granted, p->bytes.used);
-        METRIC_SET(p->items.granted, p->items.used);
-        bytes -= p->bytes.used;
-        items -= p->items.used;
-        policy_resize(p);
-    }
-    /* The protected keys were admitted under the old limit, so their protection ends. */
-    METRIC_SET(store->protected_keys.until_ms, 0);
-    METRIC_SET(store->pool_bytes, bytes);
-    METRIC_SET(store->pool_items, items);
+    METRIC_SET(store->max_memory, (int64_t)max_memory);
+    METRIC_SET(store->max_items, (int64_t)max_items);
+    pools_reset(store);
     partition_set_unlock(&all, store);
 }

@@ -74,7 +74,7 @@ static inline void set_mode(struct partition *p)
 
     p->frozen = fx == NULL || fx->log != p->log;
     p->applies = false;
-    p->ignores_limit = p->frozen || fx->ignores_limit;
+    p->ignores_limit = p->frozen ? POOLS_ALL : fx->ignores_limit;
     if (p->now_ms < clock_ms) p->now_ms = clock_ms;
 }
 
@@ -98,7 +98,8 @@ void partition_apply(struct partition *p, uint64_t now_ms)
     lock_rule_assert();
     stall_lock(&p->lock);
     p->frozen = false;
-    p->applies = p->ignores_limit = true;
+    p->applies = true;
+    p->ignores_limit = POOLS_ALL;
     p->now_ms = now_ms;
 }
 

@@ -297,10 +297,12 @@ void partition_settle(const struct store_key *key, struct object *object)
     int64_t grown = (int64_t)(object->heap_bytes - object->charge);
 
     if (grown == 0) return;
+    struct pool_part *part = p->part_of[key->key.db];
+
     object->charge = object->heap_bytes;
-    partition_recharge(p, grown);
+    partition_recharge(part, grown);
     /* The entry is looked up only if a policy needs it. */
-    if (p->policy->ops.reweighed != NULL || p->former != NULL)
+    if (part->policy->ops.reweighed != NULL || part->former != NULL)
         policy_reweigh(p, key_index_find(&p->keys, &key->key), grown);
     if (key->key.hash < p->sample_below)
         sample_deliver(p, &key->key, key_index_find(&p->keys, &key->key), SAMPLE_RESIZE, false);
@@ -346,7 +348,7 @@ void object_set_timer(struct partition *p, const loom_entry *e, uint64_t hash, u
 {
     int64_t grown = element_timer_set(p, e, hash, due_ms);
 
-    if (grown != 0) quota_account(p, grown, 0);
+    if (grown != 0) quota_account_common(p, grown);
 }
 
 void object_schedule(struct partition *p, loom_entry *e, uint64_t hash)

@@ -132,5 +132,5 @@ void partition_record_read(const struct store_key *key, bool is_miss)
     if (is_hit) partition_touch(p, e, key->key.hash);
     else if (policy != NULL && policy->ops.missed_late != NULL)
         SLOW_POLICY_CALL(policy->ops.missed_late(policy->self, e, key->key.hash));
-    else policy_miss(p, key->key.hash);
+    else policy_miss(key);
 }

@@ -36,8 +36,9 @@ void partition_touch(struct partition *p, loom_entry *e, uint64_t hash)
 
 void partition_quiet(struct partition *p, bool quiet)
 {
-    const struct loom_eviction_ops *ops = &p->policy->ops;
-    bool by_entry = p->former != NULL || ops->touch.kind == LOOM_TOUCH_CALL;
+    const struct loom_eviction_ops *ops = &p->shared.policy->ops;
+    bool by_entry =
+        p->shared.former != NULL || p->store->own_pools != 0 || ops->touch.kind == LOOM_TOUCH_CALL;
 
     p->touch_kind = quiet ? LOOM_TOUCH_NONE : by_entry ? TOUCH_EACH : ops->touch.kind;
     /* Hits are counted under every policy, for OBJECT FREQ. */
@@ -55,7 +56,7 @@ static void missed(const struct store_key *key, enum store_lookup_mode look)
     if (look != STORE_READ) return;
     observer_missed(key);
     METRIC_ADD(p->stats.misses, 1);
-    policy_miss(p, key->key.hash);
+    policy_miss(key);
     if (sample_is_due(p, key->key.hash)) sample_deliver(p, &key->key, NULL, SAMPLE_MISS, false);
     if (__builtin_expect(p->notifies_reads, 0)) observer_notify_read(p, &key->key, true);
 }
@@ -117,24 +118,26 @@ static void count_items(struct partition *p, const loom_entry *e, int sign)
     if (e->size_flags & LOOM_ENTRY_EXPIRES) {
         METRIC_ADD(p->stats.n_expiring, (uint64_t)(int64_t)sign);
         METRIC_ADD(p->db_expiring[db], (uint64_t)(int64_t)sign);
+        METRIC_ADD(p->part_of[db]->n_expiring, (uint64_t)(int64_t)sign);
     }
 }
 
-static void use_entry(struct partition *p, int64_t bytes, int64_t items)
+static void use_entry(struct pool_part *part, int64_t bytes, int64_t items)
 {
-    p->entry_bytes += bytes;
-    compact_count_churn(p, bytes);
-    quota_account(p, bytes, items);
+    part->partition->entry_bytes += bytes;
+    compact_count_churn(part->partition, bytes);
+    quota_account(part, bytes, items);
 }
 
-void partition_recharge(struct partition *p, int64_t bytes)
+void partition_recharge(struct pool_part *part, int64_t bytes)
 {
-    if (bytes > 0) quota_acquire(p, bytes, 0, QUOTA_BORROW);
-    use_entry(p, bytes, 0);
+    if (bytes > 0) quota_acquire(part, bytes, 0, QUOTA_BORROW);
+    use_entry(part, bytes, 0);
 }
 
 static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enum loom_removal why)
 {
+    struct pool_part *part = part_of_entry(p, e);
     int64_t charged = (int64_t)entry_charge(e);
 
     checkpoint_keep(p, e);
@@ -152,7 +155,7 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     value_account(p, e, -1);
     count_items(p, e, -1);
     entry_release(p, e);
-    use_entry(p, -charged, -1);
+    use_entry(part, -charged, -1);
 }
 
 void partition_remove(const struct store_key *key, loom_entry *e)
@@ -192,6 +195,7 @@ void partition_evict(struct partition *p, loom_entry *e, uint64_t hash)
     bool from_policy =
         (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) == LOOM_ENTRY_CLAIMED;
 
+    METRIC_ADD(part_of_entry(p, e)->evictions, 1);
     remove_lapsed(p, e, hash, from_policy ? LOOM_EVICTED : LOOM_DELETED, EVENT_EVICTED);
     METRIC_ADD(p->stats.evictions, 1);
 }
@@ -225,7 +229,7 @@ static int insert(const struct store_key *key, const struct loom_value *v, int64
     policy_insert(p, e, key->key.hash);
     METRIC_ADD(p->stats.inserts, 1);
     count_items(p, e, 1);
-    use_entry(p, charge, 1);
+    use_entry(part_of_entry(p, e), charge, 1);
     if (v->type == LOOM_TYPE_OBJECT) object_schedule(p, e, key->key.hash);
     *ret = e;
     return 0;
@@ -258,7 +262,7 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
     if (old->size_flags & LOOM_ENTRY_OUTLINE) compact_count_churn(p, (int64_t)entry_charge(old));
     entry_release(p, old);
     count_items(p, e, 1);
-    use_entry(p, grown, 0);
+    use_entry(part_of_entry(p, e), grown, 0);
     if (!reinsert) policy_reweigh(p, e, grown);
     *ret = e;
     return 0;
@@ -268,6 +272,7 @@ int partition_install(const struct store_key *key, loom_entry *old, const struct
                       enum quota_mode mode, loom_entry **ret)
 {
     struct partition *p = key->partition;
+    struct pool_part *part = p->part_of[key->key.db];
     int64_t charge = (int64_t)entry_charge_of(key->key.bytes, v);
     int rc;
 
@@ -275,9 +280,10 @@ int partition_install(const struct store_key *key, loom_entry *old, const struct
         int64_t grown = charge - (int64_t)entry_charge(old);
 
         /* Fail before evicting anything for a value that can never fit. */
-        if (grown > 0 && !quota_can_fit(p, charge, mode)) return quota_acquire(p, charge, 0, mode);
+        if (grown > 0 && !quota_can_fit(part, charge, mode))
+            return quota_acquire(part, charge, 0, mode);
         p->pinned = old;
-        rc = grown > 0 ? quota_acquire(p, grown, 0, mode) : 0;
+        rc = grown > 0 ? quota_acquire(part, grown, 0, mode) : 0;
         bool still = p->pinned == old;
 
         p->pinned = NULL;
@@ -285,11 +291,11 @@ int partition_install(const struct store_key *key, loom_entry *old, const struct
         if (still) return replace(key, old, v, grown, ret);
     } /* Otherwise the old entry itself was evicted, and the write becomes an insert. */
     struct loom_room request = {.struct_size = sizeof request,
-                                .refusable = !p->policy->only_expiring || v->expires_ms != 0,
+                                .refusable = !part->policy->only_expiring || v->expires_ms != 0,
                                 .newcomer_hash = key->key.hash,
                                 .newcomer_bytes = (uint64_t)charge};
 
-    rc = quota_acquire_for(p, charge, 1, mode, &request);
+    rc = quota_acquire_for(part, charge, 1, mode, &request);
     if (rc == 0) rc = insert(key, v, charge, ret);
     if (rc == 0 && request.refuse) METRIC_SET(p->refused, *ret);
     return rc;
@@ -372,10 +378,12 @@ int partition_reserve(const struct store_key *key, uint64_t bytes)
         dry_run_grow(key, partition_find(key, STORE_PEEK), bytes);
         return 0;
     }
-    if (p->ignores_limit) return 0;
-    bool is_new = store_max_items(p->store) != 0 && partition_find(key, STORE_PEEK) == NULL;
+    struct pool_part *part = p->part_of[key->key.db];
 
-    return quota_acquire(p, (int64_t)bytes, is_new, QUOTA_EVICT);
+    if (p->ignores_limit & part->pool->bit) return 0;
+    bool is_new = part->pool->max_items != 0 && partition_find(key, STORE_PEEK) == NULL;
+
+    return quota_acquire(part, (int64_t)bytes, is_new, QUOTA_EVICT);
 }
 
 static int expire_in_place(const struct store_key *key, loom_entry *e, uint64_t expires_ms)
@@ -463,7 +471,7 @@ int partition_expire(const struct store_key *key, loom_entry *e, uint64_t expire
                                                                               ret);
 }
 
-/* ---- clearing and scanning ------------------------------------------------------------------- */
+/* ---- clearing -------------------------------------------------------------------------------- */
 
 #define COLLECT_MAX 256
 
@@ -523,14 +531,12 @@ void partition_free_entries(struct partition *p)
     do cursor = key_index_scan(&p->keys, cursor, free_each, p);
     while (cursor != 0);
     key_index_clear(&p->keys);
-    quota_account(p, -element_timers_charge(p), 0);
+    quota_account_common(p, -element_timers_charge(p));
     element_expiry_clear(p);
 }
 
 static void clear_all(struct partition *p)
 {
-    int64_t n = (int64_t)p->stats.n_items;
-
     LOOM_ASSERT(!p->frozen);
     watch_bump_all(p);
     METRIC_SET(p->refused, NULL);
@@ -547,7 +553,13 @@ static void clear_all(struct partition *p)
         METRIC_SET(p->db_items[db], 0);
         METRIC_SET(p->db_expiring[db], 0);
     }
-    use_entry(p, -p->entry_bytes, -n);
+    POOLS_EACH (i, store_pools(p->store)) {
+        struct pool_part *part = p->parts[i];
+        int64_t n = part->items.used, keys_bytes = i == POOL_SHARED ? 0 : n * POOL_KEY_BYTES;
+
+        METRIC_SET(part->n_expiring, 0);
+        use_entry(part, part->fixed_bytes + keys_bytes - part->bytes.used, -n);
+    }
 }
 
 void partition_clear(struct partition *p, int db)
@@ -558,38 +570,6 @@ void partition_clear(struct partition *p, int db)
     if (n > 0 && p->checkpointing) checkpoint_fail(p->store, LOOM_E_CANCELLED);
     if (n == p->stats.n_items && policy_clear(p)) clear_all(p);
     else if (n > 0) clear_each(p, db);
-}
-
-struct visit {
-    struct partition *p;
-    void (*each)(void *arg, loom_entry *e);
-    void *arg;
-};
-
-static void visit_live(void *arg, loom_entry *e)
-{
-    const struct visit *visit = arg;
-
-    if (!entry_expired(e, visit->p->now_ms)) visit->each(visit->arg, e);
-}
-
-uint64_t partition_scan(struct partition *p, uint64_t cursor,
-                        void (*each)(void *arg, loom_entry *e), void *arg)
-{
-    struct visit visit = {p, each, arg};
-
-    return key_index_scan(&p->keys, cursor, visit_live, &visit);
-}
-
-loom_entry *partition_random(struct partition *p, uint8_t db)
-{
-    for (int tries = 0; tries < 128; tries++) {
-        loom_entry *e;
-
-        if (key_index_sample(&p->keys, random_next(&p->random), &e, 1) == 0) return NULL;
-        if (loom_entry_db(e) == db && !entry_expired(e, p->now_ms)) return e;
-    }
-    return NULL;
 }
 
 /* ---- periodic maintenance -------------------------------------------------------------------- */

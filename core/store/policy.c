@@ -84,22 +84,26 @@ static uint64_t host_charged(const struct loom_host *host, const loom_entry *e)
 /* A policy's own arrays count against the memory limit, like entries. */
 static void host_charge(void *arg, int64_t bytes)
 {
-    quota_account(((struct policy *)arg)->partition, bytes, 0);
+    struct pool_part *part = ((struct policy *)arg)->part;
+
+    part->fixed_bytes += bytes;
+    quota_account(part, bytes, 0);
 }
 
 /* ---- instances ------------------------------------------------------------------------------- */
 
 static void share_limits(struct policy *policy)
 {
-    const struct store *store = policy->partition->store;
+    const struct pool *pool = policy->part->pool;
 
-    policy->env.capacity_bytes = store_max_memory(store) / store->n_partitions;
-    policy->env.capacity_items = store_max_items(store) / store->n_partitions;
+    policy->env.capacity_bytes = (uint64_t)METRIC_READ(pool->max_bytes) / pool->store->n_partitions;
+    policy->env.capacity_items = (uint64_t)METRIC_READ(pool->max_items) / pool->store->n_partitions;
 }
 
-static struct policy *policy_new(struct partition *p, const struct store_policy *choice,
+static struct policy *policy_new(struct pool_part *part, const struct store_policy *choice,
                                  struct error *error)
 {
+    struct partition *p = part->partition;
     struct policy *policy = mem_zalloc(MEM_PLUGIN, sizeof *policy);
     const struct plugin_env env = {
         .partition = p->index, .now_ms = &p->now_ms, .charge = host_charge, .arg = policy};
@@ -113,11 +117,12 @@ static struct policy *policy_new(struct partition *p, const struct store_policy 
     *policy = (struct policy){.ops = *(const struct loom_eviction_ops *)choice->plugin->ops,
                               .only_expiring = choice->only_expiring,
                               .partition = p,
+                              .part = part,
                               .env = {.struct_size = sizeof policy->env,
                                       .space = p->space,
                                       .clock = &p->clock,
                                       .n_items = &policy->n_items,
-                                      .used_bytes = &p->stats.used_bytes,
+                                      .used_bytes = (const uint64_t *)&part->bytes.used,
                                       .sample = host_sample,
                                       .hash = host_hash,
                                       .charged = host_charged}};
@@ -142,38 +147,30 @@ static void policy_free(struct policy *policy)
     mem_free(MEM_PLUGIN, policy);
 }
 
-/* policy_publish() updates the state that store_evicts() reads without the lock. */
-static void policy_publish(struct partition *p)
+/* policy_publish() updates the state that pool_evicts() reads without the lock. */
+static void policy_publish(struct pool_part *part)
 {
-    const struct policy *policy = p->policy;
+    const struct policy *policy = part->policy;
 
-    METRIC_SET(p->evicts, policy->ops.evict == NULL ? EVICTS_NOTHING
-                          : policy->only_expiring   ? EVICTS_EXPIRING
-                                                    : EVICTS_ALL);
-    partition_quiet(p, false);
+    METRIC_SET(part->evicts, policy->ops.evict == NULL ? EVICTS_NOTHING
+                             : policy->only_expiring   ? EVICTS_EXPIRING
+                                                       : EVICTS_ALL);
+    partition_quiet(part->partition, false);
 }
 
-int policy_open(struct partition *p, const struct store_policy *choice, struct error *error)
+void policy_close(struct pool_part *part)
 {
-    struct error ignored;
-
-    if (error == NULL) error = &ignored;
-    p->policy = policy_new(p, choice, error);
-    if (p->policy == NULL) return error->code;
-    policy_publish(p);
-    return 0;
+    if (part == NULL) return;
+    policy_free(part->next);
+    policy_free(part->former);
+    policy_free(part->policy);
+    part->next = part->former = part->policy = NULL;
+    METRIC_SET(part->swapping, false);
 }
 
-void policy_close(struct partition *p)
+void policy_resize(struct pool_part *part)
 {
-    policy_free(p->next);
-    policy_free(p->former);
-    policy_free(p->policy);
-}
-
-void policy_resize(struct partition *p)
-{
-    struct policy *const all[] = {p->policy, p->former, p->next};
+    struct policy *const all[] = {part->policy, part->former, part->next};
 
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
         if (all[i] == NULL) continue;
@@ -191,10 +188,14 @@ int store_change_option(struct store *store, const struct plugin *plugin,
         struct partition *p = &store->partitions[i];
 
         partition_lock(p, clock_unix_ms());
-        const struct policy *newest = p->next != NULL ? p->next : p->policy;
+        POOLS_EACH (k, store_pools(store)) {
+            const struct pool_part *part = p->parts[k];
+            const struct policy *newest = part->next != NULL ? part->next : part->policy;
 
-        if (newest->instance->plugin == plugin && newest->n_faults < POLICY_FAULTS_MAX)
-            rc = plugin_instance_change(newest->instance, option, value);
+            if (rc == 0 && newest->instance->plugin == plugin &&
+                newest->n_faults < POLICY_FAULTS_MAX)
+                rc = plugin_instance_change(newest->instance, option, value);
+        }
         partition_unlock(p);
     }
     return rc;
@@ -204,8 +205,9 @@ int store_change_option(struct store *store, const struct plugin *plugin,
 
 bool policy_needs_reinsert(const struct partition *p, const loom_entry *e, uint64_t expires_ms)
 {
+    const struct pool_part *part = part_of_entry(p, e);
     const struct policy *policy =
-        (e->size_flags & ENTRY_SIDE) == p->policy->side ? p->policy : p->former;
+        (e->size_flags & ENTRY_SIDE) == part->policy->side ? part->policy : part->former;
     uint64_t was_ms = loom_entry_expires_ms(e);
 
     return (policy->only_expiring && (was_ms == 0) != (expires_ms == 0)) ||
@@ -224,16 +226,27 @@ void policy_touch(struct partition *p, loom_entry *e, uint64_t hash)
         SLOW_POLICY_CALL(policy->ops.accessed(policy->self, e, hash));
 }
 
+static bool can_clear(const struct policy *policy)
+{
+    return policy == NULL || policy->ops.cleared != NULL;
+}
+
+static void clear_one(struct policy *policy)
+{
+    if (policy == NULL) return;
+    policy->n_items = 0;
+    SLOW_POLICY_CALL(policy->ops.cleared(policy->self));
+}
+
 bool policy_clear(struct partition *p)
 {
-    if (p->policy->ops.cleared == NULL || (p->former != NULL && p->former->ops.cleared == NULL))
-        return false;
-    p->policy->n_items = 0;
-    SLOW_POLICY_CALL(p->policy->ops.cleared(p->policy->self));
-    if (p->former == NULL) return true;
-    p->former->n_items = 0;
-    p->former->ops.cleared(p->former->self);
-    METRIC_SET(p->n_unmoved, 0);
+    POOLS_EACH (i, store_pools(p->store))
+        if (!can_clear(p->parts[i]->policy) || !can_clear(p->parts[i]->former)) return false;
+    POOLS_EACH (i, store_pools(p->store)) {
+        clear_one(p->parts[i]->policy);
+        clear_one(p->parts[i]->former);
+        METRIC_SET(p->parts[i]->n_unmoved, 0);
+    }
     return true;
 }
 
@@ -311,13 +324,24 @@ static loom_entry *sample_victim(struct policy *policy)
 {
     loom_entry *e;
 
-    return policy_sample(policy, &e, 1) == 1 ? e : NULL;
+    if (policy_sample(policy, &e, 1) == 1) return e;
+    /* The keys of a small pool may be too rare for one search. The whole index is then searched,
+     * because the pool would otherwise refuse writes or exceed its limit. */
+    for (int n_ends = 0;
+         policy->partition->store->own_pools != 0 && policy->n_items > 0 && n_ends < 2;) {
+        uint64_t cursor = policy->cursor;
+
+        if (search_on(policy, &e, 1) == 1) return e;
+        n_ends += policy->cursor <= cursor;
+    }
+    return NULL;
 }
 
-loom_entry *policy_victim(struct partition *p, struct loom_room *request, uint64_t *ret_hash,
+loom_entry *policy_victim(struct pool_part *part, struct loom_room *request, uint64_t *ret_hash,
                           bool *ret_is_fallback)
 {
-    struct policy *policy = p->policy, *former = p->former;
+    struct partition *p = part->partition;
+    struct policy *policy = part->policy, *former = part->former;
     loom_entry *e = request_victim(policy, request, ret_hash);
 
     *ret_is_fallback = false;
@@ -339,40 +363,44 @@ loom_entry *policy_victim(struct partition *p, struct loom_room *request, uint64
 
 /* ---- the swap -------------------------------------------------------------------------------- */
 
-static void swap_begin(struct partition *p)
+static void swap_begin(struct pool_part *part)
 {
-    struct policy *former = p->policy;
+    struct partition *p = part->partition;
+    struct policy *former = part->policy;
 
-    p->policy = p->next;
-    p->next = NULL;
-    p->former = former;
-    p->policy->side = former->side ^ ENTRY_SIDE;
+    METRIC_SET(p->refused, NULL); /* The new policy may be one that never evicts. */
+    part->policy = part->next;
+    part->next = NULL;
+    part->former = former;
+    part->policy->side = former->side ^ ENTRY_SIDE;
     former->drained = (former->ops.hints & LOOM_HINT_UNORDERED) != 0;
-    p->swap_cursor = 0;
-    METRIC_SET(p->n_unmoved, p->stats.n_items - p->tier.cold.n);
-    METRIC_SET(p->swapping, true);
-    policy_publish(p);
+    part->swap_cursor = 0;
+    METRIC_SET(part->n_unmoved,
+               (uint64_t)part->items.used - (part == &p->shared ? p->tier.cold.n : 0));
+    METRIC_SET(part->swapping, true);
+    policy_publish(part);
 }
 
-static void swap_end(struct partition *p)
+static void swap_end(struct pool_part *part)
 {
-    policy_free(p->former);
-    p->former = NULL;
-    if (p->next != NULL) {
-        swap_begin(p);
+    policy_free(part->former);
+    part->former = NULL;
+    if (part->next != NULL) {
+        swap_begin(part);
         return;
     }
-    METRIC_SET(p->swapping, false);
-    partition_quiet(p, false);
+    METRIC_SET(part->swapping, false);
+    partition_quiet(part->partition, false);
 }
 
 /* move_unclaimed() moves one entry to the new policy. It skips a claimed entry, which is either
  * evicted or restored and then found by the next scan. */
 static void move_unclaimed(void *arg, loom_entry *e)
 {
-    struct partition *p = arg;
+    struct pool_part *part = arg;
+    struct partition *p = part->partition;
 
-    if ((e->size_flags & ENTRY_SIDE) == p->policy->side ||
+    if (part_of_entry(p, e) != part || (e->size_flags & ENTRY_SIDE) == part->policy->side ||
         (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)))
         return;
     uint64_t hash = entry_hash(p, e);
@@ -381,30 +409,32 @@ static void move_unclaimed(void *arg, loom_entry *e)
     policy_insert(p, e, hash);
 }
 
-static void move_some(struct partition *p)
+static void move_some(struct pool_part *part)
 {
+    struct partition *p = part->partition;
     struct loom_room request = {.struct_size = sizeof request};
     uint64_t hash;
 
-    if (p->former->drained) {
-        p->swap_cursor = key_index_scan(&p->keys, p->swap_cursor, move_unclaimed, p);
+    if (part->former->drained) {
+        part->swap_cursor = key_index_scan(&p->keys, part->swap_cursor, move_unclaimed, part);
         return;
     }
-    loom_entry *e = request_victim(p->former, &request, &hash);
+    loom_entry *e = request_victim(part->former, &request, &hash);
 
-    p->former->drained = e == NULL;
+    part->former->drained = e == NULL;
     if (e == NULL) return;
     policy_remove(p, e, hash, LOOM_EVICTED);
     policy_insert(p, e, hash);
 }
 
-static void swap_work(struct partition *p)
+static void swap_work(struct pool_part *part)
 {
+    struct partition *p = part->partition;
     uint64_t start_ns = clock_monotonic_ns(), start_cpu_ns = clock_thread_ns();
 
-    for (uint32_t n = 1; p->former != NULL; n++) {
-        if (p->n_unmoved == 0) swap_end(p);
-        else move_some(p);
+    for (uint32_t n = 1; part->former != NULL; n++) {
+        if (part->n_unmoved == 0) swap_end(part);
+        else move_some(part);
         if (n % CLOCK_EVERY == 0 && clock_monotonic_ns() - start_ns > POLICY_STEP_NS) break;
     }
     uint64_t cpu_ns = clock_thread_ns() - start_cpu_ns;
@@ -412,15 +442,23 @@ static void swap_work(struct partition *p)
     if (cpu_ns > p->swap_step_max_ns) METRIC_SET(p->swap_step_max_ns, cpu_ns);
 }
 
+static struct pool_part *first_swapping(const struct partition *p)
+{
+    POOLS_EACH (i, store_pools(p->store))
+        if (METRIC_READ(p->parts[i]->swapping)) return p->parts[i];
+    return NULL;
+}
+
 bool store_swap_step(struct store *store, uint32_t partition, uint64_t now_ms)
 {
     struct partition *p = &store->partitions[partition];
+    struct pool_part *part = first_swapping(p);
 
-    if (!METRIC_READ(p->swapping)) return false;
+    if (part == NULL) return false;
     partition_lock(p, now_ms);
-    swap_work(p);
+    swap_work(part);
     partition_unlock(p);
-    return METRIC_READ(p->swapping);
+    return first_swapping(p) != NULL;
 }
 
 uint64_t store_swap_left(const struct store *store)
@@ -429,8 +467,9 @@ uint64_t store_swap_left(const struct store *store)
     bool any = false;
 
     for (uint32_t i = 0; i < store->n_partitions; i++) {
-        any |= METRIC_READ(store->partitions[i].swapping);
-        n += METRIC_READ(store->partitions[i].n_unmoved);
+        any |= first_swapping(&store->partitions[i]) != NULL;
+        POOLS_EACH (k, store_pools(store))
+            n += METRIC_READ(store->partitions[i].parts[k]->n_unmoved);
     }
     return n > 0 ? n : any;
 }
@@ -445,8 +484,36 @@ uint64_t store_swap_step_max_ns(const struct store *store)
     return most;
 }
 
-int store_swap_policy(struct store *store, const struct store_policy *choice, struct error *error)
+/* part_policy_new() creates a policy for a pool, and first the pool's part if necessary. */
+static struct policy *part_policy_new(struct pool *pool, struct partition *p,
+                                      const struct store_policy *choice, struct error *error)
 {
+    struct pool_part **part = &p->parts[pool->index];
+
+    if (*part == NULL && (*part = mem_alloc(MEM_OTHER, sizeof **part)) != NULL)
+        **part = (struct pool_part){.partition = p, .pool = pool};
+    if (*part != NULL) return policy_new(*part, choice, error);
+    error_set(error, LOOM_E_NOMEM, "cannot create the pool of a database: out of memory");
+    return NULL;
+}
+
+static void policy_activate(struct pool_part *part, struct policy *policy)
+{
+    share_limits(policy);
+    if (part->policy == NULL) {
+        part->policy = policy;
+        policy_publish(part);
+        return;
+    }
+    policy_free(part->next);
+    part->next = policy;
+    if (part->former == NULL) swap_begin(part);
+    swap_work(part); /* For a small partition, this completes the swap. */
+}
+
+int pool_set_policy(struct pool *pool, const struct store_policy *choice, struct error *error)
+{
+    const struct store *store = pool->store;
     struct policy *made[STORE_PARTITIONS_MAX];
     uint64_t now_ms = clock_unix_ms();
     struct error ignored;
@@ -455,23 +522,27 @@ int store_swap_policy(struct store *store, const struct store_policy *choice, st
     if (error == NULL) error = &ignored;
     for (bool good = true; good && n < store->n_partitions; n += good) {
         partition_lock(&store->partitions[n], now_ms);
-        good = (made[n] = policy_new(&store->partitions[n], choice, error)) != NULL;
+        good = (made[n] = part_policy_new(pool, &store->partitions[n], choice, error)) != NULL;
         partition_unlock(&store->partitions[n]);
     }
     for (uint32_t i = 0; i < n; i++) {
-        struct partition *p = &store->partitions[i];
-
-        partition_lock(p, now_ms);
-        if (n < store->n_partitions) {
-            policy_free(made[i]);
-        } else {
-            policy_free(p->next);
-            p->next = made[i];
-            share_limits(p->next);
-            if (p->former == NULL) swap_begin(p);
-            swap_work(p); /* For a small partition, this completes the swap. */
-        }
-        partition_unlock(p);
+        partition_lock(&store->partitions[i], now_ms);
+        if (n < store->n_partitions) policy_free(made[i]);
+        else policy_activate(pool_part_at(pool, i), made[i]);
+        partition_unlock(&store->partitions[i]);
     }
-    return n < store->n_partitions ? error->code : 0;
+    if (n < store->n_partitions) return error->code;
+    __atomic_store_n(&pool->plugin, choice->plugin, __ATOMIC_RELEASE);
+    METRIC_SET(pool->only_expiring, choice->only_expiring);
+    return 0;
+}
+
+int store_swap_policy(struct store *store, const struct store_policy *choice, struct error *error)
+{
+    int rc = 0;
+
+    POOLS_EACH (i, store_pools(store))
+        if (rc == 0 && (i == POOL_SHARED || store->pools[i].follows_node))
+            rc = pool_set_policy(&store->pools[i], choice, error);
+    return rc;
 }

@@ -1,6 +1,6 @@
-/* This header connects a partition to its eviction policy. It tracks which entries belong to the
- * policy, invokes the policy's callbacks, validates its victims, and replaces the policy at run
- * time.
+/* This header connects each part of a pool (pool.h) to its eviction policy. It tracks which entries
+ * belong to the policy, invokes the policy's callbacks, validates its victims, and replaces the
+ * policy at run time.
  *
  * A swap moves the entries from the former policy to the new policy. New entries go to the new
  * policy immediately. The swap requests victims from the former policy and inserts each into the
@@ -30,13 +30,15 @@ struct policy {
     uint32_t n_faults;
     uint64_t cursor; /* Position of the index scan that searches for rare eviction candidates. */
     struct partition *partition;
+    struct pool_part *part;
     struct plugin_instance *instance;
     struct loom_eviction_env env; /* The plugin may use this struct until fini(). */
 };
 
 /* store_swap_policy() creates an instance of the new policy in each partition and activates it.
  * store_swap_step() then moves the entries. If a swap is still in progress, the new swap starts
- * after it. On failure nothing has changed. Only one thread may call it at a time. */
+ * after it. It concerns the shared pool and the pools that follow the node's policy. A pool for
+ * which it fails is unchanged. Only one thread may call it at a time. */
 int store_swap_policy(struct store *store, const struct store_policy *choice, struct error *error);
 /* store_swap_step() advances the policy swap of one partition for about POLICY_STEP_NS. It returns
  * false if no swap work remains. */
@@ -57,13 +59,20 @@ int store_change_option(struct store *store, const struct plugin *plugin,
 /* During a swap, this entry flag distinguishes the entries of the former and the new policy. */
 #define ENTRY_SIDE 0x10000000u
 
-int policy_open(struct partition *p, const struct store_policy *choice, struct error *error);
-void policy_close(struct partition *p);
+/* policy_close() frees the policies of a part, which may be NULL. */
+void policy_close(struct pool_part *part);
+
+static inline struct pool_part *part_of_entry(const struct partition *p, const loom_entry *e)
+{
+    return p->part_of[loom_entry_db(e)];
+}
 
 /* policy_of() returns the policy that an entry belongs to, or NULL if it belongs to none. */
 static inline struct policy *policy_of(const struct partition *p, const loom_entry *e)
 {
-    struct policy *policy = (e->size_flags & ENTRY_SIDE) == p->policy->side ? p->policy : p->former;
+    const struct pool_part *part = part_of_entry(p, e);
+    struct policy *policy =
+        (e->size_flags & ENTRY_SIDE) == part->policy->side ? part->policy : part->former;
 
     return !policy->only_expiring || (e->size_flags & LOOM_ENTRY_EXPIRES) ? policy : NULL;
 }
@@ -72,7 +81,7 @@ static inline struct policy *policy_of(const struct partition *p, const loom_ent
  * are also called around a change of the expiry time if policy_needs_reinsert() returns true. */
 static inline void policy_insert(struct partition *p, loom_entry *e, uint64_t hash)
 {
-    struct policy *policy = p->policy;
+    struct policy *policy = part_of_entry(p, e)->policy;
 
     e->size_flags = (e->size_flags & ~ENTRY_SIDE) | policy->side;
     if (policy->only_expiring && !(e->size_flags & LOOM_ENTRY_EXPIRES)) return;
@@ -84,18 +93,22 @@ static inline void policy_insert(struct partition *p, loom_entry *e, uint64_t ha
 static inline void policy_remove(struct partition *p, loom_entry *e, uint64_t hash,
                                  enum loom_removal why)
 {
+    struct pool_part *part = part_of_entry(p, e);
     struct policy *policy = policy_of(p, e);
 
-    if (__builtin_expect(p->former != NULL, 0) && (e->size_flags & ENTRY_SIDE) != p->policy->side)
-        METRIC_ADD(p->n_unmoved, (uint64_t)-1);
+    if (__builtin_expect(part->former != NULL, 0) &&
+        (e->size_flags & ENTRY_SIDE) != part->policy->side)
+        METRIC_ADD(part->n_unmoved, (uint64_t)-1);
     if (policy == NULL) return;
     policy->n_items--;
     SLOW_POLICY_CALL(policy->ops.removed(policy->self, e, hash, why));
 }
-static inline void policy_miss(struct partition *p, uint64_t hash)
+static inline void policy_miss(const struct store_key *key)
 {
-    if (p->policy->ops.missed != NULL)
-        SLOW_POLICY_CALL(p->policy->ops.missed(p->policy->self, hash));
+    const struct policy *policy = key->partition->part_of[key->key.db]->policy;
+
+    if (policy->ops.missed != NULL)
+        SLOW_POLICY_CALL(policy->ops.missed(policy->self, key->key.hash));
 }
 /* policy_move() notifies the policy that entry `to` has replaced entry `from`. `to` already has the
  * policy word and the ENTRY_SIDE flag of `from`. */
@@ -123,18 +136,18 @@ bool policy_needs_reinsert(const struct partition *p, const loom_entry *e, uint6
 
 /* policy_touch() records a hit when p->touch_kind is TOUCH_EACH. That is the case if the policy
  * needs a callback for each hit, or if the policy depends on the entry because a swap is in
- * progress. */
+ * progress or the store has several pools. */
 #define TOUCH_EACH 0x40u
 void policy_touch(struct partition *p, loom_entry *e, uint64_t hash);
 /* policy_victim() returns the next eviction victim, which is not claimed yet. *ret_is_fallback is
  * true if the policy returned none and the core sampled one, which the policy still tracks. The
  * function returns NULL if there is no victim or if the policy set request->refuse. */
-loom_entry *policy_victim(struct partition *p, struct loom_room *request, uint64_t *ret_hash,
+loom_entry *policy_victim(struct pool_part *part, struct loom_room *request, uint64_t *ret_hash,
                           bool *ret_is_fallback);
-/* policy_clear() notifies the policy that all entries are about to be removed. It returns false if
- * the policy has no cleared() callback and must be notified of each entry. */
+/* policy_clear() notifies the policies that all entries are about to be removed. It returns false
+ * if a policy has no cleared() callback and must be notified of each entry. */
 bool policy_clear(struct partition *p);
-/* policy_resize() passes changed memory and item limits to the partition's policies. */
-void policy_resize(struct partition *p);
+/* policy_resize() passes changed memory and item limits to the part's policies. */
+void policy_resize(struct pool_part *part);
 
 #endif

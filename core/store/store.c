@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/store/checkpoint.h"
 #include "core/store/effects_private.h"
@@ -31,18 +32,21 @@ static void link_free(void *p, struct bucket *link)
 static uint64_t hash_for_index(void *p, const loom_entry *e) { return entry_hash(p, e); }
 
 /* The index's memory counts against the memory limit, like entries. */
-static void charge(void *p, int64_t bytes) { quota_account(p, bytes, 0); }
+static void charge(void *p, int64_t bytes) { quota_account_common(p, bytes); }
 
 /* ---- opening and closing --------------------------------------------------------------------- */
 
 static int partition_open(struct partition *p, struct store *store, uint16_t index,
-                          const struct store_policy *policy, struct error *error)
+                          struct error *error)
 {
     uint64_t seed;
     int rc;
 
     p->store = store;
     p->index = index;
+    p->shared = (struct pool_part){.partition = p, .pool = &store->pools[POOL_SHARED]};
+    p->parts[POOL_SHARED] = &p->shared;
+    for (uint32_t db = 0; db < STORE_DBS; db++) p->part_of[db] = &p->shared;
     random_entropy(&seed, sizeof seed);
     random_seed(&p->random, seed);
     random_seed(&p->sampling.random, ~seed);
@@ -55,18 +59,19 @@ static int partition_open(struct partition *p, struct store *store, uint16_t ind
     if (key_index_open(&p->keys, &env) != 0)
         return error_set(error, LOOM_E_NOMEM,
                          "cannot create the key index of a partition: out of memory (4 KiB)");
-    return policy_open(p, policy, error);
+    return 0;
 }
 
 static void partition_close(struct partition *p)
 {
     proxies_sweep(p, UINT64_MAX);
-    policy_close(p);
+    POOLS_EACH (i, POOLS_ALL) policy_close(p->parts[i]);
     if (p->keys.at != NULL) partition_free_entries(p);
     key_index_close(&p->keys);
     LOOM_ASSERT(p->watches.n == 0);
     digest_close(p);
     arena_close(&p->arena);
+    for (uint32_t i = POOL_SHARED + 1; i < STORE_POOLS; i++) mem_free(MEM_OTHER, p->parts[i]);
     pthread_mutex_destroy(&p->lock);
 }
 
@@ -89,15 +94,22 @@ struct store *store_open(const struct store_settings *settings, const struct sto
     store->compress = settings->compress;
     store->compact = (uint8_t)settings->compact;
     store->compress_min = settings->compress_min;
-    store->max_memory = store->pool_bytes = (int64_t)settings->max_memory;
-    store->max_items = store->pool_items = (int64_t)settings->max_items;
-    for (uint8_t i = 0; i < STORE_DBS; i++) store->db_map[i] = i;
+    store->max_memory = (int64_t)settings->max_memory;
+    store->max_items = (int64_t)settings->max_items;
+    for (uint8_t i = 0; i < STORE_DBS; i++) store->db_map[i] = i, store->pool_of[i] = store->pools;
+    POOLS_EACH (i, POOLS_ALL)
+        store->pools[i] = (struct pool){.store = store, .index = i, .bit = 1u << i};
     store->n_partitions = n;
     store->checkpoint.bound = CHECKPOINT_BOUND_DEFAULT;
     for (uint32_t i = 0; i < n; i++) {
         store->partitions[i].tracks_access = settings->track_access;
-        if (partition_open(&store->partitions[i], store, (uint16_t)i, policy, error) == 0) continue;
+        if (partition_open(&store->partitions[i], store, (uint16_t)i, error) == 0) continue;
         store->n_partitions = i + 1;
+        store_close(store);
+        return NULL;
+    }
+    pools_reset(store);
+    if (store_swap_policy(store, policy, error) != 0) {
         store_close(store);
         return NULL;
     }
@@ -180,6 +192,7 @@ void store_swap_dbs(struct store *store, uint8_t a, uint8_t b)
     }
     __atomic_store_n(&store->db_map[a], store->db_map[b], __ATOMIC_RELAXED);
     __atomic_store_n(&store->db_map[b], was, __ATOMIC_RELAXED);
+    if (store->pool_of[a] != store->pool_of[b] && pools_assign(store)) pools_reset(store);
     for (uint32_t i = 0; i < store->n_partitions; i++)
         watch_swap_dbs(&store->partitions[i], store->db_map[a], store->db_map[b]);
     forget_versions(store, 0, store->n_partitions, a, true);
@@ -232,6 +245,104 @@ void store_prefetch(const struct store_key *key, int stage)
 
     if (stage == 0) __builtin_prefetch(&p->lock, 1);
     key_index_prefetch(&p->keys, key->key.hash, stage);
+}
+
+/* ---- moving databases between pools ---------------------------------------------------------- */
+
+/* While a database changes its pool, its entries have both flags and belong to no policy. */
+#define ENTRY_DETACHED (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)
+
+struct move {
+    struct partition *p;
+    uint32_t dbs; /* The mask of the physical databases that change their pool. */
+};
+
+static void move_charge(struct partition *p, const loom_entry *e, int sign)
+{
+    struct pool_part *part = part_of_entry(p, e);
+
+    if (e->size_flags & LOOM_ENTRY_EXPIRES) METRIC_ADD(part->n_expiring, (uint64_t)(int64_t)sign);
+    quota_account(part, sign * (int64_t)entry_charge(e), sign);
+}
+
+static void detach_each(void *arg, loom_entry *e)
+{
+    const struct move *move = arg;
+
+    if (!(move->dbs >> loom_entry_db(e) & 1) || (e->size_flags & LOOM_ENTRY_CLAIMED)) return;
+    if (e == move->p->refused) METRIC_SET(move->p->refused, NULL);
+    if (entry_is_cold(e)) cold_remove(move->p, e);
+    else policy_remove(move->p, e, entry_hash(move->p, e), LOOM_CLEARED);
+    e->size_flags |= ENTRY_DETACHED;
+    move_charge(move->p, e, -1);
+}
+
+static void attach_each(void *arg, loom_entry *e)
+{
+    const struct move *move = arg;
+
+    if (!(e->size_flags & LOOM_ENTRY_CLAIMED)) return;
+    e->size_flags &= ~ENTRY_DETACHED;
+    policy_insert(move->p, e, entry_hash(move->p, e));
+    move_charge(move->p, e, 1);
+}
+
+static void move_all(struct move *move, void (*each)(void *arg, loom_entry *e))
+{
+    uint64_t cursor = 0;
+
+    if (move->dbs == 0) return;
+    do cursor = key_index_scan(&move->p->keys, cursor, each, move);
+    while (cursor != 0);
+}
+
+bool pools_assign(struct store *store)
+{
+    bool has_moved = false;
+
+    for (uint32_t i = 0; i < store->n_partitions; i++) {
+        struct partition *p = &store->partitions[i];
+        struct pool_part *wanted[STORE_DBS];
+        struct move move = {p, 0};
+
+        for (uint32_t logical = 0; logical < STORE_DBS; logical++) {
+            uint8_t db = store->db_map[logical];
+
+            wanted[db] = p->parts[store->pool_of[logical]->index];
+            if (wanted[db] != p->part_of[db] && p->db_items[db] > 0) move.dbs |= 1u << db;
+        }
+        move_all(&move, detach_each);
+        memcpy(p->part_of, wanted, sizeof wanted);
+        move_all(&move, attach_each);
+        has_moved |= move.dbs != 0;
+    }
+    return has_moved;
+}
+
+void store_set_pools(struct store *store, uint64_t max_memory, const uint64_t max_bytes[STORE_DBS])
+{
+    struct partition_set all = {{0}};
+    uint32_t own_pools = 0;
+
+    partition_set_all(&all, store);
+    partition_set_lock(&all, store, clock_unix_ms());
+    METRIC_SET(store->max_memory, (int64_t)max_memory);
+    for (uint32_t db = 0; db < STORE_DBS; db++) {
+        struct pool *pool = &store->pools[max_bytes[db] != 0 ? db + 1 : POOL_SHARED];
+
+        if (max_bytes[db] != 0) own_pools |= pool->bit;
+        if (max_bytes[db] != 0) METRIC_SET(pool->max_bytes, (int64_t)max_bytes[db]);
+        __atomic_store_n(&store->pool_of[db], pool, __ATOMIC_RELEASE);
+    }
+    __atomic_store_n(&store->own_pools, own_pools, __ATOMIC_RELEASE);
+    pools_assign(store);
+    for (uint32_t i = 0; i < store->n_partitions; i++) {
+        POOLS_EACH (unused, POOLS_ALL & ~store_pools(store))
+            policy_close(store->partitions[i].parts[unused]);
+        partition_quiet(&store->partitions[i], false);
+    }
+    pools_reset(store);
+    partition_set_unlock(&all, store);
 }
 
 /* ---- settings while running ------------------------------------------------------------------ */
@@ -315,6 +426,10 @@ void store_reset_stats(struct store *store)
         METRIC_SET(p->stats.oom, 0);
         METRIC_SET(p->stats.lock_max_ns, 0);
         METRIC_SET(p->compaction.step_max_ns, 0);
+        POOLS_EACH (k, store_pools(store)) {
+            METRIC_SET(p->parts[k]->evictions, 0);
+            METRIC_SET(p->parts[k]->oom, 0);
+        }
         pthread_mutex_unlock(&p->lock);
     }
 }

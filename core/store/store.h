@@ -11,7 +11,7 @@
  * The current time is passed in when locking and is read once per event-loop iteration. The store
  * does not depend on sockets or commands.
  *
- * Memory limit: a node-wide pool holds the memory that is not yet granted to a partition. A
+ * Memory limit: a pool (pool.h) holds the memory that is not yet granted to a partition. A
  * partition that needs space takes it from the pool. If the pool is empty, the partition evicts its
  * own entries. If it holds less than half of its fair share, it borrows instead and the pool
  * becomes negative. store_rebalance() then evicts from the largest partition before the reply is
@@ -41,6 +41,7 @@
 #include "core/store/entry.h"
 
 #define STORE_DBS 16u
+#define STORE_POOLS (STORE_DBS + 1)
 #define STORE_PARTITIONS_MAX 256u
 #define STORE_KEY_MAX 65535u
 #define STORE_VALUE_MAX (512ull << 20)
@@ -87,10 +88,29 @@ struct quota {
 
 struct dry_run; /* Defined in dry_run.h. */
 struct policy;  /* Defined in policy.h. */
+struct pool;    /* Defined in pool.h. */
 struct watch;
 struct versions;
 struct store_log;
 struct metadata;
+
+/* This is the state of one pool (pool.h) in one partition. Any thread may read the counters. */
+struct pool_part {
+    /* The eviction policy (policy.h). `former` is NULL except during a swap. */
+    struct policy *policy, *former;
+    struct partition *partition;
+    struct pool *pool;
+    struct quota bytes, items;
+    int64_t
+        fixed_bytes; /* The part of bytes.used that eviction does not free, such as the index. */
+    uint64_t n_expiring, evictions, oom;
+    struct policy *next; /* The policy to switch to after the current swap. */
+    uint64_t swap_cursor;
+    uint64_t n_unmoved; /* The number of entries that the swap has yet to move. */
+    bool swapping;      /* Relaxed atomic. True during a policy swap. */
+    /* Relaxed atomic that shows which keys the policy can evict. */
+    enum { EVICTS_NOTHING, EVICTS_EXPIRING, EVICTS_ALL } evicts;
+};
 
 struct checkpoint_chunk;
 struct checkpoint_object;
@@ -176,8 +196,6 @@ struct partition_sampling {
 struct partition {
     pthread_mutex_t lock;
     /* The following members are needed for a cache hit and are mostly read. */
-    /* The eviction policy (policy.h). `former` is NULL except during a swap. */
-    struct policy *policy, *former;
     struct loom_space space;
     uint8_t touch_kind, touch_max;
     uint16_t index;
@@ -192,12 +210,13 @@ struct partition {
     /* True if the lock holder must not change anything, which applies to reads in a logged
      * store. */
     bool frozen;
-    /* True if the lock was taken by partition_apply(), which implies ignores_limit. */
+    /* True if the lock was taken by partition_apply(), which ignores all limits. */
     bool applies;
-    bool ignores_limit; /* True if the lock holder may neither evict nor be refused. */
-    /* True if every write currently behaves as with store_put.borrow, because a script has started
-     * writing. */
-    bool borrows;
+    /* The mask of the pools in which the lock holder may neither evict nor be refused. */
+    uint32_t ignores_limit;
+    /* The mask of the pools in which every write currently behaves as with store_put.borrow,
+     * because a script has started writing. */
+    uint32_t borrows;
     bool notifies_reads;   /* True if read notifications are enabled (observer.h). */
     bool notifies_changes; /* Atomic. True if change notifications are enabled (observer.h). */
     uint32_t events;       /* Atomic mask of the enabled event classes (observer.h). */
@@ -210,9 +229,11 @@ struct partition {
     uint32_t sample_countdown;
     uint64_t sample_below;
     struct partition_stats stats;
-    struct quota bytes, items;
-    /* The part of bytes.used that is charged to entries. The rest is the index and the policy. */
-    int64_t entry_bytes;
+    struct pool_part shared;
+    struct pool_part *part_of[STORE_DBS]; /* The part of each physical database. */
+    int64_t entry_bytes; /* The part of stats.used_bytes that is charged to entries. */
+    /* The size of the index and the timers, minus the amount that own pools pay for them. */
+    int64_t common_bytes;
     int64_t churn_bytes; /* Bytes added or removed since the last compact_note_churn(). */
     /* The entry being overwritten. It is set to NULL if that entry is evicted. */
     loom_entry *pinned;
@@ -242,14 +263,9 @@ struct partition {
     /* Relaxed atomic. A new entry that the policy declined to admit, which store_rebalance()
      * evicts. */
     loom_entry *refused;
-    struct policy *next; /* The policy to switch to after the current swap. */
-    uint64_t swap_cursor;
-    /* Relaxed atomics: the number of entries that the swap has yet to move, and the CPU time of its
-     * longest step. */
-    uint64_t n_unmoved, swap_step_max_ns;
-    bool swapping; /* Relaxed atomic. True during a policy swap. */
-    /* Relaxed atomic that shows which keys the policy can evict. */
-    enum { EVICTS_NOTHING, EVICTS_EXPIRING, EVICTS_ALL } evicts;
+    /* The parts by the index of their pool. A part is NULL until its pool is first used. */
+    struct pool_part *parts[STORE_POOLS];
+    uint64_t swap_step_max_ns; /* Relaxed atomic. The CPU time of the longest step of a swap. */
 } __attribute__((aligned(64)));
 
 struct store; /* Defined in store_private.h. */
@@ -293,7 +309,7 @@ uint8_t store_db_logical(const struct store *store, uint8_t physical);
 uint32_t store_mark(const struct store *store);
 /* store_swap_dbs() swaps two logical databases. The caller holds all locks. A store_key created
  * earlier then refers to the other database, so code that locks after creating a key must compare
- * key.db with store_db() again. */
+ * key.db with store_db() again. It costs O(keys) if the databases are in different pools. */
 void store_swap_dbs(struct store *store, uint8_t a, uint8_t b);
 
 /* store_prefetch() prefetches a key's partition lock and index bucket (stage 0), or its entry
@@ -305,12 +321,6 @@ void store_prefetch(const struct store_key *key, int stage);
  * costs a few loads when there is nothing to do. */
 void store_rebalance(struct store *store, uint64_t now_ms);
 
-/* store_evicts() returns true if the policy evicts and there are keys that it may evict. */
-bool store_evicts(const struct store *store);
-/* store_is_full() returns true if a limit is reached and nothing can be evicted. It costs
- * O(partitions) if the store cannot evict. */
-bool store_is_full(const struct store *store);
-
 /* store_can_write() returns false while the resident set size exceeds storage.rss_max. The caller
  * then refuses writes that add data with -OOM. */
 bool store_can_write(const struct store *store);
@@ -318,14 +328,6 @@ void store_set_write_guard(struct store *store, bool refuse);
 
 void store_set_limits(struct store *store, uint64_t max_memory, uint64_t max_items);
 void store_set_compress(struct store *store, enum store_compress compress, uint64_t min_bytes);
-/* store_has_space() returns true if the store can probably grow by this much without evicting. */
-bool store_has_space(const struct store *store, int64_t bytes);
-
-/* store_evict_from() evicts from partitions [first, first + n), largest first, until it has freed
- * `bytes` and `items` or has evicted n_most keys. It returns false if it ran out of victims. The
- * caller holds no lock, and must be a writer if the store is logged. */
-bool store_evict_from(struct store *store, uint32_t first, uint32_t n, int64_t bytes, int64_t items,
-                      uint64_t n_most, uint64_t now_ms);
 
 uint64_t store_max_memory(const struct store *store);
 uint64_t store_max_items(const struct store *store);

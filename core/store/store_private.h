@@ -9,6 +9,7 @@
 #include "core/store/metadata.h"
 #include "core/store/observer.h"
 #include "core/store/policy.h"
+#include "core/store/pool.h"
 #include "core/store/sample.h"
 #include "core/store/store.h"
 #include "core/store/versions.h"
@@ -58,23 +59,16 @@ struct store {
     struct tier *tier;             /* The storage tier, or NULL if all values stay in memory. */
     uint32_t proxy_grace_ms;       /* Relaxed atomic, set by proxies_set_grace(). */
     bool had_waiters;              /* Relaxed atomic, set by waiters_expect(). */
-    int64_t max_memory, max_items; /* The limits, or 0 for unlimited. */
-    /* These keys of the most recent large write are protected from eviction (dry_run.h). The
-     * members are relaxed atomics, so two concurrent large writes may leave a mixture of their
-     * keys. */
-    struct {
-        uint64_t until_ms;
-        uint32_t n;
-        uint64_t hashes[DRY_RUN_KEYS];
-    } protected_keys;
+    int64_t max_memory, max_items; /* The node's limits, or 0 for unlimited. */
+    /* The mask of the databases' own pools, and the pool of each logical database. Both change
+     * only while all partitions are locked. */
+    uint32_t own_pools;
+    struct pool *pool_of[STORE_DBS];
     struct store_log log; /* A logged store uses this log until others are attached. */
     struct store_checkpoint checkpoint;
     struct observers observers;
     struct fence fence __attribute__((aligned(64)));
-    /* The pool holds the bytes and items that are not granted to any partition. A negative value
-     * means that partitions have borrowed (see store_rebalance()). */
-    int64_t pool_bytes __attribute__((aligned(64)));
-    int64_t pool_items;
+    struct pool pools[STORE_POOLS];
     struct store_compaction compaction __attribute__((aligned(64)));
     /* Each range is protected by the lock of its partition. */
     struct digest_range digests[DIGEST_RANGES];
@@ -91,52 +85,56 @@ static inline bool partition_set_has(const struct partition_set *set, uint32_t i
     return (set->bits[i / 64] >> (i % 64) & 1) != 0;
 }
 
+/* ---- pools -------------------------------------------------------------------------------- */
+
+#define POOLS_ALL ((1u << STORE_POOLS) - 1)
+
+static inline struct pool_part *pool_part_at(const struct pool *pool, uint32_t partition)
+{
+    return pool->store->partitions[partition].parts[pool->index];
+}
+/* pools_assign() moves the keys of each database into the pool of its logical number, and returns
+ * true if it moved any. pools_reset() derives the pools' limits and free amounts again, which is
+ * necessary after such a move. The caller of both holds all locks. */
+bool pools_assign(struct store *store);
+void pools_reset(struct store *store);
+/* pools_free_bytes() returns the memory that no partition has taken from any pool. */
+int64_t pools_free_bytes(const struct store *store);
+
 /* ---- limit.c ------------------------------------------------------------------------------ */
 
 enum quota_mode {
     QUOTA_EVICT, /* Evict from this partition, or borrow if it is well below its fair share. */
     QUOTA_BORROW /* Never evict or refuse, because the current entry must stay (EXPIRE, RENAME). */
 };
-/* quota_acquire() lets the partition grow by the given amounts. It returns LOOM_E_NOSPACE if even
- * eviction cannot make the space. */
-int quota_acquire(struct partition *p, int64_t bytes, int64_t items, enum quota_mode mode);
+/* quota_acquire() lets a part grow by the given amounts. It returns LOOM_E_NOSPACE if even eviction
+ * cannot make the space. */
+int quota_acquire(struct pool_part *part, int64_t bytes, int64_t items, enum quota_mode mode);
 /* quota_acquire_for() is like quota_acquire(), but describes the write to the eviction policy in
  * *request. The policy sets request->refuse to decline the new entry. */
-int quota_acquire_for(struct partition *p, int64_t bytes, int64_t items, enum quota_mode mode,
+int quota_acquire_for(struct pool_part *part, int64_t bytes, int64_t items, enum quota_mode mode,
                       struct loom_room *request);
 /* quota_next_victim() returns the result of policy_victim(), or a cold entry, which counts as a
  * fallback victim. */
-loom_entry *quota_next_victim(struct partition *p, struct loom_room *request, uint64_t *ret_hash,
+loom_entry *quota_next_victim(struct pool_part *part, struct loom_room *request, uint64_t *ret_hash,
                               bool *ret_is_fallback);
 /* quota_can_fit() returns false if an entry of this size can never be kept within the limit. */
-bool quota_can_fit(const struct partition *p, int64_t bytes, enum quota_mode mode);
-/* quota_account() records that the partition has grown, or has shrunk if the amounts are
- * negative. */
-void quota_account(struct partition *p, int64_t bytes, int64_t items);
-/* quota_release() returns the partition's unused quota to the pool if it is more than a small
- * reserve. quota_release_all() always returns it. */
-void quota_release(struct partition *p);
-void quota_release_all(struct partition *p);
-/* quota_under_share() returns true if `used` is less than half of a partition's fair share of
- * `max`. */
-bool quota_under_share(const struct store *store, int64_t used, int64_t max);
-/* quota_refuse_write() counts a write that was refused for lack of space and returns
- * LOOM_E_NOSPACE. It takes the partition's lock. */
-int quota_refuse_write(struct partition *p);
+bool quota_can_fit(const struct pool_part *part, int64_t bytes, enum quota_mode mode);
+/* quota_account() records that a part has grown, or has shrunk if the amounts are negative.
+ * quota_account_common() does the same for memory that serves all pools, such as the index. */
+void quota_account(struct pool_part *part, int64_t bytes, int64_t items);
+void quota_account_common(struct partition *p, int64_t bytes);
+/* quota_release() returns a part's unused quota to the pool if it is more than a small reserve.
+ * quota_release_all() always returns it. */
+void quota_release(struct pool_part *part);
+void quota_release_all(struct pool_part *part);
 /* quota_range() returns the number of partitions in which the calling thread may evict for the
- * node's limit, and stores the first in *ret_first. */
-uint32_t quota_range(const struct store *store, uint32_t *ret_first);
+ * pool's limit, and stores the first in *ret_first. */
+uint32_t quota_range(const struct pool *pool, uint32_t *ret_first);
 
 /* quota_make_space() evicts from all partitions until the pool has `bytes` free.
  * The caller holds no lock. */
-void quota_make_space(struct store *store, int64_t bytes, uint64_t now_ms);
-/* quota_pick_partition() returns the partition in [first, first + n) that should evict next to
- * bring the node under its limit. It skips the partitions in `empty` and returns NULL if no
- * partition has anything to evict. *ret_n_victims is the maximum number of evictions before the
- * caller must pick again. */
-struct partition *quota_pick_partition(struct store *store, uint32_t first, uint32_t n,
-                                       bool by_bytes, const struct partition_set *empty,
-                                       uint64_t now_ms, uint32_t *ret_n_victims);
+void quota_make_space(struct pool *pool, int64_t bytes, uint64_t now_ms);
 
 /* ---- compact_account.c and compact_move.c ---------------------------------------------------- */
 
@@ -180,11 +178,11 @@ void dry_run_put(const struct store_key *key, const loom_entry *old, uint64_t by
 void dry_run_grow(const struct store_key *key, const loom_entry *e, uint64_t bytes);
 /* protected_keys_active() returns true while the keys of the last large write are protected from
  * eviction. protected_keys_has() tests whether a hash belongs to one of them. */
-static inline bool protected_keys_active(const struct store *store, uint64_t now_ms)
+static inline bool protected_keys_active(const struct pool *pool, uint64_t now_ms)
 {
-    return now_ms < METRIC_READ(store->protected_keys.until_ms);
+    return now_ms < METRIC_READ(pool->protected_keys.until_ms);
 }
-bool protected_keys_has(const struct store *store, uint64_t hash);
+bool protected_keys_has(const struct pool *pool, uint64_t hash);
 
 /* ---- partition.c -------------------------------------------------------------------------- */
 
@@ -201,9 +199,9 @@ void partition_remove_expired(void *p, loom_entry *e);
 /* partition_free_entries() frees all entries. It notifies neither the policy nor the observers, and
  * it updates no counters. */
 void partition_free_entries(struct partition *p);
-/* partition_recharge() adds `bytes`, which may be negative, to the size of the partition's entries,
- * even if that exceeds the limit. */
-void partition_recharge(struct partition *p, int64_t bytes);
+/* partition_recharge() adds `bytes`, which may be negative, to the size of a part's entries, even
+ * if that exceeds the limit. */
+void partition_recharge(struct pool_part *part, int64_t bytes);
 void partition_touch(struct partition *p, loom_entry *e, uint64_t hash);
 /* partition_evict() removes an eviction victim. The policy sees the removal as a deletion, unless
  * its evict() returned the entry and the entry is still claimed. */
@@ -236,7 +234,7 @@ void logged_locked(struct partition *p);
 
 /* partition_claim() claims the next eviction victim that is not protected by a large write. The
  * caller evicts or unclaims it before unlocking. It returns NULL if there is no victim. */
-loom_entry *partition_claim(struct partition *p, struct loom_room *request);
+loom_entry *partition_claim(struct pool_part *part, struct loom_room *request);
 /* partition_unclaim() returns a claimed or cold entry to the eviction policy. */
 void partition_unclaim(struct partition *p, loom_entry *e);
 /* partition_revive() returns e to the eviction policy if it is claimed or cold. Call it before e is

@@ -40,7 +40,7 @@ uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, ui
     METRIC_SET(p->compaction.has_oversized_index, key_index_is_oversized(&p->keys));
     removed = remove_due(p, budget_us);
     proxies_sweep(p, now_ms);
-    quota_release(p);
+    POOLS_EACH (i, store_pools(store)) quota_release(p->parts[i]);
     partition_record_lock_time(p, start_ns);
     partition_unlock(p);
     store_rebalance(store, now_ms);

@@ -152,7 +152,7 @@ bool tier_handles_limit(const struct store *store)
 
 bool tier_is_behind(const struct store *store)
 {
-    return tier_handles_limit(store) && METRIC_READ(store->pool_bytes) < 0 &&
+    return tier_handles_limit(store) && METRIC_READ(store->pools[POOL_SHARED].free_bytes) < 0 &&
            store_max_memory(store) != 0 && !tier_hangs(store->tier, &store->tier->writer_since_ms);
 }
 

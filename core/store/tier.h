@@ -15,6 +15,8 @@
  * Keys are evicted, coldest first, when the backend is nearly full or cold entries fill two thirds
  * of the memory. If the backend fails or hangs, the limit is enforced as if there were no tier.
  *
+ * The tier serves only the shared pool (pool.h). Entries of other pools are never cold.
+ *
  * For a value that is not in memory, value_read() waits for the backend with the partition's lock
  * held. A caller that can wait without the lock should call tier_fetch() first.
  *

@@ -53,14 +53,14 @@ void cold_promote(struct partition *p, loom_entry *e)
 
 loom_entry *cold_victim(struct partition *p)
 {
-    const struct policy *policy = p->policy;
+    const struct policy *policy = p->shared.policy;
 
     for (uint32_t n = 0; policy->ops.evict != NULL && n < PASSED_MAX && n < p->tier.cold.n; n++) {
         loom_entry *e = loom_at(&p->space, p->tier.cold.oldest);
 
         if ((!policy->only_expiring || (e->size_flags & LOOM_ENTRY_EXPIRES)) &&
-            !(protected_keys_active(p->store, p->now_ms) &&
-              protected_keys_has(p->store, entry_hash(p, e)))) {
+            !(protected_keys_active(p->shared.pool, p->now_ms) &&
+              protected_keys_has(p->shared.pool, entry_hash(p, e)))) {
             cold_promote(p, e);
             return e;
         }
@@ -74,7 +74,7 @@ loom_entry *cold_victim(struct partition *p)
 
 int64_t tier_headroom_bytes(const struct store *store)
 {
-    int64_t bytes = METRIC_READ(store->max_memory) / 16;
+    int64_t bytes = METRIC_READ(store->pools[POOL_SHARED].max_bytes) / 16;
 
     return bytes < HEADROOM_MAX_BYTES ? bytes : HEADROOM_MAX_BYTES;
 }
@@ -82,21 +82,21 @@ int64_t tier_headroom_bytes(const struct store *store)
 static int64_t shortfall_bytes(const struct store *store)
 {
     if (store_max_memory(store) == 0) return INT64_MIN / 2;
-    return tier_headroom_bytes(store) - METRIC_READ(store->pool_bytes) -
+    return tier_headroom_bytes(store) - METRIC_READ(store->pools[POOL_SHARED].free_bytes) -
            METRIC_READ(store->tier->writing_bytes);
 }
 
 static bool is_far_over(const struct store *store)
 {
     return store_max_memory(store) != 0 &&
-           METRIC_READ(store->pool_bytes) < -tier_headroom_bytes(store);
+           METRIC_READ(store->pools[POOL_SHARED].free_bytes) < -tier_headroom_bytes(store);
 }
 
 /* cold_excess_bytes() returns the amount by which cold entries exceed two thirds of the memory
  * limit. */
 static int64_t cold_excess_bytes(const struct store *store)
 {
-    int64_t bytes = -METRIC_READ(store->max_memory) / 3 * 2;
+    int64_t bytes = -METRIC_READ(store->pools[POOL_SHARED].max_bytes) / 3 * 2;
 
     for (uint32_t i = 0; i < store->n_partitions; i++)
         bytes += METRIC_READ(store->partitions[i].tier.cold_bytes);
@@ -166,7 +166,7 @@ static struct partition *hottest(struct store *store, const struct partition_set
 
     for (uint32_t i = 0; i < store->n_partitions; i++) {
         struct partition *p = &store->partitions[i];
-        int64_t has = METRIC_READ(p->bytes.used) - METRIC_READ(p->tier.cold_bytes) -
+        int64_t has = METRIC_READ(p->shared.bytes.used) - METRIC_READ(p->tier.cold_bytes) -
                       METRIC_READ(p->tier.writing_bytes);
 
         if (has <= most || partition_set_has(empty, i)) continue;
@@ -190,7 +190,9 @@ static void pass_hand(void *arg, loom_entry *e)
     struct hand *hand = arg;
     uint8_t count = e->touch & LOOM_TOUCH_COUNT_MASK;
 
-    if (hand->found != NULL || (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED))) return;
+    if (hand->found != NULL || (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) ||
+        part_of_entry(hand->p, e) != &hand->p->shared)
+        return;
     const struct policy *policy = policy_of(hand->p, e);
 
     if (count == 0 || (policy != NULL && policy->ops.evict != NULL)) hand->found = e;
@@ -202,14 +204,16 @@ static void pass_hand(void *arg, loom_entry *e)
 static loom_entry *take_hot_victim(struct partition *p)
 {
     struct loom_room request = {.struct_size = sizeof request, .items = 1};
-    uint64_t n_known = p->policy->n_items + (p->former != NULL ? p->former->n_items : 0), hash;
+    struct pool_part *part = &p->shared;
+    uint64_t n_known = part->policy->n_items + (part->former != NULL ? part->former->n_items : 0);
+    uint64_t hash;
     struct hand hand = {p, NULL};
     bool is_fallback = true;
 
     /* Under a volatile-* policy, keys with and without a TTL are demoted in proportion to their
      * numbers. */
-    if (random_below(&p->random, p->stats.n_items - p->tier.cold.n) < n_known)
-        hand.found = policy_victim(p, &request, &hash, &is_fallback);
+    if (random_below(&p->random, (uint64_t)part->items.used - p->tier.cold.n) < n_known)
+        hand.found = policy_victim(part, &request, &hash, &is_fallback);
     if (hand.found == NULL) is_fallback = true;
     for (int n = 0; hand.found == NULL && n < CLOCK_BUCKETS; n++)
         p->tier.cursor = key_index_scan(&p->keys, p->tier.cursor, pass_hand, &hand);
@@ -250,7 +254,7 @@ static bool may_demote(const struct tier *tier)
         return false;
     /* In a logged store, cold entries are evicted later, through the Raft log. Until then, demotion
      * must not take all the small values away from the policy. */
-    return !store->logged || !store_evicts(store) || is_far_over(store) ||
+    return !store->logged || !pool_evicts(&store->pools[POOL_SHARED]) || is_far_over(store) ||
            cold_excess_bytes(store) < tier_headroom_bytes(store);
 }
 
@@ -265,9 +269,14 @@ static bool should_demote_more(const struct tier *tier)
            METRIC_READ(tier->writing_bytes) <= 4 * headroom && stored_excess_bytes(tier, 64) < 0;
 }
 
+static int64_t shared_entry_bytes(const struct partition *p)
+{
+    return p->shared.bytes.used - p->shared.fixed_bytes;
+}
+
 static int64_t hot_bytes(const struct partition *p)
 {
-    return p->entry_bytes - p->tier.cold_bytes - p->tier.writing_bytes;
+    return shared_entry_bytes(p) - p->tier.cold_bytes - p->tier.writing_bytes;
 }
 
 /* keep_awaited() keeps a fetched value hot, once, if the command that waits for it has not run yet.
@@ -299,7 +308,7 @@ static uint32_t demote_some(struct tier *tier, struct partition *p, uint64_t now
     uint32_t n = 0;
 
     partition_lock(p, now_ms);
-    uint64_t n_hot = p->stats.n_items - p->tier.cold.n;
+    uint64_t n_hot = (uint64_t)p->shared.items.used - p->tier.cold.n;
     /* After this many entries, another partition may have the most hot data. */
     uint64_t n_most = n_hot / 16 + 1;
 
@@ -308,11 +317,11 @@ static uint32_t demote_some(struct tier *tier, struct partition *p, uint64_t now
         loom_entry *e = take_hot_victim(p);
 
         if (e == NULL) {
-            if (hot_bytes(p) > p->entry_bytes / 64) n += STEPS_PER_HOLD;
+            if (hot_bytes(p) > shared_entry_bytes(p) / 64) n += STEPS_PER_HOLD;
             break;
         }
         if (!keep_awaited(p, e)) demote(p, e);
-        quota_release_all(p);
+        quota_release_all(&p->shared);
         n++;
     }
     partition_unlock(p);
@@ -330,7 +339,7 @@ static uint32_t evict_some(struct partition *p, uint64_t now_ms)
                         (n == 0 || tier_has_surplus(p->store)) && (e = cold_victim(p)) != NULL;
          n++) {
         partition_evict(p, e, entry_hash(p, e));
-        quota_release_all(p);
+        quota_release_all(&p->shared);
     }
     partition_unlock(p);
     return n;
@@ -343,7 +352,7 @@ static void shed_each(void *arg, loom_entry *e)
     struct partition *p = arg;
 
     if (entry_locator(e) != NULL && !(e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) &&
-        is_far_over(p->store))
+        part_of_entry(p, e) == &p->shared && is_far_over(p->store))
         cold_demote_stored(p, e, entry_hash(p, e), true);
 }
 
@@ -354,7 +363,7 @@ static void shed(struct store *store, uint64_t now_ms)
     struct partition *p = hottest(store, &(struct partition_set){{0}});
 
     partition_lock(p, now_ms);
-    quota_release_all(p);
+    quota_release_all(&p->shared);
     for (uint32_t n = 0; n < STEPS_PER_CALL && is_far_over(store); n++)
         p->tier.cursor = key_index_scan(&p->keys, p->tier.cursor, shed_each, p);
     partition_unlock(p);
@@ -368,8 +377,9 @@ static bool free_memory(struct tier *tier, uint64_t now_ms, uint32_t *n_steps)
 {
     struct store *store = tier->store;
     struct partition_set no_hot = {{0}}, no_cold = {{0}};
-    uint32_t first, n_partitions = quota_range(store, &first);
-    bool is_short = shortfall_bytes(store) > 0, evicts = n_partitions > 0 && store_evicts(store);
+    uint32_t first, n_partitions = quota_range(&store->pools[POOL_SHARED], &first);
+    bool is_short = shortfall_bytes(store) > 0,
+         evicts = n_partitions > 0 && pool_evicts(&store->pools[POOL_SHARED]);
     bool any_paused = false;
 
     for (uint32_t n; *n_steps < STEPS_PER_CALL; *n_steps += n) {

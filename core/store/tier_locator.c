@@ -28,7 +28,7 @@ loom_entry *locator_rebuild(struct partition *p, loom_entry *e, const struct loc
     key_index_replace(&p->keys, e, to, key.hash);
     /* The locator has taken over the old entry's blob, if it had one. */
     arena_free(&p->arena, e, loom_entry_bytes(e));
-    partition_recharge(p, (int64_t)entry_charge(to) - was);
+    partition_recharge(part_of_entry(p, to), (int64_t)entry_charge(to) - was);
     return to;
 }
 
@@ -40,7 +40,7 @@ void locator_attach(struct partition *p, loom_entry *e, struct loom_blob *blob)
     loom_blob_drop(locator->blob);
     locator->blob = blob;
     grown += (int64_t)entry_charge(e);
-    partition_recharge(p, grown);
+    partition_recharge(part_of_entry(p, e), grown);
     policy_reweigh(p, e, grown);
 }
 

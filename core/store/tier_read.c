@@ -258,7 +258,7 @@ static void finish_fetch(struct tier_read *read, int rc)
 
         if (rc == 0 && entry_is_cold(e)) {
             /* The policy sees the fetch as a miss followed by an insert. */
-            policy_miss(p, read->key.key.hash);
+            policy_miss(&read->key);
             cold_promote(p, e);
         }
         locator->is_awaited = rc == 0;

@@ -187,8 +187,10 @@ static int insert_found(const struct store_key *key, const struct loom_io *io)
     if (partition_install(key, NULL, &v, QUOTA_BORROW, &e) != 0) return LOOM_E_NOMEM;
     e->size_flags |= LOOM_ENTRY_OUTLINE;
     value_account(p, e, 1);
-    policy_remove(p, e, key->key.hash, LOOM_DELETED);
-    cold_add(p, e);
+    if (part_of_entry(p, e) == &p->shared) {
+        policy_remove(p, e, key->key.hash, LOOM_DELETED);
+        cold_add(p, e);
+    }
     TIER_COUNT(p->store->tier, stored_bytes, locator_stored_bytes(p, e));
     TIER_COUNT(p->store->tier, counts.n_values, 1);
     return 0;
@@ -229,6 +231,32 @@ static bool needs_other_types(const struct warm_scan *f)
            f->seal.types_hash != hash_types();
 }
 
+/* load_if_own() loads a value of a database with its own limit, so that it counts for that limit. A
+ * value that cannot be loaded now is fetched when a command reads it. */
+static void load_if_own(void *arg, loom_entry *e)
+{
+    struct partition *p = arg;
+    const struct pool_part *part = part_of_entry(p, e);
+
+    if (part != &p->shared && entry_is_offloaded(e) && pool_has_space(part->pool, 0))
+        locator_load(p, e);
+}
+
+static void load_own_pools(struct tier *tier)
+{
+    __atomic_store_n(&tier->is_recovering, false, __ATOMIC_RELEASE);
+    for (uint32_t i = 0; i < tier->store->n_partitions; i++) {
+        struct partition *p = &tier->store->partitions[i];
+        uint64_t cursor = 0;
+
+        do {
+            partition_lock(p, clock_unix_ms());
+            cursor = key_index_scan(&p->keys, cursor, load_if_own, p);
+            partition_unlock(p);
+        } while (cursor != 0 && !METRIC_READ(tier->stopping));
+    }
+}
+
 /* accept_recovered() validates the seal, deletes it and restores the database mapping. It returns
  * NULL on success, or the reason why the values cannot be used. */
 static const char *accept_recovered(struct tier *tier, struct warm_scan *f)
@@ -246,7 +274,10 @@ static const char *accept_recovered(struct tier *tier, struct warm_scan *f)
     partition_set_all(&all, tier->store);
     partition_set_lock(&all, tier->store, clock_unix_ms());
     for (uint32_t i = 0; i < STORE_DBS; i++) METRIC_SET(tier->store->db_map[i], f->seal.db_map[i]);
+    pools_assign(tier->store);
+    pools_reset(tier->store);
     partition_set_unlock(&all, tier->store);
+    if (store_pools(tier->store) != 1u << POOL_SHARED) load_own_pools(tier);
     return NULL;
 }
 

@@ -171,7 +171,7 @@ static void finish_write(struct tier *tier, struct tier_write *write)
         locator->has_stale_label = label->expires_ms != loom_entry_expires_ms(e);
         TIER_COUNT(tier, counts.n_values, 1);
         if (entry_is_cold(e)) locator_attach(p, e, NULL);
-        quota_release_all(p);
+        quota_release_all(&p->shared);
     } else {
         /* The write failed. Make the entry hot, so that it is demoted again later. */
         if (is_wanted && entry_is_cold(e)) cold_promote(p, e);

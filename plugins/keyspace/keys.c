@@ -5,11 +5,14 @@
 #include "core/base/mem.h"
 #include "core/command/call.h"
 #include "core/command/session.h"
+#include "core/store/pool.h"
 #include "core/store/types.h"
 #include "core/store/versions.h"
 #include "plugins/keyspace/keyspace.h"
 
 #define COPY_SMALL_BYTES 256
+/* A moved value must leave 1/16 of a pool free, for the policy's tables. */
+#define MOVE_MARGIN_PARTS 16
 
 /* ---- DEL, EXISTS, TOUCH and TYPE ------------------------------------------------------------- */
 
@@ -86,14 +89,31 @@ static int copy_value(const struct store_key *from, loom_entry *e, const struct 
     return rc;
 }
 
+/* copy_to_pool() is copy_value() for a MOVE to a database with another limit, for which the value
+ * is new. The pool cannot make space for a large value while this partition is locked. The value
+ * is therefore stored first, and is protected from the evictions that follow. */
+static int copy_to_pool(const struct store_key *from, loom_entry *e, const struct store_key *to)
+{
+    const struct pool *pool = pool_of_key(to);
+    int64_t bytes = (int64_t)entry_charge(e);
+
+    if (bytes <= pool->large_bytes || to->partition->part_of[to->key.db]->evicts != EVICTS_ALL ||
+        pool_uses_tier(pool))
+        return copy_value(from, e, to, false);
+    if (bytes > pool->max_bytes - pool->max_bytes / MOVE_MARGIN_PARTS) return LOOM_E_NOSPACE;
+    dry_run_protect(to);
+    return copy_value(from, e, to, true);
+}
+
 /* move_entry() moves e from one key to another, and changes nothing on failure. The value briefly
  * exists twice, which may exceed the partition's limit. Nothing is evicted for that, because the
- * node's total is unchanged afterwards. events names the keyspace events for the source and the
+ * pool's total is unchanged afterwards. events names the keyspace events for the source and the
  * destination. */
 static int move_entry(const struct store_key *from, loom_entry *e, const struct store_key *to,
                       const char *const events[2])
 {
-    int rc = copy_value(from, e, to, true);
+    int rc = pool_of_key(from) == pool_of_key(to) ? copy_value(from, e, to, true)
+                                                  : copy_to_pool(from, e, to);
 
     if (rc != 0) return rc;
     e = partition_find(from, STORE_PEEK);
@@ -228,12 +248,54 @@ static void run_select(struct call *call)
     reply_ok(call->reply);
 }
 
+struct swap_sizes {
+    uint8_t dbs[2]; /* The physical databases. */
+    int64_t bytes[2];
+};
+
+static void add_swap_size(void *arg, loom_entry *e)
+{
+    struct swap_sizes *sizes = arg;
+    uint64_t bytes = entry_charge(e) + (entry_is_offloaded(e) ? value_bytes(e) : 0);
+
+    for (int i = 0; i < 2; i++)
+        if (loom_entry_db(e) == sizes->dbs[i]) sizes->bytes[i] += (int64_t)bytes + POOL_KEY_BYTES;
+}
+
+/* pool_can_grow() returns true if a pool can hold this much more, or can evict for it. */
+static bool pool_can_grow(const struct pool *pool, int64_t bytes)
+{
+    return bytes <= 0 || pool->max_bytes == 0 || pool_uses_tier(pool) ||
+           store_partition(pool->store, 0)->parts[pool->index]->evicts == EVICTS_ALL ||
+           pool_usage(pool, 0, store_n_partitions(pool->store)).bytes + bytes <= pool->max_bytes;
+}
+
+/* A limit stays with its database number, so the keys must fit in the other database's pool. */
+static bool swap_fits(struct store *store, uint8_t a, uint8_t b)
+{
+    struct swap_sizes sizes = {.dbs = {store_db(store, a), store_db(store, b)}};
+
+    if (store_pool(store, a) == store_pool(store, b)) return true;
+    for (uint32_t i = 0; i < store_n_partitions(store); i++) {
+        uint64_t cursor = 0;
+
+        do cursor = partition_scan(store_partition(store, i), cursor, add_swap_size, &sizes);
+        while (cursor != 0);
+    }
+    return pool_can_grow(store_pool(store, a), sizes.bytes[1] - sizes.bytes[0]) &&
+           pool_can_grow(store_pool(store, b), sizes.bytes[0] - sizes.bytes[1]);
+}
+
 static void run_swapdb(struct call *call)
 {
     uint8_t a = 0, b = 0;
 
     if (!parse_db(call, 1, "invalid first DB index", &a)) return;
     if (!parse_db(call, 2, "invalid second DB index", &b)) return;
+    if (!swap_fits(call->store, a, b)) {
+        call_failed(call, LOOM_E_NOSPACE);
+        return;
+    }
     store_swap_dbs(call->store, a, b);
     reply_ok(call->reply);
 }

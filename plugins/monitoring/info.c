@@ -35,7 +35,8 @@ static bool is_requested(const struct call *call, enum statistics_section sectio
 void info_run(struct call *call)
 {
     struct text text = {0};
-    struct statistics_reader reader = {.server = server_of(call), .info = &text};
+    struct statistics_reader reader = {
+        .server = server_of(call), .info = &text, .db = call->session->db};
 
     for (enum statistics_section i = 0; i < STATISTICS_SECTIONS; i++) {
         if (!is_requested(call, i)) continue;

@@ -14,6 +14,7 @@
 #include "core/plugin/host.h"
 #include "core/store/compact.h"
 #include "core/store/policy.h"
+#include "core/store/pool.h"
 #include "core/store/waiter.h"
 #include "plugins/monitoring/info.h"
 #include "plugins/monitoring/monitoring.h"
@@ -109,6 +110,26 @@ static void cpu_statistics(struct statistics_reader *f)
               COUNTER("process_cpu_seconds_total", "User and system CPU time of the process."));
 }
 
+/* In a database with its own limit, INFO reports that limit and its policy, because client
+ * libraries check whether their keys can be evicted. */
+static void limit_statistics(struct statistics_reader *f)
+{
+    const struct store *store = f->server->store;
+    const struct pool *pool = store != NULL ? store_pool(store, f->db) : NULL;
+    bool is_own = pool != NULL && pool->index != POOL_SHARED;
+    uint64_t node_bytes = store != NULL ? store_max_memory(store) : 0;
+    char policy[POOL_POLICY_BYTES];
+
+    STATISTIC(f, "maxmemory", is_own ? (uint64_t)METRIC_READ(pool->max_bytes) : node_bytes,
+              .unit = STATISTIC_SIZE);
+    STATISTIC(
+        f, NULL, node_bytes,
+        GAUGE("loomcache_max_bytes", "The memory limit, storage.max_memory. 0 means no limit."));
+    statistics_line(f, "maxmemory_policy:%s",
+                    is_own ? config_policy_for_redis(pool_policy(pool, policy))
+                           : config_redis_policy(f->server->config, policy));
+}
+
 static void memory_statistics(struct statistics_reader *f)
 {
     uint64_t pages = (uint64_t)sysconf(_SC_PHYS_PAGES), page = (uint64_t)sysconf(_SC_PAGESIZE);
@@ -131,11 +152,7 @@ static void memory_statistics(struct statistics_reader *f)
     STATISTIC(f, "allocator_active", m.active);
     STATISTIC(f, "allocator_resident", m.rss);
     STATISTIC(f, "total_system_memory", pages * page, .unit = STATISTIC_SIZE);
-    STATISTIC(
-        f, "maxmemory", sample_store(f->server->store).max_bytes, .unit = STATISTIC_SIZE,
-        GAUGE("loomcache_max_bytes", "The memory limit, storage.max_memory. 0 means no limit."));
-    statistics_line(f, "maxmemory_policy:%s",
-                    config_redis_policy(f->server->config, (char[CONFIG_POLICY_BYTES]){0}));
+    limit_statistics(f);
     statistics_line(f, "allocator_frag_ratio:%.2f", info_ratio(m.arena_spans, m.arena_used));
     STATISTIC(f, "allocator_frag_bytes", m.active - m.used);
     statistics_line(f, "mem_fragmentation_ratio:%.2f", info_ratio(m.rss, m.used));

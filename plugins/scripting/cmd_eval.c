@@ -6,6 +6,7 @@
 #include "core/command/normalize.h"
 #include "core/server/cmd_defs.h"
 #include "core/store/logged.h"
+#include "core/store/pool.h"
 #include "plugins/scripting/functions.h"
 #include "plugins/scripting/scripting.h"
 
@@ -82,10 +83,10 @@ static bool eval_start(struct call *call, struct script *script, uint32_t n_keys
     source->args = source->keys + n_keys;
     source->n_args = call->argc - FIRST_KEY - n_keys;
     options->read_only |= !eval_is_write(call);
-    options->is_full = store_is_full(call->store);
     if (declares_writes && !eval_is_write(call))
         return call_error(call, "Can not execute a script with write flag using *_ro command.");
-    if (declares_writes && options->is_full && !options->allows_oom)
+    if (declares_writes && !options->allows_oom &&
+        pool_is_full(store_pool(call->store, call->session->db)))
         return call_failed(call, LOOM_E_NOSPACE);
     return language_run(script->language, call, source, *options);
 }

@@ -8,6 +8,7 @@
 #include "core/base/mem.h"
 #include "core/command/call.h"
 #include "core/server/cmd_defs.h"
+#include "core/store/pool.h"
 #include "plugins/common/rdb.h"
 #include "plugins/scripting/functions.h"
 #include "plugins/scripting/scripting.h"
@@ -95,7 +96,8 @@ static int staging_commit(struct metadata *c, void *arg)
 
 static bool staging_may_begin(struct call *call)
 {
-    if (!store_is_full(call->store)) return script_cache_is_all_locked(call);
+    if (!pool_is_full(store_pool(call->store, call->session->db)))
+        return script_cache_is_all_locked(call);
     return call_failed(call, LOOM_E_NOSPACE);
 }
 

@@ -212,8 +212,7 @@ static void script_buffers_free(struct script_buffers *buffers)
 
 static void script_run_command(struct call *call)
 {
-    const struct script_options options = {.read_only = !(call->command->flags & COMMAND_WRITE),
-                                           .is_full = store_is_full(call->store)};
+    const struct script_options options = {.read_only = !(call->command->flags & COMMAND_WRITE)};
     struct script_run run;
 
     if (!script_begin(&run, call, call->command->set, options)) return;

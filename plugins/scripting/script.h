@@ -22,7 +22,6 @@
 /* The conditions under which a script runs. */
 struct script_options {
     bool read_only, allows_oom;
-    bool is_full; /* True if memory is full and nothing may be evicted. */
     bool is_function, only_compiles;
 };
 
@@ -42,7 +41,8 @@ struct script_run {
     struct script_options options;
     struct script_buffers *buffers;
     struct unit unit;
-    bool has_written, has_ended;
+    uint32_t written_pools; /* The mask of the pools (pool.h) that the script has written to. */
+    bool has_ended;
     /* The start of the last nested command's error, or empty. It is not in the statistics yet,
      * because it counts only once if the script returns it. */
     char last_error[32];

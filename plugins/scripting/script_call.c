@@ -5,6 +5,7 @@
 #include "core/command/call.h"
 #include "core/command/pending_reply.h"
 #include "core/command/stats.h"
+#include "core/store/pool.h"
 #include "plugins/acl/category.h"
 #include "plugins/scripting/script.h"
 
@@ -131,15 +132,22 @@ static const char *nested_make_keys(struct script_run *run, struct call *call)
 /* ---- running it ------------------------------------------------------------------------------ */
 
 /* nested_prepare() sets (`on`) or restores the partitions' flags around a command. A script that
- * has already written may exceed the memory limit, so that it is not stopped halfway and none of
+ * has already written to a pool may exceed its limit, so that it is not stopped halfway and none of
  * its keys is evicted while it runs. server.transaction_max limits it instead. */
 static void nested_prepare(const struct script_run *run, const struct call *call, bool on)
 {
     for (uint32_t i = 0; i < call->n_keys; i++) {
         struct partition *p = call->keys[i].partition;
 
-        p->borrows = on && (run->has_written || run->options.allows_oom);
+        p->borrows = !on ? 0 : run->options.allows_oom ? UINT32_MAX : run->written_pools;
     }
+}
+
+static bool nested_is_full(const struct script_run *run, const struct call *call)
+{
+    const struct pool *pool = store_pool(call->store, call->session->db);
+
+    return !(run->written_pools & pool->bit) && pool_is_full(pool);
 }
 
 /* nested_answer() replies to commands that the host answers without executing them. It returns true
@@ -157,8 +165,8 @@ static bool nested_answer(struct script_run *run, struct call *call)
         const char *none = nested_is(def, "wait") ? ":0\r\n" : "*2\r\n:0\r\n:0\r\n";
 
         reply_raw(call->reply, none, strlen(none));
-    } else if ((def->flags & COMMAND_GROWS) && run->options.is_full && !run->options.allows_oom &&
-               !run->has_written) {
+    } else if ((def->flags & COMMAND_GROWS) && !run->options.allows_oom &&
+               nested_is_full(run, call)) {
         call_failed(call, LOOM_E_NOSPACE);
     } else {
         return false;
@@ -187,7 +195,8 @@ static void nested_run(struct script_run *run, struct call *call)
 
     if (stop == UNIT_RUNS && (result->failed || x->n_nomem != run->n_nomem)) stop = UNIT_NOMEM;
     if (stop != UNIT_RUNS) script_stop(run, stop);
-    else if ((call->command->flags & COMMAND_WRITE) && *result->at != '-') run->has_written = true;
+    else if ((call->command->flags & COMMAND_WRITE) && *result->at != '-')
+        run->written_pools |= store_pool(call->store, call->session->db)->bit;
 }
 
 /* ---- its reply ------------------------------------------------------------------------------- */

@@ -3,9 +3,11 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/command/session.h"
 #include "core/command/unit.h"
 #include "core/store/dry_run.h"
 #include "core/store/object.h"
+#include "core/store/pool.h"
 #include "plugins/common/collection/rdb_value.h"
 #include "plugins/common/rdb.h"
 #include "plugins/sort/sort.h"
@@ -78,7 +80,10 @@ static bool sort_parse(struct call *call, struct sort *s)
 static bool sort_buffer_fits(struct sort *s, const struct object_buffer *buffer)
 {
     struct call *call = s->source.call;
-    uint64_t max_bytes = s->store == 0 ? 0 : store_max_memory(call->store);
+    uint64_t max_bytes =
+        s->store == 0
+            ? 0
+            : (uint64_t)METRIC_READ(store_pool(call->store, call->session->db)->max_bytes);
 
     if (buffer->failed) return source_fail(&s->source, NULL);
     if (max_bytes != 0 && buffer->bytes > max_bytes) return call_failed(call, LOOM_E_NOSPACE);

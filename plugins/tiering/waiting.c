@@ -6,6 +6,7 @@
 #include "core/command/fetch.h"
 #include "core/command/transaction.h"
 #include "core/server/conn_requests.h"
+#include "core/store/pool.h"
 #include "plugins/tiering/tiering.h"
 
 /* A setback occurs when fetched values are evicted again before the command runs. After this many
@@ -21,7 +22,9 @@ static bool is_exec(const struct call *call)
 
 static bool adds_too_much(const struct call *call)
 {
-    if (!tier_is_behind(call->store)) return false;
+    if (!tier_is_behind(call->store) ||
+        store_pool(call->store, call->session->db)->index != POOL_SHARED)
+        return false;
     if (is_exec(call)) return (transaction_flags(call->session) & COMMAND_GROWS) != 0;
     return !session_in_multi(call->session) && (call->command->flags & COMMAND_GROWS);
 }

@@ -87,7 +87,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     LOOM_ASSERT((rc != 0) == (error.text[0] != '\0'));
     if (rc == 0) LOOM_ASSERT(p->stats.n_items == data[0]);
     LOOM_ASSERT(key_index_verify(&p->keys, p->stats.n_items));
-    LOOM_ASSERT(p->policy->ops.verify(p->policy->self, p->stats.n_items));
+    LOOM_ASSERT(p->shared.policy->ops.verify(p->shared.policy->self, p->stats.n_items));
     if (rc == 0) check_round(store, data[0], size - 1);
     store_close(store);
     return 0;

@@ -1,26 +1,45 @@
 /* This file implements the test helpers that store_kit.h declares. */
 #include "tests/kit/store_kit.h"
 #include "core/store/policy.h"
+#include "core/store/pool.h"
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "core/plugin/registry.h"
 
 const char *const store_kit_policies[] = {"s3fifo", "sieve",  "lru",  "lru_sampled", "lfu",
                                           "fifo",   "random", "none", NULL};
 
-static struct store *open_with(const char *policy, bool only_expiring, const struct store_settings *settings,
-                               struct error *error)
+static int find_policy(const char *name, const struct plugin **ret, struct error *error)
 {
     static struct registry *registry;
-    struct store_policy choice = {.only_expiring = only_expiring};
-    struct error own, *why = error ? error : &own;
     char path[4096];
 
     snprintf(path, sizeof path, "%s/plugins", getenv("LOOM_BUILD_DIR"));
-    if (registry == NULL && registry_create(path, &registry, why) != 0) goto failed;
-    if (registry_find(registry, PLUGIN_EVICTION, policy, &choice.plugin, why) != 0) goto failed;
+    int rc = registry == NULL ? registry_create(path, &registry, error) : 0;
+
+    return rc == 0 ? registry_find(registry, PLUGIN_EVICTION, name, ret, error) : rc;
+}
+
+struct store_policy store_kit_policy(const char *name)
+{
+    struct store_policy choice = {.only_expiring = strncmp(name, "volatile-", 9) == 0};
+    struct error error;
+
+    if (find_policy(name + (choice.only_expiring ? 9 : 0), &choice.plugin, &error) == 0) return choice;
+    fprintf(stderr, "store_kit: %s\n", error.text);
+    abort();
+}
+
+static struct store *open_with(const char *policy, bool only_expiring, const struct store_settings *settings,
+                               struct error *error)
+{
+    struct store_policy choice = {.only_expiring = only_expiring};
+    struct error own, *why = error ? error : &own;
+
+    if (find_policy(policy, &choice.plugin, why) != 0) goto failed;
     struct store *store = store_open(settings, &choice, why);
 
     if (store != NULL) return store;
@@ -46,22 +65,29 @@ bool store_kit_verify(struct store *store)
     for (uint32_t i = 0; i < store_n_partitions(store); i++) {
         struct partition *p = store_partition(store, i);
         size_t n = p->stats.n_items;
+        int64_t n_counted = 0;
 
         partition_lock(p, p->now_ms);
         if (!key_index_verify(&p->keys, n)) {
             fprintf(stderr, "partition %u: the index does not hold its %zu items\n", i, n);
             good = false;
         }
-        if (p->policy->ops.verify != NULL && !p->policy->ops.verify(p->policy->self, n - p->tier.cold.n)) {
-            fprintf(stderr, "partition %u: the policy does not order its %zu items\n", i, n);
+        POOLS_EACH (k, store_pools(store)) {
+            const struct pool_part *part = p->parts[k];
+            size_t n_hot = (size_t)part->items.used - (k == POOL_SHARED ? p->tier.cold.n : 0);
+
+            n_counted += part->items.used;
+            if (part->policy->only_expiring || part->former != NULL) n_hot = part->policy->n_items;
+            if (part->policy->ops.verify == NULL || part->policy->ops.verify(part->policy->self, n_hot)) continue;
+            fprintf(stderr, "partition %u: the policy of pool %u does not order its %zu items\n", i, k, n_hot);
             good = false;
         }
         if (!arena_verify(&p->arena)) {
             fprintf(stderr, "partition %u: the arena's sums are wrong\n", i);
             good = false;
         }
-        if (p->items.used != (int64_t)n) {
-            fprintf(stderr, "partition %u: quota of %ld items, %zu are there\n", i, p->items.used, n);
+        if (n_counted != (int64_t)n) {
+            fprintf(stderr, "partition %u: quota of %ld items, %zu are there\n", i, n_counted, n);
             good = false;
         }
         partition_unlock(p);

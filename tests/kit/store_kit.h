@@ -11,6 +11,8 @@
 struct store *store_kit_open(const char *policy, const struct store_settings *settings, struct error *error);
 /* store_kit_open_expiring() is like store_kit_open(), but the policy evicts only keys with a TTL. */
 struct store *store_kit_open_expiring(const char *policy, const struct store_settings *settings, struct error *error);
+/* store_kit_policy() loads a policy, whose name may begin with "volatile-". It ends the process on failure. */
+struct store_policy store_kit_policy(const char *name);
 
 /* This NULL-terminated array names the bundled eviction policies. */
 extern const char *const store_kit_policies[];

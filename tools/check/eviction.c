@@ -141,7 +141,7 @@ static void step_claims(struct model *m)
 
     partition_lock(m->p, m->now_ms);
     while (n < n_wanted && n < m->p->stats.n_items &&
-           (claims[n] = partition_claim(m->p, &request)) != NULL)
+           (claims[n] = partition_claim(&m->p->shared, &request)) != NULL)
         n++;
     while (n > 0) {
         uint64_t i = draw(m, n);
@@ -174,12 +174,13 @@ static void step_swap(struct model *m)
 static void verify_model(struct model *m)
 {
     const struct partition *p = m->p;
-    const struct policy *policy = p->policy;
+    const struct policy *policy = p->shared.policy;
 
-    if (policy->instance->n_faults > 0 || (p->former != NULL && p->former->instance->n_faults > 0))
+    if (policy->instance->n_faults > 0 ||
+        (p->shared.former != NULL && p->shared.former->instance->n_faults > 0))
         m->fault =
             "evict() returned an entry that the policy does not hold, or that is already claimed";
-    else if (p->former == NULL && policy->ops.verify != NULL &&
+    else if (p->shared.former == NULL && policy->ops.verify != NULL &&
              !policy->ops.verify(policy->self, policy->n_items))
         m->fault = "verify() returned false";
 }
@@ -193,7 +194,7 @@ static int run_model(struct model *m, bool claims, struct error *error)
     m->p = store_partition(m->store, 0);
     m->now_ms = CONFORMANCE_NOW_MS;
     random_seed(&m->random, 1);
-    if (m->weighs) size_sum_begin(m->p->policy);
+    if (m->weighs) size_sum_begin(m->p->shared.policy);
     for (i = 0; i < m->subject->n_steps / (m->weighs ? 4 : 1) && m->fault == NULL;
          i++, m->now_ms++) {
         if (m->fails && draw(m, 64) == 0) mem_fail_at(1 + draw(m, 3));
@@ -204,7 +205,7 @@ static int run_model(struct model *m, bool claims, struct error *error)
             store_set_limits(m->store, 0, 1 + draw(m, draw(m, 8) ? KEYS / 2 : 20));
         if (m->swaps && draw(m, 4096) == 0) step_swap(m);
         if (draw(m, 64) == 0) store_swap_step(m->store, 0, m->now_ms);
-        if (i % VERIFY_EVERY == 0 || m->p->policy->n_faults > 0) verify_model(m);
+        if (i % VERIFY_EVERY == 0 || m->p->shared.policy->n_faults > 0) verify_model(m);
     }
     mem_fail_at(0);
     if (m->weighs && m->fault == NULL) size_sum_end(m);

@@ -68,7 +68,10 @@ static int status_read(struct link *link, struct status *s, struct error *error)
     s->uptime_s = number(info, "uptime_in_seconds");
     s->items = items_of(info);
     s->used_bytes = number(info, "used_memory_dataset");
-    s->limit_bytes = number(info, "maxmemory");
+    /* If database 0 has a limit of its own, maxmemory is that limit. */
+    bool is_divided = link_info_field(info, "node_max_memory").bytes != 0;
+
+    s->limit_bytes = number(info, is_divided ? "node_max_memory" : "maxmemory");
     s->rss_bytes = number(info, "used_memory_rss");
     s->hits = number(info, "keyspace_hits");
     s->misses = number(info, "keyspace_misses");

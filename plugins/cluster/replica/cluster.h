@@ -302,4 +302,12 @@ int cluster_recover_unsafe(struct cluster *cluster, bool partial, struct error *
  * returns 0 or the shutdown times out. */
 uint32_t cluster_transfer_all(struct cluster *cluster, uint64_t now_ms);
 
+/* cluster_pool_difference() returns the number of reachable nodes whose [database.N] sections
+ * differ from this node's. It describes the first difference, for CLUSTER_DIFFERENCE_FORMAT.
+ * [any-thread] */
+#define CLUSTER_DIFFERENCE_BYTES 360u
+#define CLUSTER_DIFFERENCE_FORMAT                                                                  \
+    "database limits differ: %s. Give all nodes the same [database.N] sections"
+uint32_t cluster_pool_difference(struct cluster *c, char ret[CLUSTER_DIFFERENCE_BYTES]);
+
 #endif

@@ -11,7 +11,16 @@
  * that is unreachable or has sent no recent report does not count. Older releases ignore the
  * message and send none. Bytes after the last group are ignored.
  *
- * Thread: The cluster thread. */
+ * A node on which a database has a limit of its own sends one report for each pool (pool.h)
+ * instead. The fields of the report above follow these, from `flags` on:
+ *
+ *   LINK_RECONCILE  u8 RECONCILE_POOL_LEVELS | u8 version (1) | u8 pool | u32 mask of all pools |
+ *                   u8 n | n bytes of the policy's name
+ *
+ * The levels of the shared pool count only between nodes that have the same pools. A node that
+ * lacks a pool would otherwise evict that database's keys to fit into the other node's remainder.
+ *
+ * Thread: The cluster thread, unless marked otherwise. */
 #ifndef PLUGINS_CLUSTER_REPLICA_MEMBERSHIP_LEVEL_REPORT_H
 #define PLUGINS_CLUSTER_REPLICA_MEMBERSHIP_LEVEL_REPORT_H
 
@@ -26,5 +35,7 @@ uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms);
 /* level_report_receive() stores a peer's report. It ignores a malformed one. */
 void level_report_receive(struct cluster *c, const struct peer *peer, struct unpack *u,
                           uint64_t now_ms);
+void level_report_receive_pool(struct cluster *c, const struct peer *peer, struct unpack *u,
+                               uint64_t now_ms);
 
 #endif

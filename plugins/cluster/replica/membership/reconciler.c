@@ -222,6 +222,7 @@ void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, 
         return;
     case RECONCILE_REPORT: receive_report(c, u, now_ms); return;
     case RECONCILE_LEVELS: level_report_receive(c, peer, u, now_ms); return;
+    case RECONCILE_POOL_LEVELS: level_report_receive_pool(c, peer, u, now_ms); return;
     case RECONCILE_DRAIN: set_drained(c, unpack_u8(u) != 0); return;
     case RECONCILE_DISKS: gossip_receive_disks(peer, u); return;
     case RECONCILE_REBALANCE: METRIC_SET(c->reconciler->rebalance, 1); return;

@@ -40,6 +40,7 @@ enum reconciler_kind {
     RECONCILE_BARRIER,
     RECONCILE_BARRIER_REPLY,
     RECONCILE_LEVELS = 16,
+    RECONCILE_POOL_LEVELS,
     RECONCILE_DISKS = 32 /* See gossip.c. */
 };
 

@@ -1,5 +1,6 @@
 /* This file maintains the queue of a group's unresolved write batches (see group.h). */
 #include "plugins/wal/replica/group/group.h"
+#include "plugins/wal/replica/group/share.h"
 
 #include "core/base/mem.h"
 #include "core/base/stall.h"
@@ -29,6 +30,22 @@ bool group_has_capacity(const struct group *group)
            (part != 0 && part < UNRESOLVED_BYTES_MAX ? part : UNRESOLVED_BYTES_MAX);
 }
 
+/* copy_share() copies the group's share for a batch that is being opened. It returns the mask of
+ * the pools in which the share replaces the node's limit. */
+static uint32_t copy_share(struct group *group)
+{
+    const struct group_share *share = &group->share;
+    uint32_t replaced = 0;
+
+    group->open_share.limited = share->limited;
+    group->open_share.pools = share->pools;
+    POOLS_EACH (i, share->limited) group->open_share.of[i] = share->of[i];
+    if (!share->is_one_of_many) return 0;
+    POOLS_EACH (i, share_current_pools(group, share) & (share->limited | 1u << POOL_SHARED))
+        if (pool_evicts(store_pool_at(group->replica->store, i))) replaced |= 1u << i;
+    return replaced;
+}
+
 bool group_open_batch(struct submit_queue *queue, struct group *group)
 {
     struct replica *r = group->replica;
@@ -51,11 +68,10 @@ bool group_open_batch(struct submit_queue *queue, struct group *group)
     fx->first_partition = group->first_partition;
     fx->n_partitions = r->cluster != NULL ? group->n_partitions : store_n_partitions(r->store);
     fx->logs_events = r->cluster != NULL;
-    fx->ignores_limit = group->share.is_one_of_many && store_evicts(r->store);
+    fx->ignores_limit = r->cluster != NULL ? copy_share(group) : 0;
     log_entry_begin(fx, &batch->epochs);
     batch->head_bytes = fx->redo.bytes;
     group->open = batch;
-    group->open_share = group->share;
     if (!fx->has_failed) return true;
     group_close_batch(group);
     return false;

@@ -43,7 +43,7 @@ void housekeeping_execute(struct group *group, uint32_t budget_us)
     }
     size_t before = fx->redo.bytes;
 
-    if (group->open_share.is_limited) share_trim(group, 1 + budget_us * KEYS_PER_US);
+    if (group->open_share.limited != 0) share_trim(group, 1 + budget_us * KEYS_PER_US);
     store_finish_write(fx->store, batch->start_ms);
     effects_current = NULL;
     METRIC_SET(group->housekeeping_is_behind,

@@ -110,9 +110,10 @@ static void execute_write(struct submit_queue *queue, struct group *group, struc
 
     if (upload != NULL) upload->next = batch->uploads, batch->uploads = upload;
     effects_current = fx;
+    fx->grown_dbs = 0;
     request_execute(queue, request, upload, batch->start_ms);
-    bool fits =
-        !group->open_share.is_limited || share_enforce(group, fx->added_bytes - before.added_bytes);
+    bool fits = group->open_share.limited == 0 ||
+                share_enforce(group, fx->added_bytes - before.added_bytes);
     bool has_undo = fx->n_losses == before.n_losses;
     bool is_too_large = fx->has_failed || (has_undo && unit_log_is_full(fx));
 

@@ -51,11 +51,14 @@ struct levels {
 
 /* This is a group's share of its members' limits (group/share.h). The group's lock protects it. */
 struct group_share {
-    bool is_limited; /* True if any of the levels applies. */
+    uint32_t limited; /* The mask of the pools (pool.h) in which any of the levels applies. */
+    uint32_t pools;   /* The pools that were in use when the shared pool's levels were computed. */
     /* True in a cluster with several groups, where a group never evicts for the node's excess. */
     bool is_one_of_many;
-    struct levels levels;
-    int64_t noted_bytes, noted_items; /* The size that share_note_change() last noted. */
+    struct pool_share {
+        struct levels levels;
+        int64_t noted_bytes, noted_items; /* The size that share_note_change() last noted. */
+    } of[STORE_POOLS];
 };
 
 /* This struct says which thread may change a group's data (group/worker.h). */

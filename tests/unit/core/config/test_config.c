@@ -553,7 +553,7 @@ Test(config, describe_names_everything)
                  "{\"type\":\"option\",\"section\":\"%s\",\"key\":\"%s\","
                  "\"default\":\"%s\"",
                  def->section, def->option.key, def->option.preset);
-        cr_expect(strstr(output, want) != NULL, "%s", want);
+        cr_expect(def->is_repeated == (strstr(output, want) == NULL), "%s", want);
     }
     cr_expect(strstr(output, "\"accepts\":\"none or lz4\"") != NULL);
     cr_expect(strstr(output, "\"accepts\":\"a power of two from 1 to 256\"") != NULL);

@@ -83,7 +83,8 @@ static void expect_key(const char *section, const struct loom_option *option)
 
 Test(config_file, has_every_key_of_the_core_with_default_and_help)
 {
-    for (size_t i = 0; def_at(i) != NULL; i++) expect_key(def_at(i)->section, &def_at(i)->option);
+    for (size_t i = 0; def_at(i) != NULL; i++)
+        if (!def_at(i)->is_repeated) expect_key(def_at(i)->section, &def_at(i)->option);
 }
 
 static void section_of(const struct plugin *plugin, char *ret, size_t bytes)

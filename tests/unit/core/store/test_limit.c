@@ -21,18 +21,18 @@
 
 static void check_books(const struct store *store)
 {
-    int64_t bytes = store->pool_bytes, items = store->pool_items;
+    int64_t bytes = store->pools[POOL_SHARED].free_bytes, items = store->pools[POOL_SHARED].free_items;
 
     for (uint32_t i = 0; i < store->n_partitions; i++) {
         const struct partition *p = &store->partitions[i];
 
-        cr_assert_geq(p->bytes.used, 0);
+        cr_assert_geq(p->shared.bytes.used, 0);
         cr_assert_geq(p->entry_bytes, 0);
-        cr_assert_leq(p->entry_bytes, p->bytes.used);
-        cr_assert_eq(p->items.used, (int64_t)p->stats.n_items);
-        cr_assert_eq((uint64_t)p->bytes.used, p->stats.used_bytes);
-        bytes += p->bytes.granted;
-        items += p->items.granted;
+        cr_assert_leq(p->entry_bytes, p->shared.bytes.used);
+        cr_assert_eq(p->shared.items.used, (int64_t)p->stats.n_items);
+        cr_assert_eq((uint64_t)p->shared.bytes.used, p->stats.used_bytes);
+        bytes += p->shared.bytes.granted;
+        items += p->shared.items.granted;
     }
     if (store->max_memory != 0)
         cr_assert_eq(bytes, store->max_memory, "pool and allowances are %ld of %ld bytes", (long)bytes,

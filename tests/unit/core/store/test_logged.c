@@ -157,7 +157,7 @@ Test(logged, the_writer_evicts_evenly_for_a_lower_limit)
         writer_end(&fx);
     }
     for (uint32_t i = 0; i < 4; i++) {
-        int64_t left = store->partitions[i].items.used;
+        int64_t left = store->partitions[i].shared.items.used;
 
         cr_expect(left > 0 && left < 260, "partition %u keeps %ld", i, (long)left);
     }

@@ -182,7 +182,7 @@ static void swap_to(struct twins *t, const char *name, bool only_expiring)
     struct store_policy choice = {.only_expiring = only_expiring};
 
     partition_lock(store->partitions, 0);
-    struct registry *registry = store->partitions[0].policy->instance->plugin->registry;
+    struct registry *registry = store->partitions[0].shared.policy->instance->plugin->registry;
 
     partition_unlock(store->partitions);
     cr_assert_eq(registry_find(registry, PLUGIN_EVICTION, name, &choice.plugin, NULL), 0);

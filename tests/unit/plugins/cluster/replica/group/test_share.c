@@ -1,7 +1,9 @@
 /* These tests fill clusters that have more nodes than replicas. No node may exceed its limit, and no group may be
  * emptied for another. */
+#include "core/store/pool.h"
 #include "plugins/wal/replica/group/share.h"
 #include "tests/kit/scratch.h"
+#include "tests/kit/store_kit.h"
 #include "tests/unit/plugins/cluster/replica/cluster_client.h"
 
 #define LIMIT (512 << 10)
@@ -12,6 +14,7 @@
 TestSuite(share, .init = scratch_open, .fini = scratch_close);
 
 static struct kit kit;
+static uint8_t filled_db; /* The database that fill() writes to. */
 
 static void open_nodes(uint32_t n, struct kit_setup setup)
 {
@@ -103,6 +106,7 @@ static struct outcome fill(const char *prefix, uint32_t n, const char *options)
             if (leading(group_of_key(key)) == NULL) continue;
             snprintf(line, sizeof line, "SET %s %0*d %s", key, VALUE_BYTES, 0, options);
             begin(&kit.nodes[0], &clients[n_sent]);
+            clients[n_sent].session.db = filled_db;
             say(&clients[n_sent++], line);
         }
         for (uint32_t i = 0; i < n_sent; i++) {
@@ -317,4 +321,100 @@ Test(share, no_node_is_ready_when_the_only_data_group_has_lost_its_majority)
         cr_expect(!view.ready, "%s is ready", kit.nodes[i].name);
     }
     finish();
+}
+
+/* ---- databases with their own limits --------------------------------------------------------- */
+
+enum { QUEUE_DB = 1, CACHE_DB = 2 };
+
+/* divide() gives a node a queue database that never evicts, and a cache database. */
+static void divide(const struct kit_node *node, uint64_t queue_bytes)
+{
+    const struct store_policy none = store_kit_policy("none"), lru = store_kit_policy("lru");
+
+    cr_assert_eq(pool_set_policy(store_pool_at(node->store, QUEUE_DB + 1), &none, NULL), 0);
+    cr_assert_eq(pool_set_policy(store_pool_at(node->store, CACHE_DB + 1), &lru, NULL), 0);
+    store_set_pools(node->store, 4 * LIMIT, (uint64_t[STORE_DBS]){[QUEUE_DB] = queue_bytes, [CACHE_DB] = LIMIT});
+}
+
+static struct outcome fill_db(uint8_t db, const char *prefix, uint32_t n)
+{
+    filled_db = db;
+    return fill(prefix, n, "");
+}
+
+/* fullest_in() returns the highest usage of a database's pool on any node, in percent of its limit. */
+static int64_t fullest_in(uint8_t db)
+{
+    int64_t most = 0;
+
+    for (const struct kit_node *node = kit.nodes; node < kit.nodes + kit.n; node++) {
+        const struct pool *pool = store_pool(node->store, db);
+        int64_t percent = pool_usage(pool, 0, 16).bytes * 100 / pool->max_bytes;
+
+        if (percent > most) most = percent;
+    }
+    return most;
+}
+
+/* copies_in() counts the keys of a database on all nodes. */
+static uint64_t copies_in(uint8_t db)
+{
+    uint64_t n = 0;
+
+    for (uint32_t i = 0; i < kit.n; i++) n += store_db_items(kit.nodes[i].store, db, NULL);
+    return n;
+}
+
+Test(share, each_database_stays_within_its_own_limit_on_every_node)
+{
+    start_five((struct kit_setup){.max_memory = 4 * LIMIT});
+    for (uint32_t i = 0; i < kit.n; i++) divide(&kit.nodes[i], LIMIT);
+    kit_run(&kit, 500);
+
+    /* The keys of one group may fill the whole limit of their database. */
+    uint32_t n_queued = 1300 - fill_db(QUEUE_DB, "{queue}", 1300).n_refused;
+
+    cr_assert(n_queued > 1000 && n_queued < 1300, "%u keys were accepted", n_queued);
+    cr_assert_eq(fill_db(CACHE_DB, "cached", 3000).n_refused, 0);
+    cr_assert_eq(fill_db(0, "other", 5000).n_refused, 0);
+    cr_assert_eq(copies_in(QUEUE_DB), 3 * n_queued);
+    for (uint8_t db = 0; db <= CACHE_DB; db++)
+        cr_assert(fullest_in(db) >= 90 && fullest_in(db) <= 100, "database %u: %ld %%", db, fullest_in(db));
+
+    /* A database that is over its limit refuses only its own writes. */
+    uint64_t n_cached = copies_in(CACHE_DB);
+
+    for (uint32_t i = 1; i < kit.n; i++) divide(&kit.nodes[i], LIMIT / 2);
+    kit_run(&kit, 500);
+    cr_assert_eq(fill_db(QUEUE_DB, "{queue}more", 50).n_refused, 50);
+    cr_assert_eq(copies_in(CACHE_DB), n_cached);
+    cr_assert_eq(fill_db(CACHE_DB, "{queue}cached", 50).n_refused, 0);
+    cr_assert_eq(copies_in(QUEUE_DB), 3 * n_queued);
+    kit_close(&kit);
+}
+
+Test(share, a_leader_without_the_sections_does_not_evict_for_a_member_that_has_them)
+{
+    char text[CLUSTER_DIFFERENCE_BYTES];
+
+    open_nodes(3, (struct kit_setup){.max_memory = 4 * LIMIT});
+    start_nodes();
+    cr_assert_eq(cluster_pool_difference(kit.nodes[0].cluster, text), 0);
+    divide(&kit.nodes[2], 3 * LIMIT - LIMIT / 16);
+    kit_run(&kit, 500);
+    cr_assert_eq(fill_db(QUEUE_DB, "job", 2800).n_refused, 0);
+    cr_assert_eq(copies_in(QUEUE_DB), 3 * 2800);
+    cr_assert_eq(cluster_pool_difference(kit.nodes[0].cluster, text), 1);
+    cr_assert(strstr(text, "database 1 has no limit of its own on this node, but one on node ") == text, "%s", text);
+    cr_assert_eq(cluster_pool_difference(kit.nodes[2].cluster, text), 2);
+
+    for (uint32_t i = 0; i < 2; i++) divide(&kit.nodes[i], LIMIT);
+    kit_run(&kit, 500);
+    cr_assert_eq(cluster_pool_difference(kit.nodes[0].cluster, text), 1);
+    cr_assert(strstr(text, "524288 and policy none on this node, but max_memory 1540096 and") != NULL, "%s", text);
+    divide(&kit.nodes[2], LIMIT);
+    kit_run(&kit, 500);
+    for (uint32_t i = 0; i < kit.n; i++) cr_assert_eq(cluster_pool_difference(kit.nodes[i].cluster, text), 0);
+    kit_close(&kit);
 }

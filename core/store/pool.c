@@ -1,0 +1,50 @@
+/* This file finds pools and reads their figures (see pool.h). limit.c enforces their limits, and
+ * store.c moves databases between them. */
+#include <stdio.h>
+
+#include "core/store/store_private.h"
+
+uint32_t store_pools(const struct store *store)
+{
+    return __atomic_load_n(&store->own_pools, __ATOMIC_ACQUIRE) | 1u << POOL_SHARED;
+}
+
+struct pool *store_pool_at(const struct store *store, uint32_t index)
+{
+    return (struct pool *)(uintptr_t)&store->pools[index];
+}
+
+struct pool *store_pool(const struct store *store, uint8_t db)
+{
+    return __atomic_load_n(&store->pool_of[db], __ATOMIC_ACQUIRE);
+}
+
+const char *pool_policy(const struct pool *pool, char ret[POOL_POLICY_BYTES])
+{
+    snprintf(ret, POOL_POLICY_BYTES, "%s%s", METRIC_READ(pool->only_expiring) ? "volatile-" : "",
+             __atomic_load_n(&pool->plugin, __ATOMIC_ACQUIRE)->name);
+    return ret;
+}
+
+struct pool_usage pool_usage(const struct pool *pool, uint32_t first, uint32_t n)
+{
+    struct pool_usage sum = {0};
+
+    for (uint32_t i = first; i < first + n; i++) {
+        const struct pool_part *part = pool_part_at(pool, i);
+
+        sum.bytes += METRIC_READ(part->bytes.used);
+        sum.items += METRIC_READ(part->items.used);
+        sum.evictions += METRIC_READ(part->evictions);
+        sum.oom += METRIC_READ(part->oom);
+    }
+    return sum;
+}
+
+int64_t pools_free_bytes(const struct store *store)
+{
+    int64_t sum = 0;
+
+    POOLS_EACH (i, store_pools(store)) sum += METRIC_READ(store->pools[i].free_bytes);
+    return sum;
+}
