@@ -1,5 +1,5 @@
-/* This file delivers key events, changes and reads to the store's observers (see
- * observer.h). */
+/* This file delivers key events, changes and reads to the store's observers (see observer.h),
+ * and describes the operations that are sampled. */
 #include "core/store/observer.h"
 
 #include <string.h>
@@ -133,4 +133,41 @@ void partition_record_read(const struct store_key *key, bool is_miss)
     else if (policy != NULL && policy->ops.missed_late != NULL)
         SLOW_POLICY_CALL(policy->ops.missed_late(policy->self, e, key->key.hash));
     else policy_miss(p, key->key.hash);
+}
+
+/* ---- samples (sample.h) ---------------------------------------------------------------------- */
+
+void sample_deliver(struct partition *p, const struct loom_key *key, const loom_entry *e,
+                    enum sample_kind kind, bool is_reported)
+{
+    const struct sample sample = {.partition = p,
+                                  .key = slice_of(key->at, key->bytes),
+                                  .hash = key->hash,
+                                  .entry = e,
+                                  .charged_bytes = e != NULL ? entry_charge(e) : 0,
+                                  .expires_ms = e != NULL ? loom_entry_expires_ms(e) : 0,
+                                  .kind = kind,
+                                  .db = store_db_logical(p->store, key->db),
+                                  .is_reported = is_reported,
+                                  .is_applied = p->applies && kind > SAMPLE_MISS};
+
+    sample_dispatch(p, &sample);
+}
+
+void sample_removal(struct partition *p, const loom_entry *e, uint64_t hash, enum sample_kind kind)
+{
+    if (kind == SAMPLE_DELETE ? !sample_is_due(p, hash) : hash >= p->sample_below) return;
+    const struct loom_key key = {loom_entry_key(e), hash, e->key_bytes, loom_entry_db(e)};
+
+    sample_deliver(p, &key, e, kind, false);
+}
+
+/* The hash 0 is below every threshold. */
+void sample_clear(struct partition *p, int db)
+{
+    uint8_t logical = db < 0 ? SAMPLE_ALL_DBS : store_db_logical(p->store, (uint8_t)db);
+
+    sample_dispatch(
+        p, &(struct sample){
+               .partition = p, .kind = SAMPLE_CLEAR, .db = logical, .is_applied = p->applies});
 }

@@ -1,4 +1,4 @@
-/* This file delivers samples of the operations on keys (see sample.h). */
+/* This file selects the operations that each sampler receives (see sample.h). */
 #include "core/store/sample.h"
 
 #include "core/store/store_private.h"
@@ -53,56 +53,22 @@ void store_set_sampler(struct store *store, const struct sampler *sampler, uint6
 
         stall_lock(&p->lock);
         set_in_partition(p, (struct sampler_slot){sampler, hash_below, one_in, 0});
-        partition_unlock(p);
+        pthread_mutex_unlock(&p->lock);
     }
 }
 
-void sample_deliver(struct partition *p, const struct loom_key *key, const loom_entry *e,
-                    enum sample_kind kind, bool is_reported)
+void sample_dispatch(struct partition *p, const struct sample *sample)
 {
-    const struct sample sample = {.partition = p,
-                                  .key = slice_of(key->at, key->bytes),
-                                  .hash = key->hash,
-                                  .entry = e,
-                                  .charged_bytes = e != NULL ? entry_charge(e) : 0,
-                                  .expires_ms = e != NULL ? loom_entry_expires_ms(e) : 0,
-                                  .kind = kind,
-                                  .db = store_db_logical(p->store, key->db),
-                                  .is_reported = is_reported,
-                                  .is_applied = p->applies && kind > SAMPLE_MISS};
-    bool has_ended = kind <= SAMPLE_DELETE && p->sample_countdown == 0;
+    bool has_ended = sample->kind <= SAMPLE_DELETE && p->sample_countdown == 0;
 
     for (uint32_t i = 0; i < STORE_SAMPLERS_MAX; i++) {
         struct sampler_slot *slot = &p->sampling.slots[i];
 
-        if (key->hash < slot->hash_below)
-            slot->sampler->sampled(slot->sampler->arg, &sample, false);
+        if (sample->hash < slot->hash_below)
+            slot->sampler->sampled(slot->sampler->arg, sample, false);
         if (!has_ended || slot->one_in == 0 || slot->gap != 0) continue;
         slot->gap = draw_gap(&p->sampling, slot->one_in);
-        slot->sampler->sampled(slot->sampler->arg, &sample, true);
+        slot->sampler->sampled(slot->sampler->arg, sample, true);
     }
     if (has_ended) start_countdown(p);
-}
-
-void sample_removal(struct partition *p, const loom_entry *e, uint64_t hash, enum sample_kind kind)
-{
-    if (kind == SAMPLE_DELETE ? !sample_is_due(p, hash) : hash >= p->sample_below) return;
-    const struct loom_key key = {loom_entry_key(e), hash, e->key_bytes, loom_entry_db(e)};
-
-    sample_deliver(p, &key, e, kind, false);
-}
-
-void sample_clear(struct partition *p, int db)
-{
-    const struct sample sample = {.partition = p,
-                                  .kind = SAMPLE_CLEAR,
-                                  .db = db < 0 ? SAMPLE_ALL_DBS
-                                               : store_db_logical(p->store, (uint8_t)db),
-                                  .is_applied = p->applies};
-
-    for (uint32_t i = 0; i < STORE_SAMPLERS_MAX; i++) {
-        const struct sampler_slot *slot = &p->sampling.slots[i];
-
-        if (slot->hash_below != 0) slot->sampler->sampled(slot->sampler->arg, &sample, false);
-    }
 }

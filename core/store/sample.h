@@ -75,7 +75,9 @@ static inline bool sample_is_due(struct partition *p, uint64_t hash)
     return __builtin_expect(--p->sample_countdown == 0, 0) ||
            __builtin_expect(hash < p->sample_below, 0);
 }
-/* sample_deliver() passes an operation to the samplers that have selected it. */
+/* sample_dispatch() passes a sample to the samplers that have selected it. sample_deliver() first
+ * builds the sample. */
+void sample_dispatch(struct partition *p, const struct sample *sample);
 void sample_deliver(struct partition *p, const struct loom_key *key, const loom_entry *e,
                     enum sample_kind kind, bool is_reported);
 /* sample_write() samples a write to the key, which has the entry e. */
