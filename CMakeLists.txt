@@ -75,6 +75,13 @@ loom_manifest(loom_manifest)
 loom_bundled_directories(bundled_plugins)
 add_dependencies(loomcache ${bundled_plugins})
 
+# This benchmark is also built only on request.
+if(EXISTS ${PROJECT_SOURCE_DIR}/tests/bench/advisor_replay.c)
+    add_executable(advisor_replay EXCLUDE_FROM_ALL tests/bench/advisor_replay.c)
+    target_link_libraries(advisor_replay PRIVATE
+        $<LINK_GROUP:RESCAN,loom_advisor,loom_manifest,loom_core>)
+endif()
+
 if(BUILD_TESTING OR LOOM_FUZZ)
     add_subdirectory(tests)
 endif()

@@ -68,11 +68,13 @@ bench: build | setup-dev
 	@tests/bench/run build/release $(ARGS)
 
 ## bench-policies  Measure each eviction policy (miss ratio, CPU, memory), the longest pause
-##                 during a policy change, and the overhead of the plugin API.
+##                 during a policy change, the overhead of the plugin API, the advisor's error
+##                 and the results of eviction.policy = auto.
 bench-policies: build | setup-dev
 	@scripts/setup bench
-	@cmake --build build/release --target policy_cost policy_misses
+	@cmake --build build/release --target policy_cost policy_misses advisor_replay
 	@scripts/policy-table build/release
+	@tests/bench/advisor build/release
 	@build/release/policy_cost build/release
 	@tests/bench/policy_instructions build/release
 	@tests/bench/policies build/release

@@ -6,11 +6,13 @@ add_library(loom_ctl STATIC ${sources}) # The unit tests link this library too.
 target_link_libraries(loom_ctl PUBLIC loom_flags loom_libraries
                       PRIVATE PkgConfig::HIREDIS loom_hardening)
 set_target_properties(loom_ctl PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED})
-loom_program(loomctl loomctl/main.c LIBS loom_ctl loom_wal loom_audit loom_tls loom_common)
+loom_program(loomctl loomctl/main.c
+             LIBS loom_ctl loom_advisor loom_wal loom_audit loom_tls loom_common)
 
 file(GLOB sources CONFIGURE_DEPENDS check/*.c)
 loom_program(loomcache-check ${sources}
-             LIBS loom_keyspace loom_scripting loom_acl loom_wal loom_common loom_manifest)
+             LIBS loom_advisor loom_keyspace loom_scripting loom_acl loom_wal loom_common
+                  loom_manifest)
 
 # The build itself runs loomcache-stamp, so it is built without sanitizers. Some sanitizers need a
 # special launcher.

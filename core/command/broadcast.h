@@ -26,6 +26,7 @@ enum broadcast_topic {
     BROADCAST_USERS,
     BROADCAST_SLOW, /* A leader is executing a slow command. */
     BROADCAST_MONITOR,
+    BROADCAST_ESTIMATES, /* A leader describes the miss ratios of its groups. */
     BROADCAST_TOPICS
 };
 

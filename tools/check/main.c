@@ -12,6 +12,7 @@
 
 #include "core/plugin/attribution.h"
 #include "tools/check/conformance.h"
+#include "tools/check/trace_replay.h"
 
 #define STEPS 2000000u
 #define QUICK_STEPS 20000u
@@ -23,11 +24,15 @@
 static const char usage[] =
     "usage: loomcache-check [--quick] [--steps N] [--only KIND.NAME] [--path DIRECTORIES]\n"
     "                       FILE [KEY=VALUE ...]\n"
+    "       loomcache-check --trace TRACE [--only KIND.NAME] [--path DIRECTORIES]\n"
+    "                       [FILE [KEY=VALUE ...]]\n"
     "Checks that each plugin in FILE follows the rules of its kind. The output is in TAP format.\n"
     "  --quick   run only the short checks that a node runs before it swaps a plugin\n"
     "  --steps   number of random operations in each check (default 2000000)\n"
     "  --only    check only the plugin with this kind and name\n"
     "  --path    directories of the bundled plugins, if they are not in the default location\n"
+    "  --trace   instead of checking, replay a file from loomctl trace, and print the miss ratios\n"
+    "            of the eviction policies in FILE and of the bundled ones\n"
     "Set plugin options with KEY=VALUE, or with the variables LOOMCACHE_<KIND>_<NAME>_<KEY>.\n"
     "A storage backend runs in a temporary directory under TMPDIR, and relative paths start "
     "there.\n"
@@ -36,7 +41,7 @@ static const char usage[] =
 struct arguments {
     bool is_quick;
     uint64_t n_steps;
-    const char *only, *file;
+    const char *only, *file, *trace;
     char path[OPTION_TEXT_MAX];
     char **settings;
 };
@@ -48,11 +53,12 @@ static bool parse_arguments(char **argv, struct arguments *ret)
         if (strcmp(*argv, "--quick") == 0) ret->is_quick = true;
         else if (argv[1] == NULL) return false;
         else if (strcmp(*argv, "--only") == 0) ret->only = *++argv;
+        else if (strcmp(*argv, "--trace") == 0) ret->trace = *++argv;
         else if (strcmp(*argv, "--steps") == 0) ret->n_steps = strtoull(*++argv, NULL, 10);
         else if (strcmp(*argv, "--path") == 0) snprintf(ret->path, sizeof ret->path, "%s", *++argv);
         else return false;
     }
-    if ((ret->file = *argv) == NULL) return false;
+    if ((ret->file = *argv) == NULL) return ret->trace != NULL;
     if (ret->n_steps == 0) ret->n_steps = ret->is_quick ? QUICK_STEPS : STEPS;
     for (ret->settings = ++argv; *argv != NULL; argv++)
         if (strchr(*argv, '=') == NULL) return false;
@@ -200,6 +206,43 @@ static void run_checks(const struct plugin *plugin, const struct arguments *args
         }
 }
 
+/* ---- replaying a trace ----------------------------------------------------------------------- */
+
+/* add_own_policies() adds the selected eviction policies of the file to the empty list. */
+static int add_own_policies(const struct arguments *args, const char *file, struct candidates *list,
+                            struct error *error)
+{
+    struct option_setting settings[OPTIONS_MAX];
+    int rc = registry_load(list->registry, file, error);
+
+    for (size_t i = 0; rc == 0 && i < registry_count(list->registry); i++) {
+        const struct plugin *plugin = registry_at(list->registry, i);
+
+        if (plugin->kind != PLUGIN_EVICTION ||
+            (args->only != NULL && strcmp(args->only, plugin->section) != 0))
+            continue;
+        rc = candidates_add(list, plugin->name, NULL, settings,
+                            gather_settings(plugin, args->settings, settings), error);
+    }
+    if (rc == 0 && list->n == 0)
+        return error_set(error, LOOM_E_CONFIG, "%s contains no %s", file,
+                         args->only != NULL ? args->only : "eviction policy");
+    return rc;
+}
+
+static int run_trace(const struct arguments *args, const char *file)
+{
+    struct candidates list;
+    struct error error;
+    int rc = candidates_open(&list, args->path, &error);
+
+    if (rc == 0 && file != NULL) rc = add_own_policies(args, file, &list, &error);
+    if (rc == 0) rc = trace_replay(args->trace, &list, &error);
+    if (rc != 0) fprintf(stderr, "loomcache-check: %s\n", error.text);
+    candidates_close(&list);
+    return rc == 0 ? EXIT_SUCCESS : EXIT_FAILURE;
+}
+
 int main(int argc, char **argv)
 {
     static struct arguments args;
@@ -214,7 +257,9 @@ int main(int argc, char **argv)
         fputs(usage, is_help ? stdout : stderr);
         return is_help ? EXIT_SUCCESS : EXIT_USAGE;
     }
+    if (args.file == NULL) return run_trace(&args, NULL);
     snprintf(file, sizeof file, "%s%s", strchr(args.file, '/') != NULL ? "" : "./", args.file);
+    if (args.trace != NULL) return run_trace(&args, file);
     puts("TAP version 13");
     if (registry_create(args.path, &registry, &error) != 0 ||
         registry_load(registry, file, &error) != 0) {

@@ -47,6 +47,11 @@ static int run_import(struct link *link, const struct ctl_args *args, struct err
 const struct ctl_command ctl_commands[] = {
     ONLINE("status", "", "show the node's memory, hit ratio and load", 0, 0, status_run),
     ONLINE("watch", "[SECONDS]", "show the status every SECONDS (default 2)", 0, 1, status_watch),
+    ONLINE("advise", "", "estimate the misses of other policies and limits, and recommend one", 0,
+           0, advise_run),
+    ONLINE("trace", "FILE [SECONDS]",
+           "record sampled key hashes for SECONDS (default 60), for loomcache-check", 1, 2,
+           trace_run),
     SIMPLE("ping", "", "check that the node responds", 0, "PING", NULL, "PONG"),
     ONLINE("plugins", "", "list the loaded plugins with their options and counters", 0, 0,
            list_plugins),

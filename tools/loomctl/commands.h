@@ -13,6 +13,14 @@ int status_run(struct link *link, const struct ctl_args *args, struct error *err
  * until the count is reached, an error occurs or standard output is closed. */
 int status_watch(struct link *link, const struct ctl_args *args, struct error *error);
 
+/* ---- advise.c, trace.c: the advisor ---------------------------------------------------------- */
+
+/* advise_run() implements `loomctl advise`. Too little traffic is not an error. */
+int advise_run(struct link *link, const struct ctl_args *args, struct error *error);
+/* trace_run() implements `loomctl trace FILE [SECONDS]`. It records on every member of a cluster.
+ * FILE must not exist. A signal ends the recording early, and keeps the file. */
+int trace_run(struct link *link, const struct ctl_args *args, struct error *error);
+
 /* ---- lists.c: commands that print tables ----------------------------------------------------- */
 
 int list_plugins(struct link *link, const struct ctl_args *args, struct error *error);

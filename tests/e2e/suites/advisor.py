@@ -1,0 +1,249 @@
+"""This suite tests the advisor, eviction.policy = auto and traces, on one node and on a cluster.
+
+Most tests read 600 keys in a loop from a cache of 500. LRU then always misses, LIRS misses about a fifth of the reads,
+and twice the memory holds all keys. These differences are far larger than any error of the estimates."""
+import contextlib
+import json
+import pathlib
+import signal
+import struct
+import subprocess
+
+from kit import where
+from kit.cluster import Cluster
+from kit.durable import Durable, ask_all
+from kit.until import until
+
+# The full CPU budget keeps a slow build from pausing the simulations.
+SMALL = {"storage__max_items": 500, "storage__partitions": 4, "eviction__policy": "lru", "advisor__cpu_percent": 100}
+KEYS = [f"secret-name-{i}" for i in range(600)]
+FIXTURES = where.build() / "tests" / "fixtures"
+
+
+def read_loop(reader, writer=None, keys=KEYS):
+    """Reads each key once and writes the missing ones. A cluster may refuse some commands for a moment."""
+    for at in range(0, len(keys), 50):
+        batch = keys[at:at + 50]
+        values = ask_all(reader, [("GET", key) for key in batch])
+        ask_all(writer or reader, [("SET", key, "secret-value") for key, value in zip(batch, values) if value is None])
+
+
+def report(wire, *words):
+    return json.loads(wire.ask("LOOM.ADVISOR", "REPORT", *words))
+
+
+def ratios(advice):
+    return {policy["name"]: policy["miss_ratio"] for policy in advice["policies"]}
+
+
+def info(wire, name):
+    return wire.ask("INFO", "everything").decode().split(f"\n{name}:")[1].split()[0]
+
+
+def shows_the_loop(advice):
+    curve = [point["miss_ratio"] for point in advice["curve"]]
+    return (advice["state"] == "ready" and advice["miss_ratio"] > .8 and ratios(advice)["lirs"] < .5
+            and len(curve) == 5 and curve[0] > .8 and curve[3] < .3)
+
+
+def read_until(condition, what, reader, writer=None):
+    until(lambda: read_loop(reader, writer) or condition(), what, 120)
+
+
+def loomctl(node, *words):
+    return subprocess.run([where.build() / "loomctl", "-p", str(node.port), *map(str, words)], text=True,
+                          capture_output=True, timeout=120)
+
+
+def check(*words):
+    return subprocess.run([where.build() / "loomcache-check", *map(str, words)], text=True, capture_output=True,
+                          timeout=120)
+
+
+def has_advisor_thread(node):
+    for path in pathlib.Path(f"/proc/{node.process.pid}/task").glob("*/comm"):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # Other threads end during startup.
+            if path.read_text() == "advisor\n":
+                return True
+    return False
+
+
+# ---- advice ----------------------------------------------------------------------------------------------------------
+
+
+def check_advice(node):
+    wire = node.wire()
+    assert "not enough traffic" in loomctl(node, "advise").stdout
+    assert report(wire)["recommendation"] is None and not has_advisor_thread(node)
+    plugins = wire.ask("PLUGIN", "LIST")
+    read_until(lambda: shows_the_loop(report(wire)), "the estimates", wire)
+    advice, text = report(wire), loomctl(node, "advise").stdout
+    bundled = {path.stem.removeprefix("eviction_") for path in (where.build() / "plugins").glob("eviction_*.so")}
+    assert set(ratios(advice)) == bundled - {"none"}
+    assert [point["max_items"] for point in advice["curve"]] == [125, 250, 500, 1000, 2000]
+    assert "1000 keys" in text and "in use  ####" in text and "run: loomctl plugin swap eviction" in text, text
+    assert json.loads(loomctl(node, "advise", "--json").stdout)["scope"] == "node"
+    assert node.metrics()['loomcache_advisor_miss_ratio{policy="lru",scale="2"}'] < .4
+    assert 0 < int(info(wire, "advisor_memory")) < 16 << 20 and wire.ask("PLUGIN", "LIST") == plugins
+    assert wire.ask(*advice["recommendation"]["command"].split()) == "OK"
+    assert report(wire)["policy"] == advice["recommendation"]["policy"] != "lru"
+    assert wire.ask("CONFIG", "RESETSTAT") == "OK"
+    until(lambda: report(wire)["state"] == "collecting", "the reset")
+
+
+def test_advice_in_memory(scene):
+    check_advice(scene.node(**SMALL))
+
+
+def test_advice_with_a_wal(scene):
+    check_advice(Durable(scene, persistence__sync="never", **SMALL).start())
+
+
+def test_each_reason_for_no_advice_frees_the_memory(scene):
+    wire = scene.node(**SMALL, storage__max_memory=0).wire()
+    for key, value, usual, state, words in [("advisor.enabled", "false", "true", "disabled", "advisor.enabled"),
+                                            ("eviction.policy", "none", "lru", "disabled", "never evicts"),
+                                            ("storage.max_items", 0, 500, "no_limit", "no memory limit")]:
+        read_until(lambda: info(wire, "advisor_memory") != "0", "the simulations", wire)
+        assert wire.ask("CONFIG", "SET", key, value) == "OK"
+        assert report(wire)["state"] == state and words in report(wire)["message"]
+        until(lambda: info(wire, "advisor_memory") == "0", "the simulations to end")
+        assert wire.ask("CONFIG", "SET", key, usual) == "OK"
+
+
+def test_another_policy_is_simulated_only_if_it_is_listed_and_passes_its_check(scene):
+    wire = scene.node(**SMALL, plugins__load=FIXTURES / "wrong.so").wire()
+    assert "siev" in wire.ask("CONFIG", "SET", "advisor.policies", "siev")
+    assert "never evicts" in wire.ask("CONFIG", "SET", "advisor.policies", "none")
+    assert wire.ask("CONFIG", "SET", "eviction.wrong.how", "nonsense") == "OK"
+    assert "pre-flight check failed" in wire.ask("CONFIG", "SET", "advisor.policies", "wrong")
+    assert wire.ask("CONFIG", "SET", "eviction.wrong.how", "refuse") == "OK"
+    read_until(lambda: report(wire)["state"] == "ready", "the estimates", wire)
+    assert "wrong" not in ratios(report(wire))
+    assert wire.ask("CONFIG", "SET", "advisor.policies", "wrong") == "OK"
+    read_until(lambda: "wrong" in ratios(report(wire)), "the listed policy", wire)
+
+
+# ---- auto ------------------------------------------------------------------------------------------------------------
+
+
+def test_auto_swaps_logs_why_and_keeps_the_interval(scene):
+    node = scene.node(**SMALL)
+    wire = node.wire()
+    assert wire.ask("CONFIG", "SET", "eviction.policy", "auto") == "OK" and info(wire, "eviction_policy") == "lru"
+    assert "needs [advisor] enabled" in wire.ask("CONFIG", "SET", "advisor.enabled", "false")
+    read_until(lambda: report(wire)["nodes"][0]["last_swap"], "the swap", wire)
+    node.wait_log("auto changed the eviction policy: in the simulation of the recent reads")
+    assert report(wire)["auto"] and report(wire)["policy"] != "lru"
+    assert wire.ask("CONFIG", "GET", "eviction.policy")[1] == b"auto"
+
+    for policy in ("lru", "auto"):
+        assert wire.ask("CONFIG", "SET", "eviction.policy", policy) == "OK"
+    n_events = int(info(wire, "advisor_events"))
+    read_until(lambda: int(info(wire, "advisor_events")) > n_events + 40_000, "more evidence", wire)
+    assert info(wire, "advisor_swaps") == "1" and info(wire, "eviction_policy") == "lru"
+    assert wire.ask("CONFIG", "SET", "advisor.swap_interval", 0) == "OK"
+    read_until(lambda: info(wire, "eviction_policy") != "lru", "the second swap", wire)
+
+
+def test_auto_needs_the_plugin(scene):
+    assert info(scene.node(eviction__policy="auto").wire(), "eviction_policy") == "wtinylfu"
+    node = scene.node(wait=False, eviction__policy="auto", plugins__disable="advisor")
+    assert node.ended() == 2 and "remove advisor from [plugins] disable" in node.log(), node.log()
+
+
+# ---- traces ----------------------------------------------------------------------------------------------------------
+
+
+def record(node, path, reader, writer=None):
+    """Records at least 6000 events with loomctl."""
+    part = path.with_name(path.name + ".part")
+    with subprocess.Popen([where.build() / "loomctl", "-p", str(node.port), "trace", path, "600"], text=True,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
+        try:
+            read_until(lambda: process.poll() is not None or part.exists() and part.stat().st_size > 30 * 12_000,
+                       "the trace", reader, writer)
+        finally:
+            process.send_signal(signal.SIGTERM)
+        output = process.communicate(timeout=60)[0]
+    assert process.returncode == 0 and "loomcache-check --trace" in output, output
+
+
+def replayed(*words):
+    done = check("--trace", *words)
+    assert done.returncode == 0, done.stderr
+    rows = [line.split() for line in done.stdout.split("POLICY")[1].splitlines()[1:]]
+    return {row[0]: [float(word) for word in row[1:6]] for row in rows}
+
+
+def hashes_of(block):
+    return {struct.unpack_from("<Q", block, at)[0] for at in range(60, len(block) - 4, 30)}
+
+
+def test_a_trace_is_recorded_and_replayed(scene):
+    node, path = scene.node(**SMALL), scene.directory / "trace"
+    record(node, path, node.wire())
+    data = path.read_bytes()
+    assert data.startswith(b"LOOMTRAC\1\0\0\0") and b"secret" not in data
+    table = replayed(path, FIXTURES / "wrong.so", "how=refuse")
+    assert table["lru"][2] > .8 and table["lirs"][2] < .5 and table["lru"][3] < .3 and "wrong" in table, table
+    assert "invalid eviction victim" in check("--trace", path, FIXTURES / "wrong.so", "how=nonsense").stderr
+    assert loomctl(node, "trace", path, 1).returncode == 1 and path.read_bytes() == data
+    for damaged, words in [(data[:-1], "expected"), (data[:8] + b"\2" + data[9:], "version 2"),
+                           (data[:70] + bytes([data[70] ^ 1]) + data[71:], "checksum"), (b"text", "loomctl trace")]:
+        path.write_bytes(damaged)
+        done = check("--trace", path)
+        assert done.returncode == 1 and "invalid trace" in done.stderr and words in done.stderr, done.stderr
+
+
+def test_each_trace_has_its_own_hashes_and_ends_with_its_connection(scene):
+    node, seen = scene.node(**SMALL), []
+    for _ in range(2):
+        with node.wire() as wire, node.wire() as other:
+            until(lambda: wire.ask("LOOM.ADVISOR", "TRACESTART", 1) == "OK", "the previous trace to end", 20)
+            assert "already recording" in other.ask("LOOM.ADVISOR", "TRACESTART")
+            assert "records no trace" in other.ask("LOOM.ADVISOR", "TRACEREAD")
+            read_loop(other)
+            seen.append(hashes_of(wire.ask("LOOM.ADVISOR", "TRACEREAD")))
+    assert len(seen[0]) == len(seen[1]) == len(KEYS) and not seen[0] & seen[1]
+
+
+# ---- clusters --------------------------------------------------------------------------------------------------------
+
+
+def started(scene, **options):
+    cluster = Cluster(scene, 3, persistence__sync="never", **SMALL, **options)
+    cluster.start_all()
+    cluster.ready()
+    return cluster, [node.wire(limit_s=60) for node in cluster.nodes]
+
+
+def test_a_cluster_counts_readonly_reads_and_its_followers_adopt_the_choice(scene):
+    cluster, wires = started(scene, cluster__groups=1)
+    follower = 1 if cluster.status(0)["leaders"][0] == cluster.name(0) else 0
+    reader = cluster.nodes[follower].wire(limit_s=60)
+    assert reader.ask("READONLY") == "OK"
+    read_until(lambda: all(shows_the_loop(report(wire)) for wire in wires), "estimates on all nodes", reader, wires[0])
+    until(lambda: "following" in [report(wire, "LOCAL")["nodes"][0]["state"] for wire in wires], "a follower's state")
+    for wire in wires:
+        assert wire.ask("CONFIG", "SET", "eviction.policy", "auto") == "OK"
+    read_until(lambda: all(info(wire, "eviction_policy") != "lru" for wire in wires), "swaps", reader, wires[0])
+
+
+def test_a_cluster_combines_the_groups_of_all_leaders(scene):
+    cluster, wires = started(scene, cluster__groups=4)
+
+    def is_combined():
+        advice = report(wires[1])
+        return shows_the_loop(advice) and sum(node["state"] == "ready" for node in advice["nodes"]) > 1
+
+    def spread():
+        for group in range(3):
+            wires[0].ask("LOOM.CLUSTER", "TRANSFER", group, cluster.name(group))
+        return len(set(cluster.status(0)["leaders"])) > 1
+
+    until(spread, "several leaders", 60)
+    read_until(is_combined, "the estimates of several leaders", wires[0])
+    record(cluster.nodes[2], scene.directory / "trace", wires[0])
+    table = replayed(scene.directory / "trace")
+    assert table["lru"][1] > .8 and table["lru"][4] < .4, table

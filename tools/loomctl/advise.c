@@ -1,0 +1,28 @@
+/* This file implements `loomctl advise`. The node formats the report. */
+#include "tools/loomctl/commands.h"
+#include "tools/loomctl/print.h"
+
+#define LINE_BYTES 1024
+
+static void print_report_lines(struct slice text)
+{
+    for (const char *end = text.at + text.bytes, *line = text.at; line < end;) {
+        const char *newline = memchr(line, '\n', (size_t)(end - line));
+
+        if (newline == NULL) newline = end;
+        puts(PLAIN(LINE_BYTES, slice_of(line, (size_t)(newline - line))));
+        line = newline + 1;
+    }
+}
+
+int advise_run(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    redisReply *reply = NULL;
+    int rc = link_ask_for(link, REDIS_REPLY_STRING,
+                          WORDS("LOOM.ADVISOR", args->json ? "REPORT" : "SHOW"), &reply, error);
+
+    if (rc == 0 && args->json) puts(reply->str);
+    else if (rc == 0) print_report_lines(bulk_of(reply));
+    freeReplyObject(reply);
+    return rc;
+}
