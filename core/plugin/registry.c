@@ -41,6 +41,7 @@ struct registry {
     struct plugin *plugins[REGISTRY_PLUGINS_MAX];
     size_t n_plugins;
     struct registry_instances instances;
+    bool is_unattributed;
 };
 
 static int no_memory(struct error *error)
@@ -88,6 +89,8 @@ void registry_destroy(struct registry *registry)
     mem_free(MEM_CONFIG, registry->path);
     mem_free(MEM_CONFIG, registry);
 }
+
+void registry_skip_attribution(struct registry *registry) { registry->is_unattributed = true; }
 
 const char *registry_path(const struct registry *registry) { return registry->path; }
 size_t registry_count(const struct registry *registry) { return registry->n_plugins; }
@@ -185,7 +188,7 @@ static int take_file(struct registry *registry, const char *path, const struct s
     rc = take_offers(registry, about, copy, error);
     if (rc == 0) {
         registry->files[registry->n_files++] = (struct file){copy, st->st_dev, st->st_ino};
-        for (size_t i = n_before; i < registry->n_plugins; i++)
+        for (size_t i = n_before; !registry->is_unattributed && i < registry->n_plugins; i++)
             attribution_add(registry->plugins[i], about);
         return 0;
     }

@@ -78,6 +78,9 @@ int registry_create(const char *path, struct registry **ret, struct error *error
 /* registry_destroy() frees the registry and its struct plugin objects. All instances must already
  * be destroyed. `registry` may be NULL. */
 void registry_destroy(struct registry *registry);
+/* registry_skip_attribution() hides the plugins of an empty registry from attribution.h. Only such
+ * a registry may be destroyed while other threads run. */
+void registry_skip_attribution(struct registry *registry);
 const char *registry_path(const struct registry *registry);
 
 /* registry_load() loads all offers of a file. `file` is a path if it contains a '/', and is

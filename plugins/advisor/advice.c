@@ -10,7 +10,7 @@
 #define POLICY_GAIN_OF_READS 0.005
 #define POLICY_GAIN_OF_MISSES 0.02
 #define MEMORY_GAIN_OF_READS 0.02
-#define MEMORY_GAIN_OF_MISSES 0.2
+#define MEMORY_GAIN_OF_MISSES 0.1 /* This share applies to each doubling. */
 /* Half of the memory is recommended if the cache is this full and would lose at most this much. */
 #define HALVING_FILL 0.9
 #define HALVING_LOSS_OF_READS 0.002
@@ -179,9 +179,9 @@ static void recommend_memory(struct advice *advice, uint32_t point)
     advice->action = ADVICE_MEMORY;
     advice->point = point;
     MESSAGE(advice, "%s The cache would then miss %.1f %% of the reads instead of %.1f %%.",
-            point < CURVE_CURRENT     ? "Halve the limit to save memory."
-            : curve_scales[point] > 2 ? "Quadruple the limit, if the machine has the memory."
-                                      : "Double the limit, if the machine has the memory.",
+            point < CURVE_CURRENT       ? "Halve the limit to save memory."
+            : point > CURVE_CURRENT + 1 ? "Quadruple the limit, if the machine has the memory."
+                                        : "Double the limit, if the machine has the memory.",
             100 * total->curve[point], 100 * total->current_ratio);
     snprintf(advice->command, sizeof advice->command, "CONFIG SET storage.%s %" PRIu64,
              by_items ? "max_items" : "max_memory",

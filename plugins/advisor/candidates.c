@@ -13,7 +13,11 @@ const char *const candidates_bundled[CANDIDATES_BUNDLED] = {
 int candidates_open(struct candidates *list, const char *path, struct error *error)
 {
     *list = (struct candidates){0};
-    return registry_create(path, &list->registry, error);
+    int rc = registry_create(path, &list->registry, error);
+
+    /* A crash in a listed policy is still attributed, because the node's registry has it too. */
+    if (rc == 0) registry_skip_attribution(list->registry);
+    return rc;
 }
 
 void candidates_close(struct candidates *list)
