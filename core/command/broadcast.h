@@ -13,8 +13,11 @@
 
 #define CLUSTER_NODES_MAX 64u
 
+struct call;
 struct cluster;
+struct module;
 struct partition;
+struct survey;
 
 enum broadcast_topic {
     BROADCAST_MESSAGE,
@@ -26,6 +29,7 @@ enum broadcast_topic {
     BROADCAST_USERS,
     BROADCAST_SLOW, /* A leader is executing a slow command. */
     BROADCAST_MONITOR,
+    BROADCAST_SURVEY,
     BROADCAST_TOPICS
 };
 
@@ -84,6 +88,9 @@ struct broadcast_ops {
     /* group() describes the Raft group `index` in *ret, and takes that group's lock to do so. It
      * returns false if no such group exists. */
     bool (*group)(struct cluster *cluster, uint32_t index, struct broadcast_group *ret);
+    /* survey() is the part of survey_run() (core/server/survey.h) that asks the other nodes. */
+    void (*survey)(struct call *call, const struct module *module, struct slice question,
+                   void (*finish)(struct call *call, const struct survey *survey));
 };
 
 #endif

@@ -15,6 +15,7 @@
 
 struct audit_event;
 struct conn;
+struct text;
 
 /* The steps of startup. All modules complete one step, in module order, before the next step
  * begins. A failure aborts the startup. */
@@ -122,6 +123,9 @@ struct module {
     void (*client_served)(struct conn *conn);
     /* announced() publishes a module's message to the pub/sub subscribers on this node. */
     void (*announced)(struct server *server, const char *channel, const char *text);
+    /* surveyed() appends this node's answer to a question of survey_run() (survey.h). It can run
+     * from the end of MODULE_LOAD until MODULE_HALT. */
+    void (*surveyed)(struct server *server, struct slice question, struct text *answer);
     /* reset_stats() runs for CONFIG RESETSTAT. own is the calling thread's loop. */
     int (*reset_stats)(struct server *server, struct loop *own);
     /* http_page() handles an HTTP request on the client port by writing JSON to out. It returns the

@@ -44,4 +44,5 @@ const struct broadcast_ops clustering_broadcast = {
     .leads = cluster_leads,
     .slow_ms = slow_command_ms,
     .group = view_group,
+    .survey = surveys_ask,
 };

@@ -22,6 +22,7 @@
 #include "plugins/cluster/bus.h"
 #include "plugins/cluster/copies.h"
 #include "plugins/cluster/peers.h"
+#include "plugins/cluster/surveys.h"
 #include "plugins/cluster/topology.h"
 
 /* One running instance of a discovery plugin. */
@@ -42,6 +43,7 @@ struct clustering {          /* The state of the cluster module. */
     /* Hash of the warnings logged for the last list of peers, used to suppress repeats. */
     uint64_t warnings_hash;
     struct copies copies;
+    struct surveys surveys;
     bool has_sentinel_clients; /* True once a client has sent a SENTINEL command. Atomic. */
     /* Id of the last announced Sentinel master. Only the first I/O thread uses it. */
     uint64_t master_id;

@@ -165,8 +165,10 @@ static int clustering_start(struct server *server, struct error *error)
 {
     struct bus *bus = clustering_of(server)->bus;
 
-    if (bus != NULL) cluster_listen(server->cluster, BROADCAST_WAIT, copies_receive, server);
-    return bus != NULL ? bus_start(bus, error) : 0;
+    if (bus == NULL) return 0;
+    cluster_listen(server->cluster, BROADCAST_WAIT, copies_receive, server);
+    surveys_start(server);
+    return bus_start(bus, error);
 }
 
 /* ---- stopping -------------------------------------------------------------------------------- */
