@@ -211,6 +211,13 @@ struct loom_type {
      * it. While an older epoch is active, the host logs changes as if the type had no patch(). */
     uint32_t patch_epoch;
     /* --- 1.4 --- */
+
+    /* [owner] count_elements() is optional, and returns the number of elements of a value, for the
+     * list of the longest keys. The value is `object`, or `packed` if `object` is NULL. The number
+     * includes expired elements that are still stored. The host calls the function for every key
+     * in the background, so it should take O(log n) time. */
+    uint64_t (*count_elements)(const void *object, struct loom_span packed);
+    /* --- 1.5 --- */
 };
 
 #endif

@@ -140,7 +140,8 @@ const struct loom_type hashes_type = {COLLECTION_TYPE_FIELDS,
                                       .count_expired = hashes_count_expired,
                                       .remove_expired = hashes_remove_expired,
                                       .expiry_event = "hexpired",
-                                      .expiry_event_class = LOOM_EVENT_HASH};
+                                      .expiry_event_class = LOOM_EVENT_HASH,
+                                      .count_elements = collection_count_first};
 
 static const struct loom_command *const tables[] = {hashes_read_defs, hashes_write_defs,
                                                     hashes_expire_defs, NULL};

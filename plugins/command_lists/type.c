@@ -70,9 +70,13 @@ static int list_restore(struct loom_call *call, struct loom_span rdb)
     return list_length(&list) > 0 ? collection_store(&list, 0, 0) : LOOM_E_CORRUPT;
 }
 
-const struct loom_type list_type = {COLLECTION_TYPE_FIELDS, .version = 1,
-                                    .name = "list",         .encoding = list_encoding,
-                                    .dump = list_dump,      .restore = list_restore};
+const struct loom_type list_type = {COLLECTION_TYPE_FIELDS,
+                                    .version = 1,
+                                    .count_elements = collection_count_first,
+                                    .name = "list",
+                                    .encoding = list_encoding,
+                                    .dump = list_dump,
+                                    .restore = list_restore};
 
 static const struct loom_command *const tables[] = {list_push_pop_defs, list_index_defs, NULL};
 

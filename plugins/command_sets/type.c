@@ -151,9 +151,21 @@ static int set_restore(struct loom_call *call, struct loom_span rdb)
     return set_size(&set) > 0 ? collection_store(&set, 0, 0) : LOOM_E_CORRUPT;
 }
 
-const struct loom_type set_type = {COLLECTION_TYPE_FIELDS, .version = SET_LAYOUT_VERSION,
-                                   .name = SET_TYPE_NAME,  .encoding = set_encoding,
-                                   .dump = set_dump,       .restore = set_restore};
+static uint64_t set_count_elements(const void *object, struct loom_span packed)
+{
+    struct collection set;
+
+    collection_of_value(&set, object, packed);
+    return set_size(&set);
+}
+
+const struct loom_type set_type = {COLLECTION_TYPE_FIELDS,
+                                   .version = SET_LAYOUT_VERSION,
+                                   .name = SET_TYPE_NAME,
+                                   .encoding = set_encoding,
+                                   .dump = set_dump,
+                                   .restore = set_restore,
+                                   .count_elements = set_count_elements};
 
 static const struct loom_command *const tables[] = {set_member_defs, set_algebra_defs, NULL};
 

@@ -8,9 +8,13 @@ static const char *sorted_set_encoding(struct loom_call *call)
 }
 
 const struct loom_type sorted_sets_type = {
-    COLLECTION_TYPE_FIELDS,  .version = 1,
-    .name = "zset",          .encoding = sorted_set_encoding,
-    .dump = sorted_set_dump, .restore = sorted_set_restore,
+    COLLECTION_TYPE_FIELDS,
+    .version = 1,
+    .name = "zset",
+    .encoding = sorted_set_encoding,
+    .dump = sorted_set_dump,
+    .restore = sorted_set_restore,
+    .count_elements = collection_count_first,
 };
 
 static const struct loom_command *const tables[] = {

@@ -2,8 +2,9 @@
 #include "plugins/command_streams/stream.h"
 
 const struct loom_type streams_type = {
-    COLLECTION_TYPE_FIELDS,    .version = 1, .name = "stream", .dump = stream_dump,
-    .restore = stream_restore,
+    COLLECTION_TYPE_FIELDS,    .version = 1,
+    .name = "stream",          .dump = stream_dump,
+    .restore = stream_restore, .count_elements = stream_count_elements,
 };
 
 static const struct loom_command *const tables[] = {

@@ -39,6 +39,15 @@ int stream_open(struct stream *s, struct loom_call *call, uint32_t key)
     return rc;
 }
 
+uint64_t stream_count_elements(const void *object, struct loom_span packed)
+{
+    struct stream s;
+
+    collection_of_value(&s.data, object, packed);
+    stream_init(&s, NULL);
+    return s.header.length;
+}
+
 void stream_new(struct stream *s, struct loom_call *call)
 {
     collection_new(&s->data, call, &streams_type);

@@ -49,6 +49,8 @@ int stream_record_write(struct stream *s, unsigned sequence, struct element elem
 int stream_open(struct stream *s, struct loom_call *call, uint32_t key);
 /* stream_new() initializes an empty stream that belongs to no key, like collection_new(). */
 void stream_new(struct stream *s, struct loom_call *call);
+/* stream_count_elements() implements count_elements() of struct loom_type. */
+uint64_t stream_count_elements(const void *object, struct loom_span packed);
 /* stream_save() writes s->header to the collection, and marks the stream as existing. */
 int stream_save(struct stream *s);
 

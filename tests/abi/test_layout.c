@@ -224,6 +224,8 @@ static const struct golden all[] = {
     AT(loom_type, compact, 136), AT(loom_type, patch, 144), AT(loom_heap, describe, 40), AT(loom_heap, keep, 48),
     AT(loom_type, patch_epoch, 152), AT(loom_call_host, edit_range, 304), IS(LOOM_EDIT_REDO, 0), IS(LOOM_EDIT_UNDO, 1),
     AT(loom_call_host, interrupted, 312), AT(loom_script, memory_bytes, 104), AT(loom_script, roll_back, 112),
+    /* 1.5 */
+    AT(loom_type, count_elements, 160),
 };
 /* clang-format on */
 

@@ -56,6 +56,20 @@ void collection_of_object(struct collection *c, const void *object, struct loom_
     c->owner = (struct owner){(struct collection_root *)object, heap};
 }
 
+void collection_of_value(struct collection *c, const void *object, struct loom_span packed)
+{
+    collection_of_object(c, object, NULL);
+    if (object == NULL) c->packed = packed;
+}
+
+uint64_t collection_count_first(const void *object, struct loom_span packed)
+{
+    struct collection c;
+
+    collection_of_value(&c, object, packed);
+    return collection_count(&c, 0);
+}
+
 static bool is_empty(const struct collection *c)
 {
     if (c->owner.root == NULL) return c->packed.bytes == 0;

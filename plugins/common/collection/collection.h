@@ -81,6 +81,11 @@ void collection_view(struct collection *c, struct loom_call *call, const struct 
  * struct loom_type. If heap is NULL, the handle is read-only. Otherwise it can also remove one
  * element at a time, and sends no error reply. */
 void collection_of_object(struct collection *c, const void *object, struct loom_heap *heap);
+/* collection_of_value() makes c a read-only handle for the arguments of count_elements() in struct
+ * loom_type. */
+void collection_of_value(struct collection *c, const void *object, struct loom_span packed);
+/* collection_count_first() is count_elements() for a type whose elements are sequence 0. */
+uint64_t collection_count_first(const void *object, struct loom_span packed);
 /* collection_commit() stores an opened collection under its key. Call it after the last
  * modification. It deletes the key if all sequences are empty, and does nothing if nothing was
  * modified. */
