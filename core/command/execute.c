@@ -436,13 +436,28 @@ void execute_detached(struct executor *x, struct call *call, struct store_key *k
     }
 }
 
+/* run_nested() is the part of execute_locked() that runs a command while commands are
+ * intercepted. */
+static __attribute__((cold, noinline)) void run_nested(struct executor *x, struct call *call)
+{
+    size_t before = reply_waiting(call->reply);
+
+    x->hooks.nested(x->hooks.arg, call);
+    uint64_t start_ns = call->detached || !stats_are_measured(x) ? 0 : clock_monotonic_ns();
+
+    run_locked(call);
+    if (start_ns != 0 && reply_waiting(call->reply) >= before)
+        x->hooks.measured(call, call->session->db, clock_monotonic_ns() - start_ns,
+                          reply_waiting(call->reply) - before);
+}
+
 void execute_locked(struct executor *x, struct call *call)
 {
     size_t before = call->reply->bytes;
     uint64_t start_ns = call->detached ? 0 : clock_monotonic_ns();
 
-    if (__builtin_expect(METRIC_READ(x->intercept_mask), 0)) x->hooks.nested(x->hooks.arg, call);
-    run_locked(call);
+    if (__builtin_expect(METRIC_READ(x->intercept_mask), 0)) run_nested(x, call);
+    else run_locked(call);
     if (call->detached) return;
     stats_count_run(call, slice_of("", 0), clock_monotonic_ns() - start_ns);
     stats_count_if_error(x, call->command, call->reply, before);
@@ -517,6 +532,26 @@ static __attribute__((noinline)) bool is_unauthorized(struct executor *x, struct
     return action != EXECUTE_NOW;
 }
 
+/* run_intercepted() runs a command while commands are intercepted. A command that runs later is
+ * measured when its reply arrives (stats.h). */
+static __attribute__((noinline)) void run_intercepted(struct executor *x, struct call *call,
+                                                      struct prepared *prepared)
+{
+    if (is_intercepted(x, call, prepared)) {
+        prepared->not_run = true;
+        return;
+    }
+    size_t before = reply_waiting(call->reply);
+    uint64_t start_ns = stats_are_measured(x) ? clock_monotonic_ns() : 0;
+
+    if (call->command->flags & (COMMAND_ADMIN | COMMAND_ALL_KEYS))
+        run_administrative(x, call, prepared);
+    else run_authorized(x, call, prepared);
+    if (start_ns != 0 && !prepared->not_run && reply_waiting(call->reply) >= before)
+        x->hooks.measured(call, call->session->db, clock_monotonic_ns() - start_ns,
+                          reply_waiting(call->reply) - before);
+}
+
 static void run_item(struct executor *x, struct call *call, struct prepared *prepared,
                      uint64_t batch_ns, struct timed_commands *all_timed)
 {
@@ -542,9 +577,8 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
     else if (__builtin_expect(batch_ns >= session->authorize_from_ns, 0) &&
              is_unauthorized(x, call, prepared))
         prepared->not_run = true;
-    else if (__builtin_expect(METRIC_READ(x->intercept_mask), 0) &&
-             is_intercepted(x, call, prepared))
-        prepared->not_run = true;
+    else if (__builtin_expect(METRIC_READ(x->intercept_mask), 0))
+        run_intercepted(x, call, prepared);
     else if (__builtin_expect(call->command->flags & (COMMAND_ADMIN | COMMAND_ALL_KEYS), 0))
         run_administrative(x, call, prepared);
     else run_authorized(x, call, prepared);

@@ -49,7 +49,8 @@ enum intercept_reason {
     INTERCEPT_MONITOR = 2,
     INTERCEPT_TRACKING = 4,
     INTERCEPT_TIER = 8,
-    INTERCEPT_BUSY = 16
+    INTERCEPT_BUSY = 16,
+    INTERCEPT_MEASURE = 32 /* Commands are also reported to hooks.measured. */
 };
 
 struct refusal;        /* Defined by the ACL plugin. */
@@ -83,6 +84,11 @@ struct execute_hooks {
     /* nested() is called under the same condition, before each command that EXEC or a script
      * runs. */
     void (*nested)(void *arg, const struct call *call);
+    /* measured() reports the run time and the size of the reply of a client's command, while
+     * INTERCEPT_MEASURE is set. It runs once, on the client's thread, wherever the command ran. A
+     * transaction is reported command by command, possibly with partitions locked. Only the
+     * command, its arguments and the executor are certain to be set in the call. */
+    void (*measured)(const struct call *call, uint8_t db, uint64_t ns, uint64_t reply_bytes);
     /* yield() is called when blocked clients have priority on a key of this command
      * (blocked_priority.h). The key's partition is locked. If it returns true, the command is
      * passed to hold() and waits until the priority ends. */

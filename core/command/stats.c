@@ -86,12 +86,13 @@ void stats_count_run(const struct call *call, struct slice reply_start, uint64_t
 struct reply_cursor {
     const struct reply *reply;
     size_t at;
-    uint32_t blob; /* The index of the next blob of the reply. */
+    uint32_t blob;     /* The index of the next blob of the reply. */
+    size_t blob_bytes; /* The size of the blobs before `at`. */
 };
 
 static struct reply_cursor cursor_first(const struct reply *reply)
 {
-    return (struct reply_cursor){reply, reply->start, reply->blob_start};
+    return (struct reply_cursor){reply, reply->start, reply->blob_start, 0};
 }
 
 static struct slice cursor_rest(const struct reply_cursor *cursor)
@@ -119,6 +120,7 @@ static uint64_t cursor_step(struct reply_cursor *cursor)
     bool is_blob = cursor->blob < reply->n_blobs && reply->blobs[cursor->blob].at == cursor->at;
 
     cursor->blob += is_blob;
+    cursor->blob_bytes += is_blob ? (size_t)n : 0;
     cursor->at += (is_blob ? 0 : (size_t)n) + 2;
     return 0;
 }
@@ -139,12 +141,16 @@ static void count_queued(const struct call *exec, const struct transaction *t,
     for (const struct queued *q = t->first; q != NULL; q = q->next)
         if (!q->has_reply) n_shares += shares_of(q);
     for (const struct queued *q = t->first; q != NULL && n_shares > 0; q = q->next) {
+        uint64_t own_ns = ns * shares_of(q) / n_shares, before = cursor->at + cursor->blob_bytes;
+
         call.command = q->command;
         call.argc = q->argc;
         call.argv = q->argv;
-        if (!q->has_reply)
-            stats_count_run(&call, cursor_rest(cursor), ns * shares_of(q) / n_shares);
+        if (!q->has_reply) stats_count_run(&call, cursor_rest(cursor), own_ns);
         for (uint64_t n = 1; n > 0 && cursor_rest(cursor).bytes > 0; n--) n += cursor_step(cursor);
+        if (!q->has_reply && stats_are_measured(call.executor))
+            call.executor->hooks.measured(&call, q->db, own_ns,
+                                          cursor->at + cursor->blob_bytes - before);
     }
 }
 
@@ -153,6 +159,8 @@ void stats_count_reply(const struct call *call, const struct transaction *t,
 {
     struct reply_cursor cursor = cursor_first(reply);
 
+    if (stats_are_measured(call->executor) && t == NULL && call->session != NULL)
+        call->executor->hooks.measured(call, call->session->db, ns, reply_waiting(reply));
     if (t == NULL) stats_count_run(call, cursor_rest(&cursor), ns);
     else if (!count_if_error(call->executor, call->command, cursor_rest(&cursor)) &&
              cursor_step(&cursor) > 0)

@@ -32,6 +32,12 @@ void stats_count_reply(const struct call *call, const struct transaction *t,
  * being run on any node. */
 void stats_count_refusal(const struct call *call, const struct reply *reply);
 
+/* stats_are_measured() returns true if each command must be passed to hooks.measured. */
+static inline bool stats_are_measured(const struct executor *x)
+{
+    return __builtin_expect(METRIC_READ(x->intercept_mask) & INTERCEPT_MEASURE, 0);
+}
+
 /* error_stats_add() adds n to the count of an error code. It ignores a new code if ERROR_STATS_MAX
  * codes are already present. */
 void error_stats_add(struct error_stats *stats, struct slice code, uint64_t n);

@@ -149,6 +149,11 @@ static void on_slow(void *arg, const struct call *call, uint64_t ns)
     MODULES_NOTIFY(slow_command, call, ns);
 }
 
+static void on_measured(const struct call *call, uint8_t db, uint64_t ns, uint64_t reply_bytes)
+{
+    MODULES_NOTIFY(command_measured, call, db, ns, reply_bytes);
+}
+
 void server_set_intercept(struct server *server, enum intercept_reason reason, bool on)
 {
     for (uint32_t i = 0; i < METRIC_READ(server->n_loops); i++) {
@@ -204,6 +209,7 @@ static int loop_init(struct loop *loop, struct server *server, struct error *err
     loop->executor.owner = server;
     loop->executor.loading = server->n_loading > 0;
     loop->executor.hooks = (struct execute_hooks){.slow = on_slow, .arg = loop};
+    loop->executor.hooks.measured = on_measured;
     loop->executor.hooks.audit_check = audit_check_command;
     loop->executor.hooks.failed = audit_on_command_error;
     loop->executor.hooks.refused = login_script_refused;

@@ -84,6 +84,9 @@ struct module {
     void (*keys_expired)(struct server *server, uint64_t took_ns);
     /* slow_command() runs for a command that took at least executor.slow_ns. */
     void (*slow_command)(const struct call *call, uint64_t took_ns);
+    /* command_measured() runs while INTERCEPT_MEASURE is set (see measured() in execute.h). */
+    void (*command_measured)(const struct call *call, uint8_t db, uint64_t took_ns,
+                             uint64_t reply_bytes);
     void (*client_closed)(struct server *server, uint64_t client_id);
     /* These hooks are for a connection that has pub/sub state (session.subscriber).
      * subscriber_served() runs before the connection's commands, so anything that it writes to

@@ -39,6 +39,7 @@ enum statistics_section { /* The sections of INFO, in their output order. */
                           STATISTICS_LATENCYSTATS,
                           STATISTICS_CLUSTER,
                           STATISTICS_KEYSPACE,
+                          STATISTICS_HOTKEYS,
                           STATISTICS_LOOMCACHE,
                           STATISTICS_SECTIONS
 };

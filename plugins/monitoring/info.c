@@ -19,6 +19,7 @@ static const struct {
     [STATISTICS_LATENCYSTATS] = {"Latencystats", false},
     [STATISTICS_CLUSTER] = {"Cluster", true},
     [STATISTICS_KEYSPACE] = {"Keyspace", true},
+    [STATISTICS_HOTKEYS] = {"Hotkeys", false},
     [STATISTICS_LOOMCACHE] = {"LoomCache", true},
 };
 
