@@ -56,7 +56,8 @@ static void missed(const struct store_key *key, enum store_lookup_mode look)
     observer_missed(key);
     METRIC_ADD(p->stats.misses, 1);
     policy_miss(p, key->key.hash);
-    if (sample_is_due(p, key->key.hash)) sample_deliver(p, &key->key, NULL, SAMPLE_MISS, false);
+    if (sample_is_due(p, key->key.hash, SAMPLE_MISS))
+        sample_access(p, &key->key, NULL, SAMPLE_MISS);
     if (__builtin_expect(p->notifies_reads, 0)) observer_notify_read(p, &key->key, true);
 }
 
@@ -79,7 +80,7 @@ found_expired(const struct store_key *key, loom_entry *e, enum store_lookup_mode
 __attribute__((noinline)) static loom_entry *found_sampled(const struct store_key *key,
                                                            loom_entry *e)
 {
-    sample_deliver(key->partition, &key->key, e, SAMPLE_HIT, false);
+    sample_access(key->partition, &key->key, e, SAMPLE_HIT);
     partition_touch(key->partition, e, key->key.hash);
     return e;
 }
@@ -100,7 +101,7 @@ loom_entry *partition_find(const struct store_key *key, enum store_lookup_mode l
     if (look == STORE_PEEK) return e;
     if (look == STORE_READ) {
         METRIC_ADD(p->stats.hits, 1);
-        if (sample_is_due(p, key->key.hash)) return found_sampled(key, e);
+        if (sample_is_due(p, key->key.hash, SAMPLE_HIT)) return found_sampled(key, e);
     }
     partition_touch(p, e, key->key.hash);
     return e;
