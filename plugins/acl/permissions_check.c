@@ -198,6 +198,41 @@ bool permissions_allow_channel(const struct permissions *permissions, struct sli
     return false;
 }
 
+/* ends_with_star() returns true only if the last token of a pattern is a star. A pattern with an
+ * escape or a character class qualifies only if the star cannot be a part of it. */
+static bool ends_with_star(struct slice pattern)
+{
+    bool is_in_class = false, is_star = false;
+
+    for (size_t i = 0; i < pattern.bytes; i++) {
+        char c = pattern.at[i];
+
+        is_star = c == '*' && !is_in_class;
+        if (c == '\\') i++;
+        else if (c == '[' || c == ']') is_in_class = c == '[';
+    }
+    return is_star;
+}
+
+bool permissions_allow_reading(const struct permissions *permissions, uint8_t db, struct slice name,
+                               bool is_prefix)
+{
+    for (uint32_t i = 0; i < permissions->n_selectors; i++) {
+        const struct selector *s = &permissions->selectors[i];
+
+        if (!(s->dbs >> db & 1)) continue;
+        if (s->all_keys || selector_reads_all(s)) return true;
+        for (uint32_t k = 0; k < s->keys.n; k++) {
+            const struct permissions_rule *rule = &s->keys.all[k];
+
+            if ((rule->needs & KEY_READ) && (!is_prefix || ends_with_star(rule->text)) &&
+                glob_match_once(rule->text, name))
+                return true;
+        }
+    }
+    return false;
+}
+
 bool permissions_allow_all(const struct permissions *permissions)
 {
     for (uint32_t i = 0; i < permissions->n_selectors; i++) {

@@ -100,7 +100,7 @@ static const struct trait tips[] = {
     {"nondeterministic_output request_policy:all_shards response_policy:special",
      "function|stats info memory|doctor memory|malloc-stats memory|stats"},
     {"nondeterministic_output request_policy:special response_policy:special",
-     "scan"},
+     "hotkeys|get scan"},
     {"nondeterministic_output_order",
      "command command|docs command|info command|list function|list hgetall hkeys hvals "
      "module|list sdiff sinter smembers sunion"},
@@ -134,6 +134,8 @@ static const struct trait tips[] = {
      "del exists touch unlink"},
     {"request_policy:multi_shard response_policy:all_succeeded",
      "mset msetex"},
+    {"request_policy:special",
+     "hotkeys|reset hotkeys|start hotkeys|stop"},
     {0},
 };
 

@@ -44,6 +44,7 @@ static const struct audit_policy {
     {"function|load", AUDIT_COMMAND, 0},
     {"function|restore", AUDIT_COMMAND, 0},
     {"script|flush", AUDIT_COMMAND, 0},
+    {"hotkeys|get", UNRECORDED, 0},
     {"latency|reset", AUDIT_COMMAND, 0},
     {"latency|", UNRECORDED, 0},
     {"slowlog|reset", AUDIT_COMMAND, 0},

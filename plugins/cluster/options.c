@@ -57,8 +57,9 @@ static int imply_cluster(struct config *config, char *const *environment, struct
  * them. */
 static bool is_optional_on_member(const char *name)
 {
-    static const char *const names[] = {"bitmaps",    "hyperloglog", "lua",  "migrate",
-                                        "monitoring", "scripting",   "sort", "strings"};
+    static const char *const names[] = {"bitmaps",   "hotkeys", "hyperloglog",
+                                        "lua",       "migrate", "monitoring",
+                                        "scripting", "sort",    "strings"};
 
     for (size_t i = 0; i < sizeof names / sizeof *names; i++)
         if (strcmp(name, names[i]) == 0) return true;

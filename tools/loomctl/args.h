@@ -36,10 +36,11 @@ struct ctl_args {
     uint16_t port;
     struct link_tls tls;
     bool json, help, version;
-    uint32_t count;          /* Number of refreshes for `watch`; 0 means no limit. */
+    uint32_t count;          /* Number of refreshes for `watch` and `top`; 0 means no limit. */
     const char *truncate_at; /* SEGMENT:OFFSET for `wal repair`, or NULL. */
     /* True to skip the confirmation, or to let `import` write to a node that has keys. */
     bool yes;
+    bool local;    /* True if --local was given to `top`. */
     bool unsafe;   /* True if --unsafe was given to `cluster recover`. */
     bool partial;  /* True to accept an incomplete result instead of failing. */
     int32_t group; /* Raft group for `wal show`; -1 means all groups. */

@@ -47,6 +47,8 @@ static int run_import(struct link *link, const struct ctl_args *args, struct err
 const struct ctl_command ctl_commands[] = {
     ONLINE("status", "", "show the node's memory, hit ratio and load", 0, 0, status_run),
     ONLINE("watch", "[SECONDS]", "show the status every SECONDS (default 2)", 0, 1, status_watch),
+    ONLINE("top", "[SECONDS]", "show the hot keys, big keys and key prefixes; live on a terminal",
+           0, 1, top_run),
     SIMPLE("ping", "", "check that the node responds", 0, "PING", NULL, "PONG"),
     ONLINE("plugins", "", "list the loaded plugins with their options and counters", 0, 0,
            list_plugins),

@@ -13,6 +13,12 @@ int status_run(struct link *link, const struct ctl_args *args, struct error *err
  * until the count is reached, an error occurs or standard output is closed. */
 int status_watch(struct link *link, const struct ctl_args *args, struct error *error);
 
+/* ---- top.c: hot keys, big keys and prefixes -------------------------------------------------- */
+
+/* top_run() implements `loomctl top [SECONDS]`. It refreshes a terminal until it is interrupted.
+ * Otherwise it prints once, unless SECONDS or --count is given. */
+int top_run(struct link *link, const struct ctl_args *args, struct error *error);
+
 /* ---- lists.c: commands that print tables ----------------------------------------------------- */
 
 int list_plugins(struct link *link, const struct ctl_args *args, struct error *error);
