@@ -1,8 +1,6 @@
 /* This file delivers samples of the operations on keys (see sample.h). */
 #include "core/store/sample.h"
 
-#include <string.h>
-
 #include "core/store/store_private.h"
 
 static void set_in_partition(struct partition *p, struct sampler_slot wanted)
@@ -38,7 +36,9 @@ void store_set_counter(struct store *store, const struct access_counter *counter
 
         stall_lock(&p->lock);
         p->sampling.counter = counter;
-        memset(p->sampling.countdowns, 0, sizeof p->sampling.countdowns);
+        for (uint32_t kind = 0; kind < SAMPLE_COUNTED_KINDS; kind++)
+            for (uint32_t k = 0; k < SAMPLE_BUCKETS; k++)
+                p->sampling.buckets[kind][k] = ACCESS_BUCKET_FRESH;
         partition_unlock(p);
     }
 }
@@ -48,11 +48,10 @@ void sample_access(struct partition *p, const struct loom_key *key, const loom_e
 {
     const struct access_counter *counter = p->sampling.counter;
     enum sample_kind counted = kind == SAMPLE_DELETE ? SAMPLE_WRITE : kind;
-    uint8_t *countdown = &p->sampling.countdowns[counted][sample_bucket(key->hash)];
+    const uint8_t *countdowns = p->sampling.buckets[counted][sample_bucket(key->hash)].countdowns;
 
-    if (*countdown == UINT8_MAX)
-        *countdown =
-            counter != NULL ? counter->counted(counter->arg, p, key, counted) : SAMPLE_SKIP_MAX;
+    if (counter != NULL && (countdowns[LANE_OWNER] == 0 || countdowns[LANE_OTHERS] == 0))
+        counter->counted(counter->arg, p, key, counted);
     if (key->hash < p->sample_below) sample_deliver(p, key, e, kind, false);
 }
 

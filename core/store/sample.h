@@ -9,7 +9,7 @@
  * may therefore keep state per partition without a lock of its own. It must not block, and must
  * not change the store. A dry run is not sampled. A write that is rolled back later is sampled.
  *
- * Cost: An operation that is not sampled costs one decrement and two comparisons. */
+ * Cost: An operation that is not sampled costs one decrement and three comparisons. */
 #ifndef CORE_STORE_SAMPLE_H
 #define CORE_STORE_SAMPLE_H
 
@@ -60,20 +60,24 @@ struct sampler {
  * with no partition locked. It locks each partition in turn. */
 void store_set_sampler(struct store *store, const struct sampler *sampler, uint64_t hash_below);
 
-/* A partition divides its keys into SAMPLE_BUCKETS buckets by their hash. Each bucket has one
- * countdown for hits, one for misses and one for writes, which include deletions. An access
- * decrements its countdown in partition.sampling, or calls counted() if the countdown is zero. A
- * key that dominates its bucket can thus be counted almost exactly with few calls. The counter may
- * read and lower a countdown while it holds the partition's lock. Reported reads and applied
+/* A partition divides its keys into SAMPLE_BUCKETS buckets by their hash, separately for hits,
+ * misses and writes, which include deletions. A bucket has one countdown for the key that owns it,
+ * and one for all other keys. An access decrements its countdown, and calls counted() if the result
+ * is zero. The owner is thus counted exactly, with few calls. The counter may read and change
+ * partition.sampling.buckets while it holds the partition's lock. Reported reads and applied
  * changes are not counted, so each access of a cluster is counted on one node. */
-#define SAMPLE_SKIP_MAX 254u
 struct access_counter {
-    /* counted() returns the new countdown, which is at most SAMPLE_SKIP_MAX. */
-    uint8_t (*counted)(void *arg, const struct partition *p, const struct loom_key *key,
-                       enum sample_kind kind);
+    /* counted() must leave both countdowns of the bucket above zero. */
+    void (*counted)(void *arg, struct partition *p, const struct loom_key *key,
+                    enum sample_kind kind);
     void *arg;
 };
-static inline uint32_t sample_bucket(uint64_t hash) { return hash % SAMPLE_BUCKETS; }
+#define ACCESS_BUCKET_FRESH ((struct access_bucket){0, {1, 1}}) /* The next access is passed on. */
+static inline uint32_t sample_bucket(uint64_t hash)
+{
+    return (uint32_t)(hash / (UINT64_MAX / SAMPLE_BUCKETS + 1));
+}
+static inline uint16_t sample_tag(uint64_t hash) { return (uint16_t)hash; }
 /* store_set_counter() sets the access counter, or removes it if counter is NULL. The rules of
  * store_set_sampler() apply. */
 void store_set_counter(struct store *store, const struct access_counter *counter);
@@ -81,13 +85,18 @@ void store_set_counter(struct store *store, const struct access_counter *counter
 /* ---- internal to core/store ------------------------------------------------------------------ */
 
 /* sample_is_due() counts a hit, a miss or a write, and returns true if the caller must call
- * sample_access(). A countdown that was zero wraps around, which sample_access() detects. */
+ * sample_access(). Without a counter, the countdowns wrap around. */
 static inline bool sample_is_due(struct partition *p, uint64_t hash, enum sample_kind kind)
 {
-    uint8_t *countdown = &p->sampling.countdowns[kind][sample_bucket(hash)];
+    struct access_bucket *b = &p->sampling.buckets[kind][sample_bucket(hash)];
 
-    if ((kind != SAMPLE_WRITE || !p->applies) && __builtin_expect(--*countdown == UINT8_MAX, 0))
-        return true;
+    if (kind != SAMPLE_WRITE || !p->applies) {
+        if (b->owner == sample_tag(hash)) {
+            if (__builtin_expect(--b->countdowns[LANE_OWNER] == 0, 0)) return true;
+        } else if (__builtin_expect(--b->countdowns[LANE_OTHERS] == 0, 0)) {
+            return true;
+        }
+    }
     return __builtin_expect(hash < p->sample_below, 0);
 }
 /* sample_access() passes an access to the counter and the samplers, as far as they are due. */

@@ -167,12 +167,17 @@ struct sampler_slot {
     const struct sampler *sampler; /* NULL if the slot is free. */
     uint64_t hash_below;
 };
+enum access_lane { LANE_OWNER, LANE_OTHERS, ACCESS_LANES };
+struct access_bucket {
+    uint16_t owner; /* The sample_tag() of the key that has a countdown of its own. */
+    uint8_t countdowns[ACCESS_LANES];
+};
 struct partition_sampling {
     struct sampler_slot slots[STORE_SAMPLERS_MAX];
     const struct access_counter *counter; /* NULL if there is none. */
     /* Relaxed atomics that count the reads which other nodes have served and reported. */
     uint64_t n_reported_hits, n_reported_misses;
-    uint8_t countdowns[SAMPLE_COUNTED_KINDS][SAMPLE_BUCKETS];
+    struct access_bucket buckets[SAMPLE_COUNTED_KINDS][SAMPLE_BUCKETS];
 };
 
 struct partition {

@@ -92,11 +92,10 @@ Test(sample, each_sampler_has_its_own_threshold)
     store_close(store);
 }
 
-static uint8_t on_counted(void *arg, const struct partition *p, const struct loom_key *key, enum sample_kind kind)
+static void on_counted(void *arg, struct partition *p, const struct loom_key *key, enum sample_kind kind)
 {
-    (void)p, (void)key;
     ((uint64_t *)arg)[kind]++;
-    return 9;
+    p->sampling.buckets[kind][sample_bucket(key->hash)] = (struct access_bucket){sample_tag(key->hash), {10, 7}};
 }
 
 Test(sample, countdowns_account_for_every_access_of_this_node)
@@ -105,7 +104,7 @@ Test(sample, countdowns_account_for_every_access_of_this_node)
     struct store *store = store_kit_open("lru", &settings, NULL);
     uint64_t n_calls[SAMPLE_COUNTED_KINDS] = {0};
     const struct access_counter counter = {on_counted, n_calls};
-    const struct partition_sampling *sampling = &store_partition(store, 0)->sampling;
+    struct partition_sampling *sampling = &store_partition(store, 0)->sampling;
 
     store_set_counter(store, &counter);
     uint32_t bucket = sample_bucket(run_step(store, GET, 1, NOW_MS));
@@ -115,9 +114,11 @@ Test(sample, countdowns_account_for_every_access_of_this_node)
     for (int i = 0; i < 25; i++) run_step(store, REPORT, 1, NOW_MS);
     run_step(store, DEL, 1, NOW_MS);
     cr_assert_arr_eq(n_calls, ((uint64_t[]){3, 1, 1}), sizeof n_calls);
-    cr_assert_eq(sampling->countdowns[SAMPLE_HIT][bucket], 5);
-    cr_assert_eq(sampling->countdowns[SAMPLE_MISS][bucket], 9);
-    cr_assert_eq(sampling->countdowns[SAMPLE_WRITE][bucket], 8);
+    cr_assert_arr_eq(sampling->buckets[SAMPLE_HIT][bucket].countdowns, ((uint8_t[]){6, 7}), 2);
+    cr_assert_arr_eq(sampling->buckets[SAMPLE_WRITE][bucket].countdowns, ((uint8_t[]){9, 7}), 2);
+    sampling->buckets[SAMPLE_MISS][bucket].owner++;
+    run_step(store, GET, 1, NOW_MS);
+    cr_assert_arr_eq(sampling->buckets[SAMPLE_MISS][bucket].countdowns, ((uint8_t[]){10, 6}), 2);
     store_set_counter(store, NULL);
     for (int i = 0; i < 1000; i++) run_step(store, GET, 1, NOW_MS);
     cr_assert_eq(n_calls[SAMPLE_MISS], 1);
