@@ -6,25 +6,24 @@
 #include "core/base/mem.h"
 #include "plugins/hotkeys/rows.h"
 
-/* The gap is the mean number of accesses that a bucket skips between two samples. While the samples
- * show one key, the gap approaches STEADY_GAP, and most samples need no lock. While the key
- * changes, each sample updates the sketches, so the gap grows to GAP_MAX. */
-#define STEADY_GAP 24u
-#define GAP_MAX 160u
-#define PENDING_MAX 192u   /* A bucket passes its count to the sketches when it is this large. */
+/* A countdown is short at first, and grows with each sample up to these values. The countdown of
+ * the keys that do not own a bucket varies by half around its mean. */
+#define OWNER_GAP_MAX 255u
+#define OTHERS_GAP_MAX 170u
 #define FORGOTTEN_COUNT .1 /* A row is removed when its weight has decayed to this. */
 #define PACKED_KEYS 256u
 #define PACKED_PREFIXES 512u
-LOOM_STATIC_ASSERT(GAP_MAX * 3 / 2 <= SAMPLE_SKIP_MAX, "every gap must fit a countdown");
+LOOM_STATIC_ASSERT(OTHERS_GAP_MAX * 3 / 2 <= UINT8_MAX, "every gap must fit a countdown");
 
 /* A row has the decayed counts of the three kinds, and then the counts since the last update. */
 enum { N_KINDS = SAMPLE_COUNTED_KINDS, RECENT = N_KINDS };
 
-struct bucket_state {
+/* This is the state of one countdown since the last update. */
+struct lane_state {
     uint32_t key_id, prefix_id; /* The last sample. key_id is 0 until there is one. */
-    uint16_t n_pending;         /* Accesses of that key that are not in the sketches yet. */
-    uint8_t countdown;          /* The value at which the partition's countdown started. */
-    uint8_t gap;                /* The gap after the next sample. */
+    uint16_t n_accesses;        /* The number up to that sample. It stops at UINT16_MAX. */
+    uint8_t countdown;          /* The value at which the countdown started. */
+    uint8_t gap;                /* The mean of that value. */
 };
 
 /* The partition's lock protects this state. */
@@ -33,7 +32,7 @@ struct partition_traffic {
     uint32_t n_accesses; /* The number since the last update. */
     uint8_t first_gap;
     bool is_active; /* Atomic. True if a bucket has a sample. */
-    struct bucket_state buckets[N_KINDS][SAMPLE_BUCKETS];
+    struct lane_state lanes[N_KINDS][SAMPLE_BUCKETS][ACCESS_LANES];
 };
 
 struct traffic {
@@ -53,16 +52,23 @@ struct traffic {
 
 /* ---- counting -------------------------------------------------------------------------------- */
 
-/* credit_pending() adds a bucket's count to the rows of its last sample, if they still exist. */
-static void credit_pending(struct traffic *t, const struct bucket_state *b, enum sample_kind kind)
+/* credit_last() adds n accesses to the rows of a lane's last sample, if they still exist. */
+static void credit_last(struct traffic *t, const struct lane_state *lane, enum sample_kind kind,
+                        uint32_t n)
 {
-    if (b->n_pending == 0) return;
-    struct sketch_row *key = sketch_add(&t->keys, b->key_id, b->n_pending);
-    struct sketch_row *prefix = sketch_add(&t->prefixes, b->prefix_id, b->n_pending);
+    if (n == 0) return;
+    struct sketch_row *key = sketch_add(&t->keys, lane->key_id, n);
+    struct sketch_row *prefix = sketch_add(&t->prefixes, lane->prefix_id, n);
 
-    if (key != NULL) key->values[RECENT + kind] += b->n_pending;
-    if (prefix != NULL) prefix->values[RECENT + kind] += b->n_pending;
-    t->totals[RECENT + kind] += b->n_pending;
+    if (key != NULL) key->values[RECENT + kind] += n;
+    if (prefix != NULL) prefix->values[RECENT + kind] += n;
+    t->totals[RECENT + kind] += n;
+}
+
+/* n_skipped() returns the number of accesses since the last sample of a lane. */
+static uint32_t n_skipped(const struct lane_state *lane, uint8_t countdown)
+{
+    return lane->key_id != 0 ? (uint32_t)(lane->countdown - countdown) : 0;
 }
 
 static void credit_name(struct sketch *sketch, uint32_t id, struct slice name, uint8_t db,
@@ -74,61 +80,78 @@ static void credit_name(struct sketch *sketch, uint32_t id, struct slice name, u
     if (row != NULL) row->values[RECENT + kind] += n;
 }
 
-/* record_sample() makes the key the bucket's last sample, and empties the bucket's count. */
-static __attribute__((noinline)) void record_sample(struct traffic *t, struct bucket_state *b,
-                                                    const struct loom_key *key,
-                                                    enum sample_kind kind)
+/* record_sample() credits the accesses that ended the lane's countdown, and makes the key the last
+ * sample. It returns the number of accesses. */
+static uint32_t record_sample(struct traffic *t, struct lane_state *lane,
+                              const struct loom_key *key, enum sample_kind kind)
 {
     struct slice name = slice_of(key->at, key->bytes), prefix = prefix_of(t->rule, name);
-    uint32_t id = sketch_id(key->hash);
-    bool is_same = id == b->key_id;
-    uint32_t own_prefix_id = is_same ? b->prefix_id : prefix_id(t->rule, prefix, key->db);
-    double n = is_same ? b->n_pending + 1 : 1;
+    uint32_t id = sketch_id(key->hash), n = n_skipped(lane, 1) + 1, n_own = n;
 
-    pthread_mutex_lock(&t->lock);
-    if (!is_same) credit_pending(t, b, kind);
-    credit_name(&t->keys, id, name, key->db, kind, n);
-    credit_name(&t->prefixes, own_prefix_id, prefix, key->db, kind, n);
-    t->totals[RECENT + kind] += n;
-    if (kind == SAMPLE_WRITE) METRIC_ADD(t->write_mark, 1);
-    pthread_mutex_unlock(&t->lock);
-    b->key_id = id;
-    b->prefix_id = own_prefix_id;
-    b->n_pending = 0;
+    if (id != lane->key_id) {
+        credit_last(t, lane, kind, n - 1);
+        lane->key_id = id;
+        lane->prefix_id = prefix_id(t->rule, prefix, key->db);
+        n_own = 1;
+    }
+    credit_name(&t->keys, id, name, key->db, kind, n_own);
+    credit_name(&t->prefixes, lane->prefix_id, prefix, key->db, kind, n_own);
+    t->totals[RECENT + kind] += n_own;
+    lane->n_accesses =
+        (uint16_t)(lane->n_accesses + n < UINT16_MAX ? lane->n_accesses + n : UINT16_MAX);
+    return n;
 }
 
-static uint32_t next_gap(uint32_t gap, bool is_steady)
+static uint8_t restart_owner(struct lane_state *lane)
 {
-    if (!is_steady) return 2 * gap + 3 < GAP_MAX ? 2 * gap + 3 : GAP_MAX;
-    if (gap > STEADY_GAP) return gap / 2 > STEADY_GAP ? gap / 2 : STEADY_GAP;
-    return 2 * gap + 1 < STEADY_GAP ? 2 * gap + 1 : STEADY_GAP;
+    lane->gap = (uint8_t)(2u * lane->gap + 1 < OWNER_GAP_MAX ? 2u * lane->gap + 1 : OWNER_GAP_MAX);
+    return lane->countdown = lane->gap;
 }
 
-/* on_counted() receives a sample. The gap that follows it was chosen before its key was known, so
- * no key is favored. The gap varies at random, so that a periodic workload is sampled evenly. */
-static uint8_t on_counted(void *arg, const struct partition *p, const struct loom_key *key,
-                          enum sample_kind kind)
+/* The countdown does not depend on the sampled key, so that no key is favored. It varies at random,
+ * so that a periodic workload is sampled evenly. */
+static uint8_t restart_others(struct lane_state *lane, struct partition_traffic *own)
+{
+    uint32_t gap = lane->gap != 0 ? 2u * lane->gap : own->first_gap + 1u;
+
+    lane->gap = (uint8_t)(gap = gap < OTHERS_GAP_MAX ? gap : OTHERS_GAP_MAX);
+    own->random = own->random * 6364136223846793005u + 1;
+    return lane->countdown = (uint8_t)((gap + 1) / 2 + ((own->random >> 32) * gap >> 32));
+}
+
+/* on_counted() receives a sample. The first key of a bucket becomes its owner. Another key takes
+ * over if it is sampled twice in a row, and the others have had more accesses than the owner. */
+static void on_counted(void *arg, struct partition *p, const struct loom_key *key,
+                       enum sample_kind kind)
 {
     struct traffic *t = arg;
     struct partition_traffic *own = &t->partitions[p->index];
-    struct bucket_state *b = &own->buckets[kind][sample_bucket(key->hash)];
-    uint32_t gap = b->gap;
-    bool is_same = b->key_id == sketch_id(key->hash), is_first = b->key_id == 0;
+    struct access_bucket *b = &p->sampling.buckets[kind][sample_bucket(key->hash)];
+    struct lane_state *owner = &own->lanes[kind][sample_bucket(key->hash)][LANE_OWNER];
+    struct lane_state *others = &own->lanes[kind][sample_bucket(key->hash)][LANE_OTHERS];
+    bool is_owner = owner->key_id == 0 || b->owner == sample_tag(key->hash);
+    bool is_repeated = others->key_id == sketch_id(key->hash);
 
-    b->n_pending += b->countdown;
-    own->n_accesses += b->countdown + 1u;
-    if (is_same && gap == STEADY_GAP && b->n_pending < PENDING_MAX) {
-        b->n_pending++;
-    } else {
-        if (is_first) {
-            gap = own->first_gap;
-            METRIC_SET(own->is_active, true);
-        }
-        record_sample(t, b, key, kind);
-        b->gap = (uint8_t)next_gap(gap, is_same || is_first);
+    pthread_mutex_lock(&t->lock);
+    own->n_accesses += record_sample(t, is_owner ? owner : others, key, kind);
+    uint32_t n_of_owner = is_owner ? 0 : n_skipped(owner, b->countdowns[LANE_OWNER]);
+
+    if (!is_owner && is_repeated && others->n_accesses > owner->n_accesses + n_of_owner) {
+        credit_last(t, owner, kind, n_of_owner);
+        *owner = *others;
+        *others = (struct lane_state){0};
+        is_owner = true;
     }
-    own->random = own->random * 6364136223846793005u + 1;
-    return b->countdown = (uint8_t)(gap / 2 + ((own->random >> 32) * (gap + 1) >> 32));
+    if (kind == SAMPLE_WRITE) METRIC_ADD(t->write_mark, 1);
+    pthread_mutex_unlock(&t->lock);
+    METRIC_SET(own->is_active, true);
+    if (!is_owner) {
+        b->countdowns[LANE_OTHERS] = restart_others(others, own);
+        return;
+    }
+    b->owner = sample_tag(key->hash);
+    b->countdowns[LANE_OWNER] = restart_owner(owner);
+    if (others->key_id == 0) b->countdowns[LANE_OTHERS] = 1;
 }
 
 /* ---- the moving averages --------------------------------------------------------------------- */
@@ -143,18 +166,20 @@ static void collect_partition(struct traffic *t, struct partition *p, uint64_t n
     pthread_mutex_lock(&t->lock);
     for (uint32_t kind = 0; kind < N_KINDS; kind++)
         for (uint32_t i = 0; i < SAMPLE_BUCKETS; i++) {
-            struct bucket_state *b = &own->buckets[kind][i];
+            struct lane_state *lanes = own->lanes[kind][i];
+            struct access_bucket *b = &p->sampling.buckets[kind][i];
 
-            if (b->key_id == 0) continue;
-            b->n_pending += b->countdown - p->sampling.countdowns[kind][i];
-            credit_pending(t, b, kind);
-            *b = (struct bucket_state){0};
-            p->sampling.countdowns[kind][i] = 0;
+            if (lanes[LANE_OWNER].key_id == 0) continue;
+            for (uint32_t k = 0; k < ACCESS_LANES; k++) {
+                credit_last(t, &lanes[k], kind, n_skipped(&lanes[k], b->countdowns[k]));
+                lanes[k] = (struct lane_state){0};
+            }
+            *b = ACCESS_BUCKET_FRESH;
         }
     pthread_mutex_unlock(&t->lock);
     uint32_t gap = own->n_accesses / SAMPLE_BUCKETS / 8;
 
-    own->first_gap = (uint8_t)(gap < GAP_MAX ? gap : GAP_MAX);
+    own->first_gap = (uint8_t)(gap < OTHERS_GAP_MAX ? gap : OTHERS_GAP_MAX);
     own->n_accesses = 0;
     METRIC_SET(own->is_active, false);
     partition_unlock(p);

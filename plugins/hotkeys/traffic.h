@@ -1,9 +1,9 @@
 /* This component counts the recent hits, misses and writes of a node by key and by prefix.
  *
- * It is the store's access counter (core/store/sample.h). A sampled key is credited with the
- * accesses of its bucket until the next sample. That is exact while a bucket has only one active
- * key, which is nearly true for every hot key. Counts enter the moving averages every
- * TRAFFIC_FOLD_MS and before each report, and the buckets then start again.
+ * It is the store's access counter (core/store/sample.h). The busiest key of each bucket becomes its
+ * owner, and is counted exactly. A sample of the other keys is credited with all their accesses
+ * until the next sample. Counts enter the moving averages every TRAFFIC_FOLD_MS and before each
+ * report, and the buckets then start again.
  *
  * Thread: the counting runs on any thread. The caller serializes the other functions, and holds no
  * partition lock. Lock order: a partition's lock, then traffic.lock. */
