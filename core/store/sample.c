@@ -50,7 +50,7 @@ void sample_access(struct partition *p, const struct loom_key *key, const loom_e
     enum sample_kind counted = kind == SAMPLE_DELETE ? SAMPLE_WRITE : kind;
     const uint8_t *countdowns = p->sampling.buckets[counted][sample_bucket(key->hash)].countdowns;
 
-    if (counter != NULL && (countdowns[LANE_OWNER] == 0 || countdowns[LANE_OTHERS] == 0))
+    if (counter != NULL && (countdowns[COUNTDOWN_OWNER] == 0 || countdowns[COUNTDOWN_OTHERS] == 0))
         counter->counted(counter->arg, p, key, counted);
     if (key->hash < p->sample_below) sample_deliver(p, key, e, kind, false);
 }

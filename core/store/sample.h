@@ -92,8 +92,8 @@ static inline bool sample_is_due(struct partition *p, uint64_t hash, enum sample
 
     if (kind != SAMPLE_WRITE || !p->applies) {
         if (b->owner == sample_tag(hash)) {
-            if (__builtin_expect(--b->countdowns[LANE_OWNER] == 0, 0)) return true;
-        } else if (__builtin_expect(--b->countdowns[LANE_OTHERS] == 0, 0)) {
+            if (__builtin_expect(--b->countdowns[COUNTDOWN_OWNER] == 0, 0)) return true;
+        } else if (__builtin_expect(--b->countdowns[COUNTDOWN_OTHERS] == 0, 0)) {
             return true;
         }
     }

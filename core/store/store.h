@@ -167,10 +167,10 @@ struct sampler_slot {
     const struct sampler *sampler; /* NULL if the slot is free. */
     uint64_t hash_below;
 };
-enum access_lane { LANE_OWNER, LANE_OTHERS, ACCESS_LANES };
+enum bucket_countdown { COUNTDOWN_OWNER, COUNTDOWN_OTHERS, BUCKET_COUNTDOWNS };
 struct access_bucket {
     uint16_t owner; /* The sample_tag() of the key that has a countdown of its own. */
-    uint8_t countdowns[ACCESS_LANES];
+    uint8_t countdowns[BUCKET_COUNTDOWNS];
 };
 struct partition_sampling {
     struct sampler_slot slots[STORE_SAMPLERS_MAX];

@@ -208,7 +208,7 @@ static bool ends_with_star(struct slice pattern)
         char c = pattern.at[i];
 
         is_star = c == '*' && !is_in_class;
-        if (c == '\\') i++;
+        if (c == '\\' || (c == '-' && is_in_class)) i++;
         else if (c == '[' || c == ']') is_in_class = c == '[';
     }
     return is_star;

@@ -3,7 +3,7 @@
  *
  *   question   for ASK_MAY_START and ASK_START, the plan
  *   answer     for ASK_GET, the plan, the figures and the rows (rows.h). Otherwise one byte, which is
- *              1 if the node was collecting, or for ASK_START if it has started. */
+ *              1 if the node was measuring, or for ASK_START if it has started. */
 #include <stddef.h>
 
 #include "core/command/session.h"
@@ -11,37 +11,37 @@
 #include "plugins/hotkeys/hotkeys.h"
 
 #define IN_PROGRESS "hotkey tracking session already in progress"
-#define QUESTION_BYTES (2 + sizeof(struct collection_plan))
+#define QUESTION_BYTES (2 + sizeof(struct measurement_plan))
 
 #define FIELD(type, member) {offsetof(struct type, member), sizeof((struct type *)0)->member}
-static const struct pack_field plan_fields[] = {FIELD(collection_plan, started_ms),
-                                                FIELD(collection_plan, nonce),
-                                                FIELD(collection_plan, duration_s),
-                                                FIELD(collection_plan, sample_ratio),
-                                                FIELD(collection_plan, metrics),
-                                                FIELD(collection_plan, count),
-                                                FIELD(collection_plan, has_slots),
-                                                FIELD(collection_plan, slots),
+static const struct pack_field plan_fields[] = {FIELD(measurement_plan, started_ms),
+                                                FIELD(measurement_plan, nonce),
+                                                FIELD(measurement_plan, duration_s),
+                                                FIELD(measurement_plan, sample_ratio),
+                                                FIELD(measurement_plan, metrics),
+                                                FIELD(measurement_plan, count),
+                                                FIELD(measurement_plan, has_slots),
+                                                FIELD(measurement_plan, slots),
                                                 {0}};
-static const struct pack_field figure_fields[] = {FIELD(collection_figures, exists),
-                                                  FIELD(collection_figures, is_active),
-                                                  FIELD(collection_figures, duration_ms),
-                                                  FIELD(collection_figures, user_us),
-                                                  FIELD(collection_figures, system_us),
-                                                  FIELD(collection_figures, totals),
+static const struct pack_field figure_fields[] = {FIELD(measurement_figures, exists),
+                                                  FIELD(measurement_figures, is_active),
+                                                  FIELD(measurement_figures, duration_ms),
+                                                  FIELD(measurement_figures, user_us),
+                                                  FIELD(measurement_figures, system_us),
+                                                  FIELD(measurement_figures, totals),
                                                   {0}};
 
 /* ---- answering ------------------------------------------------------------------------------- */
 
-static void answer_get(struct collector *collector, struct text *answer)
+static void answer_get(struct measurer *measurer, struct text *answer)
 {
-    struct collection_plan plan;
-    struct collection_figures figures;
+    struct measurement_plan plan;
+    struct measurement_figures figures;
     struct text rows = {0};
     char head[sizeof plan + sizeof figures];
     struct pack p = pack_into(head, sizeof head);
 
-    collector_read(collector, &plan, &figures, &rows);
+    measurer_read(measurer, &plan, &figures, &rows);
     pack_fields(&p, plan_fields, &plan);
     pack_fields(&p, figure_fields, &figures);
     text_add_bytes(answer, head, packed(&p).bytes);
@@ -50,29 +50,29 @@ static void answer_get(struct collector *collector, struct text *answer)
     text_free(&rows);
 }
 
-static bool is_collecting(struct collector *collector)
+static bool is_measuring(struct measurer *measurer)
 {
-    collector_tick(collector);
-    return METRIC_READ(collector->is_active);
+    measurer_tick(measurer);
+    return METRIC_READ(measurer->is_active);
 }
 
 void hotkeys_answer(struct server *server, enum question_kind kind, struct unpack *question,
                     struct text *answer)
 {
-    struct collector *collector = &hotkeys_of(server)->collector;
-    struct collection_plan plan = {0};
+    struct measurer *measurer = &hotkeys_of(server)->measurer;
+    struct measurement_plan plan = {0};
     uint8_t result = 0;
 
     switch (kind) {
-    case ASK_GET: answer_get(collector, answer); return;
+    case ASK_GET: answer_get(measurer, answer); return;
     case ASK_START:
         unpack_fields(question, plan_fields, &plan);
         question->bad |= plan.sample_ratio == 0;
-        result = !question->bad && collector_start(collector, &plan);
+        result = !question->bad && measurer_start(measurer, &plan);
         break;
-    case ASK_STOP: result = collector_stop(collector); break;
-    case ASK_RESET: collector_reset(collector); break;
-    default: result = is_collecting(collector);
+    case ASK_STOP: result = measurer_stop(measurer); break;
+    case ASK_RESET: measurer_reset(measurer); break;
+    default: result = is_measuring(measurer);
     }
     text_add_bytes(answer, &result, 1);
 }
@@ -113,7 +113,7 @@ static void finish_change(struct call *call, const struct survey *survey)
 }
 
 static void ask_nodes(struct call *call, enum question_kind kind,
-                      const struct collection_plan *plan,
+                      const struct measurement_plan *plan,
                       void (*finish)(struct call *call, const struct survey *survey))
 {
     char question[QUESTION_BYTES];
@@ -131,20 +131,20 @@ static bool is_in_range(struct slice text, int64_t min, int64_t max, int64_t *re
 }
 
 /* parse_metrics() and parse_slots() read an option at *at, and advance past it. */
-static bool parse_metrics(struct call *call, uint32_t *at, struct collection_plan *plan)
+static bool parse_metrics(struct call *call, uint32_t *at, struct measurement_plan *plan)
 {
     static const char *const names[] = {[METRIC_CPU] = "CPU", [METRIC_NET] = "NET"};
     int64_t n;
 
     if (call->argc < *at + 2 || !slice_is(call->argv[*at], "metrics"))
         return call_error(call, "METRICS parameter is required");
-    if (!is_in_range(call->argv[*at + 1], 1, COLLECTION_METRICS, &n))
-        return call_error(call, "METRICS count must be > 0 and <= %d", COLLECTION_METRICS);
+    if (!is_in_range(call->argv[*at + 1], 1, MEASUREMENT_METRICS, &n))
+        return call_error(call, "METRICS count must be > 0 and <= %d", MEASUREMENT_METRICS);
     for (*at += 2; n > 0; n--, ++*at) {
         if (*at == call->argc)
             return call_error(call, "METRICS count does not match number of metric types provided");
         bool is_cpu = slice_is(call->argv[*at], "cpu");
-        enum collection_metric metric = is_cpu ? METRIC_CPU : METRIC_NET;
+        enum measurement_metric metric = is_cpu ? METRIC_CPU : METRIC_NET;
 
         if (!is_cpu && !slice_is(call->argv[*at], "net")) continue;
         if (plan->metrics >> metric & 1)
@@ -155,7 +155,7 @@ static bool parse_metrics(struct call *call, uint32_t *at, struct collection_pla
            call_error(call, "METRICS no valid metrics passed. Supported: CPU|NET");
 }
 
-static bool parse_slots(struct call *call, uint32_t *at, struct collection_plan *plan)
+static bool parse_slots(struct call *call, uint32_t *at, struct measurement_plan *plan)
 {
     bool has_duplicate = false;
     int64_t n, slot;
@@ -176,7 +176,7 @@ static bool parse_slots(struct call *call, uint32_t *at, struct collection_plan 
     return !has_duplicate || call_error(call, "duplicate slot number");
 }
 
-static bool parse_option(struct call *call, uint32_t *at, struct collection_plan *plan)
+static bool parse_option(struct call *call, uint32_t *at, struct measurement_plan *plan)
 {
     if (*at + 1 == call->argc) return call_syntax_error(call);
     struct slice name = call->argv[*at], value = call->argv[*at + 1];
@@ -204,10 +204,10 @@ static bool parse_option(struct call *call, uint32_t *at, struct collection_plan
 
 static void run_hotkeys_start(struct call *call)
 {
-    struct collection_plan plan = {.started_ms = call->now_ms, .sample_ratio = 1, .count = 10};
+    struct measurement_plan plan = {.started_ms = call->now_ms, .sample_ratio = 1, .count = 10};
     uint32_t at = 2;
 
-    if (is_collecting(&hotkeys_of(server_of(call))->collector)) {
+    if (is_measuring(&hotkeys_of(server_of(call))->measurer)) {
         call_error(call, IN_PROGRESS);
         return;
     }
@@ -227,27 +227,28 @@ static void run_hotkeys_reset(struct call *call)
 
 /* ---- GET ------------------------------------------------------------------------------------- */
 
-/* The sum of the nodes that take part in the latest collection. */
-struct collection_sum {
-    struct collection_plan plan;
-    struct collection_figures figures;
+/* The sum of the nodes that take part in the latest measurement. */
+struct measurement_sum {
+    struct measurement_plan plan;
+    struct measurement_figures figures;
     struct text rows;
     bool is_counted[CLUSTER_NODES_MAX + 1];
 };
 
-static void add_collection(struct collection_sum *sum, const struct survey_answer *answer, size_t i)
+static void add_measurement(struct measurement_sum *sum, const struct survey_answer *answer,
+                            size_t i)
 {
-    struct collection_figures *to = &sum->figures, figures = {0};
-    struct collection_plan plan = {0};
+    struct measurement_figures *to = &sum->figures, figures = {0};
+    struct measurement_plan plan = {0};
     struct unpack u;
 
     if (hotkeys_open_answer(answer, &u) != NULL) return;
     unpack_fields(&u, plan_fields, &plan);
     unpack_fields(&u, figure_fields, &figures);
-    if (u.bad || !figures.exists || collection_plan_is_later(&sum->plan, &plan)) return;
-    if (collection_plan_is_later(&plan, &sum->plan)) {
+    if (u.bad || !figures.exists || measurement_plan_is_later(&sum->plan, &plan)) return;
+    if (measurement_plan_is_later(&plan, &sum->plan)) {
         text_free(&sum->rows);
-        *sum = (struct collection_sum){.plan = plan};
+        *sum = (struct measurement_sum){.plan = plan};
     }
     if (!rows_unpack(&sum->rows, &u)) return;
     sum->is_counted[i] = true;
@@ -256,17 +257,17 @@ static void add_collection(struct collection_sum *sum, const struct survey_answe
     if (figures.duration_ms > to->duration_ms) to->duration_ms = figures.duration_ms;
     to->user_us += figures.user_us;
     to->system_us += figures.system_us;
-    for (uint32_t total = 0; total < COLLECTION_TOTALS; total++)
-        for (uint32_t metric = 0; metric < COLLECTION_METRICS; metric++)
+    for (uint32_t total = 0; total < MEASUREMENT_TOTALS; total++)
+        for (uint32_t metric = 0; metric < MEASUREMENT_METRICS; metric++)
             to->totals[total][metric] += figures.totals[total][metric];
 }
 
-static bool has_slot(const struct collection_plan *plan, uint32_t slot)
+static bool has_slot(const struct measurement_plan *plan, uint32_t slot)
 {
     return slot < HASH_SLOTS && (!plan->has_slots || (plan->slots[slot / 8] >> slot % 8 & 1));
 }
 
-static void reply_slot_ranges(struct reply *reply, const struct collection_plan *plan)
+static void reply_slot_ranges(struct reply *reply, const struct measurement_plan *plan)
 {
     size_t header = reply_later(reply), n = 0;
 
@@ -282,31 +283,31 @@ static void reply_slot_ranges(struct reply *reply, const struct collection_plan 
 }
 
 /* in_reply_unit() converts nanoseconds to microseconds. It rounds up, so that no key shows 0. */
-static int64_t in_reply_unit(enum collection_metric metric, uint64_t value)
+static int64_t in_reply_unit(enum measurement_metric metric, uint64_t value)
 {
     return (int64_t)(metric == METRIC_CPU ? (value + 999) / 1000 : value);
 }
 
 /* reply_totals() and reply_figures() write pairs of a map, and return their number. */
-static uint32_t reply_totals(struct reply *reply, const struct collection_sum *sum)
+static uint32_t reply_totals(struct reply *reply, const struct measurement_sum *sum)
 {
-    static const char *const names[COLLECTION_METRICS][COLLECTION_TOTALS] = {
+    static const char *const names[MEASUREMENT_METRICS][MEASUREMENT_TOTALS] = {
         {"all-commands-all-slots-us", "all-commands-selected-slots-us",
          "sampled-commands-selected-slots-us"},
         {"net-bytes-all-commands-all-slots", "net-bytes-all-commands-selected-slots",
          "net-bytes-sampled-commands-selected-slots"}};
     uint32_t n = !sum->plan.has_slots ? 1 : sum->plan.sample_ratio == 1 ? 2 : 3;
 
-    for (uint32_t metric = 0; metric < COLLECTION_METRICS; metric++)
+    for (uint32_t metric = 0; metric < MEASUREMENT_METRICS; metric++)
         for (uint32_t total = n; total-- > 0;)
             reply_pair_int(reply, names[metric][total],
                            in_reply_unit(metric, sum->figures.totals[total][metric]));
-    return COLLECTION_METRICS * n;
+    return MEASUREMENT_METRICS * n;
 }
 
-static uint32_t reply_figures(struct reply *reply, const struct collection_sum *sum)
+static uint32_t reply_figures(struct reply *reply, const struct measurement_sum *sum)
 {
-    const struct collection_figures *figures = &sum->figures;
+    const struct measurement_figures *figures = &sum->figures;
     uint32_t n = 5;
 
     reply_pair_int(reply, "tracking-active", figures->is_active);
@@ -331,8 +332,8 @@ static uint32_t reply_figures(struct reply *reply, const struct collection_sum *
 
 static double row_cost(const struct top_row *row) { return row->values[0]; }
 
-static void reply_keys(struct reply *reply, struct collection_sum *sum,
-                       enum collection_metric metric)
+static void reply_keys(struct reply *reply, struct measurement_sum *sum,
+                       enum measurement_metric metric)
 {
     size_t n;
     const struct top_row *rows = rows_rank(&sum->rows, LIST_BY_CPU + metric, row_cost, &n);
@@ -347,7 +348,7 @@ static void reply_keys(struct reply *reply, struct collection_sum *sum,
 }
 
 /* reply_missing_nodes() writes a pair that Redis does not have, if some node is not counted. */
-static uint32_t reply_missing_nodes(struct reply *reply, const struct collection_sum *sum,
+static uint32_t reply_missing_nodes(struct reply *reply, const struct measurement_sum *sum,
                                     const struct survey *survey)
 {
     size_t n = 0;
@@ -361,8 +362,8 @@ static uint32_t reply_missing_nodes(struct reply *reply, const struct collection
     return 1;
 }
 
-static void reply_collection(struct call *call, struct collection_sum *sum,
-                             const struct survey *survey)
+static void reply_measurement(struct call *call, struct measurement_sum *sum,
+                              const struct survey *survey)
 {
     rows_keep_readable(&sum->rows, call->session->permissions);
     /* The reply has no databases, so equal names in several databases are one key. */
@@ -372,7 +373,7 @@ static void reply_collection(struct call *call, struct collection_sum *sum,
     size_t header = reply_later(call->reply);
     uint32_t n = reply_figures(call->reply, sum);
 
-    for (uint32_t metric = 0; metric < COLLECTION_METRICS; metric++) {
+    for (uint32_t metric = 0; metric < MEASUREMENT_METRICS; metric++) {
         if (!(sum->plan.metrics >> metric & 1)) continue;
         reply_keys(call->reply, sum, metric);
         n++;
@@ -383,12 +384,12 @@ static void reply_collection(struct call *call, struct collection_sum *sum,
 
 static void finish_get(struct call *call, const struct survey *survey)
 {
-    struct collection_sum sum = {0};
+    struct measurement_sum sum = {0};
 
-    for (size_t i = 0; i < survey->n_answers; i++) add_collection(&sum, &survey->answers[i], i);
+    for (size_t i = 0; i < survey->n_answers; i++) add_measurement(&sum, &survey->answers[i], i);
     if (sum.rows.failed) call_failed(call, LOOM_E_NOMEM);
     else if (!sum.figures.exists) reply_null(call->reply);
-    else reply_collection(call, &sum, survey);
+    else reply_measurement(call, &sum, survey);
     text_free(&sum.rows);
 }
 

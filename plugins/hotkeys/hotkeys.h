@@ -7,7 +7,7 @@
 #define PLUGINS_HOTKEYS_HOTKEYS_H
 
 #include "core/server/survey.h"
-#include "plugins/hotkeys/collection.h"
+#include "plugins/hotkeys/measurement.h"
 #include "plugins/hotkeys/rows.h"
 #include "plugins/hotkeys/sizes.h"
 #include "plugins/hotkeys/traffic.h"
@@ -17,7 +17,7 @@
 enum question_kind {
     ASK_TOP,
     /* The remaining kinds are for HOTKEYS. START and RESET first check that no node is
-     * collecting. */
+     * measuring. */
     ASK_MAY_START,
     ASK_START,
     ASK_STOP,
@@ -41,7 +41,7 @@ struct hotkeys {
     pthread_mutex_t lock;
     struct traffic *traffic; /* Both are NULL if hotkeys.sketches is off. */
     struct sizes *sizes;
-    struct collector collector;
+    struct measurer measurer;
 };
 
 extern const struct module hotkeys_module;

@@ -27,7 +27,7 @@ static int hotkeys_prepare(struct server *server, struct error *error)
 
     (void)error;
     pthread_mutex_init(&h->lock, NULL);
-    collector_init(&h->collector, server);
+    measurer_init(&h->measurer, server);
     return 0;
 }
 
@@ -56,7 +56,7 @@ static void hotkeys_close(struct server *server)
 
     traffic_close(h->traffic);
     sizes_close(h->sizes);
-    collector_free(&h->collector);
+    measurer_free(&h->measurer);
     h->traffic = NULL;
     h->sizes = NULL;
 }
@@ -78,7 +78,7 @@ static void hotkeys_tick(struct server *server, uint64_t every_ms)
 {
     struct hotkeys *h = hotkeys_of(server);
 
-    collector_tick(&h->collector);
+    measurer_tick(&h->measurer);
     if (h->traffic == NULL || !METRIC_READ(server->serving) || pthread_mutex_trylock(&h->lock) != 0)
         return;
     uint64_t boot_ms = clock_boot_ms();
@@ -114,14 +114,14 @@ const char *hotkeys_open_answer(const struct survey_answer *answer, struct unpac
 static void hotkeys_measured(const struct call *call, uint8_t db, uint64_t took_ns,
                              uint64_t reply_bytes)
 {
-    collector_add(&hotkeys_of(server_of(call))->collector, call, db, took_ns, reply_bytes);
+    measurer_add(&hotkeys_of(server_of(call))->measurer, call, db, took_ns, reply_bytes);
 }
 
 static void hotkeys_statistics(struct statistics_reader *f)
 {
-    STATISTIC(f, "hotkeys-tracking-active", METRIC_READ(hotkeys_of(f->server)->collector.is_active),
+    STATISTIC(f, "hotkeys-tracking-active", METRIC_READ(hotkeys_of(f->server)->measurer.is_active),
               GAUGE("loomcache_hotkeys_tracking",
-                    "1 between HOTKEYS START and the end of the collection, which slows commands "
+                    "1 between HOTKEYS START and the end of the measurement, which slows commands "
                     "down, and otherwise 0."));
 }
 

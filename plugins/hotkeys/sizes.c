@@ -93,7 +93,7 @@ static void tally_entry(void *arg, loom_entry *e)
     struct slice prefix = prefix_of(s->rule, slice_of(key.at, key.bytes));
     uint64_t bytes = entry_charge(e), n_elements = elements_of(e, p->now_ms);
     uint32_t id = prefix_id(s->rule, prefix, key.db);
-    struct sketch_row *row = sketch_add(&tally->prefixes, id, (double)bytes);
+    struct sketch_row *row = sketch_increase(&tally->prefixes, id, (double)bytes);
 
     if (row == NULL)
         row = sketch_insert(&tally->prefixes, id, (double)bytes,
@@ -148,7 +148,7 @@ static void begin_pass(struct sizes *s, uint64_t mark, uint64_t boot_ms)
     memset(tally->totals, 0, sizeof tally->totals);
     for (uint32_t scope = 0; scope < SCOPES; scope++)
         tally->biggest[scope][BY_BYTES].n = tally->biggest[scope][BY_ELEMENTS].n = 0;
-    sketch_clear(&tally->prefixes);
+    sketch_remove_all(&tally->prefixes);
     s->current = tally;
     s->partition = store_partition(s->store, 0);
     s->cursor = 0;
@@ -203,9 +203,10 @@ struct sizes_status sizes_refresh(struct sizes *s, const struct sizes_input *inp
 {
     uint64_t n_keys, mark = data_mark(s, input, &n_keys);
     uint32_t n_partitions = store_n_partitions(s->store);
-    /* Every index that has a key also has at least this many buckets. */
-    uint32_t budget = SIZES_REPORT_KEYS + (n_partitions << KEY_INDEX_BITS_MIN);
-    bool is_small = n_keys <= SIZES_REPORT_KEYS * 5 / 6;
+    bool is_small = n_keys <= SIZES_REPORT_KEYS;
+    /* The pass over a small store must also get through its buckets, which may be nearly empty. */
+    uint32_t budget =
+        is_small ? 3 * SIZES_REPORT_KEYS + (n_partitions << KEY_INDEX_BITS_MIN) : SIZES_REPORT_KEYS;
     struct sizes_status status = {.permille = 1000};
 
     follow_leadership(s, input);

@@ -16,7 +16,7 @@
 
 #define SIZES_PAUSE_MS 10000u    /* The time between two passes in the background. */
 #define SIZES_KEYS_PER_MS 20u    /* The speed of a pass in the background. */
-#define SIZES_REPORT_KEYS 12000u /* A report advances the pass by this many keys. */
+#define SIZES_REPORT_KEYS 10000u /* A report advances the pass by this many keys. */
 
 enum size_scope { SCOPE_HELD, SCOPE_LED, SCOPES };
 

@@ -21,7 +21,7 @@ static uint32_t first_of_set(uint32_t id)
     return (id >> 1) % (SKETCH_ROWS / SKETCH_WAYS) * SKETCH_WAYS;
 }
 
-struct sketch_row *sketch_add(struct sketch *sketch, uint32_t id, double weight)
+struct sketch_row *sketch_increase(struct sketch *sketch, uint32_t id, double weight)
 {
     for (uint32_t i = first_of_set(id), end = i + SKETCH_WAYS; i < end; i++) {
         if (sketch->ids[i] != id) continue;
@@ -86,7 +86,7 @@ size_t sketch_heaviest(const struct sketch *sketch, uint32_t n_values, size_t n,
     return n;
 }
 
-void sketch_clear(struct sketch *sketch)
+void sketch_remove_all(struct sketch *sketch)
 {
     memset(sketch->ids, 0, sizeof sketch->ids);
     memset(sketch->weights, 0, sizeof sketch->weights);
@@ -99,5 +99,5 @@ void sketch_free(struct sketch *sketch)
         mem_free(MEM_METRIC, (void *)(uintptr_t)row->name.start.at);
         *row = (struct sketch_row){0};
     }
-    sketch_clear(sketch);
+    sketch_remove_all(sketch);
 }

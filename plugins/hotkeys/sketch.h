@@ -40,8 +40,8 @@ struct sketch {                /* A zeroed sketch is empty. */
 /* sketch_id() derives the identity of a name, which is never 0, from a seeded hash. */
 static inline uint32_t sketch_id(uint64_t hash) { return (uint32_t)(hash >> 32) | 1; }
 
-/* sketch_add() adds to the weight of a name and returns its row, or NULL if it has no row. */
-struct sketch_row *sketch_add(struct sketch *sketch, uint32_t id, double weight);
+/* sketch_increase() adds to the weight of a name and returns its row, or NULL if it has no row. */
+struct sketch_row *sketch_increase(struct sketch *sketch, uint32_t id, double weight);
 /* sketch_insert() creates a row for a name that has none, and copies the name. It returns NULL if
  * memory is exhausted. */
 struct sketch_row *sketch_insert(struct sketch *sketch, uint32_t id, double weight,
@@ -50,8 +50,8 @@ struct sketch_row *sketch_insert(struct sketch *sketch, uint32_t id, double weig
  * in ret, in descending order, and returns their number. */
 size_t sketch_heaviest(const struct sketch *sketch, uint32_t n_values, size_t n,
                        const struct sketch_row *ret[SKETCH_ROWS]);
-/* sketch_clear() empties the sketch. sketch_free() also frees the memory of its names. */
-void sketch_clear(struct sketch *sketch);
+/* sketch_remove_all() empties the sketch. sketch_free() also frees the memory of its names. */
+void sketch_remove_all(struct sketch *sketch);
 void sketch_free(struct sketch *sketch);
 
 #endif

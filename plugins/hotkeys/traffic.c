@@ -19,7 +19,7 @@ LOOM_STATIC_ASSERT(OTHERS_GAP_MAX * 3 / 2 <= UINT8_MAX, "every gap must fit a co
 enum { N_KINDS = SAMPLE_COUNTED_KINDS, RECENT = N_KINDS };
 
 /* This is the state of one countdown since the last update. */
-struct lane_state {
+struct countdown_state {
     uint32_t key_id, prefix_id; /* The last sample. key_id is 0 until there is one. */
     uint16_t n_accesses;        /* The number up to that sample. It stops at UINT16_MAX. */
     uint8_t countdown;          /* The value at which the countdown started. */
@@ -32,7 +32,7 @@ struct partition_traffic {
     uint32_t n_accesses; /* The number since the last update. */
     uint8_t first_gap;
     bool is_active; /* Atomic. True if a bucket has a sample. */
-    struct lane_state lanes[N_KINDS][SAMPLE_BUCKETS][ACCESS_LANES];
+    struct countdown_state states[N_KINDS][SAMPLE_BUCKETS][BUCKET_COUNTDOWNS];
 };
 
 struct traffic {
@@ -52,71 +52,73 @@ struct traffic {
 
 /* ---- counting -------------------------------------------------------------------------------- */
 
-/* credit_last() adds n accesses to the rows of a lane's last sample, if they still exist. */
-static void credit_last(struct traffic *t, const struct lane_state *lane, enum sample_kind kind,
-                        uint32_t n)
+/* credit_last() adds n accesses to the rows of a countdown's last sample, if they still exist. */
+static void credit_last(struct traffic *t, const struct countdown_state *state,
+                        enum sample_kind kind, uint32_t n)
 {
     if (n == 0) return;
-    struct sketch_row *key = sketch_add(&t->keys, lane->key_id, n);
-    struct sketch_row *prefix = sketch_add(&t->prefixes, lane->prefix_id, n);
+    struct sketch_row *key = sketch_increase(&t->keys, state->key_id, n);
+    struct sketch_row *prefix = sketch_increase(&t->prefixes, state->prefix_id, n);
 
     if (key != NULL) key->values[RECENT + kind] += n;
     if (prefix != NULL) prefix->values[RECENT + kind] += n;
     t->totals[RECENT + kind] += n;
 }
 
-/* n_skipped() returns the number of accesses since the last sample of a lane. */
-static uint32_t n_skipped(const struct lane_state *lane, uint8_t countdown)
+/* n_skipped() returns the number of accesses since the last sample of a countdown. */
+static uint32_t n_skipped(const struct countdown_state *state, uint8_t countdown)
 {
-    return lane->key_id != 0 ? (uint32_t)(lane->countdown - countdown) : 0;
+    return state->key_id != 0 ? (uint32_t)(state->countdown - countdown) : 0;
 }
 
 static void credit_name(struct sketch *sketch, uint32_t id, struct slice name, uint8_t db,
                         enum sample_kind kind, double n)
 {
-    struct sketch_row *row = sketch_add(sketch, id, n);
+    struct sketch_row *row = sketch_increase(sketch, id, n);
 
     if (row == NULL) row = sketch_insert(sketch, id, n, short_name_of(name, db, TOP_NAME_BYTES));
     if (row != NULL) row->values[RECENT + kind] += n;
 }
 
-/* record_sample() credits the accesses that ended the lane's countdown, and makes the key the last
+/* record_sample() credits the accesses that ended the countdown, and makes the key the last
  * sample. It returns the number of accesses. */
-static uint32_t record_sample(struct traffic *t, struct lane_state *lane,
+static uint32_t record_sample(struct traffic *t, struct countdown_state *state,
                               const struct loom_key *key, enum sample_kind kind)
 {
     struct slice name = slice_of(key->at, key->bytes), prefix = prefix_of(t->rule, name);
-    uint32_t id = sketch_id(key->hash), n = n_skipped(lane, 1) + 1, n_own = n;
+    uint32_t id = sketch_id(key->hash), n = n_skipped(state, 1) + 1, n_own = n;
 
-    if (id != lane->key_id) {
-        credit_last(t, lane, kind, n - 1);
-        lane->key_id = id;
-        lane->prefix_id = prefix_id(t->rule, prefix, key->db);
+    if (id != state->key_id) {
+        credit_last(t, state, kind, n - 1);
+        state->key_id = id;
+        state->prefix_id = prefix_id(t->rule, prefix, key->db);
         n_own = 1;
     }
     credit_name(&t->keys, id, name, key->db, kind, n_own);
-    credit_name(&t->prefixes, lane->prefix_id, prefix, key->db, kind, n_own);
+    credit_name(&t->prefixes, state->prefix_id, prefix, key->db, kind, n_own);
     t->totals[RECENT + kind] += n_own;
-    lane->n_accesses =
-        (uint16_t)(lane->n_accesses + n < UINT16_MAX ? lane->n_accesses + n : UINT16_MAX);
+    state->n_accesses =
+        (uint16_t)(state->n_accesses + n < UINT16_MAX ? state->n_accesses + n : UINT16_MAX);
     return n;
 }
 
-static uint8_t restart_owner(struct lane_state *lane)
+static uint8_t restart_owner(struct countdown_state *state)
 {
-    lane->gap = (uint8_t)(2u * lane->gap + 1 < OWNER_GAP_MAX ? 2u * lane->gap + 1 : OWNER_GAP_MAX);
-    return lane->countdown = lane->gap;
+    state->gap =
+        (uint8_t)(2u * state->gap + 1 < OWNER_GAP_MAX ? 2u * state->gap + 1 : OWNER_GAP_MAX);
+    return state->countdown = state->gap;
 }
 
 /* The countdown does not depend on the sampled key, so that no key is favored. It varies at random,
  * so that a periodic workload is sampled evenly. */
-static uint8_t restart_others(struct lane_state *lane, struct partition_traffic *own)
+static uint8_t restart_others(struct countdown_state *state, struct partition_traffic *own)
 {
-    uint32_t gap = lane->gap != 0 ? 2u * lane->gap : own->first_gap + 1u;
+    uint32_t gap = state->gap != 0 ? 2u * state->gap : own->first_gap + 1u;
 
-    lane->gap = (uint8_t)(gap = gap < OTHERS_GAP_MAX ? gap : OTHERS_GAP_MAX);
+    if (gap > OTHERS_GAP_MAX) gap = OTHERS_GAP_MAX;
+    state->gap = (uint8_t)gap;
     own->random = own->random * 6364136223846793005u + 1;
-    return lane->countdown = (uint8_t)((gap + 1) / 2 + ((own->random >> 32) * gap >> 32));
+    return state->countdown = (uint8_t)((gap + 1) / 2 + ((own->random >> 32) * gap >> 32));
 }
 
 /* on_counted() receives a sample. The first key of a bucket becomes its owner. Another key takes
@@ -127,31 +129,31 @@ static void on_counted(void *arg, struct partition *p, const struct loom_key *ke
     struct traffic *t = arg;
     struct partition_traffic *own = &t->partitions[p->index];
     struct access_bucket *b = &p->sampling.buckets[kind][sample_bucket(key->hash)];
-    struct lane_state *owner = &own->lanes[kind][sample_bucket(key->hash)][LANE_OWNER];
-    struct lane_state *others = &own->lanes[kind][sample_bucket(key->hash)][LANE_OTHERS];
+    struct countdown_state *owner = &own->states[kind][sample_bucket(key->hash)][COUNTDOWN_OWNER];
+    struct countdown_state *others = &own->states[kind][sample_bucket(key->hash)][COUNTDOWN_OTHERS];
     bool is_owner = owner->key_id == 0 || b->owner == sample_tag(key->hash);
     bool is_repeated = others->key_id == sketch_id(key->hash);
 
     pthread_mutex_lock(&t->lock);
     own->n_accesses += record_sample(t, is_owner ? owner : others, key, kind);
-    uint32_t n_of_owner = is_owner ? 0 : n_skipped(owner, b->countdowns[LANE_OWNER]);
+    uint32_t n_of_owner = is_owner ? 0 : n_skipped(owner, b->countdowns[COUNTDOWN_OWNER]);
 
     if (!is_owner && is_repeated && others->n_accesses > owner->n_accesses + n_of_owner) {
         credit_last(t, owner, kind, n_of_owner);
         *owner = *others;
-        *others = (struct lane_state){0};
+        *others = (struct countdown_state){0};
         is_owner = true;
     }
     if (kind == SAMPLE_WRITE) METRIC_ADD(t->write_mark, 1);
     pthread_mutex_unlock(&t->lock);
     METRIC_SET(own->is_active, true);
     if (!is_owner) {
-        b->countdowns[LANE_OTHERS] = restart_others(others, own);
+        b->countdowns[COUNTDOWN_OTHERS] = restart_others(others, own);
         return;
     }
     b->owner = sample_tag(key->hash);
-    b->countdowns[LANE_OWNER] = restart_owner(owner);
-    if (others->key_id == 0) b->countdowns[LANE_OTHERS] = 1;
+    b->countdowns[COUNTDOWN_OWNER] = restart_owner(owner);
+    if (others->key_id == 0) b->countdowns[COUNTDOWN_OTHERS] = 1;
 }
 
 /* ---- the moving averages --------------------------------------------------------------------- */
@@ -166,13 +168,13 @@ static void collect_partition(struct traffic *t, struct partition *p, uint64_t n
     pthread_mutex_lock(&t->lock);
     for (uint32_t kind = 0; kind < N_KINDS; kind++)
         for (uint32_t i = 0; i < SAMPLE_BUCKETS; i++) {
-            struct lane_state *lanes = own->lanes[kind][i];
+            struct countdown_state *states = own->states[kind][i];
             struct access_bucket *b = &p->sampling.buckets[kind][i];
 
-            if (lanes[LANE_OWNER].key_id == 0) continue;
-            for (uint32_t k = 0; k < ACCESS_LANES; k++) {
-                credit_last(t, &lanes[k], kind, n_skipped(&lanes[k], b->countdowns[k]));
-                lanes[k] = (struct lane_state){0};
+            if (states[COUNTDOWN_OWNER].key_id == 0) continue;
+            for (uint32_t k = 0; k < BUCKET_COUNTDOWNS; k++) {
+                credit_last(t, &states[k], kind, n_skipped(&states[k], b->countdowns[k]));
+                states[k] = (struct countdown_state){0};
             }
             *b = ACCESS_BUCKET_FRESH;
         }

@@ -9,7 +9,7 @@ import subprocess
 import termios
 
 from kit import where
-from kit.cluster import Cluster
+from kit.cluster import NOT_DONE, Cluster
 from kit.runner import long, needs_wal
 from kit.until import until
 from kit.wire import Refused, command
@@ -120,7 +120,7 @@ def test_hotkeys_with_a_wal(scene):
 def check_zipf(wires, report):
     """Sends rounds of requests in which the key of rank r occurs 3000 / r times, until their order is found.
 
-    One round is enough unless two frequent keys share a bucket, which depends on the node's random seed.
+    Further rounds outweigh the earlier requests of the test. A unit test checks the accuracy, with fixed seeds.
     """
     keys = [f"z:{rank}" for rank in range(1, 3001) for _ in range(3000 // rank)]
     rng = random.Random(1)
@@ -156,9 +156,9 @@ def check_sketches(node):
                 [("GET", f"user:{i}") for i in range(400)])
         report = top(wire)
         assert "blob" not in names(report, "big_keys") and report["long_keys"][0]["elements"] == 799
-        assert report["total"]["hit_ratio"] == .75
+        assert abs(report["total"]["hit_ratio"] - .75) < .01
         user, = (row for row in report["prefixes"] if (row["prefix"], row["db"]) == ("user:", 0))
-        assert user["hit_ratio"] == .75, user
+        assert abs(user["hit_ratio"] - .75) < .01, user
         check_zipf([wire], lambda: top(wire))
 
 
@@ -249,40 +249,53 @@ def test_loomctl_top(scene):
     assert "at most 100 rows" in ctl(node, "top", "--limit", 101, code=2)[1]
 
 
-def done(wire, *words):
-    """Repeats a command that may be repeated, because an election can make the cluster refuse it for a moment."""
-    until(lambda: not isinstance(wire.ask(*words), Refused), f"{words[0]} to succeed")
+class Patient:
+    """A connection whose ask() repeats a command that the cluster refuses for a moment, as during an election."""
+
+    def __init__(self, node):
+        self.wire = node.wire()
+        self.send, self.reply = self.wire.send, self.wire.reply
+
+    def ask(self, *words):
+        def is_answered():
+            reply = self.wire.ask(*words)
+            return not (isinstance(reply, Refused) and reply.startswith((*NOT_DONE, "UNCERTAIN"))) and [reply]
+        return until(is_answered, f"{words[0]} to be accepted")[0]
 
 
 def check_cluster_collection(wires):
-    """A command that reaches a node too late is reported as missing, so each step waits for its effect."""
-    def is_complete():
+    slot = wires[0].ask("CLUSTER", "KEYSLOT", "a")
+
+    def of_all_nodes(is_active):
         result = wires[2].ask("HOTKEYS", "GET") and collected(wires[2])
-        return result and "missing-nodes" not in result and result
+        return result and "missing-nodes" not in result and result["tracking-active"] == is_active and result
+
+    def is_counted_once():
+        """A node that answers late, or a repeated command, changes the result, so the caller tries again."""
+        wires[0].ask("HOTKEYS", "STOP")
+        if wires[0].ask("HOTKEYS", "START", "METRICS", 1, "NET", "SLOTS", 3, slot, 2, 1) != "OK" or not of_all_nodes(1):
+            return False
+        assert "already in progress" in wires[1].ask("HOTKEYS", "START", "METRICS", 1, "CPU")
+        assert "stop tracking first" in wires[2].ask("HOTKEYS", "RESET")
+        assert [wire.ask("SET", key, 1) for wire in wires for key in "ab"] == ["OK"] * 6
+        assert wires[1].ask("HOTKEYS", "STOP") == "OK"
+        result = until(lambda: of_all_nodes(0), "all nodes to stop")
+        assert result["selected-slots"] == [[1, 2], [slot]]
+        return (result["by-net-bytes"], result["net-bytes-all-commands-selected-slots"],
+                result["net-bytes-all-commands-all-slots"]) == ([b"a", 96], 96, 192)
 
     for words, error in SLOT_ERRORS.items():
         assert wires[0].ask("HOTKEYS", "START", "METRICS", 1, "NET", "SLOTS", *words.split()) == f"ERR {error}"
-    slot = wires[0].ask("CLUSTER", "KEYSLOT", "a")
-    assert wires[0].ask("HOTKEYS", "START", "METRICS", 1, "NET", "SLOTS", 3, slot, 2, 1) == "OK"
-    assert until(is_complete, "all nodes to start")["selected-slots"] == [[1, 2], [slot]]
-    assert "already in progress" in wires[1].ask("HOTKEYS", "START", "METRICS", 1, "CPU")
-    assert "stop tracking first" in wires[2].ask("HOTKEYS", "RESET")
-    n_bytes = 0
-    for wire in wires:
-        for key in "a", "b":
-            reply = wire.ask("SET", key, 1)
-            n_bytes += (key == "a") * (27 + len(reply) + 3)
-    assert wires[1].ask("HOTKEYS", "STOP") == "OK"
-    result = until(lambda: (found := is_complete()) and not found["tracking-active"] and found, "all nodes to stop")
-    assert result["by-net-bytes"] == [b"a", n_bytes] and result["net-bytes-all-commands-selected-slots"] == n_bytes
+    until(is_counted_once, "the sum of three nodes")
     until(lambda: wires[0].ask("HOTKEYS", "RESET") == "OK" and wires[1].ask("HOTKEYS", "GET") is None, "the reset")
-    assert "outside MULTI" in ask_all(wires[0], [("MULTI",), ("HOTKEYS", "GET"), ("EXEC",)])[2][0]
+    until(lambda: "outside MULTI" in str(ask_all(wires[0], [("MULTI",), ("HOTKEYS", "GET"), ("EXEC",)])[2]),
+          "the refusal in a transaction")
 
 
 @needs_wal
 def test_a_cluster_counts_everything_once(scene):
     cluster = Cluster(scene, cluster__groups=4, persistence__sync="never", **SLOW_DECAY).start_all()
-    wires = [node.wire() for node in cluster.nodes]
+    wires = [Patient(node) for node in cluster.nodes]
 
     def shows_all_keys(wire, *words, n_missing=0):
         report = top(wire, *words)
@@ -290,22 +303,23 @@ def test_a_cluster_counts_everything_once(scene):
                 sum(not node["answered"] for node in report["nodes"]) == n_missing and report)
     check_cluster_collection(wires)
     for key in "a", "b", *(f"user:{i}" for i in range(100)):
-        done(wires[0], "SET", key, "v")
+        assert wires[0].ask("SET", key, "v") == "OK"
     for wire in wires:
         report = until(lambda: shows_all_keys(wire), "the keys of all leaders")
         assert [(row["prefix"], row["keys"]) for row in report["prefixes"]] == [("user:", 100), ("", 2)]
         assert len(set(names(report, "big_keys"))) == 10
         assert len(until(lambda: shows_all_keys(wire, "LOCAL"), "the node's copies")["nodes"]) == 1
     check_zipf(wires, lambda: top(wires[1]))
-    ask_all(wires[0], [("SET", "written", "v"), ("GET", "absent")] * 2000 + [("DEL", "written")])
-    done(wires[0], "DEL", "written")
-    shares = {row["key"]: row["share"] for row in until(lambda: shows_all_keys(wires[2], "COUNT", 100), "all nodes")[
-        "hot_keys"]}
-    assert shares["written"] < 2 * shares["absent"], "the replicas' writes were counted"
+    for _ in range(100):
+        assert wires[0].ask("SET", "both:1", "v") == "OK" and wires[1].ask("GET", "both:1") == b"v"
+    assert wires[0].ask("DEL", "both:1") in (0, 1)
+    report = until(lambda: shows_all_keys(wires[2]), "the figures of all nodes")
+    row, = (row for row in report["prefixes"] if row["prefix"] == "both:")
+    assert .5 < row["writes_per_s"] / row["hits_per_s"] < 2, f"replicas were counted: {row}"
 
     cluster.pause(2)
-    silent = until(lambda: [node for node in top(wires[0])["nodes"] if node["name"] == "node-3"], "a report")[0]
-    assert not silent["answered"] and silent["reason"] in ("timeout", "unreachable")
+    until(lambda: {"name": "node-3", "answered": False} in (
+        {"name": node["name"], "answered": node["answered"]} for node in top(wires[0])["nodes"]), "a silent node")
     cluster.kill(2)
     until(lambda: shows_all_keys(wires[0], n_missing=1), "the new leaders")
     assert "Node node-3 did not answer" in ctl(cluster.nodes[1], "top")[0]

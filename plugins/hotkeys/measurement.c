@@ -1,5 +1,5 @@
-/* This file measures commands for HOTKEYS (see collection.h). */
-#include "plugins/hotkeys/collection.h"
+/* This file measures commands for HOTKEYS (see measurement.h). */
+#include "plugins/hotkeys/measurement.h"
 
 #include <sys/resource.h>
 
@@ -8,27 +8,27 @@
 
 #define PACKED_KEYS 256u
 
-struct collection {
-    struct collection_plan plan;
-    struct collection_figures figures; /* Its times are set when the collection ends. */
+struct measurement {
+    struct measurement_plan plan;
+    struct measurement_figures figures; /* Its times are set when the measurement ends. */
     uint64_t began_ms, began_user_us, began_system_us, seed;
     struct random random;
-    struct sketch sketches[COLLECTION_METRICS];
+    struct sketch sketches[MEASUREMENT_METRICS];
 };
 
-void collector_init(struct collector *collector, struct server *server)
+void measurer_init(struct measurer *measurer, struct server *server)
 {
-    collector->server = server;
-    pthread_mutex_init(&collector->lock, NULL);
+    measurer->server = server;
+    pthread_mutex_init(&measurer->lock, NULL);
 }
 
-void collector_free(struct collector *collector)
+void measurer_free(struct measurer *measurer)
 {
-    if (collector->collection == NULL) return;
-    for (uint32_t i = 0; i < COLLECTION_METRICS; i++)
-        sketch_free(&collector->collection->sketches[i]);
-    mem_free(MEM_METRIC, collector->collection);
-    collector->collection = NULL;
+    if (measurer->measurement == NULL) return;
+    for (uint32_t i = 0; i < MEASUREMENT_METRICS; i++)
+        sketch_free(&measurer->measurement->sketches[i]);
+    mem_free(MEM_METRIC, measurer->measurement);
+    measurer->measurement = NULL;
 }
 
 /* ---- starting and stopping, with the lock held ----------------------------------------------- */
@@ -42,7 +42,7 @@ static void read_cpu_time(uint64_t *ret_user_us, uint64_t *ret_system_us)
     *ret_system_us = (uint64_t)usage.ru_stime.tv_sec * 1000000 + (uint64_t)usage.ru_stime.tv_usec;
 }
 
-static void update_times(struct collection *c)
+static void update_times(struct measurement *c)
 {
     uint64_t limit_ms = c->plan.duration_s * UINT64_C(1000);
 
@@ -53,42 +53,42 @@ static void update_times(struct collection *c)
     c->figures.system_us -= c->began_system_us;
 }
 
-static void set_active(struct collector *collector, bool is_active)
+static void set_active(struct measurer *measurer, bool is_active)
 {
-    collector->collection->figures.is_active = is_active;
-    METRIC_SET(collector->is_active, is_active);
-    server_set_intercept(collector->server, INTERCEPT_MEASURE, is_active);
+    measurer->measurement->figures.is_active = is_active;
+    METRIC_SET(measurer->is_active, is_active);
+    server_set_intercept(measurer->server, INTERCEPT_MEASURE, is_active);
 }
 
-static void end_collection(struct collector *collector)
+static void end_measurement(struct measurer *measurer)
 {
-    update_times(collector->collection);
-    set_active(collector, false);
+    update_times(measurer->measurement);
+    set_active(measurer, false);
 }
 
-/* lock_active() takes the lock, and returns the collection if it is still active. */
-static struct collection *lock_active(struct collector *collector)
+/* lock_active() takes the lock, and returns the measurement if it is still active. */
+static struct measurement *lock_active(struct measurer *measurer)
 {
-    pthread_mutex_lock(&collector->lock);
-    struct collection *c = collector->is_active ? collector->collection : NULL;
+    pthread_mutex_lock(&measurer->lock);
+    struct measurement *c = measurer->is_active ? measurer->measurement : NULL;
 
     if (c == NULL || c->plan.duration_s == 0 ||
         clock_boot_ms() - c->began_ms < c->plan.duration_s * UINT64_C(1000))
         return c;
-    end_collection(collector);
+    end_measurement(measurer);
     return NULL;
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-bool collection_plan_is_later(const struct collection_plan *a, const struct collection_plan *b)
+bool measurement_plan_is_later(const struct measurement_plan *a, const struct measurement_plan *b)
 {
     return a->started_ms != b->started_ms ? a->started_ms > b->started_ms : a->nonce > b->nonce;
 }
 
-bool collector_start(struct collector *collector, const struct collection_plan *plan)
+bool measurer_start(struct measurer *measurer, const struct measurement_plan *plan)
 {
-    struct collection *c = mem_zalloc(MEM_METRIC, sizeof *c);
+    struct measurement *c = mem_zalloc(MEM_METRIC, sizeof *c);
 
     if (c == NULL) return false;
     c->plan = *plan;
@@ -97,52 +97,52 @@ bool collector_start(struct collector *collector, const struct collection_plan *
     read_cpu_time(&c->began_user_us, &c->began_system_us);
     random_entropy(&c->seed, sizeof c->seed);
     random_seed(&c->random, c->seed);
-    const struct collection *active = lock_active(collector);
+    const struct measurement *active = lock_active(measurer);
 
-    if (active != NULL && !collection_plan_is_later(plan, &active->plan)) {
+    if (active != NULL && !measurement_plan_is_later(plan, &active->plan)) {
         mem_free(MEM_METRIC, c);
     } else {
-        collector_free(collector);
-        collector->collection = c;
-        set_active(collector, true);
+        measurer_free(measurer);
+        measurer->measurement = c;
+        set_active(measurer, true);
     }
-    pthread_mutex_unlock(&collector->lock);
+    pthread_mutex_unlock(&measurer->lock);
     return true;
 }
 
-bool collector_stop(struct collector *collector)
+bool measurer_stop(struct measurer *measurer)
 {
-    bool was_active = lock_active(collector) != NULL;
+    bool was_active = lock_active(measurer) != NULL;
 
-    if (was_active) end_collection(collector);
-    pthread_mutex_unlock(&collector->lock);
+    if (was_active) end_measurement(measurer);
+    pthread_mutex_unlock(&measurer->lock);
     return was_active;
 }
 
-void collector_reset(struct collector *collector)
+void measurer_reset(struct measurer *measurer)
 {
-    if (lock_active(collector) == NULL) collector_free(collector);
-    pthread_mutex_unlock(&collector->lock);
+    if (lock_active(measurer) == NULL) measurer_free(measurer);
+    pthread_mutex_unlock(&measurer->lock);
 }
 
-void collector_tick(struct collector *collector)
+void measurer_tick(struct measurer *measurer)
 {
-    if (!METRIC_READ(collector->is_active)) return;
-    lock_active(collector);
-    pthread_mutex_unlock(&collector->lock);
+    if (!METRIC_READ(measurer->is_active)) return;
+    lock_active(measurer);
+    pthread_mutex_unlock(&measurer->lock);
 }
 
-void collector_read(struct collector *collector, struct collection_plan *ret_plan,
-                    struct collection_figures *ret_figures, struct text *rows)
+void measurer_read(struct measurer *measurer, struct measurement_plan *ret_plan,
+                   struct measurement_figures *ret_figures, struct text *rows)
 {
     const struct sketch_row *heaviest[SKETCH_ROWS];
 
-    if (lock_active(collector) != NULL) update_times(collector->collection);
-    const struct collection *c = collector->collection;
+    if (lock_active(measurer) != NULL) update_times(measurer->measurement);
+    const struct measurement *c = measurer->measurement;
 
-    *ret_plan = c != NULL ? c->plan : (struct collection_plan){0};
-    *ret_figures = c != NULL ? c->figures : (struct collection_figures){0};
-    for (uint32_t metric = 0; c != NULL && metric < COLLECTION_METRICS; metric++) {
+    *ret_plan = c != NULL ? c->plan : (struct measurement_plan){0};
+    *ret_figures = c != NULL ? c->figures : (struct measurement_figures){0};
+    for (uint32_t metric = 0; c != NULL && metric < MEASUREMENT_METRICS; metric++) {
         size_t n = sketch_heaviest(&c->sketches[metric], 1, PACKED_KEYS, heaviest);
 
         for (size_t i = 0; i < n; i++)
@@ -150,7 +150,7 @@ void collector_read(struct collector *collector, struct collection_plan *ret_pla
                                              .name = heaviest[i]->name,
                                              .values = {heaviest[i]->values[0]}});
     }
-    pthread_mutex_unlock(&collector->lock);
+    pthread_mutex_unlock(&measurer->lock);
 }
 
 /* ---- measuring ------------------------------------------------------------------------------- */
@@ -173,34 +173,34 @@ static uint64_t request_bytes(const struct call *call)
     return bytes;
 }
 
-static bool is_selected(const struct collection_plan *plan, struct slice key)
+static bool is_selected(const struct measurement_plan *plan, struct slice key)
 {
     uint16_t slot = plan->has_slots ? hash_slot(key.at, key.bytes) : 0;
 
     return !plan->has_slots || (plan->slots[slot / 8] >> slot % 8 & 1);
 }
 
-static void add_key(struct collection *c, struct slice key, uint8_t db,
-                    const uint64_t shares[COLLECTION_METRICS])
+static void add_key(struct measurement *c, struct slice key, uint8_t db,
+                    const uint64_t shares[MEASUREMENT_METRICS])
 {
     uint32_t id = sketch_id(hash_key(key.at, key.bytes, db, c->seed));
 
-    for (uint32_t metric = 0; metric < COLLECTION_METRICS; metric++) {
+    for (uint32_t metric = 0; metric < MEASUREMENT_METRICS; metric++) {
         struct sketch *sketch = &c->sketches[metric];
         double share = shares[metric] != 0 ? (double)shares[metric] : 1;
 
         c->figures.totals[TOTAL_SAMPLED][metric] += shares[metric];
         if (!(c->plan.metrics >> metric & 1)) continue;
-        struct sketch_row *row = sketch_add(sketch, id, share);
+        struct sketch_row *row = sketch_increase(sketch, id, share);
 
         if (row == NULL)
-            row = sketch_insert(sketch, id, share, short_name_of(key, db, COLLECTION_NAME_BYTES));
+            row = sketch_insert(sketch, id, share, short_name_of(key, db, MEASUREMENT_NAME_BYTES));
         if (row != NULL) row->values[0] += share;
     }
 }
 
-void collector_add(struct collector *collector, const struct call *call, uint8_t db,
-                   uint64_t took_ns, uint64_t reply_bytes)
+void measurer_add(struct measurer *measurer, const struct call *call, uint8_t db, uint64_t took_ns,
+                  uint64_t reply_bytes)
 {
     struct key_positions keys;
 
@@ -209,7 +209,7 @@ void collector_add(struct collector *collector, const struct call *call, uint8_t
         return;
     const uint64_t costs[] = {took_ns, request_bytes(call) + reply_bytes};
     const uint64_t shares[] = {costs[METRIC_CPU] / keys.n, costs[METRIC_NET] / keys.n};
-    struct collection *c = lock_active(collector);
+    struct measurement *c = lock_active(measurer);
 
     if (c != NULL) {
         bool is_sampled = random_below(&c->random, c->plan.sample_ratio) == 0;
@@ -222,10 +222,10 @@ void collector_add(struct collector *collector, const struct call *call, uint8_t
             n_selected++;
             if (is_sampled) add_key(c, key, db, shares);
         }
-        for (uint32_t metric = 0; metric < COLLECTION_METRICS; metric++) {
+        for (uint32_t metric = 0; metric < MEASUREMENT_METRICS; metric++) {
             c->figures.totals[TOTAL_ALL][metric] += costs[metric];
             c->figures.totals[TOTAL_SELECTED][metric] += shares[metric] * n_selected;
         }
     }
-    pthread_mutex_unlock(&collector->lock);
+    pthread_mutex_unlock(&measurer->lock);
 }
