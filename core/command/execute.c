@@ -59,32 +59,6 @@ static bool one_key(const struct command *command, uint32_t argc)
            !(command->flags & (COMMAND_SUBCOMMANDS | COMMAND_BLOCKS | COMMAND_ALL_KEYS));
 }
 
-static bool key_fits(struct call *call, struct slice name)
-{
-    if (__builtin_expect(name.bytes <= STORE_KEY_MAX, 1)) return true;
-    return call_error(call, "key is too long: %zu bytes, the limit is %u", name.bytes,
-                      STORE_KEY_MAX);
-}
-
-bool execute_hash_keys(struct executor *x, struct call *call)
-{
-    struct key_positions positions;
-
-    call->n_keys = 0;
-    if (!command_key_positions(call->command, call->argc, call->argv, &positions))
-        return call_syntax_error(call);
-    if (!executor_keys(x, positions.n)) return call_failed(call, LOOM_E_NOMEM);
-    for (uint32_t i = 0; i < positions.n; i++) {
-        struct slice name = call->argv[key_positions_at(&positions, i)];
-
-        if (!key_fits(call, name)) return false;
-        store_key_make(x->store, name, call->session->db, &x->keys[i]);
-    }
-    call->keys = x->keys;
-    call->n_keys = positions.n;
-    return true;
-}
-
 __attribute__((cold, noinline)) static void key_remake(const struct call *call,
                                                        struct store_key *key)
 {
@@ -440,15 +414,11 @@ void execute_detached(struct executor *x, struct call *call, struct store_key *k
  * intercepted. */
 static __attribute__((cold, noinline)) void run_nested(struct executor *x, struct call *call)
 {
-    size_t before = reply_waiting(call->reply);
-
     x->hooks.nested(x->hooks.arg, call);
-    uint64_t start_ns = call->detached || !stats_are_measured(x) ? 0 : clock_monotonic_ns();
+    const struct measured_start start = stats_measure_begin(call);
 
     run_locked(call);
-    if (start_ns != 0 && reply_waiting(call->reply) >= before)
-        x->hooks.measured(call, call->session->db, clock_monotonic_ns() - start_ns,
-                          reply_waiting(call->reply) - before);
+    stats_measure_end(call, start);
 }
 
 void execute_locked(struct executor *x, struct call *call)
@@ -541,15 +511,12 @@ static __attribute__((noinline)) void run_intercepted(struct executor *x, struct
         prepared->not_run = true;
         return;
     }
-    size_t before = reply_waiting(call->reply);
-    uint64_t start_ns = stats_are_measured(x) ? clock_monotonic_ns() : 0;
+    const struct measured_start start = stats_measure_begin(call);
 
     if (call->command->flags & (COMMAND_ADMIN | COMMAND_ALL_KEYS))
         run_administrative(x, call, prepared);
     else run_authorized(x, call, prepared);
-    if (start_ns != 0 && !prepared->not_run && reply_waiting(call->reply) >= before)
-        x->hooks.measured(call, call->session->db, clock_monotonic_ns() - start_ns,
-                          reply_waiting(call->reply) - before);
+    if (!prepared->not_run) stats_measure_end(call, start);
 }
 
 static void run_item(struct executor *x, struct call *call, struct prepared *prepared,

@@ -1,7 +1,8 @@
-/* This file creates and destroys executors (see execute.h). */
+/* This file creates and destroys executors, and hashes the keys of a call (see execute.h). */
 #include "core/base/mem.h"
 #include "core/command/execute.h"
 #include "core/command/script_host.h"
+#include "core/command/validate.h"
 
 int executor_open(struct executor *x, struct store *store, struct error *error)
 {
@@ -39,4 +40,23 @@ void executor_close(struct executor *x)
     x->stats = NULL;
     x->keys = NULL;
     x->keys_capacity = 0;
+}
+
+bool execute_hash_keys(struct executor *x, struct call *call)
+{
+    struct key_positions positions;
+
+    call->n_keys = 0;
+    if (!command_key_positions(call->command, call->argc, call->argv, &positions))
+        return call_syntax_error(call);
+    if (!executor_keys(x, positions.n)) return call_failed(call, LOOM_E_NOMEM);
+    for (uint32_t i = 0; i < positions.n; i++) {
+        struct slice name = call->argv[key_positions_at(&positions, i)];
+
+        if (!key_fits(call, name)) return false;
+        store_key_make(x->store, name, call->session->db, &x->keys[i]);
+    }
+    call->keys = x->keys;
+    call->n_keys = positions.n;
+    return true;
 }

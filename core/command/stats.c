@@ -1,6 +1,7 @@
 /* This file updates the command statistics (see stats.h). */
 #include "core/command/stats.h"
 
+#include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/command/transaction.h"
 
@@ -21,6 +22,19 @@ void stats_count_calls(struct executor *x, const struct command *def, uint64_t n
         __atomic_store_n(&stats->latency, latency, __ATOMIC_RELEASE);
     }
     histogram_add(latency, ns, n);
+}
+
+struct measured_start stats_measure_begin(const struct call *call)
+{
+    if (call->detached || !stats_are_measured(call->executor)) return (struct measured_start){0};
+    return (struct measured_start){clock_monotonic_ns(), reply_waiting(call->reply)};
+}
+
+void stats_measure_end(const struct call *call, struct measured_start start)
+{
+    if (start.ns == 0 || reply_waiting(call->reply) < start.reply_bytes) return;
+    call->executor->hooks.measured(call, call->session->db, clock_monotonic_ns() - start.ns,
+                                   reply_waiting(call->reply) - start.reply_bytes);
 }
 
 /* ---- errors ---------------------------------------------------------------------------------- */

@@ -38,6 +38,15 @@ static inline bool stats_are_measured(const struct executor *x)
     return __builtin_expect(METRIC_READ(x->intercept_mask) & INTERCEPT_MEASURE, 0);
 }
 
+/* stats_measure_begin() and stats_measure_end() enclose a command that runs on this thread, and
+ * pass it to hooks.measured if that is due. */
+struct measured_start {
+    uint64_t ns; /* 0 if the command is not measured. */
+    size_t reply_bytes;
+};
+struct measured_start stats_measure_begin(const struct call *call);
+void stats_measure_end(const struct call *call, struct measured_start start);
+
 /* error_stats_add() adds n to the count of an error code. It ignores a new code if ERROR_STATS_MAX
  * codes are already present. */
 void error_stats_add(struct error_stats *stats, struct slice code, uint64_t n);

@@ -43,4 +43,12 @@ static inline bool validate_call(struct call *call)
     return true;
 }
 
+/* key_fits() returns false, after writing an error reply, if the name is too long for a key. */
+static inline bool key_fits(struct call *call, struct slice name)
+{
+    if (__builtin_expect(name.bytes <= STORE_KEY_MAX, 1)) return true;
+    return call_error(call, "key is too long: %zu bytes, the limit is %u", name.bytes,
+                      STORE_KEY_MAX);
+}
+
 #endif

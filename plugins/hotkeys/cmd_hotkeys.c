@@ -1,9 +1,9 @@
-/* This file implements HOTKEYS, with the syntax, replies and errors of Redis 8.8. In a cluster, each
- * subcommand applies to all nodes.
+/* This file implements HOTKEYS, with the syntax, replies and errors of Redis 8.8. In a cluster,
+ * each subcommand applies to all nodes.
  *
  *   question   for ASK_MAY_START and ASK_START, the plan
- *   answer     for ASK_GET, the plan, the figures and the rows (rows.h). Otherwise one byte, which is
- *              1 if the node was measuring, or for ASK_START if it has started. */
+ *   answer     for ASK_GET, the plan, the figures and the rows (rows.h). Otherwise one byte, which
+ *              is 1 if the node was measuring, or for ASK_START if it has started. */
 #include <stddef.h>
 
 #include "core/command/session.h"

@@ -1,7 +1,7 @@
 /* This component counts the recent hits, misses and writes of a node by key and by prefix.
  *
- * It is the store's access counter (core/store/sample.h). The busiest key of each bucket becomes its
- * owner, and is counted exactly. A sample of the other keys is credited with all their accesses
+ * It is the store's access counter (core/store/sample.h). The busiest key of each bucket becomes
+ * its owner, and is counted exactly. A sample of the other keys is credited with all their accesses
  * until the next sample. Counts enter the moving averages every TRAFFIC_FOLD_MS and before each
  * report, and the buckets then start again.
  *
