@@ -127,7 +127,7 @@ void partition_record_read(const struct store_key *key, bool is_miss)
 
     if (is_hit) METRIC_ADD(p->sampling.n_reported_hits, 1);
     else METRIC_ADD(p->sampling.n_reported_misses, 1);
-    if (key->key.hash < p->sample_below)
+    if (sample_is_due(p, key->key.hash))
         sample_deliver(p, &key->key, e, is_hit ? SAMPLE_HIT : SAMPLE_MISS, true);
     if (is_hit) partition_touch(p, e, key->key.hash);
     else if (policy != NULL && policy->ops.missed_late != NULL)

@@ -56,8 +56,8 @@ static void missed(const struct store_key *key, enum store_lookup_mode look)
     observer_missed(key);
     METRIC_ADD(p->stats.misses, 1);
     policy_miss(p, key->key.hash);
-    if (sample_is_due(p, key->key.hash, SAMPLE_MISS))
-        sample_access(p, &key->key, NULL, SAMPLE_MISS);
+    counter_count(key, ACCESS_MISS);
+    if (sample_is_due(p, key->key.hash)) sample_deliver(p, &key->key, NULL, SAMPLE_MISS, false);
     if (__builtin_expect(p->notifies_reads, 0)) observer_notify_read(p, &key->key, true);
 }
 
@@ -77,14 +77,6 @@ found_expired(const struct store_key *key, loom_entry *e, enum store_lookup_mode
     return NULL;
 }
 
-__attribute__((noinline)) static loom_entry *found_sampled(const struct store_key *key,
-                                                           loom_entry *e)
-{
-    sample_access(key->partition, &key->key, e, SAMPLE_HIT);
-    partition_touch(key->partition, e, key->key.hash);
-    return e;
-}
-
 loom_entry *partition_find(const struct store_key *key, enum store_lookup_mode look)
 {
     struct partition *p = key->partition;
@@ -101,7 +93,8 @@ loom_entry *partition_find(const struct store_key *key, enum store_lookup_mode l
     if (look == STORE_PEEK) return e;
     if (look == STORE_READ) {
         METRIC_ADD(p->stats.hits, 1);
-        if (sample_is_due(p, key->key.hash, SAMPLE_HIT)) return found_sampled(key, e);
+        counter_count(key, ACCESS_HIT);
+        if (sample_is_due(p, key->key.hash)) sample_deliver(p, &key->key, e, SAMPLE_HIT, false);
     }
     partition_touch(p, e, key->key.hash);
     return e;
@@ -163,6 +156,7 @@ void partition_remove(const struct store_key *key, loom_entry *e)
         return;
     }
     if (effects_are_recorded()) effects_removing(key->partition, e, key->key.hash, EFFECT_DELETED);
+    counter_count(key, ACCESS_WRITE);
     sample_removal(key->partition, e, key->key.hash, SAMPLE_DELETE);
     remove_hashed(key->partition, e, key->key.hash, LOOM_DELETED);
     METRIC_ADD(key->partition->stats.deletes, 1);

@@ -45,6 +45,7 @@ static int partition_open(struct partition *p, struct store *store, uint16_t ind
     p->index = index;
     random_entropy(&seed, sizeof seed);
     random_seed(&p->random, seed);
+    random_seed(&p->sampling.random, ~seed);
     pthread_mutex_init(&p->lock, NULL);
     rc = arena_open(&p->arena, 1ull << 35, error);
     if (rc != 0) return rc;

@@ -159,25 +159,28 @@ struct element_timers {
 
 /* This is a partition's state of sampling (sample.h). */
 #define STORE_SAMPLERS_MAX 4u
-#define SAMPLE_COUNTED_KINDS 3u
-#define SAMPLE_BUCKETS 1024u
-struct access_counter;
 struct sampler;
 struct sampler_slot {
     const struct sampler *sampler; /* NULL if the slot is free. */
     uint64_t hash_below;
-};
-enum bucket_countdown { COUNTDOWN_OWNER, COUNTDOWN_OTHERS, BUCKET_COUNTDOWNS };
-struct access_bucket {
-    uint16_t owner; /* The sample_tag() of the key that has a countdown of its own. */
-    uint8_t countdowns[BUCKET_COUNTDOWNS];
+    uint32_t one_in;
+    uint32_t gap; /* Operations between the end of the countdown and the next random sample. */
 };
 struct partition_sampling {
     struct sampler_slot slots[STORE_SAMPLERS_MAX];
-    const struct access_counter *counter; /* NULL if there is none. */
+    struct random random;
     /* Relaxed atomics that count the reads which other nodes have served and reported. */
     uint64_t n_reported_hits, n_reported_misses;
-    struct access_bucket buckets[SAMPLE_COUNTED_KINDS][SAMPLE_BUCKETS];
+};
+
+/* This is a partition's bucket for the access counter (counter.h). A deletion is a write. */
+#define COUNTER_BUCKETS 1024u
+enum access_kind { ACCESS_HIT, ACCESS_MISS, ACCESS_WRITE, ACCESS_KINDS };
+enum bucket_countdown { COUNTDOWN_OWNER, COUNTDOWN_OTHERS, BUCKET_COUNTDOWNS };
+struct access_counter;
+struct access_bucket {
+    uint16_t owner; /* The counter_tag() of the key that has a countdown of its own. */
+    uint8_t countdowns[BUCKET_COUNTDOWNS];
 };
 
 struct partition {
@@ -212,7 +215,11 @@ struct partition {
     struct dry_run *dry_run;
     /* The mark (ENTRY_DIGESTED or 0) of entries that the digest need not add. */
     uint32_t digest_mark;
-    uint64_t sample_below; /* The highest threshold of the samplers (sample.h). */
+    /* The number of operations until the next random sample, and the highest threshold of the
+     * samples by hash (sample.h). */
+    uint32_t sample_countdown;
+    uint64_t sample_below;
+    uint64_t sample_gate; /* UINT64_MAX while there is a random sample, otherwise sample_below. */
     struct partition_stats stats;
     struct quota bytes, items;
     /* The part of bytes.used that is charged to entries. The rest is the index and the policy. */
@@ -242,6 +249,7 @@ struct partition {
     struct partition_tier tier;
     struct element_timers timers;
     struct partition_compaction compaction;
+    struct partition_sampling sampling;
     /* Relaxed atomic. A new entry that the policy declined to admit, which store_rebalance()
      * evicts. */
     loom_entry *refused;
@@ -253,7 +261,8 @@ struct partition {
     bool swapping; /* Relaxed atomic. True during a policy swap. */
     /* Relaxed atomic that shows which keys the policy can evict. */
     enum { EVICTS_NOTHING, EVICTS_EXPIRING, EVICTS_ALL } evicts;
-    struct partition_sampling sampling;
+    const struct access_counter *counter; /* NULL if there is none. */
+    struct access_bucket counted[ACCESS_KINDS][COUNTER_BUCKETS];
 } __attribute__((aligned(64)));
 
 struct store; /* Defined in store_private.h. */

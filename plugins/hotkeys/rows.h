@@ -23,7 +23,7 @@ enum row_list {
     LIST_BY_CPU,
     LIST_BY_NET
 };
-/* The first three values are in the order of enum sample_kind. In the lists of HOTKEYS, the only
+/* The first three values are in the order of enum access_kind. In the lists of HOTKEYS, the only
  * value is the first, in nanoseconds or bytes. */
 enum row_value { ROW_HITS, ROW_MISSES, ROW_WRITES, ROW_KEYS, ROW_BYTES, ROW_ELEMENTS, ROW_VALUES };
 

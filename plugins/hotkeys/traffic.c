@@ -16,7 +16,7 @@
 LOOM_STATIC_ASSERT(OTHERS_GAP_MAX * 3 / 2 <= UINT8_MAX, "every gap must fit a countdown");
 
 /* A row has the decayed counts of the three kinds, and then the counts since the last update. */
-enum { N_KINDS = SAMPLE_COUNTED_KINDS, RECENT = N_KINDS };
+enum { RECENT = ACCESS_KINDS };
 
 /* This is the state of one countdown since the last update. */
 struct countdown_state {
@@ -32,7 +32,7 @@ struct partition_traffic {
     uint32_t n_accesses; /* The number since the last update. */
     uint8_t first_gap;
     bool is_active; /* Atomic. True if a bucket has a sample. */
-    struct countdown_state states[N_KINDS][SAMPLE_BUCKETS][BUCKET_COUNTDOWNS];
+    struct countdown_state states[ACCESS_KINDS][COUNTER_BUCKETS][BUCKET_COUNTDOWNS];
 };
 
 struct traffic {
@@ -54,7 +54,7 @@ struct traffic {
 
 /* credit_last() adds n accesses to the rows of a countdown's last sample, if they still exist. */
 static void credit_last(struct traffic *t, const struct countdown_state *state,
-                        enum sample_kind kind, uint32_t n)
+                        enum access_kind kind, uint32_t n)
 {
     if (n == 0) return;
     struct sketch_row *key = sketch_increase(&t->keys, state->key_id, n);
@@ -72,7 +72,7 @@ static uint32_t n_skipped(const struct countdown_state *state, uint8_t countdown
 }
 
 static void credit_name(struct sketch *sketch, uint32_t id, struct slice name, uint8_t db,
-                        enum sample_kind kind, double n)
+                        enum access_kind kind, double n)
 {
     struct sketch_row *row = sketch_increase(sketch, id, n);
 
@@ -83,7 +83,7 @@ static void credit_name(struct sketch *sketch, uint32_t id, struct slice name, u
 /* record_sample() credits the accesses that ended the countdown, and makes the key the last
  * sample. It returns the number of accesses. */
 static uint32_t record_sample(struct traffic *t, struct countdown_state *state,
-                              const struct loom_key *key, enum sample_kind kind)
+                              const struct loom_key *key, enum access_kind kind)
 {
     struct slice name = slice_of(key->at, key->bytes), prefix = prefix_of(t->rule, name);
     uint32_t id = sketch_id(key->hash), n = n_skipped(state, 1) + 1, n_own = n;
@@ -124,14 +124,15 @@ static uint8_t restart_others(struct countdown_state *state, struct partition_tr
 /* on_counted() receives a sample. The first key of a bucket becomes its owner. Another key takes
  * over if it is sampled twice in a row, and the others have had more accesses than the owner. */
 static void on_counted(void *arg, struct partition *p, const struct loom_key *key,
-                       enum sample_kind kind)
+                       enum access_kind kind)
 {
     struct traffic *t = arg;
     struct partition_traffic *own = &t->partitions[p->index];
-    struct access_bucket *b = &p->sampling.buckets[kind][sample_bucket(key->hash)];
-    struct countdown_state *owner = &own->states[kind][sample_bucket(key->hash)][COUNTDOWN_OWNER];
-    struct countdown_state *others = &own->states[kind][sample_bucket(key->hash)][COUNTDOWN_OTHERS];
-    bool is_owner = owner->key_id == 0 || b->owner == sample_tag(key->hash);
+    struct access_bucket *b = &p->counted[kind][counter_bucket(key->hash)];
+    struct countdown_state *owner = &own->states[kind][counter_bucket(key->hash)][COUNTDOWN_OWNER];
+    struct countdown_state *others =
+        &own->states[kind][counter_bucket(key->hash)][COUNTDOWN_OTHERS];
+    bool is_owner = owner->key_id == 0 || b->owner == counter_tag(key->hash);
     bool is_repeated = others->key_id == sketch_id(key->hash);
 
     pthread_mutex_lock(&t->lock);
@@ -144,14 +145,14 @@ static void on_counted(void *arg, struct partition *p, const struct loom_key *ke
         *others = (struct countdown_state){0};
         is_owner = true;
     }
-    if (kind == SAMPLE_WRITE) METRIC_ADD(t->write_mark, 1);
+    if (kind == ACCESS_WRITE) METRIC_ADD(t->write_mark, 1);
     pthread_mutex_unlock(&t->lock);
     METRIC_SET(own->is_active, true);
     if (!is_owner) {
         b->countdowns[COUNTDOWN_OTHERS] = restart_others(others, own);
         return;
     }
-    b->owner = sample_tag(key->hash);
+    b->owner = counter_tag(key->hash);
     b->countdowns[COUNTDOWN_OWNER] = restart_owner(owner);
     if (others->key_id == 0) b->countdowns[COUNTDOWN_OTHERS] = 1;
 }
@@ -166,10 +167,10 @@ static void collect_partition(struct traffic *t, struct partition *p, uint64_t n
 
     partition_lock(p, now_ms);
     pthread_mutex_lock(&t->lock);
-    for (uint32_t kind = 0; kind < N_KINDS; kind++)
-        for (uint32_t i = 0; i < SAMPLE_BUCKETS; i++) {
+    for (uint32_t kind = 0; kind < ACCESS_KINDS; kind++)
+        for (uint32_t i = 0; i < COUNTER_BUCKETS; i++) {
             struct countdown_state *states = own->states[kind][i];
-            struct access_bucket *b = &p->sampling.buckets[kind][i];
+            struct access_bucket *b = &p->counted[kind][i];
 
             if (states[COUNTDOWN_OWNER].key_id == 0) continue;
             for (uint32_t k = 0; k < BUCKET_COUNTDOWNS; k++) {
@@ -179,7 +180,7 @@ static void collect_partition(struct traffic *t, struct partition *p, uint64_t n
             *b = ACCESS_BUCKET_FRESH;
         }
     pthread_mutex_unlock(&t->lock);
-    uint32_t gap = own->n_accesses / SAMPLE_BUCKETS / 8;
+    uint32_t gap = own->n_accesses / COUNTER_BUCKETS / 8;
 
     own->first_gap = (uint8_t)(gap < OTHERS_GAP_MAX ? gap : OTHERS_GAP_MAX);
     own->n_accesses = 0;
@@ -193,7 +194,7 @@ static double fold_values(double values[SKETCH_VALUES], double kept, double rece
 {
     double n_recent = 0;
 
-    for (uint32_t kind = 0; kind < N_KINDS; kind++) {
+    for (uint32_t kind = 0; kind < ACCESS_KINDS; kind++) {
         n_recent += values[RECENT + kind];
         values[kind] = values[kind] * kept + values[RECENT + kind] * recent_kept;
         values[RECENT + kind] = 0;
@@ -257,11 +258,11 @@ static void pack_counts(const struct traffic *t, const struct sketch *sketch, en
 {
     const struct sketch_row *rows[SKETCH_ROWS];
 
-    for (size_t i = 0, n = sketch_heaviest(sketch, N_KINDS, n_max, rows); i < n; i++) {
+    for (size_t i = 0, n = sketch_heaviest(sketch, ACCESS_KINDS, n_max, rows); i < n; i++) {
         struct top_row row = {.list = list, .name = rows[i]->name};
 
         row.name.db = store_db_logical(t->store, row.name.db);
-        memcpy(row.values, rows[i]->values, N_KINDS * sizeof(double));
+        memcpy(row.values, rows[i]->values, ACCESS_KINDS * sizeof(double));
         row_pack(answer, &row);
     }
 }
@@ -271,7 +272,7 @@ void traffic_pack(struct traffic *t, struct text *answer)
     struct top_row total = {.list = LIST_TOTAL};
 
     pthread_mutex_lock(&t->lock);
-    memcpy(total.values, t->totals, N_KINDS * sizeof(double));
+    memcpy(total.values, t->totals, ACCESS_KINDS * sizeof(double));
     pack_counts(t, &t->keys, LIST_HOT_KEYS, PACKED_KEYS, answer);
     pack_counts(t, &t->prefixes, LIST_PREFIXES, PACKED_PREFIXES, answer);
     pthread_mutex_unlock(&t->lock);

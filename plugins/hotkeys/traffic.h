@@ -1,6 +1,6 @@
 /* This component counts the recent hits, misses and writes of a node by key and by prefix.
  *
- * It is the store's access counter (core/store/sample.h). The busiest key of each bucket becomes
+ * It is the store's access counter (core/store/counter.h). The busiest key of each bucket becomes
  * its owner, and is counted exactly. A sample of the other keys is credited with all their accesses
  * until the next sample. Counts enter the moving averages every TRAFFIC_FOLD_MS and before each
  * report, and the buckets then start again.
@@ -11,7 +11,7 @@
 #define PLUGINS_HOTKEYS_TRAFFIC_H
 
 #include "core/base/text.h"
-#include "core/store/sample.h"
+#include "core/store/counter.h"
 #include "plugins/hotkeys/prefix.h"
 
 #define TRAFFIC_FOLD_MS 5000u

@@ -10,23 +10,23 @@
 
 struct tally {
     struct sampler sampler;
-    uint64_t n_by_hash[SAMPLE_CLEAR + 1], highest_hash;
+    uint64_t n_by_hash[SAMPLE_CLEAR + 1], n_random[SAMPLE_CLEAR + 1], highest_hash;
     struct sample last;
 };
 
-static void on_sample(void *arg, const struct sample *sample)
+static void on_sample(void *arg, const struct sample *sample, bool is_random)
 {
     struct tally *tally = arg;
 
-    tally->n_by_hash[sample->kind]++;
-    if (sample->hash > tally->highest_hash) tally->highest_hash = sample->hash;
+    (is_random ? tally->n_random : tally->n_by_hash)[sample->kind]++;
+    if (!is_random && sample->hash > tally->highest_hash) tally->highest_hash = sample->hash;
     tally->last = *sample;
 }
 
-static void tally_start(struct tally *tally, struct store *store, uint64_t hash_below)
+static void tally_start(struct tally *tally, struct store *store, uint64_t hash_below, uint32_t one_in)
 {
     *tally = (struct tally){.sampler = {on_sample, tally}};
-    store_set_sampler(store, &tally->sampler, hash_below);
+    store_set_sampler(store, &tally->sampler, hash_below, one_in);
 }
 
 enum step { GET, SET, DEL, REPORT };
@@ -54,7 +54,7 @@ Test(sample, describes_each_kind_of_operation)
     struct store *store = store_kit_open("lru", &settings, NULL);
     struct tally t;
 
-    tally_start(&t, store, UINT64_MAX);
+    tally_start(&t, store, UINT64_MAX, 1);
     run_step(store, GET, 1, NOW_MS);
     cr_assert(t.last.kind == SAMPLE_MISS && t.last.db == 3 && t.last.charged_bytes == 0);
     run_step(store, SET, 1, NOW_MS);
@@ -71,56 +71,29 @@ Test(sample, describes_each_kind_of_operation)
     partition_unlock(store_partition(store, 0));
     cr_assert(t.last.kind == SAMPLE_CLEAR && t.last.db == 3);
     cr_assert_arr_eq(t.n_by_hash, ((uint64_t[]){2, 1, 3, 1, 0, 1, 1, 1}), sizeof t.n_by_hash);
+    cr_assert_arr_eq(t.n_random, ((uint64_t[]){2, 1, 3, 1, 0, 0, 0, 0}), sizeof t.n_random);
     store_close(store);
 }
 
-Test(sample, each_sampler_has_its_own_threshold)
+Test(sample, each_sampler_has_its_own_rates)
 {
     const struct store_settings settings = STORE_KIT_SETTINGS;
     struct store *store = store_kit_open("lru", &settings, NULL);
-    struct tally by_hash, rarely, removed;
+    struct tally by_hash, often, rarely, removed;
     uint64_t n_below = 0;
 
-    tally_start(&removed, store, UINT64_MAX);
-    tally_start(&by_hash, store, UINT64_MAX / 8);
-    tally_start(&rarely, store, UINT64_MAX / 64);
-    store_set_sampler(store, &removed.sampler, 0);
+    tally_start(&removed, store, UINT64_MAX, 1);
+    tally_start(&by_hash, store, UINT64_MAX / 8, 0);
+    tally_start(&often, store, 0, 10);
+    tally_start(&rarely, store, UINT64_MAX / 64, 100);
+    store_set_sampler(store, &removed.sampler, 0, 0);
     for (uint32_t i = 0; i < 200000; i++) n_below += run_step(store, GET, i, NOW_MS) < UINT64_MAX / 8;
     cr_assert_eq(by_hash.n_by_hash[SAMPLE_MISS], n_below);
     cr_assert_lt(rarely.highest_hash, UINT64_MAX / 64);
-    cr_assert_eq(removed.n_by_hash[SAMPLE_MISS], 0);
-    store_close(store);
-}
-
-static void on_counted(void *arg, struct partition *p, const struct loom_key *key, enum sample_kind kind)
-{
-    ((uint64_t *)arg)[kind]++;
-    p->sampling.buckets[kind][sample_bucket(key->hash)] = (struct access_bucket){sample_tag(key->hash), {10, 7}};
-}
-
-Test(sample, countdowns_account_for_every_access_of_this_node)
-{
-    const struct store_settings settings = {.n_partitions = 1, .inline_max = 16384};
-    struct store *store = store_kit_open("lru", &settings, NULL);
-    uint64_t n_calls[SAMPLE_COUNTED_KINDS] = {0};
-    const struct access_counter counter = {on_counted, n_calls};
-    struct partition_sampling *sampling = &store_partition(store, 0)->sampling;
-
-    store_set_counter(store, &counter);
-    uint32_t bucket = sample_bucket(run_step(store, GET, 1, NOW_MS));
-
-    run_step(store, SET, 1, NOW_MS);
-    for (int i = 0; i < 25; i++) run_step(store, GET, 1, NOW_MS);
-    for (int i = 0; i < 25; i++) run_step(store, REPORT, 1, NOW_MS);
-    run_step(store, DEL, 1, NOW_MS);
-    cr_assert_arr_eq(n_calls, ((uint64_t[]){3, 1, 1}), sizeof n_calls);
-    cr_assert_arr_eq(sampling->buckets[SAMPLE_HIT][bucket].countdowns, ((uint8_t[]){6, 7}), 2);
-    cr_assert_arr_eq(sampling->buckets[SAMPLE_WRITE][bucket].countdowns, ((uint8_t[]){9, 7}), 2);
-    sampling->buckets[SAMPLE_MISS][bucket].owner++;
-    run_step(store, GET, 1, NOW_MS);
-    cr_assert_arr_eq(sampling->buckets[SAMPLE_MISS][bucket].countdowns, ((uint8_t[]){10, 6}), 2);
-    store_set_counter(store, NULL);
-    for (int i = 0; i < 1000; i++) run_step(store, GET, 1, NOW_MS);
-    cr_assert_eq(n_calls[SAMPLE_MISS], 1);
+    cr_assert_eq(by_hash.n_random[SAMPLE_MISS] + often.n_by_hash[SAMPLE_MISS], 0);
+    cr_assert_eq(removed.n_random[SAMPLE_MISS] + removed.n_by_hash[SAMPLE_MISS], 0);
+    /* Both margins exceed ten standard deviations. */
+    cr_assert(often.n_random[SAMPLE_MISS] > 19000 && often.n_random[SAMPLE_MISS] < 21000);
+    cr_assert(rarely.n_random[SAMPLE_MISS] > 1700 && rarely.n_random[SAMPLE_MISS] < 2300);
     store_close(store);
 }

@@ -110,7 +110,7 @@ static uint32_t neighbor_of(uint32_t from)
     for (uint32_t number = from + 1;; number++) {
         struct store_key key = key_of(number, name);
 
-        if (key.partition == first.partition && sample_bucket(key.key.hash) == sample_bucket(first.key.hash))
+        if (key.partition == first.partition && counter_bucket(key.key.hash) == counter_bucket(first.key.hash))
             return number;
     }
 }
