@@ -59,32 +59,6 @@ static bool one_key(const struct command *command, uint32_t argc)
            !(command->flags & (COMMAND_SUBCOMMANDS | COMMAND_BLOCKS | COMMAND_ALL_KEYS));
 }
 
-static bool key_fits(struct call *call, struct slice name)
-{
-    if (__builtin_expect(name.bytes <= STORE_KEY_MAX, 1)) return true;
-    return call_error(call, "key is too long: %zu bytes, the limit is %u", name.bytes,
-                      STORE_KEY_MAX);
-}
-
-bool execute_hash_keys(struct executor *x, struct call *call)
-{
-    struct key_positions positions;
-
-    call->n_keys = 0;
-    if (!command_key_positions(call->command, call->argc, call->argv, &positions))
-        return call_syntax_error(call);
-    if (!executor_keys(x, positions.n)) return call_failed(call, LOOM_E_NOMEM);
-    for (uint32_t i = 0; i < positions.n; i++) {
-        struct slice name = call->argv[key_positions_at(&positions, i)];
-
-        if (!key_fits(call, name)) return false;
-        store_key_make(x->store, name, call->session->db, &x->keys[i]);
-    }
-    call->keys = x->keys;
-    call->n_keys = positions.n;
-    return true;
-}
-
 __attribute__((cold, noinline)) static void key_remake(const struct call *call,
                                                        struct store_key *key)
 {
@@ -436,13 +410,24 @@ void execute_detached(struct executor *x, struct call *call, struct store_key *k
     }
 }
 
+/* run_nested() is the part of execute_locked() that runs a command while commands are
+ * intercepted. */
+static __attribute__((cold, noinline)) void run_nested(struct executor *x, struct call *call)
+{
+    x->hooks.nested(x->hooks.arg, call);
+    const struct measured_start start = stats_measure_begin(call);
+
+    run_locked(call);
+    stats_measure_end(call, start);
+}
+
 void execute_locked(struct executor *x, struct call *call)
 {
     size_t before = call->reply->bytes;
     uint64_t start_ns = call->detached ? 0 : clock_monotonic_ns();
 
-    if (__builtin_expect(METRIC_READ(x->intercept_mask), 0)) x->hooks.nested(x->hooks.arg, call);
-    run_locked(call);
+    if (__builtin_expect(METRIC_READ(x->intercept_mask), 0)) run_nested(x, call);
+    else run_locked(call);
     if (call->detached) return;
     stats_count_run(call, slice_of("", 0), clock_monotonic_ns() - start_ns);
     stats_count_if_error(x, call->command, call->reply, before);
@@ -517,6 +502,23 @@ static __attribute__((noinline)) bool is_unauthorized(struct executor *x, struct
     return action != EXECUTE_NOW;
 }
 
+/* run_intercepted() runs a command while commands are intercepted. A command that runs later is
+ * measured when its reply arrives (stats.h). */
+static __attribute__((noinline)) void run_intercepted(struct executor *x, struct call *call,
+                                                      struct prepared *prepared)
+{
+    if (is_intercepted(x, call, prepared)) {
+        prepared->not_run = true;
+        return;
+    }
+    const struct measured_start start = stats_measure_begin(call);
+
+    if (call->command->flags & (COMMAND_ADMIN | COMMAND_ALL_KEYS))
+        run_administrative(x, call, prepared);
+    else run_authorized(x, call, prepared);
+    if (!prepared->not_run) stats_measure_end(call, start);
+}
+
 static void run_item(struct executor *x, struct call *call, struct prepared *prepared,
                      uint64_t batch_ns, struct timed_commands *all_timed)
 {
@@ -542,9 +544,8 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
     else if (__builtin_expect(batch_ns >= session->authorize_from_ns, 0) &&
              is_unauthorized(x, call, prepared))
         prepared->not_run = true;
-    else if (__builtin_expect(METRIC_READ(x->intercept_mask), 0) &&
-             is_intercepted(x, call, prepared))
-        prepared->not_run = true;
+    else if (__builtin_expect(METRIC_READ(x->intercept_mask), 0))
+        run_intercepted(x, call, prepared);
     else if (__builtin_expect(call->command->flags & (COMMAND_ADMIN | COMMAND_ALL_KEYS), 0))
         run_administrative(x, call, prepared);
     else run_authorized(x, call, prepared);

@@ -41,6 +41,9 @@ static void set_in_partition(struct partition *p, struct sampler_slot wanted)
     p->sample_below = 0;
     for (uint32_t i = 0; i < STORE_SAMPLERS_MAX; i++)
         if (slots[i].hash_below > p->sample_below) p->sample_below = slots[i].hash_below;
+    p->sample_gate = p->sample_below;
+    for (uint32_t i = 0; i < STORE_SAMPLERS_MAX; i++)
+        if (slots[i].one_in != 0) p->sample_gate = UINT64_MAX;
     start_countdown(p);
 }
 

@@ -8,11 +8,12 @@
  * may therefore keep state per partition without a lock of its own. It must not block, and must
  * not change the store. A dry run is not sampled. A write that is rolled back later is sampled.
  *
- * Cost: An operation that is not sampled costs one decrement and one comparison. */
+ * Cost: An operation that is not sampled costs one comparison. While there is a random sample, it
+ * also costs a decrement. */
 #ifndef CORE_STORE_SAMPLE_H
 #define CORE_STORE_SAMPLE_H
 
-#include "core/store/store.h"
+#include "core/store/counter.h"
 
 enum sample_kind {
     SAMPLE_HIT,
@@ -72,6 +73,7 @@ void store_set_sampler(struct store *store, const struct sampler *sampler, uint6
  * It is for the kinds that random samples include. */
 static inline bool sample_is_due(struct partition *p, uint64_t hash)
 {
+    if (__builtin_expect(hash >= p->sample_gate, 1)) return false;
     return __builtin_expect(--p->sample_countdown == 0, 0) ||
            __builtin_expect(hash < p->sample_below, 0);
 }
@@ -80,9 +82,10 @@ static inline bool sample_is_due(struct partition *p, uint64_t hash)
 void sample_dispatch(struct partition *p, const struct sample *sample);
 void sample_deliver(struct partition *p, const struct loom_key *key, const loom_entry *e,
                     enum sample_kind kind, bool is_reported);
-/* sample_write() samples a write to the key, which has the entry e. */
+/* sample_write() counts and samples a write to the key, which has the entry e. */
 static inline void sample_write(const struct store_key *key, const loom_entry *e)
 {
+    counter_count(key, ACCESS_WRITE);
     if (sample_is_due(key->partition, key->key.hash))
         sample_deliver(key->partition, &key->key, e, SAMPLE_WRITE, false);
 }

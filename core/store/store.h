@@ -193,6 +193,16 @@ struct partition_sampling {
     uint64_t n_reported_hits, n_reported_misses;
 };
 
+/* This is a partition's bucket for the access counter (counter.h). A deletion is a write. */
+#define COUNTER_BUCKETS 1024u
+enum access_kind { ACCESS_HIT, ACCESS_MISS, ACCESS_WRITE, ACCESS_KINDS };
+enum bucket_countdown { COUNTDOWN_OWNER, COUNTDOWN_OTHERS, BUCKET_COUNTDOWNS };
+struct access_counter;
+struct access_bucket {
+    uint16_t owner; /* The counter_tag() of the key that has a countdown of its own. */
+    uint8_t countdowns[BUCKET_COUNTDOWNS];
+};
+
 struct partition {
     pthread_mutex_t lock;
     /* The following members are needed for a cache hit and are mostly read. */
@@ -228,6 +238,7 @@ struct partition {
      * samples by hash (sample.h). */
     uint32_t sample_countdown;
     uint64_t sample_below;
+    uint64_t sample_gate; /* UINT64_MAX while there is a random sample, otherwise sample_below. */
     struct partition_stats stats;
     struct pool_part shared;
     struct pool_part *part_of[STORE_DBS]; /* The part of each physical database. */
@@ -266,6 +277,9 @@ struct partition {
     /* The parts by the index of their pool. A part is NULL until its pool is first used. */
     struct pool_part *parts[STORE_POOLS];
     uint64_t swap_step_max_ns; /* Relaxed atomic. The CPU time of the longest step of a swap. */
+    enum { EVICTS_NOTHING, EVICTS_EXPIRING, EVICTS_ALL } evicts;
+    const struct access_counter *counter; /* NULL if there is none. */
+    struct access_bucket counted[ACCESS_KINDS][COUNTER_BUCKETS];
 } __attribute__((aligned(64)));
 
 struct store; /* Defined in store_private.h. */

@@ -52,6 +52,8 @@ const struct ctl_command ctl_commands[] = {
     ONLINE("trace", "FILE [SECONDS]",
            "record sampled key hashes for SECONDS (default 60), for loomcache-check", 1, 2,
            trace_run),
+    ONLINE("top", "[SECONDS]", "show the hot keys, big keys and key prefixes; live on a terminal",
+           0, 1, top_run),
     SIMPLE("ping", "", "check that the node responds", 0, "PING", NULL, "PONG"),
     ONLINE("plugins", "", "list the loaded plugins with their options and counters", 0, 0,
            list_plugins),
