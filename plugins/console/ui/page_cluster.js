@@ -1,0 +1,126 @@
+// This module draws the cluster page: the nodes, the Raft groups and the changes in progress.
+import { clusterDiagram } from "./cluster_diagram.js";
+import { healthOf, isReachable, roleOf, sortedNodes, stateOf, toneOf } from "./cluster_model.js";
+import { banner, card, loadedPage, state, statusBadge, tiles } from "./components.js";
+import { h } from "./dom.js";
+import * as format from "./format.js";
+import { icon } from "./icons.js";
+import { session, use } from "./store.js";
+import { numberColumn, table, textColumn } from "./table.js";
+
+const NODE_COLUMNS_MAX = 9;
+
+function figures(status) {
+  const down = status.nodes.filter((node) => !isReachable(node)).length;
+  const countOf = (tone) =>
+    status.groups.filter((group) => healthOf(group, status)[0] === tone).length;
+  const [bad, degraded] = [countOf("bad"), countOf("warn")];
+
+  return tiles(
+    { label: "Nodes", figure: `${status.nodes.length - down} of ${status.nodes.length}`,
+      tone: down > 0 && "bad", detail: down > 0 ? `${down} unreachable` : "All are reachable" },
+    { label: "Groups available",
+      figure: `${status.groups.length - bad} of ${status.groups.length}`,
+      tone: bad > 0 ? "bad" : degraded > 0 && "warn",
+      detail: bad > 0 ? `${bad} unavailable` : degraded > 0 ? `${degraded} degraded`
+        : "All are healthy" },
+    { label: "Largest lag", figure: format.count(Math.max(0, ...status.nodes.map((n) => n.lag))),
+      detail: "Raft log entries" },
+    { label: "Elections", figure: format.count(status.elections),
+      detail: format.plural(status.transfers, "leader transfer") });
+}
+
+function roleMark(role, isDown) {
+  if (role === "none") return null;
+  const label = isDown ? `${role}, unreachable` : role;
+
+  return h("span.role",
+    { class: `${role} ${isDown ? "down" : ""}`, role: "img", title: label, "aria-label": label });
+}
+
+function diagramCard(status) {
+  const entry = (role, isDown, text) =>
+    h("li", h("span.role", { class: `${role} ${isDown ? "down" : ""}` }), text);
+
+  return card({ title: "Topology", name: "topology",
+    subtitle: "Each ring has one segment for each Raft group." },
+  clusterDiagram(status),
+  h("footer", h("ul.legend", entry("leader", false, "Leader"), entry("follower", false, "Follower"),
+    entry("learner", false, "Learner"), entry("follower", true, "Unreachable"))));
+}
+
+function nodesCard(status) {
+  const nameCell = (node) =>
+    [h("strong", node.name), h("p.muted", node.host, node.host && `:${node.port}`)];
+
+  return card({ title: "Nodes", name: "nodes",
+    subtitle: "The lag is measured in the groups that this node leads." },
+  table({ label: "Nodes", rows: sortedNodes(status), key: (node) => node.id },
+    { ...textColumn("Node", "name", "wrap"), cell: nameCell },
+    { title: "State", cell: (node) => statusBadge(toneOf(node), stateOf(node)) },
+    numberColumn("Leads", "leads", format.integer),
+    numberColumn("Groups", "groups", format.integer, "optional"),
+    numberColumn("Lag", "lag", format.count)));
+}
+
+function progressCard(status) {
+  const plans = new Set(status.groups.map((group) => group.plan).filter(Boolean));
+  const lines = status.progress.split("\n").filter(Boolean).map(format.capitalized);
+
+  for (const plan of plans) {
+    const groups = status.groups.filter((group) => group.plan === plan);
+    const more = groups.length > 1 ? ` (and ${groups.length - 1} more)` : "";
+
+    lines.push(`Group ${groups[0].group}${more} ${plan}`);
+  }
+  return card({ title: "Changes in progress", name: "progress" }, h("ul.findings",
+    lines.map((line) => h("li.warn", h("span.toned", icon("move")), h("p", line))),
+    lines.length === 0 && h("li.ok", h("span.toned", icon("ok")),
+      h("p", "No node is joining or leaving, and no group is moving."))));
+}
+
+function groupsCard(status) {
+  const nodes = sortedNodes(status);
+  const isMembership = (group) => status.registry.includes(group);
+  const memberColumns = nodes.length > NODE_COLUMNS_MAX
+    ? [textColumn("Leader", "leader"),
+      { title: "Voters", class: "wrap", cell: (group) => group.voters.join(", ") }]
+    : nodes.map((node) => ({ title: node.name, class: "center",
+      cell: (group) => roleMark(roleOf(node, group), !isReachable(node)) }));
+
+  return card({ title: "Raft groups", name: "groups" },
+    table({ label: "Raft groups", rows: [...status.groups, ...status.registry], isLimited: true },
+      { title: "Group", cell: (group) => (isMembership(group) ? "Membership" : group.group) },
+      { title: "State", cell: (group) => statusBadge(...healthOf(group, status)) },
+      { title: "Slots", class: "optional", cell: (group) =>
+        (isMembership(group) ? format.MISSING : `${group.first_slot}–${group.last_slot}`) },
+      memberColumns,
+      numberColumn("Term", "term", format.integer, "optional"),
+      numberColumn("Commit index", "commit", format.integer, "optional")));
+}
+
+function clusterView(status) {
+  const problem = !status.formed ? "The cluster has not formed yet"
+    : !status.quorum && "This node has no quorum";
+
+  return [
+    problem && banner({ tone: status.formed ? "bad" : "warn", title: problem },
+      status.why && format.sentence(status.why)),
+    figures(status),
+    h(".columns", diagramCard(status), h(".stack.grow", nodesCard(status), progressCard(status))),
+    groupsCard(status),
+  ];
+}
+
+export default {
+  title: "Cluster",
+  subtitle: ({ node, cluster }) =>
+    (cluster ? `This is the cluster as ${node} sees it.` : `${node} is a standalone node.`),
+  view() {
+    if (session().cluster) return loadedPage(use("cluster", 2000, "cluster"), clusterView);
+    return h(".card", state({ symbol: "cluster", title: "This node is not part of a cluster" },
+      "Three or more nodes with ", h("code", "cluster.enabled = true"),
+      " replicate their data and fail over automatically. ",
+      "This page then shows their Raft groups, leaders and lag."));
+  },
+};
