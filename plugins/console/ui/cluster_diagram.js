@@ -1,6 +1,7 @@
 // This module draws the cluster as a circle of nodes. The ring around a node has one segment for
 // each Raft group, in the color of the node's role in that group.
-import { isReachable, movesOf, roleOf, sortedNodes, stateOf, toneOf } from "./cluster_model.js";
+import { isReachable, knowsLag, movesOf, roleOf, sortedNodes, stateOf, toneOf }
+  from "./cluster_model.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
 
@@ -41,7 +42,9 @@ function ring(node, groups) {
   }, h("title", `Group ${group.group}: ${roleOf(node, group).replace("none", "not a member")}`)));
 }
 
-function nodeView(node, center, groups) {
+function nodeView(node, center, groups, hasLag) {
+  const detail = node.state === "this node" ? " · this node"
+    : hasLag && ` · lag ${format.count(node.lag)}`;
   const labelY = center.y < -1 ? -76 : 68; // The label is on the side without lines.
   const name = node.name.length > NAME_CHARACTERS
     ? `${node.name.slice(0, 9)}…${node.name.slice(-8)}` : node.name;
@@ -59,35 +62,28 @@ function nodeView(node, center, groups) {
     ? [h("text.count", { y: 3 }, node.leads), h("text.caption", { y: 17 }, "led")]
     : h("path.cross", { d: "M-9 -9L9 9M9 -9L-9 9" }),
   h("text.name", { y: labelY }, name),
-  h("text.status", { y: labelY + 17 },
-    node.state === "this node" ? "up, this node" : stateOf(node)));
+  h("text.status", { y: labelY + 17 }, stateOf(node), h("tspan", detail)));
 }
 
-function pill(at, tone, text) {
+function pill(at, text) {
   const width = 16 + 6.2 * text.length;
 
-  return h("g.pill", { class: tone, transform: `translate(${xy(at)})` },
+  return h("g.pill.warn", { transform: `translate(${xy(at)})` },
     h("rect", { x: -width / 2, y: -10, width, height: 20, rx: 10 }), h("text", { y: 4 }, text));
 }
 
-// Two nodes are connected if they share a group. This node knows the lag only on its own lines.
+// Two nodes are connected if they share a group.
 function connections(nodes, centers, groups) {
   const shareGroup = (a, b) =>
     groups.some((group) => roleOf(a, group) !== "none" && roleOf(b, group) !== "none");
 
   return nodes.flatMap((a, i) => nodes.slice(i + 1).map((b) => {
     const [from, to] = [centers.get(a), centers.get(b)];
-    const [self, peer] = a.state === "this node" ? [a, b] : [b, a];
-    const isBroken = !isReachable(a) || !isReachable(b);
-    const hasLag = self.state === "this node" && self.leads > 0;
-    const middle = { x: (from.x + to.x) / 2, y: (from.y + to.y) / 2 };
 
-    return (self.state === "this node" || shareGroup(a, b)) && h("g",
-      h("path.line", {
-        class: isBroken && "broken",
-        d: `M${xy(toward(from, to, NODE_RADIUS))}L${xy(toward(to, from, NODE_RADIUS))}`,
-      }),
-      hasLag && pill(middle, isBroken ? "bad" : "plain", `lag ${format.count(peer.lag)}`));
+    return shareGroup(a, b) && h("path.line", {
+      class: !(isReachable(a) && isReachable(b)) && "broken",
+      d: `M${xy(toward(from, to, NODE_RADIUS))}L${xy(toward(to, from, NODE_RADIUS))}`,
+    });
   }));
 }
 
@@ -103,7 +99,7 @@ function moveView(move, centers) {
   return h("g.move",
     h("path.flow", { d: `M${xy(start)}Q${xy(bend)} ${xy(end)}` }),
     h("path.head", { d: "M2 0L-9 -5V5z", transform: `translate(${xy(end)}) rotate(${degrees})` }),
-    pill(middle, "warn", move.groups.length === 1 ? `group ${move.groups[0]}`
+    pill(middle, move.groups.length === 1 ? `group ${move.groups[0]}`
       : `${move.groups.length} groups`));
 }
 
@@ -121,5 +117,5 @@ export function clusterDiagram(status) {
   },
   h("g", connections(nodes, centers, status.groups)),
   h("g", movesOf(status).map((move) => moveView(move, centers))),
-  nodes.map((node) => nodeView(node, centers.get(node), status.groups)));
+  nodes.map((node) => nodeView(node, centers.get(node), status.groups, knowsLag(status))));
 }

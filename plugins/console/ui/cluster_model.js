@@ -6,6 +6,11 @@ export const toneOf = (node) => TONES[node.state] ?? "bad";
 export const stateOf = (node) => (node.state === "this node" ? "up" : node.state);
 export const isReachable = (node) => node !== undefined && node.state !== "unreachable";
 
+// A node measures the lag only in the groups that it leads, and so its own lag is always zero.
+export function knowsLag(status) {
+  return status.nodes.some((node) => node.state === "this node" && node.leads > 0);
+}
+
 export function sortedNodes(status) {
   return [...status.nodes].sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
 }

@@ -1,6 +1,7 @@
 // This module draws the cluster page: the nodes, the Raft groups and the changes in progress.
 import { clusterDiagram } from "./cluster_diagram.js";
-import { healthOf, isReachable, roleOf, sortedNodes, stateOf, toneOf } from "./cluster_model.js";
+import { healthOf, isReachable, knowsLag, roleOf, sortedNodes, stateOf, toneOf }
+  from "./cluster_model.js";
 import { banner, card, loadedPage, state, statusBadge, tiles } from "./components.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
@@ -15,6 +16,7 @@ function figures(status) {
   const countOf = (tone) =>
     status.groups.filter((group) => healthOf(group, status)[0] === tone).length;
   const [bad, degraded] = [countOf("bad"), countOf("warn")];
+  const lag = knowsLag(status) ? Math.max(...status.nodes.map((node) => node.lag)) : null;
 
   return tiles(
     { label: "Nodes", figure: `${status.nodes.length - down} of ${status.nodes.length}`,
@@ -24,8 +26,8 @@ function figures(status) {
       tone: bad > 0 ? "bad" : degraded > 0 && "warn",
       detail: bad > 0 ? `${bad} unavailable` : degraded > 0 ? `${degraded} degraded`
         : "All are healthy" },
-    { label: "Largest lag", figure: format.count(Math.max(0, ...status.nodes.map((n) => n.lag))),
-      detail: "Raft log entries" },
+    { label: "Largest lag", figure: format.count(lag),
+      detail: lag === null ? "Only a leader measures it" : "Raft log entries" },
     { label: "Elections", figure: format.count(status.elections),
       detail: format.plural(status.transfers, "leader transfer") });
 }
@@ -60,7 +62,8 @@ function nodesCard(status) {
     { title: "State", cell: (node) => statusBadge(toneOf(node), stateOf(node)) },
     numberColumn("Leads", "leads", format.integer),
     numberColumn("Groups", "groups", format.integer, "optional"),
-    numberColumn("Lag", "lag", format.count)));
+    { ...numberColumn("Lag", "lag"), cell: (node) =>
+      format.count(knowsLag(status) && node.state !== "this node" ? node.lag : null) }));
 }
 
 function progressCard(status) {

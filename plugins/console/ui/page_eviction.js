@@ -68,7 +68,7 @@ function figures(report) {
 
   return tiles(
     { label: "Policy", figure: report.policy,
-      detail: report.auto ? "Chosen automatically" : "Chosen by the operator" },
+      detail: report.auto ? "Chosen automatically" : "Set by eviction.policy" },
     { label: "Measured miss ratio", figure: format.percent(report.miss_ratio),
       detail: `${format.count(report.reads)} reads` },
     { label: "Best estimate", figure: format.percent(best?.miss_ratio),

@@ -18,6 +18,7 @@ TEST_S = 60
 LONG_TEST_S = 600
 NOTHING_RAN = 77  # ctest reports this exit code as "skipped".
 BRIEF = 500  # Maximum length of a failure reason in the final summary.
+_suite_cleanups = []
 
 
 class Skip(Exception):
@@ -48,6 +49,11 @@ def lasting(seconds):
         test.limit_s = seconds
         return test
     return mark
+
+
+def at_suite_end(cleanup):
+    """Calls cleanup() after the last test of the running suite, for a resource that its tests share."""
+    _suite_cleanups.append(cleanup)
 
 
 def tests_of(suite, module, only, with_long):
@@ -122,6 +128,8 @@ def run_suite(tests):
         # A single write keeps the output of parallel workers from interleaving.
         os.write(1, (said if reason is None else f"{said}       {reason}\n").encode())
         found.append((name, result, reason))
+    while _suite_cleanups:
+        _suite_cleanups.pop()()
     return found
 
 

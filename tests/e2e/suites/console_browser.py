@@ -1,0 +1,267 @@
+"""These tests use the web console in headless Chromium, against real nodes."""
+from kit import browser as browsers
+from kit.browser import ENTER, ESCAPE, PHONE, TAB
+from kit.cluster import Cluster
+from kit.runner import lasting, needs_wal
+from kit.traffic import HOTTEST, Traffic
+from kit.until import until
+
+# Each page has an element and a text that it shows only when its data has arrived.
+PAGES = {
+    "overview": ("[data-card=doctor] li", ""),
+    "cluster": ("[data-card=groups] td", "Membership"),
+    "eviction": ("[data-card=policies] td", "sieve"),
+    "keys/hot": ("[data-card=hot] td", HOTTEST),
+    "keys/big": (".tile", "Keys"),
+    "keys/prefixes": ("[data-card=prefixes] td", "user:"),
+    "keys/browser": ("[data-card=keys] td", "string"),
+    "plugins": ("[data-card=plugins] td", "sieve"),
+    "plugins?name=eviction.sieve": ("[data-card=plugin] dd", "eviction"),
+    "plugins/settings": ("[data-card=settings] td", "storage.max_memory"),
+    "slowlog": ("[data-card=slowlog] td", ""),
+    "clients": ("[data-card=clients] td", "storefront"),
+}
+NO_REPLY = ("net::ERR_CONNECTION_", "net::ERR_EMPTY_RESPONSE", "net::ERR_CONTENT_LENGTH_MISMATCH",
+            "net::ERR_SOCKET_NOT_CONNECTED")
+
+
+def setting(node, name):
+    with node.wire() as wire:
+        return wire.ask("CONFIG", "GET", name)[1].decode()
+
+
+def log_in(browser, user, password):
+    browser.wait(lambda: browser.has_focus("input[name=user]"), "the login form")
+    browser.type(user + TAB + password + ENTER)
+
+
+def color_of(browser, selector):
+    """Returns the red, green and blue parts of an SVG element's color."""
+    fill = browser.run("return getComputedStyle(document.querySelector(arguments[0])).fill", selector)
+    return [int(part) for part in fill.removeprefix("rgb(").removesuffix(")").split(",")]
+
+
+def open_every_page(browser):
+    for page, (selector, text) in PAGES.items():
+        browser.go(page)
+        browser.see(selector, text)
+        assert browser.run("return document.documentElement.scrollWidth <= innerWidth"), f"{page} is too wide"
+
+
+def swap_the_policy(browser, node):
+    browser.go("eviction")
+    browser.see("[data-card=curve] canvas, [data-card=curve] .progress")
+    browser.tab_to("[data-policy=sieve]")
+    browser.type(ENTER)
+    browser.see("dialog[open]", "Swap the eviction policy to sieve?")
+    assert setting(node, "eviction.policy") == "lru", "the policy changed before the confirmation"
+    browser.click("dialog [type=submit]", until_seen="dialog [aria-disabled=true], .toast .ok")
+    browser.see("[data-card=policies] tr.selected", "sieve")
+    assert setting(node, "eviction.policy") == "sieve"
+
+
+@needs_wal
+@lasting(240)
+def test_cluster_under_load(scene):
+    """Every page shows its data, the button swaps the policy, and a killed node turns red and comes back."""
+    browser = browsers.shared(scene)
+    cluster = Cluster(scene, cluster__groups=3, eviction__policy="lru", server__slowlog_threshold=0,
+                      console__history="720s").start_all()
+    with Traffic(cluster.nodes[0], batch=40):
+        browser.emulate(PHONE, "dark")
+        browser.open(cluster.nodes[0])
+        open_every_page(browser)
+        browser.emulate()
+        browser.go("overview")
+        browser.wait(lambda: browser.run("""
+            const charts = [...document.querySelectorAll("canvas")].map((canvas) => Chart.getChart(canvas));
+            return charts.length === 6 && charts[0].data.datasets[0].data.some((point) => point.y > 0);"""),
+                     "the chart of the requests to have a point")
+        swap_the_policy(browser, cluster.nodes[0])
+
+        browser.go("cluster")
+        browser.see("[data-node=node-3].ok")
+        assert browser.run("return Object.keys(Chart.instances).length") == 0, "a chart outlived its page"
+        cluster.kill(2)
+        browser.see("[data-node=node-3].bad", "unreachable")
+        red, green, _ = color_of(browser, "[data-node=node-3] .status")
+        assert red > 2 * green, (red, green)
+        cluster.start(2)
+        browser.see("[data-node=node-3].ok", "up")
+    browser.check()
+
+
+@lasting(240)
+def test_keyboard(scene):
+    """The keyboard alone logs in and changes a setting. A refresh keeps the focus and the typed text."""
+    browser = browsers.shared(scene)
+    node = scene.node(server__requirepass="correct horse")
+    browser.open(node)
+    log_in(browser, "", "wrong")
+    browser.see(".login [role=alert]")
+    browser.type("correct horse" + ENTER)  # The wrong password is selected, so typing replaces it.
+    browser.tab_to("nav a[href='#/clients']")
+    with node.wire() as first, node.wire() as second:
+        assert first.ask("HELLO", 2, "AUTH", "default", "correct horse", "SETNAME", "worker-1")
+        browser.type(ENTER)
+        browser.see("[data-card=clients] td", "worker-1")
+        assert browser.has_focus("h1")
+        browser.type("/work")
+        assert second.ask("HELLO", 2, "AUTH", "default", "correct horse", "SETNAME", "worker-2")
+        browser.see("[data-card=clients] td", "worker-2")
+        browser.type("er-2")
+        assert browser.run("return document.activeElement.value") == "worker-2"
+        assert len(browser.texts("[data-card=clients] tbody tr")) == 1
+
+        browser.tab_to("td button")
+        browser.type(ENTER)
+        browser.see("dialog[open]", "Disconnect")
+        browser.type(ESCAPE)
+        browser.see_no("dialog")
+        assert browser.has_focus("td button") and second.ask("PING") == "PONG"
+        browser.type(ENTER)
+        browser.tab_to("dialog [type=submit]")
+        browser.type(ENTER)
+        until(second.is_over, "the client to be disconnected")
+
+        browser.go("plugins/settings")
+        browser.see("[data-card=settings]")
+        browser.type("/server.slowlog_len")
+        browser.tab_to("td button[aria-label='Change server.slowlog_len']")
+        browser.type(ENTER)
+        browser.see("dialog[open] input")
+        browser.type("many" + ENTER)
+        browser.see("dialog [role=alert]", "slowlog_len")
+        browser.run("document.activeElement.select()")
+        browser.type("77" + ENTER)
+        browser.see("[data-card=settings] td code", "77")
+        assert first.ask("CONFIG", "GET", "server.slowlog_len")[1] == b"77"
+    browser.tab_to("[aria-label='Use the dark theme']")
+    browser.type(ENTER)
+    browser.see("html[data-theme=dark]")
+    browser.type(TAB + ENTER)
+    browser.see(".login")
+    browser.check("status of 401", "status of 400")
+
+
+@lasting(240)
+def test_hostile_data_is_only_text(scene):
+    """Markup in names, values and arguments is shown as it is. No element is created, and nothing runs or loads."""
+    markup = "\"'><img/src=//evil.example/x/onerror=window.hacked=1><script>window.hacked=1</script><hostile>"
+    binary, escaped = b"\xff\x00\\%41&key=#\xe2\x80\xae", "\\xff\\x00\\x5c%41&key=#\\xe2\\x80\\xae"
+    writes = {"string": ("SET", markup), "hash": ("HSET", markup, markup), "list": ("RPUSH", markup),
+              "set": ("SADD", markup), "zset": ("ZADD", 1, markup), "stream": ("XADD", "*", markup, markup)}
+    browser = browsers.shared(scene)
+    node = scene.node(server__slowlog_threshold=0, server__slowlog_len=100)
+
+    def shows(selector, text):
+        browser.see(selector, text)
+        assert not browser.texts("hostile, body script, main img") and browser.run("return window.hacked") is None
+
+    with node.wire() as wire:
+        assert wire.ask("CLIENT", "SETNAME", markup) == "OK"
+        for kind, (name, *arguments) in writes.items():
+            assert wire.ask(name, f"{markup}:{kind}", *arguments)
+        assert wire.ask("SET", binary, binary + b"!") == "OK"
+        browser.open(node, "slowlog")
+        shows("[data-card=slowlog] .clamped", markup)
+        browser.go("clients")
+        shows("[data-card=clients] td", markup)
+        browser.go("keys/browser")
+        for kind in writes:
+            browser.click(f"[data-card=keys] a[title$=':{kind}']", until_seen=f"tr.selected a[title$=':{kind}']")
+            shows("[data-card=value] h2", f"{markup}:{kind}")
+            shows("[data-card=value] :is(td, pre)", markup)
+        browser.click("[data-card=keys] a:has(.escape)", until_seen="tr.selected .escape")
+        shows("[data-card=value] pre", f"{escaped}!")
+        browser.go("keys/big")
+        shows("[data-card=big] td", markup)
+        browser.go("keys/prefixes")
+        shows("[data-card=prefixes] td", markup[:20])
+        browser.go("keys/hot")
+        browser.wait(lambda: [wire.ask("GET", f"{markup}:string") for _ in range(20)]
+                     and browser.texts("[data-card=hot] td"), "a hot key")
+        shows("[data-card=hot] td", markup)
+    browser.check()
+
+
+@lasting(240)
+def test_key_browser_pages(scene):
+    browser = browsers.shared(scene)
+    node = scene.node()
+    with node.wire() as wire:
+        assert wire.ask("SELECT", 2) == "OK"
+        assert wire.ask("RPUSH", "queue", *(f"job {i}." for i in range(70))) == 70
+        assert wire.ask("SET", "greeting", "grüß dich") == "OK"
+    browser.open(node, "keys/browser")
+    browser.see("[data-state=empty]", "This database is empty")
+    browser.go("keys/browser?db=2&key=greeting")
+    browser.see("[data-card=value] pre", "grüß dich")
+    browser.type("/qu*" + ENTER)
+    browser.wait(lambda: browser.texts("[data-card=keys] td a") == ["queue"], "the search")
+    browser.click("[data-card=keys] td a", until_seen="[data-card=value]")
+    browser.see("[data-card=value] td", "job 0.")
+    browser.click("[data-card=value] footer a[href*=from]", until_seen="[data-card=value] footer a:not([href*=from])")
+    browser.see("[data-card=value] td", "job 69.")
+    browser.check()
+
+
+@lasting(240)
+def test_restricted_users(scene):
+    """The pages explain why they are empty, both in figures-only mode and for a user with few permissions."""
+    browser = browsers.shared(scene)
+    node = scene.node()
+    browser.add_headers({"X-Forwarded-For": "192.0.2.1"})
+    browser.open(node)
+    browser.see(".tile", "Hit ratio")
+    browser.go("eviction")
+    browser.see("[data-card=policies] td", "sieve")
+    assert not browser.texts("[data-policy]")
+    for page in "keys/hot", "keys/browser", "plugins/settings", "slowlog", "clients":
+        browser.go(page)
+        browser.see("[data-state=figures_only]", "console.allow_open")
+
+    with node.wire() as wire:
+        assert wire.ask("MSET", "public:1", "a", "private:1", "b") == "OK"
+        assert wire.ask("ACL", "SETUSER", "reader", "on", ">secret", "~public:*", "+@read", "+@connection",
+                        "-@dangerous") == "OK"
+        browser.go("login")
+        browser.tab_to("input[name=user]")
+        log_in(browser, "reader", "secret")
+        browser.see(".account", "reader")
+        browser.go("clients")
+        browser.see("[data-state=not_permitted]", "reader")
+        browser.go("keys/browser?key=private:1")
+        browser.see("[data-card=value] [data-state=forbidden]")
+        browser.see("[data-card=keys] td", "public:1")
+        assert browser.texts("[data-card=keys] td a") == ["public:1"]
+    browser.check("status of 403")
+
+
+@lasting(240)
+def test_hidden_tab_and_unreachable_node(scene):
+    browser = browsers.shared(scene)
+    node = scene.node()
+    browser.open(node, "cluster")
+    browser.see("[data-state=empty]", "not part of a cluster")
+
+    # A page requests its data at once when it is opened, unless the tab is hidden.
+    browser.run("""
+        const original = fetch;
+        Object.defineProperty(document, "hidden", { value: true, configurable: true });
+        window.requests = 0;
+        window.fetch = (...all) => { window.requests++; return original(...all); };""")
+    browser.go("plugins")
+    assert browser.texts("[data-state=loading]") and browser.run("return requests") == 0
+    browser.run("delete document.hidden; document.dispatchEvent(new Event('visibilitychange'))")
+    browser.see("[data-card=plugins] td", "sieve")
+
+    node.kill()
+    browser.go("overview")
+    browser.see(".connection", "Unreachable")
+    browser.see("[role=alert]", "cannot be reached")
+    scene.node(health__port=node.health_port)
+    browser.see(".connection", "Live")
+    browser.see(".tile", "Hit ratio")
+    assert not browser.texts(".stale")
+    browser.check(*NO_REPLY)
