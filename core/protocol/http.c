@@ -33,9 +33,9 @@ static struct slice http_take_token(struct slice *line, char mark)
     return token;
 }
 
-/* http_parse_target() extracts the path from a request target, which is "/path?query",
- * "http://host/path?query" or "*". */
-static int http_parse_target(struct slice target, struct slice *ret_path)
+/* http_parse_target() extracts the path and the query from a request target, which is
+ * "/path?query", "http://host/path?query" or "*". */
+static int http_parse_target(struct slice target, struct http_request *ret)
 {
     size_t n = http_span_until(target, ":") + strlen("://");
     struct slice scheme = slice_of(target.at, n <= target.bytes ? n : 0);
@@ -47,11 +47,12 @@ static int http_parse_target(struct slice target, struct slice *ret_path)
     else if (target.bytes == 0 || (*target.at != '/' && !slice_is(target, "*"))) return 400;
     n = http_span_until(target, "?");
     /* The target "http://host" has the path "/". */
-    *ret_path = n > 0 ? slice_of(target.at, n) : slice_of_text("/");
+    ret->path = n > 0 ? slice_of(target.at, n) : slice_of_text("/");
+    ret->query = http_skip(target, n + (n < target.bytes));
     return HTTP_OK;
 }
 
-static int http_parse_request_line(struct slice line, struct http_request *ret)
+static int http_parse_request_line(struct slice line, bool takes_post, struct http_request *ret)
 {
     struct slice method = http_take_token(&line, ' ');
     struct slice target = slice_of(line.at, http_span_until(line, " "));
@@ -63,11 +64,19 @@ static int http_parse_request_line(struct slice line, struct http_request *ret)
     if (version[6] != '1') return 505;
     /* Methods are case-sensitive (RFC 9110, 9.1). */
     ret->head = slice_equal(method, slice_of_text("HEAD"));
-    if (!ret->head && !slice_equal(method, slice_of_text("GET"))) return 405;
-    return http_parse_target(target, &ret->path);
+    ret->post = takes_post && slice_equal(method, slice_of_text("POST"));
+    if (!ret->head && !ret->post && !slice_equal(method, slice_of_text("GET"))) return 405;
+    return http_parse_target(target, ret);
 }
 
-static int http_check_header(struct slice line)
+static struct slice http_trim(struct slice s)
+{
+    while (s.bytes > 0 && isspace((unsigned char)*s.at)) s = http_skip(s, 1);
+    while (s.bytes > 0 && isspace((unsigned char)s.at[s.bytes - 1])) s.bytes--;
+    return s;
+}
+
+static int http_check_header(struct slice line, struct http_request *request)
 {
     struct slice value = line, name = http_take_token(&value, ':');
     uint64_t body_bytes = 0;
@@ -77,13 +86,14 @@ static int http_check_header(struct slice line)
     if (name.bytes == 0) return 400;
     for (size_t i = 0; i < value.bytes; i++)
         if (iscntrl((unsigned char)value.at[i]) && value.at[i] != '\t') return 400;
-    while (value.bytes > 0 && isblank((unsigned char)*value.at)) value = http_skip(value, 1);
-    while (value.bytes > 0 && isblank((unsigned char)value.at[value.bytes - 1])) value.bytes--;
-    if (slice_is(name, "content-length") && !bytes_to_u64(value, &body_bytes)) return 400;
-    return body_bytes > 0 || slice_is(name, "transfer-encoding") ? 413 : HTTP_OK;
+    if (slice_is(name, "transfer-encoding")) return 413;
+    if (!slice_is(name, "content-length")) return HTTP_OK;
+    if (!bytes_to_u64(http_trim(value), &body_bytes) || request->body.bytes > 0) return 400;
+    request->body.bytes = body_bytes;
+    return body_bytes > (request->post ? HTTP_REQUEST_BYTES : 0) ? 413 : HTTP_OK;
 }
 
-int http_parse(struct slice bytes, struct http_request *ret)
+static int http_parse_request(struct slice bytes, bool takes_post, struct http_request *ret)
 {
     struct http_request request = {0};
 
@@ -101,9 +111,15 @@ int http_parse(struct slice bytes, struct http_request *ret)
         /* RFC 9112, 2.2 allows LF without CR, and blank lines before the request. */
         line.bytes = n - 1 - (n > 1 && newline[-1] == '\r');
         if (line.bytes > 0) {
-            int status = first ? http_parse_request_line(line, &request) : http_check_header(line);
+            int status = first ? http_parse_request_line(line, takes_post, &request)
+                               : http_check_header(line, &request);
             if (status != HTTP_OK) return status;
+            if (first) request.headers.at = newline + 1;
+            else request.headers.bytes += n;
         } else if (!first) {
+            if (at + n + request.body.bytes > HTTP_REQUEST_BYTES) return 413;
+            if (at + n + request.body.bytes > bytes.bytes) break;
+            request.body.at = newline + 1;
             *ret = request;
             return HTTP_OK;
         }
@@ -111,18 +127,48 @@ int http_parse(struct slice bytes, struct http_request *ret)
     return HTTP_MORE;
 }
 
+int http_parse(struct slice bytes, struct http_request *ret)
+{
+    return http_parse_request(bytes, false, ret);
+}
+
+int http_parse_with_post(struct slice bytes, struct http_request *ret)
+{
+    return http_parse_request(bytes, true, ret);
+}
+
+unsigned http_header(const struct http_request *request, const char *name, struct slice *ret)
+{
+    unsigned n = 0;
+
+    for (struct slice rest = request->headers; rest.bytes > 0;) {
+        struct slice line = slice_of(rest.at, http_span_until(rest, "\n"));
+
+        rest = http_skip(rest, line.bytes + 1);
+        if (!slice_is(http_take_token(&line, ':'), name)) continue;
+        *ret = http_trim(line);
+        n++;
+    }
+    return n;
+}
+
 const char *http_reason(int status)
 {
     switch (status) {
     case 200: return "OK";
+    case 308: return "Permanent Redirect";
     case 400: return "Bad Request";
+    case 401: return "Unauthorized";
+    case 403: return "Forbidden";
     case 404: return "Not Found";
     case 405: return "Method Not Allowed";
     case 408: return "Request Timeout";
     case 413: return "Content Too Large";
     case 414: return "URI Too Long";
+    case 429: return "Too Many Requests";
     case 431: return "Request Header Fields Too Large";
     case 500: return "Internal Server Error";
+    case 502: return "Bad Gateway";
     case 503: return "Service Unavailable";
     case 505: return "HTTP Version Not Supported";
     default: return "Unknown";

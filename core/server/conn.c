@@ -65,6 +65,7 @@ static void on_closed(uv_handle_t *handle)
     conn_memory_release(conn);
     if (loop->reply_target == conn) loop->reply_target = NULL;
     if (conn->filter != NULL) filter_of(conn)->free(conn);
+    mem_free(MEM_CONN, conn->relayed_peer);
     mem_free(MEM_CONN, conn);
     loop_count_client(loop, -1);
 }

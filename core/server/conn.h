@@ -73,6 +73,9 @@ struct conn {
     /* The state for yielding to blocked clients (conn_priority.h), or NULL until it is first
      * needed. */
     struct priority_client *priority;
+    /* The address given to conn_open_relayed(), or NULL. It is written under the loop's
+     * conns_lock. */
+    struct sockaddr_storage *relayed_peer;
     uint64_t created_ms, active_ms; /* Unix times of creation and of the last activity. */
     size_t pending_bytes, output_bytes;
     /* The client's own charge, and the atomic charge for the memory of modules (conn_memory.h). */
@@ -102,6 +105,12 @@ struct conn *conn_open(struct loop *loop, int fd);
  * is its own client. The connection needs no password, and is accepted even if server.max_clients
  * is reached. */
 void conn_open_trusted(struct loop *loop, int fd);
+/* conn_open_relayed() creates a connection for one end of a socket pair, through which this process
+ * relays the commands of a remote peer. The connection logs in like any other, and is logged,
+ * throttled and listed under the peer's address. The caller must limit the number of such
+ * connections, because server.max_clients does not. On failure the function closes fd and returns
+ * NULL. */
+struct conn *conn_open_relayed(struct loop *loop, int fd, const struct sockaddr_storage *peer);
 /* conn_serve_reads() serves the input that was read in this event-loop iteration. */
 void conn_serve_reads(struct loop *loop);
 /* conn_on_iteration_end() is the libuv callback that calls conn_serve_reads() after polling. */
@@ -158,8 +167,10 @@ void conn_each(struct server *server, void (*each)(void *arg, struct conn *conn)
  * "127.0.0.1:4711" or "[::1]:4711". They also work after the peer has reset the connection. */
 void conn_peer(struct conn *conn, char *at, size_t capacity);
 void conn_local(struct conn *conn, char *at, size_t capacity);
-/* conn_is_local() returns true for a connection through a Unix socket. The peer address of such a
- * connection has the form "unix/uid=0/pid=4711:0". */
+/* conn_peer_address() stores the remote address in *ret. It leaves *ret unchanged on failure. */
+void conn_peer_address(const struct conn *conn, struct sockaddr_storage *ret);
+/* conn_is_local() returns true for a connection through a Unix socket that is not relayed. The peer
+ * address of such a connection has the form "unix/uid=0/pid=4711:0". */
 bool conn_is_local(const struct conn *conn);
 
 #endif

@@ -10,10 +10,16 @@
 #include "core/server/conn_memory.h"
 #include "core/server/login.h"
 
+void conn_peer_address(const struct conn *conn, struct sockaddr_storage *ret)
+{
+    if (conn->relayed_peer != NULL) *ret = *conn->relayed_peer;
+    else socket_peer_address(conn->fd, ret);
+}
+
 /* address() formats the address of one end of the socket. It queries the kernel each time, because
  * a stored address would cost memory for every idle client. For a Unix socket it writes nothing and
  * returns false. */
-static bool address(int fd, bool of_peer, char *at, size_t capacity)
+static bool address(const struct conn *conn, bool of_peer, char *at, size_t capacity)
 {
     /* The port has the same offset in sockaddr_in, so this struct also serves for IPv4. */
     union {
@@ -22,8 +28,8 @@ static bool address(int fd, bool of_peer, char *at, size_t capacity)
     } from = {.ip.sin6_family = AF_INET};
     char text[INET6_ADDRSTRLEN] = "?";
 
-    if (of_peer) socket_peer_address(fd, &from.any);
-    else getsockname(fd, (struct sockaddr *)&from, &(socklen_t){sizeof from});
+    if (of_peer) conn_peer_address(conn, &from.any);
+    else getsockname(conn->fd, (struct sockaddr *)&from, &(socklen_t){sizeof from});
     if (from.ip.sin6_family == AF_UNIX) return false;
     uv_ip_name((const struct sockaddr *)&from, text, sizeof text);
     snprintf(at, capacity, from.ip.sin6_family == AF_INET6 ? "[%s]:%u" : "%s:%u", text,
@@ -35,14 +41,14 @@ void conn_peer(struct conn *conn, char *at, size_t capacity)
 {
     struct ucred credentials = {0, (uid_t)-1, (gid_t)-1};
 
-    if (address(conn->fd, true, at, capacity)) return;
+    if (address(conn, true, at, capacity)) return;
     getsockopt(conn->fd, SOL_SOCKET, SO_PEERCRED, &credentials, &(socklen_t){sizeof credentials});
     snprintf(at, capacity, "unix/uid=%u/pid=%d:0", (unsigned)credentials.uid, (int)credentials.pid);
 }
 
 void conn_local(struct conn *conn, char *at, size_t capacity)
 {
-    if (!address(conn->fd, false, at, capacity)) snprintf(at, capacity, "unix:0");
+    if (!address(conn, false, at, capacity)) snprintf(at, capacity, "unix:0");
 }
 
 bool conn_is_local(const struct conn *conn)
@@ -50,6 +56,7 @@ bool conn_is_local(const struct conn *conn)
     int family = 0;
     socklen_t bytes = sizeof family;
 
+    if (conn->relayed_peer != NULL) return false;
     return getsockopt(conn->fd, SOL_SOCKET, SO_DOMAIN, &family, &bytes) == 0 && family == AF_UNIX;
 }
 

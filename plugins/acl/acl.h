@@ -198,6 +198,10 @@ void update_queue_submit(struct call *call, enum acl_update_kind kind);
 /* ---- auth.c: authentication and authorization ------------------------------------------------ */
 
 extern const struct login_ops auth_ops;
+/* auth_resume() continues, on a new connection, a login that was checked and audited earlier. It
+ * takes over the caller's reference. The next command checks the login against the current users.
+ * Thread: the connection's I/O thread. */
+void auth_resume(struct conn *conn, struct user *user);
 /* auth_sweep() rechecks every connection of the loop against the current users. It closes
  * connections whose user was deleted and subscribers that lost a permission in use.
  * Thread: the I/O thread of that loop. */

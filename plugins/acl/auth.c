@@ -8,7 +8,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/base/socket_peer.h"
 #include "core/command/transaction.h"
 #include "core/command/unit.h"
 #include "core/server/audit.h"
@@ -374,6 +373,17 @@ static bool auth_permits(const struct call *call)
 
 /* ---- logins ---------------------------------------------------------------------------------- */
 
+void auth_resume(struct conn *conn, struct user *user)
+{
+    conn_set_user(conn, user);
+    /* No user table has generation 0, so the next command looks up the user again. */
+    conn->login.generation = 0;
+    conn->login.is_verified = conn->login.is_lookup_pending = false;
+    conn->login.fingerprint = user_login_fingerprint(user);
+    conn->session.authenticated = true;
+    unauth_remove(conn);
+}
+
 /* conn_log_in() logs the connection in as `user` and takes over the caller's reference. `method`
  * names the credential for the audit log. It returns false if the audit log cannot accept the
  * event. */
@@ -387,14 +397,8 @@ static bool conn_log_in(struct conn *conn, struct user *user, bool has_lease, co
         user_drop(user);
         return false;
     }
-    conn_set_user(conn, user);
-    /* No user table has generation 0, so the next command looks up the user again. */
-    conn->login.generation = 0;
+    auth_resume(conn, user);
     conn->login.is_verified = has_lease;
-    conn->login.is_lookup_pending = false;
-    conn->login.fingerprint = user_login_fingerprint(user);
-    conn->session.authenticated = true;
-    unauth_remove(conn);
     return true;
 }
 
@@ -432,7 +436,7 @@ static bool auth_by_password(struct call *call, struct slice name, struct slice 
     struct user *user = user_table_find(&acl->user_table, name, &is_local);
     struct sockaddr_storage from = {0};
 
-    socket_peer_address(conn->fd, &from);
+    conn_peer_address(conn, &from);
     uint64_t key = throttle_key(&acl->throttle, &from, user != NULL ? name : slice_of("", 0));
 
     /* A client must be able to log in to kill a script. The next lease verifies its login. */

@@ -4,8 +4,8 @@
  * A listener is one address and port, and the paths of any number of owners can share it. The
  * parser is in core/protocol/http.h. This server manages the sockets, and enforces the limits on
  * clients, request size, incomplete requests, slow readers and body size. Each connection carries
- * one request, over TLS if tls.http enables it. Only GET and HEAD are supported, and the owner of a
- * path generates its body.
+ * one request, over TLS if tls.http enables it. The owner of a path either generates a body for
+ * GET and HEAD, or has a handler, which also gets POST and may respond later.
  *
  * Thread: [control] for all functions. */
 #ifndef PLUGINS_MONITORING_HTTPD_H
@@ -15,6 +15,7 @@
 #include <uv.h>
 
 #include "core/base/error.h"
+#include "core/protocol/http.h"
 
 #define HTTPD_PATH_MAX 128
 #define HTTPD_ROUTES_MAX 64  /* The maximum number of paths per listener. */
@@ -33,7 +34,8 @@ struct httpd_settings {
     uint32_t clients_max;
     /* The time limit for receiving a request. An incomplete request then gets status 408. */
     uint32_t request_ms;
-    uint32_t write_ms; /* The time limit for sending a response. */
+    uint32_t handle_ms; /* The time after which a handler must respond. */
+    uint32_t write_ms;  /* The time limit for sending a response. */
     /* The time to wait after the response for the client to close the connection. */
     uint32_t linger_ms;
     uint64_t body_max_bytes; /* A longer body is replaced with status 500. */
@@ -41,6 +43,7 @@ struct httpd_settings {
 #define HTTPD_SETTINGS                                                                             \
     {.clients_max = HTTPD_CLIENTS_MAX,                                                             \
      .request_ms = 5000,                                                                           \
+     .handle_ms = 10000,                                                                           \
      .write_ms = 10000,                                                                            \
      .linger_ms = 1000,                                                                            \
      .body_max_bytes = 16u << 20}
@@ -53,6 +56,20 @@ int httpd_open(const struct httpd_settings *settings, struct httpd **ret, struct
  * uv_loop_close() succeeds. httpd may be NULL. */
 void httpd_close(struct httpd *httpd);
 
+/* A request that a handler has not answered yet. It is valid until httpd_respond() or abandon(). */
+struct httpd_exchange {
+    struct http_request request;
+    struct sockaddr_storage peer;
+    const struct tls_session *tls; /* NULL for plaintext. */
+    bool is_late;                  /* True if handle_ms has passed. The handler must respond now. */
+    void *state;                   /* This member belongs to the handler. It starts as NULL. */
+};
+/* httpd_resume() schedules another call of the handler. */
+void httpd_resume(struct httpd_exchange *exchange);
+/* httpd_respond() sends a copy of the response. Each line of `headers` ends with CRLF. */
+void httpd_respond(struct httpd_exchange *exchange, int status, const char *content_type,
+                   const char *headers, struct slice body);
+
 /* A route serves one path on one list of addresses and one port. */
 struct httpd_route {
     const char *bind; /* The addresses, in the format of config_addresses(). */
@@ -63,6 +80,12 @@ struct httpd_route {
     /* body() writes the whole response body and returns the HTTP status. If it returns a negative
      * number, or if the sink refused a write, the client gets status 500. */
     int (*body)(void *arg, const struct loom_sink *out);
+    /* A route with handle() has no body(), and also serves all paths below its own. The server
+     * calls at most one handler per event-loop iteration, so a health probe waits for at most one
+     * call. abandon() runs if the client is closed before the response. If the client ports accept
+     * TLS, the listeners of such a route do too. */
+    void (*handle)(void *arg, struct httpd_exchange *exchange);
+    void (*abandon)(struct httpd_exchange *exchange);
     void *arg;
     const void *owner; /* This pointer identifies the route's owner for httpd_remove_routes(). */
 };

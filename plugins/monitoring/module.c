@@ -7,6 +7,7 @@
 #include "core/server/cmd_defs.h"
 #include "core/server/conn.h"
 #include "core/server/plugins.h"
+#include "plugins/monitoring/api.h"
 #include "plugins/monitoring/health.h"
 #include "plugins/monitoring/info.h"
 #include "plugins/monitoring/monitoring.h"
@@ -90,6 +91,27 @@ static void on_plugin_closed(struct server *server, const void *services)
 {
     httpd_remove_routes(monitoring_of(server)->httpd, services);
 }
+
+static int serve_on_health_port(struct server *server, const struct httpd_route *route,
+                                struct error *error)
+{
+    struct httpd_route placed = *route;
+
+    placed.bind = monitoring_config(server->config)->health.bind;
+    placed.port = monitoring_config(server->config)->health.port;
+    int rc = httpd_serve(monitoring_of(server)->httpd, &placed, error);
+
+    return rc != 0 ? rc : placed.port != 0;
+}
+
+static const struct monitoring_api monitoring_functions = {
+    .serve = serve_on_health_port,
+    .remove_routes = on_plugin_closed,
+    .resume = httpd_resume,
+    .respond = httpd_respond,
+    .totals = info_totals,
+    .command = info_command,
+};
 
 /* ---- exporters ------------------------------------------------------------------------------- */
 
@@ -226,6 +248,7 @@ const struct module monitoring_module = {
     .state_bytes = sizeof(struct monitoring),
     .commands = (const struct command *const[]){monitoring_commands, NULL},
     .statistics = monitoring_statistics,
+    .api = &monitoring_functions,
     .start = {[MODULE_OPEN] = monitoring_open, [MODULE_ATTACH] = monitoring_attach},
     .stop = {[MODULE_DETACH] = close_exporters, [MODULE_CLOSE] = monitoring_close},
     .tick = info_tick,

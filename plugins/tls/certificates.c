@@ -343,18 +343,50 @@ static struct tls_context *hold_context(struct certificates *certs, enum tls_use
     return context;
 }
 
+static struct tls_session *open_session(struct certificates *certs, enum tls_use use,
+                                        enum tls_role role, enum tls_verify verify)
+{
+    struct tls_context *context = hold_context(certs, use);
+    struct tls_session *session = context != NULL ? tls_session_open(context, role, verify) : NULL;
+
+    tls_context_release(context);
+    return session;
+}
+
 struct tls_session *certificates_session(struct certificates *certs, enum tls_use use,
                                          enum tls_role role)
 {
     const enum tls_verify verify[TLS_USES] = {[TLS_FOR_CLIENTS] = METRIC_READ(certs->auth_clients),
                                               [TLS_FOR_PEERS] = TLS_REQUIRE,
                                               [TLS_FOR_HTTP] = TLS_IGNORE};
-    struct tls_context *context = hold_context(certs, use);
-    struct tls_session *session =
-        context != NULL ? tls_session_open(context, role, verify[use]) : NULL;
 
-    tls_context_release(context);
-    return session;
+    return open_session(certs, use, role, verify[use]);
+}
+
+enum tls_mode certificates_client_mode(const struct certificates *certs)
+{
+    if (certs == NULL) return TLS_OFF;
+    const struct config *config = certs->server->config;
+    enum tls_mode mode =
+        config->server.port != 0 ? certificates_mode(certs, TLS_FOR_CLIENTS) : TLS_CLOSED;
+
+    if (config_second_port(config) == 0) return mode;
+    return mode >= TLS_ON ? TLS_ON : TLS_EITHER;
+}
+
+struct tls_session *certificates_client_session(struct certificates *certs)
+{
+    bool asks =
+        certificates_client_mode(certs) == TLS_ON && METRIC_READ(certs->auth_clients) != TLS_IGNORE;
+
+    return open_session(certs, TLS_FOR_HTTP, TLS_ROLE_SERVER, asks ? TLS_OPTIONAL : TLS_IGNORE);
+}
+
+bool certificates_admits_client(const struct certificates *certs, const struct tls_session *session)
+{
+    if (certificates_client_mode(certs) != TLS_ON) return true;
+    return session != NULL &&
+           (METRIC_READ(certs->auth_clients) != TLS_REQUIRE || tls_has_certificate(session));
 }
 
 struct tls_context *certificates_for_migrate(struct certificates *certs)

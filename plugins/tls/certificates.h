@@ -35,6 +35,16 @@ enum tls_mode certificates_mode(const struct certificates *certs, enum tls_use u
  * returns NULL if memory is exhausted or no certificate is configured. */
 struct tls_session *certificates_session(struct certificates *certs, enum tls_use use,
                                          enum tls_role role);
+/* The next three functions apply the rules of the client ports to another port that gives access to
+ * data. certificates_client_mode() returns the kinds of connection that the client ports accept
+ * together. certificates_client_session() is like certificates_session(). It requests a client
+ * certificate if the client ports do, but completes the handshake without one.
+ * certificates_admits_client() returns true if a client port would accept the established session,
+ * or plaintext if session is NULL. */
+enum tls_mode certificates_client_mode(const struct certificates *certs);
+struct tls_session *certificates_client_session(struct certificates *certs);
+bool certificates_admits_client(const struct certificates *certs,
+                                const struct tls_session *session);
 /* certificates_for_migrate() returns the context for MIGRATE, which the caller must release. It
  * returns NULL if tls.migrate is not set. */
 struct tls_context *certificates_for_migrate(struct certificates *certs);

@@ -313,6 +313,8 @@ static X509 *verified_certificate(const struct tls_session *s)
     return SSL_get0_peer_certificate(s->ssl);
 }
 
+bool tls_has_certificate(const struct tls_session *s) { return verified_certificate(s) != NULL; }
+
 bool tls_common_name(const struct tls_session *s, char ret[TLS_NAME_BYTES])
 {
     const X509 *x = verified_certificate(s);

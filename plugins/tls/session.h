@@ -82,6 +82,8 @@ const char *tls_failure(const struct tls_session *session);
 
 /* ---- the peer's certificate ------------------------------------------------------------------ */
 
+/* tls_has_certificate() returns true if the peer has a verified certificate. */
+bool tls_has_certificate(const struct tls_session *session);
 /* tls_common_name() copies the certificate's common name to `ret`. It returns false unless the
  * certificate has exactly one common name that fits and contains no NUL. Like the next three
  * functions, it also returns false if the peer has no verified certificate. */
