@@ -11,7 +11,7 @@ export CMAKE_C_COMPILER_LAUNCHER ?= ccache
 endif
 
 .PHONY: build run test test-asan test-tsan test-long test-docker bench fuzz lint install clean \
-        run-tls test-instructions bench-policies cluster debug format help package \
+        run-tls test-instructions bench-policies cluster demo debug format help package \
         setup-build setup-dev setup-test setup-long setup-docker
 .DEFAULT_GOAL := build
 
@@ -26,6 +26,11 @@ run: build
 ## run-tls    Like run, but with TLS. It creates a development CA in build/tls/.
 run-tls: build
 	@exec scripts/run-tls build/release/loomcache build/tls $(CONFIG) $(ARGS)
+
+## demo       Run three nodes with a built-in workload, and print the address of the web console.
+demo: build
+	@scripts/setup demo
+	@exec scripts/demo $(ARGS)
 
 ## test       Build the dev preset and run the tests. T=NAME selects tests; T=all adds slow tests.
 test: build/dev/build.ninja | setup-test

@@ -1,0 +1,216 @@
+"""This suite tests the endpoints of the console's JSON API. console_security.py tests who may use them."""
+import json
+import signal
+import subprocess
+import types
+
+from kit import where
+from kit.cluster import Cluster
+from kit.console import API, Console, escaped
+from kit.durable import Durable, ask_all
+from kit.runner import needs_wal
+from kit.scene import free_port
+from kit.until import until
+from kit.wire import Closed, Refused
+
+N = 300  # The number of elements of each collection, which is more than one page and than a compact encoding.
+BINARY = bytes(range(256)) + b"\\x41"
+
+
+def fill(node):
+    commands = [("SET", "string", BINARY * 200), ("SET", BINARY, "v", "EX", 10_000), ("SET", "", ""),
+                ("RPUSH", "list", *range(N)), ("SADD", "set", *(f"m{i}" for i in range(N))),
+                ("HSET", "hash", *(word for i in range(N) for word in (f"f{i}", i))),
+                ("ZADD", "zset", *(word for i in range(N) for word in (i + .5, f"m{i}"))),
+                ("HSET", "long", "f" * 2000, "v" * 3000), ("XADD", "wide", "1-1", *range(200)),
+                *(("XADD", "stream", f"{i + 1}-0", "n", i) for i in range(20)),
+                *(("SET", f"user:{i}", i) for i in range(N)), ("SELECT", 3), ("SET", "other", "db")]
+    with node.wire(limit_s=60) as wire:
+        assert not [reply for reply in ask_all(wire, commands) if isinstance(reply, Refused)]
+
+
+def check_browser(console):
+    keys = console.keys(count=40)
+    assert len(keys) == N + 10 and keys["list"]["type"] == "list" and keys["list"]["ttl_ms"] == -1
+    assert keys["string"]["bytes"] > 0 and 0 < keys[escaped(BINARY)]["ttl_ms"] <= 10_000_000
+    assert set(console.keys(match="user:29?")) == {f"user:29{i}" for i in range(10)}
+    assert set(console.keys(match="\\x00*")) == {escaped(BINARY)}
+    assert set(console.keys(type="hash")) == {"hash", "long"} and set(console.keys(db=3)) == {"other"}
+
+    parts = [item["value"] for item in console.items("string")]
+    assert len(parts) == 4 and "".join(parts) == escaped(BINARY * 200)
+    assert console.items(escaped(BINARY)) == [{"value": "v"}] and console.items("") == [{"value": ""}]
+    assert console.items("other", db=3) == [{"value": "db"}]
+    assert console.items("list", count=100) == [{"index": i, "value": str(i)} for i in range(N)]
+    assert console.items("zset", count=70) == [{"value": f"m{i}", "score": f"{i}.5"} for i in range(N)]
+    assert {item["value"] for item in console.items("set")} == {f"m{i}" for i in range(N)}
+    assert {item["field"]: item["value"] for item in console.items("hash")} == {f"f{i}": str(i) for i in range(N)}
+    assert console.items("stream", count=7) == [
+        {"id": f"{i + 1}-0", "fields": [{"field": "n", "value": str(i)}]} for i in range(20)]
+    page = console.get("key", key="list", count=100)
+    assert (page["type"], page["length"], len(page["items"]), page["cursor"]) == ("list", N, 100, "100")
+    assert console.items("long") == [
+        {"field": "f" * 1024, "field_bytes": 2000, "value": "v" * 1024, "value_bytes": 3000}]
+    (entry,) = console.items("wide")
+    assert entry["length"] == 100 and len(entry["fields"]) == 64
+    assert console.error("GET", "key", key="missing") == "not_found"
+
+
+def test_files(scene):
+    console = Console(scene.node())
+    status, headers, _ = console.request("GET", "/ui")
+    assert (status, headers["Location"]) == (308, "ui/")
+    status, headers, body = console.request("GET", "/ui/chart.js")
+    assert status == 200 and headers["Content-Type"].startswith("text/javascript")
+    assert b"Chart.js v" in body[:200], "the build found no Chart.js: run scripts/setup"
+    assert console.request("HEAD", "/ui/chart.js")[2] == b""
+    for path in (where.SOURCE / "plugins/console/ui").glob("*.*"):
+        if path.suffix != ".md":
+            assert console.request("GET", f"/ui/{path.name}".removesuffix("index.html"))[2] == path.read_bytes(), path
+    for path in "/ui/../../etc/passwd", "/ui/%2e%2e/chart.js", "/uix", "/ui/api/v2/session", API + "nothing":
+        assert console.request("GET", path)[0] == 404, path
+    assert console.request("POST", "/livez", "a=b")[0] == 405
+
+
+def test_browser_in_memory(scene):
+    node = scene.node()
+    fill(node)
+    check_browser(Console(node))
+
+
+@needs_wal
+def test_browser_with_a_wal(scene):
+    node = Durable(scene).start()
+    fill(node)
+    check_browser(Console(node))
+
+
+@needs_wal
+def test_cluster(scene):
+    cluster = Cluster(scene, cluster__groups=4).start_all()
+    cluster.calm()
+    fill(cluster.nodes[0])
+    console = Console(cluster.nodes[1])
+    check_browser(console)
+    assert console.get("session")["can"]["cluster"]
+
+    def states():
+        return {node["name"]: node["state"] for node in console.get("cluster")["nodes"]}
+
+    until(lambda: states() == {"node-1": "up", "node-2": "this node", "node-3": "up"}, "three nodes")
+    assert len(console.get("cluster")["groups"]) == 4
+    cluster.kill(2)
+    until(lambda: states()["node-3"] == "unreachable", "the killed node to be unreachable")
+    until(lambda: any((one["level"], one["source"]) == ("bad", "cluster") and "node-3" in one["text"]
+                      for one in console.get("doctor")["findings"]), "the doctor to report the killed node")
+
+
+def test_history(scene):
+    node = scene.node(console__history="72s", storage__max_items=100, storage__partitions=1)
+    console = Console(node)
+    with node.wire() as wire:
+        def has_figures():
+            ask_all(wire, [words for i in range(200) for words in (("SET", i, i), ("GET", i), ("GET", "missing"))])
+            history = console.get("overview")["history"]
+            return any(all(values) and 0 < values[0] < 1 for values in zip(
+                *(history[name] for name in ("hit_ratio", "requests", "latency_p99_us", "memory_bytes", "evictions"))))
+
+        until(has_figures, "a point with all figures")
+    overview = console.get("overview")
+    times = overview["history"]["time_ms"]
+    assert overview["interval_ms"] == 100 and overview["now"]["misses"] >= 200 and 0 < overview["now"]["keys"] <= 100
+    assert {len(column) for column in overview["history"].values()} == {len(times)}
+    later = until(lambda: console.get("overview", since=times[-1])["history"]["time_ms"], "a later point")
+    assert min(later) > times[-1]
+    until(lambda: console.get("overview")["history"]["hit_ratio"][-1] is None, "a point without reads")
+
+
+def test_doctor_on_a_standalone_node(scene):
+    node = scene.node(storage__max_items=5, storage__partitions=1, eviction__policy="none")
+    console = Console(node)
+    assert not [one for one in console.get("doctor")["findings"] if one["level"] not in ("ok", "note")]
+    assert console.error("GET", "cluster") == "not_available" and not console.get("session")["can"]["cluster"]
+    with node.wire() as wire:
+        assert ask_all(wire, [("SET", i, i) for i in range(10)])[-1].startswith("OOM")
+    assert any("writes were refused" in one["text"] for one in console.get("doctor")["findings"])
+
+
+def test_policies_plugins_and_settings(scene):
+    node = scene.node(server__requirepass="hush")
+    console = Console(node).login("", "hush")
+    assert {"lru", "s3fifo", "sieve"} <= set(console.get("policies")["policies"])
+    console.post("policy", name="arc")
+    assert console.get("policies")["current"] == console.get("overview")["policy"] == "arc"
+    assert console.error("POST", "policy", name="../x") == "refused"
+    assert {"console", "arc"} <= {plugin["name"] for plugin in console.get("plugins")["plugins"]}
+    assert console.get("plugin", name="eviction.arc")["kind"] == "eviction"
+
+    console.post("setting", name="server.max_clients", value=77)
+    settings = {one["name"]: one for one in console.get("settings")["settings"]}
+    assert settings["server.max_clients"]["value"] == "77" and settings["server.max_clients"]["live"]
+    assert settings["health.port"]["help"] and not settings["health.port"]["live"]
+    assert "debug" in settings["log.level"]["choices"] and "hush" not in json.dumps(settings)
+    assert console.error("POST", "setting", name="server.max_clients", value="many") == "refused"
+
+
+def test_slow_log_and_clients(scene):
+    node = scene.node(server__slowlog_threshold="0us")
+    console = Console(node)
+    with node.wire() as wire:
+        ask_all(wire, [("CLIENT", "SETNAME", "worker"), ("SET", b"k\xff", "v")])
+        (entry,) = [one for one in console.get("slowlog")["entries"] if one["args"][0] == "SET"]
+        assert (entry["args"], entry["name"], entry["hidden"]) == (["SET", "k\\xff", "v"], "worker", False)
+        (client,) = [one for one in console.get("clients")["clients"] if one["name"] == "worker"]
+        assert client["addr"] == entry["client"] and client["id"] == wire.ask("CLIENT", "ID")
+        assert console.post("kill", id=client["id"])["killed"] == 1
+        try:
+            assert not wire.reply(), "the client was not killed"
+        except Closed:
+            pass
+
+
+def test_limits_of_requests_and_replies(scene):
+    node = scene.node()
+    console = Console(node)
+    for parameters in {"count": 0}, {"count": 201}, {"db": 16}, {"cursor": "x"}, {"cursor": "1" * 60}:
+        assert console.error("GET", "keys", **parameters) == "bad_request", parameters
+    assert console.error("GET", "key") == console.error("GET", "logout") == "bad_request"
+    assert console.request("GET", API + "keys?a=%zz")[0] == console.request("GET", API + "keys?db=0&db=1")[0] == 400
+    assert console.request("POST", API + "login", "password=" + "x" * 9000)[0] == 413
+    with node.wire() as wire:
+        wire.ask("RPUSH", "list", *[b"x" * (1 << 20)] * 5)
+    assert console.error("GET", "key", key="list") == "too_large"
+    assert len(console.items("list", count=1)) == 5
+
+
+def test_the_console_can_be_disabled(scene):
+    assert scene.node(plugins__disable="console").http("/ui/chart.js")[0] == 404
+
+
+@needs_wal
+def test_demo(scene):
+    ports, health_ports = [scene.port_with_peer() for _ in range(3)], [free_port() for _ in range(3)]
+    out = scene.directory / "demo.out"
+    with open(out, "wb") as file:
+        demo = subprocess.Popen([where.SOURCE / "scripts/demo", "--build", where.program().parent, "--memory", "2",
+                                 "--ports", *map(str, ports), "--health-ports", *map(str, health_ports),
+                                 "--parent", scene.directory], stdout=file, stderr=file)
+    try:
+        def has_started():
+            assert demo.poll() is None, out.read_text()
+            return f"http://localhost:{health_ports[0]}/ui/" in out.read_text()
+
+        until(has_started, "the address of the console", 90)
+        consoles = [Console(types.SimpleNamespace(health_port=port)) for port in health_ports]
+        until(lambda: sum(one.get("overview")["now"]["evictions"] for one in consoles), "evictions", 90)
+        for kind in "string", "hash", "list", "set", "zset", "stream":
+            until(lambda kind=kind: consoles[0].call("GET", "keys", type=kind, count=200).get("keys"), f"a {kind}")
+    finally:
+        demo.send_signal(signal.SIGINT)
+        code = demo.wait(120)
+    assert code == 0 and not list(scene.directory.glob("loomcache-demo-*")), out.read_text()
+    for port in health_ports:
+        try:
+            assert not Console(types.SimpleNamespace(health_port=port)).request("GET", "/livez"), "a node still runs"
+        except ConnectionRefusedError:
+            pass
