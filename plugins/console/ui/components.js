@@ -133,7 +133,7 @@ export function errorState({ code, message }) {
       "The node has no password, so it hides keys, clients and settings from other machines. ",
       "Set a password and log in, or set ", h("code", "console.allow_open"), ".");
   case "not_permitted":
-    return state({ ...locked, title: "Not available to this user" },
+    return state({ ...locked, title: "This view is not available" },
       "The ACL does not let ", h("code", session().user), " run the commands behind this view, ",
       "or the plugin that provides them is disabled.");
   case "forbidden":

@@ -52,4 +52,4 @@ export const dateTime = orMissing((unixMs) => {
 
 export const plural = (n, noun, nouns = `${noun}s`) => `${integer(n)} ${n === 1 ? noun : nouns}`;
 export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
-export const sentence = (text) => capitalized(text) + (/[.!?]$/.test(text) ? "" : ".");
+export const sentence = (text) => capitalized(text) + (/(^|[.!?])$/.test(text) ? "" : ".");

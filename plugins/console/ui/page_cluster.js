@@ -61,7 +61,8 @@ function nodesCard(status) {
     { ...textColumn("Node", "name", "wrap"), cell: nameCell },
     { title: "State", cell: (node) => statusBadge(toneOf(node), stateOf(node)) },
     numberColumn("Leads", "leads", format.integer),
-    numberColumn("Groups", "groups", format.integer, "optional"),
+    { title: "Member of", class: "number optional",
+      cell: (node) => status.groups.filter((group) => roleOf(node, group) !== "none").length },
     { ...numberColumn("Lag", "lag"), cell: (node) =>
       format.count(knowsLag(status) && node.state !== "this node" ? node.lag : null) }));
 }

@@ -29,15 +29,15 @@ function pairsTable(title, object) {
     { title: "Value", class: "wrap number", cell: ([, value]) => value });
 }
 
-// The command accepts the name alone, or "kind.name" if two kinds have a plugin of that name.
+// A name alone selects the first plugin that has it. Other plugins of that name need their kind.
 function pluginCard(plugin, all) {
-  const isAmbiguous = all.some((other) => other !== plugin && other.name === plugin.name);
   const isFirst = all.find((other) => other.name === plugin.name) === plugin;
-  const name = isAmbiguous && !isFirst ? idOf(plugin) : plugin.name;
+  const name = isFirst ? plugin.name : idOf(plugin);
   const actions = h("a.icon-button",
     { href: link("plugins"), title: "Close", "aria-label": "Close the plugin" }, icon("close"));
 
-  return card({ title: plugin.name, subtitle: plugin.about, name: "plugin", actions },
+  return card({ title: plugin.name, subtitle: format.sentence(plugin.about), name: "plugin",
+    actions },
     loaded(use("plugins", 5000, "plugin", { name }), (details) => [
       h(".padded", properties([["Kind", details.kind], ["Version", details.version],
         ["Vendor", details.vendor], ["License", details.license],
@@ -65,7 +65,8 @@ function pluginsView({ plugins }, query) {
       : table({ label: "Plugins", rows, key: idOf, isSelected: (plugin) => plugin === selected },
         { ...textColumn("Name", "name"), cell: nameCell },
         { ...textColumn("Kind", "kind"), cell: (plugin) => badge("plain", plugin.kind) },
-        { title: "Description", class: "wrap optional", cell: (plugin) => plugin.about },
+        { title: "Description", class: "wrap optional",
+          cell: (plugin) => format.sentence(plugin.about) },
         textColumn("Version", "version", "number"))),
     selected && pluginCard(selected, plugins));
 }

@@ -10,7 +10,7 @@ const filter = new Filter();
 function commandCell({ args: [command, ...rest], hidden }) {
   const quoted = (word) => (word === "" || word.includes(" ") ? `"${word}"` : word);
 
-  return [h("strong", untrusted(command ?? "")), " ",
+  return [h("strong", untrusted(command ?? "")), h("code", " "),
     hidden ? h("span.muted", "The arguments are hidden from this user.")
       : rest.length > 0 && untrusted(rest.map(quoted).join(" "))];
 }

@@ -3,7 +3,7 @@ from kit import browser as browsers
 from kit.browser import ENTER, ESCAPE, PHONE, TAB
 from kit.cluster import Cluster
 from kit.runner import lasting, needs_wal
-from kit.traffic import HOTTEST, Traffic
+from kit.traffic import CLIENT_NAME, HOTTEST, Traffic
 from kit.until import until
 
 # Each page has an element and a text that it shows only when its data has arrived.
@@ -15,11 +15,11 @@ PAGES = {
     "keys/big": (".tile", "Keys"),
     "keys/prefixes": ("[data-card=prefixes] td", "user:"),
     "keys/browser": ("[data-card=keys] td", "string"),
-    "plugins": ("[data-card=plugins] td", "sieve"),
-    "plugins?name=eviction.sieve": ("[data-card=plugin] dd", "eviction"),
+    "plugins": ("[data-card=plugins] td", "lru"),
+    "plugins?name=eviction.lru": ("[data-card=plugin] dd", "eviction"),
     "plugins/settings": ("[data-card=settings] td", "storage.max_memory"),
     "slowlog": ("[data-card=slowlog] td", ""),
-    "clients": ("[data-card=clients] td", "storefront"),
+    "clients": ("[data-card=clients] td", CLIENT_NAME),
 }
 NO_REPLY = ("net::ERR_CONNECTION_", "net::ERR_EMPTY_RESPONSE", "net::ERR_CONTENT_LENGTH_MISMATCH",
             "net::ERR_SOCKET_NOT_CONNECTED")
@@ -65,9 +65,9 @@ def swap_the_policy(browser, node):
 def test_cluster_under_load(scene):
     """Every page shows its data, the button swaps the policy, and a killed node turns red and comes back."""
     browser = browsers.shared(scene)
-    cluster = Cluster(scene, cluster__groups=3, eviction__policy="lru", server__slowlog_threshold=0,
+    cluster = Cluster(scene, cluster__groups=4, eviction__policy="lru", server__slowlog_threshold=0,
                       console__history="720s").start_all()
-    with Traffic(cluster.nodes[0], batch=40):
+    with Traffic(cluster.nodes[0]):
         browser.emulate(PHONE, "dark")
         browser.open(cluster.nodes[0])
         open_every_page(browser)
@@ -254,7 +254,7 @@ def test_hidden_tab_and_unreachable_node(scene):
     browser.go("plugins")
     assert browser.texts("[data-state=loading]") and browser.run("return requests") == 0
     browser.run("delete document.hidden; document.dispatchEvent(new Event('visibilitychange'))")
-    browser.see("[data-card=plugins] td", "sieve")
+    browser.see("[data-card=plugins] td", "strings")
 
     node.kill()
     browser.go("overview")
