@@ -90,7 +90,7 @@ function pageView(session, page, current) {
   ];
 }
 
-// application() returns the title and the content of the document.
+// application() returns the name of the page, and the title and the content of the document.
 function application() {
   const { data: session, error } = useSession();
   const current = route();
@@ -98,12 +98,18 @@ function application() {
   if (session === null) {
     const content = error ? [brand(), h(".card", errorState(error))] : loadingState();
 
-    return ["", h("main.centered", { key: "start" }, content)];
+    return { name: shownPage, content: h("main.centered", { key: "start" }, content) };
   }
-  if (session.access === "none" || current.page === "login") return ["Log in", loginView(session)];
+  if (session.access === "none" || current.page === "login") {
+    return { name: "login", title: "Log in", content: loginView(session) };
+  }
   const page = PAGES.get(current.page) ?? UNKNOWN_PAGE;
 
-  return [`${page.title} · ${session.node}`, pageView(session, page, current)];
+  return {
+    name: current.page,
+    title: `${page.title} · ${session.node}`,
+    content: pageView(session, page, current),
+  };
 }
 
 // focusTargets() returns the focused element and its ancestors that can take the focus.
@@ -116,18 +122,19 @@ function focusTargets() {
 
 function draw() {
   const targets = focusTargets();
-  const [title, content] = application();
+  const { name, title, content } = application();
 
   document.title = [title, "LoomCache"].filter(Boolean).join(" · ");
   render(document.getElementById("app"), content);
-  if (shownPage !== null && shownPage !== route().page) {
+  if (shownPage !== null && shownPage !== name) {
+    closeDialog();
     scrollTo(0, 0);
     focusHeading();
   } else if (targets[0]?.isConnected === false) {
     // The focused element is gone. The keyboard continues nearby, instead of at the very top.
     targets.find((target) => target.isConnected)?.focus({ preventScroll: true });
   }
-  shownPage = route().page;
+  shownPage = name;
 }
 
 addEventListener("hashchange", closeDialog);

@@ -88,12 +88,25 @@ function keyList({ keys, cursor }, query) {
   ];
 }
 
+// textOf() returns the text that the bytes encode, or null. The API may have cut a character in two
+// at either end, and such a part stays escaped.
+function textOf(escaped) {
+  const head = escaped.match(/^(\\x[89ab].){0,3}/)[0];
+  const tail = escaped.slice(head.length).match(/(\\x[c-f].(\\x[89ab].){0,2})?$/)[0];
+  const whole = decodeUtf8(escaped);
+  const middle = decodeUtf8(escaped.slice(head.length, escaped.length - tail.length));
+
+  if (whole) return h("code.bytes", whole);
+  if (!middle) return null;
+  return [head && untrusted(head), h("code.bytes", middle), tail && untrusted(tail)];
+}
+
 // content() shows item[field], and its full size if the API has cut it.
 function content(item, field) {
-  const text = isEscaped ? null : decodeUtf8(item[field]);
+  const text = isEscaped ? null : textOf(item[field]);
   const fullBytes = item[`${field}_bytes`];
 
-  return [text ? h("code.bytes", text) : untrusted(item[field]),
+  return [text ?? untrusted(item[field]),
     fullBytes && h("span.muted", ` … (${format.bytes(fullBytes)} in all)`)];
 }
 

@@ -64,5 +64,5 @@ function clientsView({ total, clients }) {
 export default {
   title: "Clients",
   subtitle: ({ node }) => `These clients are connected to ${node}.`,
-  view: () => loadedPage(use("clients", 5000, "clients"), clientsView),
+  view: () => loadedPage(use("clients", 3000, "clients"), clientsView),
 };

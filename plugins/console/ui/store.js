@@ -8,6 +8,7 @@ export const NEVER = Infinity;
 const SESSION = "session";
 const SESSION_EVERY_MS = 10000;
 const RETRY_MS = 2000;
+const FORBIDDEN_RETRY_MS = 60000;
 const TRANSIENT_ERRORS = ["unreachable", "unavailable", "throttled"];
 const ACCESS_ERRORS = ["login_required", "forbidden", "figures_only"];
 
@@ -103,12 +104,16 @@ async function load(resource) {
   } catch (error) {
     reject(resource, error);
   }
-  const waitMs = TRANSIENT_ERRORS.includes(resource.error?.code) ? RETRY_MS : resource.everyMs;
-
   // A refresh that was requested in the meantime has set dueMs to zero.
-  resource.dueMs = Math.min(resource.dueMs, performance.now() + waitMs);
+  resource.dueMs = Math.min(resource.dueMs, performance.now() + waitMs(resource));
   resource.isLoading = false;
   redraw();
+}
+
+// Each forbidden request adds an entry to the ACL log, so such a request is rarely repeated.
+function waitMs({ error, everyMs }) {
+  if (TRANSIENT_ERRORS.includes(error?.code)) return RETRY_MS;
+  return error?.code === "forbidden" ? Math.max(everyMs, FORBIDDEN_RETRY_MS) : everyMs;
 }
 
 function accept(resource, data) {

@@ -28,6 +28,7 @@ function heading(label, column) {
   };
 
   return h("th", {
+    key: column.title,
     scope: "col",
     class: column.class,
     "aria-sort": isActive && (order.isDescending ? "descending" : "ascending"),
@@ -48,7 +49,8 @@ export function table({ label, rows, key, isSelected, isLimited }, ...allColumns
       h("thead", h("tr", columns.map((column) => heading(label, column)))),
       h("tbody", sorted(rows, columns, orders.get(label)).map((row) =>
         h("tr", { key: key?.(row), class: isSelected?.(row) && "selected" },
-          columns.map((column) => h("td", { class: column.class }, column.cell(row))))))));
+          columns.map((column) =>
+            h("td", { key: column.title, class: column.class }, column.cell(row))))))));
 }
 
 // numberColumn() returns a column that shows formatted(row[field]) and can be sorted.

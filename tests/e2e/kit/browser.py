@@ -16,14 +16,16 @@ from kit.until import until
 
 LIMIT_S = 60
 LAPTOP, PHONE = (1366, 800), (390, 800)
+TAB, ENTER, SHIFT, ESCAPE = "\ue004", "\ue007", "\ue008", "\ue00c"  # These are the key codes of WebDriver.
 ARGUMENTS = (
     "--headless=new", "--disable-gpu", "--disable-dev-shm-usage", "--hide-scrollbars", "--no-proxy-server",
     "--no-sandbox",  # The sandbox does not start as root or in a container. The browser opens only our own pages.
     "--disable-background-networking", "--disable-component-update", "--disable-extensions", "--disable-crash-reporter",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 )
-# A node may reply 503 at any time, for example during an election. The console then tries again.
-ALWAYS_EXPECTED = ("status of 503",)
+# A node may reply 503 at any time, for example during an election. Chromium cancels its requests when any network
+# interface of the machine changes. The console tries again in both cases.
+ALWAYS_EXPECTED = ("status of 503", "net::ERR_NETWORK_CHANGED")
 
 _shared = None
 
@@ -131,11 +133,17 @@ class Browser:
         ActionChains(self.driver).send_keys(text).perform()
 
     def tab_to(self, selector, limit=80):
+        """Presses Tab or Shift+Tab until the element has the focus."""
+        from selenium.webdriver import ActionChains
         self.see(selector)
         for _ in range(limit):
             if self.has_focus(selector):
                 return
-            self.type(TAB)
+            if self.run("""return document.activeElement.compareDocumentPosition(document.querySelector(arguments[0]))
+                                  & Node.DOCUMENT_POSITION_PRECEDING""", selector):
+                ActionChains(self.driver).key_down(SHIFT).send_keys(TAB).key_up(SHIFT).perform()
+            else:
+                self.type(TAB)
         raise AssertionError(f"{limit} presses of the tab key did not reach {selector}")
 
     # --- checking ---
@@ -155,9 +163,6 @@ class Browser:
         # Chromium draws the controls of some form fields from data: addresses.
         foreign = [url for url in urls if not url.startswith((f"{self.origin}/ui/", "data:"))]
         assert not foreign, foreign
-
-
-TAB, ENTER, ESCAPE = "\ue004", "\ue007", "\ue00c"  # These are the key codes of WebDriver.
 
 
 def _close_shared():

@@ -55,7 +55,7 @@ def swap_the_policy(browser, node):
     browser.type(ENTER)
     browser.see("dialog[open]", "Swap the eviction policy to sieve?")
     assert setting(node, "eviction.policy") == "lru", "the policy changed before the confirmation"
-    browser.click("dialog [type=submit]", until_seen="dialog [aria-disabled=true], .toast .ok")
+    browser.click("dialog [type=submit]", until_seen="body:not(:has(dialog))")
     browser.see("[data-card=policies] tr.selected", "sieve")
     assert setting(node, "eviction.policy") == "sieve"
 
@@ -263,5 +263,5 @@ def test_hidden_tab_and_unreachable_node(scene):
     scene.node(health__port=node.health_port)
     browser.see(".connection", "Live")
     browser.see(".tile", "Hit ratio")
-    assert not browser.texts(".stale")
+    browser.see_no(".stale")
     browser.check(*NO_REPLY)
