@@ -23,9 +23,9 @@ ARGUMENTS = (
     "--disable-background-networking", "--disable-component-update", "--disable-extensions", "--disable-crash-reporter",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 )
-# A node may reply 503 at any time, for example during an election. Chromium cancels its requests when any network
-# interface of the machine changes. The console tries again in both cases.
-ALWAYS_EXPECTED = ("status of 503", "net::ERR_NETWORK_CHANGED")
+# A node may reply 503 during an election, and 408 if the browser is short of CPU time. Chromium cancels its requests
+# when any network interface of the machine changes. The console tries again in all these cases.
+ALWAYS_EXPECTED = ("status of 503", "status of 408", "net::ERR_NETWORK_CHANGED")
 
 _shared = None
 
