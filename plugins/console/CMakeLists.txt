@@ -8,6 +8,8 @@ find_file(LOOM_CHART_JS NAMES chart.umd.min.js chart.umd.js chart.min.js
 set(chart "")
 if(LOOM_CHART_JS)
     set(chart ${LOOM_CHART_JS})
+    install(FILES /usr/share/doc/libjs-chart.js/copyright OPTIONAL
+        DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/loomcache RENAME copyright-chart.js)
 else()
     message(WARNING "cannot find Chart.js, so the console will show no charts. Run scripts/setup, "
                     "or set LOOM_CHART_JS to the file")

@@ -70,10 +70,8 @@ static bool channel_post_end(struct loop *loop, int fd, const struct channel_set
 
 static void channel_on_closed(uv_handle_t *handle) { mem_free(MEM_OTHER, handle); }
 
-/* channel_erase_commands() overwrites the commands, because they may contain a password. */
-static void channel_erase_commands(struct channel *channel)
+static void channel_drop_commands(struct channel *channel)
 {
-    if (channel->commands.at != NULL) explicit_bzero(channel->commands.at, channel->commands.used);
     text_free(&channel->commands);
     channel->sent_bytes = 0;
 }
@@ -81,7 +79,7 @@ static void channel_erase_commands(struct channel *channel)
 static void channel_destroy(struct channel *channel)
 {
     *channel->slot = NULL;
-    channel_erase_commands(channel);
+    channel_drop_commands(channel);
     text_free(&channel->replies);
     uv_close((uv_handle_t *)&channel->poll, channel_on_closed);
     close(channel->fd);
@@ -172,7 +170,7 @@ static void channel_send(struct channel *channel)
 
     if (n >= 0) channel->sent_bytes += (size_t)n;
     if (n >= 0 ? (size_t)n == left : errno != EAGAIN && errno != EINTR)
-        channel_erase_commands(channel);
+        channel_drop_commands(channel);
     uv_poll_start(&channel->poll, UV_READABLE | (channel->commands.used > 0 ? UV_WRITABLE : 0),
                   channel_on_ready);
 }
@@ -193,7 +191,7 @@ static void channel_on_ready(uv_poll_t *poll, int status, int events)
 
 void channel_run(struct channel *channel, struct text *commands, uint32_t n)
 {
-    channel_erase_commands(channel);
+    channel_drop_commands(channel);
     channel->commands = *commands;
     *commands = (struct text){0};
     channel->replies.used = channel->scanned_bytes = 0;
@@ -217,7 +215,7 @@ void channel_release(struct channel *channel)
         return;
     }
     channel->ready = NULL;
-    channel_erase_commands(channel);
+    channel_drop_commands(channel);
     shutdown(channel->fd, SHUT_WR);
     uv_poll_start(&channel->poll, UV_READABLE, channel_on_ready);
 }

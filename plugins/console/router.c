@@ -244,11 +244,9 @@ static void console_request_free(struct console_request *request)
 {
     channel_release(request->channel);
     user_drop(request->user);
-    if (request->commands.at != NULL) explicit_bzero(request->commands.at, request->commands.used);
     text_free(&request->commands);
     text_free(&request->out);
     text_free(&request->browser.keys);
-    explicit_bzero(&request->form, sizeof request->form);
     mem_free(MEM_OTHER, request);
 }
 
@@ -274,6 +272,11 @@ static void send_commands(struct console_request *request)
         .ready = on_channel_ready,
         .arg = request};
 
+    /* The shutdown waits for all connections to close, so it must not get new connections. */
+    if (METRIC_READ(request->server->stopping)) {
+        console_fail(request, 503, "unavailable", "the node is shutting down: use another node");
+        return;
+    }
     if (request->channel == NULL && !request->commands.failed)
         request->channel = channel_open(&request->console->channels, &settings);
     if (request->channel == NULL || request->commands.failed)

@@ -71,7 +71,7 @@ static const struct config_def defs[] = {
         .apply = monitoring_apply_thresholds, .redis = "latency-monitor-threshold"),
 
     CONFIG_DEF("health", "port", U32, health.port, "8080", 0, 65535,
-        "The HTTP port for /health, /livez and /readyz. 0 disables this port."),
+        "The HTTP port for /health, /livez, /readyz and the web console. 0 disables this port."),
     CONFIG_DEF("health", "bind", STR, health.bind, "localhost", 0, 1024,
         "The addresses on which the health port listens, in the same format as [server] bind.",
         .verify = config_verify_bind, .accepts = CONFIG_ACCEPTS_BIND),

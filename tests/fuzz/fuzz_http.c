@@ -1,5 +1,6 @@
 /* This fuzz target tests the HTTP parser. It must not crash, its result must be within the limits, and every
- * sufficiently long prefix must give the same result. Byte 0 seeds the prefix lengths. */
+ * sufficiently long prefix must give the same result. Byte 0 seeds the prefix lengths. The target also passes each
+ * request to the parsers of the console, and the whole input to its reader of replies. */
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
@@ -7,6 +8,10 @@
 #include "core/base/random.h"
 #include "core/protocol/http.h"
 #include "core/protocol/inline.h"
+#include "plugins/console/emit.h"
+#include "plugins/console/form.h"
+#include "plugins/console/origin.h"
+#include "plugins/console/token.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -28,7 +33,56 @@ static void look_at(const struct http_request *request, const char *at, size_t b
     must(memchr(request->path.at, ' ', request->path.bytes) == NULL);
 }
 
-int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+/* check_round_trip() checks that bytes are the same after the console has sent them and received them again. */
+static void check_round_trip(struct slice bytes)
+{
+    static struct form form;
+    struct text json = {0}, query = {0};
+
+    emit_bytes(&json, NULL, bytes);
+    text_add(&query, "key=");
+    for (size_t i = 1; i + 1 < json.used; i++) {
+        must(json.at[i] >= ' ' && json.at[i] <= '~' && json.at[i] != '"');
+        i += json.at[i] == '\\';
+        text_add(&query, "%%%02X", json.at[i]);
+    }
+    must(form_parse(text_bytes(&query), &form) == (query.used <= sizeof form.decoded));
+    form_unescape(&form, "key");
+    if (form.n > 0) must(slice_equal(form_get(&form, "key", NULL), bytes));
+    text_free(&json);
+    text_free(&query);
+}
+
+static void check_as_console(const struct http_request *request, const char *at, size_t bytes)
+{
+    static struct form form;
+    struct slice value;
+
+    must(inside(request->query, at, bytes) && inside(request->headers, at, bytes) && inside(request->body, at, bytes));
+    must(request->post || request->body.bytes == 0);
+    if (http_header(request, "authorization", &value) > 0) must(inside(value, at, bytes));
+    if (origin_check_host(request, "cache.example, other") != ORIGIN_HOST_UNKNOWN)
+        must(http_header(request, "host", &value) == 1);
+    if (origin_is_same_site(request) && request->post) must(http_header(request, ORIGIN_HEADER, &value) > 0);
+    must(!origin_is_loopback(request, &(struct sockaddr_storage){.ss_family = AF_INET}));
+    if (!form_parse(request->post ? request->body : request->query, &form)) return;
+    form_unescape(&form, "key");
+    for (uint32_t i = 0; i < form.n; i++) must(inside(form.fields[i].value, form.decoded, sizeof form.decoded));
+    check_round_trip(form_get(&form, "key", ""));
+}
+
+static void check_as_reply(struct slice input)
+{
+    struct slice skipped = input;
+    struct text json = {0};
+
+    if (resp_token_skip(&skipped, 1) != 0) return;
+    emit_reply(&json, NULL, &input);
+    must(input.at == skipped.at && json.used > 0);
+    text_free(&json);
+}
+
+static void check_parser(int (*parse)(struct slice bytes, struct http_request *ret), const uint8_t *data, size_t size)
 {
     struct random random;
     struct http_request whole = {0}, part = {0};
@@ -37,11 +91,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     size_t n = 0;
     int status, early = HTTP_MORE;
 
-    if (size < 2) return 0;
     size--;
     random_seed(&random, data[0]);
-    status = http_parse(slice_of(at, size), &whole);
+    status = parse(slice_of(at, size), &whole);
     if (status == HTTP_OK) look_at(&whole, at, size);
+    if (status == HTTP_OK) check_as_console(&whole, at, size);
     if (status != HTTP_MORE) must(http_head(head, status, "text/plain", size) < sizeof head);
     else must(size <= HTTP_REQUEST_BYTES);
     inline_is_http(slice_of(at, size));
@@ -54,11 +108,20 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         block = malloc(n);
         must(block != NULL);
         memcpy(block, at, n);
-        early = http_parse(slice_of(block, n), &part);
+        early = parse(slice_of(block, n), &part);
         if (early == HTTP_OK) look_at(&part, block, n);
         free(block);
     }
     must(early == status);
     if (status == HTTP_OK) must(part.path.bytes == whole.path.bytes && part.head == whole.head);
+    if (status == HTTP_OK) must(part.body.bytes == whole.body.bytes && part.headers.bytes == whole.headers.bytes);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    if (size < 2) return 0;
+    check_parser(http_parse, data, size);
+    check_parser(http_parse_with_post, data, size);
+    check_as_reply(slice_of(data + 1, size - 1));
     return 0;
 }

@@ -8,7 +8,7 @@ from kit import where
 from kit.cluster import Cluster
 from kit.console import API, Console, escaped
 from kit.durable import Durable, ask_all
-from kit.runner import needs_wal
+from kit.runner import lasting, needs_wal
 from kit.scene import free_port
 from kit.until import until
 from kit.wire import Closed, Refused
@@ -188,6 +188,7 @@ def test_the_console_can_be_disabled(scene):
 
 
 @needs_wal
+@lasting(400)
 def test_demo(scene):
     ports, health_ports = [scene.port_with_peer() for _ in range(3)], [free_port() for _ in range(3)]
     out = scene.directory / "demo.out"

@@ -155,10 +155,43 @@ Test(http, sizes)
     cr_assert_eq(parse_sized(9000, 1, 0), 431);
 }
 
+Test(http, post_with_a_body)
+{
+    static const char text[] = "POST /a?b=c HTTP/1.1\r\nX:  1 \r\ncontent-length: 3\nx:\t2\r\n\r\nd=eMORE";
+    struct http_request request;
+    struct slice value;
+
+    for (size_t n = 0; n < strlen(text) - strlen("MORE"); n++)
+        cr_assert_eq(http_parse_with_post(slice_of(text, n), &request), HTTP_MORE, "%zu", n);
+    cr_assert_eq(http_parse_with_post(slice_of_text(text), &request), HTTP_OK);
+    cr_assert(request.post && slice_equal_text(request.path, "/a") && slice_equal_text(request.query, "b=c"));
+    cr_assert(slice_equal_text(request.body, "d=e"));
+    cr_assert(http_header(&request, "x", &value) == 2 && slice_equal_text(value, "2"));
+    cr_assert_eq(http_header(&request, "content", &value), 0);
+}
+
+Test(http, refused_bodies)
+{
+    static const struct {
+        const char *text;
+        int status;
+    } cases[] = {{"POST / HTTP/1.1\r\nContent-Length: 8190\r\n\r\n", 413},
+                 {"POST / HTTP/1.1\r\nContent-Length: 18446744073709551615\r\n\r\n", 413},
+                 {"POST / HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nab", 400},
+                 {"POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n", 413},
+                 {"GET / HTTP/1.1\r\nContent-Length: 1\r\n\r\na", 413},
+                 {"PUT / HTTP/1.1\r\n\r\n", 405}};
+    struct http_request request;
+
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++)
+        cr_assert_eq(http_parse_with_post(slice_of_text(cases[i].text), &request), cases[i].status, "%s",
+                     cases[i].text);
+}
+
 Test(http, answers)
 {
     char head[HTTP_HEAD_BYTES];
-    static const int statuses[] = {200, 400, 404, 405, 408, 413, 414, 431, 500, 503, 505};
+    static const int statuses[] = {200, 308, 400, 401, 403, 404, 405, 408, 413, 414, 429, 431, 500, 502, 503, 505};
     char longest[129];
     size_t n = http_head(head, 200, "text/plain", 12);
 
