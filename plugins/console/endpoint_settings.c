@@ -11,6 +11,24 @@
 
 /* ---- policies -------------------------------------------------------------------------------- */
 
+static void add_policy_files(struct text *policies, const char *directory, uint32_t *n_found)
+{
+    struct dirent **files = NULL;
+    int n = scandir(directory, &files, NULL, alphasort);
+
+    for (int i = 0; i < n; i++) {
+        struct slice name = WORD(files[i]->d_name);
+
+        if (slice_take(&name, "eviction_") && name.bytes > 3 &&
+            strcmp(name.at + name.bytes - 3, ".so") == 0 && (*n_found)++ < POLICIES_MAX) {
+            text_add_bytes(policies, name.at, name.bytes - 3);
+            text_add_bytes(policies, "", 1);
+        }
+        free(files[i]);
+    }
+    free(files);
+}
+
 void console_find_policies(struct console *console)
 {
     char directory[PATH_MAX];
@@ -20,19 +38,8 @@ void console_find_policies(struct console *console)
         size_t n = strcspn(at, ":");
 
         snprintf(directory, sizeof directory, "%.*s", (int)n, at);
+        add_policy_files(&console->policies, directory, &n_found);
         at += n;
-        DIR *files = opendir(directory);
-
-        for (struct dirent *file; files != NULL && (file = readdir(files)) != NULL;) {
-            struct slice name = WORD(file->d_name);
-
-            if (!slice_take(&name, "eviction_") || name.bytes <= 3 ||
-                strcmp(name.at + name.bytes - 3, ".so") != 0 || n_found++ >= POLICIES_MAX)
-                continue;
-            text_add_bytes(&console->policies, name.at, name.bytes - 3);
-            text_add_bytes(&console->policies, "", 1);
-        }
-        if (files != NULL) closedir(files);
     }
 }
 

@@ -374,8 +374,8 @@ static uint64_t client_rank_ns(const struct httpd_client *client)
            (client->state == CLIENT_READING && client->is_hello_answered ? ROUND_TRIP_NS : 0);
 }
 
-/* httpd_client_open() adds an accepted client. If the listener is full, it first closes the client that
- * has been in its state for the longest time. */
+/* httpd_client_open() adds an accepted client. If the listener is full, it first closes the
+ * client that has been in its state for the longest time. */
 void httpd_client_open(struct httpd_listener *listener, int fd)
 {
     struct httpd *httpd = listener->httpd;

@@ -3,6 +3,10 @@ import http.client
 import json
 import urllib.parse
 
+from kit.durable import ask_all
+from kit.until import until
+from kit.wire import Refused
+
 API = "/ui/api/v1/"
 
 
@@ -33,7 +37,14 @@ class Console:
             connection.close()
 
     def call(self, method, endpoint, /, **parameters):
-        """Returns the JSON of the response, which may be an error."""
+        """Returns the JSON of the response, which may be an error. It retries while the node is unavailable."""
+        def answered():
+            reply = self.call_once(method, endpoint, **parameters)
+            return reply if reply.get("error", {}).get("code") != "unavailable" else None
+
+        return until(answered, f"{endpoint} to be available", 60)
+
+    def call_once(self, method, endpoint, /, **parameters):
         form = urllib.parse.urlencode(parameters)
         status, headers, body = (self.request(method, API + endpoint, form) if method == "POST" else
                                  self.request(method, f"{API}{endpoint}?{form}"))
@@ -76,3 +87,15 @@ class Console:
 
     def items(self, key, **parameters):
         return [item for page in self.pages("key", key=key, **parameters) for item in page["items"]]
+
+
+def run(node, *commands):
+    """Runs the commands on the client port, again if one is refused, and returns the last reply."""
+    def accepted():
+        with node.wire(limit_s=60) as wire:
+            replies = ask_all(wire, commands)
+        refusals = [reply for reply in replies if isinstance(reply, Refused)]
+        assert not [text for text in refusals if text.startswith(("ERR", "NOPERM", "NOAUTH"))], refusals
+        return not refusals and replies
+
+    return until(accepted, "the commands to be accepted", 60)[-1]

@@ -6,27 +6,26 @@ import types
 
 from kit import where
 from kit.cluster import Cluster
-from kit.console import API, Console, escaped
+from kit.console import API, Console, escaped, run
 from kit.durable import Durable, ask_all
 from kit.runner import lasting, needs_wal
 from kit.scene import free_port
 from kit.until import until
-from kit.wire import Closed, Refused
+from kit.wire import Closed
 
 N = 300  # The number of elements of each collection, which is more than one page and than a compact encoding.
 BINARY = bytes(range(256)) + b"\\x41"
 
 
 def fill(node):
-    commands = [("SET", "string", BINARY * 200), ("SET", BINARY, "v", "EX", 10_000), ("SET", "", ""),
+    commands = [("FLUSHALL",), ("SET", "string", BINARY * 200), ("SET", BINARY, "v", "EX", 10_000), ("SET", "", ""),
                 ("RPUSH", "list", *range(N)), ("SADD", "set", *(f"m{i}" for i in range(N))),
                 ("HSET", "hash", *(word for i in range(N) for word in (f"f{i}", i))),
                 ("ZADD", "zset", *(word for i in range(N) for word in (i + .5, f"m{i}"))),
                 ("HSET", "long", "f" * 2000, "v" * 3000), ("XADD", "wide", "1-1", *range(200)),
                 *(("XADD", "stream", f"{i + 1}-0", "n", i) for i in range(20)),
                 *(("SET", f"user:{i}", i) for i in range(N)), ("SELECT", 3), ("SET", "other", "db")]
-    with node.wire(limit_s=60) as wire:
-        assert not [reply for reply in ask_all(wire, commands) if isinstance(reply, Refused)]
+    run(node, *commands)
 
 
 def check_browser(console):
@@ -195,7 +194,7 @@ def test_demo(scene):
     with open(out, "wb") as file:
         demo = subprocess.Popen([where.SOURCE / "scripts/demo", "--build", where.program().parent, "--memory", "2",
                                  "--ports", *map(str, ports), "--health-ports", *map(str, health_ports),
-                                 "--parent", scene.directory], stdout=file, stderr=file)
+                                 "--rate", "20000", "--parent", scene.directory], stdout=file, stderr=file)
     try:
         def has_started():
             assert demo.poll() is None, out.read_text()
@@ -205,7 +204,7 @@ def test_demo(scene):
         consoles = [Console(types.SimpleNamespace(health_port=port)) for port in health_ports]
         until(lambda: sum(one.get("overview")["now"]["evictions"] for one in consoles), "evictions", 90)
         for kind in "string", "hash", "list", "set", "zset", "stream":
-            until(lambda kind=kind: consoles[0].call("GET", "keys", type=kind, count=200).get("keys"), f"a {kind}")
+            until(lambda kind=kind: consoles[0].keys(type=kind, count=200), f"a {kind}")
     finally:
         demo.send_signal(signal.SIGINT)
         code = demo.wait(120)

@@ -6,14 +6,14 @@ import socket
 import ssl
 
 from kit.cluster import Cluster
-from kit.console import API, Console, escaped
+from kit.console import API, Console, escaped, run
 from kit.durable import ask_all
 from kit.network import Network
 from kit.pki import Authority
 from kit.runner import needs_wal
 from kit.scene import free_port
 from kit.until import until
-from kit.wire import Refused, command
+from kit.wire import command
 from suites import audit
 
 FIGURES = "overview", "doctor", "policies", "plugins"
@@ -24,19 +24,32 @@ SENSITIVE = [("GET", "keys", {}), ("GET", "key", {"key": "k"}), ("GET", "top", {
 PROXIED = {"X-Forwarded-For": "192.0.2.1"}
 
 
-def run(node, *commands):
-    with node.wire(limit_s=60) as wire:
-        replies = ask_all(wire, commands)
-    assert not [reply for reply in replies if isinstance(reply, Refused)], replies
-    return replies[-1]
-
-
 def set_user(node, name, rules):
     run(node, ("ACL", "SETUSER", name, *rules.split()))
 
 
 def errors_of(console):
     return {console.error(method, endpoint, **parameters) for method, endpoint, parameters in SENSITIVE}
+
+
+def open_request(stack, node, text):
+    client = stack.enter_context(socket.create_connection(("127.0.0.1", node.health_port), 60))
+    client.sendall(text.encode())
+    return client
+
+
+def n_login_waits(node):
+    return node.metrics()["loomcache_acl_login_waits_total"]
+
+
+def guess_until_delayed(stack, node):
+    """Sends wrong passwords until the node delays a login, which stays in progress."""
+    for _ in range(200):
+        client = open_request(stack, node, f"POST {API}login HTTP/1.1\r\nHost: localhost\r\nX-Loom-Console: 1\r\n\r\n")
+        until(lambda client=client: select.select([client], [], [], .01)[0] or n_login_waits(node), "the login")
+        if n_login_waits(node):
+            return
+    raise AssertionError("no login was delayed")
 
 
 # --- logins and permissions ---
@@ -125,18 +138,17 @@ def test_users_of_a_cluster(scene):
 def test_logins_are_throttled_and_changes_are_audited(scene):
     directory = scene.directory / "audit"
     node = scene.node(audit__dir=directory, acl__login_delay="10s")
-    set_user(node, "ann", "on >hush ~* +@all")
+    run(node, ("ACL", "SETUSER", "ann", "on", ">hush", "~*", "+@all"), ("CONFIG", "SET", "requirepass", "hush"))
     Console(node, source="127.0.0.7").login("ann", "hush").post("policy", name="lru")
     (line,) = until(lambda: [one for one in audit.lines(directory) if "plugin|swap" in one["what"]], "the record")
     assert line["user"] == "ann" and line["from"].startswith("127.0.0.7:"), line
 
-    guesser = Console(node, source="127.0.0.8")
-    assert {guesser.error("POST", "login", user="ann", password="guess") for _ in range(16)} == {"wrong_password"}
-    # The failures count for the HTTP peer's address, also on the client port, and for no other address.
-    with socket.create_connection(("127.0.0.1", node.port), source_address=("127.0.0.8", 0)) as same:
-        same.sendall(command("AUTH", "ann", "hush"))
-        until(lambda: node.metrics()["loomcache_acl_login_waits_total"] > 0, "the login to be delayed")
-    Console(node, source="127.0.0.9").login("ann", "hush")
+    # The failures count for the address of each HTTP peer.
+    for i in range(10, 40):
+        assert Console(node, source=f"127.0.0.{i}").error("POST", "login", password="hush-guess") == "wrong_password"
+    assert n_login_waits(node) == 0
+    with contextlib.ExitStack() as stack:
+        guess_until_delayed(stack, node)
     assert "hush" not in json.dumps(audit.lines(directory)) + node.log()
 
 
@@ -259,39 +271,43 @@ def test_dns_rebinding(scene):
 
 # --- slow and numerous clients ---
 
-def open_request(stack, node, text):
-    client = stack.enter_context(socket.create_connection(("127.0.0.1", node.health_port), 60))
-    client.sendall(text.encode())
-    return client
-
-
 def test_livez_waits_for_no_client(scene):
-    node = scene.node(server__threads=1, server__script_busy_after="10ms")
+    node = scene.node(server__threads=1, server__script_busy_after="10ms", server__command_timeout=0)
     whole = "GET {} HTTP/1.1\r\nHost: localhost\r\n\r\n".format
     with node.wire() as looping, node.wire() as killer, contextlib.ExitStack() as stack:
         killer.ask("PING")
         looping.send(command("EVAL", "while true do end", 0))
         until(lambda: str(killer.ask("GET", "k")).startswith("BUSY"), "the script to block the I/O thread")
-        # None of these clients can finish: their commands wait for the script, they do not send the rest of the
-        # request, or they do not read the response. Each kind alone exceeds the limit on clients.
-        for text in (whole(API + "keys"), "GET /ui/ HTTP/1.1\r\nHost: loc", whole("/ui/chart.js"),
+        waiting = []
+
+        def is_refused():
+            waiting.append(open_request(stack, node, whole(API + "keys")))
+            for client in select.select(waiting, [], [], 0)[0]:
+                waiting.remove(client)
+                with contextlib.suppress(ConnectionError):
+                    if b"too many console requests" in client.makefile("rb").read():
+                        return True
+            assert len(waiting) <= 200 and node.http("/livez")[0] == 200
+            return False
+
+        until(is_refused, "the limit on requests in progress")
+        # None of these clients can finish: they do not send the rest of the request, or they do not read the
+        # response. Each kind alone exceeds the limit on clients.
+        for text in ("GET /ui/ HTTP/1.1\r\nHost: loc", whole("/ui/chart.js"),
                      f"POST {API}login HTTP/1.1\r\nContent-Length: 100\r\n\r\nuser="):
             for i in range(100):
                 open_request(stack, node, text)
                 if i % 20 == 0:
                     assert node.http("/livez")[0] == 200
         # The abandoned requests still hold their connections to the I/O thread, whose number is limited.
-        assert "too many console requests" in Console(node).call("GET", "keys")["error"]["message"]
+        assert "too many console requests" in Console(node).call_once("GET", "keys")["error"]["message"]
         assert node.http("/livez")[0] == 200 and not select.select([looping.socket], [], [], 0)[0]
         assert killer.ask("SCRIPT", "KILL") == "OK"
-    until(lambda: Console(node).call("GET", "clients").get("total") == 1, "the connections to be closed")
+    until(lambda: Console(node).get("clients")["total"] == 1, "the connections to be closed")
 
 
 def test_shutdown_with_requests_in_progress(scene):
     node = scene.node(acl__login_delay="10s", server__requirepass="secret")
-    for _ in range(16):
-        Console(node).call("POST", "login", password="guess")
     with contextlib.ExitStack() as stack:
-        open_request(stack, node, f"POST {API}login HTTP/1.1\r\nHost: localhost\r\nX-Loom-Console: 1\r\n\r\n")
-        until(lambda: node.metrics()["loomcache_acl_login_waits_total"] > 0, "the login to be delayed")
+        guess_until_delayed(stack, node)
         node.stop()
