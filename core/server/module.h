@@ -15,6 +15,7 @@
 
 struct audit_event;
 struct conn;
+struct text;
 
 /* The steps of startup. All modules complete one step, in module order, before the next step
  * begins. A failure aborts the startup. */
@@ -83,6 +84,9 @@ struct module {
     void (*keys_expired)(struct server *server, uint64_t took_ns);
     /* slow_command() runs for a command that took at least executor.slow_ns. */
     void (*slow_command)(const struct call *call, uint64_t took_ns);
+    /* command_measured() runs while INTERCEPT_MEASURE is set (see measured() in execute.h). */
+    void (*command_measured)(const struct call *call, uint8_t db, uint64_t took_ns,
+                             uint64_t reply_bytes);
     void (*client_closed)(struct server *server, uint64_t client_id);
     /* These hooks are for a connection that has pub/sub state (session.subscriber).
      * subscriber_served() runs before the connection's commands, so anything that it writes to
@@ -122,6 +126,9 @@ struct module {
     void (*client_served)(struct conn *conn);
     /* announced() publishes a module's message to the pub/sub subscribers on this node. */
     void (*announced)(struct server *server, const char *channel, const char *text);
+    /* surveyed() appends this node's answer to a question of survey_run() (survey.h). It can run
+     * from the end of MODULE_LOAD until MODULE_HALT. */
+    void (*surveyed)(struct server *server, struct slice question, struct text *answer);
     /* reset_stats() runs for CONFIG RESETSTAT. own is the calling thread's loop. */
     int (*reset_stats)(struct server *server, struct loop *own);
     /* http_page() handles an HTTP request on the client port by writing JSON to out. It returns the

@@ -157,6 +157,24 @@ struct element_timers {
     bool has_lost;          /* True if a timer could not be allocated. */
 };
 
+/* This is a partition's state of sampling (sample.h). */
+#define STORE_SAMPLERS_MAX 4u
+#define SAMPLE_COUNTED_KINDS 3u
+#define SAMPLE_BUCKETS 1024u
+struct access_counter;
+struct sampler;
+struct sampler_slot {
+    const struct sampler *sampler; /* NULL if the slot is free. */
+    uint64_t hash_below;
+};
+struct partition_sampling {
+    struct sampler_slot slots[STORE_SAMPLERS_MAX];
+    const struct access_counter *counter; /* NULL if there is none. */
+    /* Relaxed atomics that count the reads which other nodes have served and reported. */
+    uint64_t n_reported_hits, n_reported_misses;
+    uint8_t countdowns[SAMPLE_COUNTED_KINDS][SAMPLE_BUCKETS];
+};
+
 struct partition {
     pthread_mutex_t lock;
     /* The following members are needed for a cache hit and are mostly read. */
@@ -189,6 +207,7 @@ struct partition {
     struct dry_run *dry_run;
     /* The mark (ENTRY_DIGESTED or 0) of entries that the digest need not add. */
     uint32_t digest_mark;
+    uint64_t sample_below; /* The highest threshold of the samplers (sample.h). */
     struct partition_stats stats;
     struct quota bytes, items;
     /* The part of bytes.used that is charged to entries. The rest is the index and the policy. */
@@ -229,6 +248,7 @@ struct partition {
     bool swapping; /* Relaxed atomic. True during a policy swap. */
     /* Relaxed atomic that shows which keys the policy can evict. */
     enum { EVICTS_NOTHING, EVICTS_EXPIRING, EVICTS_ALL } evicts;
+    struct partition_sampling sampling;
 } __attribute__((aligned(64)));
 
 struct store; /* Defined in store_private.h. */
