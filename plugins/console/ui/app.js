@@ -32,6 +32,7 @@ const UNKNOWN_PAGE = {
 let shownPage = null;
 
 const focusHeading = () => document.querySelector("h1")?.focus({ preventScroll: true });
+const isShown = (element) => element?.getClientRects().length > 0;
 
 function iconButton(symbol, label, onclick) {
   return h("button.icon-button", { type: "button", title: label, "aria-label": label, onclick },
@@ -130,9 +131,9 @@ function draw() {
     closeDialog();
     scrollTo(0, 0);
     focusHeading();
-  } else if (targets[0]?.isConnected === false) {
+  } else if (!isShown(targets[0])) {
     // The focused element is gone. The keyboard continues nearby, instead of at the very top.
-    targets.find((target) => target.isConnected)?.focus({ preventScroll: true });
+    targets.find(isShown)?.focus({ preventScroll: true });
   }
   shownPage = name;
 }

@@ -76,10 +76,11 @@ function pluginsView({ plugins }, query) {
 const isChanged = (setting) => !setting.secret && setting.value !== setting.default;
 
 function editSetting({ name, value, help, secret, choices, default: preset }) {
+  // The field of a secret starts empty. It is required, so that Enter cannot remove a password.
   const field = choices?.includes(value)
     ? select({ name: "value", value }, choices.map((choice) => [choice, choice]))
     : h("input", { name: "value", value, type: secret ? "password" : "text", autocomplete: "off",
-      autocapitalize: "off", spellcheck: "false" });
+      autocapitalize: "off", spellcheck: "false", required: secret });
 
   confirmChange({
     title: `Change ${name}`,

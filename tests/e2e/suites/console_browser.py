@@ -163,6 +163,7 @@ def test_hostile_data_is_only_text(scene):
         for kind, (name, *arguments) in writes.items():
             assert wire.ask(name, f"{markup}:{kind}", *arguments)
         assert wire.ask("SET", binary, binary + b"!") == "OK"
+        assert wire.ask("SET", "<hostile>:1", "A prefix has at most 64 bytes.") == "OK"
         browser.open(node, "slowlog")
         shows("[data-card=slowlog] .clamped", markup)
         browser.go("clients")
@@ -177,7 +178,7 @@ def test_hostile_data_is_only_text(scene):
         browser.go("keys/big")
         shows("[data-card=big] td", markup)
         browser.go("keys/prefixes")
-        shows("[data-card=prefixes] td", markup[:20])
+        shows("[data-card=prefixes] td", "<hostile>:")
         browser.go("keys/hot")
         browser.wait(lambda: [wire.ask("GET", f"{markup}:string") for _ in range(20)]
                      and browser.texts("[data-card=hot] td"), "a hot key")
