@@ -31,6 +31,7 @@ struct channel_end {
     int fd;
     struct sockaddr_storage peer;
     struct user *user;
+    bool by_certificate;
 };
 
 static void channel_serve_end(struct loop *loop, void *arg)
@@ -45,7 +46,9 @@ static void channel_serve_end(struct loop *loop, void *arg)
         pthread_mutex_lock(&loop->conns_lock);
         conn->session.lib_name = mem_strdup(MEM_CONN, "console");
         pthread_mutex_unlock(&loop->conns_lock);
-        if (end->user != NULL) auth_resume(conn, user_hold(end->user));
+        if (end->by_certificate && !loop->server->logins->as(conn, user_name(end->user)))
+            conn_close(conn, "the user of the console's client certificate cannot log in");
+        if (!end->by_certificate && end->user != NULL) auth_resume(conn, user_hold(end->user));
     }
     user_drop(end->user);
     mem_free(MEM_OTHER, end);
@@ -57,7 +60,8 @@ static bool channel_post_end(struct loop *loop, int fd, const struct channel_set
     struct channel_end *end = mem_alloc(MEM_OTHER, sizeof *end);
 
     if (end != NULL) {
-        *end = (struct channel_end){fd, *settings->peer, user_hold(settings->user)};
+        *end = (struct channel_end){fd, *settings->peer, user_hold(settings->user),
+                                    settings->by_certificate};
         if (loop_post(loop, channel_serve_end, end) == 0) return true;
         user_drop(settings->user);
     }

@@ -25,7 +25,8 @@ struct channels { /* A zeroed struct has no channels. */
 struct channel_settings {
     struct server *server;
     const struct sockaddr_storage *peer;
-    struct user *user; /* The user whose login is continued, or NULL for a new connection. */
+    struct user *user;   /* The user whose login is continued, or NULL for a new connection. */
+    bool by_certificate; /* If true, the connection logs in as `user` instead, which is audited. */
     bool is_trusted;
     /* ready() is called once per batch, when channel_state() is no longer CHANNEL_WAITING. */
     void (*ready)(void *arg);

@@ -46,8 +46,9 @@ struct console_request {
     struct server *server;
     struct httpd_exchange *exchange;
     enum console_access access;
-    struct user *user;  /* The user that runs the commands, or NULL with CONSOLE_NONE. */
-    struct slice token; /* The token of the session, or an empty slice without a session. */
+    struct user *user;   /* The user that runs the commands, or NULL with CONSOLE_NONE. */
+    struct slice token;  /* The token of the session, or an empty slice without a session. */
+    bool by_certificate; /* True if the client certificate names the user. */
     /* True if the peer may use a user that has no password for more than figures. */
     bool may_be_open;
     bool is_login; /* True if the commands run on a connection that has no user yet. */

@@ -99,6 +99,21 @@ static bool has_client_port(const struct server *server)
            (server->tls == NULL || server->tls->client_mode(server->certificates) != TLS_CLOSED);
 }
 
+/* certificate_user() returns a new reference to the user that the client certificate names, or NULL
+ * if the certificate would not log a client in. */
+static struct user *certificate_user(struct server *server, const struct tls_session *session)
+{
+    char name[TLS_NAME_BYTES];
+
+    if (session == NULL || !server->tls->client_user(server->certificates, session, name))
+        return NULL;
+    struct user *user = user_table_find(&acl_of(server)->user_table, WORD(name), NULL);
+
+    if (user != NULL && user->is_on) return user;
+    user_drop(user);
+    return NULL;
+}
+
 /* identify_user() sets the user and the access of a request. It returns false if the request has a
  * token that is not valid. Such a request never falls back to the default user. */
 static bool identify_user(struct console_request *request)
@@ -121,6 +136,8 @@ static bool identify_user(struct console_request *request)
             return false;
         }
         request->token = token;
+    } else if ((request->user = certificate_user(request->server, exchange->tls)) != NULL) {
+        request->by_certificate = true;
     } else {
         request->user = user_table_find(&acl_of(request->server)->user_table, USER_DEFAULT, NULL);
         if (request->user == NULL || !user_is_open(request->user) ||
@@ -130,7 +147,8 @@ static bool identify_user(struct console_request *request)
             return true;
         }
     }
-    bool is_proven = !request->user->needs_no_password || request->may_be_open;
+    bool is_proven =
+        request->by_certificate || !request->user->needs_no_password || request->may_be_open;
 
     request->access =
         is_proven && has_client_port(request->server) ? CONSOLE_FULL : CONSOLE_FIGURES;
@@ -264,13 +282,15 @@ static void on_channel_ready(void *arg)
 
 static void send_commands(struct console_request *request)
 {
-    const struct channel_settings settings = {
-        .server = request->server,
-        .peer = &request->exchange->peer,
-        .user = request->token.bytes > 0 && !request->is_login ? request->user : NULL,
-        .is_trusted = request->access == CONSOLE_FULL && !request->is_login,
-        .ready = on_channel_ready,
-        .arg = request};
+    bool has_user = !request->is_login && (request->token.bytes > 0 || request->by_certificate);
+    const struct channel_settings settings = {.server = request->server,
+                                              .peer = &request->exchange->peer,
+                                              .user = has_user ? request->user : NULL,
+                                              .by_certificate = has_user && request->by_certificate,
+                                              .is_trusted = request->access == CONSOLE_FULL &&
+                                                            !request->is_login,
+                                              .ready = on_channel_ready,
+                                              .arg = request};
 
     /* The shutdown waits for all connections to close, so it must not get new connections. */
     if (METRIC_READ(request->server->stopping)) {

@@ -27,6 +27,8 @@ struct tls_api {
     enum tls_mode (*client_mode)(const struct certificates *certs);
     struct tls_session *(*client_session)(struct certificates *certs);
     bool (*admits_client)(const struct certificates *certs, const struct tls_session *session);
+    bool (*client_user)(const struct certificates *certs, const struct tls_session *session,
+                        char ret[TLS_NAME_BYTES]);
     struct tls_context *(*for_migrate)(struct certificates *certs);
     void (*peer_names)(struct certificates *certs, char ret[CERTIFICATES_NAMES_BYTES]);
     bool (*is_revoked)(struct certificates *certs, enum tls_use use,

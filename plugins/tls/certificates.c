@@ -395,9 +395,10 @@ struct tls_context *certificates_for_migrate(struct certificates *certs)
                                                          : NULL;
 }
 
-bool certificates_login_enabled(const struct certificates *certs)
+bool certificates_client_user(const struct certificates *certs, const struct tls_session *session,
+                              char ret[TLS_NAME_BYTES])
 {
-    return METRIC_READ(certs->login_enabled) != 0;
+    return METRIC_READ(certs->login_enabled) != 0 && tls_common_name(session, ret);
 }
 
 void certificates_peer_names(struct certificates *certs, char ret[CERTIFICATES_NAMES_BYTES])

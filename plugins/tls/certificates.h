@@ -48,9 +48,11 @@ bool certificates_admits_client(const struct certificates *certs,
 /* certificates_for_migrate() returns the context for MIGRATE, which the caller must release. It
  * returns NULL if tls.migrate is not set. */
 struct tls_context *certificates_for_migrate(struct certificates *certs);
-/* certificates_login_enabled() returns true if tls.auth_clients_user is set.
- * certificates_peer_names() copies the value of tls.peer_names to `ret`. */
-bool certificates_login_enabled(const struct certificates *certs);
+/* certificates_client_user() copies the name of the user that the peer's certificate logs in as. It
+ * returns false if there is no such name, or if tls.auth_clients_user is not set. */
+bool certificates_client_user(const struct certificates *certs, const struct tls_session *session,
+                              char ret[TLS_NAME_BYTES]);
+/* certificates_peer_names() copies the value of tls.peer_names to `ret`. */
 void certificates_peer_names(struct certificates *certs, char ret[CERTIFICATES_NAMES_BYTES]);
 /* certificates_is_revoked() returns true if a reload has revoked the peer certificate of an
  * established session. The caller keeps *generation for each session, starting at 0. If no reload

@@ -342,8 +342,7 @@ void conn_tls_log_in(struct conn *conn)
 {
     char name[TLS_NAME_BYTES];
 
-    if (certificates_login_enabled(conn->loop->server->certificates) &&
-        tls_common_name(conn->filter->session, name))
+    if (certificates_client_user(conn->loop->server->certificates, conn->filter->session, name))
         conn->loop->server->logins->as(conn, slice_of_text(name));
 }
 

@@ -9,6 +9,7 @@ static const struct tls_api api = {
     .client_mode = certificates_client_mode,
     .client_session = certificates_client_session,
     .admits_client = certificates_admits_client,
+    .client_user = certificates_client_user,
     .for_migrate = certificates_for_migrate,
     .peer_names = certificates_peer_names,
     .is_revoked = certificates_is_revoked,

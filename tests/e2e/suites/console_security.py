@@ -223,6 +223,19 @@ def test_client_certificates_are_required_like_on_the_client_port(scene):
             pass
 
 
+def test_a_certificate_logs_its_user_in(scene):
+    ca = Authority(scene)
+    users = scene.file("node.ini", "[users]\napp = on ~app:* +@all\nold = off ~* +@all\n")
+    node = scene.node(users, **ca.issue().options(), tls__clients="on", tls__auth_clients="yes",
+                      tls__auth_clients_user="CN", server__requirepass="secret")
+    app, old, unknown = (Console(node, PROXIED, tls=ca.client(ca.issue(name, uses=["client"])), host="localhost")
+                         for name in ("app", "old", "unknown"))
+    assert errors_of(old) == errors_of(unknown) == {"login_required"}
+    assert app.get("session")["user"] == "app" and "app" in {one["user"] for one in app.get("clients")["clients"]}
+    assert (app.error("GET", "key", key="app:1"), app.error("GET", "key", key="other")) == ("not_found", "forbidden")
+    assert app.login("default", "secret").error("GET", "key", key="other") == "not_found"
+
+
 # --- attacks through the operator's browser ---
 
 def test_script_injection(scene):
