@@ -102,12 +102,13 @@ def test_keyboard(scene):
     browser.type("correct horse" + ENTER)  # The wrong password is selected, so typing replaces it.
     browser.tab_to("nav a[href='#/clients']")
     with node.wire() as first, node.wire() as second:
-        assert first.ask("HELLO", 2, "AUTH", "default", "correct horse", "SETNAME", "worker-1")
+        assert first.ask("AUTH", "correct horse") == second.ask("AUTH", "correct horse") == "OK"
+        assert first.ask("CLIENT", "SETNAME", "worker-1") == "OK"
         browser.type(ENTER)
         browser.see("[data-card=clients] td", "worker-1")
         assert browser.has_focus("h1")
         browser.type("/work")
-        assert second.ask("HELLO", 2, "AUTH", "default", "correct horse", "SETNAME", "worker-2")
+        assert second.ask("CLIENT", "SETNAME", "worker-2") == "OK"
         browser.see("[data-card=clients] td", "worker-2")
         browser.type("er-2")
         assert browser.run("return document.activeElement.value") == "worker-2"
