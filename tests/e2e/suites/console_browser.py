@@ -1,4 +1,6 @@
 """These tests use the web console in headless Chromium, against real nodes."""
+import json
+
 from kit import browser as browsers
 from kit.browser import ENTER, ESCAPE, PHONE, TAB
 from kit.cluster import Cluster
@@ -88,6 +90,31 @@ def test_cluster_under_load(scene):
         assert red > 2 * green, (red, green)
         cluster.start(2)
         browser.see("[data-node=node-3].ok", "up")
+    browser.check()
+
+
+@lasting(240)
+def test_advice(scene):
+    """A loop over 600 keys in a cache of 500 always misses with LRU, so the advisor recommends another policy."""
+    browser = browsers.shared(scene)
+    node = scene.node(storage__max_items=500, storage__partitions=4, eviction__policy="lru", advisor__cpu_percent=100)
+
+    def is_recommended(wire):
+        for key in range(600):
+            if wire.ask("GET", key) is None:
+                wire.ask("SET", key, "value")
+        report = json.loads(wire.ask("LOOM.ADVISOR", "REPORT"))
+        return report["curve"] and report["recommendation"]["action"] == "policy"
+
+    with node.wire() as wire:
+        until(lambda: is_recommended(wire), "a recommendation", 120)
+    browser.open(node, "eviction")
+    browser.see("[data-card=curve] canvas")
+    assert browser.run("return Chart.getChart(document.querySelector('canvas')).data.datasets[0].data.length") == 5
+    browser.click(".banner button", until_seen="dialog[open]")
+    policy = browser.texts("dialog code")[0]
+    browser.click("dialog [type=submit]", until_seen="body:not(:has(dialog))")
+    assert setting(node, "eviction.policy") == policy != "lru"
     browser.check()
 
 
