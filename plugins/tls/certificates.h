@@ -35,12 +35,24 @@ enum tls_mode certificates_mode(const struct certificates *certs, enum tls_use u
  * returns NULL if memory is exhausted or no certificate is configured. */
 struct tls_session *certificates_session(struct certificates *certs, enum tls_use use,
                                          enum tls_role role);
+/* The next three functions apply the rules of the client ports to another port that gives access to
+ * data. certificates_client_mode() returns the kinds of connection that the client ports accept
+ * together. certificates_client_session() is like certificates_session(). It requests a client
+ * certificate if the client ports do, but completes the handshake without one.
+ * certificates_admits_client() returns true if a client port would accept the established session,
+ * or plaintext if session is NULL. */
+enum tls_mode certificates_client_mode(const struct certificates *certs);
+struct tls_session *certificates_client_session(struct certificates *certs);
+bool certificates_admits_client(const struct certificates *certs,
+                                const struct tls_session *session);
 /* certificates_for_migrate() returns the context for MIGRATE, which the caller must release. It
  * returns NULL if tls.migrate is not set. */
 struct tls_context *certificates_for_migrate(struct certificates *certs);
-/* certificates_login_enabled() returns true if tls.auth_clients_user is set.
- * certificates_peer_names() copies the value of tls.peer_names to `ret`. */
-bool certificates_login_enabled(const struct certificates *certs);
+/* certificates_client_user() copies the name of the user that the peer's certificate logs in as. It
+ * returns false if there is no such name, or if tls.auth_clients_user is not set. */
+bool certificates_client_user(const struct certificates *certs, const struct tls_session *session,
+                              char ret[TLS_NAME_BYTES]);
+/* certificates_peer_names() copies the value of tls.peer_names to `ret`. */
 void certificates_peer_names(struct certificates *certs, char ret[CERTIFICATES_NAMES_BYTES]);
 /* certificates_is_revoked() returns true if a reload has revoked the peer certificate of an
  * established session. The caller keeps *generation for each session, starting at 0. If no reload
