@@ -20,10 +20,37 @@ static struct user *user_table_lookup(struct user_table *table, struct slice nam
     return user == NULL || (table->is_exposed && user_is_open(user)) ? table->builtin : user;
 }
 
+/* check_watch() requires `lock` to be held. */
+static void check_watch(struct user_table *table, struct user_watch *watch)
+{
+    if (!user_continues_login(user_table_lookup(table, user_name(watch->user), NULL), watch->user))
+        METRIC_SET(watch->is_revoked, true);
+}
+
+void user_table_watch(struct user_table *table, struct user_watch *watch, struct user *user)
+{
+    *watch = (struct user_watch){.user = user_hold(user)};
+    pthread_mutex_lock(&table->lock);
+    LIST_INSERT_HEAD(&table->watches, watch, link);
+    check_watch(table, watch);
+    pthread_mutex_unlock(&table->lock);
+}
+
+void user_table_unwatch(struct user_table *table, struct user_watch *watch)
+{
+    pthread_mutex_lock(&table->lock);
+    LIST_REMOVE(watch, link);
+    pthread_mutex_unlock(&table->lock);
+    user_drop(watch->user);
+    watch->user = NULL;
+}
+
 /* user_table_publish() announces that users were replaced, by incrementing the generation. It
  * releases `lock`, which the caller must hold. */
 static void directory_publish(struct user_table *table)
 {
+    for (struct user_watch *at = LIST_FIRST(&table->watches); at != NULL; at = LIST_NEXT(at, link))
+        check_watch(table, at);
     __atomic_store_n(&table->server->password_required,
                      !user_is_open(user_table_lookup(table, USER_DEFAULT, NULL)), __ATOMIC_RELEASE);
     __atomic_fetch_add(&table->generation, 1, __ATOMIC_RELEASE);

@@ -9,12 +9,21 @@
 #ifndef PLUGINS_ACL_USER_TABLE_H
 #define PLUGINS_ACL_USER_TABLE_H
 
+#include <sys/queue.h>
+
 #include "core/config/config_table.h"
 #include "core/server/server.h"
 #include "plugins/acl/users.h"
 
 /* The created_version of all local users. No other user has this value. */
 #define LOCAL_USER_VERSION 1u
+
+/* A watch detects any change that ends a login, even if a later change restores the user. */
+struct user_watch {
+    LIST_ENTRY(user_watch) link;
+    struct user *user; /* The user as it was at the login. */
+    bool is_revoked;   /* Atomic. */
+};
 
 struct user_table {
     struct server *server;
@@ -32,7 +41,8 @@ struct user_table {
     /* The shared default user as it was before the last change of requirepass, kept for
      * rollback. */
     struct user *replaced;
-    uint32_t generation; /* Atomic. Incremented whenever the users change. */
+    LIST_HEAD(, user_watch) watches; /* Protected by `lock`. */
+    uint32_t generation;             /* Atomic. Incremented whenever the users change. */
 };
 
 /* user_table_open() loads the users from the configuration and the ACL file. Call
@@ -49,6 +59,19 @@ int user_table_list(struct user_table *table, struct users *ret);
 /* user_table_default_is_restricted() returns true if the replicated users contain a default user
  * that is disabled or needs a password. */
 bool user_table_default_is_restricted(struct user_table *table);
+
+/* user_table_watch() starts a watch, which holds a reference to `user`. The table sets is_revoked
+ * as soon as user_continues_login() is false for the active user of that name. Every watch must be
+ * ended with user_table_unwatch() before the table is closed. */
+void user_table_watch(struct user_table *table, struct user_watch *watch, struct user *user);
+void user_table_unwatch(struct user_table *table, struct user_watch *watch);
+/* user_continues_login() returns true if a login as `earlier` is also valid for `user`, which may
+ * be NULL. That requires the same user, with the same passwords and the same enabled flag. */
+static inline bool user_continues_login(const struct user *user, const struct user *earlier)
+{
+    return user == earlier || (user != NULL && user->created_version == earlier->created_version &&
+                               user_login_fingerprint(user) == user_login_fingerprint(earlier));
+}
 
 /* The next four functions require edit_lock to be held. */
 static inline struct users *user_table_shared(struct user_table *table)

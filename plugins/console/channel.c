@@ -31,7 +31,7 @@ struct channel_end {
     int fd;
     struct sockaddr_storage peer;
     struct user *user;
-    bool by_certificate;
+    bool by_certificate, is_login;
 };
 
 static void channel_serve_end(struct loop *loop, void *arg)
@@ -46,6 +46,8 @@ static void channel_serve_end(struct loop *loop, void *arg)
         pthread_mutex_lock(&loop->conns_lock);
         conn->session.lib_name = mem_strdup(MEM_CONN, "console");
         pthread_mutex_unlock(&loop->conns_lock);
+        /* The audit log keeps the failures of unauthenticated connections in separate files. */
+        if (end->is_login) conn->session.authenticated = false;
         if (end->by_certificate && !loop->server->logins->as(conn, user_name(end->user)))
             conn_close(conn, "the user of the console's client certificate cannot log in");
         if (!end->by_certificate && end->user != NULL) auth_resume(conn, user_hold(end->user));
@@ -61,7 +63,7 @@ static bool channel_post_end(struct loop *loop, int fd, const struct channel_set
 
     if (end != NULL) {
         *end = (struct channel_end){fd, *settings->peer, user_hold(settings->user),
-                                    settings->by_certificate};
+                                    settings->by_certificate, settings->is_login};
         if (loop_post(loop, channel_serve_end, end) == 0) return true;
         user_drop(settings->user);
     }

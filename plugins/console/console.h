@@ -18,6 +18,7 @@
 
 #define CONSOLE_API_VERSION 1
 #define CONSOLE_RESPONSE_BYTES (4u << 20)
+#define CONSOLE_STEP_NS 1000000u /* The time after which console_yield() ends a step. */
 
 struct console_config {
     bool allow_open;
@@ -57,6 +58,8 @@ struct console_request {
     struct text commands; /* The n_commands commands that the current step has added. */
     uint32_t n_commands;
     console_step *next;
+    uint64_t step_began_ns;
+    bool has_yielded;
     struct slice replies; /* The unread replies to the commands of the previous step. */
     int status;           /* The HTTP status after console_fail(), and otherwise 0. */
     struct text out;
@@ -66,7 +69,11 @@ struct console_request {
         uint32_t count, scan_count, n_rounds, n_keys;
         uint64_t offset;
         char cursor[48];
-        struct text keys; /* The names of the n_keys keys that were found, as RESP strings. */
+        uint32_t n_before_round; /* The value of n_keys before the current SCAN. */
+        /* The names of the n_keys keys that were found, and of those that are shown, as RESP
+         * strings. `unread` is the part of either that the next step continues with. */
+        struct text found, shown;
+        struct slice unread;
         const struct browser_type *type;
     } browser;
     struct form form;
@@ -96,6 +103,10 @@ static inline void console_then(struct console_request *request, console_step *n
 {
     request->next = next;
 }
+
+/* console_yield() returns true if the step has used up its time. The step must then return. `next`
+ * is called after the other clients, with request->replies and request->commands unchanged. */
+bool console_yield(struct console_request *request, console_step *next);
 
 /* console_fail() replaces the response with an error. The first error of a request stands. */
 void console_fail(struct console_request *request, int status, const char *code, const char *format,

@@ -83,6 +83,19 @@ static void ask_for_details(struct console_request *request, int first, struct s
     }
 }
 
+/* take_optional_reply() fails the request only if the node cannot serve the command now. Null in
+ * the response then always means that the command was not allowed or does not apply. */
+static struct resp_token take_optional_reply(struct console_request *request)
+{
+    struct resp_token token = resp_token_take(&request->replies);
+    struct slice text = token.text;
+
+    if (token.type == '-' && !slice_take(&text, "ERR ") && !slice_take(&text, "NOPERM ") &&
+        !slice_take(&text, "WRONGTYPE "))
+        console_fail(request, 503, "unavailable", "%.*s", (int)text.bytes, text.at);
+    return token;
+}
+
 /* emit_details() reads the replies of ask_for_details(). The user must not have been refreshed
  * between the two calls. */
 static void emit_details(struct console_request *request, int first, struct slice key)
@@ -93,8 +106,8 @@ static void emit_details(struct console_request *request, int first, struct slic
     for (int detail = first; detail < DETAILS; detail++) {
         struct resp_token token = {0};
 
-        if (detail_command(request, detail, key, argv) > 0)
-            token = resp_token_take(&request->replies);
+        if (detail_command(request, detail, key, argv) > 0) token = take_optional_reply(request);
+        if (request->status != 0) return;
         if (token.type == '+') emit_text(&request->out, names[detail], token.text);
         else if (token.type == ':') emit_integer(&request->out, names[detail], token.text);
         else emit_raw(&request->out, names[detail], "null");
@@ -103,41 +116,51 @@ static void emit_details(struct console_request *request, int first, struct slic
 
 /* ---- a page of keys -------------------------------------------------------------------------- */
 
-static void emit_keys(struct console_request *request)
+/* The loops over keys yield, because checking a long key against many patterns is slow. */
+
+static void emit_unread_keys(struct console_request *request)
 {
     struct text *out = &request->out;
 
-    emit_raw(out, NULL, "{");
-    emit_text(out, "cursor", WORD(request->browser.cursor));
-    emit_raw(out, "keys", "[");
-    for (struct slice rest = text_bytes(&request->browser.keys); rest.bytes > 0;) {
-        struct slice key = resp_token_take(&rest).text;
+    while (request->browser.unread.bytes > 0) {
+        struct slice key = resp_token_take(&request->browser.unread).text;
 
         emit_raw(out, NULL, "{");
         emit_element(out, "key", key);
         emit_details(request, DETAIL_TYPE, key);
+        if (request->status != 0) return;
         emit_close(out, "}");
+        if (console_yield(request, emit_unread_keys)) return;
     }
     emit_close(out, "]}");
 }
 
-/* finish_scanning() filters the keys once more, because the permissions may have changed between
- * two rounds. */
-static void finish_scanning(struct console_request *request)
+static void emit_keys(struct console_request *request)
 {
-    struct text found = request->browser.keys;
+    emit_raw(&request->out, NULL, "{");
+    emit_text(&request->out, "cursor", WORD(request->browser.cursor));
+    emit_raw(&request->out, "keys", "[");
+    request->browser.unread = text_bytes(&request->browser.shown);
+    emit_unread_keys(request);
+}
 
-    request->browser.keys = (struct text){0};
-    for (struct slice rest = text_bytes(&found); rest.bytes > 0;) {
-        const char *start = rest.at;
-        struct slice key = resp_token_take(&rest).text;
+/* ask_about_found_keys() filters the keys once more, because the permissions may have changed
+ * between two rounds. */
+static void ask_about_found_keys(struct console_request *request)
+{
+    struct slice *unread = &request->browser.unread;
 
-        if (!console_may_read(request, key)) continue;
-        text_add_bytes(&request->browser.keys, start, (size_t)(rest.at - start));
-        ask_for_details(request, DETAIL_TYPE, key);
+    while (unread->bytes > 0) {
+        const char *start = unread->at;
+        struct slice key = resp_token_take(unread).text;
+
+        if (console_may_read(request, key)) {
+            text_add_bytes(&request->browser.shown, start, (size_t)(unread->at - start));
+            ask_for_details(request, DETAIL_TYPE, key);
+        }
+        if (console_yield(request, ask_about_found_keys)) return;
     }
-    request->out.failed |= found.failed || request->browser.keys.failed;
-    text_free(&found);
+    request->out.failed |= request->browser.found.failed || request->browser.shown.failed;
     if (request->n_commands > 0) console_then(request, emit_keys);
     else emit_keys(request);
 }
@@ -158,29 +181,40 @@ static void ask_for_scan(struct console_request *request)
     console_then(request, on_scanned);
 }
 
-static void on_scanned(struct console_request *request)
+/* filter_scanned_keys() reads the keys of SCAN, which are the rest of the replies. */
+static void filter_scanned_keys(struct console_request *request)
 {
     struct slice *replies = &request->replies;
-    uint32_t n_before = request->browser.n_keys;
 
+    while (replies->bytes > 0) {
+        const char *start = replies->at;
+
+        if (console_may_read(request, resp_token_take(replies).text)) {
+            text_add_bytes(&request->browser.found, start, (size_t)(replies->at - start));
+            request->browser.n_keys++;
+        }
+        if (console_yield(request, filter_scanned_keys)) return;
+    }
+    if (request->browser.n_keys == request->browser.n_before_round &&
+        request->browser.scan_count * 2 <= SCAN_COUNT_MAX)
+        request->browser.scan_count *= 2;
+    request->browser.unread = text_bytes(&request->browser.found);
+    if (strcmp(request->browser.cursor, "0") == 0 || request->browser.n_rounds == SCAN_ROUNDS_MAX ||
+        request->browser.n_keys >= request->browser.count ||
+        request->browser.found.used >= COUNT_MAX * EMIT_ELEMENT_BYTES)
+        ask_about_found_keys(request);
+    else ask_for_scan(request);
+}
+
+static void on_scanned(struct console_request *request)
+{
     if ((request->browser.n_rounds++ == 0 && !take_selection(request)) ||
         !console_take_reply(request, &(struct resp_token){0}) || !console_refresh_user(request))
         return;
-    keep_cursor(request, resp_token_take(replies).text);
-    for (uint64_t n = resp_token_take(replies).n_elements; n > 0; n--) {
-        const char *start = replies->at;
-
-        if (!console_may_read(request, resp_token_take(replies).text)) continue;
-        text_add_bytes(&request->browser.keys, start, (size_t)(replies->at - start));
-        request->browser.n_keys++;
-    }
-    if (request->browser.n_keys == n_before && request->browser.scan_count * 2 <= SCAN_COUNT_MAX)
-        request->browser.scan_count *= 2;
-    if (strcmp(request->browser.cursor, "0") == 0 || request->browser.n_rounds == SCAN_ROUNDS_MAX ||
-        request->browser.n_keys >= request->browser.count ||
-        request->browser.keys.used >= COUNT_MAX * EMIT_ELEMENT_BYTES)
-        finish_scanning(request);
-    else ask_for_scan(request);
+    keep_cursor(request, resp_token_take(&request->replies).text);
+    resp_token_take(&request->replies);
+    request->browser.n_before_round = request->browser.n_keys;
+    filter_scanned_keys(request);
 }
 
 void console_get_keys(struct console_request *request)
@@ -323,8 +357,8 @@ static void emit_value(struct console_request *request)
 
     emit_details(request, DETAIL_TTL, key);
     if (type->name != NULL && MAY_RUN(request, WORD(type->length_command), key))
-        length = resp_token_take(&request->replies);
-    if (type->name != NULL && !console_take_reply(request, &page)) return;
+        length = take_optional_reply(request);
+    if (request->status != 0 || (type->name != NULL && !console_take_reply(request, &page))) return;
     emit_integer(&request->out, "length", length.text);
     emit_raw(&request->out, "items", "[");
     if (type->name != NULL && emit_page_items(request, page))

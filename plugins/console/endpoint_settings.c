@@ -107,12 +107,40 @@ void console_post_policy(struct console_request *request)
 
 /* ---- plugins --------------------------------------------------------------------------------- */
 
+/* emit_listed_plugin() copies one map of PLUGIN LIST. The directory of the file is the setting
+ * plugins.path, so it is not among the figures. */
+static void emit_listed_plugin(struct console_request *request)
+{
+    struct slice *replies = &request->replies;
+    struct text *out = &request->out;
+
+    emit_raw(out, NULL, "{");
+    for (uint64_t n = resp_token_take(replies).n_elements; n >= 2; n -= 2) {
+        struct slice field = resp_token_take(replies).text;
+
+        emit_text(out, NULL, field);
+        emit_close(out, ":");
+        if (request->access == CONSOLE_FULL || !slice_equal_text(field, "file")) {
+            emit_reply(out, NULL, replies);
+            continue;
+        }
+        struct slice path = resp_token_take(replies).text;
+        size_t start = path.bytes;
+
+        while (start > 0 && path.at[start - 1] != '/') start--;
+        emit_text(out, NULL, slice_of(path.at + start, path.bytes - start));
+    }
+    emit_close(out, "}");
+}
+
 static void emit_plugins(struct console_request *request)
 {
-    if (!console_check_reply(request)) return;
-    emit_raw(&request->out, NULL, "{");
-    emit_reply(&request->out, "plugins", &request->replies);
-    emit_close(&request->out, "}");
+    struct resp_token list;
+
+    if (!console_take_reply(request, &list)) return;
+    emit_raw(&request->out, NULL, "{\"plugins\":[");
+    for (uint64_t i = 0; i < list.n_elements; i++) emit_listed_plugin(request);
+    emit_close(&request->out, "]}");
 }
 
 void console_get_plugins(struct console_request *request)

@@ -5,9 +5,9 @@
 #include "core/base/random.h"
 #include "plugins/acl/acl.h"
 
-void logins_end(struct console_login *login)
+void logins_end(struct console_logins *logins, struct console_login *login)
 {
-    user_drop(login->user);
+    if (login->watch.user != NULL) user_table_unwatch(logins->users, &login->watch);
     *login = (struct console_login){0};
 }
 
@@ -23,14 +23,15 @@ struct console_login *logins_add(struct console_logins *logins, struct user *use
 
     for (struct console_login *at = logins->all; at < logins->all + LOGINS_MAX; at++) {
         if (at->used_ns < oldest->used_ns) oldest = at;
-        if (at->user == NULL || !slice_equal(user_name(at->user), user_name(user))) continue;
+        if (at->watch.user == NULL || !slice_equal(user_name(at->watch.user), user_name(user)))
+            continue;
         if (oldest_own == NULL || at->used_ns < oldest_own->used_ns) oldest_own = at;
         n_own++;
     }
     struct console_login *login = n_own >= LOGINS_PER_USER_MAX ? oldest_own : oldest;
 
-    logins_end(login);
-    login->user = user_hold(user);
+    logins_end(logins, login);
+    user_table_watch(logins->users, &login->watch, user);
     login->used_ns = clock_monotonic_ns();
     random_entropy(entropy, sizeof entropy);
     bytes_to_hex(login->token, entropy, sizeof entropy);
@@ -45,9 +46,10 @@ struct console_login *logins_find(struct console_logins *logins, struct slice to
     for (size_t i = 0; logins->all != NULL && i < LOGINS_MAX; i++) {
         struct console_login *login = &logins->all[i];
 
-        if (login->user != NULL && (now_ns - login->used_ns) / 1000000 >= timeout_ms)
-            logins_end(login);
-        if (login->user == NULL ||
+        if (METRIC_READ(login->watch.is_revoked) ||
+            (now_ns - login->used_ns) / 1000000 >= timeout_ms)
+            logins_end(logins, login);
+        if (login->watch.user == NULL ||
             !bytes_equal_secret(token, slice_of(login->token, sizeof login->token)))
             continue;
         login->used_ns = now_ns;
@@ -58,7 +60,8 @@ struct console_login *logins_find(struct console_logins *logins, struct slice to
 
 void logins_free(struct console_logins *logins)
 {
-    for (size_t i = 0; logins->all != NULL && i < LOGINS_MAX; i++) logins_end(&logins->all[i]);
+    for (size_t i = 0; logins->all != NULL && i < LOGINS_MAX; i++)
+        logins_end(logins, &logins->all[i]);
     mem_free(MEM_OTHER, logins->all);
     logins->all = NULL;
 }
@@ -67,9 +70,7 @@ struct user *logins_current_user(struct server *server, const struct user *earli
 {
     struct user *user = user_table_find(&acl_of(server)->user_table, user_name(earlier), NULL);
 
-    if (user != NULL && user->created_version == earlier->created_version &&
-        user_login_fingerprint(user) == user_login_fingerprint(earlier))
-        return user;
+    if (user_continues_login(user, earlier)) return user;
     user_drop(user);
     return NULL;
 }

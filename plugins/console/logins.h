@@ -5,7 +5,7 @@
 #ifndef PLUGINS_CONSOLE_LOGINS_H
 #define PLUGINS_CONSOLE_LOGINS_H
 
-#include "plugins/acl/user.h"
+#include "plugins/acl/user_table.h"
 
 #define LOGINS_MAX 256
 /* At either limit, a login ends the session that has been unused for the longest time. */
@@ -13,22 +13,23 @@
 #define LOGINS_TOKEN_BYTES 64 /* The number of hexadecimal digits. */
 
 struct console_login {
-    struct user *user; /* The user as it was at the login, or NULL if the slot is free. */
+    struct user_watch watch; /* watch.user is NULL if the slot is free. */
     uint64_t used_ns;
     char token[LOGINS_TOKEN_BYTES];
 };
 
-struct console_logins {        /* A zeroed struct has no sessions. */
+struct console_logins {
+    struct user_table *users;
     struct console_login *all; /* LOGINS_MAX slots, which the first login allocates. */
 };
 
 /* logins_add() starts a session and returns it, or NULL if memory ran out. */
 struct console_login *logins_add(struct console_logins *logins, struct user *user);
 /* logins_find() returns the session with this token and marks it as used. It returns NULL if there
- * is none, or if the session has been unused for timeout_ms. */
+ * is none, if the session has been unused for timeout_ms, or if its watch was revoked. */
 struct console_login *logins_find(struct console_logins *logins, struct slice token,
                                   uint32_t timeout_ms);
-void logins_end(struct console_login *login);
+void logins_end(struct console_logins *logins, struct console_login *login);
 void logins_free(struct console_logins *logins);
 
 /* logins_current_user() returns a new reference to the current definition of a user. It returns

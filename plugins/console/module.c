@@ -3,6 +3,7 @@
 
 #include <sys/utsname.h>
 
+#include "plugins/acl/acl.h"
 #include "plugins/console/console.h"
 
 extern const struct module console_module;
@@ -68,6 +69,7 @@ static int console_attach(struct server *server, struct error *error)
     if (rc <= 0) return rc < 0 ? error_wrap(error, "[console]") : 0;
     console->server = server;
     console->monitoring = monitoring;
+    console->logins.users = &acl_of(server)->user_table;
     console->config = config_values(server->config, &console_options);
     uname(&machine);
     text_add(&console->hosts, "%s,%s", console->config->hosts, machine.nodename);

@@ -17,6 +17,13 @@ void console_ask(struct console_request *request, uint32_t argc, const struct sl
     request->n_commands++;
 }
 
+bool console_yield(struct console_request *request, console_step *next)
+{
+    request->has_yielded = clock_monotonic_ns() - request->step_began_ns >= CONSOLE_STEP_NS;
+    if (request->has_yielded) console_then(request, next);
+    return request->has_yielded;
+}
+
 void console_fail(struct console_request *request, int status, const char *code, const char *format,
                   ...)
 {

@@ -66,12 +66,20 @@ static bool endpoint_exists(const struct server *server, const struct console_en
            command_resolve(split_command(endpoint->command, argv), argv) != NULL;
 }
 
+static bool may_run_endpoint(const struct console_request *request,
+                             const struct console_endpoint *endpoint)
+{
+    struct slice argv[COMMAND_WORDS_MAX];
+
+    return endpoint->command == NULL ||
+           console_may_run(request, split_command(endpoint->command, argv), argv);
+}
+
 static void console_get_session(struct console_request *request)
 {
     static const char *const access_names[] = {"none", "figures", "full"};
     const struct server *server = request->server;
     struct text *out = &request->out;
-    struct slice argv[COMMAND_WORDS_MAX];
 
     emit_raw(out, NULL, "{");
     emit_u64(out, "version", CONSOLE_API_VERSION);
@@ -88,7 +96,7 @@ static void console_get_session(struct console_request *request)
         if (at->ability != NULL)
             emit_bool(out, at->ability,
                       request->access >= at->needs && endpoint_exists(server, at) &&
-                          console_may_run(request, split_command(at->command, argv), argv));
+                          may_run_endpoint(request, at));
     emit_close(out, "}}");
 }
 
@@ -130,9 +138,9 @@ static bool identify_user(struct console_request *request)
             logins_find(&console->logins, token, console->config->session_timeout_ms);
 
         if (login == NULL) return false;
-        request->user = logins_current_user(request->server, login->user);
+        request->user = logins_current_user(request->server, login->watch.user);
         if (request->user == NULL) {
-            logins_end(login);
+            logins_end(&console->logins, login);
             return false;
         }
         request->token = token;
@@ -214,6 +222,10 @@ static void start_endpoint(struct console_request *request, struct slice name)
         console_fail(request, 404, "not_available",
                      "%s is not available: the feature or its plugin is disabled on this node",
                      endpoint->name);
+    /* An anonymous peer must not fill the audit log and ACL LOG with refused commands. */
+    else if (request->access == CONSOLE_FIGURES && !may_run_endpoint(request, endpoint))
+        console_fail(request, 403, "forbidden", "NOPERM No permissions to run '%s'",
+                     endpoint->command);
     else endpoint->start(request);
 }
 
@@ -264,7 +276,8 @@ static void console_request_free(struct console_request *request)
     user_drop(request->user);
     text_free(&request->commands);
     text_free(&request->out);
-    text_free(&request->browser.keys);
+    text_free(&request->browser.found);
+    text_free(&request->browser.shown);
     mem_free(MEM_OTHER, request);
 }
 
@@ -287,6 +300,7 @@ static void send_commands(struct console_request *request)
                                               .peer = &request->exchange->peer,
                                               .user = has_user ? request->user : NULL,
                                               .by_certificate = has_user && request->by_certificate,
+                                              .is_login = request->is_login,
                                               .is_trusted = request->access == CONSOLE_FULL &&
                                                             !request->is_login,
                                               .ready = on_channel_ready,
@@ -312,7 +326,9 @@ static void run_next_step(struct console_request *request)
     enum channel_state state = channel_state(request->channel);
 
     request->next = NULL;
-    request->replies = channel_replies(request->channel);
+    if (!request->has_yielded) request->replies = channel_replies(request->channel);
+    request->has_yielded = false;
+    request->step_began_ns = clock_monotonic_ns();
     if (state == CHANNEL_READY) step(request);
     else if (state == CHANNEL_TOO_LARGE)
         console_fail(request, 502, "too_large",
@@ -365,7 +381,8 @@ void console_handle(void *arg, struct httpd_exchange *exchange)
     }
     if (request->next != NULL && exchange->is_late)
         console_fail(request, 503, "unavailable", "the request timed out. Try again later");
-    if (request->next != NULL && request->status == 0) send_commands(request);
+    if (request->has_yielded && request->status == 0) console->monitoring->resume(exchange);
+    else if (request->next != NULL && request->status == 0) send_commands(request);
     if (request->next != NULL && request->status == 0) return;
     if (!is_answered) respond_with_json(request);
     console_request_free(request);

@@ -35,7 +35,7 @@ bool console_may_run(const struct console_request *request, uint32_t argc, const
     return limits_allow(request->user->limits, request->browser.db, argc, argv);
 }
 
-static bool limits_allow_reading(const struct permissions *limits, uint8_t db, struct slice key)
+static bool selector_allows_reading(struct selector *selector, uint8_t db, struct slice key)
 {
     static const struct {
         const char *name;
@@ -44,16 +44,28 @@ static bool limits_allow_reading(const struct permissions *limits, uint8_t db, s
                    {"hscan", 3},  {"lrange", 4},   {"sscan", 3}, {"smembers", 2},
                    {"zrange", 4}, {"xrange", 4},   {"dump", 2}};
 
-    for (size_t i = 0; limits != NULL && i < sizeof readers / sizeof *readers; i++)
-        if (limits_allow(limits, db, readers[i].argc,
-                         (struct slice[]){WORD(readers[i].name), key, WORD("0"), WORD("0")}))
-            return true;
-    return limits == NULL;
+    const struct permissions one = {.n_selectors = 1, .selectors = selector};
+
+    for (size_t i = 0; i < sizeof readers / sizeof *readers; i++) {
+        const struct slice argv[] = {WORD(readers[i].name), key, WORD("0"), WORD("0")};
+        const struct command *def = command_resolve(readers[i].argc, argv);
+        struct refusal refusal = {0};
+
+        if (def == NULL) continue;
+        if (permissions_allow(&one, def, readers[i].argc, argv, db, &refusal)) return true;
+        /* All readers need the same permission for the key, so the patterns are matched once. */
+        if (refusal.kind == REFUSED_KEY) break;
+    }
+    return false;
 }
 
 bool console_may_read(const struct console_request *request, struct slice key)
 {
-    return limits_allow_reading(request->user->limits, request->browser.db, key);
+    const struct permissions *limits = request->user->limits;
+
+    for (uint32_t i = 0; limits != NULL && i < limits->n_selectors; i++)
+        if (selector_allows_reading(&limits->selectors[i], request->browser.db, key)) return true;
+    return limits == NULL;
 }
 
 static bool selector_covers_all_keys(const struct selector *selector)
@@ -71,9 +83,11 @@ bool console_may_read_all(const struct console_request *request)
     const struct permissions *limits = request->user->limits;
 
     for (uint32_t i = 0; limits != NULL && i < limits->n_selectors; i++) {
-        const struct permissions one = {.n_selectors = 1, .selectors = &limits->selectors[i]};
+        struct selector *selector = &limits->selectors[i];
 
-        if (selector_covers_all_keys(one.selectors) && limits_allow_reading(&one, 0, WORD("key")))
+        /* A rule such as +get|NAME allows one key, and no rule can name a key with a space. */
+        if (selector_covers_all_keys(selector) &&
+            selector_allows_reading(selector, 0, WORD("any key")))
             return true;
     }
     return limits == NULL;

@@ -95,7 +95,8 @@ def run(node, *commands):
         with node.wire(limit_s=60) as wire:
             replies = ask_all(wire, commands)
         refusals = [reply for reply in replies if isinstance(reply, Refused)]
-        assert not [text for text in refusals if text.startswith(("ERR", "NOPERM", "NOAUTH"))], refusals
+        # A command may fail only because an earlier one was refused for a moment, so the first refusal decides.
+        assert not (refusals and refusals[0].startswith(("ERR", "NOPERM", "NOAUTH"))), refusals
         return not refusals and replies
 
     return until(accepted, "the commands to be accepted", 60)[-1]

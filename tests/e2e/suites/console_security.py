@@ -73,6 +73,8 @@ def test_sessions_follow_the_user(scene):
     node = scene.node()
     for change in [("ACL", "DELUSER", "ann")], [("ACL", "SETUSER", "ann", "off")], \
             [("ACL", "SETUSER", "ann", "resetpass", ">other")], \
+            [("ACL", "SETUSER", "ann", "off"), ("ACL", "SETUSER", "ann", "on")], \
+            [("ACL", "SETUSER", "ann", "resetpass"), ("ACL", "SETUSER", "ann", ">pw")], \
             [("ACL", "DELUSER", "ann"), ("ACL", "SETUSER", "ann", "on", ">pw", "~*", "+@all")]:
         set_user(node, "ann", "reset on >pw ~* +@all")
         console = Console(node).login("ann", "pw")
@@ -104,7 +106,7 @@ def check_hidden_keys(node, console_node):
     run(node, ("SET", "app:1", "mine"), ("SET", "hush:1", "hush-value"), ("SET", "drop:hush", "hush-value"),
         ("SELECT", 1), ("SET", "app:hush", "hush-value"))
     set_user(node, "ann", "on >pw ~app:* %W~drop:* db=0 +@all")
-    set_user(node, "bob", "on >pw ~* +@all -@read +scan +type")
+    set_user(node, "bob", "on >pw ~* +@all -@read +scan +type +get|key")
     set_user(node, "eve", "on >pw %R~* +@all")
     ann, bob, eve = (Console(console_node).login(name, "pw") for name in ("ann", "bob", "eve"))
     with console_node.wire() as wire:
@@ -124,6 +126,15 @@ def check_hidden_keys(node, console_node):
 def test_unreadable_keys_are_hidden(scene):
     node = scene.node(server__slowlog_threshold="0us")
     check_hidden_keys(node, node)
+
+
+def test_long_keys_and_many_patterns(scene):
+    """Checking one of these keys takes longer than a step may, so the request continues in many steps."""
+    node = scene.node()
+    set_user(node, "ann", "on >pw +@all " + " ".join(f"~*:tenant{i}:*" for i in range(20)))
+    run(node, *(("SET", f"{i}:{'x' * 60000}:tenant{19 + i % 2}:", "v") for i in range(10)))
+    keys = Console(node).login("ann", "pw").keys()
+    assert {name[0]: key["type"] for name, key in keys.items()} == dict.fromkeys("02468", "string")
 
 
 @needs_wal
@@ -164,6 +175,8 @@ def test_the_admin_socket_is_not_bypassed(scene):
 def check_figures_only(console):
     assert console.get("session")["access"] == "figures" and errors_of(console) == {"figures_only"}
     assert "hush" not in json.dumps([console.get(name) for name in FIGURES])
+    files = {plugin["file"] for plugin in console.get("plugins")["plugins"]}
+    assert "console.so" in files and "/" not in "".join(files)
 
 
 def test_an_open_node_shows_only_figures_through_a_proxy(scene):
@@ -178,6 +191,21 @@ def test_an_open_node_shows_only_figures_through_a_proxy(scene):
     assert set(Console(node, PROXIED).login("ann", "pw").keys()) == set(Console(node).keys()) == {"hush"}
     assert Console(scene.node(console__allow_open="true"), PROXIED).keys() == {}
     check_figures_only(Console(scene.node(server__enabled="false")))
+
+
+def test_anonymous_peers_reach_only_the_audit_files_of_the_unauthenticated(scene):
+    directory = scene.directory / "audit"
+    node = scene.node(audit__dir=directory)
+    set_user(node, "ann", "on >pw ~* +@all")
+    set_user(node, "default", "-plugin")
+    console = Console(node, PROXIED, source="127.0.0.7")
+    for name in *FIGURES, "cluster", "advisor":
+        console.call("GET", name)
+    assert console.error("GET", "plugins") == "forbidden" and console.error("POST", "login") == "figures_only"
+    assert console.error("POST", "login", user="ann", password="guess") == "wrong_password"
+    audit.wait_for(directory, "unauthenticated", "login denied")
+    node.stop()
+    assert "127.0.0.7:" not in json.dumps(audit.lines(directory, "changes") + audit.lines(directory, "clients"))
 
 
 def test_an_open_node_shows_only_figures_to_another_machine(scene):
