@@ -41,8 +41,8 @@ struct user_table {
     /* The shared default user as it was before the last change of requirepass, kept for
      * rollback. */
     struct user *replaced;
-    LIST_HEAD(, user_watch) watches; /* Protected by `lock`. */
-    uint32_t generation;             /* Atomic. Incremented whenever the users change. */
+    LIST_HEAD(user_watches, user_watch) watches; /* Protected by `lock`. */
+    uint32_t generation; /* Atomic. Incremented whenever the users change. */
 };
 
 /* user_table_open() loads the users from the configuration and the ACL file. Call
