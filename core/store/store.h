@@ -101,8 +101,8 @@ struct pool_part {
     struct partition *partition;
     struct pool *pool;
     struct quota bytes, items;
-    int64_t
-        fixed_bytes; /* The part of bytes.used that eviction does not free, such as the index. */
+    /* The part of bytes.used that eviction does not free, such as the index. */
+    int64_t fixed_bytes;
     uint64_t n_expiring, evictions, oom;
     struct policy *next; /* The policy to switch to after the current swap. */
     uint64_t swap_cursor;
@@ -277,7 +277,6 @@ struct partition {
     /* The parts by the index of their pool. A part is NULL until its pool is first used. */
     struct pool_part *parts[STORE_POOLS];
     uint64_t swap_step_max_ns; /* Relaxed atomic. The CPU time of the longest step of a swap. */
-    enum { EVICTS_NOTHING, EVICTS_EXPIRING, EVICTS_ALL } evicts;
     const struct access_counter *counter; /* NULL if there is none. */
     struct access_bucket counted[ACCESS_KINDS][COUNTER_BUCKETS];
 } __attribute__((aligned(64)));

@@ -5,6 +5,7 @@
 
 #include "core/base/mem.h"
 #include "core/store/logged.h"
+#include "core/store/pool.h"
 
 #define COUNT_ONE_IN 64u /* The rate of the random sample that counts reads. */
 
@@ -30,19 +31,20 @@ static bool is_led(const struct partition *p)
 
 struct advisor_scope advisor_scope_of(const struct store *store)
 {
-    struct advisor_scope scope = {.max_bytes = store_max_memory(store),
-                                  .max_items = store_max_items(store)};
+    const struct pool *pool = store_pool_at(store, POOL_SHARED);
+    struct advisor_scope scope = {.max_bytes = (uint64_t)METRIC_READ(pool->max_bytes),
+                                  .max_items = (uint64_t)METRIC_READ(pool->max_items),
+                                  .excluded_dbs = store_pools(store) >> 1};
     uint64_t n_led_items = 0;
     uint32_t n = store_n_partitions(store), n_led = 0;
 
     for (uint32_t i = 0; i < n; i++) {
-        const struct partition *p = store_partition(store, i);
-        uint64_t n_items = METRIC_READ(p->stats.n_items);
-        bool leads = is_led(p);
+        struct pool_usage usage = pool_usage(pool, i, 1);
+        bool leads = is_led(store_partition(store, i));
 
-        scope.used_bytes += METRIC_READ(p->stats.used_bytes);
-        scope.n_items += n_items;
-        n_led_items += leads ? n_items : 0;
+        scope.used_bytes += (uint64_t)usage.bytes;
+        scope.n_items += (uint64_t)usage.items;
+        n_led_items += leads ? (uint64_t)usage.items : 0;
         n_led += leads;
     }
     scope.led_share =
