@@ -27,9 +27,14 @@ function limitText({ max_memory: bytes, max_items: items }) {
 const estimateOf = (report, name) =>
   report?.policies.find((policy) => policy.name === name)?.miss_ratio;
 
-function confirmSwap(name, current, report) {
+// A swap keeps the prefix "volatile-", because keys without a TTL would otherwise be evicted.
+const prefixOf = (current) => (current.startsWith("volatile-") ? "volatile-" : "");
+const withoutPrefix = (current) => current.slice(prefixOf(current).length);
+
+function confirmSwap(policy, current, report) {
   const { node, cluster } = session();
-  const [before, after] = [estimateOf(report, report?.policy), estimateOf(report, name)];
+  const name = policy === "none" ? policy : prefixOf(current) + policy;
+  const [before, after] = [estimateOf(report, report?.policy), estimateOf(report, policy)];
 
   confirmChange({
     title: `Swap the eviction policy to ${name}?`,
@@ -37,7 +42,7 @@ function confirmSwap(name, current, report) {
     isDangerous: name === "none",
     body: [
       h("p", `${node} will use `, h("code", name), " instead of ", h("code", current),
-        ". The swap keeps all keys, and lasts until the node restarts. ", POLICY_NOTES[name]),
+        ". The swap keeps all keys, and lasts until the node restarts. ", POLICY_NOTES[policy]),
       before !== undefined && after !== undefined && h("p", "The estimated miss ratio changes ",
         `from ${format.percent(before)} to `, h("strong", format.percent(after)), "."),
       cluster && banner({ tone: "note" }, "The other nodes keep their policy. To change all ",
@@ -52,7 +57,8 @@ function confirmSwap(name, current, report) {
 
 function advice(report, current) {
   const { action, policy } = report.recommendation ?? {};
-  const canSwap = action === "policy" && session().can.swap_policy && current && policy !== current;
+  const canSwap = action === "policy" && session().can.swap_policy && current
+    && policy !== withoutPrefix(current);
 
   return banner({
     tone: action === "keep" ? "ok" : "note",
@@ -68,7 +74,8 @@ function figures(report) {
 
   return tiles(
     { label: "Policy", figure: report.policy,
-      detail: report.auto ? "Chosen automatically" : "Set by eviction.policy" },
+      detail: (report.auto ? "Chosen automatically" : "Set by eviction.policy")
+        + (report.only_expiring ? ", for keys with a TTL" : "") },
     { label: "Measured miss ratio", figure: format.percent(report.miss_ratio),
       detail: `${format.count(report.reads)} reads` },
     { label: "Best estimate", figure: format.percent(best?.miss_ratio),
@@ -81,12 +88,12 @@ function policiesTable({ current, policies }, report) {
   const simulated = report?.policies.map((policy) => policy.name) ?? [];
   const rows = [...new Set([...simulated, ...policies])];
   const worst = Math.max(...simulated.map((name) => estimateOf(report, name)));
-  const active = [current, report?.auto && "auto", report?.auto && report.policy];
+  const active = [withoutPrefix(current), report?.auto && "auto", report?.auto && report.policy];
   const isBest = (name) => name === simulated[0];
   const colorOf = (name) =>
     (active.includes(name) ? "series-1" : isBest(name) ? "series-2" : "series-other");
   const swapButton = (name) => session().can.swap_policy && policies.includes(name)
-    && name !== (report?.auto ? "auto" : current)
+    && name !== (report?.auto ? "auto" : withoutPrefix(current))
     && h("button.button.small", {
       type: "button", "aria-label": `Swap to ${name}`, "data-policy": name,
       onclick: () => confirmSwap(name, current, report),

@@ -51,15 +51,16 @@ def open_every_page(browser):
 
 
 def swap_the_policy(browser, node):
+    """The swap must keep the prefix that protects the keys without a TTL."""
     browser.go("eviction")
     browser.see("[data-card=curve] canvas, [data-card=curve] .progress")
     browser.tab_to("[data-policy=sieve]")
     browser.type(ENTER)
-    browser.see("dialog[open]", "Swap the eviction policy to sieve?")
-    assert setting(node, "eviction.policy") == "lru", "the policy changed before the confirmation"
+    browser.see("dialog[open]", "Swap the eviction policy to volatile-sieve?")
+    assert setting(node, "eviction.policy") == "volatile-lru", "the policy changed before the confirmation"
     browser.click("dialog [type=submit]", until_seen="body:not(:has(dialog))")
     browser.see("[data-card=policies] tr.selected", "sieve")
-    assert setting(node, "eviction.policy") == "sieve"
+    assert setting(node, "eviction.policy") == "volatile-sieve"
 
 
 @needs_wal
@@ -67,7 +68,7 @@ def swap_the_policy(browser, node):
 def test_cluster_under_load(scene):
     """Every page shows its data, the button swaps the policy, and a killed node turns red and comes back."""
     browser = browsers.shared(scene)
-    cluster = Cluster(scene, cluster__groups=4, eviction__policy="lru", server__slowlog_threshold=0,
+    cluster = Cluster(scene, cluster__groups=4, eviction__policy="volatile-lru", server__slowlog_threshold=0,
                       console__history="720s").start_all()
     with Traffic(cluster.nodes[0]):
         browser.emulate(PHONE, "dark")
