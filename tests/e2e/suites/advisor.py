@@ -99,6 +99,15 @@ def test_advice_with_a_wal(scene):
     check_advice(Durable(scene, persistence__sync="never", **SMALL).start())
 
 
+def test_a_database_with_its_own_limit_does_not_change_the_advice(scene):
+    """Most reads of the node are hits in that database."""
+    node = scene.node(**SMALL, storage__max_memory="64MiB", database_DOT_1__max_memory="16MiB")
+    wire, own = node.wire(), node.wire()
+    assert own.ask("SELECT", 1) == "OK"
+    read_until(lambda: read_loop(own, keys=KEYS * 2) or shows_the_loop(report(wire)), "the estimates", wire)
+    assert report(wire)["curve"][2]["max_memory"] == 48 << 20
+
+
 def test_each_reason_for_no_advice_frees_the_memory(scene):
     wire = scene.node(**SMALL, storage__max_memory=0).wire()
     for key, value, usual, state, words in [("advisor.enabled", "false", "true", "disabled", "advisor.enabled"),
