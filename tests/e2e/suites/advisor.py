@@ -112,16 +112,15 @@ def test_each_reason_for_no_advice_frees_the_memory(scene):
 
 
 def test_another_policy_is_simulated_only_if_it_is_listed_and_passes_its_check(scene):
-    wire = scene.node(**SMALL, plugins__load=FIXTURES / "wrong.so").wire()
+    wire = scene.node(**SMALL, plugins__load=f"{FIXTURES / 'wrong.so'}, {FIXTURES / 'v1.0_random.so'}").wire()
     assert "siev" in wire.ask("CONFIG", "SET", "advisor.policies", "siev")
     assert "never evicts" in wire.ask("CONFIG", "SET", "advisor.policies", "none")
     assert wire.ask("CONFIG", "SET", "eviction.wrong.how", "nonsense") == "OK"
     assert "pre-flight check failed" in wire.ask("CONFIG", "SET", "advisor.policies", "wrong")
-    assert wire.ask("CONFIG", "SET", "eviction.wrong.how", "refuse") == "OK"
     read_until(lambda: report(wire)["state"] == "ready", "the estimates", wire)
-    assert "wrong" not in ratios(report(wire))
-    assert wire.ask("CONFIG", "SET", "advisor.policies", "wrong") == "OK"
-    read_until(lambda: "wrong" in ratios(report(wire)), "the listed policy", wire)
+    assert not {"wrong", "random_c"} & set(ratios(report(wire)))
+    assert wire.ask("CONFIG", "SET", "advisor.policies", "random_c") == "OK"
+    read_until(lambda: "random_c" in ratios(report(wire)), "the listed policy", wire)
 
 
 # ---- auto ------------------------------------------------------------------------------------------------------------
