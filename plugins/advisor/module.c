@@ -166,7 +166,7 @@ static void report_estimates(struct statistics_reader *f, struct advisor_worker 
     struct advice advice = {0};
     const struct estimates *total = &advice.total;
     size_t n;
-    struct estimates *nodes = f->describing ? NULL : advisor_worker_estimates(w, false, &n);
+    struct estimates *nodes = advisor_worker_estimates(w, false, &n);
 
     if (nodes != NULL) advice_make(nodes, n, &advice);
     mem_free(MEM_OTHER, nodes);
@@ -246,7 +246,7 @@ static void advisor_close(struct server *server) { board_free(&advising_of(serve
 static void advisor_tick(struct server *server, uint64_t every_ms)
 {
     (void)every_ms;
-    if (!METRIC_READ(server->serving)) return;
+    if (!METRIC_READ(server->serving) || advising_of(server)->worker.server == NULL) return;
     advisor_worker_tick(&advising_of(server)->worker);
     trace_recorder_tick(&advising_of(server)->recorder);
 }

@@ -74,6 +74,7 @@ static void describe_node(const struct advisor_worker *w, struct estimates *e)
 
 struct estimates *advisor_worker_estimates(struct advisor_worker *w, bool local, size_t *ret_n)
 {
+    if (w->server == NULL || w->server->store == NULL) return NULL;
     struct estimates *all = board_copy(&w->board, local, clock_boot_ms(), ret_n);
 
     if (all != NULL) describe_node(w, &all[0]);

@@ -48,7 +48,8 @@ void advisor_worker_tick(struct advisor_worker *w);
 void advisor_worker_stop(struct advisor_worker *w);
 /* advisor_worker_reset() makes the advisor forget its counts. [any-thread] */
 void advisor_worker_reset(struct advisor_worker *w);
-/* advisor_worker_estimates() is board_copy() with the present state of this node. [any-thread] */
+/* advisor_worker_estimates() is board_copy() with the present state of this node. It also returns
+ * NULL on a server that has not started. [any-thread] */
 struct estimates *advisor_worker_estimates(struct advisor_worker *w, bool local, size_t *ret_n);
 
 #endif
