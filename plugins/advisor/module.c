@@ -166,7 +166,8 @@ static void report_estimates(struct statistics_reader *f, struct advisor_worker 
     struct advice advice = {0};
     const struct estimates *total = &advice.total;
     size_t n;
-    struct estimates *nodes = advisor_worker_estimates(w, false, &n);
+    /* The worker has no server until MODULE_PREPARE. */
+    struct estimates *nodes = w->server != NULL ? advisor_worker_estimates(w, false, &n) : NULL;
 
     if (nodes != NULL) advice_make(nodes, n, &advice);
     mem_free(MEM_OTHER, nodes);

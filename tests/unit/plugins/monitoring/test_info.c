@@ -84,8 +84,8 @@ Test(info, shape)
     cmd_say(&kit, "CONFIG GET nosuch");
     cmd_say(&kit, "GET");
     cr_expect_eq(check_shape(cmd_body(&kit, "INFO")), 11);
-    cr_expect_eq(check_shape(cmd_body(&kit, "INFO all")), 13);
-    cr_expect_eq(check_shape(cmd_body(&kit, "INFO everything default server")), 13);
+    cr_expect_eq(check_shape(cmd_body(&kit, "INFO all")), 14);
+    cr_expect_eq(check_shape(cmd_body(&kit, "INFO everything default server")), 14);
     cr_expect_eq(check_shape(cmd_body(&kit, "INFO Server CPU server")), 2);
     cr_expect_eq(check_shape(cmd_body(&kit, "INFO keyspace")), 1);
     cr_expect_str_eq(cmd_body(&kit, "INFO keyspace"), "# Keyspace\r\ndb0:keys=1,expires=1,avg_ttl=0\r\n");
