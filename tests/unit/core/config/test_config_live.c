@@ -539,7 +539,7 @@ Test(config_live, reload_survives_every_failing_allocation, .timeout = 120)
         rc = config_reload(c, say, NULL, &error);
         mem_fail_at(0);
         cr_assert(rc == 0 || rc == LOOM_E_NOMEM, "%d %s", rc, error.text);
-    } while (rc != 0 && k < 2 * CONFIG_KEYS_MAX); /* A reload copies the value of each key. */
+    } while (rc != 0 && k < 2000); /* A reload copies the value of each key. */
     cr_assert(rc == 0);
     cr_expect(gt(u64, k, 10));
     cr_expect(c->server.max_clients == 6 && monitoring_config(c)->slowlog_len == 1);
