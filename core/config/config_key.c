@@ -161,7 +161,7 @@ int config_commit(struct config *config, struct config_change *changes, size_t n
     for (size_t i = 0; i < n; i++) config_resolve(config, &changes[i]);
     int rc = config_verify(config, changes, n, error);
     enum config_origin old_origins[CONFIG_DEFS_MAX];
-    size_t n_notified = 0;
+    size_t order[CONFIG_DEFS_MAX], n_ordered = 0, n_notified = 0;
 
     *ret_at = n - 1;
     for (size_t i = 0; i < n && rc == 0; i++)
@@ -172,8 +172,12 @@ int config_commit(struct config *config, struct config_change *changes, size_t n
         old_origins[i] = changes[i].key->origin;
         changes[i].key->origin = origin;
     }
-    while (n_notified < n && rc == 0)
-        rc = config_notify_change(config->state, &changes[n_notified++], error);
+    /* The setter of a section runs first, because it may apply related keys at the same time. */
+    for (int is_first = 1; is_first >= 0; is_first--)
+        for (size_t i = 0; i < n; i++)
+            if (changes[i].key->def.with_section == is_first) order[n_ordered++] = i;
+    while (n_notified < n_ordered && rc == 0)
+        rc = config_notify_change(config->state, &changes[order[n_notified++]], error);
     if (rc == 0) {
         config_derive(config);
         return 0;
@@ -182,8 +186,9 @@ int config_commit(struct config *config, struct config_change *changes, size_t n
         config_swap(&changes[i]);
         changes[i].key->origin = old_origins[i];
     }
-    for (size_t i = 0; i < n_notified; i++) config_notify_change(config->state, &changes[i], NULL);
-    *ret_at = n_notified - 1;
+    for (size_t i = 0; i < n_notified; i++)
+        config_notify_change(config->state, &changes[order[i]], NULL);
+    *ret_at = order[n_notified - 1];
     return rc;
 }
 

@@ -50,11 +50,11 @@ static int reload_stage(struct reload *r, struct error *error)
 
 /* reload_span() returns the number of changes, starting at `first`, that must be applied together,
  * such as a certificate and its private key. */
-static size_t reload_span(const struct reload *r, size_t first)
+static size_t reload_span(const struct reload *r, size_t first, size_t n)
 {
     size_t end = first;
 
-    while (end < r->n && r->changes[end].key->def.with_section) end++;
+    while (end < n && r->changes[end].key->def.with_section) end++;
     return end > first ? end - first : 1;
 }
 
@@ -85,6 +85,7 @@ static int reload_apply(struct reload *r, size_t first, size_t n, struct error *
                  why.text);
         r->report(r->arg, level, message);
         if (level != LOOM_LOG_INFO) continue;
+        key->origin = r->origins[first + i];
         char *loaded = mem_strdup(MEM_CONFIG, text);
 
         if (loaded == NULL) return config_no_memory(error);
@@ -94,22 +95,37 @@ static int reload_apply(struct reload *r, size_t first, size_t n, struct error *
     return why.code == LOOM_E_NOMEM ? config_no_memory(error) : 0;
 }
 
-/* reload_apply_all() postpones a change that is valid only after another change, such as a lower
- * limit of the node that needs lower limits of its databases. */
+static bool is_of_database(const struct config_key *key)
+{
+    return strncmp(key->def.section, "database.", strlen("database.")) == 0;
+}
+
+/* reload_apply_all() applies changed [database.N] sections last, and together with the node's limit
+ * and policy. One of these changes without the others could evict keys that must be kept. */
 static int reload_apply_all(struct reload *r, struct error *error)
 {
-    bool is_postponed[CONFIG_KEYS_MAX] = {false};
+    const struct config_key *limit = config_find(r->config, "storage.max_memory");
+    const struct config_key *policy = config_find(r->config, "eviction.policy");
+    size_t end = r->n;
     int rc = 0;
 
-    for (size_t i = 0, n; i < r->n && rc == 0; i += n) {
-        n = reload_span(r, i);
-        is_postponed[i] = r->changes[i].key->def.apply != NULL &&
-                          config_verify(r->config, &r->changes[i], n, &(struct error){0}) != 0;
-        if (!is_postponed[i]) rc = reload_apply(r, i, n, error);
+    /* This loop goes backward, so it sees the databases' keys before the node's keys. */
+    for (size_t i = r->n; i-- > 0;) {
+        const struct config_change change = r->changes[i];
+        enum config_origin origin = r->origins[i];
+
+        if (!is_of_database(change.key) &&
+            (end == r->n || (change.key != limit && change.key != policy)))
+            continue;
+        end--;
+        memmove(&r->changes[i], &r->changes[i + 1], (end - i) * sizeof change);
+        memmove(&r->origins[i], &r->origins[i + 1], (end - i) * sizeof origin);
+        r->changes[end] = change;
+        r->origins[end] = origin;
     }
-    for (size_t i = 0; i < r->n && rc == 0; i++)
-        if (is_postponed[i]) rc = reload_apply(r, i, reload_span(r, i), error);
-    return rc;
+    for (size_t i = 0; i < end && rc == 0; i += reload_span(r, i, end))
+        rc = reload_apply(r, i, reload_span(r, i, end), error);
+    return rc == 0 && end < r->n ? reload_apply(r, end, r->n - end, error) : rc;
 }
 
 void config_on_reload(struct config *config, struct server *server)

@@ -172,7 +172,6 @@ static int apply_password(struct server *server, struct error *error)
 static int apply_store_limits(struct server *server, struct error *error)
 {
     (void)error;
-    MODULES_NOTIFY(limits_changed, server);
     store_set_limits(server->store, server->config->storage.max_memory_bytes,
                      server->config->storage.max_items);
     return 0;

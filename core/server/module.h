@@ -64,8 +64,6 @@ struct module {
     void (*stop[MODULE_STOPS])(struct server *server);
     /* reload() runs on SIGHUP, even if the new configuration was refused. */
     void (*reload)(struct server *server);
-    /* limits_changed() runs before the store receives new limits, under the rules for a setter. */
-    void (*limits_changed)(struct server *server);
 
     /* These two hooks run without a server. check_config() makes the checks for --check-config that
      * a startup would make, such as reading files. healthcheck() returns 0 if the configured node

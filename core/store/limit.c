@@ -359,7 +359,8 @@ static void evict_refused(struct pool *pool, uint64_t now_ms)
         partition_lock(p, now_ms);
         loom_entry *e = p->refused;
 
-        if (e != NULL && part_of_entry(p, e)->pool == pool) partition_evict(p, e, entry_hash(p, e));
+        if (e != NULL && part_of_entry(p, e)->pool == pool && !entry_is_kept(pool->store, e))
+            partition_evict(p, e, entry_hash(p, e));
         quota_release_all(p->parts[pool->index]);
         partition_unlock(p);
     }
@@ -417,13 +418,20 @@ bool pool_has_space(const struct pool *pool, int64_t bytes) { return !is_over_li
 
 bool pool_evicts(const struct pool *pool)
 {
-    const struct pool_part *first = pool_part_at(pool, 0);
+    uint8_t evicts = METRIC_READ(pool_part_at(pool, 0)->evicts);
+    bool only_expiring = evicts == EVICTS_EXPIRING, is_empty = true;
 
-    if (METRIC_READ(first->evicts) != EVICTS_EXPIRING)
-        return METRIC_READ(first->evicts) == EVICTS_ALL;
-    for (uint32_t i = 0; i < pool->store->n_partitions; i++)
-        if (METRIC_READ(pool_part_at(pool, i)->n_expiring) > 0) return true;
-    return false;
+    if (evicts == EVICTS_NOTHING || (!only_expiring && METRIC_READ(pool->store->kept_dbs) == 0))
+        return evicts == EVICTS_ALL;
+    for (uint32_t i = 0; i < pool->store->n_partitions; i++) {
+        const struct pool_part *part = pool_part_at(pool, i);
+        int64_t n =
+            only_expiring ? (int64_t)METRIC_READ(part->n_expiring) : METRIC_READ(part->items.used);
+
+        if (n > pool_part_kept(part, only_expiring)) return true;
+        is_empty &= n == 0;
+    }
+    return is_empty && !only_expiring;
 }
 
 bool pool_is_full(const struct pool *pool)

@@ -32,7 +32,8 @@ static void keep_candidate(void *arg, loom_entry *e)
 {
     struct search *search = arg;
 
-    if (search->n < search->capacity && is_candidate(search->policy, e))
+    if (search->n < search->capacity && is_candidate(search->policy, e) &&
+        !entry_is_kept(search->policy->partition->store, e))
         search->found[search->n++] = e;
 }
 
@@ -147,14 +148,17 @@ static void policy_free(struct policy *policy)
     mem_free(MEM_PLUGIN, policy);
 }
 
-/* policy_publish() updates the state that pool_evicts() reads without the lock. */
+/* policy_publish() updates the state that pool_evicts() reads without the lock. A policy that never
+ * evicts takes effect at once, even if it has to wait for an earlier swap. */
 static void policy_publish(struct pool_part *part)
 {
-    const struct policy *policy = part->policy;
+    const struct policy *policy = part->policy, *next = part->next;
+    bool never_evicts = policy->ops.evict == NULL || (next != NULL && next->ops.evict == NULL);
 
-    METRIC_SET(part->evicts, policy->ops.evict == NULL ? EVICTS_NOTHING
-                             : policy->only_expiring   ? EVICTS_EXPIRING
-                                                       : EVICTS_ALL);
+    if (never_evicts) METRIC_SET(part->partition->refused, NULL);
+    METRIC_SET(part->evicts, never_evicts            ? EVICTS_NOTHING
+                             : policy->only_expiring ? EVICTS_EXPIRING
+                                                     : EVICTS_ALL);
     partition_quiet(part->partition, false);
 }
 
@@ -337,15 +341,28 @@ static loom_entry *sample_victim(struct policy *policy)
     return NULL;
 }
 
+static loom_entry *as_fallback(struct partition *p, loom_entry *e, uint64_t *ret_hash,
+                               bool *ret_is_fallback)
+{
+    METRIC_ADD(p->stats.evict_fallbacks, 1);
+    *ret_hash = entry_hash(p, e);
+    *ret_is_fallback = true;
+    return e;
+}
+
 loom_entry *policy_victim(struct pool_part *part, struct loom_room *request, uint64_t *ret_hash,
                           bool *ret_is_fallback)
 {
     struct partition *p = part->partition;
     struct policy *policy = part->policy, *former = part->former;
-    loom_entry *e = request_victim(policy, request, ret_hash);
+    loom_entry *e;
 
     *ret_is_fallback = false;
-    if (e != NULL || request->refuse || policy->ops.evict == NULL) return e;
+    if (part->evicts == EVICTS_NOTHING) return NULL;
+    /* The policy cannot tell kept keys from others, so it is not asked while there are any. */
+    if (METRIC_READ(p->store->kept_dbs) != 0 && pool_part_kept(part, false) > 0)
+        return search_on(policy, &e, 1) == 1 ? as_fallback(p, e, ret_hash, ret_is_fallback) : NULL;
+    if ((e = request_victim(policy, request, ret_hash)) != NULL || request->refuse) return e;
     /* If the new policy evicts only keys with a TTL, the former policy must not supply other
      * keys. */
     if (former != NULL && policy->only_expiring && !former->only_expiring) former = NULL;
@@ -354,11 +371,7 @@ loom_entry *policy_victim(struct pool_part *part, struct loom_room *request, uin
         return e;
     e = sample_victim(policy);
     if (e == NULL && former != NULL) e = sample_victim(former);
-    if (e == NULL) return NULL;
-    METRIC_ADD(p->stats.evict_fallbacks, 1);
-    *ret_hash = entry_hash(p, e);
-    *ret_is_fallback = true;
-    return e;
+    return e != NULL ? as_fallback(p, e, ret_hash, ret_is_fallback) : NULL;
 }
 
 /* ---- the swap -------------------------------------------------------------------------------- */
@@ -368,7 +381,6 @@ static void swap_begin(struct pool_part *part)
     struct partition *p = part->partition;
     struct policy *former = part->policy;
 
-    METRIC_SET(p->refused, NULL); /* The new policy may be one that never evicts. */
     part->policy = part->next;
     part->next = NULL;
     part->former = former;
@@ -508,6 +520,7 @@ static void policy_activate(struct pool_part *part, struct policy *policy)
     policy_free(part->next);
     part->next = policy;
     if (part->former == NULL) swap_begin(part);
+    else policy_publish(part);
     swap_work(part); /* For a small partition, this completes the swap. */
 }
 

@@ -41,6 +41,29 @@ struct pool_usage pool_usage(const struct pool *pool, uint32_t first, uint32_t n
     return sum;
 }
 
+void store_keep_dbs(struct store *store, uint32_t dbs) { METRIC_SET(store->kept_dbs, dbs); }
+
+bool entry_is_kept(const struct store *store, const loom_entry *e)
+{
+    uint32_t dbs = METRIC_READ(store->kept_dbs);
+
+    return dbs != 0 && (dbs >> store_db_logical(store, loom_entry_db(e)) & 1);
+}
+
+int64_t pool_part_kept(const struct pool_part *part, bool only_expiring)
+{
+    const struct partition *p = part->partition;
+    uint64_t n = 0;
+
+    POOLS_EACH (logical, METRIC_READ(p->store->kept_dbs)) {
+        uint8_t db = store_db(p->store, (uint8_t)logical);
+
+        if (store_pool(p->store, (uint8_t)logical) == part->pool)
+            n += only_expiring ? METRIC_READ(p->db_expiring[db]) : METRIC_READ(p->db_items[db]);
+    }
+    return (int64_t)n;
+}
+
 int64_t pools_free_bytes(const struct store *store)
 {
     int64_t sum = 0;

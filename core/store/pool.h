@@ -64,6 +64,10 @@ int pool_set_policy(struct pool *pool, const struct store_policy *choice, struct
  * O(keys) if a database that has keys changes its pool, and these keys lose their eviction
  * order. */
 void store_set_pools(struct store *store, uint64_t max_memory, const uint64_t max_bytes[STORE_DBS]);
+/* store_keep_dbs() forbids eviction from a mask of logical databases, whatever their policy is. A
+ * pool that has such keys evicts its other keys in the order of the index, and then refuses
+ * writes. */
+void store_keep_dbs(struct store *store, uint32_t dbs);
 /* pool_policy() returns the name of the pool's policy, such as "sieve" or "volatile-lru". */
 #define POOL_POLICY_BYTES 64
 const char *pool_policy(const struct pool *pool, char ret[POOL_POLICY_BYTES]);

@@ -64,6 +64,7 @@ struct store {
      * only while all partitions are locked. */
     uint32_t own_pools;
     struct pool *pool_of[STORE_DBS];
+    uint32_t kept_dbs;    /* Relaxed atomic, set by store_keep_dbs(). */
     struct store_log log; /* A logged store uses this log until others are attached. */
     struct store_checkpoint checkpoint;
     struct observers observers;
@@ -98,6 +99,10 @@ static inline struct pool_part *pool_part_at(const struct pool *pool, uint32_t p
  * necessary after such a move. The caller of both holds all locks. */
 bool pools_assign(struct store *store);
 void pools_reset(struct store *store);
+/* entry_is_kept() returns true if store_keep_dbs() protects e. pool_part_kept() counts such keys,
+ * or only those with a TTL. */
+bool entry_is_kept(const struct store *store, const loom_entry *e);
+int64_t pool_part_kept(const struct pool_part *part, bool only_expiring);
 /* pools_free_bytes() returns the memory that no partition has taken from any pool. */
 int64_t pools_free_bytes(const struct store *store);
 

@@ -55,10 +55,12 @@ loom_entry *cold_victim(struct partition *p)
 {
     const struct policy *policy = p->shared.policy;
 
-    for (uint32_t n = 0; policy->ops.evict != NULL && n < PASSED_MAX && n < p->tier.cold.n; n++) {
+    for (uint32_t n = 0; p->shared.evicts != EVICTS_NOTHING && n < PASSED_MAX && n < p->tier.cold.n;
+         n++) {
         loom_entry *e = loom_at(&p->space, p->tier.cold.oldest);
 
         if ((!policy->only_expiring || (e->size_flags & LOOM_ENTRY_EXPIRES)) &&
+            !entry_is_kept(p->store, e) &&
             !(protected_keys_active(p->shared.pool, p->now_ms) &&
               protected_keys_has(p->shared.pool, entry_hash(p, e)))) {
             cold_promote(p, e);

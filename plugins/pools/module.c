@@ -4,6 +4,7 @@
 
 #include "core/base/log.h"
 #include "core/plugin/preflight.h"
+#include "core/server/plugins.h"
 #include "plugins/pools/pools.h"
 
 #define VOLATILE "volatile-"
@@ -98,15 +99,29 @@ static int set_pools(struct server *server, bool is_running, struct error *error
     return 0;
 }
 
-int pools_apply(struct server *server, struct error *error)
+static bool never_evicts(const struct plugin *policy)
 {
-    return set_pools(server, true, error != NULL ? error : &(struct error){0});
+    return ((const struct loom_eviction_ops *)policy->ops)->evict == NULL;
 }
 
-/* If one command changes the limits of the node and of its databases, the store must receive them
- * together. The shared pool would otherwise evict for a remainder that was never configured. The
- * setter of the databases' keys reports any error. */
-static void pools_limits_changed(struct server *server) { pools_apply(server, NULL); }
+/* This setter runs before those of storage.max_memory and eviction.policy, and applies their values
+ * too. A database that loses nothing under the old and the new settings must not be exposed to a
+ * mixture of them. The node's policy therefore becomes none before the sections change, and stops
+ * being none after them. */
+int pools_apply(struct server *server, struct error *error)
+{
+    struct config *config = server->config;
+    struct store_policy node = {0};
+    struct error ignored;
+
+    if (error == NULL) error = &ignored;
+    int rc = config_find_policy(config, &node.plugin, &node.only_expiring, error);
+
+    if (rc == 0 && never_evicts(node.plugin)) rc = plugins_apply_policy(server, error);
+    if (rc == 0) rc = set_pools(server, true, error);
+    if (rc == 0 && never_evicts(config->eviction_plugin)) rc = plugins_apply_policy(server, error);
+    return rc;
+}
 
 static int pools_check_config(const struct config *config, struct error *error)
 {
@@ -131,6 +146,5 @@ const struct module pools_module = {
     .statistics =
         (const struct statistics_source[]){{STATISTICS_LOOMCACHE, .report = pools_statistics}, {0}},
     .start = {[MODULE_PREPARE] = pools_prepare, [MODULE_OPEN] = pools_open},
-    .limits_changed = pools_limits_changed,
     .check_config = pools_check_config,
 };

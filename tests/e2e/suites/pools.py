@@ -4,8 +4,9 @@ In most tests, database 1 is a queue that must lose nothing, and database 2 is a
 """
 import json
 import signal
+import threading
 
-from kit.cluster import Cluster
+from kit.cluster import Cluster, lead
 from kit.durable import Durable, ask_all
 from kit.runner import lasting
 from kit.until import until
@@ -178,7 +179,7 @@ def test_with_a_wal(scene):
         assert pool(queue, QUEUE)["keys"] == len(jobs) and 0 < pool(queue, CACHE)["keys"] <= n_cached
         flood(life.node, "restarted")
         assert n_present(queue, jobs) == len(jobs) and len(write(queue, "refused", 100)) < 50
-        assert queue.ask("SAVE") == "OK"
+        until(lambda: queue.ask("SAVE") == "OK", "a snapshot")  # An automatic one may be in progress.
         jobs += [key for key in (f"refused{i}" for i in range(100)) if key not in jobs and queue.ask("EXISTS", key)]
 
     # A limit that is lower than the data refuses writes, and loses nothing.
@@ -191,7 +192,7 @@ def test_with_a_wal(scene):
 def test_with_a_storage_backend(scene):
     """Only the databases without a section use the backend. The others count fully after a warm start too."""
     life = Durable(scene, **{**on_disk(scene.directory / "values", BACKENDS[0]), **SECTIONS},
-                   server__persistence_enabled="false")
+                   server__persistence_enabled="false", storage__save_within="60s")
     assert life.start().wire().ask("SWAPDB", 0, QUEUE) == "OK"
     jobs = check_queue_beside_cache(life.node)
     life.stop()
@@ -264,6 +265,63 @@ def test_changes_at_run_time(scene):
 
     assert other.ask("CONFIG", "SET", "database.0.max_memory", MIB) == "OK" and info(other)["maxmemory"] == str(MIB)
     assert f":{5 * MIB}," in ctl(node, "status", "--json")[0]
+
+
+def test_a_queue_survives_changes_of_the_node_and_its_section_together(scene):
+    """The queue is over its limit and a client keeps writing, so any moment with an evicting policy would lose keys."""
+    without = "[storage]\nmax_memory = 1MiB\n[eviction]\npolicy = none\n"
+    within = "[storage]\nmax_memory = 1MiB\n[eviction]\npolicy = lru\n[database.1]\nmax_memory = 512KiB\npolicy = {}\n"
+    path = scene.file("node.ini", without)
+    node = scene.node(path)
+    queue, other, writer = (select(node, db) for db in (QUEUE, 0, QUEUE))
+    jobs = write(queue, "job", 1200)
+    stopping = threading.Event()
+
+    def keep_writing():
+        while not stopping.is_set():
+            ask_all(writer, [("SET", f"more{i}", VALUE * 3) for i in range(50)])
+
+    def reload(text, words):
+        n = node.log().count(words)
+        path.write_text(text)
+        node.process.send_signal(signal.SIGHUP)
+        until(lambda: node.log().count(words) > n, words)
+
+    thread = threading.Thread(target=keep_writing)
+    thread.start()
+    try:
+        reload(within.format("noen"), "[database.1] policy = noen cannot be applied")
+        assert info(queue)["maxmemory_policy"] == "noeviction"
+        reload(within.format("none"), "[database.1] policy = none was applied")
+        reload(without, "[eviction] policy = none was applied")
+        for words, is_valid in ((("eviction.policy", "lru", "database.1.max_memory", 1000, "database.1.policy", "noen"), False),
+                                (("eviction.policy", "lru", "database.1.max_memory", 1000, "database.1.policy", "none"), True),
+                                (("database.1.max_memory", 0, "database.1.policy", "", "eviction.policy", "noen"), False),
+                                (("database.1.max_memory", 0, "database.1.policy", "", "eviction.policy", "none"), True)):
+            assert (other.ask("CONFIG", "SET", *words) == "OK") == is_valid
+            assert n_present(queue, jobs) == len(jobs), words
+    finally:
+        stopping.set()
+        thread.join()
+    assert info(queue)["evicted_keys"] == "0"
+
+
+@lasting(240)
+def test_a_leader_without_the_section_keeps_the_queue(scene):
+    cluster = Cluster(scene, 3, cluster__groups=1, storage__max_memory=2 * MIB, eviction__policy="lru", **PATIENT)
+    leader = cluster.start(0)
+    others = [cluster.start(i, database_DOT_1__max_memory=MIB, database_DOT_1__policy="none") for i in (1, 2)]
+    cluster.ready().calm(90)
+    leader.wait_log("eviction suspended: database 1")
+    lead(cluster, 0)
+    queue, other = select(leader, QUEUE), select(leader, 0)
+    jobs = write(queue, "job", 500)
+    assert len(jobs) == 500 and len(write(other, "cached", 3000)) == 3000
+    assert n_present(queue, jobs) == 500 and n_present(other, [f"cached{i}" for i in range(3000)]) < 3000
+
+    for node in others:
+        assert node.wire().ask("CONFIG", "SET", "database.1.max_memory", 0, "database.1.policy", "") == "OK"
+    leader.wait_log("eviction is no longer suspended: database 1")
 
 
 @lasting(240)

@@ -17,6 +17,9 @@
 #define FLAG_HAS_TIER 1u
 #define LEVELS_BYTES 24u
 #define POOL_VERSION 1u
+/* A node's policy none protects a database for this long after its last report, which covers a
+ * restart of that node. */
+#define KEPT_MS 60000u
 #define REPORT_BYTES_MAX (28u + POOL_POLICY_BYTES + REPLICA_GROUPS_MAX * LEVELS_BYTES)
 /* A report is sent early when the usage has changed by 1/8 of its distance from the limit, and by
  * at least 1/1024 of the limit. */
@@ -60,6 +63,12 @@ struct level_reports {
     pthread_mutex_t lock;
     uint32_t n_differing;
     char difference[CLUSTER_DIFFERENCE_BYTES];
+    /* For each peer, the mask of the pools that have the policy none, as of time_ms. */
+    struct {
+        uint32_t pools;
+        uint64_t time_ms;
+    } lossless[CLUSTER_NODES_MAX];
+    uint32_t kept_dbs; /* The databases that this node keeps only because of a peer's policy. */
 };
 
 static const struct levels no_levels = {LEVEL_NONE, LEVEL_NONE, LEVEL_NONE};
@@ -261,6 +270,40 @@ static int64_t unpack_level(struct unpack *u)
     return level < LEVEL_NONE ? (int64_t)level : LEVEL_NONE;
 }
 
+/* keep_lossless() stops this node from evicting a database that has the policy none on a peer. */
+static void keep_lossless(struct cluster *c, uint64_t now_ms)
+{
+    struct level_reports *all = c->level_reports;
+    struct store *store = c->replica->store;
+    uint32_t pools = 0, dbs = 0;
+
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        if (now_ms <= all->lossless[i].time_ms + KEPT_MS) pools |= all->lossless[i].pools;
+    POOLS_EACH (db, pools >> 1)
+        if (METRIC_READ(part_in(store_pool(store, (uint8_t)db), 0)->evicts) != EVICTS_NOTHING)
+            dbs |= 1u << db;
+    if (dbs == all->kept_dbs) return;
+    store_keep_dbs(store, dbs);
+    POOLS_EACH (db, dbs & ~all->kept_dbs)
+        LOG_WARN("cluster", "eviction suspended: database %u has the policy none on another node",
+                 db);
+    POOLS_EACH (db, all->kept_dbs & ~dbs)
+        LOG_INFO("cluster",
+                 "eviction is no longer suspended: database %u follows this node's settings", db);
+    all->kept_dbs = dbs;
+}
+
+static void note_lossless(struct cluster *c, const struct peer *peer, uint32_t pool,
+                          const struct level_report *head)
+{
+    uint32_t *pools = &c->level_reports->lossless[peer->index].pools;
+
+    *pools &= head->pools & ~(1u << pool);
+    if (pool != POOL_SHARED && strcmp(head->policy, "none") == 0) *pools |= 1u << pool;
+    c->level_reports->lossless[peer->index].time_ms = head->time_ms;
+    keep_lossless(c, head->time_ms);
+}
+
 /* receive_levels() reads the part that both kinds of report have. head has the other fields. */
 static void receive_levels(struct cluster *c, struct pool_reports *s, const struct peer *peer,
                            struct level_report *head, struct unpack *u)
@@ -289,6 +332,7 @@ void level_report_receive(struct cluster *c, const struct peer *peer, struct unp
 {
     struct level_report head = {.time_ms = now_ms, .pools = 1u << POOL_SHARED};
 
+    note_lossless(c, peer, POOL_SHARED, &head);
     receive_levels(c, c->level_reports->of[POOL_SHARED], peer, &head, u);
 }
 
@@ -307,6 +351,8 @@ void level_report_receive_pool(struct cluster *c, const struct peer *peer, struc
 
         head.policy[i] = byte > ' ' && byte <= '~' ? (char)byte : '?';
     }
+    if (u->bad) return;
+    note_lossless(c, peer, pool, &head);
     if (c->level_reports->of[pool] != NULL)
         receive_levels(c, c->level_reports->of[pool], peer, &head, u);
 }
@@ -514,6 +560,7 @@ uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms)
     if (heartbeat_ms > INTERVAL_MAX_MS) heartbeat_ms = INTERVAL_MAX_MS;
     uint64_t next_ms = now_ms + heartbeat_ms;
 
+    keep_lossless(c, now_ms);
     if (!cluster_belongs(c)) return next_ms;
     POOLS_EACH (i, store_pools(c->replica->store)) {
         struct pool_reports *s = reports_of(c, i);

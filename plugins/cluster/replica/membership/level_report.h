@@ -19,6 +19,7 @@
  *
  * The levels of the shared pool count only between nodes that have the same pools. A node that
  * lacks a pool would otherwise evict that database's keys to fit into the other node's remainder.
+ * A node never evicts from a database that has the policy none on a peer (store_keep_dbs()).
  *
  * Thread: The cluster thread, unless marked otherwise. */
 #ifndef PLUGINS_CLUSTER_REPLICA_MEMBERSHIP_LEVEL_REPORT_H

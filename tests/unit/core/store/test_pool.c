@@ -374,3 +374,48 @@ Test(pool, a_small_pool_finds_its_victims_among_many_other_keys)
     cr_assert_eq(store_db_items(m->store, 0, NULL), 200000);
     store_close(m->store);
 }
+
+static int put_small(struct model *m, uint8_t db, uint32_t i)
+{
+    struct store_key key;
+    char name[16];
+
+    make_key(m, db, i, name, &key);
+    partition_lock(key.partition, m->now_ms);
+    int rc = partition_put(&key, &(struct store_put){.value = {value, 1}}, NULL);
+
+    partition_unlock(key.partition);
+    store_rebalance(m->store, m->now_ms);
+    return rc;
+}
+
+Test(pool, kept_databases_displace_the_others_and_then_refuse_writes)
+{
+    struct model *m = &(struct model){.now_ms = 1000};
+    uint32_t n = 100;
+
+    m->store = store_kit_open("lru", &(struct store_settings){.n_partitions = PARTITIONS, .max_items = 1000}, NULL);
+    store_keep_dbs(m->store, 1u << 1);
+    for (uint32_t i = 0; i < 3000; i++) cr_assert_eq(put_small(m, i < n, i), 0);
+    cr_assert_eq(store_db_items(m->store, 1, NULL), n);
+    while (n < 2000 && put_small(m, 1, n) == 0) n++;
+    cr_assert(n <= 1000 && store_db_items(m->store, 1, NULL) == n && store_db_items(m->store, 0, NULL) == 0);
+    store_keep_dbs(m->store, 0);
+    cr_assert(put_small(m, 0, 0) == 0 && store_kit_verify(m->store));
+    store_close(m->store);
+}
+
+/* A swap step lasts half a millisecond, which is far too short to move all these keys. */
+Test(pool, none_takes_effect_during_an_earlier_swap)
+{
+    struct model *m = &(struct model){.now_ms = 1000};
+    const struct store_policy sieve = store_kit_policy("sieve"), none = store_kit_policy("none");
+    const uint32_t n = 200000;
+
+    m->store = store_kit_open("lru", &(struct store_settings){.n_partitions = 1, .max_items = n}, NULL);
+    for (uint32_t i = 0; i < n; i++)
+        if (put_small(m, 0, i) != 0) cr_assert_fail("key %u was refused", i);
+    cr_assert(store_swap_policy(m->store, &sieve, NULL) == 0 && store_swap_policy(m->store, &none, NULL) == 0);
+    cr_assert_eq(put_small(m, 0, n), LOOM_E_NOSPACE);
+    store_close(m->store);
+}
