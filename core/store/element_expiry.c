@@ -135,12 +135,11 @@ bool element_timer_first_due(const struct partition *p, struct loom_key *ret)
     return true;
 }
 
-int64_t element_timers_charge(const struct partition *p)
+void element_timers_account(struct partition *p, int sign)
 {
-    int64_t bytes = 0;
-
-    for (size_t i = 0; i < p->timers.by_key.n; i++) bytes += timer_charge(p->timers.heap[i]);
-    return bytes;
+    for (size_t i = 0; i < p->timers.by_key.n; i++)
+        quota_account_fixed(p->part_of[p->timers.heap[i]->db],
+                            sign * timer_charge(p->timers.heap[i]));
 }
 
 void element_expiry_compact(struct partition *p, const loom_entry *e, uint64_t hash,

@@ -232,6 +232,12 @@ void quota_account(struct pool_part *part, int64_t bytes, int64_t items)
     else use_own(part, bytes, items);
 }
 
+void quota_account_fixed(struct pool_part *part, int64_t bytes)
+{
+    part->fixed_bytes += bytes;
+    quota_account(part, bytes, 0);
+}
+
 void quota_account_common(struct partition *p, int64_t bytes)
 {
     METRIC_ADD(p->stats.used_bytes, (uint64_t)bytes);

@@ -348,7 +348,7 @@ void object_set_timer(struct partition *p, const loom_entry *e, uint64_t hash, u
 {
     int64_t grown = element_timer_set(p, e, hash, due_ms);
 
-    if (grown != 0) quota_account_common(p, grown);
+    if (grown != 0) quota_account_fixed(part_of_entry(p, e), grown);
 }
 
 void object_schedule(struct partition *p, loom_entry *e, uint64_t hash)

@@ -85,10 +85,7 @@ static uint64_t host_charged(const struct loom_host *host, const loom_entry *e)
 /* A policy's own arrays count against the memory limit, like entries. */
 static void host_charge(void *arg, int64_t bytes)
 {
-    struct pool_part *part = ((struct policy *)arg)->part;
-
-    part->fixed_bytes += bytes;
-    quota_account(part, bytes, 0);
+    quota_account_fixed(((struct policy *)arg)->part, bytes);
 }
 
 /* ---- instances ------------------------------------------------------------------------------- */

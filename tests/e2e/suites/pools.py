@@ -226,6 +226,17 @@ def test_limits_that_leave_nothing_for_the_other_databases(scene):
     assert pool(cache, CACHE)["keys"] > 10000 and int(info(cache)["used_memory_dataset"]) <= 2 * MIB
 
 
+def test_timers_of_hash_fields_count_for_their_own_database(scene):
+    node = scene.node(**SECTIONS)
+    queue = select(node, QUEUE)
+    ask_all(queue, [("HSETEX", f"{i:0500}", "EX", 1000, "FIELDS", 1, "field", 1) for i in range(500)])
+    used = pool(queue, QUEUE)["used_bytes"]
+    assert used > 500_000 and pool(queue, "shared")["used_bytes"] < 200_000
+    assert queue.ask("SWAPDB", QUEUE, 0) == "OK" and is_empty(queue, QUEUE)
+    assert queue.ask("SWAPDB", QUEUE, 0) == "OK" and pool(queue, QUEUE)["used_bytes"] == used
+    assert queue.ask("FLUSHALL") == "OK" and is_empty(queue, QUEUE)
+
+
 def test_changes_at_run_time(scene):
     path = scene.file("node.ini", "[storage]\nmax_memory = 8MiB\n")
     node = scene.node(path)
