@@ -135,11 +135,10 @@ bool element_timer_first_due(const struct partition *p, struct loom_key *ret)
     return true;
 }
 
-void element_timers_account(struct partition *p, int sign)
+void element_timers_charge(const struct partition *p, int64_t bytes[STORE_DBS])
 {
     for (size_t i = 0; i < p->timers.by_key.n; i++)
-        quota_account_fixed(p->part_of[p->timers.heap[i]->db],
-                            sign * timer_charge(p->timers.heap[i]));
+        bytes[p->timers.heap[i]->db] += timer_charge(p->timers.heap[i]);
 }
 
 void element_expiry_compact(struct partition *p, const loom_entry *e, uint64_t hash,

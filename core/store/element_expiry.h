@@ -37,9 +37,9 @@ int64_t element_timer_set(struct partition *p, const loom_entry *e, uint64_t has
 /* element_timer_first_due() returns false if no timer is due. Otherwise *ret is the key of the
  * earliest timer, and borrows the name from that timer. */
 bool element_timer_first_due(const struct partition *p, struct loom_key *ret);
-/* element_timers_account() charges all timers to their pools, or releases them if sign is -1, in
- * O(n). element_expiry_clear() frees all timers, which the caller has released. */
-void element_timers_account(struct partition *p, int sign);
+/* element_timers_charge() adds up the charges of the timers by physical database, in O(n).
+ * element_expiry_clear() frees all timers, and the caller releases that charge. */
+void element_timers_charge(const struct partition *p, int64_t bytes[STORE_DBS]);
 void element_expiry_clear(struct partition *p);
 /* element_expiry_compact() relocates the timer of e, if it has one (compact.h). */
 void element_expiry_compact(struct partition *p, const loom_entry *e, uint64_t hash,

@@ -6,6 +6,7 @@
 
 #include "core/base/clock.h"
 #include "core/store/effects.h"
+#include "core/store/element_expiry.h"
 #include "core/store/tier_private.h"
 
 /* Maximum victims per lock acquisition. After that, another partition may be the largest. */
@@ -236,6 +237,15 @@ void quota_account_fixed(struct pool_part *part, int64_t bytes)
 {
     part->fixed_bytes += bytes;
     quota_account(part, bytes, 0);
+}
+
+void quota_account_timers(struct partition *p, int sign)
+{
+    int64_t bytes[STORE_DBS] = {0};
+
+    element_timers_charge(p, bytes);
+    for (uint32_t db = 0; db < STORE_DBS; db++)
+        quota_account_fixed(p->part_of[db], sign * bytes[db]);
 }
 
 void quota_account_common(struct partition *p, int64_t bytes)

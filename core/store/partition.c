@@ -531,7 +531,7 @@ void partition_free_entries(struct partition *p)
     do cursor = key_index_scan(&p->keys, cursor, free_each, p);
     while (cursor != 0);
     key_index_clear(&p->keys);
-    element_timers_account(p, -1);
+    quota_account_timers(p, -1);
     element_expiry_clear(p);
 }
 

@@ -45,9 +45,9 @@ void store_keep_dbs(struct store *store, uint32_t dbs) { METRIC_SET(store->kept_
 
 bool entry_is_kept(const struct store *store, const loom_entry *e)
 {
-    uint32_t dbs = METRIC_READ(store->kept_dbs);
-
-    return dbs != 0 && (dbs >> store_db_logical(store, loom_entry_db(e)) & 1);
+    POOLS_EACH (logical, METRIC_READ(store->kept_dbs))
+        if (METRIC_READ(store->db_map[logical]) == loom_entry_db(e)) return true;
+    return false;
 }
 
 int64_t pool_part_kept(const struct pool_part *part, bool only_expiring)
@@ -56,7 +56,7 @@ int64_t pool_part_kept(const struct pool_part *part, bool only_expiring)
     uint64_t n = 0;
 
     POOLS_EACH (logical, METRIC_READ(p->store->kept_dbs)) {
-        uint8_t db = store_db(p->store, (uint8_t)logical);
+        uint8_t db = METRIC_READ(p->store->db_map[logical]);
 
         if (store_pool(p->store, (uint8_t)logical) == part->pool)
             n += only_expiring ? METRIC_READ(p->db_expiring[db]) : METRIC_READ(p->db_items[db]);

@@ -9,7 +9,6 @@
 #include "core/base/mem.h"
 #include "core/store/checkpoint.h"
 #include "core/store/effects_private.h"
-#include "core/store/element_expiry.h"
 #include "core/store/object.h"
 #include "core/store/tier_private.h"
 #include "core/store/versions.h"
@@ -313,9 +312,9 @@ bool pools_assign(struct store *store)
             if (wanted[db] != p->part_of[db] && p->db_items[db] > 0) move.dbs |= 1u << db;
         }
         move_all(&move, detach_each);
-        if (move.dbs != 0) element_timers_account(p, -1);
+        if (move.dbs != 0) quota_account_timers(p, -1);
         memcpy(p->part_of, wanted, sizeof wanted);
-        if (move.dbs != 0) element_timers_account(p, 1);
+        if (move.dbs != 0) quota_account_timers(p, 1);
         move_all(&move, attach_each);
         has_moved |= move.dbs != 0;
     }

@@ -232,7 +232,7 @@ struct partition {
     struct pool_part shared;
     struct pool_part *part_of[STORE_DBS]; /* The part of each physical database. */
     int64_t entry_bytes; /* The part of stats.used_bytes that is charged to entries. */
-    /* The size of the index and the timers, minus the amount that own pools pay for them. */
+    /* The size of the index, minus the amount that own pools pay for it. */
     int64_t common_bytes;
     int64_t churn_bytes; /* Bytes added or removed since the last compact_note_churn(). */
     /* The entry being overwritten. It is set to NULL if that entry is evicted. */

@@ -129,8 +129,10 @@ bool quota_can_fit(const struct pool_part *part, int64_t bytes, enum quota_mode 
  * quota_account_common() does the same for memory that serves all pools, such as the index. */
 void quota_account(struct pool_part *part, int64_t bytes, int64_t items);
 void quota_account_common(struct partition *p, int64_t bytes);
-/* quota_account_fixed() is quota_account() for memory that is not part of an entry. */
+/* quota_account_fixed() is quota_account() for memory that is not part of an entry.
+ * quota_account_timers() charges the element timers to their pools. A sign of -1 undoes it. */
 void quota_account_fixed(struct pool_part *part, int64_t bytes);
+void quota_account_timers(struct partition *p, int sign);
 /* quota_release() returns a part's unused quota to the pool if it is more than a small reserve.
  * quota_release_all() always returns it. */
 void quota_release(struct pool_part *part);

@@ -305,11 +305,10 @@ def test_a_queue_survives_changes_of_the_node_and_its_section_together(scene):
         assert info(queue)["maxmemory_policy"] == "noeviction"
         reload(within.format("none"), "[database.1] policy = none was applied")
         reload(without, "[eviction] policy = none was applied")
-        for words, is_valid in ((("eviction.policy", "lru", "database.1.max_memory", 1000, "database.1.policy", "noen"), False),
-                                (("eviction.policy", "lru", "database.1.max_memory", 1000, "database.1.policy", "none"), True),
-                                (("database.1.max_memory", 0, "database.1.policy", "", "eviction.policy", "noen"), False),
-                                (("database.1.max_memory", 0, "database.1.policy", "", "eviction.policy", "none"), True)):
-            assert (other.ask("CONFIG", "SET", *words) == "OK") == is_valid
+        adding = ("eviction.policy", "lru", "database.1.max_memory", 1000, "database.1.policy")
+        removing = ("database.1.max_memory", 0, "database.1.policy", "", "eviction.policy")
+        for words in ((*adding, "noen"), (*adding, "none"), (*removing, "noen"), (*removing, "none")):
+            assert (other.ask("CONFIG", "SET", *words) == "OK") == (words[-1] == "none")
             assert n_present(queue, jobs) == len(jobs), words
     finally:
         stopping.set()
