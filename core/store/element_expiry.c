@@ -135,12 +135,10 @@ bool element_timer_first_due(const struct partition *p, struct loom_key *ret)
     return true;
 }
 
-int64_t element_timers_charge(const struct partition *p)
+void element_timers_charge(const struct partition *p, int64_t bytes[STORE_DBS])
 {
-    int64_t bytes = 0;
-
-    for (size_t i = 0; i < p->timers.by_key.n; i++) bytes += timer_charge(p->timers.heap[i]);
-    return bytes;
+    for (size_t i = 0; i < p->timers.by_key.n; i++)
+        bytes[p->timers.heap[i]->db] += timer_charge(p->timers.heap[i]);
 }
 
 void element_expiry_compact(struct partition *p, const loom_entry *e, uint64_t hash,

@@ -6,6 +6,7 @@
 
 #include "core/base/clock.h"
 #include "core/store/effects.h"
+#include "core/store/element_expiry.h"
 #include "core/store/tier_private.h"
 
 /* Maximum victims per lock acquisition. After that, another partition may be the largest. */
@@ -232,6 +233,21 @@ void quota_account(struct pool_part *part, int64_t bytes, int64_t items)
     else use_own(part, bytes, items);
 }
 
+void quota_account_fixed(struct pool_part *part, int64_t bytes)
+{
+    part->fixed_bytes += bytes;
+    quota_account(part, bytes, 0);
+}
+
+void quota_account_timers(struct partition *p, int sign)
+{
+    int64_t bytes[STORE_DBS] = {0};
+
+    element_timers_charge(p, bytes);
+    for (uint32_t db = 0; db < STORE_DBS; db++)
+        quota_account_fixed(p->part_of[db], sign * bytes[db]);
+}
+
 void quota_account_common(struct partition *p, int64_t bytes)
 {
     METRIC_ADD(p->stats.used_bytes, (uint64_t)bytes);
@@ -359,7 +375,8 @@ static void evict_refused(struct pool *pool, uint64_t now_ms)
         partition_lock(p, now_ms);
         loom_entry *e = p->refused;
 
-        if (e != NULL && part_of_entry(p, e)->pool == pool) partition_evict(p, e, entry_hash(p, e));
+        if (e != NULL && part_of_entry(p, e)->pool == pool && !entry_is_kept(pool->store, e))
+            partition_evict(p, e, entry_hash(p, e));
         quota_release_all(p->parts[pool->index]);
         partition_unlock(p);
     }
@@ -430,13 +447,20 @@ bool pool_has_space(const struct pool *pool, int64_t bytes) { return !is_over_li
 
 bool pool_evicts(const struct pool *pool)
 {
-    const struct pool_part *first = pool_part_at(pool, 0);
+    uint8_t evicts = METRIC_READ(pool_part_at(pool, 0)->evicts);
+    bool only_expiring = evicts == EVICTS_EXPIRING, is_empty = true;
 
-    if (METRIC_READ(first->evicts) != EVICTS_EXPIRING)
-        return METRIC_READ(first->evicts) == EVICTS_ALL;
-    for (uint32_t i = 0; i < pool->store->n_partitions; i++)
-        if (METRIC_READ(pool_part_at(pool, i)->n_expiring) > 0) return true;
-    return false;
+    if (evicts == EVICTS_NOTHING || (!only_expiring && METRIC_READ(pool->store->kept_dbs) == 0))
+        return evicts == EVICTS_ALL;
+    for (uint32_t i = 0; i < pool->store->n_partitions; i++) {
+        const struct pool_part *part = pool_part_at(pool, i);
+        int64_t n =
+            only_expiring ? (int64_t)METRIC_READ(part->n_expiring) : METRIC_READ(part->items.used);
+
+        if (n > pool_part_kept(part, only_expiring)) return true;
+        is_empty &= n == 0;
+    }
+    return is_empty && !only_expiring;
 }
 
 bool pool_is_full(const struct pool *pool)

@@ -64,6 +64,7 @@ struct store {
      * only while all partitions are locked. */
     uint32_t own_pools;
     struct pool *pool_of[STORE_DBS];
+    uint32_t kept_dbs;    /* Relaxed atomic, set by store_keep_dbs(). */
     struct store_log log; /* A logged store uses this log until others are attached. */
     struct store_checkpoint checkpoint;
     struct observers observers;
@@ -98,6 +99,10 @@ static inline struct pool_part *pool_part_at(const struct pool *pool, uint32_t p
  * necessary after such a move. The caller of both holds all locks. */
 bool pools_assign(struct store *store);
 void pools_reset(struct store *store);
+/* entry_is_kept() returns true if store_keep_dbs() protects e. pool_part_kept() counts such keys,
+ * or only those with a TTL. */
+bool entry_is_kept(const struct store *store, const loom_entry *e);
+int64_t pool_part_kept(const struct pool_part *part, bool only_expiring);
 /* pools_free_bytes() returns the memory that no partition has taken from any pool. */
 int64_t pools_free_bytes(const struct store *store);
 
@@ -124,6 +129,10 @@ bool quota_can_fit(const struct pool_part *part, int64_t bytes, enum quota_mode 
  * quota_account_common() does the same for memory that serves all pools, such as the index. */
 void quota_account(struct pool_part *part, int64_t bytes, int64_t items);
 void quota_account_common(struct partition *p, int64_t bytes);
+/* quota_account_fixed() is quota_account() for memory that is not part of an entry.
+ * quota_account_timers() charges the element timers to their pools. A sign of -1 undoes it. */
+void quota_account_fixed(struct pool_part *part, int64_t bytes);
+void quota_account_timers(struct partition *p, int sign);
 /* quota_release() returns a part's unused quota to the pool if it is more than a small reserve.
  * quota_release_all() always returns it. */
 void quota_release(struct pool_part *part);
