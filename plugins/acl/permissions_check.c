@@ -214,13 +214,29 @@ static bool ends_with_star(struct slice pattern)
     return is_star;
 }
 
+/* A rule such as +get|NAME allows one key, so it does not count for a prefix. */
+static bool selector_allows_a_reader(struct selector *s, struct slice name, bool is_prefix)
+{
+    static const char *const readers[] = {"get",      "mget",   "getrange", "hget",
+                                          "hgetall",  "hscan",  "lrange",   "sscan",
+                                          "smembers", "zrange", "xrange",   "dump"};
+
+    for (size_t i = 0; i < sizeof readers / sizeof *readers; i++) {
+        const struct slice argv[] = {slice_of_text(readers[i]), name};
+        const struct access_query query = {command_find(argv[0]), is_prefix ? 1 : 2, argv, 0};
+
+        if (query.def != NULL && selector_allows_command(s, &query)) return true;
+    }
+    return false;
+}
+
 bool permissions_allow_reading(const struct permissions *permissions, uint8_t db, struct slice name,
                                bool is_prefix)
 {
     for (uint32_t i = 0; i < permissions->n_selectors; i++) {
-        const struct selector *s = &permissions->selectors[i];
+        struct selector *s = &permissions->selectors[i];
 
-        if (!(s->dbs >> db & 1)) continue;
+        if (!(s->dbs >> db & 1) || !selector_allows_a_reader(s, name, is_prefix)) continue;
         if (s->all_keys || selector_reads_all(s)) return true;
         for (uint32_t k = 0; k < s->keys.n; k++) {
             const struct permissions_rule *rule = &s->keys.all[k];

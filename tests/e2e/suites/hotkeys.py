@@ -215,6 +215,11 @@ def test_names_are_subject_to_the_acl(scene):
         assert [(row["prefix"], row["db"]) for row in report["prefixes"]] == [("pub:", 0)]
         assert report["other_prefixes"]["keys"] == 7
         assert sorted(collected(wire)["by-net-bytes"][::2]) == [b"own:7:a", b"pub:1", b"pub:" + b"x" * 1020]
+        assert admin.ask("ACL", "SETUSER", "u", "-@all", "+loom.top", "+hotkeys", "+exists", "allkeys",
+                         "(+lrange ~plain)") == "OK"
+        report = top(wire)
+        assert names(report, "hot_keys") == names(report, "big_keys") == ["plain"] and report["prefixes"] == []
+        assert collected(wire)["by-net-bytes"][::2] == [b"plain"]
 
 
 def on_terminal(node, *args):
