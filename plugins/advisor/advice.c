@@ -176,6 +176,7 @@ static void recommend_memory(struct advice *advice, uint32_t point)
     bool by_items = total->is_bound_by_items;
     uint64_t limit = advice_limit(by_items ? total->max_items : total->max_bytes, point);
 
+    if (!by_items) limit += total->reserved_bytes;
     advice->action = ADVICE_MEMORY;
     advice->point = point;
     MESSAGE(advice, "%s The cache would then miss %.1f %% of the reads instead of %.1f %%.",
@@ -208,7 +209,8 @@ static void recommend(struct advice *advice)
         recommend_memory(advice, CURVE_CURRENT + 1);
     else if (gains_from_memory(total, CURVE_CURRENT + 2))
         recommend_memory(advice, CURVE_CURRENT + 2);
-    else if (total->has_curve && total->fill >= HALVING_FILL &&
+    /* With a volatile- policy, a lower limit can make the node refuse writes. */
+    else if (total->has_curve && !total->only_expiring && total->fill >= HALVING_FILL &&
              halving_loss <= HALVING_LOSS_OF_READS &&
              halving_loss <= HALVING_LOSS_OF_MISSES * total->current_ratio)
         recommend_memory(advice, CURVE_CURRENT - 1);
@@ -226,4 +228,9 @@ void advice_make(const struct estimates *nodes, size_t n_nodes, struct advice *r
     combine_nodes(ret);
     if (ret->total.state == ADVISOR_READY) recommend(ret);
     else explain_absence(ret);
+    size_t used = strlen(ret->message);
+
+    if (ret->total.reserved_bytes != 0)
+        snprintf(ret->message + used, sizeof ret->message - used,
+                 " This report leaves out the databases that have their own limit.");
 }

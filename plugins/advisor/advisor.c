@@ -34,6 +34,8 @@
 #define BUDGET_USED 0.8
 #define QUEUEING_NS 50u /* The CPU time that an I/O thread spends on one event. */
 
+#define LISTING_MS 10000u /* The keys without a TTL are read from the store at this interval. */
+
 #define READY_PER_ENTRY 2.0 /* Estimates need this many sampled reads for each entry. */
 #define READY_MIN 2000.0
 /* Counts are halved after this time or this many sampled reads, unless too few would remain. */
@@ -64,8 +66,8 @@ struct advisor {
     const char *policy;            /* The name of the plugin in use. */
     int current;                   /* The candidate in use, or -1 if that policy is not one. */
     struct advisor_scope scope;    /* The scope for which the simulation was last sized. */
-    double rate, target, n_entries;
-    uint64_t stepped_ms, strained_ms;
+    double rate, target, n_entries, listed_rate;
+    uint64_t stepped_ms, strained_ms, listed_ms;
     double credit_ns;
     bool is_paused;
     struct tally tally;
@@ -122,6 +124,21 @@ static void follow_policy(struct advisor *a, const char *name)
         if (point != CURVE_CURRENT)
             start_miniature(a, miniature_of_point(a, point), curve_scales[point],
                             (uint32_t)current);
+}
+
+/* A volatile- policy cannot evict a key without a TTL, so that key takes up space even if it causes
+ * no event. A miniature would also keep it forever after missing its deletion during a pause. */
+static void copy_persistent_keys(struct advisor *a, uint64_t now_ms)
+{
+    struct feed_batch keys;
+
+    if (!a->only_expiring || a->is_paused || a->rate == 0 ||
+        (a->rate <= a->listed_rate && now_ms - a->listed_ms < LISTING_MS))
+        return;
+    a->listed_rate = a->rate;
+    a->listed_ms = now_ms;
+    if (feed_list_persistent(a->feed, &keys))
+        simulation_set_persistent(a->simulation, keys.events, keys.n_events);
 }
 
 struct advisor *advisor_new(struct store *store, const struct candidates *candidates,
@@ -317,6 +334,8 @@ static void inform_chooser(struct advisor *a)
 struct advisor_costs advisor_step(struct advisor *a, const struct advisor_input *input)
 {
     uint64_t began_ns = clock_thread_ns();
+
+    copy_persistent_keys(a, input->now_ms);
     const struct feed_batch batch = feed_take(a->feed);
 
     for (uint32_t i = 0; i < batch.n_events; i++) simulation_apply(a->simulation, &batch.events[i]);

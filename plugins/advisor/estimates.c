@@ -38,6 +38,7 @@ void estimates_pack(struct pack *p, const struct estimates *e)
                          e->is_bound_by_items << 3));
     pack_u64(p, e->max_bytes);
     pack_u64(p, e->max_items);
+    pack_u64(p, e->reserved_bytes);
     pack_u64(p, (uint64_t)e->n_reads);
     pack_u64(p, (uint64_t)e->n_sampled_reads);
     pack_u64(p, e->last_swap.time_ms);
@@ -77,6 +78,7 @@ bool estimates_unpack(struct slice message, struct estimates *e)
     e->is_bound_by_items = flags & 8;
     e->max_bytes = unpack_u64(&u);
     e->max_items = unpack_u64(&u);
+    e->reserved_bytes = unpack_u64(&u);
     e->n_reads = (double)unpack_u64(&u);
     e->n_sampled_reads = (double)unpack_u64(&u);
     e->last_swap.time_ms = unpack_u64(&u);

@@ -43,10 +43,11 @@ struct estimates {
     enum advisor_state state;
     bool is_auto, only_expiring;
     uint64_t max_bytes, max_items;
-    bool is_bound_by_items; /* True if the cache is nearer to max_items than to max_bytes. */
-    double fill;            /* The used part of the limit. */
-    double progress;        /* The part of the necessary reads that has been sampled, up to 1. */
-    double rate;            /* The share of the keys that is sampled. */
+    uint64_t reserved_bytes; /* The databases' own limits, which max_bytes does not include. */
+    bool is_bound_by_items;  /* True if the cache is nearer to max_items than to max_bytes. */
+    double fill;             /* The used part of the limit. */
+    double progress;         /* The part of the necessary reads that has been sampled, up to 1. */
+    double rate;             /* The share of the keys that is sampled. */
     double n_reads, n_sampled_reads;
     /* The remaining ratios are valid only in the state ADVISOR_READY. */
     double miss_ratio;    /* The measured ratio. */

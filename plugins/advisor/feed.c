@@ -8,6 +8,9 @@
 #include "core/store/pool.h"
 
 #define COUNT_ONE_IN 64u /* The rate of the random sample that counts reads. */
+/* A listing visits at most this many keys and buckets, and unlocks the partition in between. */
+#define LISTING_VISITS_MAX 65536u
+#define LISTING_LOCKED_VISITS 256u
 
 struct feed {
     struct store *store;
@@ -38,6 +41,8 @@ struct advisor_scope advisor_scope_of(const struct store *store)
     uint64_t n_led_items = 0;
     uint32_t n = store_n_partitions(store), n_led = 0;
 
+    POOLS_EACH (i, scope.excluded_dbs << 1)
+        scope.reserved_bytes += (uint64_t)METRIC_READ(store_pool_at(store, i)->max_bytes);
     for (uint32_t i = 0; i < n; i++) {
         struct pool_usage usage = pool_usage(pool, i, 1);
         bool leads = is_led(store_partition(store, i));
@@ -75,7 +80,7 @@ static uint8_t kind_of_sample(const struct sample *sample)
     }
 }
 
-static void queue_sample(struct feed *feed, const struct sample *sample)
+static struct advisor_event event_of_sample(const struct sample *sample)
 {
     struct advisor_event event = {
         .hash = sample->hash,
@@ -88,8 +93,15 @@ static void queue_sample(struct feed *feed, const struct sample *sample)
         .key_bytes =
             sample->key.bytes < ADVISOR_KEY_BYTES ? (uint8_t)sample->key.bytes : ADVISOR_KEY_BYTES};
 
-    if (event.kind == ADVISOR_EVENT_KINDS) return;
     if (event.key_bytes > 0) memcpy(event.key, sample->key.at, event.key_bytes);
+    return event;
+}
+
+static void queue_sample(struct feed *feed, const struct sample *sample)
+{
+    const struct advisor_event event = event_of_sample(sample);
+
+    if (event.kind == ADVISOR_EVENT_KINDS) return;
     pthread_mutex_lock(&feed->lock);
     if (feed->filling.n_events < FEED_EVENTS_MAX) feed->queue[feed->filling.n_events++] = event;
     else feed->filling.n_dropped++;
@@ -190,4 +202,59 @@ struct feed_batch feed_take(struct feed *feed)
     batch.events = taken;
     count_reads(feed, &batch);
     return batch;
+}
+
+struct persistent_listing {
+    struct feed *feed;
+    struct partition *partition;
+    uint32_t n_visits, n_events;
+};
+
+static void list_if_persistent(void *arg, loom_entry *e)
+{
+    struct persistent_listing *listing = arg;
+    const struct feed *feed = listing->feed;
+    const struct loom_key key = entry_key(listing->partition, e);
+    uint8_t db = store_db_logical(feed->store, key.db);
+
+    listing->n_visits++;
+    if (key.hash >= feed->hash_below || loom_entry_expires_ms(e) != 0 ||
+        (feed->excluded_dbs >> db & 1) || listing->n_events == FEED_EVENTS_MAX)
+        return;
+    feed->spare[listing->n_events++] =
+        event_of_sample(&(struct sample){.partition = listing->partition,
+                                         .key = slice_of(key.at, key.bytes),
+                                         .hash = key.hash,
+                                         .charged_bytes = entry_charge(e),
+                                         .kind = SAMPLE_WRITE,
+                                         .db = db});
+}
+
+/* The index is in the order of the hashes, so the selected keys are at the start of a scan. */
+static void list_partition(struct persistent_listing *listing)
+{
+    struct partition *p = listing->partition;
+    uint64_t cursor = 0;
+    bool has_more = true;
+
+    while (has_more && listing->n_visits < LISTING_VISITS_MAX) {
+        uint32_t until = listing->n_visits + LISTING_LOCKED_VISITS;
+
+        stall_lock(&p->lock); /* The partition keeps its time. */
+        do {
+            cursor = partition_scan(p, cursor, list_if_persistent, listing);
+            has_more = cursor != 0 && cursor << 32 < listing->feed->hash_below;
+        } while (has_more && ++listing->n_visits < until);
+        partition_unlock(p);
+    }
+}
+
+bool feed_list_persistent(struct feed *feed, struct feed_batch *ret)
+{
+    struct persistent_listing listing = {.feed = feed};
+
+    for (uint32_t i = 0; i < store_n_partitions(feed->store); i++)
+        if (is_led(listing.partition = store_partition(feed->store, i))) list_partition(&listing);
+    *ret = (struct feed_batch){.events = feed->spare, .n_events = listing.n_events};
+    return listing.n_visits < LISTING_VISITS_MAX;
 }

@@ -17,8 +17,9 @@
 struct advisor_scope {
     uint64_t max_bytes, max_items; /* The limits, or 0 for none. */
     uint64_t used_bytes, n_items;
-    uint32_t excluded_dbs; /* A bit for each logical database that is not in the scope. */
-    double led_share;      /* The part of the items that is in partitions that this node leads. */
+    uint64_t reserved_bytes; /* The sum of the limits of the excluded databases. */
+    uint32_t excluded_dbs;   /* A bit for each logical database that is not in the scope. */
+    double led_share;        /* The part of the items that is in partitions that this node leads. */
 };
 /* advisor_scope_of() returns the scope that covers the whole store. [any-thread] */
 struct advisor_scope advisor_scope_of(const struct store *store);
@@ -43,6 +44,10 @@ void feed_select(struct feed *feed, uint64_t hash_below, uint32_t excluded_dbs);
 /* feed_take() returns everything since its previous call. The first call counts the reads since
  * the store was opened. */
 struct feed_batch feed_take(struct feed *feed);
+
+/* feed_list_persistent() returns a write for each selected key that has no TTL, and invalidates the
+ * last batch. It returns false if that would take too long. */
+bool feed_list_persistent(struct feed *feed, struct feed_batch *ret);
 
 #define FEED_BYTES (2 * FEED_EVENTS_MAX * sizeof(struct advisor_event))
 

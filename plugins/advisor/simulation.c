@@ -213,6 +213,17 @@ void simulation_apply(struct simulation *s, const struct advisor_event *event)
     }
 }
 
+void simulation_set_persistent(struct simulation *s, const struct advisor_event *writes, uint32_t n)
+{
+    struct ghost_table *table = &s->shared.table;
+
+    for (uint32_t i = 1; i < table->keys_end; i++)
+        if (table->keys[i].n_refs > 0 && table->deadlines_ms[i] == 0)
+            remove_everywhere(s, &table->keys[i], LOOM_CLEARED);
+    for (uint32_t i = 0; i < n; i++) apply_to_key(s, &writes[i]);
+    s->cleared_db = 0;
+}
+
 uint64_t simulation_check_memory(struct simulation *s)
 {
     uint64_t bytes = sizeof *s + ghost_table_used_bytes(&s->shared.table);

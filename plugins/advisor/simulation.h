@@ -54,6 +54,10 @@ void simulation_resize(struct simulation *s, uint64_t hash_below, double rate, d
  * afterwards, the caller should clear it and select fewer keys. */
 void simulation_apply(struct simulation *s, const struct advisor_event *event);
 
+/* simulation_set_persistent() replaces all keys without a TTL by the keys of n writes. */
+void simulation_set_persistent(struct simulation *s, const struct advisor_event *writes,
+                               uint32_t n);
+
 /* simulation_check_memory() stops the largest policy if all together exceed their 3 MiB. It
  * returns the memory of the whole simulation. */
 uint64_t simulation_check_memory(struct simulation *s);

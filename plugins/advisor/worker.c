@@ -67,6 +67,7 @@ static void describe_node(const struct advisor_worker *w, struct estimates *e)
     e->only_expiring = METRIC_READ(config->only_expiring);
     e->max_bytes = scope.max_bytes;
     e->max_items = scope.max_items;
+    e->reserved_bytes = scope.reserved_bytes;
     e->fill = advisor_scope_fill(&scope);
     e->is_bound_by_items =
         scope.max_items != 0 && (double)scope.n_items / (double)scope.max_items >= e->fill;
@@ -120,8 +121,13 @@ static uint32_t prepare_simulation(struct advisor_worker *w)
     uint64_t digest = advisor_candidates_digest(config);
     uint32_t cpu_percent = advisor_config(config)->cpu_percent;
 
-    if (digest != w->candidates_digest || config->only_expiring != w->only_expiring)
+    if (w->advisor != NULL &&
+        (digest != w->candidates_digest || config->only_expiring != w->only_expiring)) {
+        config_unlock(config);
         end_simulation(w);
+        config_lock(config);
+        digest = advisor_candidates_digest(config);
+    }
     w->candidates_digest = digest;
     w->only_expiring = config->only_expiring;
     int rc = w->advisor == NULL ? advisor_load_candidates(config, &w->candidates, &error) : 0;
@@ -141,8 +147,7 @@ static uint32_t prepare_simulation(struct advisor_worker *w)
 static bool may_swap(const struct advisor_worker *w, const struct auto_swap *swap)
 {
     const struct config *config = w->server->config;
-    bool is_own_choice = swap->from_ratio > 0;
-    uint32_t interval_ms = is_own_choice ? advisor_config(config)->swap_interval_ms : 0;
+    uint32_t interval_ms = advisor_config(config)->swap_interval_ms;
 
     return config_policy_is_auto(config) && !METRIC_READ(w->server->stopping) &&
            strcmp(config->eviction_plugin->name, swap->from) == 0 &&
@@ -164,12 +169,23 @@ static void log_swap(const struct auto_swap *swap)
                  swap->to, swap->from);
 }
 
+/* wait_for_scripts() returns once each partition has been unlocked. A swap must not wait for a long
+ * script with the configuration locked, because the node could then not even handle a signal. */
+static void wait_for_scripts(struct store *store)
+{
+    for (uint32_t i = 0; i < store_n_partitions(store); i++) {
+        stall_lock(&store_partition(store, i)->lock);
+        partition_unlock(store_partition(store, i));
+    }
+}
+
 static void swap_if_allowed(struct advisor_worker *w, struct auto_swap *swap)
 {
     struct config *config = w->server->config;
     const struct plugin *plugin;
     struct error error;
 
+    wait_for_scripts(w->server->store);
     config_lock(config);
     if (!may_swap(w, swap)) {
         config_unlock(config);
@@ -198,8 +214,7 @@ static bool follows_leader(struct advisor_worker *w, enum advisor_state state,
 {
     if (state != ADVISOR_FOLLOWING || !is_auto(w)) return false;
     snprintf(ret->from, sizeof ret->from, "%s", policy_in_use(w->server)->name);
-    return board_leader_choice(&w->board, clock_boot_ms(), ret->to) &&
-           strcmp(ret->from, ret->to) != 0;
+    return board_leader_choice(&w->board, clock_boot_ms(), ret->from, ret->to);
 }
 
 static void simulate_events(struct advisor_worker *w, bool must_reset, struct estimates *ret)

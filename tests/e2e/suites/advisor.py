@@ -13,6 +13,7 @@ from kit import where
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
 from kit.until import until
+from kit.wire import command
 
 # The full CPU budget keeps a slow build from pausing the simulations.
 SMALL = {"storage__max_items": 500, "storage__partitions": 4, "eviction__policy": "lru", "advisor__cpu_percent": 100}
@@ -99,6 +100,33 @@ def test_advice_with_a_wal(scene):
     check_advice(Durable(scene, persistence__sync="never", **SMALL).start())
 
 
+def test_keys_without_a_ttl_take_up_space_under_a_volatile_policy(scene):
+    wire = scene.node(**{**SMALL, "eviction__policy": "volatile-lru"}, advisor__enabled="false").wire()
+    ask_all(wire, [("SET", f"kept:{i}", "v") for i in range(400)])
+    assert wire.ask("CONFIG", "SET", "advisor.enabled", "true") == "OK"
+
+    def needs_more_memory():
+        for key in KEYS[:300]:
+            if wire.ask("GET", key) is None:
+                wire.ask("SET", key, "v", "EX", 3600)
+        curve = [point["miss_ratio"] for point in report(wire)["curve"]]
+        return curve and curve[2] > .8 and curve[3] < .3
+    until(needs_more_memory, "estimates for the 100 keys that can be evicted", 60)
+
+
+def test_a_recommended_limit_includes_the_limits_of_databases(scene):
+    wire = scene.node(storage__max_memory="64MiB", database_DOT_1__max_memory="63MiB", eviction__policy="auto",
+                      advisor__cpu_percent=100).wire()
+
+    def recommended():
+        for key in KEYS:
+            if not wire.ask("STRLEN", key):
+                wire.ask("SET", key, "v" * 2500)
+        return (report(wire)["recommendation"] or {}).get("command")
+    assert until(recommended, "a recommendation", 60) in [f"CONFIG SET storage.max_memory {n << 20}" for n in (65, 67)]
+    assert "leaves out the databases" in report(wire)["message"]
+
+
 def test_each_reason_for_no_advice_frees_the_memory(scene):
     wire = scene.node(**SMALL, storage__max_memory=0).wire()
     for key, value, usual, state, words in [("advisor.enabled", "false", "true", "disabled", "advisor.enabled"),
@@ -144,6 +172,21 @@ def test_auto_swaps_logs_why_and_keeps_the_interval(scene):
     assert info(wire, "advisor_swaps") == "1" and info(wire, "eviction_policy") == "lru"
     assert wire.ask("CONFIG", "SET", "advisor.swap_interval", 0) == "OK"
     read_until(lambda: info(wire, "eviction_policy") != "lru", "the second swap", wire)
+
+
+def test_a_swap_that_waits_for_a_script_does_not_block_signals(scene):
+    node = scene.node(**SMALL)
+    wire = node.wire()
+    assert wire.ask("CONFIG", "SET", "eviction.policy", "auto") == "OK"
+    ask_all(wire, [("SET", i, "v") for i in range(400)])
+    until(lambda: info(wire, "advisor_memory") != "0", "the simulations")
+    wire.send(command("EVAL", "for i = 1, 1e15 do if not redis.call('GET', i % 600) then redis.call('SET', i % 600, 1) "
+                      "end if i == 1e5 then redis.log(redis.LOG_WARNING, 'enough evidence') end end", 0))
+    until(lambda: "enough evidence" in node.log(), "the script", 120)
+    node.process.send_signal(signal.SIGTERM)
+    node.wait_log("shutdown 2/")
+    node.kill()
+    scene.nodes.remove(node)
 
 
 def test_auto_needs_the_plugin(scene):

@@ -49,6 +49,11 @@ Test(advice, recommends_one_change_only_if_it_is_worth_it)
     node = ready(1e6, 0.3, 0.3);
     node.curve[1] = 0.3;
     cr_assert_str_eq(command_for(node), "CONFIG SET storage.max_memory 500");
+    node.reserved_bytes = 7000;
+    cr_assert_str_eq(command_for(node), "CONFIG SET storage.max_memory 7500");
+    node.only_expiring = true;
+    cr_assert_str_eq(command_for(node), "");
+    node.only_expiring = false;
     node.fill = 0.4;
     cr_assert_str_eq(command_for(node), "");
 }
@@ -85,6 +90,25 @@ Test(board, keeps_only_complete_and_recent_messages)
     mem_free(MEM_OTHER, all);
     mem_free(MEM_OTHER, board_copy(&board, false, 1 + BOARD_EXPIRY_MS, &n));
     cr_assert_eq(n, 1);
+    board_free(&board);
+}
+
+Test(board, lets_a_follower_keep_the_choice_of_any_leader)
+{
+    const struct estimates leaders[] = {
+        {.node = "a", .policy = "arc", .is_auto = true, .n_reads = 1000, .last_swap.time_ms = 1},
+        {.node = "b", .policy = "lirs", .is_auto = true, .n_reads = 1001, .last_swap.time_ms = 1}};
+    static struct board board;
+    char message[ESTIMATES_PACKED_BYTES], choice[ESTIMATES_NAME_BYTES];
+
+    for (size_t i = 0; i < 2; i++) {
+        struct pack p = pack_into(message, sizeof message);
+
+        estimates_pack(&p, &leaders[i]);
+        board_receive(&board, packed(&p), 1);
+    }
+    cr_assert(board_leader_choice(&board, 1, "lru", choice) && strcmp(choice, "lirs") == 0);
+    cr_assert_not(board_leader_choice(&board, 1, "arc", choice));
     board_free(&board);
 }
 
