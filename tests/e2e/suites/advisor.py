@@ -145,7 +145,7 @@ def test_another_policy_is_simulated_only_if_it_is_listed_and_passes_its_check(s
     assert "never evicts" in wire.ask("CONFIG", "SET", "advisor.policies", "none")
     assert wire.ask("CONFIG", "SET", "eviction.wrong.how", "nonsense") == "OK"
     assert "pre-flight check failed" in wire.ask("CONFIG", "SET", "advisor.policies", "wrong")
-    assert wire.ask("CONFIG", "SET", "eviction.wrong.how", "refuse") == "OK"
+    assert wire.ask("CONFIG", "SET", "eviction.wrong.how", "nothing") == "OK"
     read_until(lambda: report(wire)["state"] == "ready", "the estimates", wire)
     assert "wrong" not in ratios(report(wire))
     assert wire.ask("CONFIG", "SET", "advisor.policies", "wrong") == "OK"
@@ -175,13 +175,13 @@ def test_auto_swaps_logs_why_and_keeps_the_interval(scene):
 
 
 def test_a_swap_that_waits_for_a_script_does_not_block_signals(scene):
-    node = scene.node(**SMALL)
+    node = scene.node(**SMALL, server__command_timeout=0)
     wire = node.wire()
     assert wire.ask("CONFIG", "SET", "eviction.policy", "auto") == "OK"
     ask_all(wire, [("SET", i, "v") for i in range(400)])
     until(lambda: info(wire, "advisor_memory") != "0", "the simulations")
     wire.send(command("EVAL", "for i = 1, 1e15 do if not redis.call('GET', i % 600) then redis.call('SET', i % 600, 1) "
-                      "end if i == 1e5 then redis.log(redis.LOG_WARNING, 'enough evidence') end end", 0))
+                      "end if i == 5e5 then redis.log(redis.LOG_WARNING, 'enough evidence') end end", 0))
     until(lambda: "enough evidence" in node.log(), "the script", 120)
     node.process.send_signal(signal.SIGTERM)
     node.wait_log("shutdown 2/")
