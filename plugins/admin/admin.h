@@ -22,6 +22,9 @@ void client_unpause(struct call *call);
 bool pause_admits(struct call *call, bool again);
 void pause_tick(struct server *server, uint64_t every_ms);
 
+/* This hook of the module runs this node's part of PLUGIN SWAP with CLUSTER. */
+void plugin_swap_surveyed(struct server *server, struct slice question, struct text *answer);
+
 /* ---- shared by CLIENT and HELLO -------------------------------------------------------------- */
 
 #define CLIENT_TEXT_MAX 1024u /* Maximum length of a client's name or its library's name. */

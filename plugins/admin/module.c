@@ -10,6 +10,7 @@ const struct module admin_module = {
     .state_bytes = sizeof(struct pause),
     .tick = pause_tick,
     .command_arrived = pause_admits,
+    .surveyed = plugin_swap_surveyed,
     .document_commands = command_document,
     .healthcheck = healthcheck_run,
 };

@@ -3,6 +3,8 @@
  * Any argument of a slow command may be a key or a value, and libraries put key names into client
  * names. An entry of the slow log does not record its database either. Only a user that may read
  * every key therefore gets these texts. */
+#include <arpa/inet.h>
+
 #include "plugins/console/console.h"
 
 #define SLOWLOG_ENTRIES "128"
@@ -96,6 +98,23 @@ static void emit_client(struct text *out, struct slice line, bool shows_all)
     emit_close(out, "}");
 }
 
+/* is_own_connection() recognizes the connection that runs CLIENT LIST for this request. Any client
+ * can choose the library name, so the address and the port must be those of the request too. */
+static bool is_own_connection(const struct console_request *request, struct slice line)
+{
+    const struct sockaddr *peer = (const struct sockaddr *)&request->exchange->peer;
+    static const char library[] = " lib-name=console ";
+    char host[INET6_ADDRSTRLEN] = "?", address[sizeof host + 16];
+
+    if (memmem(line.at, line.bytes, library, sizeof library - 1) == NULL) return false;
+    uv_ip_name(peer, host, sizeof host);
+    /* The port has the same offset in sockaddr_in6. */
+    snprintf(address, sizeof address,
+             peer->sa_family == AF_INET6 ? " addr=[%s]:%u " : " addr=%s:%u ", host,
+             ntohs(((const struct sockaddr_in *)peer)->sin_port));
+    return memmem(line.at, line.bytes, address, strlen(address)) != NULL;
+}
+
 static void emit_clients(struct console_request *request)
 {
     struct resp_token list;
@@ -108,6 +127,7 @@ static void emit_clients(struct console_request *request)
     while (list.text.bytes > 0) {
         struct slice line = take_until(&list.text, '\n');
 
+        if (is_own_connection(request, line)) continue;
         if (n++ < CLIENTS_SHOWN_MAX) emit_client(&request->out, line, shows_all);
     }
     emit_close(&request->out, "]");

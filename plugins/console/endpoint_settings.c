@@ -101,7 +101,7 @@ void console_post_policy(struct console_request *request)
     struct slice name;
 
     if (!console_required(request, "name", &name)) return;
-    ASK(request, WORD("PLUGIN"), WORD("SWAP"), WORD("eviction"), name);
+    ASK(request, WORD("PLUGIN"), WORD("SWAP"), WORD("eviction"), name, WORD("CLUSTER"));
     console_then(request, console_confirm);
 }
 

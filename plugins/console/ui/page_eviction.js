@@ -33,6 +33,7 @@ const withoutPrefix = (current) => current.slice(prefixOf(current).length);
 
 function confirmSwap(policy, current, report) {
   const { node, cluster } = session();
+  const subject = cluster ? "Every node of the cluster" : node;
   const name = policy === "none" ? policy : prefixOf(current) + policy;
   const [before, after] = [estimateOf(report, report?.policy), estimateOf(report, policy)];
 
@@ -41,16 +42,16 @@ function confirmSwap(policy, current, report) {
     button: "Swap the policy",
     isDangerous: name === "none",
     body: [
-      h("p", `${node} will use `, h("code", name), " instead of ", h("code", current),
-        ". The swap keeps all keys, and lasts until the node restarts. ", POLICY_NOTES[policy]),
-      before !== undefined && after !== undefined && h("p", "The estimated miss ratio changes ",
-        `from ${format.percent(before)} to `, h("strong", format.percent(after)), "."),
-      cluster && banner({ tone: "note" }, "The other nodes keep their policy. To change all ",
-        "nodes, run ", h("code", `loomctl plugin swap eviction ${name}`), "."),
+      h("p", `${subject} will use `, h("code", name),
+        name !== current && [" instead of ", h("code", current)],
+        ". The swap keeps all keys, and lasts until a node restarts. ", POLICY_NOTES[policy]),
+      before !== undefined && after !== undefined && name !== current
+        && h("p", "The estimated miss ratio changes ",
+          `from ${format.percent(before)} to `, h("strong", format.percent(after)), "."),
     ],
     run: async () => {
       await api.post("policy", { name });
-      return `${node} now uses the eviction policy ${name}.`;
+      return `${subject} now uses the eviction policy ${name}.`;
     },
   });
 }
@@ -92,8 +93,9 @@ function policiesTable({ current, policies }, report) {
   const isBest = (name) => name === simulated[0];
   const colorOf = (name) =>
     (active.includes(name) ? "series-1" : isBest(name) ? "series-2" : "series-other");
+  // In a cluster, another node may have missed the swap to the current policy, or restarted since.
   const swapButton = (name) => session().can.swap_policy && policies.includes(name)
-    && name !== (report?.auto ? "auto" : withoutPrefix(current))
+    && (session().cluster || name !== (report?.auto ? "auto" : withoutPrefix(current)))
     && h("button.button.small", {
       type: "button", "aria-label": `Swap to ${name}`, "data-policy": name,
       onclick: () => confirmSwap(name, current, report),

@@ -168,6 +168,17 @@ def test_slow_log_and_clients(scene):
             pass
 
 
+def test_the_clients_omit_only_the_request_itself(scene):
+    node = scene.node()
+    console = Console(node, source="127.0.0.7")
+    with node.wire() as wire:
+        assert wire.ask("CLIENT", "SETINFO", "LIB-NAME", "console") == "OK"
+        only = [wire.ask("CLIENT", "ID")]
+        # The node may not have closed an earlier connection yet.
+        until(lambda: [one["id"] for one in console.get("clients")["clients"]] == only, "only the real client")
+        until(lambda: console.get("clients")["total"] == 1, "the total to be 1")
+
+
 def test_limits_of_requests_and_replies(scene):
     node = scene.node()
     console = Console(node)

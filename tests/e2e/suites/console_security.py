@@ -163,6 +163,49 @@ def test_logins_are_throttled_and_changes_are_audited(scene):
     assert "hush" not in json.dumps(audit.lines(directory)) + node.log()
 
 
+@needs_wal
+def test_a_swap_changes_every_node(scene):
+    """Each node audits the swap under the user's name. The error names the nodes that refuse or cannot be reached."""
+    cluster = Cluster(scene, eviction__policy="lru")
+    directories = [scene.directory / f"audit-{i}" for i in range(3)]
+    for i, directory in enumerate(directories):
+        cluster.start(i, audit__dir=directory)
+    cluster.ready()
+    node = cluster.nodes[0]
+    set_user(node, "ann", "on >pw +@all")
+    set_user(node, "bob", "on >pw +@all -plugin|swap")
+    ann, bob = (Console(node, source="127.0.0.7").login(name, "pw") for name in ("ann", "bob"))
+
+    def policies(n=3):
+        return [Console(one).get("policies")["current"] for one in cluster.nodes[:n]]
+
+    def swap_fails(name, reason):
+        """A busy node can answer too late, so the swap is repeated until only node-3 fails."""
+        def is_named():
+            error = ann.call("POST", "policy", name=name)["error"]
+            assert error["code"] == "incomplete" and "node-3" in error["message"], error
+            return f"2 of 3 nodes use the new policy. Repeat the swap to change node-3. node-3: {reason}" in error["message"]
+
+        until(is_named, f"node-3 to be named with {reason}", 60)
+
+    assert bob.error("POST", "policy", name="arc") == "forbidden"
+    assert ann.error("POST", "policy", name="absent") == "refused" and policies() == ["lru"] * 3
+    until(lambda: ann.error("POST", "policy", name="volatile-arc") is None, "all nodes to confirm the swap", 60)
+    assert policies() == ["volatile-arc"] * 3
+    for directory in directories:
+        line = until(lambda directory=directory: [
+            one for one in audit.lines(directory)
+            if one["what"] == "plugin|swap eviction volatile-arc cluster, through node-1"], "the record")[0]
+        assert line["user"] == "ann" and line["from"].startswith("127.0.0.7:"), line
+
+    cluster.kill(2)
+    swap_fails("sieve", "unreachable")
+    assert policies(2) == ["sieve"] * 2
+    cluster.start(2, server__admin_socket=scene.directory / "admin.sock", server__admin_socket_only="true")
+    swap_fails("fifo", "server.admin_socket_only is set")
+    assert Console(cluster.nodes[2]).get("overview")["policy"] == "lru"
+
+
 def test_the_admin_socket_is_not_bypassed(scene):
     node = scene.node(server__admin_socket=scene.directory / "admin.sock", server__admin_socket_only="true")
     console = Console(node)
@@ -253,13 +296,14 @@ def test_client_certificates_are_required_like_on_the_client_port(scene):
 
 def test_a_certificate_logs_its_user_in(scene):
     ca = Authority(scene)
-    users = scene.file("node.ini", "[users]\napp = on ~app:* +@all\nold = off ~* +@all\n")
+    users = scene.file("node.ini", "[users]\napp = on ~app:* +@all -slowlog\nold = off ~* +@all\n")
     node = scene.node(users, **ca.issue().options(), tls__clients="on", tls__auth_clients="yes",
                       tls__auth_clients_user="CN", server__requirepass="secret")
     app, old, unknown = (Console(node, PROXIED, tls=ca.client(ca.issue(name, uses=["client"])), host="localhost")
                          for name in ("app", "old", "unknown"))
     assert errors_of(old) == errors_of(unknown) == {"login_required"}
-    assert app.get("session")["user"] == "app" and "app" in {one["user"] for one in app.get("clients")["clients"]}
+    assert app.get("session")["user"] == "app" and app.get("clients")
+    assert "User app has no permissions" in app.call("GET", "slowlog")["error"]["message"]
     assert (app.error("GET", "key", key="app:1"), app.error("GET", "key", key="other")) == ("not_found", "forbidden")
     assert app.login("default", "secret").error("GET", "key", key="other") == "not_found"
 
@@ -344,7 +388,7 @@ def test_livez_waits_for_no_client(scene):
         assert "too many console requests" in Console(node).call_once("GET", "keys")["error"]["message"]
         assert node.http("/livez")[0] == 200 and not select.select([looping.socket], [], [], 0)[0]
         assert killer.ask("SCRIPT", "KILL") == "OK"
-    until(lambda: Console(node).get("clients")["total"] == 1, "the connections to be closed")
+    until(lambda: Console(node).get("clients")["total"] == 0, "the connections to be closed")
 
 
 def test_shutdown_with_requests_in_progress(scene):
