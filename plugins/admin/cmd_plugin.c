@@ -263,10 +263,9 @@ void plugin_swap_surveyed(struct server *server, struct slice question, struct t
     if (swap_for_peer(server, question, &error) != 0) text_add(answer, "%s", error.text);
 }
 
-/* The names precede the reasons, because a long error reply is cut. */
 static void finish_cluster_swap(struct call *call, const struct survey *survey)
 {
-    struct text names = {0}, reasons = {0};
+    struct text failed = {0};
     size_t n_failed = 0;
 
     for (size_t i = 0; i < survey->n_answers; i++) {
@@ -274,18 +273,18 @@ static void finish_cluster_swap(struct call *call, const struct survey *survey)
         struct slice why = answer->failure != NULL ? slice_of_text(answer->failure) : answer->bytes;
 
         if (why.bytes == 0) continue;
-        text_add(&names, "%s%s", n_failed++ > 0 ? ", " : "", answer->node);
-        text_add(&reasons, " %s: %.*s.", answer->node, CMD_SHOWN(why, 200));
+        /* An error reply is cut after 512 bytes, so long reasons must not displace later names. */
+        text_add(&failed, "%s%s (%.*s)", n_failed++ > 0 ? ", " : "", answer->node,
+                 CMD_SHOWN(why, 12 + 360 / survey->n_answers));
     }
     if (n_failed == 0) reply_ok(call->reply);
     else
         call_error(call,
-                   "swap incomplete: %zu of %zu nodes use the new policy. Repeat the swap to "
-                   "change %.*s.%.*s",
+                   "swap incomplete: %zu of %zu nodes have confirmed the new policy. Repeat the "
+                   "swap when the others are ready: %.*s",
                    survey->n_answers - n_failed, survey->n_answers,
-                   CMD_SHOWN(text_bytes(&names), 400), CMD_SHOWN(text_bytes(&reasons), 400));
-    text_free(&names);
-    text_free(&reasons);
+                   CMD_SHOWN(text_bytes(&failed), 512));
+    text_free(&failed);
 }
 
 static void swap_on_other_nodes(struct call *call, const char *name)

@@ -3,6 +3,7 @@
 #include "core/server/module.h"
 #include "core/base/mem.h"
 #include "core/server/cmd_defs.h"
+#include "core/store/pool.h"
 #include "plugins/advisor/advice.h"
 #include "plugins/advisor/options.h"
 #include "plugins/advisor/trace_recorder.h"
@@ -35,6 +36,12 @@ static void reply_advice(struct call *call,
     out->failed = nodes == NULL;
     if (nodes == NULL) return;
     advice_make(nodes, n, &advice);
+    if (store_pools(server->store) != 1u << POOL_SHARED) {
+        size_t used = strlen(advice.message);
+
+        snprintf(advice.message + used, sizeof advice.message - used,
+                 " The advisor ignores the databases that have their own limit.");
+    }
     write(&advice, !local && server->cluster != NULL, out);
     mem_free(MEM_OTHER, nodes);
 }

@@ -122,12 +122,14 @@ void history_ring_tick(struct history_ring *history)
 static void emit_current_figures(const struct history_ring *history, struct text *out)
 {
     const struct server *server = history->server;
+    uint64_t n_clients = METRIC_READ(server->n_clients);
     struct partition_stats stats;
 
     store_stats(server->store, &stats);
     emit_raw(out, "now", "{");
     emit_u64(out, "keys", stats.n_items);
-    emit_u64(out, "clients", METRIC_READ(server->n_clients));
+    /* The connection of the request itself is not counted. */
+    emit_u64(out, "clients", n_clients - (n_clients > 0));
     emit_u64(out, "memory_bytes", store_used_bytes(server->store));
     emit_u64(out, "max_memory_bytes", store_max_memory(server->store));
     emit_u64(out, "rss_bytes", process_rss_bytes());

@@ -57,7 +57,7 @@ function confirmSwap(policy, current, report) {
 }
 
 function advice(report, current) {
-  const { action, policy } = report.recommendation ?? {};
+  const { action, policy, command } = report.recommendation ?? {};
   const canSwap = action === "policy" && session().can.swap_policy && current
     && policy !== withoutPrefix(current);
 
@@ -67,7 +67,8 @@ function advice(report, current) {
     title: STATE_TITLES[report.state] ?? "Recommendation",
     action: canSwap && h("button.button.primary",
       { type: "button", onclick: () => confirmSwap(policy, current, report) }, `Swap to ${policy}`),
-  }, report.message);
+  }, report.message, action === "memory"
+    && [" To apply this, run ", h("code", command), session().cluster ? " on every node." : "."]);
 }
 
 function figures(report) {
@@ -94,12 +95,14 @@ function policiesTable({ current, policies }, report) {
   const colorOf = (name) =>
     (active.includes(name) ? "series-1" : isBest(name) ? "series-2" : "series-other");
   // In a cluster, another node may have missed the swap to the current policy, or restarted since.
+  const isSet = (name) => name === (report?.auto ? "auto" : withoutPrefix(current));
   const swapButton = (name) => session().can.swap_policy && policies.includes(name)
-    && (session().cluster || name !== (report?.auto ? "auto" : withoutPrefix(current)))
+    && (session().cluster || !isSet(name))
     && h("button.button.small", {
-      type: "button", "aria-label": `Swap to ${name}`, "data-policy": name,
+      type: "button", "data-policy": name,
+      "aria-label": `${isSet(name) ? "Repeat the swap" : "Swap"} to ${name}`,
       onclick: () => confirmSwap(name, current, report),
-    }, "Swap");
+    }, isSet(name) ? "Repeat" : "Swap");
 
   return table({ label: "Policies", rows, key: String, isSelected: (n) => active.includes(n) },
     { title: "Policy", cell: (name) => h(".row", h("strong", name),
@@ -122,7 +125,8 @@ function curveView(report) {
       title: "There is no curve yet",
       action: report.state === "collecting" && h(".progress",
         meter(report.progress), `${format.percent(report.progress, 0)} collected`),
-    }, "The curve shows how the miss ratio would change with more or less memory.");
+    }, "The curve shows how the miss ratio would change with more or less memory.",
+    report.state === "ready" && " It starts again after a swap.");
   }
   const position = (point) => Math.log2(point.scale);
   const limitAt = (x) => limitText(report.curve.find((point) => position(point) === x) ?? {});

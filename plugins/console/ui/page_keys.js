@@ -42,7 +42,7 @@ function barColumn(title, field, formatted, rows, color) {
 
 function hotKeys({ hot_keys: rows, half_life_s: halfLife }) {
   return card({ title: "Most requested keys", name: "hot",
-    subtitle: `The rates are estimates from a sample, with a half-life of ${halfLife} s.` },
+    subtitle: `The rates are moving averages with a half-life of ${halfLife} s.` },
   rows.length === 0
     ? state({ title: "No key is hot" }, "Keys appear here as soon as clients read or write them.")
     : table({ label: "Hot keys", rows, key: rowKey }, KEY_COLUMN, databaseColumn(rows),

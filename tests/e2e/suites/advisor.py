@@ -247,3 +247,10 @@ def test_a_cluster_combines_the_groups_of_all_leaders(scene):
     record(cluster.nodes[2], scene.directory / "trace", wires[0])
     table = replayed(scene.directory / "trace")
     assert table["lru"][1] > .8 and table["lru"][4] < .4, table
+
+
+def test_the_report_mentions_databases_with_their_own_limit(scene):
+    with scene.node(storage__max_memory="32MiB").wire() as wire:
+        assert "own limit" not in report(wire)["message"]
+        assert wire.ask("CONFIG", "SET", "database.1.max_memory", "8MiB") == "OK"
+        assert report(wire)["message"].endswith(". The advisor ignores the databases that have their own limit.")

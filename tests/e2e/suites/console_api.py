@@ -177,6 +177,7 @@ def test_the_clients_omit_only_the_request_itself(scene):
         # The node may not have closed an earlier connection yet.
         until(lambda: [one["id"] for one in console.get("clients")["clients"]] == only, "only the real client")
         until(lambda: console.get("clients")["total"] == 1, "the total to be 1")
+        until(lambda: console.get("overview")["now"]["clients"] == 1, "the overview to count one client")
 
 
 def test_limits_of_requests_and_replies(scene):

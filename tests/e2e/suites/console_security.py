@@ -183,8 +183,8 @@ def test_a_swap_changes_every_node(scene):
         """A busy node can answer too late, so the swap is repeated until only node-3 fails."""
         def is_named():
             error = ann.call("POST", "policy", name=name)["error"]
-            assert error["code"] == "incomplete" and "node-3" in error["message"], error
-            return f"2 of 3 nodes use the new policy. Repeat the swap to change node-3. node-3: {reason}" in error["message"]
+            return (error["code"] == "incomplete" and "2 of 3 nodes" in error["message"]
+                    and error["message"].endswith(f"ready: node-3 ({reason})"))
 
         until(is_named, f"node-3 to be named with {reason}", 60)
 
@@ -203,6 +203,7 @@ def test_a_swap_changes_every_node(scene):
     assert policies(2) == ["sieve"] * 2
     cluster.start(2, server__admin_socket=scene.directory / "admin.sock", server__admin_socket_only="true")
     swap_fails("fifo", "server.admin_socket_only is set")
+    cluster.ready()
     assert Console(cluster.nodes[2]).get("overview")["policy"] == "lru"
 
 
