@@ -33,6 +33,7 @@ const withoutPrefix = (current) => current.slice(prefixOf(current).length);
 
 function confirmSwap(policy, current, report) {
   const { node, cluster } = session();
+  const subject = cluster ? "Every node of the cluster" : node;
   const name = policy === "none" ? policy : prefixOf(current) + policy;
   const [before, after] = [estimateOf(report, report?.policy), estimateOf(report, policy)];
 
@@ -41,22 +42,22 @@ function confirmSwap(policy, current, report) {
     button: "Swap the policy",
     isDangerous: name === "none",
     body: [
-      h("p", `${node} will use `, h("code", name), " instead of ", h("code", current),
-        ". The swap keeps all keys, and lasts until the node restarts. ", POLICY_NOTES[policy]),
-      before !== undefined && after !== undefined && h("p", "The estimated miss ratio changes ",
-        `from ${format.percent(before)} to `, h("strong", format.percent(after)), "."),
-      cluster && banner({ tone: "note" }, "The other nodes keep their policy. To change all ",
-        "nodes, run ", h("code", `loomctl plugin swap eviction ${name}`), "."),
+      h("p", `${subject} will use `, h("code", name),
+        name !== current && [" instead of ", h("code", current)],
+        ". The swap keeps all keys, and lasts until a node restarts. ", POLICY_NOTES[policy]),
+      before !== undefined && after !== undefined && name !== current
+        && h("p", "The estimated miss ratio changes ",
+          `from ${format.percent(before)} to `, h("strong", format.percent(after)), "."),
     ],
     run: async () => {
       await api.post("policy", { name });
-      return `${node} now uses the eviction policy ${name}.`;
+      return `${subject} now uses the eviction policy ${name}.`;
     },
   });
 }
 
 function advice(report, current) {
-  const { action, policy } = report.recommendation ?? {};
+  const { action, policy, command } = report.recommendation ?? {};
   const canSwap = action === "policy" && session().can.swap_policy && current
     && policy !== withoutPrefix(current);
 
@@ -66,7 +67,8 @@ function advice(report, current) {
     title: STATE_TITLES[report.state] ?? "Recommendation",
     action: canSwap && h("button.button.primary",
       { type: "button", onclick: () => confirmSwap(policy, current, report) }, `Swap to ${policy}`),
-  }, report.message);
+  }, report.message, action === "memory"
+    && [" To apply this, run ", h("code", command), session().cluster ? " on every node." : "."]);
 }
 
 function figures(report) {
@@ -92,12 +94,15 @@ function policiesTable({ current, policies }, report) {
   const isBest = (name) => name === simulated[0];
   const colorOf = (name) =>
     (active.includes(name) ? "series-1" : isBest(name) ? "series-2" : "series-other");
+  // In a cluster, another node may have missed the swap to the current policy, or restarted since.
+  const isSet = (name) => name === (report?.auto ? "auto" : withoutPrefix(current));
   const swapButton = (name) => session().can.swap_policy && policies.includes(name)
-    && name !== (report?.auto ? "auto" : withoutPrefix(current))
+    && (session().cluster || !isSet(name))
     && h("button.button.small", {
-      type: "button", "aria-label": `Swap to ${name}`, "data-policy": name,
+      type: "button", "data-policy": name,
+      "aria-label": `${isSet(name) ? "Repeat the swap" : "Swap"} to ${name}`,
       onclick: () => confirmSwap(name, current, report),
-    }, "Swap");
+    }, isSet(name) ? "Repeat" : "Swap");
 
   return table({ label: "Policies", rows, key: String, isSelected: (n) => active.includes(n) },
     { title: "Policy", cell: (name) => h(".row", h("strong", name),
@@ -120,7 +125,8 @@ function curveView(report) {
       title: "There is no curve yet",
       action: report.state === "collecting" && h(".progress",
         meter(report.progress), `${format.percent(report.progress, 0)} collected`),
-    }, "The curve shows how the miss ratio would change with more or less memory.");
+    }, "The curve shows how the miss ratio would change with more or less memory.",
+    report.state === "ready" && " It starts again after a swap.");
   }
   const position = (point) => Math.log2(point.scale);
   const limitAt = (x) => limitText(report.curve.find((point) => position(point) === x) ?? {});
