@@ -21,7 +21,8 @@ struct advisor_scope {
     uint32_t excluded_dbs;   /* A bit for each logical database that is not in the scope. */
     double led_share;        /* The part of the items that is in partitions that this node leads. */
 };
-/* advisor_scope_of() returns the scope that covers the whole store. [any-thread] */
+/* advisor_scope_of() returns the scope that covers every database without a limit of its own.
+ * [any-thread] */
 struct advisor_scope advisor_scope_of(const struct store *store);
 /* advisor_scope_fill() returns the used part of the nearer limit, or 0 if there is no limit. */
 double advisor_scope_fill(const struct advisor_scope *scope);

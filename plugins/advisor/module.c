@@ -81,7 +81,7 @@ static void run_advisor_show(struct call *call)
 static void run_trace_start(struct call *call)
 {
     const struct server *server = server_of(call);
-    const struct advisor_scope scope = advisor_node_scope(server);
+    const struct advisor_scope scope = advisor_scope_of(server->store);
     uint64_t one_in = 0;
 
     if (call->argc > 3) {
@@ -106,7 +106,7 @@ static void run_trace_start(struct call *call)
 
 static void run_trace_read(struct call *call)
 {
-    const struct advisor_scope scope = advisor_node_scope(server_of(call));
+    const struct advisor_scope scope = advisor_scope_of(server_of(call)->store);
     struct text out = {0};
 
     if (trace_recorder_collect(&advising_of(server_of(call))->recorder, &scope, call->session->id,

@@ -10,11 +10,6 @@
 #include "core/store/tier.h"
 #include "plugins/advisor/options.h"
 
-struct advisor_scope advisor_node_scope(const struct server *server)
-{
-    return advisor_scope_of(server->store);
-}
-
 static const struct plugin *policy_in_use(const struct server *server)
 {
     return __atomic_load_n(&server->config->eviction_plugin, __ATOMIC_ACQUIRE);
@@ -47,7 +42,7 @@ static enum advisor_state state_of_node(const struct advisor_worker *w,
 static void describe_node(const struct advisor_worker *w, struct estimates *e)
 {
     const struct config *config = w->server->config;
-    const struct advisor_scope scope = advisor_node_scope(w->server);
+    const struct advisor_scope scope = advisor_scope_of(w->server->store);
     const char *policy = policy_in_use(w->server)->name;
     enum advisor_state state = state_of_node(w, &scope);
 
@@ -221,7 +216,7 @@ static bool follows_leader(struct advisor_worker *w, enum advisor_state state,
 static void simulate_events(struct advisor_worker *w, bool must_reset, struct estimates *ret)
 {
     uint32_t cpu_percent = prepare_simulation(w);
-    const struct advisor_input input = {advisor_node_scope(w->server),
+    const struct advisor_input input = {advisor_scope_of(w->server->store),
                                         policy_in_use(w->server)->name, cpu_percent, is_auto(w),
                                         clock_boot_ms()};
 
@@ -240,7 +235,7 @@ static void simulate_events(struct advisor_worker *w, bool must_reset, struct es
 
 static void work_once(struct advisor_worker *w, bool must_reset)
 {
-    const struct advisor_scope scope = advisor_node_scope(w->server);
+    const struct advisor_scope scope = advisor_scope_of(w->server->store);
     enum advisor_state state = state_of_node(w, &scope);
     struct estimates estimates = {0};
     struct auto_swap swap = {0};
@@ -322,7 +317,7 @@ static void send_estimates(struct advisor_worker *w)
 
 void advisor_worker_tick(struct advisor_worker *w)
 {
-    const struct advisor_scope scope = advisor_node_scope(w->server);
+    const struct advisor_scope scope = advisor_scope_of(w->server->store);
     enum advisor_state state = state_of_node(w, &scope);
     bool is_simulating = METRIC_READ(w->is_simulating);
     bool has_work = is_simulating != (state == ADVISOR_COLLECTING) ||

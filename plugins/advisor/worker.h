@@ -37,10 +37,6 @@ struct advisor_worker { /* A zeroed struct is a worker that has not started. */
     struct auto_swap last_swap;
 };
 
-/* advisor_node_scope() returns the part of the node's store that the advisor covers.
- * [any-thread] */
-struct advisor_scope advisor_node_scope(const struct server *server);
-
 /* advisor_worker_tick() wakes or starts the thread if necessary, and sends the estimates to the
  * other nodes. [first I/O thread] */
 void advisor_worker_tick(struct advisor_worker *w);
