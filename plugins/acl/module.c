@@ -169,6 +169,19 @@ static void acl_statistics(struct statistics_reader *f)
                     "1 if this node has confirmed that its ACL users are current, otherwise 0."));
 }
 
+/* A member serves no data until it has confirmed its users for the first time since it started. */
+static void acl_readiness(struct statistics_reader *f)
+{
+    const struct server *server = f->server;
+
+    if (f->problem == NULL || server->cluster == NULL || !METRIC_READ(server->serving)) return;
+    if (METRIC_READ(acl_of(f->server)->state.lease_expiry_ns) == 0 &&
+        server->broadcast->is_formed(server->cluster))
+        statistics_problem(f, PROBLEM_WAITING,
+                           "the ACL users are not confirmed yet: this node is waiting for a "
+                           "majority of Raft group 0");
+}
+
 const struct module acl_module = {
     .name = "acl",
     .state_bytes = sizeof(struct acl),
@@ -178,8 +191,10 @@ const struct module acl_module = {
                                      .reloaded = acl_reloaded},
     .commands = (const struct command *const[]){command_defs_acl, command_defs_loom_users, NULL},
     .statistics =
-        (const struct statistics_source[]){{.section = STATISTICS_STATS, .report = acl_statistics},
-                                           {0}},
+        (const struct statistics_source[]){
+            {.section = STATISTICS_STATS, .report = acl_statistics},
+            {.section = STATISTICS_STATS, .report = acl_readiness, .health = true},
+            {0}},
     .start = {[MODULE_PREPARE] = acl_prepare, [MODULE_LOAD] = acl_load, [MODULE_SERVE] = acl_serve},
     .tick = acl_state_tick,
     .hash_password = password_hash,

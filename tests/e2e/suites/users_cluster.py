@@ -1,5 +1,6 @@
 """This suite tests that an ACL change is active on every serving node of a cluster by the time it is acknowledged."""
 import contextlib
+import re
 
 from kit.cluster import Cluster, status
 from kit.durable import Durable
@@ -182,3 +183,23 @@ def test_a_certificate_logs_in_once_a_new_member_knows_its_user(scene):
         for i in range(3):
             cluster.start(i)
         until(lambda: wire.ask("ACL", "WHOAMI") == b"app", "the certificate to count", 25)
+
+
+def test_a_member_is_not_ready_before_it_has_confirmed_its_users(scene):
+    """The member reaches the leaders of other groups, but would refuse every command for them."""
+    cluster = Cluster(scene, cluster__groups=16, cluster__replicas=2)
+    first, second = (int(name[-1]) - 1 for name in cluster.start_all().calm(60).status(0)["voters"][0])
+    cluster.kill(first)
+    cluster.pause(second)
+    (cluster.directory_of(first) / "users-asked").unlink(missing_ok=True)
+    cluster.start(first)
+
+    def reaches_a_leader():
+        with contextlib.suppress(OSError):
+            code, body = cluster.nodes[first].http("/readyz")
+            leaderless = re.search(r"(\d+) of 17 Raft groups have no reachable leader", body)
+            return leaderless and int(leaderless[1]) < 16 and (code, body)
+    code, body = until(reaches_a_leader, "a leader of some data group", 60)
+    assert code == 503 and "the ACL users are not confirmed yet" in body, body
+    cluster.resume(second)
+    cluster.ready()
