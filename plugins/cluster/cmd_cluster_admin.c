@@ -256,10 +256,10 @@ static void diagnose_groups(struct findings *f, const struct topology *t)
         const struct cluster_node *leader = topology_leader(t, k);
 
         if (!node_is_reachable(leader) || (g->n_voters > 0 && up <= g->n_voters / 2))
-            count_problem(&no_leader, k);
+            count_problem(&no_leader, g->group);
         if (g->n_voters > 1 && up == g->n_voters / 2 + 1 && up < g->n_voters)
-            count_problem(&bare_majority, k);
-        if (g->n_voters == 2) count_problem(&two_voters, k);
+            count_problem(&bare_majority, g->group);
+        if (g->n_voters == 2) count_problem(&two_voters, g->group);
     }
     if (no_leader.n > 0)
         report(f,
@@ -300,7 +300,7 @@ static void diagnose_balance(struct findings *f, const struct topology *t)
 
 static void diagnose_replicas(struct findings *f, const struct check_view *view)
 {
-    for (uint32_t i = 0; i < REPLICA_GROUPS_MAX; i++) {
+    for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) {
         if (view->states[i] == CHECK_QUARANTINED)
             report(f,
                    "bad replica quarantined: this node's copy of group %u differs from the "
@@ -401,11 +401,14 @@ static bool may_lead(struct call *call, uint32_t group, const char *name)
 {
     struct topology *t = topology_for_call(call);
     struct text members = {0};
-    bool may = t != NULL && (group >= t->n_groups || t->groups[group].n_voters == 0);
+    uint32_t at = 0;
 
     if (t == NULL) return false;
-    for (uint32_t i = 0; !may && i < t->groups[group].n_voters && i < 8; i++) {
-        const char *member = name_of(t, t->groups[group].members[i]);
+    while (at < t->n_groups && t->groups[at].group != group) at++;
+    bool may = at == t->n_groups || t->groups[at].n_voters == 0;
+
+    for (uint32_t i = 0; !may && i < t->groups[at].n_voters && i < 8; i++) {
+        const char *member = name_of(t, t->groups[at].members[i]);
 
         may = strcmp(member, name) == 0;
         text_add(&members, "%s'%s'", i > 0 ? ", " : "", member);
@@ -423,8 +426,8 @@ static bool may_lead(struct call *call, uint32_t group, const char *name)
 
 static bool parse_group(struct call *call, int64_t *ret)
 {
-    if (bytes_to_i64(call->argv[2], ret) && *ret >= 0 && *ret < REPLICA_GROUPS_MAX) return true;
-    call_error(call, "invalid group: expected a number from 0 to %u", REPLICA_GROUPS_MAX - 1);
+    if (bytes_to_i64(call->argv[2], ret) && *ret >= 0 && *ret < REPLICA_IDS_MAX) return true;
+    call_error(call, "invalid group: expected a number from 0 to %u", REPLICA_IDS_MAX - 1);
     return false;
 }
 

@@ -89,7 +89,7 @@ static void peer_statistics(struct statistics_reader *f)
     STATISTIC(f, NULL, t->n_nodes, .no_sample = own == NULL,
               GAUGE("loomcache_cluster_nodes", "Number of cluster nodes known to this node."));
     STATISTICS_EACH (f, i, t->n_groups) {
-        snprintf(number, sizeof number, "%u", i);
+        snprintf(number, sizeof number, "%u", t->groups[i].group);
         STATISTIC(f, NULL, t->groups[i].leads, LABELS("group", number),
                   GAUGE("loomcache_raft_leader",
                         "1 if this node is the leader of the Raft group, otherwise 0."));

@@ -42,10 +42,8 @@ struct topology *topology_new(struct cluster *cluster)
     if (t == NULL) return NULL;
     cluster_view(cluster, &t->view);
     t->n_nodes = cluster_nodes(cluster, t->nodes, CLUSTER_NODES_MAX);
-    while (t->n_groups < t->view.n_groups && t->n_groups < REPLICA_GROUPS_MAX &&
-           cluster_group(cluster, t->n_groups, &t->groups[t->n_groups]))
-        t->n_groups++;
-    cluster_group(cluster, t->view.n_groups, &t->membership_group);
+    t->n_groups = cluster_data_groups(cluster, t->groups);
+    cluster_group(cluster, t->view.membership_id, &t->membership_group);
     topology_choose(t);
     return t;
 }

@@ -25,6 +25,7 @@ struct topology {
     size_t n_nodes;
     struct cluster_node nodes[CLUSTER_NODES_MAX];
     uint32_t n_groups; /* Number of data groups. */
+    /* The data groups in the order of their slots. A position here is not the id of the group. */
     struct cluster_group groups[REPLICA_GROUPS_MAX];
     /* The membership group, which holds the membership table and no keys. */
     struct cluster_group membership_group;

@@ -22,8 +22,8 @@ struct inspection {
     struct call call;
     struct reply reply;
     uint64_t began_ms;
-    uint64_t n_rollbacks;               /* The number of rollbacks before the command ran. */
-    uint64_t marks[REPLICA_GROUPS_MAX]; /* The newest batch of each group after it ran. */
+    uint64_t n_rollbacks;            /* The number of rollbacks before the command ran. */
+    uint64_t marks[REPLICA_IDS_MAX]; /* The newest batch of each group after it ran. */
     bool saw_reload;
     struct slice argv[];
 };
@@ -32,8 +32,7 @@ static uint64_t count_rollbacks(const struct replica *r)
 {
     uint64_t n = 0;
 
-    for (uint32_t i = 0; i < r->n_groups; i++)
-        n += __atomic_load_n(&r->groups[i].log.n_rollbacks, __ATOMIC_SEQ_CST);
+    DATA_GROUPS_EACH (i, r) n += __atomic_load_n(&r->groups[i].log.n_rollbacks, __ATOMIC_SEQ_CST);
     return n;
 }
 
@@ -41,7 +40,8 @@ static uint64_t count_rollbacks(const struct replica *r)
  * keys. */
 static bool any_group_reloads(const struct replica *r)
 {
-    for (uint32_t i = 0; r->cluster != NULL && i < r->n_groups; i++)
+    if (r->cluster == NULL) return false;
+    DATA_GROUPS_EACH (i, r)
         if (replica_sequencer(r)->section->group_is_reloading(&r->groups[i])) return true;
     return false;
 }
@@ -54,7 +54,7 @@ static void inspection_execute(struct inspection *in)
     in->saw_reload = any_group_reloads(r);
     pending_reply_begin(&in->reply, in->session.proto);
     execute_call(&in->loop->executor, &in->call);
-    for (uint32_t i = 0; i < r->n_groups; i++)
+    for (uint32_t i = 0; i < replica_ids_max(r); i++)
         in->marks[i] = __atomic_load_n(&r->groups[i].log.marked, __ATOMIC_SEQ_CST);
 }
 
@@ -62,7 +62,7 @@ static bool inspection_is_resolved(const struct inspection *in)
 {
     const struct replica *r = in->loop->server->replica;
 
-    for (uint32_t i = 0; i < r->n_groups; i++)
+    DATA_GROUPS_EACH (i, r)
         if (in->marks[i] > __atomic_load_n(&r->groups[i].log.resolved, __ATOMIC_ACQUIRE))
             return false;
     return !any_group_reloads(r);

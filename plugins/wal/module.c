@@ -133,7 +133,7 @@ static int wal_module_open(struct server *server, struct error *error)
     report_restore(server);
     /* The data directory decides the number of groups. */
     replica_status(server->replica, &status);
-    return config_correct(server->config, "cluster.groups", status.n_groups, error);
+    return config_correct(server->config, "cluster.groups", status.n_initial_groups, error);
 }
 
 void wal_reconfigure(struct server *server)

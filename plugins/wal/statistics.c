@@ -175,14 +175,15 @@ static void report_batch_stats(struct statistics_reader *f, const struct replica
                 "Reads that saw an uncommitted write, and whose reply waited for its commit."));
 }
 
-static void report_group_stats(struct statistics_reader *f, uint32_t n_groups)
+static void report_group_stats(struct statistics_reader *f, const struct replica_status *status)
 {
-    STATISTICS_EACH (f, i, n_groups) {
+    STATISTICS_EACH (f, i, status->n_groups) {
+        uint32_t id = i + (i >= status->n_initial_groups); /* See replica/state/group_map.h. */
         struct replica_group_status group = {0};
         char number[12];
 
-        if (!f->describing) replica_group_status(f->server->replica, i, &group);
-        snprintf(number, sizeof number, "%u", i);
+        if (!f->describing) replica_group_status(f->server->replica, id, &group);
+        snprintf(number, sizeof number, "%u", id);
         STATISTIC(f, NULL, group.term, LABELS("group", number),
                   GAUGE("loomcache_raft_term", "Current term of each Raft group."));
         STATISTIC(f, NULL, group.commit, LABELS("group", number),
@@ -223,7 +224,7 @@ static void report_persistence_stats(struct statistics_reader *f)
     STATISTIC(f, "recovery_torn_bytes", s.torn_bytes);
     STATISTIC(f, "recovery_quarantined_files", s.quarantined);
     STATISTIC(f, "raft_groups", s.n_groups);
-    if (f->metric != NULL && statistics_if(f, ready)) report_group_stats(f, s.n_groups);
+    if (f->metric != NULL && statistics_if(f, ready)) report_group_stats(f, &s);
 }
 
 const struct statistics_source wal_statistics[] = {

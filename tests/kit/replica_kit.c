@@ -340,7 +340,7 @@ static void collect(struct replica_kit_queue *queue)
 /* lacks_worker() returns true if some group has woken a queue to become its worker. */
 static bool lacks_worker(const struct replica *r)
 {
-    for (uint32_t i = 0; i < r->n_groups; i++)
+    DATA_GROUPS_EACH (i, r)
         if (METRIC_READ(r->groups[i].worker.woken_ms) != 0) return true;
     return false;
 }

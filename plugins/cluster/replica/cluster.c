@@ -29,7 +29,6 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
 
     if (c == NULL) return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
     c->replica = replica;
-    c->n_all = replica->n_groups + 1;
     pthread_mutex_init(&c->lock, NULL);
     replica->cluster = c;
     replica->sequencer = &sequencer_replicated;
@@ -66,7 +65,7 @@ uint32_t cluster_replicas(const struct cluster *c) { return METRIC_READ(c->setti
 void cluster_close(struct cluster *c)
 {
     if (c == NULL) return;
-    for (uint32_t i = 0; i < c->n_all && c->replica->groups != NULL; i++) {
+    for (uint32_t i = 0; i < replica_ids_max(c->replica) && c->replica->groups != NULL; i++) {
         forward_drop(cluster_group_at(c, i));
         member_close(cluster_group_at(c, i));
         raft_close(cluster_group_at(c, i)->raft);
@@ -108,7 +107,7 @@ static uint64_t poll_groups(struct cluster *c, uint64_t now_ms)
 {
     uint64_t next_ms = now_ms + c->settings.heartbeat_ms;
 
-    for (uint32_t i = 0; i < c->n_all; i++) {
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
         struct group *group = cluster_group_at(c, i);
         struct member *m = group->member;
 
@@ -180,7 +179,7 @@ bool cluster_holds_group_lock(const struct cluster *c)
     static _Thread_local pid_t self;
 
     if (self == 0) self = gettid();
-    for (uint32_t i = 0; i < c->n_all; i++)
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++)
         if (METRIC_READ(c->replica->groups[i].lock.__data.__owner) == self) return true;
 #endif
     return false;
@@ -348,15 +347,15 @@ static int on_raft_frame(struct cluster *c, struct peer *peer, uint16_t channel,
 {
     uint32_t group = (uint32_t)channel - LINK_CHANNEL_GROUP;
 
-    if (channel < LINK_CHANNEL_GROUP || group >= c->n_all)
+    if (channel < LINK_CHANNEL_GROUP || group >= replica_ids_max(c->replica))
         return error_set(
             error, LOOM_E_INVALID,
-            "invalid Raft message: group %u does not exist (the number of groups is %u)", group,
-            c->n_all);
+            "invalid Raft message: group %u does not exist (the highest possible id is %u)", group,
+            replica_ids_max(c->replica) - 1);
     if (cluster_group_at(c, group)->member == NULL) return 0; /* The group has not started yet. */
     if (wal_is_backed_up(c) && payload.bytes > MESSAGE_HEAD_MAX) return 0;
     /* The leader also resends the entries that must wait for a snapshot on this node. */
-    if (payload.bytes > MESSAGE_HEAD_MAX && group < c->replica->n_groups &&
+    if (payload.bytes > MESSAGE_HEAD_MAX && group != replica_membership_id(c->replica) &&
         wal_position(c->replica->log) > METRIC_READ(c->replica->limits.entries_until))
         return 0;
     return member_receive(c->queue, cluster_group_at(c, group), peer, payload, now_ms, error);

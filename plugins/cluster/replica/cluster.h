@@ -220,7 +220,8 @@ struct cluster_view {
     char why[256]; /* Reason why there is no quorum, for -CLUSTERDOWN and the health checks. */
     char id_text[33];
     uint64_t epoch;
-    uint32_t n_nodes, n_groups;
+    uint32_t n_nodes, n_groups; /* n_groups counts the data groups that exist. */
+    uint32_t membership_id;     /* The id of the membership group. */
     /* Numbers of elections, forwarded commands and snapshot transfers. */
     uint64_t elections, forwards, transfers;
     uint64_t reads_index, reads_lease, uncertain, replies_repeated;
@@ -232,7 +233,10 @@ void cluster_set_file_faults(struct cluster *cluster, uint8_t faults);
 /* cluster_leader() returns the node id of a group's leader, or 0 if it is unknown. It does not take
  * the group's lock. */
 uint64_t cluster_leader(struct cluster *cluster, uint32_t group);
+/* cluster_group() returns false if no group has this id. cluster_data_groups() describes all data
+ * groups in the order of their slots, and returns their number. */
 bool cluster_group(struct cluster *cluster, uint32_t group, struct cluster_group *ret);
+uint32_t cluster_data_groups(struct cluster *cluster, struct cluster_group ret[REPLICA_GROUPS_MAX]);
 /* cluster_is_removed() returns true once this node has learned that it was removed from the
  * cluster. A removed node takes no further part in it. Any thread may call this function. */
 bool cluster_is_removed(const struct cluster *c);

@@ -13,7 +13,7 @@
 #include "plugins/cluster/replica/placement/members.h"
 #include "plugins/cluster/replica/transport/peer.h"
 
-#define CLUSTER_GROUPS_MAX (REPLICA_GROUPS_MAX + 1) /* The data groups plus the membership group. */
+#define CLUSTER_GROUPS_MAX REPLICA_IDS_MAX
 
 /* In BOOTSTRAP_NONE the node belongs to no cluster. In BOOTSTRAP_ACCEPTED it has voted for a
  * cluster, or belongs to a cluster that does not serve clients yet. In BOOTSTRAP_FORMED the cluster
@@ -27,7 +27,6 @@ struct cluster {
     struct submit_queue *queue; /* Submit queue of the cluster thread. */
     struct message_in in; /* The Raft message being parsed. Only the cluster thread uses it. */
     bool started;
-    uint32_t n_all; /* Number of groups, including the membership group. */
     pthread_mutex_t lock;
     struct peer peers[CLUSTER_NODES_MAX];
     uint32_t n_peers; /* Number of slots of peers[] in use (atomic). */
@@ -109,6 +108,18 @@ struct cluster {
 static inline struct group *cluster_group_at(const struct cluster *c, uint32_t i)
 {
     return &c->replica->groups[i];
+}
+/* cluster_has_group() returns true if a group with this id is known to exist. While groups are
+ * being split, some ids below replica_n_ids() are not in use yet. */
+static inline bool cluster_has_group(const struct cluster *c, uint32_t i)
+{
+    return i == replica_membership_id(c->replica) ||
+           (i < replica_n_ids(c->replica) && group_map_routed_depth(&c->replica->map, i) >= 0);
+}
+/* cluster_may_have_data_group() validates an id from a peer, which may know of a later split. */
+static inline bool cluster_may_have_data_group(const struct cluster *c, uint32_t i)
+{
+    return i != replica_membership_id(c->replica) && i < replica_ids_max(c->replica);
 }
 static inline uint32_t cluster_n_peers(const struct cluster *c)
 {

@@ -15,32 +15,34 @@
 
 static int open_groups(struct replica *r, struct error *error)
 {
-    uint32_t n_partitions = store_n_partitions(r->store), each = n_partitions / r->n_groups;
+    uint32_t n_partitions = store_n_partitions(r->store);
 
-    /* The extra group is a cluster's membership group, which has no partitions. */
-    r->groups = mem_zalloc(MEM_OTHER, (r->n_groups + 1) * sizeof *r->groups);
+    /* Other threads read the array without a lock, so it includes all possible children. */
+    r->groups = mem_zalloc(MEM_OTHER, (n_partitions + 1) * sizeof *r->groups);
     if (r->groups == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot allocate %u Raft groups: out of memory",
-                         r->n_groups);
-    r->partitions_per_group_shift = (uint32_t)__builtin_ctz(each);
-    for (uint32_t i = 0; i <= r->n_groups; i++) {
+                         n_partitions);
+    group_map_init(&r->map, r->map.n_initial, n_partitions);
+    for (uint32_t i = 0; i < replica_ids_max(r); i++) {
         struct group *group = &r->groups[i];
+        struct group_range range = {0};
 
         pthread_mutex_init(&group->lock, NULL);
         group->replica = r;
         group->index = (uint16_t)i;
-        group->first_partition = i < r->n_groups ? i * each : 0;
-        group->n_partitions = i < r->n_groups ? each : 0;
+        if (i != replica_membership_id(r)) range = group_map_range(&r->map, i, 0);
+        group->first_partition = range.first;
+        group->n_partitions = i < r->map.n_initial ? range.n : 0;
         group->tail = &group->head;
         group->ready.last = &group->ready.first;
         group->metadata.is_stored = true;
-        group->metadata.slot = (uint16_t)(i % r->n_groups * (HASH_SLOTS / r->n_groups));
+        group->metadata.slot = (uint16_t)(range.first * (HASH_SLOTS / n_partitions));
         pthread_cond_init(&group->worker.is_free, NULL);
     }
     for (uint32_t i = 0; i < n_partitions; i++)
         store_partition(r->store, i)->versions = &group_of_partition(r, i)->versions;
-    for (uint32_t i = 0; i < r->n_groups; i++)
-        store_partition(r->store, i * each)->metadata = &r->groups[i].metadata;
+    for (uint32_t i = 0; i < r->map.n_initial; i++)
+        store_partition(r->store, r->groups[i].first_partition)->metadata = &r->groups[i].metadata;
     return 0;
 }
 
@@ -86,7 +88,7 @@ int replica_open(const struct replica_settings *settings, struct store *store, s
     disk_watch_init(&r->watch, r->disk);
     r->dir = mem_strdup(MEM_OTHER, settings->dir);
     r->node_id = mem_strdup(MEM_OTHER, settings->node_id);
-    r->n_groups = settings->n_groups < n_partitions ? settings->n_groups : n_partitions;
+    r->map.n_initial = settings->n_groups < n_partitions ? settings->n_groups : n_partitions;
     r->sync = settings->sync;
     r->snapshot_entries = settings->snapshot_entries;
     r->limits = WAL_LIMITS_NONE;
@@ -119,7 +121,8 @@ void replica_status(const struct replica *r, struct replica_status *ret)
     if (ret->snapshot_running) ret->snapshot_running_ms = clock_boot_ms() - r->snapshot_began_ms;
     pthread_mutex_unlock(lock);
     ret->phase = (enum replica_phase)__atomic_load_n(&r->phase, __ATOMIC_ACQUIRE);
-    ret->n_groups = r->n_groups;
+    ret->n_groups = replica_n_groups(r);
+    ret->n_initial_groups = r->map.n_initial;
     ret->applied = METRIC_READ(r->applied);
     ret->n_undone = METRIC_READ(r->n_undone);
     ret->n_reloads = METRIC_READ(r->n_reloads);
@@ -228,7 +231,7 @@ void replica_close(struct replica *r)
     if (r == NULL) return;
     replica_halt(r);
     snapshotter_free(r);
-    for (uint32_t i = 0; r->groups != NULL && i <= r->n_groups; i++) {
+    for (uint32_t i = 0; r->groups != NULL && i < replica_ids_max(r); i++) {
         group_free_batches(&r->groups[i]);
         store_log_detach(&r->groups[i].log, r->store);
         pthread_cond_destroy(&r->groups[i].worker.is_free);
@@ -241,6 +244,7 @@ void replica_close(struct replica *r)
         store_partition(r->store, i)->versions = NULL;
         store_partition(r->store, i)->metadata = NULL;
     }
+    if (r->groups != NULL) group_map_destroy(&r->map);
     mem_free(MEM_OTHER, r->groups);
     if (r->lock_fd >= 0) disk_unlock(r->lock_fd);
     pthread_mutex_destroy(&r->status_lock);

@@ -19,15 +19,15 @@
 #include "plugins/wal/files/wal.h"
 
 #define REPLICA_GROUPS_MAX 256u
+#define REPLICA_IDS_MAX (REPLICA_GROUPS_MAX + 1) /* The data groups plus the membership group. */
 #define REPLICA_QUEUES_MAX 65u /* One queue for each I/O thread, plus the cluster's queue. */
 
 struct replica_settings {
     const char *dir;
     struct disk *disk; /* Disk implementation. NULL selects the real file system. */
     const char *node_id;
-    /* Number of Raft groups: a power of two, capped at the number of partitions. The first start
-     * fixes it. If the data directory has a different value, that value is used and a warning is
-     * logged. */
+    /* Number of Raft groups at the first start: a power of two, capped at the number of partitions.
+     * If the data directory has a different value, that value is used and a warning is logged. */
     uint32_t n_groups;
     /* Memory for the cached log entries of all groups. 0 selects a fixed size for each group. */
     uint64_t cache_bytes;
@@ -83,8 +83,8 @@ struct replica_status {
     /* On the first start from a restored backup, the time at which the backup was taken. Otherwise
      * 0. */
     uint64_t restored_ms;
-    uint32_t n_groups;
-    uint64_t applied; /* Number of requests applied. */
+    uint32_t n_groups, n_initial_groups; /* The current number, and that of the first start. */
+    uint64_t applied;                    /* Number of requests applied. */
     /* Numbers of batches rolled back, of reloads of a group, and of reads that waited for a
      * commit. */
     uint64_t n_undone, n_reloads, n_waiting_reads;

@@ -14,7 +14,8 @@ static struct check *check_of(const struct group *group)
 {
     const struct replica *r = group->replica;
 
-    return group->index < r->n_groups ? &r->cluster->checks->groups[group->index] : NULL;
+    return group->index != replica_membership_id(r) ? &r->cluster->checks->groups[group->index]
+                                                    : NULL;
 }
 
 /* ---- checksums ------------------------------------------------------------------------------- */
@@ -33,8 +34,8 @@ void check_applied(struct group *group, uint64_t index, uint32_t mismatches)
 
 int checks_open(struct cluster *c, struct error *error)
 {
-    uint32_t n = c->replica->n_groups;
-    struct checks *all = mem_zalloc(MEM_OTHER, sizeof *all + n * sizeof all->groups[0]);
+    uint32_t n = c->replica->map.n_initial, n_ids = replica_ids_max(c->replica);
+    struct checks *all = mem_zalloc(MEM_OTHER, sizeof *all + n_ids * sizeof all->groups[0]);
 
     if (all == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
@@ -46,7 +47,7 @@ int checks_open(struct cluster *c, struct error *error)
     all->report = mem_alloc(MEM_OTHER, check_report_bytes_max(all));
     bool good = all->report != NULL;
 
-    for (uint32_t i = 0; good && i < n; i++) {
+    for (uint32_t i = 0; good && i < n_ids; i++) {
         struct check *check = &all->groups[i];
         struct group *group = cluster_group_at(c, i);
 
@@ -64,7 +65,7 @@ void checks_close(struct cluster *c)
     struct checks *all = c->checks;
 
     if (all == NULL) return;
-    for (uint32_t i = 0; i < c->replica->n_groups; i++) {
+    for (uint32_t i = 0; i < replica_ids_max(c->replica); i++) {
         check_sums_close(&all->groups[i].sums);
         for (uint32_t k = 0; k < CLUSTER_NODES_MAX; k++)
             check_voter_drop(&all->groups[i].voters[k]);
@@ -102,7 +103,7 @@ uint64_t checks_poll(struct cluster *c, uint64_t now_ms)
 
     if (now_ms >= all->next_check_ms) {
         all->next_check_ms = now_ms + c->settings.heartbeat_ms;
-        for (uint32_t i = 0; i < c->replica->n_groups; i++) check_group(&all->groups[i], now_ms);
+        DATA_GROUPS_EACH (i, c->replica) check_group(&all->groups[i], now_ms);
     }
     evidence_save(all, now_ms);
     /* The cluster thread runs at least once per heartbeat interval, so the next regular check needs
@@ -167,7 +168,7 @@ void check_view(struct cluster *c, struct check_view *ret)
                                .n_scrubs = METRIC_READ(all->n_scrubs),
                                .n_divergences = METRIC_READ(all->n_divergences),
                                .n_reinstalls = METRIC_READ(all->n_reinstalls)};
-    for (uint32_t i = 0; i < c->replica->n_groups; i++) {
+    DATA_GROUPS_EACH (i, c->replica) {
         ret->states[i] = (uint8_t)METRIC_READ(all->groups[i].state);
         ret->n_quarantined += ret->states[i] == CHECK_QUARANTINED;
         ret->n_disputed += ret->states[i] == CHECK_DISPUTED;

@@ -72,7 +72,7 @@ static size_t evidence_print(struct checks *all, char *text)
     size_t n = (size_t)snprintf(text, FILE_BYTES, FIRST_LINE "\n");
     char line[CHECK_EVIDENCE_BYTES];
 
-    for (uint32_t i = 0; i < all->c->replica->n_groups; i++) {
+    DATA_GROUPS_EACH (i, all->c->replica) {
         const struct check *check = &all->groups[i];
 
         stall_lock(&check->group->lock);
@@ -117,7 +117,7 @@ static bool evidence_parse_line(struct checks *all, const char *line)
         return true;
     }
     if (sscanf(line, "%15s %3u %19" SCNu64, word, &group, &index) != 3 ||
-        group >= all->c->replica->n_groups)
+        !cluster_may_have_data_group(all->c, group))
         return false;
     if (strcmp(word, "disputed") == 0) all->groups[group].state = CHECK_DISPUTED;
     else if (strcmp(word, "quarantined") == 0) all->groups[group].state = CHECK_QUARANTINED;

@@ -151,7 +151,7 @@ int check_request_reinstall(struct cluster *c, uint32_t group, uint64_t source, 
 {
     int rc;
 
-    if (group >= c->replica->n_groups)
+    if (!replica_is_data_group(c->replica, group))
         return error_set(error, LOOM_E_INVALID, "cannot reinstall group %u: no such group", group);
     stall_lock(&cluster_group_at(c, group)->lock);
     rc = reinstall_from(&c->checks->groups[group], source, error);

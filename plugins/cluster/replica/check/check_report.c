@@ -29,7 +29,7 @@ size_t check_report_bytes_max(const struct checks *all)
 {
     size_t each = GROUP_HEAD_BYTES + all->ring_entries * 4u + all->n_ranges * 16u;
 
-    return 1 + all->c->replica->n_groups * each;
+    return 1 + all->c->replica->map.n_partitions * each;
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */
@@ -79,7 +79,8 @@ struct slice check_report(struct cluster *c, const struct peer *peer, uint64_t n
     struct pack p = pack_into(all->report, check_report_bytes_max(all));
 
     pack_u8(&p, CHECK_REPORT_VERSION);
-    for (uint32_t i = 0; peer_is_linked(peer) && i < c->replica->n_groups; i++) {
+    if (!peer_is_linked(peer)) return packed(&p);
+    DATA_GROUPS_EACH (i, c->replica) {
         struct check *check = &all->groups[i];
 
         stall_lock(&check->group->lock);
@@ -117,8 +118,8 @@ static bool unpack_group_report(const struct checks *all, struct unpack *u,
     ret->checksums = unpack_of(unpack_slice(u, (uint64_t)unpack_u32(u) * 4));
     ret->scrub_index = unpack_u64(u);
     ret->ranges = unpack_of(unpack_slice(u, ret->scrub_index != 0 ? all->n_ranges * 16u : 0));
-    return !u->bad && ret->group < all->c->replica->n_groups && ret->state <= CHECK_QUARANTINED &&
-           ret->first <= INT64_MAX;
+    return !u->bad && cluster_may_have_data_group(all->c, ret->group) &&
+           ret->state <= CHECK_QUARANTINED && ret->first <= INT64_MAX;
 }
 
 /* offer_snapshot() sends a quarantined member a snapshot that includes at least index, the last

@@ -27,7 +27,7 @@ static struct partition *scrub_partition(const struct check *check, uint32_t i)
 
 void check_request_scrub(struct cluster *c)
 {
-    for (uint32_t i = 0; i < c->replica->n_groups; i++) {
+    DATA_GROUPS_EACH (i, c->replica) {
         struct check *check = &c->checks->groups[i];
 
         stall_lock(&check->group->lock);
@@ -176,7 +176,7 @@ void check_scrub_step(struct group *group)
 
 uint64_t scrubs_step(struct checks *all, uint64_t now_ms)
 {
-    uint32_t n = all->c->replica->n_groups, first = all->next_group;
+    uint32_t n = replica_n_ids(all->c->replica), first = all->next_group;
     uint64_t next_ms = UINT64_MAX;
     bool stepped = false;
 

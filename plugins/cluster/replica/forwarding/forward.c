@@ -18,7 +18,7 @@
 /* A forward_batch is a message of forwarded requests that waits for its replies. */
 struct forward_batch {
     struct forward_batch *next;
-    uint64_t id; /* Batch id. The id modulo REPLICA_GROUPS_MAX is the group. */
+    uint64_t id; /* Batch id. The id modulo REPLICA_IDS_MAX is the group. */
     uint64_t sent_ms;
     /* Sequence number that can be acknowledged once all earlier batches have their replies. */
     uint64_t acknowledged;
@@ -204,8 +204,7 @@ struct request *forward_send(struct group *group, struct request *requests, uint
 
     if (batch == NULL) return requests;
     *batch = (struct forward_batch){
-        .id =
-            __atomic_add_fetch(&c->next_batch, REPLICA_GROUPS_MAX, __ATOMIC_RELAXED) + group->index,
+        .id = __atomic_add_fetch(&c->next_batch, REPLICA_IDS_MAX, __ATOMIC_RELAXED) + group->index,
         .sent_ms = now_ms,
         .acknowledged = first_kept(requests)->number - 1,
         .n = n};
@@ -333,7 +332,8 @@ int forward_replied(struct cluster *c, struct peer *peer, struct slice in, uint6
         return error_set(error, LOOM_E_INVALID,
                          "invalid reply to forwarded commands: the message has only %zu bytes",
                          in.bytes);
-    struct group *group = cluster_group_at(c, id % c->replica->n_groups);
+    if (!replica_is_data_group(c->replica, id % REPLICA_IDS_MAX)) return 0;
+    struct group *group = cluster_group_at(c, id % REPLICA_IDS_MAX);
     struct forward_sessions *all = &group->member->sessions;
 
     stall_lock(&group->lock);

@@ -438,7 +438,7 @@ int forward_receive(struct cluster *c, struct peer *peer, uint16_t channel, stru
 {
     uint32_t group = (uint32_t)channel - LINK_CHANNEL_FORWARD;
 
-    if (group >= c->replica->n_groups)
+    if (!cluster_may_have_data_group(c, group))
         return error_set(error, LOOM_E_INVALID,
                          "invalid forwarded batch: channel %u does not belong to a data group",
                          channel);

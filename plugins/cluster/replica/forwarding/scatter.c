@@ -123,11 +123,11 @@ static enum scatter_where classify_keyless(const struct replica *r, const struct
     uint64_t cursor;
 
     /* A command that only reads scripts or functions can run in any group. */
-    if ((call->command->flags & COMMAND_SCRIPT) && (split == NULL || r->n_groups == 1))
+    if ((call->command->flags & COMMAND_SCRIPT) && (split == NULL || r->map.n_initial == 1))
         return SCATTER_ONE;
     /* SWAPDB is the only command that reaches this branch. */
     if (split == NULL && (call->command->flags & COMMAND_ALL_KEYS)) {
-        if (r->n_groups == 1) return SCATTER_ONE;
+        if (r->map.n_initial == 1) return SCATTER_ONE;
         *ret_error = "ERR SWAPDB is not supported in a cluster with more than one Raft group";
         return SCATTER_REFUSED;
     }
@@ -378,7 +378,7 @@ static uint32_t group_of_cursor(struct replica *r, uint64_t cursor, const struct
     uint32_t range = cursor >> CURSOR_RANGE_SHIFT & (CURSOR_RANGES - 1);
     uint32_t group = group_of_slot(r, (uint16_t)(range * (HASH_SLOTS / CURSOR_RANGES)))->index;
 
-    while (group < r->n_groups && !group_set_has(scope, group)) group++;
+    while (group < r->map.n_initial && !group_set_has(scope, group)) group++;
     return group;
 }
 
@@ -391,8 +391,8 @@ static enum execute_action by_cursor(struct submit_queue *queue, struct call *ca
 
     bytes_to_u64(call->argv[1], &cursor);
     plan.groups[0] = (uint16_t)group_of_cursor(queue->replica, cursor, &plan.scope);
-    if (plan.groups[0] == queue->replica->n_groups) return end_scan(queue, call, ret);
-    call->session->in_steps = queue->replica->n_groups > 1;
+    if (plan.groups[0] == queue->replica->map.n_initial) return end_scan(queue, call, ret);
+    call->session->in_steps = queue->replica->map.n_initial > 1;
     return same_to_all(queue, call, split, &plan, ret);
 }
 
@@ -440,7 +440,7 @@ static bool continue_scan(struct submit_queue *queue, struct scatter *scatter)
     if (gather_page_add(page, &queue->reply)) {
         uint32_t group = group_of_cursor(r, page->cursor, &scatter->scope);
 
-        if (group == r->n_groups) page->cursor = 0;
+        if (group == r->map.n_initial) page->cursor = 0;
         if (page->cursor != 0 && r->groups[group].first_partition > part->first_partition &&
             reply_waiting(&page->keys) < PAGE_BYTES)
             next = next_scan(part, page->n - n_before, page->cursor);
@@ -470,13 +470,13 @@ enum execute_action scatter_propose(struct submit_queue *queue, struct call *cal
     if (split->by == BY_KEYS) return by_keys(queue, call, split, ret);
     struct plan plan = {0};
 
-    for (uint32_t i = 0; strict && split->by != BY_ALL_GROUPS && i < r->n_groups; i++)
+    for (uint32_t i = 0; strict && split->by != BY_ALL_GROUPS && i < r->map.n_initial; i++)
         if (r->groups[i].member != NULL && member_leads(&r->groups[i]))
             group_set_add(&plan.scope, i);
     if (group_set_count(&plan.scope) == 0)
-        for (uint32_t i = 0; i < r->n_groups; i++) group_set_add(&plan.scope, i);
+        for (uint32_t i = 0; i < r->map.n_initial; i++) group_set_add(&plan.scope, i);
     if (split->by == BY_CURSOR) return by_cursor(queue, call, split, plan.scope, ret);
-    for (uint32_t i = 0; i < r->n_groups; i++) {
+    for (uint32_t i = 0; i < r->map.n_initial; i++) {
         if (!group_set_has(&plan.scope, i)) continue;
         plan.groups[plan.n_parts++] = (uint16_t)i;
         /* RANDOMKEY has a second part for each group that counts its keys, so that the choice is

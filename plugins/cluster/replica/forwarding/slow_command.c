@@ -50,7 +50,7 @@ static void note_slow(struct cluster *c, uint64_t now_ms)
  * its threads. */
 static void extend_deadlines(struct cluster *c, uint64_t leader, uint64_t now_ms)
 {
-    for (uint32_t i = 0; i < c->replica->n_groups; i++) {
+    DATA_GROUPS_EACH (i, c->replica) {
         struct group *group = cluster_group_at(c, i);
 
         if (group->member == NULL) continue;
@@ -71,7 +71,7 @@ int slow_command_receive(void *cluster, struct slice message)
     uint64_t leader = unpack_u64(&u), index = unpack_u16(&u), node = unpack_u64(&u);
     uint64_t number = unpack_u64(&u);
 
-    if (u.bad || index >= c->replica->n_groups) return LOOM_E_INVALID;
+    if (u.bad || !cluster_may_have_data_group(c, index)) return LOOM_E_INVALID;
     struct group *group = cluster_group_at(c, (uint32_t)index);
 
     extend_deadlines(c, leader, clock_boot_ms());

@@ -417,7 +417,7 @@ int follower_receive(struct cluster *c, struct peer *peer, struct slice payload,
     uint16_t i = unpack_u16(&u);
     uint64_t number = unpack_u64(&u);
 
-    if (i >= c->replica->n_groups || kind < READ_ASK || kind > READ_COMMIT) u.bad = true;
+    if (!cluster_may_have_data_group(c, i) || kind < READ_ASK || kind > READ_COMMIT) u.bad = true;
     struct group *group = u.bad ? NULL : cluster_group_at(c, i);
 
     if (group != NULL && group->member == NULL) return 0; /* The group has not started yet. */

@@ -22,8 +22,8 @@
 
 static uint64_t cache_bytes_of(const struct replica *r)
 {
-    if (r->settings.cache_bytes != 0) return r->settings.cache_bytes / r->n_groups;
-    return r->n_groups == 1 ? 4 * CACHE_BYTES : CACHE_BYTES;
+    if (r->settings.cache_bytes != 0) return r->settings.cache_bytes / replica_n_groups(r);
+    return replica_n_groups(r) == 1 ? 4 * CACHE_BYTES : CACHE_BYTES;
 }
 #define VOTERS_MIN 1u /* Operators may shrink a group to one voter with loomctl cluster. */
 
@@ -61,7 +61,7 @@ static struct member *member_new(struct group *group, struct error *error)
     cache_init(&m->cache, cache_bytes_of(group->replica));
     m->outbox.held_last = &m->outbox.held;
     m->reads.last = &m->reads.first;
-    m->is_membership_group = group->index == group->replica->n_groups;
+    m->is_membership_group = group->index == replica_membership_id(group->replica);
     return m;
 }
 

@@ -35,7 +35,7 @@ struct read_report {
     uint64_t period_ends_ms;
     uint32_t budget_bytes; /* The budget of one list. */
     /* At a leader: the reported keys whose partition was locked. The group's lock protects them. */
-    struct key_list deferred[REPLICA_GROUPS_MAX][2];
+    struct key_list deferred[REPLICA_IDS_MAX][2];
     struct partition_reads of[];
 };
 
@@ -122,7 +122,7 @@ void read_report_close(struct cluster *c)
     if (report->is_enabled) store_enable_reads(c->replica->store, false, 0);
     for (uint32_t i = 0; i < store_n_partitions(c->replica->store); i++)
         for (size_t kind = 0; kind < 2; kind++) mem_free(MEM_BUFFER, report->of[i].lists[kind].at);
-    for (uint32_t i = 0; i < c->replica->n_groups; i++)
+    for (uint32_t i = 0; i < replica_ids_max(c->replica); i++)
         for (size_t kind = 0; kind < 2; kind++) mem_free(MEM_BUFFER, report->deferred[i][kind].at);
     mem_free(MEM_OTHER, report);
     c->read_report = NULL;
@@ -216,7 +216,7 @@ static void defer_key(struct cluster *c, const struct store_key *key, uint8_t db
         &c->read_report->deferred[group->index][is_miss ? READ_REPORT_MISSES : READ_REPORT_HITS];
 
     stall_lock(&group->lock);
-    if (group->member != NULL && list->bytes < BUDGET_BYTES / c->replica->n_groups) {
+    if (group->member != NULL && list->bytes < BUDGET_BYTES / replica_n_groups(c->replica)) {
         key_list_add(list, db, slice_of(key->key.at, key->key.bytes));
         member_add_job(group, JOB_READS);
     }

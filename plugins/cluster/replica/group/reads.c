@@ -61,7 +61,7 @@ struct rounds {
     /* Groups that the current round has not confirmed yet. Only the cluster thread uses this
      * set. */
     struct group_set asked;
-    uint64_t terms[REPLICA_GROUPS_MAX]; /* Term of each queried group when the round began. */
+    uint64_t terms[REPLICA_IDS_MAX]; /* Term of each queried group when the round began. */
 };
 
 int rounds_open(struct cluster *c, struct error *error)
@@ -281,7 +281,7 @@ static void round_ping(struct cluster *c, uint64_t peers)
 
     pack_u8(&p, PING);
     pack_u64(&p, rounds->current);
-    for (uint32_t i = 0; i < c->replica->n_groups; i++) {
+    DATA_GROUPS_EACH (i, c->replica) {
         if (!group_set_has(&rounds->asked, i)) continue;
         pack_u16(&p, (uint16_t)i);
         pack_u64(&p, rounds->terms[i]);
@@ -302,7 +302,7 @@ static void begin_round(struct cluster *c, uint64_t now_ms)
     pthread_mutex_unlock(&rounds->lock);
     rounds->began_ms = now_ms;
     rounds->answered = 0;
-    for (uint32_t i = group_set_next(&rounds->asked, 0); i < c->replica->n_groups;
+    for (uint32_t i = group_set_next(&rounds->asked, 0); i < REPLICA_IDS_MAX;
          i = group_set_next(&rounds->asked, i + 1)) {
         struct group *group = cluster_group_at(c, i);
 
@@ -340,8 +340,7 @@ static void end_round(struct rounds *rounds)
 {
     if (rounds->answered != 0) rounds->quick = rounds->answered;
     pthread_mutex_lock(&rounds->lock);
-    for (size_t w = 0; w < REPLICA_GROUPS_MAX / 64; w++)
-        rounds->wanted.bits[w] |= rounds->asked.bits[w];
+    for (size_t w = 0; w < GROUP_SET_WORDS; w++) rounds->wanted.bits[w] |= rounds->asked.bits[w];
     rounds->current = 0;
     pthread_mutex_unlock(&rounds->lock);
     memset(&rounds->asked, 0, sizeof rounds->asked);
@@ -353,10 +352,10 @@ uint64_t reads_poll(struct cluster *c, uint64_t now_ms)
     bool wanted;
 
     if (rounds->current != 0 &&
-        (group_set_next(&rounds->asked, 0) == REPLICA_GROUPS_MAX || round_widen(c, now_ms)))
+        (group_set_next(&rounds->asked, 0) == REPLICA_IDS_MAX || round_widen(c, now_ms)))
         end_round(rounds);
     pthread_mutex_lock(&rounds->lock);
-    wanted = group_set_next(&rounds->wanted, 0) != REPLICA_GROUPS_MAX;
+    wanted = group_set_next(&rounds->wanted, 0) != REPLICA_IDS_MAX;
     pthread_mutex_unlock(&rounds->lock);
     if (wanted && rounds->current == 0) begin_round(c, now_ms);
     return rounds->current != 0 ? now_ms + OTHERS_MS : UINT64_MAX;
@@ -373,7 +372,7 @@ static void answer_ping(struct cluster *c, struct peer *peer, uint64_t round, st
         uint16_t i = unpack_u16(u);
         uint64_t term = unpack_u64(u);
 
-        if (i < c->replica->n_groups &&
+        if (cluster_may_have_data_group(c, i) &&
             METRIC_READ(cluster_group_at(c, i)->member->election.term) == term)
             pack_u16(&p, i);
     }
@@ -402,9 +401,9 @@ int reads_receive(struct cluster *c, struct peer *peer, struct slice payload, ui
     while (unpack_left(&u) >= 2) {
         uint16_t group = unpack_u16(&u);
 
-        if (group < c->replica->n_groups) group_set_add(&peer->read_agreed, group);
+        if (cluster_may_have_data_group(c, group)) group_set_add(&peer->read_agreed, group);
     }
-    for (uint32_t i = 0; i < c->replica->n_groups; i++) {
+    DATA_GROUPS_EACH (i, c->replica) {
         if (!group_set_has(&c->rounds->asked, i)) continue;
         stall_lock(&cluster_group_at(c, i)->lock);
         round_count(c, cluster_group_at(c, i));

@@ -61,9 +61,9 @@ int cluster_transfer(struct cluster *c, uint32_t group, const char *name, struct
     uint64_t to = node_named(c, name, error), leader;
 
     if (to == 0) return LOOM_E_INVALID;
-    if (group >= c->n_all)
+    if (!cluster_has_group(c, group))
         return error_set(error, LOOM_E_INVALID, "invalid group %u: the highest group number is %u",
-                         group, c->n_all - 1);
+                         group, replica_n_ids(c->replica) - 1);
     leader = leader_of(c, group);
     if (leader == to) return 0;
     if (leader == 0 || !node_is_present(c, leader))

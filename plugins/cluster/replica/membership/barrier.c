@@ -113,11 +113,12 @@ void barrier_tick(struct cluster *c, uint64_t now_ms)
         b->running = wanted;
         memset(b->groups, 0, sizeof b->groups);
     }
-    for (uint32_t i = 0; i < c->n_all; i++) {
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
         bool done = b->groups[i].done || is_past(c, i);
 
         if (!done && b->groups[i].index == 0) barrier_request(c, i, now_ms);
         n_done += done;
     }
-    if (n_done == c->n_all) __atomic_store_n(&b->reached, b->running, __ATOMIC_RELEASE);
+    if (n_done == replica_n_ids(c->replica))
+        __atomic_store_n(&b->reached, b->running, __ATOMIC_RELEASE);
 }

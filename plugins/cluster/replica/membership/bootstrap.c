@@ -62,7 +62,7 @@ struct survey {
 
 static bool is_compatible(struct cluster *c, const struct peer *peer, uint64_t now_ms)
 {
-    uint32_t n_groups = c->replica->n_groups, replicas = c->settings.replicas;
+    uint32_t n_groups = c->replica->map.n_initial, replicas = c->settings.replicas;
 
     if (peer->n_groups == n_groups && peer->replicas == replicas) return true;
     if (may_warn(c, now_ms))
@@ -160,7 +160,7 @@ static void inspect_raft_logs(struct cluster *c)
     /* sole_voter stays true if this node is the only voter of every non-empty group. */
     bool empty = true, sole_voter = true;
 
-    for (uint32_t i = 0; i < c->n_all; i++) {
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
         struct group *group = cluster_group_at(c, i);
 
         stall_lock(&group->lock);
@@ -201,7 +201,7 @@ static void begin_groups(struct cluster *c)
     int rc = 0;
 
     snprintf(config.members[0].address, RAFT_ADDRESS_BYTES, "%s", c->replica->node_id);
-    for (uint32_t i = 0; rc == 0 && i < c->n_all; i++) {
+    for (uint32_t i = 0; rc == 0 && i <= c->replica->map.n_initial; i++) {
         struct group *group = cluster_group_at(c, i);
 
         stall_lock(&group->lock);
@@ -238,7 +238,8 @@ bool bootstrap_has_all(struct cluster *c)
  * that the majority of each group has its final size. */
 static bool may_open(struct cluster *c)
 {
-    bool may = member_leads(cluster_group_at(c, c->replica->n_groups)) && bootstrap_has_all(c);
+    bool may = member_leads(cluster_group_at(c, replica_membership_id(c->replica))) &&
+               bootstrap_has_all(c);
     bool all_reachable = true;
 
     pthread_mutex_lock(&c->lock);
@@ -247,7 +248,7 @@ static bool may_open(struct cluster *c)
     for (const struct members_node *node = c->members->all; node < c->members->all + c->members->n;
          node++)
         all_reachable &= node->id == c->replica->self || peer_reachable(peer_of_id(c, node->id));
-    for (uint32_t i = 0; may && i < c->n_all; i++) {
+    for (uint32_t i = 0; may && i < replica_n_ids(c->replica); i++) {
         const struct report *report = &c->reconciler->reports[i];
         enum plan_step step = report->plan.step;
 

@@ -43,7 +43,7 @@ static size_t write_text(const struct cluster *c, const struct cluster_file *fil
                                   file->epochs.of[i]);
     if (file->single_until > 0)
         n += (size_t)snprintf(at + n, capacity - n, "single %" PRIu64 "\n", file->single_until);
-    for (uint32_t i = group_set_next(&file->forced, 0); i < REPLICA_GROUPS_MAX;
+    for (uint32_t i = group_set_next(&file->forced, 0); i < REPLICA_IDS_MAX;
          i = group_set_next(&file->forced, i + 1))
         n += (size_t)snprintf(at + n, capacity - n, "lone %u\n", i);
     n += (size_t)snprintf(at + n, capacity - n, "crc %08x\n", crc32c(0, at, n));
@@ -87,8 +87,8 @@ static bool parse_line(const char *line, struct cluster_file *ret, uint32_t *n_m
     if (strncmp(line, "commands ", 9) == 0) return parse_epoch(line, ret);
     if (sscanf(line, "single %" SCNu64, &ret->single_until) == 1) return true;
     if (sscanf(line, "lone %u", &group) == 1) {
-        if (group < REPLICA_GROUPS_MAX) group_set_add(&ret->forced, group);
-        return group < REPLICA_GROUPS_MAX;
+        if (group < REPLICA_IDS_MAX) group_set_add(&ret->forced, group);
+        return group < REPLICA_IDS_MAX;
     }
     if (sscanf(line, "id %32s", text) == 1) return id_parse(text, ret->id);
     if (strncmp(line, "member ", 7) == 0) return ++*n_members > 0;
@@ -142,12 +142,12 @@ static int cluster_file_read(const struct replica *r, struct cluster_file *ret, 
     if (bytes < 0 && bytes != -ENOENT)
         return error_set(error, LOOM_E_IO, "cannot read cluster file %s/cluster: %s", r->dir,
                          strerror((int)-bytes));
-    if (rc == 0 && ret->state != CLUSTER_FILE_NOTHING && ret->n_groups != r->n_groups)
+    if (rc == 0 && ret->state != CLUSTER_FILE_NOTHING && ret->n_groups != r->map.n_initial)
         return error_set(
             error, LOOM_E_CORRUPT,
             "inconsistent data directory %s: the file 'cluster' has %u groups, but the file 'node' "
             "has %u. The two files come from different data directories",
-            r->dir, ret->n_groups, r->n_groups);
+            r->dir, ret->n_groups, r->map.n_initial);
     return rc;
 }
 
@@ -246,7 +246,7 @@ struct cluster_file cluster_file_with_new_id(const struct cluster *c)
     struct cluster_file next = *c->identity_file;
 
     random_entropy(next.id, sizeof next.id);
-    next.n_groups = c->replica->n_groups;
+    next.n_groups = c->replica->map.n_initial;
     if (next.state == CLUSTER_FILE_NOTHING) next.replicas = c->settings.replicas;
     return next;
 }

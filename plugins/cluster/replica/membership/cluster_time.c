@@ -55,7 +55,7 @@ int64_t cluster_time_tick(struct cluster *c, uint64_t steady_ms, uint64_t boot_m
         if (over || leader_ms > steady_ms) target_ms = leader_ms;
         if (over) c->time.since_ms = 0;
     }
-    for (uint32_t i = 0; i < c->replica->n_groups; i++)
+    DATA_GROUPS_EACH (i, c->replica)
         if (METRIC_READ(groups[i].log.clock_ms) > timestamp_ms)
             timestamp_ms = METRIC_READ(groups[i].log.clock_ms);
     /* This thread may have been paused since it read the clock, while other threads wrote newer

@@ -64,7 +64,7 @@ bool force_is_new_cluster(const struct cluster *c)
 bool force_is_sole_voter(const struct cluster *c, uint32_t group)
 {
     return force_is_new_cluster(c) ||
-           (group < REPLICA_GROUPS_MAX && group_set_has(&c->identity_file->forced, group));
+           (group < REPLICA_IDS_MAX && group_set_has(&c->identity_file->forced, group));
 }
 
 static int force_write(struct cluster *c, enum cluster_file_state state,
@@ -150,9 +150,11 @@ static void send_log_ends(struct cluster *c)
     char at[LOG_END_BYTES];
     struct pack p = pack_into(at, sizeof at);
 
+    uint32_t n = replica_n_ids(c->replica);
+
     pack_u8(&p, RECONCILE_LOG_ENDS);
-    pack_u16(&p, (uint16_t)c->n_all);
-    for (uint32_t i = 0; i < c->n_all; i++) {
+    pack_u16(&p, (uint16_t)n);
+    for (uint32_t i = 0; i < n; i++) {
         struct log_end log_end = log_end_of(cluster_group_at(c, i));
 
         pack_u64(&p, log_end.term);
@@ -163,12 +165,14 @@ static void send_log_ends(struct cluster *c)
 
 void force_receive_log_ends(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms)
 {
-    if (unpack_u16(u) != c->n_all || unpack_left(u) < c->n_all * 16) return;
+    uint32_t n = unpack_u16(u), n_max = replica_ids_max(c->replica);
+
+    if (n > n_max || unpack_left(u) < n * 16) return;
     pthread_mutex_lock(&c->lock);
     if (peer->log_ends == NULL)
-        peer->log_ends = mem_alloc(MEM_OTHER, c->n_all * sizeof *peer->log_ends);
+        peer->log_ends = mem_zalloc(MEM_OTHER, n_max * sizeof *peer->log_ends);
     peer->log_ends_ms = peer->log_ends != NULL ? now_ms : 0;
-    for (uint32_t i = 0; peer->log_ends != NULL && i < c->n_all; i++) {
+    for (uint32_t i = 0; peer->log_ends != NULL && i < n; i++) {
         peer->log_ends[i].term = unpack_u64(u);
         peer->log_ends[i].index = unpack_u64(u);
         if (peer->log_ends[i].index == LOG_END_LOADING) peer->log_ends_ms = 0;
@@ -206,8 +210,9 @@ static int check_groups(struct cluster *c, struct error *error)
 {
     uint32_t n = 0, first = 0;
 
-    for (uint32_t i = 0; i < c->replica->n_groups; i++)
-        if (log_end_of(cluster_group_at(c, i)).index == 0 && n++ == 0) first = i;
+    DATA_GROUPS_EACH (i, c->replica)
+        if (cluster_has_group(c, i) && log_end_of(cluster_group_at(c, i)).index == 0 && n++ == 0)
+            first = i;
     if (n == 0) return 0;
     return error_set(error, LOOM_E_STATE,
                      "unsafe recovery refused: this node has no data for %u groups (the first is "
@@ -222,7 +227,7 @@ static int check_peer(struct cluster *c, const struct peer *peer, struct error *
 {
     int more;
 
-    for (uint32_t i = 0; i < c->n_all; i++) {
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
         if (compare_logs(c, peer, i, &more, error) != 0) return LOOM_E_BUSY;
         if (more > 0)
             return error_set(
@@ -302,7 +307,7 @@ static int choose_forced_groups(struct cluster *c, struct group_set *ret, struct
                        "no leader. Run the command on a member (see loomctl cluster status)");
 
     *ret = (struct group_set){0};
-    for (uint32_t i = 0; i < c->replica->n_groups; i++) {
+    DATA_GROUPS_EACH (i, c->replica) {
         const struct member *m = cluster_group_at(c, i)->member;
 
         if (cluster_is_led(c, i) || m == NULL || !METRIC_READ(m->voters.belongs)) continue;
@@ -340,7 +345,7 @@ static int check_self(struct cluster *c, struct error *error)
         return error_set(error, LOOM_E_BUSY,
                          "unsafe recovery refused: a leader was lost only recently, and an "
                          "election may still succeed. Try again in a few seconds");
-    for (uint32_t i = 0; i < c->n_all; i++)
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++)
         if (log_end_of(cluster_group_at(c, i)).index == LOG_END_LOADING)
             return error_set(error, LOOM_E_BUSY,
                              "unsafe recovery refused: this node is installing a snapshot of group "
@@ -357,7 +362,7 @@ static int check_membership_group(struct cluster *c, struct error *error)
     char missing[256] = "";
     uint32_t n_present = 0;
 
-    cluster_group(c, c->replica->n_groups, &membership);
+    cluster_group(c, replica_membership_id(c->replica), &membership);
     pthread_mutex_lock(&c->lock);
     for (uint32_t i = 0; i < membership.n_voters && i < membership.n_members; i++) {
         uint64_t id = membership.members[i];
@@ -387,7 +392,8 @@ static int check_all(struct cluster *c, bool partial, struct group_set *ret, str
     int rc = check_self(c, error);
 
     if (rc != 0) return rc;
-    if (cluster_is_led(c, c->replica->n_groups)) return choose_forced_groups(c, ret, error);
+    if (cluster_is_led(c, replica_membership_id(c->replica)))
+        return choose_forced_groups(c, ret, error);
     rc = check_membership_group(c, error);
     if (rc != 0 || partial) return rc;
     rc = check_groups(c, error);
@@ -456,7 +462,7 @@ static void watch_leaders(struct cluster *c, uint64_t now_ms)
     all_led = all_groups_have_leaders(c);
     track_leaderless(&c->force.leaderless_ms, all_led, now_ms);
     track_leaderless(&c->force.membership_leaderless_ms,
-                     all_led || cluster_is_led(c, c->replica->n_groups), now_ms);
+                     all_led || cluster_is_led(c, replica_membership_id(c->replica)), now_ms);
     if (!all_led) send_log_ends(c);
 }
 

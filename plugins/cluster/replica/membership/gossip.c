@@ -36,12 +36,12 @@ static void update_leaders(struct cluster *c, const struct peer *peer, struct un
         uint32_t group = unpack_u16(u);
         uint64_t term = unpack_u64(u);
 
-        if (u->bad || group >= c->n_all) return;
+        if (u->bad || group >= replica_ids_max(c->replica)) return;
         leads[group] = true;
         leader_update(c, group, term, peer->id);
     }
     pthread_mutex_lock(&c->lock);
-    for (uint32_t i = 0; i < c->n_all; i++)
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++)
         if (c->leaders[i].id == peer->id && !leads[i]) c->leaders[i].id = 0;
     pthread_mutex_unlock(&c->lock);
 }
@@ -61,7 +61,7 @@ static size_t write_gossip(struct cluster *c, char *at, size_t capacity)
     pack_u64(&p, membership_table_epoch(c));
     n_at = p.at;
     pack_u16(&p, 0);
-    for (uint32_t i = 0; i < c->n_all; i++) {
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
         const struct member *m = cluster_group_at(c, i)->member;
 
         if (m == NULL || !METRIC_READ(m->leads)) continue;

@@ -79,7 +79,7 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
     pack_bytes(&p, r->uuid, 16);
     pack_bytes(&p, c->id, 16);
     pack_u8(&p, (uint8_t)bootstrap_state(c));
-    pack_u16(&p, (uint16_t)r->n_groups);
+    pack_u16(&p, (uint16_t)r->map.n_initial);
     pack_u16(&p, (uint16_t)s->replicas);
     pack_u16(&p, s->peer_port);
     pack_u16(&p, s->client_port);

@@ -34,7 +34,7 @@ void join_pack(const struct cluster *c, struct pack *p)
 static void adopt_group_count(struct cluster *c, const struct peer *peer)
 {
     struct replica *r = c->replica;
-    uint32_t n_local = r->n_groups;
+    uint32_t n_local = r->map.n_initial;
     struct error error;
 
     if (peer->n_groups > store_n_partitions(r->store)) {
@@ -119,7 +119,7 @@ void join_tick(struct cluster *c, uint64_t now_ms)
                  members_state(m, c->replica->self) != MEMBER_UNKNOWN;
     next.replicas = m->replicas;
     pthread_mutex_unlock(&c->lock);
-    if (!cluster_belongs(c) && next.n_groups != c->replica->n_groups) {
+    if (!cluster_belongs(c) && next.n_groups != c->replica->map.n_initial) {
         adopt_group_count(c, peer);
     } else if (!known && now_ms >= c->next_join_ms) {
         c->next_join_ms = now_ms + RETRY_INTERVAL_MS;

@@ -37,8 +37,9 @@ struct level_report {
     uint64_t time_ms; /* Time at which the report was computed or received. */
     bool has_tier;
     int64_t max_bytes, max_items;
-    struct levels *groups;
-    uint32_t pools; /* The mask of the node's pools. */
+    uint32_t n_groups;     /* A report from before a split lacks the new groups. */
+    struct levels *groups; /* Indexed by the ordinal of a group (group_map.h). */
+    uint32_t pools;        /* The mask of the node's pools. */
     /* The name of the policy of a database's own pool. It is empty if the pool follows the node's
      * policy and evicts any key. */
     char policy[POOL_POLICY_BYTES];
@@ -76,7 +77,7 @@ static const struct levels no_levels = {LEVEL_NONE, LEVEL_NONE, LEVEL_NONE};
 /* reports_of() returns the reports about a pool, or NULL if memory ran out. */
 static struct pool_reports *reports_of(struct cluster *c, uint32_t pool)
 {
-    size_t n = c->replica->n_groups;
+    size_t n = c->replica->map.n_partitions;
     struct pool_reports *s = c->level_reports->of[pool];
 
     if (s != NULL) return s;
@@ -123,7 +124,7 @@ static void measure_group(const struct group *group, const struct pool *pool,
                           struct level_load *ret_bytes, struct level_load *ret_items)
 {
     *ret_bytes = *ret_items = (struct level_load){0};
-    for (uint32_t i = 0; i < group->n_partitions; i++) {
+    for (uint32_t i = 0; i < METRIC_READ(group->n_partitions); i++) {
         const struct pool_part *p = part_in(pool, group->first_partition + i);
         int64_t bytes = METRIC_READ(p->bytes.used), items = METRIC_READ(p->items.used);
         int64_t n_expiring = (int64_t)METRIC_READ(p->n_expiring), n_fixed = items;
@@ -151,8 +152,8 @@ static void compute_fitting(const struct cluster *c, const struct pool_reports *
     int64_t surplus = evicts_cold ? tier_surplus_items(store) : 0, levels[REPLICA_GROUPS_MAX];
     int64_t limit = surplus < used_items ? used_items - surplus : 1;
 
-    level_compute(items, c->replica->n_groups, surplus > 0 ? limit : 0, levels);
-    for (uint32_t i = 0; i < c->replica->n_groups; i++) {
+    level_compute(items, own->n_groups, surplus > 0 ? limit : 0, levels);
+    for (uint32_t i = 0; i < own->n_groups; i++) {
         struct levels *group = &own->groups[i];
 
         group->fitting_items = levels[i];
@@ -182,7 +183,7 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
     const struct store *store = c->replica->store;
     struct level_load bytes[REPLICA_GROUPS_MAX], items[REPLICA_GROUPS_MAX];
     int64_t levels[REPLICA_GROUPS_MAX];
-    uint32_t n = c->replica->n_groups;
+    uint32_t n = own->n_groups = replica_n_groups(c->replica);
     bool frozen[REPLICA_GROUPS_MAX], has_new_limits = limits_changed(s);
 
     own->time_ms = now_ms;
@@ -196,10 +197,12 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
         *own->policy = '\0';
     s->used_bytes = s->used_items = 0;
     for (uint32_t i = 0; i < n; i++) {
-        measure_group(cluster_group_at(c, i), s->pool, &bytes[i], &items[i]);
+        uint32_t id = group_map_id(&c->replica->map, i);
+
+        measure_group(cluster_group_at(c, id), s->pool, &bytes[i], &items[i]);
         s->used_bytes += bytes[i].used;
         s->used_items += items[i].used;
-        frozen[i] = !has_new_limits && !cluster_is_led(c, i);
+        frozen[i] = !has_new_limits && !cluster_is_led(c, id);
         if (!frozen[i]) continue;
         freeze_load(&bytes[i], s->when_led[i].bytes);
         freeze_load(&items[i], s->when_led[i].items);
@@ -224,9 +227,9 @@ static bool has_moved(int64_t was, int64_t is, int64_t limit)
 /* own_is_outdated() returns true if the next report should not wait for the heartbeat. */
 static bool own_is_outdated(const struct cluster *c, const struct pool_reports *s)
 {
-    if (limits_changed(s)) return true;
+    if (limits_changed(s) || s->own.n_groups != replica_n_groups(c->replica)) return true;
     /* The level of a single group is the limit, whatever its size. */
-    if (c->replica->n_groups == 1) return false;
+    if (replica_n_groups(c->replica) == 1) return false;
     struct pool_usage usage = pool_usage(s->pool, 0, store_n_partitions(c->replica->store));
 
     return has_moved(s->used_bytes, usage.bytes, pool_uses_tier(s->pool) ? 0 : s->own.max_bytes) ||
@@ -254,8 +257,8 @@ static void send_own(struct cluster *c, const struct pool_reports *s)
     pack_u8(&p, own->has_tier ? FLAG_HAS_TIER : 0);
     pack_u64(&p, (uint64_t)own->max_bytes);
     pack_u64(&p, (uint64_t)own->max_items);
-    pack_u16(&p, (uint16_t)c->replica->n_groups);
-    for (uint32_t i = 0; i < c->replica->n_groups; i++) {
+    pack_u16(&p, (uint16_t)own->n_groups);
+    for (uint32_t i = 0; i < own->n_groups; i++) {
         pack_u64(&p, (uint64_t)own->groups[i].bytes);
         pack_u64(&p, (uint64_t)own->groups[i].items);
         pack_u64(&p, (uint64_t)own->groups[i].fitting_items);
@@ -315,9 +318,9 @@ static void receive_levels(struct cluster *c, struct pool_reports *s, const stru
     head->has_tier = unpack_u8(u) & FLAG_HAS_TIER;
     head->max_bytes = unpack_level(u);
     head->max_items = unpack_level(u);
-    uint32_t n = unpack_u16(u);
+    uint32_t n = head->n_groups = unpack_u16(u);
 
-    if (u->bad || n != c->replica->n_groups || unpack_left(u) < n * LEVELS_BYTES) return;
+    if (u->bad || n > c->replica->map.n_partitions || unpack_left(u) < n * LEVELS_BYTES) return;
     *report = *head;
     for (uint32_t i = 0; i < n; i++) {
         report->groups[i].bytes = unpack_level(u);
@@ -454,9 +457,10 @@ static bool is_at_least(int64_t limit, int64_t own) { return own != 0 && limit >
  * between nodes without a storage backend. If this node holds all groups, a member with at least
  * the same limit cannot be fuller. This node's own figures are then more recent. */
 static void apply_report(const struct level_report *own, const struct level_report *report,
-                         uint32_t group, bool holds_all, struct levels *share)
+                         uint32_t ordinal, bool holds_all, struct levels *share)
 {
-    const struct levels *levels = &report->groups[group];
+    if (ordinal >= report->n_groups) return;
+    const struct levels *levels = &report->groups[ordinal];
 
     if (own->has_tier || report->has_tier) lower_to(&share->fitting_items, levels->fitting_items);
     else if (!holds_all || !is_at_least(report->max_bytes, own->max_bytes))
@@ -467,13 +471,13 @@ static void apply_report(const struct level_report *own, const struct level_repo
 
 /* own_levels() returns the levels that this node imposes on a group. It imposes none if the group
  * is the only one or if the policy never evicts. The store's own check is exact in these cases. */
-static struct levels own_levels(const struct cluster *c, const struct pool_reports *s,
-                                uint32_t group)
+static struct levels own_levels(const struct pool_reports *s, uint32_t ordinal)
 {
     const struct level_report *own = &s->own;
-    struct levels levels = own->groups[group];
+    struct levels levels = own->groups[ordinal];
 
-    if (c->replica->n_groups == 1 || METRIC_READ(part_in(s->pool, 0)->evicts) == EVICTS_NOTHING)
+    if (own->n_groups == 1 || ordinal >= own->n_groups ||
+        METRIC_READ(part_in(s->pool, 0)->evicts) == EVICTS_NOTHING)
         return no_levels;
     if (!own->has_tier) levels.fitting_items = LEVEL_NONE;
     return levels;
@@ -483,7 +487,8 @@ static void update_share(struct cluster *c, const struct pool_reports *s, struct
                          bool holds_all, uint64_t now_ms)
 {
     bool is_shared = s->pool->index == POOL_SHARED;
-    struct levels levels = own_levels(c, s, group->index);
+    uint32_t ordinal = group_map_ordinal(&c->replica->map, group->index);
+    struct levels levels = own_levels(s, ordinal);
     struct raft_config config = {0};
 
     stall_lock(&group->lock);
@@ -493,13 +498,13 @@ static void update_share(struct cluster *c, const struct pool_reports *s, struct
             fresh_report(s, peer_of_id(c, config.members[i].id), now_ms);
 
         if (report != NULL && (!is_shared || report->pools == s->own.pools))
-            apply_report(&s->own, report, group->index, holds_all, &levels);
+            apply_report(&s->own, report, ordinal, holds_all, &levels);
     }
     group->share.of[s->pool->index].levels = levels;
     group->share.limited &= s->own.pools & ~s->pool->bit;
     if (memcmp(&levels, &no_levels, sizeof levels) != 0) group->share.limited |= s->pool->bit;
     if (is_shared) group->share.pools = s->own.pools;
-    group->share.is_one_of_many = c->replica->n_groups > 1;
+    group->share.is_one_of_many = replica_n_groups(c->replica) > 1;
     bool trims = member_leads(group) && share_needs_trim(group);
 
     pthread_mutex_unlock(&group->lock);
@@ -527,9 +532,10 @@ static void update_shares(struct cluster *c, struct pool_reports *s, uint64_t no
 {
     bool holds_all = true;
 
-    for (uint32_t i = 0; c->replica->n_groups > 1 && i < c->replica->n_groups; i++)
-        holds_all &= keeps_group(c, i);
-    for (uint32_t i = 0; i < c->replica->n_groups; i++)
+    DATA_GROUPS_EACH (i, c->replica)
+        if (replica_n_groups(c->replica) > 1 && cluster_has_group(c, i))
+            holds_all &= keeps_group(c, i);
+    DATA_GROUPS_EACH (i, c->replica)
         if (holds_group(cluster_group_at(c, i)))
             update_share(c, s, cluster_group_at(c, i), holds_all, now_ms);
     s->changed = false;
@@ -540,7 +546,7 @@ static void update_shares(struct cluster *c, struct pool_reports *s, uint64_t no
 static uint64_t tick_pool(struct cluster *c, struct pool_reports *s, uint64_t heartbeat_ms,
                           uint64_t now_ms)
 {
-    uint64_t pause_ms = PAUSE_MS(c->replica->n_groups);
+    uint64_t pause_ms = PAUSE_MS(replica_n_groups(c->replica));
     uint64_t due_ms = s->own.time_ms + (own_is_outdated(c, s) ? pause_ms : heartbeat_ms);
 
     if (now_ms >= due_ms || s->own.time_ms == 0) {

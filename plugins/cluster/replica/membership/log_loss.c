@@ -32,9 +32,10 @@
 
 void log_loss_remember(struct cluster *c, struct peer *peer)
 {
-    if (peer->acked == NULL) peer->acked = mem_alloc(MEM_OTHER, c->n_all * sizeof *peer->acked);
+    if (peer->acked == NULL)
+        peer->acked = mem_alloc(MEM_OTHER, replica_ids_max(c->replica) * sizeof *peer->acked);
     if (peer->acked == NULL) return; /* Without memory, the check is skipped. */
-    for (uint32_t i = 0; i < c->n_all; i++) {
+    for (uint32_t i = 0; i < replica_ids_max(c->replica); i++) {
         struct group *group = cluster_group_at(c, i);
 
         peer->acked[i] = (struct acked){.reported = UINT64_MAX};
@@ -54,9 +55,11 @@ void log_loss_send_state(struct cluster *c, struct peer *peer)
     char at[LOG_STATE_BYTES];
     struct pack p = pack_into(at, sizeof at);
 
+    uint32_t n = replica_n_ids(c->replica);
+
     pack_u8(&p, BOOTSTRAP_MSG_LOG_STATE);
-    pack_u16(&p, (uint16_t)c->n_all);
-    for (uint32_t i = 0; i < c->n_all; i++) {
+    pack_u16(&p, (uint16_t)n);
+    for (uint32_t i = 0; i < n; i++) {
         struct group *group = cluster_group_at(c, i);
         uint64_t term = UINT64_MAX, last = 0; /* These values mean that the state is unknown. */
 
@@ -149,11 +152,11 @@ int log_loss_receive_state(struct cluster *c, struct peer *peer, struct unpack *
     uint32_t n = unpack_u16(u);
 
     if (!cluster_belongs(c) || peer->acked == NULL) return 0;
-    if (n != c->n_all || unpack_left(u) < n * 16)
+    if (n > replica_ids_max(c->replica) || unpack_left(u) < n * 16)
         return error_set(
             error, LOOM_E_INVALID,
-            "invalid log state message: peer '%s' reports %u groups, but the cluster has %u",
-            peer->name, n, c->n_all);
+            "invalid log state message: peer '%s' reports %u groups, but this node has at most %u",
+            peer->name, n, replica_ids_max(c->replica));
     for (uint32_t i = 0; i < n; i++) {
         uint64_t term = unpack_u64(u), last = unpack_u64(u);
         struct acked *acked = &peer->acked[i];
@@ -171,7 +174,8 @@ int log_loss_receive_state(struct cluster *c, struct peer *peer, struct unpack *
 static bool is_implausible(const struct cluster *c, const struct peer *peer, uint32_t group,
                            uint64_t index)
 {
-    return group >= c->n_all || (peer->acked != NULL && index <= peer->acked[group].reported);
+    return group >= replica_ids_max(c->replica) ||
+           (peer->acked != NULL && index <= peer->acked[group].reported);
 }
 
 int log_loss_receive_report(struct cluster *c, const struct peer *peer, struct unpack *u,

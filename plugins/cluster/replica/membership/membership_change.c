@@ -198,8 +198,8 @@ bool membership_tick(struct cluster *c, bool fresh, uint64_t now_ms)
     uint32_t n_moving = 0;
     struct group_view view;
 
-    for (uint32_t i = 0; i < c->n_all; i++) n_moving += is_moving(&changes[i]);
-    for (uint32_t i = 0; i < c->n_all; i++) {
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) n_moving += is_moving(&changes[i]);
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
         struct membership_change *change = &changes[i];
         struct plan_desired desired = {.resign = stopping || reconciler_drained(c)};
         struct plan plan = {PLAN_DONE, 0};
@@ -241,7 +241,7 @@ uint32_t cluster_transfer_all(struct cluster *c, uint64_t now_ms)
         gossip_send(c, now_ms);
     }
     membership_tick(c, false, now_ms);
-    for (uint32_t i = 0; i < c->n_all; i++) {
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
         enum plan_step step = c->reconciler->changes[i].report.plan.step;
 
         n += step == PLAN_TRANSFER || step == PLAN_WAIT_TRANSFER ||
@@ -273,7 +273,7 @@ static bool is_stale_replica(struct cluster *c, uint32_t i, uint64_t now_ms)
 
 void membership_query_stale(struct cluster *c, uint64_t now_ms)
 {
-    for (uint32_t i = 0; i < c->n_all; i++) {
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
         struct membership_change *change = &c->reconciler->changes[i];
         struct peer *peer;
 

@@ -41,7 +41,7 @@ static void place_groups(struct cluster *c)
 
     pthread_mutex_lock(&c->lock);
     if (s->placed_epoch != c->members->epoch) {
-        bool placed = c->members->n_groups == c->replica->n_groups &&
+        bool placed = c->members->n_groups == c->replica->map.n_initial &&
                       members_ring(c->members, &s->ring, NULL) == 0;
 
         s->placed_epoch = placed ? c->members->epoch : 0;
@@ -82,7 +82,7 @@ static void receive_report(struct cluster *c, struct unpack *u, uint64_t now_ms)
         report.term = unpack_u64(u);
         report.done = unpack_u8(u) != 0;
         report.n = unpack_u8(u);
-        if (report.n > RECONCILE_MEMBERS_MAX || group >= c->n_all) break;
+        if (report.n > RECONCILE_MEMBERS_MAX || group >= replica_ids_max(c->replica)) break;
         for (uint32_t i = 0; i < report.n; i++) report.ids[i] = unpack_u64(u);
         report.plan = (struct plan){step < PLAN_STEPS ? step : PLAN_DONE, unpack_u64(&plans)};
         report.n_voters = unpack_u8(&plans);
@@ -97,11 +97,11 @@ static void pack_report(const struct cluster *c, struct pack *p)
     const struct membership_change *changes = c->reconciler->changes;
     uint16_t n = 0;
 
-    for (uint32_t i = 0; i < c->n_all; i++) n += changes[i].report.n > 0;
+    for (uint32_t i = 0; i < replica_ids_max(c->replica); i++) n += changes[i].report.n > 0;
     pack_u8(p, RECONCILE_REPORT);
     pack_u64(p, c->reconciler->placed_epoch);
     pack_u16(p, n);
-    for (uint32_t i = 0; i < c->n_all; i++) {
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
         const struct report *report = &changes[i].report;
 
         if (report->n == 0) continue;
@@ -111,7 +111,7 @@ static void pack_report(const struct cluster *c, struct pack *p)
         pack_u8(p, (uint8_t)report->n);
         for (uint32_t k = 0; k < report->n; k++) pack_u64(p, report->ids[k]);
     }
-    for (uint32_t i = 0; i < c->n_all; i++) {
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
         if (changes[i].report.n == 0) continue;
         pack_u8(p, (uint8_t)changes[i].report.plan.step);
         pack_u64(p, changes[i].report.plan.id);
@@ -216,7 +216,7 @@ void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, 
     /* A proposal is never forwarded again, because two nodes may each regard the other as the
      * leader. */
     case RECONCILE_PROPOSE:
-        if (leader_of(c, c->replica->n_groups) == c->replica->self &&
+        if (leader_of(c, replica_membership_id(c->replica)) == c->replica->self &&
             members_command_decode(unpack_rest(u), &command, NULL) == 0)
             membership_table_propose(c, &command, NULL);
         return;
@@ -230,7 +230,7 @@ void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, 
     default: break;
     }
     group = unpack_u16(u);
-    if (u->bad || group >= c->n_all) return;
+    if (u->bad || group >= replica_n_ids(c->replica)) return;
     switch (kind) {
     case RECONCILE_BARRIER: barrier_receive_request(c, peer, group, unpack_u64(u)); break;
     case RECONCILE_BARRIER_REPLY: barrier_receive_reply(c, group, u); break;

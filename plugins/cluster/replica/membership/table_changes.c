@@ -26,7 +26,7 @@
 
 static struct group *membership_group(const struct cluster *c)
 {
-    return cluster_group_at(c, c->replica->n_groups);
+    return cluster_group_at(c, replica_membership_id(c->replica));
 }
 
 /* ---- the file -------------------------------------------------------------------------------- */
@@ -180,7 +180,7 @@ int membership_table_propose(struct cluster *c, const struct members_command *co
                              struct error *error)
 {
     char at[1 + MEMBERS_COMMAND_BYTES] = {RECONCILE_PROPOSE};
-    uint64_t leader = leader_of(c, c->replica->n_groups);
+    uint64_t leader = leader_of(c, replica_membership_id(c->replica));
     int n = members_command_encode(command, at + 1, error);
     bool sent;
 
@@ -230,9 +230,10 @@ static bool should_replace(struct cluster *c, const struct members_node *node, u
  * report from every leader, based on the membership table in which the node is LEAVING. */
 static bool is_drained(const struct cluster *c, uint64_t id)
 {
-    for (uint32_t i = 0; i < c->n_all; i++) {
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
         const struct report *report = &c->reconciler->reports[i];
 
+        if (!cluster_has_group(c, i)) continue;
         if (!report_is_current(c, report) || report_has_member(report, id)) return false;
     }
     return true;

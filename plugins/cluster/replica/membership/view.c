@@ -14,8 +14,14 @@ bool reconciler_drained(const struct cluster *c)
 
 uint32_t reconciler_placement(const struct cluster *c, uint32_t group, const uint64_t **ret)
 {
-    *ret = c->reconciler->ring.members[group];
-    return c->reconciler->placed_epoch != 0 ? c->reconciler->ring.n_members : 0;
+    const struct ring *ring = &c->reconciler->ring;
+    bool is_data = group != replica_membership_id(c->replica);
+    uint32_t row = is_data ? group_map_ordinal(&c->replica->map, group) : ring->n_groups;
+
+    *ret = ring->members[row];
+    /* A node may learn of a new group before it receives the table that asked for it. */
+    if (is_data && row >= ring->n_groups) return 0;
+    return c->reconciler->placed_epoch != 0 ? ring->n_members : 0;
 }
 
 bool report_is_current(const struct cluster *c, const struct report *report)
@@ -51,9 +57,12 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
 
     memset(ret, 0, sizeof *ret);
     ret->formed = bootstrap_state(c) == BOOTSTRAP_FORMED;
-    ret->n_groups = c->replica->n_groups;
-    for (uint32_t i = 0; ret->formed && i < c->n_all; i++) {
-        if (cluster_is_led(c, i)) ret->ready |= i < ret->n_groups && !cluster_is_removed(c);
+    ret->membership_id = replica_membership_id(c->replica);
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
+        if (!cluster_has_group(c, i)) continue;
+        ret->n_groups += i != ret->membership_id;
+        if (!ret->formed) continue;
+        if (cluster_is_led(c, i)) ret->ready |= i != ret->membership_id && !cluster_is_removed(c);
         else if (n++ == 0) first = i;
     }
     ret->n_leaderless = n;
@@ -67,7 +76,7 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
     else if (n > 0)
         snprintf(ret->why, sizeof ret->why,
                  "%u of %u Raft groups have no reachable leader (the first is group %u)", n,
-                 c->n_all, first);
+                 ret->n_groups + 1, first);
     if (ret->formed) id_text(c->id, ret->id_text);
     ret->epoch = membership_table_epoch(c);
     ret->n_nodes = 1 + cluster_n_peers(c);
@@ -117,21 +126,27 @@ static void describe_reported(struct cluster *c, uint32_t index, struct cluster_
     pthread_mutex_unlock(&c->lock);
 }
 
+static void describe_slots(const struct group_map *map, uint32_t depth, struct cluster_group *ret)
+{
+    const struct group_range range = group_map_range(map, ret->group, depth);
+    uint32_t each = HASH_SLOTS / map->n_partitions;
+
+    ret->slot_first = (uint16_t)(range.first * each);
+    ret->slot_last = (uint16_t)((range.first + range.n) * each - 1);
+}
+
 bool cluster_group(struct cluster *c, uint32_t index, struct cluster_group *ret)
 {
+    struct group_map *map = &c->replica->map;
     struct group *group;
 
     memset(ret, 0, sizeof *ret);
-    if (index >= c->n_all) return false;
+    if (!cluster_has_group(c, index)) return false;
     group = cluster_group_at(c, index);
     ret->group = index;
     ret->leader = leader_of(c, index);
-    if (index < c->replica->n_groups) {
-        uint32_t each = 16384 / c->replica->n_groups;
-
-        ret->slot_first = (uint16_t)(index * each);
-        ret->slot_last = (uint16_t)((index + 1) * each - 1);
-    }
+    if (index != replica_membership_id(c->replica))
+        describe_slots(map, (uint32_t)group_map_routed_depth(map, index), ret);
     stall_lock(&group->lock);
     if (group->member != NULL && group->raft != NULL) {
         ret->term = raft_term(group->raft);
@@ -148,14 +163,31 @@ bool cluster_group(struct cluster *c, uint32_t index, struct cluster_group *ret)
     return true;
 }
 
+uint32_t cluster_data_groups(struct cluster *c, struct cluster_group ret[REPLICA_GROUPS_MAX])
+{
+    struct group_map *map = &c->replica->map;
+    struct group_route routes[STORE_PARTITIONS_MAX];
+    uint32_t n = 0;
+
+    /* The ranges come from one copy of the routes, so that a split meanwhile leaves no gap. */
+    group_map_copy_routes(map, routes);
+    for (uint32_t i = 0; i < map->n_partitions; i++) {
+        if (i > 0 && routes[i].id == routes[i - 1].id) continue;
+        cluster_group(c, routes[i].id, &ret[n]);
+        describe_slots(map, routes[i].depth, &ret[n++]);
+    }
+    return n;
+}
+
 void cluster_progress(struct cluster *c, struct cluster_progress *ret)
 {
     memset(ret, 0, sizeof *ret);
     pthread_mutex_lock(&c->lock);
-    for (uint32_t i = 0; i < c->n_all; i++) {
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
         const struct report *report = &c->reconciler->reports[i];
         const uint64_t *ids;
 
+        if (!cluster_has_group(c, i)) continue;
         if (!report_is_current(c, report)) ret->n_unknown++;
         else if (!report->done) ret->n_moving++;
         ret->n_off_preferred_leader +=
@@ -254,30 +286,32 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
 
         ret[i].joining = state == MEMBER_JOINING || state == MEMBER_UNKNOWN;
         ret[i].leaving = state == MEMBER_LEAVING || state == MEMBER_REMOVED;
-        for (uint32_t g = 0; g < c->n_all; g++)
+        for (uint32_t g = 0; g < replica_n_ids(c->replica); g++)
             ret[i].n_member += report_has_member(&c->reconciler->reports[g], ret[i].id);
     }
     pthread_mutex_unlock(&c->lock);
-    for (uint32_t g = 0; g < c->n_all; g++) measure_lag(cluster_group_at(c, g), ret + 1, n - 1);
+    for (uint32_t g = 0; g < replica_n_ids(c->replica); g++)
+        measure_lag(cluster_group_at(c, g), ret + 1, n - 1);
     return n;
 }
 
 /* has_all() returns true if the leaders' reports list the node as a member of every data group. */
 static bool has_all(const struct cluster *c, uint64_t id)
 {
-    for (uint32_t i = 0; i < c->replica->n_groups; i++)
-        if (!report_has_member(&c->reconciler->reports[i], id)) return false;
+    DATA_GROUPS_EACH (i, c->replica)
+        if (cluster_has_group(c, i) && !report_has_member(&c->reconciler->reports[i], id))
+            return false;
     return true;
 }
 
 int cluster_holds_all(struct cluster *c, struct error *error)
 {
     char advice[CLUSTER_NAME_BYTES + 40] = "no node holds all groups";
-    uint32_t n = 0;
+    uint32_t n = 0, n_groups = 0;
 
     if (bootstrap_state(c) != BOOTSTRAP_FORMED)
         return error_set(error, LOOM_E_STATE, "this node is not in a cluster yet");
-    for (uint32_t i = 0; i < c->replica->n_groups; i++) {
+    DATA_GROUPS_EACH (i, c->replica) {
         const struct member *m = cluster_group_at(c, i)->member;
 
         if (check_is_quarantined(cluster_group_at(c, i)))
@@ -285,9 +319,10 @@ int cluster_holds_all(struct cluster *c, struct error *error)
                              "group %u is quarantined on this node because its data differs from "
                              "the other members. Use another member",
                              i);
+        n_groups += cluster_has_group(c, i);
         n += m != NULL && METRIC_READ(m->voters.belongs);
     }
-    if (n == c->replica->n_groups) return 0;
+    if (n == n_groups) return 0;
     pthread_mutex_lock(&c->lock);
     for (uint32_t i = 0; i < c->members->n; i++)
         if (has_all(c, c->members->all[i].id))
@@ -297,7 +332,7 @@ int cluster_holds_all(struct cluster *c, struct error *error)
     return error_set(error, LOOM_E_STATE,
                      "this node holds only %u of the cluster's %u groups; %s. Add --partial to "
                      "back up only the local groups",
-                     n, c->replica->n_groups, advice);
+                     n, n_groups, advice);
 }
 
 void cluster_set_file_faults(struct cluster *c, uint8_t faults)

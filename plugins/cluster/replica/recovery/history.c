@@ -176,7 +176,8 @@ static int apply_payload(struct history *h, uint16_t group, uint64_t index, stru
     int rc;
 
     applier_set_group(h->applier, g, !h->standalone);
-    if (group == h->r->n_groups) rc = membership_table_apply(h->r->cluster, index, payload, error);
+    if (group == replica_membership_id(h->r))
+        rc = membership_table_apply(h->r->cluster, index, payload, error);
     else rc = applier_run(h->applier, payload, &applied, error);
     if (rc != 0) return error_wrap(error, "cannot replay group %u, entry %" PRIu64, group, index);
     if (applied.mismatches != 0)
@@ -306,7 +307,8 @@ static void history_leave(struct history *h, uint16_t group)
 
     if (!past->left) return;
     group_clear(&h->r->groups[group]);
-    if (group == h->r->n_groups) membership_table_load(h->r->cluster, slice_of("", 0), NULL);
+    if (group == replica_membership_id(h->r))
+        membership_table_load(h->r->cluster, slice_of("", 0), NULL);
     past_free(past);
     past->current_term = term;
     past->vote = vote;
@@ -393,13 +395,13 @@ static int outdate_snapshots(struct history *h, bool is_from_backup, uint64_t *r
                              struct error *error)
 {
     struct replica *r = h->r;
-    struct wal_frame *frames = mem_zalloc(MEM_OTHER, 2 * r->n_groups * sizeof *frames);
+    struct wal_frame *frames = mem_zalloc(MEM_OTHER, 2 * r->map.n_initial * sizeof *frames);
     size_t n = 0;
     int rc = 0;
 
     if (frames == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot start the Raft groups: out of memory");
-    for (uint16_t i = 1; rc == 0 && i < r->n_groups; i++) {
+    for (uint16_t i = 1; rc == 0 && i < r->map.n_initial; i++) {
         struct raft_boot boot = boot_of(&h->past[i]);
         struct raft_config config;
 
@@ -430,7 +432,7 @@ static int is_restored(struct history *h, bool *ret, struct error *error)
     struct raft_config config;
 
     *ret = h->from_other_node && h->r->cluster->identity_file->state == CLUSTER_FILE_NOTHING;
-    for (uint32_t i = 0; *ret && i <= h->r->n_groups; i++) {
+    for (uint32_t i = 0; *ret && i <= h->r->map.n_initial; i++) {
         struct raft_boot boot = boot_of(&h->past[i]);
         int rc = raft_boot_config(&boot, &config, error);
 
@@ -484,7 +486,7 @@ static int commit_forced(struct history *h, uint64_t *ret_stamp_ms, struct error
     int rc = 0;
 
     h->standalone = false;
-    for (uint32_t i = 0; rc == 0 && i <= h->r->n_groups; i++)
+    for (uint32_t i = 0; rc == 0 && i <= h->r->map.n_initial; i++)
         if (force_is_sole_voter(h->r->cluster, i))
             rc = history_commit(h, (uint16_t)i, UINT64_MAX, ret_stamp_ms, error);
     return rc;
@@ -494,13 +496,13 @@ static int history_detach(struct history *h, uint64_t *ret_stamp_ms, struct erro
 {
     struct replica *r = h->r;
     char command[MEMBERS_COMMAND_BYTES];
-    struct wal_frame *frames = mem_zalloc(MEM_OTHER, (2 * r->n_groups + 3) * sizeof *frames);
+    struct wal_frame *frames = mem_zalloc(MEM_OTHER, (2 * r->map.n_initial + 3) * sizeof *frames);
     int rc = frames != NULL
                  ? commit_forced(h, ret_stamp_ms, error)
                  : error_set(error, LOOM_E_NOMEM, "cannot start the Raft groups: out of memory");
     size_t n = 0;
 
-    for (uint32_t i = 0; rc == 0 && i <= r->n_groups; i++)
+    for (uint32_t i = 0; rc == 0 && i <= r->map.n_initial; i++)
         if (force_is_sole_voter(r->cluster, i)) n += build_detach_frames(h, i, frames + n);
     if (rc == 0 && force_is_new_cluster(r->cluster))
         rc = append_detach_command(h, frames, &n, command, error);
@@ -522,7 +524,7 @@ int history_start(struct history *h, uint64_t *ret_stamp_ms, struct error *error
     bool restored;
     int rc;
 
-    for (uint32_t i = 0; i <= h->r->n_groups; i++) {
+    for (uint32_t i = 0; i <= h->r->map.n_initial; i++) {
         history_leave(h, (uint16_t)i);
         if (h->past[i].gap > 0)
             return error_set(
@@ -531,7 +533,7 @@ int history_start(struct history *h, uint64_t *ret_stamp_ms, struct error *error
                 " follows entry %" PRIu64,
                 i, h->past[i].gap, h->past[i].snapshot_index + h->past[i].n);
     }
-    for (uint32_t i = 1; h->has_standalone_writes && i < h->r->n_groups; i++)
+    for (uint32_t i = 1; h->has_standalone_writes && i < h->r->map.n_initial; i++)
         group_timestamp(&h->r->groups[i], group_timestamp(&h->r->groups[0], 0));
     rc = is_restored(h, &restored, error);
     if (rc == 0 && h->has_standalone_writes && h->single_until == UINT64_MAX)
@@ -539,7 +541,7 @@ int history_start(struct history *h, uint64_t *ret_stamp_ms, struct error *error
     h->r->cluster->recovered = wal_position(h->r->log);
     if (rc == 0 && restored) rc = force_new_cluster(h->r->cluster, error);
     if (rc == 0) rc = history_detach(h, ret_stamp_ms, error);
-    for (uint32_t i = 0; rc == 0 && i <= h->r->n_groups; i++) {
+    for (uint32_t i = 0; rc == 0 && i < replica_ids_max(h->r); i++) {
         stall_lock(&h->r->groups[i].lock);
         rc = start_member(h, i, error);
         pthread_mutex_unlock(&h->r->groups[i].lock);

@@ -272,7 +272,7 @@ static bool may_follow(struct submit_queue *queue, const struct call *call, bool
     if (session->reads_batch != queue->batch) return false;
     queue->mixed = true;
     /* With one group, all of the client's reads precede this write in the same batch. */
-    if (queue->replica->n_groups == 1) session->reads_batch = 0;
+    if (replica_n_groups(queue->replica) == 1) session->reads_batch = 0;
     return true;
 }
 

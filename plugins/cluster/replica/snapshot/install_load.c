@@ -144,7 +144,7 @@ static int load_block(void *arg, uint16_t group, struct slice records, uint64_t 
 {
     struct cluster *c = arg;
 
-    if (group == c->replica->n_groups) return membership_table_load(c, records, error);
+    if (group == replica_membership_id(c->replica)) return membership_table_load(c, records, error);
     return checkpoint_load(c->replica->store, records, n, load_section, cluster_group_at(c, group),
                            error);
 }

@@ -311,7 +311,7 @@ int receiving_on_message(struct installs *all, struct peer *peer, const struct i
     struct receiving *a;
 
     if (frame->kind == INSTALL_BEGIN) {
-        if (frame->offer.file.group >= all->c->n_all)
+        if (frame->offer.file.group >= replica_ids_max(all->c->replica))
             return error_set(error, LOOM_E_INVALID,
                              "invalid snapshot offer: peer %s named group %u, which does not exist",
                              peer->name, frame->offer.file.group);

@@ -33,7 +33,8 @@ static uint64_t trailing_bytes(const struct replica *r)
 static uint64_t trailing_entries(const struct replica *r)
 {
     if (r->settings.trailing_entries != 0) return r->settings.trailing_entries;
-    return TRAILING_ENTRIES / (r->n_groups < TRAILING_SHARES ? r->n_groups : TRAILING_SHARES);
+    return TRAILING_ENTRIES /
+           (replica_n_groups(r) < TRAILING_SHARES ? replica_n_groups(r) : TRAILING_SHARES);
 }
 
 uint64_t trailing_position(struct group *group, struct snapshot_group *ret)
@@ -163,7 +164,8 @@ static void move_uncommitted(struct group *group)
     for (size_t i = 0; i < n; i++)
         bytes += sizeof(struct wal_frame) + cache_at(cache, first + i)->bytes;
     /* Moves must make up only a small part of the WAL, even if all groups need them. */
-    if (age < interval || age / (2 * r->n_groups) < bytes || bytes > MOVED_BYTES_MAX) return;
+    if (age < interval || age / (2 * replica_n_groups(r)) < bytes || bytes > MOVED_BYTES_MAX)
+        return;
     struct wal_frame *frames = mem_alloc(MEM_BUFFER, bytes);
 
     if (frames != NULL) append_again(group, first, n, frames);

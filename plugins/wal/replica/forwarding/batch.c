@@ -84,7 +84,7 @@ struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
     request->permissions = permissions;
     if (permissions != NULL) request->bytes += permissions->text.bytes;
     *ret_groups = groups_of_partitions(queue->replica, &partitions);
-    if (group_set_next(ret_groups, 0) == REPLICA_GROUPS_MAX) group_set_add(ret_groups, 0);
+    if (group_set_next(ret_groups, 0) == REPLICA_IDS_MAX) group_set_add(ret_groups, 0);
     request->follows = call->session->waiting != SESSION_CLEAR;
     request->db = db;
     /* If the transaction contains a SELECT, the database of later commands depends on whether the

@@ -42,7 +42,7 @@ struct submit_queue *submit_queue_open(struct replica *replica, struct executor 
     queue->hooks = *hooks;
     session_init(&queue->session, 0);
     queue->session.authenticated = true;
-    for (uint32_t i = 0; i < REPLICA_GROUPS_MAX; i++) list_clear(&queue->batches[i]);
+    for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) list_clear(&queue->batches[i]);
     list_clear(&queue->done);
     list_clear(&queue->inbox);
     pthread_mutex_init(&queue->inbox_lock, NULL);
@@ -63,7 +63,7 @@ static void free_all(struct request_list *list)
 void submit_queue_close(struct submit_queue *queue)
 {
     if (queue == NULL) return;
-    for (uint32_t i = 0; i < REPLICA_GROUPS_MAX; i++) free_all(&queue->batches[i]);
+    for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) free_all(&queue->batches[i]);
     free_all(&queue->done);
     submit_queue_mute(queue);
     reply_free(&queue->reply);
@@ -143,7 +143,7 @@ static bool collects_wakeups(const struct submit_queue *queue)
 {
     const struct replica *r = queue->replica;
 
-    if (r->cluster == NULL || r->n_groups == 1 || !queue->is_worker) return false;
+    if (r->cluster == NULL || replica_n_groups(r) == 1 || !queue->is_worker) return false;
     wakeups_collect(WAKEUP_CLUSTER_THREAD);
     return true;
 }
@@ -154,7 +154,9 @@ static void advance_all(struct submit_queue *queue)
 {
     struct replica *r = queue->replica;
 
-    for (struct group *group = r->groups; group < r->groups + r->n_groups; group++) {
+    DATA_GROUPS_EACH (i, r) {
+        struct group *group = &r->groups[i];
+
         if (!__atomic_load_n(&group->waiting, __ATOMIC_ACQUIRE) &&
             !__atomic_load_n(&group->worker.woken_ms, __ATOMIC_ACQUIRE))
             continue;
@@ -169,7 +171,7 @@ void submit_queue_set_time(struct submit_queue *queue, uint64_t now_ms) { queue-
 void submit_queue_flush_all(struct submit_queue *queue, uint64_t now_ms)
 {
     struct replica *r = queue->replica;
-    uint32_t n = r->n_groups, start = queue->next_share++ % n;
+    uint32_t n = replica_n_ids(r), start = queue->next_share++ % n;
 
     queue->now_ms = now_ms;
     if (queue->n_in_flight == 0 && queue->done.first == NULL) return;
@@ -209,13 +211,13 @@ bool submit_queue_tick(struct submit_queue *queue, uint64_t now_ms, uint32_t bud
 {
     struct replica *r = queue->replica;
     uint32_t n = METRIC_READ(r->n_queues),
-             n_mine = r->cluster != NULL ? (r->n_groups + n - 1) / n : 1;
+             n_mine = r->cluster != NULL ? (replica_n_groups(r) + n - 1) / n : 1;
     bool has_more = false;
 
     if (!replica_ready(r)) return false;
     queue->now_ms = now_ms;
-    for (uint32_t i = queue->index; i < r->n_groups; i += n) {
-        struct group *group = &r->groups[i];
+    for (uint32_t i = queue->index; i < replica_n_groups(r); i += n) {
+        struct group *group = &r->groups[group_map_id(&r->map, i)];
 
         if (r->sequencer->leads(group) && replica_disk_fault(r) == DISK_FAULT_NONE)
             has_more |= housekeeping_request(queue, group, (budget_us + n_mine - 1) / n_mine);

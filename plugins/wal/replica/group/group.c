@@ -23,8 +23,8 @@ void group_refuse_all(struct submit_queue *queue, struct request *requests)
 bool group_has_capacity(const struct group *group)
 {
     const struct replica *r = group->replica;
-    uint64_t part =
-        store_max_memory(r->store) / UNRESOLVED_PARTS / (r->cluster != NULL ? r->n_groups : 1);
+    uint64_t part = store_max_memory(r->store) / UNRESOLVED_PARTS /
+                    (r->cluster != NULL ? replica_n_groups(r) : 1);
 
     return group->unresolved_bytes <=
            (part != 0 && part < UNRESOLVED_BYTES_MAX ? part : UNRESOLVED_BYTES_MAX);

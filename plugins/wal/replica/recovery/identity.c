@@ -47,17 +47,17 @@ static int identity_parse(struct replica *r, const char *path, char *text, struc
                          "must be at least that, but it is %u",
                          path, groups, store_n_partitions(r->store));
     /* One group is the default, so in that case the operator probably configured nothing. */
-    if (groups != r->n_groups)
-        LOG_AT(r->n_groups == 1 ? LOOM_LOG_INFO : LOOM_LOG_WARN, "replica",
+    if (groups != r->map.n_initial)
+        LOG_AT(r->map.n_initial == 1 ? LOOM_LOG_INFO : LOOM_LOG_WARN, "replica",
                "cluster.groups ignored: data directory %s has %u groups, not the configured %u. "
-               "The number cannot change after the first start",
-               r->dir, groups, r->n_groups);
+               "The setting applies only to the first start",
+               r->dir, groups, r->map.n_initial);
     if (strcmp(name, r->node_id) != 0)
         LOG_WARN(
             "replica",
             "node name mismatch: data directory %s was written by node '%s', but node.id is '%s'",
             r->dir, name, r->node_id);
-    r->n_groups = groups;
+    r->map.n_initial = groups;
     return 0;
 }
 
@@ -105,7 +105,7 @@ static bool is_membership_group(const struct replica *r, const struct snapshot_f
 {
     const struct snapshot_file *file = snapshot_manifest_file(found, 1);
 
-    if (file == NULL || file->n_records == 0) return r->n_groups == 1;
+    if (file == NULL || file->n_records == 0) return r->map.n_initial == 1;
     return snapshot_load(r->disk, r->dir, found, 1, read_membership_table, NULL, NULL) == 0;
 }
 
@@ -149,7 +149,7 @@ static int groups_of_snapshot(struct replica *r, struct error *error)
     if (n == 0) return unusable_snapshots_check(r->disk, r->dir, &why, error);
     n_groups = data_groups(r, &found[0]);
     rc = check_group_count(r, &found[0], n_groups, error);
-    if (rc == 0) r->n_groups = n_groups;
+    if (rc == 0) r->map.n_initial = n_groups;
     if (rc == 0) r->status.restored_ms = found[0].taken_ms;
     for (size_t i = 0; i < n; i++) snapshot_found_free(&found[i]);
     return rc;
@@ -204,7 +204,7 @@ int identity_open(struct replica *r, struct error *error)
         rc = check_no_wal(r, error);
         if (rc == 0) rc = groups_of_snapshot(r, error);
         if (rc == 0) random_entropy(r->uuid, sizeof r->uuid);
-        if (rc == 0) rc = identity_write(r, r->n_groups, error);
+        if (rc == 0) rc = identity_write(r, r->map.n_initial, error);
         if (rc == 0) r->disk->ops->list(r->disk, r->dir, warn_if_data_in_subdir, r);
     } else if (bytes < 0) {
         rc = error_set(error, LOOM_E_IO, "cannot read node file %s: %s", path,

@@ -6,7 +6,7 @@
 #include "plugins/wal/replica/state/node.h"
 
 /* identity_open() reads the file, or creates it in a new data directory. It sets r->uuid, r->self
- * and r->n_groups. */
+ * and r->map.n_initial. */
 int identity_open(struct replica *r, struct error *error);
 /* identity_write() writes the file for an empty data directory with `n_groups` groups. A changed
  * number takes effect at the next start. */

@@ -30,7 +30,7 @@ struct past {
 
 struct recovery {
     struct replica *r;
-    struct past past[REPLICA_GROUPS_MAX + 1];
+    struct past past[REPLICA_IDS_MAX];
     /* A cluster node uses this instead of `past`. NULL on a standalone node. */
     struct history *history;
     struct applier *applier;
@@ -83,7 +83,7 @@ static int load_block(void *arg, uint16_t group, struct slice records, uint64_t 
     struct replica *r = load->recovery->r;
     int rc = check_cancelled(r, error);
 
-    if (rc == 0 && group == r->n_groups)
+    if (rc == 0 && group == replica_membership_id(r))
         return r->cluster != NULL ? r->sequencer->section->load(r->cluster, records, error) : 0;
     if (rc == 0) rc = checkpoint_load(r->store, records, n, load_section, &r->groups[group], error);
     if (rc == 0)
@@ -176,14 +176,15 @@ static int check_groups(const struct replica *r, const struct snapshot_found *fo
     /* A standalone node may start from a backup of a cluster member, but not from its data
      * directory. */
     bool has_membership =
-        (r->cluster != NULL || is_from_other_node(r, found)) && n == r->n_groups + 1;
+        (r->cluster != NULL || is_from_other_node(r, found)) && n == r->map.n_initial + 1;
 
     /* The groups are in ascending order, so if the last one has the right number, all do. */
-    if ((n == r->n_groups || has_membership) && found->cut.groups[n - 1].group == n - 1) return 0;
+    if ((n == r->map.n_initial || has_membership) && found->cut.groups[n - 1].group == n - 1)
+        return 0;
     return error_set(
         error, LOOM_E_CORRUPT,
         "snapshot group count mismatch: %s/%s has %u groups, but this data directory has %u",
-        r->dir, found->name, n, r->n_groups);
+        r->dir, found->name, n, r->map.n_initial);
 }
 
 /* try_snapshot() loads a snapshot and sets recovery->used. It also returns 0 if it skipped a
@@ -206,7 +207,7 @@ static int try_snapshot(struct recovery *recovery, const struct snapshot_found *
     }
     if (rc != LOOM_E_CORRUPT && rc != LOOM_E_IO) return error_set(error, rc, "%s", why.text);
     unusable_snapshots_skip(&recovery->skip_reason, why.text);
-    for (uint32_t i = 0; i < r->n_groups; i++) group_clear(&r->groups[i]);
+    for (uint32_t i = 0; i < r->map.n_initial; i++) group_clear(&r->groups[i]);
     return 0;
 }
 
@@ -278,11 +279,11 @@ static int replay_frame(void *arg, const struct wal_frame *frame, uint64_t posit
     struct past *past = &recovery->past[frame->group];
 
     (void)position;
-    if (frame->group >= recovery->r->n_groups + (recovery->history != NULL))
+    if (frame->group >= recovery->r->map.n_initial + (recovery->history != NULL))
         return error_set(
             error, LOOM_E_CORRUPT,
             "invalid WAL frame: it belongs to group %u, but this data directory has %u groups",
-            frame->group, recovery->r->n_groups);
+            frame->group, recovery->r->map.n_initial);
     if (METRIC_READ(recovery->r->cancelled)) return check_cancelled(recovery->r, error);
     if (recovery->history != NULL)
         return recovery->r->sequencer->history->frame(recovery->history, frame, last,
@@ -391,12 +392,12 @@ static int encode_config(struct replica *r, struct error *error)
 static int start_groups(struct recovery *recovery, struct error *error)
 {
     struct replica *r = recovery->r;
-    struct wal_frame *frames = mem_zalloc(MEM_OTHER, 3 * r->n_groups * sizeof *frames);
+    struct wal_frame *frames = mem_zalloc(MEM_OTHER, 3 * r->map.n_initial * sizeof *frames);
     size_t n = 0;
 
     if (frames == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot start the Raft groups: out of memory");
-    for (uint16_t i = 0; i < r->n_groups; i++) {
+    for (uint16_t i = 0; i < r->map.n_initial; i++) {
         struct past *past = &recovery->past[i];
         struct group *group = &r->groups[i];
         struct wal_frame entry = {.kind = WAL_ENTRY, .group = i};

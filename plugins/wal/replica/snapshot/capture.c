@@ -15,7 +15,7 @@
 #define TIMEOUT_MAX_MS 2000u
 #define SETTLE_POLL_NS 200000
 
-static uint32_t n_all(const struct replica *r) { return r->n_groups + (r->cluster != NULL); }
+static uint32_t n_all(const struct replica *r) { return r->map.n_initial + (r->cluster != NULL); }
 
 /* ---- the checkpoint -------------------------------------------------------------------------- */
 
@@ -32,7 +32,7 @@ void capture_free(struct capture *t)
 {
     mem_free(MEM_OTHER, t->configs);
     t->configs = NULL;
-    for (uint32_t i = 0; i < t->r->n_groups; i++) drop_sections(t, i);
+    for (uint32_t i = 0; i < t->r->map.n_initial; i++) drop_sections(t, i);
     checkpoint_records_free(&t->membership);
     checkpoint_records_free(&t->records);
 }
@@ -66,7 +66,7 @@ static int record_positions(struct capture *t, bool *ret_loading)
         if (group_timestamp(group, 0) > t->cut.timestamp_ms)
             t->cut.timestamp_ms = group_timestamp(group, 0);
         t->n_entries[i] = group->n_entries;
-        if (i == r->n_groups) break;
+        if (i == replica_membership_id(r)) continue;
         /* Free the copies left by an earlier attempt that started no checkpoint. */
         drop_sections(t, i);
         dedup_copy(&group->dedup, &t->dedup[i]);
@@ -75,7 +75,7 @@ static int record_positions(struct capture *t, bool *ret_loading)
         if (rc == 0) rc = replies_copy(&group->replies, &t->replies[i]);
     }
     t->membership.bytes = t->membership.n = 0;
-    if (rc == 0 && r->cluster != NULL && t->groups[r->n_groups].index != 0)
+    if (rc == 0 && r->cluster != NULL && t->groups[replica_membership_id(r)].index != 0)
         rc = r->sequencer->section->capture(r->cluster, &t->membership, NULL);
     return rc;
 }
@@ -106,18 +106,18 @@ static bool pause_groups(struct capture *t, uint32_t *ret_n)
 
     /* A reload may take long, and the other groups must not pause for it. */
     *ret_n = 0;
-    for (uint32_t i = 0; r->cluster != NULL && i < r->n_groups; i++)
+    for (uint32_t i = 0; r->cluster != NULL && i < r->map.n_initial; i++)
         if (r->sequencer->section->group_is_reloading(&r->groups[i])) return false;
     t->timeout_ms = 2 * t->timeout_ms + TIMEOUT_MS;
     if (t->timeout_ms > TIMEOUT_MAX_MS) t->timeout_ms = TIMEOUT_MAX_MS;
-    for (; is_paused && *ret_n < r->n_groups; *ret_n += is_paused) {
+    for (; is_paused && *ret_n < r->map.n_initial; *ret_n += is_paused) {
         stall_lock(&r->groups[*ret_n].lock);
         is_paused = worker_acquire(&r->groups[*ret_n], t->timeout_ms);
         pthread_mutex_unlock(&r->groups[*ret_n].lock);
     }
     uint64_t until_ms = clock_boot_ms() + TIMEOUT_MS;
 
-    for (uint32_t i = 0; is_paused && i < r->n_groups; i++)
+    for (uint32_t i = 0; is_paused && i < r->map.n_initial; i++)
         is_paused = settle_group(&r->groups[i], until_ms);
     return is_paused;
 }
@@ -198,7 +198,7 @@ int capture_write_sections(struct capture *t, struct error *error)
 {
     int rc = 0;
 
-    for (uint32_t i = 0; i < t->r->n_groups && rc == 0; i++) {
+    for (uint32_t i = 0; i < t->r->map.n_initial && rc == 0; i++) {
         char head[DEDUP_HEAD_BYTES];
         struct slice body;
 

@@ -13,15 +13,15 @@ struct capture {
     struct replica *r;
     struct snapshotter *s;
     struct snapshot_cut cut;
-    struct snapshot_group groups[REPLICA_GROUPS_MAX + 1];
+    struct snapshot_group groups[REPLICA_IDS_MAX];
     /* For each group, the entries since the previous snapshot, counted at the checkpoint. */
-    uint64_t n_entries[REPLICA_GROUPS_MAX + 1];
+    uint64_t n_entries[REPLICA_IDS_MAX];
     char *configs;                        /* Copies of the Raft configurations of the groups. */
     struct checkpoint_records membership; /* State of the membership group. */
-    struct dedup_copy dedup[REPLICA_GROUPS_MAX];
-    struct stage stages[REPLICA_GROUPS_MAX];
-    struct metadata_copy catalogs[REPLICA_GROUPS_MAX];
-    struct replies *replies[REPLICA_GROUPS_MAX];
+    struct dedup_copy dedup[REPLICA_IDS_MAX];
+    struct stage stages[REPLICA_IDS_MAX];
+    struct metadata_copy catalogs[REPLICA_IDS_MAX];
+    struct replies *replies[REPLICA_IDS_MAX];
     struct snapshot_writer *writer;
     struct checkpoint_records records;
     uint64_t started_ns, raw_bytes, expected_bytes;

@@ -97,7 +97,7 @@ static int snapshotter_begin(struct capture *t, struct error *error)
     rc = snapshot_begin(r->disk, r->dir, &t->cut, &t->writer, error);
     if (rc == 0) snapshot_set_reserve(t->writer, prune_leave_bytes(r));
     if (rc == 0 && t->membership.n > 0)
-        rc = snapshot_add(t->writer, (uint16_t)r->n_groups,
+        rc = snapshot_add(t->writer, (uint16_t)replica_membership_id(r),
                           slice_of(t->membership.at, t->membership.bytes), t->membership.n, error);
     return rc == 0 ? capture_write_sections(t, error) : rc;
 }
@@ -481,7 +481,7 @@ static bool is_due(struct snapshotter *s)
     if (!wal_accepts(r->log))
         return s->spare || position - wal_oldest(r->log) > r->settings.segment_bytes;
     if (position >= METRIC_READ(r->limits.snapshot_at)) return true;
-    for (uint32_t i = 0; i < r->n_groups; i++)
+    DATA_GROUPS_EACH (i, r)
         if (METRIC_READ(r->groups[i].n_entries) >= every) return snapshot_pays_off(s);
     return false;
 }

@@ -15,8 +15,8 @@ struct submit_queue {
     struct session session; /* Session in which applied commands run. */
     struct reply reply;
     struct group_set dirty; /* Groups that have a non-empty batch. */
-    struct request_list batches[REPLICA_GROUPS_MAX], done;
-    uint64_t batch_bytes[REPLICA_GROUPS_MAX];
+    struct request_list batches[REPLICA_IDS_MAX], done;
+    uint64_t batch_bytes[REPLICA_IDS_MAX];
     /* Number and size of the requests that have not been delivered yet. */
     uint64_t n_in_flight, bytes_in_flight;
     /* Total number of reads served under the lease, without a ReadIndex round. */

@@ -86,7 +86,7 @@ bool id_parse(const char *text, uint8_t ret[16])
 
 int replica_attach_logs(struct replica *r, struct error *error)
 {
-    uint32_t n = r->cluster != NULL ? r->n_groups : 1, each = store_n_partitions(r->store) / n;
+    uint32_t n = r->cluster != NULL ? r->map.n_initial : 1, each = store_n_partitions(r->store) / n;
 
     store_log_detach(&r->groups[0].log, r->store);
     METRIC_SET(r->groups[0].log.is_writable, r->cluster == NULL);
@@ -94,6 +94,18 @@ int replica_attach_logs(struct replica *r, struct error *error)
         if (store_log_attach(&r->groups[i].log, r->store, i * each, each) != 0)
             return error_set(error, LOOM_E_NOMEM, "cannot open the WAL: out of memory");
     return 0;
+}
+
+void group_hold(struct group *group, uint32_t depth)
+{
+    struct group_map *map = &group->replica->map;
+    const struct group_range range = group_map_range(map, group->index, depth);
+
+    group_map_learn(map, group->index, depth);
+    __atomic_store_n(&group->depth, depth, __ATOMIC_RELEASE);
+    __atomic_store_n(&group->n_partitions, range.n, __ATOMIC_RELEASE);
+    for (uint32_t i = range.first; i < range.first + range.n; i++)
+        __atomic_store_n(&map->holders[i], group->index, __ATOMIC_RELEASE);
 }
 
 int group_load_section(struct group *group, struct slice section, struct error *error)
@@ -144,20 +156,19 @@ uint32_t group_set_count(const struct group_set *set)
 {
     uint32_t n = 0;
 
-    for (size_t w = 0; w < REPLICA_GROUPS_MAX / 64; w++)
-        n += (uint32_t)__builtin_popcountll(set->bits[w]);
+    for (size_t w = 0; w < GROUP_SET_WORDS; w++) n += (uint32_t)__builtin_popcountll(set->bits[w]);
     return n;
 }
 
 uint32_t group_set_next(const struct group_set *set, uint32_t i)
 {
-    for (uint32_t w = i / 64; w < REPLICA_GROUPS_MAX / 64; w++) {
+    for (uint32_t w = i / 64; w < GROUP_SET_WORDS; w++) {
         uint64_t bits = set->bits[w];
 
         if (w == i / 64) bits &= ~0ull << (i % 64);
         if (bits != 0) return w * 64 + (uint32_t)__builtin_ctzll(bits);
     }
-    return REPLICA_GROUPS_MAX;
+    return REPLICA_IDS_MAX;
 }
 
 struct group_set groups_of_partitions(struct replica *r, const struct partition_set *set)

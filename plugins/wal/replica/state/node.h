@@ -15,14 +15,17 @@
 #include "plugins/wal/replica/raft/raft_config.h"
 #include "plugins/wal/replica/replica.h"
 #include "plugins/wal/replica/state/dedup.h"
+#include "plugins/wal/replica/state/group_map.h"
 #include "plugins/wal/replica/state/replies.h"
 #include "plugins/wal/replica/state/request.h"
 #include "plugins/wal/replica/state/sequencer.h"
 #include "plugins/wal/replica/state/stage.h"
 
-/* A group_set is a bit set of group indexes. */
+#define GROUP_SET_WORDS ((REPLICA_IDS_MAX + 63) / 64)
+
+/* A group_set is a bit set of group ids. */
 struct group_set {
-    uint64_t bits[REPLICA_GROUPS_MAX / 64];
+    uint64_t bits[GROUP_SET_WORDS];
 };
 static inline void group_set_add(struct group_set *set, uint32_t i)
 {
@@ -37,7 +40,7 @@ static inline bool group_set_has(const struct group_set *set, uint32_t i)
     return set->bits[i / 64] >> (i % 64) & 1;
 }
 uint32_t group_set_count(const struct group_set *set);
-/* group_set_next() returns the lowest index in the set that is at least i, or REPLICA_GROUPS_MAX if
+/* group_set_next() returns the lowest index in the set that is at least i, or REPLICA_IDS_MAX if
  * there is none. */
 uint32_t group_set_next(const struct group_set *set, uint32_t i);
 
@@ -82,8 +85,11 @@ struct worker {
 struct group {
     pthread_mutex_t lock;
     struct replica *replica;
-    uint16_t index;
-    uint32_t first_partition, n_partitions;
+    uint16_t index; /* The group's id (group_map.h). */
+    /* The depth and the partitions that the group holds on this node (see group_hold()).
+     * n_partitions is 0 for the membership group, and for a child that this node has not opened.
+     * first_partition never changes. Threads without the lock read the other two atomically. */
+    uint32_t depth, first_partition, n_partitions;
     struct raft *raft; /* The Raft engine. It is NULL on a standalone node. */
     struct worker worker;
     /* The unresolved write batches in log order, and the batch that is being executed (group.h). */
@@ -145,9 +151,9 @@ struct replica {
     uint64_t self; /* This node's Raft id. */
     char config_payload[RAFT_ADDRESS_BYTES + 64];
     size_t config_bytes;
-    uint32_t n_groups, partitions_per_group_shift;
-    enum wal_sync sync; /* The fsync policy (relaxed atomic). */
-    struct group *groups;
+    struct group_map map;
+    enum wal_sync sync;   /* The fsync policy (relaxed atomic). */
+    struct group *groups; /* Indexed by id. It has replica_ids_max() elements. */
     struct submit_queue *queues[REPLICA_QUEUES_MAX];
     uint32_t n_queues;
     /* The active command epochs. Access them with epochs_load() and epochs_raise(). */
@@ -179,9 +185,27 @@ struct replica {
     bool majority_at_fault;
     struct disk_watch watch; /* The WAL reaches the disk through this wrapper. */
     const struct sequencer *sequencer;
-    /* NULL on a standalone node. In a cluster, groups[n_groups] is the membership group. */
-    struct cluster *cluster;
+    struct cluster *cluster; /* NULL on a standalone node. */
 };
+
+static inline uint32_t replica_membership_id(const struct replica *r) { return r->map.n_initial; }
+/* replica_n_groups() returns the number of data groups. While groups are being split, it includes
+ * the children that the current doubling has yet to create. It can rise at any time. */
+static inline uint32_t replica_n_groups(const struct replica *r)
+{
+    return __atomic_load_n(&r->map.n_groups, __ATOMIC_ACQUIRE);
+}
+/* The ids of those groups and of the membership group are 0 to replica_n_ids() - 1. It never
+ * exceeds replica_ids_max(), which is the size for arrays that are indexed by id. */
+static inline uint32_t replica_n_ids(const struct replica *r) { return replica_n_groups(r) + 1; }
+static inline uint32_t replica_ids_max(const struct replica *r) { return r->map.n_partitions + 1; }
+static inline bool replica_is_data_group(const struct replica *r, uint32_t id)
+{
+    return id != replica_membership_id(r) && id < replica_n_ids(r);
+}
+/* DATA_GROUPS_EACH() loops over the ids of the groups that replica_n_groups() counts. */
+#define DATA_GROUPS_EACH(i, r)                                                                     \
+    for (uint32_t i = 0; i < replica_n_ids(r); i += 1 + (i + 1 == replica_membership_id(r)))
 
 /* replica_writes_wait() returns true while new writes must wait for a snapshot to shorten the
  * WAL. */
@@ -198,9 +222,16 @@ static inline void request_in_group(struct request *request, const struct group 
     request->n_partitions = group->n_partitions;
 }
 
+/* group_hold() makes a data group the holder of its range at the given depth, and updates the
+ * routes. For a split, call it for the child and then for the parent. It only changes the tables:
+ * the caller attaches the log, the versions and the metadata to the partitions. The caller holds
+ * the group's lock and is its worker, or is the recovery. */
+void group_hold(struct group *group, uint32_t depth);
+
+/* These functions return the holder of a partition or slot, which is not always its route. */
 static inline struct group *group_of_partition(struct replica *r, uint32_t partition)
 {
-    return &r->groups[partition >> r->partitions_per_group_shift];
+    return &r->groups[__atomic_load_n(&r->map.holders[partition], __ATOMIC_ACQUIRE)];
 }
 
 static inline struct group *group_of_slot(struct replica *r, uint16_t slot)

@@ -16,7 +16,7 @@ static uint32_t n_led_by_c(struct kit *kit)
 {
     uint32_t n = 0;
 
-    for (uint32_t g = 0; g < kit->nodes[2].cluster->n_all; g++)
+    for (uint32_t g = 0; g < replica_n_ids(kit->nodes[2].cluster->replica); g++)
         n += cluster_group_at(kit->nodes[2].cluster, g)->member->leads;
     return n;
 }

@@ -139,7 +139,7 @@ static void expect_full(struct outcome outcome)
 
 static void expect_no_group_below(uint64_t items)
 {
-    for (uint32_t i = 0; i < kit.nodes[0].replica->n_groups; i++)
+    DATA_GROUPS_EACH (i, kit.nodes[0].replica)
         cr_expect_geq(items_in_group(i), items, "group %u has %lu keys", i, items_in_group(i));
 }
 
@@ -157,7 +157,7 @@ static void expect_new_keys_to_stay(const char *options)
 static void finish(void)
 {
     for (uint32_t i = 0; i < kit.n; i++)
-        for (uint32_t k = 0; kit.nodes[i].up && k < kit.nodes[i].replica->n_groups; k++) {
+        for (uint32_t k = 0; kit.nodes[i].up && k < replica_n_groups(kit.nodes[i].replica); k++) {
             cr_expect_eq(cluster_group_at(kit.nodes[i].cluster, k)->unresolved_bytes, 0);
         }
     kit_close(&kit);

@@ -240,7 +240,7 @@ Test(bootstrap, opens_without_one_that_has_joined_but_not_without_two)
     cr_assert_eq(kit.nodes[0].cluster->identity_file->state, CLUSTER_FILE_JOINED);
     kit_start(&kit, 1);
     run_until_in(&kit, 0, CLUSTER_FILE_STARTED);
-    for (uint32_t i = 0; i < kit.nodes[0].cluster->n_all; i++)
+    for (uint32_t i = 0; i < replica_n_ids(kit.nodes[0].cluster->replica); i++)
         cr_assert_eq(member_majority(cluster_group_at(kit.nodes[0].cluster, i)->member), 2);
     cr_assert_geq(kit.nodes[0].cluster->protocol, PROTOCOL_NEWEST);
     kit_start(&kit, 2);

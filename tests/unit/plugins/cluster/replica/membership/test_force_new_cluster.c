@@ -186,7 +186,7 @@ static bool wants(struct kit *kit, uint32_t group, uint32_t node)
 /* choose_pair - two nodes that the registry can do without, and some other group cannot. */
 static void choose_pair(struct kit *kit, uint32_t ret[2])
 {
-    uint32_t metadata = kit->nodes[0].replica->n_groups;
+    uint32_t metadata = replica_n_groups(kit->nodes[0].replica);
 
     for (ret[0] = 0; ret[0] < 5; ret[0]++)
         for (ret[1] = ret[0] + 1; ret[1] < 5; ret[1]++)
@@ -243,7 +243,8 @@ static uint32_t n_led(const struct kit_node *node)
 {
     uint32_t n = 0;
 
-    for (uint32_t i = 0; i < node->cluster->n_all; i++) n += member_leads(cluster_group_at(node->cluster, i));
+    for (uint32_t i = 0; i < replica_n_ids(node->cluster->replica); i++)
+        n += member_leads(cluster_group_at(node->cluster, i));
     return n;
 }
 
@@ -416,7 +417,7 @@ Test(force_new_cluster, a_backup_of_one_group_founds_a_cluster)
     kit.nodes[3].setup.n_groups = 4; /* the backup knows better */
     kit_start(&kit, 3);
     kit_until(&kit, kit_settled, 10000);
-    cr_assert_eq(kit.nodes[3].replica->n_groups, 1);
+    cr_assert_eq(replica_n_groups(kit.nodes[3].replica), 1);
     check_keys(&kit, 3, N_KEYS);
     kit_close(&kit);
 }

@@ -20,7 +20,7 @@ static uint32_t n_led(struct kit *kit, uint32_t i)
 {
     uint32_t n = 0;
 
-    for (uint32_t g = 0; g < kit->nodes[i].cluster->n_all; g++)
+    for (uint32_t g = 0; g < replica_n_ids(kit->nodes[i].cluster->replica); g++)
         n += cluster_group_at(kit->nodes[i].cluster, g)->member->leads;
     return n;
 }

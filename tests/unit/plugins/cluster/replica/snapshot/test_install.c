@@ -63,7 +63,6 @@ static int opened(struct replica_kit *kit)
     c->replica = kit->replica;
     c->replica->cluster = c;
     c->replica->sequencer = &sequencer_replicated;
-    c->n_all = kit->replica->n_groups + 1;
     c->settings = (struct cluster_settings){.election_ms = 300, .heartbeat_ms = 100, .wait_ms = 1000, .wake = no_wake};
     cr_assert_eq(replica_attach_logs(kit->replica, &kit->error), 0);
     cr_assert_eq(reconciler_open(c, &kit->error), 0);
@@ -88,7 +87,7 @@ static void closing(struct replica_kit *kit)
     struct node *node = kit->setup.arg;
     struct cluster *c = &node->cluster;
 
-    for (uint32_t i = 0; i < c->n_all; i++) member_close(cluster_group_at(c, i));
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) member_close(cluster_group_at(c, i));
     cluster_file_close(c);
     installs_close(c);
     checks_close(c);
@@ -187,7 +186,8 @@ static void turn(struct node *node)
     struct cluster *c = &node->cluster;
 
     cr_assert_eq(wal_flush(node->kit.replica->log, 20000), 0);
-    for (uint32_t i = 0; i < c->n_all; i++) member_tick(c->queue, cluster_group_at(c, i), clock_boot_ms());
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++)
+        member_tick(c->queue, cluster_group_at(c, i), clock_boot_ms());
     /* Each worker does one step per turn, so that a test can interrupt an installation. */
     for (uint32_t i = 0; i < GROUPS; i++) {
         struct group *group = cluster_group_at(c, i);
