@@ -19,7 +19,7 @@
 #define EPOCH_NAME_BYTES 48u
 #define EPOCH_OWN_SET 0u
 /* This is the epoch of LoomCache's own commands. It equals the peer protocol version minus one. */
-#define EPOCH_OWN 6u
+#define EPOCH_OWN 7u
 
 /* This struct holds one epoch for each set. Epoch 0 means that no command of the set may be
  * used. */

@@ -3,7 +3,8 @@
 #include "core/base/pack.h"
 #include "plugins/wal/files/snapshot.h"
 
-#define FORMAT 1
+#define SETTINGS_BYTES 64u
+#define FORMAT 2
 #define HEAD_BYTES 40   /* The fields between the format and the number of members. */
 #define MEMBER_BYTES 33 /* The fields of a member before its three strings. */
 #define AUDITS_MAX 64
@@ -16,10 +17,13 @@ static void skip_strings(struct unpack *u, int n)
 bool snapshot_is_membership(struct slice records, uint64_t n_records)
 {
     struct unpack u = unpack_of(records);
+    uint8_t format = unpack_u8(&u);
 
-    if (n_records != 1 || unpack_u8(&u) != FORMAT) return false;
+    if (n_records != 1 || format < 1 || format > FORMAT) return false;
     unpack_slice(&u, HEAD_BYTES);
-    for (uint32_t n = unpack_u32(&u); n > 0 && !u.bad; n--) {
+    uint32_t n_members = unpack_u32(&u);
+
+    for (uint32_t n = n_members; n > 0 && !u.bad; n--) {
         unpack_slice(&u, MEMBER_BYTES);
         skip_strings(&u, 3);
     }
@@ -27,6 +31,11 @@ bool snapshot_is_membership(struct slice records, uint64_t n_records)
     for (uint64_t i = 0, n = unpack_u64(&u); i < n && i < AUDITS_MAX; i++) {
         unpack_u64(&u);
         skip_strings(&u, 1);
+    }
+    if (format >= 2) unpack_slice(&u, SETTINGS_BYTES);
+    for (uint32_t n = n_members; format >= 2 && n > 0 && !u.bad; n--) { /* The labels. */
+        skip_strings(&u, 2);
+        unpack_u8(&u);
     }
     return !u.bad && unpack_left(&u) == 0;
 }

@@ -19,9 +19,11 @@
 
 enum protocol {
     PROTOCOL_7 = 7, /* Versions 1 to 6 replicated commands instead of their effects. */
+    /* Version 8 adds tagged fields (fields.h) and the second format of the membership table. */
+    PROTOCOL_8,
     /* Oldest supported version. A release also supports the protocol of the previous release. */
     PROTOCOL_OLDEST = PROTOCOL_7,
-    PROTOCOL_NEWEST = PROTOCOL_7
+    PROTOCOL_NEWEST = PROTOCOL_8
 };
 
 #endif

@@ -1,6 +1,6 @@
 /* This file negotiates the peer protocol version and the epoch of each command plugin among the
  * nodes. An epoch is a version of a plugin's set of commands (core/command/epoch.h). Each hello
- * message ends with this list of plugins:
+ * message contains this list of plugins:
  *
  *   u8 n | n x (name | u8 oldest epoch | u8 newest epoch | u8 active epoch | u32 CRC of options |
  *               for each supported epoch: u32 digest of the command definitions and types)
@@ -44,6 +44,16 @@ static bool unpack_set(struct unpack *u, char name[EPOCH_NAME_BYTES], struct epo
     for (uint32_t i = 0; i <= (uint32_t)(ret->newest - ret->oldest); i++)
         ret->digests[i] = unpack_u32(u);
     return !u->bad;
+}
+
+void agreement_skip(struct unpack *u)
+{
+    struct epoch_set set;
+    char name[EPOCH_NAME_BYTES];
+    uint8_t active;
+
+    for (uint32_t n = unpack_u8(u); n > 0 && !u->bad; n--)
+        if (!unpack_set(u, name, &set, &active)) u->bad = true;
 }
 
 /* check_set() checks that the two nodes have compatible versions of a plugin. `active` is the
@@ -168,4 +178,24 @@ struct agreement agreement_now(struct cluster *c, const uint8_t id[16])
     }
     a.epochs.of[EPOCH_OWN_SET] = (uint8_t)(a.protocol - 1);
     return a;
+}
+
+uint32_t agreement_of_voters(struct cluster *c)
+{
+    uint32_t protocol = PROTOCOL_NEWEST;
+
+    for (const struct peer *peer = c->peers; peer < c->peers + c->n_peers; peer++)
+        if (peer_is_linked(peer) && peer->version < protocol) protocol = peer->version;
+    return protocol;
+}
+
+uint32_t agreement_of_peers(struct cluster *c, const uint8_t id[16])
+{
+    uint32_t protocol = METRIC_READ(c->protocol);
+
+    for (const struct peer *peer = c->peers; peer < c->peers + c->n_peers; peer++)
+        if (peer_is_linked(peer) && memcmp(peer->cluster_id, id, 16) == 0 &&
+            peer->protocol > protocol)
+            protocol = peer->protocol;
+    return protocol;
 }

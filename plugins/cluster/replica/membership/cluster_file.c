@@ -257,8 +257,13 @@ bool cluster_file_update(struct cluster *c, enum cluster_file_state state,
     struct cluster_file file = next != NULL ? *next : *c->identity_file;
 
     file.state = state;
-    /* Versions are activated only now. Earlier, the bootstrap node would decide for nodes that have
-     * not joined yet. */
+    /* The first placement needs the zones, and thus the protocol. The bootstrap node may choose it
+     * once it has its votes, because all expected nodes are then connected. */
+    if (state == CLUSTER_FILE_FORMED && c->identity_file->state == CLUSTER_FILE_ACCEPTED)
+        file.protocol = agreement_of_voters(c);
+    if (state == CLUSTER_FILE_JOINED) file.protocol = agreement_of_peers(c, file.id);
+    /* The epochs of plugins are activated only now. Earlier, the bootstrap node would decide for
+     * nodes that have not joined yet. */
     if (state == CLUSTER_FILE_STARTED) {
         struct agreement agreed = agreement_now(c, file.id);
 

@@ -4,7 +4,9 @@
  *   LINK_GOSSIP  u8 flags | u16 active protocol version | u8 enum bootstrap_state |
  *                cluster id[16] | u64 membership epoch |
  *                u16 n | n x (u16 group | u64 term)    the groups that it leads and can serve
- *   flags:       1 the node is stopping or drained, 2 its data directory is empty
+ *                | u16 bytes | tagged fields (fields.h)   only with flag 4
+ *   flags:       1 the node is stopping or drained, 2 its data directory is empty, 4 the message
+ *                has tagged fields. They are sent to every peer that supports protocol 8.
  *
  * The message continues with the checksums of the groups that both nodes hold (check_report.c).
  *
@@ -18,13 +20,16 @@
 #include <inttypes.h>
 
 #include "plugins/cluster/replica/check/check.h"
+#include "plugins/cluster/replica/codec/fields.h"
 #include "plugins/cluster/replica/membership/reconciler.h"
 
 /* A removed node stays connected this long, so that it learns of its removal. */
 #define REMOVED_GRACE_MS 3000u
 #define FLAG_STOPPING 1u
 #define FLAG_EMPTY 2u
+#define FLAG_FIELDS 4u
 #define GOSSIP_BYTES (64 + CLUSTER_GROUPS_MAX * 10)
+#define FIELDS_BYTES 4096u
 
 /* update_leaders() records the peer as the leader of the `n` groups listed in `u`. For any other
  * group that was recorded as led by this peer, the leader becomes unknown. */
@@ -73,23 +78,39 @@ static size_t write_gossip(struct cluster *c, char *at, size_t capacity)
     return packed(&p).bytes;
 }
 
+/* write_fields() writes the tagged fields with their length, and returns the number of bytes. */
+static size_t write_fields(struct cluster *c, char at[FIELDS_BYTES])
+{
+    struct pack p = pack_into(at + 2, FIELDS_BYTES - 2);
+
+    (void)c;
+    LOOM_ASSERT(!p.full);
+    le_put(at, packed(&p).bytes, 2);
+    return 2 + packed(&p).bytes;
+}
+
 void gossip_send(struct cluster *c, uint64_t now_ms)
 {
-    char at[GOSSIP_BYTES];
-    struct slice parts[2];
+    char at[GOSSIP_BYTES], fields[FIELDS_BYTES];
+    struct slice parts[3];
 
     if (!__atomic_exchange_n(&c->gossip_soon, 0, __ATOMIC_ACQ_REL) && now_ms < c->next_gossip_ms)
         return;
     c->next_gossip_ms = now_ms + c->settings.heartbeat_ms;
     parts[0] = slice_of(at, write_gossip(c, at, sizeof at));
+    size_t fields_bytes = write_fields(c, fields);
     const char disks[] = {RECONCILE_DISKS, (char)replica_disk_fault(c->replica),
                           (char)METRIC_READ(c->file_faults)};
 
     for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
         if (disks[1] != 0 || disks[2] != 0)
             peer_send_control(&c->peers[i], LINK_RECONCILE, slice_of(disks, sizeof disks));
-        parts[1] = check_report(c, &c->peers[i], now_ms);
-        peer_send(&c->peers[i], LINK_GOSSIP, LINK_CHANNEL_CONTROL, parts, 2);
+        bool has_fields = fields_bytes > 2 && c->peers[i].version >= PROTOCOL_8;
+
+        at[0] = (char)(((unsigned)at[0] & ~FLAG_FIELDS) | (has_fields ? FLAG_FIELDS : 0));
+        parts[1] = slice_of(fields, has_fields ? fields_bytes : 0);
+        parts[2] = check_report(c, &c->peers[i], now_ms);
+        peer_send(&c->peers[i], LINK_GOSSIP, LINK_CHANNEL_CONTROL, parts, 3);
     }
 }
 
@@ -159,7 +180,10 @@ int gossip_receive(struct cluster *c, struct peer *peer, struct slice payload, u
     unpack_bytes(&u, id, 16);
     epoch = unpack_u64(&u);
     n = unpack_u16(&u);
-    if (u.bad || bootstrap > BOOTSTRAP_FORMED || n > CLUSTER_GROUPS_MAX || unpack_left(&u) < n * 10)
+    struct unpack leaders = unpack_of(unpack_slice(&u, n * 10));
+    struct slice fields = unpack_slice(&u, flags & FLAG_FIELDS ? unpack_u16(&u) : 0);
+
+    if (u.bad || bootstrap > BOOTSTRAP_FORMED || n > CLUSTER_GROUPS_MAX)
         return error_set(error, LOOM_E_INVALID, "invalid gossip message from peer (%zu bytes)",
                          payload.bytes);
     /* The peer's newer membership table may include this node, so retry the join now. */
@@ -176,7 +200,8 @@ int gossip_receive(struct cluster *c, struct peer *peer, struct slice payload, u
     expire_disk_report(peer);
     bootstrap_vote_seen(c, peer);
     if (cluster_belongs(c) && peer_is_ours(c, peer) && !peer->removed) {
-        update_leaders(c, peer, &u, n);
+        (void)fields;
+        update_leaders(c, peer, &leaders, n);
         if (check_report_receive(c, peer, &u, error) != 0) return LOOM_E_INVALID;
     }
     return check_belongs(c, peer, now_ms, error);

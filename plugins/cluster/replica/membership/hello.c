@@ -4,7 +4,8 @@
  *   LINK_HELLO  "LOOM" | u16 version | u16 oldest | u16 flags | u64 id | uuid[16] |
  *               cluster id[16] | u8 formed | u16 groups | u16 replicas | u16 peer port |
  *               u16 client port | u32 election_ms | u32 heartbeat_ms | nonce[16] | name | host |
- *               u8 n | n x u64 id of a connected peer | command plugins (agreement.c)
+ *               u8 n | n x u64 id of a connected peer | command plugins (agreement.c) |
+ *               u16 bytes | tagged fields (fields.h), since protocol 8
  *   flags:      1 the node has a secret, 2 it uses lease reads, 4 its data directory is empty,
  *               8 it has learned that it was removed from its cluster
  *
@@ -29,6 +30,8 @@
 #include <openssl/hmac.h>
 #include <stdio.h>
 
+#include "plugins/cluster/replica/codec/fields.h"
+
 #define MAGIC "LOOM"
 #define FLAG_SECRET 1u
 #define FLAG_LEASE 2u
@@ -51,6 +54,7 @@ struct hello {
     uint16_t protocol; /* Protocol version that is active in the sender's cluster. */
     struct peer_epochs epochs;
     struct slice plugins; /* The plugin list, borrowed from the payload. */
+    struct slice fields;  /* The tagged fields, borrowed from the payload. */
     bool has_us; /* True if the sender reports that it is already connected to this node. */
 };
 
@@ -59,6 +63,11 @@ struct hello {
 static void remember_nonce(struct cluster *c, const uint8_t nonce[16])
 {
     memcpy(c->nonces[c->next_nonce++ % (sizeof c->nonces / sizeof c->nonces[0])], nonce, 16);
+}
+
+static void pack_hello_fields(const struct cluster *c, struct pack *p)
+{
+    field_put_number(p, HELLO_FIELD_PARTITIONS, store_n_partitions(c->replica->store));
 }
 
 size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_t capacity)
@@ -95,6 +104,11 @@ size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_
     for (uint32_t i = 0; i < c->n_peers; i++)
         if (c->peers[i].link != PEER_DOWN) pack_u64(&p, c->peers[i].id);
     agreement_offer(c, &p);
+    pack_u16(&p, 0);
+    char *fields = p.at;
+
+    pack_hello_fields(c, &p);
+    if (!p.full) le_put(fields - 2, (uint64_t)(p.at - fields), 2);
     return packed(&p).bytes;
 }
 
@@ -147,6 +161,8 @@ static int hello_parse(const struct cluster *c, struct slice payload, struct hel
     for (const char *at = ret->host; *at != '\0'; at++) u.bad |= *at & 0x80;
     ret->plugins = unpack_rest(&u);
     if (ret->plugins.bytes == 0) u.bad = true;
+    agreement_skip(&u);
+    ret->fields = unpack_slice(&u, newest >= PROTOCOL_8 ? unpack_u16(&u) : 0);
     if (!u.bad && ret->id != 0 && ret->name[0] != '\0' && ret->host[0] != '\0' &&
         ret->peer_port != 0 && ret->bootstrap <= BOOTSTRAP_FORMED)
         return 0; /* Trailing bytes are allowed, because later versions add fields at the end. */
@@ -293,6 +309,7 @@ static void hello_record(struct cluster *c, struct peer *peer, const struct hell
     peer->pristine = (h->flags & FLAG_EMPTY) != 0;
     peer->n_groups = h->n_groups;
     peer->replicas = h->replicas;
+    peer->n_partitions = (uint32_t)field_number(h->fields, HELLO_FIELD_PARTITIONS, 0);
     peer->outbound = outbound;
     pthread_mutex_unlock(&c->lock);
 }

@@ -94,7 +94,7 @@ struct agreement {
     uint32_t protocol; /* An enum protocol value. */
     struct epochs epochs;
 };
-/* agreement_offer() writes the plugin list at the end of a hello message. agreement_receive()
+/* agreement_offer() writes the plugin list of a hello message. agreement_receive()
  * parses and checks a peer's list, which is empty for an older release. agreement_check() checks
  * that the peer supports all active epochs. Both checks return LOOM_E_INVALID for an incompatible
  * peer. */
@@ -103,6 +103,12 @@ int agreement_receive(const struct cluster *c, const char *peer_name, struct sli
                       struct peer_epochs *ret, struct error *error);
 int agreement_check(const struct cluster *c, const char *peer_name, const struct peer_epochs *peer,
                     struct error *error);
+/* agreement_skip() consumes a plugin list. It sets u->bad if the list is malformed. */
+void agreement_skip(struct unpack *u);
+/* agreement_of_voters() returns the newest protocol version that all connected nodes support.
+ * agreement_of_peers() returns the newest that is active here or on a peer of cluster `id`. */
+uint32_t agreement_of_voters(struct cluster *c);
+uint32_t agreement_of_peers(struct cluster *c, const uint8_t id[16]);
 /* agreement_now() returns the newest protocol version and plugin epochs that can be activated in
  * cluster `id`. */
 struct agreement agreement_now(struct cluster *c, const uint8_t id[16]);

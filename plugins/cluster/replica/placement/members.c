@@ -43,6 +43,12 @@ enum member_state members_state(const struct members *members, uint64_t id)
     return was_removed(members, id) ? MEMBER_REMOVED : MEMBER_UNKNOWN;
 }
 
+bool node_labels_equal(const struct node_labels *a, const struct node_labels *b)
+{
+    return !strcmp(a->zone, b->zone) && !strcmp(a->machine, b->machine) &&
+           a->is_reader == b->is_reader;
+}
+
 static bool is_known(const uint8_t *uuid)
 {
     static const uint8_t none[MEMBERS_UUID_BYTES];
@@ -122,6 +128,7 @@ static void members_append(struct members *members, const struct members_command
     strcpy(member->name, name); /* The decoder has checked every length. */
     strcpy(member->client, c->client);
     strcpy(member->peer, c->peer);
+    member->labels = c->labels;
     members->epoch++;
 }
 
@@ -227,6 +234,27 @@ static int do_address(struct members *members, struct members_node *member,
     return 0;
 }
 
+static int do_labels(struct members *members, struct members_node *member,
+                     const struct members_command *c)
+{
+    if (node_labels_equal(&member->labels, &c->labels)) return 0;
+    member->labels = c->labels;
+    members->epoch++;
+    return 0;
+}
+
+static int set_number(struct members *members, uint32_t *number, uint32_t value)
+{
+    members->epoch += *number != value;
+    *number = value;
+    return 0;
+}
+
+static int do_set(struct members *members, const struct members_command *c)
+{
+    return set_number(members, &members->settings[c->setting], c->value);
+}
+
 static int do_audit(struct members *members, const struct members_command *c)
 {
     struct members_audit *line = &members->audits[members->n_audits++ % MEMBERS_AUDITS_MAX];
@@ -279,6 +307,8 @@ int members_apply(struct members *members, struct slice payload, struct error *e
     case MEMBERS_REPLACE: return do_replace(members, &c, error);
     case MEMBERS_AUDIT: return do_audit(members, &c);
     case MEMBERS_DETACH: return do_detach(members, &c);
+    case MEMBERS_SET: return do_set(members, &c);
+    case MEMBERS_REPLICAS: return set_number(members, &members->replicas, c.value);
     default: break; /* The remaining commands refer to an existing member. */
     }
     struct members_node *member = members_lookup(members, c.id);
@@ -287,6 +317,7 @@ int members_apply(struct members *members, struct slice payload, struct error *e
     if (member == NULL) return unknown_member(members, c.id, error);
     if (c.kind == MEMBERS_REMOVE) return do_remove(members, member, error);
     if (c.kind == MEMBERS_ADDRESS) return do_address(members, member, &c);
+    if (c.kind == MEMBERS_LABELS) return do_labels(members, member, &c);
     return do_state(members, member, c.kind == MEMBERS_LEAVE ? MEMBER_LEAVING : MEMBER_ACTIVE,
                     error);
 }

@@ -34,12 +34,27 @@
 #define MEMBERS_UUID_BYTES 16
 /* Size of a node name with its NUL, as in a Raft configuration (raft.h). */
 #define MEMBERS_NAME_BYTES 128
-#define MEMBERS_ADDRESS_BYTES 272      /* Size of "host:port" with its NUL. */
-#define MEMBERS_TEXT_BYTES 256         /* Size of an audit line with its NUL. */
-#define MEMBERS_COMMAND_BYTES 1024     /* Maximum size of an encoded command. */
-#define MEMBERS_BYTES_MAX (96u * 1024) /* Maximum size of an encoded table. */
+#define MEMBERS_ADDRESS_BYTES 272       /* Size of "host:port" with its NUL. */
+#define MEMBERS_TEXT_BYTES 256          /* Size of an audit line with its NUL. */
+#define MEMBERS_COMMAND_BYTES 1024      /* Maximum size of an encoded command. */
+#define MEMBERS_BYTES_MAX (192u * 1024) /* Maximum size of an encoded table. */
 
 enum member_state { MEMBER_UNKNOWN, MEMBER_JOINING, MEMBER_ACTIVE, MEMBER_LEAVING, MEMBER_REMOVED };
+
+#define MEMBERS_LABEL_BYTES 64 /* Size of the name of a zone or machine with its NUL. */
+/* The labels of a node are its settings that affect the placement. A name is empty if unknown. */
+struct node_labels {
+    char zone[MEMBERS_LABEL_BYTES], machine[MEMBERS_LABEL_BYTES];
+    bool is_reader;
+};
+
+/* These are the cluster-wide numbers in the table. Each is 0 until MEMBERS_SET changes it. The
+ * values of this enum are stored in the Raft log. */
+enum members_setting {
+    MEMBERS_RING_VERSION,  /* An enum ring_version. */
+    MEMBERS_WISHED_GROUPS, /* The number of data groups that an operator has requested. */
+    MEMBERS_SETTINGS = 16
+};
 
 struct members_node {
     uint64_t id;
@@ -52,6 +67,7 @@ struct members_node {
     /* Address for clients, or empty if the node has no client port. */
     char client[MEMBERS_ADDRESS_BYTES];
     char peer[MEMBERS_ADDRESS_BYTES];
+    struct node_labels labels;
 };
 struct members_audit {
     uint64_t at_ms; /* Unix time on the node that proposed the line. */
@@ -63,7 +79,8 @@ struct members {
     uint8_t cluster[MEMBERS_UUID_BYTES];
     /* Number of data groups, and of members per group. The membership group has index n_groups. */
     uint32_t n_groups, replicas;
-    uint64_t epoch;    /* Version of the table, increased by each change. 0 means no cluster. */
+    uint64_t epoch; /* Version of the table, increased by each change. 0 means no cluster. */
+    uint32_t settings[MEMBERS_SETTINGS];
     uint64_t n_joined; /* Number of nodes that have ever joined. */
     uint32_t n;
     /* The JOINING, ACTIVE and LEAVING nodes, in the order of joining. */
@@ -80,18 +97,22 @@ struct members {
 enum members_kind {
     /* Uses cluster, n_groups and replicas. Earlier releases created a cluster with it. */
     MEMBERS_BOOTSTRAP = 1,
-    MEMBERS_ADD,      /* Uses id, uuid, name, client and peer. */
+    MEMBERS_ADD,      /* Uses id, uuid, name, client, peer and labels. */
     MEMBERS_ACTIVATE, /* Uses id. */
     MEMBERS_LEAVE,    /* Uses id. The last node on the ring cannot leave. */
     MEMBERS_REMOVE,   /* Uses id. An ACTIVE node must leave first. */
     MEMBERS_ADDRESS,  /* Uses id, client and peer. */
-    /* Uses old, id, uuid, client and peer. The new node takes over the name of the old node, which
-     * becomes LEAVING. */
+    /* Uses old, id, uuid, client, peer and labels. The new node takes over the name of the old
+     * node, which becomes LEAVING. */
     MEMBERS_REPLACE,
     MEMBERS_AUDIT, /* Uses at_ms and text. */
     /* Uses cluster, n_groups, replicas, epoch, id, uuid, name, client, peer, at_ms and text. The
      * node becomes a new single-node cluster, and all other nodes are removed. */
-    MEMBERS_DETACH
+    MEMBERS_DETACH,
+    /* The following commands, and labels in any command, require PROTOCOL_8 to be active. */
+    MEMBERS_SET,      /* Uses setting and value. */
+    MEMBERS_LABELS,   /* Uses id and labels. */
+    MEMBERS_REPLICAS, /* Uses value, which becomes the number of replicas. */
 };
 struct members_command { /* A decoded command. Fields that its kind does not use are ignored. */
     enum members_kind kind;
@@ -103,7 +124,11 @@ struct members_command { /* A decoded command. Fields that its kind does not use
     char name[MEMBERS_NAME_BYTES];
     char client[MEMBERS_ADDRESS_BYTES], peer[MEMBERS_ADDRESS_BYTES];
     char text[MEMBERS_TEXT_BYTES];
+    struct node_labels labels;
+    uint32_t setting, value; /* `setting` is an enum members_setting. */
 };
+
+bool node_labels_equal(const struct node_labels *a, const struct node_labels *b);
 
 /* members_command_encode() writes the command to `at`, which must hold MEMBERS_COMMAND_BYTES, and
  * returns the number of bytes written.

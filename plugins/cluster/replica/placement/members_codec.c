@@ -9,11 +9,18 @@
  *     ADD       8 id, 16 uuid, name, client, peer       ADDRESS   8 id, client, peer
  *     REPLACE   8 old, 8 id, 16 uuid, client, peer      AUDIT     8 Unix time in ms, text
  *     DETACH    16 cluster, 4 groups, 4 replicas, 8 epoch, then as ADD, then as AUDIT
+ *     SET       4 setting, 4 value                      LABELS    8 id, labels
+ *     REPLICAS  4 value
+ *             In format 2, ADD and REPLACE end with labels: zone, machine, 1 is a reader.
  *
  *   table     1 format, 16 cluster, 4 groups, 4 replicas, 8 epoch, 8 nodes that ever joined
  *             4 n, n times: 8 id, 8 joined, 1 state, 16 uuid, name, client, peer
  *             4 n, n times: 8 id that was removed
  *             8 audit lines ever added, then the last 64 of them: 8 time, text
+ *             in format 2: 16 times 4 setting, then the labels of each of the n nodes
+ *
+ * Format 2 is used only if format 1 cannot express the content. Labels and settings exist only
+ * while PROTOCOL_8 is active, so a node with protocol 7 never receives it.
  *
  * The encoding is canonical and allows no trailing bytes, so equal tables have equal bytes. Each
  * layout is described by one function, which both encodes and decodes. snapshot_is_membership()
@@ -22,7 +29,6 @@
 #include "core/base/pack.h"
 #include "plugins/cluster/replica/placement/members.h"
 
-#define FORMAT 1
 #define EPOCH_MAX (UINT64_MAX / 2) /* This limit ensures that the epoch can still increase. */
 
 struct coder {
@@ -47,7 +53,7 @@ static void code_bytes(struct coder *c, void *at, size_t n)
 
 /* ---- common fields --------------------------------------------------------------------------- */
 
-enum text_kind { TEXT_NAME, TEXT_ADDRESS, TEXT_ADDRESS_OR_NONE, TEXT_LINE };
+enum text_kind { TEXT_NAME, TEXT_ADDRESS, TEXT_ADDRESS_OR_NONE, TEXT_LINE, TEXT_LABEL };
 
 static void code_text(struct coder *c, char *text, enum text_kind kind)
 {
@@ -60,11 +66,13 @@ static void code_text(struct coder *c, char *text, enum text_kind kind)
         [TEXT_ADDRESS_OR_NONE] = {MEMBERS_ADDRESS_BYTES, "a client address is malformed"},
         [TEXT_LINE] = {MEMBERS_TEXT_BYTES,
                        "an audit line is empty, too long or contains control bytes"},
+        [TEXT_LABEL] = {MEMBERS_LABEL_BYTES, "the name of a zone or machine is malformed"},
     };
     uint16_t n = (uint16_t)strnlen(text, rules[kind].bytes_max);
 
     CODE(c, n);
-    bool valid = n < rules[kind].bytes_max && (n > 0 || kind == TEXT_ADDRESS_OR_NONE);
+    bool valid =
+        n < rules[kind].bytes_max && (n > 0 || kind == TEXT_ADDRESS_OR_NONE || kind == TEXT_LABEL);
 
     if (valid) code_bytes(c, text, n);
     for (size_t i = 0; valid && i < n; i++) {
@@ -75,12 +83,30 @@ static void code_text(struct coder *c, char *text, enum text_kind kind)
     require(c, valid, rules[kind].why);
 }
 
-static void code_format(struct coder *c)
+/* code_format() returns true for format 2. `needs_2` matters only when encoding. */
+static bool code_format(struct coder *c, bool needs_2)
 {
-    uint8_t format = FORMAT;
+    uint8_t format = needs_2 ? 2 : 1;
 
     CODE(c, format);
-    require(c, format == FORMAT, "the format version is unknown");
+    require(c, format == 1 || format == 2, "the format version is unknown");
+    return format == 2;
+}
+
+static void code_labels(struct coder *c, struct node_labels *labels)
+{
+    uint8_t is_reader = labels->is_reader;
+
+    code_text(c, labels->zone, TEXT_LABEL);
+    code_text(c, labels->machine, TEXT_LABEL);
+    CODE(c, is_reader);
+    require(c, is_reader <= 1, "the role of a node is unknown");
+    if (c->out.start == NULL) labels->is_reader = is_reader == 1;
+}
+
+static bool has_labels(const struct node_labels *labels)
+{
+    return labels->zone[0] != '\0' || labels->machine[0] != '\0' || labels->is_reader;
 }
 
 static void require_geometry(struct coder *c, uint32_t n_groups, uint32_t replicas)
@@ -95,7 +121,8 @@ static void require_geometry(struct coder *c, uint32_t n_groups, uint32_t replic
 
 /* These bits name the fields that a command can contain, in their encoded order. */
 enum { CLUSTER = 1, EPOCH = 2, OLD = 4, ID = 8, UUID = 16, NAME = 32, ADDRESSES = 64, LINE = 128 };
-static const uint8_t parts_of[] = {
+enum { SETTING = 256, VALUE = 512, LABELS = 1024 };
+static const uint16_t parts_of[] = {
     [MEMBERS_BOOTSTRAP] = CLUSTER,
     [MEMBERS_ADD] = ID | UUID | NAME | ADDRESSES,
     [MEMBERS_ACTIVATE] = ID,
@@ -105,13 +132,24 @@ static const uint8_t parts_of[] = {
     [MEMBERS_REPLACE] = OLD | ID | UUID | ADDRESSES,
     [MEMBERS_AUDIT] = LINE,
     [MEMBERS_DETACH] = CLUSTER | EPOCH | ID | UUID | NAME | ADDRESSES | LINE,
+    [MEMBERS_SET] = SETTING | VALUE,
+    [MEMBERS_LABELS] = ID | LABELS,
+    [MEMBERS_REPLICAS] = VALUE,
 };
+
+static bool command_needs_format_2(const struct members_command *command)
+{
+    return (command->kind == MEMBERS_ADD || command->kind == MEMBERS_REPLACE) &&
+           has_labels(&command->labels);
+}
 
 static void code_command(struct coder *c, struct members_command *command)
 {
-    code_format(c);
+    bool is_format_2 = code_format(c, command_needs_format_2(command));
+
     code_bytes(c, &command->kind, 1);
-    unsigned parts = command->kind < sizeof parts_of ? parts_of[command->kind] : 0;
+    unsigned parts =
+        command->kind < sizeof parts_of / sizeof *parts_of ? parts_of[command->kind] : 0;
 
     require(c, parts != 0, "the command kind is unknown");
     if (parts & CLUSTER) {
@@ -136,6 +174,12 @@ static void code_command(struct coder *c, struct members_command *command)
         CODE(c, command->at_ms);
         code_text(c, command->text, TEXT_LINE);
     }
+    if (parts & SETTING) CODE(c, command->setting);
+    if (parts & VALUE) CODE(c, command->value);
+    if (is_format_2 || (parts & LABELS)) code_labels(c, &command->labels);
+    require(c, !(parts & SETTING) || command->setting < MEMBERS_SETTINGS, "the setting is unknown");
+    if (command->kind == MEMBERS_REPLICAS) require_geometry(c, 1, command->value);
+    require(c, is_format_2 == command_needs_format_2(command), "the format version is wrong");
     require(c, unpack_left(&c->in) == 0, "the data has trailing bytes");
 }
 
@@ -163,9 +207,19 @@ int members_command_decode(struct slice payload, struct members_command *ret, st
 
 /* ---- the whole state ------------------------------------------------------------------------- */
 
+static bool state_needs_format_2(const struct members *m)
+{
+    bool needs = false;
+
+    for (uint32_t i = 0; i < MEMBERS_SETTINGS; i++) needs |= m->settings[i] != 0;
+    for (uint32_t i = 0; i < m->n && i < MEMBERS_MAX; i++) needs |= has_labels(&m->all[i].labels);
+    return needs;
+}
+
 static void code_state(struct coder *c, struct members *m)
 {
-    code_format(c);
+    bool is_format_2 = code_format(c, state_needs_format_2(m));
+
     CODE(c, m->cluster);
     CODE(c, m->n_groups);
     CODE(c, m->replicas);
@@ -191,6 +245,10 @@ static void code_state(struct coder *c, struct members *m)
         CODE(c, m->audits[i % MEMBERS_AUDITS_MAX].at_ms);
         code_text(c, m->audits[i % MEMBERS_AUDITS_MAX].text, TEXT_LINE);
     }
+    if (is_format_2) CODE(c, m->settings);
+    for (uint32_t i = 0; is_format_2 && i < m->n && c->why == NULL; i++)
+        code_labels(c, &m->all[i].labels);
+    require(c, is_format_2 == state_needs_format_2(m), "the format version is wrong");
     require(c, unpack_left(&c->in) == 0, "the data has trailing bytes");
 }
 

@@ -48,6 +48,7 @@ struct peer {
     uint8_t nonce[16];      /* Nonce from the peer's hello message. */
     /* Number of groups in the peer's data directory, and its cluster.replicas setting. */
     uint32_t n_groups, replicas;
+    uint32_t n_partitions;  /* The peer's storage.partitions, or 0 if it uses protocol 7. */
     uint64_t members_epoch; /* Epoch of the peer's membership table. */
     uint64_t members_sent_ms;
     uint64_t connected_ms, linked_ms, down_ms;
