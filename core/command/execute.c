@@ -144,7 +144,8 @@ __attribute__((flatten, noinline)) static void run_one_key(struct call *call, st
     call->n_keys = 1;
     partition_lock(key->partition, call->now_ms);
     key_refresh(call, key);
-    if (__builtin_expect(key->partition->log != NULL, 0)) run_one_logged_key(call, key->partition);
+    if (__builtin_expect(METRIC_READ(key->partition->log) != NULL, 0))
+        run_one_logged_key(call, key->partition);
     else run_locked(call);
     partition_unlock(key->partition);
 }
@@ -276,7 +277,7 @@ static uint64_t sum_of_marks(const struct store *store, bool *ret_is_quiet)
     uint64_t sum = 0;
 
     for (uint32_t i = 0; i < store_n_partitions(store); i++) {
-        const struct store_log *log = store_partition(store, i)->log;
+        const struct store_log *log = METRIC_READ(store_partition(store, i)->log);
 
         sum += __atomic_load_n(&log->marked, __ATOMIC_SEQ_CST);
         *ret_is_quiet &= store_log_is_quiet(log);

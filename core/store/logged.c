@@ -20,7 +20,7 @@
 static void set_log(struct partition *p, struct store_log *log)
 {
     pthread_mutex_lock(&p->lock);
-    p->log = log;
+    METRIC_SET(p->log, log);
     pthread_mutex_unlock(&p->lock);
 }
 

@@ -61,10 +61,10 @@ static struct slice key_of(const loom_entry *e)
  * log, only the lock hides the changes of a running script, which may still be rolled back. */
 static uint64_t items_in(const struct call *call, struct partition *p)
 {
-    if (p->log == NULL) call_lock(call, p);
+    if (METRIC_READ(p->log) == NULL) call_lock(call, p);
     uint64_t n = METRIC_READ(p->db_items[physical_db(call)]);
 
-    if (p->log == NULL) call_unlock(call, p);
+    if (METRIC_READ(p->log) == NULL) call_unlock(call, p);
     return n;
 }
 

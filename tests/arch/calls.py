@@ -26,7 +26,8 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("state", "dedup dedup_command stage replies node request wakeups delivery request_execute prefetch apply"),
     ("transport", "link link_in detector breaker peer_check peer"),
     ("group", "cache membership_table group worker share write_batch housekeeping forward_sessions member_post "
-              "reads member_ready read_report follower member_reload member_write member_apply "
+              "reads member_ready read_report follower member_reload member_write split_data split "
+              "member_apply "
               "member_advance member"),
     ("check", "check_voters check_evidence check_quarantine check_vote check_scrub check_report check"),
     ("snapshot", "pins retry bound capture prune retention snapshotter install_frame install_send install_receive "
@@ -46,6 +47,8 @@ UPWARD = {  # This maps each caller to its callees.
     "reads": "follower",
     "follower": "member_advance check",
     "member_reload": "member_apply",
+    "split_data": "check",
+    "split": "member member_advance",
     "member_apply": "check",
     "member_advance": "check",
     "member": "check",

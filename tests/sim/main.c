@@ -50,7 +50,13 @@ static const char *const count_names[SIM_COUNTS] = {[COUNT_ROLLBACKS] = "rollbac
                                                     [COUNT_FAILED_ALLOCATIONS] = "failed allocations",
                                                     [COUNT_KILLED_SCRIPTS] = "killed scripts",
                                                     [COUNT_RENEWED_LOCKS] = "renewed locks",
-                                                    [COUNT_MESSAGES] = "messages"};
+                                                    [COUNT_MESSAGES] = "messages",
+                                                    [COUNT_SPLITS] = "splits",
+                                                    [COUNT_REPLAYED_SPLITS] = "splits replayed in recovery",
+                                                    [COUNT_MISSED_SPLITS] = "splits learned from a snapshot",
+                                                    [COUNT_EMPTY_SPLITS] = "splits without a replica",
+                                                    [COUNT_OWED_SPLITS] = "splits applied before a log was discarded",
+                                                    [COUNT_CHECKPOINT_SPLITS] = "splits during a snapshot"};
 
 static void register_commands(void)
 {
@@ -73,13 +79,14 @@ static void register_commands(void)
 
 static void say(uint64_t seed, const struct sim_setup *setup, const struct sim_result *r)
 {
-    printf("%s seed %" PRIu64 ": %u nodes, %u groups%s; %" PRIu64 " operations, %" PRIu64 " answered, %" PRIu64
+    printf("%s seed %" PRIu64 ": %u nodes, %u groups%s%s; %" PRIu64 " operations, %" PRIu64 " answered, %" PRIu64
            " unknown, %" PRIu64 " failed, %" PRIu64 " tried again; %" PRIu64 " elections, %" PRIu64 " crashes, %" PRIu64
            " kills, %" PRIu64 " pauses, %" PRIu64 " cuts, %" PRIu64 " snapshots, %" PRIu64 " moves, %" PRIu64
            " transfers, %" PRIu64 " forwards; digest %016" PRIx64 "\n",
            r->wrong[0] ? "not ok" : "ok    ", seed, setup->n_nodes, setup->n_groups, setup->lease ? ", lease" : "",
-           r->operations, r->answered, r->unknown, r->failed, r->retries, r->elections, r->crashes, r->kills, r->pauses,
-           r->cuts, r->snapshots, r->moves, r->transfers, r->forwards, r->digest);
+           setup->n_doublings > 0 ? ", split" : "", r->operations, r->answered, r->unknown, r->failed, r->retries,
+           r->elections, r->crashes, r->kills, r->pauses, r->cuts, r->snapshots, r->moves, r->transfers, r->forwards,
+           r->digest);
     if (r->wrong[0]) printf("       %s\n", r->wrong);
     fflush(stdout);
 }

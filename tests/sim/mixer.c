@@ -182,7 +182,7 @@ static void mixer_fill(struct sim *sim, const struct sim_mixer *m, const char *p
     for (; *pattern != '\0'; pattern++) {
         unsigned n = (unsigned)sim_below(sim, 12);
 
-        if (*pattern == '@') at += sprintf(at, sim->setup.n_groups > 1 ? "{%c}%u" : "%c%u", m->tag, n % 3);
+        if (*pattern == '@') at += sprintf(at, sim_max_groups(sim) > 1 ? "{%c}%u" : "%c%u", m->tag, n % 3);
         else if (*pattern == '$') at += sprintf(at, "%0*u", n < 4 && sim->setup.chunk_bytes != 1 ? 90 : 1, n);
         else if (*pattern == '_' && pattern[-1] == ' ')
             at += sprintf(at, "%0*u", sim->setup.chunk_bytes != 1 ? LONG_VALUE_BYTES : 1, n);
@@ -204,7 +204,8 @@ static uint64_t own_term(const struct sim_node *node)
     char key[16];
 
     snprintf(key, sizeof key, "own%u", node->mixer.own_key);
-    return node->sim->terms[node_group_of(node, key)];
+    /* A split forgets the watched keys, as a new leader does. */
+    return node->sim->terms[splits_group_of(node, key)] + ((uint64_t)node->sim->n_splits << 32);
 }
 
 static void mixer_hears(struct sim_node *node)

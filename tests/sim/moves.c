@@ -51,7 +51,8 @@ static struct group *leader_of_group(struct sim *sim, uint32_t index)
 
 static bool may_lose_one(struct sim *sim)
 {
-    for (uint32_t i = 0; i <= sim->setup.n_groups; i++) {
+    for (uint32_t i = 0; i <= sim_max_groups(sim); i++) {
+        if (!splits_has_group(sim, i)) continue;
         struct group *leader = leader_of_group(sim, i);
         struct raft_config now, committed;
         struct slice payload;

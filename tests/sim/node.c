@@ -18,8 +18,9 @@ static void on_fatal(void *arg, const struct error *error)
     struct sim_node *node = arg;
 
     if (node->sim->setup.verbose) fprintf(stderr, "%s: fatal: %s\n", node->name, error->text);
-    /* A node may stop only if its disk fails. */
-    if (!disk_sim_dark(node->disk) && error->code != LOOM_E_IO && error->code != LOOM_E_NOSPACE)
+    /* A node may stop only if its disk fails, or if it must reload a group right after a split. */
+    if (!disk_sim_dark(node->disk) && error->code != LOOM_E_IO && error->code != LOOM_E_NOSPACE &&
+        strstr(error->text, "no snapshot has been taken since its split") == NULL)
         sim_wrong(node->sim, "%s ended itself: %s", node->name, error->text);
     node->broken = true;
 }
@@ -160,7 +161,7 @@ void node_start(struct sim_node *node)
 {
     struct sim *sim = node->sim;
     bool odd = sim->setup.mixers && node->index % 2 == 1; /* no setting may decide what a replica holds */
-    uint32_t n_partitions = sim->setup.mixers && sim->setup.n_groups < 16 ? (odd ? 1 : 2) * sim->setup.n_groups : 16;
+    uint32_t n_partitions = sim->setup.mixers && sim_max_groups(sim) < 16 ? (odd ? 1 : 2) * sim_max_groups(sim) : 16;
     const struct store_settings settings = {.n_partitions = n_partitions,
                                             .inline_max = odd ? 64 : 4096,
                                             .compress = odd ? STORE_COMPRESS_LZ4 : STORE_COMPRESS_NONE,

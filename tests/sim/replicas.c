@@ -86,7 +86,7 @@ void replicas_compare_group(struct sim_node *node, const struct group *g)
         (now.index == seen->index && now.term == seen->term && g->replica->n_undone == seen->n_undone))
         return;
     seen->index = now.index, seen->term = now.term, seen->n_undone = g->replica->n_undone;
-    if (sim->states == NULL) sim->states = calloc((size_t)sim->setup.n_groups * REMEMBERED, sizeof *sim->states);
+    if (sim->states == NULL) sim->states = calloc((sim_max_groups(sim) + 1) * (size_t)REMEMBERED, sizeof *sim->states);
     struct sim_state *first = &sim->states[g->index * REMEMBERED + now.index % REMEMBERED];
 
     now.digest = digest_of_state(g);
@@ -101,10 +101,14 @@ void replicas_compare_group(struct sim_node *node, const struct group *g)
 
 void replicas_compare(struct sim_node *node)
 {
-    for (const struct group *g = node->replica->groups; g < node->replica->groups + node->sim->setup.n_groups; g++)
+    SIM_GROUPS_EACH(i, node->sim)
+    {
+        const struct group *g = &node->replica->groups[i];
+
         if (!g->worker.is_active && (g->head != NULL || g->applied != node->members[g->index].index ||
                                      g->applied_term != node->members[g->index].term))
             replicas_compare_group(node, g);
+    }
 }
 
 void replicas_check_time(struct sim_node *node, const struct group *g, uint64_t from_ms, uint64_t until_ms)

@@ -135,13 +135,15 @@ static void hand_over(struct sim *sim, uint32_t index)
     }
 }
 
-void sim_isolate(struct sim_node *node)
+void sim_isolate(struct sim_node *node) { sim_isolate_for(node, 1500000); }
+
+void sim_isolate_for(struct sim_node *node, uint64_t within_us)
 {
     struct sim *sim = node->sim;
     uint32_t a = node->index;
 
     for (uint32_t i = 0; i < sim->setup.n_nodes; i++) sim->deaf[a][i] = sim->deaf[i][a] = i != a;
-    heal_later(sim, ISOLATE, a, a, 1500000);
+    heal_later(sim, ISOLATE, a, a, within_us);
 }
 
 static void fault(struct sim *sim, enum fault what)
@@ -180,8 +182,9 @@ static void fault(struct sim *sim, enum fault what)
         break;
     case TRANSFER:
         if (node->up && !node->broken)
-            cluster_transfer(node->cluster, (uint32_t)sim_below(sim, sim->setup.n_groups), sim->nodes[b].name,
-                             &(struct error){0});
+            cluster_transfer(node->cluster,
+                             group_map_id(&node->replica->map, (uint32_t)sim_below(sim, sim_max_groups(sim))),
+                             sim->nodes[b].name, &(struct error){0});
         break;
     case WORKER: sim->due_pauses |= 1u << sim_below(sim, SIM_STEPS); break;
     default: break;
@@ -281,7 +284,8 @@ static void say_behind(struct sim *sim, uint32_t group)
 
 static void check_groups(struct sim *sim)
 {
-    for (uint32_t g = 0; g < sim->setup.n_groups; g++) {
+    SIM_GROUPS_EACH(g, sim)
+    {
         uint64_t applied = 0, digest = 0;
         bool any = false;
 
@@ -347,6 +351,7 @@ static void do_event(struct sim *sim, struct sim_event *event)
         if (!node->up && event->life == node->life) node_start(node);
         break;
     case EVENT_CALM: calm(sim); break;
+    case EVENT_SPLIT: splits_event(sim); break;
     case EVENT_MOVE: moves_event(sim); break;
     }
 }
@@ -375,6 +380,7 @@ static bool run_event(struct sim *sim, uint64_t until_us)
     if (node != NULL) {
         node_turn(node);
         if (!node->broken) replicas_compare(node);
+        if (node->up && !node->broken) splits_check(node);
     } else {
         struct sim_event event = next(sim);
 
@@ -410,8 +416,8 @@ static bool is_at_rest(struct sim *sim)
     struct cluster_view view;
     uint64_t applied = 0;
 
-    for (uint32_t i = 0; i < sim->setup.n_groups; i++)
-        if (!caught_up(sim, i, &applied)) return false;
+    SIM_GROUPS_EACH(i, sim)
+    if (!caught_up(sim, i, &applied)) return false;
     return who_misses_a_leader(sim, &view) == NULL;
 }
 
@@ -433,6 +439,7 @@ static void run(struct sim *sim)
     /* A group may have been handed over at the last moment. */
     while (!is_at_rest(sim) && run_event(sim, sim->end_us + GRACE_US)) continue;
     if (sim->result->wrong[0] == 0) check_answers(sim, answered);
+    if (sim->result->wrong[0] == 0) splits_check_end(sim);
     if (sim->result->wrong[0] == 0) moves_check(sim);
     if (sim->result->wrong[0] == 0) check_groups(sim);
 }
@@ -464,6 +471,7 @@ void sim_run(const struct sim_setup *setup, struct sim_result *ret)
     sim_at(sim, setup->run_ms * 1000, (struct sim_event){.kind = EVENT_CALM});
     for (int i = 0; i < N_FAULTS; i++) plan(sim, (enum fault)i);
     moves_init(sim);
+    splits_init(sim);
     run(sim);
     if (ret->wrong[0] == 0) clients_check(sim);
     ret->now_ms = (sim->now_us - SIM_START_US) / 1000;
@@ -524,5 +532,6 @@ struct sim_setup sim_setup_of(uint64_t seed)
     setup.faults.no_memory = SOMETIMES(4, 1000);
     setup.clock_offset_ms = SOMETIMES(2, 100);
 #undef SOMETIMES
+    splits_draw(&setup);
     return setup;
 }

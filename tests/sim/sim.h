@@ -43,6 +43,7 @@ struct sim_setup {
     uint64_t seed;
     uint32_t n_nodes, n_groups, n_clients; /* n_clients is per node. */
     uint32_t replicas;                     /* Number of replicas of each group. */
+    uint32_t n_doublings;                  /* Number of times that the groups are doubled during the run. */
     uint32_t n_keys;
     uint32_t max_items;       /* Number of keys per node above which keys are evicted, or 0 for no limit. */
     uint64_t run_ms, calm_ms; /* Durations of the phase with faults and of the final phase without faults. */
@@ -72,6 +73,12 @@ enum sim_count {
     COUNT_KILLED_SCRIPTS,
     COUNT_RENEWED_LOCKS,
     COUNT_MESSAGES,
+    COUNT_SPLITS,
+    COUNT_REPLAYED_SPLITS,   /* Recovery replayed a split. */
+    COUNT_MISSED_SPLITS,     /* A member installed a snapshot from after a split that its log lacked. */
+    COUNT_EMPTY_SPLITS,      /* A node halved a group of which it had no replica. */
+    COUNT_OWED_SPLITS,       /* A member had to apply a split before it could discard its log. */
+    COUNT_CHECKPOINT_SPLITS, /* A node applied a split while it wrote a snapshot. */
     SIM_COUNTS
 };
 

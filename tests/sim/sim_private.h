@@ -12,6 +12,7 @@
 #define SIM_START_US UINT64_C(1000000000)
 #define SIM_THREADS 2 /* Number of I/O threads of a node. */
 #define SIM_MESSAGES_MAX 4096
+#define SIM_IDS_MAX 17 /* At most 16 data groups, and the membership group. */
 
 enum sim_event_kind {
     EVENT_SYNC,    /* A node's disk completes a sync. */
@@ -28,7 +29,8 @@ enum sim_event_kind {
     EVENT_KILL,  /* A node that cannot finish a batch is killed (worker_hooks.c). */
     EVENT_START, /* A node restarts. */
     EVENT_CALM,
-    EVENT_MOVE /* A node replacement advances (moves.c). */
+    EVENT_SPLIT, /* The operator asks for more groups (splits.c). */
+    EVENT_MOVE   /* A node replacement advances (moves.c). */
 };
 
 /* A worker can be paused before each of these steps (worker_hooks.c). */
@@ -40,6 +42,7 @@ enum sim_step {
     STEP_UNDO,
     STEP_APPLY,
     STEP_APPLIED,
+    STEP_SPLIT,
     SIM_STEPS
 };
 
@@ -141,6 +144,11 @@ struct sim_node {
     uint64_t busy_until_us; /* Raft accepts no entry from this node before this time. */
     struct sim_mixer mixer;
     struct sim_member members[REPLICA_GROUPS_MAX];
+    /* For each group, the depth of the newest committed split that the disk of this node id has had (splits.c). */
+    struct {
+        uint64_t node_id;
+        uint32_t depth;
+    } owed[SIM_IDS_MAX];
 };
 
 /* This struct is a connection between the nodes a and b, with a < b. Bytes in flight are events. */
@@ -168,6 +176,9 @@ struct sim {
     struct sim_thread *running, *paused;     /* The I/O thread that has its turn, and the one that is paused. */
     uint32_t due_pauses;                     /* Bit set of the steps at which the next worker is paused. */
     uint64_t terms[REPLICA_GROUPS_MAX];      /* Term of each group's newest leader. */
+    /* The splits that any node has applied: their number, their entries by group and depth, and the new depths. */
+    uint32_t n_splits, depths[SIM_IDS_MAX];
+    struct split_point splits[SIM_IDS_MAX][SNAPSHOT_DEPTH_MAX];
     struct sim_client *clients;
     struct lin *history;
     uint64_t next_value;
@@ -188,6 +199,10 @@ struct sim {
 extern struct sim *sim_current; /* The simulation that sim_run() is running, or NULL. */
 
 static inline uint64_t sim_below(struct sim *sim, uint64_t n) { return random_below(&sim->random, n); }
+/* sim_max_groups() returns the number of data groups after all doublings. SIM_GROUPS_EACH() loops over their ids. */
+static inline uint32_t sim_max_groups(const struct sim *sim) { return sim->setup.n_groups << sim->setup.n_doublings; }
+#define SIM_GROUPS_EACH(i, sim)                                                                                        \
+    for (uint32_t i = 0; i <= sim_max_groups(sim); i += 1 + (i + 1 == (sim)->setup.n_groups))
 void sim_wrong(struct sim *sim, const char *format, ...) LOOM_PRINTF(2, 3);
 void sim_at(struct sim *sim, uint64_t delay_us, struct sim_event event);
 void sim_note(struct sim *sim, uint64_t a, uint64_t b); /* sim_note() adds a and b to the digest of the run. */
@@ -199,6 +214,7 @@ void sim_run_for(struct sim *sim, uint64_t duration_us);
 void sim_hand_over(struct sim *sim, uint32_t group);
 /* sim_isolate() partitions a node from all others for up to a few election timeouts. */
 void sim_isolate(struct sim_node *node);
+void sim_isolate_for(struct sim_node *node, uint64_t within_us);
 
 static inline uint64_t node_unix_ms(const struct sim_node *node)
 {
@@ -243,6 +259,17 @@ bool net_hears(const struct sim *sim, uint32_t a, uint32_t b);
 void moves_init(struct sim *sim);
 void moves_event(struct sim *sim);
 void moves_check(struct sim *sim);
+
+/* These functions are in splits.c. splits_has_group() and splits_group_of() know all splits that any node has applied.
+ * splits_applying() is called when a running node applies a split. */
+void splits_draw(struct sim_setup *setup);
+void splits_init(struct sim *sim);
+void splits_event(struct sim *sim);
+bool splits_has_group(const struct sim *sim, uint32_t id);
+uint32_t splits_group_of(const struct sim_node *node, const char *key);
+void splits_applying(struct sim_node *node, const struct group *g, uint32_t child);
+void splits_check(struct sim_node *node);
+void splits_check_end(struct sim *sim);
 
 /* These functions are in mixer.c. */
 void mixer_start(struct sim_node *node);

@@ -5,14 +5,17 @@
  * go on meanwhile. At most one thread of the whole cluster is paused at a time. */
 #include "core/base/mem.h"
 #include "core/store/observer.h"
-#include "plugins/cluster/replica/group/member.h"
+#include "plugins/cluster/replica/group/split.h"
 #include "plugins/wal/log_entry.h"
+#include "plugins/wal/replica/snapshot/capture.h"
+#include "plugins/wal/replica/snapshot/snapshotter.h"
 #include "plugins/wal/replica/state/apply.h"
 #include "plugins/wal/replica/state/request_execute.h"
 #include "tests/sim/sim_private.h"
 
 #define SHORT_PAUSE_US 20000
 #define LONG_PAUSE_US 1000000
+#define SNAPSHOT_PAUSE_US 250000
 #define KILL_US 10000     /* A leader that cannot finish a batch is killed within this time. */
 #define ALLOCATIONS_MAX 4 /* One of this many first allocations of a command fails. */
 
@@ -25,6 +28,9 @@ WRAPPED(write_batch_lock);
 WRAPPED(group_undo_batches);
 WRAPPED(group_release_batch);
 WRAPPED(applier_run);
+WRAPPED(split_move_data);
+WRAPPED(split_must_apply);
+WRAPPED(capture_write_sections);
 
 static struct sim_node *node_of(const struct replica *r) { return r->settings.arg; }
 
@@ -32,10 +38,10 @@ static struct sim_node *node_of(const struct replica *r) { return r->settings.ar
 
 static void expect_unlocked(struct sim_node *node)
 {
-    for (uint32_t i = 0; i < node->sim->setup.n_groups; i++)
-        if (pthread_mutex_trylock(&node->replica->groups[i].lock) == 0)
-            pthread_mutex_unlock(&node->replica->groups[i].lock);
-        else sim_wrong(node->sim, "%s works on its data while it holds the lock of group %u", node->name, i);
+    SIM_GROUPS_EACH(i, node->sim)
+    if (pthread_mutex_trylock(&node->replica->groups[i].lock) == 0)
+        pthread_mutex_unlock(&node->replica->groups[i].lock);
+    else sim_wrong(node->sim, "%s works on its data while it holds the lock of group %u", node->name, i);
 }
 
 /* pause_at() pauses the running I/O thread if a pause is due at this step. group may be NULL. */
@@ -169,4 +175,45 @@ int __wrap_applier_run(struct applier *a, struct slice payload, struct applied *
         replicas_check_time(thread->node, group, ret->timestamp_ms, ret->timestamp_ms);
     pause_at(thread->node, NULL, STEP_APPLIED);
     return rc;
+}
+
+/* ---- splits ---------------------------------------------------------------------------------- */
+
+int __wrap_split_move_data(struct group *group, bool has_keys, struct group **ret, struct error *error)
+{
+    struct sim_node *node = node_of(group->replica);
+    uint64_t *counts = node->sim->result->counts;
+
+    if (!node->up) counts[COUNT_REPLAYED_SPLITS] += has_keys;
+    else if (!has_keys) counts[member_installing(group->member) ? COUNT_MISSED_SPLITS : COUNT_EMPTY_SPLITS]++;
+    else splits_applying(node, group, group_map_child(&group->replica->map, group->index, group->depth));
+    if (!node->up) return __real_split_move_data(group, has_keys, ret, error);
+    counts[COUNT_CHECKPOINT_SPLITS] += node_has_paused_worker(node) && !snapshotter_idle(node->replica);
+    pause_at(node, group, STEP_SPLIT);
+    return __real_split_move_data(group, has_keys, ret, error);
+}
+
+bool __wrap_split_must_apply(struct group *group, const struct split_history *history)
+{
+    bool must_apply = __real_split_must_apply(group, history);
+
+    sim_current->result->counts[COUNT_OWED_SPLITS] += must_apply;
+    return must_apply;
+}
+
+/* A snapshot is otherwise written within one turn. While groups are being split, the node goes on after the
+ * checkpoint has begun. Its last I/O thread stands for the snapshot thread. */
+int __wrap_capture_write_sections(struct capture *t, struct error *error)
+{
+    struct sim_node *node = node_of(t->r);
+    struct sim *sim = node->sim;
+
+    if (sim->paused == NULL && !sim->calm && sim->n_splits > 0 &&
+        sim->n_splits < sim_max_groups(sim) - sim->setup.n_groups) {
+        sim->paused = &node->threads[SIM_THREADS - 1];
+        node_turn_soon(node, 1);
+        sim_run_for(sim, 1 + sim_below(sim, SNAPSHOT_PAUSE_US));
+        sim->paused = NULL;
+    }
+    return __real_capture_write_sections(t, error);
 }

@@ -13,6 +13,7 @@
 #include "plugins/cluster/replica/forwarding/route.h"
 #include "plugins/cluster/replica/forwarding/slow_command.h"
 #include "plugins/cluster/replica/group/read_report.h"
+#include "plugins/cluster/replica/group/split.h"
 #include "plugins/cluster/replica/membership/level_report.h"
 #include "plugins/cluster/replica/snapshot/install.h"
 
@@ -141,6 +142,7 @@ static uint64_t run_timers(struct cluster *c, uint64_t now_ms)
     reconciler_tick(c, now_ms);
     barrier_tick(c, now_ms);
     next_ms = installs_tick(c, now_ms);
+    next_ms = earlier_ms(next_ms, split_poll(c, now_ms));
     next_ms = earlier_ms(next_ms, checks_poll(c, now_ms));
     next_ms = earlier_ms(next_ms, level_reports_tick(c, now_ms));
     next_ms = earlier_ms(next_ms, read_report_poll(c, now_ms));
@@ -353,6 +355,7 @@ static int on_raft_frame(struct cluster *c, struct peer *peer, uint16_t channel,
             "invalid Raft message: group %u does not exist (the highest possible id is %u)", group,
             replica_ids_max(c->replica) - 1);
     if (cluster_group_at(c, group)->member == NULL) return 0; /* The group has not started yet. */
+    if (!split_admits(cluster_group_at(c, group))) return 0;
     if (wal_is_backed_up(c) && payload.bytes > MESSAGE_HEAD_MAX) return 0;
     /* The leader also resends the entries that must wait for a snapshot on this node. */
     if (payload.bytes > MESSAGE_HEAD_MAX && group != replica_membership_id(c->replica) &&

@@ -51,11 +51,12 @@ struct cluster {
     bool pristine;
     uint8_t id[16]; /* Cluster id. All zeros in BOOTSTRAP_NONE. */
 
-    struct reconciler *reconciler;   /* Private state of reconciler.c. */
-    uint64_t recovered;              /* WAL position at startup. */
-    struct installs *installs;       /* Snapshot transfers (install.c). */
-    struct rounds *rounds;           /* ReadIndex rounds (reads.c). */
-    struct checks *checks;           /* Consistency checks (check.c). */
+    struct reconciler *reconciler; /* Private state of reconciler.c. */
+    uint64_t recovered;            /* WAL position at startup. */
+    struct installs *installs;     /* Snapshot transfers (install.c). */
+    bool split_is_unsaved;         /* True until a snapshot is requested after a split (atomic). */
+    struct rounds *rounds;         /* ReadIndex rounds (reads.c). */
+    struct checks *checks;         /* Consistency checks (check.c). */
     struct read_report *read_report; /* READONLY reads to report to leaders (read_report.c). */
     struct cluster_time time;
     struct level_reports *level_reports; /* The members' levels (level_report.c). */

@@ -23,6 +23,12 @@
  * snapshot_add() call spans several blocks. */
 #define SNAPSHOT_BLOCK_BYTES (256u << 10)
 
+#define SNAPSHOT_DEPTH_MAX 8u /* One group can be halved this often, which gives 256 groups. */
+
+struct split_point { /* The log entry that halved a group. */
+    uint64_t index, term;
+};
+
 /* This struct holds the Raft state of one group at the moment of the snapshot. */
 struct snapshot_group {
     uint16_t group;
@@ -30,6 +36,11 @@ struct snapshot_group {
     uint64_t config_index; /* Index of the last committed configuration at or before index. */
     struct slice config;   /* That configuration, encoded as in the WAL. The bytes are borrowed. */
     uint64_t current_term, vote; /* The group's current Raft term and this node's vote in it. */
+    /* The number of splits that led to the group's range. The other two members count only if it is
+     * not 0, and are those of struct group. */
+    uint32_t depth;
+    bool has_left;
+    struct split_point splits[SNAPSHOT_DEPTH_MAX];
 };
 
 struct snapshot_cut {

@@ -15,9 +15,11 @@
 
 /* Upper bound for the opening lines, the closing lines, or one group line without its
  * configuration. */
-#define TEXT_BYTES 512u
+#define TEXT_BYTES 1024u
 #define LAST_LINE_BYTES 16u /* Length of "crc32c 01234567\n". */
-static const char first_line[] = "loomcache snapshot 1\n";
+/* Version 2 adds the splits to the line of a group. It is written only after a split, so that the
+ * previous release can read all other snapshots. */
+static const char first_words[] = "loomcache snapshot ";
 static const char hex[] = "0123456789abcdef";
 
 /* ---- encoding -------------------------------------------------------------------------------- */
@@ -50,10 +52,13 @@ static void add_group(struct text *text, const struct snapshot_group *g,
     manifest_append(text,
                     "group %u index %" PRIu64 " term %" PRIu64 " current_term %" PRIu64
                     " vote %" PRIu64 " records %" PRIu64 " raw_bytes %" PRIu64
-                    " file_bytes %" PRIu64 " file_crc %08" PRIx32 " config_index %" PRIu64
-                    " config ",
+                    " file_bytes %" PRIu64 " file_crc %08" PRIx32,
                     g->group, g->index, g->term, g->current_term, g->vote, file->n_records,
-                    file->raw_bytes, file->file_bytes, file->crc, g->config_index);
+                    file->raw_bytes, file->file_bytes, file->crc);
+    if (g->depth > 0) manifest_append(text, " depth %" PRIu32 " left %d", g->depth, g->has_left);
+    for (uint32_t d = 0; d < g->depth; d++)
+        manifest_append(text, " split %" PRIu64 "/%" PRIu64, g->splits[d].index, g->splits[d].term);
+    manifest_append(text, " config_index %" PRIu64 " config ", g->config_index);
     text_hex(text, g->config.at, g->config.bytes);
     manifest_append(text, g->config.bytes > 0 ? "\n" : "-\n");
 }
@@ -63,12 +68,16 @@ int snapshot_manifest_encode(const struct snapshot_cut *cut, const struct snapsh
 {
     struct text text = {.room = 2 * TEXT_BYTES};
     struct snapshot_totals totals = {0};
+    int version = 1;
 
-    for (uint32_t i = 0; i < cut->n_groups; i++)
+    for (uint32_t i = 0; i < cut->n_groups; i++) {
         text.room += TEXT_BYTES + 2 * cut->groups[i].config.bytes;
+        if (cut->groups[i].depth > 0) version = 2;
+    }
     text.at = mem_alloc(MEM_OTHER, text.room);
     if (text.at == NULL) return LOOM_E_NOMEM;
-    manifest_append(&text, "%ssequence %" PRIu64 "\nnode ", first_line, cut->sequence);
+    manifest_append(&text, "%s%d\nsequence %" PRIu64 "\nnode ", first_words, version,
+                    cut->sequence);
     text_hex(&text, cut->node_uuid, sizeof cut->node_uuid);
     manifest_append(&text,
                     "\nposition %" PRIu64 "\nstamp_ms %" PRIu64 "\ntaken_ms %" PRIu64
@@ -104,6 +113,7 @@ struct cursor {
     size_t at;
     const char *name;
     struct error *error;
+    uint64_t version;
     int rc; /* First error. Once it is set, the parsing functions do nothing. */
 };
 
@@ -202,6 +212,18 @@ static void take_config(struct cursor *c, struct manifest *manifest, struct snap
     expect_word(c, "\n");
 }
 
+static void take_splits(struct cursor *c, struct snapshot_group *g)
+{
+    if (c->version < 2 || c->text.bytes - c->at < 2 || c->text.at[c->at + 1] != 'd') return;
+    g->depth = (uint32_t)take_u64(c, " depth ", SNAPSHOT_DEPTH_MAX);
+    if (g->depth == 0) parse_error(c, "a depth above 0 was expected");
+    g->has_left = take_u64(c, " left ", 1) != 0;
+    for (uint32_t d = 0; d < g->depth; d++) {
+        g->splits[d].index = take_u64(c, " split ", UINT64_MAX);
+        g->splits[d].term = take_u64(c, "/", UINT64_MAX);
+    }
+}
+
 static void take_group(struct cursor *c, struct manifest *manifest, uint32_t i,
                        const struct snapshot_cut *cut)
 {
@@ -221,6 +243,7 @@ static void take_group(struct cursor *c, struct manifest *manifest, uint32_t i,
     file->raw_bytes = take_u64(c, " raw_bytes ", UINT64_MAX);
     file->file_bytes = take_u64(c, " file_bytes ", INT64_MAX);
     file->crc = take_crc(c, " file_crc ");
+    take_splits(c, g);
     g->config_index = take_u64(c, " config_index ", UINT64_MAX);
     take_config(c, manifest, g);
 }
@@ -272,7 +295,9 @@ static void take_all(struct cursor *c, struct manifest *manifest, uint64_t seque
 {
     struct snapshot_cut *cut = &found->cut;
 
-    expect_word(c, first_line);
+    c->version = take_u64(c, first_words, 2);
+    if (c->version == 0) parse_error(c, "version 1 or 2 was expected");
+    expect_word(c, "\n");
     cut->sequence = take_u64(c, "sequence ", UINT64_MAX);
     if (cut->sequence != sequence) parse_error(c, "the sequence number differs from the file name");
     expect_word(c, "\n");

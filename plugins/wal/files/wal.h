@@ -54,7 +54,9 @@ enum wal_kind {
     WAL_META = 2,
     /* A snapshot was installed. The group's Raft log continues after (index, term). */
     WAL_RESET = 3,
-    WAL_COMMIT = 4 /* A hint that the group's entries up to index are committed. */
+    /* A hint that the group's entries up to index are committed. If term is not 0, the frame
+     * instead records that a group without a replica on this node was halved to the depth term. */
+    WAL_COMMIT = 4
 };
 
 struct wal_frame {

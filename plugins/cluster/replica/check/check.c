@@ -160,6 +160,25 @@ void check_replaced(struct group *group)
     check->scrub.asked = true;
 }
 
+void check_split(struct group *parent, struct group *child, bool has_keys)
+{
+    struct check *from = check_of(parent), *to = check_of(child);
+
+    /* A scan cannot be abandoned. Both halves finish it, and discard the digest. */
+    if (from->scrub.index != 0) {
+        from->scrub.obsolete = to->scrub.obsolete = true;
+        from->scrub.asked = to->scrub.asked = has_keys;
+        to->scrub.index = from->scrub.index;
+        __atomic_store_n(&to->scrub.step_ms, clock_boot_ms() + 1, __ATOMIC_RELEASE);
+    }
+    to->scrub.began_ms = from->scrub.began_ms;
+    if (!has_keys || from->state == CHECK_CONSISTENT) return;
+    METRIC_SET(to->state, from->state);
+    to->differs_index = from->differs_index;
+    to->scrub.asked = true;
+    evidence_add(to, "inherits the state of group %u, from which it was split", parent->index);
+}
+
 void check_view(struct cluster *c, struct check_view *ret)
 {
     const struct checks *all = c->checks;

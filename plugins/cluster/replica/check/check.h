@@ -87,6 +87,10 @@ bool check_awaits_snapshot(const struct group *group);
 bool check_may_send_snapshot(const struct group *group, const struct peer *to);
 /* check_may_lead() returns false if member id has reported that it is quarantined or reloading. */
 bool check_may_lead(const struct group *group, uint64_t id);
+/* check_split() is called when a group has been halved, with the locks of both halves held. The
+ * child takes over its part of a running scrub. If it has the parent's keys, it also inherits a
+ * quarantine or dispute. */
+void check_split(struct group *parent, struct group *child, bool has_keys);
 /* check_replaced() is called after the group's data has been replaced by a snapshot or dropped. */
 void check_replaced(struct group *group);
 

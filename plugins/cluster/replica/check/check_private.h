@@ -82,6 +82,15 @@ struct check {
     bool forced; /* True if an operator chose the source. */
 };
 
+/* check_first_range() returns the first range of a group's digest. The digest always has the width
+ * of the group's first ancestor, and is zero outside the group's own slots. */
+static inline uint32_t check_first_range(const struct group *group)
+{
+    const struct group_map *map = &group->replica->map;
+
+    return group_map_id_at(map, group->first_partition, 0) * (DIGEST_RANGES / map->n_initial);
+}
+
 struct checks {
     struct cluster *c;
     /* Number of checksums and of digest ranges for each group. */

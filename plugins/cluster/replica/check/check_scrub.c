@@ -133,7 +133,7 @@ static void scrub_end(struct check *check, const struct digest_range *ranges, bo
     /* The votes on the previous scrub are counted before its digest is overwritten. */
     check_votes_count(check, now_ms);
     if (whole && !check->scrub.obsolete) {
-        memcpy(check->sums.ranges, &ranges[check->group->index * n], n * sizeof ranges[0]);
+        memcpy(check->sums.ranges, &ranges[check_first_range(check->group)], n * sizeof ranges[0]);
         check->sums.scrub_index = check->scrub.index;
         check_vote_open_scrub(check);
     }
@@ -154,7 +154,7 @@ void check_scrub_step(struct group *group)
 {
     struct check *check = &cluster_of(group)->checks->groups[group->index];
     struct scrub *scrub = &check->scrub;
-    struct digest_range ranges[DIGEST_RANGES];
+    struct digest_range ranges[DIGEST_RANGES] = {{0}};
     uint64_t now_ms = clock_boot_ms();
     int64_t budget = STEP_WORK;
     bool holds = false, done = true, whole = true;

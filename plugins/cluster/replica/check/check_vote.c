@@ -192,7 +192,7 @@ static void describe_ranges(struct check *check, char ret[DESCRIPTION_BYTES])
         const struct digest_range *local = &check->sums.ranges[i], *remote = &rival->sums.ranges[i];
 
         if (local->sum == remote->sum || n++ > 0) continue;
-        slot = (check->group->index * check->all->n_ranges + i) * DIGEST_RANGE_SLOTS;
+        slot = (check_first_range(check->group) + i) * DIGEST_RANGE_SLOTS;
         check->searched = store_partition_of_slot(check->group->replica->store, (uint16_t)slot);
         check->search = (struct digest_search){
             .difference = {local->sum - remote->sum, local->weighted - remote->weighted}};

@@ -14,7 +14,7 @@
 #include "core/base/mem.h"
 #include "core/base/random.h"
 #include "plugins/cluster/replica/check/check.h"
-#include "plugins/cluster/replica/group/member.h"
+#include "plugins/cluster/replica/group/split.h"
 #include "plugins/wal/replica/state/apply.h"
 
 /* Payload bytes cached for each group. A node with a single group caches four times as much. */
@@ -38,7 +38,9 @@ static int open_raft(struct group *group, const struct raft_boot *boot, struct r
                                      .self = r->self,
                                      .election_ms = s->election_ms,
                                      .heartbeat_ms = s->heartbeat_ms,
-                                     .voters_min = VOTERS_MIN};
+                                     .voters_min = VOTERS_MIN,
+                                     .has_never_left = group->index > replica_membership_id(r) &&
+                                                       !group->has_left};
     int rc;
 
     random_entropy(&settings.seed, sizeof settings.seed);
@@ -163,7 +165,7 @@ static void renew_lease(struct group *group)
     uint32_t n = 0, need = member_majority(m) - m->voters.self;
 
     if (!c->settings.lease || !raft_ready(group->raft) || m->lease.forfeited_term == term ||
-        group->applied < m->ready_applied || m->ready_applied == 0)
+        group->applied < m->ready_applied || m->ready_applied == 0 || split_is_pending(group))
         return;
     for (uint32_t i = 0; i < m->voters.n_others; i++) {
         const struct peer *peer = peer_of_id(c, m->voters.others[i]);
@@ -264,7 +266,11 @@ static int member_step(struct group *group, struct peer *peer, const struct mess
     struct raft_update update;
     int rc;
 
-    if (owes_a_lease(group, in, now_ms)) return 0;
+    if (owes_a_lease(group, in, now_ms) || m->split.is_halving) return 0;
+    /* The start of the log belongs to a wider range, so only a snapshot fits. */
+    if (group->depth > 0 && in->message.kind == RAFT_APPEND && in->message.append.prev_index == 0 &&
+        in->message.append.n > 0)
+        return 0;
     rc = member_check(group, peer, &in->message, error);
     if (rc != 0) return rc;
     if (in->message.kind == RAFT_APPEND && in->message.term >= raft_term(group->raft))
@@ -439,6 +445,8 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
     }
     /* In a WAL_RESET frame, the term field holds the last index (see history.c). */
     reset.term = group->last_index;
+    group->has_left = true;
+    group->member->split.proposed_index = group->member->split.needed_index = 0;
     member_drop_batches(group);
     /* This stops stale reads. Otherwise a READONLY client would find the group empty. */
     METRIC_SET(group->member->voters.belongs, false);

@@ -90,7 +90,8 @@ enum member_job {
     JOB_INSTALL = 4, /* Load the next part of another node's snapshot. */
     JOB_SCRUB = 8,   /* Do the next step of a scrub. */
     JOB_SEARCH = 16, /* Continue the search for the key that makes two digests differ. */
-    JOB_READS = 32   /* Pass the reads that followers have reported to the eviction policy. */
+    JOB_READS = 32,  /* Pass the reads that followers have reported to the eviction policy. */
+    JOB_SPLIT = 64   /* Halve a group of which this node has no replica. */
 };
 
 /* The progress of a reload (member_reload.c). The group's worker uses it. */
@@ -116,6 +117,18 @@ struct wanted_barrier {
     char payload[16];
 };
 
+/* The state of the group's splits (split.c). */
+struct member_split {
+    uint64_t proposed_index; /* The split that this leader has proposed last, or 0. */
+    /* The entries up to this split are applied even while a repair is awaited. */
+    uint64_t needed_index;
+    uint32_t wanted_depth; /* The depth that JOB_SPLIT is to reach. */
+    bool is_halving;       /* True during JOB_SPLIT. Raft messages are ignored meanwhile. */
+    bool is_unsaved;       /* True while a restart would forget that this child exists (atomic). */
+    /* The end (atomic) and the latest start of this node's attempts to become the first leader. */
+    uint64_t campaign_until_ms, campaign_ms;
+};
+
 struct member {
     struct cache cache;
     struct voters voters;
@@ -129,6 +142,7 @@ struct member {
     struct reload reload;
     struct handover handover;
     struct wanted_barrier wanted_barrier;
+    struct member_split split;
     bool awaits_tick;      /* True from a full-size part until the next member_tick(). */
     uint32_t jobs;         /* The bits of enum member_job that are due. */
     enum member_data data; /* Other threads read this atomically. */
@@ -259,6 +273,8 @@ void member_reload_step(struct group *group);
 /* member_handle_ready() carries out an update from the engine (etcd calls this a "Ready"). It
  * writes to the WAL, sends messages and records state changes. */
 void member_handle_ready(struct group *group, const struct raft_update *update);
+/* member_write_meta() logs a term and a vote. Messages are held until they are durable. */
+void member_write_meta(struct group *group, uint64_t term, uint64_t vote);
 /* member_read_config() refreshes member.voters from the engine's latest configuration. */
 void member_read_config(struct group *group);
 /* member_submit() proposes an entry, which then has the index group->last_index. LOOM_E_BUSY and

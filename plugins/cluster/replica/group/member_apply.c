@@ -13,6 +13,7 @@
 #include "core/store/observer.h"
 #include "plugins/cluster/replica/check/check.h"
 #include "plugins/cluster/replica/group/membership_table.h"
+#include "plugins/cluster/replica/group/split.h"
 #include "plugins/wal/replica/group/group.h"
 #include "plugins/wal/replica/state/apply.h"
 
@@ -21,7 +22,7 @@
 bool member_is_paused(const struct group *group)
 {
     return member_installing(group->member) || (group->member->jobs & JOB_CLEAR) ||
-           check_awaits_snapshot(group);
+           (check_awaits_snapshot(group) && group->applied >= group->member->split.needed_index);
 }
 
 static const struct cached_entry *next_committed(const struct group *group)
@@ -243,7 +244,7 @@ static int apply_next(struct submit_queue *queue, struct group *group, uint64_t 
         return 0;
     }
     if (has_payload) rc = apply_payload(queue, group, end, error);
-    else applied_through(group, end, 0);
+    else if ((rc = split_apply(group, end, error)) == 0) applied_through(group, end, 0);
     drop_lost_batches(group);
     return rc;
 }

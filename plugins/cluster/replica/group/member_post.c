@@ -241,6 +241,12 @@ void member_send(struct group *group, const struct raft_message *message)
     if (!peer_is_linked(peer)) return;
     if (message->kind == RAFT_INSTALL) {
         install_request_send(cluster_of(group), group, message);
+    } else if (message->kind == RAFT_APPEND && group->depth > 0 &&
+               message->append.prev_index == 0 && message->append.n > 0) {
+        /* A new member must not replay a split, because it may already hold the child. */
+        install_request_send(
+            cluster_of(group), group,
+            &(struct raft_message){RAFT_INSTALL, message->peer, message->term, .install = {1}});
     } else if (message->kind == RAFT_APPEND) {
         post_append(group, peer, message);
     } else {

@@ -3,7 +3,7 @@
 #include <inttypes.h>
 
 #include "core/base/log.h"
-#include "plugins/cluster/replica/group/member.h"
+#include "plugins/cluster/replica/group/split.h"
 #include "plugins/wal/replica/group/group.h"
 #include "plugins/wal/transaction_log.h"
 
@@ -32,13 +32,12 @@ void member_read_config(struct group *group)
     METRIC_SET(m->voters.sole, m->voters.self && m->voters.n_others == 0);
 }
 
-static void write_meta(struct group *group, const struct raft_update *update)
+void member_write_meta(struct group *group, uint64_t term, uint64_t vote)
 {
-    struct wal_frame frame = {
-        .kind = WAL_META, .group = group->index, .index = update->vote, .term = update->term};
+    struct wal_frame frame = {.kind = WAL_META, .group = group->index, .index = vote, .term = term};
     struct replica *r = group->replica;
 
-    group->member->election.vote = update->vote;
+    group->member->election.vote = vote;
     group->member->outbox.meta_position = wal_append_deferred(r->log, &frame, 1);
     wal_sync_soon(r->log);
 }
@@ -155,6 +154,7 @@ static void on_state(struct group *group)
 
     if (state == RAFT_LEADER) {
         group->member->ready_applied = group->member->barrier_index = 0;
+        group->member->split.proposed_index = 0;
         for (uint32_t i = 0; i <= CLUSTER_NODES_MAX; i++) group->member->sessions.of[i].batch = 0;
         LOG_INFO("replica", "elected leader of group %u in term %" PRIu64, group->index, term);
     } else {
@@ -185,7 +185,7 @@ void member_handle_ready(struct group *group, const struct raft_update *update)
     for (size_t i = 0; i < update->n_entries; i++)
         config |=
             update->entries[i].type == RAFT_CONFIG || update->entries[i].index <= group->last_index;
-    if (update->meta) write_meta(group, update);
+    if (update->meta) member_write_meta(group, update->term, update->vote);
     if (update->n_entries > 0) take_entries(group, update);
     if (update->commit > group->commit) METRIC_SET(group->commit, update->commit);
     count_election(group, update);
@@ -230,6 +230,11 @@ uint64_t member_submit_barrier(struct group *group, struct slice payload)
     uint64_t index = update.entries[0].index;
 
     if (payload.bytes > 0) group->member->barrier_index = index;
+    /* The child may accept writes as soon as the split is committed. */
+    if (split_depth_of(payload) != 0) {
+        group->member->split.proposed_index = index;
+        METRIC_SET(group->member->lease.until_ms, 0);
+    }
     member_handle_ready(group, &update);
     return index;
 }

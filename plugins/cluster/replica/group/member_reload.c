@@ -66,11 +66,14 @@ static int reload_block(void *arg, uint16_t index, struct slice records, uint64_
     return checkpoint_load(group->replica->store, records, n, reload_section, group, error);
 }
 
-/* index_in() returns the last entry of a group that a snapshot contains, or 0. */
+/* index_in() returns the last entry of a group that a snapshot contains. It returns 0 if the
+ * snapshot does not have the group with its present range. */
 static uint64_t index_in(const struct snapshot_found *found, const struct group *group)
 {
     for (uint32_t i = 0; i < found->cut.n_groups; i++)
-        if (found->cut.groups[i].group == group->index) return found->cut.groups[i].index;
+        if (found->cut.groups[i].group == group->index &&
+            found->cut.groups[i].depth == group->depth)
+            return found->cut.groups[i].index;
     return 0;
 }
 
@@ -101,6 +104,10 @@ static int open_snapshot(struct group *group, uint64_t first, uint64_t last, str
     }
     for (size_t i = 0; i < n; i++) snapshot_found_free(&found[i]);
     mem_free(MEM_OTHER, found);
+    if (rc == 0 && reload->index == 0 && group->depth > 0)
+        return error_set(error, LOOM_E_BUSY,
+                         "no snapshot has been taken since its split. Restart the node, which "
+                         "then recovers the group from the WAL");
     if (rc == 0 && reload->index + 1 < first)
         return error_set(error, LOOM_E_STATE, "no snapshot reaches entry %" PRIu64, first - 1);
     return rc;

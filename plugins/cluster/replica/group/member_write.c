@@ -3,6 +3,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/stall.h"
+#include "plugins/cluster/replica/group/split.h"
 #include "plugins/wal/replica/group/group.h"
 #include "plugins/wal/replica/group/housekeeping.h"
 
@@ -16,7 +17,7 @@ bool member_may_read(const struct group *group)
     const struct write_batch *oldest = group->head;
 
     if (oldest != NULL && (oldest->is_abandoned || oldest->is_undone)) return false;
-    return member_leads(group) && group->member->handover.id == 0;
+    return member_leads(group) && group->member->handover.id == 0 && !split_is_pending(group);
 }
 
 bool member_may_execute(const struct group *group)

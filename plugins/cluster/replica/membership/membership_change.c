@@ -8,6 +8,7 @@
 
 #include "core/base/log.h"
 #include "plugins/cluster/replica/check/check.h"
+#include "plugins/cluster/replica/group/split.h"
 
 /* At most this many groups led by this node may be changing their members at the same time. */
 #define MOVING_MAX 2u
@@ -286,25 +287,53 @@ void membership_query_stale(struct cluster *c, uint64_t now_ms)
     }
 }
 
+/* send_not_member() waits until the leader has applied every split that precedes the removal. */
+static void send_not_member(struct group *group, struct peer *peer, uint64_t when_ms)
+{
+    char at[11 + SPLIT_HISTORY_BYTES];
+    struct pack p = pack_into(at, sizeof at);
+
+    pack_u8(&p, RECONCILE_NOT_MEMBER);
+    pack_u16(&p, group->index);
+    pack_u64(&p, when_ms);
+    stall_lock(&group->lock);
+    bool is_current = member_leads(group) && !split_is_pending(group);
+
+    if (group->depth > 0) split_history_pack(&p, group->depth, group->splits);
+    pthread_mutex_unlock(&group->lock);
+    if (is_current) peer_send_control(peer, LINK_RECONCILE, packed(&p));
+}
+
 void membership_receive_query(struct cluster *c, struct peer *peer, uint32_t i, uint64_t when_ms)
 {
     struct group_view view;
 
     if (view_group(cluster_group_at(c, i), &(struct plan_desired){0}, 0, &view) &&
         !view.plan.changing && !view.plan.transferring && plan_find(&view.plan, peer->id) == NULL)
-        reconciler_send(peer, RECONCILE_NOT_MEMBER, i, &when_ms, 1);
+        send_not_member(cluster_group_at(c, i), peer, when_ms);
 }
 
-void membership_receive_not_member(struct cluster *c, uint32_t i, uint64_t when_ms, uint64_t now_ms)
+void membership_receive_not_member(struct cluster *c, uint32_t i, struct unpack *u, uint64_t now_ms)
 {
     struct membership_change *change = &c->reconciler->changes[i];
+    struct group *group = cluster_group_at(c, i);
+    uint64_t when_ms = unpack_u64(u);
+    struct split_history splits = {0};
     struct error error;
+
+    if (unpack_left(u) > 0) split_history_unpack(u, &splits);
+    if (u->bad) return;
 
     /* If this node had been added to the group again meanwhile, the leader would have contacted
      * it. */
     if (when_ms == 0 || change->queried_ms != when_ms || !is_stale_replica(c, i, now_ms)) return;
     change->queried_ms = now_ms;
-    int rc = member_forget(c->queue, cluster_group_at(c, i), &error);
+    stall_lock(&group->lock);
+    bool must_apply = split_must_apply(group, &splits);
+
+    pthread_mutex_unlock(&group->lock);
+    if (must_apply) return; /* The next query drops the parent alone. */
+    int rc = member_forget(c->queue, group, &error);
 
     if (rc == 0) LOG_INFO("cluster", "replica deleted: group %u has moved to other nodes", i);
     else if (rc != LOOM_E_BUSY) replica_broken(c->replica, &error);

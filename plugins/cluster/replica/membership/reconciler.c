@@ -235,9 +235,7 @@ void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, 
     case RECONCILE_BARRIER: barrier_receive_request(c, peer, group, unpack_u64(u)); break;
     case RECONCILE_BARRIER_REPLY: barrier_receive_reply(c, group, u); break;
     case RECONCILE_QUERY_MEMBER: membership_receive_query(c, peer, group, unpack_u64(u)); break;
-    case RECONCILE_NOT_MEMBER:
-        membership_receive_not_member(c, group, unpack_u64(u), now_ms);
-        break;
+    case RECONCILE_NOT_MEMBER: membership_receive_not_member(c, group, u, now_ms); break;
     case RECONCILE_TRANSFER:
         METRIC_SET(c->reconciler->changes[group].requested_leader, unpack_u64(u));
         break;

@@ -8,7 +8,8 @@
  *                   A leader sends the status of its groups to all peers every second and
  *                   whenever a plan changes.
  *     QUERY_MEMBER  u16 group | u64 time     is the sender still a member of the group?
- *     NOT_MEMBER    u16 group | u64 time     the reply if it is not
+ *     NOT_MEMBER    u16 group | u64 time     the reply if it is not. The split history
+ *                                          (split.h) follows if the group has been split.
  *     TRANSFER      u16 group | u64 id       transfer leadership to this node
  *     HOLD          u16 group                keep the leadership for some time
  *     DRAIN         u8 on
@@ -137,7 +138,7 @@ bool membership_tick(struct cluster *c, bool fresh, uint64_t now_ms);
 void membership_query_stale(struct cluster *c, uint64_t now_ms);
 void membership_receive_query(struct cluster *c, struct peer *peer, uint32_t group,
                               uint64_t when_ms);
-void membership_receive_not_member(struct cluster *c, uint32_t group, uint64_t when_ms,
+void membership_receive_not_member(struct cluster *c, uint32_t group, struct unpack *u,
                                    uint64_t now_ms);
 
 void barrier_tick(struct cluster *c, uint64_t now_ms);

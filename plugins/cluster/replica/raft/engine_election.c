@@ -83,6 +83,15 @@ void engine_election_tick(struct raft *raft)
     else engine_become(raft, FOLLOWER);
 }
 
+int raft_hurry(struct raft *raft, uint64_t now_ms, struct raft_update *ret, struct error *error)
+{
+    if (!engine_begin(raft, now_ms)) return engine_finish(raft, ret, error);
+    if (raft->state == LEADER) engine_heartbeat(raft);
+    else if (raft->leader == 0 && raft->state != CANDIDATE && may_campaign(raft))
+        campaign(raft, PRE_CANDIDATE, false);
+    return engine_finish(raft, ret, error);
+}
+
 static bool has_leader(const struct raft *raft)
 {
     return raft->state == LEADER ||
@@ -102,11 +111,13 @@ static bool is_up_to_date(const struct raft *raft, const struct raft_vote *vote)
 /* would_elect() returns true if this node can vote for the sender. A learner votes too, because it
  * may be a voter in a configuration that it has not received yet (4.1). Unlike in 4.1, a server
  * that is not a member according to its own log does not vote. It may have dropped the log that it
- * had as a member, and could then elect a candidate that lacks entries that it had acknowledged. */
+ * had as a member, and could then elect a candidate that lacks entries that it had acknowledged.
+ * A server that has never dropped a log follows 4.1. */
 static bool would_elect(const struct raft *raft, const struct raft_message *message)
 {
     if (message->term < raft->current_term || raft->installing) return false;
-    if (engine_server(raft, raft->settings.self) == NULL) return false;
+    if (engine_server(raft, raft->settings.self) == NULL && !raft->settings.has_never_left)
+        return false;
     return is_up_to_date(raft, &message->vote) &&
            (message->vote.pre_vote || raft->voted_for == 0 || raft->voted_for == message->peer);
 }

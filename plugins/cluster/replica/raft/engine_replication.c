@@ -244,6 +244,15 @@ void engine_on_append(struct raft *raft, const struct raft_message *message)
                     "a committed entry differs from the leader's entry at the same index");
 }
 
+int raft_learn_commit(struct raft *raft, uint64_t index, uint64_t term, uint64_t now_ms,
+                      struct raft_update *ret, struct error *error)
+{
+    if (engine_begin(raft, now_ms) && raft->state != LEADER && !raft->installing && term != 0 &&
+        engine_log_term(&raft->log, index) == term)
+        engine_commit(raft, index);
+    return engine_finish(raft, ret, error);
+}
+
 int raft_persisted(struct raft *raft, uint64_t index, uint64_t now_ms, struct raft_update *ret,
                    struct error *error)
 {

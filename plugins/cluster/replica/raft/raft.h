@@ -44,6 +44,9 @@ struct raft_settings {
     uint32_t seed;
     /* A removal that would leave fewer voters than this is refused. 0 selects the default of 3. */
     uint32_t voters_min;
+    /* True if this node has never dropped a log of the group. It may then vote before it has
+     * received a configuration that lists it. */
+    bool has_never_left;
 };
 
 /* raft_boot is the persistent state that was recovered from the WAL and the snapshot. */
@@ -180,6 +183,13 @@ int raft_persisted(struct raft *raft, uint64_t index, uint64_t now_ms, struct ra
                    struct error *error);
 /* raft_tick() runs the election and heartbeat timers. */
 int raft_tick(struct raft *raft, uint64_t now_ms, struct raft_update *ret, struct error *error);
+/* raft_hurry() makes a leader send its heartbeats now. A voter that knows no leader starts a
+ * pre-vote now, unless it is already a candidate. */
+int raft_hurry(struct raft *raft, uint64_t now_ms, struct raft_update *ret, struct error *error);
+/* raft_learn_commit() reports that the entry (index, term) is committed. It changes nothing on a
+ * leader, or if the log lacks that entry. */
+int raft_learn_commit(struct raft *raft, uint64_t index, uint64_t term, uint64_t now_ms,
+                      struct raft_update *ret, struct error *error);
 /* raft_receive() processes a message of any kind except RAFT_INSTALL. Late and duplicate messages
  * are harmless. LOOM_E_INVALID means that no correct member could have sent the message, and the
  * caller must close the link. */

@@ -6,6 +6,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "plugins/cluster/replica/group/split.h"
 #include "plugins/cluster/replica/membership/membership.h"
 
 /* The state of one group, as far as the WAL has been read. */
@@ -144,7 +145,9 @@ static int add_entry(struct history *h, const struct wal_frame *frame, struct er
      * WAL may hold the tail of entries that were discarded before the snapshot. Either a later
      * leader overwrote them, and its entries come next, or they belong to an earlier membership
      * that a WAL_RESET ended. */
-    if (frame->index > last + 1) {
+    /* The start of a log from before a split belongs to an earlier membership too. */
+    if (frame->index > last + 1 || (frame->index == 1 && h->r->groups[frame->group].depth > 0 &&
+                                    frame->term < past->current_term)) {
         if (past->gap == 0) past->gap = frame->index;
         return 0;
     }
@@ -229,6 +232,39 @@ static size_t payload_length(const struct raft_entry *entries, size_t n)
     return 0;
 }
 
+/* begin_child() starts the child's history at the split, which is the parent's next entry. */
+static int begin_child(struct history *h, const struct past *parent, const struct group *child,
+                       struct split_point point, struct error *error)
+{
+    const struct past *before = &h->past[child->index];
+    struct snapshot_group start = {.group = child->index,
+                                   .index = point.index,
+                                   .term = point.term,
+                                   .config_index = parent->config_index,
+                                   .config = slice_of(parent->config, parent->config_bytes),
+                                   .current_term = before->current_term,
+                                   .vote = before->vote};
+
+    for (const struct raft_entry *e = parent->entries; e->index < point.index; e++)
+        if (e->type == RAFT_CONFIG) start.config_index = e->index, start.config = e->payload;
+    return history_begin(h, &start, h->from_other_node, error);
+}
+
+/* replay_split() halves the group if the entry is a split. */
+static int replay_split(struct history *h, uint16_t id, const struct raft_entry *entry,
+                        struct error *error)
+{
+    const struct split_point point = {entry->index, entry->term};
+    struct group *group = &h->r->groups[id], *child;
+
+    if (entry->type != RAFT_BARRIER || split_depth_of(entry->payload) != group->depth + 1) return 0;
+    int rc = split_move_data(group, true, &child, error);
+
+    if (rc == 0) rc = begin_child(h, &h->past[id], child, point, error);
+    if (rc == 0) split_hold(group, child, &point);
+    return rc;
+}
+
 /* history_commit() applies the group's entries up to `index`. The payloads of configuration entries
  * stay in memory, because the Raft engine needs them. */
 static int history_commit(struct history *h, uint16_t group, uint64_t index, uint64_t *ret_stamp_ms,
@@ -242,6 +278,7 @@ static int history_commit(struct history *h, uint16_t group, uint64_t index, uin
         size_t n = payload_length(entry, index - past->applied);
         int rc = n != 0 ? apply_entries(h, group, entry, n, ret_stamp_ms, error) : 0;
 
+        if (n == 1 && rc == 0) rc = replay_split(h, group, entry, error);
         if (n == 0 || rc != 0) return rc;
         for (; n > 0; n--, entry++) {
             if (entry->type != RAFT_CONFIG) drop_payload(entry);
@@ -314,6 +351,22 @@ static void history_leave(struct history *h, uint16_t group)
     past->vote = vote;
 }
 
+/* replay_empty_split() halves a group of which this node had no replica. If the group has entries
+ * here, the snapshot that the node installed later was lost, or was never complete. */
+static int replay_empty_split(struct history *h, const struct wal_frame *frame, struct error *error)
+{
+    struct group *group = &h->r->groups[frame->group], *child;
+    const struct past *past = &h->past[frame->group];
+
+    if (group->n_partitions == 0 || frame->term != group->depth + 1) return 0;
+    history_leave(h, frame->group);
+    if (past->snapshot_index + past->n > 0) return 0;
+    int rc = split_move_data(group, false, &child, error);
+
+    if (rc == 0) split_hold(group, child, NULL);
+    return rc;
+}
+
 int history_frame(struct history *h, const struct wal_frame *frame, bool last,
                   uint64_t *ret_stamp_ms, struct error *error)
 {
@@ -337,8 +390,14 @@ int history_frame(struct history *h, const struct wal_frame *frame, bool last,
             past->vote = frame->index;
         }
         break;
-    case WAL_RESET: past_reset(past, frame); break;
-    case WAL_COMMIT: rc = history_commit(h, frame->group, frame->index, ret_stamp_ms, error); break;
+    case WAL_RESET:
+        h->r->groups[frame->group].has_left |= frame->index == 0;
+        past_reset(past, frame);
+        break;
+    case WAL_COMMIT:
+        rc = frame->term != 0 ? replay_empty_split(h, frame, error)
+                              : history_commit(h, frame->group, frame->index, ret_stamp_ms, error);
+        break;
     default: break;
     }
     return rc;
@@ -432,7 +491,7 @@ static int is_restored(struct history *h, bool *ret, struct error *error)
     struct raft_config config;
 
     *ret = h->from_other_node && h->r->cluster->identity_file->state == CLUSTER_FILE_NOTHING;
-    for (uint32_t i = 0; *ret && i <= h->r->map.n_initial; i++) {
+    for (uint32_t i = 0; *ret && i < replica_n_ids(h->r); i++) {
         struct raft_boot boot = boot_of(&h->past[i]);
         int rc = raft_boot_config(&boot, &config, error);
 
@@ -486,7 +545,7 @@ static int commit_forced(struct history *h, uint64_t *ret_stamp_ms, struct error
     int rc = 0;
 
     h->standalone = false;
-    for (uint32_t i = 0; rc == 0 && i <= h->r->map.n_initial; i++)
+    for (uint32_t i = 0; rc == 0 && i < replica_n_ids(h->r); i++)
         if (force_is_sole_voter(h->r->cluster, i))
             rc = history_commit(h, (uint16_t)i, UINT64_MAX, ret_stamp_ms, error);
     return rc;
@@ -496,14 +555,16 @@ static int history_detach(struct history *h, uint64_t *ret_stamp_ms, struct erro
 {
     struct replica *r = h->r;
     char command[MEMBERS_COMMAND_BYTES];
-    struct wal_frame *frames = mem_zalloc(MEM_OTHER, (2 * r->map.n_initial + 3) * sizeof *frames);
+    struct wal_frame *frames = mem_zalloc(MEM_OTHER, (2 * replica_ids_max(r) + 1) * sizeof *frames);
     int rc = frames != NULL
                  ? commit_forced(h, ret_stamp_ms, error)
                  : error_set(error, LOOM_E_NOMEM, "cannot start the Raft groups: out of memory");
     size_t n = 0;
 
-    for (uint32_t i = 0; rc == 0 && i <= r->map.n_initial; i++)
-        if (force_is_sole_voter(r->cluster, i)) n += build_detach_frames(h, i, frames + n);
+    for (uint32_t i = 0; rc == 0 && i < replica_n_ids(r); i++)
+        if (force_is_sole_voter(r->cluster, i) &&
+            (i == replica_membership_id(r) || r->groups[i].n_partitions > 0))
+            n += build_detach_frames(h, i, frames + n);
     if (rc == 0 && force_is_new_cluster(r->cluster))
         rc = append_detach_command(h, frames, &n, command, error);
     if (rc == 0 && n > 0) {
@@ -524,7 +585,7 @@ int history_start(struct history *h, uint64_t *ret_stamp_ms, struct error *error
     bool restored;
     int rc;
 
-    for (uint32_t i = 0; i <= h->r->map.n_initial; i++) {
+    for (uint32_t i = 0; i < replica_ids_max(h->r); i++) {
         history_leave(h, (uint16_t)i);
         if (h->past[i].gap > 0)
             return error_set(

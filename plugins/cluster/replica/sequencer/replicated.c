@@ -8,6 +8,7 @@
 #include "plugins/cluster/replica/forwarding/scatter.h"
 #include "plugins/cluster/replica/forwarding/upload.h"
 #include "plugins/cluster/replica/group/read_report.h"
+#include "plugins/cluster/replica/group/split.h"
 #include "plugins/cluster/replica/recovery/history.h"
 #include "plugins/cluster/replica/snapshot/install.h"
 #include "plugins/cluster/replica/snapshot/trailing.h"
@@ -62,6 +63,7 @@ static bool run_jobs(struct submit_queue *queue, struct group *group)
 
     group->member->jobs &= JOB_CLEAR;
     if (jobs & JOB_CLEAR) clear_keys(group);
+    if (jobs & JOB_SPLIT) split_empty_group(group);
     if (jobs & JOB_RELOAD) member_reload_step(group);
     if (jobs & JOB_INSTALL) install_load_step(group);
     if (jobs & JOB_SCRUB) check_scrub_step(group);

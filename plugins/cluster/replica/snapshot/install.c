@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "plugins/wal/replica/snapshot/snapshotter.h"
 
 int install_receive_message(struct cluster *c, struct peer *peer, struct slice payload,
                             uint64_t now_ms, struct error *error)
@@ -84,6 +85,11 @@ uint64_t installs_tick(struct cluster *c, uint64_t now_ms)
     uint64_t sending = sending_tick(c->installs, now_ms);
     uint64_t receiving = receiving_tick(c->installs, now_ms);
 
+    /* Until a snapshot has the halves of a split, they can be neither sent nor reloaded. */
+    if (METRIC_READ(c->split_is_unsaved) && !installs_loading(c) &&
+        __atomic_exchange_n(&c->split_is_unsaved, false, __ATOMIC_ACQ_REL) &&
+        !snapshotter_request(c->replica))
+        METRIC_SET(c->split_is_unsaved, true);
     return sending < receiving ? sending : receiving;
 }
 

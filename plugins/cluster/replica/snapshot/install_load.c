@@ -66,6 +66,7 @@ static void begin_loading(struct installs *all, struct group *group,
     if (raft_installing(group->raft)) restart_log(group, offer);
     METRIC_SET(group->applied, offer->last_index);
     group->applied_term = offer->last_term;
+    memcpy(group->splits, offer->splits.points, sizeof group->splits);
     group_timestamp(group, offer->stamp_ms);
     __atomic_fetch_add(&all->n_loading, 1, __ATOMIC_RELAXED);
     __atomic_fetch_add(&all->n_waiting, 1, __ATOMIC_RELAXED);
@@ -102,7 +103,8 @@ static void receiving_accept(struct installs *all, struct receiving *a, uint64_t
     }
     /* A repair may leave the applied index unchanged. No local snapshot may be running, or its
      * checkpoint of the old data could be mistaken for the repaired data. */
-    if (a->offer.term == INSTALL_TERM_REPAIR)
+    if (receiving_check_range(group, &a->offer) != 0) why = INSTALL_LATER;
+    else if (a->offer.term == INSTALL_TERM_REPAIR)
         why = snapshotter_idle(group->replica) ? receiving_check_repair(group, &a->offer)
                                                : INSTALL_LATER;
     else if (raft_term(group->raft) > a->offer.term) why = INSTALL_STALE;
@@ -171,6 +173,14 @@ void install_load_step(struct group *group)
     bool more = true;
     int rc = 0;
 
+    /* The whole old range has been cleared, so the children of the missed splits start empty. */
+    while (rc == 0 && a->next_partition >= group->n_partitions &&
+           group->depth < a->offer.splits.depth)
+        rc = split_without_keys(group, false, &error);
+    if (rc != 0) {
+        replica_broken(group->replica, &error);
+        return;
+    }
     pthread_mutex_unlock(&group->lock);
     if (a->reader != NULL) rc = snapshot_reader_step(a->reader, &more, &why);
     else if (a->next_partition < group->n_partitions)

@@ -27,6 +27,8 @@
  *   BEGIN    u8 format (1) | u16 group | u64 term | u64 last_index | u64 last_term |
  *            u64 config_index | u64 timestamp in ms | u64 sequence | 16 uuid | u64 records |
  *            u64 raw_bytes | u64 file_bytes | u32 file_crc | u32 length | Raft configuration
+ *              A group that has been split uses format 2, in which a split history (split.h)
+ *              precedes the Raft configuration.
  *   CHUNK    u64 offset | u32 CRC-32C of the data | data, from 1 byte to 256 KiB
  *   RESUME, ACK               u64 offset
  *   REFUSE                    u8 reason
@@ -38,13 +40,15 @@
 #define PLUGINS_CLUSTER_REPLICA_SNAPSHOT_INSTALL_PRIVATE_H
 
 #include "core/base/sm.h"
+#include "plugins/cluster/replica/group/split.h"
 #include "plugins/cluster/replica/snapshot/install.h"
 
 #define INSTALL_CHUNK_BYTES (256u << 10)
 /* Maximum number of unacknowledged bytes. */
 #define INSTALL_WINDOW_BYTES (4u * INSTALL_CHUNK_BYTES)
 #define INSTALL_CONFIG_MAX 8192u
-#define INSTALL_HEADER_MAX 160u /* Maximum size of a message without its configuration or data. */
+/* Maximum size of a message without its configuration or data. */
+#define INSTALL_HEADER_MAX (160u + SPLIT_HISTORY_BYTES)
 #define INSTALL_PATH_BYTES 4096u
 #define PART_START "transfer-g"
 #define PART_END ".part"
@@ -76,6 +80,7 @@ struct install_offer {
     uint64_t term, last_index, last_term, config_index, stamp_ms;
     struct snapshot_file file;
     struct slice config;
+    struct split_history splits;
 };
 
 struct install_frame { /* A decoded message. The slices point into the received payload. */
@@ -190,6 +195,9 @@ void receiving_verify(struct installs *all, struct receiving *a, uint64_t now_ms
  * else the reason to refuse it. The caller holds the group's lock. */
 enum install_refusal receiving_check_repair(const struct group *group,
                                             const struct install_offer *offer);
+/* receiving_check_range() returns 0 if the snapshot's range may replace the range that the group
+ * has on this node, or else INSTALL_LATER. The caller holds the group's lock. */
+enum install_refusal receiving_check_range(struct group *group, const struct install_offer *offer);
 void receiving_set_state(struct receiving *a, enum receiving_state state, uint64_t now_ms);
 /* receiving_message() builds the InstallSnapshot message for the Raft engine from an offer. */
 struct raft_message receiving_message(const struct install_offer *offer, uint64_t peer);

@@ -125,6 +125,15 @@ enum install_refusal receiving_check_repair(const struct group *group,
     return offer->last_index > raft_commit_index(group->raft) ? INSTALL_LATER : 0;
 }
 
+enum install_refusal receiving_check_range(struct group *group, const struct install_offer *offer)
+{
+    bool is_repair = offer->term == INSTALL_TERM_REPAIR;
+
+    if (split_must_apply(group, &offer->splits) || offer->splits.depth < group->depth)
+        return INSTALL_LATER;
+    return is_repair && offer->splits.depth != group->depth ? INSTALL_LATER : 0;
+}
+
 /* check_offer() returns 0 if this node should receive the snapshot, or else the reason to refuse
  * it. */
 static enum install_refusal check_offer(struct installs *all, const struct peer *peer,
@@ -146,6 +155,7 @@ static enum install_refusal check_offer(struct installs *all, const struct peer 
         why = INSTALL_NOT_NEEDED;
         reply_up_to_date(group, peer, offer, now_ms);
     }
+    if (why == 0) why = receiving_check_range(group, offer);
     pthread_mutex_unlock(&group->lock);
     if (why != 0) return why;
     if (METRIC_READ(r->disk_stalled)) return INSTALL_LATER;
@@ -223,7 +233,9 @@ static void on_begin(struct installs *all, struct peer *peer, const struct insta
         receiving_resume(a, peer, frame, now_ms);
         return;
     }
-    if (a != NULL && a->state >= RECEIVING_CLEAR) why = INSTALL_LATER;
+    if (!split_admits(cluster_group_at(all->c, frame->offer.file.group)) ||
+        (a != NULL && a->state >= RECEIVING_CLEAR))
+        why = INSTALL_LATER;
     else if (a != NULL && frame->offer.term < a->offer.term) why = INSTALL_STALE;
     else why = check_offer(all, peer, &frame->offer, now_ms);
     if (why == 0) {

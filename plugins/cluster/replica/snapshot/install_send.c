@@ -171,17 +171,19 @@ void sending_peer_lost(struct installs *all, const struct peer *peer, uint64_t n
 
 /* choose_snapshot() returns the newest snapshot that contains the group up to `index` or later, or
  * NULL if none does. A later index is acceptable to the Raft engine, because a snapshot holds only
- * committed entries. */
+ * committed entries. A snapshot from before a split is not, because the member may hold the
+ * child. */
 static const struct snapshot_found *choose_snapshot(const struct snapshot_found *found, size_t n,
                                                     const struct sending *s, uint64_t index,
+                                                    uint32_t depth,
                                                     const struct snapshot_group **ret)
 {
     for (size_t i = 0; i < n; i++)
         for (uint32_t k = 0; k < found[i].cut.n_groups; k++) {
             const struct snapshot_group *g = &found[i].cut.groups[k];
 
-            if (g->group != s->group || g->index < index || g->config.bytes == 0 ||
-                g->config.bytes > INSTALL_CONFIG_MAX)
+            if (g->group != s->group || g->index < index || g->depth < depth ||
+                g->config.bytes == 0 || g->config.bytes > INSTALL_CONFIG_MAX)
                 continue;
             *ret = g;
             return &found[i];
@@ -202,6 +204,8 @@ static void make_offer(struct installs *all, struct sending *s, const struct sna
                                       .stamp_ms = found->cut.timestamp_ms,
                                       .file = *snapshot_manifest_file(found, s->group),
                                       .config = slice_of(s->config, g->config.bytes)};
+    s->offer.splits.depth = g->depth;
+    memcpy(s->offer.splits.points, g->splits, sizeof g->splits);
     s->kept_index = g->index;
     s->transfer = ++all->next_transfer & ~(UINT64_C(1) << 63);
     METRIC_SET(s->sent, 0);
@@ -241,7 +245,9 @@ static int sending_prepare(struct installs *all, struct sending *s, struct error
     index = s->wanted_index;
     pthread_mutex_unlock(&all->lock);
     rc = snapshot_list(r->disk, r->dir, found, &n, NULL, NULL, error);
-    chosen = rc == 0 ? choose_snapshot(found, n, s, index, &g) : NULL;
+    chosen = rc == 0
+                 ? choose_snapshot(found, n, s, index, METRIC_READ(r->groups[s->group].depth), &g)
+                 : NULL;
     if (rc == 0 && chosen == NULL)
         rc = error_set(error, LOOM_E_STATE,
                        "cannot send snapshot yet: group %u has no snapshot up to entry %" PRIu64

@@ -41,7 +41,9 @@ uint64_t trailing_position(struct group *group, struct snapshot_group *ret)
 {
     const struct member *m = group->member;
 
-    *ret = (struct snapshot_group){.group = group->index};
+    *ret = (struct snapshot_group){
+        .group = group->index, .depth = group->depth, .has_left = group->has_left};
+    memcpy(ret->splits, group->splits, sizeof ret->splits);
     /* This node has never been a member of the group. */
     if (m == NULL || group->raft == NULL) return UINT64_MAX;
     ret->current_term = raft_term(group->raft);
@@ -178,6 +180,7 @@ int trailing_trim(struct group *group, const struct snapshot_group *g, struct er
     struct raft_update update;
     int rc;
 
+    if (m != NULL) METRIC_SET(m->split.is_unsaved, false);
     if (m == NULL || group->raft == NULL || g->index == 0) return 0;
     if (member_installing(m)) {
         install_snapshot_done(group->replica->cluster, group, g->index);

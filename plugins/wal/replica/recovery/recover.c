@@ -154,7 +154,7 @@ static int adopt_snapshot(struct recovery *recovery, const struct snapshot_found
                               .current_term = g->current_term,
                               .skip = g->index,
                               .config = g->index > 0};
-        if (rc == 0 && recovery->history != NULL && g->index > 0)
+        if (rc == 0 && recovery->history != NULL && (g->index > 0 || g->depth > 0))
             rc = r->sequencer->history->begin(recovery->history, g, is_from_other_node(r, found),
                                               error);
     }
@@ -173,6 +173,9 @@ static int check_groups(const struct replica *r, const struct snapshot_found *fo
                         struct error *error)
 {
     uint32_t n = found->cut.n_groups;
+
+    /* The children of splits follow the membership group. replica_hold_groups() checks them. */
+    if (r->cluster != NULL && n > r->map.n_initial + 1) n = r->map.n_initial + 1;
     /* A standalone node may start from a backup of a cluster member, but not from its data
      * directory. */
     bool has_membership =
@@ -196,6 +199,9 @@ static int try_snapshot(struct recovery *recovery, const struct snapshot_found *
     struct error why = {0};
     int rc = check_groups(r, found, &why);
 
+    bool has_splits = rc == 0 && r->cluster != NULL && found->cut.n_groups > r->map.n_initial + 1;
+
+    if (has_splits) rc = replica_hold_groups(r, &found->cut, &why);
     if (rc == 0) rc = load_snapshot(recovery, found, &why);
     if (rc == 0) {
         rc = adopt_snapshot(recovery, found, error);
@@ -207,8 +213,8 @@ static int try_snapshot(struct recovery *recovery, const struct snapshot_found *
     }
     if (rc != LOOM_E_CORRUPT && rc != LOOM_E_IO) return error_set(error, rc, "%s", why.text);
     unusable_snapshots_skip(&recovery->skip_reason, why.text);
-    for (uint32_t i = 0; i < r->map.n_initial; i++) group_clear(&r->groups[i]);
-    return 0;
+    DATA_GROUPS_EACH (i, r) group_clear(&r->groups[i]);
+    return has_splits ? replica_hold_groups(r, NULL, error) : 0;
 }
 
 /* newest_snapshot() loads the newest snapshot that is intact. It is not an error to have none if
@@ -279,7 +285,8 @@ static int replay_frame(void *arg, const struct wal_frame *frame, uint64_t posit
     struct past *past = &recovery->past[frame->group];
 
     (void)position;
-    if (frame->group >= recovery->r->map.n_initial + (recovery->history != NULL))
+    if (frame->group >=
+        (recovery->history != NULL ? replica_ids_max(recovery->r) : recovery->r->map.n_initial))
         return error_set(
             error, LOOM_E_CORRUPT,
             "invalid WAL frame: it belongs to group %u, but this data directory has %u groups",

@@ -15,7 +15,9 @@
 #define TIMEOUT_MAX_MS 2000u
 #define SETTLE_POLL_NS 200000
 
-static uint32_t n_all(const struct replica *r) { return r->map.n_initial + (r->cluster != NULL); }
+/* is_held() returns true for a data group that has partitions on this node. A split creates a
+ * child only while its parent, which has a lower id, has a worker. */
+static bool is_held(const struct group *group) { return METRIC_READ(group->n_partitions) > 0; }
 
 /* ---- the checkpoint -------------------------------------------------------------------------- */
 
@@ -32,18 +34,17 @@ void capture_free(struct capture *t)
 {
     mem_free(MEM_OTHER, t->configs);
     t->configs = NULL;
-    for (uint32_t i = 0; i < t->r->map.n_initial; i++) drop_sections(t, i);
+    DATA_GROUPS_EACH (i, t->r) drop_sections(t, i);
     checkpoint_records_free(&t->membership);
     checkpoint_records_free(&t->records);
 }
 
 /* record_group() records the position and the Raft configuration of one group. The caller holds the
  * group's lock. */
-static int record_group(struct capture *t, struct group *group)
+static int record_group(struct capture *t, struct group *group, struct snapshot_group *g)
 {
-    struct snapshot_group *g = &t->groups[group->index];
     uint64_t position = t->r->sequencer->position(group, g);
-    char *copy = t->configs + group->index * (size_t)CONFIG_BYTES;
+    char *copy = t->configs + (size_t)(g - t->groups) * CONFIG_BYTES;
 
     if (position < t->cut.position) t->cut.position = position;
     if (g->config.bytes > CONFIG_BYTES) return LOOM_E_NOMEM;
@@ -57,12 +58,15 @@ static int record_positions(struct capture *t, bool *ret_loading)
     int rc = 0;
 
     t->cut.position = wal_position(r->log);
-    for (uint32_t i = 0; i < t->cut.n_groups && rc == 0; i++) {
+    for (uint32_t i = 0; i < store_n_partitions(r->store); i++)
+        t->holders[i] = group_of_partition(r, i)->index;
+    for (uint32_t k = 0; k < t->cut.n_groups && rc == 0; k++) {
+        uint32_t i = t->groups[k].group;
         struct group *group = &r->groups[i];
 
         if (r->cluster != NULL && r->sequencer->section->group_is_loading(group))
             *ret_loading = true;
-        rc = record_group(t, group);
+        rc = record_group(t, group, &t->groups[k]);
         if (group_timestamp(group, 0) > t->cut.timestamp_ms)
             t->cut.timestamp_ms = group_timestamp(group, 0);
         t->n_entries[i] = group->n_entries;
@@ -98,54 +102,68 @@ static bool settle_group(struct group *group, uint64_t until_ms)
 }
 
 /* pause_groups() becomes the worker of every data group, and brings their data to a position in
- * their logs. It returns false if that fails. *ret_n groups must be released in any case. */
-static bool pause_groups(struct capture *t, uint32_t *ret_n)
+ * their logs. It returns false if that fails. The groups that it has added to t->cut must be
+ * released in any case. */
+static bool pause_groups(struct capture *t)
 {
     struct replica *r = t->r;
     bool is_paused = true;
 
     /* A reload may take long, and the other groups must not pause for it. */
-    *ret_n = 0;
-    for (uint32_t i = 0; r->cluster != NULL && i < r->map.n_initial; i++)
-        if (r->sequencer->section->group_is_reloading(&r->groups[i])) return false;
+    DATA_GROUPS_EACH (i, r)
+        if (r->cluster != NULL && r->sequencer->section->group_is_reloading(&r->groups[i]))
+            return false;
     t->timeout_ms = 2 * t->timeout_ms + TIMEOUT_MS;
     if (t->timeout_ms > TIMEOUT_MAX_MS) t->timeout_ms = TIMEOUT_MAX_MS;
-    for (; is_paused && *ret_n < r->map.n_initial; *ret_n += is_paused) {
-        stall_lock(&r->groups[*ret_n].lock);
-        is_paused = worker_acquire(&r->groups[*ret_n], t->timeout_ms);
-        pthread_mutex_unlock(&r->groups[*ret_n].lock);
+    for (uint32_t i = 0; is_paused && i < replica_n_ids(r); i++) {
+        struct group *group = &r->groups[i];
+
+        if (is_held(group)) {
+            stall_lock(&group->lock);
+            is_paused = worker_acquire(group, t->timeout_ms);
+            pthread_mutex_unlock(&group->lock);
+        } else if (r->cluster == NULL || i != replica_membership_id(r)) {
+            continue;
+        }
+        if (is_paused) t->groups[t->cut.n_groups++].group = group->index;
     }
     uint64_t until_ms = clock_boot_ms() + TIMEOUT_MS;
 
-    for (uint32_t i = 0; is_paused && i < r->map.n_initial; i++)
-        is_paused = settle_group(&r->groups[i], until_ms);
+    for (uint32_t k = 0; is_paused && k < t->cut.n_groups; k++)
+        if (is_held(&r->groups[t->groups[k].group]))
+            is_paused = settle_group(&r->groups[t->groups[k].group], until_ms);
     return is_paused;
 }
 
 int capture_begin(struct capture *t, bool *ret_loading, struct error *error)
 {
     struct replica *r = t->r;
-    uint32_t n = n_all(r), n_paused;
     int rc = 0;
 
     if (t->configs == NULL) {
-        t->configs = mem_alloc(MEM_OTHER, n * (size_t)CONFIG_BYTES);
+        uint32_t n_max = r->cluster != NULL ? replica_ids_max(r) : r->map.n_initial;
+
+        t->configs = mem_alloc(MEM_OTHER, n_max * (size_t)CONFIG_BYTES);
         if (t->configs == NULL) rc = LOOM_E_NOMEM;
     }
-    *ret_loading = !pause_groups(t, &n_paused);
-    t->cut = (struct snapshot_cut){.sequence = r->sequence + 1, .n_groups = n, .groups = t->groups};
+    t->cut = (struct snapshot_cut){.sequence = r->sequence + 1, .groups = t->groups};
     memcpy(t->cut.node_uuid, r->uuid, sizeof r->uuid);
+    *ret_loading = !pause_groups(t);
+    uint32_t n = t->cut.n_groups;
     uint64_t cpu_ns = clock_thread_ns(), start_ns = clock_monotonic_ns();
 
-    for (uint32_t i = 0; i < n; i++) stall_lock(&r->groups[i].lock);
+    for (uint32_t k = 0; k < n; k++) stall_lock(&r->groups[t->groups[k].group].lock);
     if (rc == 0 && !*ret_loading) rc = record_positions(t, ret_loading);
-    for (uint32_t i = n; i > 0; i--) pthread_mutex_unlock(&r->groups[i - 1].lock);
+    for (uint32_t k = n; k > 0; k--) pthread_mutex_unlock(&r->groups[t->groups[k - 1].group].lock);
     /* The data still match these positions, because this thread is the worker of every group. */
     if (rc == 0 && !*ret_loading) rc = checkpoint_begin(r->store);
-    for (uint32_t i = 0; i < n_paused; i++) {
-        stall_lock(&r->groups[i].lock);
-        worker_release(&r->groups[i]);
-        pthread_mutex_unlock(&r->groups[i].lock);
+    for (uint32_t k = 0; k < n; k++) {
+        struct group *group = &r->groups[t->groups[k].group];
+
+        if (!is_held(group)) continue;
+        stall_lock(&group->lock);
+        worker_release(group);
+        pthread_mutex_unlock(&group->lock);
     }
     t->held_ns = clock_monotonic_ns() - start_ns;
     t->held_cpu_ns = clock_thread_ns() - cpu_ns;
@@ -198,7 +216,7 @@ int capture_write_sections(struct capture *t, struct error *error)
 {
     int rc = 0;
 
-    for (uint32_t i = 0; i < t->r->map.n_initial && rc == 0; i++) {
+    DATA_GROUPS_EACH (i, t->r) {
         char head[DEDUP_HEAD_BYTES];
         struct slice body;
 
@@ -219,9 +237,9 @@ void capture_notify_groups(struct capture *t)
 {
     struct replica *r = t->r;
 
-    for (uint32_t i = 0; i < t->cut.n_groups; i++) {
+    for (const struct snapshot_group *g = t->groups; g < t->groups + t->cut.n_groups; g++) {
+        uint32_t i = g->group;
         struct group *group = &r->groups[i];
-        const struct snapshot_group *g = &t->groups[i];
         struct error error;
         int rc;
 
@@ -238,7 +256,7 @@ uint64_t capture_wal_needed(struct replica *r)
 {
     uint64_t position = UINT64_MAX;
 
-    for (uint32_t i = 0; i < n_all(r); i++) {
+    for (uint32_t i = 0; i < replica_n_ids(r); i++) {
         stall_lock(&r->groups[i].lock);
         uint64_t needed = r->sequencer->wal_needed(&r->groups[i]);
 

@@ -13,7 +13,9 @@ struct capture {
     struct replica *r;
     struct snapshotter *s;
     struct snapshot_cut cut;
+    /* The groups that this node held at the checkpoint. The other arrays are indexed by id. */
     struct snapshot_group groups[REPLICA_IDS_MAX];
+    uint16_t holders[STORE_PARTITIONS_MAX]; /* The group of each partition at the checkpoint. */
     /* For each group, the entries since the previous snapshot, counted at the checkpoint. */
     uint64_t n_entries[REPLICA_IDS_MAX];
     char *configs;                        /* Copies of the Raft configurations of the groups. */

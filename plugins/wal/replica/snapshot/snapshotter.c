@@ -168,7 +168,7 @@ static void limit_rate(struct capture *t)
 static int write_step(struct capture *t, uint32_t partition, struct error *error)
 {
     struct replica *r = t->r;
-    uint16_t group = group_of_partition(r, partition)->index;
+    uint16_t group = t->holders[partition];
     /* A simulation must not depend on the speed of the machine. */
     uint32_t budget_us = r->settings.inline_snapshots ? UINT32_MAX : STEP_BUDGET_US;
     int more, rc = 0;

@@ -108,6 +108,78 @@ void group_hold(struct group *group, uint32_t depth)
         __atomic_store_n(&map->holders[i], group->index, __ATOMIC_RELEASE);
 }
 
+int group_attach(struct group *group, uint32_t n, struct error *error)
+{
+    struct store *store = group->replica->store;
+
+    if (store_log_attach(&group->log, store, group->first_partition, n) != 0)
+        return error_set(error, LOOM_E_NOMEM, "cannot open group %u: out of memory", group->index);
+    for (uint32_t i = 0; i < n; i++) {
+        struct partition *p = store_partition(store, group->first_partition + i);
+
+        partition_apply(p, 0);
+        p->versions = &group->versions;
+        __atomic_store_n(&p->metadata, i == 0 ? &group->metadata : NULL, __ATOMIC_RELEASE);
+        partition_unlock(p);
+    }
+    return 0;
+}
+
+/* check_ranges() checks that the groups of a snapshot have each partition exactly once. */
+static int check_ranges(const struct replica *r, const struct snapshot_cut *cut,
+                        struct error *error)
+{
+    bool is_held[STORE_PARTITIONS_MAX] = {false};
+    uint32_t n_held = 0, n_distinct = 0;
+
+    for (const struct snapshot_group *g = cut->groups; g < cut->groups + cut->n_groups; g++) {
+        if (g->group == replica_membership_id(r)) continue;
+        if (r->map.n_initial << g->depth > r->map.n_partitions)
+            return error_set(error, LOOM_E_CONFIG,
+                             "storage.partitions is too small: it is %u, but the groups in %s have "
+                             "been split. Set it to at least %u",
+                             r->map.n_partitions, r->dir, r->map.n_initial << g->depth);
+        if (!group_map_is_valid(&r->map, g->group, g->depth))
+            return error_set(error, LOOM_E_CORRUPT,
+                             "invalid snapshot in %s: group %u cannot have depth %u", r->dir,
+                             g->group, g->depth);
+        const struct group_range range = group_map_range(&r->map, g->group, g->depth);
+
+        for (uint32_t i = range.first; i < range.first + range.n; i++, n_held++)
+            n_distinct += !is_held[i], is_held[i] = true;
+    }
+    if (n_held == r->map.n_partitions && n_distinct == n_held) return 0;
+    return error_set(error, LOOM_E_CORRUPT,
+                     "invalid snapshot in %s: its groups overlap or leave out some slots", r->dir);
+}
+
+int replica_hold_groups(struct replica *r, const struct snapshot_cut *cut, struct error *error)
+{
+    int rc = cut != NULL ? check_ranges(r, cut, error) : 0;
+
+    for (uint32_t i = 0; rc == 0 && i < replica_ids_max(r); i++) {
+        struct group *group = &r->groups[i];
+
+        store_log_detach(&group->log, r->store);
+        METRIC_SET(group->depth, 0);
+        METRIC_SET(group->n_partitions, 0);
+        memset(group->splits, 0, sizeof group->splits);
+        group->has_left = false;
+    }
+    for (uint32_t i = 0; rc == 0 && i < (cut != NULL ? cut->n_groups : r->map.n_initial); i++) {
+        const struct snapshot_group first = {.group = (uint16_t)i};
+        const struct snapshot_group *g = cut != NULL ? &cut->groups[i] : &first;
+        struct group *group = &r->groups[g->group];
+
+        if (g->group == replica_membership_id(r)) continue;
+        group_hold(group, g->depth);
+        memcpy(group->splits, g->splits, sizeof group->splits);
+        group->has_left = g->has_left;
+        rc = group_attach(group, group->n_partitions, error);
+    }
+    return rc;
+}
+
 int group_load_section(struct group *group, struct slice section, struct error *error)
 {
     switch (section.bytes > 0 ? section.at[0] : 0) {

@@ -90,6 +90,10 @@ struct group {
      * n_partitions is 0 for the membership group, and for a child that this node has not opened.
      * first_partition never changes. Threads without the lock read the other two atomically. */
     uint32_t depth, first_partition, n_partitions;
+    /* splits[d] is the entry that took the group from depth d to d + 1, or zero if it is unknown or
+     * belongs to an ancestor's log. */
+    struct split_point splits[SNAPSHOT_DEPTH_MAX];
+    bool has_left;     /* True if this node has ever dropped its replica of the group. */
     struct raft *raft; /* The Raft engine. It is NULL on a standalone node. */
     struct worker worker;
     /* The unresolved write batches in log order, and the batch that is being executed (group.h). */
@@ -261,6 +265,15 @@ void group_clear(struct group *group);
 /* replica_attach_logs() gives each group of a cluster its own log. On a standalone node, all
  * partitions share the log of group 0. Call it during initialization. */
 int replica_attach_logs(struct replica *r, struct error *error);
+
+/* group_attach() connects the n partitions from the group's first one on to its log, versions and
+ * metadata. It takes their locks, and fails with LOOM_E_NOMEM. The caller is the worker of their
+ * present holder, or is the recovery. */
+int group_attach(struct group *group, uint32_t n, struct error *error);
+/* replica_hold_groups() gives the groups of a cluster the ranges that a snapshot records, or their
+ * first ranges if cut is NULL. Recovery calls it while the store is empty.
+ * Errors: LOOM_E_CONFIG if the store has too few partitions, LOOM_E_CORRUPT, LOOM_E_NOMEM. */
+int replica_hold_groups(struct replica *r, const struct snapshot_cut *cut, struct error *error);
 
 /* replica_broken() reports an error after which the node cannot continue. It calls
  * settings.fatal(). Any thread may call it. */

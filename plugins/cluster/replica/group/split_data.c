@@ -1,0 +1,84 @@
+/* This file divides the state of a group between the two halves of a split (see split.h). */
+#include "plugins/cluster/replica/group/split.h"
+
+#include "core/base/mem.h"
+#include "plugins/cluster/replica/check/check.h"
+
+/* A token does not name its slot, so both halves need all tokens. */
+static int copy_tokens(const struct group *from, struct group *to, struct error *error)
+{
+    char head[DEDUP_HEAD_BYTES];
+    struct dedup_copy copy;
+    struct slice body;
+    int rc = 0;
+
+    dedup_copy(&from->dedup, &copy);
+    while (rc == 0 && dedup_copy_next(&copy, head, &body)) {
+        char *section = mem_alloc(MEM_BUFFER, sizeof head + body.bytes);
+
+        if (section == NULL) {
+            rc = error_set(error, LOOM_E_NOMEM, "cannot copy the LOOM.ONCE table: out of memory");
+            break;
+        }
+        memcpy(mempcpy(section, head, sizeof head), body.at, body.bytes);
+        rc = dedup_load(&to->dedup, slice_of(section, sizeof head + body.bytes), error);
+        mem_free(MEM_BUFFER, section);
+    }
+    dedup_copy_drop(&copy);
+    return rc;
+}
+
+/* copy_scripts() copies the scripts and libraries. The ACL users stay in group 0. */
+static int copy_scripts(const struct group *from, struct group *to, struct error *error)
+{
+    struct partition *p = store_partition(from->replica->store, from->first_partition);
+    struct metadata_copy copy;
+
+    partition_apply(p, 0);
+    int rc = metadata_copy(&from->metadata, &copy);
+
+    partition_unlock(p);
+    if (rc != 0) return error_set(error, rc, "cannot copy the scripts: out of memory");
+    for (size_t i = 0; rc == 0 && i < copy.n_items; i++)
+        if (copy.items[i]->kind != METADATA_USERS)
+            rc = metadata_load_section(&to->metadata, metadata_copy_section(&copy, i), error);
+    metadata_copy_drop(&copy);
+    return rc;
+}
+
+int split_move_data(struct group *group, bool has_keys, struct group **ret, struct error *error)
+{
+    struct replica *r = group->replica;
+    uint64_t versions_clock = group->versions.clock;
+    int rc = 0;
+
+    if (!group_map_is_valid(&r->map, group->index, group->depth + 1))
+        return error_set(error, LOOM_E_CONFIG,
+                         "cannot split group %u: storage.partitions is %u on this node, but must "
+                         "be at least %u. Raise it and restart the node",
+                         group->index, r->map.n_partitions, 2 * r->map.n_partitions);
+    struct group *child = *ret = &r->groups[group_map_child(&r->map, group->index, group->depth)];
+
+    LOOM_ASSERT(child->n_partitions == 0); /* A node starts a child at most once. */
+    if (has_keys) rc = copy_tokens(group, child, error);
+    if (has_keys && rc == 0) rc = copy_scripts(group, child, error);
+    /* A read may advance the parent's clock until its partition has moved. */
+    group_timestamp(child, group_timestamp(group, 0));
+    if (rc == 0) rc = group_attach(child, group->n_partitions / 2, error);
+    group_timestamp(child, group_timestamp(group, 0));
+    /* The parent would no longer notice a write to a watched key of the child. */
+    versions_clear(&group->versions);
+    group->versions.clock = versions_clock;
+    return rc != 0 ? error_wrap(error, "cannot split group %u", group->index) : 0;
+}
+
+void split_hold(struct group *group, struct group *child, const struct split_point *point)
+{
+    uint32_t depth = group->depth;
+
+    if (point != NULL) group->splits[depth] = *point;
+    group_hold(child, depth + 1);
+    group_hold(group, depth + 1);
+    check_split(group, child, point != NULL);
+    __atomic_store_n(&cluster_of(group)->split_is_unsaved, true, __ATOMIC_RELEASE);
+}

@@ -1,0 +1,151 @@
+/* This file doubles the groups of a simulated cluster, and checks the rules of splits after every turn of a node.
+ * plugins/wal/replica/README.md lists the rules. It also partitions members off at the moments that matter, which
+ * random faults would rarely hit. */
+#include <stdlib.h>
+
+#include "core/base/clock.h"
+#include "plugins/cluster/replica/group/split.h"
+#include "plugins/cluster/replica/snapshot/install_private.h"
+#include "tests/sim/sim_private.h"
+
+#define ASK_US 100000
+#define LAG_US 8000000 /* The others trim their logs within this time. */
+
+void splits_draw(struct sim_setup *setup)
+{
+    struct random random;
+
+    if (getenv("LOOM_SIM_SPLITS") == NULL) return; /* Commands with an old route are not handled yet. */
+    random_seed(&random, setup->seed ^ UINT64_C(0x5b117));
+    if (setup->n_groups == 16 || random_below(&random, 2) == 0) return;
+    setup->n_doublings = 1 + (uint32_t)random_below(&random, 2);
+    if (setup->n_nodes > setup->replicas) setup->calm_ms = 30000; /* The new groups move to other nodes. */
+}
+
+void splits_init(struct sim *sim)
+{
+    if (sim->setup.n_doublings == 0) return;
+    sim_at(sim, 1 + sim_below(sim, sim->setup.run_ms * 800), (struct sim_event){.kind = EVENT_SPLIT});
+}
+
+bool splits_has_group(const struct sim *sim, uint32_t id) { return id <= sim->setup.n_groups || sim->depths[id] > 0; }
+
+uint32_t splits_group_of(const struct sim_node *node, const char *key)
+{
+    struct replica *r = node->replica;
+    uint32_t partition = store_partition_of_slot(r->store, hash_slot(key, strlen(key)))->index, depth = 0;
+
+    while (node->sim->depths[group_map_id_at(&r->map, partition, depth)] > depth) depth++;
+    return group_map_id_at(&r->map, partition, depth);
+}
+
+/* splits_event() is the operator, who repeats the request until all groups have been split. */
+void splits_event(struct sim *sim)
+{
+    struct sim_node *node = &sim->nodes[sim_below(sim, sim->setup.n_nodes)];
+
+    if (sim->n_splits == sim_max_groups(sim) - sim->setup.n_groups) return;
+    sim_at(sim, ASK_US, (struct sim_event){.kind = EVENT_SPLIT});
+    if (!node->up || node->broken || node->paused) return;
+    DATA_GROUPS_EACH (i, node->replica)
+        if (node->replica->groups[i].depth < sim->setup.n_doublings && cluster_is_formed(node->cluster))
+            member_split(node->bus_queue, &node->replica->groups[i], clock_boot_ms(), &(struct error){0});
+    node_turn_soon(node, 5);
+}
+
+/* ---- the rules ------------------------------------------------------------------------------- */
+
+static bool has_entry(const struct group *g, struct split_point point)
+{
+    const struct cache *cache = &g->member->cache;
+
+    return point.index != 0 && cache_has(cache, point.index) && cache_at(cache, point.index)->term == point.term;
+}
+
+/* note_entries() remembers the committed splits that a node has on its disk and has not applied. */
+static void note_entries(struct sim_node *node)
+{
+    SIM_GROUPS_EACH(i, node->sim)
+    {
+        const struct group *g = &node->replica->groups[i];
+        const struct split_point point = node->sim->splits[i][g->depth];
+
+        if (g->n_partitions > 0 && has_entry(g, point) && raft_persisted_index(g->raft) >= point.index) {
+            node->owed[i].node_id = node->id;
+            node->owed[i].depth = g->depth + 1;
+        }
+    }
+}
+
+void splits_applying(struct sim_node *node, const struct group *g, uint32_t child)
+{
+    struct sim *sim = node->sim;
+    const struct split_point point = {g->applied + 1, cache_at(&g->member->cache, g->applied + 1)->term};
+    struct split_point *known = &sim->splits[g->index][g->depth];
+
+    if (known->index != 0 && (known->index != point.index || known->term != point.term))
+        sim_wrong(sim, "group %u: %s splits it at another entry than the others", g->index, node->name);
+    if (known->index != 0) return;
+    *known = point;
+    sim->depths[g->index] = sim->depths[child] = g->depth + 1;
+    sim->n_splits++;
+    sim->result->counts[COUNT_SPLITS]++;
+    for (struct sim_node *other = sim->nodes; other < sim->nodes + sim->setup.n_nodes; other++)
+        if (other->up && !other->broken) note_entries(other);
+    /* A follower has the entry now, but does not know that it is committed. */
+    struct sim_node *victim = &sim->nodes[sim_below(sim, sim->setup.n_nodes)];
+
+    if (!sim->calm && sim_below(sim, sim->setup.n_groups + 1) == 0) sim_isolate_for(victim, LAG_US);
+}
+
+/* check_ranges() checks that each partition has one group, and that a group without partitions takes no part. */
+static void check_ranges(struct sim_node *node)
+{
+    struct replica *r = node->replica;
+    uint32_t n_held = 0;
+
+    SIM_GROUPS_EACH(i, node->sim)
+    {
+        const struct group *g = &r->groups[i];
+
+        n_held += g->n_partitions;
+        for (uint32_t k = g->first_partition; k < g->first_partition + g->n_partitions; k++)
+            if (group_of_partition(r, k) != g || (store_partition(r->store, k)->log != &g->log && !g->worker.is_active))
+                sim_wrong(node->sim, "group %u: another group of %s has its partition %u", i, node->name, k);
+        if (g->n_partitions == 0 && (raft_term(g->raft) != 0 || node->cluster->installs->receiving[i] != NULL))
+            sim_wrong(node->sim, "group %u: %s takes part while a wider group has its slots", i, node->name);
+    }
+    if (n_held != store_n_partitions(r->store))
+        sim_wrong(node->sim, "the groups of %s have %u partitions in total", node->name, n_held);
+}
+
+/* check_owed() checks that a node which has had a committed split on its disk keeps it until it has applied it. */
+static void check_owed(struct sim_node *node)
+{
+    SIM_GROUPS_EACH(i, node->sim)
+    {
+        const struct group *g = &node->replica->groups[i];
+        uint32_t depth = node->owed[i].depth;
+
+        if (depth == 0 || node->owed[i].node_id != node->id) continue;
+        const struct group *child = &node->replica->groups[group_map_child(&node->replica->map, i, depth - 1)];
+
+        if (g->depth < depth ? !has_entry(g, node->sim->splits[i][depth - 1]) : child->applied == 0 && !child->has_left)
+            sim_wrong(node->sim, "group %u: %s has discarded a committed split without applying it", i, node->name);
+    }
+}
+
+void splits_check(struct sim_node *node)
+{
+    if (node->sim->setup.n_doublings == 0) return;
+    check_ranges(node);
+    check_owed(node);
+    note_entries(node);
+}
+
+void splits_check_end(struct sim *sim)
+{
+    if (sim->n_splits != sim_max_groups(sim) - sim->setup.n_groups)
+        sim_wrong(sim, "the cluster has %u groups after the faults have ended, but should have %u",
+                  sim->setup.n_groups + sim->n_splits, sim_max_groups(sim));
+}
