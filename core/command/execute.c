@@ -66,8 +66,8 @@ __attribute__((cold, noinline)) static void key_remake(const struct call *call,
 }
 
 /* key_refresh() hashes the key again if a SWAPDB ran between hashing and locking. The caller holds
- * the partition's lock. That lock is still the right one, because the slot and the partition of a
- * key do not depend on the database. */
+ * the partition's lock. That lock is still the right one, because SWAPDB applies only to sharded
+ * databases, in which a key has the same slot. */
 static inline void key_refresh(const struct call *call, struct store_key *key)
 {
     if (key->key.db != store_db(call->store, call->session->db)) key_remake(call, key);

@@ -1,7 +1,7 @@
 /* This file implements MULTI, EXEC and DISCARD.
  *
  * While commands are queued, the transaction collects the partitions of their keys. The partition
- * of a key does not depend on the database, so the queue may contain SELECT. EXEC locks all these
+ * of a key does not depend on a sharded database, so the queue may contain SELECT. EXEC locks these
  * partitions, checks that no watched key has changed, and runs the queue. No other client can run a
  * command on them in between. The locks are taken in ascending order, as for every command, so no
  * deadlock is possible. */
@@ -114,7 +114,7 @@ static int gather_partitions(struct transaction *t, const struct call *call)
     }
     for (uint32_t i = 0; i < positions.n; i++) {
         struct slice name = call->argv[key_positions_at(&positions, i)];
-        uint16_t slot = hash_slot(name.at, name.bytes);
+        uint16_t slot = store_slot(call->store, name, call->session->db);
 
         if (name.bytes > STORE_KEY_MAX) return LOOM_E_INVALID;
         partition_set_add(&t->partitions, store_partition_of_slot(call->store, slot)->index);

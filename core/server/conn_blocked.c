@@ -174,7 +174,7 @@ static int join_wait_queues(struct blocked *b, const struct key_positions *posit
                                         .wake = on_key_changed,
                                         .owner = b};
         /* The lock comes first, so that no SWAPDB can make the key out of date. */
-        partition_lock(store_partition_of_slot(store, hash_slot(name.at, name.bytes)),
+        partition_lock(store_partition_of_slot(store, store_slot(store, name, b->conn->session.db)),
                        loop->now_ms);
         store_key_make(store, name, b->conn->session.db, &key);
         rc = waiter_add(&b->waiters[i], &key);

@@ -158,7 +158,8 @@ int64_t digest_add_entry(struct partition *p, loom_entry *e)
 {
     struct partition_digest *d = &p->digest;
     int64_t work = ENTRY_WORK + e->key_bytes;
-    uint16_t slot = hash_slot(loom_entry_key(e), e->key_bytes);
+    uint16_t slot =
+        store_slot(p->store, slice_of(loom_entry_key(e), e->key_bytes), loom_entry_db(e));
 
     e->size_flags ^= ENTRY_DIGESTED;
     /* A corrupted key may map to another partition. It must not alter the valid digest of that

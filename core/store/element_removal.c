@@ -31,7 +31,10 @@ static loom_entry *first_due(struct partition *p, struct store_key *ret_key)
     struct loom_key key;
 
     if (!element_timer_first_due(p, &key)) return NULL;
-    *ret_key = (struct store_key){.key = key, .partition = p, .slot = hash_slot(key.at, key.bytes)};
+    *ret_key =
+        (struct store_key){.key = key,
+                           .partition = p,
+                           .slot = store_slot(p->store, slice_of(key.at, key.bytes), key.db)};
     loom_entry *e = key_index_find(&p->keys, &key);
 
     LOOM_ASSERT(e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT);

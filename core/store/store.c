@@ -148,6 +148,30 @@ struct partition *store_partition_of_slot(const struct store *store, uint16_t sl
     return &store->partitions[slot >> store->slot_shift];
 }
 
+void store_set_unsharded(struct store *store, uint32_t dbs) { store->unsharded = dbs; }
+void store_set_mismatched(struct store *store, uint32_t dbs) { METRIC_SET(store->mismatched, dbs); }
+uint32_t store_unsharded(const struct store *store) { return store->unsharded; }
+uint32_t store_mismatched(const struct store *store) { return METRIC_READ(store->mismatched); }
+
+/* An unsharded database is never swapped, so db may be a logical or a physical number. */
+uint16_t store_slot(const struct store *store, struct slice name, uint8_t db)
+{
+    if (__builtin_expect(store->unsharded >> db & 1, 0)) return STORE_UNSHARDED_SLOT(db);
+    return hash_slot(name.at, name.bytes);
+}
+
+struct cross_slot_use *store_cross_slot(struct store *store, uint8_t db)
+{
+    return &store->cross_slot[db];
+}
+
+void store_note_cross_slot(struct store *store, uint8_t db, const char *command, uint64_t now_ms)
+{
+    METRIC_SET(store->cross_slot[db].last_command, command);
+    METRIC_SET(store->cross_slot[db].last_ms, now_ms);
+    __atomic_fetch_add(&store->cross_slot[db].n, 1, __ATOMIC_RELAXED);
+}
+
 uint8_t store_db(const struct store *store, uint8_t logical)
 {
     return __atomic_load_n(&store->db_map[logical], __ATOMIC_RELAXED);
@@ -231,7 +255,7 @@ void store_key_make(const struct store *store, struct slice name, uint8_t db, st
 void store_key_make_physical(const struct store *store, struct slice name, uint8_t physical,
                              struct store_key *ret)
 {
-    ret->slot = hash_slot(name.at, name.bytes);
+    ret->slot = store_slot(store, name, physical);
     ret->partition = store_partition_of_slot(store, ret->slot);
     ret->key = (struct loom_key){.at = name.at,
                                  .hash = hash_key(name.at, name.bytes, physical, store->hash_seed),

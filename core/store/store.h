@@ -310,6 +310,27 @@ uint32_t store_n_partitions(const struct store *store);
 struct partition *store_partition(const struct store *store, uint32_t i);
 struct partition *store_partition_of_slot(const struct store *store, uint16_t slot);
 
+/* All keys of an unsharded database have one slot, so a cluster keeps them in one Raft group. The
+ * masks have a bit for each database. store_set_unsharded() is called before any key is stored.
+ * A database is mismatched while another node has a different setting for it. [any-thread] */
+#define STORE_UNSHARDED_SLOT(db) ((uint16_t)((db) * (HASH_SLOTS / STORE_DBS)))
+void store_set_unsharded(struct store *store, uint32_t dbs);
+void store_set_mismatched(struct store *store, uint32_t dbs);
+uint32_t store_unsharded(const struct store *store);
+uint32_t store_mismatched(const struct store *store);
+/* store_slot() returns the slot of a key in a database. */
+uint16_t store_slot(const struct store *store, struct slice name, uint8_t db);
+
+/* This struct counts the atomic commands of one database that have used more than one slot. The
+ * members are relaxed atomics. n_divisible counts those transactions among them that could run as
+ * one transaction for each Raft group. last_command is a static string or NULL. */
+struct cross_slot_use {
+    uint64_t n, n_divisible, last_ms;
+    const char *last_command;
+};
+struct cross_slot_use *store_cross_slot(struct store *store, uint8_t db);
+void store_note_cross_slot(struct store *store, uint8_t db, const char *command, uint64_t now_ms);
+
 /* store_key_make() computes the slot, partition and hash of a key name. db is the logical database,
  * which SWAPDB maps to a physical database. *ret borrows the name. */
 void store_key_make(const struct store *store, struct slice name, uint8_t db,

@@ -50,7 +50,8 @@ struct store {
     uint32_t inline_max;
     uint32_t compress; /* A value of enum store_compress. */
     uint64_t compress_min;
-    uint8_t db_map[STORE_DBS]; /* Map from logical to physical databases. */
+    uint8_t db_map[STORE_DBS];      /* Map from logical to physical databases. */
+    uint32_t unsharded, mismatched; /* See store_set_unsharded(). The second is atomic. */
     uint8_t refuse_writes;
     bool logged;
     uint8_t compact;               /* Relaxed atomic with a value of enum store_compact. */
@@ -74,6 +75,7 @@ struct store {
     /* Each range is protected by the lock of its partition. */
     struct digest_range digests[DIGEST_RANGES];
     struct metadata metadata; /* This metadata is used until Raft groups install their own. */
+    struct cross_slot_use cross_slot[STORE_DBS];
 };
 
 /* store_key_make_physical() is like store_key_make(), but takes a physical database number, as

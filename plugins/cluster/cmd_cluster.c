@@ -143,10 +143,17 @@ static void run_keyslot(struct call *call)
     reply_int(call->reply, hash_slot(call->argv[2].at, call->argv[2].bytes));
 }
 
+/* partition_of_keys() returns the partition with those keys of database 0 that hash to a slot. */
+static struct partition *partition_of_keys(const struct call *call, uint16_t slot)
+{
+    return store_partition_of_slot(
+        call->store, store_unsharded(call->store) & 1 ? STORE_UNSHARDED_SLOT(0) : slot);
+}
+
 /* A script or a transaction has locked only the partitions of its own Raft group. */
 static bool slot_is_in_reach(const struct call *call, uint16_t slot)
 {
-    uint32_t i = store_partition_of_slot(call->store, slot)->index;
+    uint32_t i = partition_of_keys(call, slot)->index;
 
     return i >= call_first(call) && i < call_end(call);
 }
@@ -184,7 +191,7 @@ static void search_each(void *arg, loom_entry *e)
 
 static void search_slot(const struct call *call, struct search *search)
 {
-    struct partition *p = store_partition_of_slot(call->store, search->slot);
+    struct partition *p = partition_of_keys(call, search->slot);
     uint64_t cursor = 0;
 
     if (!slot_is_in_reach(call, search->slot)) return;

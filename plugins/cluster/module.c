@@ -134,6 +134,7 @@ static int clustering_join(struct server *server, struct error *error)
         .transfer_rate_bytes = own->transfer_rate_bytes,
         .lease = own->lease,
         .redirect = own->routing == CONFIG_ROUTING_REDIRECT,
+        .exec_by_group = own->exec_by_group,
         .restart = process_restart,
         .secret = *own->secret != '\0' ? own->secret : NULL,
         .wake = bus_wake,

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "core/plugin/bundled.h"
+#include "core/server/server.h"
 #include "plugins/cluster/replica/cluster.h"
 #include "plugins/tls/api.h"
 #include "plugins/wal/options.h"
@@ -176,6 +177,14 @@ static int verify_host(const struct option_value *value, struct error *error)
     return error_set(error, LOOM_E_CONFIG, "expected one host name or IP address, without a port");
 }
 
+static int apply_exec_by_group(struct server *server, struct error *error)
+{
+    (void)error;
+    if (server->cluster != NULL)
+        cluster_set_exec_by_group(server->cluster, cluster_config(server->config)->exec_by_group);
+    return 0;
+}
+
 static const char *const routing_choices[] = {"forward", "redirect", NULL};
 
 #define CONFIG_VALUES struct cluster_config
@@ -205,6 +214,11 @@ static const struct config_def definitions[] = {
         "Selects how a command for a key on another node is handled: forward sends it to that "
         "node, and redirect replies with MOVED.",
         .option.choices = routing_choices),
+    CONFIG_DEF("cluster", "exec_by_group", BOOL, exec_by_group, "false", 0, 0,
+        "Runs a transaction without WATCH whose keys are in several Raft groups as one transaction "
+        "for each group, instead of refusing it with CROSSSLOT. It is then atomic only within each "
+        "group. The default is true in cache mode.",
+        .apply = apply_exec_by_group),
     CONFIG_DEF("cluster", "election_timeout", MS, election_timeout_ms, "300ms", 50, MINUTE_MS,
         "A follower starts an election after this long without a message from its leader. Use "
         "the same value on every node."),

@@ -22,6 +22,7 @@ struct cluster_config {
     uint32_t scrub_interval_ms;   /* 0 disables periodic scrubs. */
     uint64_t transfer_rate_bytes; /* Bytes per second, or 0 for no limit. */
     bool lease;
+    bool exec_by_group; /* This setting is live. */
     const char *secret; /* Shared secret, or "" for none. */
     uint32_t n_listed;  /* Number of nodes in LOOMCACHE_NODES. This is not a setting. */
 };

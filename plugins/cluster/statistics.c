@@ -77,6 +77,28 @@ static void view_statistics(struct statistics_reader *f)
             "Commands that were resent after a failover and were answered with the saved reply."));
 }
 
+static void cross_slot_statistics(struct statistics_reader *f)
+{
+    struct cross_slot_use all = {.last_command = ""};
+
+    if (!statistics_if(f, f->server->cluster != NULL)) return;
+    for (uint8_t db = 0; f->server->cluster != NULL && db < STORE_DBS; db++) {
+        const struct cross_slot_use *use = store_cross_slot(f->server->store, db);
+        const char *command = METRIC_READ(use->last_command);
+
+        all.n += METRIC_READ(use->n);
+        if (command == NULL || METRIC_READ(use->last_ms) < all.last_ms) continue;
+        all.last_ms = METRIC_READ(use->last_ms);
+        all.last_command = command;
+    }
+    STATISTIC(f, "loom_cluster_cross_slot_commands", all.n,
+              COUNTER("loomcache_cross_slot_commands_total",
+                      "Atomic commands, transactions and scripts that used several slots. "
+                      "They can fail after a split."));
+    STATISTIC(f, "loom_cluster_cross_slot_last_time", all.last_ms / 1000);
+    statistics_line(f, "loom_cluster_cross_slot_last_command:%s", all.last_command);
+}
+
 static void peer_statistics(struct statistics_reader *f)
 {
     if (f->metric == NULL) return;
@@ -164,6 +186,7 @@ static void difference_statistics(struct statistics_reader *f)
 const struct statistics_source cluster_statistics[] = {
     {STATISTICS_REPLICATION, .report = replication_statistics},
     {STATISTICS_CLUSTER, .report = view_statistics, .health = true},
+    {STATISTICS_CLUSTER, .report = cross_slot_statistics},
     {STATISTICS_CLUSTER, .report = peer_statistics},
     {STATISTICS_CLUSTER, .report = divergence_statistics},
     {STATISTICS_CLUSTER, .report = difference_statistics, .health = true},

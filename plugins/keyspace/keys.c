@@ -188,6 +188,19 @@ static void same_objects(struct call *call)
     call_error(call, "source and destination objects are the same");
 }
 
+/* check_same_slots() replies with an error unless a key has the same slot in both databases. */
+static bool check_same_slots(struct call *call, uint8_t a, uint8_t b)
+{
+    uint32_t dbs =
+        (store_unsharded(call->store) | store_mismatched(call->store)) & (1u << a | 1u << b);
+
+    return a == b || dbs == 0 ||
+           call_error(call,
+                      "keys cannot be moved, copied or swapped between databases %u and %u, "
+                      "because database %d is unsharded. Use DUMP and RESTORE instead",
+                      a, b, __builtin_ctz(dbs));
+}
+
 static void run_copy(struct call *call)
 {
     struct store_key to;
@@ -196,12 +209,12 @@ static void run_copy(struct call *call)
     uint8_t db = 0;
     int rc;
 
-    if (!parse_copy(call, &db, &replace)) return;
+    if (!parse_copy(call, &db, &replace) || !check_same_slots(call, call->session->db, db)) return;
     if (db == call->session->db && same_name(call)) {
         same_objects(call);
         return;
     }
-    /* A key has the same slot in every database, so the destination's partition is locked. */
+    /* A key has the same slot in both databases, so the destination's partition is locked. */
     store_key_make(call->store, call->argv[2], db, &to);
     e = partition_find(&call->keys[0], STORE_READ);
     if (e == NULL || (partition_find(&to, STORE_PEEK) != NULL && !replace)) {
@@ -221,7 +234,7 @@ static void run_move(struct call *call)
     uint8_t db = 0;
     int rc;
 
-    if (!parse_db(call, 2, NULL, &db)) return;
+    if (!parse_db(call, 2, NULL, &db) || !check_same_slots(call, call->session->db, db)) return;
     if (db == call->session->db) {
         same_objects(call);
         return;
@@ -291,7 +304,7 @@ static void run_swapdb(struct call *call)
     uint8_t a = 0, b = 0;
 
     if (!parse_db(call, 1, "invalid first DB index", &a)) return;
-    if (!parse_db(call, 2, "invalid second DB index", &b)) return;
+    if (!parse_db(call, 2, "invalid second DB index", &b) || !check_same_slots(call, a, b)) return;
     if (!swap_fits(call->store, a, b)) {
         call_failed(call, LOOM_E_NOSPACE);
         return;

@@ -116,14 +116,23 @@ static bool parse_cursor(const struct call *call, struct scan *scan)
     return true;
 }
 
+static bool has_whole_db(const struct call *call)
+{
+    uint8_t db = call->session->db;
+    uint32_t i = store_partition_of_slot(call->store, STORE_UNSHARDED_SLOT(db))->index;
+
+    return (store_unsharded(call->store) >> db & 1) && i >= call_first(call) && i < call_end(call);
+}
+
 /* cursor_of() encodes the cursor for the client. It returns 0 when the scan is complete. The scan
- * of a script is complete at the end of the script's Raft group. */
+ * of a script or of an unsharded database is complete at the end of its Raft group. */
 static uint64_t cursor_of(const struct call *call, const struct scan *scan)
 {
     uint64_t mark = call->n_partitions != 0 ? store_mark(call->store) : 0;
 
-    if (scan->partition >=
-        (call->is_from_script ? call_end(call) : store_n_partitions(call->store)))
+    if (scan->partition >= (call->is_from_script || has_whole_db(call)
+                                ? call_end(call)
+                                : store_n_partitions(call->store)))
         return 0;
     if (scan->cursor == 0) mark = 0;
     return mark << MARK_SHIFT |

@@ -62,7 +62,13 @@ static int verify_policy(const struct option_value *value, struct error *error)
     CONFIG_DEF("database." #n, "policy", STR, policy[n], "", 0, CONFIG_POLICY_BYTES - 1,           \
         "The eviction policy of this database, named as in eviction.policy. It needs max_memory. " \
         "If empty, the database follows eviction.policy.",                                         \
-        .verify = verify_policy, .apply = pools_apply, .with_section = true, .is_repeated = n != 1)
+        .verify = verify_policy, .apply = pools_apply, .with_section = true,                       \
+        .is_repeated = n != 1),                                                                    \
+    CONFIG_DEF("database." #n, "sharded", BOOL, is_sharded[n], "true", 0, 0,                       \
+        "If false, a cluster keeps all keys of this database in one Raft group, so that "          \
+        "transactions and scripts can combine any of them. Use the same value on all nodes. With " \
+        "several groups, it can change only while the database is empty.",                         \
+        .is_repeated = n != 1)
 
 static const struct config_def defs[] = {
     DATABASE_DEFS(0), DATABASE_DEFS(1), DATABASE_DEFS(2), DATABASE_DEFS(3),

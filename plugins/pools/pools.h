@@ -6,10 +6,11 @@
 #include "core/server/module.h"
 #include "core/store/pool.h"
 
-/* All fields are live, and are read with the configuration's lock held. */
+/* All fields except is_sharded are live, and are read with the configuration's lock held. */
 struct pools_config {
     uint64_t max_memory_bytes[STORE_DBS]; /* 0 if the database has no limit of its own. */
     const char *policy[STORE_DBS];        /* "" if the database follows eviction.policy. */
+    bool is_sharded[STORE_DBS];
 };
 
 extern const struct config_table pools_options;

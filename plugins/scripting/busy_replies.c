@@ -10,7 +10,7 @@ static const char *busy_error_for(const struct call *call)
 
     if (command_keys(call->command, call->argc, call->argv, &first, 1) < 1)
         return unit_busy_error(NULL);
-    uint16_t slot = hash_slot(call->argv[first].at, call->argv[first].bytes);
+    uint16_t slot = store_slot(call->store, call->argv[first], call->session->db);
 
     return unit_busy_error(store_partition_of_slot(call->store, slot));
 }

@@ -43,6 +43,8 @@ struct script_run {
     struct unit unit;
     uint32_t written_pools; /* The mask of the pools (pool.h) that the script has written to. */
     bool has_ended;
+    bool has_left_slots; /* True once the script has used a slot that it did not declare. */
+    uint16_t known_slot; /* 1 plus a slot that the script has declared, or 0. */
     /* The start of the last nested command's error, or empty. It is not in the statistics yet,
      * because it counts only once if the script returns it. */
     char last_error[32];

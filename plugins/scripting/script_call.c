@@ -102,6 +102,36 @@ static const char *nested_authorize(struct script_run *run, const struct call *c
     return refusal_text(&refusal, run->session.permissions, false, run->refusal);
 }
 
+static bool is_declared_slot(const struct call *script, uint16_t slot)
+{
+    struct key_positions positions;
+
+    command_key_positions(script->command, script->argc, script->argv, &positions);
+    for (uint32_t i = 0; i < positions.n; i++) {
+        struct slice name = script->argv[key_positions_at(&positions, i)];
+
+        if (store_slot(script->store, name, script->session->db) == slot) return true;
+    }
+    return false;
+}
+
+/* note_slot() counts a script once if it uses a slot that it did not declare, because that slot may
+ * be in another Raft group after a split. HASH_SLOTS stands for all slots of the database. */
+static void note_slot(struct script_run *run, uint16_t slot)
+{
+    const struct call *script = run->api_call.call;
+    uint8_t db = run->session.db;
+
+    if (script->n_partitions == 0 || run->has_left_slots || run->known_slot == slot + 1) return;
+    if ((store_unsharded(script->store) >> db & 1) ? db == script->session->db
+                                                   : is_declared_slot(script, slot)) {
+        run->known_slot = slot + 1;
+        return;
+    }
+    run->has_left_slots = true;
+    store_note_cross_slot(script->store, db, script->command->name, script->now_ms);
+}
+
 /* nested_make_keys() sets call->keys. The keys need not be declared, but they must be in the locked
  * partitions. It returns an error message, or NULL on success. */
 static const char *nested_make_keys(struct script_run *run, struct call *call)
@@ -113,6 +143,11 @@ static const char *nested_make_keys(struct script_run *run, struct call *call)
         positions.n > LOOM_SCRIPT_ARGS)
         return "syntax error";
     if (!executor_keys(x, positions.n)) return script_stop(run, UNIT_NOMEM), "out of memory";
+    if (positions.n == 0 && (call->command->flags & COMMAND_ROUTED)) note_slot(run, HASH_SLOTS);
+    if (positions.n > 0 && (store_mismatched(call->store) >> call->session->db & 1) &&
+        call_end(call) - call_first(call) < store_n_partitions(call->store))
+        return "Script attempted to access a database for which the nodes have different values of "
+               "the setting 'sharded'";
     for (uint32_t i = 0; i < positions.n; i++) {
         struct slice name = call->argv[key_positions_at(&positions, i)];
 
@@ -120,6 +155,7 @@ static const char *nested_make_keys(struct script_run *run, struct call *call)
         store_key_make(call->store, name, call->session->db, &x->keys[i]);
         uint32_t partition = x->keys[i].partition->index;
 
+        note_slot(run, x->keys[i].slot);
         if (partition < call_first(call) || partition >= call_end(call))
             return "Script attempted to access a non local key: it is in another Raft group than "
                    "the script's KEYS; give them the same {hash tag}";

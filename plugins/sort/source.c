@@ -28,6 +28,11 @@ static bool source_key(struct source *s, struct slice name, struct store_key *re
 
     if (name.bytes > STORE_KEY_MAX) return source_fail(s, "ERR key is too long");
     store_key_make(call->store, name, call->session->db, ret);
+    if (call->n_partitions != 0 && !s->has_left_slot &&
+        ret->slot != store_slot(call->store, call->argv[1], call->session->db)) {
+        s->has_left_slot = true;
+        store_note_cross_slot(call->store, call->session->db, call->command->name, call->now_ms);
+    }
     if (ret->partition->index >= call_first(call) && ret->partition->index < call_end(call))
         return true;
     return source_fail(s, "ERR SORT cannot access a key in a different Raft group than the sorted "

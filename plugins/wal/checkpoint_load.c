@@ -27,6 +27,7 @@ struct loaded {
 
 struct load {
     struct store *store;
+    uint32_t first, n_partitions;
     struct slice records;
     struct unpack rest; /* The records that have not been parsed yet. */
     uint64_t n, n_done; /* Number of records expected, and number processed so far. */
@@ -181,6 +182,11 @@ static int insert_batch(struct load *l)
     for (uint32_t k = 0; k < l->n_batch && rc == 0; k++) {
         struct partition *p = l->batch[k].key.partition;
 
+        if (p->index - l->first >= l->n_partitions) {
+            rc = misplaced_error(l->store, store_db_logical(l->store, l->batch[k].key.key.db),
+                                 l->error);
+            break;
+        }
         if (p != held) {
             if (held != NULL) partition_unlock(held);
             partition_lock(p, l->now_ms);
@@ -199,11 +205,34 @@ static void drop_batch(struct load *l)
     l->n_batch = 0;
 }
 
+int misplaced_error(const struct store *store, uint8_t db, struct error *error)
+{
+    bool is_sharded = !(store_unsharded(store) >> db & 1);
+
+    return error_set(
+        error, LOOM_E_CONFIG,
+        "database sharding mismatch: the data of database %u were not written with "
+        "[database.%u] sharded = %s. Set it to %s. To change it, first empty the database "
+        "and run SAVE on every node",
+        db, db, is_sharded ? "true" : "false", is_sharded ? "false" : "true");
+}
+
 int checkpoint_load(struct store *store, struct slice records, uint64_t n,
                     int (*other)(void *arg, struct slice bytes, struct error *error), void *arg,
                     struct error *error)
 {
+    return checkpoint_load_group(store, 0, store_n_partitions(store), records, n, other, arg,
+                                 error);
+}
+
+int checkpoint_load_group(struct store *store, uint32_t first, uint32_t n_partitions,
+                          struct slice records, uint64_t n,
+                          int (*other)(void *arg, struct slice bytes, struct error *error),
+                          void *arg, struct error *error)
+{
     struct load l = {.store = store,
+                     .first = first,
+                     .n_partitions = n_partitions,
                      .records = records,
                      .rest = unpack_of(records),
                      .n = n,

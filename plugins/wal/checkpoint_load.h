@@ -15,5 +15,16 @@
 int checkpoint_load(struct store *store, struct slice records, uint64_t n,
                     int (*other)(void *arg, struct slice bytes, struct error *error), void *arg,
                     struct error *error);
+/* checkpoint_load_group() is checkpoint_load() for the records of a Raft group, whose keys must all
+ * be in the partitions [first, first + n_partitions). Otherwise it returns misplaced_error(). */
+int checkpoint_load_group(struct store *store, uint32_t first, uint32_t n_partitions,
+                          struct slice records, uint64_t n,
+                          int (*other)(void *arg, struct slice bytes, struct error *error),
+                          void *arg, struct error *error);
+
+/* misplaced_error() describes data that were written with another value of the setting `sharded`
+ * for their database, and returns LOOM_E_CONFIG. No file records that setting. A node instead
+ * refuses every key that its own setting would move to another Raft group. */
+int misplaced_error(const struct store *store, uint8_t db, struct error *error);
 
 #endif

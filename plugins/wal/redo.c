@@ -65,6 +65,20 @@ static bool lock_key(struct redo *redo, const struct effect_record *record)
     return true;
 }
 
+static int misplaced(struct redo *redo, uint8_t db)
+{
+    redo->misplaced_db = db;
+    return LOOM_E_CONFIG;
+}
+
+/* check_same_slots() fails for a record that needs a key to have one slot in two databases. */
+static int check_same_slots(struct redo *redo, uint8_t a, uint8_t b)
+{
+    uint32_t dbs = store_unsharded(redo->store) & (1u << a | 1u << b);
+
+    return a == b || dbs == 0 ? 0 : misplaced(redo, (uint8_t)__builtin_ctz(dbs));
+}
+
 int redo_mismatch(struct redo *redo, const struct effect_record *record)
 {
     redo->mismatches += effect_check(record->key);
@@ -152,6 +166,8 @@ static int redo_link(struct redo *redo, const struct effect_record *record)
     if (body.bytes == 0 || body.bytes > 1 + STORE_KEY_MAX || (uint8_t)body.at[0] >= STORE_DBS)
         return LOOM_E_CORRUPT;
     store_key_make(redo->store, slice_of(body.at + 1, body.bytes - 1), (uint8_t)body.at[0], &from);
+    if (check_same_slots(redo, record->db, (uint8_t)body.at[0]) != 0) return LOOM_E_CONFIG;
+    if (!covers(redo, from.partition)) return misplaced(redo, (uint8_t)body.at[0]);
     if (!is_locked(redo, from.partition)) return LOOM_E_CORRUPT;
     loom_entry *e = stored_entry(&from);
 
@@ -302,6 +318,7 @@ static int redo_swap(struct redo *redo, const struct effect_record *record)
     if (!spans(redo) || redo->n_partitions != store_n_partitions(redo->store) ||
         record->number >= STORE_DBS)
         return LOOM_E_CORRUPT;
+    if (check_same_slots(redo, record->db, (uint8_t)record->number) != 0) return LOOM_E_CONFIG;
     store_swap_dbs(redo->store, record->db, (uint8_t)record->number);
     return 0;
 }
@@ -361,8 +378,8 @@ static int lock_call(struct redo *redo, struct call *call)
         const struct effect_record key = {.db = call->session->db,
                                           .key = call->argv[key_positions_at(&positions, i)]};
 
-        if (key.key.bytes > STORE_KEY_MAX || (i > 0 && !spans(redo)) || !lock_key(redo, &key))
-            return LOOM_E_CORRUPT;
+        if (key.key.bytes > STORE_KEY_MAX || (i > 0 && !spans(redo))) return LOOM_E_CORRUPT;
+        if (!lock_key(redo, &key)) return misplaced(redo, key.db);
         call->executor->keys[i] = redo->key;
     }
     call->keys = call->executor->keys;
@@ -428,7 +445,7 @@ int redo_apply(struct redo *redo, const struct effect_record *record, bool is_sa
     case EFFECT_METADATA_ADD:
     case EFFECT_METADATA_REMOVE: return redo_metadata(redo, record);
     case EFFECT_COMMAND: return redo_command(redo, record);
-    default: return lock_key(redo, record) ? redo_keyed(redo, record) : LOOM_E_CORRUPT;
+    default: return lock_key(redo, record) ? redo_keyed(redo, record) : misplaced(redo, record->db);
     }
 }
 

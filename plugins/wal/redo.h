@@ -24,6 +24,7 @@ struct redo {
     struct store_key key;     /* The key of the latest record. */
     struct partition *locked; /* The only locked partition, unless the entry spans several. */
     struct object *object;    /* The object that the latest record has patched, or NULL. */
+    uint8_t misplaced_db;
 };
 
 /* redo_begin() and redo_end() enclose the records of an entry. Partitions are locked in between. */
@@ -31,7 +32,8 @@ void redo_begin(struct redo *redo);
 void redo_end(struct redo *redo);
 
 /* redo_apply() applies one record. It returns LOOM_E_CORRUPT if the record is malformed,
- * LOOM_E_UNSUPPORTED if its data type or command is not loaded, or LOOM_E_NOMEM. */
+ * LOOM_E_UNSUPPORTED if its data type or command is not loaded, or LOOM_E_NOMEM. It returns
+ * LOOM_E_CONFIG if the record was written with another setting `sharded` for misplaced_db. */
 int redo_apply(struct redo *redo, const struct effect_record *record, bool is_same_key);
 
 /* redo_needs() returns the name of the data type that an EFFECT_PACKED or EFFECT_OBJECT needs, and

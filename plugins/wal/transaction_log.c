@@ -85,18 +85,16 @@ static int keep_fingerprints(const struct call *exec, struct transaction *t)
     return 0;
 }
 
-void transaction_partitions(const struct call *exec, struct partition_set *ret)
+/* transaction_partitions() sets *ret to the partitions that the session's transaction reads, writes
+ * or watches. In a cluster, transaction_execute() adds the rest of the Raft group if necessary. */
+static void transaction_partitions(const struct call *exec, struct partition_set *ret)
 {
     const struct transaction *t = exec->session->transaction;
 
     *ret = t->partitions;
-    if (t->accesses_all) partition_set_all(ret, exec->store);
     watched_partitions(&t->watched, ret);
-    if (!(t->flags & USES_WHOLE_GROUP)) return;
-    /* A script may touch any key of a standalone node. In a cluster it may touch any key of the
-     * Raft group that its declared keys belong to. */
-    if (!exec->executor->propose_reads) partition_set_all(ret, exec->store);
-    else if (memcmp(ret, &(struct partition_set){{0}}, sizeof *ret) == 0) partition_set_add(ret, 0);
+    if (!exec->executor->propose_reads && (t->accesses_all || (t->flags & USES_WHOLE_GROUP)))
+        partition_set_all(ret, exec->store);
 }
 
 /* run_sides() immediately runs the queued commands that touch no data, such as SELECT, PING, CLIENT
@@ -259,7 +257,6 @@ int transaction_decode(struct record_reader *r, const struct record *head, struc
         transaction_destroy(t);
         return rc;
     }
-    if (t->accesses_all) partition_set_all(&t->partitions, exec->store);
     *ret = t;
     return 0;
 }
@@ -269,7 +266,7 @@ int transaction_decode(struct record_reader *r, const struct record *head, struc
 static bool version_is_lost(const struct store *store, const struct watched_fingerprint *w)
 {
     const struct versions *versions =
-        store_partition_of_slot(store, hash_slot(w->key.at, w->key.bytes))->versions;
+        store_partition_of_slot(store, store_slot(store, w->key, w->db))->versions;
 
     return versions == NULL || !versions_unchanged(versions, w->key, w->db, w->fingerprint);
 }
@@ -306,7 +303,9 @@ void transaction_execute(struct call *exec, struct transaction *t)
         call_failed(exec, LOOM_E_NOSPACE);
         return;
     }
-    for (uint32_t i = call_first(exec); (t->flags & USES_WHOLE_GROUP) && i < call_end(exec); i++)
+    bool uses_all = t->accesses_all || (t->flags & USES_WHOLE_GROUP);
+
+    for (uint32_t i = call_first(exec); uses_all && i < call_end(exec); i++)
         partition_set_add(&t->partitions, i);
     execute_lock(exec, &t->partitions);
     if (changed(exec, t)) reply_null_array(exec->reply);

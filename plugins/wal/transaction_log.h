@@ -17,9 +17,6 @@
 
 struct transaction;
 
-/* transaction_partitions() sets *ret to the partitions that the session's transaction reads, writes
- * or watches. */
-void transaction_partitions(const struct call *exec, struct partition_set *ret);
 /* transaction_take() detaches the transaction from the session after EXEC has been validated.
  * *ret_set receives every partition that the transaction touches. The function briefly locks the
  * partitions of the watched keys.

@@ -23,7 +23,8 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
              "engine_membership engine"),
     ("codec", "message"),
     ("placement", "ring level plan members_codec members"),
-    ("state", "dedup dedup_command stage replies node request wakeups delivery request_execute prefetch apply"),
+    ("state", "group_map dedup dedup_command stage replies node request wakeups delivery request_execute prefetch "
+              "apply"),
     ("transport", "link link_in detector breaker peer_check peer"),
     ("group", "cache membership_table group worker share write_batch housekeeping forward_sessions member_post "
               "reads member_ready read_report follower member_reload member_write split_data split "
@@ -32,8 +33,8 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("check", "check_voters check_evidence check_quarantine check_vote check_scrub check_report check"),
     ("snapshot", "pins retry bound capture prune retention snapshotter install_frame install_send install_receive "
                  "install_load install trailing"),
-    ("forwarding", "gather forward slow_command route batch upload scatter forward_in submit_queue"),
-    ("membership", "agreement cluster_file view targets cluster_time log_loss "
+    ("forwarding", "gather forward slow_command route batch upload scatter reach divide forward_in submit_queue"),
+    ("membership", "agreement unsharded cluster_file view targets cluster_time log_loss "
                    "level_report table_changes join bootstrap gossip hello "
                    "barrier membership_change force_new_cluster reconciler admin"),
     ("recovery", "unusable_snapshots identity history recover"),

@@ -138,6 +138,7 @@ static uint64_t run_timers(struct cluster *c, uint64_t now_ms)
     peers_count_disk_faults(c);
     bootstrap_tick(c, now_ms);
     protocol_tick(c, now_ms);
+    unsharded_update(c);
     force_tick(c, now_ms);
     reconciler_tick(c, now_ms);
     barrier_tick(c, now_ms);

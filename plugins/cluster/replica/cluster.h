@@ -53,6 +53,7 @@ struct cluster_settings {
     uint32_t chunk_bytes;
     bool lease;    /* True if a leader may serve reads under its lease. */
     bool redirect; /* True if all clients get MOVED instead of having their commands forwarded. */
+    bool exec_by_group; /* See forwarding/divide.h. It is a relaxed atomic. */
     /* Secret that all members share, or NULL if peers are not authenticated. */
     const char *secret;
     /* wake() must cause cluster_run_once() to be called soon on the cluster thread, because output
@@ -70,6 +71,8 @@ struct cluster_settings {
 
 /* cluster_replicas() returns the number of replicas that is in effect. Any thread may call it. */
 uint32_t cluster_replicas(const struct cluster *cluster);
+/* cluster_set_exec_by_group() changes that setting. Any thread may call it. */
+void cluster_set_exec_by_group(struct cluster *cluster, bool is_on);
 /* cluster_open() switches the replica to clustered mode. Call it during startup, after
  * replica_open() and before replica_recover(). */
 int cluster_open(struct replica *replica, const struct cluster_settings *settings,

@@ -71,8 +71,8 @@ BLOCK_INLINE char *store(char *at, uint64_t value, unsigned width)
     return at;
 }
 
-BLOCK_INLINE void store_slot(const struct block *b, uint32_t index, uint64_t order,
-                             struct block_lengths lengths)
+BLOCK_INLINE void block_store_slot(const struct block *b, uint32_t index, uint64_t order,
+                                   struct block_lengths lengths)
 {
     const struct block_format f = b->format;
     char *at = store(b->slots + index * b->stride, (order - f.base) >> f.shift, f.order_width);
@@ -109,7 +109,7 @@ void block_extend(struct block *b, const struct block *source, uint32_t from, ui
     memmove(body, b->body, b->body_bytes);
     memcpy(body + b->body_bytes, source->body + begin, bytes);
     for (uint32_t i = from; i < to; i++)
-        store_slot(b, b->count + i - from, block_order(source, i), block_lengths(source, i));
+        block_store_slot(b, b->count + i - from, block_order(source, i), block_lengths(source, i));
     resize(b, b->count + to - from, b->body_bytes + bytes);
 }
 
@@ -125,7 +125,7 @@ void block_insert(struct block *b, uint32_t index, uint32_t offset, const struct
     at += b->stride;
     if (e->name.bytes) memcpy(at, e->name.at, e->name.bytes);
     if (e->value.bytes) memcpy(at + e->name.bytes, e->value.at, e->value.bytes);
-    store_slot(b, index, e->order, item_lengths(item));
+    block_store_slot(b, index, e->order, item_lengths(item));
     resize(b, b->count + 1, b->body_bytes + size);
 }
 

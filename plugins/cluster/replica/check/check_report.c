@@ -171,6 +171,11 @@ int check_report_receive(struct cluster *c, const struct peer *peer, struct unpa
         stall_lock(&check->group->lock);
         struct check_voter *from = check_voter_of(check, peer->id);
 
+        /* A scrub sums the keys by slot, and the two nodes give some keys different slots. */
+        if (peer->mismatched_dbs != 0) {
+            report.scrub_index = 0;
+            report.ranges = unpack_of(slice_of("", 0));
+        }
         if (from != NULL) take_group_report(check, from, &report);
         pthread_mutex_unlock(&check->group->lock);
     }

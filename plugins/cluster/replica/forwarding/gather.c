@@ -40,9 +40,7 @@ static size_t value_at_front(const struct reply *r)
     return head + (size_t)n + 2 <= reply_waiting(r) ? head + (size_t)n + 2 : 0;
 }
 
-/* take_array_head() consumes the array header at the front of a reply and returns the array's
- * length. It returns -1 if the reply does not begin with an array. */
-static int64_t take_array_head(struct reply *r)
+int64_t gather_take_array(struct reply *r)
 {
     int64_t n = -1;
     size_t head = head_of(r, '*', &n);
@@ -50,6 +48,29 @@ static int64_t take_array_head(struct reply *r)
     if (head == 0 || n < 0) return -1;
     reply_cut(r, head);
     return n;
+}
+
+bool gather_move_value(struct reply *to, struct reply *from)
+{
+    for (uint64_t n_left = 1; n_left > 0; n_left--) {
+        if (from->start >= from->bytes) return false;
+        const char *at = from->at + from->start, *end = memchr(at, '\n', from->bytes - from->start);
+        const char mark = *at;
+        int64_t n = -1;
+
+        if (end == NULL) return false;
+        size_t bytes = (size_t)(end - at) + 1;
+
+        if (mark != '\0' && strchr("$=!*~>%|", mark) != NULL &&
+            (head_of(from, mark, &n) == 0 || n > (int64_t)reply_waiting(from)))
+            return false;
+        if (n >= 0 && strchr("$=!", mark) != NULL) bytes += (size_t)n + 2;
+        else if (n >= 0)
+            n_left += (uint64_t)n * (mark == '%' || mark == '|' ? 2 : 1) + (mark == '|');
+        if (bytes > reply_waiting(from)) return false;
+        reply_move_front(to, from, bytes);
+    }
+    return true;
 }
 
 /* ---- one function for each kind; false means that a part is malformed ------------------------ */
@@ -71,7 +92,7 @@ static bool gather_values(const struct gather *m, struct reply *to)
     int64_t sum = 0;
 
     for (uint32_t i = 0; i < m->n_parts; i++) {
-        int64_t n = take_array_head(&m->parts[i]);
+        int64_t n = gather_take_array(&m->parts[i]);
 
         if (n < 0 || n > m->n_order) return false;
         sum += n;
@@ -93,7 +114,7 @@ static bool gather_lists(const struct gather *m, struct reply *to)
     uint64_t sum = 0;
 
     for (uint32_t i = 0; i < m->n_parts; i++) {
-        int64_t n = take_array_head(&m->parts[i]);
+        int64_t n = gather_take_array(&m->parts[i]);
 
         if (n < 0) return false;
         sum += (uint64_t)n;
@@ -105,11 +126,11 @@ static bool gather_lists(const struct gather *m, struct reply *to)
 
 static bool gather_every(const struct gather *m, struct reply *to)
 {
-    int64_t n = take_array_head(&m->parts[0]);
+    int64_t n = gather_take_array(&m->parts[0]);
 
     if (n < 0) return false;
     for (uint32_t i = 1; i < m->n_parts; i++)
-        if (take_array_head(&m->parts[i]) != n) return false;
+        if (gather_take_array(&m->parts[i]) != n) return false;
     reply_array(to, (uint64_t)n);
     while (n-- > 0) {
         int64_t every = 1, one = 0;
@@ -199,7 +220,8 @@ bool gather_page_add(struct gather_page *page, struct reply *part)
 {
     int64_t n = 0;
 
-    if (part->failed != REPLY_NO_FAILURE || reply_waiting(part) == 0 || take_array_head(part) != 2)
+    if (part->failed != REPLY_NO_FAILURE || reply_waiting(part) == 0 ||
+        gather_take_array(part) != 2)
         return false;
     size_t head = head_of(part, '$', &n), bytes = value_at_front(part);
 
@@ -207,7 +229,7 @@ bool gather_page_add(struct gather_page *page, struct reply *part)
         !bytes_to_u64(slice_of(part->at + part->start + head, (size_t)n), &page->cursor))
         return false;
     reply_cut(part, bytes);
-    n = take_array_head(part);
+    n = gather_take_array(part);
     if (n < 0) return false;
     page->n += (uint64_t)n;
     reply_move_rest(&page->keys, part, 0);

@@ -37,6 +37,13 @@ struct gather {
  * Cost: Values are copied once. Blobs are moved, not copied. */
 void gather_replies(const struct gather *gather, struct reply *to);
 
+/* gather_take_array() consumes the array header at the front of a reply and returns the array's
+ * length. It returns -1 if the reply does not begin with an array. */
+int64_t gather_take_array(struct reply *from);
+/* gather_move_value() moves the value at the front of `from`, with all of its elements, to the end
+ * of `to`. It returns false if that value is malformed, and may have moved a part of it. */
+bool gather_move_value(struct reply *to, struct reply *from);
+
 /* A gather_page is one page of SCAN results, collected from consecutive groups. */
 struct gather_page { /* A zeroed page is empty. */
     struct reply keys;

@@ -4,11 +4,9 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "plugins/cluster/replica/forwarding/gather.h"
 #include "plugins/cluster/replica/forwarding/upload.h"
 #include "plugins/cluster/replica/group/member.h"
 #include "plugins/wal/replica/forwarding/batch.h"
-#include "plugins/wal/transaction_log.h"
 
 /* These constants describe the SCAN cursor of a cluster. See plugins/keyspace/scan.c. */
 #define CURSOR_RANGE_SHIFT 40
@@ -34,17 +32,7 @@ struct scatter {
 
 /* ---- commands that can be split -------------------------------------------------------------- */
 
-/* These are the ways to split a command. BY_ALL_GROUPS covers every group even for a cluster-aware
- * client. */
-enum by { BY_KEYS, BY_GROUPS, BY_ALL_GROUPS, BY_CURSOR };
-
-struct split {
-    const char *name;
-    enum by by;
-    enum gather_kind gather;
-};
-
-static const struct split *split_of(const struct command *command)
+const struct split *scatter_split_of(const struct command *command)
 {
     static const struct split splits[] = {
         {"mget", BY_KEYS, GATHER_VALUES},           {"mset", BY_KEYS, GATHER_OK},
@@ -69,7 +57,7 @@ static const struct split *split_of(const struct command *command)
 struct spread {
     uint32_t n_keys, step;
     uint16_t first_slot;
-    bool groups; /* True if the keys are in more than one group. */
+    bool slots, groups; /* True if the keys are in more than one. */
 };
 
 /* spread_of() examines a command's keys. It returns false if the command has no keys or they are
@@ -77,50 +65,46 @@ struct spread {
 static bool spread_of(struct replica *r, const struct call *call, struct spread *ret)
 {
     const struct command *c = call->command;
-    uint32_t first = c->first_key > 0 ? (uint32_t)c->first_key : 0;
     struct key_positions keys;
 
     command_key_positions(c, call->argc, call->argv, &keys);
     *ret = (struct spread){.n_keys = keys.n, .step = keys.step};
-    if (keys.n == 0) return false;
-    /* A key lacks its value. MSET itself reports that error. */
-    if (c->key_groups == NULL && c->last_key < 0 && (call->argc - first) % ret->step != 0)
-        return false;
+    if (keys.n == 0 || !scatter_has_whole_steps(c, call->argc, &keys)) return false;
     for (uint32_t i = 0; i < ret->n_keys; i++) {
         struct slice name = call->argv[key_positions_at(&keys, i)];
-        uint16_t slot = hash_slot(name.at, name.bytes);
+        uint16_t slot = store_slot(r->store, name, call->session->db);
 
         if (name.bytes > STORE_KEY_MAX) return false;
         if (i == 0) ret->first_slot = slot;
         if (slot == ret->first_slot) continue;
+        ret->slots = true;
         ret->groups |= group_of_slot(r, slot)->index != group_of_slot(r, ret->first_slot)->index;
     }
     return true;
 }
 
-static const char crossslot[] = "CROSSSLOT Keys in request don't hash to the same slot";
-
-static enum scatter_where classify_exec(struct replica *r, const struct call *call,
-                                        uint32_t *ret_group, const char **ret_error)
+bool scatter_stays_in_db(const struct replica *r, const struct command *command, uint8_t db)
 {
-    struct partition_set partitions = {{0}};
-    struct group_set groups;
+    if (!(store_unsharded(r->store) >> db & 1)) return false;
+    if (command->flags & COMMAND_SCRIPT) return command->first_key != 0;
+    return command->first_key == 0 && command->shape != SHAPE_ALL_DBS &&
+           command->shape != SHAPE_TWO_DBS && scatter_split_of(command) != NULL;
+}
 
-    if (session_in_multi(call->session)) transaction_partitions(call, &partitions);
-    groups = groups_of_partitions(r, &partitions);
-    if (group_set_count(&groups) == 0) return SCATTER_NOWHERE;
-    if (group_set_count(&groups) > 1) {
-        *ret_error = crossslot;
-        return SCATTER_REFUSED;
-    }
-    *ret_group = group_set_next(&groups, 0);
-    return SCATTER_ONE;
+bool scatter_cursor_slot(struct slice text, uint16_t *ret)
+{
+    uint64_t cursor;
+
+    if (!bytes_to_u64(text, &cursor) || cursor >> CURSOR_BITS != 0) return false;
+    *ret = (uint16_t)((cursor >> CURSOR_RANGE_SHIFT & (CURSOR_RANGES - 1)) *
+                      (HASH_SLOTS / CURSOR_RANGES));
+    return true;
 }
 
 static enum scatter_where classify_keyless(const struct replica *r, const struct call *call,
                                            const struct split *split, const char **ret_error)
 {
-    uint64_t cursor;
+    uint16_t slot;
 
     /* A command that only reads scripts or functions can run in any group. */
     if ((call->command->flags & COMMAND_SCRIPT) && (split == NULL || r->map.n_initial == 1))
@@ -132,8 +116,7 @@ static enum scatter_where classify_keyless(const struct replica *r, const struct
         return SCATTER_REFUSED;
     }
     if (split == NULL || split->by == BY_KEYS) return SCATTER_NOWHERE;
-    if (split->by == BY_CURSOR &&
-        (!bytes_to_u64(call->argv[1], &cursor) || cursor >> CURSOR_BITS != 0))
+    if (split->by == BY_CURSOR && !scatter_cursor_slot(call->argv[1], &slot))
         return SCATTER_NOWHERE;
     return SCATTER_SEVERAL;
 }
@@ -145,18 +128,26 @@ enum scatter_where scatter_classify(struct replica *r, const struct call *call, 
     struct spread spread;
 
     *ret_group = 0;
-    if (!(call->command->flags & COMMAND_ROUTED))
-        return classify_exec(r, call, ret_group, ret_error);
+    bool has_keys = call->command->first_key != 0 && spread_of(r, call, &spread);
+
+    /* A cluster-aware client adds up the replies of all nodes, so only a script may ignore that. */
+    if (!has_keys && (!strict || (call->command->flags & COMMAND_SCRIPT)) &&
+        scatter_stays_in_db(r, call->command, call->session->db)) {
+        *ret_group = group_of_slot(r, STORE_UNSHARDED_SLOT(call->session->db))->index;
+        return SCATTER_ONE;
+    }
     if (call->command->first_key == 0)
-        return classify_keyless(r, call, split_of(call->command), ret_error);
+        return classify_keyless(r, call, scatter_split_of(call->command), ret_error);
     /* A script without keys runs in the first group. */
-    if (!spread_of(r, call, &spread))
-        return call->command->flags & COMMAND_SCRIPT ? SCATTER_ONE : SCATTER_NOWHERE;
+    if (!has_keys) return call->command->flags & COMMAND_SCRIPT ? SCATTER_ONE : SCATTER_NOWHERE;
     *ret_group = group_of_slot(r, spread.first_slot)->index;
+    if (!spread.slots) return SCATTER_ONE;
+    split = scatter_split_of(call->command);
+    if (split == NULL)
+        store_note_cross_slot(r->store, call->session->db, call->command->name, call->now_ms);
     if (!spread.groups) return SCATTER_ONE;
-    split = split_of(call->command);
     if (split == NULL || strict) {
-        *ret_error = crossslot;
+        *ret_error = SCATTER_CROSSSLOT;
         return SCATTER_REFUSED;
     }
     return SCATTER_SEVERAL;
@@ -245,7 +236,7 @@ static void plan_keys(struct replica *r, const struct call *call, uint32_t step,
     plan->n_parts = 0;
     for (uint32_t i = 0; i < n_keys; i++) {
         struct slice name = call->argv[(uint32_t)call->command->first_key + i * step];
-        uint32_t group = group_of_slot(r, hash_slot(name.at, name.bytes))->index;
+        uint32_t group = group_of_slot(r, store_slot(r->store, name, call->session->db))->index;
 
         if (part_of[group] == 0xffff) {
             part_of[group] = (uint16_t)plan->n_parts;
@@ -459,22 +450,28 @@ static bool continue_scan(struct submit_queue *queue, struct scatter *scatter)
     return false;
 }
 
+struct group_set scatter_scope(const struct replica *r, bool strict)
+{
+    struct group_set scope = {{0}};
+
+    for (uint32_t i = 0; strict && i < r->map.n_initial; i++)
+        if (r->groups[i].member != NULL && member_leads(&r->groups[i])) group_set_add(&scope, i);
+    if (group_set_count(&scope) == 0)
+        for (uint32_t i = 0; i < r->map.n_initial; i++) group_set_add(&scope, i);
+    return scope;
+}
+
 enum execute_action scatter_propose(struct submit_queue *queue, struct call *call, bool strict,
                                     struct request **ret)
 {
     const struct replica *r = queue->replica;
-    const struct split *split = split_of(call->command);
+    const struct split *split = scatter_split_of(call->command);
 
     *ret = NULL;
     LOOM_ASSERT(split != NULL);
     if (split->by == BY_KEYS) return by_keys(queue, call, split, ret);
-    struct plan plan = {0};
+    struct plan plan = {.scope = scatter_scope(r, strict && split->by != BY_ALL_GROUPS)};
 
-    for (uint32_t i = 0; strict && split->by != BY_ALL_GROUPS && i < r->map.n_initial; i++)
-        if (r->groups[i].member != NULL && member_leads(&r->groups[i]))
-            group_set_add(&plan.scope, i);
-    if (group_set_count(&plan.scope) == 0)
-        for (uint32_t i = 0; i < r->map.n_initial; i++) group_set_add(&plan.scope, i);
     if (split->by == BY_CURSOR) return by_cursor(queue, call, split, plan.scope, ret);
     for (uint32_t i = 0; i < r->map.n_initial; i++) {
         if (!group_set_has(&plan.scope, i)) continue;

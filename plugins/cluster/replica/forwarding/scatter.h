@@ -16,6 +16,7 @@
  *   or functions get one part for each group.
  * - SCAN gets one part for the group that its cursor is in, and then a part for the next group
  *   while the page is not full.
+ * - EXEC is divided as divide.h describes.
  *
  * Cluster-aware clients (the parameter `strict`) send each command to the responsible node. Their
  * keys must be in one group, and a command without keys covers only the groups that this node
@@ -24,6 +25,7 @@
 #ifndef PLUGINS_CLUSTER_REPLICA_FORWARDING_SCATTER_H
 #define PLUGINS_CLUSTER_REPLICA_FORWARDING_SCATTER_H
 
+#include "plugins/cluster/replica/forwarding/gather.h"
 #include "plugins/wal/replica/state/node.h"
 
 enum scatter_where {
@@ -34,8 +36,7 @@ enum scatter_where {
     SCATTER_SEVERAL, /* The command must be split with scatter_propose(). */
     SCATTER_REFUSED  /* The command is refused with the error in *ret_error. */
 };
-/* scatter_classify() determines which groups a command touches. For EXEC, call it before the
- * transaction is taken from the session. */
+/* scatter_classify() determines which groups a command touches. For EXEC, see divide.h. */
 enum scatter_where scatter_classify(struct replica *r, const struct call *call, bool strict,
                                     uint32_t *ret_group, const char **ret_error);
 /* scatter_propose() splits a SCATTER_SEVERAL command and batches its parts. It returns
@@ -48,5 +49,37 @@ enum execute_action scatter_propose(struct submit_queue *queue, struct call *cal
 struct request *scatter_done(struct submit_queue *queue, struct request *request);
 /* scatter_forget() is called when a part is freed unfinished because its submit queue is closed. */
 void scatter_forget(struct request *request);
+
+/* ---- for the commands of a transaction (divide.h) -------------------------------------------- */
+
+#define SCATTER_CROSSSLOT "CROSSSLOT Keys in request don't hash to the same slot"
+
+/* These are the ways to split a command. BY_ALL_GROUPS covers every group even for a cluster-aware
+ * client. */
+enum by { BY_KEYS, BY_GROUPS, BY_ALL_GROUPS, BY_CURSOR };
+
+struct split {
+    const char *name;
+    enum by by;
+    enum gather_kind gather;
+};
+
+/* scatter_split_of() returns NULL if the command cannot be split. */
+const struct split *scatter_split_of(const struct command *command);
+/* scatter_scope() returns the groups that a command without keys covers. */
+struct group_set scatter_scope(const struct replica *r, bool strict);
+/* scatter_stays_in_db() is for a command without keys. It returns true if db is unsharded and the
+ * command needs only the group of that database. */
+bool scatter_stays_in_db(const struct replica *r, const struct command *command, uint8_t db);
+/* scatter_cursor_slot() finds the slot of a SCAN cursor, or returns false if it is invalid. */
+bool scatter_cursor_slot(struct slice text, uint16_t *ret);
+/* scatter_has_whole_steps() returns false if a key lacks its value. MSET itself reports that. */
+static inline bool scatter_has_whole_steps(const struct command *c, uint32_t argc,
+                                           const struct key_positions *keys)
+{
+    uint32_t first = c->first_key > 0 ? (uint32_t)c->first_key : 0;
+
+    return c->key_groups != NULL || c->last_key >= 0 || (argc - first) % keys->step == 0;
+}
 
 #endif

@@ -67,6 +67,7 @@ static void remember_nonce(struct cluster *c, const uint8_t nonce[16])
 
 static void pack_hello_fields(const struct cluster *c, struct pack *p)
 {
+    field_put_number(p, HELLO_FIELD_UNSHARDED, store_unsharded(c->replica->store));
     field_put_number(p, HELLO_FIELD_PARTITIONS, store_n_partitions(c->replica->store));
 }
 
@@ -182,6 +183,11 @@ int cluster_hello_name(const struct cluster *c, struct slice payload, char ret[C
     return 0;
 }
 
+static uint16_t unsharded_of(const struct hello *h)
+{
+    return (uint16_t)field_number(h->fields, HELLO_FIELD_UNSHARDED, 0);
+}
+
 static int check_settings(const struct cluster *c, const struct hello *h, struct error *error)
 {
     const struct cluster_settings *s = &c->settings;
@@ -260,6 +266,7 @@ static int hello_check(struct cluster *c, struct slice payload, struct hello *h,
                          h->name, remote_id, local_id);
     }
     rc = check_settings(c, h, error);
+    if (rc == 0) rc = unsharded_check(c, h->name, h->version, unsharded_of(h), error);
     if (rc != 0) return rc;
     pthread_mutex_lock(&c->lock);
     rc = check_name(c, h, error);
@@ -310,6 +317,7 @@ static void hello_record(struct cluster *c, struct peer *peer, const struct hell
     peer->n_groups = h->n_groups;
     peer->replicas = h->replicas;
     peer->n_partitions = (uint32_t)field_number(h->fields, HELLO_FIELD_PARTITIONS, 0);
+    peer->unsharded_dbs = unsharded_of(h);
     peer->outbound = outbound;
     pthread_mutex_unlock(&c->lock);
 }
@@ -427,7 +435,9 @@ void hello_accept(struct cluster *c, struct peer *peer, uint64_t now_ms)
     peer->breaker = (struct breaker){0};
     pthread_mutex_unlock(&peer->forward_lock);
     METRIC_SET(peer->suspected, false);
+    peer->mismatched_dbs = peer->unsharded_dbs ^ store_unsharded(c->replica->store);
     peer_set_link(peer, PEER_LINKED);
+    unsharded_update(c);
     LOG_INFO("cluster", "peer connected: %s (id %016" PRIx64 ") at %s:%u", peer->name, peer->id,
              peer->host, peer->peer_port);
     log_loss_remember(c, peer);

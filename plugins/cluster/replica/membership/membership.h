@@ -103,6 +103,13 @@ int agreement_receive(const struct cluster *c, const char *peer_name, struct sli
                       struct peer_epochs *ret, struct error *error);
 int agreement_check(const struct cluster *c, const char *peer_name, const struct peer_epochs *peer,
                     struct error *error);
+
+/* unsharded_check() returns LOOM_E_INVALID to refuse a peer with these unsharded databases.
+ * unsharded_update() derives store_mismatched() from the peers. Call it when a peer has connected,
+ * and periodically. */
+int unsharded_check(const struct cluster *c, const char *peer_name, uint32_t version, uint32_t dbs,
+                    struct error *error);
+void unsharded_update(struct cluster *c);
 /* agreement_skip() consumes a plugin list. It sets u->bad if the list is malformed. */
 void agreement_skip(struct unpack *u);
 /* agreement_of_voters() returns the newest protocol version that all connected nodes support.

@@ -4,6 +4,7 @@
 
 #include "core/command/transaction.h"
 #include "plugins/cluster/replica/check/check.h"
+#include "plugins/cluster/replica/forwarding/divide.h"
 #include "plugins/cluster/replica/forwarding/route.h"
 #include "plugins/cluster/replica/forwarding/scatter.h"
 #include "plugins/cluster/replica/forwarding/upload.h"
@@ -119,7 +120,9 @@ static bool redirect_client(struct submit_queue *queue, const struct call *call,
     const struct peer *peer = wants ? peer_of_id(c, leader_of(c, group->index)) : NULL;
     uint32_t few[1];
 
+    /* The slot map does not show where the keys of an unsharded database are. */
     if (!peer_reachable(peer) || member_leads(group) ||
+        (store_unsharded(call->store) >> call->session->db & 1) ||
         command_keys(call->command, call->argc, call->argv, few, 1) < 1)
         return false;
     struct slice key = call->argv[few[0]];
@@ -172,6 +175,11 @@ static enum route_choice choose_route(struct submit_queue *queue, const struct c
     }
     if (cluster_is_removed(c)) {
         snprintf(why, capacity, "CLUSTERDOWN %s", CLUSTER_REMOVED);
+        return ROUTE_REFUSED;
+    }
+    if ((store_mismatched(call->store) >> call->session->db & 1) && call->command->first_key != 0 &&
+        replica_n_groups(queue->replica) > 1) {
+        snprintf(why, capacity, REQUEST_MISMATCHED, call->session->db, call->session->db);
         return ROUTE_REFUSED;
     }
     if (group == NULL) return ROUTE_SCATTER;
@@ -289,6 +297,7 @@ static enum execute_action replicated_propose(struct submit_queue *queue, struct
     char why[400];
 
     if (key != NULL) group = group_of_partition(r, key->partition->index)->index;
+    else if (call_is_exec(call)) where = divide_classify(r, call, &group, &error);
     else where = scatter_classify(r, call, strict, &group, &error);
     if (where == SCATTER_NOWHERE) return here_or_held(call);
     if (call->command->flags & COMMAND_WATCHES)
@@ -304,6 +313,8 @@ static enum execute_action replicated_propose(struct submit_queue *queue, struct
     if (choice == ROUTE_NOW) return EXECUTE_NOW;
     if (choice == ROUTE_REFUSED) return submit_queue_refuse(queue, call, why, ret);
     if (!may_follow(queue, call, choice == ROUTE_SCATTER)) return EXECUTE_HOLD;
+    if (choice == ROUTE_SCATTER && call_is_exec(call))
+        return divide_propose(queue, call, strict, ret);
     if (choice == ROUTE_SCATTER) return scatter_propose(queue, call, strict, ret);
     return propose_request(queue, call, key, group, ret);
 }
@@ -311,6 +322,7 @@ static enum execute_action replicated_propose(struct submit_queue *queue, struct
 static struct request *replicated_part_done(struct submit_queue *queue, struct request *part)
 {
     if (part->origin == REQUEST_OF_SCATTER) return scatter_done(queue, part);
+    if (part->origin == REQUEST_OF_EXEC) return divide_done(queue, part);
     upload_done(queue, part);
     return NULL;
 }

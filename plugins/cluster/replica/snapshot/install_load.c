@@ -147,8 +147,10 @@ static int load_block(void *arg, uint16_t group, struct slice records, uint64_t 
     struct cluster *c = arg;
 
     if (group == replica_membership_id(c->replica)) return membership_table_load(c, records, error);
-    return checkpoint_load(c->replica->store, records, n, load_section, cluster_group_at(c, group),
-                           error);
+    struct group *g = cluster_group_at(c, group);
+
+    return checkpoint_load_group(c->replica->store, g->first_partition, g->n_partitions, records, n,
+                                 load_section, g, error);
 }
 
 static void load_finish(struct installs *all, struct receiving *a, uint64_t now_ms)

@@ -42,6 +42,9 @@ struct peer {
     bool outbound;     /* True if this node opened the connection. */
     uint16_t version;  /* Version of the peer protocol negotiated with the peer. */
     uint16_t protocol; /* Protocol version that the peer reports as active in its cluster. */
+    /* The unsharded databases in the last hello, and those that differ from this node's according
+     * to the last authenticated hello. */
+    uint32_t unsharded_dbs, mismatched_dbs;
     struct peer_epochs epochs;
     uint8_t bootstrap;      /* The peer's enum bootstrap_state. */
     uint8_t cluster_id[16]; /* Id of the peer's cluster. Not valid with BOOTSTRAP_NONE. */

@@ -128,7 +128,9 @@ static void deliver_done(struct submit_queue *queue)
             request->done = true;
             METRIC_SET(queue->n_in_flight, queue->n_in_flight - 1);
             queue->bytes_in_flight -= request->bytes;
-            if (request->origin == REQUEST_OF_UPLOAD || request->origin == REQUEST_OF_SCATTER)
+            /* A part that a split has divided again completes another part. */
+            while (request != NULL && request->origin != REQUEST_OF_CLIENT &&
+                   request->origin != REQUEST_OF_PEER)
                 request = r->sequencer->part_done(queue, request);
             if (request != NULL) queue->hooks.done(queue->hooks.arg, request);
         }

@@ -85,7 +85,14 @@ static int load_block(void *arg, uint16_t group, struct slice records, uint64_t 
 
     if (rc == 0 && group == replica_membership_id(r))
         return r->cluster != NULL ? r->sequencer->section->load(r->cluster, records, error) : 0;
-    if (rc == 0) rc = checkpoint_load(r->store, records, n, load_section, &r->groups[group], error);
+    struct group *g = &r->groups[group];
+
+    /* A standalone node has no unsharded databases, but can load the snapshot of a cluster. */
+    if (rc == 0 && r->cluster == NULL)
+        rc = checkpoint_load(r->store, records, n, load_section, g, error);
+    else if (rc == 0)
+        rc = checkpoint_load_group(r->store, g->first_partition, g->n_partitions, records, n,
+                                   load_section, g, error);
     if (rc == 0)
         set_progress(r, REPLICA_LOADING,
                      __atomic_add_fetch(&load->bytes, records.bytes, __ATOMIC_RELAXED),

@@ -6,6 +6,7 @@
 #include "core/base/buffer_poison.h"
 #include "core/base/mem.h"
 #include "core/store/observer.h"
+#include "plugins/wal/checkpoint_load.h"
 #include "plugins/wal/redo.h"
 #include "plugins/wal/replica/state/prefetch.h"
 
@@ -142,6 +143,7 @@ int applier_run(struct applier *a, struct slice payload, struct applied *ret, st
     store_writer.replays = false;
     a->executor.epochs = NULL;
     ret->mismatches = redo.mismatches;
+    if (rc == LOOM_E_CONFIG) return misplaced_error(r->store, redo.misplaced_db, error);
     return rc == 0 ? 0
                    : record_failed(rc, &record, (size_t)(entry.records.at - payload.at),
                                    payload.bytes, error);

@@ -18,6 +18,10 @@ struct record_buffer;
 #define REQUEST_LOADING "LOADING LoomCache is loading the dataset in memory"
 
 #define REQUEST_NOT_LOGGED "OOM cannot append this write to the WAL: out of memory"
+/* Both arguments are the number of the database. */
+#define REQUEST_MISMATCHED                                                                         \
+    "TRYAGAIN database %d is unavailable until all nodes "                                         \
+    "have the same value of [database.%d] sharded"
 /* A leader gives this reply to a resent command that its own node has executed. */
 #define REQUEST_AT_ORIGIN "UNCERTAIN the command was executed, but its reply was lost"
 
@@ -27,6 +31,7 @@ enum request_origin {
     REQUEST_OF_PEER, /* Another node forwarded the request (forward_in.c). */
     /* The request is one part of a command that spans several groups (scatter.c). */
     REQUEST_OF_SCATTER,
+    REQUEST_OF_EXEC,  /* The request is one group's part of a transaction (divide.c). */
     REQUEST_OF_UPLOAD /* The request is a chunk of a large value (upload.c). */
 };
 

@@ -1,6 +1,7 @@
 /* This file executes requests, including LOOM.ONCE and the chunks of uploads (see
  * request_execute.h). */
 #include "plugins/wal/replica/state/request_execute.h"
+#include "core/command/transaction.h"
 
 #include <string.h>
 
@@ -100,12 +101,30 @@ static void execute_chunk(struct stage *stage, struct slice chunk, struct call *
 
 /* ---- any request ----------------------------------------------------------------------------- */
 
+/* mismatched_db() returns a database in which the request uses keys although the nodes would put
+ * them into different groups, or -1. */
+static __attribute__((noinline, cold)) int mismatched_db(const struct store *store,
+                                                         const struct request *request)
+{
+    uint32_t dbs = request->command->first_key != 0 ? 1u << request->db : 0;
+
+    if (request->n_partitions == store_n_partitions(store)) return -1;
+    if (request->transaction != NULL)
+        for (const struct queued *q = request->transaction->first; q != NULL; q = q->next)
+            if (q->command->first_key != 0) dbs |= 1u << q->db;
+    dbs &= store_mismatched(store);
+    return dbs != 0 ? __builtin_ctz(dbs) : -1;
+}
+
 static void execute_command(struct replica *r, struct request *request, struct call *call)
 {
     struct store_key *key = request->hashed ? &request->key : NULL;
     uint64_t start_ns = execute_timer_start(call->executor, request->command);
 
-    if (request->transaction != NULL) transaction_execute(call, request->transaction);
+    int db = store_mismatched(r->store) != 0 ? mismatched_db(r->store, request) : -1;
+
+    if (db >= 0) reply_error(call->reply, REQUEST_MISMATCHED, db, db);
+    else if (request->transaction != NULL) transaction_execute(call, request->transaction);
     else if (key != NULL && dedup_is_command(request->command)) execute_once(r, call, key);
     else execute_detached(call->executor, call, key);
     request->took_ns = execute_timer_ns(call->executor, request->command, start_ns);

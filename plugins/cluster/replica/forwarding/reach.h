@@ -1,0 +1,36 @@
+/* The reach of a queued command is the set of slots that it needs. divide.c uses it to assign the
+ * commands of a transaction to Raft groups. The commands must have their databases, which
+ * divide_classify() assigns.
+ *
+ * Thread: the thread that owns the transaction. Cost: Each key is hashed. */
+#ifndef PLUGINS_CLUSTER_REPLICA_FORWARDING_REACH_H
+#define PLUGINS_CLUSTER_REPLICA_FORWARDING_REACH_H
+
+#include "core/command/transaction.h"
+#include "plugins/wal/replica/state/node.h"
+
+#define REACH_NO_GROUP UINT32_MAX
+
+enum reach {
+    REACH_ANY,  /* The command can run in any group. */
+    REACH_SLOT, /* The command has no keys, but needs the group of one slot. */
+    REACH_KEYS,
+    REACH_ALL /* The command needs every group. */
+};
+
+struct command_reach {
+    enum reach kind;
+    uint16_t slot;             /* For REACH_SLOT. */
+    struct key_positions keys; /* For REACH_KEYS. */
+};
+
+struct command_reach reach_of(const struct replica *r, const struct queued *q);
+/* reach_slot() returns the slot of the command's i-th key. */
+uint16_t reach_slot(const struct replica *r, const struct queued *q,
+                    const struct command_reach *reach, uint32_t i);
+/* reach_group() returns the group to which the commands for a slot are sent. */
+uint32_t reach_group(struct replica *r, uint16_t slot);
+/* reach_first_group() returns the group of the transaction's first slot, or REACH_NO_GROUP. */
+uint32_t reach_first_group(struct replica *r, const struct transaction *t);
+
+#endif
