@@ -15,6 +15,7 @@
 #include "core/server/audit.h"
 #include "core/server/cmd_defs.h"
 #include "plugins/wal/files/copy_watch.h"
+#include "plugins/wal/replica/state/node.h"
 #include "plugins/wal/replica/state/sequencer.h"
 #include "plugins/wal/wal_plugin.h"
 
@@ -29,6 +30,7 @@ static void drop(struct backup *backup)
 {
     if (backup->sequence != 0) replica_snapshot_unpin(backup->server->replica, backup->owner);
     __atomic_fetch_sub(&wal_plugin_of(backup->server)->backups.n, 1, __ATOMIC_RELAXED);
+    mem_free(MEM_OTHER, backup->groups);
     *backup = (struct backup){0};
 }
 
@@ -54,7 +56,7 @@ static struct backup *find_free(struct backups *backups)
 
 /* find_or_take() returns the client's backup, and creates it if necessary. It returns NULL if
  * BACKUPS_MAX other backups are in progress. */
-static struct backup *find_or_take(struct server *server, uint64_t owner)
+static struct backup *find_or_take(struct server *server, uint64_t owner, enum backup_scope scope)
 {
     struct backups *backups = &wal_plugin_of(server)->backups;
     struct backup *backup = find(backups, owner);
@@ -62,7 +64,7 @@ static struct backup *find_or_take(struct server *server, uint64_t owner)
     if (backup == NULL) {
         backup = find_free(backups);
         if (backup == NULL) return NULL;
-        *backup = (struct backup){server, .owner = owner};
+        *backup = (struct backup){server, .owner = owner, .scope = scope};
         __atomic_fetch_add(&backups->n, 1, __ATOMIC_RELAXED);
         LOG_INFO("persistence", "backup started: LOOM.BACKUP BEGIN by client %" PRIu64, owner);
     }
@@ -124,6 +126,57 @@ static int compare_files(const void *a, const void *b)
     return order != 0 ? order : strcmp(left->name, right->name);
 }
 
+/* ---- the groups of a cluster member ---------------------------------------------------------- */
+
+static struct backup_group group_now(const struct backup *backup, uint32_t i)
+{
+    struct replica *r = backup->server->replica;
+    struct backup_group now = {.index = 1};
+
+    if (i >= replica_ids_max(r)) return (struct backup_group){0};
+    if (backup->scope != BACKUP_PARTIAL)
+        now.index = replica_sequencer(r)->barrier_index(backup->server->cluster, i);
+    stall_lock(&r->groups[i].lock);
+    now.first_partition = r->groups[i].first_partition;
+    now.n_partitions = r->groups[i].n_partitions;
+    pthread_mutex_unlock(&r->groups[i].lock);
+    return now.n_partitions > 0 ? now : (struct backup_group){0};
+}
+
+static int record_groups(struct backup *backup, struct error *error)
+{
+    if (backup->server->cluster == NULL || backup->scope == BACKUP_WHOLE) return 0;
+    if (backup->groups == NULL)
+        backup->groups = mem_alloc(MEM_OTHER, REPLICA_IDS_MAX * sizeof *backup->groups);
+    if (backup->groups == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory");
+    for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) backup->groups[i] = group_now(backup, i);
+    return 0;
+}
+
+/* reply_backup_groups() omits a group that has split since record_groups(), because its file may
+ * hold either range. A range only narrows, so an unchanged range is the one in the snapshot. */
+static void reply_backup_groups(struct reply *reply, const struct backup *backup)
+{
+    uint32_t width = HASH_SLOTS / store_n_partitions(backup->server->store), n = 0;
+
+    reply_text(reply, "groups");
+    size_t header = reply_later(reply);
+
+    for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) {
+        struct backup_group before = backup->groups[i], now = group_now(backup, i);
+
+        if (before.index == 0 || now.index == 0 || now.n_partitions != before.n_partitions)
+            continue;
+        reply_array(reply, 4);
+        reply_int(reply, i);
+        reply_int(reply, before.first_partition * width);
+        reply_int(reply, before.n_partitions * width);
+        reply_int(reply, (int64_t)before.index);
+        n++;
+    }
+    reply_array_at(reply, header, n);
+}
+
 /* ---- BEGIN ----------------------------------------------------------------------------------- */
 
 static bool require_persistence(struct call *call)
@@ -152,8 +205,9 @@ static void reply_pending(struct call *call)
     reply_pair_int(call->reply, "percent", status.snapshot_running ? status.snapshot_percent : 0);
 }
 
-static void reply_ready(struct call *call, uint64_t sequence)
+static void reply_ready(struct call *call, const struct backup *backup)
 {
+    uint64_t sequence = backup->sequence;
     struct files files = {wal_data_dir(server_of(call)), .sequence = sequence};
     int rc = disk_real()->ops->list(disk_real(), files.dir, add_file, &files);
     struct file *all = (void *)files.all.at;
@@ -163,7 +217,7 @@ static void reply_ready(struct call *call, uint64_t sequence)
         call_error(call, "cannot list the snapshot files: %s", strerror(-rc));
     } else {
         if (n > 0) qsort(all, n, sizeof *all, compare_files);
-        reply_map(call->reply, 3);
+        reply_map(call->reply, 3 + (backup->groups != NULL));
         reply_pair_text(call->reply, "state", "ready");
         reply_pair_int(call->reply, "sequence", (int64_t)sequence);
         reply_text(call->reply, "files");
@@ -173,6 +227,7 @@ static void reply_ready(struct call *call, uint64_t sequence)
             reply_text(call->reply, all[i].name);
             reply_int(call->reply, (int64_t)all[i].bytes);
         }
+        if (backup->groups != NULL) reply_backup_groups(call->reply, backup);
     }
     text_free(&files.all);
 }
@@ -184,7 +239,8 @@ static int catch_up(struct backup *backup, struct error *error)
 {
     const struct sequencer *sequencer = replica_sequencer(backup->server->replica);
     struct cluster *cluster = backup->server->cluster;
-    int rc = backup->barrier == 0 ? sequencer->holds_all(cluster, error) : 0;
+    bool whole = backup->scope == BACKUP_WHOLE;
+    int rc = whole && backup->barrier == 0 ? sequencer->holds_all(cluster, error) : 0;
 
     if (rc != 0) return rc;
     if (backup->barrier == 0) {
@@ -193,7 +249,7 @@ static int catch_up(struct backup *backup, struct error *error)
     }
     /* Check again, because the barrier does not wait for a group that moved to another node. */
     if (sequencer->barrier_reached(cluster, backup->barrier))
-        return sequencer->holds_all(cluster, error);
+        return whole ? sequencer->holds_all(cluster, error) : 0;
     if (now_ms() - backup->begun_ms < BARRIER_MS) return LOOM_E_TIMEOUT;
     return error_set(error, LOOM_E_STATE,
                      "this node could not catch up with the cluster within %u s. Check with "
@@ -205,22 +261,23 @@ static int catch_up(struct backup *backup, struct error *error)
 /* advance() takes the next step toward a pinned snapshot without blocking. It returns 0 when the
  * snapshot is pinned, LOOM_E_TIMEOUT while it is not ready, or another code with error set. A
  * snapshot that was already running at BEGIN is too old, so a new one is started after it. */
-static int advance(struct backup *backup, bool partial, struct error *error)
+static int advance(struct backup *backup, struct error *error)
 {
     struct replica *replica = backup->server->replica;
-    bool whole = backup->server->cluster != NULL && !partial;
+    bool is_member = backup->server->cluster != NULL;
     int rc;
 
     if (backup->sequence == 0) {
         if (!backup->started) {
-            rc = whole ? catch_up(backup, error) : 0;
+            rc = is_member && backup->scope != BACKUP_PARTIAL ? catch_up(backup, error) : 0;
+            if (rc == 0) rc = record_groups(backup, error);
             if (rc != 0) return rc;
             rc = replica_snapshot_start(replica, error);
             backup->started = rc == 0;
             return rc == 0 || rc == LOOM_E_BUSY ? LOOM_E_TIMEOUT : rc;
         }
         rc = replica_snapshot_wait(replica, 0, error);
-        if (rc == 0 && whole)
+        if (rc == 0 && is_member && backup->scope == BACKUP_WHOLE)
             rc = replica_sequencer(replica)->holds_all(backup->server->cluster, error);
         if (rc != 0) return rc;
     }
@@ -249,27 +306,32 @@ static void run_begin(struct call *call)
 {
     struct backups *backups = &wal_plugin_of(server_of(call))->backups;
     struct error error = {0};
-    struct backup *backup;
-    uint64_t sequence = 0;
+    struct backup_group groups[REPLICA_IDS_MAX];
+    struct backup *backup, ready = {0};
     int rc = LOOM_E_LIMIT;
+    bool by_group = call->argc == 3 && slice_is(call->argv[2], "groups");
     bool partial = call->argc == 3 && slice_is(call->argv[2], "partial");
 
     if (!require_disk(call)) return;
-    if (call->argc > 3 || (call->argc == 3 && !partial)) {
+    if (call->argc > 3 || (call->argc == 3 && !partial && !by_group)) {
         call_syntax_error(call);
         return;
     }
     if (!is_recorded(call, backups, partial)) return;
     pthread_mutex_lock(&backups->lock);
-    backup = find_or_take(server_of(call), call->session->id);
+    backup = find_or_take(server_of(call), call->session->id,
+                          partial    ? BACKUP_PARTIAL
+                          : by_group ? BACKUP_GROUPS
+                                     : BACKUP_WHOLE);
     if (backup == NULL)
         error_set(&error, rc, "too many backups in progress (limit %u). Try again later",
                   BACKUPS_MAX);
-    else rc = advance(backup, partial, &error);
-    if (rc == 0) sequence = backup->sequence;
+    else rc = advance(backup, &error);
+    if (rc == 0) ready = *backup;
     else if (backup != NULL && rc != LOOM_E_TIMEOUT) drop(backup);
+    if (ready.groups != NULL) ready.groups = memcpy(groups, ready.groups, sizeof groups);
     pthread_mutex_unlock(&backups->lock);
-    if (rc == 0) reply_ready(call, sequence);
+    if (rc == 0) reply_ready(call, &ready);
     else if (rc == LOOM_E_TIMEOUT) reply_pending(call);
     else call_error(call, "backup failed: %s", *error.text ? error.text : error_name(rc));
 }
@@ -362,7 +424,7 @@ static void run_end(struct call *call)
             syntax, summary)
 
 const struct command cmd_defs_backup[] = {
-    DEF("begin", run_begin, -2, "[PARTIAL]",
+    DEF("begin", run_begin, -2, "[GROUPS | PARTIAL]",
         "Takes and pins a snapshot for a backup. Returns its files once it is complete."),
     DEF("end", run_end, 2, "", "Ends the backup and unpins its snapshot."),
     DEF("help", cmd_help, 2, "", "Lists the subcommands."),

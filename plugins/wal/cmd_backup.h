@@ -6,6 +6,11 @@
  * bytes]. A cluster member refuses BEGIN unless it has a replica of every Raft group, and first
  * catches up with all writes that any node has acknowledged. BEGIN PARTIAL skips both conditions.
  *
+ * BEGIN GROUPS is for a client that collects the groups from several members. The member catches up
+ * in the groups that it has. With GROUPS or PARTIAL, a member's reply also has groups, a list of
+ * [group, first slot, number of slots, index]. A group's file is complete for these slots if the
+ * manifest shows at least that index. Otherwise the replica has moved away since it caught up.
+ *
  * LOOM.BACKUP READ name offset count returns up to count bytes of one file, and at most
  * BACKUP_READ_MAX. An empty reply means the end of the file.
  *
@@ -23,6 +28,14 @@
 #define BACKUP_LEASE_MS 300000u
 #define BACKUPS_MAX 4u /* Maximum number of concurrent backups. */
 
+enum backup_scope { BACKUP_WHOLE, BACKUP_GROUPS, BACKUP_PARTIAL };
+
+/* The state of a group before the snapshot started. */
+struct backup_group {
+    uint64_t index; /* The snapshot must include this entry. 0 if the group is not offered. */
+    uint32_t first_partition, n_partitions;
+};
+
 struct backup {
     struct server *server;
     uint64_t owner; /* Client id, or 0 if this slot is free. */
@@ -34,6 +47,8 @@ struct backup {
     /* True once a snapshot has been started that includes every write acknowledged before BEGIN. */
     bool started;
     uint64_t sequence; /* Sequence number of the pinned snapshot, or 0 if it is not ready yet. */
+    enum backup_scope scope;
+    struct backup_group *groups; /* REPLICA_IDS_MAX elements, or NULL if none are offered. */
 };
 
 /* This is the table of backups in progress. Any I/O thread may use it. Backups are rare, so one

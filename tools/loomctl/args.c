@@ -11,6 +11,7 @@
 
 #define PASSWORD_MAX 512 /* The same limit as server.requirepass. */
 #define DEFAULT_PORT 7654
+#define GROUPS_MAX 256
 #define SHOW_MAX 1000000 /* Maximum value of --limit. */
 
 #define INTO(member)                                                                               \
@@ -55,6 +56,8 @@ static const struct flag {
      INTO(yes), .commands = {"wal repair", "cluster recover", "import"}},
     {"--group", "N", "wal show: print only the frames of this Raft group", INTO(group), .min = 0,
      .max = UINT16_MAX, .commands = {"wal show"}},
+    {"--groups", "N", "restore: number of Raft groups, a power of two (default: as in the backup)",
+     INTO(groups), .min = 1, .max = GROUPS_MAX, .commands = {"restore"}},
     {"--from", "POSITION | HOST:PORT",
      "wal show: start at this position; import: replicate from this Redis or Valkey server",
      INTO(source), .commands = {"wal show", "import"}},
@@ -228,10 +231,11 @@ static int take_command(struct ctl_args *args, const char *const *words, size_t 
     return 0;
 }
 
-/* A negative number is an operand, as in `config set slowlog-log-slower-than -1`. */
+/* A negative number is an operand, as in `config set slowlog-log-slower-than -1`. So is "-",
+ * which stands for standard input or output. */
 static bool looks_like_option(const char *arg)
 {
-    return arg[0] == '-' && (arg[1] < '0' || arg[1] > '9');
+    return arg[0] == '-' && arg[1] != '\0' && (arg[1] < '0' || arg[1] > '9');
 }
 
 int ctl_args_parse(int argc, char **argv, struct ctl_args *ret, struct error *error)

@@ -39,7 +39,7 @@ static void on_bad(void *bad, const char *message)
     error_set(bad, LOOM_E_CORRUPT, "%s", message);
 }
 
-static int check_snapshot(struct disk *disk, const char *name, struct snapshot_found *ret,
+int backup_check_snapshot(struct disk *disk, const char *name, struct snapshot_found *ret,
                           struct error *error)
 {
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
@@ -68,7 +68,7 @@ int backup_check(int fd, const char *name, struct snapshot_found *ret, struct er
     int rc = check_archive(fd, name, error);
 
     if (rc == 0) rc = archive_disk_open(fd, name, &archive, error);
-    if (rc == 0) rc = check_snapshot(archive_disk_of(archive), name, ret, error);
+    if (rc == 0) rc = backup_check_snapshot(archive_disk_of(archive), name, ret, error);
     archive_disk_close(archive);
     return rc;
 }

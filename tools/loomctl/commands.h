@@ -60,12 +60,13 @@ int cluster_run_recover(struct link *link, const struct ctl_args *args, struct e
 
 /* ---- backup.c, restore.c: backup and restore ------------------------------------------------- */
 
-/* A backup is one file that holds a node's newest snapshot: its data files and its manifest. A
+/* A backup is one file that holds one snapshot: its data files and its manifest. A
  * snapshot is consistent by itself, so the WAL is not needed. Both commands verify every block
  * before they report success. */
 
-/* backup_run() implements `loomctl backup FILE`. It makes the node take a snapshot, and downloads
- * it. FILE must not exist, and appears only after it has been verified. */
+/* backup_run() implements `loomctl backup FILE`. It makes the node, or enough members of its
+ * cluster, take a snapshot, and downloads the files. FILE must not exist, and appears only after it
+ * has been verified. */
 int backup_run(struct link *link, const struct ctl_args *args, struct error *error);
 /* backup_restore() implements `loomctl restore FILE DIR`. DIR must be empty or absent. */
 int backup_restore(struct link *link, const struct ctl_args *args, struct error *error);

@@ -3,7 +3,10 @@
  *
  * It writes nothing until it has verified the archive's checksums and every block of the snapshot.
  * Unpacking verifies the checksums again, in case the file has changed. The manifest is renamed
- * last (tools/loomctl/archive.h), so until then a node finds no data in DIR. */
+ * last (tools/loomctl/archive.h), so until then a node finds no data in DIR.
+ *
+ * Standard input can be read only once. Its checksums are verified before the manifest is renamed,
+ * and the blocks afterwards. */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -11,12 +14,15 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "plugins/wal/replica/recovery/regroup.h"
 #include "tools/loomctl/archive.h"
 #include "tools/loomctl/backup_check.h"
 #include "tools/loomctl/commands.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/print.h"
 #include "tools/loomctl/progress_bar.h"
+
+static const char standard_input[] = "standard input";
 
 static int restore_failed(const char *name, const char *failure, int errno_, struct error *error)
 {
@@ -54,7 +60,7 @@ static int unpack(int fd, const char *file, const char *dir, struct error *error
     struct progress_bar progress;
     int rc;
 
-    if (lseek(fd, 0, SEEK_SET) != 0)
+    if (file != standard_input && lseek(fd, 0, SEEK_SET) != 0)
         return restore_failed(file, "cannot seek to the start", errno, error);
     progress_bar_begin(&progress, "restoring");
     rc = archive_unpack(&(struct archive_source){backup_get, &from}, disk_real(), dir,
@@ -63,53 +69,87 @@ static int unpack(int fd, const char *file, const char *dir, struct error *error
     return rc;
 }
 
+static int remove_unpacked(void *dir, const char *name)
+{
+    char path[4096];
+
+    snprintf(path, sizeof path, "%s/%s", (const char *)dir, name);
+    if (archive_name_is_valid(slice_of_text(name))) unlink(path);
+    return 0;
+}
+
+/* request_groups() writes the file that makes the node use n groups (regroup.h). */
+static int request_groups(const char *dir, uint32_t n, struct error *error)
+{
+    char text[64];
+    int bytes = snprintf(text, sizeof text, REGROUP_FORMAT, n);
+    int rc = disk_replace(disk_real(), dir, REGROUP_FILE, text, (size_t)bytes, NULL);
+
+    return rc == 0 ? 0 : restore_failed(dir, "cannot write the file " REGROUP_FILE, -rc, error);
+}
+
 /* unpack_locked() locks the directory while it unpacks, so that a node started meanwhile fails with
  * a clear error. */
-static int unpack_locked(int fd, const char *file, const char *dir, struct error *error)
+static int unpack_locked(int fd, const char *file, const char *dir, uint32_t n_groups,
+                         struct snapshot_found *found, struct error *error)
 {
     int lock = disk_lock(dir, NULL), rc;
     char path[4096];
 
     if (lock < 0) return restore_failed(dir, "cannot lock the directory", -lock, error);
     rc = unpack(fd, file, dir, error);
+    bool is_unpacked = rc == 0;
+
+    if (rc == 0 && file == standard_input)
+        rc = backup_check_snapshot(disk_real(), dir, found, error);
+    if (rc == 0 && n_groups != 0) rc = request_groups(dir, n_groups, error);
+    if (rc != 0 && is_unpacked)
+        disk_real()->ops->list(disk_real(), dir, remove_unpacked, (void *)(uintptr_t)dir);
     snprintf(path, sizeof path, "%s/lock", dir);
     unlink(path);
     disk_unlock(lock);
     return rc;
 }
 
-static void report_restore(const char *dir, const struct snapshot_found *found, bool json)
+static void report_restore(const char *dir, const struct snapshot_found *found,
+                           const struct ctl_args *args)
 {
-    if (json) {
+    uint32_t n_groups = args->groups != 0 ? args->groups : found->cut.n_groups;
+
+    if (args->json) {
         print_json_text("{\"dir\":", slice_of_text(dir));
         printf(",\"items\":%" PRIu64 ",\"groups\":%" PRIu32 ",\"bytes\":%" PRIu64
                ",\"taken_ms\":%" PRIu64 "}\n",
-               found->totals.n_records, found->cut.n_groups, found->totals.disk_bytes,
-               found->taken_ms);
+               found->totals.n_records, n_groups, found->totals.disk_bytes, found->taken_ms);
         return;
     }
     printf("backup verified and restored: %s, %" PRIu64 " records in %" PRIu32
            " groups, %s, taken at %s\nStart a node with persistence.dir = %s\n",
-           dir, found->totals.n_records, found->cut.n_groups,
-           print_bytes(found->totals.disk_bytes).text, print_time(found->taken_ms).text, dir);
+           dir, found->totals.n_records, n_groups, print_bytes(found->totals.disk_bytes).text,
+           print_time(found->taken_ms).text, dir);
 }
 
 int backup_restore(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    const char *file = args->words[0], *dir = args->words[1];
+    bool is_pipe = strcmp(args->words[0], "-") == 0;
+    const char *file = is_pipe ? standard_input : args->words[0], *dir = args->words[1];
     struct snapshot_found found = {0};
     bool existed = access(dir, F_OK) == 0;
-    int fd = open(file, O_RDONLY | O_CLOEXEC);
-    int rc;
+    int fd, rc;
 
     (void)link;
+    if ((args->groups & (args->groups - 1)) != 0)
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid value for --groups: expected a power of two, not %u",
+                         args->groups);
+    fd = is_pipe ? dup(STDIN_FILENO) : open(file, O_RDONLY | O_CLOEXEC);
     if (fd < 0) return restore_failed(file, "cannot read the file", errno, error);
     interrupt_watch();
     rc = check_empty(dir, error);
-    if (rc == 0) rc = backup_check(fd, file, &found, error);
+    if (rc == 0 && !is_pipe) rc = backup_check(fd, file, &found, error);
+    if (rc == 0) rc = unpack_locked(fd, file, dir, args->groups, &found, error);
     if (rc != 0 && !existed) rmdir(dir); /* check_empty() created the directory. */
-    if (rc == 0) rc = unpack_locked(fd, file, dir, error);
-    if (rc == 0) report_restore(dir, &found, args->json);
+    if (rc == 0) report_restore(dir, &found, args);
     snapshot_found_free(&found);
     close(fd);
     return rc;

@@ -254,6 +254,9 @@ int cluster_holds_all(struct cluster *cluster, struct error *error);
  * acknowledged before that barrier started. */
 uint64_t cluster_barrier(struct cluster *cluster);
 bool cluster_barrier_reached(const struct cluster *cluster, uint64_t number);
+/* cluster_barrier_index() returns the index of the group's entry for the last barrier that was
+ * reached. It returns 0 if this node was not a member then, or if its copy is quarantined. */
+uint64_t cluster_barrier_index(struct cluster *cluster, uint32_t group);
 
 /* ---- operators ------------------------------------------------------------------------------- */
 

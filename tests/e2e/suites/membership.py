@@ -165,9 +165,9 @@ def test_a_single_node_grows_into_a_cluster(scene):
 def test_a_backup_is_of_the_whole_cluster(scene):
     cluster = Cluster(scene, cluster__replicas=1, cluster__groups=16).start_all()
     fill(cluster.nodes[0], n=50)
-    said = tool("backup", scene.directory / "a.loom", port=cluster.ports[0], code=1)
+    with cluster.nodes[0].wire() as wire:
+        said = until(lambda: backup_said(wire), "an answer", 60)
     assert "of the cluster's 16 groups; no node holds all" in said, said
-    assert not list(scene.directory.glob("a.loom*"))
     tool("backup", scene.directory / "a.loom", "--partial", port=cluster.ports[0])
     assert "a backup of" in tool("wal", "verify", scene.directory / "a.loom")
     cluster.stop_all()

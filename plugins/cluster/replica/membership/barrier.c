@@ -13,6 +13,8 @@
  * round waits for the next round. */
 #include "plugins/cluster/replica/membership/reconciler.h"
 
+#include "plugins/cluster/replica/check/check.h"
+
 #define RETRY_INTERVAL_MS 200u
 
 uint64_t cluster_barrier(struct cluster *c)
@@ -26,6 +28,12 @@ uint64_t cluster_barrier(struct cluster *c)
 bool cluster_barrier_reached(const struct cluster *c, uint64_t number)
 {
     return __atomic_load_n(&c->reconciler->barrier.reached, __ATOMIC_ACQUIRE) >= number;
+}
+
+uint64_t cluster_barrier_index(struct cluster *c, uint32_t group)
+{
+    if (check_is_quarantined(cluster_group_at(c, group))) return 0;
+    return METRIC_READ(c->reconciler->barrier.passed[group]);
 }
 
 /* ---- on the leader --------------------------------------------------------------------------- */
@@ -119,6 +127,8 @@ void barrier_tick(struct cluster *c, uint64_t now_ms)
         if (!done && b->groups[i].index == 0) barrier_request(c, i, now_ms);
         n_done += done;
     }
-    if (n_done == replica_n_ids(c->replica))
-        __atomic_store_n(&b->reached, b->running, __ATOMIC_RELEASE);
+    if (n_done != replica_n_ids(c->replica)) return;
+    for (uint32_t i = 0; i < CLUSTER_GROUPS_MAX; i++)
+        METRIC_SET(b->passed[i], b->groups[i].done ? b->groups[i].index : 0);
+    __atomic_store_n(&b->reached, b->running, __ATOMIC_RELEASE);
 }

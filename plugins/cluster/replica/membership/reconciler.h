@@ -80,6 +80,8 @@ struct barrier { /* The state of the barrier rounds (barrier.c). */
         uint64_t requested_ms, term, index;
         bool done;
     } groups[CLUSTER_GROUPS_MAX];
+    /* For each group, the barrier entry that was applied in the last round, or 0. Atomic. */
+    uint64_t passed[CLUSTER_GROUPS_MAX];
 };
 
 struct reconciler {

@@ -16,6 +16,7 @@
 #include "core/base/random.h"
 #include "plugins/wal/files/segment.h"
 #include "plugins/wal/replica/recovery/identity.h"
+#include "plugins/wal/replica/recovery/regroup.h"
 #include "plugins/wal/replica/recovery/unusable_snapshots.h"
 
 #define FILE_NAME "node"
@@ -129,7 +130,8 @@ static int check_group_count(const struct replica *r, const struct snapshot_foun
     if (n > store_n_partitions(r->store))
         return error_set(error, LOOM_E_CONFIG,
                          "too few partitions for snapshot %s/%s: the data has %u groups, so "
-                         "storage.partitions must be at least %u, but it is %u",
+                         "storage.partitions must be at least %u, but it is %u. Raise it, or use "
+                         "loomctl restore --groups",
                          r->dir, found->name, n, n, store_n_partitions(r->store));
     return 0;
 }
@@ -148,7 +150,11 @@ static int groups_of_snapshot(struct replica *r, struct error *error)
     if (rc != 0) return rc;
     if (n == 0) return unusable_snapshots_check(r->disk, r->dir, &why, error);
     n_groups = data_groups(r, &found[0]);
-    rc = check_group_count(r, &found[0], n_groups, error);
+    uint32_t n_from = n_groups;
+
+    if (n_from > 0) rc = regroup_requested(r, &n_groups, error);
+    if (rc == 0) rc = check_group_count(r, &found[0], n_groups, error);
+    if (rc == 0) rc = regroup(r, found, n, n_from, n_groups, error);
     if (rc == 0) r->map.n_initial = n_groups;
     if (rc == 0) r->status.restored_ms = found[0].taken_ms;
     for (size_t i = 0; i < n; i++) snapshot_found_free(&found[i]);

@@ -95,6 +95,7 @@ struct sequencer {
     int (*holds_all)(struct cluster *c, struct error *error);
     uint64_t (*barrier)(struct cluster *c);
     bool (*barrier_reached)(const struct cluster *c, uint64_t number);
+    uint64_t (*barrier_index)(struct cluster *c, uint32_t group);
     void (*set_file_faults)(struct cluster *c, uint8_t faults);
 };
 

@@ -1,0 +1,126 @@
+"""This suite tests backups of clusters in which no node holds every Raft group, and restores with other numbers of
+groups."""
+import subprocess
+
+from kit import where
+from kit.cluster import Cluster, as_map
+from kit.durable import ask_all
+from kit.runner import lasting, long
+from kit.until import until
+from suites.membership import run, tool
+
+KEYS = 300
+LIBRARY = "#!lua name=kept\nredis.register_function('fetch', function(keys) return redis.call('GET', keys[1]) end)"
+PATIENT = {"cluster__wait": "30s", "persistence__sync": "never"}
+
+
+def fill(node):
+    with node.wire(limit_s=60) as wire:
+        assert wire.ask("FUNCTION", "LOAD", LIBRARY) == b"kept"
+        assert wire.ask("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all") == "OK"
+        assert set(ask_all(wire, [("SET", f"key{i}", i) for i in range(KEYS)])) == {"OK"}
+        # This hash spans several records and blocks of a snapshot.
+        assert wire.ask("HSET", "hash", *(word for i in range(3000) for word in (i, f"{i:0200}"))) == 3000
+
+
+def check(node):
+    with node.wire(limit_s=60) as wire:
+        until(lambda: wire.ask("AUTH", "app", "secret") == "OK", "the restored user", 60)
+        values = ask_all(wire, [("FCALL", "fetch", 1, f"key{i}") for i in range(KEYS)])
+        assert values == [b"%d" % i for i in range(KEYS)], values
+        assert wire.ask("HLEN", "hash") == 3000
+
+
+def check_standalone(scene, directory):
+    single = scene.node(server__persistence_enabled="true", persistence__dir=directory)
+    check(single)
+    single.stop()
+
+
+def check_backup(scene, file):
+    tool("restore", file, f"{file}.restored")
+    check_standalone(scene, f"{file}.restored")
+
+
+def sharded(scene, n=3, **options):
+    cluster = Cluster(scene, n, **{"cluster__groups": 8, "cluster__replicas": 1, **PATIENT, **options})
+    return cluster.start_all().calm(60)
+
+
+def holder(cluster, group):
+    return int(cluster.status(0)["leaders"][group].removeprefix("node-")) - 1
+
+
+@lasting(180)
+def test_restore_with_other_numbers_of_groups(scene):
+    old, file = sharded(scene), scene.directory / "backup"
+    fill(old.nodes[0])
+    assert all(node["groups"] < 8 for node in old.status(0)["nodes"].values())
+    tool("backup", file, port=old.ports[1])
+    old.stop_all()
+    assert "expected a power of two" in tool("restore", file, scene.directory / "three", "--groups", 3, code=2)
+    tool("restore", file, scene.directory / "single", "--groups", 1)
+    check_standalone(scene, scene.directory / "single")
+    new = Cluster(scene, 2, directory=scene.directory / "new", cluster__groups=16, cluster__replicas=1, **PATIENT)
+    new.directory.mkdir()
+    tool("restore", file, new.directory_of(0), "--groups", 16)
+    new.start(0, cluster__groups=2)
+    new.ready().start(1)
+    until(lambda: new.status(0)["nodes"]["node-1"]["groups"] < 16, "groups to move to the second node", 60)
+    assert len(new.ready().status(1)["leaders"]) == 16
+    check(new.nodes[1])
+    new.stop_all()
+
+
+def test_through_a_pipe(scene):
+    node = scene.node(server__persistence_enabled="true", persistence__dir=scene.directory / "data")
+    fill(node)
+
+    def ctl(*words, data=b""):
+        return subprocess.run([where.build() / "loomctl", *map(str, words)], input=data, capture_output=True,
+                              timeout=60, check=False)
+    done = ctl("-p", node.port, "backup", "-")
+    assert done.returncode == 0 and b"backup written" in done.stderr, done.stderr
+    assert ctl("restore", "-", scene.directory / "cut", data=done.stdout[:-1]).returncode == 1
+    assert not (scene.directory / "cut").exists()
+    assert ctl("restore", "-", scene.directory / "whole", "--groups", 4, data=done.stdout).returncode == 0
+    check_standalone(scene, scene.directory / "whole")
+
+
+@long
+@lasting(180)
+def test_missing_slots_fail_the_backup(scene):
+    cluster = sharded(scene)
+    fill(cluster.nodes[0])
+    first = holder(cluster, 0)  # Every command needs the ACL users in this group.
+    cluster.kill((first + 1) % 3)
+    until(lambda: any(node["state"] == "unreachable" for node in cluster.status(first)["nodes"].values()),
+          "the loss to be noticed", 60)
+    said = tool("backup", scene.directory / "backup", port=cluster.ports[first], code=1)
+    assert "no member supplied slots" in said, said
+    assert not list(scene.directory.glob("backup*"))
+    cluster.stop_all()
+
+
+@long
+@lasting(300)
+def test_while_replicas_move(scene):
+    """Every backup that succeeds is complete, and a node does not offer a group that it has not caught up in."""
+    cluster = Cluster(scene, 5, cluster__groups=16, cluster__replicas=1, **PATIENT)
+    for i in range(3):
+        cluster.start(i)
+    fill(cluster.ready().calm(60).nodes[0])
+    files = [scene.directory / f"backup-{i}" for i in range(8)]
+    for i, file in enumerate(files):
+        if i % 4 == 0:
+            cluster.start(3 + i // 4)
+        done = run("backup", file, port=cluster.ports[i % 3])
+        assert done.returncode == 0, done
+    cluster.ready().calm(60)
+    with cluster.nodes[0].wire(limit_s=60) as wire:
+        def offered():
+            return as_map(wire.ask("LOOM.BACKUP", "BEGIN", "GROUPS")).get("groups")
+        assert len(until(offered, "a snapshot", 60)) < 16
+    cluster.stop_all()
+    for file in files:
+        check_backup(scene, file)
