@@ -44,7 +44,8 @@ struct clustering {          /* The state of the cluster module. */
     uint64_t warnings_hash;
     struct copies copies;
     struct surveys surveys;
-    bool has_sentinel_clients; /* True once a client has sent a SENTINEL command. Atomic. */
+    bool has_suggested_redirect; /* Atomic. */
+    bool has_sentinel_clients;   /* True once a client has sent a SENTINEL command. Atomic. */
     /* Id of the last announced Sentinel master. Only the first I/O thread uses it. */
     uint64_t master_id;
     char master_address[CLUSTER_NAME_BYTES + 8];

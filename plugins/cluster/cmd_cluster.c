@@ -5,6 +5,9 @@
 
 #include <string.h>
 
+#include "core/base/log.h"
+#include "plugins/cluster/options.h"
+
 #define STEPS_PER_LOCK 256u
 
 bool require_cluster(struct call *call)
@@ -47,12 +50,32 @@ static void reply_lines(struct call *call, void (*form)(const struct topology *t
 
 /* ---- the slot map ---------------------------------------------------------------------------- */
 
+/* Most connections of a cluster client's pool never request the slot map. They look like ordinary
+ * clients, so every node answers their commands without keys for the whole cluster. */
+static void suggest_redirect(struct server *server)
+{
+    struct cluster_view view;
+
+    if (cluster_config(server->config)->routing == CONFIG_ROUTING_REDIRECT ||
+        METRIC_READ(clustering_of(server)->has_suggested_redirect))
+        return;
+    cluster_view(server->cluster, &view);
+    if (view.n_groups > 1 && !__atomic_exchange_n(&clustering_of(server)->has_suggested_redirect,
+                                                  true, __ATOMIC_RELAXED))
+        LOG_INFO(
+            "cluster",
+            "cluster client detected: a client has requested the slot map. If it sends DBSIZE, "
+            "SCAN, KEYS or FUNCTION LOAD to every node, set cluster.routing = redirect on all "
+            "nodes. Otherwise each node answers for the whole cluster");
+}
+
 /* run_map() implements CLUSTER SLOTS, SHARDS and NODES. A client that requests the slot map is
  * assumed to understand MOVED from then on. */
 static void run_map(struct call *call)
 {
     if (!require_cluster(call)) return;
     call->session->cluster_client = true;
+    suggest_redirect(server_of(call));
     if (slice_is(call->argv[1], "slots")) reply_topology(call, topology_reply_slots);
     else if (slice_is(call->argv[1], "shards")) reply_topology(call, topology_reply_shards);
     else reply_lines(call, topology_write_nodes);

@@ -7,6 +7,9 @@
 #include "core/server/conn_memory.h"
 #include "plugins/pubsub/outbox.h"
 
+/* An ioredis Cluster gives its subscriber connections a name with this prefix. */
+#define IOREDIS_CLUSTER "ioredis-cluster("
+
 /* Messages of at least this size are shared by the outboxes instead of being copied. */
 #define SHARED_BYTES_MIN 4096u
 /* Memory that a compiled pattern uses per byte of its text; see glob.h. */
@@ -135,6 +138,9 @@ static void subscription_count(struct broker *b, struct subscriber *s, struct to
     size_t old_bytes = s->bytes;
 
     topic->n_subscriptions += (uint32_t)by;
+    if (by > 0 && session->name != NULL &&
+        strncmp(session->name, IOREDIS_CLUSTER, strlen(IOREDIS_CLUSTER)) == 0)
+        topic->has_ioredis_cluster = true;
     s->bytes += (size_t)by * subscription_bytes(topic->kind, topic->bytes);
     conn_memory_add(s->conn, old_bytes, s->bytes);
     METRIC_ADD(session->n_subscriptions[topic->kind], (uint32_t)by);

@@ -40,6 +40,8 @@ struct topic {
     uint64_t n_remote; /* Number of subscriptions on other nodes; see subscriber_counts.h. */
     uint32_t n_subscriptions, bytes;
     enum topic_kind kind;
+    /* True once an ioredis Cluster has subscribed on this node, or on another node. */
+    bool has_ioredis_cluster, has_remote_ioredis_cluster;
     char name[];
 };
 
@@ -87,6 +89,7 @@ struct broker {
     /* True during a publish by a thread that will call outbox_dispatch() later, so that no thread
      * needs to be woken now. */
     bool wakes_later;
+    bool counts_locally; /* True if all clients are cluster-aware (cluster.routing = redirect). */
     uint64_t seed;
     /* Position of an incremental iteration over one of all[]. It advances if its topic is freed. */
     struct topic *cursor;

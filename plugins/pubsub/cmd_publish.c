@@ -107,6 +107,22 @@ static void topics_list(struct call *call, enum topic_kind kind)
     glob_free(glob);
 }
 
+/* count_for_client() counts a topic's subscribers on all nodes. A cluster-aware client asks every
+ * node and adds up the replies, so it gets only the local count. An ioredis Cluster requests the
+ * slot map on another connection, so it is recognized by its library and its subscriptions. */
+static uint64_t count_for_client(const struct broker *b, const struct session *session,
+                                 const struct topic *topic)
+{
+    if (topic == NULL) return 0;
+    bool is_ioredis_cluster = (topic->has_ioredis_cluster || topic->has_remote_ioredis_cluster) &&
+                              session->lib_name != NULL &&
+                              strncmp(session->lib_name, "ioredis", strlen("ioredis")) == 0;
+
+    if (b->counts_locally || session->cluster_client || is_ioredis_cluster)
+        return topic->n_subscriptions;
+    return topic->n_subscriptions + topic->n_remote;
+}
+
 static void topics_count(struct call *call, enum topic_kind kind)
 {
     struct broker *b = broker_of(server_of(call));
@@ -117,8 +133,7 @@ static void topics_count(struct call *call, enum topic_kind kind)
         const struct topic *topic = broker_find(b, kind, call->argv[i]);
 
         reply_bulk(call->reply, call->argv[i].at, call->argv[i].bytes);
-        reply_int(call->reply,
-                  topic != NULL ? (int64_t)(topic->n_subscriptions + topic->n_remote) : 0);
+        reply_int(call->reply, (int64_t)count_for_client(b, call->session, topic));
     }
     pthread_mutex_unlock(&b->lock);
 }

@@ -80,6 +80,8 @@ static int pubsub_attach(struct server *server, struct error *error)
 
     random_entropy(&b->seed, sizeof b->seed);
     if (server->cluster != NULL) {
+        b->counts_locally =
+            strcmp(config_find(server->config, "cluster.routing")->text, "redirect") == 0;
         server->broadcast->listen(server->cluster, BROADCAST_MESSAGE, publish_receive, b);
         server->broadcast->listen(server->cluster, BROADCAST_MONITOR, monitor_receive, b);
     }

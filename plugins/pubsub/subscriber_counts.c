@@ -47,6 +47,11 @@ static void broadcast_count(const struct subscriber_counts *c, const struct topi
     pack_u32(&p, topic->n_subscriptions);
     c->broadcast->to_all(c->cluster, BROADCAST_SUBSCRIBER_COUNTS,
                          (struct slice[]){packed(&p), topic_name(topic)}, 2);
+    if (!topic->has_ioredis_cluster) return;
+    p = frame_begin(c, head, COUNTS_FRAME_IOREDIS_CLUSTER);
+    pack_u8(&p, (uint8_t)topic->kind);
+    c->broadcast->to_all(c->cluster, BROADCAST_SUBSCRIBER_COUNTS,
+                         (struct slice[]){packed(&p), topic_name(topic)}, 2);
 }
 
 static void on_counted(void *arg, const struct topic *topic, int by)
@@ -173,6 +178,17 @@ static int receive_count(struct subscriber_counts *c, struct counts_node *at, st
     return 0;
 }
 
+static int receive_ioredis_cluster(struct subscriber_counts *c, struct unpack *u)
+{
+    uint8_t kind = unpack_u8(u);
+
+    if (u->bad || kind > TOPIC_SHARD) return LOOM_E_INVALID;
+    struct topic *topic = broker_find(c->broker, kind, unpack_rest(u));
+
+    if (topic != NULL) topic->has_remote_ioredis_cluster = true;
+    return 0;
+}
+
 static void node_sweep(struct subscriber_counts *c, struct counts_node *at, size_t n_max)
 {
     for (size_t n = 0; at->sweeps && n < n_max; n++) {
@@ -239,6 +255,7 @@ int subscriber_counts_receive(struct subscriber_counts *c, struct slice payload,
         at->received_ms = now_ms;
         if (type == COUNTS_FRAME_COUNT) rc = receive_count(c, at, &u);
         if (type == COUNTS_FRAME_DIGEST) rc = receive_digest(c, at, &u);
+        if (type == COUNTS_FRAME_IOREDIS_CLUSTER) rc = receive_ioredis_cluster(c, &u);
         if (type == COUNTS_FRAME_ROUND) {
             at->round++;
             at->sweeps = false;

@@ -26,7 +26,10 @@ enum counts_frame {
      * removed. */
     COUNTS_FRAME_DIGEST,
     COUNTS_FRAME_RESYNC, /* Requests a resynchronization round. */
-    COUNTS_FRAME_ROUND   /* Begins a resynchronization round. */
+    COUNTS_FRAME_ROUND,  /* Begins a resynchronization round. */
+    /* Follows the count of a topic that has has_ioredis_cluster. The payload is: u8 topic_kind |
+     * name. Earlier releases ignore this type. */
+    COUNTS_FRAME_IOREDIS_CLUSTER
 };
 
 TAILQ_HEAD(remote_count_list, remote_count);

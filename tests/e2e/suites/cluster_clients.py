@@ -220,6 +220,10 @@ def tour(scene, routing):
         keys = list(python.client.scan_iter(count=100))
         sizes = [python.client.dbsize(target_nodes=node) for node in python.client.get_primaries()]
         assert len(keys) == len(set(keys)) == sum(sizes) > 200, (len(keys), sizes)
+        assert python.client.dbsize(target_nodes="primaries") == len(keys)
+        library = "#!lua name=l\nredis.register_function('one', function() return 1 end)"
+        python.client.function_load(library)
+        assert [python.client.fcall("one", 1, f"py:{i}") for i in range(N_KEYS)] == [1] * N_KEYS
     follow_by_cli(cluster, routing)
     with MapWatcher(cluster) as watcher:
         transfer_all(cluster, 1)
@@ -238,3 +242,27 @@ def test_forward(scene):
 @lasting(300)
 def test_redirect(scene):
     tour(scene, "redirect")
+
+
+@lasting(120)
+def test_subscribers_are_counted_once(scene):
+    node = packages()
+    cluster = Cluster(scene, cluster__election_timeout="2s", cluster__groups=4).start_all().calm()
+    wires = [each.wire() for each in cluster.nodes]
+    subscriber = cluster.nodes[1].wire()
+    assert subscriber.ask("SUBSCRIBE", "news")[2] == 1
+    with subprocess.Popen([node, FOLDER / "numsub.mjs", str(cluster.ports[0])], cwd=FOLDER, text=True,
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE) as program:
+        scene.cleanups.append(program.kill)
+        for wire in wires:
+            until(lambda wire=wire: wire.ask("PUBSUB", "NUMSUB", "requests", "news")[1::2] == [2, 1],
+                  "an ordinary client to count the subscribers of all nodes", 60)
+
+        def ask_ioredis():
+            print("news", file=program.stdin, flush=True)
+            return program.stdout.readline()
+        until(lambda: ask_ioredis() == "3 2 1\n", "ioredis to count each subscriber once")
+    for wire in wires:
+        wire.ask("CLUSTER", "SLOTS")
+    assert [wire.ask("PUBSUB", "NUMSUB", "news")[1] for wire in wires] == [0, 1, 0]
+    assert all(each.log().count("set cluster.routing = redirect") == 1 for each in cluster.nodes)

@@ -13,11 +13,19 @@
 int member_split(struct submit_queue *queue, struct group *group, uint64_t now_ms,
                  struct error *error)
 {
+    uint32_t unsharded = store_unsharded(group->replica->store),
+             mismatched = store_mismatched(group->replica->store);
     int rc = 0;
 
     (void)now_ms;
+    if (mismatched != 0)
+        return error_set(error, LOOM_E_BUSY,
+                         "cannot split group %u now: the nodes have different values of "
+                         "[database.%d] sharded",
+                         group->index, __builtin_ctz(mismatched));
     stall_lock(&group->lock);
-    const char payload[SPLIT_BYTES] = {SPLIT_TAG, (char)(group->depth + 1)};
+    const char payload[SPLIT_BYTES] = {SPLIT_TAG, (char)(group->depth + 1), (char)unsharded,
+                                       (char)(unsharded >> 8)};
 
     if (!member_leads(group) ||
         !group_map_is_valid(&group->replica->map, group->index, group->depth + 1))
@@ -108,6 +116,7 @@ int split_apply(struct group *group, uint64_t index, struct error *error)
     int rc = cache_payload(cache, group->replica->log, group->index, index, &payload, error);
 
     if (rc != 0 || split_depth_of(payload) != group->depth + 1) return rc;
+    if ((rc = split_check_unsharded(group, payload, error)) != 0) return rc;
     /* The followers learn the commit index, and apply the split at the same time. */
     if (raft_state(group->raft) == RAFT_LEADER) hurry_engine(group);
     pthread_mutex_unlock(&group->lock);

@@ -4,7 +4,7 @@
  *
  * The leader logs a split as a barrier entry with this payload:
  *
- *   u8 SPLIT_TAG | u8 the new depth | u16 reserved (0)
+ *   u8 SPLIT_TAG | u8 the new depth | u16 the mask of the unsharded databases
  *
  * A node halves a group in one of three ways:
  * - It applies that entry. The child then starts with its keys, as if from a snapshot at the index
@@ -82,6 +82,9 @@ uint64_t split_poll(struct cluster *c, uint64_t now_ms);
 
 /* ---- split_data.c: also for recovery --------------------------------------------------------- */
 
+/* split_check_unsharded() returns misplaced_error() if this node would divide the group's keys
+ * differently than the leader that proposed the payload. The caller is the worker or recovery. */
+int split_check_unsharded(const struct group *group, struct slice payload, struct error *error);
 /* split_move_data() gives the upper half of the group's partitions to its child, which it returns
  * in *ret. The child gets the clock, and a copy of the tokens and scripts if has_keys is true. The
  * caller is the group's worker without the lock, and calls split_hold() next.

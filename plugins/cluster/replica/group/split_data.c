@@ -3,6 +3,7 @@
 
 #include "core/base/mem.h"
 #include "plugins/cluster/replica/check/check.h"
+#include "plugins/wal/checkpoint_load.h"
 
 /* A token does not name its slot, so both halves need all tokens. */
 static int copy_tokens(const struct group *from, struct group *to, struct error *error)
@@ -44,6 +45,19 @@ static int copy_scripts(const struct group *from, struct group *to, struct error
             rc = metadata_load_section(&to->metadata, metadata_copy_section(&copy, i), error);
     metadata_copy_drop(&copy);
     return rc;
+}
+
+int split_check_unsharded(const struct group *group, struct slice payload, struct error *error)
+{
+    const struct store *store = group->replica->store;
+    uint64_t different = le_get(payload.at + 2, 2) ^ store_unsharded(store);
+
+    for (uint8_t db = 0; db < STORE_DBS; db++)
+        for (uint32_t i = 0; (different >> db & 1) && i < group->n_partitions; i++)
+            if (store_partition(store, group->first_partition + i)->db_items[store_db(store, db)] !=
+                0)
+                return misplaced_error(store, db, error);
+    return 0;
 }
 
 int split_move_data(struct group *group, bool has_keys, struct group **ret, struct error *error)

@@ -258,8 +258,9 @@ static int replay_split(struct history *h, uint16_t id, const struct raft_entry 
     struct group *group = &h->r->groups[id], *child;
 
     if (entry->type != RAFT_BARRIER || split_depth_of(entry->payload) != group->depth + 1) return 0;
-    int rc = split_move_data(group, true, &child, error);
+    int rc = split_check_unsharded(group, entry->payload, error);
 
+    if (rc == 0) rc = split_move_data(group, true, &child, error);
     if (rc == 0) rc = begin_child(h, &h->past[id], child, point, error);
     if (rc == 0) split_hold(group, child, &point);
     return rc;
