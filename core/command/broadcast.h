@@ -11,7 +11,7 @@
 
 #include "core/base/bytes.h"
 
-#define CLUSTER_NODES_MAX 64u
+#define CLUSTER_NODES_MAX 128u
 
 struct call;
 struct cluster;

@@ -127,7 +127,10 @@ static void reply_hello(struct call *call)
 {
     struct reply *reply = call->reply;
 
-    reply_map(reply, 7);
+    const struct config_key *zone = config_find(server_of(call)->config, "node.zone");
+    bool has_zone = zone != NULL && *zone->text != '\0';
+
+    reply_map(reply, 7 + has_zone);
     reply_pair_text(reply, "server", "loomcache");
     reply_pair_text(reply, "version", SERVER_REDIS_VERSION);
     reply_pair_int(reply, "proto", call->session->proto);
@@ -136,6 +139,7 @@ static void reply_hello(struct call *call)
     reply_pair_text(reply, "role", is_replica(server_of(call)) ? "replica" : "master");
     reply_text(reply, "modules");
     reply_array(reply, 0);
+    if (has_zone) reply_pair_text(reply, "availability_zone", zone->text);
 }
 
 static void run_hello(struct call *call)

@@ -25,7 +25,7 @@ static bool view_group(struct cluster *cluster, uint32_t index, struct broadcast
                                     .leader = group.leader,
                                     .n_voters = group.n_voters,
                                     .is_last = group.slot_last == HASH_SLOTS - 1};
-    LOOM_STATIC_ASSERT(sizeof ret->voters == sizeof group.members,
+    LOOM_STATIC_ASSERT(sizeof ret->voters <= sizeof group.members,
                        "the voters are copied from the start of group.members");
     memcpy(ret->voters, group.members, sizeof ret->voters);
     return true;

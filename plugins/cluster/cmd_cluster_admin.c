@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "plugins/cluster/clustering.h"
+#include "plugins/cluster/doctor_zones.h"
 #include "plugins/cluster/replica/check/check.h"
 
 #define LAG_MANY 10000u
@@ -31,13 +32,16 @@ static void reply_member(const struct topology *t, const struct cluster_node *no
     char phi[32];
 
     snprintf(phi, sizeof phi, "%.2f", node->phi);
-    reply_map(reply, 11);
+    reply_map(reply, 14);
     reply_pair_text(reply, "name", node->name);
     reply_pair_text(reply, "id", node->id_text);
     reply_pair_text(reply, "host", node->host);
     reply_pair_int(reply, "port", node->client_port);
     reply_pair_int(reply, "peer_port", node->peer_port);
     reply_pair_text(reply, "state", state_of(node));
+    reply_pair_text(reply, "role", node->labels.is_reader ? "reader" : "voter");
+    reply_pair_text(reply, "zone", node->labels.zone);
+    reply_pair_text(reply, "machine", node->labels.machine);
     reply_pair_int(reply, "leads", topology_leads(t, node));
     reply_pair_int(reply, "groups", node->n_member);
     reply_pair_int(reply, "lag", node->lag);
@@ -63,7 +67,7 @@ static const char *name_of(const struct topology *t, uint64_t id)
 static void reply_group(const struct topology *t, const struct cluster_group *group,
                         struct reply *reply)
 {
-    uint32_t n = group->n_members < 8 ? group->n_members : 8;
+    uint32_t n = group->n_members;
     const char *node_name = name_of(t, group->plan_node);
     char plan[CLUSTER_NAME_BYTES + 100];
 
@@ -130,12 +134,13 @@ static void run_status(struct call *call)
     const struct cluster_view *v = &t->view;
 
     write_progress(server_of(call)->cluster, t, &progress);
-    reply_map(reply, 15);
+    reply_map(reply, 16);
     reply_pair_text(reply, "cluster", v->id_text);
     reply_pair_int(reply, "formed", v->formed);
     reply_pair_int(reply, "quorum", v->quorum);
     reply_pair_text(reply, "why", v->why);
     reply_pair_int(reply, "epoch", v->epoch);
+    reply_pair_int(reply, "replicas", v->replicas);
     reply_pair_int(reply, "elections", v->elections);
     reply_pair_int(reply, "forwards", v->forwards);
     reply_pair_int(reply, "transfers", v->transfers);
@@ -285,7 +290,8 @@ static void diagnose_balance(struct findings *f, const struct topology *t)
     for (size_t i = 0; i < t->n_nodes; i++) {
         uint32_t n = topology_leads(t, &t->nodes[i]);
 
-        if (t->nodes[i].leaving || t->nodes[i].joining || !node_is_reachable(&t->nodes[i]))
+        if (t->nodes[i].leaving || t->nodes[i].joining || t->nodes[i].labels.is_reader ||
+            !node_is_reachable(&t->nodes[i]))
             continue;
         n_nodes++;
         if (n < least) least = n;
@@ -350,6 +356,7 @@ static void run_doctor(struct call *call)
     if (!t->view.formed) report(&f, "bad %s", t->view.why);
     diagnose_nodes(&f, t);
     diagnose_groups(&f, t);
+    f.n += doctor_zones(t, call->reply);
     diagnose_balance(&f, t);
     if (cluster_pool_difference(server_of(call)->cluster, difference) > 0)
         report(&f, "bad " CLUSTER_DIFFERENCE_FORMAT, difference);
@@ -407,7 +414,7 @@ static bool may_lead(struct call *call, uint32_t group, const char *name)
     while (at < t->n_groups && t->groups[at].group != group) at++;
     bool may = at == t->n_groups || t->groups[at].n_voters == 0;
 
-    for (uint32_t i = 0; !may && i < t->groups[at].n_voters && i < 8; i++) {
+    for (uint32_t i = 0; !may && i < t->groups[at].n_voters; i++) {
         const char *member = name_of(t, t->groups[at].members[i]);
 
         may = strcmp(member, name) == 0;
@@ -450,6 +457,21 @@ static void run_rebalance(struct call *call)
 
     if (!require_cluster(call)) return;
     reply_outcome(call, cluster_rebalance(server_of(call)->cluster, &error), &error);
+}
+
+static void run_set_replicas(struct call *call)
+{
+    struct error error = {0};
+    int64_t n;
+
+    if (!require_cluster(call)) return;
+    if (!bytes_to_i64(call->argv[2], &n) || n < 1 || n > RING_REPLICAS_MAX) {
+        call_error(call, "invalid number of replicas: expected a number from 1 to %d",
+                   RING_REPLICAS_MAX);
+        return;
+    }
+    reply_outcome(call, cluster_set_replicas(server_of(call)->cluster, (uint32_t)n, &error),
+                  &error);
 }
 
 static void run_drain(struct call *call)
@@ -538,6 +560,8 @@ const struct command loom_cluster_subcommands[] = {
                "Moves all leadership away from a member, until OFF."),
     SUBCOMMAND("rebalance", run_rebalance, 2, "",
                "Moves each group's leadership to its preferred leader."),
+    SUBCOMMAND("replicas", run_set_replicas, 3, "count",
+               "Changes the number of voters of each group."),
     SUBCOMMAND("recover", run_recover, -3, "UNSAFE [PARTIAL]",
                "Forces this node to continue without the lost members. May lose writes."),
     SUBCOMMAND("help", cmd_help, 2, "", "Lists the subcommands."),

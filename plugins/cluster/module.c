@@ -141,6 +141,10 @@ static int clustering_join(struct server *server, struct error *error)
         .arg = bus,
         .members_changed = report_members,
         .owner = server};
+
+    snprintf(settings.labels.zone, MEMBERS_LABEL_BYTES, "%s", own->zone);
+    snprintf(settings.labels.machine, MEMBERS_LABEL_BYTES, "%s", own->machine);
+    settings.labels.is_reader = own->role == CONFIG_ROLE_READER;
     /* Start discovery first, because it may supply this node's host name. */
     int rc = discovery_open(server, error);
 

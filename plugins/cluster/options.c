@@ -161,7 +161,8 @@ static void warn_cluster(struct config *config)
 
 static const char *cluster_why_unused(const struct config *config, const struct config_key *key)
 {
-    if (cluster_config(config)->enabled || strcmp(key->name, "cluster.sentinel_name") == 0)
+    if (cluster_config(config)->enabled || strcmp(key->name, "cluster.sentinel_name") == 0 ||
+        strcmp(key->name, "node.zone") == 0)
         return NULL;
     return "[cluster] enabled is false";
 }
@@ -185,19 +186,41 @@ static int apply_exec_by_group(struct server *server, struct error *error)
     return 0;
 }
 
+static int verify_label(const struct option_value *value, struct error *error)
+{
+    if (value->as.text[strspn(value->as.text, CONFIG_ID_LETTERS)] == '\0') return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "expected only letters, digits, dots, dashes and underscores");
+}
+
+#define ACCEPTS_LABEL "up to 63 letters, digits, dots, dashes and underscores"
+static const char *const role_choices[] = {"voter", "reader", NULL};
 static const char *const routing_choices[] = {"forward", "redirect", NULL};
 
 #define CONFIG_VALUES struct cluster_config
 /* clang-format off */
 static const struct config_def definitions[] = {
+    CONFIG_DEF("node", "zone", STR, zone, "", 0, 63,
+        "The availability zone of this node. With three or more zones, the voters of each Raft "
+        "group are spread over them. HELLO and INFO report it as availability_zone.",
+        .verify = verify_label, .accepts = ACCEPTS_LABEL),
+    CONFIG_DEF("node", "machine", STR, machine, "", 0, 63,
+        "The machine on which this node runs. With fewer than three zones, the voters of each "
+        "Raft group are spread over the machines.",
+        .verify = verify_label, .accepts = ACCEPTS_LABEL),
+    CONFIG_DEF("node", "role", CHOICE, role, "voter", 0, 0,
+        "In a cluster, a reader is a read replica: it holds a copy of all keys and serves reads, "
+        "but never votes or leads.",
+        .option.choices = role_choices),
+
     CONFIG_DEF("cluster", "enabled", BOOL, enabled, "false", 0, 0,
         "Runs this node as a member of a cluster. This requires [server] persistence_enabled.",
         .redis = "cluster-enabled", .get = config_get_plain),
-    CONFIG_DEF("cluster", "expect", U32, expect, "3", 1, 64,
+    CONFIG_DEF("cluster", "expect", U32, expect, "3", 1, 128,
         "This many nodes must be connected to each other before a new cluster is bootstrapped."),
     CONFIG_DEF("cluster", "replicas", U32, replicas, "3", 1, 7,
-        "Each Raft group is replicated on this many nodes. Use an odd number. It cannot change "
-        "after the cluster has formed.",
+        "Each Raft group is replicated on this many nodes. Use an odd number. After the cluster "
+        "has formed, change it with loomctl cluster replicas.",
         .is_permanent = true),
     CONFIG_DEF("cluster", "port", U32, port, "0", 0, 65535,
         "Other nodes connect to this TCP port. 0 means [server] port plus 10000, which is the "

@@ -6,6 +6,8 @@
 
 enum config_routing { CONFIG_ROUTING_FORWARD = 0, CONFIG_ROUTING_REDIRECT };
 
+enum config_role { CONFIG_ROLE_VOTER = 0, CONFIG_ROLE_READER };
+
 struct cluster_config {
     bool enabled;
     uint32_t expect;   /* Number of nodes required to bootstrap the cluster. */
@@ -22,9 +24,11 @@ struct cluster_config {
     uint32_t scrub_interval_ms;   /* 0 disables periodic scrubs. */
     uint64_t transfer_rate_bytes; /* Bytes per second, or 0 for no limit. */
     bool lease;
-    bool exec_by_group; /* This setting is live. */
-    const char *secret; /* Shared secret, or "" for none. */
-    uint32_t n_listed;  /* Number of nodes in LOOMCACHE_NODES. This is not a setting. */
+    bool exec_by_group;         /* This setting is live. */
+    const char *secret;         /* Shared secret, or "" for none. */
+    const char *zone, *machine; /* The names in [node], or "" if unknown. */
+    uint32_t role;              /* An enum config_role value. */
+    uint32_t n_listed;          /* Number of nodes in LOOMCACHE_NODES. This is not a setting. */
 };
 
 extern const struct config_table cluster_options;

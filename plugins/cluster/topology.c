@@ -15,6 +15,13 @@ static bool votes_in(const struct cluster_group *group, const struct cluster_nod
     return false;
 }
 
+bool topology_replicates(const struct cluster_group *group, const struct cluster_node *node)
+{
+    for (uint32_t i = 0; i < group->n_members; i++)
+        if (group->members[i] == node->id) return i < group->n_voters || node->labels.is_reader;
+    return false;
+}
+
 /* choose_serving_node() returns the node to report to clients for a group. It prefers the leader if
  * that is reachable, then this node if it is a voter, and then any connected voter. */
 static uint64_t choose_serving_node(const struct topology *t, uint32_t group)
@@ -106,7 +113,7 @@ bool topology_follows(const struct topology *t, const struct cluster_node *node,
 {
     if (topology_serves(t, node) > 0) return false;
     for (uint32_t i = 0; i < t->n_groups; i++)
-        if (t->serving[i] == leader->id && votes_in(&t->groups[i], node)) return true;
+        if (t->serving[i] == leader->id && topology_replicates(&t->groups[i], node)) return true;
     return false;
 }
 
@@ -121,7 +128,7 @@ const struct cluster_node *topology_master(const struct topology *t,
         uint32_t n = 0;
 
         for (uint32_t i = 0; i < t->n_groups; i++)
-            n += t->serving[i] == t->nodes[k].id && votes_in(&t->groups[i], node);
+            n += t->serving[i] == t->nodes[k].id && topology_replicates(&t->groups[i], node);
         if (n > most) {
             most = n;
             best = &t->nodes[k];

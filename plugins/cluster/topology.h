@@ -65,7 +65,9 @@ uint32_t topology_serves(const struct topology *t, const struct cluster_node *no
  * groups. It returns NULL if the node is a master or is in no group. */
 const struct cluster_node *topology_master(const struct topology *t,
                                            const struct cluster_node *node);
-/* topology_follows() returns true if `node` is a replica and votes in a group that `leader`
+/* topology_replicates() returns true if the node is a voter or a read replica of the group. */
+bool topology_replicates(const struct cluster_group *group, const struct cluster_node *node);
+/* topology_follows() returns true if `node` is a replica and replicates a group that `leader`
  * serves. */
 bool topology_follows(const struct topology *t, const struct cluster_node *node,
                       const struct cluster_node *leader);

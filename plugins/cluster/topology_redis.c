@@ -33,10 +33,11 @@ static bool range_of(const struct topology *t, uint32_t group, struct range *ret
 
     *ret =
         (struct range){g->slot_first, g->slot_last, .leader = topology_node(t, t->serving[group])};
-    for (uint32_t i = 0; i < g->n_voters && i < g->n_members; i++) {
+    for (uint32_t i = 0; i < g->n_members; i++) {
         const struct cluster_node *node = topology_node(t, g->members[i]);
 
-        if (node_is_reachable(node) && topology_serves(t, node) == 0)
+        if (node_is_reachable(node) && topology_replicates(g, node) &&
+            topology_serves(t, node) == 0)
             ret->replicas[ret->n_replicas++] = node;
     }
     return ret->leader != NULL;

@@ -232,7 +232,8 @@ static uint64_t group_until_ms(struct tracking *t, const struct broadcast_group 
  * have applied writes without sending their invalidations. */
 static void update_lease(struct tracking *t)
 {
-    uint64_t until_ms = UINT64_MAX, fingerprint = 0, leaders = 0;
+    uint64_t until_ms = UINT64_MAX, fingerprint = 0;
+    bool leads[CLUSTER_NODES_MAX] = {false};
     struct broadcast_group group = {0};
 
     for (uint32_t i = 0; !group.is_last; i++) {
@@ -241,7 +242,7 @@ static void update_lease(struct tracking *t)
         const struct tracking_node *leader = node_find(t, group.leader);
         uint64_t ms = group_until_ms(t, &group);
 
-        if (leader != NULL) leaders |= 1ull << (leader - t->nodes);
+        if (leader != NULL) leads[leader - t->nodes] = true;
         pthread_mutex_unlock(&t->lock);
         until_ms = ms < until_ms ? ms : until_ms;
         fingerprint =
@@ -250,7 +251,7 @@ static void update_lease(struct tracking *t)
     pthread_mutex_lock(&t->lock);
     bool had_lease = nodes_check_lease(t), has_lease = clock_boot_ms() < until_ms;
 
-    for (uint32_t i = 0; i < t->n_nodes; i++) t->nodes[i].inbound.leads = leaders >> i & 1;
+    for (uint32_t i = 0; i < t->n_nodes; i++) t->nodes[i].inbound.leads = leads[i];
     if (had_lease != has_lease || (has_lease && fingerprint != t->leaders_fingerprint))
         caches_drop(t);
     t->has_lease = has_lease;
@@ -259,7 +260,6 @@ static void update_lease(struct tracking *t)
     pthread_mutex_unlock(&t->lock);
     if (has_lease && !had_lease) requests_wake(t->server);
 }
-LOOM_STATIC_ASSERT(CLUSTER_NODES_MAX <= 64, "update_lease() uses one bit of a uint64_t per node");
 
 static void broadcast_ask(struct tracking *t, uint64_t now_ms)
 {

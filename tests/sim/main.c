@@ -1,9 +1,9 @@
 /* This program runs the cluster simulation for a range of seeds, by default 1 to 100.
  *
- *   sim [FROM [TO]] [-v] [-1]
+ *   sim [FROM [TO]] [-v] [-1] [-n NODES]
  *
  * -v prints every fault, command and log line. The first seed is run twice, and both runs must be equal; -1 omits
- * that.
+ * that. -n runs a cluster of up to 100 nodes, briefly and with few faults.
  *
  * It prints each failure with its seed, which is enough to reproduce the failure. The last lines count the rare
  * cases, and give the simulated seconds of the seeds that passed, and "N passed, N failed".
@@ -51,6 +51,8 @@ static const char *const count_names[SIM_COUNTS] = {[COUNT_ROLLBACKS] = "rollbac
                                                     [COUNT_KILLED_SCRIPTS] = "killed scripts",
                                                     [COUNT_RENEWED_LOCKS] = "renewed locks",
                                                     [COUNT_MESSAGES] = "messages",
+                                                    [COUNT_ZONE_FAILURES] = "zone failures",
+                                                    [COUNT_READER_READS] = "reads at a read replica",
                                                     [COUNT_SPLITS] = "splits",
                                                     [COUNT_REPLAYED_SPLITS] = "splits replayed in recovery",
                                                     [COUNT_MISSED_SPLITS] = "splits learned from a snapshot",
@@ -102,17 +104,23 @@ int main(int argc, char **argv)
 {
     static struct sim_result result, again;
     uint64_t from = 1, to = 100, n_bad = 0, numbers = 0, held_ms = 0, counts[SIM_COUNTS] = {0};
+    uint32_t n_nodes = 0;
     bool verbose = false, repeats = true;
 
     for (int i = 1; i < argc; i++) {
         if (!strcmp(argv[i], "-v")) verbose = true;
         else if (!strcmp(argv[i], "-1")) repeats = false;
+        else if (!strcmp(argv[i], "-n") && i + 1 < argc) n_nodes = (uint32_t)atoi(argv[++i]);
         else if (numbers++ == 0) from = to = strtoull(argv[i], NULL, 10);
         else to = strtoull(argv[i], NULL, 10);
     }
+    if (n_nodes != 0 && (n_nodes < 3 || n_nodes > SIM_NODES_MAX)) {
+        fprintf(stderr, "sim: -n expects a number from 3 to %d\n", SIM_NODES_MAX);
+        return 2;
+    }
     register_commands();
     for (uint64_t seed = from; seed <= to; seed++) {
-        struct sim_setup setup = sim_setup_of(seed);
+        struct sim_setup setup = n_nodes != 0 ? sim_setup_large(seed, n_nodes) : sim_setup_of(seed);
 
         setup.verbose = verbose;
         run_afresh(&setup, &result);

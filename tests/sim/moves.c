@@ -101,7 +101,7 @@ static void begin(struct sim *sim)
     struct sim_node *node = &sim->nodes[sim_below(sim, n)], *asked = &sim->nodes[sim_below(sim, n)];
 
     if (!may_lose_one(sim)) return;
-    if (n == 3 || sim_below(sim, 2) == 0) wipe(sim, node);
+    if (n - sim->setup.n_readers == 3 || sim_below(sim, 2) == 0) wipe(sim, node);
     else if (asked->up && !asked->broken && !asked->paused)
         node->leaving = cluster_leave(asked->cluster, node->name, &(struct error){0}) == 0;
 }
@@ -126,7 +126,9 @@ void moves_event(struct sim *sim)
 
 void moves_check(struct sim *sim)
 {
-    for (uint32_t i = 0; sim->result->moves > 0 && i < sim->setup.n_nodes; i++) {
+    bool must_be_placed = sim->result->moves + sim->setup.n_zones + sim->setup.n_readers > 0;
+
+    for (uint32_t i = 0; must_be_placed && i < sim->setup.n_nodes; i++) {
         struct cluster_progress p;
 
         if (!sim->nodes[i].up) continue;

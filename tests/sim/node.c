@@ -97,21 +97,22 @@ static int open_replica(struct sim_node *node, struct error *error)
 static int open_cluster(struct sim_node *node, struct error *error)
 {
     const struct sim_setup *setup = &node->sim->setup;
-    const struct cluster_settings settings = {.host = node->name,
-                                              .peer_port = 17654,
-                                              .client_port = 7654,
-                                              .expect =
-                                                  setup->n_nodes < setup->replicas ? setup->n_nodes : setup->replicas,
-                                              .replicas = setup->replicas,
-                                              .election_ms = 300,
-                                              .heartbeat_ms = 100,
-                                              .wait_ms = SIM_WAIT_MS,
-                                              .max_staleness_ms = 10000,
-                                              .scrub_interval_ms = 700,
-                                              .lease = setup->lease,
-                                              .chunk_bytes = setup->chunk_bytes,
-                                              .wake = on_wake,
-                                              .arg = node};
+    const struct cluster_settings settings = {
+        .host = node->name,
+        .peer_port = 17654,
+        .client_port = 7654,
+        .expect = setup->n_nodes < setup->replicas || setup->n_nodes > 20 ? setup->n_nodes : setup->replicas,
+        .replicas = setup->replicas,
+        .labels = zones_labels(node),
+        .election_ms = 300,
+        .heartbeat_ms = 100,
+        .wait_ms = SIM_WAIT_MS,
+        .max_staleness_ms = 10000,
+        .scrub_interval_ms = 700,
+        .lease = setup->lease,
+        .chunk_bytes = setup->chunk_bytes,
+        .wake = on_wake,
+        .arg = node};
 
     return cluster_open(node->replica, &settings, &node->cluster, error);
 }
@@ -162,6 +163,7 @@ void node_start(struct sim_node *node)
     struct sim *sim = node->sim;
     bool odd = sim->setup.mixers && node->index % 2 == 1; /* no setting may decide what a replica holds */
     uint32_t n_partitions = sim->setup.mixers && sim_max_groups(sim) < 16 ? (odd ? 1 : 2) * sim_max_groups(sim) : 16;
+    if (n_partitions < sim->setup.n_groups) n_partitions = sim->setup.n_groups;
     const struct store_settings settings = {.n_partitions = n_partitions,
                                             .inline_max = odd ? 64 : 4096,
                                             .compress = odd ? STORE_COMPRESS_LZ4 : STORE_COMPRESS_NONE,
@@ -297,6 +299,7 @@ static void count(struct sim_node *node)
     node->sim->result->forwards += view.forwards;
     node->sim->result->transfers += view.transfers;
     node->sim->result->reads_index += view.reads_index;
+    if (zones_labels(node).is_reader) node->sim->result->counts[COUNT_READER_READS] += view.reads_index;
     node->sim->result->reads_lease += view.reads_lease;
     node->sim->result->uncertain += view.uncertain;
 }

@@ -80,13 +80,13 @@ static uint64_t on_clock(void *arg) { return ((struct sim *)arg)->now_us; }
 
 /* ---- faults --------------------------------------------------------------------------------------- */
 
-enum fault { CRASH, KILL, CUT, ONE_WAY, ISOLATE, FLAP, STALL, PAUSE, FULL, SNAPSHOT, TRANSFER, WORKER, N_FAULTS };
+enum fault { CRASH, KILL, CUT, ONE_WAY, ISOLATE, FLAP, STALL, PAUSE, FULL, SNAPSHOT, TRANSFER, WORKER, ZONE, N_FAULTS };
 
 static uint32_t rate_of(const struct sim_setup *setup, enum fault fault)
 {
     const struct sim_faults *f = &setup->faults;
-    const uint32_t rates[N_FAULTS] = {f->crash, f->kill,  f->cut,  f->one_way,  f->isolate,  f->flap,
-                                      f->stall, f->pause, f->full, f->snapshot, f->transfer, f->worker};
+    const uint32_t rates[N_FAULTS] = {f->crash, f->kill, f->cut,      f->one_way,  f->isolate, f->flap, f->stall,
+                                      f->pause, f->full, f->snapshot, f->transfer, f->worker,  f->zone};
 
     return rates[fault];
 }
@@ -146,6 +146,19 @@ void sim_isolate_for(struct sim_node *node, uint64_t within_us)
     heal_later(sim, ISOLATE, a, a, within_us);
 }
 
+static void fail_zone(struct sim *sim, uint32_t zone)
+{
+    uint32_t n = sim->setup.n_nodes, n_zones = sim->setup.n_zones;
+    bool loses_power = sim_below(sim, 2) == 0;
+
+    sim->result->counts[COUNT_ZONE_FAILURES]++;
+    for (uint32_t a = zone; a < n; a += n_zones) {
+        if (loses_power) stop(sim, &sim->nodes[a], true);
+        for (uint32_t b = 0; !loses_power && b < n; b++) sim->deaf[a][b] = sim->deaf[b][a] = b % n_zones != zone;
+        if (!loses_power) heal_later(sim, ISOLATE, a, a, 5000000);
+    }
+}
+
 static void fault(struct sim *sim, enum fault what)
 {
     uint32_t n = sim->setup.n_nodes, a = (uint32_t)sim_below(sim, n), b = (a + 1 + (uint32_t)sim_below(sim, n - 1)) % n;
@@ -186,6 +199,7 @@ static void fault(struct sim *sim, enum fault what)
                              group_map_id(&node->replica->map, (uint32_t)sim_below(sim, sim_max_groups(sim))),
                              sim->nodes[b].name, &(struct error){0});
         break;
+    case ZONE: fail_zone(sim, a % sim->setup.n_zones); break;
     case WORKER: sim->due_pauses |= 1u << sim_below(sim, SIM_STEPS); break;
     default: break;
     }
@@ -271,6 +285,7 @@ static void say_behind(struct sim *sim, uint32_t group)
         struct cluster_group g = {0};
 
         if (sim->nodes[i].up) cluster_group(sim->nodes[i].cluster, group, &g);
+        if (!g.member || at >= sizeof text) continue;
         at += (size_t)snprintf(text + at, sizeof text - at, "; %s %s, term %llu, applied %llu of %llu",
                                sim->nodes[i].name,
                                g.leads        ? "leads"
@@ -380,6 +395,7 @@ static bool run_event(struct sim *sim, uint64_t until_us)
     if (node != NULL) {
         node_turn(node);
         if (!node->broken) replicas_compare(node);
+        if (!node->broken) zones_check(node);
         if (node->up && !node->broken) splits_check(node);
     } else {
         struct sim_event event = next(sim);
@@ -474,6 +490,7 @@ void sim_run(const struct sim_setup *setup, struct sim_result *ret)
     splits_init(sim);
     run(sim);
     if (ret->wrong[0] == 0) clients_check(sim);
+    if (ret->wrong[0] == 0 && setup->n_zones > 0) zones_lose_one(sim);
     ret->now_ms = (sim->now_us - SIM_START_US) / 1000;
     for (uint32_t i = 0; i < setup->n_nodes; i++) node_forget(&sim->nodes[i]);
     if (ret->expired == 0 || (ret->evicted == 0) != (setup->max_items == 0))
@@ -487,6 +504,42 @@ void sim_run(const struct sim_setup *setup, struct sim_result *ret)
     sim_current = NULL;
     random_simulate(NULL);
     clock_simulate(NULL, NULL, 0);
+}
+
+/* draw_zones() has its own random numbers, so that it does not change the other draws of a seed. */
+static void draw_zones(struct sim_setup *setup)
+{
+    static const uint32_t sizes[] = {4, 5, 5, 6, 6, 6, 9, 12};
+    struct random random;
+
+    random_seed(&random, setup->seed ^ UINT64_C(0x20e5));
+    if (random_below(&random, 6) == 0) {
+        setup->n_zones = 3;
+        setup->n_nodes = sizes[random_below(&random, 8)];
+        if (setup->n_nodes < setup->replicas) setup->replicas = 3;
+        setup->faults.zone = 6;
+    }
+    if (random_below(&random, 6) == 0) setup->n_readers = 1 + (uint32_t)random_below(&random, 2);
+    if (setup->n_zones + setup->n_readers == 0) return;
+    setup->n_nodes += setup->n_readers;
+    setup->n_clients = setup->n_nodes > 6 ? 1 : 2;
+    setup->calm_ms = 30000;
+    /* Each node must hold enough keys to reach the limit. */
+    if (setup->n_nodes > 5) setup->max_items = 0;
+}
+
+struct sim_setup sim_setup_large(uint64_t seed, uint32_t n_nodes)
+{
+    return (struct sim_setup){.seed = seed,
+                              .n_nodes = n_nodes,
+                              .n_groups = 128,
+                              .n_clients = 1,
+                              .replicas = 3,
+                              .n_zones = 3,
+                              .n_keys = 256,
+                              .run_ms = 4000,
+                              .calm_ms = 12000,
+                              .faults = {.crash = 30, .cut = 30}};
 }
 
 struct sim_setup sim_setup_of(uint64_t seed)
@@ -532,6 +585,7 @@ struct sim_setup sim_setup_of(uint64_t seed)
     setup.faults.no_memory = SOMETIMES(4, 1000);
     setup.clock_offset_ms = SOMETIMES(2, 100);
 #undef SOMETIMES
+    draw_zones(&setup);
     splits_draw(&setup);
     return setup;
 }

@@ -17,7 +17,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define SIM_NODES_MAX 7
+#define SIM_NODES_MAX 100
 #define SIM_WAIT_MS 1500 /* Value of the setting cluster.wait. */
 
 struct sim_faults {     /* Fault rates in events per virtual minute. 0 disables a fault. */
@@ -34,6 +34,7 @@ struct sim_faults {     /* Fault rates in events per virtual minute. 0 disables 
     uint32_t transfer;  /* An operator transfers the leadership of a group. */
     uint32_t move;      /* A node leaves or loses its disk, and an empty node replaces it. */
     uint32_t worker;    /* A group's worker is paused between two steps, and may be deposed meanwhile. */
+    uint32_t zone;      /* All nodes of a zone lose power, or are partitioned from the other zones. */
     uint32_t no_memory; /* Number of writes per 10,000 in which an allocation fails. */
     uint32_t repeat;    /* Number of Raft messages per 10,000 that are duplicated. As many are delayed. */
 };
@@ -44,6 +45,7 @@ struct sim_setup {
     uint32_t n_nodes, n_groups, n_clients; /* n_clients is per node. */
     uint32_t replicas;                     /* Number of replicas of each group. */
     uint32_t n_doublings;                  /* Number of times that the groups are doubled during the run. */
+    uint32_t n_zones, n_readers; /* Node i is in zone i % n_zones. The last n_readers nodes are read replicas. */
     uint32_t n_keys;
     uint32_t max_items;       /* Number of keys per node above which keys are evicted, or 0 for no limit. */
     uint64_t run_ms, calm_ms; /* Durations of the phase with faults and of the final phase without faults. */
@@ -73,6 +75,8 @@ enum sim_count {
     COUNT_KILLED_SCRIPTS,
     COUNT_RENEWED_LOCKS,
     COUNT_MESSAGES,
+    COUNT_ZONE_FAILURES,
+    COUNT_READER_READS, /* A read replica answered linearizable reads from its own data. */
     COUNT_SPLITS,
     COUNT_REPLAYED_SPLITS,   /* Recovery replayed a split. */
     COUNT_MISSED_SPLITS,     /* A member installed a snapshot from after a split that its log lacked. */
@@ -97,5 +101,7 @@ struct sim_result {
 void sim_run(const struct sim_setup *setup, struct sim_result *ret);
 /* sim_setup_of() derives a setup from a seed: the fault rates, the number of groups and the use of leases. */
 struct sim_setup sim_setup_of(uint64_t seed);
+/* sim_setup_large() returns a short run with few faults, for n_nodes in three zones. */
+struct sim_setup sim_setup_large(uint64_t seed, uint32_t n_nodes);
 
 #endif

@@ -271,6 +271,11 @@ void splits_applying(struct sim_node *node, const struct group *g, uint32_t chil
 void splits_check(struct sim_node *node);
 void splits_check_end(struct sim *sim);
 
+/* These functions are in zones.c. */
+struct node_labels zones_labels(const struct sim_node *node);
+void zones_check(struct sim_node *node);
+void zones_lose_one(struct sim *sim);
+
 /* These functions are in mixer.c. */
 void mixer_start(struct sim_node *node);
 void mixer_stop(struct sim_node *node);

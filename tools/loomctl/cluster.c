@@ -43,6 +43,18 @@ static bool names(const redisReply *list, struct slice name)
 
 /* ---- members ------------------------------------------------------------------------------- */
 
+/* has_labels() returns true if some member is a read replica, or has a zone or a machine. */
+static bool has_labels(const redisReply *list)
+{
+    for (size_t i = 0; list != NULL && i < list->elements; i++)
+        if (slice_is(link_text(list->element[i], "role"), "reader") ||
+            link_text(list->element[i], "zone").bytes +
+                    link_text(list->element[i], "machine").bytes >
+                0)
+            return true;
+    return false;
+}
+
 static int print_members(const redisReply *list, bool json, struct error *error)
 {
     static const struct text_table_column columns[] = {
@@ -50,10 +62,12 @@ static int print_members(const redisReply *list, bool json, struct error *error)
         {"port", COLUMN_NUMBER, NULL},    {"state", COLUMN_TEXT, NULL},
         {"leads", COLUMN_NUMBER, NULL},   {"groups", COLUMN_NUMBER, NULL},
         {"behind", COLUMN_NUMBER, "lag"}, {"phi", COLUMN_TEXT, NULL},
-        {"breaker", COLUMN_TEXT, NULL}};
+        {"breaker", COLUMN_TEXT, NULL},   {"role", COLUMN_TEXT, NULL},
+        {"zone", COLUMN_TEXT, NULL},      {"machine", COLUMN_TEXT, NULL}};
     struct text_table table = TEXT_TABLE_OF(columns);
     int rc = 0;
 
+    if (!json && !has_labels(list)) table.n_columns -= 3;
     for (size_t i = 0; rc == 0 && list != NULL && i < list->elements; i++)
         rc = text_table_add_map(&table, list->element[i], error);
     return text_table_end(&table, rc, json);
@@ -81,7 +95,8 @@ static char mark(const redisReply *group, const redisReply *member)
     if (name.bytes > 0 && slice_equal(link_text(group, "leader"), name))
         return slice_is(link_text(member, "state"), "unreachable") ? 'x' : '#';
     if (names(list_of(group, "voters"), name)) return 'o';
-    return names(list_of(group, "learners"), name) ? '+' : '.';
+    if (!names(list_of(group, "learners"), name)) return '.';
+    return slice_is(link_text(member, "role"), "reader") ? 'r' : '+';
 }
 
 /* is_available() returns true if the group's leader and a majority of its voters are reachable. */
@@ -158,7 +173,7 @@ static void print_groups(const redisReply *groups, const redisReply *members)
 
         n_bad += print_block(groups, from, left < GROUPS_IN_LINE ? left : GROUPS_IN_LINE, members);
     }
-    puts("\n# leader, o follower, + learner, . no replica, x unreachable leader");
+    puts("\n# leader, o follower, + learner, r read replica, . no replica, x unreachable leader");
     if (n_bad > 0)
         puts("! the group has no reachable leader or no majority, so its keys are unavailable");
 }

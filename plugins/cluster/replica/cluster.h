@@ -18,10 +18,12 @@
 #define PLUGINS_CLUSTER_REPLICA_CLUSTER_H
 
 #include "core/command/broadcast.h"
+#include "plugins/cluster/replica/placement/members.h"
 #include "plugins/cluster/replica/transport/link.h"
 #include "plugins/wal/replica/replica.h"
 
-#define CLUSTER_NAME_BYTES 128u /* Size of a node name or host, including the NUL. */
+#define CLUSTER_NAME_BYTES 128u       /* Size of a node name or host, including the NUL. */
+#define CLUSTER_GROUP_MEMBERS_MAX 32u /* Number of voters and learners that a group can have. */
 /* By default, the peer port is the client port plus this offset. */
 #define CLUSTER_PORT_OFFSET 10000u
 
@@ -38,6 +40,7 @@ struct cluster_settings {
     /* If true, the node refuses to belong to a cluster with another number of replicas. Otherwise
      * it adopts that number. */
     bool requires_replicas;
+    struct node_labels labels; /* The zone, machine and role of this node. */
     /* Election timeout and heartbeat interval. They must be equal on all nodes. */
     uint32_t election_ms, heartbeat_ms;
     /* Time for which a command waits for a leader before it fails with -CLUSTERDOWN. */
@@ -192,6 +195,7 @@ struct cluster_node {
     char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
     uint16_t client_port, peer_port;
     bool self, linked, joining, leaving;
+    struct node_labels labels; /* The zone, machine and role that the membership table lists. */
     enum disk_fault disk_fault;
     uint8_t file_faults; /* Bits of enum file_fault (core/server/statistics.h). */
     /* Suspicion level from the phi accrual failure detector. */
@@ -207,7 +211,8 @@ struct cluster_group {
     uint64_t leader; /* Node id of the leader, or 0 if it is unknown. */
     bool leads, member, installing;
     uint32_t n_members;
-    uint64_t members[8]; /* Node ids of the members, with the voters first. */
+    uint64_t
+        members[CLUSTER_GROUP_MEMBERS_MAX]; /* Node ids of the members, with the voters first. */
     uint32_t n_voters;
     uint16_t slot_first, slot_last;
     /* The leader's next membership step, or its reason to wait. Empty if there is none or it is
@@ -219,6 +224,7 @@ struct cluster_view {
     bool formed; /* True if this node belongs to a cluster. */
     bool quorum; /* True if every group has a known leader. */
     bool ready;  /* True if this node is a member and reaches the leader of some data group. */
+    uint32_t replicas;     /* The number of voters that each data group should have. */
     uint32_t n_leaderless; /* Number of groups without a reachable leader. */
     char why[256]; /* Reason why there is no quorum, for -CLUSTERDOWN and the health checks. */
     char id_text[33];
@@ -272,6 +278,8 @@ int cluster_transfer(struct cluster *cluster, uint32_t group, const char *name,
 /* cluster_drain() with on set makes the named node give up leadership of all groups. This lasts
  * until the call is reversed or the node restarts. */
 int cluster_drain(struct cluster *cluster, const char *name, bool on, struct error *error);
+/* cluster_set_replicas() changes the number of voters of each group. */
+int cluster_set_replicas(struct cluster *cluster, uint32_t replicas, struct error *error);
 /* cluster_rebalance() transfers each group to its preferred leader immediately. */
 int cluster_rebalance(struct cluster *cluster, struct error *error);
 
@@ -311,6 +319,10 @@ int cluster_recover_unsafe(struct cluster *cluster, bool partial, struct error *
  * shutdown. It returns the number of groups that this node still leads. Call it repeatedly until it
  * returns 0 or the shutdown times out. */
 uint32_t cluster_transfer_all(struct cluster *cluster, uint64_t now_ms);
+
+#define CLUSTER_TWO_ZONES                                                                          \
+    "the voting nodes are in two zones, so one of them holds a majority of every group. Zones "    \
+    "are ignored until a node runs in a third zone"
 
 /* cluster_pool_difference() returns the number of reachable nodes whose [database.N] sections
  * differ from this node's. It describes the first difference, for CLUSTER_DIFFERENCE_FORMAT.

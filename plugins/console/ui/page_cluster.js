@@ -48,7 +48,17 @@ function diagramCard(status) {
     subtitle: "Each ring has one segment for each Raft group." },
   clusterDiagram(status),
   h("footer", h("ul.legend", entry("leader", false, "Leader"), entry("follower", false, "Follower"),
-    entry("learner", false, "Learner"), entry("follower", true, "Unreachable"))));
+    entry("learner", false, "Learner or read replica"), entry("follower", true, "Unreachable"))));
+}
+
+// placeColumns() returns the columns for roles, zones and machines that the cluster uses.
+function placeColumns({ nodes }) {
+  const hasReaders = nodes.some((node) => node.role === "reader");
+  const roleCell = (node) => (node.role === "reader" ? "Read replica" : "Voter");
+
+  return [hasReaders && { title: "Role", cell: roleCell },
+    nodes.some((node) => node.zone) && textColumn("Zone", "zone"),
+    nodes.some((node) => node.machine) && textColumn("Machine", "machine")].filter(Boolean);
 }
 
 function nodesCard(status) {
@@ -60,6 +70,7 @@ function nodesCard(status) {
   table({ label: "Nodes", rows: sortedNodes(status), key: (node) => node.id },
     { ...textColumn("Node", "name", "wrap"), cell: nameCell },
     { title: "State", cell: (node) => statusBadge(toneOf(node), stateOf(node)) },
+    ...placeColumns(status),
     numberColumn("Leads", "leads", format.integer),
     { title: "Member of", class: "number optional",
       cell: (node) => status.groups.filter((group) => roleOf(node, group) !== "none").length },

@@ -123,8 +123,8 @@ static inline uint32_t check_sum_at(const struct checks *all, const struct check
 /* check_sum_add() records the checksum of an entry. If index is not consecutive, it discards all
  * older checksums. */
 void check_sum_add(const struct checks *all, struct check_sums *sums, uint64_t index, uint32_t sum);
-/* check_voter_of() finds or creates the record of voter id. It returns NULL if that node or this
- * node is not a voter of the group, or if memory is exhausted. */
+/* check_voter_of() finds or creates the record of voter id. A voter also has a record of each
+ * read replica. It returns NULL for other nodes, or if memory is exhausted. */
 struct check_voter *check_voter_of(struct check *check, uint64_t id);
 /* check_voters() lists the other voters that are not quarantined and returns their number. If
  * reachable is true, it lists only reachable voters. */
@@ -132,7 +132,14 @@ uint32_t check_voters(struct check *check, bool reachable,
                       struct check_voter *ret[RAFT_MEMBERS_MAX]);
 static inline uint32_t check_majority(const struct check *check)
 {
-    return (check->group->member->voters.n_others + 1) / 2 + 1;
+    return member_majority(check->group->member);
+}
+/* check_takes_part() returns true if this node is a voter of the group, or its read replica. */
+static inline bool check_takes_part(const struct check *check)
+{
+    const struct voters *voters = &check->group->member->voters;
+
+    return voters->self || (voters->belongs && check->all->c->settings.labels.is_reader);
 }
 
 /* ---- check_report.c -------------------------------------------------------------------------- */

@@ -40,7 +40,7 @@ static bool scrub_is_asked(struct check *check)
 {
     const struct member *m = check->group->member;
 
-    for (uint32_t i = 0; i < m->voters.n_others; i++) {
+    for (uint32_t i = 0; i < m->voters.n_others + m->voters.n_learners; i++) {
         const struct check_voter *voter = check_voter_of(check, m->voters.others[i]);
 
         if (voter != NULL && voter->asks_scrub &&

@@ -46,12 +46,13 @@ static enum vote_result tally_votes(const struct check *check, struct checksum_v
 {
     const struct voter_checksum *rival = vote_rival(vote);
     uint32_t majority = check_majority(check);
+    bool votes = check->group->member->voters.self;
 
-    if (votes_for(vote, vote->votes[0].value) >= majority) return VOTE_AGREED;
+    if (votes_for(vote, vote->votes[0].value) >= majority + !votes) return VOTE_AGREED;
     if (rival == NULL) return VOTE_OPEN;
     if (votes_for(vote, rival->value) >= majority) return VOTE_OUTVOTED;
-    /* The dispute has already been reported. */
-    if (check->state == CHECK_DISPUTED) return VOTE_OPEN;
+    /* The dispute has already been reported, or it is one among the voters. */
+    if (check->state == CHECK_DISPUTED || !votes) return VOTE_OPEN;
     if (vote->since_ms == 0) vote->since_ms = now_ms;
     bool all = vote->n > check->group->member->voters.n_others;
 
@@ -247,7 +248,7 @@ void check_votes_count(struct check *check, uint64_t now_ms)
     struct check_voter *voters[RAFT_MEMBERS_MAX];
     uint32_t n = check_voters(check, false, voters);
 
-    if (!check->group->member->voters.self || member_installing(check->group->member)) return;
+    if (!check_takes_part(check) || member_installing(check->group->member)) return;
     while (count_entry(check, voters, n, now_ms)) continue;
     count_scrub(check, voters, n, now_ms);
 }

@@ -30,19 +30,26 @@ void check_voter_drop(struct check_voter **at)
     *at = NULL;
 }
 
-static bool both_vote(const struct member *m, uint64_t id)
+/* exchanges_sums() returns true if both nodes vote, or if one votes and the other is a read
+ * replica. A read replica compares itself with the voters, but its own checksums never count. */
+static bool exchanges_sums(const struct check *check, const struct peer *peer)
 {
-    for (uint32_t i = 0; m != NULL && i < m->voters.n_others; i++)
-        if (m->voters.others[i] == id) return m->voters.self;
+    const struct member *m = check->group->member;
+
+    for (uint32_t i = 0; m != NULL && i < m->voters.n_others + m->voters.n_learners; i++) {
+        if (m->voters.others[i] != peer->id) continue;
+        if (i < m->voters.n_others) return check_takes_part(check);
+        return m->voters.self && METRIC_READ(peer->is_reader);
+    }
     return false;
 }
 
 struct check_voter *check_voter_of(struct check *check, uint64_t id)
 {
     const struct peer *peer = peer_of_id(check->all->c, id);
-    bool votes = both_vote(check->group->member, id);
 
     if (peer == NULL) return NULL;
+    bool votes = exchanges_sums(check, peer);
     struct check_voter **at = &check->voters[peer->index];
 
     if (*at != NULL && (!votes || (*at)->id != id)) check_voter_drop(at);

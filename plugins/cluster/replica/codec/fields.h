@@ -41,6 +41,11 @@ static inline void field_put_number(struct pack *p, uint8_t tag, uint64_t value)
     pack_u64(p, value);
 }
 
+static inline void field_put_text(struct pack *p, uint8_t tag, const char *text)
+{
+    field_put(p, tag, slice_of(text, strlen(text)));
+}
+
 /* field_value() returns the value of the first field with this tag. It returns an empty slice if
  * there is none before the end of the fields or before a truncated field. */
 static inline struct slice field_value(struct slice fields, uint8_t tag)
@@ -55,6 +60,20 @@ static inline struct slice field_value(struct slice fields, uint8_t tag)
         if (found == tag) return value;
     }
     return slice_of("", 0);
+}
+
+/* field_text() copies a text, which is empty if the field is absent. It returns false unless the
+ * text fits and consists of printable ASCII without spaces. */
+static inline bool field_text(struct slice fields, uint8_t tag, char *ret, size_t capacity)
+{
+    struct slice value = field_value(fields, tag);
+
+    if (value.bytes >= capacity) return false;
+    for (size_t i = 0; i < value.bytes; i++)
+        if ((unsigned char)value.at[i] <= ' ' || (unsigned char)value.at[i] >= 0x7f) return false;
+    memcpy(ret, value.at, value.bytes);
+    ret[value.bytes] = '\0';
+    return true;
 }
 
 /* field_number() returns the value that field_put_number() wrote, or `absent`. */

@@ -375,16 +375,24 @@ void follower_announce_commit(struct group *group)
     if (group->applied != group->last_index || group->applied == f->announced_index ||
         group->member->is_membership_group || !member_leads(group))
         return;
-    if (!waiters_expected(group->replica->store) &&
-        METRIC_READ(c->now_ms) >= METRIC_READ(f->readonly_until_ms) && !share_note_change(group))
-        return;
+    uint64_t now_ms = METRIC_READ(c->now_ms);
+    bool to_voters = waiters_expected(group->replica->store) ||
+                     now_ms < METRIC_READ(f->readonly_until_ms) || share_note_change(group);
+
+    if (!to_voters && group->member->voters.n_learners == 0) return;
     f->announced_index = group->applied;
     pack_u8(&p, READ_COMMIT);
     pack_u16(&p, group->index);
     pack_u64(&p, group->applied);
     pack_u64(&p, group->applied_term);
-    for (uint32_t i = 0; i < group->member->voters.n_others; i++)
-        peer_send_control(peer_of_id(c, group->member->voters.others[i]), LINK_READ, packed(&p));
+    const struct voters *voters = &group->member->voters;
+
+    for (uint32_t i = 0; i < voters->n_others + voters->n_learners; i++) {
+        struct peer *peer = peer_of_id(c, voters->others[i]);
+
+        if (i < voters->n_others ? to_voters : peer != NULL && METRIC_READ(peer->is_reader))
+            peer_send_control(peer, LINK_READ, packed(&p));
+    }
     cluster_wake(c);
 }
 

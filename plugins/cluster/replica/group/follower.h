@@ -85,7 +85,7 @@ void follower_answer(const struct group *group, struct peer *peer, uint64_t numb
 /* follower_announce_commit() sends the commit index to the other voters once the leader has applied
  * its whole log. They would otherwise get it only with the next heartbeat, which would delay their
  * blocked clients and their memory levels (share.h), and make READONLY reads miss the newest keys.
- * The function sends nothing if none of these is affected. */
+ * The voters get nothing if none of these is affected. Read replicas always get it. */
 void follower_announce_commit(struct group *group);
 
 #endif

@@ -14,8 +14,8 @@
 
 /* The voters of the latest configuration, committed or not (member_ready.c). */
 struct voters {
-    uint64_t others[RAFT_MEMBERS_MAX];
-    uint32_t n_others;
+    uint64_t others[RAFT_MEMBERS_MAX]; /* The other voters, followed by the other learners. */
+    uint32_t n_others, n_learners;
     bool belongs; /* True if this node is a member. Other threads read it atomically. */
     bool self;    /* True if this node is a voter. */
     bool sole;    /* True if this node is the only voter. Other threads read it atomically. */

@@ -28,6 +28,10 @@ void member_read_config(struct group *group)
         if (self) m->voters.self = true;
         else m->voters.others[m->voters.n_others++] = config.members[i].id;
     }
+    m->voters.n_learners = 0;
+    for (const struct raft_member *at = config.members; at < config.members + config.n; at++)
+        if (at->role != RAFT_VOTER && at->id != group->replica->self)
+            m->voters.others[m->voters.n_others + m->voters.n_learners++] = at->id;
     METRIC_SET(m->voters.belongs, belongs);
     METRIC_SET(m->voters.sole, m->voters.self && m->voters.n_others == 0);
 }

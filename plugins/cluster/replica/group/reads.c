@@ -35,6 +35,11 @@
 /* Time to wait for the first peers before the other peers are queried too. */
 #define OTHERS_MS 3u
 
+/* A peer_set has one bit for each index in cluster->peers. */
+__extension__ typedef unsigned __int128 peer_set;
+LOOM_STATIC_ASSERT(CLUSTER_NODES_MAX <= 128, "a peer_set has one bit per node");
+#define PEER_BIT(index) ((peer_set)1 << (index))
+
 struct read_batch {
     struct read_batch *next;
     struct request *requests;
@@ -56,7 +61,7 @@ struct rounds {
     uint64_t began_ms;
     /* Bit sets of the peers that were queried, that have responded, and that responded in the
      * previous round. */
-    uint64_t peers, answered, quick;
+    peer_set peers, answered, quick;
     struct group_set wanted; /* Groups that wait for the next round. Protected by lock. */
     /* Groups that the current round has not confirmed yet. Only the cluster thread uses this
      * set. */
@@ -254,16 +259,16 @@ static bool round_count(struct cluster *c, struct group *group)
 /* choose_peers() adds to the bit set `asked` the fewest peers that form a majority of the group
  * with this node. It prefers peers that are already in the set, and then peers that responded in
  * the previous round. The caller holds the group's lock. */
-static uint64_t choose_peers(struct cluster *c, const struct group *group, uint64_t asked)
+static peer_set choose_peers(struct cluster *c, const struct group *group, peer_set asked)
 {
     const struct member *m = group->member;
-    const uint64_t preferred[] = {asked, c->rounds->quick, UINT64_MAX};
+    const peer_set preferred[] = {asked, c->rounds->quick, ~(peer_set)0};
     uint32_t need = member_majority(m) - m->voters.self;
 
     for (size_t k = 0; k < 3; k++)
         for (uint32_t i = 0; i < m->voters.n_others && need > 0; i++) {
             const struct peer *peer = peer_of_id(c, m->voters.others[i]);
-            uint64_t bit = peer != NULL ? 1ull << peer->index : 0;
+            peer_set bit = peer != NULL ? PEER_BIT(peer->index) : 0;
 
             if (!(preferred[k] & bit) || (k > 0 && asked & bit) || !peer_reachable(peer)) continue;
             asked |= bit;
@@ -273,7 +278,7 @@ static uint64_t choose_peers(struct cluster *c, const struct group *group, uint6
 }
 
 /* round_ping() queries the given peers about every group that is not confirmed yet. */
-static void round_ping(struct cluster *c, uint64_t peers)
+static void round_ping(struct cluster *c, peer_set peers)
 {
     const struct rounds *rounds = c->rounds;
     char at[9 + REPLICA_GROUPS_MAX * 10];
@@ -286,14 +291,14 @@ static void round_ping(struct cluster *c, uint64_t peers)
         pack_u16(&p, (uint16_t)i);
         pack_u64(&p, rounds->terms[i]);
     }
-    for (; peers != 0; peers &= peers - 1)
-        peer_send_control(&c->peers[__builtin_ctzll(peers)], LINK_ECHO, packed(&p));
+    for (uint32_t i = 0; peers != 0; i++, peers >>= 1)
+        if (peers & 1) peer_send_control(&c->peers[i], LINK_ECHO, packed(&p));
 }
 
 static void begin_round(struct cluster *c, uint64_t now_ms)
 {
     struct rounds *rounds = c->rounds;
-    uint64_t peers = 0;
+    peer_set peers = 0;
 
     pthread_mutex_lock(&rounds->lock);
     rounds->asked = rounds->wanted;
@@ -323,11 +328,11 @@ static bool round_widen(struct cluster *c, uint64_t now_ms)
 {
     struct rounds *rounds = c->rounds;
     bool all_responded = (rounds->peers & ~rounds->answered) == 0;
-    uint64_t others = 0;
+    peer_set others = 0;
 
     if (!all_responded && now_ms < rounds->began_ms + OTHERS_MS) return false;
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
-        if (peer_is_linked(&c->peers[i])) others |= (1ull << i) & ~rounds->peers;
+        if (peer_is_linked(&c->peers[i])) others |= PEER_BIT(i) & ~rounds->peers;
     if (others != 0) {
         rounds->peers |= others;
         round_ping(c, others);
@@ -396,7 +401,7 @@ int reads_receive(struct cluster *c, struct peer *peer, struct slice payload, ui
     /* The response belongs to a round that has ended. */
     if (round != c->rounds->current) return 0;
     peer->read_round = c->rounds->current;
-    c->rounds->answered |= 1ull << peer->index;
+    c->rounds->answered |= PEER_BIT(peer->index);
     memset(&peer->read_agreed, 0, sizeof peer->read_agreed);
     while (unpack_left(&u) >= 2) {
         uint16_t group = unpack_u16(&u);

@@ -35,13 +35,12 @@ static uint64_t node_named(struct cluster *c, const char *name, struct error *er
 int cluster_leave(struct cluster *c, const char *name, struct error *error)
 {
     struct members_command command = {.kind = MEMBERS_LEAVE, .id = node_named(c, name, error)};
-    uint32_t n_left = 0;
+    uint32_t n_left;
     int rc;
 
     if (command.id == 0) return LOOM_E_INVALID;
     pthread_mutex_lock(&c->lock);
-    for (uint32_t i = 0; i < c->members->n; i++)
-        n_left += c->members->all[i].id != command.id && c->members->all[i].state != MEMBER_LEAVING;
+    n_left = members_n_voting(c->members, command.id);
     pthread_mutex_unlock(&c->lock);
     if (n_left == 0)
         return error_set(error, LOOM_E_STATE,
@@ -105,5 +104,31 @@ int cluster_rebalance(struct cluster *c, struct error *error)
         return error_set(error, LOOM_E_STATE, "cannot rebalance: the cluster has not formed yet");
     peers_send_control_all(c, LINK_RECONCILE, slice_of(at, sizeof at));
     send_to_node(c, c->replica->self, at, sizeof at);
+    return 0;
+}
+
+int cluster_set_replicas(struct cluster *c, uint32_t replicas, struct error *error)
+{
+    struct members_command command = {.kind = MEMBERS_REPLICAS, .value = replicas};
+
+    if (!protocol_is_active(c, PROTOCOL_8))
+        return error_set(error, LOOM_E_STATE,
+                         "cannot change the number of replicas: a member runs an older release or "
+                         "has been unreachable since the upgrade. Upgrade all nodes first");
+    pthread_mutex_lock(&c->lock);
+    uint32_t n_voting = members_n_voting(c->members, 0), before = c->members->replicas;
+    pthread_mutex_unlock(&c->lock);
+    if (replicas > n_voting && replicas > before)
+        return error_set(error, LOOM_E_STATE,
+                         "cannot change the number of replicas: %u replicas need as many voting "
+                         "nodes, but the cluster has %u. Add nodes first",
+                         replicas, n_voting);
+    int rc = membership_table_propose(c, &command, error);
+
+    if (rc != 0) return rc;
+    command = (struct members_command){.kind = MEMBERS_AUDIT, .at_ms = clock_unix_ms()};
+    snprintf(command.text, sizeof command.text, "%u replicas requested on node %s", replicas,
+             c->replica->node_id);
+    membership_table_propose(c, &command, NULL);
     return 0;
 }

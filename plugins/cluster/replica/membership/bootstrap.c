@@ -53,7 +53,7 @@ struct survey {
     uint32_t n_empty, n_votes;
     /* The compatible bootstrap node with the smallest cluster id, or NULL. */
     const struct peer *bootstrap_node;
-    bool first; /* True if this node has the smallest name among the empty nodes. */
+    bool first; /* True if this node has the smallest name among the empty voting nodes. */
     bool busy;  /* True if some peer has voted or is in a cluster. */
     bool rival; /* True if a peer voted for a smaller cluster id than ours. */
     /* True if a peer is in an open cluster, and if that cluster has our id, respectively. */
@@ -75,7 +75,7 @@ static bool is_compatible(struct cluster *c, const struct peer *peer, uint64_t n
 
 static struct survey survey_peers(struct cluster *c, uint64_t now_ms)
 {
-    struct survey s = {.n_empty = 1, .n_votes = 1, .first = true};
+    struct survey s = {.n_empty = 1, .n_votes = 1, .first = !c->settings.labels.is_reader};
 
     for (const struct peer *peer = c->peers; peer < c->peers + cluster_n_peers(c); peer++) {
         if (!peer_is_linked(peer)) continue;
@@ -92,7 +92,7 @@ static struct survey survey_peers(struct cluster *c, uint64_t now_ms)
                 s.bootstrap_node = peer;
         } else if (peer->pristine && is_compatible(c, peer, now_ms)) {
             s.n_empty++;
-            s.first &= strcmp(c->replica->node_id, peer->name) < 0;
+            s.first &= peer->labels.is_reader || strcmp(c->replica->node_id, peer->name) < 0;
         }
     }
     return s;

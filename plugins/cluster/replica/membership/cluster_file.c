@@ -35,6 +35,7 @@ static size_t write_text(const struct cluster *c, const struct cluster_file *fil
                               "member %016" PRIx64 " %s %u %u %.127s %.127s\n",
                               id, file->n_groups, file->replicas, c->replica->self, uuid,
                               s->peer_port, s->client_port, s->host, c->replica->node_id);
+    if (file->has_changed_replicas) n += (size_t)snprintf(at + n, capacity - n, "resized\n");
     if (file->protocol != 0)
         n += (size_t)snprintf(at + n, capacity - n, "protocol %u\n", file->protocol);
     for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++)
@@ -83,6 +84,7 @@ static bool parse_line(const char *line, struct cluster_file *ret, uint32_t *n_m
     }
     if (sscanf(line, "groups %u", &ret->n_groups) == 1) return true;
     if (sscanf(line, "replicas %u", &ret->replicas) == 1) return true;
+    if (strcmp(line, "resized") == 0) return ret->has_changed_replicas = true;
     if (sscanf(line, "protocol %u", &ret->protocol) == 1) return ret->protocol <= PROTOCOL_NEWEST;
     if (strncmp(line, "commands ", 9) == 0) return parse_epoch(line, ret);
     if (sscanf(line, "single %" SCNu64, &ret->single_until) == 1) return true;
@@ -173,10 +175,12 @@ int cluster_file_open(struct cluster *c, struct error *error)
     if (c->identity_file == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot load the cluster file: out of memory");
     rc = cluster_file_read(c->replica, c->identity_file, error);
-    if (rc == 0 && c->settings.requires_replicas && replicas_differ(c))
+    if (rc == 0 && c->settings.requires_replicas && replicas_differ(c) &&
+        !c->identity_file->has_changed_replicas)
         return error_set(error, LOOM_E_CONFIG,
                          "cannot change cluster.replicas: the cluster in %s was created with %u "
-                         "replicas, but %u are configured. Set it to %u, or remove the setting",
+                         "replicas, but %u are configured. Set it to %u, or remove the setting. "
+                         "To change the number, run loomctl cluster replicas N",
                          c->replica->dir, c->identity_file->replicas, c->settings.replicas,
                          c->identity_file->replicas);
     if (rc == 0) cluster_file_publish(c);
@@ -274,6 +278,21 @@ bool cluster_file_update(struct cluster *c, enum cluster_file_state state,
     *c->identity_file = file;
     cluster_file_publish(c);
     return true;
+}
+
+void cluster_file_adopt_replicas(struct cluster *c, uint64_t now_ms)
+{
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->next_protocol_ms) return;
+    pthread_mutex_lock(&c->lock);
+    uint32_t replicas = memcmp(c->members->cluster, c->id, 16) == 0 ? c->members->replicas : 0;
+    pthread_mutex_unlock(&c->lock);
+    if (replicas == 0 || replicas == c->identity_file->replicas) return;
+    struct cluster_file next = *c->identity_file;
+
+    next.replicas = replicas;
+    next.has_changed_replicas = true;
+    if (!cluster_file_update(c, CLUSTER_FILE_STARTED, &next))
+        c->next_protocol_ms = now_ms + RETRY_MS;
 }
 
 /* is_settled() returns true if the versions in `best` are already in the file. */

@@ -41,6 +41,9 @@ struct cluster_file {
     struct group_set forced;
     uint32_t protocol;    /* Active enum protocol. 0 means the first version. */
     struct epochs epochs; /* Active epochs of the command plugins that this node has loaded. */
+    /* True if an operator has changed the number of replicas. It then overrides the setting, so
+     * that a node with its old configuration still starts. */
+    bool has_changed_replicas;
 };
 
 /* cluster_file_open() reads the file into c->identity_file. A missing file yields
@@ -57,6 +60,8 @@ struct cluster_file cluster_file_with_new_id(const struct cluster *c);
 bool cluster_file_update(struct cluster *c, enum cluster_file_state state,
                          const struct cluster_file *next);
 void cluster_file_publish(struct cluster *c); /* Makes the contents visible to other threads. */
+/* cluster_file_adopt_replicas() records a number of replicas that an operator has changed. */
+void cluster_file_adopt_replicas(struct cluster *c, uint64_t now_ms);
 /* protocol_tick() activates a newer peer protocol version (protocol.h) or plugin epoch once all
  * members support it. */
 void protocol_tick(struct cluster *c, uint64_t now_ms);

@@ -55,6 +55,7 @@ struct hello {
     struct peer_epochs epochs;
     struct slice plugins; /* The plugin list, borrowed from the payload. */
     struct slice fields;  /* The tagged fields, borrowed from the payload. */
+    struct node_labels labels;
     bool has_us; /* True if the sender reports that it is already connected to this node. */
 };
 
@@ -69,6 +70,9 @@ static void pack_hello_fields(const struct cluster *c, struct pack *p)
 {
     field_put_number(p, HELLO_FIELD_UNSHARDED, store_unsharded(c->replica->store));
     field_put_number(p, HELLO_FIELD_PARTITIONS, store_n_partitions(c->replica->store));
+    field_put_text(p, HELLO_FIELD_ZONE, c->settings.labels.zone);
+    field_put_text(p, HELLO_FIELD_MACHINE, c->settings.labels.machine);
+    field_put_number(p, HELLO_FIELD_READER, c->settings.labels.is_reader);
 }
 
 size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_t capacity)
@@ -164,6 +168,10 @@ static int hello_parse(const struct cluster *c, struct slice payload, struct hel
     if (ret->plugins.bytes == 0) u.bad = true;
     agreement_skip(&u);
     ret->fields = unpack_slice(&u, newest >= PROTOCOL_8 ? unpack_u16(&u) : 0);
+    u.bad |= !field_text(ret->fields, HELLO_FIELD_ZONE, ret->labels.zone, MEMBERS_LABEL_BYTES);
+    u.bad |=
+        !field_text(ret->fields, HELLO_FIELD_MACHINE, ret->labels.machine, MEMBERS_LABEL_BYTES);
+    ret->labels.is_reader = field_number(ret->fields, HELLO_FIELD_READER, 0) == 1;
     if (!u.bad && ret->id != 0 && ret->name[0] != '\0' && ret->host[0] != '\0' &&
         ret->peer_port != 0 && ret->bootstrap <= BOOTSTRAP_FORMED)
         return 0; /* Trailing bytes are allowed, because later versions add fields at the end. */
@@ -318,6 +326,8 @@ static void hello_record(struct cluster *c, struct peer *peer, const struct hell
     peer->replicas = h->replicas;
     peer->n_partitions = (uint32_t)field_number(h->fields, HELLO_FIELD_PARTITIONS, 0);
     peer->unsharded_dbs = unsharded_of(h);
+    peer->labels = h->labels;
+    METRIC_SET(peer->is_reader, h->labels.is_reader);
     peer->outbound = outbound;
     pthread_mutex_unlock(&c->lock);
 }

@@ -103,6 +103,18 @@ static bool replicas_match(const struct cluster *c, const struct peer *peer)
     return false;
 }
 
+/* role_is_supported() keeps a read replica out of a cluster that would make it a voter. */
+static bool role_is_supported(const struct cluster *c, const struct peer *peer)
+{
+    if (!c->settings.labels.is_reader || peer->protocol >= PROTOCOL_8) return true;
+    if (peer->bootstrap == BOOTSTRAP_FORMED)
+        LOG_ERROR("cluster",
+                  "cannot join the cluster of '%s': node.role = reader needs peer protocol 8, but "
+                  "the cluster uses %u. Upgrade all its nodes first",
+                  peer->name, peer->protocol);
+    return false;
+}
+
 void join_tick(struct cluster *c, uint64_t now_ms)
 {
     struct peer *peer = choose_member(c, now_ms / RETRY_INTERVAL_MS);
@@ -123,7 +135,7 @@ void join_tick(struct cluster *c, uint64_t now_ms)
         adopt_group_count(c, peer);
     } else if (!known && now_ms >= c->next_join_ms) {
         c->next_join_ms = now_ms + RETRY_INTERVAL_MS;
-        if (!replicas_match(c, peer)) return;
+        if (!replicas_match(c, peer) || !role_is_supported(c, peer)) return;
         join_pack(c, &p);
         peer_send_control(peer, LINK_JOIN, packed(&p));
     } else if (known && !cluster_belongs(c) &&
@@ -172,6 +184,8 @@ static int join_decide(struct cluster *c, const struct peer *peer, struct member
     default: return 1;
     }
     *ret = membership_table_command(c, MEMBERS_ADD, peer);
+    if (members_check_role(c->members, named != NULL ? named->id : peer->id, &peer->labels, error))
+        return LOOM_E_STATE;
     if (named == NULL) return 0;
     holder = peer_of_id(c, named->id);
     if (named->id == c->replica->self || (peer_is_linked(holder) && named->state != MEMBER_LEAVING))

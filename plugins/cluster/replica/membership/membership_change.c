@@ -38,6 +38,23 @@ static bool is_lost(struct cluster *c, uint64_t id)
     return lost;
 }
 
+static uint32_t domain_of(const struct reconciler *s, uint64_t id)
+{
+    for (uint32_t i = 0; i < s->n_placed; i++)
+        if (s->placed_ids[i] == id) return 1u + s->domains[i];
+    return 0;
+}
+
+/* read_placement() sets the desired members of a group. Every read replica follows every data
+ * group. */
+static void read_placement(const struct cluster *c, uint32_t group, struct plan_desired *ret)
+{
+    ret->n = reconciler_placement(c, group, &ret->ids);
+    ret->readers = c->reconciler->readers;
+    if (ret->n > 0 && group != replica_membership_id(c->replica))
+        ret->n_readers = c->reconciler->n_readers;
+}
+
 /* view_node() appends node `id` to the view. The caller holds the group's lock. */
 static void view_node(const struct group *group, uint64_t id, enum plan_role role, uint64_t now_ms,
                       struct group_view *view)
@@ -47,6 +64,7 @@ static void view_node(const struct group *group, uint64_t id, enum plan_role rol
     struct plan_node *node = &view->plan.nodes[view->plan.n++];
 
     *node = (struct plan_node){.id = id, .role = role, .lost = is_lost(c, id)};
+    node->domain = domain_of(c->reconciler, id);
     if (role == PLAN_LEARNER) node->catching = raft_catch_up(group->raft, id);
     if (!peer_is_present(peer)) return;
     node->linked = true;
@@ -100,6 +118,9 @@ static bool view_group(struct group *group, const struct plan_desired *desired, 
         for (uint32_t i = 0; i < desired->n; i++)
             if (plan_find(&ret->plan, desired->ids[i]) == NULL)
                 view_node(group, desired->ids[i], PLAN_OUTSIDE, now_ms, ret);
+        for (uint32_t i = 0; i < desired->n_readers; i++)
+            if (plan_find(&ret->plan, desired->readers[i]) == NULL)
+                view_node(group, desired->readers[i], PLAN_OUTSIDE, now_ms, ret);
     }
     pthread_mutex_unlock(&group->lock);
     return leads;
@@ -173,6 +194,8 @@ static bool is_moving(const struct membership_change *change)
            step == PLAN_WAIT_COMMIT;
 }
 
+LOOM_STATIC_ASSERT(RECONCILE_MEMBERS_MAX >= RAFT_MEMBERS_MAX, "a report lists every member");
+
 static struct report report_of(const struct group_view *view, const struct plan_desired *desired,
                                struct plan plan, uint64_t now_ms)
 {
@@ -181,10 +204,13 @@ static struct report report_of(const struct group_view *view, const struct plan_
                             .done = plan_is_placed(&view->plan, desired),
                             .plan = plan};
 
-    for (uint32_t i = 0; i < view->config.n && i < RECONCILE_MEMBERS_MAX; i++) {
-        report.ids[report.n++] = view->config.members[i].id;
-        report.n_voters += view->config.members[i].role == RAFT_VOTER;
-    }
+    const struct raft_member *all = view->config.members;
+
+    for (uint32_t i = 0; i < view->config.n; i++)
+        if (all[i].role == RAFT_VOTER) report.ids[report.n++] = all[i].id;
+    report.n_voters = report.n;
+    for (uint32_t i = 0; i < view->config.n; i++)
+        if (all[i].role != RAFT_VOTER) report.ids[report.n++] = all[i].id;
     return report;
 }
 
@@ -208,7 +234,7 @@ bool membership_tick(struct cluster *c, bool fresh, uint64_t now_ms)
 
         if (rebalance) METRIC_SET(change->hold_until_ms, 0);
         if (rebalance) change->unsteady_ms = 0;
-        if (fresh && !stopping) desired.n = reconciler_placement(c, i, &desired.ids);
+        if (fresh && !stopping) read_placement(c, i, &desired);
         n_moving -= is_moving(change);
         change->report = (struct report){0};
         if (view_group(cluster_group_at(c, i), &desired, now_ms, &view)) {
@@ -261,8 +287,10 @@ static bool is_stale_replica(struct cluster *c, uint32_t i, uint64_t now_ms)
     struct plan_desired desired = {0};
     bool stale;
 
-    desired.n = reconciler_placement(c, i, &desired.ids);
-    if (desired.n == 0 || plan_is_desired(&desired, c->replica->self)) return false;
+    read_placement(c, i, &desired);
+    if (desired.n == 0 || plan_is_desired(&desired, c->replica->self) ||
+        plan_is_reader(&desired, c->replica->self))
+        return false;
     stall_lock(&group->lock);
     stale = group->member != NULL && group->raft != NULL && !member_installing(group->member) &&
             raft_state(group->raft) != RAFT_LEADER &&

@@ -34,6 +34,25 @@ void reconciler_close(struct cluster *c) { mem_free(MEM_OTHER, c->reconciler); }
 
 /* ---- placement ------------------------------------------------------------------------------- */
 
+/* warn_of_two_zones() logs a warning if the voting nodes are in exactly two zones. The caller holds
+ * c->lock. */
+static void warn_of_two_zones(const struct cluster *c)
+{
+    const char *zones[3];
+    uint32_t n = 0;
+
+    for (const struct members_node *at = c->members->all; at < c->members->all + c->members->n;
+         at++) {
+        bool is_new =
+            at->labels.zone[0] != '\0' && !at->labels.is_reader && at->state != MEMBER_LEAVING;
+
+        for (uint32_t i = 0; i < n; i++) is_new &= strcmp(zones[i], at->labels.zone) != 0;
+        if (is_new && n < 3) zones[n++] = at->labels.zone;
+    }
+    if (n == 2 && c->members->n >= c->settings.expect)
+        LOG_WARN("cluster", "two zones: " CLUSTER_TWO_ZONES);
+}
+
 /* place_groups() recomputes the hash ring if the membership table has changed. */
 static void place_groups(struct cluster *c)
 {
@@ -46,6 +65,11 @@ static void place_groups(struct cluster *c)
 
         s->placed_epoch = placed ? c->members->epoch : 0;
         s->next_report_ms = 0;
+        s->n_readers = members_readers(c->members, s->readers);
+        s->n_placed = c->members->n;
+        for (uint32_t i = 0; i < s->n_placed; i++) s->placed_ids[i] = c->members->all[i].id;
+        members_domains(c->members, s->domains);
+        if (placed) warn_of_two_zones(c);
     }
     pthread_mutex_unlock(&c->lock);
 }
@@ -170,6 +194,7 @@ void reconciler_tick(struct cluster *c, uint64_t now_ms)
     if (membership_tick(c, fresh, now_ms) || now_ms >= s->next_report_ms) send_report(c, now_ms);
     if (fresh) membership_query_stale(c, now_ms);
     membership_table_save(c, now_ms);
+    cluster_file_adopt_replicas(c, now_ms);
     log_if_removed(c, now_ms);
 }
 

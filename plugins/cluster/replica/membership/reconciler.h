@@ -26,7 +26,7 @@
 #define RECONCILE_BOOTSTRAP_TICK_MS                                                                \
     10u                          /* Interval between ticks until the cluster opens to clients. */
 #define RECONCILE_FRESH_MS 5000u /* A report older than this is ignored. */
-#define RECONCILE_MEMBERS_MAX 16u
+#define RECONCILE_MEMBERS_MAX CLUSTER_GROUP_MEMBERS_MAX
 
 enum reconciler_kind {
     RECONCILE_PROPOSE = 1,
@@ -52,7 +52,7 @@ struct report {
     bool done; /* True if the members match the placement of the ring. */
     /* Numbers of members and of voters. n_voters is 0 if it was not reported. */
     uint32_t n, n_voters;
-    uint64_t ids[RECONCILE_MEMBERS_MAX];
+    uint64_t ids[RECONCILE_MEMBERS_MAX]; /* The voters come first, since protocol 8. */
     struct plan plan;
 };
 
@@ -91,6 +91,10 @@ struct reconciler {
     /* `ring` is the placement computed from the membership table of this epoch. */
     uint64_t placed_epoch;
     struct ring ring;
+    /* The read replicas of that table, and the ids and failure domains of all its nodes. */
+    uint32_t n_readers, n_placed;
+    uint64_t readers[MEMBERS_READERS_MAX], placed_ids[MEMBERS_MAX];
+    uint8_t domains[MEMBERS_MAX];
     struct report reports[CLUSTER_GROUPS_MAX]; /* Protected by cluster->lock. */
     struct membership_change changes[CLUSTER_GROUPS_MAX];
     struct barrier barrier;

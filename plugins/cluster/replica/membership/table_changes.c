@@ -134,6 +134,7 @@ struct members_command membership_table_command(const struct cluster *c, enum me
                                       .replicas = c->identity_file->replicas,
                                       .at_ms = clock_unix_ms()};
 
+    if (protocol_is_active(c, PROTOCOL_8)) command.labels = peer != NULL ? peer->labels : s->labels;
     memcpy(command.cluster, c->identity_file->id, 16);
     memcpy(command.uuid, peer != NULL ? peer->uuid : c->replica->uuid, 16);
     snprintf(command.name, sizeof command.name, "%s",
@@ -216,9 +217,9 @@ static bool should_replace(struct cluster *c, const struct members_node *node, u
     if (after_ms == 0 || now_ms < since_ms + after_ms) return false;
     for (uint32_t i = 0; i < m->n; i++) {
         if (m->all[i].state == MEMBER_LEAVING) return false;
-        n_present += node_is_present(c, m->all[i].id);
+        n_present += !m->all[i].labels.is_reader && node_is_present(c, m->all[i].id);
     }
-    if (n_present < m->replicas) return false;
+    if (n_present < m->replicas && !node->labels.is_reader) return false;
     LOG_WARN("cluster",
              "node timed out: '%s' has been unreachable for %" PRIu64
              " s. Its groups are being moved to other nodes",
@@ -239,6 +240,28 @@ static bool is_drained(const struct cluster *c, uint64_t id)
     return true;
 }
 
+/* find_due_placement() is find_due() for the labels and the version of the ring. The labels come
+ * first, so that groups move only once after an upgrade. */
+static bool find_due_placement(struct cluster *c, struct members_command *ret)
+{
+    const struct members *m = c->applied_members;
+
+    if (!protocol_is_active(c, PROTOCOL_8)) return false;
+    for (const struct members_node *node = m->all; node < m->all + m->n; node++) {
+        const struct peer *peer = peer_of_id(c, node->id);
+        const struct node_labels *labels = peer != NULL ? &peer->labels : &c->settings.labels;
+
+        if (!node_is_present(c, node->id) || node_labels_equal(labels, &node->labels) ||
+            members_check_role(m, node->id, labels, NULL) != 0)
+            continue;
+        *ret = (struct members_command){.kind = MEMBERS_LABELS, .id = node->id, .labels = *labels};
+        return true;
+    }
+    *ret = (struct members_command){
+        .kind = MEMBERS_SET, .setting = MEMBERS_RING_VERSION, .value = RING_EVEN};
+    return m->settings[MEMBERS_RING_VERSION] < RING_EVEN;
+}
+
 /* find_due() stores the next required membership command in *ret. It returns false if the table is
  * up to date. The caller holds c->lock. */
 static bool find_due(struct cluster *c, uint64_t now_ms, struct members_command *ret)
@@ -250,6 +273,7 @@ static bool find_due(struct cluster *c, uint64_t now_ms, struct members_command 
         snprintf(ret->text, sizeof ret->text, "'%s' bootstrapped the cluster", ret->name);
         return true;
     }
+    if (find_due_placement(c, ret)) return true;
     for (const struct members_node *node = m->all; node < m->all + m->n; node++) {
         bool present = node_is_present(c, node->id);
 

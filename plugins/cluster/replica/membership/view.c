@@ -21,7 +21,7 @@ uint32_t reconciler_placement(const struct cluster *c, uint32_t group, const uin
     *ret = ring->members[row];
     /* A node may learn of a new group before it receives the table that asked for it. */
     if (is_data && row >= ring->n_groups) return 0;
-    return c->reconciler->placed_epoch != 0 ? ring->n_members : 0;
+    return c->reconciler->placed_epoch != 0 ? ring_size(ring, row) : 0;
 }
 
 bool report_is_current(const struct cluster *c, const struct report *report)
@@ -79,6 +79,7 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
                  ret->n_groups + 1, first);
     if (ret->formed) id_text(c->id, ret->id_text);
     ret->epoch = membership_table_epoch(c);
+    ret->replicas = cluster_replicas(c);
     ret->n_nodes = 1 + cluster_n_peers(c);
     ret->elections = METRIC_READ(c->n_elections);
     ret->forwards = METRIC_READ(c->n_forwards);
@@ -96,7 +97,7 @@ static void describe_members(const struct group *group, struct cluster_group *re
 
     raft_config_latest(group->raft, &config);
     for (int voters = 1; voters >= 0; voters--)
-        for (uint32_t i = 0; i < config.n && ret->n_members < 8; i++)
+        for (uint32_t i = 0; i < config.n && ret->n_members < CLUSTER_GROUP_MEMBERS_MAX; i++)
             if ((config.members[i].role == RAFT_VOTER) == voters)
                 ret->members[ret->n_members++] = config.members[i].id;
     for (uint32_t i = 0; i < config.n; i++) ret->n_voters += config.members[i].role == RAFT_VOTER;
@@ -104,8 +105,7 @@ static void describe_members(const struct group *group, struct cluster_group *re
 
 /* describe_reported() adds the plan from the leader's latest report. If this node is not in the
  * group, it also takes the members from that report. This includes a former member, which does not
- * always learn of its removal. The report does not distinguish learners from voters, so during a
- * membership change one voter too many may be shown. */
+ * always learn of its removal. */
 static void describe_reported(struct cluster *c, uint32_t index, struct cluster_group *ret)
 {
     const struct report *report = &c->reconciler->reports[index];
@@ -119,9 +119,10 @@ static void describe_reported(struct cluster *c, uint32_t index, struct cluster_
     ret->plan_node = plan.id;
     if (!ret->leads && (!ret->member || left)) {
         ret->term = report->term;
-        ret->n_members = report->n < 8 ? report->n : 8;
+        ret->n_members = report->n;
         memcpy(ret->members, report->ids, ret->n_members * sizeof ret->members[0]);
-        ret->n_voters = ret->n_members;
+        ret->n_voters =
+            report->n_voters > 0 && report->n_voters < report->n ? report->n_voters : report->n;
     }
     pthread_mutex_unlock(&c->lock);
 }
@@ -283,7 +284,9 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
     }
     for (size_t i = 0; i < n; i++) {
         enum member_state state = members_state(c->members, ret[i].id);
+        const struct members_node *member = members_find(c->members, ret[i].id);
 
+        if (member != NULL) ret[i].labels = member->labels;
         ret[i].joining = state == MEMBER_JOINING || state == MEMBER_UNKNOWN;
         ret[i].leaving = state == MEMBER_LEAVING || state == MEMBER_REMOVED;
         for (uint32_t g = 0; g < replica_n_ids(c->replica); g++)

@@ -11,6 +11,49 @@ static bool is_on_ring(const struct members_node *member)
     return member->state == MEMBER_JOINING || member->state == MEMBER_ACTIVE;
 }
 
+static bool is_voting(const struct members_node *member)
+{
+    return is_on_ring(member) && !member->labels.is_reader;
+}
+
+uint32_t members_n_voting(const struct members *members, uint64_t except)
+{
+    uint32_t n = 0;
+
+    for (uint32_t i = 0; i < members->n; i++)
+        n += members->all[i].id != except && is_voting(&members->all[i]);
+    return n;
+}
+
+uint32_t members_readers(const struct members *members, uint64_t ret[MEMBERS_READERS_MAX])
+{
+    uint32_t n = 0;
+
+    for (uint32_t i = 0; i < members->n && n < MEMBERS_READERS_MAX; i++)
+        if (is_on_ring(&members->all[i]) && members->all[i].labels.is_reader)
+            ret[n++] = members->all[i].id;
+    return n;
+}
+
+int members_check_role(const struct members *members, uint64_t id, const struct node_labels *labels,
+                       struct error *error)
+{
+    const struct members_node *member = members_find(members, id);
+    uint64_t readers[MEMBERS_READERS_MAX];
+
+    if (!labels->is_reader || (member != NULL && member->labels.is_reader)) return 0;
+    if (members_n_voting(members, id) == 0)
+        return error_set(error, LOOM_E_STATE,
+                         "cannot add a read replica: no voting node would remain. Set node.role "
+                         "to voter, or add a voting node first");
+    if (members_readers(members, readers) == MEMBERS_READERS_MAX)
+        return error_set(error, LOOM_E_LIMIT,
+                         "cannot add a read replica: the cluster already has the maximum of %d. "
+                         "Remove one first",
+                         MEMBERS_READERS_MAX);
+    return 0;
+}
+
 const struct members_node *members_find(const struct members *members, uint64_t id)
 {
     for (uint32_t i = 0; i < members->n; i++)
@@ -143,6 +186,8 @@ static int do_add(struct members *members, const struct members_command *c, stru
                          "cannot add node: the name '%s' belongs to node %" PRIu64
                          ". Replace or remove that node first",
                          c->name, other->id);
+    rc = members_check_role(members, c->id, &c->labels, error);
+    if (rc != 0) return rc;
     members_append(members, c, c->name);
     return 0;
 }
@@ -171,6 +216,8 @@ static int do_replace(struct members *members, const struct members_command *c, 
                          "cannot replace node %" PRIu64
                          " ('%s'): it was already replaced by node %" PRIu64,
                          old->id, old->name, replacement->id);
+    rc = members_check_role(members, old->id, &c->labels, error);
+    if (rc != 0) return rc;
     old->state = MEMBER_LEAVING;
     members_append(members, c, old->name);
     return 0;
@@ -180,8 +227,7 @@ static int do_replace(struct members *members, const struct members_command *c, 
 static int check_last(const struct members *members, const struct members_node *member,
                       struct error *error)
 {
-    for (uint32_t i = 0; i < members->n; i++)
-        if (&members->all[i] != member && is_on_ring(&members->all[i])) return 0;
+    if (members_n_voting(members, member->id) > 0) return 0;
     return error_set(error, LOOM_E_STATE,
                      "cannot remove node %" PRIu64 " ('%s'): it is the last node of the cluster",
                      member->id, member->name);
@@ -235,9 +281,11 @@ static int do_address(struct members *members, struct members_node *member,
 }
 
 static int do_labels(struct members *members, struct members_node *member,
-                     const struct members_command *c)
+                     const struct members_command *c, struct error *error)
 {
-    if (node_labels_equal(&member->labels, &c->labels)) return 0;
+    int rc = members_check_role(members, c->id, &c->labels, error);
+
+    if (rc != 0 || node_labels_equal(&member->labels, &c->labels)) return rc;
     member->labels = c->labels;
     members->epoch++;
     return 0;
@@ -317,9 +365,23 @@ int members_apply(struct members *members, struct slice payload, struct error *e
     if (member == NULL) return unknown_member(members, c.id, error);
     if (c.kind == MEMBERS_REMOVE) return do_remove(members, member, error);
     if (c.kind == MEMBERS_ADDRESS) return do_address(members, member, &c);
-    if (c.kind == MEMBERS_LABELS) return do_labels(members, member, &c);
+    if (c.kind == MEMBERS_LABELS) return do_labels(members, member, &c, error);
     return do_state(members, member, c.kind == MEMBERS_LEAVE ? MEMBER_LEAVING : MEMBER_ACTIVE,
                     error);
+}
+
+static struct ring_node ring_node_of(const struct members_node *member)
+{
+    return (struct ring_node){member->id, member->name, member->labels.zone,
+                              member->labels.machine};
+}
+
+void members_domains(const struct members *members, uint8_t ret[MEMBERS_MAX])
+{
+    struct ring_node nodes[MEMBERS_MAX];
+
+    for (uint32_t i = 0; i < members->n; i++) nodes[i] = ring_node_of(&members->all[i]);
+    if (members->n > 0) ring_domains(nodes, members->n, ret);
 }
 
 int members_ring(const struct members *members, struct ring *ret, struct error *error)
@@ -331,7 +393,7 @@ int members_ring(const struct members *members, struct ring *ret, struct error *
     if (members->epoch == 0)
         return error_set(error, LOOM_E_STATE, "cannot place Raft groups: no cluster exists yet");
     for (uint32_t i = 0; i < members->n; i++)
-        if (is_on_ring(&members->all[i]))
-            nodes[n++] = (struct ring_node){members->all[i].id, members->all[i].name};
+        if (is_voting(&members->all[i])) nodes[n++] = ring_node_of(&members->all[i]);
+    settings.version = members->settings[MEMBERS_RING_VERSION] == 0 ? RING_BOUNDED : RING_EVEN;
     return ring_place(nodes, n, &settings, ret, error);
 }

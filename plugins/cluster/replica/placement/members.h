@@ -11,15 +11,16 @@
  *                                  |------------------------------------------^           ^
  *                                  +----------------- REMOVE ----------------------------+
  *
- * JOINING and ACTIVE nodes are on the hash ring. LEAVING nodes are not, so their groups move to
- * other nodes. A removed id cannot be used again: a node that rejoins gets a new id.
+ * JOINING and ACTIVE nodes are on the hash ring, unless they are read replicas. LEAVING nodes are
+ * not, so their groups move to other nodes. A removed id cannot be used again: a node that rejoins
+ * gets a new id.
  *
  * A command may be proposed twice. If its effect is already in the table, it succeeds and changes
  * nothing.
  *
  * Thread: [owner]. The caller holds the mutex of the membership group.
- * Cost: Each function scans up to 64 members. members_ring() takes a few milliseconds, so cache its
- * result until the epoch changes. */
+ * Cost: Each function scans up to 128 members. members_ring() takes a few milliseconds, so cache
+ * its result until the epoch changes. */
 #ifndef PLUGINS_CLUSTER_REPLICA_PLACEMENT_MEMBERS_H
 #define PLUGINS_CLUSTER_REPLICA_PLACEMENT_MEMBERS_H
 
@@ -30,7 +31,8 @@
 #define MEMBERS_MAX RING_NODES_MAX
 /* Number of removed ids that are kept. The oldest is dropped first. */
 #define MEMBERS_REMOVED_MAX 1024
-#define MEMBERS_AUDITS_MAX 64 /* Number of audit lines that are kept. */
+#define MEMBERS_READERS_MAX 16 /* With its voters, a Raft group has at most 32 members. */
+#define MEMBERS_AUDITS_MAX 64  /* Number of audit lines that are kept. */
 #define MEMBERS_UUID_BYTES 16
 /* Size of a node name with its NUL, as in a Raft configuration (raft.h). */
 #define MEMBERS_NAME_BYTES 128
@@ -73,7 +75,7 @@ struct members_audit {
     uint64_t at_ms; /* Unix time on the node that proposed the line. */
     char text[MEMBERS_TEXT_BYTES];
 };
-/* A zeroed table means that no cluster exists yet. The struct takes about 80 KiB, so do not put it
+/* A zeroed table means that no cluster exists yet. The struct takes about 130 KiB, so do not put it
  * on the stack. */
 struct members {
     uint8_t cluster[MEMBERS_UUID_BYTES];
@@ -158,6 +160,17 @@ enum member_state members_state(const struct members *members, uint64_t id);
  * pointer is valid until the next command is applied. */
 const struct members_node *members_find(const struct members *members, uint64_t id);
 const struct members_node *members_named(const struct members *members, const char *name);
+
+/* members_n_voting() counts the nodes on the hash ring, except for node `except`.
+ * members_readers() lists the read replicas that are not leaving, and returns their number. */
+uint32_t members_n_voting(const struct members *members, uint64_t except);
+uint32_t members_readers(const struct members *members, uint64_t ret[MEMBERS_READERS_MAX]);
+/* members_check_role() returns LOOM_E_STATE or LOOM_E_LIMIT if node `id`, which may be new, cannot
+ * become a read replica although its labels say so. */
+int members_check_role(const struct members *members, uint64_t id, const struct node_labels *labels,
+                       struct error *error);
+/* members_domains() stores the failure domain (ring.h) of members->all[i] in ret[i]. */
+void members_domains(const struct members *members, uint8_t ret[MEMBERS_MAX]);
 
 /* members_ring() computes the placement of all groups. It returns LOOM_E_STATE if no cluster exists
  * yet, or LOOM_E_NOMEM. */

@@ -49,12 +49,20 @@ bool plan_is_desired(const struct plan_desired *desired, uint64_t id)
     return false;
 }
 
+bool plan_is_reader(const struct plan_desired *desired, uint64_t id)
+{
+    for (uint32_t i = 0; i < desired->n_readers; i++)
+        if (desired->readers[i] == id) return true;
+    return false;
+}
+
 bool plan_is_placed(const struct plan_view *view, const struct plan_desired *desired)
 {
-    for (uint32_t i = 0; i < view->n; i++)
-        if (view->nodes[i].role != PLAN_VOTER || !plan_is_desired(desired, view->nodes[i].id))
+    for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++)
+        if (!(at->role == PLAN_VOTER && plan_is_desired(desired, at->id)) &&
+            !(at->role == PLAN_LEARNER && plan_is_reader(desired, at->id)))
             return false;
-    return view->n == desired->n;
+    return view->n == desired->n + desired->n_readers;
 }
 
 /* ---- members --------------------------------------------------------------------------------- */
@@ -92,17 +100,24 @@ enum need {
     NEED_RETURN,
     NEED_REMOVE_UNREACHABLE,
     NEED_REMOVE,
+    NEED_ADD_READER,
     NEED_NOTHING
 };
 
-static enum need need_of(const struct plan_view *view, const struct plan_node *node, bool wanted)
+static enum need need_of(const struct plan_view *view, const struct plan_node *node,
+                         const struct plan_desired *desired)
 {
+    bool wanted = plan_is_desired(desired, node->id);
+
     if (node->id == view->self) return NEED_NOTHING;
     if (node->role == PLAN_VOTER) {
         if (node->lost && !node->linked) return NEED_REMOVE_LOST;
         return wanted ? NEED_NOTHING : is_live(view, node) ? NEED_REMOVE : NEED_REMOVE_UNREACHABLE;
     }
     if (node->catching == RAFT_CATCH_UP_RUNNING) return NEED_END_CATCH_UP;
+    /* A read replica that is down must not delay any other change. */
+    if (plan_is_reader(desired, node->id))
+        return node->role == PLAN_OUTSIDE && node->linked ? NEED_ADD_READER : NEED_NOTHING;
     if (!wanted) return NEED_REMOVE_LEARNER;
     return !node->linked ? NEED_RETURN : node->role == PLAN_LEARNER ? NEED_VOTE : NEED_ADD;
 }
@@ -115,11 +130,14 @@ static struct plan plan_members(const struct plan_view *view, const struct plan_
     enum need first = NEED_NOTHING;
 
     for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++) {
-        enum need need = need_of(view, at, plan_is_desired(desired, at->id));
+        enum need need = need_of(view, at, desired);
 
         if (need < first) first = need, node = at;
     }
     if (node == NULL) return (struct plan){PLAN_DONE, 0};
+    if (first == NEED_ADD_READER)
+        return view->may_add ? safe_change(view, PLAN_ADD, node)
+                             : (struct plan){PLAN_WAIT_OTHER_GROUPS, node->id};
     if (!plan_is_desired(desired, node->id) || first == NEED_REMOVE_LOST)
         return safe_change(view, PLAN_REMOVE, node);
     if (!node->linked) return (struct plan){PLAN_WAIT_NODE, node->id};
@@ -183,6 +201,40 @@ static struct plan plan_leader(const struct plan_view *view, const struct plan_d
     return plan;
 }
 
+/* has_successor() returns true if a desired voter that responds is in the node's failure domain. */
+static bool has_successor(const struct plan_view *view, const struct plan_desired *desired,
+                          const struct plan_node *node)
+{
+    for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++)
+        if (node->domain != 0 && at->domain == node->domain && at->role == PLAN_VOTER &&
+            is_live(view, at) && plan_is_desired(desired, at->id))
+            return true;
+    return false;
+}
+
+/* plan_replaced() removes a voter as soon as its successor votes. Until then their domain has two
+ * of four votes, and the group would not survive its loss. It returns PLAN_DONE if no such voter
+ * can be removed now. */
+static struct plan plan_replaced(const struct plan_view *view, const struct plan_desired *desired)
+{
+    uint32_t n_voters = 0;
+
+    for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++) {
+        if (at->catching == RAFT_CATCH_UP_RUNNING) return (struct plan){PLAN_DONE, 0};
+        n_voters += at->role == PLAN_VOTER;
+    }
+    for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++) {
+        if (n_voters <= desired->n || at->role != PLAN_VOTER || plan_is_desired(desired, at->id) ||
+            !has_successor(view, desired, at))
+            continue;
+        struct plan plan = at->id == view->self ? best_transfer_target(view, desired)
+                                                : safe_change(view, PLAN_REMOVE, at);
+
+        if (plan.step == PLAN_REMOVE || plan.step == PLAN_TRANSFER) return plan;
+    }
+    return (struct plan){PLAN_DONE, 0};
+}
+
 struct plan plan_group(const struct plan_view *view, const struct plan_desired *desired)
 {
     struct plan transfer = desired->resign ? best_transfer_target(view, NULL)
@@ -196,7 +248,8 @@ struct plan plan_group(const struct plan_view *view, const struct plan_desired *
     if (desired->n == 0)
         return transfer.step != PLAN_DONE ? transfer : (struct plan){PLAN_WAIT_MEMBERSHIP, 0};
     if (view->changing) return (struct plan){PLAN_WAIT_COMMIT, 0};
-    plan = plan_members(view, desired);
+    plan = plan_replaced(view, desired);
+    if (plan.step == PLAN_DONE) plan = plan_members(view, desired);
     if (plan.step != PLAN_DONE) return plan;
     return desired->resign ? (struct plan){PLAN_WAIT_TRANSFER_TARGET, 0}
                            : plan_leader(view, desired);

@@ -7,11 +7,13 @@
  *   an operator or a shutdown displaces the leader   transfer leadership
  *   a voter's disk is permanently lost               remove it: it only enlarges the majority
  *   a learner is not desired                         remove it
+ *   a voter has a successor in its failure domain    remove it, so that the domain has one vote
  *   a learner is desired                             let it catch up, then promote it to voter
  *   a desired node is missing                        add it as a learner (in few groups at a time,
  *                                                    because the group's data must be copied)
  *   all desired nodes are voters                     remove another voter; if that is the leader,
  *                                                    transfer leadership first
+ *   a read replica is missing                        add it as a learner, which it remains
  *   the members are as desired                       transfer leadership to the preferred node
  *
  * Three properties hold for every input. No membership change starts while another is in progress.
@@ -23,7 +25,7 @@
 #ifndef PLUGINS_CLUSTER_REPLICA_PLACEMENT_PLAN_H
 #define PLUGINS_CLUSTER_REPLICA_PLACEMENT_PLAN_H
 
-#include "plugins/cluster/replica/placement/ring.h"
+#include "plugins/cluster/replica/placement/members.h"
 #include "plugins/cluster/replica/raft/raft.h"
 
 enum plan_role { PLAN_OUTSIDE, PLAN_LEARNER, PLAN_VOTER };
@@ -40,13 +42,14 @@ struct plan_node {
     bool may_lead; /* True if the node may lead: it is not stopping, drained or quarantined. */
     /* True if the node will never return: it was removed, or another node has taken its name. */
     bool lost;
+    uint32_t domain; /* The number of its failure domain (ring.h), or 0 if that is unknown. */
 };
 
 struct plan_view { /* The state of a group as its leader sees it. */
     uint64_t self;
     uint32_t n;
     /* The current members and the desired nodes. */
-    struct plan_node nodes[RAFT_MEMBERS_MAX + RING_REPLICAS_MAX];
+    struct plan_node nodes[RAFT_MEMBERS_MAX + RING_REPLICAS_MAX + MEMBERS_READERS_MAX];
     /* True while a membership change is uncommitted, and while a leadership transfer is in
      * progress, respectively. */
     bool changing, transferring;
@@ -63,6 +66,8 @@ struct plan_desired {
     uint64_t requested_leader; /* Id of the node that an operator requested as leader, or 0. */
     bool leader_pinned;        /* True if an operator chose the current leader, so it stays. */
     bool resign;               /* True if the current leader should not lead any group. */
+    const uint64_t *readers;   /* Ids of the read replicas, which are desired as learners. */
+    uint32_t n_readers;
 };
 
 /* The numbers of these steps are sent to other nodes in status reports (reconciler.h). */
@@ -96,10 +101,11 @@ struct plan {
 
 /* plan_group() returns the next step for the group, or the reason why it has to wait. */
 struct plan plan_group(const struct plan_view *view, const struct plan_desired *desired);
-/* plan_is_placed() returns true if the members are exactly the desired nodes and all are voters. */
+/* plan_is_placed() returns true if the members are exactly the desired voters and read replicas. */
 bool plan_is_placed(const struct plan_view *view, const struct plan_desired *desired);
 /* plan_is_desired() returns true if node `id` is one of the desired voters. */
 bool plan_is_desired(const struct plan_desired *desired, uint64_t id);
+bool plan_is_reader(const struct plan_desired *desired, uint64_t id);
 /* Returns NULL if the node is not in the view. */
 const struct plan_node *plan_find(const struct plan_view *view, uint64_t id);
 /* plan_text() describes a step for operators, as a phrase with the group as its subject. The caller

@@ -32,8 +32,12 @@ struct work {
     /* Number of groups that each node holds. choose_leaders() reuses it for the number that each
      * node leads. */
     uint32_t load[RING_NODES_MAX];
-    uint8_t n_of[RING_GROUPS_MAX]; /* Number of members assigned to each group so far. */
-    uint8_t of[RING_GROUPS_MAX][RING_REPLICAS_MAX];
+    uint8_t n_of[RING_GROUPS_MAX + 1]; /* Number of members assigned to each group so far. */
+    /* The members of each group. The membership group follows the data groups. */
+    uint8_t of[RING_GROUPS_MAX + 1][RING_REPLICAS_MAX];
+    uint8_t domain[RING_NODES_MAX]; /* The failure domain of each node. */
+    uint32_t per_domain;            /* Maximum number of a group's members in one domain. */
+    uint8_t *nearest;               /* For each group, all nodes in ring order. */
 };
 
 /* point_of() returns the k-th ring position of the node or group with the given key. It hashes the
@@ -136,13 +140,13 @@ static uint32_t first_point(const struct work *w, uint64_t at)
  * returns their number. */
 static uint32_t walk_points(const struct work *w, uint64_t at, struct pair *ret, uint32_t cap)
 {
-    uint64_t seen = 0;
+    bool seen[RING_NODES_MAX] = {false};
     uint32_t n = 0, first = w->n_points ? first_point(w, at) : 0;
 
     for (uint32_t i = 0; i < w->n_points && n < cap; i++) {
         const struct point *point = &w->points[(first + i) % w->n_points];
-        if (seen >> point->node & 1) continue;
-        seen |= UINT64_C(1) << point->node;
+        if (seen[point->node]) continue;
+        seen[point->node] = true;
         ret[n++] = (struct pair){.distance = point->at - at, .node = point->node};
     }
     return n;
@@ -154,12 +158,14 @@ static int measure_pairs(struct work *w, struct error *error)
 {
     struct pair *to = w->pairs = mem_alloc(MEM_OTHER, w->n_groups * w->n * sizeof *w->pairs);
 
-    if (to == NULL)
+    w->nearest = mem_alloc(MEM_OTHER, w->n_groups * w->n);
+    if (to == NULL || w->nearest == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot compute the hash ring: out of memory");
     for (uint32_t g = 0; g < w->n_groups; g++, to += w->n) {
         uint32_t n = walk_points(w, point_of(g, 0, GROUP_SEED), to, w->n);
         LOOM_ASSERT(n == w->n);
         for (uint32_t i = 0; i < n; i++) to[i].group = (uint16_t)g;
+        for (uint32_t i = 0; i < n; i++) w->nearest[g * n + i] = to[i].node;
     }
     qsort(w->pairs, w->n_groups * w->n, sizeof *w->pairs, by_distance);
     return 0;
@@ -226,6 +232,131 @@ static void choose_members(struct work *w)
         while (w->n_of[g] < w->n_members) assign_by_exchange(w, g);
 }
 
+/* ---- members in failure domains (RING_EVEN) -------------------------------------------------- */
+
+static const char *or_empty(const char *text) { return text != NULL ? text : ""; }
+
+void ring_domains(const struct ring_node *nodes, uint32_t n, uint8_t ret[RING_NODES_MAX])
+{
+    uint32_t n_zones = 0;
+
+    for (uint32_t i = 0; i < n; i++) {
+        uint32_t k = 0;
+
+        while (strcmp(or_empty(nodes[k].zone), or_empty(nodes[i].zone)) != 0) k++;
+        ret[i] = (uint8_t)k;
+        n_zones += k == i && *or_empty(nodes[i].zone) != '\0';
+    }
+    for (uint32_t i = 0; n_zones < 3 && i < n; i++) {
+        uint32_t k = *or_empty(nodes[i].machine) != '\0' ? 0 : i;
+
+        while (strcmp(or_empty(nodes[k].machine), or_empty(nodes[i].machine)) != 0) k++;
+        ret[i] = (uint8_t)k;
+    }
+}
+
+/* domain_limit() returns how many of a group's members one domain may hold: as many as the group
+ * can lose, or more if the other domains have too few nodes. */
+static uint32_t domain_limit(const struct work *w, uint32_t n_members)
+{
+    for (uint32_t limit = n_members > 2 ? (n_members - 1) / 2 : 1;; limit++) {
+        uint32_t used[RING_NODES_MAX] = {0}, n_usable = 0;
+
+        for (uint32_t i = 0; i < w->n; i++) n_usable += used[w->domain[i]]++ < limit;
+        if (n_usable >= n_members) return limit;
+    }
+}
+
+/* may_join() returns true if `node` may become a member of the group in place of the member `old`.
+ * `old` is w->n if no member leaves. */
+static bool may_join(const struct work *w, uint32_t group, uint32_t node, uint32_t old)
+{
+    uint32_t n = 0;
+
+    for (const uint8_t *at = w->of[group]; at < w->of[group] + w->n_of[group]; at++) {
+        if (*at == node) return false;
+        n += *at != old && w->domain[*at] == w->domain[node];
+    }
+    return n < w->per_domain;
+}
+
+/* A path is a chain of nodes, each of which passes one group to the next. */
+struct paths {
+    bool seen[RING_NODES_MAX];
+    uint8_t by[RING_NODES_MAX];    /* The predecessor of each node. */
+    uint16_t over[RING_NODES_MAX]; /* The group that the node receives from its predecessor. */
+};
+
+/* A group moves at most once along a path, because may_join() checks each move separately. */
+static bool path_moves(const struct paths *p, uint32_t from, uint32_t to, uint32_t group)
+{
+    for (; to != from; to = p->by[to])
+        if (p->over[to] == group) return true;
+    return false;
+}
+
+/* relieve_member() is relieve_leader() for memberships. It tries to make node `from` hold one group
+ * less, at the expense of a node that holds at least two fewer. */
+static bool relieve_member(struct work *w, uint32_t from)
+{
+    struct paths p = {.seen = {false}};
+    uint8_t queue[RING_NODES_MAX];
+    uint32_t head = 0, tail = 0, to;
+
+    p.seen[from] = true;
+    queue[tail++] = (uint8_t)from;
+    for (;;) {
+        if (head == tail) return false;
+        to = queue[head++];
+        if (w->load[to] + 2 <= w->load[from]) break;
+        for (uint32_t g = 0; g < w->n_groups && tail < w->n; g++) {
+            if (!group_has_node(w, g, to) || path_moves(&p, from, to, g)) continue;
+            for (uint32_t i = 0; i < w->n; i++) {
+                uint8_t node = w->nearest[g * w->n + i];
+
+                if (p.seen[node] || !may_join(w, g, node, to)) continue;
+                p.seen[node] = true;
+                p.over[node] = (uint16_t)g;
+                p.by[node] = (uint8_t)to;
+                queue[tail++] = node;
+            }
+        }
+    }
+    for (; to != from; to = p.by[to]) replace_node(w, p.over[to], p.by[to], to);
+    return true;
+}
+
+/* choose_even_members() assigns the closest pairs up to the average load, completes the groups
+ * without a load bound, and then evens out the loads. */
+static void choose_even_members(struct work *w)
+{
+    const uint32_t caps[] = {(w->n_groups * w->n_members + w->n - 1) / w->n, UINT32_MAX};
+
+    w->per_domain = domain_limit(w, w->n_members);
+    for (size_t k = 0; k < 2; k++)
+        for (const struct pair *at = w->pairs; at < w->pairs + w->n_groups * w->n; at++)
+            if (w->n_of[at->group] < w->n_members && w->load[at->node] < caps[k] &&
+                may_join(w, at->group, at->node, w->n))
+                assign_node(w, at->group, at->node);
+    for (bool moved = true; moved;) {
+        moved = false;
+        for (uint32_t node = 0; node < w->n; node++)
+            while (w->load[node] > 1 && relieve_member(w, node)) moved = true;
+    }
+}
+
+/* choose_membership_group() gives the membership group the nearest nodes that its domains allow. */
+static void choose_membership_group(struct work *w, uint32_t n_members)
+{
+    struct pair nearest[RING_NODES_MAX];
+    uint32_t n = walk_points(w, point_of(METADATA_KEY, 0, GROUP_SEED), nearest, w->n);
+
+    w->per_domain = domain_limit(w, n_members);
+    for (uint32_t i = 0; i < n && w->n_of[w->n_groups] < n_members; i++)
+        if (may_join(w, w->n_groups, nearest[i].node, w->n))
+            assign_node(w, w->n_groups, nearest[i].node);
+}
+
 /* ---- leaders --------------------------------------------------------------------------------- */
 
 static void assign_leader(struct work *w, uint32_t group, uint32_t node)
@@ -247,9 +378,10 @@ static bool relieve_leader(struct work *w, uint32_t from)
     uint16_t over[RING_NODES_MAX]; /* The group through which the search reached each node. */
     /* Predecessor of each node in the search, and the search queue. */
     uint8_t by[RING_NODES_MAX], queue[RING_NODES_MAX];
-    uint64_t seen = UINT64_C(1) << from;
+    bool seen[RING_NODES_MAX] = {false};
     uint32_t head = 0, tail = 0, to;
 
+    seen[from] = true;
     queue[tail++] = (uint8_t)from;
     for (;;) {
         if (head == tail) return false;
@@ -259,8 +391,8 @@ static bool relieve_leader(struct work *w, uint32_t from)
             if (w->of[g][0] != to) continue;
             for (uint32_t i = 1; i < w->n_members; i++) {
                 uint8_t node = w->of[g][i];
-                if (seen >> node & 1) continue;
-                seen |= UINT64_C(1) << node;
+                if (seen[node]) continue;
+                seen[node] = true;
                 over[node] = (uint16_t)g;
                 by[node] = (uint8_t)to;
                 queue[tail++] = node;
@@ -290,15 +422,24 @@ static void choose_leaders(struct work *w)
 
 /* ---- complete placement ---------------------------------------------------------------------- */
 
-static int place_all(struct work *w, struct error *error)
+static int place_all(struct work *w, enum ring_version version, struct error *error)
 {
     uint32_t memberships = w->n_groups * w->n_members;
     int rc = measure_pairs(w, error);
 
     if (rc != 0) return rc;
     w->cap = (5 * memberships + 4 * w->n - 1) / (4 * w->n);
-    choose_members(w);
+    if (version == RING_BOUNDED) {
+        for (uint32_t i = 0; i < w->n; i++) w->domain[i] = (uint8_t)i;
+        choose_members(w);
+    } else {
+        ring_domains(w->nodes, w->n, w->domain);
+        choose_even_members(w);
+    }
     choose_leaders(w);
+    uint32_t least = version == RING_BOUNDED ? 1 : w->n < 3 ? w->n : 3;
+
+    choose_membership_group(w, w->n_members > least ? w->n_members : least);
     return 0;
 }
 
@@ -317,16 +458,15 @@ int ring_place(const struct ring_node *nodes, uint32_t n, const struct ring_sett
                          w.n_groups, settings->replicas, RING_GROUPS_MAX, RING_REPLICAS_MAX);
     w.n_members = settings->replicas < n ? settings->replicas : n;
     rc = place_points(&w, settings->vnodes, error);
-    if (rc == 0 && n > 0) rc = place_all(&w, error);
+    if (rc == 0 && n > 0) rc = place_all(&w, settings->version, error);
     if (rc == 0) {
-        struct pair nearest[RING_REPLICAS_MAX];
-
-        *ret = (struct ring){.n_groups = w.n_groups, .n_members = w.n_members};
-        n = walk_points(&w, point_of(METADATA_KEY, 0, GROUP_SEED), nearest, w.n_members);
-        for (uint32_t i = 0; i < n; i++) ret->members[w.n_groups][i] = w.nodes[nearest[i].node].id;
-        for (uint32_t g = 0; g < w.n_groups; g++)
-            for (uint32_t i = 0; i < w.n_members; i++) ret->members[g][i] = w.nodes[w.of[g][i]].id;
+        *ret = (struct ring){.n_groups = w.n_groups,
+                             .n_members = w.n_members,
+                             .n_membership_members = w.n_of[w.n_groups]};
+        for (uint32_t g = 0; g <= w.n_groups; g++)
+            for (uint32_t i = 0; i < w.n_of[g]; i++) ret->members[g][i] = w.nodes[w.of[g][i]].id;
     }
+    mem_free(MEM_OTHER, w.nearest);
     mem_free(MEM_OTHER, w.pairs);
     mem_free(MEM_OTHER, w.points);
     return rc;

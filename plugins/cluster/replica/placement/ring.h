@@ -4,16 +4,16 @@
  * circle, and every group has one. A group belongs to the first nodes found after its own point.
  * Adding or removing a node therefore moves little more than that node's share.
  *
- * Loads are bounded as in Mirrokni, Thorup and Zadimoghaddam (2018): no node holds more than 5/4 of
- * the average, rounded up. Within that bound, the closest pair of group and node is assigned first.
+ * Loads are bounded as in Mirrokni, Thorup and Zadimoghaddam (2018). Within the bound, the closest
+ * pair of group and node is assigned first. The bound depends on the version (enum ring_version).
  * Leaders are spread by the optimal semi-matching of Harvey, Ladner, Lovasz and Tamir (2003).
  *
  * Points are derived from node names, with a hash function and seeds that never change. Every node
- * of every version therefore computes the same ring. Ids, addresses and the order of the nodes do
+ * therefore computes the same ring for a version. Ids, addresses and the order of the nodes do
  * not affect it.
  *
  * Thread: [any-thread]. The function is pure.
- * Cost: 64 nodes with 128 points each and 256 groups take a few milliseconds and about 400 KiB of
+ * Cost: 128 nodes with 128 points each and 256 groups take some milliseconds and about 1 MiB of
  * temporary memory. Compute the ring once per membership change. */
 #ifndef PLUGINS_CLUSTER_REPLICA_PLACEMENT_RING_H
 #define PLUGINS_CLUSTER_REPLICA_PLACEMENT_RING_H
@@ -22,27 +22,49 @@
 
 #include "core/base/error.h"
 
-#define RING_NODES_MAX 64
+#define RING_NODES_MAX 128
 #define RING_GROUPS_MAX 256
 #define RING_REPLICAS_MAX 7
 #define RING_VNODES 128 /* Default number of points per node. */
 #define RING_VNODES_MAX 1024
 
+/* The membership table names the version, so that all nodes switch at the same epoch. */
+enum ring_version {
+    RING_BOUNDED, /* No node holds more than 5/4 of the average. Zones are ignored. */
+    /* The members of a group are spread over failure domains (ring_domains()), and the loads are as
+     * even as that allows. The membership group has at least three members. */
+    RING_EVEN
+};
+
 struct ring_node {
     uint64_t id;      /* Non-zero id. It is used only to identify the node in the result. */
     const char *name; /* Non-empty name. It determines the node's points on the ring. */
+    const char *zone, *machine; /* Each is NULL or empty if unknown. */
 };
 struct ring_settings {
     uint32_t n_groups; /* Number of data groups, from 1 to RING_GROUPS_MAX. */
     uint32_t replicas; /* Members per group, from 1 to RING_REPLICAS_MAX. */
     uint32_t vnodes;   /* Points per node. 0 selects RING_VNODES. */
+    enum ring_version version;
 };
 struct ring { /* The computed placement. It contains no pointers and can be copied. */
     uint32_t n_groups, n_members;
+    uint32_t n_membership_members; /* Number of members of the membership group. */
     /* Node ids for each group. The membership group follows the data groups, and the load bound
      * does not apply to it. */
     uint64_t members[RING_GROUPS_MAX + 1][RING_REPLICAS_MAX];
 };
+
+/* ring_size() returns the number of ids in ring->members[row]. */
+static inline uint32_t ring_size(const struct ring *ring, uint32_t row)
+{
+    return row == ring->n_groups ? ring->n_membership_members : ring->n_members;
+}
+
+/* ring_domains() numbers the failure domain of each of `n` nodes, from 0 to n - 1. With three or
+ * more zones, the domains are the zones, and the nodes without a zone form one more. Otherwise they
+ * are the machines, and a node without a machine is a domain of its own. */
+void ring_domains(const struct ring_node *nodes, uint32_t n, uint8_t ret[RING_NODES_MAX]);
 
 /* ring_place() computes the placement of all groups on `n` nodes. ret->members[g] receives
  * n_members = min(replicas, n) distinct ids. The first is the preferred leader, and the others

@@ -204,16 +204,18 @@ void peers_count_disk_faults(struct cluster *c)
     uint32_t n_faults = replica_disk_fault(c->replica) != DISK_FAULT_NONE, n_down = 0, n_nodes;
 
     for (uint32_t i = 0; i < cluster_n_peers(c); i++)
-        n_faults += peer_disk_fault(&c->peers[i]) != DISK_FAULT_NONE;
+        n_faults += !c->peers[i].is_reader && peer_disk_fault(&c->peers[i]) != DISK_FAULT_NONE;
     if (n_faults == 0) {
         METRIC_SET(c->replica->majority_at_fault, false);
         return;
     }
     pthread_mutex_lock(&c->lock);
-    n_nodes = c->members->n;
-    for (uint32_t i = 0; i < n_nodes; i++) {
+    n_nodes = 0;
+    for (uint32_t i = 0; i < c->members->n; i++) {
         uint64_t id = c->members->all[i].id;
 
+        if (c->members->all[i].labels.is_reader) continue;
+        n_nodes++;
         n_down += id != c->replica->self && !peer_reachable(peer_of_id(c, id));
     }
     pthread_mutex_unlock(&c->lock);

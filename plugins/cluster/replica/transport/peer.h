@@ -51,8 +51,10 @@ struct peer {
     uint8_t nonce[16];      /* Nonce from the peer's hello message. */
     /* Number of groups in the peer's data directory, and its cluster.replicas setting. */
     uint32_t n_groups, replicas;
-    uint32_t n_partitions;  /* The peer's storage.partitions, or 0 if it uses protocol 7. */
-    uint64_t members_epoch; /* Epoch of the peer's membership table. */
+    uint32_t n_partitions;     /* The peer's storage.partitions, or 0 if it uses protocol 7. */
+    struct node_labels labels; /* The labels in the peer's hello message. */
+    bool is_reader;            /* A copy of labels.is_reader for other threads. Relaxed atomic. */
+    uint64_t members_epoch;    /* Epoch of the peer's membership table. */
     uint64_t members_sent_ms;
     uint64_t connected_ms, linked_ms, down_ms;
     uint64_t epoch; /* Counter that distinguishes successive connections to the peer. */

@@ -24,7 +24,7 @@
 
 /* The limit is twice the maximum number of nodes, because a node has a new session after each
  * restart. When the table is full, the least recently used session is removed. */
-#define REPLIES_SESSIONS_MAX 128u
+#define REPLIES_SESSIONS_MAX 256u
 
 /* A reply of this single byte stands for all commands since the previous kept reply. Their own node
  * executed them, and has their replies. */

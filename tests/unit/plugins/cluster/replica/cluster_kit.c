@@ -227,6 +227,7 @@ static int open_node(struct kit_node *node, struct error *error)
                                              .client_port = 7654,
                                              .expect = node->setup.expect,
                                              .replicas = node->setup.replicas,
+                                             .labels = node->setup.labels,
                                              .election_ms = 300,
                                              .heartbeat_ms = 100,
                                              .wait_ms = 3000,

@@ -26,6 +26,7 @@ struct kit_setup {
     bool lazy;                              /* sync = interval */
     uint64_t snapshot_wal_bytes;            /* 0 means that the WAL is not bounded. */
     bool lease;
+    struct node_labels labels;
     const char *policy; /* NULL: fifo */
     bool only_expiring; /* the policy evicts only keys with a TTL */
     uint64_t max_memory, max_items;

@@ -203,3 +203,53 @@ Test(check, a_report_that_is_cut_short_is_refused)
     }
     kit_close(&kit);
 }
+
+/* open_with_reader() makes node 3 a read replica of three voters. */
+static void open_with_reader(uint32_t scrub_interval_ms)
+{
+    kit_open(&kit, 4,
+             (struct kit_setup){.n_groups = 1, .expect = 3, .replicas = 3, .scrub_interval_ms = scrub_interval_ms});
+    kit.nodes[3].setup.labels.is_reader = true;
+    kit_start_all(&kit);
+    kit_until(&kit, kit_settled, 10000);
+    cr_assert(kit_set(&kit, "a", "1"));
+    kit_run(&kit, 500);
+    for (leader = 0; !member_leads(group_on(leader));) leader++;
+}
+
+Test(check, a_reader_that_differs_is_reinstalled)
+{
+    open_with_reader(0);
+    *value_on(3, "a") = '5';
+    change("APPEND a x");
+    UNTIL(view_on(3).n_reinstalls == 1)
+    cr_assert_eq(*value_on(3, "a"), '1');
+    for (uint32_t i = 0; i < 3; i++) cr_assert_eq(view_on(i).n_divergences, 0);
+    kit_close(&kit);
+}
+
+Test(check, a_reader_gives_no_voter_a_majority)
+{
+    open_with_reader(1000);
+    follower = (leader + 1) % 3;
+    *value_on(3, "a") = *value_on(follower, "a") = '5';
+    UNTIL(view_on(3).n_reinstalls == 1 && view_on(follower).n_reinstalls == 1)
+    cr_assert(*value_on(3, "a") == '1' && *value_on(follower, "a") == '1');
+    kit_close(&kit);
+}
+
+/* The writes fall on every phase of the heartbeat. */
+Test(check, a_reader_applies_a_write_within_5_ms)
+{
+    char key[16];
+
+    open_with_reader(0);
+    for (int i = 0; i < 10; i++) {
+        kit_run(&kit, 230);
+        snprintf(key, sizeof key, "key%d", i);
+        cr_assert(kit_set(&kit, key, "1"));
+        kit_run(&kit, 5);
+        cr_assert(kit_has(&kit, 3, key), "%s", key);
+    }
+    kit_close(&kit);
+}

@@ -241,8 +241,8 @@ Test(members, bounded)
         snprintf(name, sizeof name, "n%lu", id);
         done(add(id, name), 1);
     }
-    refused(add(100, "x"), LOOM_E_LIMIT, "cannot add node: the cluster already has the maximum of 64 members");
-    refused(replace(1, 100), LOOM_E_LIMIT, "cannot add node: the cluster already has the maximum of 64 members");
+    refused(add(500, "x"), LOOM_E_LIMIT, "cannot add node: the cluster already has the maximum of 128 members");
+    refused(replace(1, 500), LOOM_E_LIMIT, "cannot add node: the cluster already has the maximum of 128 members");
     done(command(MEMBERS_LEAVE, 1), 1);
     done(command(MEMBERS_REMOVE, 1), 1);
     for (uint64_t id = 1000; id < 1000 + MEMBERS_REMOVED_MAX; id++) {

@@ -226,3 +226,32 @@ Test(plan, every_step_is_safe_and_the_steps_end_where_the_group_belongs)
             cr_assert_fail("seed %d: %s", (int)seed, plan_text(last.step));
     }
 }
+
+static void expect_plan(struct plan_view view, const struct plan_desired *desired, enum plan_step step, uint64_t id)
+{
+    struct plan plan = plan_group(&view, desired);
+
+    cr_assert(plan.step == step && plan.id == id, "%s %u", plan_text(plan.step), (unsigned)plan.id);
+}
+
+Test(plan, a_reader_is_added_last_and_never_promoted)
+{
+    const struct plan_desired desired = {
+        .ids = (uint64_t[]){1, 2, 3}, .n = 3, .readers = (uint64_t[]){4}, .n_readers = 1};
+
+    expect_plan(view_of("1v 2v 3o 4o", ""), &desired, PLAN_ADD, 3);
+    expect_plan(view_of("1v 2v 3v 4o", ""), &desired, PLAN_ADD, 4);
+    expect_plan(view_of("1v 2v 3v 4sf", ""), &desired, PLAN_DONE, 0);
+    expect_plan(view_of("1v 2v 3v 4od 5v", ""), &desired, PLAN_REMOVE, 5);
+    expect_plan(view_of("1v 2v 3v 4v", ""), &desired, PLAN_REMOVE, 4);
+}
+
+Test(plan, a_voter_leaves_as_soon_as_its_successor_in_the_zone_votes)
+{
+    struct plan_view view = view_of("1v 2v 3v 4v 5o", "");
+
+    for (uint32_t i = 0; i < view.n; i++) view.nodes[i].domain = 1 + i % 3;
+    expect_plan(view, &(struct plan_desired){.ids = (uint64_t[]){4, 5, 3}, .n = 3}, PLAN_TRANSFER, 3);
+    view.self = 3;
+    expect_plan(view, &(struct plan_desired){.ids = (uint64_t[]){4, 5, 3}, .n = 3}, PLAN_REMOVE, 1);
+}

@@ -28,7 +28,7 @@ static void name_nodes(uint32_t n, uint32_t set)
                                           "loomcache-node%u"};
     for (uint32_t i = 0; i < n; i++) {
         snprintf(names[i], sizeof names[i], formats[set % 6], i + set / 6 * 17);
-        nodes[i] = (struct ring_node){(i * 7919 + 13) % 100003, names[i]};
+        nodes[i] = (struct ring_node){.id = (i * 7919 + 13) % 100003, .name = names[i]};
     }
 }
 
@@ -104,7 +104,7 @@ Test(ring, finds_space_where_only_full_nodes_are_left)
     for (uint32_t set = 0; set < 300; set++)
         for (uint32_t n = 3; n <= 6; n++)
             for (uint32_t replicas = 2; replicas < n; replicas++) {
-                struct ring_settings settings = {16, replicas, 1};
+                struct ring_settings settings = {.n_groups = 16, .replicas = replicas, .vnodes = 1};
 
                 name_nodes(n, set);
                 MUST(ring_place(nodes, n, &settings, &before, NULL) == 0);
@@ -183,9 +183,12 @@ Test(ring, is_the_same_in_every_version)
     static const uint8_t expected[17][3] = {{5, 2, 3}, {2, 1, 3}, {3, 1, 5}, {2, 1, 3}, {5, 1, 4}, {5, 4, 1},
                                             {5, 4, 1}, {3, 5, 4}, {1, 4, 5}, {4, 3, 2}, {1, 4, 5}, {2, 5, 4},
                                             {3, 2, 4}, {4, 2, 5}, {1, 3, 4}, {4, 5, 3}, {5, 3, 4}};
-    struct ring_node five[] = {
-        {1, "loomcache-0"}, {2, "loomcache-1"}, {3, "loomcache-2"}, {4, "loomcache-3"}, {5, "loomcache-4"}};
-    struct ring_settings settings = {16, 3, 0};
+    struct ring_node five[] = {{.id = 1, .name = "loomcache-0"},
+                               {.id = 2, .name = "loomcache-1"},
+                               {.id = 3, .name = "loomcache-2"},
+                               {.id = 4, .name = "loomcache-3"},
+                               {.id = 5, .name = "loomcache-4"}};
+    struct ring_settings settings = {16, 3, 0, RING_BOUNDED};
 
     cr_assert_eq(ring_place(five, 5, &settings, &before, NULL), 0);
     for (uint32_t g = 0; g <= 16; g++)
@@ -209,22 +212,26 @@ Test(ring, places_the_metadata_group_without_looking_at_loads)
 
 Test(ring, says_what_it_cannot_place)
 {
-    struct ring_settings settings = {16, 3, 0};
-    struct ring_node two[] = {{1, "a"}, {2, "a"}};
+    struct ring_settings settings = {16, 3, 0, RING_BOUNDED};
+    struct ring_node two[] = {{.id = 1, .name = "a"}, {.id = 2, .name = "a"}};
     struct error error = {0};
 
     cr_assert_eq(ring_place(two, 2, &settings, &before, &error), LOOM_E_INVALID);
     cr_assert_str_eq(error.text, "invalid hash ring: two nodes are named 'a'");
-    two[1] = (struct ring_node){1, "b"};
+    two[1] = (struct ring_node){.id = 1, .name = "b"};
     cr_assert_eq(ring_place(two, 2, &settings, &before, &error), LOOM_E_INVALID);
     cr_assert_str_eq(error.text, "invalid hash ring: nodes 'a' and 'b' have the same id");
-    two[1] = (struct ring_node){2, ""};
+    two[1] = (struct ring_node){.id = 2, .name = ""};
     cr_assert_eq(ring_place(two, 2, &settings, &before, &error), LOOM_E_INVALID);
-    two[1] = (struct ring_node){0, "b"};
+    two[1] = (struct ring_node){.id = 0, .name = "b"};
     cr_assert_eq(ring_place(two, 2, &settings, &before, &error), LOOM_E_INVALID);
-    two[1] = (struct ring_node){2, "b"};
+    two[1] = (struct ring_node){.id = 2, .name = "b"};
     for (uint32_t i = 0; i < 5; i++) {
-        struct ring_settings wrong[] = {{0, 3, 0}, {257, 3, 0}, {16, 0, 0}, {16, 8, 0}, {16, 3, 1025}};
+        struct ring_settings wrong[] = {{0, 3, 0, RING_BOUNDED},
+                                        {257, 3, 0, RING_BOUNDED},
+                                        {16, 0, 0, RING_BOUNDED},
+                                        {16, 8, 0, RING_BOUNDED},
+                                        {16, 3, 1025, RING_BOUNDED}};
         cr_assert_eq(ring_place(two, 2, &wrong[i], &before, &error), LOOM_E_INVALID);
     }
     name_nodes(RING_NODES_MAX + 1, 0);
@@ -236,7 +243,7 @@ Test(ring, says_what_it_cannot_place)
 
 Test(ring, no_memory)
 {
-    struct ring_settings settings = {16, 3, 0};
+    struct ring_settings settings = {16, 3, 0, RING_BOUNDED};
     uint64_t used = mem_used(MEM_OTHER);
 
     name_nodes(5, 0);
@@ -247,4 +254,105 @@ Test(ring, no_memory)
     mem_fail_at(0);
     cr_assert_eq(ring_place(nodes, 5, &settings, &before, NULL), 0);
     cr_assert_eq(mem_used(MEM_OTHER), used);
+}
+
+/* ---- RING_EVEN ----------------------------------------------------------------------------------------------- */
+
+static const char *const labels[] = {"a", "b", "c", "d", "e"};
+
+static void place_evenly(uint32_t n, uint32_t n_groups, uint32_t replicas, struct ring *ret)
+{
+    struct ring_settings settings = {.n_groups = n_groups, .replicas = replicas, .version = RING_EVEN};
+
+    MUST(ring_place(nodes, n, &settings, ret, NULL) == 0);
+}
+
+static uint32_t load_of(const struct ring *ring, uint64_t id)
+{
+    uint32_t load = 0;
+
+    for (uint32_t g = 0; g < ring->n_groups; g++) load += has(ring, g, id);
+    return load;
+}
+
+/* check_spread() expects node i in domain i % n_domains. */
+static void check_spread(const struct ring *ring, uint32_t n, uint32_t n_domains)
+{
+    for (uint32_t g = 0; g <= ring->n_groups; g++) {
+        uint32_t in_domain[5] = {0}, n_members = 0;
+
+        for (uint32_t i = 0; i < n; i++)
+            for (uint32_t k = 0; k < ring_size(ring, g); k++)
+                in_domain[i % n_domains] += ring->members[g][k] == nodes[i].id;
+        for (uint32_t d = 0; d < n_domains; d++) {
+            MUST(2 * in_domain[d] < ring_size(ring, g), "%u nodes in %u domains, group %u", n, n_domains, g);
+            n_members += in_domain[d];
+        }
+        MUST(n_members == ring_size(ring, g));
+    }
+}
+
+Test(ring, even_loads_differ_by_at_most_one)
+{
+    for (uint32_t n = 3; n <= RING_NODES_MAX; n += n < 20 ? 1 : 27)
+        for (uint32_t k = 0; k < 3; k++) {
+            name_nodes(n, n + k);
+            place_evenly(n, group_counts[k], 3, &before);
+            for (uint32_t i = 0; i < n; i++) {
+                uint32_t load = load_of(&before, nodes[i].id), least = 3 * group_counts[k] / n;
+
+                MUST(load == least || load == least + 1, "%u nodes, %u groups: one has %u", n, group_counts[k], load);
+            }
+        }
+}
+
+Test(ring, no_zone_holds_a_majority_and_each_zone_is_even)
+{
+    for (uint32_t n_zones = 3; n_zones <= 5; n_zones++)
+        for (uint32_t replicas = 3; replicas <= 7; replicas += 2)
+            for (uint32_t n = replicas < n_zones ? n_zones : replicas; n <= 20; n++) {
+                name_nodes(n, n);
+                for (uint32_t i = 0; i < n; i++) nodes[i].zone = labels[i % n_zones];
+                place_evenly(n, 64, replicas, &before);
+                check_spread(&before, n, n_zones);
+                for (uint32_t i = 0; i < n; i++)
+                    for (uint32_t k = i % n_zones; k < n; k += n_zones)
+                        MUST(load_of(&before, nodes[i].id) <= load_of(&before, nodes[k].id) + 1);
+            }
+}
+
+Test(ring, two_zones_change_nothing_but_machines_do)
+{
+    name_nodes(9, 0);
+    place_evenly(9, 64, 3, &before);
+    for (uint32_t i = 0; i < 9; i++) nodes[i].zone = labels[i % 2];
+    place_evenly(9, 64, 3, &after);
+    cr_assert_arr_eq(before.members, after.members, sizeof before.members);
+    for (uint32_t i = 0; i < 9; i++) nodes[i].machine = labels[i % 3];
+    place_evenly(9, 64, 3, &after);
+    check_spread(&after, 9, 3);
+}
+
+Test(ring, the_membership_group_has_three_voters_with_one_replica)
+{
+    for (uint32_t n = 1; n <= 5; n++) {
+        name_nodes(n, 0);
+        place_evenly(n, 16, 1, &before);
+        cr_assert_eq(ring_size(&before, 0), 1);
+        cr_assert_eq(ring_size(&before, 16), n < 3 ? n : 3);
+    }
+}
+
+Test(ring, an_even_ring_moves_little_more_than_a_new_node_receives)
+{
+    uint32_t n_moved = 0, n_needed = 0, n_others;
+
+    for (uint32_t n = 4; n < 24; n++) {
+        name_nodes(n + 1, n);
+        place_evenly(n, 64, 3, &before);
+        place_evenly(n + 1, 64, 3, &after);
+        n_moved += moved(&before, &after, nodes[n].id, &n_others);
+        n_needed += load_of(&after, nodes[n].id);
+    }
+    cr_assert_leq(n_moved, 2 * n_needed, "%u copies moved, %u had to", n_moved, n_needed);
 }

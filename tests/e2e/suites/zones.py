@@ -1,0 +1,200 @@
+"""This suite tests zones, machines, read replicas, a change of cluster.replicas, and a cluster of 32 nodes."""
+import itertools
+import os
+import pathlib
+import statistics
+import threading
+import time
+
+from kit.cluster import Clients, Cluster, as_map, status
+from kit.runner import lasting, long
+from kit.until import until
+from kit.wire import Refused
+
+READER = {"node__role": "reader"}
+
+
+def ask(cluster, i, *words):
+    with cluster.nodes[i].wire(limit_s=30) as wire:
+        return wire.ask(*words)
+
+
+def view(cluster, i=0):
+    with cluster.nodes[i].wire(limit_s=30) as wire:
+        said = status(wire)
+        flat = wire.ask("LOOM.CLUSTER", "STATUS")
+    return {**said, "registry": as_map(flat[flat.index(b"registry") + 1][0])}
+
+
+def doctor(cluster, i=0):
+    return "\n".join(line.decode() for line in ask(cluster, i, "LOOM.CLUSTER", "DOCTOR"))
+
+
+def start_in_zones(cluster):
+    for i in range(len(cluster.nodes)):
+        cluster.start(i, node__zone="abc"[i % 3])
+    return cluster.ready(120).calm(120)
+
+
+def zone_of(name):
+    return "abc"[(int(name.removeprefix("node-")) - 1) % 3]
+
+
+def is_spread(cluster):
+    said = view(cluster)
+    groups = [*said["groups"], said["registry"]]
+    return all(sorted(map(zone_of, group["voters"])) == ["a", "b", "c"] for group in groups)
+
+
+def test_losing_a_zone_costs_the_other_clients_no_error(scene):
+    cluster = start_in_zones(Cluster(scene, 5, cluster__expect=5, cluster__groups=8, cluster__wait="30s"))
+    until(lambda: is_spread(cluster), "every group to have one voter in each zone")
+    assert as_map(ask(cluster, 1, "HELLO"))["availability_zone"] == "b"
+    assert b"availability_zone:b\r\n" in ask(cluster, 1, "INFO", "server")
+    assert {node["name"]: node["zone"] for node in view(cluster)["nodes"]}["node-3"] == "c"
+    until(lambda: "zone" not in doctor(cluster), "the doctor to accept the zones")
+    survivors = type("Survivors", (), {"nodes": [cluster.nodes[i] for i in (0, 2, 3)]})
+    with Clients(survivors, n_keys=24, limit_s=60) as clients:
+        clients.wait(200)
+        cluster.kill(1)
+        cluster.kill(4)
+        cluster.ready()
+        clients.wait(500)
+    clients.check()
+    assert clients.n_refused == clients.n_unknown == 0
+
+
+def test_two_zones_get_a_warning_and_machines_are_used(scene):
+    cluster = Cluster(scene, 4, cluster__expect=4, cluster__groups=4)
+    for i, machine in enumerate("xxyz"):
+        cluster.start(i, node__zone="ab"[i % 2], node__machine=machine)
+    cluster.ready().calm()
+    until(lambda: all({"node-3", "node-4"} < set(voters) for voters in cluster.status(0)["voters"]),
+          "every group to have one voter on each machine")
+    until(lambda: "two zones" in doctor(cluster) and "in one machine" not in doctor(cluster), "the warning")
+    until(lambda: "warn majority in one zone" in doctor(cluster), "the zone with a majority to be named")
+    until(lambda: "two zones" in cluster.nodes[0].log(), "the warning in the log")
+
+
+def test_a_reader_serves_reads_and_never_votes(scene):
+    cluster = Cluster(scene, 4, cluster__wait="30s")
+    cluster.start(0, **READER)  # It has the smallest name, but must not bootstrap the cluster.
+    for i in (1, 2, 3):
+        cluster.start(i)
+    cluster.ready().calm()
+    until(lambda: len(view(cluster)["groups"][0]["voters"]) == 3 and
+          view(cluster)["groups"][0]["learners"] == ["node-1"], "the reader to be the only learner")
+    assert "node-1" not in view(cluster)["registry"]["voters"]
+    assert cluster.status(0)["nodes"]["node-1"]["role"] == "reader"
+    until(lambda: cluster.ports[0] in [address[1] for address in ask(cluster, 1, "CLUSTER", "SLOTS")[0][3:]],
+          "the reader to be listed as a replica")
+    with cluster.nodes[1].wire(limit_s=60) as writer, cluster.nodes[0].wire(limit_s=60) as reader:
+        values = itertools.count()
+
+        def has_read_locally():
+            for i in itertools.islice(values, 100):
+                assert writer.ask("SET", "key", i) == "OK"
+                assert reader.ask("GET", "key") == b"%d" % i
+            return view(cluster)["reads_index"] > 0
+        until(has_read_locally, "the reader to answer reads from its own data")
+
+    def has_compared():
+        assert ask(cluster, 0, "LOOM.CLUSTER", "SCRUB") == "OK"
+        [line] = ask(cluster, 0, "LOOM.CLUSTER", "CHECK")
+        return line.startswith(b"ok") and b" 0 scrubs" not in line
+    until(has_compared, "the reader to compare its data with the voters")
+
+    # A voter that restarts as a reader loses its vote, and the other way round.
+    for i, options in ((0, {}), (3, READER)):
+        cluster.stop(i)
+        cluster.start(i, **options)
+        cluster.ready()
+    until(lambda: view(cluster)["groups"][0]["learners"] == ["node-4"] and
+          cluster.status(0)["voters"] == [["node-1", "node-2", "node-3"]], "the roles to change")
+    cluster.kill(3)
+    assert ask(cluster, 0, "SET", "key", "without the reader") == "OK"
+
+
+def set_replicas(cluster, n):
+    def is_done():
+        if view(cluster)["replicas"] != n:
+            ask(cluster, 0, "LOOM.CLUSTER", "REPLICAS", n)  # An election can discard the proposal.
+        said = view(cluster)
+        return ({len(group["voters"]) for group in said["groups"]} == {n} and
+                len(said["registry"]["voters"]) == max(n, 3))
+    until(is_done, f"{n} voters in each group", 90)
+
+
+def test_replicas_change_on_a_running_cluster(scene):
+    cluster = Cluster(scene, 4, cluster__expect=4, cluster__groups=2, cluster__replicas=3, cluster__wait="30s")
+    cluster.start_all().calm()
+    refusal = ask(cluster, 0, "LOOM.CLUSTER", "REPLICAS", 5)
+    assert isinstance(refusal, Refused) and "Add nodes first" in refusal
+    assert "from 1 to 7" in ask(cluster, 0, "LOOM.CLUSTER", "REPLICAS", 0)
+    with Clients(cluster, limit_s=60) as clients:
+        for n in (1, 4):
+            set_replicas(cluster, n)
+            clients.wait(100)
+    clients.check()
+    assert clients.n_refused == clients.n_unknown == 0
+    until(lambda: ask(cluster, 3, "CONFIG", "GET", "cluster.replicas")[1] == b"4", "the node to adopt the number")
+    cluster.stop(3)
+    cluster.start(3)  # Its configuration still says 3.
+    cluster.ready()
+    assert ask(cluster, 3, "CONFIG", "GET", "cluster.replicas")[1] == b"4"
+
+
+@long
+def test_readonly_sees_a_write_within_5_ms(scene):
+    cluster = Cluster(scene, 4)
+    for i in range(4):
+        cluster.start(i, **(READER if i == 3 else {}))
+    cluster.ready().calm()
+    delays = []
+    with cluster.nodes[0].wire() as writer, cluster.nodes[3].wire() as reader:
+        assert reader.ask("READONLY") == "OK"
+        for i in range(100):
+            threading.Event().wait(.033)
+            assert writer.ask("SET", "key", i) == "OK"
+            began = time.monotonic()
+            while reader.ask("GET", "key") != b"%d" % i:
+                assert time.monotonic() < began + 30
+            delays.append(1000 * (time.monotonic() - began))
+    print(f"       median {statistics.median(delays):.2f} ms, 90th percentile {sorted(delays)[89]:.2f} ms")
+    assert statistics.median(delays) < 5
+
+
+def cpu_seconds(cluster):
+    fields = [pathlib.Path(f"/proc/{node.process.pid}/stat").read_text().rpartition(")")[2].split()
+              for node in cluster.nodes if node is not None]
+    return sum(int(each[11]) + int(each[12]) for each in fields) / os.sysconf("SC_CLK_TCK")
+
+
+@long
+@lasting(900)
+def test_32_nodes(scene):
+    """Grows a cluster from 24 to 32 processes, measures it, and takes a zone away."""
+    cluster = Cluster(scene, 32, cluster__expect=24, cluster__groups=64, storage__partitions=64, server__threads=1,
+                      cluster__election_timeout="2s", cluster__wait="60s")
+    for i in range(24):
+        cluster.start(i, node__zone="abc"[i % 3])
+    cluster.ready(300).calm(300)
+    keys = [f"key{i}" for i in range(10000)]
+    assert ask(cluster, 0, "MSET", *(word for key in keys for word in (key, "v" * 1000))) == "OK"
+    began = time.monotonic()
+    for i in range(24, 32):
+        cluster.start(i, node__zone="abc"[i % 3])
+    cluster.ready(300).calm(400)
+    rebalance_s = time.monotonic() - began
+    until(lambda: is_spread(cluster), "every group to have one voter in each zone")
+    loads = [sum(cluster.name(i) in voters for voters in cluster.status(0)["voters"]) for i in range(32)]
+    began, cpu = time.monotonic(), cpu_seconds(cluster)
+    threading.Event().wait(5)
+    idle = (cpu_seconds(cluster) - cpu) / (time.monotonic() - began) / 32
+    print(f"       rebalanced in {rebalance_s:.0f} s, {min(loads)} to {max(loads)} groups and {100 * idle:.1f} % of a "
+          "core per idle node")
+    assert max(loads) == 7 and min(loads) == 5
+    for i in range(2, 32, 3):
+        cluster.kill(i)
+    cluster.ready(120)
+    assert ask(cluster, 31, "EXISTS", *keys) == len(keys)
