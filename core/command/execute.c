@@ -219,6 +219,10 @@ static bool can_join_pending(const struct call *call)
 {
     const struct command *command = call->command;
 
+    if (command != NULL && (command->flags & COMMAND_SUBCOMMANDS)) {
+        command = command_resolve(call->argc, call->argv);
+        if (command == NULL || command->first_key == 0) return false;
+    }
     return call->session->waiting == SESSION_REQUESTS && !session_in_multi(call->session) &&
            !session_is_resp2_subscriber(call->session) && command != NULL &&
            (command->flags & (COMMAND_READ | COMMAND_WRITE)) &&

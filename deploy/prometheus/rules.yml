@@ -149,6 +149,18 @@ groups:
             Recovery must replay all writes since that snapshot. Run BGSAVE to take a snapshot, and check
             snapshot.entries.
 
+      # A node forgets the time at a restart, so the rule looks back. It is silent if no backup was ever made.
+      - alert: LoomcacheBackupOld
+        expr: >-
+          time() - max by (job) (max_over_time(loomcache_backup_last_success_timestamp_seconds[7d])) > 26 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last complete backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
+          description: >-
+            A daily loomctl backup has failed or has not run. Check the exit code and the output of the
+            scheduled job.
+
       - alert: LoomcacheSnapshotFailing
         expr: increase(loomcache_snapshot_failures_total[30m]) > 0
         labels: {severity: warning}

@@ -535,6 +535,31 @@ static void run_recover(struct call *call)
     reply_outcome(call, cluster_recover_unsafe(server_of(call)->cluster, partial, &error), &error);
 }
 
+static void run_restart_lost(struct call *call)
+{
+    struct error error = {0};
+    struct lost_groups lost;
+
+    if (!require_cluster(call)) return;
+    if (!slice_is(call->argv[2], "unsafe")) {
+        call_error(call, "confirmation required: RESTART-LOST permanently gives up the keys of "
+                         "lost groups. Add UNSAFE to proceed");
+        return;
+    }
+    int rc = cluster_restart_lost(server_of(call)->cluster, &lost, &error);
+    char line[sizeof error.text + 16];
+
+    if (rc != 0) {
+        snprintf(line, sizeof line, "%s %s", rc == LOOM_E_BUSY ? "TRYAGAIN" : "ERR", error.text);
+        reply_error(call->reply, line);
+    } else if (*lost.node != '\0') {
+        reply_text(call->reply, lost.node);
+    } else {
+        reply_array(call->reply, lost.n);
+        for (uint32_t i = 0; i < lost.n; i++) reply_int(call->reply, lost.ids[i]);
+    }
+}
+
 /* ---- the table ----------------------------------------------------------------------------- */
 
 #define SUBCOMMAND(name, run, arity, syntax, summary)                                              \
@@ -564,6 +589,8 @@ const struct command loom_cluster_subcommands[] = {
                "Changes the number of voters of each group."),
     SUBCOMMAND("recover", run_recover, -3, "UNSAFE [PARTIAL]",
                "Forces this node to continue without the lost members. May lose writes."),
+    SUBCOMMAND("restart-lost", run_restart_lost, 3, "UNSAFE",
+               "Restarts lost groups without keys, or returns the name of the node that can."),
     SUBCOMMAND("help", cmd_help, 2, "", "Lists the subcommands."),
     CMD_END,
 };

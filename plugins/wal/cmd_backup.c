@@ -413,6 +413,12 @@ static void run_read(struct call *call)
 static void run_end(struct call *call)
 {
     if (!require_persistence(call)) return;
+    if (call->argc > 3 || (call->argc == 3 && !slice_is(call->argv[2], "succeeded"))) {
+        call_syntax_error(call);
+        return;
+    }
+    if (call->argc == 3)
+        METRIC_SET(wal_plugin_of(server_of(call))->backups.succeeded_ms, clock_unix_ms());
     backup_client_gone(server_of(call), call->session->id);
     reply_ok(call->reply);
 }
@@ -426,7 +432,7 @@ static void run_end(struct call *call)
 const struct command cmd_defs_backup[] = {
     DEF("begin", run_begin, -2, "[GROUPS | PARTIAL]",
         "Takes and pins a snapshot for a backup. Returns its files once it is complete."),
-    DEF("end", run_end, 2, "", "Ends the backup and unpins its snapshot."),
+    DEF("end", run_end, -2, "[SUCCEEDED]", "Ends the backup and unpins its snapshot."),
     DEF("help", cmd_help, 2, "", "Lists the subcommands."),
     DEF("read", run_read, 5, "name offset count",
         "Returns up to 1 MiB of a file of the pinned snapshot."),

@@ -14,7 +14,8 @@
  * LOOM.BACKUP READ name offset count returns up to count bytes of one file, and at most
  * BACKUP_READ_MAX. An empty reply means the end of the file.
  *
- * LOOM.BACKUP END unpins the snapshot.
+ * LOOM.BACKUP END unpins the snapshot. With SUCCEEDED, the client also reports that it has stored a
+ * complete backup of the node or its cluster, for monitoring.
  *
  * A backup belongs to its connection. It ends when the connection closes, or BACKUP_LEASE_MS after
  * its last command. READ runs on the I/O thread, so it can delay other clients for one read of
@@ -58,6 +59,7 @@ struct backups {
     struct backup all[BACKUPS_MAX];
     /* Number of backups. It is atomic, because backup_client_gone() reads it without the mutex. */
     uint32_t n;
+    uint64_t succeeded_ms; /* Unix time of the last END SUCCEEDED, or 0 (relaxed atomic). */
 };
 
 /* backup_client_gone() ends the backup of a client, if it has one.

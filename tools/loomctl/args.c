@@ -51,9 +51,10 @@ static const struct flag {
     {"--truncate-at", "SEGMENT:OFFSET", "wal repair: the first byte to discard", INTO(truncate_at),
      .commands = {"wal repair"}},
     {"--yes", NULL,
-     "wal repair, cluster recover: skip the confirmation; import --from: allow a node that has "
+     "wal repair, cluster restart-lost, "
+     "cluster recover: skip the confirmation; import --from: allow a node that has "
      "keys",
-     INTO(yes), .commands = {"wal repair", "cluster recover", "import"}},
+     INTO(yes), .commands = {"wal repair", "cluster recover", "cluster restart-lost", "import"}},
     {"--group", "N", "wal show: print only the frames of this Raft group", INTO(group), .min = 0,
      .max = UINT16_MAX, .commands = {"wal show"}},
     {"--groups", "N", "restore: number of Raft groups, a power of two (default: as in the backup)",
@@ -63,8 +64,10 @@ static const struct flag {
      INTO(source), .commands = {"wal show", "import"}},
     {"--limit", "N", "wal show: print at most N frames (default 100); top: show N rows per table",
      INTO(limit), .min = 1, .max = SHOW_MAX, .commands = {"wal show", "top"}},
-    {"--unsafe", NULL, "cluster recover: accept the loss of writes that only the lost nodes have",
-     INTO(unsafe), .commands = {"cluster recover"}},
+    {"--unsafe", NULL,
+     "cluster recover, cluster restart-lost: "
+     "accept the loss of writes that only the lost nodes have",
+     INTO(unsafe), .commands = {"cluster recover", "cluster restart-lost"}},
     {"--partial", NULL,
      "backup, cluster recover: use only the Raft groups on this node; import: skip unsupported "
      "records; import, copy: accept evictions; audit verify: allow deleted older files",

@@ -125,6 +125,9 @@ int backup_run(struct link *link, const struct ctl_args *args, struct error *err
     interrupt_watch();
     int rc = is_pipe ? fetch_with_retries(backup, error) : backup_to_file(backup, error);
 
+    /* This only sets a metric, and a node of the previous release refuses it. */
+    if (rc == 0 && !args->partial)
+        link_run(link, WORDS("LOOM.BACKUP", "END", "SUCCEEDED"), &(struct error){0});
     if (rc == 0) report(backup, args->json);
     mem_free(MEM_OTHER, backup);
     return rc;

@@ -57,6 +57,8 @@ int cluster_run_doctor(struct link *link, const struct ctl_args *args, struct er
  * one of the node's groups has diverged. */
 int cluster_run_check(struct link *link, const struct ctl_args *args, struct error *error);
 int cluster_run_recover(struct link *link, const struct ctl_args *args, struct error *error);
+/* cluster_run_restart_lost(), in lost_groups.c, returns when every group has a leader again. */
+int cluster_run_restart_lost(struct link *link, const struct ctl_args *args, struct error *error);
 
 /* ---- backup.c, restore.c: backup and restore ------------------------------------------------- */
 

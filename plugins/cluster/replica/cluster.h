@@ -315,6 +315,19 @@ size_t cluster_installs(struct cluster *cluster, struct cluster_install *ret, si
  * - A new cluster is needed and this node lacks a group. */
 int cluster_recover_unsafe(struct cluster *cluster, bool partial, struct error *error);
 
+/* cluster_restart_lost() restarts without keys every data group of which no member has a replica.
+ * The groups start shortly after it returns. If another node must do this, it only sets ret->node.
+ * Errors: LOOM_E_BUSY if the call should be repeated, and LOOM_E_STATE if data may still exist. */
+struct lost_groups {
+    char node[CLUSTER_NAME_BYTES];
+    uint32_t n;
+    uint16_t ids[REPLICA_GROUPS_MAX];
+};
+int cluster_restart_lost(struct cluster *cluster, struct lost_groups *ret, struct error *error);
+#define CLUSTER_UNCONFIRMED                                                                        \
+    "this node has not confirmed its membership since it started: it is waiting for "              \
+    "the leader of the membership group"
+
 /* cluster_transfer_all() transfers leadership of every group to other nodes, in the third phase of
  * shutdown. It returns the number of groups that this node still leads. Call it repeatedly until it
  * returns 0 or the shutdown times out. */

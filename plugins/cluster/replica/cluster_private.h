@@ -80,12 +80,16 @@ struct cluster {
         enum force_state { FORCE_IDLE, FORCE_CHECKING, FORCE_GRANTED, FORCE_SAVED } state;
         uint64_t granted_ms, next_notify_ms;
         struct group_set groups; /* Groups to recover. An empty set means the whole cluster. */
+        bool restarts_empty;     /* True if the groups have no replica left (lost_groups.c). */
         /* Time since which some group has had no leader, or 0 if all groups have a leader (relaxed
          * atomic). */
         uint64_t leaderless_ms;
         uint64_t
             membership_leaderless_ms; /* Like leaderless_ms, but for the membership group only. */
     } force;
+    /* True from a restart with one replica per group until this node knows that it is still a
+     * member (relaxed atomic). Its groups need no quorum, and may have been restarted elsewhere. */
+    bool is_unconfirmed;
     /* Non-zero if this node is shutting down and must not lead any group (atomic). */
     uint32_t stopping;
     /* Non-zero if a state change should be gossiped immediately (atomic). */

@@ -10,6 +10,7 @@ from kit.until import until
 from suites.membership import run, tool
 
 KEYS = 300
+BACKUP_METRIC = "loomcache_backup_last_success_timestamp_seconds"
 LIBRARY = "#!lua name=kept\nredis.register_function('fetch', function(keys) return redis.call('GET', keys[1]) end)"
 PATIENT = {"cluster__wait": "30s", "persistence__sync": "never"}
 
@@ -55,13 +56,17 @@ def holder(cluster, group):
 def test_restore_with_other_numbers_of_groups(scene):
     old, file = sharded(scene), scene.directory / "backup"
     fill(old.nodes[0])
+    words = [f"word{i}" for i in range(50)]
+    with old.nodes[0].wire(limit_s=60) as wire:
+        assert set(ask_all(wire, [("SELECT", 5), *(("SET", word, 1) for word in words)])) == {"OK"}
     assert all(node["groups"] < 8 for node in old.status(0)["nodes"].values())
     tool("backup", file, port=old.ports[1])
     old.stop_all()
     assert "expected a power of two" in tool("restore", file, scene.directory / "three", "--groups", 3, code=2)
     tool("restore", file, scene.directory / "single", "--groups", 1)
     check_standalone(scene, scene.directory / "single")
-    new = Cluster(scene, 2, directory=scene.directory / "new", cluster__groups=16, cluster__replicas=1, **PATIENT)
+    new = Cluster(scene, 2, directory=scene.directory / "new", cluster__groups=16, cluster__replicas=1,
+                  database_DOT_5__sharded="false", **PATIENT)
     new.directory.mkdir()
     tool("restore", file, new.directory_of(0), "--groups", 16)
     new.start(0, cluster__groups=2)
@@ -69,6 +74,9 @@ def test_restore_with_other_numbers_of_groups(scene):
     until(lambda: new.status(0)["nodes"]["node-1"]["groups"] < 16, "groups to move to the second node", 60)
     assert len(new.ready().status(1)["leaders"]) == 16
     check(new.nodes[1])
+    with new.nodes[1].wire(limit_s=60) as wire:  # The database is unsharded now, so one script reaches all its keys.
+        assert wire.ask("SELECT", 5) == "OK"
+        assert wire.ask("EVAL", "return redis.call('EXISTS', unpack(KEYS))", len(words), *words) == len(words)
     new.stop_all()
 
 
@@ -79,7 +87,9 @@ def test_through_a_pipe(scene):
     def ctl(*words, data=b""):
         return subprocess.run([where.build() / "loomctl", *map(str, words)], input=data, capture_output=True,
                               timeout=60, check=False)
+    assert BACKUP_METRIC not in node.metrics()
     done = ctl("-p", node.port, "backup", "-")
+    assert node.metrics()[BACKUP_METRIC] > 0
     assert done.returncode == 0 and b"backup written" in done.stderr, done.stderr
     assert ctl("restore", "-", scene.directory / "cut", data=done.stdout[:-1]).returncode == 1
     assert not (scene.directory / "cut").exists()

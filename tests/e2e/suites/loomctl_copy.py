@@ -1,7 +1,7 @@
 """This suite tests loomctl copy, which copies every key of one node or cluster to another."""
 import hashlib
 
-from kit.cluster import Cluster
+from kit.cluster import Cluster, status
 from kit.durable import ask_all, picture
 from suites.loomctl import SECRET, ctl, rows
 
@@ -59,3 +59,20 @@ def test_what_cannot_be_copied_is_said(scene):
     assert "of 500 keys" in said and "OOM" in said, said
     assert "invalid port" in ctl(old, "copy", "127.0.0.1", "http", code=2)[1]
     assert "redirects" in ctl(scene.node(cluster__routing="redirect"), "copy", "127.0.0.1", old.port, code=1)[1]
+
+
+def test_the_sizes_of_keys_are_asked_in_a_pipeline(scene):
+    """loomctl copy sends MEMORY USAGE for every key, so it must not cost a quorum round trip each."""
+    cluster = Cluster(scene, cluster__lease="false", cluster__election_timeout="2s", cluster__wait="15s")
+    cluster.start_all().calm()
+    leader = cluster.nodes[int(cluster.status(0)["leaders"][0].removeprefix("node-")) - 1]
+    with leader.wire(limit_s=30) as wire:
+        fill(wire, 1)
+        commands = [("MEMORY", "USAGE", b"key\0\r\n0"), ("MEMORY", "USAGE"), ("MEMORY", "NOPE", "key"),
+                    ("EXISTS", "no")]
+        size, short, unknown, exists = ask_all(wire, commands)
+        assert size > 0 and "wrong number" in short and "unknown subcommand" in unknown and exists == 0
+        before = status(wire)["reads_index"]
+        assert ask_all(wire, commands[:1] * 2000) == [size] * 2000
+        assert status(wire)["reads_index"] - before < 1000
+    cluster.stop_all()

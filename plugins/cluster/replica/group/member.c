@@ -105,20 +105,22 @@ int member_open(struct group *group, const struct member_boot *boot, struct erro
     return 0;
 }
 
-int member_bootstrap(struct group *group, const struct raft_config *config, struct error *error)
+int member_bootstrap(struct group *group, const struct raft_config *config, uint64_t term,
+                     struct error *error)
 {
     struct replica *r = group->replica;
     char payload[8192];
     size_t bytes = raft_config_encode(config, payload, sizeof payload);
-    struct wal_frame frames[2] = {{.kind = WAL_META, .group = group->index, .index = 0, .term = 1},
-                                  {.kind = WAL_ENTRY,
-                                   .type = RAFT_CONFIG,
-                                   .group = group->index,
-                                   .index = 1,
-                                   .term = 1,
-                                   .payload = slice_of(payload, bytes)}};
-    const struct raft_entry first = {1, 1, RAFT_CONFIG, slice_of(payload, bytes)};
-    struct member_boot boot = {.boot = {.current_term = 1, .n_entries = 1, .entries = &first}};
+    struct wal_frame frames[2] = {
+        {.kind = WAL_META, .group = group->index, .index = 0, .term = term},
+        {.kind = WAL_ENTRY,
+         .type = RAFT_CONFIG,
+         .group = group->index,
+         .index = 1,
+         .term = term,
+         .payload = slice_of(payload, bytes)}};
+    const struct raft_entry first = {1, term, RAFT_CONFIG, slice_of(payload, bytes)};
+    struct member_boot boot = {.boot = {.current_term = term, .n_entries = 1, .entries = &first}};
     int rc;
 
     if (bytes == 0)

@@ -186,7 +186,8 @@ int member_open(struct group *group, const struct member_boot *boot, struct erro
 void member_close(struct group *group);
 /* member_bootstrap() starts a new group on one of its initial members. It writes config as the
  * first entry of the Raft log and waits until that is durable. */
-int member_bootstrap(struct group *group, const struct raft_config *config, struct error *error);
+int member_bootstrap(struct group *group, const struct raft_config *config, uint64_t term,
+                     struct error *error);
 /* member_advance() reports durable entries to the engine, releases committed batches, and wakes a
  * worker if there is work. If queue is NULL, nothing is released. It never releases the lock. */
 void member_advance(struct submit_queue *queue, struct group *group);

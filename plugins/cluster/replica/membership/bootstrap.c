@@ -207,7 +207,7 @@ static void begin_groups(struct cluster *c)
         stall_lock(&group->lock);
         bool empty = group->last_index == 0 && group->applied == 0;
         pthread_mutex_unlock(&group->lock);
-        if (empty) rc = member_bootstrap(group, &config, &error);
+        if (empty) rc = member_bootstrap(group, &config, 1, &error);
     }
     if (rc == 0) cluster_file_update(c, CLUSTER_FILE_JOINED, NULL);
     else if (rc != LOOM_E_NOMEM) replica_broken(c->replica, &error);

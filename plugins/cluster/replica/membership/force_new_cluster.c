@@ -180,6 +180,13 @@ void force_receive_log_ends(struct cluster *c, struct peer *peer, struct unpack 
     pthread_mutex_unlock(&c->lock);
 }
 
+/* The caller holds c->lock. */
+static bool has_reported_logs(const struct cluster *c, const struct peer *peer)
+{
+    return peer->log_ends_ms != 0 &&
+           METRIC_READ(c->now_ms) <= peer->log_ends_ms + RECONCILE_FRESH_MS;
+}
+
 /* compare_logs() compares the peer's log of group i with ours. It sets *ret to 1 if the peer's log
  * is more up-to-date, to 0 if they are equal, and to -1 otherwise. It returns LOOM_E_BUSY if the
  * peer has not reported its logs recently. */
@@ -189,8 +196,7 @@ static int compare_logs(struct cluster *c, const struct peer *peer, uint32_t i, 
     struct log_end local = log_end_of(cluster_group_at(c, i));
 
     pthread_mutex_lock(&c->lock);
-    bool reported =
-        peer->log_ends_ms != 0 && METRIC_READ(c->now_ms) <= peer->log_ends_ms + RECONCILE_FRESH_MS;
+    bool reported = has_reported_logs(c, peer);
     struct log_end remote = reported ? peer->log_ends[i] : local;
     pthread_mutex_unlock(&c->lock);
     if (remote.term != local.term) *ret = remote.term > local.term ? 1 : -1;
@@ -200,6 +206,22 @@ static int compare_logs(struct cluster *c, const struct peer *peer, uint32_t i, 
                      "unsafe recovery refused: surviving node '%s' has not reported its Raft logs "
                      "yet. Try again in a few seconds",
                      peer->name);
+}
+
+bool force_has_log(struct cluster *c, uint64_t id, uint32_t group, bool *ret)
+{
+    const struct peer *peer = peer_of_id(c, id);
+
+    if (id == c->replica->self) {
+        *ret = log_end_of(cluster_group_at(c, group)).index != 0;
+        return true;
+    }
+    pthread_mutex_lock(&c->lock);
+    bool reported = peer != NULL && has_reported_logs(c, peer);
+
+    *ret = reported && peer->log_ends[group].index != 0;
+    pthread_mutex_unlock(&c->lock);
+    return reported;
 }
 
 /* ---- forming a new cluster ------------------------------------------------------------------- */
@@ -403,22 +425,50 @@ static int check_all(struct cluster *c, bool partial, struct group_set *ret, str
     return rc;
 }
 
+static int force_begin(struct cluster *c, struct error *error)
+{
+    enum force_state idle = FORCE_IDLE;
+
+    if (__atomic_compare_exchange_n(&c->force.state, &idle, FORCE_CHECKING, false, __ATOMIC_ACQ_REL,
+                                    __ATOMIC_ACQUIRE))
+        return 0;
+    return error_set(error, LOOM_E_BUSY,
+                     "unsafe recovery refused: another request is in progress. If the node does "
+                     "not exit, try again in a few seconds");
+}
+
+static void force_decide(struct cluster *c, bool is_granted, const struct group_set *groups,
+                         bool restarts_empty)
+{
+    c->force.groups = *groups;
+    c->force.restarts_empty = restarts_empty;
+    c->force.granted_ms = METRIC_READ(c->now_ms) | 1;
+    SM_MOVE(states, c->force.state, is_granted ? FORCE_GRANTED : FORCE_IDLE);
+    if (is_granted) cluster_wake(c);
+}
+
 int cluster_recover_unsafe(struct cluster *c, bool partial, struct error *error)
 {
     struct group_set groups = {0};
-    enum force_state idle = FORCE_IDLE;
-    int rc;
+    int rc = force_begin(c, error);
 
-    if (!__atomic_compare_exchange_n(&c->force.state, &idle, FORCE_CHECKING, false,
-                                     __ATOMIC_ACQ_REL, __ATOMIC_ACQUIRE))
-        return error_set(error, LOOM_E_BUSY,
-                         "unsafe recovery refused: another request is in progress. If the node "
-                         "does not exit, try again in a few seconds");
+    if (rc != 0) return rc;
     rc = check_all(c, partial, &groups, error);
-    c->force.groups = groups;
-    c->force.granted_ms = METRIC_READ(c->now_ms) | 1;
-    SM_MOVE(states, c->force.state, rc == 0 ? FORCE_GRANTED : FORCE_IDLE);
-    if (rc == 0) cluster_wake(c);
+    force_decide(c, rc == 0, &groups, false);
+    return rc;
+}
+
+int cluster_restart_lost(struct cluster *c, struct lost_groups *ret, struct error *error)
+{
+    struct group_set groups = {0};
+    int rc = force_begin(c, error);
+
+    if (rc != 0) return rc;
+    *ret = (struct lost_groups){0};
+    rc = check_self(c, error);
+    if (rc == 0) rc = lost_groups_choose(c, ret, error);
+    for (uint32_t i = 0; i < ret->n; i++) group_set_add(&groups, ret->ids[i]);
+    force_decide(c, rc == 0 && ret->n > 0, &groups, true);
     return rc;
 }
 
@@ -472,8 +522,10 @@ void force_tick(struct cluster *c, uint64_t now_ms)
     struct error error;
 
     if (state == FORCE_IDLE || state == FORCE_CHECKING) watch_leaders(c, now_ms);
+    lost_groups_confirm(c);
     if (state == FORCE_GRANTED) {
-        state = force_save(c) ? FORCE_SAVED : FORCE_IDLE;
+        if (c->force.restarts_empty) lost_groups_restart(c, &c->force.groups);
+        state = !c->force.restarts_empty && force_save(c) ? FORCE_SAVED : FORCE_IDLE;
         SM_MOVE(states, c->force.state, state);
     }
     if (state != FORCE_SAVED || now_ms < c->force.granted_ms + EXIT_DELAY_MS) return;

@@ -83,6 +83,15 @@ int force_done(struct cluster *c, struct error *error);
 /* force_command() encodes the MEMBERS_DETACH command for the log of the membership group. `at` must
  * hold MEMBERS_COMMAND_BYTES. It returns the number of bytes, or a negative error code. */
 int force_command(struct cluster *c, char *at, struct error *error);
+/* force_has_log() sets *ret to true if node `id` has a Raft log or a snapshot of the group. It
+ * returns false if that node has not reported its logs recently. */
+bool force_has_log(struct cluster *c, uint64_t id, uint32_t group, bool *ret);
+/* lost_groups_choose() makes the checks of cluster_restart_lost(). The cluster thread then calls
+ * lost_groups_restart(). lost_groups_confirm() clears c->is_unconfirmed once this node's membership
+ * table is as new as that of the membership group's leader. */
+int lost_groups_choose(struct cluster *c, struct lost_groups *ret, struct error *error);
+void lost_groups_restart(struct cluster *c, const struct group_set *groups);
+void lost_groups_confirm(struct cluster *c);
 /* force_tick() tracks leaderless groups and carries out a granted unsafe recovery. */
 void force_tick(struct cluster *c, uint64_t now_ms);
 void force_receive_log_ends(struct cluster *c, struct peer *peer, struct unpack *u,

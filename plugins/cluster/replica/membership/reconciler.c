@@ -26,6 +26,7 @@ int reconciler_open(struct cluster *c, struct error *error)
     c->members = &s->newest;
     c->applied_members = &s->applied;
     membership_table_read(c);
+    c->is_unconfirmed = c->members->replicas == 1 && c->members->n > 1;
     membership_table_changed(c);
     return 0;
 }

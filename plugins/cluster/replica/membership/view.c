@@ -65,7 +65,10 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
         if (cluster_is_led(c, i)) ret->ready |= i != ret->membership_id && !cluster_is_removed(c);
         else if (n++ == 0) first = i;
     }
+    bool is_unconfirmed = METRIC_READ(c->is_unconfirmed);
+
     ret->n_leaderless = n;
+    ret->ready &= !is_unconfirmed;
     ret->quorum = ret->formed && n == 0 && !cluster_is_removed(c);
     if (!ret->formed)
         snprintf(ret->why, sizeof ret->why,
@@ -73,6 +76,7 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
                  bootstrap_state(c) == BOOTSTRAP_NONE ? "connect to each other"
                                                       : "join the bootstrap node");
     else if (cluster_is_removed(c)) snprintf(ret->why, sizeof ret->why, "%s", CLUSTER_REMOVED);
+    else if (is_unconfirmed) snprintf(ret->why, sizeof ret->why, "%s", CLUSTER_UNCONFIRMED);
     else if (n > 0)
         snprintf(ret->why, sizeof ret->why,
                  "%u of %u Raft groups have no reachable leader (the first is group %u)", n,

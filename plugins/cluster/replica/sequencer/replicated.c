@@ -173,8 +173,9 @@ static enum route_choice choose_route(struct submit_queue *queue, const struct c
                  c->settings.expect);
         return ROUTE_REFUSED;
     }
-    if (cluster_is_removed(c)) {
-        snprintf(why, capacity, "CLUSTERDOWN %s", CLUSTER_REMOVED);
+    if (cluster_is_removed(c) || METRIC_READ(c->is_unconfirmed)) {
+        snprintf(why, capacity, "CLUSTERDOWN %s",
+                 cluster_is_removed(c) ? CLUSTER_REMOVED : CLUSTER_UNCONFIRMED);
         return ROUTE_REFUSED;
     }
     if ((store_mismatched(call->store) >> call->session->db & 1) && call->command->first_key != 0 &&

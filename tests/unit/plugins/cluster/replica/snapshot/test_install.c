@@ -130,7 +130,7 @@ static void begin(void)
     make(0);
     make(1);
     for (uint32_t i = 0; i <= GROUPS; i++)
-        cr_assert_eq(member_bootstrap(cluster_group_at(&nodes[0].cluster, i), &config, &error), 0, "%s", error.text);
+        cr_assert_eq(member_bootstrap(cluster_group_at(&nodes[0].cluster, i), &config, 1, &error), 0, "%s", error.text);
 }
 
 static void end(void)

@@ -259,7 +259,7 @@ Test(recover, a_snapshot_alone)
 }
 
 /* The only snapshot there is has a spoilt byte: that is no empty directory. */
-static void refuses_a_spoilt(const char *part, bool writes_node)
+static void refuses_a_spoilt(const char *part)
 {
     uint64_t digest = open_restored(16);
     char path[300];
@@ -274,7 +274,7 @@ static void refuses_a_spoilt(const char *part, bool writes_node)
         cr_assert(strstr(kit.error.text, path) != NULL && strstr(kit.error.text, "restore a backup") != NULL, "%s",
                   kit.error.text);
     }
-    cr_assert_eq(disk_sim_find(kit.sim, "/node", 0) != NULL, writes_node);
+    cr_assert_null(disk_sim_find(kit.sim, "/node", 0));
     cr_assert_null(disk_sim_find(kit.sim, ".dat", 0), "no log has begun");
     at = disk_sim_data(kit.sim, path, &bytes);
     at[bytes / 2] ^= 1;
@@ -285,8 +285,8 @@ static void refuses_a_spoilt(const char *part, bool writes_node)
 
 Test(recover, a_snapshot_alone_that_is_spoilt)
 {
-    refuses_a_spoilt("g003.snap", true);
-    refuses_a_spoilt(".manifest", false);
+    refuses_a_spoilt("g003.snap");
+    refuses_a_spoilt(".manifest");
 }
 
 /* Files that no manifest names: a restore that was interrupted, or a manifest that was lost. */

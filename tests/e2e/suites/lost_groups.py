@@ -1,0 +1,101 @@
+"""This suite tests loomctl cluster restart-lost, which restarts without keys the groups whose replicas are all lost."""
+import json
+import shutil
+
+from kit.cluster import Cluster
+from kit.durable import ask_all
+from kit.runner import lasting, long
+from kit.until import until
+from kit.wire import Refused
+from suites.backup_sharded import LIBRARY, holder, sharded
+from suites.membership import run, tool
+
+KEYS = [f"key{i}" for i in range(200)]
+RESTART = ("cluster", "restart-lost", "--unsafe", "--yes")
+
+
+def write(node, value):
+    with node.wire(limit_s=60) as wire:
+        assert set(ask_all(wire, [("SET", key, value) for key in KEYS])) == {"OK"}
+
+
+def read(node):
+    with node.wire(limit_s=60) as wire:
+        return ask_all(wire, [("FCALL", "fetch", 1, key) for key in KEYS])
+
+
+def fill(node):
+    with node.wire(limit_s=60) as wire:
+        assert wire.ask("FUNCTION", "LOAD", LIBRARY) == b"kept"
+    write(node, "old")
+
+
+def restart(cluster, i):
+    """Repeats the command until the node has learned that the lost member is leaving, and returns the groups."""
+    def attempt():
+        done = run(*RESTART, "--json", port=cluster.ports[i])
+        assert done.returncode == 0 or "is unreachable" in done.stderr, done
+        return done.returncode == 0 and json.loads(done.stdout)["groups"]
+    return until(attempt, "the groups to restart", 120)
+
+
+@lasting(300)
+def test_an_emptied_node_and_the_return_of_its_disk(scene):
+    cluster = sharded(scene, cluster__election_timeout="500ms")
+    fill(cluster.nodes[0])
+    kept = holder(cluster, 0)
+    lost, other = (kept + 1) % 3, (kept + 2) % 3
+    groups = [i for i in range(8) if holder(cluster, i) == lost]
+    assert "every group has a leader" in tool(*RESTART, port=cluster.ports[kept], code=1)
+    cluster.stop(lost)
+    until(lambda: "is unreachable and may have their data" in tool(*RESTART, port=cluster.ports[kept], code=1),
+          "a refusal", 120)
+    cluster.directory_of(lost).rename(scene.directory / "disk")
+    cluster.start(lost)
+    assert restart(cluster, other) == groups
+    assert set(read(cluster.ready().nodes[kept])) == {b"old", None}
+    write(cluster.nodes[other], "new")
+    cluster.calm(60).stop_all()
+
+    # The old disk has the only voter of its groups, but must not serve them, either alone or with the cluster.
+    def is_refused(reason):
+        with cluster.nodes[lost].wire(limit_s=60) as wire:
+            replies = [wire.ask("SET", key, "stale") for key in KEYS[:20]]
+        assert all(isinstance(reply, Refused) for reply in replies), replies
+        return all(reason in reply for reply in replies)
+    cluster.start(lost, persistence__dir=scene.directory / "disk", cluster__wait="100ms")
+    until(lambda: "WAL replay complete" in cluster.nodes[lost].log(), "the old disk to be loaded", 60)
+    until(lambda: is_refused("has not confirmed"), "a refusal", 60)
+    cluster.start(kept)
+    cluster.start(other)
+    until(lambda: is_refused("removed"), "the node to learn of its removal", 60)
+    cluster.kill(lost)
+    cluster.start(lost)
+    assert set(read(cluster.ready().nodes[lost])) == {b"new"}
+    cluster.stop_all()
+
+
+@long
+@lasting(300)
+def test_every_node_in_turn(scene):
+    """The oldest member and group 0 can be lost too, and a group can be lost again after its restart."""
+    cluster = sharded(scene, cluster__election_timeout="500ms")
+    for lost in (0, 1, 2, 0):
+        write(cluster.nodes[0], "old")
+        cluster.kill(lost)
+        shutil.rmtree(cluster.directory_of(lost))
+        cluster.start(lost)
+        restart(cluster, (lost + 1) % 3)
+        cluster.ready().calm(60)
+    write(cluster.nodes[0], "new")
+    cluster.stop_all()
+
+
+@long
+@lasting(300)
+def test_a_surviving_replica_is_not_discarded(scene):
+    cluster = Cluster(scene, 5, cluster__groups=16, cluster__replicas=2, cluster__election_timeout="500ms")
+    cluster.start_all().calm(60).kill(4)
+    tool("cluster", "remove", "node-5", port=cluster.ports[0])
+    until(lambda: "still has its data" in tool(*RESTART, port=cluster.ports[0], code=1), "a refusal", 120)
+    cluster.stop_all()

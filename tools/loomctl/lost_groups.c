@@ -1,0 +1,132 @@
+/* This file implements `loomctl cluster restart-lost`, which restarts without keys the Raft groups
+ * whose replicas are all lost (plugins/cluster/replica/membership/lost_groups.c). */
+#include "tools/loomctl/commands.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#include "tools/loomctl/feed.h"
+#include "tools/loomctl/interrupt.h"
+#include "tools/loomctl/print.h"
+#include "tools/loomctl/walk.h"
+
+#define PAUSE_MS 250
+#define ATTEMPTS_MAX 480 /* Two minutes. A node first waits for ten election timeouts. */
+
+static int confirm_restart(const struct ctl_args *args, struct error *error)
+{
+    if (!args->unsafe)
+        return error_set(error, LOOM_E_CONFIG,
+                         "cluster restart-lost requires --unsafe: it permanently gives up the keys "
+                         "of the groups that no reachable node holds");
+    if (args->yes) return 0;
+    fputs("Every Raft group of which no reachable node has a replica will restart without keys.\n"
+          "  - The lost nodes are removed permanently. Their data cannot be added again.\n"
+          "  - If group 0 is lost, so are the function libraries and all changes by ACL commands.\n"
+          "    Each node then uses the users and passwords in its own configuration.\n",
+          stderr);
+    return print_question("To continue, type: empty\n", "empty\n", error);
+}
+
+/* ask_restart() returns the restarted groups, or the name of the node that must restart them. */
+static int ask_restart(struct link *link, redisReply **ret, struct error *error)
+{
+    for (unsigned attempt = 1;; attempt++) {
+        int rc = link_ask(link, WORDS("LOOM.CLUSTER", "RESTART-LOST", "UNSAFE"), ret, error);
+
+        if (rc != LOOM_E_INVALID || strstr(error->text, "TRYAGAIN") == NULL ||
+            attempt == ATTEMPTS_MAX)
+            return rc;
+        if (attempt % 20 == 1) fprintf(stderr, "waiting: %s\n", error->text);
+        if ((rc = interrupt_check(error)) != 0) return rc;
+        usleep(PAUSE_MS * 1000);
+    }
+}
+
+static int open_named(struct link *link, const struct ctl_args *args, struct slice name,
+                      struct link *ret, struct error *error)
+{
+    const redisReply *host = NULL, *port = NULL;
+    redisReply *members = NULL;
+    int rc = link_ask(link, WORDS("LOOM.CLUSTER", "MEMBERS"), &members, error);
+
+    for (size_t i = 0; rc == 0 && i < members->elements; i++) {
+        if (!slice_equal(link_text(members->element[i], "name"), name)) continue;
+        host = link_field(members->element[i], "host", REDIS_REPLY_STRING);
+        port = link_field(members->element[i], "port", REDIS_REPLY_INTEGER);
+    }
+    if (rc == 0 && host != NULL && port != NULL)
+        rc = link_open(ret, host->str, (uint16_t)port->integer, args->password, error);
+    else if (rc == 0) rc = link_unexpected(link, "LOOM.CLUSTER MEMBERS", error);
+    freeReplyObject(members);
+    return rc == 0 ? 0 : error_wrap(error, "node '%s' must run this command", PLAIN(128, name));
+}
+
+static int wait_for_leaders(struct link *link, struct error *error)
+{
+    for (unsigned attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+        redisReply *status = NULL;
+        int rc = link_ask(link, WORDS("LOOM.CLUSTER", "STATUS"), &status, error);
+
+        if (rc != 0) return rc;
+        const redisReply *quorum = link_field(status, "quorum", REDIS_REPLY_INTEGER);
+        bool is_led = quorum != NULL && quorum->integer != 0;
+
+        freeReplyObject(status);
+        if (is_led) return 0;
+        if ((rc = interrupt_check(error)) != 0) return rc;
+        usleep(PAUSE_MS * 1000);
+    }
+    return error_set(error, LOOM_E_TIMEOUT,
+                     "some groups still have no leader. Check loomctl cluster status, and repeat "
+                     "this command");
+}
+
+/* copy_libraries() gives the restarted groups the function libraries of group 0. */
+static int copy_libraries(struct link *link, struct error *error)
+{
+    struct feed feed = {.link = link, .error = error};
+    redisReply *libraries = NULL;
+    int rc = walk_libraries(&(struct walk){.from = link, .error = error}, &libraries);
+
+    if (libraries != NULL) rc = feed_libraries(&feed, bulk_of(libraries), "function libraries");
+    freeReplyObject(libraries);
+    feed_close(&feed);
+    if (rc == 0) return 0;
+    return error_wrap(error, "the groups were restarted, but load the function libraries again");
+}
+
+static void print_restarted(const redisReply *groups, bool json)
+{
+    fputs(json ? "{\"groups\":[" : "OK. These groups were restarted without keys: ", stdout);
+    for (size_t i = 0; i < groups->elements; i++)
+        printf("%s%lld", i > 0 ? "," : "", groups->element[i]->integer);
+    puts(json ? "]}" : "");
+    if (groups->elements > 0 && groups->element[0]->integer == 0)
+        fputs("Group 0 was lost. Load the function libraries and repeat the ACL commands.\n",
+              stderr);
+}
+
+int cluster_run_restart_lost(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    struct link oldest = {.tls = args->tls, .user = args->user};
+    redisReply *reply = NULL;
+    int rc = confirm_restart(args, error);
+
+    interrupt_watch();
+    if (rc == 0) rc = ask_restart(link, &reply, error);
+    if (rc == 0 && reply->type == REDIS_REPLY_STRING) {
+        rc = open_named(link, args, bulk_of(reply), &oldest, error);
+        freeReplyObject(reply);
+        reply = NULL;
+        if (rc == 0) rc = ask_restart(&oldest, &reply, error);
+        link_close(&oldest);
+    }
+    if (rc == 0 && reply->type != REDIS_REPLY_ARRAY)
+        rc = link_unexpected(link, "LOOM.CLUSTER RESTART-LOST", error);
+    if (rc == 0) rc = wait_for_leaders(link, error);
+    if (rc == 0) print_restarted(reply, args->json);
+    if (rc == 0) rc = copy_libraries(link, error);
+    freeReplyObject(reply);
+    return rc;
+}
