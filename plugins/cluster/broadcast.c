@@ -20,7 +20,7 @@ static bool view_group(struct cluster *cluster, uint32_t index, struct broadcast
 {
     struct cluster_group group;
 
-    if (!cluster_group(cluster, index, &group)) return false;
+    if (!cluster_nth_group(cluster, index, &group)) return false;
     *ret = (struct broadcast_group){.term = group.term,
                                     .leader = group.leader,
                                     .n_voters = group.n_voters,

@@ -87,4 +87,9 @@ struct topology *topology_for_call(struct call *call);
  * topology_for_call(). */
 void reply_topology(struct call *call, void (*form)(const struct topology *t, struct reply *reply));
 
+/* reply_outcome() replies +OK if rc is 0, and otherwise with the error. */
+void reply_outcome(struct call *call, int rc, const struct error *error);
+void cmd_cluster_replicas(struct call *call);
+void cmd_cluster_groups(struct call *call);
+
 #endif

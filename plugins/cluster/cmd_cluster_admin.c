@@ -116,6 +116,9 @@ static void write_progress(struct cluster *cluster, const struct topology *t, st
     if (now.n_leaving > 0)
         text_add(out, "%u %s\n", now.n_leaving,
                  now.n_leaving > 1 ? "nodes are leaving" : "node is leaving");
+    if (t->view.groups_wished > t->view.n_groups)
+        text_add(out, "splitting: %u of %u groups exist\n", t->view.n_groups,
+                 t->view.groups_wished);
     if (now.n_moving > 0) text_add(out, "groups changing their members: %u\n", now.n_moving);
     if (now.n_off_preferred_leader > 0)
         text_add(out, "groups not led by their preferred leader: %u\n", now.n_off_preferred_leader);
@@ -147,6 +150,7 @@ static void run_status(struct call *call)
     reply_pair_int(reply, "reads_index", v->reads_index);
     reply_pair_int(reply, "reads_lease", v->reads_lease);
     reply_pair_int(reply, "uncertain", v->uncertain);
+    reply_pair_int(reply, "groups_wished", v->groups_wished);
     reply_text(reply, "progress");
     reply_bulk(reply, progress.at, progress.failed ? 0 : progress.used);
     text_free(&progress);
@@ -386,7 +390,7 @@ static const char *text_of(struct slice from, char at[CLUSTER_NAME_BYTES])
     return at;
 }
 
-static void reply_outcome(struct call *call, int rc, const struct error *error)
+void reply_outcome(struct call *call, int rc, const struct error *error)
 {
     if (rc == 0) reply_ok(call->reply);
     else call_error(call, "%s", error->text);
@@ -457,21 +461,6 @@ static void run_rebalance(struct call *call)
 
     if (!require_cluster(call)) return;
     reply_outcome(call, cluster_rebalance(server_of(call)->cluster, &error), &error);
-}
-
-static void run_set_replicas(struct call *call)
-{
-    struct error error = {0};
-    int64_t n;
-
-    if (!require_cluster(call)) return;
-    if (!bytes_to_i64(call->argv[2], &n) || n < 1 || n > RING_REPLICAS_MAX) {
-        call_error(call, "invalid number of replicas: expected a number from 1 to %d",
-                   RING_REPLICAS_MAX);
-        return;
-    }
-    reply_outcome(call, cluster_set_replicas(server_of(call)->cluster, (uint32_t)n, &error),
-                  &error);
 }
 
 static void run_drain(struct call *call)
@@ -585,8 +574,10 @@ const struct command loom_cluster_subcommands[] = {
                "Moves all leadership away from a member, until OFF."),
     SUBCOMMAND("rebalance", run_rebalance, 2, "",
                "Moves each group's leadership to its preferred leader."),
-    SUBCOMMAND("replicas", run_set_replicas, 3, "count",
+    SUBCOMMAND("replicas", cmd_cluster_replicas, 3, "count",
                "Changes the number of voters of each group."),
+    SUBCOMMAND("groups", cmd_cluster_groups, -3, "count [CHECK]",
+               "Splits the Raft groups until there are this many. This cannot be undone."),
     SUBCOMMAND("recover", run_recover, -3, "UNSAFE [PARTIAL]",
                "Forces this node to continue without the lost members. May lose writes."),
     SUBCOMMAND("restart-lost", run_restart_lost, 3, "UNSAFE",

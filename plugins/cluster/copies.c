@@ -140,7 +140,7 @@ uint32_t copies_count(struct server *server, uint64_t round, bool on_disk)
     uint32_t fewest = UINT32_MAX;
 
     for (uint32_t i = 0; group.slot_last < HASH_SLOTS - 1; i++) {
-        if (!cluster_group(server->cluster, i, &group)) return 0;
+        if (!cluster_nth_group(server->cluster, i, &group)) return 0;
         /* With an even number of voters, count only half, because one voter may have been added
          * after the write. */
         uint32_t n = majority_has ? (group.n_voters + 1) / 2 : 0;

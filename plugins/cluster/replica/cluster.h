@@ -230,6 +230,7 @@ struct cluster_view {
     char id_text[33];
     uint64_t epoch;
     uint32_t n_nodes, n_groups; /* n_groups counts the data groups that exist. */
+    uint32_t groups_wished;     /* This exceeds n_groups while groups are being split. */
     uint32_t membership_id;     /* The id of the membership group. */
     /* Numbers of elections, forwarded commands and snapshot transfers. */
     uint64_t elections, forwards, transfers;
@@ -246,6 +247,9 @@ uint64_t cluster_leader(struct cluster *cluster, uint32_t group);
  * groups in the order of their slots, and returns their number. */
 bool cluster_group(struct cluster *cluster, uint32_t group, struct cluster_group *ret);
 uint32_t cluster_data_groups(struct cluster *cluster, struct cluster_group ret[REPLICA_GROUPS_MAX]);
+/* cluster_nth_group() describes the data group at a position in that order. It returns false if
+ * there are fewer groups. A loop over the positions misses no slot, even during a split. */
+bool cluster_nth_group(struct cluster *cluster, uint32_t position, struct cluster_group *ret);
 /* cluster_is_removed() returns true once this node has learned that it was removed from the
  * cluster. A removed node takes no further part in it. Any thread may call this function. */
 bool cluster_is_removed(const struct cluster *c);
@@ -282,6 +286,10 @@ int cluster_drain(struct cluster *cluster, const char *name, bool on, struct err
 int cluster_set_replicas(struct cluster *cluster, uint32_t replicas, struct error *error);
 /* cluster_rebalance() transfers each group to its preferred leader immediately. */
 int cluster_rebalance(struct cluster *cluster, struct error *error);
+/* cluster_set_groups() requests that the data groups are split until there are n. The request is
+ * in effect once cluster_view.groups_wished shows it, and may be repeated until then. If
+ * only_check is true, it is only validated. */
+int cluster_set_groups(struct cluster *cluster, uint32_t n, bool only_check, struct error *error);
 
 struct cluster_progress {
     /* Number of groups with members that still differ from the hash ring's placement. */

@@ -136,6 +136,19 @@ bool check_may_send_snapshot(const struct group *group, const struct peer *to)
            check->voters[to->index]->forced;
 }
 
+bool check_is_consistent(const struct group *group)
+{
+    const struct voters *voters = &group->member->voters;
+    struct check *check = check_of(group);
+
+    for (uint32_t i = 0; check != NULL && i < voters->n_others; i++) {
+        const struct check_voter *voter = check_voter_of(check, voters->others[i]);
+
+        if (voter != NULL && voter->state != CHECK_CONSISTENT) return false;
+    }
+    return check == NULL || check->state == CHECK_CONSISTENT;
+}
+
 bool check_may_lead(const struct group *group, uint64_t id)
 {
     struct check *check = check_of(group);

@@ -68,6 +68,9 @@ int check_report_receive(struct cluster *c, const struct peer *peer, struct unpa
 /* check_is_quarantined() returns true if this node's copy of the group must not be read. Any thread
  * may call it. */
 bool check_is_quarantined(const struct group *group);
+/* check_is_consistent() returns false if this replica, or that of another voter, is disputed or
+ * quarantined. The caller holds the group's lock. */
+bool check_is_consistent(const struct group *group);
 
 /* The caller of the following functions holds the group's lock. The membership group always counts
  * as consistent. */

@@ -22,7 +22,7 @@ enum hello_field {
 };
 
 enum gossip_field {
-    GOSSIP_FIELD_DEPTHS = 1, /* The depths of the groups that the sender leads. */
+    GOSSIP_FIELD_DEPTHS = 1, /* The splits that the sender knows of (gossip.c). */
 };
 
 /* field_put() appends a field of at most UINT16_MAX bytes. */

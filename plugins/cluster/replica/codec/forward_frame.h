@@ -5,6 +5,9 @@
  *   LINK_FORWARD  u64 batch | u64 term | u32 n | n x u8 flags | u64 client id ... |
  *                 the records of n commands (plugins/wal/forward_record.h)
  *
+ * Once the group has been split, which needs protocol 8, n has the bit FORWARD_HAS_DEPTHS. The
+ * client ids are then followed by n x u8, the depth at which each command was routed.
+ *
  * An acknowledgment confirms that the replies up to a sequence number have arrived:
  *   LINK_FORWARD  u64 session | u64 number | u32 0
  *
@@ -17,6 +20,7 @@
  * - 1: The command was not accepted and had no effect.
  * - 2: The reply is sent in chunks.
  * - 3: The numbered command must be sent to the next leader, which can determine its outcome.
+ * - 4: The command had no effect, because the group has been split since it was routed.
  *
  * The chunks of a large reply use a separate channel, so that they do not delay small replies:
  *   LINK_REPLY    u64 batch | u32 0 | u32 command index | u32 reply size | u32 offset | bytes */
@@ -26,6 +30,7 @@
 #include "core/base/pack.h"
 
 #define FORWARD_HEAD_BYTES 20u
+#define FORWARD_HAS_DEPTHS (1u << 31)
 enum {
     FORWARD_NO_TOUCH = 1,
     FORWARD_FOLLOWS = 2,
@@ -39,7 +44,13 @@ enum {
 };
 /* This bit of a client id is set if the client's node has a MONITOR. */
 #define FORWARD_MONITORED (UINT64_C(1) << 63)
-enum { FORWARD_ANSWERED = 0, FORWARD_NOT_TAKEN = 1, FORWARD_IN_CHUNKS = 2, FORWARD_ASK_AGAIN = 3 };
+enum {
+    FORWARD_ANSWERED = 0,
+    FORWARD_NOT_TAKEN = 1,
+    FORWARD_IN_CHUNKS = 2,
+    FORWARD_ASK_AGAIN = 3,
+    FORWARD_STALE = 4
+};
 #define FORWARD_TIME_BYTES 8u
 
 #endif

@@ -45,6 +45,7 @@ struct division {
     size_t n_plan, plan_capacity;
     const char *error; /* Why dividing has failed, or NULL. */
     uint64_t copies_bytes;
+    bool is_again;                     /* True for divide_again(). */
     uint32_t n_parts, n_left;          /* n_left counts the parts in flight, and is atomic. */
     uint32_t last_group;               /* The group for a command that can run anywhere. */
     uint16_t part_of[REPLICA_IDS_MAX]; /* For each group, 1 plus the index of its part, or 0. */
@@ -121,6 +122,7 @@ static struct exec_part *part_for(struct division *d, uint32_t group)
     request->permissions = permissions_hold(whole->permissions);
     request->is_monitored = whole->is_monitored;
     request->follows = whole->follows;
+    request_route(request, group);
     d->parts[d->n_parts] = (struct exec_part){.division = d, .request = request, .group = group};
     d->part_of[group] = (uint16_t)++d->n_parts;
     return &d->parts[d->n_parts - 1];
@@ -150,7 +152,7 @@ static void add_piece(struct division *d, uint32_t group, const struct call *cal
     if (transaction_add(t, call) != 0) d->error = REQUEST_NO_MEMORY;
     d->copies_bytes += t->scratch.held_bytes - held_bytes;
     if (d->copies_bytes > COPIES_BYTES_MAX) d->error = TOO_LARGE;
-    part->is_late |= can_wake_clients(call->command);
+    part->is_late |= !d->is_again && can_wake_clients(call->command);
     d->last_group = group;
     plan_add(d, (uint32_t)(part - d->parts));
 }
@@ -181,7 +183,7 @@ static void add_to_all(struct division *d, const struct call *call)
     plan_add(d, split->gather);
     plan_add(d, 0);
     const struct group_set scope =
-        split->by == BY_ALL_GROUPS ? scatter_scope(d->queue->replica, false) : d->scope;
+        split->by == BY_ALL_GROUPS && !d->is_again ? scatter_scope(d->queue, false) : d->scope;
 
     for (uint32_t i = group_set_next(&scope, 0); i < REPLICA_IDS_MAX;
          i = group_set_next(&scope, i + 1)) {
@@ -239,7 +241,7 @@ static void add_by_keys(struct division *d, const struct call *call, const struc
         return;
     }
     for (uint32_t i = 0; i < reach->keys.n; i++) {
-        uint32_t group = reach_group(r, reach_slot(r, q, reach, i)), p = 0;
+        uint32_t group = queue_group_of_slot(d->queue, reach_slot(r, q, reach, i)), p = 0;
 
         while (p < pieces.n_pieces && pieces.groups[p] != group) p++;
         if (p == pieces.n_pieces) pieces.groups[pieces.n_pieces++] = (uint16_t)group;
@@ -264,7 +266,7 @@ static void add_commands(struct division *d)
 {
     struct replica *r = d->queue->replica;
     const struct transaction *t = d->whole->transaction;
-    uint32_t first = reach_first_group(r, t);
+    uint32_t first = reach_first_group(d->queue, t);
 
     d->last_group = first != REACH_NO_GROUP ? first : group_set_next(&d->scope, 0);
     for (const struct queued *q = t->first; q != NULL && d->error == NULL; q = q->next) {
@@ -281,7 +283,9 @@ static void add_commands(struct division *d)
         if (reach.kind == REACH_KEYS) add_by_keys(d, &call, q, &reach);
         else if (reach.kind == REACH_ALL) add_to_all(d, &call);
         else
-            add_to_one(d, reach.kind == REACH_SLOT ? reach_group(r, reach.slot) : d->last_group,
+            add_to_one(d,
+                       reach.kind == REACH_SLOT ? queue_group_of_slot(d->queue, reach.slot)
+                                                : d->last_group,
                        &call);
     }
 }
@@ -308,7 +312,6 @@ static uint32_t send_parts(struct division *d, bool late)
         request->origin = REQUEST_OF_EXEC;
         request->forget = forget_part;
         request->owner = part;
-        request_in_group(request, &queue->replica->groups[part->group]);
         if (!upload_begin(queue, &call, request, part->group))
             submit_queue_continue(queue, request, part->group);
     }
@@ -325,7 +328,8 @@ static void fail_whole(struct submit_queue *queue, struct request *whole, const 
 
 /* divide() submits the parts of an EXEC request, or completes it with an error. It returns true if
  * some of the parts will be submitted only later. */
-static bool divide(struct submit_queue *queue, struct request *whole, struct group_set scope)
+static bool divide(struct submit_queue *queue, struct request *whole, struct group_set scope,
+                   bool is_again)
 {
     struct replica *r = queue->replica;
     struct division *d =
@@ -338,6 +342,7 @@ static bool divide(struct submit_queue *queue, struct request *whole, struct gro
     d->queue = queue;
     d->whole = whole;
     d->scope = scope;
+    d->is_again = is_again;
     add_commands(d);
     if (d->error != NULL || d->n_parts == 0) {
         fail_whole(queue, whole, d->error != NULL ? d->error : SCATTER_CROSSSLOT);
@@ -358,8 +363,24 @@ enum execute_action divide_propose(struct submit_queue *queue, struct call *exec
     *ret = submit_queue_exec(queue, exec, &groups);
     if (*ret == NULL) return EXECUTE_TAKEN;
     queue->now_ms = exec->now_ms;
-    if (divide(queue, *ret, scatter_scope(queue->replica, strict))) exec->session->in_steps = true;
+    if (divide(queue, *ret, scatter_scope(queue, strict), false)) exec->session->in_steps = true;
     return EXECUTE_TAKEN;
+}
+
+void divide_again(struct submit_queue *queue, struct request *exec)
+{
+    uint32_t group;
+    enum scatter_where where = reach_again(queue, exec, &group);
+
+    if (where != SCATTER_SEVERAL) {
+        scatter_send_again(queue, exec, group, where == SCATTER_REFUSED ? SCATTER_CROSSSLOT : NULL);
+        return;
+    }
+    divide(queue, exec, scatter_scope_of(exec), true);
+    if (!exec->done) return;
+    exec->done = false; /* The error must reach the owner like any other reply. */
+    submit_queue_count(queue, exec);
+    request_deliver(queue, exec);
 }
 
 /* ---- combining the replies ------------------------------------------------------------------- */

@@ -25,10 +25,13 @@
 
 /* These functions are scatter_classify(), scatter_propose() and scatter_done() for EXEC.
  * divide_classify() also counts a transaction that spans slots (struct cross_slot_use). */
-enum scatter_where divide_classify(struct replica *r, const struct call *exec, uint32_t *ret_group,
-                                   const char **ret_error);
+enum scatter_where divide_classify(const struct submit_queue *queue, const struct call *exec,
+                                   uint32_t *ret_group, const char **ret_error);
 enum execute_action divide_propose(struct submit_queue *queue, struct call *exec, bool strict,
                                    struct request **ret);
 struct request *divide_done(struct submit_queue *queue, struct request *request);
+/* divide_again() is scatter_again() for an EXEC request. Later commands of the client may be
+ * waiting behind it, so all parts are sent at once. */
+void divide_again(struct submit_queue *queue, struct request *exec);
 
 #endif

@@ -150,11 +150,15 @@ static bool batch_send(struct group *group, struct peer *peer, const struct forw
 {
     struct forward_sessions *all = &group->member->sessions;
     struct record_buffer *b = &group->buffer;
-    char *head = mem_alloc(MEM_BUFFER, FORWARD_HEAD_BYTES + (size_t)batch->n * (1 + 8)), *flags,
+    char *head = mem_alloc(MEM_BUFFER, FORWARD_HEAD_BYTES + (size_t)batch->n * (1 + 8 + 1)), *flags,
          *end;
+    uint32_t has_depths = 0;
 
     if (head == NULL) return false;
-    flags = le_put(le_put(le_put(head, batch->id, 8), all->target.term, 8), batch->n, 4);
+    for (uint32_t i = 0; i < batch->n; i++)
+        if (batch->requests[i]->depth != 0) has_depths = FORWARD_HAS_DEPTHS;
+    flags =
+        le_put(le_put(le_put(head, batch->id, 8), all->target.term, 8), batch->n | has_depths, 4);
     end = flags + batch->n;
     record_reset(b);
     for (uint32_t i = 0; i < batch->n; i++) {
@@ -172,6 +176,8 @@ static bool batch_send(struct group *group, struct peer *peer, const struct forw
         }
         request_encode(r, all->batches->acknowledged, b);
     }
+    for (uint32_t i = 0; has_depths && i < batch->n; i++)
+        end = le_put(end, batch->requests[i]->depth, 1);
     const struct slice parts[] = {slice_of(head, (size_t)(end - head)), slice_of(b->at, b->bytes)};
     bool sent = !b->failed && peer_send(peer, LINK_FORWARD,
                                         (uint16_t)(LINK_CHANNEL_FORWARD + group->index), parts, 2);
@@ -252,6 +258,17 @@ void forward_check_batches(struct group *group, uint64_t now_ms)
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
+/* learn_split() records the split that has made a request stale. It returns false if this node has
+ * too few partitions for it. */
+static bool learn_split(const struct group *group, const struct request *request)
+{
+    struct group_map *map = &group->replica->map;
+
+    if (!group_map_is_valid(map, group->index, request->depth + 1u)) return false;
+    group_map_learn(map, group->index, request->depth + 1u);
+    return true;
+}
+
 /* read_replies() reads the replies to the next n requests of a batch. It returns false if the
  * message does not contain exactly n replies. */
 static bool read_replies(struct group *group, struct forward_batch *batch, uint32_t n,
@@ -274,6 +291,11 @@ static bool read_replies(struct group *group, struct forward_batch *batch, uint3
         if (status == FORWARD_IN_CHUNKS) continue;
         struct request *request = batch_take(batch, batch->n_answered);
 
+        if (status == FORWARD_STALE && learn_split(group, request)) {
+            request->is_stale = true;
+            request_list_add(&answered, request);
+            continue;
+        }
         if (status != FORWARD_ANSWERED) {
             all->refused = all->target;
             forward_sessions_put_back(group, request, status != FORWARD_NOT_TAKEN);

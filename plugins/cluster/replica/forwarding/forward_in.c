@@ -79,7 +79,7 @@ void forward_forget(struct request *request)
 
 static size_t reply_bytes(const struct request *request)
 {
-    if (request->bounced || request->silent) return 0;
+    if (request->bounced || request->is_stale || request->silent) return 0;
     return request->long_reply != NULL ? reply_waiting(request->long_reply)
                                        : request->inline_reply_bytes;
 }
@@ -92,6 +92,7 @@ static char *put_reply(const struct slot *slot, char *at)
     size_t time_bytes = request->timed ? FORWARD_TIME_BYTES : 0;
     uint8_t status = slot->in_chunks ? FORWARD_IN_CHUNKS : FORWARD_ANSWERED;
 
+    if (request->is_stale) status = FORWARD_STALE;
     if (request->bounced)
         status = request->repeated && request->once ? FORWARD_ASK_AGAIN : FORWARD_NOT_TAKEN;
     at =
@@ -275,6 +276,8 @@ struct intake {
     struct session session;
     struct record_reader reader;
     struct unpack clients; /* Client ids of the requests that have FORWARD_NAMED. */
+    struct unpack depths;  /* It is empty if all depths are 0. */
+    uint32_t depth;        /* The depth of the request that is being read. */
     uint64_t peer_id, term;
     struct record_number numbered; /* The last session id and sequence number read. */
 };
@@ -318,7 +321,7 @@ static struct request *new_request(struct intake *t, const struct record *record
         if (name.bytes > STORE_KEY_MAX) return new_refusal(t, "the key is too long");
         store_key_make(t->c->replica->store, name, record->db, &key);
         of = &key;
-        if (group_of_partition(t->c->replica, key.partition->index) != t->group)
+        if (group_map_id_at(&t->c->replica->map, key.partition->index, t->depth) != t->group->index)
             return new_refusal(t, "the key belongs to another group");
     }
     struct request *request = request_new(queue, &call, of);
@@ -368,6 +371,11 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
         return error_set(error, LOOM_E_INVALID,
                          "invalid forwarded batch: it has fewer commands than its header states");
     if (rc < 0) return rc;
+    t->depth = unpack_left(&t->depths) > 0 ? unpack_u8(&t->depths) : 0;
+    if (!group_map_is_valid(&t->c->replica->map, t->group->index, t->depth))
+        return error_set(error, LOOM_E_INVALID,
+                         "invalid forwarded batch: group %u cannot have the depth %u",
+                         t->group->index, t->depth);
     t->session.db = record.db;
     t->session.proto = flags & FORWARD_PROTO3 ? 3 : 2;
     t->session.no_touch = flags & FORWARD_NO_TOUCH;
@@ -402,6 +410,7 @@ static int take_one(struct intake *t, uint8_t flags, struct slot *slot, struct e
     request->timed = flags & FORWARD_TIMED;
     request->from = (uint8_t)(1 + t->batch->peer);
     request->term = t->term;
+    request_set_route(request, t->group->index, t->depth);
     if (record.numbered.session_id != 0 && !request->done) {
         request->once = request->logged || request_may_keep_read(request->command);
         request->repeated = flags & FORWARD_REPEATED;
@@ -442,9 +451,10 @@ int forward_receive(struct cluster *c, struct peer *peer, uint16_t channel, stru
         return error_set(error, LOOM_E_INVALID,
                          "invalid forwarded batch: channel %u does not belong to a data group",
                          channel);
-    uint32_t n = in.bytes >= FORWARD_HEAD_BYTES ? (uint32_t)le_get(in.at + 16, 4) : 0;
+    uint32_t count = in.bytes >= FORWARD_HEAD_BYTES ? (uint32_t)le_get(in.at + 16, 4) : 0;
+    uint32_t n = count & ~FORWARD_HAS_DEPTHS, n_depths = count & FORWARD_HAS_DEPTHS ? n : 0;
     struct intake t = {.c = c, .group = cluster_group_at(c, group), .peer_id = peer->id};
-    size_t head_bytes = FORWARD_HEAD_BYTES + (size_t)n;
+    size_t head_bytes = FORWARD_HEAD_BYTES + (size_t)n + n_depths;
     int rc = 0;
 
     if (n == 0 && in.bytes == FORWARD_HEAD_BYTES) {
@@ -471,6 +481,7 @@ int forward_receive(struct cluster *c, struct peer *peer, uint16_t channel, stru
     t.session.authenticated = true;
     t.clients =
         unpack_of(slice_of(in.at + FORWARD_HEAD_BYTES + n, in.bytes - FORWARD_HEAD_BYTES - n));
+    t.depths = unpack_of(slice_of(in.at + head_bytes - n_depths, n_depths));
     record_read_begin(&t.reader, slice_of(in.at + head_bytes, in.bytes - head_bytes));
     for (uint32_t i = 0; rc == 0 && i < n; i++)
         rc = take_one(&t, (uint8_t)in.at[FORWARD_HEAD_BYTES + i], &t.batch->slots[i], error);

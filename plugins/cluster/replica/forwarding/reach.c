@@ -6,8 +6,6 @@
 
 /* ---- the slots of a queued command ----------------------------------------------------------- */
 
-uint32_t reach_group(struct replica *r, uint16_t slot) { return group_of_slot(r, slot)->index; }
-
 uint16_t reach_slot(const struct replica *r, const struct queued *q,
                     const struct command_reach *reach, uint32_t i)
 {
@@ -52,34 +50,37 @@ struct span {
     bool is_indivisible; /* True if such a command uses several groups. */
 };
 
-static void span_add(struct replica *r, struct span *span, uint16_t slot, uint8_t db)
+static void span_add(const struct submit_queue *queue, struct span *span, uint16_t slot, uint8_t db)
 {
-    if (span->group == REACH_NO_GROUP || (store_unsharded(r->store) >> span->db & 1)) span->db = db;
+    if (span->group == REACH_NO_GROUP || (store_unsharded(queue->replica->store) >> span->db & 1))
+        span->db = db;
     if (span->group == REACH_NO_GROUP) {
         span->slot = slot;
-        span->group = reach_group(r, slot);
+        span->group = queue_group_of_slot(queue, slot);
     } else if (slot != span->slot) {
         span->has_slots = true;
-        span->has_groups |= reach_group(r, slot) != span->group;
+        span->has_groups |= queue_group_of_slot(queue, slot) != span->group;
     }
 }
 
-static void span_add_command(struct replica *r, struct span *span, const struct queued *q)
+static void span_add_command(const struct submit_queue *queue, struct span *span,
+                             const struct queued *q)
 {
+    const struct replica *r = queue->replica;
     const struct command_reach reach = reach_of(r, q);
     struct span own = {.group = REACH_NO_GROUP};
 
-    if (reach.kind == REACH_SLOT) span_add(r, span, reach.slot, q->db);
+    if (reach.kind == REACH_SLOT) span_add(queue, span, reach.slot, q->db);
     if (reach.kind == REACH_ALL) {
         span->needs_all = own.has_slots = true;
-        own.has_groups = replica_n_groups(r) > 1;
+        own.has_groups = queue->routes.n_groups > 1;
     }
     for (uint32_t i = 0; reach.kind == REACH_KEYS && i < reach.keys.n; i++) {
         uint16_t slot = reach_slot(r, q, &reach, i);
 
         span->has_keys = true;
-        span_add(r, span, slot, q->db);
-        span_add(r, &own, slot, q->db);
+        span_add(queue, span, slot, q->db);
+        span_add(queue, &own, slot, q->db);
     }
     if (!own.has_slots || scatter_split_of(q->command) != NULL) return;
     span->is_atomic = true;
@@ -112,11 +113,14 @@ static void assign_dbs(const struct replica *r, const struct call *exec, struct 
     }
 }
 
-static struct span span_of(struct replica *r, const struct transaction *t, uint8_t db)
+static struct span span_of(const struct submit_queue *queue, const struct transaction *t,
+                           uint8_t db)
 {
+    struct store *store = queue->replica->store;
     struct span span = {.group = REACH_NO_GROUP, .db = db};
 
-    for (const struct queued *q = t->first; q != NULL; q = q->next) span_add_command(r, &span, q);
+    for (const struct queued *q = t->first; q != NULL; q = q->next)
+        span_add_command(queue, &span, q);
     for (uint32_t i = 0; i < t->watched.capacity; i++) {
         const struct watched *w = &t->watched.slots[i];
         uint8_t physical;
@@ -125,16 +129,19 @@ static struct span span_of(struct replica *r, const struct transaction *t, uint8
         const struct slice name = watch_key(w->watch, &physical);
 
         span.has_keys = true;
-        span_add(r, &span, store_slot(r->store, name, w->db), w->db);
+        span_add(queue, &span, store_slot(store, name, w->db), w->db);
     }
+    for (const struct watched_fingerprint *w = t->fingerprints;
+         t->n_fingerprints > 0 && w < t->fingerprints + t->n_fingerprints; w++)
+        span_add(queue, &span, store_slot(store, w->key, w->db), w->db);
     span.has_slots |= span.needs_all;
-    span.has_groups |= span.needs_all && replica_n_groups(r) > 1;
+    span.has_groups |= span.needs_all && queue->routes.n_groups > 1;
     return span;
 }
 
-uint32_t reach_first_group(struct replica *r, const struct transaction *t)
+uint32_t reach_first_group(const struct submit_queue *queue, const struct transaction *t)
 {
-    return span_of(r, t, 0).group;
+    return span_of(queue, t, 0).group;
 }
 
 static void note_span(struct replica *r, const struct call *exec, const struct span *span,
@@ -146,15 +153,34 @@ static void note_span(struct replica *r, const struct call *exec, const struct s
         __atomic_fetch_add(&store_cross_slot(r->store, span->db)->n_divisible, 1, __ATOMIC_RELAXED);
 }
 
-enum scatter_where divide_classify(struct replica *r, const struct call *exec, uint32_t *ret_group,
-                                   const char **ret_error)
+static bool may_divide(const struct replica *r, const struct span *span)
 {
+    return !span->is_indivisible &&
+           (!span->has_keys || METRIC_READ(r->cluster->settings.exec_by_group));
+}
+
+enum scatter_where reach_again(const struct submit_queue *queue, const struct request *exec,
+                               uint32_t *ret_group)
+{
+    const struct span span = span_of(queue, exec->transaction, exec->db);
+
+    *ret_group = span.group != REACH_NO_GROUP ? span.group : exec->group;
+    if (!span.has_groups) return SCATTER_ONE;
+    return exec->transaction->n_fingerprints == 0 && may_divide(queue->replica, &span)
+               ? SCATTER_SEVERAL
+               : SCATTER_REFUSED;
+}
+
+enum scatter_where divide_classify(const struct submit_queue *queue, const struct call *exec,
+                                   uint32_t *ret_group, const char **ret_error)
+{
+    struct replica *r = queue->replica;
     struct transaction *t = exec->session->transaction;
 
     *ret_group = 0;
     if (!session_in_multi(exec->session)) return SCATTER_NOWHERE;
     assign_dbs(r, exec, t);
-    const struct span span = span_of(r, t, exec->session->db);
+    const struct span span = span_of(queue, t, exec->session->db);
 
     note_span(r, exec, &span, t->watched.n > 0);
     if (!span.has_groups) {
@@ -164,9 +190,7 @@ enum scatter_where divide_classify(struct replica *r, const struct call *exec, u
                    ? SCATTER_ONE
                    : SCATTER_NOWHERE;
     }
-    if (t->watched.n == 0 && !span.is_indivisible &&
-        (!span.has_keys || METRIC_READ(r->cluster->settings.exec_by_group)))
-        return SCATTER_SEVERAL;
+    if (t->watched.n == 0 && may_divide(r, &span)) return SCATTER_SEVERAL;
     *ret_error = SCATTER_CROSSSLOT;
     return SCATTER_REFUSED;
 }

@@ -7,7 +7,7 @@
 #define PLUGINS_CLUSTER_REPLICA_FORWARDING_REACH_H
 
 #include "core/command/transaction.h"
-#include "plugins/wal/replica/state/node.h"
+#include "plugins/cluster/replica/forwarding/scatter.h"
 
 #define REACH_NO_GROUP UINT32_MAX
 
@@ -28,9 +28,10 @@ struct command_reach reach_of(const struct replica *r, const struct queued *q);
 /* reach_slot() returns the slot of the command's i-th key. */
 uint16_t reach_slot(const struct replica *r, const struct queued *q,
                     const struct command_reach *reach, uint32_t i);
-/* reach_group() returns the group to which the commands for a slot are sent. */
-uint32_t reach_group(struct replica *r, uint16_t slot);
 /* reach_first_group() returns the group of the transaction's first slot, or REACH_NO_GROUP. */
-uint32_t reach_first_group(struct replica *r, const struct transaction *t);
+uint32_t reach_first_group(const struct submit_queue *queue, const struct transaction *t);
+/* reach_again() is like divide_classify(), for an EXEC request that was routed before a split. */
+enum scatter_where reach_again(const struct submit_queue *queue, const struct request *exec,
+                               uint32_t *ret_group);
 
 #endif

@@ -12,6 +12,7 @@
 #include <stdio.h>
 
 #include "plugins/cluster/replica/forwarding/forward.h"
+#include "plugins/cluster/replica/forwarding/reroute.h"
 #include "plugins/cluster/replica/forwarding/slow_command.h"
 #include "plugins/wal/replica/group/worker.h"
 #include "plugins/wal/replica/state/request_execute.h"
@@ -77,10 +78,22 @@ enum route_decision {
     DECISION_WAIT,
     DECISION_KEPT_REPLY, /* The request has already been applied, or never will be. */
     DECISION_RETURN,     /* The request is returned to the node that forwarded it. */
+    DECISION_STALE,      /* The request was routed before a split, and is not in the log. */
     DECISION_BUSY,
     DECISION_GIVE_UP, /* The request is suspect, and is not in the log. */
     DECISION_FAIL     /* No leader was found in time, or the request cannot be sent again. */
 };
+
+/* first_decision() decides how the leader handles a request that is not in the log. */
+static enum route_decision first_decision(const struct group *group, const struct request *request)
+{
+    /* The request is stale even if its keys have stayed, so that it cannot overtake an earlier
+     * request of its client. */
+    if (request->depth < group->depth) return DECISION_STALE;
+    /* Only a leader that has been deposed can have missed a split. */
+    if (request->depth > group->depth) return DECISION_WAIT;
+    return request->is_suspect ? DECISION_GIVE_UP : DECISION_PROCEED;
+}
 
 /* leader_decision() decides how the leader handles a request that may be a duplicate. A leader has
  * applied all entries of earlier terms. An unapplied command is therefore either in one of the
@@ -89,15 +102,16 @@ static enum route_decision leader_decision(struct group *group,
                                            const struct forward_session *session,
                                            const struct request *request)
 {
-    if (!request_is_numbered(request))
-        return request->is_suspect ? DECISION_GIVE_UP : DECISION_PROCEED;
+    if (!request_is_numbered(request)) return first_decision(group, request);
     const struct kept_session *kept = replies_of(&group->replies, request->session_id);
 
     if (kept != NULL && request->number <= kept->applied) return DECISION_KEPT_REPLY;
     if (request->repeated && request->number <= session->taken &&
         METRIC_READ(group->log.resolved) < session->batch)
         return DECISION_WAIT;
-    if (request->is_suspect) return DECISION_GIVE_UP;
+    enum route_decision decision = first_decision(group, request);
+
+    if (decision != DECISION_PROCEED) return decision;
     /* The limit applies only between messages, because a message is replied to and acknowledged as
      * a whole. */
     if (request->first_in_message && kept != NULL && reply_waiting(&kept->bytes) > WINDOW_BYTES)
@@ -179,6 +193,12 @@ static void invalidate_all(const struct step *step)
     observer_changed_all(p);
 }
 
+static void answer_stale(const struct step *step, struct request *request)
+{
+    request->is_stale = true;
+    request_deliver(step->queue, request);
+}
+
 static void answer_kept(struct step *step, struct request *request)
 {
     const struct kept_session *kept = replies_of(&step->group->replies, request->session_id);
@@ -193,6 +213,8 @@ static void answer_kept(struct step *step, struct request *request)
         request_deliver(step->queue, request);
     } else if (request->number <= kept->forgotten) {
         answer_lost(step, request);
+    } else if (request->depth < step->group->depth) {
+        answer_stale(step, request); /* Requests of the new depth have passed it. */
     } else {
         request_fail(step->queue, request,
                      "TRYAGAIN the command was not executed: the previous leader refused it and "
@@ -235,6 +257,7 @@ static void step_through(struct step *step, struct forward_session *session)
         request->bounced = decision == DECISION_RETURN;
         if (decision == DECISION_PROCEED) step_take(step, session, request);
         else if (decision == DECISION_KEPT_REPLY) answer_kept(step, request);
+        else if (decision == DECISION_STALE) answer_stale(step, request);
         else if (decision == DECISION_BUSY) request_fail(step->queue, request, step->busy);
         else if (decision == DECISION_GIVE_UP) request_fail(step->queue, request, NOT_REPEATED);
         else if (decision == DECISION_FAIL) answer_lost(step, request);
@@ -333,6 +356,8 @@ static bool serve_reads(struct submit_queue *queue, struct group *group)
     struct forward_session *session = &all->of[FORWARD_SESSION_LOCAL];
 
     if (!member_may_read(group)) return false;
+    for (const struct request *t = session->first; t != NULL; t = t->next)
+        if (t->depth != group->depth) return false;
     struct request *reads = request_take_independent_reads(&session->first, &session->last);
 
     if (reads == NULL) return false;
@@ -374,19 +399,20 @@ static void pin_reads(struct request *requests)
 
 void route(struct submit_queue *queue, struct group *group, struct request_list *list)
 {
-    struct request *requests = list->first;
     struct cluster *c = cluster_of(group);
     struct forward_sessions *all = &group->member->sessions;
     uint64_t session_id = c->forward_session_id;
 
-    if (queue->mixed) pin_reads(requests);
+    if (queue->mixed) pin_reads(list->first);
+    struct request *requests = reroute_admit(queue, group->index, list->first);
+
+    if (requests == NULL) return;
     stall_lock(&group->lock);
     uint64_t boot_ms = clock_boot_ms();
 
     while (requests != NULL) {
         struct request *request = request_pop(&requests);
 
-        request_in_group(request, group);
         request->once |= request->logged;
         request->arrived_ms = queue->now_ms;
         request->until_ms = boot_ms + c->settings.wait_ms;

@@ -8,10 +8,6 @@
 #include "plugins/cluster/replica/group/member.h"
 #include "plugins/wal/replica/forwarding/batch.h"
 
-/* These constants describe the SCAN cursor of a cluster. See plugins/keyspace/scan.c. */
-#define CURSOR_RANGE_SHIFT 40
-#define CURSOR_BITS 53
-#define CURSOR_RANGES 256u
 #define COUNT_DEFAULT 10
 #define PAGE_BYTES (1u << 20)
 
@@ -21,7 +17,10 @@ struct scatter {
     uint32_t n_parts, n_left; /* Total and unfinished number of parts. n_left is atomic. */
     uint32_t n_keys;
     bool scans; /* True for SCAN, which has one part at a time until the page is full. */
-    struct group_set scope;
+    /* For SCAN: the partitions that it covers, which stay the same if a group is split, and whether
+     * the client's later commands wait, so that it may continue in another group. */
+    struct partition_set scope;
+    bool is_in_steps;
     struct gather_page page;
     uint16_t *order; /* For each key, the index of its part. The array is stored after parts[]. */
     struct part {    /* A part is the `owner` of its request. */
@@ -30,134 +29,12 @@ struct scatter {
     } parts[];
 };
 
-/* ---- commands that can be split -------------------------------------------------------------- */
-
-const struct split *scatter_split_of(const struct command *command)
-{
-    static const struct split splits[] = {
-        {"mget", BY_KEYS, GATHER_VALUES},           {"mset", BY_KEYS, GATHER_OK},
-        {"del", BY_KEYS, GATHER_NUMBERS},           {"unlink", BY_KEYS, GATHER_NUMBERS},
-        {"exists", BY_KEYS, GATHER_NUMBERS},        {"touch", BY_KEYS, GATHER_NUMBERS},
-        {"dbsize", BY_GROUPS, GATHER_NUMBERS},      {"loom.evicted", BY_GROUPS, GATHER_NUMBERS},
-        {"keys", BY_GROUPS, GATHER_LISTS},          {"flushall", BY_GROUPS, GATHER_OK},
-        {"flushdb", BY_GROUPS, GATHER_OK},          {"randomkey", BY_GROUPS, GATHER_ANY},
-        {"scan", BY_CURSOR, GATHER_SAME},           {"script|load", BY_ALL_GROUPS, GATHER_SAME},
-        {"script|flush", BY_ALL_GROUPS, GATHER_OK}, {"script|exists", BY_ALL_GROUPS, GATHER_EVERY},
-        {"function|load", BY_GROUPS, GATHER_SAME},  {"function|delete", BY_GROUPS, GATHER_OK},
-        {"function|flush", BY_GROUPS, GATHER_OK},   {"function|restore", BY_GROUPS, GATHER_OK}};
-
-    for (size_t i = 0; i < sizeof splits / sizeof splits[0]; i++)
-        if (strcmp(splits[i].name, command->name) == 0) return &splits[i];
-    return NULL;
-}
-
-/* ---- classifying commands -------------------------------------------------------------------- */
-
-/* A spread describes how a command's keys are distributed over the groups. */
-struct spread {
-    uint32_t n_keys, step;
-    uint16_t first_slot;
-    bool slots, groups; /* True if the keys are in more than one. */
-};
-
-/* spread_of() examines a command's keys. It returns false if the command has no keys or they are
- * invalid. */
-static bool spread_of(struct replica *r, const struct call *call, struct spread *ret)
-{
-    const struct command *c = call->command;
-    struct key_positions keys;
-
-    command_key_positions(c, call->argc, call->argv, &keys);
-    *ret = (struct spread){.n_keys = keys.n, .step = keys.step};
-    if (keys.n == 0 || !scatter_has_whole_steps(c, call->argc, &keys)) return false;
-    for (uint32_t i = 0; i < ret->n_keys; i++) {
-        struct slice name = call->argv[key_positions_at(&keys, i)];
-        uint16_t slot = store_slot(r->store, name, call->session->db);
-
-        if (name.bytes > STORE_KEY_MAX) return false;
-        if (i == 0) ret->first_slot = slot;
-        if (slot == ret->first_slot) continue;
-        ret->slots = true;
-        ret->groups |= group_of_slot(r, slot)->index != group_of_slot(r, ret->first_slot)->index;
-    }
-    return true;
-}
-
-bool scatter_stays_in_db(const struct replica *r, const struct command *command, uint8_t db)
-{
-    if (!(store_unsharded(r->store) >> db & 1)) return false;
-    if (command->flags & COMMAND_SCRIPT) return command->first_key != 0;
-    return command->first_key == 0 && command->shape != SHAPE_ALL_DBS &&
-           command->shape != SHAPE_TWO_DBS && scatter_split_of(command) != NULL;
-}
-
-bool scatter_cursor_slot(struct slice text, uint16_t *ret)
-{
-    uint64_t cursor;
-
-    if (!bytes_to_u64(text, &cursor) || cursor >> CURSOR_BITS != 0) return false;
-    *ret = (uint16_t)((cursor >> CURSOR_RANGE_SHIFT & (CURSOR_RANGES - 1)) *
-                      (HASH_SLOTS / CURSOR_RANGES));
-    return true;
-}
-
-static enum scatter_where classify_keyless(const struct replica *r, const struct call *call,
-                                           const struct split *split, const char **ret_error)
-{
-    uint16_t slot;
-
-    /* A command that only reads scripts or functions can run in any group. */
-    if ((call->command->flags & COMMAND_SCRIPT) && (split == NULL || r->map.n_initial == 1))
-        return SCATTER_ONE;
-    /* SWAPDB is the only command that reaches this branch. */
-    if (split == NULL && (call->command->flags & COMMAND_ALL_KEYS)) {
-        if (r->map.n_initial == 1) return SCATTER_ONE;
-        *ret_error = "ERR SWAPDB is not supported in a cluster with more than one Raft group";
-        return SCATTER_REFUSED;
-    }
-    if (split == NULL || split->by == BY_KEYS) return SCATTER_NOWHERE;
-    if (split->by == BY_CURSOR && !scatter_cursor_slot(call->argv[1], &slot))
-        return SCATTER_NOWHERE;
-    return SCATTER_SEVERAL;
-}
-
-enum scatter_where scatter_classify(struct replica *r, const struct call *call, bool strict,
-                                    uint32_t *ret_group, const char **ret_error)
-{
-    const struct split *split;
-    struct spread spread;
-
-    *ret_group = 0;
-    bool has_keys = call->command->first_key != 0 && spread_of(r, call, &spread);
-
-    /* A cluster-aware client adds up the replies of all nodes, so only a script may ignore that. */
-    if (!has_keys && (!strict || (call->command->flags & COMMAND_SCRIPT)) &&
-        scatter_stays_in_db(r, call->command, call->session->db)) {
-        *ret_group = group_of_slot(r, STORE_UNSHARDED_SLOT(call->session->db))->index;
-        return SCATTER_ONE;
-    }
-    if (call->command->first_key == 0)
-        return classify_keyless(r, call, scatter_split_of(call->command), ret_error);
-    /* A script without keys runs in the first group. */
-    if (!has_keys) return call->command->flags & COMMAND_SCRIPT ? SCATTER_ONE : SCATTER_NOWHERE;
-    *ret_group = group_of_slot(r, spread.first_slot)->index;
-    if (!spread.slots) return SCATTER_ONE;
-    split = scatter_split_of(call->command);
-    if (split == NULL)
-        store_note_cross_slot(r->store, call->session->db, call->command->name, call->now_ms);
-    if (!spread.groups) return SCATTER_ONE;
-    if (split == NULL || strict) {
-        *ret_error = SCATTER_CROSSSLOT;
-        return SCATTER_REFUSED;
-    }
-    return SCATTER_SEVERAL;
-}
-
 /* ---- making parts ---------------------------------------------------------------------------- */
 
 struct plan {
     uint32_t n_parts;
-    struct group_set scope; /* For a command without keys, the groups that it covers. */
+    struct request *again; /* The request that is to become the parent, or NULL for a new one. */
+    struct partition_set scope; /* For SCAN, as in struct scatter. */
     uint16_t groups[2 * REPLICA_GROUPS_MAX];
     uint32_t n_keys[REPLICA_GROUPS_MAX]; /* Number of keys in each part. */
 };
@@ -190,14 +67,22 @@ static void scatter_free(struct scatter *scatter)
     mem_free(MEM_CONN, scatter);
 }
 
-static void adopt_part(struct scatter *scatter, uint32_t i, struct request *request,
-                       const struct group *group)
+static void adopt_part(struct scatter *scatter, uint32_t i, struct request *request, uint32_t group)
 {
     scatter->parts[i] = (struct part){scatter, request};
     request->origin = REQUEST_OF_SCATTER;
     request->forget = scatter_forget;
     request->owner = &scatter->parts[i];
-    request_in_group(request, group);
+    request_route(request, group);
+}
+
+/* inherit() gives a part the properties of its parent that a struct call does not carry. */
+static void inherit(struct request *part, const struct request *parent)
+{
+    part->once = parent->once;
+    part->follows = parent->follows;
+    part->is_suspect = parent->is_suspect;
+    part->is_monitored = parent->is_monitored;
 }
 
 /* scatter_send() creates the parent request and submits all parts. */
@@ -206,7 +91,7 @@ static enum execute_action scatter_send(struct submit_queue *queue, struct call 
                                         struct request **ret)
 {
     /* The client waits for the parent request. */
-    struct request *parent = request_new(queue, call, NULL);
+    struct request *parent = plan->again != NULL ? plan->again : request_new(queue, call, NULL);
 
     if (parent == NULL) {
         scatter_free(scatter);
@@ -216,7 +101,8 @@ static enum execute_action scatter_send(struct submit_queue *queue, struct call 
     for (uint32_t i = 0; i < scatter->n_parts; i++) {
         struct request *request = scatter->parts[i].request;
 
-        adopt_part(scatter, i, request, &queue->replica->groups[plan->groups[i]]);
+        adopt_part(scatter, i, request, plan->groups[i]);
+        if (plan->again != NULL) inherit(request, parent);
         if (upload_begin(queue, call, request, plan->groups[i])) continue;
         submit_queue_count(queue, request);
         submit_queue_add(queue, request, plan->groups[i], call->now_ms);
@@ -227,16 +113,17 @@ static enum execute_action scatter_send(struct submit_queue *queue, struct call 
 /* ---- by keys --------------------------------------------------------------------------------- */
 
 /* plan_keys() assigns each key to a part. The parts are ordered by their first keys. */
-static void plan_keys(struct replica *r, const struct call *call, uint32_t step, uint32_t n_keys,
-                      uint16_t *order, struct plan *plan)
+static void plan_keys(const struct submit_queue *queue, const struct call *call, uint32_t step,
+                      uint32_t n_keys, uint16_t *order, struct plan *plan)
 {
+    struct replica *r = queue->replica;
     uint16_t part_of[REPLICA_GROUPS_MAX];
 
     memset(part_of, 0xff, sizeof part_of);
     plan->n_parts = 0;
     for (uint32_t i = 0; i < n_keys; i++) {
         struct slice name = call->argv[(uint32_t)call->command->first_key + i * step];
-        uint32_t group = group_of_slot(r, store_slot(r->store, name, call->session->db))->index;
+        uint32_t group = queue_group_of_slot(queue, store_slot(r->store, name, call->session->db));
 
         if (part_of[group] == 0xffff) {
             part_of[group] = (uint16_t)plan->n_parts;
@@ -283,25 +170,25 @@ static bool build_arguments(const struct call *call, uint32_t step, const struct
 }
 
 static enum execute_action by_keys(struct submit_queue *queue, struct call *call,
-                                   const struct split *split, struct request **ret)
+                                   const struct split *split, struct request *again,
+                                   struct request **ret)
 {
-    struct replica *r = queue->replica;
     struct part_arguments arguments = {0};
     struct scatter *scatter = NULL;
-    struct spread spread;
-    struct plan plan;
+    struct key_positions keys;
+    struct plan plan = {.again = again};
     uint16_t *order;
-    bool made = false, has_keys = spread_of(r, call, &spread);
+    bool made = false;
 
-    LOOM_ASSERT(has_keys);
-    order = mem_alloc(MEM_BUFFER, spread.n_keys * sizeof *order);
+    command_key_positions(call->command, call->argc, call->argv, &keys);
+    order = mem_alloc(MEM_BUFFER, keys.n * sizeof *order);
     if (order != NULL) {
-        plan_keys(r, call, spread.step, spread.n_keys, order, &plan);
-        scatter = scatter_new(split, plan.n_parts, spread.n_keys);
+        plan_keys(queue, call, keys.step, keys.n, order, &plan);
+        scatter = scatter_new(split, plan.n_parts, keys.n);
     }
-    if (scatter != NULL) memcpy(scatter->order, order, spread.n_keys * sizeof *order);
+    if (scatter != NULL) memcpy(scatter->order, order, keys.n * sizeof *order);
     mem_free(MEM_BUFFER, order);
-    if (scatter == NULL || !build_arguments(call, spread.step, scatter, &plan, &arguments))
+    if (scatter == NULL || !build_arguments(call, keys.step, scatter, &plan, &arguments))
         submit_queue_refuse(queue, call, REQUEST_NO_MEMORY, ret);
     else made = true;
     for (uint32_t p = 0; made && p < scatter->n_parts; p++) {
@@ -331,6 +218,7 @@ static enum execute_action same_to_all(struct submit_queue *queue, struct call *
 
     if (scatter == NULL) return submit_queue_refuse(queue, call, REQUEST_NO_MEMORY, ret);
     scatter->scope = plan->scope;
+    scatter->is_in_steps = call->session->in_steps;
     for (uint32_t i = 0; i < plan->n_parts; i++) {
         struct call part = *call;
 
@@ -363,27 +251,30 @@ static enum execute_action end_scan(struct submit_queue *queue, struct call *cal
 
 /* group_of_cursor() returns the group that a cursor is in or, if that group is not in scope, the
  * next group in scope. A group that receives another group's cursor scans from its beginning. The
- * function returns n_groups if no group remains. */
-static uint32_t group_of_cursor(struct replica *r, uint64_t cursor, const struct group_set *scope)
+ * function returns REPLICA_IDS_MAX if no group remains. */
+static uint32_t group_of_cursor(const struct submit_queue *queue, uint64_t cursor,
+                                const struct partition_set *scope)
 {
-    uint32_t range = cursor >> CURSOR_RANGE_SHIFT & (CURSOR_RANGES - 1);
-    uint32_t group = group_of_slot(r, (uint16_t)(range * (HASH_SLOTS / CURSOR_RANGES)))->index;
+    uint32_t n = queue->replica->map.n_partitions;
+    uint32_t i = (cursor >> CURSOR_RANGE_SHIFT & (CURSOR_RANGES - 1)) * n / CURSOR_RANGES;
 
-    while (group < r->map.n_initial && !group_set_has(scope, group)) group++;
-    return group;
+    while (i < n && !(scope->bits[i / 64] >> (i % 64) & 1)) i++;
+    return i < n ? queue->routes.of[i].id : REPLICA_IDS_MAX;
 }
 
 static enum execute_action by_cursor(struct submit_queue *queue, struct call *call,
                                      const struct split *split, struct group_set scope,
                                      struct request **ret)
 {
-    struct plan plan = {.n_parts = 1, .scope = scope};
+    struct plan plan = {.n_parts = 1};
     uint64_t cursor = 0;
 
+    for (uint32_t i = 0; i < queue->replica->map.n_partitions; i++)
+        if (group_set_has(&scope, queue->routes.of[i].id)) partition_set_add(&plan.scope, i);
     bytes_to_u64(call->argv[1], &cursor);
-    plan.groups[0] = (uint16_t)group_of_cursor(queue->replica, cursor, &plan.scope);
-    if (plan.groups[0] == queue->replica->map.n_initial) return end_scan(queue, call, ret);
-    call->session->in_steps = queue->replica->map.n_initial > 1;
+    plan.groups[0] = (uint16_t)group_of_cursor(queue, cursor, &plan.scope);
+    if (plan.groups[0] == REPLICA_IDS_MAX) return end_scan(queue, call, ret);
+    call->session->in_steps = queue->routes.n_groups > 1;
     return same_to_all(queue, call, split, &plan, ret);
 }
 
@@ -429,10 +320,11 @@ static bool continue_scan(struct submit_queue *queue, struct scatter *scatter)
     reply_begin(&queue->reply, part->proto, 0);
     request_take_reply(part, &queue->reply);
     if (gather_page_add(page, &queue->reply)) {
-        uint32_t group = group_of_cursor(r, page->cursor, &scatter->scope);
+        uint32_t group = group_of_cursor(queue, page->cursor, &scatter->scope);
 
-        if (group == r->map.n_initial) page->cursor = 0;
-        if (page->cursor != 0 && r->groups[group].first_partition > part->first_partition &&
+        if (group == REPLICA_IDS_MAX) page->cursor = 0;
+        if (page->cursor != 0 && scatter->is_in_steps &&
+            r->groups[group].first_partition > part->first_partition &&
             reply_waiting(&page->keys) < PAGE_BYTES)
             next = next_scan(part, page->n - n_before, page->cursor);
         if (next != NULL) {
@@ -440,7 +332,7 @@ static bool continue_scan(struct submit_queue *queue, struct scatter *scatter)
             scatter->parent->took_ns += part->took_ns;
             part->origin = REQUEST_OF_CLIENT;
             request_free(part);
-            adopt_part(scatter, 0, next, &r->groups[group]);
+            adopt_part(scatter, 0, next, group);
             submit_queue_continue(queue, next, group);
             return true;
         }
@@ -450,37 +342,111 @@ static bool continue_scan(struct submit_queue *queue, struct scatter *scatter)
     return false;
 }
 
-struct group_set scatter_scope(const struct replica *r, bool strict)
-{
-    struct group_set scope = {{0}};
-
-    for (uint32_t i = 0; strict && i < r->map.n_initial; i++)
-        if (r->groups[i].member != NULL && member_leads(&r->groups[i])) group_set_add(&scope, i);
-    if (group_set_count(&scope) == 0)
-        for (uint32_t i = 0; i < r->map.n_initial; i++) group_set_add(&scope, i);
-    return scope;
-}
-
-enum execute_action scatter_propose(struct submit_queue *queue, struct call *call, bool strict,
-                                    struct request **ret)
+struct group_set scatter_scope(const struct submit_queue *queue, bool strict)
 {
     const struct replica *r = queue->replica;
-    const struct split *split = scatter_split_of(call->command);
+    struct group_set all = {{0}}, led = {{0}};
 
-    *ret = NULL;
-    LOOM_ASSERT(split != NULL);
-    if (split->by == BY_KEYS) return by_keys(queue, call, split, ret);
-    struct plan plan = {.scope = scatter_scope(r, strict && split->by != BY_ALL_GROUPS)};
+    for (uint32_t i = 0; i < r->map.n_partitions; i++) {
+        const struct group *group = &r->groups[queue->routes.of[i].id];
 
-    if (split->by == BY_CURSOR) return by_cursor(queue, call, split, plan.scope, ret);
-    for (uint32_t i = 0; i < r->map.n_initial; i++) {
-        if (!group_set_has(&plan.scope, i)) continue;
+        group_set_add(&all, group->index);
+        if (strict && r->sequencer->leads(group)) group_set_add(&led, group->index);
+    }
+    return group_set_count(&led) > 0 ? led : all;
+}
+
+static enum execute_action by_groups(struct submit_queue *queue, struct call *call,
+                                     const struct split *split, struct group_set scope,
+                                     struct request *again, struct request **ret)
+{
+    struct plan plan = {.again = again};
+
+    for (uint32_t i = group_set_next(&scope, 0); i < REPLICA_IDS_MAX;
+         i = group_set_next(&scope, i + 1)) {
         plan.groups[plan.n_parts++] = (uint16_t)i;
         /* RANDOMKEY has a second part for each group that counts its keys, so that the choice is
          * uniform. */
         if (split->gather == GATHER_ANY) plan.groups[plan.n_parts++] = (uint16_t)i;
     }
     return same_to_all(queue, call, split, &plan, ret);
+}
+
+enum execute_action scatter_propose(struct submit_queue *queue, struct call *call, bool strict,
+                                    struct request **ret)
+{
+    const struct split *split = scatter_split_of(call->command);
+
+    *ret = NULL;
+    LOOM_ASSERT(split != NULL);
+    if (split->by == BY_KEYS) return by_keys(queue, call, split, NULL, ret);
+    const struct group_set scope = scatter_scope(queue, strict && split->by != BY_ALL_GROUPS);
+
+    if (split->by == BY_CURSOR) return by_cursor(queue, call, split, scope, ret);
+    return by_groups(queue, call, split, scope, NULL, ret);
+}
+
+/* ---- after a split of the group -------------------------------------------------------------- */
+
+struct group_set scatter_scope_of(const struct request *request)
+{
+    struct group_set scope = {{0}};
+
+    for (uint32_t i = 0; i < request->n_partitions; i++)
+        group_set_add(&scope, request->queue->routes.of[request->first_partition + i].id);
+    return scope;
+}
+
+void scatter_send_again(struct submit_queue *queue, struct request *request, uint32_t group,
+                        const char *error)
+{
+    struct session session = {0}; /* The client's own session is held since the first upload. */
+    const struct call call = {.session = &session, .now_ms = queue->now_ms};
+
+    request_route(request, group);
+    if (error == NULL && upload_begin(queue, &call, request, group)) return;
+    submit_queue_count(queue, request);
+    if (error != NULL) request_fail(queue, request, error);
+    else submit_queue_add(queue, request, group, queue->now_ms);
+}
+
+/* split_again() makes the request the parent of new parts. */
+static void split_again(struct submit_queue *queue, struct request *request, struct call *call)
+{
+    const struct split *split = scatter_split_of(call->command);
+    struct request *made = NULL;
+
+    if (split->by == BY_KEYS) by_keys(queue, call, split, request, &made);
+    else by_groups(queue, call, split, scatter_scope_of(request), request, &made);
+    if (made == request) return;
+    if (made != NULL) request_free(made);
+    scatter_send_again(queue, request, request->group, REQUEST_NO_MEMORY);
+}
+
+void scatter_again(struct submit_queue *queue, struct request *request)
+{
+    struct session session = {.id = request->client,
+                              .db = request->db,
+                              .proto = request->proto,
+                              .no_touch = request->no_touch,
+                              .tracks = request->tracks,
+                              .permissions = request->permissions};
+    struct call call = {.command = request->command,
+                        .executor = queue->executor,
+                        .store = queue->replica->store,
+                        .session = &session,
+                        .reply = &queue->reply,
+                        .argc = request->argc,
+                        .argv = request->argv,
+                        .blobs = request->blobs,
+                        .now_ms = queue->now_ms,
+                        .silent = request->silent};
+    const char *error = SCATTER_CROSSSLOT;
+    uint32_t group = request->group;
+    enum scatter_where where = scatter_classify_again(request, &call, &group, &error);
+
+    if (where == SCATTER_SEVERAL) split_again(queue, request, &call);
+    else scatter_send_again(queue, request, group, where == SCATTER_REFUSED ? error : NULL);
 }
 
 /* ---- combining the replies ------------------------------------------------------------------- */

@@ -26,7 +26,12 @@
 #define PLUGINS_CLUSTER_REPLICA_FORWARDING_SCATTER_H
 
 #include "plugins/cluster/replica/forwarding/gather.h"
-#include "plugins/wal/replica/state/node.h"
+#include "plugins/wal/replica/state/delivery.h"
+
+/* These constants describe the SCAN cursor of a cluster. See plugins/keyspace/scan.c. */
+#define CURSOR_RANGE_SHIFT 40
+#define CURSOR_BITS 53
+#define CURSOR_RANGES 256u
 
 enum scatter_where {
     /* The command touches no data or is malformed. It runs locally, which produces the right
@@ -37,13 +42,26 @@ enum scatter_where {
     SCATTER_REFUSED  /* The command is refused with the error in *ret_error. */
 };
 /* scatter_classify() determines which groups a command touches. For EXEC, see divide.h. */
-enum scatter_where scatter_classify(struct replica *r, const struct call *call, bool strict,
-                                    uint32_t *ret_group, const char **ret_error);
+enum scatter_where scatter_classify(const struct submit_queue *queue, const struct call *call,
+                                    bool strict, uint32_t *ret_group, const char **ret_error);
 /* scatter_propose() splits a SCATTER_SEVERAL command and batches its parts. It returns
  * EXECUTE_TAKEN. *ret is the parent request, which completes when all parts do and may be complete
  * already. If *ret is NULL, the reply has been written directly. */
 enum execute_action scatter_propose(struct submit_queue *queue, struct call *call, bool strict,
                                     struct request **ret);
+/* scatter_again() submits a request that was routed before a split, and is not counted as in
+ * flight. If it now spans groups, it becomes the parent of new parts, or fails as a new command
+ * would. A command without keys keeps the slots that it was routed to. */
+void scatter_again(struct submit_queue *queue, struct request *request);
+/* scatter_classify_again() is scatter_classify() within the slots of such a request. *ret_group and
+ * *ret_error keep their values unless the command determines them. */
+enum scatter_where scatter_classify_again(const struct request *request, const struct call *call,
+                                          uint32_t *ret_group, const char **ret_error);
+/* scatter_scope_of() returns the groups that now have the slots of such a request.
+ * scatter_send_again() submits it to one group, or fails it if error is not NULL. */
+struct group_set scatter_scope_of(const struct request *request);
+void scatter_send_again(struct submit_queue *queue, struct request *request, uint32_t group,
+                        const char *error);
 /* scatter_done() takes ownership of a finished part. After the last part it returns the parent
  * request with the combined reply, and otherwise NULL. It runs on the submit queue's thread. */
 struct request *scatter_done(struct submit_queue *queue, struct request *request);
@@ -67,7 +85,7 @@ struct split {
 /* scatter_split_of() returns NULL if the command cannot be split. */
 const struct split *scatter_split_of(const struct command *command);
 /* scatter_scope() returns the groups that a command without keys covers. */
-struct group_set scatter_scope(const struct replica *r, bool strict);
+struct group_set scatter_scope(const struct submit_queue *queue, bool strict);
 /* scatter_stays_in_db() is for a command without keys. It returns true if db is unsharded and the
  * command needs only the group of that database. */
 bool scatter_stays_in_db(const struct replica *r, const struct command *command, uint8_t db);

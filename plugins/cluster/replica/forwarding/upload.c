@@ -15,8 +15,6 @@
 
 struct upload {
     struct request *request;
-    uint32_t group;
-    struct staged values;
     struct staged_cursor sent; /* Position after the chunk in flight. */
 };
 
@@ -80,7 +78,6 @@ static struct request *end_upload(struct upload *upload)
 {
     struct request *request = upload->request;
 
-    staged_clear(&upload->values);
     mem_free(MEM_CONN, upload);
     return request;
 }
@@ -95,6 +92,7 @@ static void refuse_upload(struct submit_queue *queue, struct upload *upload, con
 
 static void upload_chunk(struct submit_queue *queue, struct upload *upload)
 {
+    const struct request *request = upload->request;
     size_t capacity = STAGE_HEADS_BYTES + upload_chunk_bytes(queue->replica->cluster);
     struct request *chunk = request_new_chunk(queue, slice_of(NULL, capacity));
 
@@ -103,13 +101,14 @@ static void upload_chunk(struct submit_queue *queue, struct upload *upload)
         return;
     }
     chunk->chunk_bytes =
-        (uint32_t)staged_chunk(&upload->values, &upload->sent, (char *)(chunk + 1), capacity);
+        (uint32_t)staged_chunk(request->uploaded, &upload->sent, (char *)(chunk + 1), capacity);
     chunk->origin = REQUEST_OF_UPLOAD;
     chunk->forget = upload_forget;
     chunk->owner = upload;
     /* The client id orders the chunk, like a write, after that client's earlier reads. */
-    chunk->client = upload->request->client;
-    submit_queue_continue(queue, chunk, upload->group);
+    chunk->client = request->client;
+    request_set_route(chunk, request->group, request->depth);
+    submit_queue_continue(queue, chunk, request->group);
 }
 
 /* ---- starting and continuing an upload ------------------------------------------------------- */
@@ -122,15 +121,18 @@ bool upload_begin(struct submit_queue *queue, const struct call *call, struct re
 
     if (c == NULL || !request->logged || !upload_is_large(c, request->bytes)) return false;
     upload = mem_alloc(MEM_CONN, sizeof *upload);
-    if (upload == NULL) return false;
-    *upload = (struct upload){.request = request, .group = group};
-    struct staged *values = &upload->values;
+    struct staged *values = mem_zalloc(MEM_OTHER, sizeof *values);
     uint64_t max_bytes = store_max_memory(queue->replica->store);
 
-    if (!walk_values(c, request, values) || !upload_is_large(c, values->bytes)) {
-        end_upload(upload);
+    if (upload == NULL || values == NULL || !walk_values(c, request, values) ||
+        !upload_is_large(c, values->bytes)) {
+        mem_free(MEM_CONN, upload);
+        staged_free_all(values);
         return false;
     }
+    *upload = (struct upload){.request = request};
+    request->uploaded = values;
+    if (request->n_partitions == 0) request_route(request, group);
     walk_values(c, request, NULL);
     while (values->id == 0) random_entropy(&values->id, sizeof values->id);
     values->end = (struct staged_cursor){.value = values->n, .offset = values->bytes};
@@ -148,7 +150,7 @@ bool upload_begin(struct submit_queue *queue, const struct call *call, struct re
 void upload_done(struct submit_queue *queue, struct request *chunk)
 {
     struct upload *upload = chunk->owner;
-    uint32_t group = upload->group;
+    uint32_t group = upload->request->group;
     bool staged = request_reply_starts_with(chunk, "+OK"),
          lost = request_reply_starts_with(chunk, "-UNCERTAIN");
 
@@ -164,11 +166,58 @@ void upload_done(struct submit_queue *queue, struct request *chunk)
         request_keep_reply(upload->request, &queue->reply);
         submit_queue_count(queue, upload->request);
         request_deliver(queue, end_upload(upload));
-    } else if (upload->sent.offset < upload->values.bytes) {
+    } else if (upload->sent.offset < upload->request->uploaded->bytes) {
         upload_chunk(queue, upload);
     } else {
         submit_queue_continue(queue, end_upload(upload), group);
     }
+}
+
+/* restore_command() puts the values back that belong to one command, whose first argument has the
+ * number `first`. It returns the next value. */
+static const struct staged_value *restore_command(const struct staged *values,
+                                                  const struct staged_value *value, uint32_t first,
+                                                  uint32_t argc, struct slice *argv,
+                                                  struct loom_blob **blobs)
+{
+    for (; value < values->values + values->n && value->argument - first < argc; value++) {
+        uint32_t i = value->argument - first;
+
+        argv[i] = value->bytes;
+        if (blobs == NULL) continue;
+        loom_blob_drop(blobs[i]); /* An abandoned execution on this node may have filled it. */
+        blobs[i] = value->blob != NULL ? loom_blob_hold(value->blob) : NULL;
+    }
+    return value;
+}
+
+struct request *upload_cancel(struct request *request)
+{
+    if (request->origin == REQUEST_OF_UPLOAD) {
+        struct request *chunk = request;
+
+        request = end_upload(chunk->owner);
+        chunk->origin = REQUEST_OF_CLIENT;
+        request_free(chunk);
+    }
+    struct staged *values = request->uploaded;
+
+    if (values == NULL) return request;
+    const struct staged_value *value = values->values;
+    uint32_t first = 0;
+
+    if (request->transaction == NULL)
+        restore_command(values, value, 0, request->argc, request->argv, request->blobs);
+    else
+        for (struct queued *q = stage_next_write(request->transaction->first); q != NULL;
+             q = stage_next_write(q->next)) {
+            value = restore_command(values, value, first, q->argc, q->argv, q->blobs);
+            first += q->argc;
+        }
+    staged_free_all(values);
+    request->uploaded = NULL;
+    request->upload = 0;
+    return request;
 }
 
 void upload_forget(struct request *chunk) { request_free(end_upload(chunk->owner)); }

@@ -26,6 +26,9 @@ bool upload_begin(struct submit_queue *queue, const struct call *call, struct re
                   uint32_t group);
 /* upload_done() takes ownership of a finished chunk and submits the next chunk or the command. */
 void upload_done(struct submit_queue *queue, struct request *chunk);
+/* upload_cancel() takes any request that is not in flight, and returns the command with all its
+ * values. If the request is a chunk, it is freed. Chunks that are already staged expire later. */
+struct request *upload_cancel(struct request *request);
 /* upload_forget() is called when a chunk is freed unfinished because its submit queue is closed. */
 void upload_forget(struct request *chunk);
 

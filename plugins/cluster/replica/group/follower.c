@@ -282,13 +282,14 @@ static bool may_be_renewed(const struct store_key *key, void *arg)
 }
 
 /* run_reads() executes and delivers reads. It stops at a read that only the leader can answer, and
- * returns that read and all later reads. */
+ * returns that read and all later reads. That includes a read from before a split, because this
+ * group's index says nothing about the writes of the child. */
 static struct request *run_reads(struct submit_queue *queue, struct group *group,
                                  struct request *requests, struct read_times times)
 {
     struct request_list done = {NULL, &done.first};
 
-    while (requests != NULL &&
+    while (requests != NULL && requests->depth == group->depth &&
            !(times.safe_ms < times.now_ms && request_each_key(requests, may_be_renewed, &times))) {
         request_execute(queue, requests, NULL, times.now_ms);
         /* The group's clock moves if this node is becoming the leader. The read may then have run

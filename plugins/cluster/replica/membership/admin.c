@@ -1,5 +1,5 @@
-/* This file implements the operator commands that remove a node, transfer leadership, drain a node
- * and rebalance the leaders. */
+/* This file implements the operator commands that remove a node, transfer leadership, drain a node,
+ * rebalance the leaders and split the groups. */
 #include "plugins/cluster/replica/membership/reconciler.h"
 
 #include <stdio.h>
@@ -93,6 +93,76 @@ int cluster_drain(struct cluster *c, const char *name, bool on, struct error *er
         return error_set(error, LOOM_E_STATE,
                          "cannot change the drain state of '%s': the node is unreachable", name);
     send_to_node(c, id, at, sizeof at);
+    return 0;
+}
+
+/* check_split_to() fails unless n groups are possible. The caller holds c->lock. */
+static int check_split_to(struct cluster *c, uint32_t n, struct error *error)
+{
+    const struct members *m = c->members;
+    uint32_t wished = members_wished_groups(m);
+
+    if (n < wished)
+        return error_set(error, LOOM_E_INVALID,
+                         "cannot reduce the number of groups from %u to %u: groups are never"
+                         " merged. To get fewer groups, copy the data to a new cluster with "
+                         "loomctl copy",
+                         wished, n);
+    if ((n & (n - 1)) != 0 || n > REPLICA_GROUPS_MAX)
+        return error_set(error, LOOM_E_INVALID,
+                         "invalid number of groups %u: a split doubles the groups, so use a "
+                         "power of two from %u to %u",
+                         n, wished, REPLICA_GROUPS_MAX);
+    if (n == wished) return 0;
+    if (METRIC_READ(c->protocol) < PROTOCOL_8)
+        return error_set(error, LOOM_E_STATE,
+                         "cannot split the groups: the cluster uses peer protocol %u, but a "
+                         "split needs %u. Upgrade all nodes first",
+                         METRIC_READ(c->protocol), PROTOCOL_8);
+    if (store_mismatched(c->replica->store) != 0)
+        return error_set(error, LOOM_E_STATE,
+                         "cannot split the groups: the nodes differ in the setting sharded "
+                         "of database %d. Give it the same value on every node",
+                         __builtin_ctz(store_mismatched(c->replica->store)));
+    for (const struct members_node *node = m->all; node < m->all + m->n; node++) {
+        const struct peer *peer = peer_of_id(c, node->id);
+        uint32_t n_partitions = node->id == c->replica->self ? c->replica->map.n_partitions
+                                : peer != NULL               ? peer->n_partitions
+                                                             : 0;
+
+        if (n_partitions == 0 && node->state != MEMBER_LEAVING)
+            return error_set(error, LOOM_E_STATE,
+                             "cannot split the groups: storage.partitions of '%s' is unknown, "
+                             "because that node is unreachable. Start it or remove it first",
+                             node->name);
+        if (n_partitions != 0 && n_partitions < n)
+            return error_set(error, LOOM_E_INVALID,
+                             "too few partitions for %u groups: storage.partitions is %u on "
+                             "'%s'. Raise it to at least %u on every node with a rolling restart",
+                             n, n_partitions, node->name, n);
+    }
+    return 0;
+}
+
+int cluster_set_groups(struct cluster *c, uint32_t n, bool only_check, struct error *error)
+{
+    struct members_command command = {
+        .kind = MEMBERS_SET, .setting = MEMBERS_WISHED_GROUPS, .value = n};
+
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED)
+        return error_set(error, LOOM_E_STATE,
+                         "cannot split the groups: the cluster has not formed yet");
+    pthread_mutex_lock(&c->lock);
+    int rc = check_split_to(c, n, error);
+    bool is_new = n > members_wished_groups(c->members);
+    pthread_mutex_unlock(&c->lock);
+    if (rc != 0 || !is_new || only_check) return rc;
+    rc = membership_table_propose(c, &command, error);
+    if (rc != 0) return rc;
+    command = (struct members_command){.kind = MEMBERS_AUDIT, .at_ms = clock_unix_ms()};
+    snprintf(command.text, sizeof command.text, "split into %u groups requested on node %s", n,
+             c->replica->node_id);
+    membership_table_propose(c, &command, &(struct error){0});
     return 0;
 }
 

@@ -8,6 +8,10 @@
  *   flags:       1 the node is stopping or drained, 2 its data directory is empty, 4 the message
  *                has tagged fields. They are sent to every peer that supports protocol 8.
  *
+ * After a split, the field GOSSIP_FIELD_DEPTHS has the sender's routes:
+ *
+ *   u8 the depth that all groups have reached | (u16 group | u8 depth) for each deeper group
+ *
  * The message continues with the checksums of the groups that both nodes hold (check_report.c).
  *
  * While a disk of the node has a fault, each gossip message is preceded by the following message.
@@ -78,12 +82,46 @@ static size_t write_gossip(struct cluster *c, char *at, size_t capacity)
     return packed(&p).bytes;
 }
 
+static void write_depths(struct group_map *map, struct pack *fields)
+{
+    struct group_route routes[STORE_PARTITIONS_MAX];
+    char at[1 + 3 * STORE_PARTITIONS_MAX];
+    struct pack p = pack_into(at, sizeof at);
+    uint32_t min_depth = METRIC_READ(map->min_depth);
+
+    if (group_map_copy_routes(map, routes) == 0) return;
+    pack_u8(&p, (uint8_t)min_depth);
+    for (uint32_t i = 0; i < map->n_partitions; i++) {
+        if (routes[i].depth <= min_depth || (i > 0 && routes[i].id == routes[i - 1].id)) continue;
+        pack_u16(&p, routes[i].id);
+        pack_u8(&p, routes[i].depth);
+    }
+    field_put(fields, GOSSIP_FIELD_DEPTHS, packed(&p));
+}
+
+/* learn_depths() ignores depths for which this node has too few partitions. The peers refuse such a
+ * node. */
+static void learn_depths(struct group_map *map, struct slice field)
+{
+    struct unpack u = unpack_of(field);
+    uint32_t min_depth = unpack_u8(&u);
+
+    if (min_depth > METRIC_READ(map->min_depth) && group_map_is_valid(map, 0, min_depth))
+        for (uint32_t i = 0; i < map->n_initial << min_depth; i++)
+            group_map_learn(map, group_map_id(map, i), min_depth);
+    while (unpack_left(&u) >= 3) {
+        uint32_t id = unpack_u16(&u), depth = unpack_u8(&u);
+
+        if (group_map_is_valid(map, id, depth)) group_map_learn(map, id, depth);
+    }
+}
+
 /* write_fields() writes the tagged fields with their length, and returns the number of bytes. */
 static size_t write_fields(struct cluster *c, char at[FIELDS_BYTES])
 {
     struct pack p = pack_into(at + 2, FIELDS_BYTES - 2);
 
-    (void)c;
+    write_depths(&c->replica->map, &p);
     LOOM_ASSERT(!p.full);
     le_put(at, packed(&p).bytes, 2);
     return 2 + packed(&p).bytes;
@@ -155,7 +193,10 @@ static int check_belongs(struct cluster *c, struct peer *peer, uint64_t now_ms, 
     pthread_mutex_lock(&c->lock);
     state = members_state(c->members, peer->id);
     epoch = c->members->epoch;
+    /* A node that asks to join gets the reason in the reply to its request. */
+    int rc = state != MEMBER_UNKNOWN ? join_check_partitions(c, peer, error) : 0;
     pthread_mutex_unlock(&c->lock);
+    if (rc != 0) return rc;
     METRIC_SET(peer->removed, state == MEMBER_REMOVED);
     if (peer_is_ours(c, peer) && peer->members_epoch < epoch)
         membership_table_send(c, peer, now_ms);
@@ -200,7 +241,7 @@ int gossip_receive(struct cluster *c, struct peer *peer, struct slice payload, u
     expire_disk_report(peer);
     bootstrap_vote_seen(c, peer);
     if (cluster_belongs(c) && peer_is_ours(c, peer) && !peer->removed) {
-        (void)fields;
+        learn_depths(&c->replica->map, field_value(fields, GOSSIP_FIELD_DEPTHS));
         update_leaders(c, peer, &leaders, n);
         if (check_report_receive(c, peer, &u, error) != 0) return LOOM_E_INVALID;
     }

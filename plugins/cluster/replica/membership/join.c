@@ -164,6 +164,18 @@ static void send_refusal(struct peer *peer, const struct error *error)
     peer_send(peer, LINK_BOOTSTRAP, LINK_CHANNEL_CONTROL, parts, 2);
 }
 
+int join_check_partitions(const struct cluster *c, const struct peer *peer, struct error *error)
+{
+    uint32_t n = members_wished_groups(c->members);
+
+    if (peer->n_partitions == 0 || peer->n_partitions >= n) return 0;
+    return error_set(error, LOOM_E_INVALID,
+                     "too few partitions on '%s': the cluster has %u groups, but "
+                     "storage.partitions is %u on that node. Set it to at least the "
+                     "number of groups",
+                     peer->name, n, peer->n_partitions);
+}
+
 /* join_decide() decides on a join request. It returns 0 if the command in *ret should be proposed,
  * 1 if the peer is already a member, or a negative error code if the request is refused. The caller
  * holds c->lock. */
@@ -183,6 +195,7 @@ static int join_decide(struct cluster *c, const struct peer *peer, struct member
                          peer->id, peer->name);
     default: return 1;
     }
+    if (join_check_partitions(c, peer, error) != 0) return LOOM_E_INVALID;
     *ret = membership_table_command(c, MEMBERS_ADD, peer);
     if (members_check_role(c->members, named != NULL ? named->id : peer->id, &peer->labels, error))
         return LOOM_E_STATE;

@@ -53,6 +53,9 @@ void join_pack(const struct cluster *c, struct pack *p); /* Writes the payload o
 void join_receive(struct cluster *c, struct peer *peer, uint64_t now_ms);
 /* join_refused() logs the reason given in a BOOTSTRAP_MSG_JOIN_REFUSED message. */
 void join_refused(struct cluster *c, const struct peer *peer, struct slice reason);
+/* join_check_partitions() returns LOOM_E_INVALID if the peer has fewer partitions than the cluster
+ * has groups. The caller holds c->lock. */
+int join_check_partitions(const struct cluster *c, const struct peer *peer, struct error *error);
 
 /* ---- log_loss.c ------------------------------------------------------------------------------ */
 

@@ -23,6 +23,7 @@ struct group_view {
     struct plan_view plan;
     struct raft_config config;
     uint64_t term;
+    uint32_t depth;
 };
 
 /* ---- the view -------------------------------------------------------------------------------- */
@@ -106,9 +107,14 @@ static bool view_group(struct group *group, const struct plan_desired *desired, 
     if (leads) {
         raft_config_latest(group->raft, &ret->config);
         ret->term = raft_term(group->raft);
-        ret->plan = (struct plan_view){.self = self,
-                                       .transferring = transferring,
-                                       .changing = !is_committed(group, &ret->config)};
+        ret->depth = group->depth;
+        ret->plan = (struct plan_view){
+            .self = self,
+            .is_consistent =
+                check_is_consistent(group) && store_mismatched(group->replica->store) == 0,
+            .transferring = transferring,
+            .changing = !is_committed(group, &ret->config) || split_is_pending(group) ||
+                        group->member->wanted_barrier.term == ret->term};
         for (uint32_t i = 0; i < ret->config.n; i++) {
             const struct raft_member *at = &ret->config.members[i];
 
@@ -168,9 +174,10 @@ static void take_step(struct group *group, const struct group_view *view, struct
     struct error error;
     int rc;
 
-    if (plan.step == PLAN_DONE || plan.step > PLAN_TRANSFER) return;
+    if (plan.step == PLAN_DONE || (plan.step > PLAN_TRANSFER && plan.step != PLAN_SPLIT)) return;
     if (plan.step == PLAN_ADD) name_of(c, &view->config, plan.id, member.address);
     if (plan.step == PLAN_TRANSFER) rc = transfer(group, plan.id, now_ms, &error);
+    else if (plan.step == PLAN_SPLIT) rc = member_split(c->queue, group, now_ms, &error);
     else rc = member_change(c->queue, group, changes[plan.step], &member, now_ms, &error);
     /* This log line bypasses the rate limit, because tests count it. It cannot flood the log, since
      * each step takes a Raft round trip. */
@@ -201,7 +208,7 @@ static struct report report_of(const struct group_view *view, const struct plan_
 {
     struct report report = {.received_ms = now_ms,
                             .term = view->term,
-                            .done = plan_is_placed(&view->plan, desired),
+                            .done = plan_is_placed(&view->plan, desired) && !desired->split,
                             .plan = plan};
 
     const struct raft_member *all = view->config.members;
@@ -212,6 +219,13 @@ static struct report report_of(const struct group_view *view, const struct plan_
     for (uint32_t i = 0; i < view->config.n; i++)
         if (all[i].role != RAFT_VOTER) report.ids[report.n++] = all[i].id;
     return report;
+}
+
+/* is_too_wide() returns true if the placement has more groups than there are at this depth. */
+static bool is_too_wide(const struct cluster *c, uint32_t group, uint32_t depth)
+{
+    return group != replica_membership_id(c->replica) &&
+           c->replica->map.n_initial << depth < c->reconciler->ring.n_groups;
 }
 
 bool membership_tick(struct cluster *c, bool fresh, uint64_t now_ms)
@@ -241,6 +255,7 @@ bool membership_tick(struct cluster *c, bool fresh, uint64_t now_ms)
             desired.requested_leader =
                 __atomic_exchange_n(&change->requested_leader, 0, __ATOMIC_RELAXED);
             desired.leader_pinned = now_ms < METRIC_READ(change->hold_until_ms);
+            desired.split = desired.n > 0 && is_too_wide(c, i, view.depth);
             view.plan.steady = unthrottled || now_ms - change->unsteady_ms > STEADY_MS;
             view.plan.may_add = unthrottled || n_moving < MOVING_MAX;
             view.plan.may_transfer = unthrottled || !transferred;

@@ -274,6 +274,13 @@ static bool find_due(struct cluster *c, uint64_t now_ms, struct members_command 
         return true;
     }
     if (find_due_placement(c, ret)) return true;
+    /* A forced new cluster may have an older table than its groups. */
+    if (replica_n_groups(c->replica) > members_wished_groups(m) && c->protocol >= PROTOCOL_8) {
+        *ret = (struct members_command){.kind = MEMBERS_SET,
+                                        .setting = MEMBERS_WISHED_GROUPS,
+                                        .value = replica_n_groups(c->replica)};
+        return true;
+    }
     for (const struct members_node *node = m->all; node < m->all + m->n; node++) {
         bool present = node_is_present(c, node->id);
 

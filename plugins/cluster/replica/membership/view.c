@@ -84,6 +84,11 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
     if (ret->formed) id_text(c->id, ret->id_text);
     ret->epoch = membership_table_epoch(c);
     ret->replicas = cluster_replicas(c);
+    pthread_mutex_lock(&c->lock);
+    ret->groups_wished = members_wished_groups(c->members);
+    pthread_mutex_unlock(&c->lock);
+    if (ret->groups_wished < replica_n_groups(c->replica))
+        ret->groups_wished = replica_n_groups(c->replica);
     ret->n_nodes = 1 + cluster_n_peers(c);
     ret->elections = METRIC_READ(c->n_elections);
     ret->forwards = METRIC_READ(c->n_forwards);
@@ -182,6 +187,21 @@ uint32_t cluster_data_groups(struct cluster *c, struct cluster_group ret[REPLICA
         describe_slots(map, routes[i].depth, &ret[n++]);
     }
     return n;
+}
+
+bool cluster_nth_group(struct cluster *c, uint32_t position, struct cluster_group *ret)
+{
+    struct group_map *map = &c->replica->map;
+    struct group_route routes[STORE_PARTITIONS_MAX];
+
+    group_map_copy_routes(map, routes);
+    for (uint32_t i = 0; i < map->n_partitions; i++) {
+        if ((i > 0 && routes[i].id == routes[i - 1].id) || position-- > 0) continue;
+        cluster_group(c, routes[i].id, ret);
+        describe_slots(map, routes[i].depth, ret);
+        return true;
+    }
+    return false;
 }
 
 void cluster_progress(struct cluster *c, struct cluster_progress *ret)

@@ -300,6 +300,8 @@ static int set_number(struct members *members, uint32_t *number, uint32_t value)
 
 static int do_set(struct members *members, const struct members_command *c)
 {
+    /* Two requests may be in flight, and groups are never merged. */
+    if (c->setting == MEMBERS_WISHED_GROUPS && c->value < members_wished_groups(members)) return 0;
     return set_number(members, &members->settings[c->setting], c->value);
 }
 
@@ -386,7 +388,8 @@ void members_domains(const struct members *members, uint8_t ret[MEMBERS_MAX])
 
 int members_ring(const struct members *members, struct ring *ret, struct error *error)
 {
-    struct ring_settings settings = {.n_groups = members->n_groups, .replicas = members->replicas};
+    struct ring_settings settings = {.n_groups = members_wished_groups(members),
+                                     .replicas = members->replicas};
     struct ring_node nodes[MEMBERS_MAX];
     uint32_t n = 0;
 

@@ -171,6 +171,13 @@ int members_check_role(const struct members *members, uint64_t id, const struct 
                        struct error *error);
 /* members_domains() stores the failure domain (ring.h) of members->all[i] in ret[i]. */
 void members_domains(const struct members *members, uint8_t ret[MEMBERS_MAX]);
+/* members_wished_groups() returns the number of data groups once all splits are complete. */
+static inline uint32_t members_wished_groups(const struct members *members)
+{
+    uint32_t wished = members->settings[MEMBERS_WISHED_GROUPS];
+
+    return wished > members->n_groups ? wished : members->n_groups;
+}
 
 /* members_ring() computes the placement of all groups. It returns LOOM_E_STATE if no cluster exists
  * yet, or LOOM_E_NOMEM. */

@@ -30,6 +30,8 @@ const char *plan_text(enum plan_step step)
             "waits for the preferred leader, which is unreachable, lagging or drained",
         [PLAN_WAIT_OPERATOR] =
             "keeps the leader chosen by an operator instead of the preferred leader",
+        [PLAN_SPLIT] = "splits in two",
+        [PLAN_WAIT_CHECK] = "waits with its split until its replicas are consistent",
     };
 
     return texts[step];
@@ -150,6 +152,16 @@ static struct plan plan_members(const struct plan_view *view, const struct plan_
     return (struct plan){PLAN_CATCH_UP, node->id};
 }
 
+/* may_split() returns false while a change is needed that is more urgent than a split. */
+static bool may_split(const struct plan_view *view)
+{
+    for (const struct plan_node *at = view->nodes; at < view->nodes + view->n; at++)
+        if (at->role == PLAN_VOTER ? at->lost && !at->linked && at->id != view->self
+                                   : at->catching == RAFT_CATCH_UP_RUNNING)
+            return false;
+    return view->is_consistent;
+}
+
 /* ---- the leader ------------------------------------------------------------------------------ */
 
 static bool is_transfer_target(const struct plan_view *view, const struct plan_node *node)
@@ -248,9 +260,12 @@ struct plan plan_group(const struct plan_view *view, const struct plan_desired *
     if (desired->n == 0)
         return transfer.step != PLAN_DONE ? transfer : (struct plan){PLAN_WAIT_MEMBERSHIP, 0};
     if (view->changing) return (struct plan){PLAN_WAIT_COMMIT, 0};
+    /* The split comes first, so that a new member receives only the half that it will keep. */
+    if (desired->split && may_split(view)) return (struct plan){PLAN_SPLIT, 0};
     plan = plan_replaced(view, desired);
     if (plan.step == PLAN_DONE) plan = plan_members(view, desired);
     if (plan.step != PLAN_DONE) return plan;
+    if (desired->split && !desired->resign) return (struct plan){PLAN_WAIT_CHECK, 0};
     return desired->resign ? (struct plan){PLAN_WAIT_TRANSFER_TARGET, 0}
                            : plan_leader(view, desired);
 }

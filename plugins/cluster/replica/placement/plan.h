@@ -6,6 +6,7 @@
  *
  *   an operator or a shutdown displaces the leader   transfer leadership
  *   a voter's disk is permanently lost               remove it: it only enlarges the majority
+ *   the group is too wide                            split it, once no learner is catching up
  *   a learner is not desired                         remove it
  *   a voter has a successor in its failure domain    remove it, so that the domain has one vote
  *   a learner is desired                             let it catch up, then promote it to voter
@@ -57,6 +58,7 @@ struct plan_view { /* The state of a group as its leader sees it. */
     /* True if few enough other groups are adding a member or transferring leadership,
      * respectively. */
     bool may_add, may_transfer;
+    bool is_consistent; /* False if the replicas differ in their data or settings. */
 };
 
 /* The desired members and leader of a group. */
@@ -65,6 +67,7 @@ struct plan_desired {
     uint32_t n;                /* Number of ids, or 0 if the placement is not known. */
     uint64_t requested_leader; /* Id of the node that an operator requested as leader, or 0. */
     bool leader_pinned;        /* True if an operator chose the current leader, so it stays. */
+    bool split;                /* True if the group should be halved. */
     bool resign;               /* True if the current leader should not lead any group. */
     const uint64_t *readers;   /* Ids of the read replicas, which are desired as learners. */
     uint32_t n_readers;
@@ -91,6 +94,9 @@ enum plan_step {
     PLAN_WAIT_TRANSFER_TARGET,
     PLAN_WAIT_PREFERRED,
     PLAN_WAIT_OPERATOR,
+    /* Protocol 8 adds the following steps. */
+    PLAN_SPLIT,
+    PLAN_WAIT_CHECK,
     PLAN_STEPS
 };
 

@@ -5,6 +5,7 @@
 #include "core/command/transaction.h"
 #include "plugins/cluster/replica/check/check.h"
 #include "plugins/cluster/replica/forwarding/divide.h"
+#include "plugins/cluster/replica/forwarding/reroute.h"
 #include "plugins/cluster/replica/forwarding/route.h"
 #include "plugins/cluster/replica/forwarding/scatter.h"
 #include "plugins/cluster/replica/forwarding/upload.h"
@@ -184,8 +185,10 @@ static enum route_choice choose_route(struct submit_queue *queue, const struct c
         return ROUTE_REFUSED;
     }
     if (group == NULL) return ROUTE_SCATTER;
+    /* The depth is read last, because the lease says nothing about keys that a split has taken. */
     if (reads && !call->met_hazard && call->session->waiting == SESSION_CLEAR &&
-        (reads_lease(group, now_ms) || stale_read(queue, call, group, now_ms))) {
+        (reads_lease(group, now_ms) || stale_read(queue, call, group, now_ms)) &&
+        __atomic_load_n(&group->depth, __ATOMIC_ACQUIRE) == queue_depth_of(queue, group->index)) {
         if (call->session->readonly == 0) METRIC_ADD(queue->n_reads_lease, 1);
         else if (!member_leads(group)) read_report_enable(c, call->now_ms);
         return ROUTE_NOW;
@@ -283,7 +286,7 @@ static bool may_follow(struct submit_queue *queue, const struct call *call, bool
     if (session->reads_batch != queue->batch) return false;
     queue->mixed = true;
     /* With one group, all of the client's reads precede this write in the same batch. */
-    if (replica_n_groups(queue->replica) == 1) session->reads_batch = 0;
+    if (queue->routes.n_groups == 1) session->reads_batch = 0;
     return true;
 }
 
@@ -297,9 +300,9 @@ static enum execute_action replicated_propose(struct submit_queue *queue, struct
     uint32_t group = 0;
     char why[400];
 
-    if (key != NULL) group = group_of_partition(r, key->partition->index)->index;
-    else if (call_is_exec(call)) where = divide_classify(r, call, &group, &error);
-    else where = scatter_classify(r, call, strict, &group, &error);
+    if (key != NULL) group = queue->routes.of[key->partition->index].id;
+    else if (call_is_exec(call)) where = divide_classify(queue, call, &group, &error);
+    else where = scatter_classify(queue, call, strict, &group, &error);
     if (where == SCATTER_NOWHERE) return here_or_held(call);
     if (call->command->flags & COMMAND_WATCHES)
         return propose_watch(queue, call, group, error, ret);
@@ -362,6 +365,7 @@ const struct sequencer sequencer_replicated = {.propose = replicated_propose,
                                                .section = &replicated_section,
                                                .term = raft_term,
                                                .part_done = replicated_part_done,
+                                               .reroute = reroute,
                                                .holds_all = cluster_holds_all,
                                                .barrier = cluster_barrier,
                                                .barrier_reached = cluster_barrier_reached,

@@ -83,7 +83,7 @@ struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
     request_set_transaction(request, t);
     request->permissions = permissions;
     if (permissions != NULL) request->bytes += permissions->text.bytes;
-    *ret_groups = groups_of_partitions(queue->replica, &partitions);
+    *ret_groups = queue_groups_of(queue, &partitions);
     if (group_set_next(ret_groups, 0) == REPLICA_IDS_MAX) group_set_add(ret_groups, 0);
     request->follows = call->session->waiting != SESSION_CLEAR;
     request->db = db;

@@ -45,6 +45,9 @@ struct submit_queue *submit_queue_open(struct replica *replica, struct executor 
     for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) list_clear(&queue->batches[i]);
     list_clear(&queue->done);
     list_clear(&queue->inbox);
+    list_clear(&queue->routes.held);
+    queue->routes.version = group_map_copy_routes(&replica->map, queue->routes.of);
+    queue_count_groups(queue);
     pthread_mutex_init(&queue->inbox_lock, NULL);
     queue->open = queue->is_worker = true;
     queue->batch = 1;
@@ -65,6 +68,9 @@ void submit_queue_close(struct submit_queue *queue)
     if (queue == NULL) return;
     for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) free_all(&queue->batches[i]);
     free_all(&queue->done);
+    free_all(&queue->routes.held);
+    request_free_all(queue->routes.stale);
+    queue->routes.stale = NULL;
     submit_queue_mute(queue);
     reply_free(&queue->reply);
 }
@@ -110,6 +116,33 @@ enum execute_action submit_queue_propose(struct submit_queue *queue, struct call
 
 /* ---- delivering ------------------------------------------------------------------------------ */
 
+static bool must_reroute(const struct submit_queue *queue)
+{
+    const struct replica *r = queue->replica;
+
+    return (queue->routes.n_closed > 0 || queue->routes.version != METRIC_READ(r->map.version)) &&
+           r->sequencer->reroute != NULL;
+}
+
+static void deliver_one(struct submit_queue *queue, struct request *request)
+{
+    if (request->is_out) queue->routes.n_out[request->group]--;
+    request->is_out = false;
+    if (request->is_stale && request->origin != REQUEST_OF_PEER) {
+        request->next = queue->routes.stale;
+        queue->routes.stale = request;
+        return;
+    }
+    request->done = true;
+    METRIC_SET(queue->n_in_flight, queue->n_in_flight - 1);
+    queue->bytes_in_flight -= request->bytes;
+    /* After a split, a part can itself consist of parts. */
+    while (request != NULL && request->origin != REQUEST_OF_CLIENT &&
+           request->origin != REQUEST_OF_PEER)
+        request = queue->replica->sequencer->part_done(queue, request);
+    if (request != NULL) queue->hooks.done(queue->hooks.arg, request);
+}
+
 /* deliver_done() makes the WAL store the appended entries, and passes finished requests to the
  * done() hook. A WAL without threads writes at once, and fails while the disk is full. The requests
  * then stay in the queue. The next tick, or newly freed space, triggers a retry. */
@@ -118,23 +151,13 @@ static void deliver_done(struct submit_queue *queue)
     struct replica *r = queue->replica;
 
     if (replica_ready(r) && wal_write_soon(r->log) != 0) return;
-    while (queue->done.first != NULL) {
+    do {
         struct request *requests = queue->done.first;
 
         list_clear(&queue->done);
-        while (requests != NULL) {
-            struct request *request = request_pop(&requests);
-
-            request->done = true;
-            METRIC_SET(queue->n_in_flight, queue->n_in_flight - 1);
-            queue->bytes_in_flight -= request->bytes;
-            /* A part that a split has divided again completes another part. */
-            while (request != NULL && request->origin != REQUEST_OF_CLIENT &&
-                   request->origin != REQUEST_OF_PEER)
-                request = r->sequencer->part_done(queue, request);
-            if (request != NULL) queue->hooks.done(queue->hooks.arg, request);
-        }
-    }
+        while (requests != NULL) deliver_one(queue, request_pop(&requests));
+        if (must_reroute(queue)) r->sequencer->reroute(queue);
+    } while (queue->done.first != NULL);
 }
 
 /* ---- the event-loop iteration ---------------------------------------------------------------- */
@@ -176,7 +199,7 @@ void submit_queue_flush_all(struct submit_queue *queue, uint64_t now_ms)
     uint32_t n = replica_n_ids(r), start = queue->next_share++ % n;
 
     queue->now_ms = now_ms;
-    if (queue->n_in_flight == 0 && queue->done.first == NULL) return;
+    if (queue->n_in_flight == 0 && queue->done.first == NULL && !must_reroute(queue)) return;
     bool collects = collects_wakeups(queue);
 
     /* Submit queues begin at different groups, so that they seldom wait for each other. */

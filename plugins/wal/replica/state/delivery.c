@@ -9,6 +9,36 @@ void submit_queue_count(struct submit_queue *queue, const struct request *reques
     queue->bytes_in_flight += request->bytes;
 }
 
+struct group_set queue_groups_of(const struct submit_queue *queue, const struct partition_set *set)
+{
+    struct group_set groups = {{0}};
+
+    for (uint32_t w = 0; w < STORE_PARTITIONS_MAX / 64; w++)
+        for (uint64_t bits = set->bits[w]; bits != 0; bits &= bits - 1)
+            group_set_add(&groups, queue->routes.of[w * 64 + (uint32_t)__builtin_ctzll(bits)].id);
+    return groups;
+}
+
+void queue_count_groups(struct submit_queue *queue)
+{
+    struct queue_routes *routes = &queue->routes;
+
+    routes->n_groups = 1;
+    for (uint32_t i = 1; i < queue->replica->map.n_partitions; i++)
+        routes->n_groups += routes->of[i].id != routes->of[i - 1].id;
+}
+
+void request_set_route(struct request *request, uint32_t group, uint32_t depth)
+{
+    const struct replica *r = request->queue->replica;
+
+    request->group = (uint16_t)group;
+    request->depth = (uint8_t)depth;
+    request->first_partition = r->groups[group].first_partition;
+    request->n_partitions =
+        r->map.n_partitions >> (depth + (uint32_t)__builtin_ctz(r->map.n_initial));
+}
+
 static void wake_if_open(void *arg)
 {
     struct submit_queue *queue = arg;

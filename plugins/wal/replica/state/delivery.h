@@ -7,6 +7,21 @@
 #include "plugins/wal/replica/forwarding/submit_queue.h"
 #include "plugins/wal/replica/state/node.h"
 
+/* In a cluster, each submit queue routes by its own copy of the node's routes. After a split, that
+ * copy changes only when no request for the group is out (reroute.h of the cluster plugin). */
+struct queue_routes {
+    struct group_route of[STORE_PARTITIONS_MAX];
+    uint32_t version;  /* The version of the node's routes that the queue has last seen. */
+    uint32_t n_groups; /* The number of groups in `of`. */
+    /* The number of local requests that each group has received and not yet returned. */
+    uint32_t n_out[REPLICA_IDS_MAX];
+    struct group_set closed; /* The groups whose new requests are held. */
+    uint32_t n_closed;
+    /* The requests that came back stale, in any order, and the held requests, oldest first. */
+    struct request *stale;
+    struct request_list held;
+};
+
 struct submit_queue {
     struct replica *replica;
     uint32_t index;
@@ -34,7 +49,31 @@ struct submit_queue {
      * flight. */
     bool wake_always;
     bool is_worker; /* True if the thread may become a group's worker (relaxed atomic). */
+    struct queue_routes routes;
 };
+
+/* These functions return the id of the group to which the queue sends a slot's commands, and the
+ * depth that the queue expects a group to have. */
+static inline uint32_t queue_group_of_slot(const struct submit_queue *queue, uint16_t slot)
+{
+    return queue->routes.of[store_partition_of_slot(queue->replica->store, slot)->index].id;
+}
+static inline uint32_t queue_depth_of(const struct submit_queue *queue, uint32_t group)
+{
+    return queue->routes.of[queue->replica->groups[group].first_partition].depth;
+}
+/* queue_groups_of() returns the groups to which the queue sends the commands of some partitions. */
+struct group_set queue_groups_of(const struct submit_queue *queue, const struct partition_set *set);
+/* queue_count_groups() updates routes.n_groups. */
+void queue_count_groups(struct submit_queue *queue);
+/* request_set_route() addresses a request to a group at the given depth. A command without keys
+ * affects only the partitions of that range. request_route() uses the depth that its queue
+ * expects now. Call it when the group is chosen, if the request is submitted only later. */
+void request_set_route(struct request *request, uint32_t group, uint32_t depth);
+static inline void request_route(struct request *request, uint32_t group)
+{
+    request_set_route(request, group, queue_depth_of(request->queue, group));
+}
 
 /* submit_queue_count() counts a request as in flight. */
 void submit_queue_count(struct submit_queue *queue, const struct request *request);

@@ -83,6 +83,9 @@ bool group_map_learn(struct group_map *map, uint32_t id, uint32_t depth)
             map->routes[i] =
                 (struct group_route){(uint16_t)group_map_id_at(map, i, d + 1), (uint8_t)(d + 1)};
     }
+    for (uint32_t i = 0; i < map->n_partitions; i++)
+        if (map->routes[i].depth < depth) depth = map->routes[i].depth;
+    __atomic_store_n(&map->min_depth, depth, __ATOMIC_RELEASE);
     if (is_new) __atomic_store_n(&map->version, map->version + 1, __ATOMIC_RELEASE);
     pthread_mutex_unlock(&map->lock);
     return is_new;

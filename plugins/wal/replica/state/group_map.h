@@ -41,6 +41,7 @@ struct group_map {
     uint32_t n_partitions; /* This is also the greatest possible number of data groups. */
     /* The number of data groups once all have the greatest known depth. It only rises (atomic). */
     uint32_t n_groups;
+    uint32_t min_depth;                              /* The smallest depth of any route (atomic). */
     uint32_t version;                                /* It rises when a route changes (atomic). */
     uint16_t holders[STORE_PARTITIONS_MAX];          /* Atomic. */
     struct group_route routes[STORE_PARTITIONS_MAX]; /* Protected by lock. */

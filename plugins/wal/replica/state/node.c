@@ -242,14 +242,3 @@ uint32_t group_set_next(const struct group_set *set, uint32_t i)
     }
     return REPLICA_IDS_MAX;
 }
-
-struct group_set groups_of_partitions(struct replica *r, const struct partition_set *set)
-{
-    struct group_set groups = {{0}};
-
-    for (uint32_t w = 0; w < STORE_PARTITIONS_MAX / 64; w++)
-        for (uint64_t bits = set->bits[w]; bits != 0; bits &= bits - 1)
-            group_set_add(&groups,
-                          group_of_partition(r, w * 64 + (uint32_t)__builtin_ctzll(bits))->index);
-    return groups;
-}

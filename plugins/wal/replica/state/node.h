@@ -218,14 +218,6 @@ static inline bool replica_writes_wait(const struct replica *r)
     return wal_position(r->log) > METRIC_READ(r->limits.writes_until);
 }
 
-/* request_in_group() restricts a request to the partitions of one group. In a cluster, a command
- * without keys affects only these partitions. */
-static inline void request_in_group(struct request *request, const struct group *group)
-{
-    request->first_partition = group->first_partition;
-    request->n_partitions = group->n_partitions;
-}
-
 /* group_hold() makes a data group the holder of its range at the given depth, and updates the
  * routes. For a split, call it for the child and then for the parent. It only changes the tables:
  * the caller attaches the log, the versions and the metadata to the partitions. The caller holds
@@ -242,7 +234,6 @@ static inline struct group *group_of_slot(struct replica *r, uint16_t slot)
 {
     return group_of_partition(r, store_partition_of_slot(r->store, slot)->index);
 }
-struct group_set groups_of_partitions(struct replica *r, const struct partition_set *set);
 
 /* group_timestamp() moves the group's clock forward to now_ms and returns it. Any thread may call
  * it. The caller of the other group functions holds the group's lock. */

@@ -168,6 +168,7 @@ void request_free(struct request *request)
     if (request->origin != REQUEST_OF_CLIENT) request->forget(request);
     if (request->permissions != NULL) permissions_drop(request->permissions);
     arguments_drop(request->argc, request->blobs);
+    if (request->uploaded != NULL) staged_free_all(request->uploaded);
     if (request->transaction != NULL) transaction_destroy(request->transaction);
     pending_reply_free(&request->head);
 }

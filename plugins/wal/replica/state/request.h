@@ -13,6 +13,7 @@
 #include "core/command/pending_reply.h"
 
 struct record_buffer;
+struct staged;
 
 #define REQUEST_OVER_LIMIT "OOM command not allowed when used memory > 'maxmemory'."
 #define REQUEST_LOADING "LOADING LoomCache is loading the dataset in memory"
@@ -97,7 +98,16 @@ struct request {
     uint64_t node;   /* For a peer's request: the peer's node id. */
     /* In a cluster: the partitions of the request's group. See struct call. */
     uint32_t first_partition, n_partitions;
+    /* In a cluster: the group to which the request is routed, and the depth that the sender expects
+     * it to have. They are valid if n_partitions is not 0. */
+    uint16_t group;
+    uint8_t depth;
+    bool is_out;   /* True while the request counts in its submit queue's n_out. */
+    bool is_stale; /* True if it was not executed because its group has been split (reroute.h). */
     uint8_t proto;
+    /* The large values that an upload has taken out of the arguments, or NULL. A split makes the
+     * upload start again. */
+    struct staged *uploaded;
 };
 
 /* request_chunk() returns the data of an upload chunk (upload.h), which is stored directly after

@@ -91,6 +91,8 @@ struct sequencer {
     /* part_done() takes a finished request whose origin is a scatter or an upload. It returns the
      * client's request if that is now finished too, and otherwise NULL. */
     struct request *(*part_done)(struct submit_queue *queue, struct request *part);
+    /* reroute() submits the stale and held requests of each closed group that has none out. */
+    void (*reroute)(struct submit_queue *queue);
     /* cluster.h describes the following functions under the prefix cluster_. */
     int (*holds_all)(struct cluster *c, struct error *error);
     uint64_t (*barrier)(struct cluster *c);

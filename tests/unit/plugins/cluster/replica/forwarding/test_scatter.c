@@ -38,7 +38,7 @@ static enum execute_action on_propose(void *arg, struct call *call, const struct
 
     (void)arg;
     show_members(strict);
-    where = key != NULL ? SCATTER_ONE : scatter_classify(node.replica, call, strict, &group, &error);
+    where = key != NULL ? SCATTER_ONE : scatter_classify(node.queue, call, strict, &group, &error);
     if (where == SCATTER_REFUSED) submit_queue_refuse(node.queue, call, error, &request);
     if (where == SCATTER_SEVERAL) way = scatter_propose(node.queue, call, strict, &request);
     show_members(false);
@@ -414,7 +414,7 @@ Test(scatter, every_command_on_data_has_its_way)
         call.argc = c->arity > 0 ? (uint32_t)c->arity : (uint32_t)-c->arity;
         for (uint32_t a = 1; a < call.argc; a++) argv[a] = slice_of("1", 1);
         if (!(c->flags & (COMMAND_READ | COMMAND_WRITE)) || c->first_key != 0) continue;
-        cr_assert_neq(scatter_classify(node.replica, &call, false, &group, &error), SCATTER_NOWHERE, "%s", c->name);
+        cr_assert_neq(scatter_classify(node.queue, &call, false, &group, &error), SCATTER_NOWHERE, "%s", c->name);
     }
     stop();
 }
