@@ -152,7 +152,8 @@ groups:
       # A node forgets the time at a restart, so the rule looks back. It is silent if no backup was ever made.
       - alert: LoomcacheBackupOld
         expr: >-
-          time() - max by (job) (max_over_time(loomcache_backup_last_success_timestamp_seconds[7d])) > 26 * 3600
+          time() - (max by (job) (max_over_time(loomcache_backup_last_success_timestamp_seconds[7d])) > 0)
+          > 26 * 3600
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -133,9 +133,8 @@ static void report_snapshot_stats(struct statistics_reader *f, const struct repl
     uint64_t backup_ms = METRIC_READ(wal_plugin_of(f->server)->backups.succeeded_ms);
 
     STATISTIC(f, "backup_last_success_ms", backup_ms, .unit = STATISTIC_MS,
-              .no_sample = backup_ms == 0,
               GAUGE("loomcache_backup_last_success_timestamp_seconds",
-                    "Unix time of the last complete backup that loomctl made through this node."));
+                    "Unix time of the last complete backup through this node, or 0."));
     STATISTIC(f, "snapshot_in_progress", s->snapshot_running);
     STATISTIC(f, "snapshot_percent", s->snapshot_percent);
     STATISTIC(f, "snapshot_last_time_ms", at_ms);

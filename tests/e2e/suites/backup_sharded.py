@@ -87,7 +87,7 @@ def test_through_a_pipe(scene):
     def ctl(*words, data=b""):
         return subprocess.run([where.build() / "loomctl", *map(str, words)], input=data, capture_output=True,
                               timeout=60, check=False)
-    assert BACKUP_METRIC not in node.metrics()
+    assert node.metrics()[BACKUP_METRIC] == 0
     done = ctl("-p", node.port, "backup", "-")
     assert node.metrics()[BACKUP_METRIC] > 0
     assert done.returncode == 0 and b"backup written" in done.stderr, done.stderr

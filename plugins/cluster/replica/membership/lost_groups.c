@@ -4,7 +4,8 @@
  * - Every node in the membership table has reported that it has no log for the group. An
  *   unreachable node must first be removed from the table. If it returns, the members ignore its
  *   messages, and it stops serving as soon as it learns of its removal.
- * - Only the oldest member restarts groups, so concurrent requests cannot start a group twice.
+ * - Only the oldest member that may vote restarts groups, so concurrent requests cannot start a
+ *   group twice.
  *
  * That member bootstraps each group as its only voter. The reconciler then places the group as
  * usual. */
@@ -88,7 +89,9 @@ int lost_groups_choose(struct cluster *c, struct lost_groups *ret, struct error 
                          REFUSED "the membership group has no leader. If it has lost its majority, "
                                  "use loomctl cluster recover --unsafe");
     if ((rc = check_members(c, error)) != 0) return rc;
-    if (nth_member(c, 0, &oldest) && oldest.id != c->replica->self) {
+    for (uint32_t i = 0; nth_member(c, i, &oldest); i++)
+        if (!oldest.labels.is_reader) break;
+    if (oldest.id != c->replica->self) {
         snprintf(ret->node, sizeof ret->node, "%s", oldest.name);
         return 0;
     }
