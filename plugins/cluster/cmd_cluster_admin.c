@@ -137,7 +137,7 @@ static void run_status(struct call *call)
     const struct cluster_view *v = &t->view;
 
     write_progress(server_of(call)->cluster, t, &progress);
-    reply_map(reply, 16);
+    reply_map(reply, 17);
     reply_pair_text(reply, "cluster", v->id_text);
     reply_pair_int(reply, "formed", v->formed);
     reply_pair_int(reply, "quorum", v->quorum);
