@@ -5,6 +5,7 @@
 #   abi/fixtures/<name>.c[c]    Test plugins, built as <build>/tests/fixtures/<name>.so.
 #   abi/v1.x/<name>.c           Built as <build>/tests/fixtures/v1.x{,_grown}_<name>.so.
 #   sim/*.c                     The cluster simulator. `sim FROM TO` runs a range of seeds. sim
+#   sim_cache/*.c               The simulator of cache mode, with the same arguments.       sim_cache
 #   kit/*.c                     Helpers that are linked into the test programs above.
 #   tools/<name>.c              A helper program, built with the kit as <build>/tests/<name>.
 #   fuzz/fuzz_<x>.c             A libFuzzer program in the fuzz preset. Other presets replay
@@ -194,6 +195,12 @@ if(LOOM_SANITIZE)
 endif()
 loom_test(sim 600 ${CMAKE_CURRENT_SOURCE_DIR}/sim/seeds $<TARGET_FILE:sim> 1 ${n_seeds})
 
+file(GLOB sim_cache CONFIGURE_DEPENDS sim_cache/*.c)
+add_executable(sim_cache ${sim_cache})
+target_link_libraries(sim_cache PRIVATE loom_kit)
+add_dependencies(sim_cache eviction_fifo)
+loom_test(sim_cache 600 ${CMAKE_CURRENT_SOURCE_DIR}/sim/seeds $<TARGET_FILE:sim_cache> 1 ${n_seeds})
+
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 if(NOT LOOM_LTO_USED) # LTO objects have no symbol tables.
     loom_test(arch_calls 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/calls.py ${PROJECT_BINARY_DIR})
@@ -208,6 +215,7 @@ loom_test(arch_command_names 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/command_names.p
 loom_test(bench_chart 60 ${CMAKE_CURRENT_SOURCE_DIR}/bench/chart --check)
 
 loom_test(mutation_table 60 ${CMAKE_CURRENT_SOURCE_DIR}/mutation/raft --table)
+loom_test(mutation_table_cache 60 ${CMAKE_CURRENT_SOURCE_DIR}/mutation/cache --table)
 loom_test(mutation_table_effects 60 ${CMAKE_CURRENT_SOURCE_DIR}/mutation/effects --table)
 
 if(TARGET loomcache)

@@ -243,6 +243,11 @@ static void hold_call(struct executor *x, struct call *call)
  * was taken over or held, and false if it must run now. */
 static bool deferred(struct executor *x, struct call *call, struct prepared *prepared)
 {
+    /* The reply to a write waits for its invalidations only if the write is a request. */
+    if (prepared->hashed && executor_has_lease(x, &prepared->key) &&
+        call->session->waiting == SESSION_CLEAR &&
+        !METRIC_READ(prepared->key.partition->notifies_changes))
+        return false;
     if (!(call->command->flags & COMMAND_WRITE) && call->session->waiting == SESSION_CLEAR &&
         !call->met_hazard && !(x->propose_reads && (call->command->flags & COMMAND_ROUTED)))
         return false;
@@ -458,7 +463,7 @@ static inline bool is_plain_read(const struct executor *x, const struct call *ca
 {
     return !(call->command->flags & (COMMAND_WRITE | COMMAND_GROWS)) && prepared->hashed &&
            !session_in_multi(call->session) && call->session->waiting == SESSION_CLEAR &&
-           !x->propose_reads;
+           (!x->propose_reads || executor_has_lease(x, &prepared->key));
 }
 
 __attribute__((always_inline)) static inline void
@@ -623,6 +628,7 @@ static size_t run_chunk(struct executor *x, struct session *session, struct repl
     uint8_t db = session->db;
     size_t i = 0;
 
+    if (__builtin_expect(x->leases_ms != NULL, 0)) x->batch_ms = clock_boot_ms();
     prepare(x, session, items, n, all);
     for (; i < n && !session->close_after_reply; i++) {
         struct call call;

@@ -128,6 +128,10 @@ struct executor {
      * batch. */
     bool has_script_lock;
     bool propose_reads; /* True in a cluster, where reads also go to hooks.propose. */
+    /* NULL, or for each partition the clock_boot_ms() time until which a command with one key need
+     * not go to hooks.propose (atomic). batch_ms is that clock at the start of the batch. */
+    const uint64_t *leases_ms;
+    uint64_t batch_ms;
     /* Not 0 while data are being loaded. Commands without COMMAND_LOADING are then refused. Any
      * thread may change it with METRIC_SET(). */
     uint32_t loading;
@@ -156,6 +160,12 @@ void executor_close(struct executor *x);
  * The array is used by a command with several keys, and by a command that a script calls (the
  * script itself does not use it). The function returns false if memory is exhausted. */
 bool executor_keys(struct executor *x, uint32_t n);
+
+static inline bool executor_has_lease(const struct executor *x, const struct store_key *key)
+{
+    return x->leases_ms != NULL &&
+           x->batch_ms < __atomic_load_n(&x->leases_ms[key->partition->index], __ATOMIC_ACQUIRE);
+}
 
 static inline int64_t executor_clock_skew_s(const struct executor *x)
 {

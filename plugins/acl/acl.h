@@ -24,6 +24,13 @@
 
 /* ---- update.c: ACL updates ------------------------------------------------------------------- */
 
+/* acl_cluster() returns the cluster that replicates the users, or NULL. Cache mode could not keep
+ * them through a restart, so each of its nodes has only its configured users. */
+static inline struct cluster *acl_cluster(const struct server *server)
+{
+    return server->replica != NULL ? server->cluster : NULL;
+}
+
 enum acl_update_kind { ACL_UPDATE_SETUSER, ACL_UPDATE_DELUSER, ACL_UPDATE_LOAD, ACL_UPDATE_SAVE };
 
 /* An ACL update is one ACL SETUSER, DELUSER, LOAD or SAVE command, from its arrival to its

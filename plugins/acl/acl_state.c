@@ -151,7 +151,7 @@ static int acl_state_install(struct acl *acl, uint64_t version, struct slice tex
 static void acl_state_renew_lease(struct acl *acl, uint64_t since_ns)
 {
     struct acl_state *state = &acl->state;
-    bool is_leased = acl->server->cluster != NULL && state->version != 0;
+    bool is_leased = acl_cluster(acl->server) != NULL && state->version != 0;
     uint64_t until_ns = is_leased ? since_ns + state->lease_ns : ACL_NO_EXPIRY;
     uint64_t was_ns = state->lease_expiry_ns;
 
@@ -220,7 +220,7 @@ bool acl_state_step(struct acl *acl, uint64_t now_ns)
 {
     struct acl_state *state = &acl->state;
     struct acl_request *read = &state->read;
-    const struct cluster *cluster = acl->server->cluster;
+    const struct cluster *cluster = acl_cluster(acl->server);
 
     if (cluster == NULL && state->refresh_after_ns != 0 && acl_state_read_local(acl)) {
         state->refresh_after_ns = 0;
@@ -243,12 +243,12 @@ void acl_state_tick(struct server *server, uint64_t every_ms)
 {
     struct acl_state *state = &acl_of(server)->state;
 
-    if (!__atomic_load_n(&server->serving, __ATOMIC_ACQUIRE) || server->cluster == NULL ||
+    if (!__atomic_load_n(&server->serving, __ATOMIC_ACQUIRE) || acl_cluster(server) == NULL ||
         acl_state_has_lease(state, clock_monotonic_ns()))
         return;
     /* A slow command delays the read, but does not mean that the majority is lost. */
-    if (server->broadcast->slow_ms(server->cluster) != 0) return;
-    if (!METRIC_READ(state->is_provisional) || server->broadcast->is_formed(server->cluster))
+    if (server->broadcast->slow_ms(acl_cluster(server)) != 0) return;
+    if (!METRIC_READ(state->is_provisional) || server->broadcast->is_formed(acl_cluster(server)))
         __atomic_fetch_add(&state->unconfirmed_ns, every_ms * MS, __ATOMIC_RELAXED);
 }
 
@@ -323,9 +323,9 @@ int acl_state_open(struct acl *acl, struct error *error)
     struct acl_state *state = &acl->state;
     char path[PATH_MAX];
 
-    if (acl->server->wal == NULL) return 0;
+    if (!acl->server->config->server.persistence_enabled) return 0;
     state->data_dir = config_find(config, "persistence.dir")->text;
-    if (acl->server->cluster != NULL) {
+    if (acl_cluster(acl->server) != NULL) {
         state->lease_ns = setting_ns(config, "cluster.election_timeout");
         state->wait_ns = setting_ns(config, "cluster.wait");
     }
@@ -361,7 +361,7 @@ static void warn_if_file_ignored(struct user_table *table)
 int acl_state_load(struct acl *acl, struct error *error)
 {
     struct acl_state *state = &acl->state;
-    const struct cluster *cluster = acl->server->cluster;
+    const struct cluster *cluster = acl_cluster(acl->server);
 
     if (state->data_dir == NULL) return 0;
     if (!acl_state_read_local(acl))

@@ -203,7 +203,7 @@ static uint64_t slow_leader_ms(const struct acl *acl)
 {
     const struct server *server = acl->server;
 
-    return server->cluster != NULL ? server->broadcast->slow_ms(server->cluster) : 0;
+    return acl_cluster(server) != NULL ? server->broadcast->slow_ms(acl_cluster(server)) : 0;
 }
 
 /* may_kill_without_lease() returns true for SCRIPT KILL and FUNCTION KILL while a slow command
@@ -238,7 +238,7 @@ static enum execute_action auth_wait_for_lease(struct acl *acl, struct call *cal
  * a cluster, commands that access data or pub/sub wait for the result instead. */
 static bool may_use_file_users(const struct acl *acl, bool needs_data)
 {
-    const struct cluster *cluster = acl->server->cluster;
+    const struct cluster *cluster = acl_cluster(acl->server);
 
     if (!__atomic_load_n(&acl->state.is_provisional, __ATOMIC_ACQUIRE)) return false;
     return !needs_data || cluster == NULL || !METRIC_READ(acl->server->serving) ||

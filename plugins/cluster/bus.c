@@ -335,7 +335,7 @@ int bus_attach(struct bus *bus, struct cluster *cluster, struct error *error)
     int rc;
 
     bus->cluster = cluster;
-    if (server == NULL) return 0;
+    if (server == NULL || server->replica == NULL) return 0; /* Cache mode needs no queue here. */
     rc = executor_open(&bus->executor, server->store, error);
     if (rc != 0) return rc;
     bus->executor.owner = server;

@@ -47,7 +47,7 @@ struct bus_calls {
     uint64_t (*run_once)(struct cluster *cluster, uint64_t now_ms);
     uint32_t (*transfer_all)(struct cluster *cluster, uint64_t now_ms);
 };
-extern const struct bus_calls bus_calls_cluster;
+extern const struct bus_calls bus_calls_cluster, bus_calls_cache;
 
 struct bus_settings {
     /* Supplies the replica and the store for the submit queue. Tests pass NULL to run without a

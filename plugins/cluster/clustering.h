@@ -19,6 +19,7 @@
 #include "core/server/host_services.h"
 #include "core/server/module.h"
 #include "core/server/server.h"
+#include "core/server/wal_ops.h"
 #include "plugins/cluster/bus.h"
 #include "plugins/cluster/copies.h"
 #include "plugins/cluster/peers.h"
@@ -32,9 +33,11 @@ struct discovery {
     bool is_new; /* True until the plugin has delivered its first list of peers. */
 };
 
-struct clustering {          /* The state of the cluster module. */
-    uint32_t shown_replicas; /* The value last given to cluster.replicas (atomic). */
-    struct bus *bus;         /* The cluster bus, or NULL on a standalone node. */
+struct clustering {           /* The state of the cluster module. */
+    uint32_t shown_replicas;  /* The value last given to cluster.replicas (atomic). */
+    struct bus *bus;          /* The cluster bus, or NULL on a standalone node. */
+    struct cache_mode *cache; /* NULL except in cache mode. */
+    struct wal_ops cache_ops;
     /* The old and the new plugin run side by side during a swap. */
     struct discovery discoveries[2];
     /* The instance that supplies the peers, or NULL if none has started. */
@@ -61,6 +64,14 @@ static inline struct clustering *clustering_of(const struct server *server)
     return module_state(server, &cluster_module);
 }
 
+/* cache_make_queue_ops() fills in the functions that take the place of the WAL in cache mode. */
+void cache_make_queue_ops(struct wal_ops *ret);
+/* is_replicated() returns true in a cluster that is not in cache mode. */
+static inline bool is_replicated(const struct server *server)
+{
+    return server->cluster != NULL && server->replica != NULL;
+}
+
 /* discovery_open() starts the discovery plugin, if one is configured. The peers that it finds are
  * passed to the cluster bus. */
 int discovery_open(struct server *server, struct error *error);
@@ -80,6 +91,8 @@ extern const struct command loom_cluster_subcommands[];
 /* require_cluster() returns true in a cluster. On a standalone node it replies with an error and
  * returns false. */
 bool require_cluster(struct call *call);
+/* require_replication() is require_cluster() for a command that cache mode does not have. */
+bool require_replication(struct call *call);
 /* topology_for_call() returns a new topology, which the caller frees. On a standalone node, or if
  * memory is exhausted, it replies with an error and returns NULL. */
 struct topology *topology_for_call(struct call *call);

@@ -19,6 +19,14 @@ bool require_cluster(struct call *call)
     return false;
 }
 
+bool require_replication(struct call *call)
+{
+    if (!require_cluster(call)) return false;
+    return is_replicated(server_of(call)) ||
+           call_error(call, "not available in cache mode: groups have no replicas, and move by "
+                            "themselves. To add or remove a node, start or stop it");
+}
+
 struct topology *topology_for_call(struct call *call)
 {
     struct topology *t;

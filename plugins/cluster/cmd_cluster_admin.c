@@ -137,8 +137,9 @@ static void run_status(struct call *call)
     const struct cluster_view *v = &t->view;
 
     write_progress(server_of(call)->cluster, t, &progress);
-    reply_map(reply, 17);
+    reply_map(reply, 18);
     reply_pair_text(reply, "cluster", v->id_text);
+    reply_pair_text(reply, "mode", v->is_cache ? "cache" : "replicated");
     reply_pair_int(reply, "formed", v->formed);
     reply_pair_int(reply, "quorum", v->quorum);
     reply_pair_text(reply, "why", v->why);
@@ -332,7 +333,7 @@ static void run_check(struct call *call)
     char line[CHECK_EVIDENCE_BYTES];
     struct check_view view;
 
-    if (!require_cluster(call)) return;
+    if (!require_replication(call)) return;
     size_t header = reply_later(call->reply);
 
     check_view(server_of(call)->cluster, &view);
@@ -401,7 +402,7 @@ static void run_remove(struct call *call)
     char name[CLUSTER_NAME_BYTES];
     struct error error = {0};
 
-    if (!require_cluster(call)) return;
+    if (!require_replication(call)) return;
     text_of(call->argv[2], name);
     reply_outcome(call, cluster_leave(server_of(call)->cluster, name, &error), &error);
 }
@@ -448,7 +449,7 @@ static void run_transfer(struct call *call)
     struct error error = {0};
     int64_t group;
 
-    if (!require_cluster(call) || !parse_group(call, &group)) return;
+    if (!require_replication(call) || !parse_group(call, &group)) return;
     text_of(call->argv[3], name);
     if (!may_lead(call, (uint32_t)group, name)) return;
     reply_outcome(call, cluster_transfer(server_of(call)->cluster, (uint32_t)group, name, &error),
@@ -459,7 +460,7 @@ static void run_rebalance(struct call *call)
 {
     struct error error = {0};
 
-    if (!require_cluster(call)) return;
+    if (!require_replication(call)) return;
     reply_outcome(call, cluster_rebalance(server_of(call)->cluster, &error), &error);
 }
 
@@ -469,7 +470,7 @@ static void run_drain(struct call *call)
     struct error error = {0};
     bool on = slice_is(call->argv[3], "on");
 
-    if (!require_cluster(call)) return;
+    if (!require_replication(call)) return;
     if (!on && !slice_is(call->argv[3], "off")) {
         call_syntax_error(call);
         return;
@@ -480,7 +481,7 @@ static void run_drain(struct call *call)
 
 static void run_scrub(struct call *call)
 {
-    if (!require_cluster(call)) return;
+    if (!require_replication(call)) return;
     check_request_scrub(server_of(call)->cluster);
     reply_ok(call->reply);
 }
@@ -490,7 +491,8 @@ static void run_reinstall(struct call *call)
     char name[CLUSTER_NAME_BYTES];
     struct error error = {0};
     int64_t group;
-    struct topology *t = parse_group(call, &group) ? topology_for_call(call) : NULL;
+    struct topology *t =
+        require_replication(call) && parse_group(call, &group) ? topology_for_call(call) : NULL;
     int rc;
 
     if (t == NULL) return;
@@ -509,7 +511,7 @@ static void run_recover(struct call *call)
 {
     struct error error = {0};
 
-    if (!require_cluster(call)) return;
+    if (!require_replication(call)) return;
     bool partial = call->argc == 4 && slice_is(call->argv[3], "partial");
 
     if (call->argc > 4 || (call->argc == 4 && !partial)) {
@@ -529,7 +531,7 @@ static void run_restart_lost(struct call *call)
     struct error error = {0};
     struct lost_groups lost;
 
-    if (!require_cluster(call)) return;
+    if (!require_replication(call)) return;
     if (!slice_is(call->argv[2], "unsafe")) {
         call_error(call, "confirmation required: RESTART-LOST permanently gives up the keys of "
                          "lost groups. Add UNSAFE to proceed");

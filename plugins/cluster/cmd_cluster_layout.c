@@ -7,7 +7,7 @@ void cmd_cluster_replicas(struct call *call)
     struct error error = {0};
     int64_t n;
 
-    if (!require_cluster(call)) return;
+    if (!require_replication(call)) return;
     if (!bytes_to_i64(call->argv[2], &n) || n < 1 || n > RING_REPLICAS_MAX) {
         call_error(call, "invalid number of replicas: expected a number from 1 to %d",
                    RING_REPLICAS_MAX);
@@ -23,7 +23,7 @@ void cmd_cluster_groups(struct call *call)
     struct error error = {0};
     uint64_t n;
 
-    if (!require_cluster(call)) return;
+    if (!require_replication(call)) return;
     if (call->argc > 3 + (uint32_t)slice_is(call->argv[call->argc - 1], "check"))
         call_syntax_error(call);
     else if (!bytes_to_u64(call->argv[2], &n) || n == 0 || n > REPLICA_GROUPS_MAX)

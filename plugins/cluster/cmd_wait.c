@@ -24,7 +24,7 @@ static uint32_t waiting_count(const struct waiting *w)
 {
     struct server *server = w->loop->server;
 
-    if (server->cluster != NULL) return copies_count(server, w->round, w->on_disk);
+    if (is_replicated(server)) return copies_count(server, w->round, w->on_disk);
     if (!w->on_disk || server->replica == NULL) return !w->on_disk;
     return wal_sync_policy(server) == WAL_SYNC_ALWAYS ||
            (w->round != 0 && replica_is_synced(server->replica, w->round));
@@ -53,7 +53,7 @@ static void on_waiting_poll(uv_timer_t *timer)
 
     if (n < w->n_wanted && w->request->owner != NULL && !METRIC_READ(server->stopping) &&
         (w->timeout_ms == 0 || waited_ms < w->timeout_ms)) {
-        if (server->cluster != NULL) copies_poll(server);
+        if (is_replicated(server)) copies_poll(server);
         uv_timer_start(timer, on_waiting_poll, next_ms < POLL_MAX_MS ? next_ms : POLL_MAX_MS, 0);
         return;
     }
@@ -70,9 +70,9 @@ static void wait_for(struct call *call, uint64_t n_wanted, bool on_disk, int64_t
     struct loop *loop = conn_of(call->session)->loop;
     struct server *server = server_of(call);
     struct waiting first = {.loop = loop, .on_disk = on_disk}, *w;
-    uint32_t n = call->locked && server->cluster != NULL ? 0 : waiting_count(&first);
+    uint32_t n = call->locked && is_replicated(server) ? 0 : waiting_count(&first);
 
-    if (server->cluster == NULL && n_wanted > 1) n_wanted = server->replica != NULL;
+    if (!is_replicated(server) && n_wanted > 1) n_wanted = server->replica != NULL;
     if (n >= n_wanted || call->locked || call->reply != &loop->reply) {
         reply_copies(call->reply, on_disk, n);
         return;
@@ -86,7 +86,7 @@ static void wait_for(struct call *call, uint64_t n_wanted, bool on_disk, int64_t
     call->session->waiting = SESSION_HELD;
     *w = first;
     w->n_wanted = n_wanted;
-    w->round = server->cluster != NULL ? copies_begin(server) : replica_sync_soon(server->replica);
+    w->round = is_replicated(server) ? copies_begin(server) : replica_sync_soon(server->replica);
     w->began_ms = clock_boot_ms();
     w->timeout_ms = (uint64_t)timeout_ms;
     uv_timer_init(&loop->uv, &w->timer);

@@ -7,6 +7,7 @@
 #include "core/base/log.h"
 #include "core/server/audit.h"
 #include "core/server/process.h"
+#include "plugins/cluster/cache/cache.h"
 #include "plugins/cluster/clustering.h"
 #include "plugins/cluster/options.h"
 #include "plugins/wal/options.h"
@@ -66,7 +67,8 @@ static int check_open_peers(const struct config *config, struct error *error)
     char path[PATH_MAX];
 
     snprintf(path, sizeof path, "%s/cluster", wal_config(config)->persistence.dir);
-    if (!config_cluster_is_open(config) || config->server.allow_open || access(path, F_OK) == 0)
+    if (!config_cluster_is_open(config) || config->server.allow_open ||
+        (config->server.persistence_enabled && access(path, F_OK) == 0))
         return 0;
     return error_set(
         error, LOOM_E_CONFIG,
@@ -74,6 +76,19 @@ static int check_open_peers(const struct config *config, struct error *error)
         "port %u, and then read and write without a password. Set [cluster] secret or [tls] peers "
         "= on, or set [server] allow_open = true if the network is trusted",
         config_cluster_port(config));
+}
+
+static int open_cache_mode(struct server *server, struct bus_settings *bus, struct error *error)
+{
+    struct clustering *own = clustering_of(server);
+    uint32_t lease_ms = cluster_config(server->config)->cache_lease_ms;
+
+    cache_make_queue_ops(&own->cache_ops);
+    server->wal = &own->cache_ops;
+    bus->calls = &bus_calls_cache;
+    /* Commands wait for a silent owner until its connection closes. */
+    bus->silence_ms = lease_ms > SILENT_MIN_MS ? lease_ms : SILENT_MIN_MS;
+    return cache_mode_open(server->store, server->config->node.id, &own->cache, error);
 }
 
 static int clustering_open(struct server *server, struct error *error)
@@ -92,6 +107,8 @@ static int clustering_open(struct server *server, struct error *error)
     settings.port = (uint16_t)config_cluster_port(config);
     settings.silence_ms = SILENT_ELECTIONS * cluster_config(config)->election_timeout_ms;
     if (settings.silence_ms < SILENT_MIN_MS) settings.silence_ms = SILENT_MIN_MS;
+    if (config_is_cache(config) && open_cache_mode(server, &settings, error) != 0)
+        return error->code;
     return bus_open(&settings, &clustering_of(server)->bus, error);
 }
 
@@ -105,7 +122,7 @@ static void report_members(void *server, const char *description)
  * it has not been given one. */
 static void show_replicas(struct server *server)
 {
-    uint32_t n = server->cluster != NULL ? cluster_replicas(server->cluster) : 0;
+    uint32_t n = is_replicated(server) ? cluster_replicas(server->cluster) : 0;
 
     if (n == 0 ||
         __atomic_exchange_n(&clustering_of(server)->shown_replicas, n, __ATOMIC_RELAXED) == n)
@@ -132,6 +149,7 @@ static int clustering_join(struct server *server, struct error *error)
         .replace_after_ms = own->replace_after_ms,
         .scrub_interval_ms = own->scrub_interval_ms,
         .transfer_rate_bytes = own->transfer_rate_bytes,
+        .cache_lease_ms = config_is_cache(config) ? own->cache_lease_ms : 0,
         .lease = own->lease,
         .redirect = own->routing == CONFIG_ROUTING_REDIRECT,
         .exec_by_group = own->exec_by_group,
@@ -151,7 +169,9 @@ static int clustering_join(struct server *server, struct error *error)
     if (rc != 0 || bus == NULL) return rc;
     own_host(server, host, sizeof host);
     settings.peer_port = bus_port(bus);
-    rc = cluster_open(server->replica, &settings, &server->cluster, error);
+    if (config_is_cache(config))
+        rc = cache_attach(clustering_of(server)->cache, &settings, &server->cluster, error);
+    else rc = cluster_open(server->replica, &settings, &server->cluster, error);
     if (rc == 0) show_replicas(server);
     if (rc == 0) rc = bus_attach(bus, server->cluster, error);
     if (rc == 0)
@@ -171,7 +191,8 @@ static int clustering_start(struct server *server, struct error *error)
     struct bus *bus = clustering_of(server)->bus;
 
     if (bus == NULL) return 0;
-    cluster_listen(server->cluster, BROADCAST_WAIT, copies_receive, server);
+    if (is_replicated(server))
+        cluster_listen(server->cluster, BROADCAST_WAIT, copies_receive, server);
     surveys_start(server);
     return bus_start(bus, error);
 }
@@ -243,7 +264,8 @@ static void clustering_halt(struct server *server)
 
 static void clustering_close(struct server *server)
 {
-    if (server->cluster != NULL) cluster_close(server->cluster);
+    if (is_replicated(server)) cluster_close(server->cluster);
+    cache_mode_close(clustering_of(server)->cache);
     server->cluster = NULL;
     bus_close(clustering_of(server)->bus);
 }

@@ -3,6 +3,7 @@
 #include "plugins/cluster/options.h"
 
 #include <string.h>
+#include <strings.h>
 
 #include "core/plugin/bundled.h"
 #include "core/server/server.h"
@@ -24,6 +25,23 @@ const char *config_cluster_bind(const struct config *config)
 {
     return *cluster_config(config)->bind != '\0' ? cluster_config(config)->bind
                                                  : config->server.bind;
+}
+
+/* imply_cache_mode() changes the defaults that do not suit cache mode. Each partition is a group
+ * there, and more groups spread the keys more evenly. */
+static int imply_cache_mode(struct config *config, struct error *error)
+{
+    static const char *const implied[][2] = {{"cluster.enabled", "true"},
+                                             {"server.persistence_enabled", "false"},
+                                             {"cluster.exec_by_group", "true"},
+                                             {"storage.partitions", "64"}};
+    const struct ini_entry *mode = ini_find(config_sources(config), "cluster", "mode");
+    int rc = 0;
+
+    if (mode == NULL || strcasecmp(mode->value, "cache") != 0) return 0;
+    for (size_t i = 0; i < sizeof implied / sizeof *implied && rc == 0; i++)
+        rc = config_imply(config, implied[i][0], implied[i][1], "[cluster] mode = cache", error);
+    return rc;
 }
 
 /* imply_cluster() enables cluster mode if LOOMCACHE_NODES is set, because a list of nodes means one
@@ -49,7 +67,7 @@ static int imply_cluster(struct config *config, char *const *environment, struct
     snprintf(expect, sizeof expect, "%u", own->n_listed);
     for (size_t i = 0; i < sizeof implied / sizeof *implied && own->n_listed > 0 && rc == 0; i++)
         rc = config_imply(config, implied[i][0], implied[i][1], "environment " NODES, error);
-    return rc;
+    return rc != 0 ? rc : imply_cache_mode(config, error);
 }
 
 /* is_optional_on_member() returns true for the bundled plugins that only provide commands. A leader
@@ -81,6 +99,27 @@ static int check_logged_plugins(struct error *error)
     return 0;
 }
 
+/* check_cache_mode() refuses the settings that expect a key to stay. */
+static int check_cache_mode(const struct config *config, struct error *error)
+{
+    const struct config_key *replicas = config_find(config, "cluster.replicas");
+    const char *conflict = NULL;
+
+    if (config->server.persistence_enabled)
+        conflict = "[server] persistence_enabled = true, because it keeps keys in memory only";
+    else if (strcmp(config_find(config, "eviction.policy")->text, "none") == 0)
+        conflict = "[eviction] policy = none, because any key may be lost at any time";
+    else if (cluster_config(config)->role == CONFIG_ROLE_READER)
+        conflict = "[node] role = reader, because it has no replicas";
+    else if (replicas->origin != CONFIG_FROM_DEFAULT && cluster_config(config)->replicas != 1)
+        conflict = "more than one of [cluster] replicas, because it keeps one copy of each key";
+    if (conflict == NULL) return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "invalid configuration: [cluster] mode = cache cannot be used with %s. Remove "
+                     "that setting, or set mode = replicated",
+                     conflict);
+}
+
 static int check_cluster(const struct config *config, struct error *error)
 {
     const struct cluster_config *own = cluster_config(config);
@@ -94,11 +133,13 @@ static int check_cluster(const struct config *config, struct error *error)
         return config_wrap_error(config, "cluster.enabled", LOOM_E_CONFIG, error);
     }
     if (!own->enabled) return 0;
-    if (!config->server.persistence_enabled)
+    if (config_is_cache(config) && check_cache_mode(config, error) != 0) return LOOM_E_CONFIG;
+    if (!config->server.persistence_enabled && !config_is_cache(config))
         return error_set(
             error, LOOM_E_CONFIG,
             "invalid configuration: [cluster] enabled = true needs [server] persistence_enabled = "
-            "true. Without persistence, a node would lose acknowledged writes when it restarts");
+            "true. Without persistence, a node would lose acknowledged writes when it restarts. "
+            "For a cache without disks, set [cluster] mode = cache");
     if (check_logged_plugins(error) != 0) return LOOM_E_CONFIG;
     if (own->heartbeat_ms > own->election_timeout_ms / 2)
         return error_set(error, LOOM_E_CONFIG,
@@ -136,12 +177,12 @@ static void warn_cluster(struct config *config)
     const struct cluster_config *own = cluster_config(config);
 
     if (!own->enabled) return;
-    if (own->replicas % 2 == 0)
+    if (own->replicas % 2 == 0 && !config_is_cache(config))
         config_warn(config,
                     "[cluster] replicas = %u is even, so a group cannot tolerate more failures "
                     "than with %u replicas",
                     own->replicas, own->replicas - 1);
-    if (own->expect < own->replicas)
+    if (own->expect < own->replicas && !config_is_cache(config))
         config_warn(config,
                     "[cluster] expect = %u is less than replicas = %u: each group starts with only "
                     "%u replicas and gets more as nodes join",
@@ -161,6 +202,8 @@ static void warn_cluster(struct config *config)
 
 static const char *cluster_why_unused(const struct config *config, const struct config_key *key)
 {
+    if (strcmp(key->name, "cluster.cache_lease") == 0 && !config_is_cache(config))
+        return "[cluster] mode is not cache";
     if (cluster_config(config)->enabled || strcmp(key->name, "cluster.sentinel_name") == 0 ||
         strcmp(key->name, "node.zone") == 0)
         return NULL;
@@ -195,6 +238,7 @@ static int verify_label(const struct option_value *value, struct error *error)
 
 #define ACCEPTS_LABEL "up to 63 letters, digits, dots, dashes and underscores"
 static const char *const role_choices[] = {"voter", "reader", NULL};
+static const char *const mode_choices[] = {"replicated", "cache", NULL};
 static const char *const routing_choices[] = {"forward", "redirect", NULL};
 
 #define CONFIG_VALUES struct cluster_config
@@ -214,8 +258,16 @@ static const struct config_def definitions[] = {
         .option.choices = role_choices),
 
     CONFIG_DEF("cluster", "enabled", BOOL, enabled, "false", 0, 0,
-        "Runs this node as a member of a cluster. This requires [server] persistence_enabled.",
+        "Runs this node as a member of a cluster. This requires [server] persistence_enabled, "
+        "except in cache mode.",
         .redis = "cluster-enabled", .get = config_get_plain),
+    CONFIG_DEF("cluster", "mode", CHOICE, mode, "replicated", 0, 0,
+        "replicated keeps every write on the disks of several nodes. cache keeps one copy of each "
+        "key in memory, and loses the keys of a node that fails. Use the same value on every node.",
+        .option.choices = mode_choices),
+    CONFIG_DEF("cluster", "cache_lease", MS, cache_lease_ms, "1500ms", 400, 10 * MINUTE_MS,
+        "In cache mode, a node serves its keys for this long without contact to a majority. "
+        "Other nodes take over after 1.25 times this long. Use the same value on every node."),
     CONFIG_DEF("cluster", "expect", U32, expect, "3", 1, 128,
         "This many nodes must be connected to each other before a new cluster is bootstrapped."),
     CONFIG_DEF("cluster", "replicas", U32, replicas, "3", 1, 7,

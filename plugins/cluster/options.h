@@ -5,11 +5,14 @@
 #include "core/config/config_table.h"
 
 enum config_routing { CONFIG_ROUTING_FORWARD = 0, CONFIG_ROUTING_REDIRECT };
+enum config_cluster_mode { CONFIG_CLUSTER_REPLICATED = 0, CONFIG_CLUSTER_CACHE };
 
 enum config_role { CONFIG_ROLE_VOTER = 0, CONFIG_ROLE_READER };
 
 struct cluster_config {
     bool enabled;
+    uint32_t mode; /* An enum config_cluster_mode value. */
+    uint32_t cache_lease_ms;
     uint32_t expect;   /* Number of nodes required to bootstrap the cluster. */
     uint32_t replicas; /* Number of members of each group. */
     uint32_t port;     /* Peer port, or 0 for the default. Use config_cluster_port(). */
@@ -36,6 +39,11 @@ extern const struct config_table cluster_options;
 static inline const struct cluster_config *cluster_config(const struct config *config)
 {
     return config_values(config, &cluster_options);
+}
+
+static inline bool config_is_cache(const struct config *config)
+{
+    return cluster_config(config)->mode == CONFIG_CLUSTER_CACHE;
 }
 
 /* config_cluster_port() returns the peer port: cluster.port if it is set, or else the client port

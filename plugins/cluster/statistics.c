@@ -56,6 +56,10 @@ static void view_statistics(struct statistics_reader *f)
                     "Number of Raft groups for which this node cannot reach a leader."));
     if (cluster != NULL && !v.quorum)
         statistics_problem(f, quorum_problem(cluster, &v), "%s", v.why);
+    STATISTIC(
+        f, "loom_cluster_generations", v.generations,
+        COUNTER("loomcache_cache_generations_total",
+                "In cache mode, times that this node has begun to serve a group without keys."));
     STATISTIC(f, "loom_cluster_nodes", v.n_nodes);
     STATISTIC(f, "loom_cluster_groups", v.n_groups);
     STATISTIC(f, "loom_cluster_elections", v.elections,

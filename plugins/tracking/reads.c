@@ -79,7 +79,7 @@ bool reads_arrived(struct call *call, bool is_retry)
     const struct command *def = call->command;
     const struct session *session = call->session;
     struct tracker *reader = session->tracks ? conn_of(call->session)->tracker : NULL;
-    bool is_logged = store_logged(call->store), in_multi = session_in_multi(session);
+    bool is_logged = server_of(call)->wal != NULL, in_multi = session_in_multi(session);
 
     running = reader;
     if (reader == NULL) return true;

@@ -45,14 +45,16 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
     c->settings.secret = c->secret = has_secret ? mem_strdup(MEM_OTHER, settings->secret) : NULL;
     if (c->host == NULL || (has_secret && c->secret == NULL))
         rc = error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
-    if (rc == 0) rc = replica_attach_logs(replica, error);
+    if (rc == 0 && !cluster_is_cache(c)) rc = replica_attach_logs(replica, error);
     if (rc == 0) rc = rounds_open(c, error);
     if (rc == 0) rc = reconciler_open(c, error);
     if (rc == 0) rc = level_reports_open(c, error);
     if (rc == 0) rc = checks_open(c, error);
     if (rc == 0) rc = read_report_open(c, error);
     if (rc == 0) rc = installs_open(c, error);
-    if (rc == 0) rc = cluster_file_open(c, error);
+    /* Releases before protocol 8 do not have cache mode, and must refuse this node. */
+    if (cluster_is_cache(c)) c->protocol = PROTOCOL_8;
+    else if (rc == 0) rc = cluster_file_open(c, error);
     if (rc != 0) {
         cluster_close(c);
         return rc;
@@ -225,6 +227,7 @@ bool cluster_send(struct cluster *c, uint64_t id, enum broadcast_topic topic,
 
 static bool is_member(const struct group *group, uint64_t id)
 {
+    if (group->member == NULL) return false; /* In cache mode, only the owner has the data. */
     const struct voters *voters = &group->member->voters;
     struct raft_config config;
 
@@ -275,8 +278,8 @@ const char *cluster_broadcast_refusal(struct cluster *c)
     return NULL;
 }
 
-static int broadcast_frame(struct cluster *c, uint16_t channel, struct slice payload,
-                           struct error *error)
+int cluster_receive_broadcast(struct cluster *c, uint16_t channel, struct slice payload,
+                              struct error *error)
 {
     uint32_t topic = (uint32_t)channel - LINK_CHANNEL_BROADCAST;
     int rc = 0;
@@ -421,7 +424,7 @@ int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t chan
     case LINK_FORWARD: return forward_receive(c, peer, channel, payload, error);
     case LINK_REPLY: return forward_replied(c, peer, payload, now_ms, error);
     case LINK_TIME: return cluster_time_receive(c, payload, now_ms, error);
-    case LINK_BROADCAST: return broadcast_frame(c, channel, payload, error);
+    case LINK_BROADCAST: return cluster_receive_broadcast(c, channel, payload, error);
     case LINK_RECONCILE: reconciler_receive(c, peer, &u, now_ms); return 0;
     case LINK_SNAPSHOT: return install_receive_message(c, peer, payload, now_ms, error);
     default: return error_set(error, LOOM_E_INVALID, "invalid peer frame: unknown kind %u", kind);

@@ -54,6 +54,8 @@ struct cluster_settings {
     uint64_t transfer_rate_bytes;
     /* Chunk size for large values and replies. Only tests set it; 0 selects the default. */
     uint32_t chunk_bytes;
+    /* The duration of a lease in cache mode (plugins/cluster/cache), or 0 with replication. */
+    uint32_t cache_lease_ms;
     bool lease;    /* True if a leader may serve reads under its lease. */
     bool redirect; /* True if all clients get MOVED instead of having their commands forwarded. */
     bool exec_by_group; /* See forwarding/divide.h. It is a relaxed atomic. */
@@ -180,6 +182,9 @@ bool cluster_send(struct cluster *cluster, uint64_t id, enum broadcast_topic top
                   const struct slice *parts, size_t n_parts);
 void cluster_relay(struct cluster *cluster, const struct partition *p, enum broadcast_topic topic,
                    const struct slice *parts, size_t n_parts);
+/* cluster_receive_broadcast() passes a LINK_BROADCAST frame to the listener of its topic. */
+int cluster_receive_broadcast(struct cluster *c, uint16_t channel, struct slice payload,
+                              struct error *error);
 bool cluster_is_formed(const struct cluster *cluster);
 uint64_t cluster_self(const struct cluster *cluster);
 bool cluster_leads(struct cluster *cluster, const struct partition *p);
@@ -225,6 +230,8 @@ struct cluster_view {
     bool quorum; /* True if every group has a known leader. */
     bool ready;  /* True if this node is a member and reaches the leader of some data group. */
     uint32_t replicas;     /* The number of voters that each data group should have. */
+    bool is_cache;         /* True in cache mode, where the leader of a group is its owner. */
+    uint64_t generations;  /* In cache mode: how often this node has begun a group empty. */
     uint32_t n_leaderless; /* Number of groups without a reachable leader. */
     char why[256]; /* Reason why there is no quorum, for -CLUSTERDOWN and the health checks. */
     char id_text[33];

@@ -20,8 +20,18 @@
  * serves clients. */
 enum bootstrap_state { BOOTSTRAP_NONE, BOOTSTRAP_ACCEPTED, BOOTSTRAP_FORMED };
 
+/* These functions replace the parts of a status that describe Raft. */
+struct cluster_view_ops {
+    void (*view)(struct cluster *c, struct cluster_view *view);
+    void (*group)(struct cluster *c, struct cluster_group *group);
+    void (*nodes)(struct cluster *c, struct cluster_node *nodes, size_t n);
+};
+
 struct cluster {
     struct replica *replica;
+    /* These two members are NULL except in cache mode, where no group has a member or a Raft. */
+    struct cache_mode *cache;
+    const struct cluster_view_ops *view_ops;
     struct cluster_settings settings;
     char *host, *secret;
     struct submit_queue *queue; /* Submit queue of the cluster thread. */
@@ -125,6 +135,10 @@ static inline bool cluster_has_group(const struct cluster *c, uint32_t i)
 static inline bool cluster_may_have_data_group(const struct cluster *c, uint32_t i)
 {
     return i != replica_membership_id(c->replica) && i < replica_ids_max(c->replica);
+}
+static inline bool cluster_is_cache(const struct cluster *c)
+{
+    return c->settings.cache_lease_ms != 0;
 }
 static inline uint32_t cluster_n_peers(const struct cluster *c)
 {

@@ -70,14 +70,13 @@ static int lock_data_dir(struct replica *r, struct error *error)
     return 0;
 }
 
-int replica_open(const struct replica_settings *settings, struct store *store, struct replica **ret,
-                 struct error *error)
+/* replica_new() returns NULL if memory is exhausted. */
+static struct replica *replica_new(const struct replica_settings *settings, struct store *store)
 {
     struct replica *r = mem_zalloc(MEM_OTHER, sizeof *r);
     uint32_t n_partitions = store_n_partitions(store);
-    int rc;
 
-    if (r == NULL) return error_set(error, LOOM_E_NOMEM, "cannot open the WAL: out of memory");
+    if (r == NULL) return NULL;
     r->settings = *settings;
     r->lock_fd = -1;
     r->store = store;
@@ -86,17 +85,41 @@ int replica_open(const struct replica_settings *settings, struct store *store, s
     r->epochs = *epochs_newest();
     r->disk = settings->disk != NULL ? settings->disk : disk_real();
     disk_watch_init(&r->watch, r->disk);
-    r->dir = mem_strdup(MEM_OTHER, settings->dir);
+    r->dir = mem_strdup(MEM_OTHER, settings->dir != NULL ? settings->dir : "");
     r->node_id = mem_strdup(MEM_OTHER, settings->node_id);
     r->map.n_initial = settings->n_groups < n_partitions ? settings->n_groups : n_partitions;
     r->sync = settings->sync;
     r->snapshot_entries = settings->snapshot_entries;
     r->limits = WAL_LIMITS_NONE;
     pthread_mutex_init(&r->status_lock, NULL);
-    rc = r->dir != NULL && r->node_id != NULL
-             ? 0
-             : error_set(error, LOOM_E_NOMEM, "cannot open the WAL: out of memory");
-    if (rc == 0) rc = lock_data_dir(r, error);
+    if (r->dir != NULL && r->node_id != NULL) return r;
+    replica_close(r);
+    return NULL;
+}
+
+int replica_open_in_memory(const struct replica_settings *settings, struct store *store,
+                           struct replica **ret, struct error *error)
+{
+    struct replica *r = replica_new(settings, store);
+
+    if (r == NULL || open_groups(r, error) != 0) {
+        replica_close(r);
+        return error_set(error, LOOM_E_NOMEM, "cannot allocate the groups: out of memory");
+    }
+    random_entropy(r->uuid, sizeof r->uuid);
+    r->self = hash_key(r->node_id, strlen(r->node_id), 0, 0) >> 1 | 1;
+    *ret = r;
+    return 0;
+}
+
+int replica_open(const struct replica_settings *settings, struct store *store, struct replica **ret,
+                 struct error *error)
+{
+    struct replica *r = replica_new(settings, store);
+
+    if (r == NULL) return error_set(error, LOOM_E_NOMEM, "cannot open the WAL: out of memory");
+    int rc = lock_data_dir(r, error);
+
     if (rc == 0) rc = identity_open(r, error);
     if (rc == 0) rc = open_groups(r, error);
     if (rc == 0) store_set_logged(store);

@@ -121,6 +121,11 @@ struct replica;
  * process holds the directory. The error message then contains the pid of that process. */
 int replica_open(const struct replica_settings *settings, struct store *store, struct replica **ret,
                  struct error *error);
+/* replica_open_in_memory() creates only the groups, for cache mode. The replica has no directory
+ * and no WAL, and the store stays unlogged. The node's id is a hash of its name, and its UUID is
+ * random. The function returns 0 or LOOM_E_NOMEM. */
+int replica_open_in_memory(const struct replica_settings *settings, struct store *store,
+                           struct replica **ret, struct error *error);
 /* replica_recover() loads the snapshot, replays the WAL, opens the WAL for writing and starts the
  * groups. It can take long, so run it on its own thread. Meanwhile other threads may call only
  * replica_status() and replica_cancel(). */

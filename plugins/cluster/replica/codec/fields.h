@@ -18,7 +18,7 @@ enum hello_field {
     HELLO_FIELD_MACHINE,        /* Text: node.machine. */
     HELLO_FIELD_READER,         /* Number: 1 if node.role is reader. */
     HELLO_FIELD_UNSHARDED,      /* Number: the mask of the unsharded databases. */
-    HELLO_FIELD_MODE,           /* Number: cluster.mode. */
+    HELLO_FIELD_MODE,           /* Number: cluster.cache_lease, only in cache mode. */
 };
 
 enum gossip_field {

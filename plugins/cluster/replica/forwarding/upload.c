@@ -25,7 +25,9 @@ size_t upload_chunk_bytes(const struct cluster *c)
 
 bool upload_is_large(const struct cluster *c, uint64_t bytes)
 {
-    return bytes >= LARGE_CHUNKS * upload_chunk_bytes(c) && bootstrap_state(c) == BOOTSTRAP_FORMED;
+    /* Cache mode has no log, and its links divide large messages themselves. */
+    return bytes >= LARGE_CHUNKS * upload_chunk_bytes(c) && !cluster_is_cache(c) &&
+           bootstrap_state(c) == BOOTSTRAP_FORMED;
 }
 
 /* ---- the values of a request ----------------------------------------------------------------- */

@@ -73,6 +73,7 @@ static void pack_hello_fields(const struct cluster *c, struct pack *p)
     field_put_text(p, HELLO_FIELD_ZONE, c->settings.labels.zone);
     field_put_text(p, HELLO_FIELD_MACHINE, c->settings.labels.machine);
     field_put_number(p, HELLO_FIELD_READER, c->settings.labels.is_reader);
+    if (cluster_is_cache(c)) field_put_number(p, HELLO_FIELD_MODE, c->settings.cache_lease_ms);
 }
 
 size_t cluster_hello(struct cluster *c, const uint8_t nonce[16], char *at, size_t capacity)
@@ -214,6 +215,41 @@ static int check_settings(const struct cluster *c, const struct hello *h, struct
     return 0;
 }
 
+/* check_mode() also checks the settings on which the nodes of a cache cluster must agree. There the
+ * id of a node is a hash of its name, so only the UUID reveals a second node with that name. */
+static int check_mode(struct cluster *c, const struct hello *h, struct error *error)
+{
+    uint64_t lease_ms = field_number(h->fields, HELLO_FIELD_MODE, 0);
+    const struct peer *peer = peer_of_id(c, h->id);
+
+    if ((lease_ms != 0) != cluster_is_cache(c))
+        return error_set(error, LOOM_E_INVALID,
+                         "cluster.mode mismatch: peer '%s' has mode %s, but this node has mode %s. "
+                         "The setting must be the same on all nodes",
+                         h->name, lease_ms != 0 ? "cache" : "replicated",
+                         lease_ms != 0 ? "replicated" : "cache");
+    if (lease_ms == 0) return 0;
+    if (lease_ms != c->settings.cache_lease_ms || h->n_groups != c->replica->map.n_initial)
+        return error_set(error, LOOM_E_INVALID,
+                         "cache settings mismatch: peer '%s' has cluster.cache_lease = %" PRIu64
+                         "ms and storage.partitions = %u, but this node has %ums and %u. Both "
+                         "must be the same on all nodes",
+                         h->name, lease_ms, h->n_groups, c->settings.cache_lease_ms,
+                         c->replica->map.n_initial);
+    if (unsharded_of(h) != store_unsharded(c->replica->store))
+        return error_set(error, LOOM_E_INVALID,
+                         "cache settings mismatch: peer '%s' has other unsharded databases. Give "
+                         "all nodes the same values of [database.N] sharded",
+                         h->name);
+    if (h->id == c->replica->self ? memcmp(h->uuid, c->replica->uuid, 16) != 0
+                                  : peer_is_linked(peer) && memcmp(h->uuid, peer->uuid, 16) != 0)
+        return error_set(error, LOOM_E_INVALID,
+                         "duplicate node name '%s': a running node has the same name as the node "
+                         "at %s:%u. Unless that node has just restarted, change its node.id",
+                         h->name, h->host, h->peer_port);
+    return 0;
+}
+
 /* check_name() checks the peer's id and name against the membership table. The caller holds
  * c->lock. */
 static int check_name(struct cluster *c, const struct hello *h, struct error *error)
@@ -249,6 +285,7 @@ static int hello_check(struct cluster *c, struct slice payload, struct hello *h,
     char local_id[ID_TEXT_BYTES], remote_id[ID_TEXT_BYTES];
     int rc = hello_parse(c, payload, h, error);
 
+    if (rc == 0) rc = check_mode(c, h, error);
     if (rc != 0) return rc;
     if (h->id == c->replica->self)
         return error_set(error, LOOM_E_INVALID,

@@ -26,6 +26,8 @@ void gossip_send(struct cluster *c, uint64_t now_ms);
 /* targets_n_nodes() estimates the number of nodes, including this one. It returns the number of
  * discovered nodes or of connected nodes, whichever is larger. */
 uint32_t targets_n_nodes(struct cluster *c);
+/* targets_n_discovered() counts only this node and the nodes that discovery lists. */
+uint32_t targets_n_discovered(struct cluster *c);
 
 /* ---- bootstrap.c, join.c --------------------------------------------------------------------- */
 

@@ -39,13 +39,12 @@ static uint32_t nodes_of(const struct cluster *c, size_t i)
     return n[0] > n[1] ? n[0] : n[1];
 }
 
-uint32_t targets_n_nodes(struct cluster *c)
+uint32_t targets_n_discovered(struct cluster *c)
 {
-    uint32_t connected = 1, all = 0;
+    uint32_t all = 0;
     /* True if a name has several addresses. This node is then assumed to be among them. */
     bool service = false;
 
-    for (uint32_t i = 0; i < cluster_n_peers(c); i++) connected += peer_is_linked(&c->peers[i]);
     pthread_mutex_lock(&c->lock);
     for (size_t i = 0; i < c->n_discovered; i++) {
         uint32_t n = strcmp(c->discovered[i].name, c->replica->node_id) != 0 ? nodes_of(c, i) : 0;
@@ -54,7 +53,14 @@ uint32_t targets_n_nodes(struct cluster *c)
         all += n;
     }
     pthread_mutex_unlock(&c->lock);
-    all += !service;
+    return all + !service;
+}
+
+uint32_t targets_n_nodes(struct cluster *c)
+{
+    uint32_t connected = 1, all = targets_n_discovered(c);
+
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++) connected += peer_is_linked(&c->peers[i]);
     return all > connected ? all : connected;
 }
 

@@ -98,6 +98,7 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
         ret->reads_lease += METRIC_READ(c->replica->queues[i]->n_reads_lease);
     ret->uncertain = METRIC_READ(c->n_uncertain);
     ret->replies_repeated = METRIC_READ(c->n_replies_repeated);
+    if (c->view_ops != NULL) c->view_ops->view(c, ret);
 }
 
 static void describe_members(const struct group *group, struct cluster_group *ret)
@@ -169,7 +170,8 @@ bool cluster_group(struct cluster *c, uint32_t index, struct cluster_group *ret)
         describe_members(group, ret);
     }
     pthread_mutex_unlock(&group->lock);
-    describe_reported(c, index, ret);
+    if (c->view_ops != NULL) c->view_ops->group(c, ret);
+    else describe_reported(c, index, ret);
     return true;
 }
 
@@ -207,6 +209,7 @@ bool cluster_nth_group(struct cluster *c, uint32_t position, struct cluster_grou
 void cluster_progress(struct cluster *c, struct cluster_progress *ret)
 {
     memset(ret, 0, sizeof *ret);
+    if (cluster_is_cache(c)) return;
     pthread_mutex_lock(&c->lock);
     for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
         const struct report *report = &c->reconciler->reports[i];
@@ -319,6 +322,7 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
     pthread_mutex_unlock(&c->lock);
     for (uint32_t g = 0; g < replica_n_ids(c->replica); g++)
         measure_lag(cluster_group_at(c, g), ret + 1, n - 1);
+    if (c->view_ops != NULL) c->view_ops->nodes(c, ret, n);
     return n;
 }
 

@@ -143,10 +143,10 @@ static void deliver_one(struct submit_queue *queue, struct request *request)
     if (request != NULL) queue->hooks.done(queue->hooks.arg, request);
 }
 
-/* deliver_done() makes the WAL store the appended entries, and passes finished requests to the
+/* This function makes the WAL store the appended entries, and passes finished requests to the
  * done() hook. A WAL without threads writes at once, and fails while the disk is full. The requests
  * then stay in the queue. The next tick, or newly freed space, triggers a retry. */
-static void deliver_done(struct submit_queue *queue)
+void submit_queue_deliver(struct submit_queue *queue)
 {
     struct replica *r = queue->replica;
 
@@ -212,7 +212,7 @@ void submit_queue_flush_all(struct submit_queue *queue, uint64_t now_ms)
     queue->mixed = false;
     /* Fast writers would reach the bound of the WAL before the next tick. */
     if (wal_position(r->log) >= METRIC_READ(r->limits.snapshot_at)) snapshotter_start_if_due(r);
-    deliver_done(queue);
+    submit_queue_deliver(queue);
 }
 
 void submit_queue_run(struct submit_queue *queue)
@@ -227,7 +227,7 @@ void submit_queue_run(struct submit_queue *queue)
     list_clear(&queue->inbox);
     pthread_mutex_unlock(&queue->inbox_lock);
     while (inbox != NULL) request_list_add(&queue->done, request_pop(&inbox));
-    deliver_done(queue);
+    submit_queue_deliver(queue);
 }
 
 /* ---- housekeeping ---------------------------------------------------------------------------- */
@@ -247,7 +247,7 @@ bool submit_queue_tick(struct submit_queue *queue, uint64_t now_ms, uint32_t bud
         if (r->sequencer->leads(group) && replica_disk_fault(r) == DISK_FAULT_NONE)
             has_more |= housekeeping_request(queue, group, (budget_us + n_mine - 1) / n_mine);
     }
-    deliver_done(queue);
+    submit_queue_deliver(queue);
     if (queue->index == 0) snapshotter_start_if_due(r);
     return has_more;
 }

@@ -61,5 +61,7 @@ bool submit_queue_congested(const struct submit_queue *queue);
 /* submit_queue_wait_limit_ms() returns the time for which a client should wait for its request
  * during a disk fault, or 0 if no fault delays requests. */
 uint32_t submit_queue_wait_limit_ms(const struct submit_queue *queue);
+/* submit_queue_deliver() passes the requests that this thread has finished to hooks.done(). */
+void submit_queue_deliver(struct submit_queue *queue);
 
 #endif

@@ -48,6 +48,7 @@ struct submit_queue {
     /* True if the queue is woken whenever WAL data becomes durable, even without requests in
      * flight. */
     bool wake_always;
+    struct cache_queue *cache; /* The state of cache mode (plugins/cluster/cache), or NULL. */
     bool is_worker; /* True if the thread may become a group's worker (relaxed atomic). */
     struct queue_routes routes;
 };

@@ -1,0 +1,190 @@
+"""This suite tests cluster.mode = cache with real processes. The simulator in tests/sim_cache covers the leases.
+
+A stalled machine can make a node lose its keys at any moment, so a test that needs them repeats its steps.
+"""
+import time
+
+from kit.cluster import Cluster, status
+from kit.runner import long
+from kit.until import until
+from kit.wire import Refused, command
+
+KEYS = [f"key:{i}" for i in range(300)]
+LIBRARY = "#!lua name=lib\nredis.register_function('name', function(keys) return keys[1] end)"
+
+
+def cache_cluster(scene, n=3, **options):
+    return Cluster(scene, n, **{"cluster__mode": "cache", "server__persistence_enabled": None, "persistence__dir": None,
+                                "persistence__segment_size": None, "cluster__enabled": None, "cluster__wait": "30s",
+                                **options})
+
+
+def settle(cluster):
+    """Waits until all running nodes agree that each of them owns an equal share, and returns the owners."""
+    running = [i for i, node in enumerate(cluster.nodes) if node is not None]
+
+    def owners():
+        views = [cluster.status(i)["leaders"] for i in running]
+        shares = [views[0].count(cluster.name(i)) for i in running]
+        return all(view == views[0] for view in views) and sum(shares) == 64 and max(shares) - min(shares) <= 1 \
+            and views[0]
+    cluster.ready()
+    until(owners, "the groups to be spread evenly", 60)
+    return cluster.status(running[0])["leaders"]
+
+
+def pipeline(node, commands):
+    with node.wire(limit_s=60) as wire:
+        wire.send(b"".join(command(*words) for words in commands))
+        return [wire.reply() for _ in commands]
+
+
+def fill(node, value):
+    until(lambda: set(pipeline(node, [("SET", key, value) for key in KEYS])) == {"OK"}, "all writes to succeed", 60)
+
+
+def values(node):
+    return pipeline(node, [("GET", key) for key in KEYS])
+
+
+def generations(cluster):
+    return [(cluster.status(i)["leaders"], cluster.status(i)["terms"]) for i in range(3)]
+
+
+def while_stable(cluster, steps):
+    """Runs the steps. A failure counts only if no group has changed its owner meanwhile."""
+    for _ in range(5):
+        settle(cluster)
+        before = generations(cluster)
+        try:
+            return steps()
+        except AssertionError:
+            if generations(cluster) == before:
+                raise
+    raise AssertionError("the groups kept changing their owners")
+
+
+def use_commands(a, b):
+    assert a.ask("FLUSHALL") == "OK"
+    assert a.ask("MSET", *(word for key in KEYS for word in (key, key))) == "OK"
+    assert b.ask("MGET", *KEYS) == [key.encode() for key in KEYS]
+    assert b.ask("DBSIZE") == len(KEYS)
+    cursor, found = None, set()
+    while cursor != b"0":
+        cursor, page = b.ask("SCAN", cursor or 0, "COUNT", 50)
+        found.update(page)
+    assert found == {key.encode() for key in KEYS}
+    for key in KEYS[:12]:  # These keys have several owners.
+        assert a.ask("SET", key, "x" * 3_000_000 if key < "key:10" else 1) == "OK"
+        assert b.ask("EVAL", "return redis.call('strlen', KEYS[1])", 1, key) == len(b.ask("GET", key))
+        for is_changed in (False, True):
+            assert [a.ask("WATCH", key), a.ask("MULTI"), a.ask("SET", key, 2)] == ["OK", "OK", "QUEUED"]
+            assert not is_changed or b.ask("SET", key, 3) == "OK"
+            assert a.ask("EXEC") == (None if is_changed else ["OK"])
+        a.send(command("BLPOP", f"{key}:list", 20))
+        assert b.ask("RPUSH", f"{key}:list", "item") == 1
+        assert a.reply() == [f"{key}:list".encode(), b"item"]
+    assert a.ask("MULTI") == "OK" and {a.ask("DEL", key) for key in KEYS} == {"QUEUED"}
+    assert a.ask("EXEC") == [1] * len(KEYS)
+    assert a.ask("WAIT", 0, 0) == 0
+
+
+def test_any_node_accepts_any_command(scene):
+    cluster = cache_cluster(scene, cluster__secret="shared").start_all()
+    first, second, third = cluster.nodes
+
+    def commands():
+        with first.wire(limit_s=60) as a, second.wire(limit_s=60) as b:
+            use_commands(a, b)
+
+    def notifications():
+        with first.wire(limit_s=60) as a, third.wire(limit_s=60) as b:
+            assert b.ask("SUBSCRIBE", "news", "__redis__:invalidate") and b.reply()
+            assert a.ask("PUBLISH", "news", "hello") >= 0
+            assert b.reply() == [b"message", b"news", b"hello"]
+            assert a.ask("CLUSTER", "SLOTS")[0][0] == 0
+            assert any(str(a.ask("GET", key)).startswith("MOVED ") for key in KEYS)
+
+    while_stable(cluster, commands)
+    while_stable(cluster, notifications)
+    with first.wire() as wire:
+        assert status(wire)["mode"] == "cache"
+        for words in (("ACL", "SETUSER", "someone"), ("LOOM.CLUSTER", "REMOVE", "node-2"),
+                      ("LOOM.CLUSTER", "GROUPS", 128), ("LOOM.CLUSTER", "REPLICAS", 3)):
+            assert "cache mode" in wire.ask(*words)
+        assert isinstance(wire.ask("SAVE"), Refused)
+        for words in (("INFO", "everything"), ("LOOM.CLUSTER", "DOCTOR")):
+            assert not isinstance(wire.ask(*words), Refused)
+    assert not [path for path in scene.directory.iterdir() if path.is_dir()]
+    cluster.stop_all()
+
+
+def test_nodes_come_and_go_and_no_older_value_returns(scene):
+    cluster = cache_cluster(scene, 4, cluster__cache_lease="800ms")
+    for i in range(3):
+        cluster.start(i)
+    settle(cluster)
+    first = cluster.nodes[0]
+    until(lambda: pipeline(first, [("FUNCTION", "LOAD", "REPLACE", LIBRARY)]) == [b"lib"], "the library to load")
+    cluster.start(3)
+    settle(cluster)
+    fill(first, "old")
+    with cluster.nodes[1].wire(limit_s=60) as waiting:
+        cluster.pause(1)
+        fill(first, "new")
+        waiting.send(b"".join(command("GET", key) for key in KEYS))
+        cluster.resume(1)
+        assert b"old" not in [waiting.reply() for _ in KEYS]
+    settle(cluster)
+    assert b"old" not in values(first)
+    for i in (0, 2, 3):
+        cluster.kill(i)
+    for i in (0, 2, 3):
+        cluster.start(i)
+    settle(cluster)
+    assert b"old" not in values(cluster.nodes[0])
+    until(lambda: pipeline(cluster.nodes[0], [("FCALL", "name", 1, key) for key in KEYS]) == [k.encode() for k in KEYS],
+          "every group to have the library")
+
+
+def test_a_write_invalidates_tracked_keys_on_other_nodes(scene):
+    cluster = cache_cluster(scene, cluster__cache_lease="800ms").start_all()
+    settle(cluster)
+    with cluster.nodes[0].wire(limit_s=60) as reader, cluster.nodes[0].wire(limit_s=60) as listener:
+        client = listener.ask("CLIENT", "ID")
+        listener.ask("SUBSCRIBE", "__redis__:invalidate")
+        assert reader.ask("CLIENT", "TRACKING", "ON", "REDIRECT", client) == "OK"
+        for key in KEYS[:12]:
+            reader.ask("GET", key)
+            until(lambda key=key: pipeline(cluster.nodes[1], [("SET", key, 1)]) == ["OK"], "the write to succeed")
+            while listener.reply()[2] not in ([key.encode()], None):  # None invalidates all keys.
+                pass
+
+
+def test_impossible_settings_are_refused(scene):
+    for setting, words in (("eviction.policy=none", "policy = none"), ("cluster.replicas=3", "one copy"),
+                           ("server.persistence_enabled=true", "in memory only"), ("node.role=reader", "reader")):
+        node = scene.bare("--set", "cluster.mode=cache", "--set", setting)
+        assert node.ended() == 2 and words in node.log(), node.log()
+    cluster = cache_cluster(scene)
+    cluster.start(0)
+    cluster.start(1, cluster__mode="replicated", cluster__enabled="true", server__persistence_enabled="true",
+                  persistence__dir=cluster.directory_of(1), persistence__segment_size="1MiB")
+    for node in cluster.nodes[:2]:
+        node.wait_log("cluster.mode mismatch")
+
+
+@long
+def test_a_lost_node_loses_only_its_share_and_writes_resume_within_5_s(scene):
+    cluster = cache_cluster(scene).start_all()
+    for lost in range(3):
+        before, survivor = settle(cluster), cluster.nodes[lost - 1]
+        fill(survivor, "kept")
+        began = time.monotonic()
+        cluster.kill(lost)
+        n_kept = values(survivor).count(b"kept")
+        fill(survivor, "new")
+        print(f"writes resumed after {time.monotonic() - began:.1f} s, {n_kept} of {len(KEYS)} keys were kept")
+        assert time.monotonic() - began < 5 and len(KEYS) / 2 < n_kept < len(KEYS)
+        assert all(old in (new, cluster.name(lost)) for old, new in zip(before, settle(cluster)))
+        cluster.start(lost)

@@ -1,0 +1,218 @@
+/* Usage: sim_cache FROM [TO] [-1]
+ *
+ * This program simulates a cluster in cache mode for each seed. With -1, it does not repeat the first seed. */
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "core/base/log.h"
+#include "plugins/keyspace/keyspace.h"
+#include "plugins/scripting/script.h"
+#include "plugins/scripting/scripting.h"
+#include "tests/kit/commands_kit.h"
+#include "tests/sim_cache/sim_cache.h"
+
+#define N_FAULTS 12u
+#define RESUME_MS 5000u   /* Writes must resume within this time after the loss of a node. */
+#define RECOVER_MS 20000u /* The cluster must serve all groups within this time after the last fault. */
+
+struct simulation sim;
+
+void report_wrong(const char *format, ...)
+{
+    va_list args;
+
+    if (sim.wrong[0] != '\0') return;
+    int n = snprintf(sim.wrong, sizeof sim.wrong, "at %" PRIu64 " ms: ", sim.now_ms);
+
+    va_start(args, format);
+    vsnprintf(sim.wrong + n, sizeof sim.wrong - (size_t)n, format, args);
+    va_end(args);
+}
+
+/* step() returns the number of groups that have an owner. A paused node counts, because it may continue at once. */
+static uint32_t step(void)
+{
+    uint32_t n_owned = 0;
+
+    nodes_step();
+    for (uint32_t group = 0; group < N_GROUPS; group++) {
+        uint32_t n = 0;
+
+        for (uint32_t i = 0; i < sim.n_nodes; i++) n += node_may_use(&sim.nodes[i], group);
+        if (n > 1) report_wrong("%u nodes hold the lease of group %u", n, group);
+        n_owned += n;
+    }
+    return n_owned;
+}
+
+static void run_for(uint64_t ms)
+{
+    for (uint64_t end_ms = sim.now_ms + ms; sim.now_ms < end_ms && sim.wrong[0] == '\0';) step();
+}
+
+/* is_settled() returns true if all running nodes vote and have their share of the groups. */
+static bool is_settled(void)
+{
+    uint32_t n_up = 0, least = N_GROUPS, most = 0;
+    bool all_vote = true;
+
+    for (struct node *node = sim.nodes; node < sim.nodes + sim.n_nodes; node++) {
+        uint32_t n = 0;
+
+        if (!node->is_up) continue;
+        for (uint32_t group = 0; group < N_GROUPS; group++) n += node_may_use(node, group);
+        least = n < least ? n : least;
+        most = n > most ? n : most;
+        all_vote &= node->cache->nodes[CACHE_SELF].is_voter;
+        n_up++;
+    }
+    return n_up > 0 && all_vote && most - least <= 1;
+}
+
+static void settle(const char *after)
+{
+    uint64_t start_ms = sim.now_ms, end_ms = start_ms + RECOVER_MS + 3000 * sim.n_nodes;
+    uint32_t n_written = 0;
+
+    while (sim.wrong[0] == '\0' && (step() < N_GROUPS || !is_settled() || n_written < N_KEYS)) {
+        n_written = 0;
+        for (uint32_t key = 0; key < N_KEYS; key++) n_written += sim.written_ms[key] > start_ms;
+        if (sim.now_ms > end_ms) report_wrong("the cluster does not recover after %s", after);
+    }
+}
+
+static void cut(uint32_t mask, bool both_ways, uint64_t ms)
+{
+    for (uint32_t i = 0; i < sim.n_nodes; i++)
+        for (uint32_t k = 0; k < sim.n_nodes; k++)
+            if ((mask >> i & 1) != (mask >> k & 1) && (both_ways || (mask >> i & 1)))
+                sim.cut_until_ms[i][k] = sim.now_ms + ms;
+}
+
+static void start_all(void)
+{
+    for (struct node *node = sim.nodes; node < sim.nodes + sim.n_nodes; node++)
+        if (!node->is_up) node_boot(node);
+}
+
+static void restart_some(uint32_t mask)
+{
+    sim.counts[COUNT_MAJORITIES] += 2 * (uint32_t)__builtin_popcount(mask) > sim.n_nodes;
+    for (uint32_t i = 0; i < sim.n_nodes; i++)
+        if (mask >> i & 1) node_end(&sim.nodes[i], false);
+    run_for(draw(2) ? 0 : draw(3000));
+    start_all();
+}
+
+/* If discovery lists only some nodes, a majority must not forget the voters while it is cut off (see the guide). Nodes
+ * then only join, instead of restarting. */
+static void inject_fault(uint32_t *n_joined)
+{
+    uint32_t i = draw(*n_joined), mask = draw(1u << sim.n_nodes), ms = draw(2) ? draw(2500) : draw(7000);
+    bool may_restart = sim.n_listed == sim.n_nodes;
+
+    switch (draw(11)) {
+    case 0: sim.nodes[i].paused_until_ms = sim.now_ms + ms; break;
+    case 1: cut(1u << i, true, ms); break;
+    case 2: cut(mask, draw(2), ms); break;
+    case 3: sim.cut_until_ms[i][draw(sim.n_nodes)] = sim.now_ms + 2 * ms; break;
+    case 4:
+        for (uint32_t k = 0; k < sim.n_nodes; k++) sim.nodes[k].paused_until_ms = sim.now_ms + ms;
+        break;
+    case 5: /* The other nodes take over the groups of a paused node, and then forget that. */
+        sim.nodes[i].paused_until_ms = sim.now_ms + 4000 + ms;
+        run_for(4000);
+        if (may_restart) restart_some(((1u << sim.n_nodes) - 1) & ~(1u << i));
+        break;
+    case 7:
+    case 8: /* Two nodes compete for a lease, and the nodes between them forget which of them has it. */
+        mask = draw(sim.n_nodes);
+        sim.cut_until_ms[i][mask] = sim.cut_until_ms[mask][i] = sim.now_ms + 4000 + ms;
+        run_for(3000);
+        if (may_restart) restart_some(((1u << sim.n_nodes) - 1) & ~(1u << i | 1u << mask));
+        break;
+    case 6:
+        if (may_restart) node_end(&sim.nodes[i], draw(2));
+        else if (*n_joined < sim.n_nodes) node_boot(&sim.nodes[(*n_joined)++]);
+        break;
+    default:
+        if (may_restart) restart_some(mask);
+        else
+            for (uint32_t n = 1 + draw(4); n > 0 && *n_joined < sim.n_nodes; n--) node_boot(&sim.nodes[(*n_joined)++]);
+    }
+}
+
+static void lose_one_node(void)
+{
+    uint64_t lost_ms = sim.now_ms;
+    uint32_t i = draw(sim.n_nodes);
+
+    if (draw(2)) cut(1u << i, true, 2 * RESUME_MS);
+    node_end(&sim.nodes[i], false);
+    while (sim.wrong[0] == '\0' && step() < N_GROUPS)
+        if (sim.now_ms > lost_ms + RESUME_MS) report_wrong("a group has no owner 5 s after the loss of a node");
+    settle("the loss of a node");
+}
+
+static void run_seed(uint64_t seed)
+{
+    memset(&sim, 0, sizeof sim);
+    random_seed(&sim.random, seed);
+    sim.now_ms = 10000;
+    sim.n_nodes = 3 + draw(N_NODES - 2);
+    sim.n_listed = seed % 3 == 0 ? 3 : sim.n_nodes;
+    clients_reset();
+    for (uint32_t i = 0; i < sim.n_nodes; i++) {
+        snprintf(sim.nodes[i].name, sizeof sim.nodes[i].name, "n%u-%u", i, draw(1000));
+        sim.nodes[i].rate_percent = draw(2) ? 90 + 20 * draw(2) : 90 + draw(21);
+    }
+    uint32_t n_joined = sim.n_listed;
+
+    for (uint32_t i = 0; i < n_joined; i++) node_boot(&sim.nodes[i]);
+    settle("its start");
+    for (uint32_t i = 0; i < N_FAULTS; i++) {
+        inject_fault(&n_joined);
+        run_for(draw(5000));
+    }
+    start_all();
+    run_for(14000); /* The last fault ends meanwhile. */
+    settle("the faults");
+    lose_one_node();
+    for (uint32_t i = 0; i < sim.n_nodes; i++) node_end(&sim.nodes[i], false);
+}
+
+int main(int argc, char **argv)
+{
+    static const char *const names[COUNTS] = {"reads with a value", "new generations",   "resumed generations",
+                                              "uncertain writes",   "changes of voters", "restarts of a majority"};
+    bool repeats = strcmp(argv[argc - 1], "-1") != 0;
+    uint64_t from = argc > 1 ? strtoull(argv[1], NULL, 10) : 1, counts[COUNTS] = {0}, n_bad = 0, all_ms = 0;
+    uint64_t to = argc - !repeats > 2 ? strtoull(argv[2], NULL, 10) : from;
+
+    log_level_set(LOOM_LOG_ERROR);
+    script_host_install();
+    command_register(keyspace_key_commands);
+    commands_kit_register_all();
+    clock_simulate(node_clock_us, NULL, UINT64_C(1700000000000000));
+    random_simulate(&sim.random);
+    for (uint64_t seed = from; seed <= to; seed++) {
+        run_seed(seed);
+        uint64_t digest = sim.digest;
+
+        if (repeats && seed == from && sim.wrong[0] == '\0') run_seed(seed);
+        if (sim.digest != digest) report_wrong("the same seed went another way");
+        printf("%s seed %" PRIu64 ": %u nodes, %u listed\n", sim.wrong[0] ? "not ok" : "ok    ", seed, sim.n_nodes,
+               sim.n_listed);
+        if (sim.wrong[0] != '\0') printf("       %s\n", sim.wrong);
+        fflush(stdout);
+        n_bad += sim.wrong[0] != '\0';
+        all_ms += sim.now_ms;
+        for (int i = 0; i < COUNTS; i++) counts[i] += sim.counts[i];
+    }
+    for (int i = 0; i < COUNTS; i++) printf("count of %s: %" PRIu64 "\n", names[i], counts[i]);
+    printf("%" PRIu64 " simulated seconds\n%" PRIu64 " passed, %" PRIu64 " failed\n", all_ms / 1000,
+           to - from + 1 - n_bad, n_bad);
+    return n_bad != 0;
+}

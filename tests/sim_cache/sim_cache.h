@@ -1,0 +1,91 @@
+/* This header is shared by the files of the simulator of cache mode. It runs the real handshake, leases, forwarding and
+ * stores of several nodes in one thread. A seed determines the clocks, the network, the faults and the clients. */
+#ifndef TESTS_SIM_CACHE_SIM_CACHE_H
+#define TESTS_SIM_CACHE_SIM_CACHE_H
+
+#include "core/base/random.h"
+#include "plugins/cluster/cache/cache_private.h"
+
+#define N_NODES 7u
+#define N_GROUPS 8u
+#define N_THREADS 2u
+#define N_KEYS 12u
+#define LEASE_MS 1500u
+#define STEP_MS 5u
+
+/* A packet is a part of the byte stream of a connection. */
+struct packet {
+    struct packet *next;
+    uint64_t due_ms;
+    size_t bytes;
+    char at[];
+};
+
+/* This is one node's end of a connection. */
+struct end {
+    bool is_open;
+    uint32_t peer;
+    uint64_t read_ms;
+    struct link_in *in;
+    struct packet *arriving;
+};
+
+struct thread {
+    struct executor executor;
+    struct submit_queue *queue;
+    struct session session; /* Each thread has one client. */
+    uint32_t n_pending;
+    bool is_woken;
+};
+
+struct node {
+    char name[16];
+    bool is_up, is_woken;
+    uint32_t rate_percent;
+    uint64_t paused_until_ms, next_ms;
+    struct store *store;
+    struct cache_mode *cache;
+    struct cluster *cluster;
+    struct thread threads[N_THREADS];
+    struct end ends[N_NODES];
+};
+
+enum count {
+    COUNT_HITS,
+    COUNT_GENERATIONS,
+    COUNT_RESUMED,
+    COUNT_UNCERTAIN,
+    COUNT_VOTER_CHANGES,
+    COUNT_MAJORITIES,
+    COUNTS
+};
+
+extern struct simulation {
+    struct random random;
+    uint64_t now_ms;
+    uint32_t n_nodes, n_listed;
+    struct node nodes[N_NODES], *current;
+    uint64_t cut_until_ms[N_NODES][N_NODES]; /* No packet travels from the first node to the second until then. */
+    uint64_t written_ms[N_KEYS];             /* The start of the last acknowledged write of each key. */
+    uint64_t counts[COUNTS], digest;
+    char wrong[300];
+} sim;
+
+static inline uint32_t draw(uint32_t n) { return (uint32_t)random_below(&sim.random, n); }
+void report_wrong(const char *format, ...) LOOM_PRINTF(1, 2);
+
+/* nodes.c */
+uint64_t node_clock_us(void *unused);
+void node_boot(struct node *node);
+void node_end(struct node *node, bool is_graceful);
+void nodes_step(void);
+/* node_may_use() returns true if the node would now execute a command of the group. */
+bool node_may_use(struct node *node, uint32_t group);
+
+/* clients.c */
+void clients_reset(void);
+void client_hooks(struct thread *thread);
+void client_step(struct thread *thread);
+void client_finish(void *thread, struct request *request);
+
+#endif
