@@ -1,9 +1,10 @@
 /* This program runs the cluster simulation for a range of seeds, by default 1 to 100.
  *
- *   sim [FROM [TO]] [-v] [-1] [-n NODES]
+ *   sim [FROM [TO]] [-v] [-1] [-z] [-n NODES]
  *
  * -v prints every fault, command and log line. The first seed is run twice, and both runs must be equal; -1 omits
- * that. -n runs a cluster of up to 100 nodes, briefly and with few faults.
+ * that. -z skips the seeds that have neither zones nor read replicas. -n runs a cluster of up to 100 nodes, briefly and
+ * with few faults, and counts its messages while it is idle.
  *
  * It prints each failure with its seed, which is enough to reproduce the failure. The last lines count the rare
  * cases, and give the simulated seconds of the seeds that passed, and "N passed, N failed".
@@ -93,6 +94,14 @@ static void say(uint64_t seed, const struct sim_setup *setup, const struct sim_r
     fflush(stdout);
 }
 
+/* The clients stop two seconds before the end, so the last second is idle. */
+static void count_idle_message(struct sim *sim, uint32_t node, uint32_t from, uint8_t kind, uint16_t stream,
+                               const void *at, size_t bytes)
+{
+    (void)node, (void)from, (void)kind, (void)stream, (void)at, (void)bytes;
+    sim->result->idle_messages += sim->now_us < sim->end_us && sim->now_us + 1000000 >= sim->end_us;
+}
+
 /* A Lua engine that an earlier seed has left behind would change which allocation fails. */
 static void run_afresh(const struct sim_setup *setup, struct sim_result *ret)
 {
@@ -104,12 +113,14 @@ int main(int argc, char **argv)
 {
     static struct sim_result result, again;
     uint64_t from = 1, to = 100, n_bad = 0, numbers = 0, held_ms = 0, counts[SIM_COUNTS] = {0};
-    uint32_t n_nodes = 0;
+    uint32_t n_nodes = 0, n_skipped = 0;
+    bool only_zones = false;
     bool verbose = false, repeats = true;
 
     for (int i = 1; i < argc; i++) {
         if (!strcmp(argv[i], "-v")) verbose = true;
         else if (!strcmp(argv[i], "-1")) repeats = false;
+        else if (!strcmp(argv[i], "-z")) only_zones = true;
         else if (!strcmp(argv[i], "-n") && i + 1 < argc) n_nodes = (uint32_t)atoi(argv[++i]);
         else if (numbers++ == 0) from = to = strtoull(argv[i], NULL, 10);
         else to = strtoull(argv[i], NULL, 10);
@@ -122,7 +133,12 @@ int main(int argc, char **argv)
     for (uint64_t seed = from; seed <= to; seed++) {
         struct sim_setup setup = n_nodes != 0 ? sim_setup_large(seed, n_nodes) : sim_setup_of(seed);
 
+        if (only_zones && setup.n_zones + setup.n_readers == 0) {
+            n_skipped++;
+            continue;
+        }
         setup.verbose = verbose;
+        if (n_nodes != 0) setup.heard = count_idle_message;
         run_afresh(&setup, &result);
         if (repeats && seed == from && result.wrong[0] == 0) {
             run_afresh(&setup, &again);
@@ -131,12 +147,14 @@ int main(int argc, char **argv)
                          again.digest);
         }
         say(seed, &setup, &result);
+        if (n_nodes != 0)
+            printf("       each idle node receives %" PRIu64 " messages per second\n", result.idle_messages / n_nodes);
         n_bad += result.wrong[0] != 0;
         if (result.wrong[0] == 0) held_ms += result.now_ms;
         for (int i = 0; i < SIM_COUNTS; i++) counts[i] += result.counts[i];
     }
     for (int i = 0; i < SIM_COUNTS; i++) printf("count of %s: %" PRIu64 "\n", count_names[i], counts[i]);
     printf("%" PRIu64 " simulated seconds\n", held_ms / 1000);
-    printf("%" PRIu64 " passed, %" PRIu64 " failed\n", to - from + 1 - n_bad, n_bad);
+    printf("%" PRIu64 " passed, %" PRIu64 " failed\n", to - from + 1 - n_skipped - n_bad, n_bad);
     return n_bad != 0;
 }

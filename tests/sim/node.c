@@ -201,8 +201,9 @@ void node_start(struct sim_node *node)
 
 void node_turn_soon(struct sim_node *node, uint64_t delay_us)
 {
-    uint64_t at_us = node->sim->now_us + delay_us;
+    uint64_t at_us = node->sim->now_us + delay_us, every_us = node->sim->setup.turn_every_us;
 
+    if (every_us != 0) at_us += every_us - 1 - (at_us + every_us - 1) % every_us;
     if (node->turn_due && node->turn_at_us <= at_us) return;
     node->turn_due = true;
     node->turn_at_us = at_us;

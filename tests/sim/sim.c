@@ -532,13 +532,14 @@ struct sim_setup sim_setup_large(uint64_t seed, uint32_t n_nodes)
 {
     return (struct sim_setup){.seed = seed,
                               .n_nodes = n_nodes,
-                              .n_groups = 128,
+                              .n_groups = 32, /* The partitions of all nodes share one address space. */
                               .n_clients = 1,
                               .replicas = 3,
                               .n_zones = 3,
                               .n_keys = 256,
-                              .run_ms = 4000,
-                              .calm_ms = 12000,
+                              .turn_every_us = 5000,
+                              .run_ms = 5000,
+                              .calm_ms = 9000,
                               .faults = {.crash = 30, .cut = 30}};
 }
 

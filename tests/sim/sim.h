@@ -52,6 +52,8 @@ struct sim_setup {
     uint32_t chunk_bytes; /* Upload chunk size, or 0 for the default. A small size makes short values use uploads. */
     bool mixers; /* True to send every kind of command (mixer.c) and to configure the nodes' stores differently. */
     uint32_t clock_offset_ms; /* Maximum difference between the clocks of two nodes. */
+    /* Unless it is 0, nodes run only at multiples of this time. That makes a large cluster faster to simulate. */
+    uint32_t turn_every_us;
     bool lease;
     bool verbose;
     struct sim_faults faults;
@@ -92,7 +94,7 @@ struct sim_result {
     uint64_t operations, answered, unknown, failed; /* Counts of client operations. */
     uint64_t retries; /* Number of those operations that were unsuccessful attempts of a LOOM.ONCE. */
     uint64_t starts, crashes, kills, pauses, cuts, elections, forwards, transfers, reads_index, reads_lease;
-    uint64_t snapshots, uncertain, moves;
+    uint64_t snapshots, uncertain, moves, idle_messages;
     uint64_t evicted, expired; /* Numbers of keys, summed over all nodes. */
     uint64_t counts[SIM_COUNTS];
     uint64_t digest; /* Hash of all events. Equal seeds give equal digests. */

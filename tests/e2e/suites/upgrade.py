@@ -24,11 +24,8 @@ def previous_commit():
 
 
 def previous_program():
-    """Returns the program from which a rolling upgrade starts.
-
-    No release can run beside LAST_WITH_COMMANDS. While that is the previous release, this build takes its place.
-    """
-    return where.program() if previous_commit() == LAST_WITH_COMMANDS else program_of(previous_commit())
+    """Returns the program from which a rolling upgrade starts."""
+    return program_of(previous_commit())
 
 
 def program_of(commit):
