@@ -3,41 +3,7 @@
 
 #include "plugins/cluster/replica/forwarding/divide.h"
 #include "plugins/cluster/replica/forwarding/upload.h"
-#include "plugins/cluster/replica/group/forward_sessions.h"
 #include "plugins/wal/replica/forwarding/batch.h"
-
-static void close_group(struct queue_routes *routes, uint32_t group)
-{
-    routes->n_closed += !group_set_has(&routes->closed, group);
-    group_set_add(&routes->closed, group);
-}
-
-struct request *reroute_admit(struct submit_queue *queue, uint32_t group, struct request *requests)
-{
-    struct queue_routes *routes = &queue->routes;
-    struct request_list admitted = {NULL, &admitted.first};
-    uint32_t depth = queue_depth_of(queue, group);
-
-    while (requests != NULL) {
-        struct request *request = request_pop(&requests);
-
-        if (request->from == FORWARD_SESSION_LOCAL) {
-            if (request->n_partitions == 0) request_set_route(request, group, depth);
-            /* A later step of a command may have been routed before the routes changed. */
-            if (request->depth != depth) close_group(routes, group);
-            if (routes->n_closed > 0 && group_set_has(&routes->closed, group)) {
-                request_list_add(&routes->held, request);
-                continue;
-            }
-            request->is_out = true;
-            routes->n_out[group]++;
-        }
-        request_list_add(&admitted, request);
-    }
-    return admitted.first;
-}
-
-/* ---- submitting again ------------------------------------------------------------------------ */
 
 /* sort_by_order() is a merge sort of a list of n requests. */
 static struct request *sort_by_order(struct request *a, uint32_t n)
@@ -121,7 +87,7 @@ void reroute(struct submit_queue *queue)
 
         routes->version = group_map_copy_routes(map, newest);
         for (uint32_t i = 0; i < map->n_partitions; i++)
-            if (newest[i].depth != routes->of[i].depth) close_group(routes, routes->of[i].id);
+            if (newest[i].depth != routes->of[i].depth) reroute_close(routes, routes->of[i].id);
     }
     for (uint32_t i = group_set_next(&routes->closed, 0); i < REPLICA_IDS_MAX;
          i = group_set_next(&routes->closed, i + 1))

@@ -22,8 +22,10 @@
 
 /* reroute() closes the groups that have been split, and does step 3 where that is possible. */
 void reroute(struct submit_queue *queue);
-/* reroute_admit() takes a batch for a group, and returns the requests that may be sent now. It
- * holds the others. */
-struct request *reroute_admit(struct submit_queue *queue, uint32_t group, struct request *requests);
+static inline void reroute_close(struct queue_routes *routes, uint32_t group)
+{
+    routes->n_closed += !group_set_has(&routes->closed, group);
+    group_set_add(&routes->closed, group);
+}
 
 #endif

@@ -397,6 +397,34 @@ static void pin_reads(struct request *requests)
     }
 }
 
+/* take_sendable() takes a batch for a group, and returns the requests that may be sent now. It
+ * holds the others until reroute() runs. */
+static struct request *take_sendable(struct submit_queue *queue, uint32_t group,
+                                     struct request *requests)
+{
+    struct queue_routes *routes = &queue->routes;
+    struct request_list admitted = {NULL, &admitted.first};
+    uint32_t depth = queue_depth_of(queue, group);
+
+    while (requests != NULL) {
+        struct request *request = request_pop(&requests);
+
+        if (request->from == FORWARD_SESSION_LOCAL) {
+            if (request->n_partitions == 0) request_set_route(request, group, depth);
+            /* A later step of a command may have been routed before the routes changed. */
+            if (request->depth != depth) reroute_close(routes, group);
+            if (routes->n_closed > 0 && group_set_has(&routes->closed, group)) {
+                request_list_add(&routes->held, request);
+                continue;
+            }
+            request->is_out = true;
+            routes->n_out[group]++;
+        }
+        request_list_add(&admitted, request);
+    }
+    return admitted.first;
+}
+
 void route(struct submit_queue *queue, struct group *group, struct request_list *list)
 {
     struct cluster *c = cluster_of(group);
@@ -404,7 +432,7 @@ void route(struct submit_queue *queue, struct group *group, struct request_list 
     uint64_t session_id = c->forward_session_id;
 
     if (queue->mixed) pin_reads(list->first);
-    struct request *requests = reroute_admit(queue, group->index, list->first);
+    struct request *requests = take_sendable(queue, group->index, list->first);
 
     if (requests == NULL) return;
     stall_lock(&group->lock);

@@ -27,6 +27,8 @@ static void show_members(bool shown)
     for (uint32_t i = 0; i < NODE_PARTITIONS; i++) node.replica->groups[i].member = shown ? &members[i] : NULL;
 }
 
+static bool is_led_here(const struct group *group) { return group->member == NULL || member_leads(group); }
+
 /* What submit_queue_propose() does on a node of a cluster, whose groups are all led here. */
 static enum execute_action on_propose(void *arg, struct call *call, const struct store_key *key)
 {
@@ -64,6 +66,7 @@ static void start(bool splits)
     sequencer = sequencer_standalone;
     sequencer.submit = submit_to_first;
     sequencer.part_done = scatter_done;
+    sequencer.leads = is_led_here;
     node.replica->sequencer = &sequencer;
     node.executor.hooks.propose = on_propose;
     node.executor.propose_reads = true;
