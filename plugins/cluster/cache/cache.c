@@ -3,7 +3,7 @@
 #include "core/base/random.h"
 #include "plugins/cluster/cache/cache_private.h"
 
-#define TICK_MS 25u
+#define TICK_MS 100u
 /* A peer has one batch in flight for each group and thread, unless it keeps reconnecting. */
 #define INBOX_BYTES_MAX (1024ull << 20)
 

@@ -113,6 +113,7 @@ static void record_sender(struct cache_mode *cache, const struct peer *peer,
     }
     const struct cache_member *member = cache_table_find(&cache->table, peer->id);
 
+    if (node->flags != h->flags) cache->next_tick_ms = 0;
     node->id = peer->id;
     node->process = h->process;
     node->flags = h->flags;
