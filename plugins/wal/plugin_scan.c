@@ -25,7 +25,7 @@ struct scan {
     uint64_t position;                       /* The WAL is read from this position. */
     uint64_t snapshot_index[WAL_GROUPS_MAX]; /* The snapshot holds the entries up to this one. */
     uint64_t n_read[WAL_GROUPS_MAX]; /* The number of entries after the snapshot that were read. */
-    uint32_t n_groups;               /* The number of data groups. */
+    uint32_t n_groups;               /* The number of data groups at the first start. */
     bool is_brief; /* True if only the version of the first entry is of interest. */
 };
 
@@ -125,17 +125,21 @@ static int scan_snapshot(struct scan *scan, const struct snapshot_found *found, 
     uint32_t n = cut->n_groups;
 
     /* The groups are in ascending order. */
-    if (n == 0 || n > WAL_GROUPS_MAX || cut->groups[n - 1].group != n - 1) return LOOM_E_CORRUPT;
-    /* The number of data groups is a power of two. A cluster's backup has one more group for the
-     * membership table. */
-    if ((n & (n - 1)) != 0) n--;
-    for (uint16_t i = 0; !scan->is_brief && i < n; i++) {
-        int rc = snapshot_load(disk_real(), scan->dir, found, i,
-                               i == 1 && n == 2 ? scan_second_of_two : scan_block, scan, error);
+    if (n == 0 || cut->groups[n - 1].group >= WAL_GROUPS_MAX) return LOOM_E_CORRUPT;
+    /* The first number of data groups is a power of two. A cluster has one more group for the
+     * membership table, and the groups that splits have added follow that one. */
+    uint32_t membership_id = (n & (n - 1)) != 0 ? n - 1 : n;
+
+    if (scan->n_groups != 0 && n > scan->n_groups + 1) membership_id = scan->n_groups;
+    else if (cut->groups[n - 1].group != n - 1) return LOOM_E_CORRUPT;
+    for (uint32_t i = 0; !scan->is_brief && i < n; i++) {
+        if (i == membership_id) continue;
+        int rc = snapshot_load(disk_real(), scan->dir, found, cut->groups[i].group,
+                               i == 1 && membership_id == 2 ? scan_second_of_two : scan_block, scan, error);
 
         if (rc != 0) return rc;
     }
-    for (uint32_t i = 0; i < cut->n_groups; i++) scan->snapshot_index[i] = cut->groups[i].index;
+    for (uint32_t i = 0; i < cut->n_groups; i++) scan->snapshot_index[cut->groups[i].group] = cut->groups[i].index;
     scan->position = cut->position;
     return 0;
 }
@@ -180,7 +184,7 @@ static int scan_record(struct scan *scan, const struct effect_record *record)
  * log after the snapshot. */
 static bool is_replayed(struct scan *scan, const struct wal_frame *frame)
 {
-    if (frame->kind != WAL_ENTRY || frame->group >= scan->n_groups) return false;
+    if (frame->kind != WAL_ENTRY || scan->n_groups == 0 || frame->group == scan->n_groups) return false;
     uint64_t before = scan->snapshot_index[frame->group];
 
     if (frame->index <= before || frame->index - before > scan->n_read[frame->group] + 1)

@@ -271,7 +271,8 @@ void node_turn(struct sim_node *node)
     if (node->broken) return;
     next_ms = cluster_run_once(node->cluster, clock_boot_ms());
     /* A snapshot would wait in real time for the paused worker. */
-    if (!node->broken && !node_has_paused_worker(node) && replica_snapshot_step(node->replica))
+    if (!node->broken && !node_has_paused_worker(node) && sim->now_us >= node->no_snapshot_until_us &&
+        replica_snapshot_step(node->replica))
         sim->result->snapshots++;
     if (node->broken) return;
     net_send(node);
@@ -312,6 +313,8 @@ void node_host_stop(struct sim_node *node, bool power)
     LOOM_ASSERT(node->up);
     count(node);
     node->broken = true; /* what the end says is not heard */
+    power |= node->is_cut_due;
+    node->is_cut_due = false;
     if (power) disk_sim_cut(node->disk, 1);
     else keep = disk_sim_clone(node->disk);
     net_lose_all(node);

@@ -101,8 +101,7 @@ void replicas_compare_group(struct sim_node *node, const struct group *g)
 
 void replicas_compare(struct sim_node *node)
 {
-    SIM_GROUPS_EACH(i, node->sim)
-    {
+    SIM_GROUPS_EACH (i, node->sim) {
         const struct group *g = &node->replica->groups[i];
 
         if (!g->worker.is_active && (g->head != NULL || g->applied != node->members[g->index].index ||

@@ -299,8 +299,7 @@ static void say_behind(struct sim *sim, uint32_t group)
 
 static void check_groups(struct sim *sim)
 {
-    SIM_GROUPS_EACH(g, sim)
-    {
+    SIM_GROUPS_EACH (g, sim) {
         uint64_t applied = 0, digest = 0;
         bool any = false;
 
@@ -432,8 +431,8 @@ static bool is_at_rest(struct sim *sim)
     struct cluster_view view;
     uint64_t applied = 0;
 
-    SIM_GROUPS_EACH(i, sim)
-    if (!caught_up(sim, i, &applied)) return false;
+    SIM_GROUPS_EACH (i, sim)
+        if (!caught_up(sim, i, &applied)) return false;
     return who_misses_a_leader(sim, &view) == NULL;
 }
 

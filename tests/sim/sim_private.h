@@ -149,6 +149,9 @@ struct sim_node {
         uint64_t node_id;
         uint32_t depth;
     } owed[SIM_IDS_MAX];
+    uint64_t stranded[SIM_IDS_MAX]; /* For each group, the latest split for which a partition was considered. */
+    uint64_t no_snapshot_until_us;
+    bool is_cut_due; /* True if the power fails at one of the disk's next writes. */
 };
 
 /* This struct is a connection between the nodes a and b, with a < b. Bytes in flight are events. */

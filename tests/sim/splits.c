@@ -9,6 +9,8 @@
 #include "tests/sim/sim_private.h"
 
 #define ASK_US 100000
+#define UNSAVED_US 1500000 /* The snapshot after a split may take this long to begin. */
+#define CUT_WRITES 40
 #define LAG_US 8000000 /* The others trim their logs within this time. */
 
 void splits_draw(struct sim_setup *setup)
@@ -46,11 +48,54 @@ void splits_event(struct sim *sim)
 
     if (sim->n_splits == sim_max_groups(sim) - sim->setup.n_groups) return;
     sim_at(sim, ASK_US, (struct sim_event){.kind = EVENT_SPLIT});
+    if (sim->n_splits == 0 && !sim->calm && sim_below(sim, 8) == 0) sim_isolate_for(node, LAG_US);
     if (!node->up || node->broken || node->paused) return;
     DATA_GROUPS_EACH (i, node->replica)
         if (node->replica->groups[i].depth < sim->setup.n_doublings && cluster_is_formed(node->cluster))
             member_split(node->bus_queue, &node->replica->groups[i], clock_boot_ms(), &(struct error){0});
     node_turn_soon(node, 5);
+}
+
+/* ---- faults ---------------------------------------------------------------------------------- */
+
+/* is_unlucky() decides on a fault. A run with many splits gets about as many of them as a run with few. */
+static bool is_unlucky(struct sim *sim)
+{
+    return sim->now_us + LAG_US / 2 < SIM_START_US + sim->setup.run_ms * 1000 &&
+           sim_below(sim, 2 + sim_max_groups(sim) - sim->setup.n_groups) == 0;
+}
+
+/* strand_follower() may cut off a follower that has a split on its disk, and does not know that it is committed. */
+static void strand_follower(struct sim_node *node)
+{
+    SIM_GROUPS_EACH (i, node->sim) {
+        const struct group *g = &node->replica->groups[i];
+        uint64_t last = g->last_index;
+
+        if (last <= g->commit || last == node->stranded[i] || raft_state(g->raft) != RAFT_FOLLOWER ||
+            raft_persisted_index(g->raft) < last || !cache_has(&g->member->cache, last))
+            continue;
+        const struct cached_entry *entry = cache_at(&g->member->cache, last);
+
+        if (entry->type != RAFT_BARRIER || entry->bytes != SPLIT_BYTES) continue;
+        node->stranded[i] = last;
+        if (is_unlucky(node->sim)) sim_isolate_for(node, LAG_US);
+    }
+}
+
+/* interrupt_split() may stop a node between a split and the snapshot that includes it. */
+static void interrupt_split(struct sim_node *node)
+{
+    struct sim *sim = node->sim;
+
+    if (!node->is_cut_due && is_unlucky(sim)) {
+        node->is_cut_due = true;
+        disk_sim_cut(node->disk, 1 + sim_below(sim, CUT_WRITES));
+    }
+    if (!is_unlucky(sim)) return;
+    node->no_snapshot_until_us = sim->now_us + sim_below(sim, UNSAVED_US);
+    sim_at(sim, 1 + sim_below(sim, UNSAVED_US),
+           (struct sim_event){.kind = EVENT_KILL, .node = node->index, .life = node->life});
 }
 
 /* ---- the rules ------------------------------------------------------------------------------- */
@@ -65,8 +110,7 @@ static bool has_entry(const struct group *g, struct split_point point)
 /* note_entries() remembers the committed splits that a node has on its disk and has not applied. */
 static void note_entries(struct sim_node *node)
 {
-    SIM_GROUPS_EACH(i, node->sim)
-    {
+    SIM_GROUPS_EACH (i, node->sim) {
         const struct group *g = &node->replica->groups[i];
         const struct split_point point = node->sim->splits[i][g->depth];
 
@@ -85,6 +129,7 @@ void splits_applying(struct sim_node *node, const struct group *g, uint32_t chil
 
     if (known->index != 0 && (known->index != point.index || known->term != point.term))
         sim_wrong(sim, "group %u: %s splits it at another entry than the others", g->index, node->name);
+    interrupt_split(node);
     if (known->index != 0) return;
     *known = point;
     sim->depths[g->index] = sim->depths[child] = g->depth + 1;
@@ -92,10 +137,6 @@ void splits_applying(struct sim_node *node, const struct group *g, uint32_t chil
     sim->result->counts[COUNT_SPLITS]++;
     for (struct sim_node *other = sim->nodes; other < sim->nodes + sim->setup.n_nodes; other++)
         if (other->up && !other->broken) note_entries(other);
-    /* A follower has the entry now, but does not know that it is committed. */
-    struct sim_node *victim = &sim->nodes[sim_below(sim, sim->setup.n_nodes)];
-
-    if (!sim->calm && sim_below(sim, sim->setup.n_groups + 1) == 0) sim_isolate_for(victim, LAG_US);
 }
 
 /* check_ranges() checks that each partition has one group, and that a group without partitions takes no part. */
@@ -104,8 +145,7 @@ static void check_ranges(struct sim_node *node)
     struct replica *r = node->replica;
     uint32_t n_held = 0;
 
-    SIM_GROUPS_EACH(i, node->sim)
-    {
+    SIM_GROUPS_EACH (i, node->sim) {
         const struct group *g = &r->groups[i];
 
         n_held += g->n_partitions;
@@ -122,8 +162,7 @@ static void check_ranges(struct sim_node *node)
 /* check_owed() checks that a node which has had a committed split on its disk keeps it until it has applied it. */
 static void check_owed(struct sim_node *node)
 {
-    SIM_GROUPS_EACH(i, node->sim)
-    {
+    SIM_GROUPS_EACH (i, node->sim) {
         const struct group *g = &node->replica->groups[i];
         uint32_t depth = node->owed[i].depth;
 
@@ -141,6 +180,7 @@ void splits_check(struct sim_node *node)
     check_ranges(node);
     check_owed(node);
     note_entries(node);
+    strand_follower(node);
 }
 
 void splits_check_end(struct sim *sim)

@@ -38,10 +38,10 @@ static struct sim_node *node_of(const struct replica *r) { return r->settings.ar
 
 static void expect_unlocked(struct sim_node *node)
 {
-    SIM_GROUPS_EACH(i, node->sim)
-    if (pthread_mutex_trylock(&node->replica->groups[i].lock) == 0)
-        pthread_mutex_unlock(&node->replica->groups[i].lock);
-    else sim_wrong(node->sim, "%s works on its data while it holds the lock of group %u", node->name, i);
+    SIM_GROUPS_EACH (i, node->sim)
+        if (pthread_mutex_trylock(&node->replica->groups[i].lock) == 0)
+            pthread_mutex_unlock(&node->replica->groups[i].lock);
+        else sim_wrong(node->sim, "%s works on its data while it holds the lock of group %u", node->name, i);
 }
 
 /* pause_at() pauses the running I/O thread if a pause is due at this step. group may be NULL. */
