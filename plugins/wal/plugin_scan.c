@@ -135,11 +135,13 @@ static int scan_snapshot(struct scan *scan, const struct snapshot_found *found, 
     for (uint32_t i = 0; !scan->is_brief && i < n; i++) {
         if (i == membership_id) continue;
         int rc = snapshot_load(disk_real(), scan->dir, found, cut->groups[i].group,
-                               i == 1 && membership_id == 2 ? scan_second_of_two : scan_block, scan, error);
+                               i == 1 && membership_id == 2 ? scan_second_of_two : scan_block, scan,
+                               error);
 
         if (rc != 0) return rc;
     }
-    for (uint32_t i = 0; i < cut->n_groups; i++) scan->snapshot_index[cut->groups[i].group] = cut->groups[i].index;
+    for (uint32_t i = 0; i < cut->n_groups; i++)
+        scan->snapshot_index[cut->groups[i].group] = cut->groups[i].index;
     scan->position = cut->position;
     return 0;
 }
@@ -184,7 +186,8 @@ static int scan_record(struct scan *scan, const struct effect_record *record)
  * log after the snapshot. */
 static bool is_replayed(struct scan *scan, const struct wal_frame *frame)
 {
-    if (frame->kind != WAL_ENTRY || scan->n_groups == 0 || frame->group == scan->n_groups) return false;
+    if (frame->kind != WAL_ENTRY || scan->n_groups == 0 || frame->group == scan->n_groups)
+        return false;
     uint64_t before = scan->snapshot_index[frame->group];
 
     if (frame->index <= before || frame->index - before > scan->n_read[frame->group] + 1)

@@ -9,6 +9,7 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/store/lock_rule.h"
+#include "plugins/cluster/replica/group/split.h"
 #include "plugins/wal/log_entry.h"
 #include "plugins/wal/replica/snapshot/snapshotter.h"
 #include "plugins/wal/replica/state/delivery.h"
@@ -486,7 +487,7 @@ bool kit_set(struct kit *kit, const char *name, const char *value)
 
         if (!node->up || bootstrap_state(node->cluster) != BOOTSTRAP_FORMED) continue;
         group = group_of(node, name, &key);
-        if (!member_leads(group)) continue;
+        if (!member_leads(group) || split_is_pending(group)) continue;
         pthread_mutex_lock(&group->lock);
         rc = kit_submit_string(group, slice_of(name, strlen(name)), slice_of(value, strlen(value)), unix_ms(kit));
         index = group->last_index;
