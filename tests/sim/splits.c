@@ -1,9 +1,6 @@
 /* This file doubles the groups of a simulated cluster, and checks the rules of splits after every turn of a node.
  * plugins/wal/replica/README.md lists the rules. It also partitions members off at the moments that matter, which
  * random faults would rarely hit. */
-#include <stdlib.h>
-
-#include "core/base/clock.h"
 #include "plugins/cluster/replica/group/split.h"
 #include "plugins/cluster/replica/snapshot/install_private.h"
 #include "tests/sim/sim_private.h"
@@ -17,7 +14,6 @@ void splits_draw(struct sim_setup *setup)
 {
     struct random random;
 
-    if (getenv("LOOM_SIM_SPLITS") == NULL) return; /* Commands with an old route are not handled yet. */
     random_seed(&random, setup->seed ^ UINT64_C(0x5b117));
     if (setup->n_groups == 16 || random_below(&random, 2) == 0) return;
     setup->n_doublings = 1 + (uint32_t)random_below(&random, 2);
@@ -50,9 +46,11 @@ void splits_event(struct sim *sim)
     sim_at(sim, ASK_US, (struct sim_event){.kind = EVENT_SPLIT});
     if (sim->n_splits == 0 && !sim->calm && sim_below(sim, 8) == 0) sim_isolate_for(node, LAG_US);
     if (!node->up || node->broken || node->paused) return;
-    DATA_GROUPS_EACH (i, node->replica)
-        if (node->replica->groups[i].depth < sim->setup.n_doublings && cluster_is_formed(node->cluster))
-            member_split(node->bus_queue, &node->replica->groups[i], clock_boot_ms(), &(struct error){0});
+    /* The second doubling is requested either together with the first, or while that is in progress. */
+    bool is_first = sim->n_splits == 0 && sim->setup.seed % 4 == 0;
+
+    cluster_set_groups(node->cluster, is_first ? 2 * sim->setup.n_groups : sim_max_groups(sim), false,
+                       &(struct error){0});
     node_turn_soon(node, 5);
 }
 
