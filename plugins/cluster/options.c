@@ -290,9 +290,9 @@ static const struct config_def definitions[] = {
         "node, and redirect replies with MOVED.",
         .option.choices = routing_choices),
     CONFIG_DEF("cluster", "exec_by_group", BOOL, exec_by_group, "false", 0, 0,
-        "Runs a transaction without WATCH whose keys are in several Raft groups as one transaction "
-        "for each group, instead of refusing it with CROSSSLOT. It is then atomic only within each "
-        "group. The default is true in cache mode.",
+        "Divides a transaction or a blocking pop whose keys are in several Raft groups among these "
+        "groups, instead of refusing it with CROSSSLOT. It is then atomic only within each group. "
+        "The default is true in cache mode.",
         .apply = apply_exec_by_group),
     CONFIG_DEF("cluster", "election_timeout", MS, election_timeout_ms, "300ms", 50, MINUTE_MS,
         "A follower starts an election after this long without a message from its leader. Use "

@@ -33,7 +33,8 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("check", "check_voters check_evidence check_quarantine check_vote check_scrub check_report check"),
     ("snapshot", "pins retry bound capture prune retention snapshotter install_frame install_send install_receive "
                  "install_load install trailing"),
-    ("forwarding", "gather forward slow_command route batch upload scatter_classify scatter reach divide "
+    ("forwarding", "gather forward slow_command route batch pop_in_order "
+                   "upload scatter_classify scatter reach divide "
                    "reroute forward_in submit_queue"),
     ("membership", "agreement unsharded cluster_file view targets cluster_time log_loss "
                    "level_report table_changes join bootstrap gossip hello "

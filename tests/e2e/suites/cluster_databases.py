@@ -1,11 +1,12 @@
 """This suite tests unsharded databases, and transactions that span several Raft groups."""
+import re
 import time
 
-from kit.cluster import Cluster
+from kit.cluster import Cluster, status
 from kit.durable import ask_all
 from kit.runner import lasting
 from kit.until import until
-from kit.wire import Refused
+from kit.wire import Refused, command
 from suites.cluster_sharded import PATIENT
 
 KEYS = [f"key{i}" for i in range(40)]
@@ -59,6 +60,7 @@ def check_without_keys(wire):
     assert transaction(wire, ("FLUSHDB",), ("DBSIZE",)) == ["OK", 0]
     assert is_error(transaction(wire, ("SET", "a", 1), ("FLUSHDB",)), "CROSSSLOT")
     assert is_error(transaction(wire, ("SET", "a", 1), ("SET", "b", 1)), "CROSSSLOT")
+    assert is_error(wire.ask("BLPOP", "a", "b", 1), "CROSSSLOT")
     assert transaction(wire, ("SELECT", 5), ("SET", "x", 1), ("RENAME", "x", "y"), ("DEL", "y"),
                        ("SELECT", 0)) == ["OK", "OK", "OK", 1, "OK"]
 
@@ -73,11 +75,31 @@ def check_by_group(wire):
         "ERR value is not an integer or out of range", 1, [b"f", b"v"], 2, [b"1", b"2"], 10, 32]
     assert transaction(wire, ("SET", "a", large), ("SET", "b", large), ("MGET", "a", "b"))[-1] == [large] * 2
     assert is_error(transaction(wire, ("SET", "c", 1), ("RENAME", "a", "b")), "CROSSSLOT")
-    assert wire.ask("WATCH", "a") == "OK"
+    assert wire.ask("WATCH", "a") == wire.ask("WATCH", "b") == "OK"
     assert is_error(transaction(wire, ("SET", "c", 1), ("SET", "b", 1)), "CROSSSLOT")
     assert wire.ask("EXISTS", "c") == 0
     assert transaction(wire, ("FLUSHDB",), ("SET", "a", 1)) == ["OK", "OK"]
     assert ask_all(wire, [("MULTI",), ("DEL", "a"), ("RPUSH", "b", 1), ("EXEC",), ("RPOP", "b")])[-1] == b"1"
+
+
+def check_watch(wire, other):
+    assert wire.ask("WATCH", "watched") == "OK"
+    assert transaction(wire, ("SET", "b", "old"), ("SET", "c", "old")) == ["OK", "OK"]
+    assert wire.ask("WATCH", "watched") == other.ask("SET", "watched", 1) == "OK"
+    assert transaction(wire, ("SET", "b", "new"), ("SET", "c", "new"), ("DEL", "watched")) is None
+    assert wire.ask("MGET", "b", "c", "watched") == [b"old", b"old", b"1"]
+
+
+def check_blocking_pop(wire, other):
+    assert wire.ask("DEL", "a", "b", "c") == 2
+    assert [other.ask("RPUSH", key, key) for key in "cb"] == [1, 1]
+    assert [wire.ask("BRPOP", "a", "b", "c", 0.01) for _ in range(3)] == [[b"b", b"b"], [b"c", b"c"], None]
+    assert is_error(wire.ask("BRPOP", "a", "b", "soon"), "timeout")
+    for key in "abc":
+        wire.send(command("BLPOP", "a", "b", "c", 0) + command("EXISTS", key))
+        until(lambda: b"blocked_clients:1" in other.ask("INFO", "clients"), "the client to block")
+        assert other.ask("RPUSH", key, "job") == 1
+        assert (wire.reply(), wire.reply()) == ([key.encode(), b"job"], 0)
 
 
 @lasting(240)
@@ -88,13 +110,16 @@ def test_transactions_with_16_groups(scene):
             check_unsharded(wire)
     assert [node.metrics()["loomcache_cross_slot_commands_total"] for node in cluster.nodes] == [0] * 3
     for node in cluster.nodes:
-        with node.wire(limit_s=60) as wire:
+        with node.wire(limit_s=60) as wire, node.wire(limit_s=60) as other:
             check_without_keys(wire)
-            assert info(wire, "loom_cluster_cross_slot_commands") == "2"
-            assert info(wire, "loom_cluster_cross_slot_last_command") == "exec"
+            assert info(wire, "loom_cluster_cross_slot_commands") == "3"
+            assert info(wire, "loom_cluster_cross_slot_last_command") == "blpop"
             assert abs(int(info(wire, "loom_cluster_cross_slot_last_time")) - time.time()) < 3600
             assert wire.ask("CONFIG", "SET", "cluster.exec_by_group", "true") == "OK"
             check_by_group(wire)
+            check_watch(wire, other)
+            check_blocking_pop(wire, other)
+            assert wire.ask("FLUSHDB") == "OK"
         with in_db(node, 5) as wire:
             wire.ask("CLUSTER", "SLOTS")
             assert wire.ask("MGET", "a", "b") == [b"1", b"2"], "an unsharded database is never redirected"
@@ -121,6 +146,14 @@ def restart(cluster, i, **options):
     cluster.ready()
 
 
+def save_when_applied(node, keyspace):
+    """Takes a snapshot once the node's own copy has these numbers of keys, by database."""
+    with node.wire(limit_s=60) as wire:
+        until(lambda: {int(db): int(n) for db, n in re.findall(rb"db(\d+):keys=(\d+)", wire.ask("INFO", "keyspace"))}
+              == keyspace, f"the node to have the keys {keyspace}")
+        until(lambda: wire.ask("SAVE") == "OK", "a snapshot")
+
+
 def refuses_to_start(cluster, i, **options):
     node = cluster.start(i, **options)
     assert node.ended(60) != 0
@@ -144,9 +177,8 @@ def test_the_setting_changes_only_for_an_empty_database(scene):
     cluster.nodes[1].wait_log("mismatch resolved")
     with in_db(cluster.nodes[0], 5) as wire:
         check_unsharded(wire)
-        assert wire.ask("WAIT", 2, 0) == 2
-        assert wire.ask("SAVE") == "OK"
 
+    save_when_applied(cluster.nodes[0], {0: 40, 5: 61})
     cluster.stop(0)
     assert "not written with [database.5] sharded = true" in refuses_to_start(cluster, 0)
     assert "not written with [database.0] sharded = false" in refuses_to_start(
@@ -154,11 +186,11 @@ def test_the_setting_changes_only_for_an_empty_database(scene):
     cluster.start(0, **UNSHARDED_5)
     with in_db(cluster.ready().nodes[0], 5) as wire:
         assert wire.ask("DBSIZE") == 61
-        assert wire.ask("FLUSHDB") == "OK" and wire.ask("WAIT", 2, 0) == 2
+        for node in cluster.nodes:
+            save_when_applied(node, {0: 40, 5: 61})
+        assert wire.ask("FLUSHDB") == "OK"
     for node in cluster.nodes:
-        with node.wire(limit_s=60) as wire:
-            until(lambda wire=wire: b"db5:" not in wire.ask("INFO", "keyspace"), "the database to be empty")
-            assert wire.ask("SAVE") == "OK"
+        save_when_applied(node, {0: 40})
     for i in range(3):
         restart(cluster, i)
     with in_db(cluster.nodes[2], 5) as wire:
@@ -176,3 +208,28 @@ def test_one_group_keeps_its_keys_when_the_setting_changes(scene):
     with in_db(cluster.nodes[0], 5) as wire:
         assert wire.ask("MGET", "counter1", "counter20") == [b"3", b"3"]
         assert is_error(wire.ask("SWAPDB", 0, 5), "database 5 is unsharded")
+
+
+@lasting(240)
+def test_a_split_keeps_transactions_and_unsharded_databases(scene):
+    cluster = Cluster(scene, 3, cluster__exec_by_group="true", **UNSHARDED_5, **PATIENT).start_all().calm(90)
+    wire, worker, unsharded = in_db(cluster.nodes[0], 0), in_db(cluster.nodes[1], 0), in_db(cluster.nodes[2], 5)
+    one_round = [("MULTI",), *[("INCR", key) for key in KEYS], ("RPUSH", "log", 1), ("EXEC",)]
+    n_rounds = 0
+
+    def is_split_after_more_rounds():
+        nonlocal n_rounds
+        for reply in ask_all(wire, one_round * 5)[len(one_round) - 1::len(one_round)]:
+            n_rounds += 1
+            assert reply == [n_rounds] * (len(KEYS) + 1), reply
+            assert unsharded.ask("EVAL", UNDECLARED, 0) == 20
+        return len(status(wire)["groups"]) == 8 and not status(wire)["progress"]
+    worker.send(command("BRPOP", "a", "b", "c", 0))
+    until(lambda: wire.ask("LOOM.CLUSTER", "GROUPS", 8) == "OK", "the request to be accepted")
+    until(is_split_after_more_rounds, "the split to end", 120)
+    assert wire.ask("RPUSH", "b", "job") == 1 and worker.reply() == [b"b", b"job"]
+    assert unsharded.ask("MGET", "counter1", "counter20") == [b"%d" % n_rounds] * 2
+    assert unsharded.ask("SET", "last", 1) == "OK"
+    save_when_applied(cluster.nodes[2], {0: 41, 5: 21})
+    cluster.kill(2)
+    assert "[database.5] sharded = true" in refuses_to_start(cluster, 2, database_DOT_5__sharded="true")

@@ -23,11 +23,15 @@
 
 /* ---- dividing -------------------------------------------------------------------------------- */
 
+/* The parts of one stage are sent together, after those of the earlier stages have succeeded. */
+enum exec_stage { STAGE_WATCHED, STAGE_PLAIN, STAGE_WAKING, EXEC_STAGES };
+
 struct exec_part {
     struct division *division;
     struct request *request; /* NULL after the submit queue has freed it. */
     uint32_t group;
-    bool is_late, is_sent; /* A late part waits for the others. */
+    enum exec_stage stage;
+    bool is_sent;
     /* The reply is consumed from the front. If the part has failed, it is an error, and stays. */
     struct reply reply;
     bool has_failed;
@@ -123,7 +127,8 @@ static struct exec_part *part_for(struct division *d, uint32_t group)
     request->is_monitored = whole->is_monitored;
     request->follows = whole->follows;
     request_route(request, group);
-    d->parts[d->n_parts] = (struct exec_part){.division = d, .request = request, .group = group};
+    d->parts[d->n_parts] =
+        (struct exec_part){.division = d, .request = request, .group = group, .stage = STAGE_PLAIN};
     d->part_of[group] = (uint16_t)++d->n_parts;
     return &d->parts[d->n_parts - 1];
 }
@@ -152,7 +157,8 @@ static void add_piece(struct division *d, uint32_t group, const struct call *cal
     if (transaction_add(t, call) != 0) d->error = REQUEST_NO_MEMORY;
     d->copies_bytes += t->scratch.held_bytes - held_bytes;
     if (d->copies_bytes > COPIES_BYTES_MAX) d->error = TOO_LARGE;
-    part->is_late |= !d->is_again && can_wake_clients(call->command);
+    if (part->stage == STAGE_PLAIN && !d->is_again && can_wake_clients(call->command))
+        part->stage = STAGE_WAKING;
     d->last_group = group;
     plan_add(d, (uint32_t)(part - d->parts));
 }
@@ -262,6 +268,30 @@ static void add_by_keys(struct division *d, const struct call *call, const struc
     mem_free(MEM_BUFFER, pieces.order);
 }
 
+/* add_watched() gives the watched keys to the part of their group. That part borrows them from the
+ * whole transaction, which outlives it. */
+static void add_watched(struct division *d)
+{
+    const struct transaction *t = d->whole->transaction;
+    const struct store *store = d->queue->replica->store;
+
+    for (uint32_t i = 0; i < t->n_fingerprints; i++) {
+        uint16_t slot = store_slot(store, t->fingerprints[i].key, t->fingerprints[i].db);
+        struct exec_part *part = part_for(d, queue_group_of_slot(d->queue, slot));
+
+        if (part == NULL) {
+            d->error = REQUEST_NO_MEMORY;
+            return;
+        }
+        struct transaction *own = part->request->transaction;
+
+        part->stage = STAGE_WATCHED;
+        own->fingerprints = t->fingerprints;
+        own->n_fingerprints = t->n_fingerprints;
+        partition_set_add(&own->partitions, store_partition_of_slot(store, slot)->index);
+    }
+}
+
 static void add_commands(struct division *d)
 {
     struct replica *r = d->queue->replica;
@@ -292,21 +322,23 @@ static void add_commands(struct division *d)
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-/* send_parts() submits the early or the late parts, and returns their number. */
-static uint32_t send_parts(struct division *d, bool late)
+/* send_parts() submits the parts of the next stage that has any, and returns their number. */
+static uint32_t send_parts(struct division *d)
 {
     struct submit_queue *queue = d->queue;
     struct session session = {0}; /* The client's own session is held by divide_propose(). */
     const struct call call = {.session = &session, .now_ms = queue->now_ms};
+    enum exec_stage stage = EXEC_STAGES;
     uint32_t n = 0;
 
     for (uint32_t i = 0; i < d->n_parts; i++)
-        n += d->parts[i].is_late == late && !d->parts[i].is_sent;
+        if (!d->parts[i].is_sent && d->parts[i].stage < stage) stage = d->parts[i].stage;
+    for (uint32_t i = 0; i < d->n_parts; i++) n += d->parts[i].stage == stage;
     d->n_left = n;
     for (struct exec_part *part = d->parts; part < d->parts + d->n_parts; part++) {
         struct request *request = part->request;
 
-        if (part->is_late != late || part->is_sent) continue;
+        if (part->stage != stage) continue;
         part->is_sent = true;
         request->bytes += transaction_bytes(request->transaction);
         request->origin = REQUEST_OF_EXEC;
@@ -343,16 +375,15 @@ static bool divide(struct submit_queue *queue, struct request *whole, struct gro
     d->whole = whole;
     d->scope = scope;
     d->is_again = is_again;
+    add_watched(d);
     add_commands(d);
     if (d->error != NULL || d->n_parts == 0) {
         fail_whole(queue, whole, d->error != NULL ? d->error : SCATTER_CROSSSLOT);
         division_free(d);
         return false;
     }
-    uint32_t n = send_parts(d, false);
-
-    if (n == 0) n = send_parts(d, true);
-    return n < d->n_parts || upload_is_large(r->cluster, whole->bytes);
+    return send_parts(d) < d->n_parts ||
+           (r->cluster != NULL && upload_is_large(r->cluster, whole->bytes));
 }
 
 enum execute_action divide_propose(struct submit_queue *queue, struct call *exec, bool strict,
@@ -376,9 +407,15 @@ void divide_again(struct submit_queue *queue, struct request *exec)
         scatter_send_again(queue, exec, group, where == SCATTER_REFUSED ? SCATTER_CROSSSLOT : NULL);
         return;
     }
-    divide(queue, exec, scatter_scope_of(exec), true);
-    if (!exec->done) return;
-    exec->done = false; /* The error must reach the owner like any other reply. */
+    if (exec->transaction->n_fingerprints == 0) {
+        divide(queue, exec, scatter_scope_of(exec), true);
+        if (!exec->done) return;
+    } else { /* A split discards the versions of the watched keys. */
+        reply_begin(&queue->reply, exec->proto, 0);
+        reply_null_array(&queue->reply);
+        request_keep_reply(exec, &queue->reply);
+    }
+    exec->done = false; /* The result must reach the owner like any other reply. */
     submit_queue_count(queue, exec);
     request_deliver(queue, exec);
 }
@@ -387,7 +424,8 @@ void divide_again(struct submit_queue *queue, struct request *exec)
 
 static bool has_succeeded(struct exec_part *part)
 {
-    return part->is_sent && request_reply_starts_with(part->request, "*");
+    return part->is_sent && request_reply_starts_with(part->request, "*") &&
+           !request_reply_starts_with(part->request, "*-1");
 }
 
 static void open_reply(struct exec_part *part, uint8_t proto)
@@ -448,8 +486,9 @@ static bool gather_commands(struct division *d, struct reply *to)
     return is_valid;
 }
 
-/* sole_error() returns the part whose error is the reply if no part has succeeded, and otherwise
- * NULL. Any other error than UNCERTAIN would claim that nothing was executed. */
+/* sole_error() returns NULL if any part has succeeded. Otherwise it returns the part that supplies
+ * the reply, which is an error, or null after a watched key has changed. UNCERTAIN comes first,
+ * because any other error would claim that nothing was executed. */
 static struct exec_part *sole_error(struct division *d)
 {
     struct exec_part *worst = NULL;
@@ -498,7 +537,7 @@ struct request *divide_done(struct submit_queue *queue, struct request *request)
         }
         has_failed |= part->is_sent && !has_succeeded(part);
     }
-    if (!has_failed && send_parts(d, true) > 0) return NULL;
+    if (!has_failed && send_parts(d) > 0) return NULL;
     gather_division(queue, d);
     division_free(d);
     return whole;

@@ -5,9 +5,12 @@
  *   MSET b c; EXEC             MULTI; MSET b; EXEC                  -> group 7 --+
  *
  * Each part is an ordinary transaction, so it is atomic, but the whole is not. A transaction is
- * therefore divided only if it has no WATCH, and only if cluster.exec_by_group allows it or it has
- * no keys at all. The commands that scatter.h lists are split among the parts. If any other command
- * spans groups, the whole transaction is refused with -CROSSSLOT before anything runs.
+ * therefore divided only if cluster.exec_by_group allows it, or if it has no keys at all. The
+ * commands that scatter.h lists are split among the parts. If any other command spans groups, the
+ * whole transaction is refused with -CROSSSLOT before anything runs.
+ *
+ * Watched keys must be in one group too. That group's part runs first, and decides whether the
+ * others run.
  *
  * A part that can wake another client is sent only after the other parts have succeeded. Such a
  * part publishes a message, or writes a list, a sorted set or a stream. Job queues depend on this

@@ -46,8 +46,9 @@ struct span {
     uint8_t db;                 /* A database that is used, and that is sharded if any is. */
     bool has_slots, has_groups; /* True if there is more than one. */
     bool has_keys, needs_all;
-    bool is_atomic;      /* True if a command that cannot be split uses several slots. */
-    bool is_indivisible; /* True if such a command uses several groups. */
+    /* True if the watched keys, or those of a command that cannot be split, are in several slots,
+     * and if they are in several groups. */
+    bool is_atomic, is_indivisible;
 };
 
 static void span_add(const struct submit_queue *queue, struct span *span, uint16_t slot, uint8_t db)
@@ -117,7 +118,7 @@ static struct span span_of(const struct submit_queue *queue, const struct transa
                            uint8_t db)
 {
     struct store *store = queue->replica->store;
-    struct span span = {.group = REACH_NO_GROUP, .db = db};
+    struct span span = {.group = REACH_NO_GROUP, .db = db}, watched = span;
 
     for (const struct queued *q = t->first; q != NULL; q = q->next)
         span_add_command(queue, &span, q);
@@ -127,13 +128,17 @@ static struct span span_of(const struct submit_queue *queue, const struct transa
 
         if (w->watch == NULL) continue;
         const struct slice name = watch_key(w->watch, &physical);
+        uint16_t slot = store_slot(store, name, w->db);
 
-        span.has_keys = true;
-        span_add(queue, &span, store_slot(store, name, w->db), w->db);
+        span_add(queue, &span, slot, w->db);
+        span_add(queue, &watched, slot, w->db);
     }
     for (const struct watched_fingerprint *w = t->fingerprints;
          t->n_fingerprints > 0 && w < t->fingerprints + t->n_fingerprints; w++)
         span_add(queue, &span, store_slot(store, w->key, w->db), w->db);
+    span.has_keys |= t->watched.n > 0 || t->n_fingerprints > 0;
+    span.is_atomic |= watched.has_slots;
+    span.is_indivisible |= watched.has_groups;
     span.has_slots |= span.needs_all;
     span.has_groups |= span.needs_all && queue->routes.n_groups > 1;
     return span;
@@ -144,19 +149,19 @@ uint32_t reach_first_group(const struct submit_queue *queue, const struct transa
     return span_of(queue, t, 0).group;
 }
 
-static void note_span(struct replica *r, const struct call *exec, const struct span *span,
-                      bool is_watched)
+static void note_span(struct replica *r, const struct call *exec, const struct span *span)
 {
     if (!span->has_slots || (!span->has_keys && !span->is_atomic)) return;
     store_note_cross_slot(r->store, span->db, exec->command->name, exec->now_ms);
-    if (!is_watched && !span->is_atomic)
+    if (!span->is_atomic)
         __atomic_fetch_add(&store_cross_slot(r->store, span->db)->n_divisible, 1, __ATOMIC_RELAXED);
 }
 
 static bool may_divide(const struct replica *r, const struct span *span)
 {
     return !span->is_indivisible &&
-           (!span->has_keys || METRIC_READ(r->cluster->settings.exec_by_group));
+           (!span->has_keys ||
+            (r->cluster != NULL && METRIC_READ(r->cluster->settings.exec_by_group)));
 }
 
 enum scatter_where reach_again(const struct submit_queue *queue, const struct request *exec,
@@ -166,9 +171,7 @@ enum scatter_where reach_again(const struct submit_queue *queue, const struct re
 
     *ret_group = span.group != REACH_NO_GROUP ? span.group : exec->group;
     if (!span.has_groups) return SCATTER_ONE;
-    return exec->transaction->n_fingerprints == 0 && may_divide(queue->replica, &span)
-               ? SCATTER_SEVERAL
-               : SCATTER_REFUSED;
+    return may_divide(queue->replica, &span) ? SCATTER_SEVERAL : SCATTER_REFUSED;
 }
 
 enum scatter_where divide_classify(const struct submit_queue *queue, const struct call *exec,
@@ -182,7 +185,7 @@ enum scatter_where divide_classify(const struct submit_queue *queue, const struc
     assign_dbs(r, exec, t);
     const struct span span = span_of(queue, t, exec->session->db);
 
-    note_span(r, exec, &span, t->watched.n > 0);
+    note_span(r, exec, &span);
     if (!span.has_groups) {
         *ret_group = span.group != REACH_NO_GROUP ? span.group : 0;
         return span.group != REACH_NO_GROUP ||
@@ -190,7 +193,7 @@ enum scatter_where divide_classify(const struct submit_queue *queue, const struc
                    ? SCATTER_ONE
                    : SCATTER_NOWHERE;
     }
-    if (t->watched.n == 0 && may_divide(r, &span)) return SCATTER_SEVERAL;
+    if (may_divide(r, &span)) return SCATTER_SEVERAL;
     *ret_error = SCATTER_CROSSSLOT;
     return SCATTER_REFUSED;
 }

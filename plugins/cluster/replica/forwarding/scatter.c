@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "plugins/cluster/replica/forwarding/pop_in_order.h"
 #include "plugins/cluster/replica/forwarding/upload.h"
 #include "plugins/cluster/replica/group/member.h"
 #include "plugins/wal/replica/forwarding/batch.h"
@@ -378,7 +379,7 @@ enum execute_action scatter_propose(struct submit_queue *queue, struct call *cal
     const struct split *split = scatter_split_of(call->command);
 
     *ret = NULL;
-    LOOM_ASSERT(split != NULL);
+    if (split == NULL) return pop_propose(queue, call, ret);
     if (split->by == BY_KEYS) return by_keys(queue, call, split, NULL, ret);
     const struct group_set scope = scatter_scope(queue, strict && split->by != BY_ALL_GROUPS);
 
@@ -416,7 +417,8 @@ static void split_again(struct submit_queue *queue, struct request *request, str
     const struct split *split = scatter_split_of(call->command);
     struct request *made = NULL;
 
-    if (split->by == BY_KEYS) by_keys(queue, call, split, request, &made);
+    if (split == NULL) made = pop_begin(queue, request) ? request : NULL;
+    else if (split->by == BY_KEYS) by_keys(queue, call, split, request, &made);
     else by_groups(queue, call, split, scatter_scope_of(request), request, &made);
     if (made == request) return;
     if (made != NULL) request_free(made);
@@ -492,6 +494,7 @@ static bool has_all_parts(const struct scatter *scatter)
 
 struct request *scatter_done(struct submit_queue *queue, struct request *request)
 {
+    if (pop_is_divisible(request->command)) return pop_done(queue, request);
     struct scatter *scatter = ((struct part *)request->owner)->scatter;
     struct request *parent = scatter->parent;
 

@@ -16,7 +16,7 @@
  *   or functions get one part for each group.
  * - SCAN gets one part for the group that its cursor is in, and then a part for the next group
  *   while the page is not full.
- * - EXEC is divided as divide.h describes.
+ * - EXEC is divided as divide.h describes, and BLPOP and similar commands as pop_in_order.h does.
  *
  * Cluster-aware clients (the parameter `strict`) send each command to the responsible node. Their
  * keys must be in one group, and a command without keys covers only the groups that this node

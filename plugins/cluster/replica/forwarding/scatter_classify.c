@@ -1,6 +1,7 @@
 /* This file determines the groups that a command touches (scatter.h). */
 #include <string.h>
 
+#include "plugins/cluster/replica/forwarding/pop_in_order.h"
 #include "plugins/cluster/replica/forwarding/scatter.h"
 
 /* ---- commands that can be split -------------------------------------------------------------- */
@@ -122,8 +123,11 @@ enum scatter_where scatter_classify(const struct submit_queue *queue, const stru
     split = scatter_split_of(call->command);
     if (split == NULL)
         store_note_cross_slot(r->store, call->session->db, call->command->name, call->now_ms);
+    if (split == NULL && pop_is_divisible(call->command))
+        __atomic_fetch_add(&store_cross_slot(r->store, call->session->db)->n_divisible, 1,
+                           __ATOMIC_RELAXED);
     if (!spread.groups) return SCATTER_ONE;
-    if (split == NULL || strict) {
+    if ((split == NULL && !pop_may_divide(r, call->command)) || strict) {
         *ret_error = SCATTER_CROSSSLOT;
         return SCATTER_REFUSED;
     }
@@ -148,7 +152,9 @@ enum scatter_where scatter_classify_again(const struct request *request, const s
     if (request->hashed) {
         slot = request->key.slot;
     } else if (call->command->first_key != 0 && spread_of(queue, call, &spread)) {
-        if (spread.groups) return split != NULL ? SCATTER_SEVERAL : SCATTER_REFUSED;
+        if (spread.groups)
+            return split != NULL || pop_may_divide(queue->replica, call->command) ? SCATTER_SEVERAL
+                                                                                  : SCATTER_REFUSED;
         slot = spread.first_slot;
     } else if (!scatter_stays_in_db(queue->replica, call->command, request->db) ||
                !covers_slot(request, slot)) {

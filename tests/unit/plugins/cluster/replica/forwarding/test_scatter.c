@@ -8,7 +8,7 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/base/random.h"
-#include "plugins/cluster/replica/forwarding/scatter.h"
+#include "plugins/cluster/replica/forwarding/divide.h"
 #include "plugins/cluster/replica/group/member.h"
 #include "plugins/wal/replica/forwarding/batch.h"
 #include "tests/kit/scratch.h"
@@ -40,9 +40,12 @@ static enum execute_action on_propose(void *arg, struct call *call, const struct
 
     (void)arg;
     show_members(strict);
-    where = key != NULL ? SCATTER_ONE : scatter_classify(node.queue, call, strict, &group, &error);
+    if (key != NULL) where = SCATTER_ONE;
+    else if (call_is_exec(call)) where = divide_classify(node.queue, call, &group, &error);
+    else where = scatter_classify(node.queue, call, strict, &group, &error);
     if (where == SCATTER_REFUSED) submit_queue_refuse(node.queue, call, error, &request);
-    if (where == SCATTER_SEVERAL) way = scatter_propose(node.queue, call, strict, &request);
+    if (where == SCATTER_SEVERAL)
+        way = (call_is_exec(call) ? divide_propose : scatter_propose)(node.queue, call, strict, &request);
     show_members(false);
     if (where == SCATTER_NOWHERE) return EXECUTE_NOW;
     if (where == SCATTER_ONE) way = submit_queue_propose(node.queue, call, key, &request);
@@ -56,6 +59,11 @@ static void submit_to_first(struct submit_queue *queue, struct group *group, str
     sequencer_standalone.submit(queue, group->replica->groups, requests);
 }
 
+static struct request *part_done(struct submit_queue *queue, struct request *part)
+{
+    return part->origin == REQUEST_OF_EXEC ? divide_done(queue, part) : scatter_done(queue, part);
+}
+
 static void start(bool splits)
 {
     struct error error = {0};
@@ -65,7 +73,7 @@ static void start(bool splits)
     if (!splits) return;
     sequencer = sequencer_standalone;
     sequencer.submit = submit_to_first;
-    sequencer.part_done = scatter_done;
+    sequencer.part_done = part_done;
     sequencer.leads = is_led_here;
     node.replica->sequencer = &sequencer;
     node.executor.hooks.propose = on_propose;
@@ -261,8 +269,14 @@ Test(scatter, transactions_have_one_group)
     says("SET {x}a 2", "+QUEUED\r\n");
     says("EXEC", "*1\r\n+OK\r\n");
     says("MULTI", "+OK\r\n");
+    says("SET a 1", "+QUEUED\r\n");
     says("FLUSHALL", "+QUEUED\r\n");
     says("EXEC", CROSSSLOT);
+    says("MULTI", "+OK\r\n");
+    says("DBSIZE", "+QUEUED\r\n");
+    says("FLUSHALL", "+QUEUED\r\n");
+    says("DBSIZE", "+QUEUED\r\n");
+    says("EXEC", "*3\r\n:1\r\n+OK\r\n:0\r\n");
     says("MULTI", "+OK\r\n");
     says("EXEC", "*0\r\n");
     stop();

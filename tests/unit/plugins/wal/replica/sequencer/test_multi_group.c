@@ -168,7 +168,8 @@ Test(multi_group, an_entry_of_a_cluster_changes_only_its_own_group)
 
     open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS});
     says(0, "MSET a 1 b 1", "+OK\r\n");
-    cr_assert_eq(apply_to(group_of("b"), &string), LOOM_E_CORRUPT);
+    cr_assert_eq(apply_to(group_of("b"), &string), LOOM_E_CONFIG);
+    cr_assert_not_null(strstr(kit.error.text, "[database.0] sharded"), "%s", kit.error.text);
     cr_assert_eq(apply_to(group_of("b"), &token), LOOM_E_CORRUPT);
     cr_assert_eq(apply_to(group_of("a"), &token), 0);
     cr_assert_eq(
