@@ -563,6 +563,8 @@ const struct command loom_cluster_subcommands[] = {
     SUBCOMMAND("members", run_members, 2, "", "Returns the details of each node."),
     SUBCOMMAND("doctor", run_doctor, 2, "",
                "Diagnoses the cluster, in lines marked ok, warn or bad."),
+    SUBCOMMAND("crossslot", cross_slot_run, 2, "",
+               "Returns each node's counts of the requests that a split would break."),
     SUBCOMMAND("check", run_check, 2, "",
                "Reports replicas on this node that differ from other members."),
     SUBCOMMAND("scrub", run_scrub, 2, "",

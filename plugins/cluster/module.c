@@ -282,6 +282,7 @@ const struct module cluster_module = {
     .start = {[MODULE_OPEN] = clustering_open,
               [MODULE_ATTACH] = clustering_join,
               [MODULE_SERVE] = clustering_start},
+    .surveyed = cross_slot_surveyed,
     .plugins_changed = discovery_swap,
     .stop = {[MODULE_DETACH] = discovery_close,
              [MODULE_HALT] = clustering_halt,

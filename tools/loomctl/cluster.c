@@ -152,7 +152,8 @@ static size_t print_block(const redisReply *groups, size_t from, size_t n,
     int width = widest(members);
 
     printf("%-*s", width, "GROUPS");
-    for (size_t i = 0; i < n; i += 8) printf(i + 8 < n ? "  %-8zu" : "  %zu\n", from + i);
+    for (size_t i = 0; i < n; i += 8) 
+        printf(i + 8 < n ? "  %-8lld" : "  %lld\n", number_of(groups->element[from + i], "group"));
     for (size_t i = 0; i < members->elements; i++) {
         printf("%-*s", width, PLAIN(NAME_CELL, link_text(members->element[i], "name")));
         print_marks(groups, from, n, members, members->element[i]);
@@ -212,9 +213,10 @@ static void print_plans(const redisReply *groups, const redisReply *membership)
 
         while (!slice_equal(link_text(groups->element[k], "plan"), plan)) k++;
         if (plan.bytes == 0 || k < i) continue;
-        printf("%sgroup %zu", title, i);
+        printf("%sgroup %lld", title, number_of(groups->element[i], "group"));
         while (++k < groups->elements)
-            if (slice_equal(link_text(groups->element[k], "plan"), plan)) printf(",%zu", k);
+            if (slice_equal(link_text(groups->element[k], "plan"), plan))
+                printf(",%lld", number_of(groups->element[k], "group"));
         printf(" %s\n", PLAIN(256, plan));
         title = "";
     }

@@ -60,6 +60,12 @@ int cluster_run_recover(struct link *link, const struct ctl_args *args, struct e
 /* cluster_run_restart_lost(), in lost_groups.c, returns when every group has a leader again. */
 int cluster_run_restart_lost(struct link *link, const struct ctl_args *args, struct error *error);
 
+/* ---- groups.c: splitting the Raft groups ----------------------------------------------------- */
+
+/* cluster_run_groups() implements `loomctl cluster groups N`. It returns when N groups have a
+ * leader, which is before they have moved to their nodes. */
+int cluster_run_groups(struct link *link, const struct ctl_args *args, struct error *error);
+
 /* ---- backup.c, restore.c: backup and restore ------------------------------------------------- */
 
 /* A backup is one file that holds one snapshot: its data files and its manifest. A
