@@ -134,3 +134,23 @@ def test_while_replicas_move(scene):
     cluster.stop_all()
     for file in files:
         check_backup(scene, file)
+
+
+@lasting(300)
+def test_during_and_after_splits(scene):
+    cluster = sharded(scene, cluster__groups=2, cluster__replicas=2)
+    fill(cluster.nodes[0])
+    files = []
+
+    def has_split():
+        with cluster.nodes[0].wire(limit_s=60) as wire:
+            wire.ask("LOOM.CLUSTER", "GROUPS", 8)
+        is_done = all(len(cluster.status(i)["leaders"]) == 8 for i in range(3))
+        files.append(scene.directory / f"backup-{len(files)}")
+        tool("backup", files[-1], port=cluster.ports[len(files) % 3])
+        return is_done
+    until(has_split, "eight groups", 120)
+    cluster.stop_all()
+    assert "in 8 groups" in tool("wal", "verify", files[-1])
+    for file in files[:3] + files[3:][-1:]:
+        check_backup(scene, file)

@@ -1,9 +1,10 @@
 """This suite tests loomctl cluster restart-lost, which restarts without keys the groups whose replicas are all lost."""
 import json
+import re
 import shutil
 
 from kit.cluster import Cluster
-from kit.durable import ask_all
+from kit.durable import ask_all, save
 from kit.runner import lasting, long
 from kit.until import until
 from kit.wire import Refused
@@ -30,6 +31,17 @@ def fill(node):
     write(node, "old")
 
 
+def settle(cluster):
+    """Waits until the nodes have deleted the replicas that moved away, because such a copy prevents a restart."""
+    def count(i):
+        with cluster.nodes[i].wire(limit_s=60) as wire:
+            assert save(wire) == "OK"
+        manifest = max(cluster.directory_of(i).glob("*.manifest")).read_text()
+        return len(re.findall(r"^group \d+ .*?(?<!_)index [1-9]", manifest, re.MULTILINE))
+    cluster.ready().calm(60)
+    until(lambda: sum(map(count, range(3))) == 8 + 3, "one replica of each data group", 120)
+
+
 def restart(cluster, i):
     """Repeats the command until the node has learned that the lost member is leaving, and returns the groups."""
     def attempt():
@@ -43,6 +55,7 @@ def restart(cluster, i):
 def test_an_emptied_node_and_the_return_of_its_disk(scene):
     cluster = sharded(scene, cluster__election_timeout="500ms")
     fill(cluster.nodes[0])
+    settle(cluster)
     kept = holder(cluster, 0)
     lost, other = (kept + 1) % 3, (kept + 2) % 3
     groups = [i for i in range(8) if holder(cluster, i) == lost]
@@ -82,6 +95,7 @@ def test_every_node_in_turn(scene):
     cluster = sharded(scene, cluster__election_timeout="500ms")
     for lost in (0, 1, 2, 0):
         write(cluster.nodes[0], "old")
+        settle(cluster)
         cluster.kill(lost)
         shutil.rmtree(cluster.directory_of(lost))
         cluster.start(lost)
