@@ -54,7 +54,8 @@ static const struct flag {
      "wal repair, cluster groups, cluster restart-lost, cluster recover: skip the confirmation; "
      "import --from: allow a node that has keys",
      INTO(yes),
-     .commands = {"wal repair", "cluster groups", "cluster recover", "cluster restart-lost", "import"}},
+     .commands = {"wal repair", "cluster groups", "cluster recover", "cluster restart-lost",
+                  "import"}},
     {"--group", "N", "wal show: print only the frames of this Raft group", INTO(group), .min = 0,
      .max = UINT16_MAX, .commands = {"wal show"}},
     {"--groups", "N", "restore: number of Raft groups, a power of two (default: as in the backup)",

@@ -152,7 +152,7 @@ static size_t print_block(const redisReply *groups, size_t from, size_t n,
     int width = widest(members);
 
     printf("%-*s", width, "GROUPS");
-    for (size_t i = 0; i < n; i += 8) 
+    for (size_t i = 0; i < n; i += 8)
         printf(i + 8 < n ? "  %-8lld" : "  %lld\n", number_of(groups->element[from + i], "group"));
     for (size_t i = 0; i < members->elements; i++) {
         printf("%-*s", width, PLAIN(NAME_CELL, link_text(members->element[i], "name")));

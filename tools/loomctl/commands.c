@@ -78,8 +78,8 @@ const struct ctl_command ctl_commands[] = {
            "LOOM.CLUSTER", "REMOVE",
            "OK. Its Raft groups are moving to other nodes. Stop it when loomctl cluster status "
            "shows it as removed."),
-    ONLINE("cluster groups", "N", "split the Raft groups until there are N, to use more nodes", 1, 1,
-           cluster_run_groups),
+    ONLINE("cluster groups", "N", "split the Raft groups until there are N, to use more nodes", 1,
+           1, cluster_run_groups),
     SIMPLE("cluster transfer", "GROUP NAME", "transfer the leadership of a Raft group to a member",
            2, "LOOM.CLUSTER", "TRANSFER", "OK. Check the result with: loomctl cluster status"),
     SIMPLE("cluster replicas", "N", "change the number of voters of each Raft group", 1,

@@ -121,7 +121,7 @@ static int confirm_split(struct link *link, const struct ctl_args *args, struct 
 /* ---- the split ------------------------------------------------------------------------------- */
 
 struct group_counts {
-    size_t n, n_led;  /* The data groups that the node knows, and how many have a leader. */
+    size_t n, n_led;   /* The data groups that the node knows, and how many have a leader. */
     uint64_t n_wished; /* The number of groups that the membership table asks for. */
 };
 
