@@ -113,3 +113,26 @@ def test_a_surviving_replica_is_not_discarded(scene):
     tool("cluster", "remove", "node-5", port=cluster.ports[0])
     until(lambda: "still has its data" in tool(*RESTART, port=cluster.ports[0], code=1), "a refusal", 120)
     cluster.stop_all()
+
+
+@long
+@lasting(300)
+def test_after_a_split(scene):
+    cluster = sharded(scene, cluster__groups=2, cluster__election_timeout="500ms")
+
+    def has_split():
+        with cluster.nodes[0].wire(limit_s=60) as wire:
+            wire.ask("LOOM.CLUSTER", "GROUPS", 8)
+        return all(len(cluster.status(i)["leaders"]) == 8 for i in range(3))
+    until(has_split, "eight groups", 120)
+    for lost in (1, 0):
+        write(cluster.ready().calm(60).nodes[0], "old")
+        settle(cluster)
+        cluster.kill(lost)
+        shutil.rmtree(cluster.directory_of(lost))
+        cluster.start(lost)
+        restart(cluster, 2)
+    fill(cluster.ready().calm(60).nodes[0])
+    cluster.stop_all()
+    assert set(read(cluster.start_all().nodes[1])) == {b"old"}
+    cluster.stop_all()

@@ -184,6 +184,15 @@ struct member_boot {
 };
 int member_open(struct group *group, const struct member_boot *boot, struct error *error);
 void member_close(struct group *group);
+/* A lost group restarts with entry 1 (lost_groups.c), in a term that is a multiple of this. */
+#define MEMBER_RESTART_TERMS (UINT64_C(1) << 16)
+/* member_may_use_snapshot() returns false if a snapshot whose last entry has this term may be from
+ * before such a restart. Its indexes then belong to another log. It needs no lock. */
+static inline bool member_may_use_snapshot(const struct group *group, uint64_t term)
+{
+    return term / MEMBER_RESTART_TERMS >=
+           METRIC_READ(group->member->election.term) / MEMBER_RESTART_TERMS;
+}
 /* member_bootstrap() starts a new group on one of its initial members. It writes config as the
  * first entry of the Raft log and waits until that is durable. */
 int member_bootstrap(struct group *group, const struct raft_config *config, uint64_t term,

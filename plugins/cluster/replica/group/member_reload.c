@@ -71,7 +71,8 @@ static int reload_block(void *arg, uint16_t index, struct slice records, uint64_
 static uint64_t index_in(const struct snapshot_found *found, const struct group *group)
 {
     for (uint32_t i = 0; i < found->cut.n_groups; i++)
-        if (found->cut.groups[i].group == group->index &&
+        if (member_may_use_snapshot(group, found->cut.groups[i].term) &&
+            found->cut.groups[i].group == group->index &&
             found->cut.groups[i].depth == group->depth)
             return found->cut.groups[i].index;
     return 0;

@@ -17,9 +17,6 @@
 #include "plugins/cluster/replica/group/split.h"
 
 #define REFUSED "cannot restart lost groups: "
-/* Other nodes ignore a leader whose term is older than one that they remember. The last term of a
- * lost group is unknown, so each epoch of the membership table reserves this many terms. */
-#define TERMS_PER_EPOCH (1u << 16)
 
 /* nth_member() copies the i-th oldest member, and returns false if there is none. */
 static bool nth_member(struct cluster *c, uint32_t i, struct members_node *ret)
@@ -113,16 +110,19 @@ static int restart_group(struct cluster *c, uint32_t i, struct error *error)
 
     snprintf(config.members[0].address, RAFT_ADDRESS_BYTES, "%s", c->replica->node_id);
     pthread_mutex_lock(&c->lock);
-    uint64_t term = c->members->epoch * TERMS_PER_EPOCH;
+    /* Other nodes ignore a leader whose term is older than one that they remember. The last term
+     * of a lost group may be unknown, so each epoch of the membership table reserves a range. */
+    uint64_t term = c->members->epoch * MEMBER_RESTART_TERMS;
 
-    if (c->leaders[i].term >= term) term = c->leaders[i].term + TERMS_PER_EPOCH;
+    if (c->leaders[i].term > term) term = c->leaders[i].term;
     pthread_mutex_unlock(&c->lock);
     stall_lock(&group->lock);
     bool is_empty = group->last_index == 0 && group->applied == 0 && !group->worker.is_active &&
                     !member_installing(group->member);
 
-    if (raft_term(group->raft) >= term) term = raft_term(group->raft) + TERMS_PER_EPOCH;
+    if (raft_term(group->raft) > term) term = raft_term(group->raft);
     pthread_mutex_unlock(&group->lock);
+    term = (term / MEMBER_RESTART_TERMS + 1) * MEMBER_RESTART_TERMS;
     if (!is_empty) return 0; /* The operator sees that the group has no leader, and tries again. */
     LOG_WARN("cluster", "lost group restarted by an operator: group %u begins again without keys",
              i);

@@ -175,15 +175,16 @@ void sending_peer_lost(struct installs *all, const struct peer *peer, uint64_t n
  * child. */
 static const struct snapshot_found *choose_snapshot(const struct snapshot_found *found, size_t n,
                                                     const struct sending *s, uint64_t index,
-                                                    uint32_t depth,
+                                                    const struct group *group,
                                                     const struct snapshot_group **ret)
 {
     for (size_t i = 0; i < n; i++)
         for (uint32_t k = 0; k < found[i].cut.n_groups; k++) {
             const struct snapshot_group *g = &found[i].cut.groups[k];
 
-            if (g->group != s->group || g->index < index || g->depth < depth ||
-                g->config.bytes == 0 || g->config.bytes > INSTALL_CONFIG_MAX)
+            if (g->group != s->group || g->index < index || g->depth < METRIC_READ(group->depth) ||
+                !member_may_use_snapshot(group, g->term) || g->config.bytes == 0 ||
+                g->config.bytes > INSTALL_CONFIG_MAX)
                 continue;
             *ret = g;
             return &found[i];
@@ -245,9 +246,7 @@ static int sending_prepare(struct installs *all, struct sending *s, struct error
     index = s->wanted_index;
     pthread_mutex_unlock(&all->lock);
     rc = snapshot_list(r->disk, r->dir, found, &n, NULL, NULL, error);
-    chosen = rc == 0
-                 ? choose_snapshot(found, n, s, index, METRIC_READ(r->groups[s->group].depth), &g)
-                 : NULL;
+    chosen = rc == 0 ? choose_snapshot(found, n, s, index, &r->groups[s->group], &g) : NULL;
     if (rc == 0 && chosen == NULL)
         rc = error_set(error, LOOM_E_STATE,
                        "cannot send snapshot yet: group %u has no snapshot up to entry %" PRIu64
