@@ -38,8 +38,8 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
                    "reroute forward_in submit_queue"),
     ("membership", "agreement unsharded cluster_file view targets cluster_time log_loss "
                    "level_report table_changes join bootstrap gossip hello "
-                   "barrier membership_change force_new_cluster reconciler admin"),
-    ("recovery", "unusable_snapshots identity history recover"),
+                   "barrier membership_change lost_groups force_new_cluster reconciler admin"),
+    ("recovery", "unusable_snapshots regroup identity history recover"),
     ("sequencer", "standalone replicated"),
     (".", "replica cluster"),
 ]

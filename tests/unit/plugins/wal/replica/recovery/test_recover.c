@@ -185,7 +185,7 @@ Test(recover, groups_are_fixed_by_the_first_start)
     replica_kit_stop(&kit);
     kit.settings.n_groups = 4;
     cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
-    cr_assert_eq(replica_n_groups(kit.replica), 16, "the folder wins");
+    cr_assert_eq(replica_n_groups(kit.replica), 16, "the data directory decides the number of groups");
     says(0, "MGET a b c", "*3\r\n$1\r\n1\r\n$1\r\n2\r\n$1\r\n3\r\n");
     replica_kit_stop(&kit);
     kit.setup.n_partitions = 8;
