@@ -119,13 +119,17 @@ static int64_t scaled(int64_t size, int64_t part, int64_t whole)
 }
 
 /* measure_group() assumes that keys with and without a TTL have the same average size. An error in
- * this estimate shrinks as keys are evicted. */
-static void measure_group(const struct group *group, const struct pool *pool,
+ * this estimate shrinks as keys are evicted.
+ *
+ * A group is measured by the slots that are routed to it. This node may not have applied a split
+ * yet, and would otherwise give the child no capacity for the keys that it already has. */
+static void measure_group(const struct group_route *routes, uint32_t id, const struct pool *pool,
                           struct level_load *ret_bytes, struct level_load *ret_items)
 {
     *ret_bytes = *ret_items = (struct level_load){0};
-    for (uint32_t i = 0; i < METRIC_READ(group->n_partitions); i++) {
-        const struct pool_part *p = part_in(pool, group->first_partition + i);
+    for (uint32_t i = 0; i < store_n_partitions(pool->store); i++) {
+        if (routes[i].id != id) continue;
+        const struct pool_part *p = part_in(pool, i);
         int64_t bytes = METRIC_READ(p->bytes.used), items = METRIC_READ(p->items.used);
         int64_t n_expiring = (int64_t)METRIC_READ(p->n_expiring), n_fixed = items;
 
@@ -185,7 +189,9 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
     int64_t levels[REPLICA_GROUPS_MAX];
     uint32_t n = own->n_groups = replica_n_groups(c->replica);
     bool frozen[REPLICA_GROUPS_MAX], has_new_limits = limits_changed(s);
+    struct group_route routes[STORE_PARTITIONS_MAX];
 
+    group_map_copy_routes(&c->replica->map, routes);
     own->time_ms = now_ms;
     own->has_tier = store_has_tier(store) && s->pool->index == POOL_SHARED;
     own->pools = store_pools(store);
@@ -199,7 +205,7 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
     for (uint32_t i = 0; i < n; i++) {
         uint32_t id = group_map_id(&c->replica->map, i);
 
-        measure_group(cluster_group_at(c, id), s->pool, &bytes[i], &items[i]);
+        measure_group(routes, id, s->pool, &bytes[i], &items[i]);
         s->used_bytes += bytes[i].used;
         s->used_items += items[i].used;
         frozen[i] = !has_new_limits && !cluster_is_led(c, id);
@@ -212,8 +218,13 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
     level_compute(items, n, own->max_items, levels);
     for (uint32_t i = 0; i < n; i++) own->groups[i].items = levels[i];
     compute_fitting(c, s, bytes, items);
-    for (uint32_t i = 0; i < n; i++)
-        if (!frozen[i]) s->when_led[i] = own->groups[i];
+    for (uint32_t i = 0; i < n; i++) {
+        uint32_t id = group_map_id(&c->replica->map, i);
+
+        /* The keys of a group that this node has not heard of still count for its parent. */
+        if (routes[cluster_group_at(c, id)->first_partition].id != id) own->groups[i] = no_levels;
+        else if (!frozen[i]) s->when_led[i] = own->groups[i];
+    }
 }
 
 static bool has_moved(int64_t was, int64_t is, int64_t limit)
