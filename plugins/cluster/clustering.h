@@ -88,7 +88,7 @@ void sentinel_tick(struct server *server, uint64_t every_ms);
 
 extern const struct command loom_cluster_subcommands[];
 
-/* cross_slot_run() implements LOOM.CLUSTER CROSSSLOT. cross_slot_surveyed() answers it on each node. */
+/* These functions implement LOOM.CLUSTER CROSSSLOT, and answer its survey on each node. */
 void cross_slot_run(struct call *call);
 void cross_slot_surveyed(struct server *server, struct slice question, struct text *answer);
 

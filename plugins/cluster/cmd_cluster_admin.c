@@ -391,12 +391,6 @@ static const char *text_of(struct slice from, char at[CLUSTER_NAME_BYTES])
     return at;
 }
 
-void reply_outcome(struct call *call, int rc, const struct error *error)
-{
-    if (rc == 0) reply_ok(call->reply);
-    else call_error(call, "%s", error->text);
-}
-
 static void run_remove(struct call *call)
 {
     char name[CLUSTER_NAME_BYTES];

@@ -38,7 +38,7 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
                    "reroute forward_in submit_queue"),
     ("membership", "agreement unsharded cluster_file view targets cluster_time log_loss "
                    "level_report table_changes join bootstrap gossip hello "
-                   "barrier membership_change lost_groups force_new_cluster reconciler admin"),
+                   "barrier membership_change log_ends lost_groups force_new_cluster reconciler admin"),
     ("recovery", "unusable_snapshots regroup identity history recover"),
     ("sequencer", "standalone replicated"),
     (".", "replica cluster"),
@@ -50,8 +50,7 @@ UPWARD = {  # This maps each caller to its callees.
     "reads": "follower",
     "follower": "member_advance check",
     "member_reload": "member_apply",
-    "split_data": "check",
-    "split": "member member_advance",
+    "split": "member member_advance check",
     "member_apply": "check",
     "member_advance": "check",
     "member": "check",

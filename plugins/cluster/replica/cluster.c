@@ -63,8 +63,6 @@ int cluster_open(struct replica *replica, const struct cluster_settings *setting
     return 0;
 }
 
-uint32_t cluster_replicas(const struct cluster *c) { return METRIC_READ(c->settings.replicas); }
-
 void cluster_close(struct cluster *c)
 {
     if (c == NULL) return;

@@ -5,6 +5,7 @@
 
 #include "core/base/log.h"
 #include "core/base/stall.h"
+#include "plugins/cluster/replica/check/check.h"
 
 /* The members apply a split at slightly different times, and ignore the child's messages until
  * then. The first candidate therefore repeats its pre-vote at this interval. */
@@ -64,6 +65,17 @@ static void write_commit(struct group *group, uint64_t index)
 
     wal_append_deferred(group->replica->log, &frame, 1);
     if (group->member->hinted < index) group->member->hinted = index;
+}
+
+void split_hold(struct group *group, struct group *child, const struct split_point *point)
+{
+    uint32_t depth = group->depth;
+
+    if (point != NULL) group->splits[depth] = *point;
+    group_hold(child, depth + 1);
+    group_hold(group, depth + 1);
+    check_split(group, child, point != NULL);
+    __atomic_store_n(&cluster_of(group)->split_is_unsaved, true, __ATOMIC_RELEASE);
 }
 
 /* start_child() replaces the child's empty Raft engine. The caller holds both locks. */
@@ -204,25 +216,6 @@ bool split_admits(struct group *group)
 }
 
 /* ---- members that lag ------------------------------------------------------------------------ */
-
-void split_history_pack(struct pack *p, uint32_t depth, const struct split_point *points)
-{
-    pack_u8(p, (uint8_t)depth);
-    for (uint32_t d = 0; d < depth; d++) {
-        pack_u64(p, points[d].index);
-        pack_u64(p, points[d].term);
-    }
-}
-
-void split_history_unpack(struct unpack *u, struct split_history *ret)
-{
-    *ret = (struct split_history){.depth = unpack_u8(u)};
-    if (ret->depth > SNAPSHOT_DEPTH_MAX) u->bad = true, ret->depth = 0;
-    for (uint32_t d = 0; d < ret->depth; d++) {
-        ret->points[d].index = unpack_u64(u);
-        ret->points[d].term = unpack_u64(u);
-    }
-}
 
 bool split_must_apply(struct group *group, const struct split_history *history)
 {

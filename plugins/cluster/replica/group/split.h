@@ -80,7 +80,7 @@ bool split_must_apply(struct group *group, const struct split_history *history);
  * cluster thread calls it without a lock. */
 uint64_t split_poll(struct cluster *c, uint64_t now_ms);
 
-/* ---- split_data.c: also for recovery --------------------------------------------------------- */
+/* ---- also for recovery ----------------------------------------------------------------------- */
 
 /* split_check_unsharded() returns misplaced_error() if this node would divide the group's keys
  * differently than the leader that proposed the payload. The caller is the worker or recovery. */

@@ -2,7 +2,6 @@
 #include "plugins/cluster/replica/group/split.h"
 
 #include "core/base/mem.h"
-#include "plugins/cluster/replica/check/check.h"
 #include "plugins/wal/checkpoint_load.h"
 
 /* A token does not name its slot, so both halves need all tokens. */
@@ -86,13 +85,21 @@ int split_move_data(struct group *group, bool has_keys, struct group **ret, stru
     return rc != 0 ? error_wrap(error, "cannot split group %u", group->index) : 0;
 }
 
-void split_hold(struct group *group, struct group *child, const struct split_point *point)
+void split_history_pack(struct pack *p, uint32_t depth, const struct split_point *points)
 {
-    uint32_t depth = group->depth;
+    pack_u8(p, (uint8_t)depth);
+    for (uint32_t d = 0; d < depth; d++) {
+        pack_u64(p, points[d].index);
+        pack_u64(p, points[d].term);
+    }
+}
 
-    if (point != NULL) group->splits[depth] = *point;
-    group_hold(child, depth + 1);
-    group_hold(group, depth + 1);
-    check_split(group, child, point != NULL);
-    __atomic_store_n(&cluster_of(group)->split_is_unsaved, true, __ATOMIC_RELEASE);
+void split_history_unpack(struct unpack *u, struct split_history *ret)
+{
+    *ret = (struct split_history){.depth = unpack_u8(u)};
+    if (ret->depth > SNAPSHOT_DEPTH_MAX) u->bad = true, ret->depth = 0;
+    for (uint32_t d = 0; d < ret->depth; d++) {
+        ret->points[d].index = unpack_u64(u);
+        ret->points[d].term = unpack_u64(u);
+    }
 }

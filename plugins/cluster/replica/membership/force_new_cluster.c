@@ -38,11 +38,6 @@
 /* Delay before the process exits, so that the reply reaches the operator. */
 #define EXIT_DELAY_MS 500u
 #define LOG_END_BYTES (3 + CLUSTER_GROUPS_MAX * 16)
-#define LOG_END_LOADING UINT64_MAX
-
-struct log_end {
-    uint64_t term, index; /* Last entry of the Raft log, or zeros if the log is empty. */
-};
 
 /* The thread that runs the operator's command moves the state into and out of FORCE_CHECKING. The
  * cluster thread makes the later transitions. force.groups and force.granted_ms do not change after
@@ -119,24 +114,6 @@ int force_command(struct cluster *c, char *at, struct error *error)
 
 /* ---- comparing the logs of survivors --------------------------------------------------------- */
 
-static struct log_end log_end_of(struct group *group)
-{
-    struct log_end log_end = {0};
-
-    stall_lock(&group->lock);
-    if (group->member != NULL && member_installing(group->member)) {
-        log_end.index = LOG_END_LOADING;
-    } else if (group->member != NULL && group->raft != NULL && group->last_index > 0) {
-        const struct cache *cache = &group->member->cache;
-
-        log_end.index = group->last_index;
-        log_end.term = cache_has(cache, log_end.index) ? cache_at(cache, log_end.index)->term
-                                                       : group->applied_term;
-    }
-    pthread_mutex_unlock(&group->lock);
-    return log_end;
-}
-
 static bool all_groups_have_leaders(struct cluster *c)
 {
     struct cluster_view view;
@@ -180,13 +157,6 @@ void force_receive_log_ends(struct cluster *c, struct peer *peer, struct unpack 
     pthread_mutex_unlock(&c->lock);
 }
 
-/* The caller holds c->lock. */
-static bool has_reported_logs(const struct cluster *c, const struct peer *peer)
-{
-    return peer->log_ends_ms != 0 &&
-           METRIC_READ(c->now_ms) <= peer->log_ends_ms + RECONCILE_FRESH_MS;
-}
-
 /* compare_logs() compares the peer's log of group i with ours. It sets *ret to 1 if the peer's log
  * is more up-to-date, to 0 if they are equal, and to -1 otherwise. It returns LOOM_E_BUSY if the
  * peer has not reported its logs recently. */
@@ -196,7 +166,7 @@ static int compare_logs(struct cluster *c, const struct peer *peer, uint32_t i, 
     struct log_end local = log_end_of(cluster_group_at(c, i));
 
     pthread_mutex_lock(&c->lock);
-    bool reported = has_reported_logs(c, peer);
+    bool reported = log_ends_are_fresh(c, peer);
     struct log_end remote = reported ? peer->log_ends[i] : local;
     pthread_mutex_unlock(&c->lock);
     if (remote.term != local.term) *ret = remote.term > local.term ? 1 : -1;
@@ -206,22 +176,6 @@ static int compare_logs(struct cluster *c, const struct peer *peer, uint32_t i, 
                      "unsafe recovery refused: surviving node '%s' has not reported its Raft logs "
                      "yet. Try again in a few seconds",
                      peer->name);
-}
-
-bool force_has_log(struct cluster *c, uint64_t id, uint32_t group, bool *ret)
-{
-    const struct peer *peer = peer_of_id(c, id);
-
-    if (id == c->replica->self) {
-        *ret = log_end_of(cluster_group_at(c, group)).index != 0;
-        return true;
-    }
-    pthread_mutex_lock(&c->lock);
-    bool reported = peer != NULL && has_reported_logs(c, peer);
-
-    *ret = reported && peer->log_ends[group].index != 0;
-    pthread_mutex_unlock(&c->lock);
-    return reported;
 }
 
 /* ---- forming a new cluster ------------------------------------------------------------------- */

@@ -38,7 +38,7 @@ static int check_no_survivor(struct cluster *c, const struct members_node *node,
         bool has_log = false;
 
         if (cluster_is_led(c, i)) continue;
-        if (!force_has_log(c, node->id, i, &has_log))
+        if (!log_ends_has_log(c, node->id, i, &has_log))
             return error_set(error, LOOM_E_BUSY,
                              REFUSED "node '%s' has not reported its Raft logs yet", node->name);
         if (has_log)

@@ -74,6 +74,23 @@ int log_loss_receive_state(struct cluster *c, struct peer *peer, struct unpack *
 int log_loss_receive_report(struct cluster *c, const struct peer *peer, struct unpack *u,
                             struct error *error);
 
+/* ---- log_ends.c ------------------------------------------------------------------------------ */
+
+#define LOG_END_LOADING UINT64_MAX /* The index while a snapshot is being installed. */
+
+struct log_end {
+    uint64_t term, index; /* Last entry of the Raft log, or zeros if the log is empty. */
+};
+
+/* log_end_of() returns the last entry of this node's log of the group. It locks the group. */
+struct log_end log_end_of(struct group *group);
+/* log_ends_are_fresh() returns true if the peer has reported its logs recently. The caller holds
+ * c->lock. */
+bool log_ends_are_fresh(const struct cluster *c, const struct peer *peer);
+/* log_ends_has_log() sets *ret to true if node `id` has a Raft log or a snapshot of the group. It
+ * returns false if that node has not reported its logs recently. */
+bool log_ends_has_log(struct cluster *c, uint64_t id, uint32_t group, bool *ret);
+
 /* ---- force_new_cluster.c --------------------------------------------------------------------- */
 
 /* force_new_cluster() records on disk that this node forms a new single-node cluster. The Raft
@@ -88,9 +105,6 @@ int force_done(struct cluster *c, struct error *error);
 /* force_command() encodes the MEMBERS_DETACH command for the log of the membership group. `at` must
  * hold MEMBERS_COMMAND_BYTES. It returns the number of bytes, or a negative error code. */
 int force_command(struct cluster *c, char *at, struct error *error);
-/* force_has_log() sets *ret to true if node `id` has a Raft log or a snapshot of the group. It
- * returns false if that node has not reported its logs recently. */
-bool force_has_log(struct cluster *c, uint64_t id, uint32_t group, bool *ret);
 /* lost_groups_choose() makes the checks of cluster_restart_lost(). The cluster thread then calls
  * lost_groups_restart(). lost_groups_confirm() clears c->is_unconfirmed once this node's membership
  * table is as new as that of the membership group's leader. */

@@ -366,6 +366,8 @@ int cluster_holds_all(struct cluster *c, struct error *error)
                      n, n_groups, advice);
 }
 
+uint32_t cluster_replicas(const struct cluster *c) { return METRIC_READ(c->settings.replicas); }
+
 void cluster_set_file_faults(struct cluster *c, uint8_t faults)
 {
     METRIC_SET(c->file_faults, faults);

@@ -248,7 +248,7 @@ int raft_learn_commit(struct raft *raft, uint64_t index, uint64_t term, uint64_t
                       struct raft_update *ret, struct error *error)
 {
     if (engine_begin(raft, now_ms) && raft->state != LEADER && !raft->installing && term != 0 &&
-        engine_log_term(&raft->log, index) == term)
+        term == engine_log_term(&raft->log, index))
         engine_commit(raft, index);
     return engine_finish(raft, ret, error);
 }
