@@ -31,7 +31,9 @@ struct command_reach reach_of(const struct replica *r, const struct queued *q)
         reach.slot = STORE_UNSHARDED_SLOT(q->db);
     } else if (split != NULL && split->by == BY_CURSOR) {
         if (scatter_cursor_slot(q->argv[1], &reach.slot)) reach.kind = REACH_SLOT;
-    } else if (split != NULL || (c->flags & COMMAND_ALL_KEYS)) {
+    } else if (split != NULL ||
+               (c->flags & (COMMAND_ALL_KEYS | COMMAND_SCRIPT)) == COMMAND_ALL_KEYS) {
+        /* A script without keys, or a command that only reads scripts, can run in any group. */
         reach.kind = REACH_ALL;
     }
     return reach;

@@ -104,7 +104,9 @@ Test(config, every_key_has_an_environment_name)
         struct config *c = NULL;
         option_env_name(def->section, def->option.key, name, sizeof name);
         /* The choice of plugins and their directory is fixed by the command line in these tests. */
-        snprintf(env, sizeof env, "%s=%s", name, strcmp(def->section, "node") == 0 ? "n1" : def->option.preset);
+        bool is_name = strcmp(def->section, "node") == 0 && strcmp(def->option.key, "role") != 0;
+
+        snprintf(env, sizeof env, "%s=%s", name, is_name ? "n1" : def->option.preset);
         c = load_good(NULL, environment, NULL);
         cr_expect(key_of(c, def_at(i))->origin >= CONFIG_FROM_ENVIRONMENT, "%s", env);
         cr_expect(c->n_warnings == 0, "%s", env);
@@ -247,7 +249,8 @@ static const struct {
      "at least one partition"},
     {"[cluster]\nenabled = yes\n",
      "invalid configuration: [cluster] enabled = true needs [server] persistence_enabled = true. Without "
-     "persistence, a node would lose acknowledged writes when it restarts"},
+     "persistence, a node would lose acknowledged writes when it restarts. For a cache without disks, set [cluster] "
+     "mode = cache"},
     {"[server]\npersistence_enabled = yes\n[cluster]\nenabled = yes\nheartbeat = 151ms\n",
      "invalid configuration: [cluster] heartbeat = 151ms is more than half of election_timeout = 300ms, so one "
      "late heartbeat would start an election"},
@@ -256,7 +259,7 @@ static const struct {
      "[cluster] port"},
     {"[server]\npersistence_enabled = yes\n[cluster]\nenabled = yes\nport = 8080\n",
      "port conflict: [cluster] port and [health] port are both 8080. Change one of them"},
-    {"[cluster]\nexpect = 0\n", "%s:2: [cluster] expect = 0: expected a whole number from 1 to 64"},
+    {"[cluster]\nexpect = 0\n", "%s:2: [cluster] expect = 0: expected a whole number from 1 to 128"},
     {"[cluster]\nelection_timeout = 49ms\n",
      "%s:2: [cluster] election_timeout = 49ms: expected a time from 50ms to 1min, such as 300ms"},
     {"[cluster]\nheartbeat = 9ms\n",

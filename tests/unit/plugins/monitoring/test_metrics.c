@@ -146,7 +146,7 @@ Test(metrics, every_name_is_documented_and_every_def_is_sampled)
         cr_assert(labels_fit(all[i]->labels, def->labels), "%s{%s}", def->name, all[i]->labels);
     }
     for (size_t i = 0; i < n_rows; i++) {
-        bool of_disk = fnmatch("loomcache_@(wal|disk|snapshot|recovery|raft)*", defs[i].name, FNM_EXTMATCH) == 0;
+        bool of_disk = fnmatch("loomcache_@(wal|disk|snapshot|recovery|raft|backup)*", defs[i].name, FNM_EXTMATCH) == 0;
         bool of_cluster = fnmatch("loomcache_@(cluster|check|circuit|peer|forwards|uncertain|replies)_*", defs[i].name,
                                   FNM_EXTMATCH) == 0;
         bool of_tls = fnmatch("loomcache_tls_*", defs[i].name, 0) == 0;
