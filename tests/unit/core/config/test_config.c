@@ -104,7 +104,7 @@ Test(config, every_key_has_an_environment_name)
         struct config *c = NULL;
         option_env_name(def->section, def->option.key, name, sizeof name);
         /* The choice of plugins and their directory is fixed by the command line in these tests. */
-        bool is_name = strcmp(def->section, "node") == 0 && strcmp(def->option.key, "role") != 0;
+        bool is_name = strcmp(name, "LOOMCACHE_NODE_ID") == 0 || strcmp(name, "LOOMCACHE_NODE_ZONE") == 0;
 
         snprintf(env, sizeof env, "%s=%s", name, is_name ? "n1" : def->option.preset);
         c = load_good(NULL, environment, NULL);
