@@ -58,7 +58,7 @@ static void view_statistics(struct statistics_reader *f)
         statistics_problem(f, quorum_problem(cluster, &v), "%s", v.why);
     STATISTIC(
         f, "loom_cluster_generations", v.generations,
-        COUNTER("loomcache_cache_generations_total",
+        COUNTER("loomcache_cluster_generations_total",
                 "In cache mode, times that this node has begun to serve a group without keys."));
     STATISTIC(f, "loom_cluster_nodes", v.n_nodes);
     STATISTIC(f, "loom_cluster_groups", v.n_groups);
@@ -96,7 +96,7 @@ static void cross_slot_statistics(struct statistics_reader *f)
         all.last_command = command;
     }
     STATISTIC(f, "loom_cluster_cross_slot_commands", all.n,
-              COUNTER("loomcache_cross_slot_commands_total",
+              COUNTER("loomcache_cluster_cross_slot_commands_total",
                       "Atomic commands, transactions and scripts that used several slots. "
                       "They can fail after a split."));
     STATISTIC(f, "loom_cluster_cross_slot_last_time", all.last_ms / 1000);

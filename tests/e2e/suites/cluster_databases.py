@@ -108,7 +108,7 @@ def test_transactions_with_16_groups(scene):
     for node in cluster.nodes:
         with in_db(node, 5) as wire:
             check_unsharded(wire)
-    assert [node.metrics()["loomcache_cross_slot_commands_total"] for node in cluster.nodes] == [0] * 3
+    assert [node.metrics()["loomcache_cluster_cross_slot_commands_total"] for node in cluster.nodes] == [0] * 3
     for node in cluster.nodes:
         with node.wire(limit_s=60) as wire, node.wire(limit_s=60) as other:
             check_without_keys(wire)
