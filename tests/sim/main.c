@@ -3,7 +3,7 @@
  *   sim [FROM [TO]] [-v] [-1] [-z] [-n NODES]
  *
  * -v prints every fault, command and log line. The first seed is run twice, and both runs must be equal; -1 omits
- * that. -z skips the seeds that have neither zones nor read replicas. -n runs a cluster of up to 100 nodes, briefly and
+ * that. -z skips the seeds that have neither zones nor read replicas. -n runs a cluster of up to 128 nodes, briefly and
  * with few faults, and counts its messages while it is idle.
  *
  * It prints each failure with its seed, which is enough to reproduce the failure. The last lines count the rare

@@ -17,7 +17,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define SIM_NODES_MAX 100
+#define SIM_NODES_MAX 128
 #define SIM_WAIT_MS 1500 /* Value of the setting cluster.wait. */
 
 struct sim_faults {     /* Fault rates in events per virtual minute. 0 disables a fault. */

@@ -37,7 +37,9 @@ struct work {
     uint8_t of[RING_GROUPS_MAX + 1][RING_REPLICAS_MAX];
     uint8_t domain[RING_NODES_MAX]; /* The failure domain of each node. */
     uint32_t per_domain;            /* Maximum number of a group's members in one domain. */
-    uint8_t *nearest;               /* For each group, all nodes in ring order. */
+    /* For each node, a lower bound of the load of any node that it can pass a group to. */
+    uint32_t least_reachable[RING_NODES_MAX];
+    uint8_t *nearest; /* For each group, all nodes in ring order. */
 };
 
 /* point_of() returns the k-th ring position of the node or group with the given key. It hashes the
@@ -295,6 +297,17 @@ static bool path_moves(const struct paths *p, uint32_t from, uint32_t to, uint32
     return false;
 }
 
+/* note_failed_search() saves the same search from each node that was reached. Most searches fail
+ * if the zones differ in size, and they would block the cluster thread for up to 200 ms. */
+static void note_failed_search(struct work *w, const uint8_t *reached, uint32_t n)
+{
+    uint32_t least = UINT32_MAX;
+
+    for (uint32_t i = 0; i < n; i++)
+        if (w->load[reached[i]] < least) least = w->load[reached[i]];
+    for (uint32_t i = 0; i < n; i++) w->least_reachable[reached[i]] = least;
+}
+
 /* relieve_member() is relieve_leader() for memberships. It tries to make node `from` hold one group
  * less, at the expense of a node that holds at least two fewer. */
 static bool relieve_member(struct work *w, uint32_t from)
@@ -303,10 +316,14 @@ static bool relieve_member(struct work *w, uint32_t from)
     uint8_t queue[RING_NODES_MAX];
     uint32_t head = 0, tail = 0, to;
 
+    if (w->load[from] < w->least_reachable[from] + 2) return false;
     p.seen[from] = true;
     queue[tail++] = (uint8_t)from;
     for (;;) {
-        if (head == tail) return false;
+        if (head == tail) {
+            note_failed_search(w, queue, tail);
+            return false;
+        }
         to = queue[head++];
         if (w->load[to] + 2 <= w->load[from]) break;
         for (uint32_t g = 0; g < w->n_groups && tail < w->n; g++) {
@@ -323,6 +340,7 @@ static bool relieve_member(struct work *w, uint32_t from)
         }
     }
     for (; to != from; to = p.by[to]) replace_node(w, p.over[to], p.by[to], to);
+    memset(w->least_reachable, 0, sizeof w->least_reachable);
     return true;
 }
 
@@ -341,7 +359,7 @@ static void choose_even_members(struct work *w)
     for (bool moved = true; moved;) {
         moved = false;
         for (uint32_t node = 0; node < w->n; node++)
-            while (w->load[node] > 1 && relieve_member(w, node)) moved = true;
+            while (relieve_member(w, node)) moved = true;
     }
 }
 
