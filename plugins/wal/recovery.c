@@ -4,6 +4,7 @@
 
 #include "core/base/log.h"
 #include "core/server/timekeeping.h"
+#include "core/store/tier.h"
 #include "plugins/wal/wal_plugin.h"
 
 #define PROGRESS_MS 1000
@@ -65,6 +66,14 @@ static void report_recovered(const struct recovery *r)
              "recovery complete: %" PRIu64 " keys in %u Raft group%s, persistence.dir = %s",
              stats.n_items, status.n_groups, status.n_groups == 1 ? "" : "s",
              wal_config(server->config)->persistence.dir);
+    uint64_t used = store_used_bytes(server->store), limit = store_max_memory(server->store);
+
+    if (status.restored_ms != 0 && limit != 0 && used > limit && !store_has_tier(server->store))
+        LOG_WARN("persistence",
+                 "restored data exceed storage.max_memory: %" PRIu64 " of %" PRIu64
+                 " bytes are used, so keys are evicted or writes are refused. Restore the backup "
+                 "again with a higher limit, or in parts (loomctl restore --part)",
+                 used, limit);
 }
 
 /* ---- the recovery thread --------------------------------------------------------------------- */

@@ -60,6 +60,8 @@ static const struct flag {
      .max = UINT16_MAX, .commands = {"wal show"}},
     {"--groups", "N", "restore: number of Raft groups, a power of two (default: as in the backup)",
      INTO(groups), .min = 1, .max = GROUPS_MAX, .commands = {"restore"}},
+    {"--part", "K/N", "restore: keep only the K-th of N equal parts of the keys", INTO(part),
+     .commands = {"restore"}},
     {"--from", "POSITION | HOST:PORT",
      "wal show: start at this position; import: replicate from this Redis or Valkey server",
      INTO(source), .commands = {"wal show", "import"}},

@@ -78,11 +78,14 @@ static int remove_unpacked(void *dir, const char *name)
     return 0;
 }
 
-/* request_groups() writes the file that makes the node use n groups (regroup.h). */
-static int request_groups(const char *dir, uint32_t n, struct error *error)
+/* write_request() writes the file that passes --groups and --part to the node (regroup.h). */
+static int write_request(const char *dir, const struct regroup_request *request,
+                         struct error *error)
 {
-    char text[64];
-    int bytes = snprintf(text, sizeof text, REGROUP_FORMAT, n);
+    if (request->n_groups == 0 && request->n_parts == 1) return 0;
+    char text[96];
+    int bytes = snprintf(text, sizeof text, REGROUP_FORMAT, request->n_groups, request->part,
+                         request->n_parts);
     int rc = disk_replace(disk_real(), dir, REGROUP_FILE, text, (size_t)bytes, NULL);
 
     return rc == 0 ? 0 : restore_failed(dir, "cannot write the file " REGROUP_FILE, -rc, error);
@@ -90,8 +93,9 @@ static int request_groups(const char *dir, uint32_t n, struct error *error)
 
 /* unpack_locked() locks the directory while it unpacks, so that a node started meanwhile fails with
  * a clear error. */
-static int unpack_locked(int fd, const char *file, const char *dir, uint32_t n_groups,
-                         struct snapshot_found *found, struct error *error)
+static int unpack_locked(int fd, const char *file, const char *dir,
+                         const struct regroup_request *request, struct snapshot_found *found,
+                         struct error *error)
 {
     int lock = disk_lock(dir, NULL), rc;
     char path[4096];
@@ -102,7 +106,7 @@ static int unpack_locked(int fd, const char *file, const char *dir, uint32_t n_g
 
     if (rc == 0 && file == standard_input)
         rc = backup_check_snapshot(disk_real(), dir, found, error);
-    if (rc == 0 && n_groups != 0) rc = request_groups(dir, n_groups, error);
+    if (rc == 0) rc = write_request(dir, request, error);
     if (rc != 0 && is_unpacked)
         disk_real()->ops->list(disk_real(), dir, remove_unpacked, (void *)(uintptr_t)dir);
     snprintf(path, sizeof path, "%s/lock", dir);
@@ -127,6 +131,27 @@ static void report_restore(const char *dir, const struct snapshot_found *found,
            " groups, %s, taken at %s\nStart a node with persistence.dir = %s\n",
            dir, found->totals.n_records, n_groups, print_bytes(found->totals.disk_bytes).text,
            print_time(found->taken_ms).text, dir);
+    if (args->part != NULL) printf("The node will keep only part %s of the keys.\n", args->part);
+}
+
+static int parse_request(const struct ctl_args *args, struct regroup_request *ret,
+                         struct error *error)
+{
+    const char *text = args->part != NULL ? args->part : "1/1", *slash = strchr(text, '/');
+    uint64_t part, n_parts;
+
+    if ((args->groups & (args->groups - 1)) != 0)
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid value for --groups: expected a power of two, not %u",
+                         args->groups);
+    if (slash == NULL || !bytes_to_u64(slice_of(text, (size_t)(slash - text)), &part) ||
+        !bytes_to_u64(slice_of_text(slash + 1), &n_parts) || part == 0 || part > n_parts ||
+        n_parts > REGROUP_PARTS_MAX)
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid value for --part: expected K/N with 1 <= K <= N <= %u, not %.40s",
+                         REGROUP_PARTS_MAX, text);
+    *ret = (struct regroup_request){args->groups, (uint32_t)part, (uint32_t)n_parts};
+    return 0;
 }
 
 int backup_restore(struct link *link, const struct ctl_args *args, struct error *error)
@@ -135,19 +160,17 @@ int backup_restore(struct link *link, const struct ctl_args *args, struct error 
     const char *file = is_pipe ? standard_input : args->words[0], *dir = args->words[1];
     struct snapshot_found found = {0};
     bool existed = access(dir, F_OK) == 0;
-    int fd, rc;
+    struct regroup_request request = {0};
+    int fd, rc = parse_request(args, &request, error);
 
     (void)link;
-    if ((args->groups & (args->groups - 1)) != 0)
-        return error_set(error, LOOM_E_CONFIG,
-                         "invalid value for --groups: expected a power of two, not %u",
-                         args->groups);
+    if (rc != 0) return rc;
     fd = is_pipe ? dup(STDIN_FILENO) : open(file, O_RDONLY | O_CLOEXEC);
     if (fd < 0) return restore_failed(file, "cannot read the file", errno, error);
     interrupt_watch();
     rc = check_empty(dir, error);
     if (rc == 0 && !is_pipe) rc = backup_check(fd, file, &found, error);
-    if (rc == 0) rc = unpack_locked(fd, file, dir, args->groups, &found, error);
+    if (rc == 0) rc = unpack_locked(fd, file, dir, &request, &found, error);
     if (rc != 0 && !existed) rmdir(dir); /* check_empty() created the directory. */
     if (rc == 0) report_restore(dir, &found, args);
     snapshot_found_free(&found);

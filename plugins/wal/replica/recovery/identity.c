@@ -143,19 +143,18 @@ static int groups_of_snapshot(struct replica *r, struct error *error)
 {
     struct snapshot_found found[SNAPSHOT_FOUND_MAX];
     struct error why = {0};
-    uint32_t n_groups;
     size_t n = 0;
     int rc = snapshot_list(r->disk, r->dir, found, &n, unusable_snapshots_skip, &why, error);
 
     if (rc != 0) return rc;
     if (n == 0) return unusable_snapshots_check(r->disk, r->dir, &why, error);
-    n_groups = data_groups(r, &found[0]);
-    uint32_t n_from = n_groups;
+    uint32_t n_from = data_groups(r, &found[0]);
+    struct regroup_request request = {0};
 
-    if (n_from > 0) rc = regroup_requested(r, &n_groups, error);
-    if (rc == 0) rc = check_group_count(r, &found[0], n_groups, error);
-    if (rc == 0) rc = regroup(r, found, n, n_from, n_groups, error);
-    if (rc == 0) r->map.n_initial = n_groups;
+    if (n_from > 0) rc = regroup_requested(r, n_from, &request, error);
+    if (rc == 0) rc = check_group_count(r, &found[0], request.n_groups, error);
+    if (rc == 0) rc = regroup(r, found, n, n_from, &request, error);
+    if (rc == 0) r->map.n_initial = request.n_groups;
     if (rc == 0) r->status.restored_ms = found[0].taken_ms;
     for (size_t i = 0; i < n; i++) snapshot_found_free(&found[i]);
     return rc;

@@ -6,36 +6,43 @@
 #include <limits.h>
 #include <stdio.h>
 
+#include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/store/checkpoint_record.h"
+#include "core/store/pool.h"
+#include "core/store/tier.h"
 #include "plugins/wal/replica/state/node.h"
 
 struct regrouping {
     const struct replica *r;
     const char *name; /* Name of the manifest, for error messages. */
     struct snapshot_writer *writer;
+    const struct regroup_request *request;
     uint32_t n_to;
+    uint64_t bytes; /* A lower bound of the memory that the copied keys need. */
     /* The new groups from `first` to `end` - 1 inherit the sections of the file being read. */
     uint32_t first, end;
 };
 
-int regroup_requested(const struct replica *r, uint32_t *ret, struct error *error)
+int regroup_requested(const struct replica *r, uint32_t n_from, struct regroup_request *ret,
+                      struct error *error)
 {
-    char text[64] = "";
+    char text[96] = "";
     ssize_t bytes = disk_read_file(r->disk, r->dir, REGROUP_FILE, text, sizeof text - 1);
     unsigned n = 0;
 
+    *ret = (struct regroup_request){.n_groups = n_from, .part = 1, .n_parts = 1};
     if (bytes == -ENOENT) return 0;
     if (bytes < 0)
         return error_set(error, LOOM_E_IO, "cannot read restore file %s/" REGROUP_FILE ": %s",
                          r->dir, strerror((int)-bytes));
-    if (sscanf(text, REGROUP_FORMAT, &n) != 1 || n == 0 || n > REPLICA_GROUPS_MAX ||
-        (n & (n - 1)) != 0)
+    if (sscanf(text, REGROUP_FORMAT, &n, &ret->part, &ret->n_parts) != 3 ||
+        n > REPLICA_GROUPS_MAX || (n & (n - 1)) != 0 || ret->part == 0 || ret->part > ret->n_parts)
         return error_set(error, LOOM_E_CORRUPT,
                          "invalid restore file %s/" REGROUP_FILE ": expected a number of groups "
-                         "that is a power of two up to %u. Restore the backup again",
+                         "that is a power of two up to %u, and a part. Restore the backup again",
                          r->dir, REPLICA_GROUPS_MAX);
-    *ret = n;
+    if (n != 0) ret->n_groups = n;
     return 0;
 }
 
@@ -81,6 +88,10 @@ static int regroup_block(void *arg, uint16_t group, struct slice records, uint64
             rc = regroup_section(g, whole, section, error);
             continue;
         }
+        if (crc32c(0, record.key.at, record.key.bytes) % g->request->n_parts + 1 !=
+            g->request->part)
+            continue;
+        g->bytes += sizeof(loom_entry) + record.key.bytes + record.value.bytes;
         store_key_make(g->r->store, record.key, record.db, &key);
         rc =
             snapshot_add(g->writer, (uint16_t)(key.slot / (HASH_SLOTS / g->n_to)), whole, 1, error);
@@ -112,10 +123,30 @@ static int regroup_files(struct regrouping *g, const struct snapshot_found *foun
     return rc;
 }
 
-static int regroup_write(const struct replica *r, const struct snapshot_found *found,
-                         uint32_t n_from, uint32_t n_to, struct error *error)
+/* check_fit() fails if the node would evict restored keys at once. A sharded cluster holds more
+ * than one node can, so this would otherwise happen with the very settings of the old cluster. */
+static int check_fit(const struct regrouping *g, struct error *error)
 {
-    struct regrouping g = {.r = r, .name = found->name, .n_to = n_to};
+    const struct store *store = g->r->store;
+    uint64_t limit = store_max_memory(store);
+
+    if (limit == 0 || g->bytes <= limit || store_has_tier(store) ||
+        METRIC_READ(store_partition(store, 0)->parts[POOL_SHARED]->evicts) == EVICTS_NOTHING)
+        return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "its keys need at least %" PRIu64 " MiB, but storage.max_memory is %" PRIu64
+                     " MiB, so keys would be evicted. Raise the limit, or restore the backup in "
+                     "parts, beginning with loomctl restore --part 1/%" PRIu64,
+                     (g->bytes >> 20) + 1, limit >> 20,
+                     2 * g->bytes * g->request->n_parts / limit + 1);
+}
+
+static int regroup_write(const struct replica *r, const struct snapshot_found *found,
+                         uint32_t n_from, const struct regroup_request *request,
+                         struct error *error)
+{
+    const uint32_t n_to = request->n_groups;
+    struct regrouping g = {.r = r, .name = found->name, .request = request, .n_to = n_to};
     struct snapshot_group groups[REPLICA_GROUPS_MAX];
     const struct snapshot_group *model = found->cut.groups;
     struct snapshot_cut cut = {.sequence = found->cut.sequence + 1,
@@ -139,22 +170,24 @@ static int regroup_write(const struct replica *r, const struct snapshot_found *f
 
     if (rc != 0) return rc;
     rc = regroup_files(&g, found, n_from, error);
+    if (rc == 0 && (n_from > 1 || request->n_parts > 1)) rc = check_fit(&g, error);
     if (rc == 0) return snapshot_commit(g.writer, &totals, error);
     snapshot_abort(g.writer);
     return rc;
 }
 
 int regroup(const struct replica *r, const struct snapshot_found *found, size_t n_found,
-            uint32_t n_from, uint32_t n_to, struct error *error)
+            uint32_t n_from, const struct regroup_request *request, struct error *error)
 {
     char path[PATH_MAX];
     int rc = 0;
 
-    if (n_from > 1 || n_to > 1) {
+    if (n_from > 1 || request->n_groups > 1 || request->n_parts > 1) {
         LOG_INFO("replica",
                  "rewriting the restored snapshot: %" PRIu64 " records, from %u to %u groups",
-                 found->totals.n_records, n_from, n_to);
-        rc = regroup_write(r, found, n_from, n_to, error);
+                 found->totals.n_records, n_from, request->n_groups);
+        rc = regroup_write(r, found, n_from, request, error);
+        if (rc == LOOM_E_CONFIG) return error_wrap(error, "backup too large for this node");
         if (rc == LOOM_E_CORRUPT)
             return error_wrap(error, "damaged data directory, restore a backup into an empty one");
         if (rc != 0) return error_wrap(error, "cannot rewrite the restored snapshot");

@@ -3,10 +3,13 @@
  * number of groups, or other unsharded databases. A group's file is later sent to other members as
  * it is, so loading the keys into the right partitions would not be enough.
  *
- * `loomctl restore --groups N` requests a number of groups in the file `restore`:
+ * `loomctl restore` passes its options --groups and --part in the file `restore`:
  *
  *   loomcache restore 1
- *   groups 16
+ *   groups 16              0 means as many as the backup has
+ *   part 2/4               only the keys whose CRC-32C leaves the remainder 1 when divided by 4
+ *
+ * A part does not depend on slots, so the parts are equally large and the same on every node.
  *
  * Thread: the thread that opens the replica. */
 #ifndef PLUGINS_WAL_REPLICA_RECOVERY_REGROUP_H
@@ -15,17 +18,25 @@
 #include "plugins/wal/replica/replica.h"
 
 #define REGROUP_FILE "restore"
-#define REGROUP_FORMAT "loomcache restore 1\ngroups %u\n"
+#define REGROUP_FORMAT "loomcache restore 1\ngroups %u\npart %u/%u\n"
+#define REGROUP_PARTS_MAX 1024u
 
-/* regroup_requested() stores the requested number of groups in *ret, if there is a request.
+struct regroup_request {
+    uint32_t n_groups;
+    uint32_t part, n_parts; /* part counts from 1. */
+};
+
+/* regroup_requested() reads the request. Without one, *ret asks for all keys in n_from groups.
  * Errors: LOOM_E_CORRUPT, LOOM_E_IO. */
-int regroup_requested(const struct replica *r, uint32_t *ret, struct error *error);
+int regroup_requested(const struct replica *r, uint32_t n_from, struct regroup_request *ret,
+                      struct error *error);
 /* regroup() replaces the n_found snapshots in `found` with a copy of the first, which has n_from
- * data groups, and then deletes the request. The copy has n_to data groups and no membership group.
- * The old files are deleted last, so the function can be repeated after a crash.
- * Errors: those of snapshot_load() and snapshot_commit().
+ * data groups, and then deletes the request. The copy has no membership group. The old files are
+ * deleted last, so the function can be repeated after a crash.
+ * Errors: those of snapshot_load() and snapshot_commit(), and LOOM_E_CONFIG if the node would have
+ * to evict keys of a backup with several groups. The directory is then unchanged.
  * Cost: one pass over the data, and disk space for a second snapshot. */
 int regroup(const struct replica *r, const struct snapshot_found *found, size_t n_found,
-            uint32_t n_from, uint32_t n_to, struct error *error);
+            uint32_t n_from, const struct regroup_request *request, struct error *error);
 
 #endif
