@@ -362,6 +362,7 @@ static void run_doctor(struct call *call)
     diagnose_nodes(&f, t);
     diagnose_groups(&f, t);
     f.n += doctor_zones(t, call->reply);
+    f.n += doctor_readers(t, call->reply);
     diagnose_balance(&f, t);
     if (cluster_pool_difference(server_of(call)->cluster, difference) > 0)
         report(&f, "bad " CLUSTER_DIFFERENCE_FORMAT, difference);

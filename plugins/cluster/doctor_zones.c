@@ -1,8 +1,11 @@
-/* This file finds the zones and machines on which Raft groups depend (doctor_zones.h). */
+/* This file finds the zones and machines on which Raft groups depend, and the read replicas that
+ * are misconfigured (doctor_zones.h). */
 #include "plugins/cluster/doctor_zones.h"
 
 #include <stdio.h>
 #include <string.h>
+
+#include "core/base/hash.h"
 
 static const char *domain_name(const struct cluster_node *node, bool is_zone)
 {
@@ -73,4 +76,54 @@ uint32_t doctor_zones(const struct topology *t, struct reply *reply)
         n_lines++;
     }
     return n_lines + (n_zones == 2);
+}
+
+/* ---- read replicas --------------------------------------------------------------------------- */
+
+/* voters_capacity() returns the bytes at which the first voter is full, or 0 if it is unknown. */
+static double voters_capacity(const struct topology *t)
+{
+    double least = 0;
+
+    for (const struct cluster_node *node = t->nodes; node < t->nodes + t->n_nodes; node++) {
+        uint32_t n_slots = 0;
+
+        for (const struct cluster_group *g = t->groups; g < t->groups + t->n_groups; g++)
+            for (uint32_t i = 0; i < g->n_voters; i++)
+                if (g->members[i] == node->id) n_slots += 1u + g->slot_last - g->slot_first;
+        if (n_slots == 0 || node->memory_limit == 0) continue;
+        double bytes = (double)node->memory_limit * HASH_SLOTS / n_slots;
+
+        if (least == 0 || bytes < least) least = bytes;
+    }
+    return least;
+}
+
+uint32_t doctor_readers(const struct topology *t, struct reply *reply)
+{
+    double capacity = voters_capacity(t);
+    uint32_t n_lines = 0;
+    char line[600];
+
+    for (const struct cluster_node *node = t->nodes; node < t->nodes + t->n_nodes; node++) {
+        if (!node->wants_reader || node->joining || node->leaving) continue;
+        if (!node->labels.is_reader)
+            snprintf(line, sizeof line,
+                     "warn role not applied: %s has node.role = reader, but is still a voter. "
+                     "A read replica needs another voting node, this release on every node, and "
+                     "fewer than %d other read replicas",
+                     node->name, MEMBERS_READERS_MAX);
+        else if (node->memory_limit != 0 &&
+                 capacity > CLUSTER_READER_MARGIN * (double)node->memory_limit)
+            snprintf(
+                line, sizeof line,
+                "warn read replica too small: %s must hold all keys, but its limit is %.0f MiB "
+                "while the voters can hold %.0f MiB. Raise its storage.max_memory, or "
+                "remove it",
+                node->name, (double)node->memory_limit / (1 << 20), capacity / (1 << 20));
+        else continue;
+        reply_text(reply, line);
+        n_lines++;
+    }
+    return n_lines;
 }

@@ -66,6 +66,12 @@ int cluster_run_restart_lost(struct link *link, const struct ctl_args *args, str
  * leader, which is before they have moved to their nodes. */
 int cluster_run_groups(struct link *link, const struct ctl_args *args, struct error *error);
 
+/* ---- replicas.c: changing the number of voters ----------------------------------------------- */
+
+/* cluster_run_replicas() implements `loomctl cluster replicas N`. It returns when the cluster has
+ * stored the number, which is before the groups have changed their members. */
+int cluster_run_replicas(struct link *link, const struct ctl_args *args, struct error *error);
+
 /* ---- backup.c, restore.c: backup and restore ------------------------------------------------- */
 
 /* A backup is one file that holds one snapshot: its data files and its manifest. A

@@ -201,6 +201,9 @@ struct cluster_node {
     uint16_t client_port, peer_port;
     bool self, linked, joining, leaving;
     struct node_labels labels; /* The zone, machine and role that the membership table lists. */
+    bool wants_reader;         /* True if the node is known to have node.role = reader. */
+    /* The node's memory limit in bytes. It is 0 if unknown, or if a storage backend extends it. */
+    int64_t memory_limit;
     enum disk_fault disk_fault;
     uint8_t file_faults; /* Bits of enum file_fault (core/server/statistics.h). */
     /* Suspicion level from the phi accrual failure detector. */
@@ -351,6 +354,10 @@ uint32_t cluster_transfer_all(struct cluster *cluster, uint64_t now_ms);
 #define CLUSTER_TWO_ZONES                                                                          \
     "the voting nodes are in two zones, so one of them holds a majority of every group. Zones "    \
     "are ignored until a node runs in a third zone"
+
+/* A read replica counts as too small only if the keys exceed its limit by more than this factor.
+ * Their size is an estimate, and a full cache must accept a read replica of its own size. */
+#define CLUSTER_READER_MARGIN 1.1
 
 /* cluster_pool_difference() returns the number of reachable nodes whose [database.N] sections
  * differ from this node's. It describes the first difference, for CLUSTER_DIFFERENCE_FORMAT.

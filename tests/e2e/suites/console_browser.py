@@ -4,9 +4,10 @@ import json
 from kit import browser as browsers
 from kit.browser import ENTER, ESCAPE, PHONE, TAB
 from kit.cluster import Cluster
-from kit.runner import lasting, needs_wal
+from kit.runner import lasting, long, needs_wal
 from kit.traffic import CLIENT_NAME, HOTTEST, Traffic
 from kit.until import until
+from suites.membership import tool
 
 # Each page has an element and a text that it shows only when its data has arrived.
 PAGES = {
@@ -92,6 +93,34 @@ def test_cluster_under_load(scene):
         cluster.start(2)
         browser.see("[data-node=node-3].ok", "up")
     browser.check("status of 502")  # A busy node can confirm the swap too late. The click then repeats it.
+
+
+@long
+@needs_wal
+@lasting(240)
+def test_zones_readers_and_a_split(scene):
+    """The split stays in progress, because the only voter of one group is paused."""
+    browser = browsers.shared(scene)
+    cluster = Cluster(scene, 4, cluster__expect=4, cluster__groups=2, cluster__replicas=1)
+    for i in range(4):
+        cluster.start(i, node__zone=f"zone-{i % 3}", node__role="reader" if i == 3 else "voter")
+    paused = int(cluster.ready().calm(60).status(3)["leaders"][1].removeprefix("node-")) - 1
+    cluster.pause(paused)
+
+    def is_splitting():
+        with cluster.nodes[3].wire() as wire:
+            wire.ask("LOOM.CLUSTER", "GROUPS", 4)
+        said = tool("cluster", "status", port=cluster.ports[3])
+        return "splitting: 3 of 4 groups exist" in said and said
+    assert ["reader", "zone-0"] in [line.split()[-2:] for line in until(is_splitting, "the split", 60).splitlines()]
+    browser.open(cluster.nodes[3])
+    browser.go("cluster")
+    browser.see("[data-card=nodes] td", "zone-2")
+    browser.see("[data-card=nodes] td", "Read replica")
+    browser.see("[data-card=progress] li", "Splitting: 3 of 4 groups exist")
+    cluster.resume(paused)
+    browser.see("[data-card=progress] li", "no group is moving")
+    browser.check()
 
 
 @lasting(240)

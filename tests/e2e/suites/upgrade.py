@@ -9,8 +9,10 @@ from kit.durable import Durable, ask_all
 from kit.runner import Skip, lasting, long
 from kit.until import until
 from suites.failover import Survivors, pipeline
+from suites.membership import tool
 from suites.old_data import REFUSAL, TIMEOUTS
 from suites.plugins_data import assert_refused
+from suites.zones import READER, doctor, is_spread
 
 PREVIOUS_RELEASE = where.SOURCE / "tests" / "fixtures" / "previous-release"
 LAST_WITH_COMMANDS = "560a489755c1b87c0575286657acd8c79b5011d5"  # The last release that replicated commands.
@@ -122,6 +124,36 @@ def test_reads_and_expiry_beside_the_previous_release(scene):
             assert writer.ask("SET", "last", leader) == "OK"
             until(lambda: reader.ask("GET", "last") == b"%d" % leader, "the follower to apply the write")  # noqa: B023
     assert not any(word in node.log() for node in cluster.nodes for word in ("quarantin", "invalid"))
+    cluster.stop_all()
+
+
+@long
+@lasting(900)
+def test_zones_and_readers_wait_for_the_last_node(scene):
+    previous, cluster = previous_program(), Cluster(scene, 6, cluster__expect=5, cluster__groups=8, cluster__wait="30s")
+    for i in range(5):
+        cluster.start(i, program=previous)
+    cluster.ready().calm(60)
+
+    def upgrade(i):
+        cluster.stop(i)
+        cluster.start(i, node__zone="abc"[i % 3])
+        cluster.ready().calm(60)
+    with Clients(cluster, n_keys=24, limit_s=60) as clients:
+        for i in range(4):
+            upgrade(i)
+        for words in (("replicas", 5), ("groups", 16)):
+            assert "Upgrade all nodes first" in tool("cluster", *words, port=cluster.ports[0], code=1)
+        tool("backup", scene.directory / "backup", port=cluster.ports[0])
+        reader = cluster.start(5, node__zone="c", **READER)
+        reader.wait_log("node.role = reader needs peer protocol 8")
+        cluster.nodes[5] = None  # It cannot become ready yet.
+        upgrade(4)
+        cluster.nodes[5] = reader
+        until(lambda: cluster.status(0)["nodes"]["node-6"]["groups"] == 8 and is_spread(cluster), "the placement", 120)
+        clients.wait(200)
+    clients.check()
+    assert "zone" not in doctor(cluster.calm(60))
     cluster.stop_all()
 
 

@@ -1,15 +1,18 @@
-"""This suite tests zones, machines, read replicas, a change of cluster.replicas, and a cluster of 32 nodes."""
+"""This suite tests zones, machines, read replicas, a change of cluster.replicas, and large clusters."""
 import itertools
 import os
 import pathlib
+import shutil
 import statistics
 import threading
 import time
 
 from kit.cluster import Clients, Cluster, as_map, status
+from kit.durable import ask_all
 from kit.runner import lasting, long
 from kit.until import until
 from kit.wire import Refused
+from suites.membership import run, tool
 
 READER = {"node__role": "reader"}
 
@@ -64,6 +67,28 @@ def test_losing_a_zone_costs_the_other_clients_no_error(scene):
     assert clients.n_refused == clients.n_unknown == 0
 
 
+@long
+@lasting(300)
+def test_a_zone_falls_silent_with_default_timeouts(scene):
+    """A paused process closes no connection, like a zone that has lost its network. The groups come from a split."""
+    cluster = start_in_zones(Cluster(scene, 6, cluster__expect=6, cluster__groups=4))
+    survivors = type("Survivors", (), {"nodes": [cluster.nodes[i] for i in (0, 2, 3, 5)]})
+    with Clients(survivors, n=8, n_keys=40, limit_s=60) as clients:
+        clients.wait(200)
+        tool("cluster", "groups", 16, port=cluster.ports[0])
+        until(lambda: is_spread(cluster.calm(120)), "every group to have one voter in each zone")
+        cluster.pause(1)
+        cluster.pause(4)
+        until(lambda: not {"node-2", "node-5"} & set(cluster.status(0)["leaders"]), "new leaders", 60)
+        clients.wait(500)
+        tool("backup", scene.directory / "backup", port=cluster.ports[0])
+        cluster.resume(1)
+        cluster.resume(4)
+        cluster.ready().calm(120)
+    clients.check()
+    assert clients.n_refused == clients.n_unknown == 0
+
+
 def test_two_zones_get_a_warning_and_machines_are_used(scene):
     cluster = Cluster(scene, 4, cluster__expect=4, cluster__groups=4)
     for i, machine in enumerate("xxyz"):
@@ -86,6 +111,7 @@ def test_a_reader_serves_reads_and_never_votes(scene):
           view(cluster)["groups"][0]["learners"] == ["node-1"], "the reader to be the only learner")
     assert "node-1" not in view(cluster)["registry"]["voters"]
     assert cluster.status(0)["nodes"]["node-1"]["role"] == "reader"
+    assert "\nnode-1  r\n" in tool("cluster", "status", port=cluster.ports[0])
     until(lambda: cluster.ports[0] in [address[1] for address in ask(cluster, 1, "CLUSTER", "SLOTS")[0][3:]],
           "the reader to be listed as a replica")
     with cluster.nodes[1].wire(limit_s=60) as writer, cluster.nodes[0].wire(limit_s=60) as reader:
@@ -115,10 +141,77 @@ def test_a_reader_serves_reads_and_never_votes(scene):
     assert ask(cluster, 0, "SET", "key", "without the reader") == "OK"
 
 
+def test_one_voter_and_two_readers_form_a_cluster(scene):
+    cluster = Cluster(scene, cluster__wait="30s")
+    cluster.start(0, **READER)
+    cluster.start(1, **READER).wait_log("ready:")
+    assert "every connected node has node.role = reader" in doctor(cluster, 1)
+    cluster.start(2)
+    assert ask(cluster.ready(), 0, "SET", "key", "value") == "OK"
+    cluster.stop(2)
+    cluster.start(2, **READER)
+    assert ask(cluster.ready(), 1, "GET", "key") == b"value"
+    until(lambda: "role not applied: node-3" in doctor(cluster), "the last voter to be reported")
+
+
+@lasting(180)
+def test_a_small_reader_evicts_no_keys(scene):
+    """The voters hold more than the reader can, which is the rule in a sharded cluster of equal nodes."""
+    cluster = Cluster(scene, cluster__expect=2, cluster__groups=4, cluster__replicas=1, cluster__wait="30s",
+                      storage__max_memory="16MiB", persistence__sync="never")
+    cluster.start(0)
+    cluster.start(1)
+    with cluster.ready().nodes[0].wire(limit_s=60) as wire:
+        for i in range(11):
+            assert set(ask_all(wire, [("SET", f"key{i}:{k}", os.urandom(10000)) for k in range(200)])) == {"OK"}
+    cluster.start(2, **READER)
+    until(lambda: all("too small for all keys: node-3" in group["plan"] for group in view(cluster)["groups"]),
+          "every leader to refuse the reader", 60)
+    until(lambda: "read replica too small: node-3" in doctor(cluster), "the doctor to report the reader")
+    assert ask(cluster.ready(), 2, "CONFIG", "SET", "storage.max_memory", "32MiB") == "OK"
+    until(lambda: all(group["learners"] == ["node-3"] for group in view(cluster)["groups"]), "the reader to join", 60)
+    assert "read replica" not in doctor(cluster.calm(60))
+    assert ask(cluster, 2, "DBSIZE") == 2200
+
+
+@long
+@lasting(300)
+def test_a_reader_saves_the_groups_of_a_lost_voter(scene):
+    cluster = Cluster(scene, 5, cluster__expect=5, cluster__groups=4, cluster__replicas=1, cluster__wait="30s")
+    for i in range(5):
+        cluster.start(i, **(READER if i >= 3 else {}))
+    keys = [f"key{i}" for i in range(50)]
+    assert ask(cluster.ready().calm(60), 0, "MSET", *(word for key in keys for word in (key, 1))) == "OK"
+    tool("backup", scene.directory / "backup", port=cluster.ports[3])
+    until(lambda: not any(node["lag"] for i in range(3) for node in view(cluster, i)["nodes"]), "the readers' copies")
+    lost = int(cluster.status(0)["leaders"][1].removeprefix("node-")) - 1
+    cluster.kill(4)
+    cluster.kill(lost)
+    shutil.rmtree(cluster.directory_of(lost))
+    cluster.start(lost)
+
+    def recover(i):
+        return run("cluster", "recover", "--unsafe", "--yes", port=cluster.ports[i])
+
+    def has_refused():
+        done = recover(3)
+        assert done.returncode != 0, "the absent reader may have applied more than this one"
+        return "waiting for node 'node-5'" in done.stderr
+    until(has_refused, "a refusal", 120)
+    cluster.start(4, **READER)
+    survivor = until(lambda: next((i for i in (3, 4) if recover(i).returncode == 0), None), "a recovery", 120)
+    cluster.nodes[survivor].ended()
+    cluster.start(survivor, **READER)
+    until(lambda: all(sorted(group["learners"]) == ["node-4", "node-5"] and len(group["voters"]) == 1
+                      for group in view(cluster)["groups"]), "both readers to be learners again", 120)
+    assert [ask(cluster.ready(), i, "EXISTS", *keys) for i in range(5)] == [len(keys)] * 5
+
+
 def set_replicas(cluster, n):
+    tool("cluster", "replicas", n, port=cluster.ports[0])
+    assert view(cluster)["replicas"] == n
+
     def is_done():
-        if view(cluster)["replicas"] != n:
-            ask(cluster, 0, "LOOM.CLUSTER", "REPLICAS", n)  # An election can discard the proposal.
         said = view(cluster)
         return ({len(group["voters"]) for group in said["groups"]} == {n} and
                 len(said["registry"]["voters"]) == max(n, 3))
@@ -198,3 +291,25 @@ def test_32_nodes(scene):
         cluster.kill(i)
     cluster.ready(120)
     assert ask(cluster, 31, "EXISTS", *keys) == len(keys)
+
+
+@long
+@lasting(1500)
+def test_128_nodes_and_no_more(scene):
+    """The heartbeats are rare, so that one machine can carry all 8,128 connections."""
+    cluster = Cluster(scene, 129, cluster__groups=4, server__threads=1, cluster__election_timeout="60s",
+                      cluster__heartbeat="10s", cluster__wait="120s", persistence__sync="never",
+                      persistence__reserve="1MiB")
+    for first, end in ((0, 3), (3, 32), (32, 64), (64, 96), (96, 128)):
+        for i in range(first, end):
+            cluster.start(i, node__zone="abc"[i % 3])
+        cluster.ready(400)
+    until(lambda: {node["state"] for node in view(cluster, 127)["nodes"]} == {"up", "this node"}, "all links", 300)
+    assert len(view(cluster, 127)["nodes"]) == 128
+    assert ask(cluster, 127, "SET", "key", "value") == "OK" and ask(cluster, 64, "GET", "key") == b"value"
+    assert len(ask(cluster, 126, "CLUSTER", "NODES").splitlines()) == 128
+    assert "node-128 " in tool("cluster", "status", port=cluster.ports[0])
+    extra = cluster.start(128, node__zone="c")
+    until(lambda: "maximum of 128" in extra.log(), "the 129th node to be refused", 120)
+    for i in range(129):
+        cluster.kill(i)

@@ -245,6 +245,8 @@ static bool may_open(struct cluster *c)
     pthread_mutex_lock(&c->lock);
     uint32_t n_voters = c->members->replicas < n_expected(c) ? c->members->replicas : n_expected(c);
 
+    /* Read replicas count toward cluster.expect, but cannot become voters. */
+    if (n_voters > members_n_voting(c->members, 0)) n_voters = members_n_voting(c->members, 0);
     for (const struct members_node *node = c->members->all; node < c->members->all + c->members->n;
          node++)
         all_reachable &= node->id == c->replica->self || peer_reachable(peer_of_id(c, node->id));

@@ -180,7 +180,8 @@ int cluster_file_open(struct cluster *c, struct error *error)
         return error_set(error, LOOM_E_CONFIG,
                          "cannot change cluster.replicas: the cluster in %s was created with %u "
                          "replicas, but %u are configured. Set it to %u, or remove the setting. "
-                         "To change the number, run loomctl cluster replicas N",
+                         "To change the number, run loomctl cluster replicas N. If that was done "
+                         "while this node was down, start it once without the setting",
                          c->replica->dir, c->identity_file->replicas, c->settings.replicas,
                          c->identity_file->replicas);
     if (rc == 0) cluster_file_publish(c);

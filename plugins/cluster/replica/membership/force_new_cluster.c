@@ -240,6 +240,16 @@ static int check_lost(struct cluster *c, uint32_t i, const struct raft_member *m
                      i, member->address);
 }
 
+static bool is_read_replica(struct cluster *c, uint64_t id)
+{
+    pthread_mutex_lock(&c->lock);
+    const struct members_node *node = members_find(c->members, id);
+    bool is_reader = node != NULL && node->labels.is_reader;
+
+    pthread_mutex_unlock(&c->lock);
+    return is_reader;
+}
+
 /* check_forced_group() returns 0 if this node may become the only member of a leaderless group.
  * This requires that the group can never regain a majority, and that this node has the most
  * up-to-date log. If two logs are equal, the node with the smaller id is chosen. */
@@ -259,7 +269,10 @@ static int check_forced_group(struct cluster *c, uint32_t i, struct error *error
         bool self = member->id == c->replica->self, present = peer_is_present(peer);
 
         if (member->role == RAFT_VOTER) n_voters++, n_present += self || present;
-        if (self || (!present && member->role != RAFT_VOTER)) continue;
+        /* An absent read replica may have applied entries that this node lacks. It would keep them
+         * when it returns. */
+        if (self || (!present && member->role != RAFT_VOTER && !is_read_replica(c, member->id)))
+            continue;
         rc = present ? compare_logs(c, peer, i, &more, error) : check_lost(c, i, member, error);
         if (rc == 0 && present && (more > 0 || (more == 0 && member->id < c->replica->self)))
             rc = error_set(error, LOOM_E_STATE,

@@ -199,6 +199,11 @@ static int join_decide(struct cluster *c, const struct peer *peer, struct member
     *ret = membership_table_command(c, MEMBERS_ADD, peer);
     if (members_check_role(c->members, named != NULL ? named->id : peer->id, &peer->labels, error))
         return LOOM_E_STATE;
+    if (c->members->n >= MEMBERS_MAX_BEFORE_8 && !protocol_is_active(c, PROTOCOL_8))
+        return error_set(error, LOOM_E_LIMIT,
+                         "cannot add node '%s': the previous release allows only %d members. "
+                         "Upgrade all nodes first",
+                         peer->name, MEMBERS_MAX_BEFORE_8);
     if (named == NULL) return 0;
     holder = peer_of_id(c, named->id);
     if (named->id == c->replica->self || (peer_is_linked(holder) && named->state != MEMBER_LEAVING))

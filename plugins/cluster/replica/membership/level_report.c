@@ -181,6 +181,11 @@ static bool limits_changed(const struct pool_reports *s)
            store_pools(s->pool->store) != s->own.pools;
 }
 
+static int64_t memory_limit_of(const struct level_report *report)
+{
+    return report->has_tier ? 0 : report->max_bytes;
+}
+
 static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_ms)
 {
     struct level_report *own = &s->own;
@@ -201,6 +206,7 @@ static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_
     if (METRIC_READ(s->pool->follows_node) &&
         METRIC_READ(part_in(s->pool, 0)->evicts) == EVICTS_ALL)
         *own->policy = '\0';
+    if (s->pool->index == POOL_SHARED) METRIC_SET(c->memory_limit, memory_limit_of(own));
     s->used_bytes = s->used_items = 0;
     for (uint32_t i = 0; i < n; i++) {
         uint32_t id = group_map_id(&c->replica->map, i);
@@ -333,6 +339,8 @@ static void receive_levels(struct cluster *c, struct pool_reports *s, const stru
 
     if (u->bad || n > c->replica->map.n_partitions || unpack_left(u) < n * LEVELS_BYTES) return;
     *report = *head;
+    if (s->pool->index == POOL_SHARED)
+        METRIC_SET(c->peers[peer->index].memory_limit, memory_limit_of(head));
     for (uint32_t i = 0; i < n; i++) {
         report->groups[i].bytes = unpack_level(u);
         report->groups[i].items = unpack_level(u);
@@ -525,6 +533,42 @@ static void update_share(struct cluster *c, const struct pool_reports *s, struct
 static bool holds_group(const struct group *group)
 {
     return group->member != NULL && METRIC_READ(group->member->voters.belongs);
+}
+
+/* estimate_bytes() estimates the size of all keys of a pool from the sparsest group that this
+ * node leads. The others may be denser only because of a hash tag or an unsharded database. */
+static double estimate_bytes(struct cluster *c, const struct pool *pool)
+{
+    double least = -1;
+
+    DATA_GROUPS_EACH (i, c->replica) {
+        struct group *group = cluster_group_at(c, i);
+
+        if (group->member == NULL || !member_leads(group)) continue;
+        stall_lock(&group->lock);
+        uint32_t first = group->first_partition, n = group->n_partitions;
+
+        pthread_mutex_unlock(&group->lock);
+        double density = n > 0 ? (double)pool_usage(pool, first, n).bytes / n : -1;
+
+        if (least < 0 || (density >= 0 && density < least)) least = density;
+    }
+    return least * c->replica->map.n_partitions;
+}
+
+enum plan_fit level_report_fit(struct cluster *c, const struct peer *peer, uint64_t now_ms)
+{
+    if (fresh_report(c->level_reports->of[POOL_SHARED], peer, now_ms) == NULL)
+        return PLAN_FIT_UNKNOWN;
+    POOLS_EACH (i, store_pools(c->replica->store)) {
+        const struct pool_reports *s = c->level_reports->of[i];
+        const struct level_report *report = s != NULL ? fresh_report(s, peer, now_ms) : NULL;
+
+        if (report != NULL && memory_limit_of(report) != 0 &&
+            estimate_bytes(c, s->pool) > CLUSTER_READER_MARGIN * (double)report->max_bytes)
+            return PLAN_FIT_TOO_SMALL;
+    }
+    return PLAN_FIT_ENOUGH;
 }
 
 /* keeps_group() also asks the ring, because a node may learn only seconds later that it was removed

@@ -26,6 +26,7 @@
 #define PLUGINS_CLUSTER_REPLICA_MEMBERSHIP_LEVEL_REPORT_H
 
 #include "plugins/cluster/replica/cluster_private.h"
+#include "plugins/cluster/replica/placement/plan.h"
 
 int level_reports_open(struct cluster *c, struct error *error);
 void level_reports_close(struct cluster *c);
@@ -33,6 +34,9 @@ void level_reports_close(struct cluster *c);
  * has changed. It proposes evictions for the groups that this node leads and that exceed their new
  * share. It takes the groups' locks. It returns the time at which it must be called again. */
 uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms);
+/* level_report_fit() estimates whether the peer's memory limits suffice for a copy of all keys of
+ * the cluster. It takes the groups' locks. */
+enum plan_fit level_report_fit(struct cluster *c, const struct peer *peer, uint64_t now_ms);
 /* level_report_receive() stores a peer's report. It ignores a malformed one. */
 void level_report_receive(struct cluster *c, const struct peer *peer, struct unpack *u,
                           uint64_t now_ms);

@@ -9,6 +9,7 @@
 #include "core/base/log.h"
 #include "plugins/cluster/replica/check/check.h"
 #include "plugins/cluster/replica/group/split.h"
+#include "plugins/cluster/replica/membership/level_report.h"
 
 /* At most this many groups led by this node may be changing their members at the same time. */
 #define MOVING_MAX 2u
@@ -130,6 +131,15 @@ static bool view_group(struct group *group, const struct plan_desired *desired, 
     }
     pthread_mutex_unlock(&group->lock);
     return leads;
+}
+
+/* view_fits() keeps out a read replica that would make the leader evict keys to fit into it. */
+static void view_fits(struct cluster *c, const struct plan_desired *desired, uint64_t now_ms,
+                      struct plan_view *view)
+{
+    for (struct plan_node *at = view->nodes; at < view->nodes + view->n; at++)
+        if (at->role == PLAN_OUTSIDE && at->linked && plan_is_reader(desired, at->id))
+            at->fit = level_report_fit(c, peer_of_id(c, at->id), now_ms);
 }
 
 /* ---- one step -------------------------------------------------------------------------------- */
@@ -259,6 +269,7 @@ bool membership_tick(struct cluster *c, bool fresh, uint64_t now_ms)
             view.plan.steady = unthrottled || now_ms - change->unsteady_ms > STEADY_MS;
             view.plan.may_add = unthrottled || n_moving < MOVING_MAX;
             view.plan.may_transfer = unthrottled || !transferred;
+            view_fits(c, &desired, now_ms, &view.plan);
             plan = plan_group(&view.plan, &desired);
             take_step(cluster_group_at(c, i), &view, plan, now_ms);
             change->report = report_of(&view, &desired, plan, now_ms);

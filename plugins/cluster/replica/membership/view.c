@@ -51,6 +51,14 @@ bool cluster_is_led(struct cluster *c, uint32_t i)
     return leads;
 }
 
+/* knows_only_readers() returns true if this node and all connected peers are read replicas. */
+static bool knows_only_readers(struct cluster *c)
+{
+    for (const struct peer *peer = c->peers; peer < c->peers + cluster_n_peers(c); peer++)
+        if (peer_is_linked(peer) && !METRIC_READ(peer->is_reader)) return false;
+    return c->settings.labels.is_reader;
+}
+
 void cluster_view(struct cluster *c, struct cluster_view *ret)
 {
     uint32_t n = 0, first = 0;
@@ -70,7 +78,11 @@ void cluster_view(struct cluster *c, struct cluster_view *ret)
     ret->n_leaderless = n;
     ret->ready &= !is_unconfirmed;
     ret->quorum = ret->formed && n == 0 && !cluster_is_removed(c);
-    if (!ret->formed)
+    if (bootstrap_state(c) == BOOTSTRAP_NONE && knows_only_readers(c))
+        snprintf(ret->why, sizeof ret->why,
+                 "the cluster has not formed yet: every connected node has node.role = reader. "
+                 "Start a node with node.role = voter");
+    else if (!ret->formed)
         snprintf(ret->why, sizeof ret->why,
                  "the cluster has not formed yet: waiting for %u nodes to %s", c->settings.expect,
                  bootstrap_state(c) == BOOTSTRAP_NONE ? "connect to each other"
@@ -284,6 +296,8 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
     ret[0].self = ret[0].linked = true;
     ret[0].disk_fault = replica_disk_fault(c->replica);
     ret[0].file_faults = METRIC_READ(c->file_faults);
+    ret[0].wants_reader = c->settings.labels.is_reader;
+    ret[0].memory_limit = METRIC_READ(c->memory_limit);
     for (uint32_t i = 0; i < c->members->n && n < capacity; i++)
         if (c->members->all[i].id != c->replica->self)
             describe_member(&c->members->all[i], &ret[n++]);
@@ -300,6 +314,8 @@ size_t cluster_nodes(struct cluster *c, struct cluster_node *ret, size_t capacit
         ret[at].client_port = peer->client_port;
         ret[at].peer_port = peer->peer_port;
         ret[at].linked = peer_is_linked(peer);
+        ret[at].wants_reader = peer->labels.is_reader;
+        ret[at].memory_limit = METRIC_READ(peer->memory_limit);
         ret[at].disk_fault = peer_disk_fault(peer);
         ret[at].file_faults = peer_reachable(peer) ? METRIC_READ(peer->file_faults) : 0;
         ret[at].phi = detector_phi(&peer->detector, now_ms);

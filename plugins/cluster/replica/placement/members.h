@@ -19,8 +19,8 @@
  * nothing.
  *
  * Thread: [owner]. The caller holds the mutex of the membership group.
- * Cost: Each function scans up to 128 members. members_ring() takes a few milliseconds, so cache
- * its result until the epoch changes. */
+ * Cost: Each function scans up to 128 members. members_ring() takes a few milliseconds, and up
+ * to 100 ms with 128 nodes in unequal zones, so cache its result until the epoch changes. */
 #ifndef PLUGINS_CLUSTER_REPLICA_PLACEMENT_MEMBERS_H
 #define PLUGINS_CLUSTER_REPLICA_PLACEMENT_MEMBERS_H
 
@@ -29,6 +29,7 @@
 #include "plugins/cluster/replica/placement/ring.h"
 
 #define MEMBERS_MAX RING_NODES_MAX
+#define MEMBERS_MAX_BEFORE_8 64 /* A node of peer protocol 7 refuses a larger table. */
 /* Number of removed ids that are kept. The oldest is dropped first. */
 #define MEMBERS_REMOVED_MAX 1024
 #define MEMBERS_READERS_MAX 16 /* With its voters, a Raft group has at most 32 members. */

@@ -32,6 +32,8 @@ const char *plan_text(enum plan_step step)
             "keeps the leader chosen by an operator instead of the preferred leader",
         [PLAN_SPLIT] = "splits in two",
         [PLAN_WAIT_CHECK] = "waits with its split until its replicas are consistent",
+        [PLAN_WAIT_READER_MEMORY] =
+            "does not add a read replica whose memory limit is too small for all keys",
     };
 
     return texts[step];
@@ -119,7 +121,9 @@ static enum need need_of(const struct plan_view *view, const struct plan_node *n
     if (node->catching == RAFT_CATCH_UP_RUNNING) return NEED_END_CATCH_UP;
     /* A read replica that is down must not delay any other change. */
     if (plan_is_reader(desired, node->id))
-        return node->role == PLAN_OUTSIDE && node->linked ? NEED_ADD_READER : NEED_NOTHING;
+        return node->role == PLAN_OUTSIDE && node->linked && node->fit == PLAN_FIT_ENOUGH
+                   ? NEED_ADD_READER
+                   : NEED_NOTHING;
     if (!wanted) return NEED_REMOVE_LEARNER;
     return !node->linked ? NEED_RETURN : node->role == PLAN_LEARNER ? NEED_VOTE : NEED_ADD;
 }
@@ -266,6 +270,10 @@ struct plan plan_group(const struct plan_view *view, const struct plan_desired *
     if (plan.step == PLAN_DONE) plan = plan_members(view, desired);
     if (plan.step != PLAN_DONE) return plan;
     if (desired->split && !desired->resign) return (struct plan){PLAN_WAIT_CHECK, 0};
-    return desired->resign ? (struct plan){PLAN_WAIT_TRANSFER_TARGET, 0}
-                           : plan_leader(view, desired);
+    if (desired->resign) return (struct plan){PLAN_WAIT_TRANSFER_TARGET, 0};
+    plan = plan_leader(view, desired);
+    for (uint32_t i = 0; plan.step == PLAN_DONE && i < view->n; i++)
+        if (view->nodes[i].fit == PLAN_FIT_TOO_SMALL)
+            plan = (struct plan){PLAN_WAIT_READER_MEMORY, view->nodes[i].id};
+    return plan;
 }

@@ -54,6 +54,7 @@ struct peer {
     uint32_t n_partitions;     /* The peer's storage.partitions, or 0 if it uses protocol 7. */
     struct node_labels labels; /* The labels in the peer's hello message. */
     bool is_reader;            /* A copy of labels.is_reader for other threads. Relaxed atomic. */
+    int64_t memory_limit;      /* As in struct cluster_node. Relaxed atomic. */
     uint64_t members_epoch;    /* Epoch of the peer's membership table. */
     uint64_t members_sent_ms;
     uint64_t connected_ms, linked_ms, down_ms;

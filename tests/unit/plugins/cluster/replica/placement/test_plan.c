@@ -255,3 +255,15 @@ Test(plan, a_voter_leaves_as_soon_as_its_successor_in_the_zone_votes)
     view.self = 3;
     expect_plan(view, &(struct plan_desired){.ids = (uint64_t[]){4, 5, 3}, .n = 3}, PLAN_REMOVE, 1);
 }
+
+Test(plan, a_reader_is_added_only_if_the_keys_fit)
+{
+    const struct plan_desired desired = {
+        .ids = (uint64_t[]){1, 2, 3}, .n = 3, .readers = (uint64_t[]){4}, .n_readers = 1};
+    struct plan_view view = view_of("1v 2v 3v 4o", "");
+
+    view.nodes[3].fit = PLAN_FIT_UNKNOWN;
+    expect_plan(view, &desired, PLAN_DONE, 0);
+    view.nodes[3].fit = PLAN_FIT_TOO_SMALL;
+    expect_plan(view, &desired, PLAN_WAIT_READER_MEMORY, 4);
+}
