@@ -199,6 +199,12 @@ static int join_decide(struct cluster *c, const struct peer *peer, struct member
     *ret = membership_table_command(c, MEMBERS_ADD, peer);
     if (members_check_role(c->members, named != NULL ? named->id : peer->id, &peer->labels, error))
         return LOOM_E_STATE;
+    /* The table would refuse the command too, but the peer would never learn why. */
+    if (c->members->n == MEMBERS_MAX)
+        return error_set(error, LOOM_E_LIMIT,
+                         "cannot add node '%s': the cluster already has the maximum of %d members. "
+                         "Remove one first, even if this node replaces it",
+                         peer->name, MEMBERS_MAX);
     if (c->members->n >= MEMBERS_MAX_BEFORE_8 && !protocol_is_active(c, PROTOCOL_8))
         return error_set(error, LOOM_E_LIMIT,
                          "cannot add node '%s': the previous release allows only %d members. "
