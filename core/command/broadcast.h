@@ -15,6 +15,7 @@
 
 struct call;
 struct cluster;
+struct metadata;
 struct module;
 struct partition;
 struct survey;
@@ -86,6 +87,9 @@ struct broadcast_ops {
     /* slow_ms() returns for how long a slow command has been delaying the requests of this node
      * for Raft group 0, or 0 if there is no such command. */
     uint64_t (*slow_ms)(const struct cluster *cluster);
+    /* copy_users() is only for cache mode. It adds the node's copy of the ACL users to *to. It
+     * returns false if that copy may be outdated, or if memory is exhausted. */
+    bool (*copy_users)(struct cluster *cluster, struct metadata *to);
     /* group() describes the Raft group `index` in *ret, and takes that group's lock to do so. It
      * returns false if no such group exists. */
     bool (*group)(struct cluster *cluster, uint32_t index, struct broadcast_group *ret);

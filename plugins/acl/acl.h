@@ -22,14 +22,14 @@
 
 /* All times in this header come from clock_monotonic_ns(). */
 
-/* ---- update.c: ACL updates ------------------------------------------------------------------- */
-
-/* acl_cluster() returns the cluster that replicates the users, or NULL. Cache mode could not keep
- * them through a restart, so each of its nodes has only its configured users. */
-static inline struct cluster *acl_cluster(const struct server *server)
+/* In cache mode, the users are replicated in memory. Each start of a node is then like the first
+ * start of a new member, and there are no marker files. */
+static inline bool acl_is_in_cache_cluster(const struct server *server)
 {
-    return server->replica != NULL ? server->cluster : NULL;
+    return server->cluster != NULL && !server->config->server.persistence_enabled;
 }
+
+/* ---- update.c: ACL updates ------------------------------------------------------------------- */
 
 enum acl_update_kind { ACL_UPDATE_SETUSER, ACL_UPDATE_DELUSER, ACL_UPDATE_LOAD, ACL_UPDATE_SAVE };
 
@@ -160,9 +160,9 @@ extern const struct command command_defs_loom_users[];
 /* acl_state_fingerprint() returns a hash of a version and its serialized users, or 0 for version
  * 0. */
 uint64_t acl_state_fingerprint(uint64_t version, struct slice text);
-/* acl_state_reply() writes the reply of LOOM.USERS GET. The caller must hold the lock of partition
- * 0. */
-void acl_state_reply(const struct store *store, uint64_t fingerprint, struct reply *reply);
+/* acl_state_reply() writes the reply of LOOM.USERS GET. For the metadata of the store, the caller
+ * must hold the lock of partition 0. */
+void acl_state_reply(const struct metadata *metadata, uint64_t fingerprint, struct reply *reply);
 
 /* ---- update_queue.c: the ACL update queue ---------------------------------------------------- */
 

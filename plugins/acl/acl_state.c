@@ -14,6 +14,7 @@
 #include "core/base/disk_bounded.h"
 #include "core/base/log.h"
 #include "core/server/conn_requests.h"
+#include "core/store/metadata.h"
 #include "plugins/acl/acl.h"
 
 #define MARK_FILE "users"
@@ -98,7 +99,7 @@ static int update_users_marker(struct acl_state *state, bool has_users)
     static const char text[] = "The write-ahead log in this directory contains ACL users.\n";
     int rc;
 
-    if (state->data_dir == NULL) return 0;
+    if (state->data_dir == NULL) state->has_users_marker = has_users;
     if (state->has_users_marker == has_users && !state->is_marker_uncertain) return 0;
     rc = disk_bounded_replace(state->data_dir, MARK_FILE, has_users ? text : NULL, sizeof text - 1,
                               DISK_BOUNDED_WAIT_MS);
@@ -116,7 +117,7 @@ static void write_asked_marker(struct acl_state *state)
 {
     static const char text[] = "This node has queried its cluster for ACL users.\n";
 
-    if (state->has_asked_marker || state->version != 0) return;
+    if (state->data_dir == NULL || state->has_asked_marker || state->version != 0) return;
     state->has_asked_marker = disk_bounded_replace(state->data_dir, ASKED_FILE, text,
                                                    sizeof text - 1, DISK_BOUNDED_WAIT_MS) == 0;
 }
@@ -151,7 +152,7 @@ static int acl_state_install(struct acl *acl, uint64_t version, struct slice tex
 static void acl_state_renew_lease(struct acl *acl, uint64_t since_ns)
 {
     struct acl_state *state = &acl->state;
-    bool is_leased = acl_cluster(acl->server) != NULL && state->version != 0;
+    bool is_leased = acl->server->cluster != NULL && state->version != 0;
     uint64_t until_ns = is_leased ? since_ns + state->lease_ns : ACL_NO_EXPIRY;
     uint64_t was_ns = state->lease_expiry_ns;
 
@@ -197,7 +198,7 @@ static bool acl_state_read_local(struct acl *acl)
 
     reply_begin(&reply, 2, 0);
     stall_lock(&first->lock);
-    acl_state_reply(acl->server->store, read.fingerprint, &reply);
+    acl_state_reply(first->metadata, read.fingerprint, &reply);
     pthread_mutex_unlock(&first->lock);
     if (reply.failed == REPLY_NO_FAILURE) acl_request_store_reply(&read, &reply);
     bool is_applied = acl_state_apply_reply(acl, &read);
@@ -205,6 +206,22 @@ static bool acl_state_read_local(struct acl *acl)
     reply_free(&reply);
     text_free(&read.reply);
     return is_applied;
+}
+
+/* read_cached_users() completes a read in cache mode. The node's own copy is sufficient there,
+ * because an update is acknowledged only after every reachable node has it. */
+static void read_cached_users(struct acl *acl, struct acl_request *read)
+{
+    struct metadata metadata = {0};
+    struct reply reply = {0};
+
+    reply_begin(&reply, 2, 0);
+    if (acl->server->broadcast->copy_users(acl->server->cluster, &metadata))
+        acl_state_reply(&metadata, read->fingerprint, &reply);
+    if (reply.failed == REPLY_NO_FAILURE) acl_request_store_reply(read, &reply);
+    reply_free(&reply);
+    metadata_clear(&metadata);
+    acl_request_finish(read);
 }
 
 static bool is_read_due(const struct acl_state *state, uint64_t now_ns)
@@ -220,7 +237,7 @@ bool acl_state_step(struct acl *acl, uint64_t now_ns)
 {
     struct acl_state *state = &acl->state;
     struct acl_request *read = &state->read;
-    const struct cluster *cluster = acl_cluster(acl->server);
+    const struct cluster *cluster = acl->server->cluster;
 
     if (cluster == NULL && state->refresh_after_ns != 0 && acl_state_read_local(acl)) {
         state->refresh_after_ns = 0;
@@ -234,7 +251,8 @@ bool acl_state_step(struct acl *acl, uint64_t now_ns)
     if (is_renewed && read->sent_ns >= state->refresh_after_ns) state->refresh_after_ns = 0;
     if (METRIC_READ(read->state) == ACL_REQUEST_IDLE && is_read_due(state, now_ns)) {
         acl_request_begin(acl, read, "get", now_ns);
-        acl_request_send(read);
+        if (acl_is_in_cache_cluster(acl->server)) read_cached_users(acl, read);
+        else acl_request_send(read);
     }
     return is_renewed;
 }
@@ -243,12 +261,13 @@ void acl_state_tick(struct server *server, uint64_t every_ms)
 {
     struct acl_state *state = &acl_of(server)->state;
 
-    if (!__atomic_load_n(&server->serving, __ATOMIC_ACQUIRE) || acl_cluster(server) == NULL ||
+    if (!__atomic_load_n(&server->serving, __ATOMIC_ACQUIRE) || server->cluster == NULL ||
         acl_state_has_lease(state, clock_monotonic_ns()))
         return;
     /* A slow command delays the read, but does not mean that the majority is lost. */
-    if (server->broadcast->slow_ms(acl_cluster(server)) != 0) return;
-    if (!METRIC_READ(state->is_provisional) || server->broadcast->is_formed(acl_cluster(server)))
+    if (server->broadcast->slow_ms(server->cluster) != 0) return;
+    if (!METRIC_READ(state->is_provisional) || acl_is_in_cache_cluster(server) ||
+        server->broadcast->is_formed(server->cluster))
         __atomic_fetch_add(&state->unconfirmed_ns, every_ms * MS, __ATOMIC_RELAXED);
 }
 
@@ -267,7 +286,7 @@ void acl_state_propose(struct acl *acl, struct text *text, uint64_t now_ns)
     acl_request_begin(acl, write, "set", now_ns);
     state->proposed_version = state->version + 1;
     /* An in-memory node has no log, so it applies the update directly. */
-    if (state->data_dir == NULL) {
+    if (acl->server->wal == NULL) {
         if (state->version == 0) state->proposed_version = VERSION_FIRST;
         if (acl_state_install(acl, state->proposed_version, new) == 0)
             text_add(&write->reply, ":1\r\n");
@@ -292,7 +311,7 @@ int acl_state_take_result(struct acl *acl, uint64_t *ret_version, struct error *
     struct slice reply = text_bytes(&write->reply);
 
     if (!slice_is(reply, ":1\r\n")) {
-        if (state->data_dir != NULL) state->refresh_after_ns = clock_monotonic_ns();
+        if (acl->server->wal != NULL) state->refresh_after_ns = clock_monotonic_ns();
         if (slice_is(reply, ":0\r\n")) return LOOM_E_CANCELLED;
         if (reply.bytes < 3 || reply.at[0] != '-')
             return error_set(error, LOOM_E_NOMEM, REQUEST_NO_MEMORY);
@@ -323,12 +342,15 @@ int acl_state_open(struct acl *acl, struct error *error)
     struct acl_state *state = &acl->state;
     char path[PATH_MAX];
 
-    if (!acl->server->config->server.persistence_enabled) return 0;
-    state->data_dir = config_find(config, "persistence.dir")->text;
-    if (acl_cluster(acl->server) != NULL) {
+    if (acl->server->wal == NULL) return 0;
+    if (acl->server->cluster != NULL) {
         state->lease_ns = setting_ns(config, "cluster.election_timeout");
         state->wait_ns = setting_ns(config, "cluster.wait");
     }
+    METRIC_SET(state->is_provisional, true);
+    METRIC_SET(state->lease_expiry_ns, 0);
+    if (acl_is_in_cache_cluster(acl->server)) return 0;
+    state->data_dir = config_find(config, "persistence.dir")->text;
     snprintf(path, sizeof path, "%s/" MARK_FILE, state->data_dir);
     state->has_users_marker = access(path, F_OK) == 0;
     if (!state->has_users_marker && errno != ENOENT)
@@ -337,7 +359,6 @@ int acl_state_open(struct acl *acl, struct error *error)
     snprintf(path, sizeof path, "%s/" ASKED_FILE, state->data_dir);
     state->has_asked_marker = access(path, F_OK) == 0;
     METRIC_SET(state->is_provisional, !state->has_users_marker);
-    METRIC_SET(state->lease_expiry_ns, 0);
     return 0;
 }
 
@@ -361,7 +382,7 @@ static void warn_if_file_ignored(struct user_table *table)
 int acl_state_load(struct acl *acl, struct error *error)
 {
     struct acl_state *state = &acl->state;
-    const struct cluster *cluster = acl_cluster(acl->server);
+    const struct cluster *cluster = acl->server->cluster;
 
     if (state->data_dir == NULL) return 0;
     if (!acl_state_read_local(acl))

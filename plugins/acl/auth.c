@@ -203,7 +203,7 @@ static uint64_t slow_leader_ms(const struct acl *acl)
 {
     const struct server *server = acl->server;
 
-    return acl_cluster(server) != NULL ? server->broadcast->slow_ms(acl_cluster(server)) : 0;
+    return server->cluster != NULL ? server->broadcast->slow_ms(server->cluster) : 0;
 }
 
 /* may_kill_without_lease() returns true for SCRIPT KILL and FUNCTION KILL while a slow command
@@ -228,6 +228,9 @@ static enum execute_action auth_wait_for_lease(struct acl *acl, struct call *cal
         return auth_refuse(call, unit_busy_text(UNIT_COMMAND));
     if (METRIC_READ(acl->state.unconfirmed_ns) < acl->state.wait_ns && auth_postpone(call))
         return EXECUTE_HOLD;
+    if (acl_is_in_cache_cluster(acl->server) && METRIC_READ(acl->state.is_provisional))
+        return auth_refuse(call, "CLUSTERDOWN this node has not reached a majority of the cluster "
+                                 "since its start. Run loomctl cluster status");
     return auth_refuse(call, USERS_UNCONFIRMED);
 }
 
@@ -238,9 +241,11 @@ static enum execute_action auth_wait_for_lease(struct acl *acl, struct call *cal
  * a cluster, commands that access data or pub/sub wait for the result instead. */
 static bool may_use_file_users(const struct acl *acl, bool needs_data)
 {
-    const struct cluster *cluster = acl_cluster(acl->server);
+    const struct cluster *cluster = acl->server->cluster;
 
     if (!__atomic_load_n(&acl->state.is_provisional, __ATOMIC_ACQUIRE)) return false;
+    /* In cache mode, a command waits for the cluster to form, and would then be executed. */
+    if (acl_is_in_cache_cluster(acl->server)) return !needs_data;
     return !needs_data || cluster == NULL || !METRIC_READ(acl->server->serving) ||
            !acl->server->broadcast->is_formed(cluster);
 }

@@ -21,9 +21,9 @@ struct stored_users {
     struct slice text;
 };
 
-static struct stored_users stored_users_of(const struct store *store)
+static struct stored_users stored_users_of(const struct metadata *metadata)
 {
-    const struct metadata_item *item = store_partition(store, 0)->metadata->users;
+    const struct metadata_item *item = metadata->users;
     struct stored_users stored = {.text = slice_of("", 0)};
 
     if (item == NULL || !bytes_to_u64(item->name, &stored.version)) return stored;
@@ -32,9 +32,9 @@ static struct stored_users stored_users_of(const struct store *store)
 
 /* The reply is the integer 0 if the caller's fingerprint is current. Otherwise it is a bulk string
  * with the version on its first line, followed by the serialized users. */
-void acl_state_reply(const struct store *store, uint64_t fingerprint, struct reply *reply)
+void acl_state_reply(const struct metadata *metadata, uint64_t fingerprint, struct reply *reply)
 {
-    const struct stored_users stored = stored_users_of(store);
+    const struct stored_users stored = stored_users_of(metadata);
     char digits[24];
     size_t n = bytes_from_u64(digits, stored.version);
 
@@ -64,7 +64,7 @@ static void run_users_get(struct call *call)
     uint64_t fingerprint;
 
     if (parse_numbers(call, 1, &fingerprint))
-        acl_state_reply(call->store, fingerprint, call->reply);
+        acl_state_reply(store_partition(call->store, 0)->metadata, fingerprint, call->reply);
 }
 
 /* run_users_set() replaces a byte range of the stored text and increments the version. It replies 1
@@ -79,7 +79,7 @@ static void run_users_set(struct call *call)
     uint64_t n[3];
 
     if (!parse_numbers(call, 3, n)) return;
-    const struct stored_users stored = stored_users_of(call->store);
+    const struct stored_users stored = stored_users_of(first->metadata);
 
     if (n[FINGERPRINT] != stored.fingerprint || n[OFFSET] > stored.text.bytes ||
         n[BYTES] > stored.text.bytes - n[OFFSET] ||

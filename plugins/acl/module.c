@@ -174,9 +174,9 @@ static void acl_readiness(struct statistics_reader *f)
 {
     const struct server *server = f->server;
 
-    if (f->problem == NULL || acl_cluster(server) == NULL || !METRIC_READ(server->serving)) return;
+    if (f->problem == NULL || server->cluster == NULL || !METRIC_READ(server->serving)) return;
     if (METRIC_READ(acl_of(f->server)->state.lease_expiry_ns) == 0 &&
-        server->broadcast->is_formed(acl_cluster(server)))
+        server->broadcast->is_formed(server->cluster))
         statistics_problem(f, PROBLEM_WAITING,
                            "the ACL users are not confirmed yet: this node is waiting for a "
                            "majority of Raft group 0");

@@ -41,10 +41,6 @@ void update_queue_submit(struct call *call, enum acl_update_kind kind)
     pthread_mutex_lock(&queue->lock);
     if (!queue->is_open) {
         reply_error(call->reply, "TRYAGAIN ACL update refused: the node is shutting down");
-    } else if (server_of(call)->cluster != acl_cluster(server_of(call)) &&
-               (kind == ACL_UPDATE_SETUSER || kind == ACL_UPDATE_DELUSER)) {
-        call_error(call, "cannot change users in cache mode: a restart would undo the change. "
-                         "Edit the ACL file of each node, and run ACL LOAD on each");
     } else if (queue->n_updates >= UPDATES_MAX) {
         reply_error(call->reply,
                     "TRYAGAIN ACL update refused: too many updates are pending on this node");
@@ -123,9 +119,9 @@ static void broadcast_version(struct acl *acl)
     char at[16];
     struct pack p = pack_into(at, sizeof at);
 
-    pack_u64(&p, acl->server->broadcast->self(acl_cluster(acl->server)));
+    pack_u64(&p, acl->server->broadcast->self(acl->server->cluster));
     pack_u64(&p, acl->state.version);
-    acl->server->broadcast->to_all(acl_cluster(acl->server), BROADCAST_USERS,
+    acl->server->broadcast->to_all(acl->server->cluster, BROADCAST_USERS,
                                    (struct slice[]){packed(&p)}, 1);
     acl->updates.announced_version = acl->state.version;
 }
@@ -160,7 +156,7 @@ static void check_peer_versions(struct acl *acl, uint64_t now_ns)
 static bool others_have(struct acl *acl, uint64_t version, uint64_t since_ns)
 {
     struct broadcast_node members[CLUSTER_NODES_MAX];
-    struct cluster *cluster = acl_cluster(acl->server);
+    struct cluster *cluster = acl->server->cluster;
     size_t n = cluster != NULL ? acl->server->broadcast->others(cluster, members) : 0;
     const struct node_version *nodes = acl->updates.nodes, *end = nodes + CLUSTER_NODES_MAX, *at;
     bool all = true;
@@ -181,7 +177,7 @@ static bool others_have(struct acl *acl, uint64_t version, uint64_t since_ns)
 static bool others_are_linked(struct acl *acl)
 {
     struct broadcast_node members[CLUSTER_NODES_MAX];
-    struct cluster *cluster = acl_cluster(acl->server);
+    struct cluster *cluster = acl->server->cluster;
     size_t n = cluster != NULL ? acl->server->broadcast->others(cluster, members) : 0;
 
     while (n > 0 && (members[n - 1].linked || members[n - 1].leaving)) n--;
@@ -209,7 +205,7 @@ static const char *current_obstacle(struct acl *acl, const struct acl_update *up
                                     uint64_t now_ns)
 {
     const struct acl_state *state = &acl->state;
-    const struct cluster *cluster = acl_cluster(acl->server);
+    const struct cluster *cluster = acl->server->cluster;
 
     if (cluster != NULL && !acl->server->broadcast->is_formed(cluster))
         return "TRYAGAIN cannot change users yet: the cluster has not formed";
@@ -224,7 +220,7 @@ static const char *current_obstacle(struct acl *acl, const struct acl_update *up
 static void current_propose(struct acl *acl, struct acl_update *update, uint64_t now_ns)
 {
     struct acl_state *state = &acl->state;
-    bool announces = state->data_dir != NULL && state->version == 0, differs;
+    bool announces = acl->server->wal != NULL && state->version == 0, differs;
     uint64_t created_version = state->version < VERSION_FIRST ? VERSION_FIRST : state->version + 1;
     bool may_announce = !announces || others_are_linked(acl);
     struct text text = {0};
@@ -233,7 +229,7 @@ static void current_propose(struct acl *acl, struct acl_update *update, uint64_t
     if (acl_update_compute(update, &acl->user_table, created_version, &text, &differs)) {
         /* Replicate an ACL LOAD even if it changes nothing here, because the ACL files of other
          * nodes may differ. */
-        differs |= update->kind == ACL_UPDATE_LOAD && acl_cluster(acl->server) != NULL &&
+        differs |= update->kind == ACL_UPDATE_LOAD && acl->server->cluster != NULL &&
                    state->version < VERSION_FIRST;
         if (differs && !may_announce) error_set(&update->error, LOOM_E_STATE, needs_all_members);
         if (announces) text_free(&text);
@@ -287,7 +283,7 @@ static bool has_propagated(struct acl *acl, const struct acl_update *update, boo
 {
     if (update->error.code != 0 || update->kind == ACL_UPDATE_SAVE) return true;
     if (!has_swept) return false;
-    if (acl_cluster(acl->server) == NULL) return acl->state.version >= update->version;
+    if (acl->server->cluster == NULL) return acl->state.version >= update->version;
     return update->version == 0 || now_ns >= update->propagated_ns ||
            (acl->state.version >= update->version &&
             others_have(acl, update->version, update->began_ns));
@@ -327,7 +323,7 @@ static void update_queue_step(struct acl *acl)
     }
     bool has_swept = update_queue_has_swept(acl);
 
-    if (acl_cluster(acl->server) != NULL && has_swept && state->version != 0 &&
+    if (acl->server->cluster != NULL && has_swept && state->version != 0 &&
         state->has_users_marker && (is_renewed || queue->announced_version != state->version))
         broadcast_version(acl);
     update_queue_reply(acl, has_swept, clock_monotonic_ns());
@@ -354,9 +350,9 @@ void update_queue_open(struct acl *acl)
     queue->wake.data = queue->timer.data = acl;
     queue->arrived_end = &queue->arrived;
     queue->is_open = true;
-    if (acl_cluster(acl->server) != NULL)
-        acl->server->broadcast->listen(acl_cluster(acl->server), BROADCAST_USERS,
-                                       on_version_received, acl);
+    if (acl->server->cluster != NULL)
+        acl->server->broadcast->listen(acl->server->cluster, BROADCAST_USERS, on_version_received,
+                                       acl);
 }
 
 void update_queue_close(struct acl *acl)

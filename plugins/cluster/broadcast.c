@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "core/base/hash.h"
+#include "plugins/cluster/cache/cache.h"
 #include "plugins/cluster/clustering.h"
 #include "plugins/cluster/replica/forwarding/slow_command.h"
 
@@ -43,6 +44,7 @@ const struct broadcast_ops clustering_broadcast = {
     .others = list_others,
     .leads = cluster_leads,
     .slow_ms = slow_command_ms,
+    .copy_users = cache_copy_users,
     .group = view_group,
     .survey = surveys_ask,
 };

@@ -358,12 +358,14 @@ static void run_doctor(struct call *call)
     if (t == NULL) return;
     size_t header = reply_later(call->reply);
 
-    if (!t->view.formed) report(&f, "bad %s", t->view.why);
+    if (!t->view.formed || (t->view.is_cache && !t->view.ready)) report(&f, "bad %s", t->view.why);
     diagnose_nodes(&f, t);
     diagnose_groups(&f, t);
-    f.n += doctor_zones(t, call->reply);
-    f.n += doctor_readers(t, call->reply);
-    diagnose_balance(&f, t);
+    if (!t->view.is_cache) {
+        f.n += doctor_zones(t, call->reply);
+        f.n += doctor_readers(t, call->reply);
+        diagnose_balance(&f, t);
+    }
     if (cluster_pool_difference(server_of(call)->cluster, difference) > 0)
         report(&f, "bad " CLUSTER_DIFFERENCE_FORMAT, difference);
     check_view(server_of(call)->cluster, &checks);

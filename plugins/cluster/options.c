@@ -33,6 +33,7 @@ static int imply_cache_mode(struct config *config, struct error *error)
 {
     static const char *const implied[][2] = {{"cluster.enabled", "true"},
                                              {"server.persistence_enabled", "false"},
+                                             {"cluster.replicas", "1"},
                                              {"cluster.exec_by_group", "true"},
                                              {"storage.partitions", "64"}};
     const struct ini_entry *mode = ini_find(config_sources(config), "cluster", "mode");
@@ -102,7 +103,6 @@ static int check_logged_plugins(struct error *error)
 /* check_cache_mode() refuses the settings that expect a key to stay. */
 static int check_cache_mode(const struct config *config, struct error *error)
 {
-    const struct config_key *replicas = config_find(config, "cluster.replicas");
     const char *conflict = NULL;
 
     if (config->server.persistence_enabled)
@@ -111,7 +111,7 @@ static int check_cache_mode(const struct config *config, struct error *error)
         conflict = "[eviction] policy = none, because any key may be lost at any time";
     else if (cluster_config(config)->role == CONFIG_ROLE_READER)
         conflict = "[node] role = reader, because it has no replicas";
-    else if (replicas->origin != CONFIG_FROM_DEFAULT && cluster_config(config)->replicas != 1)
+    else if (cluster_config(config)->replicas != 1)
         conflict = "more than one of [cluster] replicas, because it keeps one copy of each key";
     if (conflict == NULL) return 0;
     return error_set(error, LOOM_E_CONFIG,
@@ -200,10 +200,22 @@ static void warn_cluster(struct config *config)
                     config_cluster_bind(config), config_cluster_port(config));
 }
 
+static bool is_only_for_raft(const char *name)
+{
+    static const char *const names[] = {"cluster.lease", "cluster.max_staleness",
+                                        "cluster.replace_after", "cluster.scrub_interval",
+                                        "cluster.transfer_rate"};
+
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+        if (strcmp(names[i], name) == 0) return true;
+    return false;
+}
+
 static const char *cluster_why_unused(const struct config *config, const struct config_key *key)
 {
     if (strcmp(key->name, "cluster.cache_lease") == 0 && !config_is_cache(config))
         return "[cluster] mode is not cache";
+    if (is_only_for_raft(key->name) && config_is_cache(config)) return "[cluster] mode is cache";
     if (cluster_config(config)->enabled || strcmp(key->name, "cluster.sentinel_name") == 0 ||
         strcmp(key->name, "node.zone") == 0)
         return NULL;

@@ -182,7 +182,7 @@ static void reply_backup_groups(struct reply *reply, const struct backup *backup
 static bool require_persistence(struct call *call)
 {
     if (server_of(call)->replica != NULL) return true;
-    call_error(call, "cannot back up: persistence is off. Set server.persistence_enabled = true");
+    call_error(call, "cannot back up: %s", wal_why_off(server_of(call)));
     return false;
 }
 

@@ -26,7 +26,7 @@ static bool begin_snapshot(struct call *call, const char *busy)
     struct error error = {0};
 
     if (replica == NULL) {
-        call_error(call, "cannot save: persistence is off. Set server.persistence_enabled = true");
+        call_error(call, "cannot save: %s", wal_why_off(server_of(call)));
         return false;
     }
     int rc = replica_snapshot_start(replica, &error);

@@ -74,6 +74,12 @@ static inline const char *wal_data_dir(const struct server *server)
 {
     return wal_config(server->config)->persistence.dir;
 }
+/* wal_why_off() explains why a node without persistence writes no files. */
+static inline const char *wal_why_off(const struct server *server)
+{
+    return server->cluster != NULL ? "cache mode keeps keys in memory only. Use loomctl export"
+                                   : "persistence is off. Set server.persistence_enabled = true";
+}
 /* wal_reconfigure() applies the settings that CONFIG SET can change. During recovery it only
  * records the sync policy, and it is called again afterward.
  * Thread: any, with the configuration lock held. */

@@ -34,7 +34,7 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("snapshot", "pins retry bound capture prune retention snapshotter install_frame install_send install_receive "
                  "install_load install trailing"),
     ("forwarding", "gather forward slow_command route batch pop_in_order "
-                   "upload scatter_classify scatter reach divide "
+                   "upload submit_call scatter_classify scatter reach divide "
                    "reroute forward_in submit_queue"),
     ("membership", "agreement unsharded cluster_file view targets cluster_time log_loss "
                    "level_report table_changes join bootstrap gossip hello "

@@ -156,6 +156,22 @@ static void lose_one_node(void)
     settle("the loss of a node");
 }
 
+/* Most nodes return under new names, as the pods of a Deployment do, so the old voters never have a majority again. */
+static void replace_most_nodes(void)
+{
+    start_all();
+    run_for(2 * RESUME_MS); /* The last cut ends meanwhile. */
+    settle("the return of a node");
+    for (uint32_t i = 1 + draw((sim.n_nodes - 1) / 2); i < sim.n_nodes; i++) {
+        node_end(&sim.nodes[i], false);
+        sim.nodes[i].name[0] = 'r';
+    }
+    run_for(draw(8000));
+    start_all();
+    for (uint32_t i = 0; i < sim.n_nodes; i++) node_discover(&sim.nodes[i]);
+    settle("the replacement of most nodes");
+}
+
 static void run_seed(uint64_t seed)
 {
     memset(&sim, 0, sizeof sim);
@@ -180,6 +196,7 @@ static void run_seed(uint64_t seed)
     run_for(14000); /* The last fault ends meanwhile. */
     settle("the faults");
     lose_one_node();
+    if (sim.n_listed == sim.n_nodes) replace_most_nodes();
     for (uint32_t i = 0; i < sim.n_nodes; i++) node_end(&sim.nodes[i], false);
 }
 

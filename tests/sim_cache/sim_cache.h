@@ -77,6 +77,8 @@ void report_wrong(const char *format, ...) LOOM_PRINTF(1, 2);
 /* nodes.c */
 uint64_t node_clock_us(void *unused);
 void node_boot(struct node *node);
+/* node_discover() gives a node the current names of the listed nodes. */
+void node_discover(struct node *node);
 void node_end(struct node *node, bool is_graceful);
 void nodes_step(void);
 /* node_may_use() returns true if the node would now execute a command of the group. */

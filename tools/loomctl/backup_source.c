@@ -114,6 +114,8 @@ static int choose_sources(struct backup_sources *sources, const redisReply *stat
 
     if (members == NULL || groups == NULL || groups->elements > BACKUP_PIECES_MAX)
         return link_unexpected(sources->link, "LOOM.CLUSTER STATUS", error);
+    /* The connected node then gives the reason why there is no backup. */
+    if (slice_is(link_text(status, "mode"), "cache")) return 0;
     for (size_t i = 0; rc == 0 && i < groups->elements; i++) {
         const redisReply *best = NULL;
         unsigned best_rank = 0;

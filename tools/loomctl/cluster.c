@@ -165,7 +165,7 @@ static size_t print_block(const redisReply *groups, size_t from, size_t n,
     return n_bad;
 }
 
-static void print_groups(const redisReply *groups, const redisReply *members)
+static void print_groups(const redisReply *groups, const redisReply *members, bool is_cache)
 {
     size_t n_bad = 0;
 
@@ -174,9 +174,12 @@ static void print_groups(const redisReply *groups, const redisReply *members)
 
         n_bad += print_block(groups, from, left < GROUPS_IN_LINE ? left : GROUPS_IN_LINE, members);
     }
-    puts("\n# leader, o follower, + learner, r read replica, . no replica, x unreachable leader");
+    puts(is_cache ? "\n# owner, o assigned without a lease, . other node, x unreachable owner"
+                  : "\n# leader, o follower, + learner, r read replica, . no replica, "
+                    "x unreachable leader");
     if (n_bad > 0)
-        puts("! the group has no reachable leader or no majority, so its keys are unavailable");
+        printf("! the group has no reachable %s, so its keys are unavailable\n",
+               is_cache ? "owner" : "leader or no majority");
 }
 
 /* membership_group_of() returns the Raft group that stores the membership table, or NULL if the
@@ -242,6 +245,20 @@ static void print_summary(const redisReply *status)
     printf("snapshots    %lld sent to other nodes\n\n", number_of(status, "transfers"));
 }
 
+static void print_cache_summary(const redisReply *status)
+{
+    const char *id = PLAIN(256, link_text(status, "cluster"));
+    const char *coordinator = PLAIN(NAME_CELL, link_text(membership_group_of(status), "leader"));
+
+    printf("cluster      %s\n", *id != '\0' ? id : "-");
+    puts("mode         cache: one copy of each key, in memory");
+    if (number_of(status, "quorum") != 0) puts("state        every group has an owner");
+    else printf("state        %s\n", PLAIN(256, link_text(status, "why")));
+    printf("coordinator  %s\n", *coordinator != '\0' ? coordinator : "unknown");
+    printf("commands     %lld forwarded, %lld uncertain\n\n", number_of(status, "forwards"),
+           number_of(status, "uncertain"));
+}
+
 /* print_lines() prints text from the node, and replaces control characters. */
 static void print_lines(struct slice text)
 {
@@ -257,15 +274,17 @@ static int print_status(const struct link *link, const redisReply *status, struc
 {
     const redisReply *members = list_of(status, "nodes"), *groups = list_of(status, "groups");
     struct slice progress = link_text(status, "progress");
+    bool is_cache = slice_is(link_text(status, "mode"), "cache");
     int rc;
 
     if (members == NULL || groups == NULL)
         return link_unexpected(link, "LOOM.CLUSTER STATUS", error);
-    print_summary(status);
+    if (is_cache) print_cache_summary(status);
+    else print_summary(status);
     rc = print_members(members, false, error);
     if (rc != 0) return rc;
     putchar('\n');
-    print_groups(groups, members);
+    print_groups(groups, members, is_cache);
     if (progress.bytes > 0) {
         puts("\nIN PROGRESS");
         print_lines(progress);
@@ -416,21 +435,29 @@ int cluster_run_recover(struct link *link, const struct ctl_args *args, struct e
 
 int cluster_run_add(struct link *link, const struct ctl_args *args, struct error *error)
 {
-    redisReply *list = NULL;
+    redisReply *status = NULL;
     size_t n_joining = 0;
-    int rc = ask_cluster(link, "MEMBERS", &list, error);
+    int rc = ask_cluster(link, "STATUS", &status, error);
+    const redisReply *list = rc == 0 ? list_of(status, "nodes") : NULL;
+    bool is_cache = rc == 0 && slice_is(link_text(status, "mode"), "cache");
 
-    for (size_t i = 0; rc == 0 && i < list->elements; i++)
+    for (size_t i = 0; list != NULL && i < list->elements; i++)
         n_joining += slice_is(link_text(list->element[i], "state"), "joining");
-    freeReplyObject(list);
+    freeReplyObject(status);
     if (rc != 0) return rc;
     if (args->json) {
         printf("{\"joining\":%zu}\n", n_joining);
         return 0;
     }
-    puts("A node joins automatically. Start it with an empty data directory, the same "
-         "cluster.secret,\n"
-         "and discovery settings that list a member. It copies its Raft groups, and then votes.");
+    if (is_cache)
+        puts(
+            "A node joins automatically. Start it with the same settings, its own node.id, and\n"
+            "discovery settings that list all nodes. Its share of the groups starts without keys.");
+    else
+        puts("A node joins automatically. Start it with an empty data directory, the same "
+             "cluster.secret,\n"
+             "and discovery settings that list a member. It copies its Raft groups, and then "
+             "votes.");
     printf("Nodes joining now: %zu. Follow their progress with loomctl cluster status.\n",
            n_joining);
     return 0;

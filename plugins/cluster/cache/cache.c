@@ -20,8 +20,9 @@ int cache_mode_open(struct store *store, const char *name, struct cache_mode **r
         return error_set(error, LOOM_E_NOMEM, "cannot open cache mode: out of memory");
     }
     cache->n_groups = n;
+    cache->metadata.needed_version = UINT64_MAX;
     pthread_mutex_init(&cache->lock, NULL);
-    pthread_mutex_init(&cache->libraries.lock, NULL);
+    pthread_mutex_init(&cache->metadata.lock, NULL);
     strcpy(cache->problem, "this node has not started yet");
     int rc = replica_open_in_memory(&settings, store, &cache->replica, error);
 
@@ -60,8 +61,8 @@ void cache_mode_close(struct cache_mode *cache)
     cluster_close(cache->cluster);
     replica_close(cache->replica);
     for (uint32_t i = 0; i < REPLICA_QUEUES_MAX; i++) mem_free(MEM_OTHER, cache->queues[i]);
-    loom_blob_drop(cache->libraries.encoded);
-    pthread_mutex_destroy(&cache->libraries.lock);
+    loom_blob_drop(cache->metadata.encoded);
+    pthread_mutex_destroy(&cache->metadata.lock);
     pthread_mutex_destroy(&cache->lock);
     mem_free(MEM_OTHER, cache->leases);
     mem_free(MEM_OTHER, cache);
@@ -106,6 +107,7 @@ static void run_cache_timers(struct cache_mode *cache, uint64_t now_ms)
     cache->ran_ms = now_ms;
     cache->next_tick_ms = now_ms + TICK_MS;
     cache_update_eligibility(cache, now_ms);
+    cache_compare_metadata(cache, now_ms);
     cache_coordinate(cache, now_ms);
     update_leases(cache, now_ms);
     if (now_ms >= cache->next_heartbeat_ms) cache_send_heartbeat(cache, now_ms);
@@ -121,11 +123,11 @@ static bool any_queue_retries(const struct cache_mode *cache)
 uint64_t cache_run_once(struct cluster *c, uint64_t now_ms)
 {
     struct cache_mode *cache = cache_of(c);
-    uint64_t libraries = METRIC_READ(cache->libraries.version);
+    uint64_t version = METRIC_READ(cache->metadata.version);
 
     METRIC_SET(c->now_ms, now_ms);
-    if (libraries != cache->announced_libraries) cache_announce_soon(cache);
-    cache->announced_libraries = libraries;
+    if (version != cache->announced_metadata) cache_announce_soon(cache);
+    cache->announced_metadata = version;
     if (now_ms >= cache->next_tick_ms ||
         (now_ms >= cache->next_heartbeat_ms && now_ms > cache->ran_ms))
         run_cache_timers(cache, now_ms);
@@ -199,8 +201,8 @@ static bool receive_gossip(struct cache_mode *cache, struct peer *peer, struct u
         if (cache->table.n_voters > 0) cache_send_table(cache, peer);
         return true;
     case CACHE_TABLE: return cache_receive_table(cache, u);
-    case CACHE_GET_LIBRARIES: cache_send_libraries(cache, peer); return true;
-    case CACHE_LIBRARIES: return cache_receive_libraries(cache, u);
+    case CACHE_GET_METADATA: cache_send_metadata(cache, peer); return true;
+    case CACHE_METADATA: return cache_receive_metadata(cache, u);
     default: return !u->bad;
     }
 }

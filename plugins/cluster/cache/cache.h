@@ -24,6 +24,9 @@ int cache_attach(struct cache_mode *cache, const struct cluster_settings *settin
 /* cache_mode_close() also frees the cluster. All queues must be closed. It accepts NULL. */
 void cache_mode_close(struct cache_mode *cache);
 
+/* cache_copy_users() implements copy_users() of struct broadcast_ops. [any-thread] */
+bool cache_copy_users(struct cluster *c, struct metadata *to);
+
 /* ---- the cluster thread: cluster.h describes these functions under the prefix cluster_ ------- */
 
 void cache_start(struct cluster *c, struct submit_queue *unused, uint64_t now_ms);

@@ -3,7 +3,7 @@
  * A group is one partition of the store, and has the same index. The lease with the index n_groups
  * belongs to no keys: its holder is the coordinator, which writes the table.
  *
- * Locks: cache->lock and libraries.lock are leaf locks. Times are values of clock_boot_ms(). */
+ * Locks: cache->lock and metadata.lock are leaf locks. Times are values of clock_boot_ms(). */
 #ifndef PLUGINS_CLUSTER_CACHE_CACHE_PRIVATE_H
 #define PLUGINS_CLUSTER_CACHE_CACHE_PRIVATE_H
 
@@ -24,8 +24,8 @@ enum cache_message_type {
     CACHE_GRANTS,
     CACHE_GET_TABLE,
     CACHE_TABLE,
-    CACHE_GET_LIBRARIES,
-    CACHE_LIBRARIES
+    CACHE_GET_METADATA,
+    CACHE_METADATA
 };
 
 /* ---- the table ------------------------------------------------------------------------------- */
@@ -74,6 +74,7 @@ struct cache_node {
     uint64_t id;
     uint64_t process;     /* A random number for each start of the node. */
     uint64_t received_ms; /* Time of the last heartbeat, or 0 (relaxed atomic). */
+    uint64_t metadata_version;
     uint8_t flags;
     bool is_voter;
     bool must_reconnect; /* True if a reply for the node could not be queued (relaxed atomic). */
@@ -103,7 +104,7 @@ struct cache_lease {
 struct cache_heartbeat {
     uint64_t process, sequence, sent_ms;
     uint64_t term; /* The term in which the sender wants to coordinate. */
-    uint64_t libraries_version;
+    uint64_t metadata_version;
     struct cache_version version, voters_version;
     uint8_t flags;
     bool wants[CACHE_LEASES_MAX];
@@ -132,12 +133,17 @@ struct cache_group {
     bool is_clearing;
 };
 
-struct cache_libraries {
+/* This is the node's copy of the shared metadata (see metadata.c). */
+struct cache_metadata {
     pthread_mutex_t lock;
     uint64_t version; /* Written under the lock, and read atomically. */
     struct loom_blob *encoded;
     /* Scripts wait until the given time for a version that another node has (relaxed atomics). */
     uint64_t awaited_version, awaited_until_ms;
+    /* All nodes that are alive have this version, and they are a majority (relaxed atomic). */
+    uint64_t confirmed_version;
+    uint64_t current_until_ms; /* Until then, the copy has every acknowledged change (atomic). */
+    uint64_t needed_version;   /* The version that extends that time. [cluster thread] */
     uint64_t installed[CACHE_GROUPS_MAX]; /* The lock of each group's partition protects it. */
 };
 
@@ -169,6 +175,7 @@ struct cache_queue {
     struct reply out; /* A buffer for building messages. */
     struct record_buffer records;
     struct cache_message *held;
+    struct request *unconfirmed; /* Metadata writes whose replies wait for the other nodes. */
     bool needs_retry; /* True if the cluster thread must wake this thread soon (relaxed atomic). */
     /* queue->inbox_lock protects the received messages. */
     struct cache_message *inbox, **inbox_end;
@@ -181,7 +188,7 @@ struct cache_mode {
     struct sequencer sequencer;
     uint32_t n_groups, lease_ms;
     struct cache_queue *queues[REPLICA_QUEUES_MAX];
-    struct cache_libraries libraries;
+    struct cache_metadata metadata;
     /* For each group, the time until which its partition may be used (atomic). */
     uint64_t usable_until_ms[CACHE_GROUPS_MAX];
 
@@ -212,8 +219,8 @@ struct cache_mode {
     uint64_t vacant_ms;    /* The time since which no coordinator is known. */
     uint64_t campaign_ms;  /* The time at which this node asked to become the coordinator. */
     uint64_t confirmed_ms; /* The time at which a majority had the current voters, or 0. */
-    uint64_t next_heartbeat_ms, next_table_request_ms, next_libraries_request_ms, next_retry_ms;
-    uint64_t announced_libraries;
+    uint64_t next_heartbeat_ms, next_table_request_ms, next_metadata_request_ms, next_retry_ms;
+    uint64_t announced_metadata;
     uint64_t n_cleared, n_resumed; /* Numbers of new and of continued generations (atomic). */
 };
 
@@ -290,21 +297,33 @@ bool cache_has_generation(struct cache_mode *cache, uint32_t group, uint64_t gen
                           uint64_t now_ms);
 /* cache_execute() runs a request in a group whose lease the caller has checked, and leaves the
  * reply in queue->reply. It returns false, and does nothing, if the request must wait for the
- * function libraries. [I/O thread] */
+ * shared metadata. [I/O thread] */
 bool cache_execute(struct submit_queue *queue, uint32_t group, struct request *request);
 
-/* ---- libraries.c ----------------------------------------------------------------------------- */
+/* ---- metadata.c ------------------------------------------------------------------------------ */
 
-bool cache_changes_libraries(const struct command *command);
-/* cache_await_libraries() records that another node has this version. [any-thread] */
-void cache_await_libraries(struct cache_mode *cache, uint64_t version);
-/* cache_install_libraries() gives a group the node's libraries. It returns false if a newer version
- * is on its way, or if memory is exhausted. [I/O thread] */
-bool cache_install_libraries(struct cache_mode *cache, uint32_t group, uint64_t unix_ms);
-/* cache_publish_libraries() makes the libraries of a group the next version. [I/O thread] */
-int cache_publish_libraries(struct cache_mode *cache, uint32_t group, uint64_t unix_ms);
-void cache_send_libraries(struct cache_mode *cache, struct peer *peer);
-bool cache_receive_libraries(struct cache_mode *cache, struct unpack *u);
+/* cache_is_metadata_write() returns true for a command that runs only in group 0, and whose reply
+ * waits until all nodes have its result. cache_may_change_metadata() also covers SCRIPT LOAD and
+ * SCRIPT FLUSH, which run in every group. */
+bool cache_is_metadata_write(const struct command *command);
+bool cache_may_change_metadata(const struct command *command);
+/* A cluster client sends FUNCTION LOAD and FUNCTION DELETE to every node. cache_answer_repeated()
+ * writes the reply of a success to queue->reply, and returns true, if group 0 already has the
+ * result of such a request. [I/O thread] */
+bool cache_answer_repeated(struct submit_queue *queue, const struct request *request);
+/* cache_await_metadata() records that another node has this version. [any-thread] */
+void cache_await_metadata(struct cache_mode *cache, uint64_t version);
+/* cache_compare_metadata() updates confirmed_version and current_until_ms. [cluster thread] */
+void cache_compare_metadata(struct cache_mode *cache, uint64_t now_ms);
+/* cache_install_metadata() gives a group the node's copy. It returns false if a newer version is on
+ * its way, or if memory is exhausted. [I/O thread] */
+bool cache_install_metadata(struct cache_mode *cache, uint32_t group, uint64_t unix_ms);
+/* cache_metadata_sum() returns a checksum of the metadata of group 0. cache_publish_metadata()
+ * makes them the next version. [I/O thread] */
+uint64_t cache_metadata_sum(struct cache_mode *cache, uint64_t unix_ms);
+int cache_publish_metadata(struct cache_mode *cache, uint64_t unix_ms);
+void cache_send_metadata(struct cache_mode *cache, struct peer *peer);
+bool cache_receive_metadata(struct cache_mode *cache, struct unpack *u);
 
 /* ---- propose.c, forward.c and forward_in.c: the queue's thread ------------------------------- */
 
@@ -312,6 +331,11 @@ extern const struct sequencer sequencer_cache;
 
 /* cache_forward() sends the waiting requests of the given groups, which all have a route. */
 void cache_forward(struct cache_queue *q, struct group_set *groups, uint64_t now_ms);
+/* cache_finish() delivers a request with the reply in queue->reply. version is that of the metadata
+ * at the owner, after the execution. */
+void cache_finish(struct cache_queue *q, struct request *request, uint64_t version);
+/* cache_confirm() delivers the metadata writes that all nodes have, or that have timed out. */
+void cache_confirm(struct cache_queue *q, uint64_t now_ms);
 void cache_take_replies(struct cache_queue *q, const struct cache_message *message);
 /* cache_recall() takes back the requests that were sent on a connection that has closed. */
 void cache_recall(struct cache_queue *q);

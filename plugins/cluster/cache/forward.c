@@ -41,7 +41,8 @@ static uint32_t add_batch(struct cache_queue *q, uint32_t group)
 
         cache_put(&q->out,
                   (t->no_touch ? CACHE_NO_TOUCH : 0) | (t->proto == 3 ? CACHE_PROTO3 : 0) |
-                      (t->tracks ? CACHE_TRACKS : 0) | (t->is_monitored ? CACHE_MONITORED : 0),
+                      (t->tracks ? CACHE_TRACKS : 0) | (t->is_monitored ? CACHE_MONITORED : 0) |
+                      (t->repeated ? CACHE_REPEATED : 0),
                   1);
         cache_put(&q->out, t->client, 8);
         request_encode(t, 0, &q->records);
@@ -57,9 +58,9 @@ static uint32_t add_batch(struct cache_queue *q, uint32_t group)
 static void send_batches(struct cache_queue *q, struct peer *peer, struct group_set *groups,
                          uint64_t now_ms)
 {
-    const struct cache_libraries *libraries = &q->cache->libraries;
+    const struct cache_metadata *metadata = &q->cache->metadata;
     uint64_t epoch = __atomic_load_n(&peer->epoch, __ATOMIC_ACQUIRE), n_requests = 0;
-    uint64_t own = METRIC_READ(libraries->version), seen = METRIC_READ(libraries->awaited_version);
+    uint64_t own = METRIC_READ(metadata->version), seen = METRIC_READ(metadata->awaited_version);
     uint32_t n = q->cache->n_groups;
     struct group_set added = {{0}};
 
@@ -106,8 +107,37 @@ void cache_forward(struct cache_queue *q, struct group_set *groups, uint64_t now
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
+/* Cache mode has no terms, so an unconfirmed request keeps its version in `term`. */
+void cache_finish(struct cache_queue *q, struct request *request, uint64_t version)
+{
+    request_keep_reply(request, &q->queue->reply);
+    if (!cache_is_metadata_write(request->command)) {
+        request_deliver(q->queue, request);
+        return;
+    }
+    request->term = version;
+    request->until_ms =
+        clock_boot_ms() + cache_grant_ms(q->cache) + q->cache->cluster->settings.wait_ms;
+    request->next = q->unconfirmed;
+    q->unconfirmed = request;
+}
+
+void cache_confirm(struct cache_queue *q, uint64_t now_ms)
+{
+    uint64_t version = METRIC_READ(q->cache->metadata.confirmed_version);
+
+    for (struct request **at = &q->unconfirmed; *at != NULL;) {
+        if ((*at)->term <= version) request_deliver(q->queue, request_pop(at));
+        else if (now_ms < (*at)->until_ms) at = &(*at)->next;
+        else
+            request_fail(q->queue, request_pop(at),
+                         "UNCERTAIN the change has not reached all nodes in time: it may or may "
+                         "not take effect");
+    }
+}
+
 /* take_result() returns false if the result is malformed. */
-static bool take_result(struct cache_queue *q, uint32_t peer, struct unpack *u)
+static bool take_result(struct cache_queue *q, uint32_t peer, uint64_t version, struct unpack *u)
 {
     uint32_t group = unpack_u16(u);
     uint64_t batch = unpack_u64(u);
@@ -128,8 +158,7 @@ static bool take_result(struct cache_queue *q, uint32_t peer, struct unpack *u)
         request->took_ns = took_ns;
         pending_reply_begin(&q->queue->reply, request->proto);
         reply_raw(&q->queue->reply, reply.at, reply.bytes);
-        request_keep_reply(request, &q->queue->reply);
-        request_deliver(q->queue, request);
+        cache_finish(q, request, version);
     }
     if (is_awaited && n == 0) s->retry_ms = clock_boot_ms() + CACHE_RETRY_MS;
     if (is_awaited) take_back(q, group);
@@ -139,9 +168,10 @@ static bool take_result(struct cache_queue *q, uint32_t peer, struct unpack *u)
 void cache_take_replies(struct cache_queue *q, const struct cache_message *message)
 {
     struct unpack u = unpack_of(slice_of(message->at, message->bytes));
+    uint64_t version = unpack_u64(&u);
 
-    cache_await_libraries(q->cache, unpack_u64(&u));
-    while (!u.bad && unpack_left(&u) > 0) u.bad = !take_result(q, message->peer, &u);
+    cache_await_metadata(q->cache, version);
+    while (!u.bad && unpack_left(&u) > 0) u.bad = !take_result(q, message->peer, version, &u);
     if (u.bad) METRIC_SET(q->cache->nodes[message->peer].must_reconnect, true);
 }
 

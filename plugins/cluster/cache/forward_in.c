@@ -34,7 +34,8 @@ static bool read_request(struct intake *t, struct request *ret)
                             .proto = flags & CACHE_PROTO3 ? 3 : 2,
                             .no_touch = flags & CACHE_NO_TOUCH,
                             .tracks = flags & CACHE_TRACKS,
-                            .is_monitored = flags & CACHE_MONITORED};
+                            .is_monitored = flags & CACHE_MONITORED,
+                            .repeated = flags & CACHE_REPEATED};
     if (t->batches.bad || record_read(&t->records, &record, &t->error) != 1) return false;
     if (record.permissions.bytes != 0 &&
         permissions_parse(record.permissions, &ret->permissions) != 0)
@@ -177,7 +178,7 @@ void cache_serve(struct cache_queue *q, const struct cache_message *message)
 
     /* The sender has given these commands up, and its clients may have sent newer writes. */
     if (METRIC_READ(peer->epoch) != message->epoch || !peer_is_linked(peer)) return;
-    cache_await_libraries(q->cache, unpack_u64(&u));
+    cache_await_metadata(q->cache, unpack_u64(&u));
     t.batches = unpack_of(unpack_slice(&u, unpack_u32(&u)));
     record_read_begin(&t.records, unpack_rest(&u));
     reply_begin(&q->out, 2, 0);
@@ -189,7 +190,7 @@ void cache_serve(struct cache_queue *q, const struct cache_message *message)
     if (u.bad || q->out.failed) {
         drop_connection(q, message->peer);
     } else {
-        le_put(q->out.at, METRIC_READ(q->cache->libraries.version), 8);
+        le_put(q->out.at, METRIC_READ(q->cache->metadata.version), 8);
         if (wait_id != 0) hold_results(q, message, wait_id);
         else send_results(q, message, slice_of(q->out.at, q->out.bytes));
     }

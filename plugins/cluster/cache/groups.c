@@ -43,6 +43,9 @@ static void clear_group(struct cache_mode *cache, uint32_t index, uint64_t unix_
     random_entropy(&term, sizeof term);
     partition_lock(p, unix_ms);
     partition_clear(p, -1);
+    /* The group may have missed a SCRIPT FLUSH. */
+    metadata_clear_scripts(p->metadata);
+    METRIC_SET(cache->metadata.installed[index], UINT64_MAX);
     versions_restart(p->versions, term >> (64 - VERSIONS_TERM_BITS) | 1);
     partition_unlock(p);
 }
@@ -89,23 +92,37 @@ static void reject_other_versions(struct partition *p, struct transaction *t, ui
     partition_unlock(p);
 }
 
+/* execute_and_publish() runs a request of group 0 that may change the shared metadata. */
+static void execute_and_publish(struct submit_queue *queue, struct request *request)
+{
+    struct cache_mode *cache = cache_queue_of(queue)->cache;
+    uint64_t sum = cache_metadata_sum(cache, queue->now_ms);
+
+    if (request->repeated && cache_answer_repeated(queue, request)) return;
+    request_execute(queue, request, NULL, queue->now_ms);
+    if (cache_metadata_sum(cache, queue->now_ms) == sum ||
+        cache_publish_metadata(cache, queue->now_ms) == 0)
+        return;
+    reply_begin(&queue->reply, request->proto, 0);
+    reply_error(&queue->reply, REQUEST_NO_MEMORY);
+}
+
 bool cache_execute(struct submit_queue *queue, uint32_t group, struct request *request)
 {
     struct cache_mode *cache = cache_queue_of(queue)->cache;
     struct transaction *t = request->transaction;
-    uint32_t flags = t != NULL ? t->flags : request->command->flags;
+    bool uses_metadata = (t != NULL ? t->flags : request->command->flags) & COMMAND_SCRIPT;
 
-    if ((flags & COMMAND_SCRIPT) && !cache_install_libraries(cache, group, queue->now_ms))
-        return false;
+    /* A series of SCRIPT LOAD must not wait in every group for the copy of each new version. */
+    if (uses_metadata && group != 0)
+        uses_metadata = strcmp(request->command->name, "script|load") != 0;
+    if (uses_metadata && !cache_install_metadata(cache, group, queue->now_ms)) return false;
     if (t != NULL)
         reject_other_versions(store_partition(cache->replica->store, group), t, queue->now_ms);
     request->first_partition = group;
     request->n_partitions = 1;
-    request_execute(queue, request, NULL, queue->now_ms);
-    if ((flags & COMMAND_SCRIPT) && cache_changes_libraries(request->command) &&
-        cache_publish_libraries(cache, group, queue->now_ms) != 0) {
-        reply_begin(&queue->reply, request->proto, 0);
-        reply_error(&queue->reply, REQUEST_NO_MEMORY);
-    }
+    if (uses_metadata && group == 0 && cache_may_change_metadata(request->command))
+        execute_and_publish(queue, request);
+    else request_execute(queue, request, NULL, queue->now_ms);
     return true;
 }

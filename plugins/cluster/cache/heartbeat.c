@@ -1,7 +1,7 @@
 /* This file sends and receives heartbeats, and the grants that answer them. Both are LINK_GOSSIP
  * messages, after a byte with their type:
  *
- *   HEARTBEAT  u64 process | u64 sequence | u64 time | u64 term | u64 version of the libraries |
+ *   HEARTBEAT  u64 process | u64 sequence | u64 time | u64 term | u64 version of the metadata |
  *              version of the table | version of the voters | u8 flags |
  *              u16 n | n x (u16 wanted lease | u64 generation, or 0 if it is not held)
  *   GRANTS     u64 process | u64 sequence | u64 time | u64 highest granted term |
@@ -15,16 +15,16 @@
 #define HEARTBEATS_PER_LEASE 8u
 #define INTERVAL_MAX_MS 250u
 #define INTERVAL_ASKING_MS 40u /* This interval applies while a wanted lease is not held. */
-/* A node asks again for a newer table or for newer libraries after these times. */
+/* A node asks again for a newer table or for newer metadata after these times. */
 #define TABLE_REQUEST_MS 20u
-#define LIBRARIES_REQUEST_MS 250u
+#define METADATA_REQUEST_MS 250u
 
 #define HEARTBEAT_FIELD(name, bytes) {offsetof(struct cache_heartbeat, name), bytes}
 static const struct pack_field heartbeat_fields[] = {HEARTBEAT_FIELD(process, 8),
                                                      HEARTBEAT_FIELD(sequence, 8),
                                                      HEARTBEAT_FIELD(sent_ms, 8),
                                                      HEARTBEAT_FIELD(term, 8),
-                                                     HEARTBEAT_FIELD(libraries_version, 8),
+                                                     HEARTBEAT_FIELD(metadata_version, 8),
                                                      HEARTBEAT_FIELD(version, 16),
                                                      HEARTBEAT_FIELD(voters_version, 16),
                                                      HEARTBEAT_FIELD(flags, 1),
@@ -72,7 +72,7 @@ void cache_send_heartbeat(struct cache_mode *cache, uint64_t now_ms)
                                 .sequence = ++cache->sequence,
                                 .sent_ms = now_ms,
                                 .term = cache->term,
-                                .libraries_version = cache->announced_libraries,
+                                .metadata_version = cache->announced_metadata,
                                 .version = cache->table.version,
                                 .voters_version = cache->table.voters_version,
                                 .flags = self->flags};
@@ -113,7 +113,9 @@ static void record_sender(struct cache_mode *cache, const struct peer *peer,
     }
     const struct cache_member *member = cache_table_find(&cache->table, peer->id);
 
-    if (node->flags != h->flags) cache->next_tick_ms = 0;
+    if (node->flags != h->flags || node->metadata_version != h->metadata_version)
+        cache->next_tick_ms = 0;
+    node->metadata_version = h->metadata_version;
     node->id = peer->id;
     node->process = h->process;
     node->flags = h->flags;
@@ -145,10 +147,10 @@ bool cache_receive_heartbeat(struct cache_mode *cache, struct peer *peer, struct
     if (cache_version_is_newer(h.version, cache->table.version))
         request_newer(peer, CACHE_GET_TABLE, &cache->next_table_request_ms, now_ms,
                       TABLE_REQUEST_MS);
-    if (h.libraries_version > METRIC_READ(cache->libraries.version)) {
-        cache_await_libraries(cache, h.libraries_version);
-        request_newer(peer, CACHE_GET_LIBRARIES, &cache->next_libraries_request_ms, now_ms,
-                      LIBRARIES_REQUEST_MS);
+    if (h.metadata_version > METRIC_READ(cache->metadata.version)) {
+        cache_await_metadata(cache, h.metadata_version);
+        request_newer(peer, CACHE_GET_METADATA, &cache->next_metadata_request_ms, now_ms,
+                      METADATA_REQUEST_MS);
     }
     cache_grant(cache, &h, now_ms, &grants);
     pack_u8(&p, CACHE_GRANTS);

@@ -11,6 +11,7 @@
 #include "plugins/cluster/cache/cache_private.h"
 #include "plugins/cluster/replica/forwarding/divide.h"
 #include "plugins/cluster/replica/forwarding/scatter.h"
+#include "plugins/cluster/replica/forwarding/submit_call.h"
 #include "plugins/wal/replica/forwarding/batch.h"
 
 /* Above these limits on the requests in flight, the queue reports congestion. */
@@ -54,53 +55,14 @@ static struct peer *owner_of(const struct cache_queue *q, uint32_t group)
     return peer_is_linked(peer) ? peer : NULL;
 }
 
-static bool describe_move(struct cache_queue *q, const struct call *call, uint32_t group, char *why,
-                          size_t capacity)
+/* propose_metadata_write() holds the client's later commands, which may need the result. */
+static enum execute_action propose_metadata_write(struct submit_queue *queue, struct call *call,
+                                                  bool strict, struct request **ret)
 {
-    struct cluster *c = q->cache->cluster;
-    uint32_t few[1];
-
-    copy_routes(q);
-    const struct peer *peer = owner_of(q, group);
-
-    if (peer == NULL || command_keys(call->command, call->argc, call->argv, few, 1) < 1)
-        return false;
-    struct slice key = call->argv[few[0]];
-    uint16_t slot = hash_slot(key.at, key.bytes);
-
-    /* A client computes the slot from the key, which is not where an unsharded database lies. */
-    if (store_partition_of_slot(call->store, slot)->index != group) return false;
-    pthread_mutex_lock(&c->lock);
-    snprintf(why, capacity, "MOVED %u %s:%u", slot, peer->host, peer->client_port);
-    pthread_mutex_unlock(&c->lock);
-    return true;
-}
-
-static enum execute_action add_request(struct submit_queue *queue, struct call *call,
-                                       const struct store_key *key, uint32_t group,
-                                       struct request **ret)
-{
-    struct group_set groups;
-    struct request *request = call_is_exec(call) ? submit_queue_exec(queue, call, &groups)
-                                                 : submit_queue_request(queue, call, key, ret);
-
-    if (request == NULL) return EXECUTE_TAKEN;
-    *ret = request;
-    submit_queue_count(queue, request);
-    submit_queue_add(queue, request, group, call->now_ms);
-    return EXECUTE_TAKEN;
-}
-
-static enum execute_action add_watch(struct submit_queue *queue, struct call *call, uint32_t group,
-                                     const char *refusal, struct request **ret)
-{
-    if (session_in_multi(call->session)) return EXECUTE_NOW;
-    if (transaction_watch_begin(call)) {
-        if (refusal != NULL) submit_queue_refuse(queue, call, refusal, ret);
-        else add_request(queue, call, NULL, group, ret);
-    }
-    if (*ret != NULL) (*ret)->concludes = true;
-    else transaction_watch_complete(call->session, VERSIONS_NEVER);
+    submit_call(queue, call, NULL, 0, ret);
+    if (*ret == NULL) return EXECUTE_TAKEN;
+    (*ret)->repeated = strict; /* A cluster client sends the command to every node. */
+    call->session->in_steps = true;
     return EXECUTE_TAKEN;
 }
 
@@ -116,19 +78,24 @@ static enum execute_action cache_propose(struct submit_queue *queue, struct call
 
     call->wait_id = 0; /* Blocked clients of other nodes poll, and have no place in a queue. */
     if (dedup_is_command(call->command)) return here_or_held(call); /* It replies with an error. */
+    if (cache_is_metadata_write(call->command))
+        return propose_metadata_write(queue, call, strict, ret);
     if (key != NULL) group = key->partition->index;
     else if (call_is_exec(call)) where = divide_classify(queue, call, &group, &error);
-    else if (!cache_changes_libraries(call->command))
-        where = scatter_classify(queue, call, strict, &group, &error);
+    else where = scatter_classify(queue, call, strict, &group, &error);
     if (where == SCATTER_NOWHERE) return here_or_held(call);
-    if (call->command->flags & COMMAND_WATCHES) return add_watch(queue, call, group, error, ret);
+    if (call->command->flags & COMMAND_WATCHES)
+        return session_in_multi(call->session) ? EXECUTE_NOW
+                                               : submit_watch(queue, call, group, error, ret);
     if (where == SCATTER_REFUSED) return submit_queue_refuse(queue, call, error, ret);
     if (where != SCATTER_ONE && call_is_exec(call)) return divide_propose(queue, call, strict, ret);
     if (where != SCATTER_ONE) return scatter_propose(queue, call, strict, ret);
     if (may_run_now(q->cache, call, group)) return EXECUTE_NOW;
-    if (strict && !call_is_exec(call) && describe_move(q, call, group, why, sizeof why))
+    copy_routes(q);
+    if (strict && !call_is_exec(call) &&
+        submit_describe_move(q->cache->cluster, call, owner_of(q, group), why, sizeof why))
         return submit_queue_refuse(queue, call, why, ret);
-    return add_request(queue, call, key, group, ret);
+    return submit_call(queue, call, key, group, ret);
 }
 
 static void cache_submit(struct submit_queue *queue, struct group *group,
@@ -147,8 +114,23 @@ static bool cache_owns(const struct group *group)
     return cache_may_use(cache_of(group->replica->cluster), group->index, clock_boot_ms());
 }
 
-const struct sequencer sequencer_cache = {
-    .propose = cache_propose, .submit = cache_submit, .leads = cache_owns, .applies = cache_owns};
+/* cache_has_keys() chooses the groups for the FLUSHALL of a cluster client. It must not depend on
+ * the lease, because a lease that has expired may resume with its keys. */
+static bool cache_has_keys(const struct group *group)
+{
+    struct cache_mode *cache = cache_of(group->replica->cluster);
+
+    pthread_mutex_lock(&cache->lock);
+    bool has_keys = cache->groups[group->index].generation != 0;
+
+    pthread_mutex_unlock(&cache->lock);
+    return has_keys;
+}
+
+const struct sequencer sequencer_cache = {.propose = cache_propose,
+                                          .submit = cache_submit,
+                                          .leads = cache_has_keys,
+                                          .applies = cache_owns};
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
@@ -156,12 +138,8 @@ static void execute_waiting(struct cache_queue *q, uint32_t group)
 {
     struct request_list *waiting = &q->streams[group].waiting;
 
-    while (waiting->first != NULL && cache_execute(q->queue, group, waiting->first)) {
-        struct request *request = request_pop(&waiting->first);
-
-        request_keep_reply(request, &q->queue->reply);
-        request_deliver(q->queue, request);
-    }
+    while (waiting->first != NULL && cache_execute(q->queue, group, waiting->first))
+        cache_finish(q, request_pop(&waiting->first), METRIC_READ(q->cache->metadata.version));
 }
 
 /* expire_waiting() fails the requests that have waited too long for an owner. */
@@ -213,6 +191,8 @@ static void dispatch(struct cache_queue *q)
         waiting->last = &waiting->first;
         group_set_remove(&q->waiting, i);
     }
+    cache_confirm(q, now_ms);
+    needs_retry |= q->unconfirmed != NULL;
     if (needs_retry == q->needs_retry) return;
     METRIC_SET(q->needs_retry, needs_retry);
     if (needs_retry) cluster_wake(q->cache->cluster);
@@ -308,6 +288,7 @@ void cache_queue_close(struct submit_queue *queue)
         request_free_all(s->waiting.first);
         request_free_all(s->sent.first);
     }
+    request_free_all(q->unconfirmed);
     free_messages(&q->inbox);
     free_messages(&q->held);
     reply_free(&q->out);

@@ -11,12 +11,30 @@ import { numberColumn, table, textColumn } from "./table.js";
 
 const NODE_COLUMNS_MAX = 9;
 
+const isCache = (status) => status.mode === "cache";
+
+function raftFigures(status) {
+  const lag = knowsLag(status) ? Math.max(...status.nodes.map((node) => node.lag)) : null;
+
+  return [
+    { label: "Largest lag", figure: format.count(lag),
+      detail: lag === null ? "Only a leader measures it" : "Raft log entries" },
+    { label: "Elections", figure: format.count(status.elections),
+      detail: format.plural(status.transfers, "leader transfer") }];
+}
+
+function cacheFigures(status) {
+  return [
+    { label: "Mode", figure: "Cache", detail: "One copy of each key, in memory" },
+    { label: "Forwarded", figure: format.count(status.forwards),
+      detail: "Commands for other owners" }];
+}
+
 function figures(status) {
   const down = status.nodes.filter((node) => !isReachable(node)).length;
   const countOf = (tone) =>
     status.groups.filter((group) => healthOf(group, status)[0] === tone).length;
   const [bad, degraded] = [countOf("bad"), countOf("warn")];
-  const lag = knowsLag(status) ? Math.max(...status.nodes.map((node) => node.lag)) : null;
 
   return tiles(
     { label: "Nodes", figure: `${status.nodes.length - down} of ${status.nodes.length}`,
@@ -26,10 +44,7 @@ function figures(status) {
       tone: bad > 0 ? "bad" : degraded > 0 && "warn",
       detail: bad > 0 ? `${bad} unavailable` : degraded > 0 ? `${degraded} degraded`
         : "All are healthy" },
-    { label: "Largest lag", figure: format.count(lag),
-      detail: lag === null ? "Only a leader measures it" : "Raft log entries" },
-    { label: "Elections", figure: format.count(status.elections),
-      detail: format.plural(status.transfers, "leader transfer") });
+    ...(isCache(status) ? cacheFigures(status) : raftFigures(status)));
 }
 
 function roleMark(role, isDown) {
@@ -43,12 +58,15 @@ function roleMark(role, isDown) {
 function diagramCard(status) {
   const entry = (role, isDown, text) =>
     h("li", h("span.role", { class: `${role} ${isDown ? "down" : ""}` }), text);
+  const roles = isCache(status)
+    ? [entry("leader", false, "Owner"), entry("follower", false, "Waiting for the lease")]
+    : [entry("leader", false, "Leader"), entry("follower", false, "Follower"),
+      entry("learner", false, "Learner or read replica")];
 
   return card({ title: "Topology", name: "topology",
-    subtitle: "Each ring has one segment for each Raft group." },
+    subtitle: `Each ring has one segment for each ${isCache(status) ? "" : "Raft "}group.` },
   clusterDiagram(status),
-  h("footer", h("ul.legend", entry("leader", false, "Leader"), entry("follower", false, "Follower"),
-    entry("learner", false, "Learner or read replica"), entry("follower", true, "Unreachable"))));
+  h("footer", h("ul.legend", roles, entry("follower", true, "Unreachable"))));
 }
 
 // placeColumns() returns the columns for roles, zones and machines that the cluster uses.
@@ -64,18 +82,21 @@ function placeColumns({ nodes }) {
 function nodesCard(status) {
   const nameCell = (node) =>
     [h("strong", node.name), h("p.muted", node.host, node.host && `:${node.port}`)];
-
-  return card({ title: "Nodes", name: "nodes",
-    subtitle: "The lag is measured in the groups that this node leads." },
-  table({ label: "Nodes", rows: sortedNodes(status), key: (node) => node.id },
-    { ...textColumn("Node", "name", "wrap"), cell: nameCell },
-    { title: "State", cell: (node) => statusBadge(toneOf(node), stateOf(node)) },
-    ...placeColumns(status),
+  const raftColumns = [
     numberColumn("Leads", "leads", format.integer),
     { title: "Member of", class: "number optional",
       cell: (node) => status.groups.filter((group) => roleOf(node, group) !== "none").length },
     { ...numberColumn("Lag", "lag"), cell: (node) =>
-      format.count(knowsLag(status) && node.state !== "this node" ? node.lag : null) }));
+      format.count(knowsLag(status) && node.state !== "this node" ? node.lag : null) }];
+
+  return card({ title: "Nodes", name: "nodes",
+    subtitle: isCache(status) ? "A node that fails loses the keys of its groups."
+      : "The lag is measured in the groups that this node leads." },
+  table({ label: "Nodes", rows: sortedNodes(status), key: (node) => node.id },
+    { ...textColumn("Node", "name", "wrap"), cell: nameCell },
+    { title: "State", cell: (node) => statusBadge(toneOf(node), stateOf(node)) },
+    ...placeColumns(status),
+    ...(isCache(status) ? [numberColumn("Groups", "leads", format.integer)] : raftColumns)));
 }
 
 function progressCard(status) {
@@ -92,6 +113,17 @@ function progressCard(status) {
     lines.map((line) => h("li.warn", h("span.toned", icon("move")), h("p", line))),
     lines.length === 0 && h("li.ok", h("span.toned", icon("ok")),
       h("p", "No node is joining or leaving, and no group is moving."))));
+}
+
+function ownersCard(status) {
+  return card({ title: "Groups", name: "groups" },
+    table({ label: "Groups", rows: status.groups, isLimited: true },
+      { title: "Group", cell: (group) => group.group },
+      { title: "State", cell: (group) => statusBadge(...healthOf(group, status)) },
+      { title: "Slots", class: "optional",
+        cell: (group) => `${group.first_slot}–${group.last_slot}` },
+      textColumn("Owner", "leader"),
+      numberColumn("Generation", "term", format.integer, "optional")));
 }
 
 function groupsCard(status) {
@@ -123,7 +155,7 @@ function clusterView(status) {
       status.why && format.sentence(status.why)),
     figures(status),
     h(".columns", diagramCard(status), h(".stack.grow", nodesCard(status), progressCard(status))),
-    groupsCard(status),
+    isCache(status) ? ownersCard(status) : groupsCard(status),
   ];
 }
 

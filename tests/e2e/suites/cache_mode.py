@@ -2,12 +2,18 @@
 
 A stalled machine can make a node lose its keys at any moment, so a test that needs them repeats its steps.
 """
+import hashlib
+import subprocess
 import time
 
+from kit import browser as browsers
+from kit import where
 from kit.cluster import Cluster, status
+from kit.network import Network
 from kit.runner import long
 from kit.until import until
 from kit.wire import Refused, command
+from suites.storage import on_disk
 
 KEYS = [f"key:{i}" for i in range(300)]
 LIBRARY = "#!lua name=lib\nredis.register_function('name', function(keys) return keys[1] end)"
@@ -37,6 +43,11 @@ def pipeline(node, commands):
     with node.wire(limit_s=60) as wire:
         wire.send(b"".join(command(*words) for words in commands))
         return [wire.reply() for _ in commands]
+
+
+def loomctl(node, *words):
+    return subprocess.run([where.build() / "loomctl", "-p", str(node.port), *words], capture_output=True, text=True,
+                          timeout=60, check=False)
 
 
 def fill(node, value):
@@ -90,7 +101,7 @@ def use_commands(a, b):
 
 
 def test_any_node_accepts_any_command(scene):
-    cluster = cache_cluster(scene, cluster__secret="shared").start_all()
+    cluster = cache_cluster(scene, cluster__secret="shared", database_DOT_1__sharded="false").start_all()
     first, second, third = cluster.nodes
 
     def commands():
@@ -105,14 +116,30 @@ def test_any_node_accepts_any_command(scene):
             assert a.ask("CLUSTER", "SLOTS")[0][0] == 0
             assert any(str(a.ask("GET", key)).startswith("MOVED ") for key in KEYS)
 
+    def unsharded():
+        for node in cluster.nodes:  # A cluster client is not redirected either.
+            assert pipeline(node, [
+                ("SELECT", 1), ("FLUSHDB",), ("CLUSTER", "SLOTS"), ("MSETNX", "a", 1, "b", 2), ("RENAME", "a", "c"),
+                ("EVAL", "return redis.call('mget', 'b', 'c')", 0), *(("EXISTS", key) for key in KEYS)])[3:] \
+                == [1, "OK", [b"2", b"1"], *[0] * len(KEYS)]
+
+    def tools():
+        text = loomctl(first, "cluster", "status").stdout
+        assert "every group has an owner" in text and "leader" not in text, text
+        assert "cache mode" in (text := loomctl(first, "backup", scene.directory / "backup").stderr)
+        assert "attempt" not in text, text
+        assert "list all nodes" in loomctl(first, "cluster", "add").stdout
+
     while_stable(cluster, commands)
+    while_stable(cluster, unsharded)
+    while_stable(cluster, tools)
     while_stable(cluster, notifications)
     with first.wire() as wire:
         assert status(wire)["mode"] == "cache"
-        for words in (("ACL", "SETUSER", "someone"), ("LOOM.CLUSTER", "REMOVE", "node-2"),
+        for words in (("SAVE",), ("LOOM.CLUSTER", "REMOVE", "node-2"),
                       ("LOOM.CLUSTER", "GROUPS", 128), ("LOOM.CLUSTER", "REPLICAS", 3)):
             assert "cache mode" in wire.ask(*words)
-        assert isinstance(wire.ask("SAVE"), Refused)
+        assert isinstance(wire.ask("CONFIG", "SET", "cluster.replicas", 3), Refused)
         for words in (("INFO", "everything"), ("LOOM.CLUSTER", "DOCTOR")):
             assert not isinstance(wire.ask(*words), Refused)
     assert not [path for path in scene.directory.iterdir() if path.is_dir()]
@@ -147,6 +174,52 @@ def test_nodes_come_and_go_and_no_older_value_returns(scene):
           "every group to have the library")
 
 
+def use_libraries(cluster):
+    """A change is on every node when its reply arrives, and a cluster client can send it to every node."""
+    call_all = [("FCALL", "name", 1, key) for key in KEYS[:30]]
+    names = [key.encode() for key in KEYS[:30]]
+    for origin in cluster.nodes:
+        assert pipeline(origin, [("FUNCTION", "FLUSH"), ("FUNCTION", "LOAD", LIBRARY), *call_all])[2:] == names
+        assert "already exists" in pipeline(origin, [("FUNCTION", "LOAD", LIBRARY)])[0]
+        assert pipeline(origin, [("FUNCTION", "DELETE", "lib")]) == ["OK"]
+        assert all("not found" in reply for node in cluster.nodes for reply in pipeline(node, call_all))
+    for words, reply in ((("LOAD", LIBRARY), b"lib"), (("DELETE", "lib"), "OK"), (("LOAD", LIBRARY), b"lib")):
+        for node in cluster.nodes:
+            assert pipeline(node, [("CLUSTER", "SLOTS"), ("FUNCTION", *words)])[1] == reply
+    other_code = [("CLUSTER", "SLOTS"), ("FUNCTION", "LOAD", LIBRARY + " ")]
+    assert "already exists" in pipeline(cluster.nodes[0], other_code)[1]
+
+
+def test_users_libraries_and_scripts_outlive_their_owner(scene):
+    cluster = cache_cluster(scene, cluster__cache_lease="800ms").start_all()
+    while_stable(cluster, lambda: use_libraries(cluster))
+
+    def change(*words):
+        until(lambda: not isinstance(pipeline(cluster.nodes[1], [words])[0], Refused), f"{words} to succeed", 60)
+
+    def logins(user):
+        return [pipeline(node, [("AUTH", user, "secret")])[0] == "OK" for node in cluster.nodes]
+
+    change("SCRIPT", "LOAD", "return 7")
+    for user in ("kept", "deleted"):
+        change("ACL", "SETUSER", user, "on", ">secret", "~*", "+@all")
+    assert logins("deleted") == [True] * 3
+    change("ACL", "DELUSER", "deleted")
+    assert logins("deleted") == [False] * 3
+    change("ACL", "SETUSER", "default", "-set")
+    owner = [cluster.name(i) for i in range(3)].index(settle(cluster)[0])
+    cluster.kill(owner)
+    restarted = cluster.start(owner)
+    restarted.wait_ready()
+    assert "NOPERM" in pipeline(restarted, [("SET", "key", 1)])[0]  # Its own configuration would allow this.
+    settle(cluster)
+    assert logins("kept") == [True] * 3 and logins("deleted") == [False] * 3
+    sha = hashlib.sha1(b"return 7").hexdigest()
+    calls = [words for key in KEYS for words in (("EVALSHA", sha, 1, key), ("FCALL", "name", 1, key))]
+    until(lambda: pipeline(restarted, calls) == [reply for key in KEYS for reply in (7, key.encode())],
+          "every group to have the script and the library")
+
+
 def test_a_write_invalidates_tracked_keys_on_other_nodes(scene):
     cluster = cache_cluster(scene, cluster__cache_lease="800ms").start_all()
     settle(cluster)
@@ -167,7 +240,9 @@ def test_impossible_settings_are_refused(scene):
         node = scene.bare("--set", "cluster.mode=cache", "--set", setting)
         assert node.ended() == 2 and words in node.log(), node.log()
     cluster = cache_cluster(scene)
-    cluster.start(0)
+    ignoring = cluster.start(0, cluster__groups=16, cluster__scrub_interval="2h")
+    ignoring.wait_log("groups is ignored, because cache mode has one group")
+    ignoring.wait_log("scrub_interval is ignored, because [cluster] mode is cache")
     cluster.start(1, cluster__mode="replicated", cluster__enabled="true", server__persistence_enabled="true",
                   persistence__dir=cluster.directory_of(1), persistence__segment_size="1MiB")
     for node in cluster.nodes[:2]:
@@ -188,3 +263,56 @@ def test_a_lost_node_loses_only_its_share_and_writes_resume_within_5_s(scene):
         assert time.monotonic() - began < 5 and len(KEYS) / 2 < n_kept < len(KEYS)
         assert all(old in (new, cluster.name(lost)) for old, new in zip(before, settle(cluster)))
         cluster.start(lost)
+
+
+@long
+def test_a_node_that_is_cut_off_returns_no_older_value(scene):
+    network = Network(scene, 3)
+    cluster = cache_cluster(scene, network=network, cluster__wait="500ms").start_all()
+    script = "return redis.call('get', KEYS[1])"
+    reads = [words for key in KEYS for words in (("GET", key), ("MGET", key, key), ("GETRANGE", key, 0, -1),
+                                                 ("DUMP", key), ("EVAL_RO", script, 1, key))]
+    for lost in range(3):
+        settle(cluster)
+        node, survivor = cluster.nodes[lost], cluster.nodes[lost - 1]
+        fill(survivor, "old")
+        with node.wire(limit_s=60) as tracking:
+            tracking.ask("HELLO", 3)
+            assert tracking.ask("CLIENT", "TRACKING", "ON") == "OK"
+            tracking.ask("MGET", *KEYS)
+            network.cut(lost)
+            fill(survivor, "new")
+            assert tracking.reply() == [b"invalidate", None]
+        assert "old" not in str(pipeline(node, reads[:25]))
+        network.heal()
+        assert "old" not in str(pipeline(node, reads))
+        settle(cluster)
+        assert "old" not in str(pipeline(node, reads))
+
+
+@long
+def test_a_restarted_node_does_not_load_its_saved_keys(scene):
+    cluster = cache_cluster(scene, 1, cluster__expect=1, cluster__cache_lease="800ms", storage__save_within="60s",
+                            **on_disk(scene.directory / "values")).start_all()
+    fill(cluster.nodes[0], "old" * 1000)
+    cluster.stop(0)
+    node = cluster.start(0)
+    node.wait_ready()
+    with node.wire() as wire:  # The first lease clears the groups, which would hide a warm start.
+        assert b"db0" not in wire.ask("INFO", "keyspace")
+    settle(cluster)
+    assert set(values(node)) == {None}
+
+
+@long
+def test_the_console_shows_the_owners(scene):
+    browser = browsers.shared(scene)
+    cluster = cache_cluster(scene).start_all()
+    browser.open(cluster.nodes[0])
+    browser.see("[data-card=doctor] li")
+    browser.go("cluster")
+    browser.see("[data-card=groups] th", "Owner")
+    browser.see(".tile", "One copy of each key")
+    cluster.kill(2)
+    browser.see("[data-node=node-3].bad", "unreachable")
+    browser.check()

@@ -8,6 +8,7 @@
 #include "plugins/cluster/replica/forwarding/reroute.h"
 #include "plugins/cluster/replica/forwarding/route.h"
 #include "plugins/cluster/replica/forwarding/scatter.h"
+#include "plugins/cluster/replica/forwarding/submit_call.h"
 #include "plugins/cluster/replica/forwarding/upload.h"
 #include "plugins/cluster/replica/group/read_report.h"
 #include "plugins/cluster/replica/group/split.h"
@@ -119,20 +120,9 @@ static bool redirect_client(struct submit_queue *queue, const struct call *call,
     bool wants = c->settings.redirect || call->session->cluster_client ||
                  (call->session->readonly && (call->command->flags & COMMAND_WRITE));
     const struct peer *peer = wants ? peer_of_id(c, leader_of(c, group->index)) : NULL;
-    uint32_t few[1];
 
-    /* The slot map does not show where the keys of an unsharded database are. */
-    if (!peer_reachable(peer) || member_leads(group) ||
-        (store_unsharded(call->store) >> call->session->db & 1) ||
-        command_keys(call->command, call->argc, call->argv, few, 1) < 1)
-        return false;
-    struct slice key = call->argv[few[0]];
-
-    pthread_mutex_lock(&c->lock);
-    snprintf(why, capacity, "MOVED %u %s:%u", hash_slot(key.at, key.bytes), peer->host,
-             peer->client_port);
-    pthread_mutex_unlock(&c->lock);
-    return true;
+    return peer_reachable(peer) && !member_leads(group) &&
+           submit_describe_move(c, call, peer, why, capacity);
 }
 
 /* stale_read() returns true if a READONLY connection may read this member's data, which must not be
@@ -199,23 +189,6 @@ static enum route_choice choose_route(struct submit_queue *queue, const struct c
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-/* propose_request() creates and submits the request for a command or an EXEC within one group. */
-static enum execute_action propose_request(struct submit_queue *queue, struct call *call,
-                                           const struct store_key *key, uint32_t group,
-                                           struct request **ret)
-{
-    struct group_set groups;
-    struct request *request = call_is_exec(call) ? submit_queue_exec(queue, call, &groups)
-                                                 : submit_queue_request(queue, call, key, ret);
-
-    if (request == NULL) return EXECUTE_TAKEN;
-    *ret = request;
-    if (upload_begin(queue, call, request, group)) return EXECUTE_TAKEN;
-    submit_queue_count(queue, request);
-    submit_queue_add(queue, request, group, call->now_ms);
-    return EXECUTE_TAKEN;
-}
-
 /* propose_watch() submits a WATCH. refusal is the error reply if the WATCH cannot be routed, or
  * NULL. */
 static enum execute_action propose_watch(struct submit_queue *queue, struct call *call,
@@ -229,13 +202,7 @@ static enum execute_action propose_watch(struct submit_queue *queue, struct call
     if (refusal == NULL && choose_route(queue, call, true, cluster_group_at(c, group), why,
                                         sizeof why) == ROUTE_REFUSED)
         refusal = why;
-    if (transaction_watch_begin(call)) {
-        if (refusal != NULL) submit_queue_refuse(queue, call, refusal, ret);
-        else propose_request(queue, call, NULL, group, ret);
-    }
-    if (*ret != NULL) (*ret)->concludes = true;
-    else transaction_watch_complete(call->session, VERSIONS_NEVER);
-    return EXECUTE_TAKEN;
+    return submit_watch(queue, call, group, refusal, ret);
 }
 
 /* is_supported_by_all() returns true if every member has the command. Otherwise the leader may
@@ -320,7 +287,7 @@ static enum execute_action replicated_propose(struct submit_queue *queue, struct
     if (choice == ROUTE_SCATTER && call_is_exec(call))
         return divide_propose(queue, call, strict, ret);
     if (choice == ROUTE_SCATTER) return scatter_propose(queue, call, strict, ret);
-    return propose_request(queue, call, key, group, ret);
+    return submit_call(queue, call, key, group, ret);
 }
 
 static struct request *replicated_part_done(struct submit_queue *queue, struct request *part)

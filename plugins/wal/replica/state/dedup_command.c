@@ -10,8 +10,8 @@
  * and request_execute.c executes it. */
 static void dedup_command_run(struct call *call)
 {
-    call_error(call, "LOOM.ONCE requires persistence or a cluster: this node runs in memory only "
-                     "(persistence.enabled = no) and cannot store tokens");
+    call_error(call, "LOOM.ONCE requires persistence or a replicated cluster: this node runs in "
+                     "memory only, and cannot store tokens");
 }
 
 const struct command dedup_command_defs[] = {
