@@ -191,3 +191,17 @@ def test_during_and_after_splits(scene):
     assert "in 8 groups" in tool("wal", "verify", files[-1])
     for file in files[:3] + files[3:][-1:]:
         check_backup(scene, file)
+
+
+@long
+@lasting(300)
+def test_a_source_dies(scene):
+    cluster, file = sharded(scene, 5, cluster__expect=5, cluster__replicas=3), scene.directory / "backup"
+    fill(cluster.nodes[0])
+    with subprocess.Popen([where.build() / "loomctl", "-p", str(cluster.ports[0]), "backup", file]) as backup:
+        scene.cleanups.append(backup.kill)
+        cluster.kill(until(lambda: next((i for i in range(1, 5) if "backup started" in cluster.nodes[i].log()), None),
+                           "a second source", 60))
+        assert backup.wait(200) == 0
+    cluster.stop_all()
+    check_backup(scene, file)

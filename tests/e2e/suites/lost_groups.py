@@ -136,3 +136,26 @@ def test_after_a_split(scene):
     cluster.stop_all()
     assert set(read(cluster.start_all().nodes[1])) == {b"old"}
     cluster.stop_all()
+
+
+@long
+@lasting(300)
+def test_the_group_with_the_acl_users(scene):
+    cluster = sharded(scene, cluster__election_timeout="500ms", users__default="on nopass ~* &* +@all")
+    with cluster.nodes[0].wire(limit_s=60) as wire:
+        assert wire.ask("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all") == "OK"
+    settle(cluster)
+    lost = holder(cluster, 0)
+    cluster.kill(lost)
+    shutil.rmtree(cluster.directory_of(lost))
+    cluster.start(lost)
+    assert 0 in restart(cluster, (lost + 1) % 3)
+    for i, node in enumerate(cluster.ready().calm(60).nodes):
+        with node.wire(limit_s=60) as wire:
+            until(lambda wire=wire: wire.ask("ACL", "GETUSER", "app") is None, "the lost user to be gone", 60)
+            assert wire.ask("ACL", "SETUSER", f"new{i}", "on", ">secret", "~*", "+@all") == "OK"
+    for node in cluster.nodes:
+        with node.wire(limit_s=60) as wire:
+            until(lambda wire=wire: wire.ask("AUTH", "new2", "secret") == "OK", "the new user", 60)
+            assert wire.ask("SET", "key", "value") == "OK"
+    cluster.stop_all()

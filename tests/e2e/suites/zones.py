@@ -1,4 +1,4 @@
-"""This suite tests zones, machines, read replicas, a change of cluster.replicas, and large clusters."""
+"""This suite tests zones, machines, read replicas, a change of cluster.replicas, and a cluster of 32 nodes."""
 import itertools
 import os
 import pathlib
@@ -299,25 +299,3 @@ def test_32_nodes(scene):
         cluster.kill(i)
     cluster.ready(120)
     assert ask(cluster, 31, "EXISTS", *keys) == len(keys)
-
-
-@long
-@lasting(1500)
-def test_128_nodes_and_no_more(scene):
-    """The heartbeats are rare, so that one machine can carry all 8,128 connections."""
-    cluster = Cluster(scene, 129, cluster__groups=4, server__threads=1, cluster__election_timeout="60s",
-                      cluster__heartbeat="10s", cluster__wait="120s", persistence__sync="never",
-                      persistence__reserve="1MiB")
-    for first, end in ((0, 3), (3, 32), (32, 64), (64, 96), (96, 128)):
-        for i in range(first, end):
-            cluster.start(i, node__zone="abc"[i % 3])
-        cluster.ready(400)
-    until(lambda: {node["state"] for node in view(cluster, 127)["nodes"]} == {"up", "this node"}, "all links", 300)
-    assert len(view(cluster, 127)["nodes"]) == 128
-    assert ask(cluster, 127, "SET", "key", "value") == "OK" and ask(cluster, 64, "GET", "key") == b"value"
-    assert len(ask(cluster, 126, "CLUSTER", "NODES").splitlines()) == 128
-    assert "node-128 " in tool("cluster", "status", port=cluster.ports[0])
-    extra = cluster.start(128, node__zone="c")
-    until(lambda: "maximum of 128" in extra.log(), "the 129th node to be refused", 120)
-    for i in range(129):
-        cluster.kill(i)

@@ -2,7 +2,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "core/base/log.h"
 #include "core/base/random.h"
+#include "plugins/cluster/replica/membership/reconciler.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/plugins/cluster/replica/cluster_kit.h"
 
@@ -280,5 +282,31 @@ Test(reconciler, data_outlive_what_happens_to_nodes, .timeout = 200)
         for (uint32_t i = 0; i < 5; i++) n += kit_has(&kit, i, key);
         cr_assert_geq(n, 3, "seed %llu: %s is on %u nodes", (unsigned long long)seed, key, n);
     }
+    kit_close(&kit);
+}
+
+/* The added members never run. Their groups stay where they are. */
+Test(reconciler, a_node_learns_that_the_cluster_is_full)
+{
+    static struct kit kit;
+    const char *path = scratch_path("log");
+
+    kit_open(&kit, 4, (struct kit_setup){.n_groups = 1, .expect = 3, .replicas = 3});
+    for (uint32_t i = 0; i < 3; i++) kit_start(&kit, i);
+    kit_until(&kit, kit_settled, 30000);
+    for (uint32_t i = 3; i < MEMBERS_MAX; i++) {
+        struct members_command add = {.kind = MEMBERS_ADD, .id = 1000 + i, .peer = "nowhere:1"};
+
+        snprintf(add.name, sizeof add.name, "absent-%u", i);
+        cr_assert_eq(membership_table_propose(kit.nodes[0].cluster, &add, NULL), 0);
+    }
+    kit_run(&kit, 2000);
+    cr_assert_eq(kit.nodes[0].cluster->members->n, MEMBERS_MAX);
+    cr_assert_eq(log_setup(&(struct log_setup){.level = LOOM_LOG_ERROR, .file = path}, NULL), 0);
+    kit_start(&kit, 3);
+    kit_run(&kit, 3000);
+    const char *log = scratch_read(path, &(size_t){0});
+
+    cr_assert_not_null(strstr(log, "already has the maximum of 128 members"), "%s", log);
     kit_close(&kit);
 }

@@ -111,7 +111,7 @@ Test(members_code, what_never_gets_into_the_log)
 
     d = c, d.id = 0;
     never(d, "invalid membership command: the node id is 0");
-    d = c, d.kind = (enum members_kind)200;
+    d = c, d.kind = (enum members_kind)(MEMBERS_REPLICAS + 1);
     never(d, "invalid membership command: the command kind is unknown");
     d = c, d.kind = (enum members_kind)0;
     never(d, "invalid membership command: the command kind is unknown");
