@@ -535,11 +535,9 @@ static void run_restart_lost(struct call *call)
         return;
     }
     int rc = cluster_restart_lost(server_of(call)->cluster, &lost, &error);
-    char line[sizeof error.text + 16];
 
     if (rc != 0) {
-        snprintf(line, sizeof line, "%s %s", rc == LOOM_E_BUSY ? "TRYAGAIN" : "ERR", error.text);
-        reply_error(call->reply, line);
+        reply_error(call->reply, "%s %s", rc == LOOM_E_BUSY ? "TRYAGAIN" : "ERR", error.text);
     } else if (*lost.node != '\0') {
         reply_text(call->reply, lost.node);
     } else {

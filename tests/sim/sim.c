@@ -531,7 +531,8 @@ struct sim_setup sim_setup_large(uint64_t seed, uint32_t n_nodes)
 {
     return (struct sim_setup){.seed = seed,
                               .n_nodes = n_nodes,
-                              .n_groups = 32, /* The partitions of all nodes share one address space. */
+                              /* The partitions of all nodes share one address space. */
+                              .n_groups = n_nodes > 100 ? 16 : 32,
                               .n_clients = 1,
                               .replicas = 3,
                               .n_zones = 3,
