@@ -244,9 +244,9 @@ void member_send(struct group *group, const struct raft_message *message)
     } else if (message->kind == RAFT_APPEND && group->depth > 0 &&
                message->append.prev_index == 0 && message->append.n > 0) {
         /* A new member must not replay a split, because it may already hold the child. */
-        install_request_send(
-            cluster_of(group), group,
-            &(struct raft_message){RAFT_INSTALL, message->peer, message->term, .install = {1}});
+        install_request_send(cluster_of(group), group,
+                             &(struct raft_message){RAFT_INSTALL, message->peer, message->term,
+                                                    .install = {.last_index = 1}});
     } else if (message->kind == RAFT_APPEND) {
         post_append(group, peer, message);
     } else {
