@@ -116,12 +116,13 @@ enum execute_action submit_queue_propose(struct submit_queue *queue, struct call
 
 /* ---- delivering ------------------------------------------------------------------------------ */
 
+/* Recovery also changes the routes when it replays a split, but owns the groups and the WAL. */
 static bool must_reroute(const struct submit_queue *queue)
 {
     const struct replica *r = queue->replica;
 
     return (queue->routes.n_closed > 0 || queue->routes.version != METRIC_READ(r->map.version)) &&
-           r->sequencer->reroute != NULL;
+           r->sequencer->reroute != NULL && METRIC_READ(r->phase) == REPLICA_READY;
 }
 
 static void deliver_one(struct submit_queue *queue, struct request *request)
