@@ -208,7 +208,7 @@ static const struct config_def defs[] = {
 
     CONFIG_DEF("cluster", "groups", U32, groups, "1", 1, 256,
         "Number of Raft groups among which the partitions are divided. It must be a power of "
-        "two and cannot change after the first start.",
+        "two, and applies only to the first start. Later, loomctl cluster groups raises it.",
         .verify = config_verify_power_of_two, .accepts = CONFIG_ACCEPTS_POWER_OF_TWO,
         .is_permanent = true),
     {0},
