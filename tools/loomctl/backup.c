@@ -17,7 +17,7 @@
 #include "tools/loomctl/part_file.h"
 #include "tools/loomctl/print.h"
 
-#define ATTEMPTS_MAX 6
+#define ATTEMPTS_MAX 6u
 #define PAUSE_MS 200 /* The pause doubles after each attempt. */
 
 struct backup {
