@@ -87,6 +87,17 @@ def test_requests_that_a_split_would_break(scene):
     cluster.stop_all()
 
 
+@long
+def test_a_split_waits_for_an_election(scene):
+    """Each node is killed in turn, so the membership group loses its leader right before one request."""
+    cluster = Cluster(scene, cluster__election_timeout="1s").start_all()
+    for i in range(3):
+        cluster.ready().calm(90).kill(i)
+        assert f"The cluster has {2 << i} groups" in split(cluster.nodes[i - 1], 2 << i, "--yes")
+        cluster.start(i)
+    cluster.ready().stop_all()
+
+
 @lasting(180)
 def test_split_under_load(scene):
     """One member misses two splits, and another is killed after the next. All nodes then restart."""
