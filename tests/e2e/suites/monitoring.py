@@ -79,8 +79,9 @@ def test_alerts_are_sound(_scene):
 
 
 def test_alerts_fire_and_stay_silent(_scene):
-    promtool("test", "rules", str(RULES_TEST))
-    tested = RULES_TEST.read_text()
+    files = RULES_TEST, RULES_TEST.with_name("rules.daily.test.yml")
+    promtool("test", "rules", *map(str, files))
+    tested = "".join(file.read_text() for file in files)
     missing = [name for name in alerts() if name not in tested]
     assert not missing, f"no test in {RULES_TEST.name} for {missing}"
 
