@@ -118,7 +118,8 @@ static int start_discovery(struct server *server, struct discovery *d, const str
     int rc = host_services_open(&d->services, server, plugin, error);
 
     if (rc != 0) return rc;
-    d->sink = (struct loom_discovery_sink){sizeof d->sink, on_peers_found, on_discovery_failed, d};
+    d->sink =
+        (struct loom_discovery_sink){sizeof d->sink, on_peers_found, on_discovery_failed, d, NULL};
     d->is_new = true;
     SLOW_CALL(rc = ops->init(d->services.instance->self, &d->services.instance->host, &d->sink));
     if (rc == 0) return 0;

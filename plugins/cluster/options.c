@@ -307,6 +307,12 @@ static const struct config_def definitions[] = {
     CONFIG_DEF("cluster", "replace_after", MS, replace_after_ms, "0", 0, 30 * DAY_MS,
         "A member that is unreachable for this long is removed, and its groups move to other "
         "nodes. 0 disables this."),
+    CONFIG_DEF("cluster", "leave_timeout", MS, leave_timeout_ms, "4min", 0, DAY_MS,
+        "If discovery reports that a stopping node has been scaled away, the node waits this long "
+        "for its groups to move to other nodes. 0 disables the removal of such nodes."),
+    CONFIG_DEF("cluster", "auto_rejoin", BOOL, auto_rejoin, "false", 0, 0,
+        "If a starting node learns that it was removed, or that its data directory is an old copy, "
+        "it sets its data aside and joins as a new node."),
     CONFIG_DEF("cluster", "scrub_interval", MS, scrub_interval_ms, "10min", 0, 30 * DAY_MS,
         "The members compare all their data (a scrub) once in this interval. 0 means only on "
         "request."),
