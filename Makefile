@@ -136,3 +136,4 @@ setup-docker: | setup-dev
 
 setup-long: | setup-test setup-docker
 	@scripts/setup libraries
+	@scripts/setup services

@@ -27,11 +27,23 @@ struct loom_peer {
     const char *name;
     const char *host; /* The host name or IP address to connect to. */
     /* --- 1.0 --- */
+
+    /* The availability zone and the machine of the peer. Each is NULL or empty if unknown. They
+     * apply to the node whose node.id is `name`, which may be this node, unless that node sets
+     * node.zone or node.machine. The host replaces characters other than [A-Za-z0-9._-], and
+     * shortens a value of more than 63 bytes. See also LOOM_HINT_LOCATIONS. */
+    const char *zone, *machine;
+    /* --- 1.6 --- */
 };
 
 /* LOOM_PEER() initializes a struct loom_peer with the client port port_ and the default cluster bus
  * port. It does not copy the strings. */
-#define LOOM_PEER(name_, host_, port_) {(uint32_t)sizeof(struct loom_peer), port_, 0, name_, host_}
+#define LOOM_PEER(name_, host_, port_)                                                             \
+    {(uint32_t)sizeof(struct loom_peer), port_, 0, name_, host_, NULL, NULL}
+
+/* A plugin that reports zones or machines sets LOOM_HINT_LOCATIONS in `hints`. A member that the
+ * plugin does not list, for example before its first lookup, then keeps its zone and machine. */
+#define LOOM_HINT_LOCATIONS 1u
 
 /* This struct describes the nodes that an orchestrator is meant to run, whether or not they are
  * running now. Their node ids are `prefix` followed by a decimal number from `first` to

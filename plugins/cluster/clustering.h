@@ -45,6 +45,7 @@ struct clustering {           /* The state of the cluster module. */
     struct peers peers;
     /* Hash of the warnings logged for the last list of peers, used to suppress repeats. */
     uint64_t warnings_hash;
+    bool shows_discovered_zone; /* True once discovery has replaced the value of node.zone. */
     struct copies copies;
     struct surveys surveys;
     bool has_suggested_redirect; /* Atomic. */

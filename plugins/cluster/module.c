@@ -163,6 +163,10 @@ static int clustering_join(struct server *server, struct error *error)
     snprintf(settings.labels.zone, MEMBERS_LABEL_BYTES, "%s", own->zone);
     snprintf(settings.labels.machine, MEMBERS_LABEL_BYTES, "%s", own->machine);
     settings.labels.is_reader = own->role == CONFIG_ROLE_READER;
+    const struct loom_discovery_ops *discovery =
+        config->discovery_plugin != NULL ? config->discovery_plugin->ops : NULL;
+
+    settings.discovers_labels = discovery != NULL && (discovery->hints & LOOM_HINT_LOCATIONS);
     /* Start discovery first, because it may supply this node's host name. */
     int rc = discovery_open(server, error);
 

@@ -246,11 +246,13 @@ static const char *const routing_choices[] = {"forward", "redirect", NULL};
 static const struct config_def definitions[] = {
     CONFIG_DEF("node", "zone", STR, zone, "", 0, 63,
         "The availability zone of this node. With three or more zones, the voters of each Raft "
-        "group are spread over them. HELLO and INFO report it as availability_zone.",
+        "group are spread over them. HELLO and INFO report it as availability_zone. If it is "
+        "empty, the discovery plugin may supply it.",
         .verify = verify_label, .accepts = ACCEPTS_LABEL),
     CONFIG_DEF("node", "machine", STR, machine, "", 0, 63,
         "The machine on which this node runs. With fewer than three zones, the voters of each "
-        "Raft group are spread over the machines.",
+        "Raft group are spread over the machines. If it is empty, the discovery plugin may "
+        "supply it.",
         .verify = verify_label, .accepts = ACCEPTS_LABEL),
     CONFIG_DEF("node", "role", CHOICE, role, "voter", 0, 0,
         "In a cluster, a reader is a read replica: it holds a copy of all keys and serves reads, "

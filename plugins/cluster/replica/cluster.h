@@ -41,6 +41,7 @@ struct cluster_settings {
      * it adopts that number. */
     bool requires_replicas;
     struct node_labels labels; /* The zone, machine and role of this node. */
+    bool discovers_labels;     /* True if discovery supplies the zones and machines of nodes. */
     /* Election timeout and heartbeat interval. They must be equal on all nodes. */
     uint32_t election_ms, heartbeat_ms;
     /* Time for which a command waits for a leader before it fails with -CLUSTERDOWN. */
@@ -142,6 +143,8 @@ int cluster_frame(struct cluster *cluster, uint32_t peer, uint8_t kind, uint16_t
 /* A cluster_target is a node to which the cluster bus should be connected. */
 struct cluster_target {
     char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
+    /* Only for cluster_discovered(): the node's location, or empty strings if it is unknown. */
+    char zone[MEMBERS_LABEL_BYTES], machine[MEMBERS_LABEL_BYTES];
     uint16_t port;
     bool linked; /* True if a link to the node exists. */
     /* True if connections that this node opens take precedence, so it should reconnect first when
@@ -151,7 +154,7 @@ struct cluster_target {
     bool wanted;
 };
 /* cluster_discovered() replaces the set of nodes that the discovery plugin has found. The caller
- * has already validated them. */
+ * has already validated them. The set may include this node. [cluster thread] */
 void cluster_discovered(struct cluster *cluster, const struct cluster_target *all, size_t n);
 /* cluster_targets() stores up to capacity nodes to connect to in ret and returns their number. */
 size_t cluster_targets(struct cluster *cluster, struct cluster_target *ret, size_t capacity);

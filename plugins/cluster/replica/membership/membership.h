@@ -26,6 +26,11 @@ void gossip_send(struct cluster *c, uint64_t now_ms);
 /* targets_n_nodes() estimates the number of nodes, including this one. It returns the number of
  * discovered nodes or of connected nodes, whichever is larger. */
 uint32_t targets_n_nodes(struct cluster *c);
+/* targets_labels() returns the labels that the membership table should list for `peer`, or for this
+ * node if it is NULL. A node's own settings take precedence over discovery. `listed` holds the
+ * node's current labels in the table, or is NULL. Call it on the cluster thread or with c->lock. */
+struct node_labels targets_labels(const struct cluster *c, const struct peer *peer,
+                                  const struct node_labels *listed);
 /* targets_n_discovered() counts only this node and the nodes that discovery lists. */
 uint32_t targets_n_discovered(struct cluster *c);
 

@@ -134,7 +134,7 @@ struct members_command membership_table_command(const struct cluster *c, enum me
                                       .replicas = c->identity_file->replicas,
                                       .at_ms = clock_unix_ms()};
 
-    if (protocol_is_active(c, PROTOCOL_8)) command.labels = peer != NULL ? peer->labels : s->labels;
+    if (protocol_is_active(c, PROTOCOL_8)) command.labels = targets_labels(c, peer, NULL);
     memcpy(command.cluster, c->identity_file->id, 16);
     memcpy(command.uuid, peer != NULL ? peer->uuid : c->replica->uuid, 16);
     snprintf(command.name, sizeof command.name, "%s",
@@ -248,13 +248,12 @@ static bool find_due_placement(struct cluster *c, struct members_command *ret)
 
     if (!protocol_is_active(c, PROTOCOL_8)) return false;
     for (const struct members_node *node = m->all; node < m->all + m->n; node++) {
-        const struct peer *peer = peer_of_id(c, node->id);
-        const struct node_labels *labels = peer != NULL ? &peer->labels : &c->settings.labels;
+        const struct node_labels labels = targets_labels(c, peer_of_id(c, node->id), &node->labels);
 
-        if (!node_is_present(c, node->id) || node_labels_equal(labels, &node->labels) ||
-            members_check_role(m, node->id, labels, NULL) != 0)
+        if (!node_is_present(c, node->id) || node_labels_equal(&labels, &node->labels) ||
+            members_check_role(m, node->id, &labels, NULL) != 0)
             continue;
-        *ret = (struct members_command){.kind = MEMBERS_LABELS, .id = node->id, .labels = *labels};
+        *ret = (struct members_command){.kind = MEMBERS_LABELS, .id = node->id, .labels = labels};
         return true;
     }
     *ret = (struct members_command){

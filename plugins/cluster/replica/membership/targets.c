@@ -23,6 +23,29 @@ void cluster_discovered(struct cluster *c, const struct cluster_target *all, siz
     cluster_wake(c);
 }
 
+static void fill_labels(struct node_labels *labels, const char *zone, const char *machine)
+{
+    if (*labels->zone == '\0') snprintf(labels->zone, sizeof labels->zone, "%s", zone);
+    if (*labels->machine == '\0') snprintf(labels->machine, sizeof labels->machine, "%s", machine);
+}
+
+struct node_labels targets_labels(const struct cluster *c, const struct peer *peer,
+                                  const struct node_labels *listed)
+{
+    struct node_labels labels = peer != NULL ? peer->labels : c->settings.labels;
+    const char *name = peer != NULL ? peer->name : c->replica->node_id;
+
+    for (size_t i = 0; i < c->n_discovered; i++) {
+        if (strcmp(c->discovered[i].name, name) != 0) continue;
+        fill_labels(&labels, c->discovered[i].zone, c->discovered[i].machine);
+        return labels;
+    }
+    /* Replicas must not move merely because discovery is unavailable. */
+    if (c->settings.discovers_labels && listed != NULL)
+        fill_labels(&labels, listed->zone, listed->machine);
+    return labels;
+}
+
 /* nodes_of() returns the number of nodes that the name of discovered target i represents. A name
  * with several addresses, such as a service name, counts once per address. If it has both IPv4 and
  * IPv6 addresses, the larger count is used. */
