@@ -30,9 +30,9 @@ def endpoint_slice(name, port, *endpoints, service=SERVICE):
 class Endpoint:
     """This class holds the address and the files with which a node reaches an API server."""
 
-    def __init__(self, scene):
+    def __init__(self, scene, **certificate):
         self.scene, self.port = scene, free_port()
-        self.certificate = Authority(scene).issue("api")
+        self.certificate = Authority(scene).issue("api", **certificate)
         self.token_file = scene.directory / "token"
 
     def options(self, **more):
@@ -46,7 +46,7 @@ class ApiServer(Endpoint):
     """An ApiServer is a real kube-apiserver with etcd. It has no controllers, so the tests write the slices."""
 
     def __init__(self, scene):
-        super().__init__(scene)
+        super().__init__(scene, rsa_bits=2048)  # The key also signs the tokens.
         etcd, self.program = (programs.of_group(name, "services") for name in ("etcd", "kube-apiserver"))
         self.etcd_url, peer_url = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
         self.context = ssl.create_default_context(cafile=self.certificate.ca)

@@ -1,7 +1,6 @@
 """This suite tests the discovery plugin `kubernetes`. The long tests use a real kube-apiserver."""
 import json
 import re
-import socket
 import subprocess
 
 import yaml
@@ -9,8 +8,9 @@ import yaml
 from kit import where
 from kit.api_server import ApiServer, ScriptedApiServer, endpoint, endpoint_slice
 from kit.cluster import Clients, Cluster, as_map
+from kit.network import Network
 from kit.pki import Authority, replace
-from kit.runner import Skip, long
+from kit.runner import long
 from kit.until import until
 
 LONG_NAME = "machine-" + "x" * 80
@@ -89,16 +89,6 @@ def test_mistakes_are_explained(scene):
         assert node.ended() == 2 and key in node.log(), node.log()
 
 
-def own_address():
-    """Returns an address of this machine other than loopback, which the API server refuses in an endpoint."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        try:
-            probe.connect(("192.0.2.1", 9))  # This selects a route and sends nothing.
-        except OSError as error:
-            raise Skip("this machine has only a loopback address") from error
-        return probe.getsockname()[0]
-
-
 def suggested_rules(node, n):
     def rules():
         found = set(re.findall(r"Add the rule (\{.*?\}) to a Role in namespace default", node.log()))
@@ -116,7 +106,11 @@ def stateful_set(replicas):
 
 def real_cluster(scene, n, **options):
     """Returns an API server that lists n pods, and the cluster of these pods. The pods have no permissions yet."""
-    address, api = own_address(), ApiServer(scene)
+    # The API server refuses loopback addresses in a slice, so the rest of the test runs in a private network.
+    network = Network(scene, 1)
+    place = network.all[0].__enter__()
+    scene.cleanups.append(place.__exit__)
+    address, api = network.host(0), ApiServer(scene)
     replace(api.token_file, api.new_token())
     cluster = Cluster(scene, n, cluster__bind=address, cluster__host=address, cluster__secret="a secret of this test",
                       **api.options(**options))
