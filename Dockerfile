@@ -8,14 +8,14 @@ WORKDIR /src
 # The dependencies have their own layer, which is rebuilt only when these two scripts change.
 # They include libjs-chart.js, which the build embeds in the web console.
 COPY scripts/setup scripts/apt.sh scripts/
-RUN scripts/setup build
+RUN dpkg-query -W >/base-packages && scripts/setup build
 COPY . .
 # Naming the chart library makes the build fail if the file is missing.
 RUN cmake --preset release -D LOOM_CHART_JS=/usr/share/javascript/chart.js/chart.min.js && \
     cmake --build build/release
 RUN cd build/release && \
     ../../scripts/check-hardening loomcache loomctl loomcache-check plugins/*.so
-RUN deploy/docker/stage build/release /stage
+RUN deploy/docker/stage build/release /stage /base-packages
 
 FROM ${DEBIAN}
 LABEL org.opencontainers.image.title="LoomCache" \

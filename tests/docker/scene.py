@@ -13,7 +13,7 @@ from kit.until import until
 from kit.wire import Wire
 
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
-ABOVE_BASE_MAX = 25_000_000
+ABOVE_BASE_MAX = 32_000_000  # This includes 8 MB for OpenSSL, which is copied if the base image has an older version.
 WAL = "/var/lib/loomcache/wal"
 # These are the names that the guide uses. The tests touch no other containers (see claim()).
 COMPOSED = ["loomcache-node1", "loomcache-node2", "loomcache-node3"]
