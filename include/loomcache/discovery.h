@@ -105,8 +105,8 @@ struct loom_discovery_ops {
 
     /* [control] refresh() is optional. It asks the plugin to repeat its lookup now, and must not
      * block. The host calls it only after the plugin has called scaled(): when this node begins to
-     * stop, and every few seconds while a member is unreachable. A plugin must therefore also
-     * repeat its lookup from a timer. */
+     * stop, every 2 s while a member is unreachable or stopping, and otherwise every 30 s. A plugin
+     * must therefore also repeat its lookup from a timer. */
     void (*refresh)(void *self);
     /* --- 1.0 --- */
 };

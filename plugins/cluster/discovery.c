@@ -108,6 +108,7 @@ static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
 
     if (from != c->active && !from->is_new) return;
     if (from->is_new && c->active != NULL) METRIC_SET(server->plugins_changed, true);
+    if (from->is_new && !from->has_scale) scaling_forget(server);
     /* The old instance is closed later by discovery_swap(), not from within this callback. */
     from->is_new = false;
     c->active = from;
@@ -120,6 +121,15 @@ static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
             "discovery",
             "cannot store %zu discovered peers: out of memory. The previous list is still in use",
             n);
+}
+
+static void on_scaled(void *to, const struct loom_scale *scale)
+{
+    struct discovery *from = to;
+
+    if (from != clustering_of(from->services.server)->active && !from->is_new) return;
+    from->has_scale = true;
+    scaling_report(from->services.server, scale);
 }
 
 static void on_discovery_failed(void *to, int code, const char *message)
@@ -142,8 +152,9 @@ static int start_discovery(struct server *server, struct discovery *d, const str
     int rc = host_services_open(&d->services, server, plugin, error);
 
     if (rc != 0) return rc;
-    d->sink =
-        (struct loom_discovery_sink){sizeof d->sink, on_peers_found, on_discovery_failed, d, NULL};
+    d->sink = (struct loom_discovery_sink){sizeof d->sink, on_peers_found, on_discovery_failed, d,
+                                           on_scaled};
+    d->has_scale = false;
     d->is_new = true;
     SLOW_CALL(rc = ops->init(d->services.instance->self, &d->services.instance->host, &d->sink));
     if (rc == 0) return 0;
@@ -192,6 +203,7 @@ void discovery_close(struct server *server)
 {
     struct clustering *c = clustering_of(server);
 
+    scaling_close(server);
     host_services_close(&c->discoveries[1].services);
     host_services_close(&c->discoveries[0].services);
     c->active = NULL;

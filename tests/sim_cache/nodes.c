@@ -97,6 +97,18 @@ static void receive_bytes(struct node *node, uint32_t from)
 
 /* ---- nodes ------------------------------------------------------------------------------------------------------- */
 
+void node_discover(struct node *node)
+{
+    struct cluster_target targets[N_NODES] = {0};
+
+    for (uint32_t i = 0; i < sim.n_listed; i++) {
+        strcpy(targets[i].name, sim.nodes[i].name);
+        strcpy(targets[i].host, sim.nodes[i].name);
+        targets[i].port = 17654;
+    }
+    cluster_discovered(node->cluster, targets, sim.n_listed);
+}
+
 void node_boot(struct node *node)
 {
     const struct store_settings store = {.n_partitions = N_GROUPS, .inline_max = 4096, .hash_seed = 1};
@@ -109,7 +121,6 @@ void node_boot(struct node *node)
                                               .cache_lease_ms = LEASE_MS,
                                               .wake = wake_node,
                                               .arg = node};
-    struct cluster_target targets[N_NODES] = {0};
     struct error error = {0};
 
     sim.current = node;
@@ -127,12 +138,7 @@ void node_boot(struct node *node)
     }
     if (rc == 0) rc = cache_attach(node->cache, &settings, &node->cluster, &error);
     LOOM_ASSERT(rc == 0);
-    for (uint32_t i = 0; i < sim.n_listed; i++) {
-        strcpy(targets[i].name, sim.nodes[i].name);
-        strcpy(targets[i].host, sim.nodes[i].name);
-        targets[i].port = 17654;
-    }
-    cluster_discovered(node->cluster, targets, sim.n_listed);
+    node_discover(node);
     cache_start(node->cluster, NULL, clock_boot_ms());
     node->is_up = true;
     node->paused_until_ms = 0;

@@ -42,7 +42,9 @@ enum bootstrap_message {
     BOOTSTRAP_MSG_JOIN_REFUSED = 3,
     BOOTSTRAP_MSG_LOG_STATE,
     BOOTSTRAP_MSG_LOG_LOST,
-    BOOTSTRAP_MSG_RELEASE_VOTE
+    BOOTSTRAP_MSG_RELEASE_VOTE,
+    BOOTSTRAP_MSG_ASK_ADDRESS,
+    BOOTSTRAP_MSG_ADDRESS
 };
 /* bootstrap_tick() advances the bootstrap state machine (bootstrap.c). */
 void bootstrap_tick(struct cluster *c, uint64_t now_ms);
@@ -63,6 +65,10 @@ void join_refused(struct cluster *c, const struct peer *peer, struct slice reaso
 /* join_check_partitions() returns LOOM_E_INVALID if the peer has fewer partitions than the cluster
  * has groups. The caller holds c->lock. */
 int join_check_partitions(const struct cluster *c, const struct peer *peer, struct error *error);
+
+/* rejoin_as_new() restarts the process without its data (rejoin.c). It returns if
+ * cluster.auto_rejoin is off, if this node is scaled away, or after an error. */
+void rejoin_as_new(struct cluster *c, const char *reason);
 
 /* ---- log_loss.c ------------------------------------------------------------------------------ */
 

@@ -1,5 +1,5 @@
-/* This file computes the nodes to connect to: the members, the discovered nodes, and nodes that
- * were connected recently. */
+/* This file computes the nodes to connect to: the members, the discovered nodes, nodes that
+ * were connected recently, and the addresses that peers have supplied. */
 #include <stdio.h>
 
 #include "core/base/mem.h"
@@ -138,6 +138,14 @@ static void add_recent_peers(struct targets *t, uint64_t now_ms)
     }
 }
 
+static void add_learned_addresses(struct targets *t, uint64_t now_ms)
+{
+    const struct learned_address *all = t->c->addresses.learned;
+
+    for (const struct learned_address *at = all; at < all + CLUSTER_NODES_MAX; at++)
+        if (now_ms < at->until_ms) add_target(t, at->name, at->ip, at->port, false);
+}
+
 static bool is_connected(const struct cluster *c, const struct cluster_target *target)
 {
     for (uint32_t i = 0; i < c->n_peers; i++) {
@@ -160,6 +168,7 @@ size_t cluster_targets(struct cluster *c, struct cluster_target *ret, size_t cap
     for (size_t i = 0; i < c->n_discovered; i++)
         add_target(&t, c->discovered[i].name, c->discovered[i].host, c->discovered[i].port, false);
     add_recent_peers(&t, METRIC_READ(c->now_ms));
+    add_learned_addresses(&t, METRIC_READ(c->now_ms));
     for (size_t i = 0; i < t.n; i++) {
         const struct members_node *node = members_named(c->members, t.all[i].name);
 
