@@ -40,11 +40,12 @@ struct ctl_args {
     const char *truncate_at; /* SEGMENT:OFFSET for `wal repair`, or NULL. */
     /* True to skip the confirmation, or to let `import` write to a node that has keys. */
     bool yes;
-    bool local;      /* True if --local was given to `top`. */
-    bool unsafe;     /* True if --unsafe was given to `cluster recover`. */
-    bool partial;    /* True to accept an incomplete result instead of failing. */
-    int32_t group;   /* Raft group for `wal show`; -1 means all groups. */
-    uint32_t groups; /* The value of --groups for `restore`, or 0. */
+    bool local;       /* True if --local was given to `top`. */
+    bool unsafe;      /* True if --unsafe was given to `cluster recover`. */
+    bool partial;     /* True to accept an incomplete result instead of failing. */
+    bool unconfirmed; /* True if a backup does not count as successful before confirm-backup. */
+    int32_t group;    /* Raft group for `wal show`; -1 means all groups. */
+    uint32_t groups;  /* The value of --groups for `restore`, or 0. */
     /* First position and number of frames for `wal show`. A limit of 0 means the default. */
     uint64_t from, limit;
     const char *source;            /* The value of --from, or NULL. */
