@@ -20,7 +20,7 @@ COMPOSED = ["loomcache-node1", "loomcache-node2", "loomcache-node3"]
 CONTAINERS = ["loomcache-node", "loomcache-restored", "loomcache-systemd", *COMPOSED]
 PROJECT = "loomtest"  # Compose names its volumes after the project.
 VOLUMES = ["loomcache-wal", "loomcache-wal-restored", *(f"{PROJECT}_wal{i}" for i in (1, 2, 3))]
-CLOSED = ["--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges"]
+CLOSED = ["--user", "7654:7654", "--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges"]
 
 
 def docker(*words, ok=True, limit_s=60):
