@@ -1,6 +1,7 @@
 """This suite tests the discovery plugin `kubernetes`. The long tests use a real kube-apiserver."""
 import json
 import re
+import signal
 import subprocess
 
 import yaml
@@ -41,6 +42,7 @@ def test_a_watch_survives_every_kind_of_end(scene):
     with node.wire() as wire:
         assert as_map(wire.ask("HELLO"))["availability_zone"] == "east"
         assert b"availability_zone:east" in wire.ask("INFO", "server")
+    node.wait_log("Add the rule {apiGroups: [apps], resources: [statefulsets], resourceNames: [node], verbs: [get]}")
 
     def end_watch(*events):
         n = until(lambda: api.n_watches, "a watch")
@@ -97,6 +99,7 @@ def suggested_rules(node, n):
 
 
 def stateful_set(replicas):
+    """Returns a StatefulSet whose pods have the names of the nodes of a Cluster."""
     labels = {"app": "cache"}
     return {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "node"},
             "spec": {"replicas": replicas, "selector": {"matchLabels": labels}, "ordinals": {"start": 1},
@@ -129,7 +132,7 @@ def real_cluster(scene, n, **options):
 def test_a_cluster_with_a_real_api_server(scene):
     api, cluster, publish = real_cluster(scene, 3, watch_timeout="2s")
     first, *_ = [cluster.start(i) for i in range(3)]
-    api.grant(*suggested_rules(first, 1))
+    api.grant(*suggested_rules(first, 2))
     cluster.ready(120)
     expected = {cluster.name(i): (f"zone-{i}", f"machine-{i}") for i in range(3)}
     until(lambda: locations(cluster) == expected, "every node to have its location")
@@ -165,3 +168,19 @@ def test_a_cluster_with_a_real_api_server(scene):
         api.start()
         move("after-outage")
     clients.check()
+
+
+@long
+def test_a_pod_leaves_only_if_the_stateful_set_has_shrunk(scene):
+    api, cluster, _ = real_cluster(scene, 4)
+    api.grant({"apiGroups": ["discovery.k8s.io"], "resources": ["endpointslices"], "verbs": ["list", "watch"]},
+              {"apiGroups": ["apps"], "resources": ["statefulsets"], "resourceNames": ["node"], "verbs": ["get"]})
+    cluster.start_all()
+    cluster.stop(3)
+    assert "node-4" in locations(cluster)
+    last = cluster.start(3)
+    cluster.ready().calm(90)
+    api.apply(stateful_set(3))
+    last.process.send_signal(signal.SIGTERM)
+    assert last.ended(120) == 0 and "has left the cluster" in last.log(), last.log()[-2000:]
+    until(lambda: sorted(locations(cluster)) == ["node-1", "node-2", "node-3"], "three members to remain")
