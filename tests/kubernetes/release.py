@@ -30,6 +30,7 @@ class Release:
         return output("kubectl", "-n", self.namespace, *words, **options)
 
     def get(self, *words):
+        """Returns an object or a list of objects, or None if there is none."""
         return json.loads(self.kubectl("get", *words, "--ignore-not-found", "-o", "json") or "null")
 
     def helm(self, *words, **options):
@@ -41,7 +42,7 @@ class Release:
                   "-f", "-", stdin=json.dumps(values))
 
     def pods(self):
-        return {pod["metadata"]["name"]: pod for pod in self.get("pods")["items"]
+        return {pod["metadata"]["name"]: pod for pod in (self.get("pods") or {"items": []})["items"]
                 if pod["metadata"]["name"].rpartition("-")[0] == self.name and "apps.kubernetes.io/pod-index"
                 in pod["metadata"]["labels"]}
 

@@ -165,7 +165,7 @@ def test_cache_mode(scene):
     release = scene.release
     release.apply(architecture="cache")
     release.helm("test", release.name)
-    assert not release.get("pvc")["items"]
+    assert not release.get("pvc")
     for n in 5, 2:
         release.apply(replicaCount=n)
         release.settle(n)
