@@ -307,7 +307,14 @@ static void take_all(struct cursor *c, struct manifest *manifest, uint64_t seque
     found->taken_ms = take_u64(c, "\ntaken_ms ", UINT64_MAX);
     cut->n_groups = (uint32_t)take_u64(c, "\ngroups ", WAL_GROUPS_MAX);
     expect_word(c, "\n");
-    for (uint32_t i = 0; i < cut->n_groups && c->rc == 0; i++) take_group(c, manifest, i, cut);
+    bool has_split = false;
+
+    for (uint32_t i = 0; i < cut->n_groups && c->rc == 0; i++) {
+        take_group(c, manifest, i, cut);
+        has_split |= c->rc == 0 && manifest->groups[i].depth > 0;
+    }
+    if (c->rc == 0 && c->version == 2 && !has_split)
+        parse_error(c, "version 2 needs a group that has been split");
     take_totals(c, manifest, found);
     if (c->rc == 0 && c->at != c->text.bytes) parse_error(c, "unexpected text after the totals");
 }
