@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "tools/loomctl/link.h"
 #include "tools/loomctl/print.h"
@@ -431,6 +432,20 @@ int cluster_run_recover(struct link *link, const struct ctl_args *args, struct e
     return print_done(args->json,
                       "OK. The node is exiting, and will run as a single-node cluster after a "
                       "restart. Delete the lost nodes' data directories before they join it.");
+}
+
+int cluster_request_change(struct link *link, const char *subcommand, const char *value,
+                           struct error *error)
+{
+    enum { PAUSE_MS = 100, WAIT_MS = 30000 };
+
+    for (unsigned waited_ms = 0;; waited_ms += PAUSE_MS) {
+        int rc = link_run(link, WORDS("LOOM.CLUSTER", subcommand, value), error);
+
+        if (rc == 0 || waited_ms >= WAIT_MS || strstr(error->text, "no reachable leader") == NULL)
+            return rc;
+        usleep(PAUSE_MS * 1000);
+    }
 }
 
 int cluster_run_add(struct link *link, const struct ctl_args *args, struct error *error)

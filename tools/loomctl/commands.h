@@ -59,6 +59,10 @@ int cluster_run_check(struct link *link, const struct ctl_args *args, struct err
 int cluster_run_recover(struct link *link, const struct ctl_args *args, struct error *error);
 /* cluster_run_restart_lost(), in lost_groups.c, returns when every group has a leader again. */
 int cluster_run_restart_lost(struct link *link, const struct ctl_args *args, struct error *error);
+/* cluster_request_change() sends LOOM.CLUSTER with a subcommand that changes the membership table.
+ * It repeats the request for up to 30 s while the membership group has no leader. */
+int cluster_request_change(struct link *link, const char *subcommand, const char *value,
+                           struct error *error);
 
 /* ---- groups.c: splitting the Raft groups ----------------------------------------------------- */
 

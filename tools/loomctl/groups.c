@@ -11,7 +11,6 @@
 
 #define DATABASES 16u
 #define POLL_MS 100
-#define ELECTION_WAIT_MS 30000u
 /* The request is repeated this often until the cluster has stored it, because a change of leader
  * can discard a proposal. */
 #define REQUEST_EVERY_POLLS 20
@@ -91,8 +90,7 @@ static void print_cross_slot(const struct cross_slot_report *report)
         fprintf(stderr, "  Database %u: %" PRIu64 ", most recently %s, %" PRIu64 " s ago.\n", db,
                 use->n, use->last_command, use->last_age_s);
         if (use->n_divisible >= use->n)
-            fputs("    All are transactions that would work with cluster.exec_by_group = true.\n",
-                  stderr);
+            fputs("    They would work with cluster.exec_by_group = true.\n", stderr);
         else
             fprintf(stderr, "    They would work with sharded = false in section [database.%u].\n",
                     db);
@@ -180,19 +178,6 @@ static int await_split(struct link *link, const char *n_text, uint64_t n, struct
     return rc;
 }
 
-/* request_split() waits a limited time for an election in the membership group. */
-static int request_split(struct link *link, const char *n_text, struct error *error)
-{
-    for (unsigned waited_ms = 0;; waited_ms += POLL_MS) {
-        int rc = link_run(link, WORDS("LOOM.CLUSTER", "GROUPS", n_text), error);
-
-        if (rc == 0 || waited_ms >= ELECTION_WAIT_MS ||
-            strstr(error->text, "no reachable leader") == NULL)
-            return rc;
-        nanosleep(&(struct timespec){.tv_nsec = POLL_MS * 1000000L}, NULL);
-    }
-}
-
 int cluster_run_groups(struct link *link, const struct ctl_args *args, struct error *error)
 {
     const char *n_text = args->words[0];
@@ -209,7 +194,7 @@ int cluster_run_groups(struct link *link, const struct ctl_args *args, struct er
     /* The operator is not asked to confirm a request that is invalid, or has been made before. */
     if (rc == 0) rc = link_run(link, WORDS("LOOM.CLUSTER", "GROUPS", n_text, "CHECK"), error);
     if (rc == 0 && n > now.n_wished) rc = confirm_split(link, args, error);
-    if (rc == 0) rc = request_split(link, n_text, error);
+    if (rc == 0) rc = cluster_request_change(link, "GROUPS", n_text, error);
     if (rc != 0) return rc;
     interrupt_watch();
     rc = await_split(link, n_text, n, error);

@@ -52,7 +52,7 @@ int cluster_run_replicas(struct link *link, const struct ctl_args *args, struct 
         return error_set(error, LOOM_E_CONFIG,
                          "invalid number of replicas '%.40s': expected a number, such as 3",
                          n_text);
-    int rc = link_run(link, WORDS("LOOM.CLUSTER", "REPLICAS", n_text), error);
+    int rc = cluster_request_change(link, "REPLICAS", n_text, error);
 
     interrupt_watch();
     if (rc == 0) rc = await_replicas(link, n_text, n, error);

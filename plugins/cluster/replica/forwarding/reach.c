@@ -33,7 +33,7 @@ struct command_reach reach_of(const struct replica *r, const struct queued *q)
         if (scatter_cursor_slot(q->argv[1], &reach.slot)) reach.kind = REACH_SLOT;
     } else if (split != NULL ||
                (c->flags & (COMMAND_ALL_KEYS | COMMAND_SCRIPT)) == COMMAND_ALL_KEYS) {
-        /* A script without keys, or a command that only reads scripts, can run in any group. */
+        /* Scripts have COMMAND_ALL_KEYS too, but one without keys can run in any group. */
         reach.kind = REACH_ALL;
     }
     return reach;

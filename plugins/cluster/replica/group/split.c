@@ -11,14 +11,12 @@
  * then. The first candidate therefore repeats its pre-vote at this interval. */
 #define CAMPAIGN_MS 3u
 
-int member_split(struct submit_queue *queue, struct group *group, uint64_t now_ms,
-                 struct error *error)
+int member_split(struct submit_queue *queue, struct group *group, struct error *error)
 {
     uint32_t unsharded = store_unsharded(group->replica->store),
              mismatched = store_mismatched(group->replica->store);
     int rc = 0;
 
-    (void)now_ms;
     if (mismatched != 0)
         return error_set(error, LOOM_E_BUSY,
                          "cannot split group %u now: the nodes have different values of "

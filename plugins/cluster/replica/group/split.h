@@ -38,8 +38,7 @@ static inline bool split_is_pending(const struct group *group)
 /* member_split() proposes to halve the group, after the batch that is being executed. It takes the
  * group's lock. The caller has checked that all members support splits and have enough partitions.
  * Errors: LOOM_E_STATE if this node is not the leader, and LOOM_E_BUSY if it cannot propose now. */
-int member_split(struct submit_queue *queue, struct group *group, uint64_t now_ms,
-                 struct error *error);
+int member_split(struct submit_queue *queue, struct group *group, struct error *error);
 
 /* split_apply() halves the group if the committed entry `index`, which is the next to be applied,
  * is a split. The caller is the group's worker, and the lock is released meanwhile. The cost is

@@ -187,7 +187,7 @@ static void take_step(struct group *group, const struct group_view *view, struct
     if (plan.step == PLAN_DONE || (plan.step > PLAN_TRANSFER && plan.step != PLAN_SPLIT)) return;
     if (plan.step == PLAN_ADD) name_of(c, &view->config, plan.id, member.address);
     if (plan.step == PLAN_TRANSFER) rc = transfer(group, plan.id, now_ms, &error);
-    else if (plan.step == PLAN_SPLIT) rc = member_split(c->queue, group, now_ms, &error);
+    else if (plan.step == PLAN_SPLIT) rc = member_split(c->queue, group, &error);
     else rc = member_change(c->queue, group, changes[plan.step], &member, now_ms, &error);
     /* This log line bypasses the rate limit, because tests count it. It cannot flood the log, since
      * each step takes a Raft round trip. */

@@ -44,7 +44,7 @@ static bool propose(struct kit *kit, uint32_t id)
 {
     struct kit_node *node = node_that_leads(kit, id);
 
-    return node != NULL && member_split(node->queue, group_at(node, id), clock_boot_ms(), &(struct error){0}) == 0;
+    return node != NULL && member_split(node->queue, group_at(node, id), &(struct error){0}) == 0;
 }
 
 static void split_group(struct kit *kit, uint32_t id, uint32_t child)
