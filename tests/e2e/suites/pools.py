@@ -340,9 +340,10 @@ def test_on_a_sharded_cluster(scene):
     jobs = check_queue_beside_cache(cluster.nodes[0])
 
     def are_within_limits():
+        slack = 1000  # A leader evicts by the size of its own copy, and a follower's copy can be some bytes larger.
         for node in filter(None, cluster.nodes):
             with node.wire() as wire:
-                if pool(wire, CACHE)["used_bytes"] > MIB or pool(wire, "shared")["used_bytes"] > 2 * MIB:
+                if max(pool(wire, CACHE)["used_bytes"] - MIB, pool(wire, "shared")["used_bytes"] - 2 * MIB) > slack:
                     return False
         return True
     until(are_within_limits, "the evicting databases to be within their limits on every node")
