@@ -109,9 +109,23 @@ static void linger(struct conn *conn)
     start_reading(conn);
 }
 
+/* cork() makes the kernel hold the last reply, and send it together with the FIN. */
+static void cork(const struct conn *conn)
+{
+    setsockopt(conn->fd, IPPROTO_TCP, TCP_CORK, &(int){1}, sizeof(int));
+}
+
+bool conn_has_unread_input(const struct conn *conn)
+{
+    int n = 0;
+
+    return ioctl(conn->fd, SIOCINQ, &n) != 0 || n > 0;
+}
+
 void conn_finish(struct conn *conn)
 {
     if (conn->closing >= CONN_LINGERING) return;
+    if (conn->draining) cork(conn);
     /* A blocked client's reply may never come, so do not wait for it. */
     if (blocked_is_parked(conn)) requests_drop(conn);
     if (conn->output != NULL || conn_has_requests(conn)) conn->closing = CONN_FINISHING;
@@ -133,11 +147,9 @@ void conn_close_after_next_reply(struct conn *conn)
  * pending request, incomplete command or open transaction. */
 static bool can_finish_draining(const struct conn *conn)
 {
-    int n = 0;
-
     return conn->draining && conn->closing == CONN_OPEN && !conn->queued &&
            !conn_has_requests(conn) && conn->pending == NULL && conn->session.transaction == NULL &&
-           ioctl(conn->fd, SIOCINQ, &n) == 0 && n == 0;
+           !conn_has_unread_input(conn);
 }
 
 void conn_sweep(struct conn *conn, uint64_t quiet_ms)
@@ -228,11 +240,8 @@ bool conn_begin_reply(struct conn *conn)
 void conn_send_reply(struct conn *conn, bool close)
 {
     if (!close && can_finish_draining(conn)) {
-        int on = 1;
-
-        /* TCP_CORK makes the kernel hold the reply and send it together with the FIN. */
         close = true;
-        setsockopt(conn->fd, IPPROTO_TCP, TCP_CORK, &on, sizeof on);
+        cork(conn);
     }
     flush(conn);
     conn->loop->reply_target = NULL;

@@ -127,6 +127,8 @@ void conn_finish(struct conn *conn);
  * FIN are sent in one TCP segment, so a client that checks its socket before each request never
  * sends to a closed connection. A client that sends nothing stays connected. */
 void conn_close_after_next_reply(struct conn *conn);
+/* conn_has_unread_input() returns true if the socket has bytes that the loop has not read. */
+bool conn_has_unread_input(const struct conn *conn);
 /* conn_sweep() closes the connection if it has lingered long enough. The loop calls it
  * periodically. quiet_ms is the time since the last activity. */
 void conn_sweep(struct conn *conn, uint64_t quiet_ms);

@@ -262,13 +262,12 @@ void loop_close_after_next_reply(struct loop *loop, void *arg)
     LIST_FOREACH (conn, &loop->conns, link) conn_close_after_next_reply(conn);
 }
 
-void loop_drain(struct loop *loop, void *arg)
+void loop_drain(struct loop *loop, void *skips_unread)
 {
-    (void)arg;
     conn_serve_reads(loop); /* Serve the commands that have already been read. */
     for (struct conn *conn = LIST_FIRST(&loop->conns), *next; conn != NULL; conn = next) {
         next = LIST_NEXT(conn, link);
-        conn_finish(conn);
+        if (skips_unread == NULL || !conn_has_unread_input(conn)) conn_finish(conn);
     }
 }
 

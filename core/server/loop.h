@@ -113,10 +113,10 @@ struct loop *loop_start(struct server *server, uint32_t index, struct error *err
 void loop_set_tick(struct loop *loop, void *arg);
 /* The next three functions close all connections of the loop, and are run with loop_post().
  * loop_close_after_next_reply() closes each connection after its next reply. loop_drain() closes
- * each as soon as its outstanding replies are sent. loop_close_connections() closes them
- * immediately. */
+ * each as soon as its outstanding replies are sent, but leaves those with unread input open if
+ * skips_unread is not NULL. loop_close_connections() closes them immediately. */
 void loop_close_after_next_reply(struct loop *loop, void *arg);
-void loop_drain(struct loop *loop, void *arg);
+void loop_drain(struct loop *loop, void *skips_unread);
 void loop_close_connections(struct loop *loop, void *arg);
 /* loop_join() closes the remaining connections and waits for the thread to end. Other threads may
  * still post to the loop and wake it until loop_release() frees it. */

@@ -97,7 +97,8 @@ static bool clients_drained(struct shutdown *s, bool late)
 
     if (n_clients == 0) shutdown_set_outcome(s, "all replies were sent");
     else if (late) shutdown_set_outcome(s, "clients still waiting: %u", n_clients);
-    if (n_clients > 0 && grace_ends(s)) loop_post_all(s->server, loop_drain, NULL);
+    /* A thread that was busy has not read the commands that arrived in time. */
+    if (n_clients > 0 && grace_ends(s)) loop_post_all(s->server, loop_drain, s);
     return n_clients == 0;
 }
 

@@ -10,10 +10,11 @@ import time
 
 from kit import where
 from kit.until import until
-from kit.wire import Closed, Refused
+from kit.wire import Closed, Refused, command
 
 # These errors guarantee that the command was not executed. After any other failure, the outcome is unknown.
 NOT_DONE = ("CLUSTERDOWN", "TRYAGAIN", "MISCONF", "MOVED")
+LATE_S = 0.09  # This is slightly less than the time that a stopping node allows for one more request.
 
 
 class Cluster:
@@ -185,13 +186,16 @@ class Clients:
     Like a connection pool, each thread checks that its connection is open before it sends a command. It moves to
     another node if its node returns an error or is still loading. `moves` is the probability that it also moves after a
     successful operation.
+
+    n_late counts the operations among n_unknown that were sent more than LATE_S after the previous one had ended.
     """
 
     def __init__(self, cluster, n=4, n_keys=6, limit_s=8, moves=.002):
         self.cluster, self.n_keys, self.limit_s, self.moves = cluster, n_keys, limit_s, moves
         self.lines, self.lock, self.over = [], threading.Lock(), threading.Event()
         self.values = itertools.count(1)
-        self.n_done = self.n_unknown = self.n_refused = 0
+        self.n_done = self.n_unknown = self.n_refused = self.n_late = 0
+        self.active_s = [0] * n  # When each client last connected or got a reply.
         self.problem = None
         self.threads = [threading.Thread(target=self.run, args=(i,)) for i in range(n)]
 
@@ -230,6 +234,7 @@ class Clients:
                 wire.close()
                 wire, at = None, at + 1
             elif wire is None:
+                self.active_s[client] = time.monotonic()
                 try:
                     wire = node.wire(limit_s=self.limit_s) if node is not None else None
                 except OSError:
@@ -248,13 +253,18 @@ class Clients:
                                  (f"write {value}", ("SET", key, value)),
                                  (f"write {value}", ("SET", key, value)),
                                  ("delete", ("DEL", key)), (f"setnx {value}", ("SETNX", key, value))))
-        began = time.monotonic_ns()
+        began, is_late = time.monotonic_ns(), False
         try:
-            reply = wire.ask(*words)
+            wire.send(command(*words))
+            is_late = time.monotonic() - self.active_s[client] > LATE_S
+            reply = wire.reply()
         except (Closed, OSError):
+            with self.lock:
+                self.n_late += is_late
             self.note(client, key, op, "?", began, "-")
             return False
         ended = time.monotonic_ns()
+        self.active_s[client] = ended / 1e9
         if isinstance(reply, Refused) and reply.startswith("LOADING"):
             return False
         if isinstance(reply, Refused):

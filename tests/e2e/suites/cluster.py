@@ -93,7 +93,7 @@ def test_rolling_restart(scene):
             cluster.ready()
     clients.check()
     failed = [line for line in clients.lines if line.split()[-3] in ("fail", "?")]
-    assert clients.n_refused == clients.n_unknown == 0, failed
+    assert clients.n_refused == 0 and clients.n_unknown == clients.n_late, failed
     cluster.stop_all()
 
 

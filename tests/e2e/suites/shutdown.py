@@ -1,10 +1,15 @@
 """This suite tests the eight shutdown phases: their order, log lines and time limits, and outstanding replies."""
+import contextlib
+import os
 import re
 import signal
 import threading
 import time
 
 from kit import where
+from kit.durable import Durable
+from kit.preload import preloaded
+from kit.runner import needs_wal
 from kit.until import until
 from kit.wire import Closed, command
 
@@ -196,3 +201,48 @@ def test_new_clients_are_refused(scene):
         assert node.metrics()["loomcache_connections"] == 1
     assert node.ended() == 0
     check_phases(node)
+
+
+@contextlib.contextmanager
+def on_one_processor(node):
+    """Lets this thread share a processor with the node, so that a reply preempts the node before its next call."""
+    allowed = os.sched_getaffinity(0)
+    for thread in (0, *map(int, os.listdir(f"/proc/{node.process.pid}/task"))):
+        with contextlib.suppress(ProcessLookupError):
+            os.sched_setaffinity(thread, {min(allowed)})
+    try:
+        yield
+    finally:
+        os.sched_setaffinity(0, allowed)
+
+
+@needs_wal
+def test_a_slow_write_ends_its_connection_with_the_reply(scene):
+    """A write that outlasts the time for one more request is answered together with the end of the stream."""
+    switch = scene.directory / "hang"
+    node = Durable(scene, shutdown__drain="30s", persistence__stall_timeout="60s", server__threads=1,
+                   env=preloaded(sync_hangs=switch)).start()
+    with node.wire() as idle, node.wire() as writer:
+        assert idle.ask("PING") == writer.ask("PING") == "PONG"
+        switch.touch()
+        writer.send(command("INCR", "n"))
+        node.process.send_signal(signal.SIGTERM)
+        assert idle.is_closed()
+        with on_one_processor(node):
+            switch.unlink()
+            assert writer.reply() == 1 and writer.is_over()
+    assert node.ended() == 0, node.log()
+
+
+def test_a_busy_thread_answers_the_commands_that_waited(scene):
+    """A command is answered even if a slow script occupies the thread for longer than the time for one more request."""
+    node = scene.node(shutdown__drain="30s", server__threads=1)
+    with node.wire() as slow, node.wire() as other:
+        assert slow.ask("PING") == other.ask("PING") == "PONG"
+        slow.send(command("EVAL", "for i = 1, 1e8 do end", 0))
+        node.process.send_signal(signal.SIGTERM)
+        node.wait_log("stop accepting")
+        other.send(command("PING"))
+        if not slow.is_over():  # Otherwise the machine delayed this test until the script had ended.
+            assert other.reply() == "PONG"
+    assert node.ended() == 0, node.log()
