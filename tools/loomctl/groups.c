@@ -91,6 +91,8 @@ static void print_cross_slot(const struct cross_slot_report *report)
                 use->n, use->last_command, use->last_age_s);
         if (use->n_divisible >= use->n)
             fputs("    They would work with cluster.exec_by_group = true.\n", stderr);
+        else if (strcmp(use->last_command, "swapdb") == 0)
+            fputs("    No setting makes SWAPDB work with several groups.\n", stderr);
         else
             fprintf(stderr, "    They would work with sharded = false in section [database.%u].\n",
                     db);

@@ -71,12 +71,14 @@ def test_requests_that_a_split_would_break(scene):
                     ("RENAME", "{t}a", "{t}b"), ("MULTI",), ("INCR", "{t}a"), ("INCR", "{t}b"), ("EXEC",),
                     ("EVAL", "return redis.call('GET', '{t}b')", 1, "{t}a")]
         breaking = [("RENAME", "a", "b"), ("EVAL", "return redis.call('INCR', 'b')", 1, "a"),
-                    ("SELECT", 3), ("MULTI",), ("INCR", "a"), ("INCR", "b"), ("EXEC",)]
+                    ("SELECT", 3), ("MULTI",), ("INCR", "a"), ("INCR", "b"), ("EXEC",),
+                    ("SELECT", 4), ("SWAPDB", 4, 5)]
         replies = pipeline(wire, harmless + breaking)
         assert not any(isinstance(reply, Refused) for reply in replies), replies
     said = split(cluster.nodes[0], 2, code=1)
     for line in ("Database 0: 2, ", "sharded = false in section [database.0]",
-                 "Database 3: 1, most recently exec", "cluster.exec_by_group = true", "Use --yes to confirm"):
+                 "Database 3: 1, most recently exec", "cluster.exec_by_group = true",
+                 "Database 4: 1, most recently swapdb", "No setting makes SWAPDB work", "Use --yes to confirm"):
         assert line in said, said
     for impossible in (0, 3, 32):
         assert "Use --yes" not in split(cluster.nodes[0], impossible, code=1)

@@ -108,6 +108,9 @@ enum scatter_where scatter_classify(const struct submit_queue *queue, const stru
     *ret_group = 0;
     bool has_keys = call->command->first_key != 0 && spread_of(queue, call, &spread);
 
+    /* SWAPDB uses all slots and cannot be divided, so a split would break it. */
+    if (call->command->shape == SHAPE_TWO_DBS)
+        store_note_cross_slot(r->store, call->session->db, call->command->name, call->now_ms);
     /* A cluster-aware client adds up the replies of all nodes, so only a script may ignore that. */
     if (!has_keys && (!strict || (call->command->flags & COMMAND_SCRIPT)) &&
         scatter_stays_in_db(r, call->command, call->session->db)) {
