@@ -1,4 +1,5 @@
 """This suite tests `loomctl cluster groups`, which splits the Raft groups of a cluster while clients keep working."""
+import os
 import subprocess
 import threading
 
@@ -98,6 +99,24 @@ def test_a_split_waits_for_an_election(scene):
         assert f"The cluster has {2 << i} groups" in split(cluster.nodes[i - 1], 2 << i, "--yes")
         cluster.start(i)
     cluster.ready().stop_all()
+
+
+@long
+def test_the_snapshot_after_a_split_is_repeated(scene):
+    """FLUSHDB aborts that snapshot. Until another one is complete, a node that must reload a group stops."""
+    cluster = Cluster(scene, 1, cluster__expect=1, snapshot__rate="1MiB").start_all()
+    node = cluster.nodes[0]
+    with node.wire() as wire:
+        # At this rate, the snapshot would take 20 s.
+        assert pipeline(wire, [("SET", i, os.urandom(100_000)) for i in range(BATCH)]) == ["OK"] * BATCH
+        split(node, 2)
+        until(lambda: b"rdb_bgsave_in_progress:1" in wire.ask("INFO", "persistence")
+              and any(path.stat().st_size > 30_000 for path in cluster.directory_of(0).rglob("*.part")),
+              "the snapshot to write keys")
+        assert wire.ask("FLUSHDB") == "OK"
+    node.wait_log("snapshot aborted")
+    until(lambda: "snapshot complete" in node.log().partition("snapshot aborted")[2], "another snapshot", 30)
+    cluster.stop_all()
 
 
 @lasting(180)

@@ -80,16 +80,28 @@ void installs_close(struct cluster *c)
     c->installs = NULL;
 }
 
+/* save_splits() requests a snapshot after a split, and again if that one is aborted or fails. Until
+ * a snapshot has the halves of a split, they can be neither sent nor reloaded. */
+static void save_splits(struct cluster *c)
+{
+    struct replica *r = c->replica;
+
+    if (installs_loading(c)) return;
+    if (METRIC_READ(c->split_is_unsaved) &&
+        __atomic_exchange_n(&c->split_is_unsaved, false, __ATOMIC_ACQ_REL)) {
+        if (snapshotter_request(r)) c->installs->split_sequence = METRIC_READ(r->sequence) + 1;
+        else METRIC_SET(c->split_is_unsaved, true);
+    } else if (METRIC_READ(r->sequence) < c->installs->split_sequence) {
+        snapshotter_request(r);
+    }
+}
+
 uint64_t installs_tick(struct cluster *c, uint64_t now_ms)
 {
     uint64_t sending = sending_tick(c->installs, now_ms);
     uint64_t receiving = receiving_tick(c->installs, now_ms);
 
-    /* Until a snapshot has the halves of a split, they can be neither sent nor reloaded. */
-    if (METRIC_READ(c->split_is_unsaved) && !installs_loading(c) &&
-        __atomic_exchange_n(&c->split_is_unsaved, false, __ATOMIC_ACQ_REL) &&
-        !snapshotter_request(c->replica))
-        METRIC_SET(c->split_is_unsaved, true);
+    save_splits(c);
     return sending < receiving ? sending : receiving;
 }
 

@@ -166,6 +166,7 @@ struct installs {
     struct sending *sendings;
     struct receiving *receiving[CLUSTER_GROUPS_MAX];
     uint64_t next_transfer;
+    uint64_t split_sequence; /* The number of the snapshot that was requested after a split. */
     /* Token bucket for the rate limit: the number of bytes that may be sent now. */
     int64_t tokens;
     uint64_t tokens_ms;
