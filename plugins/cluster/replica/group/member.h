@@ -287,7 +287,7 @@ void member_handle_ready(struct group *group, const struct raft_update *update);
 void member_write_meta(struct group *group, uint64_t term, uint64_t vote);
 /* member_read_config() refreshes member.voters from the engine's latest configuration. */
 void member_read_config(struct group *group);
-/* member_submit() proposes an entry, which then has the index group->last_index. LOOM_E_BUSY and
+/* member_submit() proposes an entry, which then has the index raft_last_index(). LOOM_E_BUSY and
  * LOOM_E_STATE mean that this node cannot propose at the moment. */
 int member_submit(struct group *group, enum raft_entry_type type, struct slice payload);
 /* member_submit_barrier() proposes an entry that changes no data. It returns the entry's index, or

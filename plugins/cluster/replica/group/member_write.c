@@ -60,8 +60,12 @@ bool member_propose_next(struct group *group)
         return false;
     }
     batch->proposed_bytes += part.bytes;
-    if (batch->first_index == 0) batch->first_index = group->last_index;
-    if (is_last) batch->index = group->last_index;
+    /* If the WAL has failed, group->last_index is still that of an earlier entry. The commit of
+     * that entry must not acknowledge this batch. */
+    uint64_t index = raft_last_index(group->raft);
+
+    if (batch->first_index == 0) batch->first_index = index;
+    if (is_last) batch->index = index;
     else if (part.bytes >= PART_BYTES) await_tick(group);
     return true;
 }
