@@ -372,6 +372,10 @@ static void keep_reply(struct asked *a, struct reply *reply)
         bytes += pieces[i].iov_len;
     }
     a->text[bytes] = '\0';
+    /* A server closes the connection if it had no memory for the reply, so the client learns nothing. */
+    if (reply->failed == REPLY_NOMEM && a->client->sim->may_lack_memory) strcpy(a->text, "-UNCERTAIN out of memory");
+    else if (reply->failed || bytes == 0)
+        sim_wrong(a->client->sim, "client %u: %s has no reply", a->client->index, a->line);
     a->done = true;
     reply_begin(reply, 2, 0);
 }

@@ -43,6 +43,15 @@ static void dedup_keep(struct request_dedup *dedup, uint16_t slot, struct slice 
                 &(struct effect_record){EFFECT_TOKEN, 0, slot, token, {stored, bytes}});
 }
 
+/* reserve_reply() allocates space for any reply that a token can keep. If that failed after the
+ * command had run, the token would have no reply, and a retry would be answered with DUPLICATE. */
+static bool reserve_reply(struct reply *reply)
+{
+    if (reply_reserve(reply, DEDUP_REPLY_MAX) != NULL) return true;
+    reply_begin(reply, reply->proto, reply->limit);
+    return false;
+}
+
 /* execute_once() runs the command that a LOOM.ONCE wraps only if the token is new, and otherwise
  * returns the stored reply. */
 static void execute_once(struct replica *r, struct call *call, struct store_key *key)
@@ -57,7 +66,7 @@ static void execute_once(struct replica *r, struct call *call, struct store_key 
         reply_error(call->reply, "%s", why);
     } else if (dedup_find(dedup, token, call->now_ms, &stored)) {
         dedup_reply(call->reply, proto, stored);
-    } else if (dedup_reserve(dedup) != 0) {
+    } else if (dedup_reserve(dedup) != 0 || !reserve_reply(call->reply)) {
         call_failed(call, LOOM_E_NOMEM);
     } else {
         call->session->proto = 2;

@@ -9,6 +9,7 @@
 #include "core/base/mem.h"
 #include "core/base/random.h"
 #include "core/store/element_expiry.h"
+#include "plugins/wal/replica/state/dedup.h"
 #include "plugins/wal/replica/state/delivery.h"
 #include "plugins/wal/replica/state/node.h"
 #include "tests/kit/commands_kit.h"
@@ -399,6 +400,28 @@ Test(queue, victims_are_given_back)
     cr_assert_gt(n_refused, 0);
     same_after_restart();
     replica_kit_free(&kit);
+}
+
+Test(queue, a_token_has_its_reply_after_any_failed_allocation)
+{
+    bool is_reached = true;
+
+    for (uint64_t k = 1; is_reached; k++) {
+        replica_kit_init(&kit, &(struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_groups = 1, .n_partitions = 1});
+        cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
+        if (k == 1) cr_assert_eq(command_register(dedup_command_defs), 0);
+        replica_kit_send(&kit, 0, "LOOM.ONCE t INCR n");
+        mem_fail_at(k);
+        replica_kit_turn(&kit, 0);
+        is_reached = mem_count() >= k;
+        mem_fail_at(0);
+        if (replica_kit_wait(&kit, 0) != NULL) { /* The node stops if its log has no memory. */
+            const char *output = replica_kit_say(&kit, 0, "LOOM.ONCE t INCR n");
+
+            cr_expect_str_eq(output, ":1\r\n", "allocation %lu: %s", k, output);
+        }
+        replica_kit_free(&kit);
+    }
 }
 
 Test(queue, no_space_is_refused_and_not_logged)
