@@ -292,7 +292,7 @@ static void receiving_step(struct installs *all, struct receiving *a, uint64_t n
      * node. */
     default:
         if (now_ms > a->touched_ms + IDLE_MS && (a->state == RECEIVING_CHUNKS || a->peer == NULL))
-            receiving_drop(all, a);
+            receiving_refuse(all, a, INSTALL_LATER);
     }
 }
 

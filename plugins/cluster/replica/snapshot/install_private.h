@@ -205,7 +205,8 @@ struct raft_message receiving_message(const struct install_offer *offer, uint64_
 /* Closes the file and its reader. */
 void receiving_close(struct installs *all, struct receiving *a);
 /* receiving_drop() frees the transfer and deletes its file. receiving_refuse() sends the reason to
- * the sender and then does the same. */
+ * the sender and then does the same. An unfinished transfer must be refused, because a sender that
+ * waits for a reply sends this node no snapshot of any other group. */
 void receiving_drop(struct installs *all, struct receiving *a);
 void receiving_refuse(struct installs *all, struct receiving *a, enum install_refusal why);
 uint64_t receiving_tick(struct installs *all, uint64_t now_ms); /* Defined in install_load.c. */

@@ -240,7 +240,7 @@ static void on_begin(struct installs *all, struct peer *peer, const struct insta
     else why = check_offer(all, peer, &frame->offer, now_ms);
     if (why == 0) {
         /* The existing transfer is from an older leader or of an older snapshot. */
-        if (a != NULL) receiving_drop(all, a);
+        if (a != NULL) receiving_refuse(all, a, INSTALL_LATER);
         why = receiving_begin(all, peer, frame, now_ms);
     }
     if (why != 0) install_send_control(peer, INSTALL_REFUSE, frame->transfer, why);

@@ -430,6 +430,33 @@ Test(install, goes_on_where_a_lost_link_left_it)
     end();
 }
 
+/* The first sender would otherwise wait for a reply, and hold back the snapshots of its other groups. */
+Test(install, tells_a_sender_that_another_offer_has_replaced_its_transfer)
+{
+    struct peer new_leader = {.id = 3, .name = "three"};
+    struct install_frame frame = {.kind = INSTALL_BEGIN, .transfer = 1};
+    struct error error;
+
+    lag(1000, 3000);
+    nodes[0].cluster.settings.transfer_rate_bytes = 5000000;
+    join_link();
+    cr_assert(pass(20000, some_chunks));
+    struct installs *all = nodes[1].cluster.installs;
+    const struct receiving *first = all->receiving[all->receiving[0] != NULL ? 0 : 1];
+
+    cr_assert_not_null(first);
+    frame.offer = first->offer;
+    frame.offer.config = (struct slice){0};
+    frame.offer.term++;
+    cr_assert_eq(receiving_on_message(all, &new_leader, &frame, clock_boot_ms(), &error), 0);
+    cr_assert_eq(all->receiving[frame.offer.file.group]->peer, &new_leader);
+    pass(10, NULL);
+    cr_assert_eq(nodes[1].n_frames[INSTALL_REFUSE], 1);
+    cr_assert_eq(install_first_needed(&nodes[0].cluster, frame.offer.file.group), UINT64_MAX, "the sender has stopped");
+    cut_link();
+    end();
+}
+
 static bool any_install(void)
 {
     for (uint32_t i = 0; i < GROUPS; i++)
