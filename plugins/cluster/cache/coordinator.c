@@ -224,13 +224,25 @@ static bool voters_are_replaced(const struct cache_mode *cache, uint64_t now_ms)
            cache_count_nodes(cache, CACHE_ELIGIBLE, now_ms) >= cache->n_discovered;
 }
 
+/* choose_unique_term() chooses a term whose remainder is this node's rank by id. Several nodes may
+ * replace the voters at once without an election, and neither would adopt a table that has the
+ * version of its own. */
+static void choose_unique_term(struct cache_mode *cache, uint64_t now_ms)
+{
+    choose_term(cache);
+    cache->term += CACHE_NODES - cache->term % CACHE_NODES;
+    for (uint32_t i = 0; i < CACHE_SELF; i++)
+        cache->term +=
+            cache->nodes[i].id < cache->replica->self && cache_node_has(cache, i, 0, now_ms);
+}
+
 static void replace_voters(struct cache_mode *cache, uint64_t now_ms)
 {
     LOG_WARN("cluster",
              "voters replaced: most of the %u voters are lost and discovery no longer lists them. "
              "The remaining nodes start a new, empty cluster",
              cache->table.n_voters);
-    choose_term(cache);
+    choose_unique_term(cache, now_ms);
     begin_cluster(cache, now_ms);
     assign_groups(cache, now_ms);
     commit_draft(cache);
