@@ -77,7 +77,7 @@ const struct ctl_command ctl_commands[] = {
     SIMPLE("cluster remove", "NAME", "remove a member permanently; run this before you stop it", 1,
            "LOOM.CLUSTER", "REMOVE",
            "OK. Its Raft groups are moving to other nodes. Stop it when loomctl cluster status "
-           "shows it as removed."),
+           "no longer lists it."),
     ONLINE("cluster groups", "N", "split the Raft groups until there are N, to use more nodes", 1,
            1, cluster_run_groups),
     SIMPLE("cluster transfer", "GROUP NAME", "transfer the leadership of a Raft group to a member",

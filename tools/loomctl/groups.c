@@ -201,6 +201,7 @@ int cluster_run_groups(struct link *link, const struct ctl_args *args, struct er
     interrupt_watch();
     rc = await_split(link, n_text, n, error);
     if (rc != 0) return rc;
+    if (n == 1) return print_done(args->json, "OK. The cluster already has 1 group.");
     snprintf(done, sizeof done,
              "OK. The cluster has %s groups. They move to their nodes in the background. Follow "
              "that with: loomctl cluster status",

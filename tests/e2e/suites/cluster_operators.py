@@ -138,7 +138,8 @@ def add(cluster):
 
 def remove(cluster):
     first = cluster.nodes[0]
-    assert "groups are moving to other nodes" in ctl(first, "cluster", "remove", "node-4")[0]
+    said = ctl(first, "cluster", "remove", "node-4")[0]
+    assert "groups are moving to other nodes" in said and "no longer lists it" in said, said
     cluster.remove(3)
     until(lambda: "node-4" not in picture(first), "node-4 to be gone", 30)
     cluster.stop(3)

@@ -83,6 +83,7 @@ def test_requests_that_a_split_would_break(scene):
         assert line in said, said
     for impossible in (0, 3, 32):
         assert "Use --yes" not in split(cluster.nodes[0], impossible, code=1)
+    assert "already has 1 group." in split(cluster.nodes[0], 1)
     assert n_groups(cluster) == 1
     assert "The cluster has 2 groups" in split(cluster.nodes[0], 2, "--yes")
     split(cluster.nodes[0], 1, code=1)
