@@ -276,6 +276,10 @@ static void diagnose_groups(struct findings *f, const struct topology *t)
                "bad groups unavailable: %u groups have no reachable leader or majority (the first "
                "is group %u), so their keys cannot be accessed",
                no_leader.n, no_leader.first);
+    if (no_leader.n > 0 && t->view.formed && !t->view.is_cache)
+        report(f, "note if every replica of a group is permanently lost, restore a backup, or "
+                  "restart the group without keys: loomctl cluster restart-lost --unsafe. Do "
+                  "neither if a node can return with its data");
     if (bare_majority.n > 0)
         report(f,
                "warn no fault tolerance: %u groups (the first is group %u) have only a bare "

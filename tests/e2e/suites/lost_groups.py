@@ -65,6 +65,8 @@ def test_an_emptied_node_and_the_return_of_its_disk(scene):
           "a refusal", 120)
     cluster.directory_of(lost).rename(scene.directory / "disk")
     cluster.start(lost)
+    until(lambda: "loomctl cluster restart-lost" in run("cluster", "doctor", port=cluster.ports[kept]).stdout,
+          "the doctor to name the command", 60)
     assert restart(cluster, other) == groups
     assert set(read(cluster.ready().nodes[kept])) == {b"old", None}
     write(cluster.nodes[other], "new")
