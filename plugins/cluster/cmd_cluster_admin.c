@@ -243,6 +243,20 @@ static void diagnose_nodes(struct findings *f, const struct topology *t)
     }
 }
 
+/* A cache cluster drops a dead member once another node has replaced it as a voter. */
+static void diagnose_dropped_nodes(struct findings *f, const struct topology *t,
+                                   struct cluster *cluster)
+{
+    struct cluster_target lost;
+
+    for (size_t cursor = 0; cluster_next_lost_target(cluster, &cursor, &lost);)
+        if (topology_named(t, lost.name) == NULL)
+            report(f,
+                   "bad node unreachable: %s (%s:%u) is no longer a member, but discovery lists "
+                   "it. Start it, or take it out of the lists",
+                   lost.name, lost.host, lost.port);
+}
+
 /* The number of groups that have one kind of problem, and the first such group. */
 struct group_problem {
     uint32_t n, first;
@@ -364,6 +378,7 @@ static void run_doctor(struct call *call)
 
     if (!t->view.formed || (t->view.is_cache && !t->view.ready)) report(&f, "bad %s", t->view.why);
     diagnose_nodes(&f, t);
+    if (t->view.is_cache) diagnose_dropped_nodes(&f, t, server_of(call)->cluster);
     diagnose_groups(&f, t);
     if (!t->view.is_cache) {
         f.n += doctor_zones(t, call->reply);

@@ -155,6 +155,9 @@ struct cluster_target {
 void cluster_discovered(struct cluster *cluster, const struct cluster_target *all, size_t n);
 /* cluster_targets() stores up to capacity nodes to connect to in ret and returns their number. */
 size_t cluster_targets(struct cluster *cluster, struct cluster_target *ret, size_t capacity);
+/* cluster_next_lost_target() finds the next node that discovery lists, that was once connected, and
+ * that no longer is. *cursor starts at 0. It returns false if there is none. [any-thread] */
+bool cluster_next_lost_target(struct cluster *cluster, size_t *cursor, struct cluster_target *ret);
 
 /* ---- the cluster's thread ------------------------------------------------------------------ */
 

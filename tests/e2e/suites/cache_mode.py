@@ -174,6 +174,24 @@ def test_nodes_come_and_go_and_no_older_value_returns(scene):
           "every group to have the library")
 
 
+def test_the_doctor_reports_a_listed_node_that_was_dropped(scene):
+    """The first three nodes expect three voters, so the fourth replaces a dead one."""
+    cluster = cache_cluster(scene, 4, cluster__cache_lease="800ms")
+    three = ", ".join(f"{cluster.name(i)}=localhost:{cluster.ports[i]}" for i in range(3))
+    for i in range(3):
+        cluster.start(i, discovery_DOT_static__nodes=three)
+    settle(cluster)
+    cluster.start(3)
+    settle(cluster)
+    cluster.kill(1)
+    # If node-4 coordinates, it expects four voters, and node-2 stays a member.
+    settle(cluster)
+    first = cluster.nodes[0]
+    until(lambda: "node unreachable: node-2" in loomctl(first, "cluster", "doctor").stdout, "a report", 60)
+    cluster.start(1)
+    until(lambda: "unreachable" not in loomctl(first, "cluster", "doctor").stdout, "the report to end", 60)
+
+
 def use_libraries(cluster):
     """A change is on every node when its reply arrives, and a cluster client can send it to every node."""
     call_all = [("FCALL", "name", 1, key) for key in KEYS[:30]]

@@ -146,3 +146,20 @@ size_t cluster_targets(struct cluster *c, struct cluster_target *ret, size_t cap
     pthread_mutex_unlock(&c->lock);
     return t.n;
 }
+
+/* An address that was never connected may be another address of a running node, so only known peers
+ * count. */
+bool cluster_next_lost_target(struct cluster *c, size_t *cursor, struct cluster_target *ret)
+{
+    bool found = false;
+
+    pthread_mutex_lock(&c->lock);
+    while (!found && *cursor < c->n_discovered) {
+        *ret = c->discovered[(*cursor)++];
+        for (uint32_t i = 0; i < c->n_peers; i++)
+            found |= c->peers[i].id != 0 && strcmp(c->peers[i].name, ret->name) == 0;
+        found = found && !is_connected(c, ret);
+    }
+    pthread_mutex_unlock(&c->lock);
+    return found;
+}
