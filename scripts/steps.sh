@@ -14,7 +14,7 @@ asan_scenarios="$asan_scenarios|monitoring|service|eviction|cli_tools|node_clien
 asan_scenarios="$asan_scenarios|directory_copy|memory_limit|disk_full|persistence|recovery"
 asan_scenarios="$asan_scenarios|persistence_limits|cluster_one_group|types_limits|plugins_frozen"
 asan_scenarios="$asan_scenarios|plugins_misbehaving|persistence_data|partitions|failover|guides"
-asan_scenarios="$asan_scenarios|console_browser"
+asan_scenarios="$asan_scenarios|console_browser|old_data|wal_size|disk_stall|compaction"
 asan_programs='unit_(cluster|wal_replica|store|wal_files|kit)'
 asan_models='*damage/every_*|*power/*|@(store|store_faults|logged_model|raft_sim)/*'
 
