@@ -8,24 +8,24 @@ WORKDIR /src
 # The dependencies have their own layer, which is rebuilt only when these two scripts change.
 # They include libjs-chart.js, which the build embeds in the web console.
 COPY scripts/setup scripts/apt.sh scripts/
-RUN scripts/setup build
+RUN dpkg-query -W >/base-packages && scripts/setup build
 COPY . .
 # Naming the chart library makes the build fail if the file is missing.
 RUN cmake --preset release -D LOOM_CHART_JS=/usr/share/javascript/chart.js/chart.min.js && \
     cmake --build build/release
 RUN cd build/release && \
     ../../scripts/check-hardening loomcache loomctl loomcache-check plugins/*.so
-RUN deploy/docker/stage build/release /stage
+RUN deploy/docker/stage build/release /stage /base-packages
 
 FROM ${DEBIAN}
 LABEL org.opencontainers.image.title="LoomCache" \
       org.opencontainers.image.description="A cache that speaks the Redis protocol" \
       org.opencontainers.image.licenses="Apache-2.0"
-# USER below is numeric, so that an orchestrator can verify that the user is not root.
+# The directories belong to group 0, so that a container can also run with an arbitrary user id.
 RUN groupadd --gid 7654 loomcache && \
     useradd --uid 7654 --gid 7654 --no-create-home --home-dir /var/lib/loomcache \
         --shell /usr/sbin/nologin loomcache && \
-    install -d -o 7654 -g 7654 -m 0750 /var/lib/loomcache /var/lib/loomcache/wal \
+    install -d -o 7654 -g 0 -m 0770 /var/lib/loomcache /var/lib/loomcache/wal \
         /var/lib/loomcache/audit
 COPY --from=build /stage/ /
 
@@ -42,9 +42,9 @@ ENV LOOMCACHE_SERVER_BIND=* \
 ENV LOOMCACHE_PLUGINS_OPTIONAL_VARIABLES=\
 LOOMCACHE_HEALTH_BIND,LOOMCACHE_EXPORTER_PROMETHEUS_BIND,LOOMCACHE_PERSISTENCE_DIR
 
-# This user has no capabilities. The node also sets no_new_privs and installs its own seccomp filter
+# There is no USER, because the entry point must be root to take over a new volume. It then runs the
+# node as the user 7654, without capabilities. The node also installs its own seccomp filter
 # (server.sandbox), regardless of the container runtime's options.
-USER 7654:7654
 WORKDIR /var/lib/loomcache
 # The node writes to this volume only with LOOMCACHE_SERVER_PERSISTENCE_ENABLED=true or
 # LOOMCACHE_NODES. An audit log needs its own volume. The rest of the file system can be read-only
@@ -57,5 +57,5 @@ STOPSIGNAL SIGTERM
 # It reads only the environment. If a file or the command line changes the port or disables
 # monitoring, pass the same arguments to the check with --health-cmd.
 HEALTHCHECK --interval=10s --timeout=3s --start-period=5s --retries=3 \
-    CMD ["/usr/local/bin/loomcache", "--healthcheck"]
-ENTRYPOINT ["/usr/local/bin/loomcache"]
+    CMD ["/usr/local/libexec/loomcache-entrypoint", "--healthcheck"]
+ENTRYPOINT ["/usr/local/libexec/loomcache-entrypoint"]

@@ -12,6 +12,7 @@ endif
 
 .PHONY: build run test test-asan test-tsan test-long test-docker bench fuzz lint install clean \
         run-tls test-instructions bench-policies cluster demo debug format help package \
+        test-chart test-kubernetes \
         setup-build setup-dev setup-test setup-long setup-docker
 .DEFAULT_GOAL := build
 
@@ -61,6 +62,18 @@ test-long: build build/dev/build.ninja | setup-long
 test-docker: build/dev/build.ninja | setup-docker
 	@cmake --build build/dev --target lincheck
 	@tests/docker/run $(ARGS) || [ $$? = 77 ]
+
+## test-chart  Lint the Helm chart, and validate its output in every mode. Needs no cluster.
+test-chart: build/dev/build.ninja | setup-test
+	@scripts/setup helm
+	@cmake --build build/dev --target loomcache
+	@tests/kubernetes/check-chart build/dev
+
+## test-kubernetes  Run the chart on a real Kubernetes on this machine. Needs root and cgroup v1.
+test-kubernetes: build/dev/build.ninja | setup-dev
+	@scripts/setup kubernetes
+	@cmake --build build/dev
+	@tests/kubernetes/run build/dev $(ARGS)
 
 ## test-instructions  Compare the instructions per GET and SET with the recorded baseline.
 test-instructions: build
@@ -136,3 +149,4 @@ setup-docker: | setup-dev
 
 setup-long: | setup-test setup-docker
 	@scripts/setup libraries
+	@scripts/setup services

@@ -10,6 +10,8 @@ x-node: &node
   restart: unless-stopped
   # This exceeds the time limits of all shutdown phases together. See docs/guides/installation.md.
   stop_grace_period: 60s
+  # Without capabilities, the entry point cannot change to this user itself.
+  user: "7654:7654"
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

@@ -92,10 +92,17 @@ void config_swap(struct config_change *change)
 
 int config_correct(struct config *config, const char *name, uint64_t value, struct error *error)
 {
-    struct config_change change;
     char text[24];
 
     snprintf(text, sizeof text, "%" PRIu64, value);
+    return config_correct_text(config, name, text, error);
+}
+
+int config_correct_text(struct config *config, const char *name, const char *text,
+                        struct error *error)
+{
+    struct config_change change;
+
     config_lock(config);
     int rc = config_stage(config_find(config, name), text, &change, error);
 

@@ -178,6 +178,9 @@ int config_imply(struct config *config, const char *name, const char *value, con
  * that CONFIG GET shows the truth. The caller must log the reason. The key's setter does not run,
  * and CONFIG REWRITE does not save the value. The function takes the lock. */
 int config_correct(struct config *config, const char *name, uint64_t value, struct error *error);
+/* config_correct_text() does the same for any key. Other threads must read it under the lock. */
+int config_correct_text(struct config *config, const char *name, const char *text,
+                        struct error *error);
 /* config_wrap_error() prefixes the error message with the key's source location and value, such as
  * "loomcache.ini:31: [eviction] policy = siev: ". It does nothing if rc is 0, and returns rc. */
 int config_wrap_error(const struct config *config, const char *name, int rc, struct error *error);

@@ -10,6 +10,7 @@ x-node: &node
   restart: unless-stopped
   stop_grace_period: 60s
   read_only: true
+  user: "7654:7654"
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   secrets: [password, cluster-secret]

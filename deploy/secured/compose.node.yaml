@@ -10,6 +10,7 @@ services:
     restart: unless-stopped
     stop_grace_period: 60s
     read_only: true
+    user: "7654:7654"
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     # The settings are environment variables, so that the image's health check can read them too.

@@ -27,11 +27,41 @@ struct loom_peer {
     const char *name;
     const char *host; /* The host name or IP address to connect to. */
     /* --- 1.0 --- */
+
+    /* The availability zone and the machine of the peer. Each is NULL or empty if unknown. They
+     * apply to the node whose node.id is `name`, which may be this node, unless that node sets
+     * node.zone or node.machine. The host replaces characters other than [A-Za-z0-9._-], and
+     * shortens a value of more than 63 bytes. See also LOOM_HINT_LOCATIONS. */
+    const char *zone, *machine;
+    /* --- 1.6 --- */
 };
 
 /* LOOM_PEER() initializes a struct loom_peer with the client port port_ and the default cluster bus
  * port. It does not copy the strings. */
-#define LOOM_PEER(name_, host_, port_) {(uint32_t)sizeof(struct loom_peer), port_, 0, name_, host_}
+#define LOOM_PEER(name_, host_, port_)                                                             \
+    {(uint32_t)sizeof(struct loom_peer), port_, 0, name_, host_, NULL, NULL}
+
+/* A plugin that reports zones or machines sets LOOM_HINT_LOCATIONS in `hints`. A member that the
+ * plugin does not list, for example before its first lookup, then keeps its zone and machine. */
+#define LOOM_HINT_LOCATIONS 1u
+
+/* This struct describes the nodes that an orchestrator is meant to run, whether or not they are
+ * running now. Their node ids are `prefix` followed by a decimal number from `first` to
+ * first + count - 1. A StatefulSet named "cache" with three replicas is {"cache-", 0, 3}.
+ *
+ * A node with this prefix and another number has been scaled away, and the cluster removes it once
+ * it stops. Nodes with other names are never affected. A count of 0 means that the whole cluster is
+ * stopped, and removes no node. */
+struct loom_scale {
+    uint32_t struct_size;
+    uint32_t first, count;
+    const char *prefix;
+    /* --- 1.6 --- */
+};
+
+/* LOOM_SCALE() initializes a struct loom_scale. It does not copy the prefix. */
+#define LOOM_SCALE(prefix_, first_, count_)                                                        \
+    {(uint32_t)sizeof(struct loom_scale), first_, count_, prefix_}
 
 /* The plugin reports its results through this struct. The host copies all arguments before a
  * function returns.
@@ -47,9 +77,16 @@ struct loom_discovery_sink {
      * set of peers. `code` is a LOOM_E_* code. `sentence` is the error message; if it is NULL or
      * empty, the host logs the standard text of the code. */
     void (*failed)(void *to, int code, const char *sentence);
-    /* The plugin passes this pointer as the first argument of both functions. */
+    /* The plugin passes this pointer as the first argument of every function. */
     void *to;
     /* --- 1.0 --- */
+
+    /* [control] scaled() reports which nodes are meant to run. Calling it is optional; check
+     * LOOM_HAS(sink, scaled) first. A plugin that calls it must do so soon after init(), and again
+     * after each refresh(), even if nothing has changed. Report only what the orchestrator has just
+     * answered, never a cached value, and report nothing if it does not answer. */
+    void (*scaled)(void *to, const struct loom_scale *scale);
+    /* --- 1.6 --- */
 };
 
 /* This is the function table of a discovery plugin. `self` is the instance (see LOOM_OPS_HEAD). */
@@ -66,9 +103,10 @@ struct loom_discovery_ops {
      * has started. The host cancels the remaining timers and watches. */
     void (*fini)(void *self);
 
-    /* [control] refresh() is optional. It is a hint that the connection to a peer was lost, so the
-     * plugin should repeat its lookup soon. The current host never calls it, so a plugin must also
-     * repeat its lookup from a timer. */
+    /* [control] refresh() is optional. It asks the plugin to repeat its lookup now, and must not
+     * block. The host calls it only after the plugin has called scaled(): when this node begins to
+     * stop, every 2 s while a member is unreachable or stopping, and otherwise every 30 s. A plugin
+     * must therefore also repeat its lookup from a timer. */
     void (*refresh)(void *self);
     /* --- 1.0 --- */
 };

@@ -1,4 +1,5 @@
 /* This file implements the connection commands PING, ECHO, QUIT, RESET, HELLO and AUTH. */
+#include <stdio.h>
 #include <string.h>
 
 #include "core/command/transaction.h"
@@ -127,8 +128,14 @@ static void reply_hello(struct call *call)
 {
     struct reply *reply = call->reply;
 
-    const struct config_key *zone = config_find(server_of(call)->config, "node.zone");
-    bool has_zone = zone != NULL && *zone->text != '\0';
+    struct config *config = server_of(call)->config;
+    const struct config_key *key = config_find(config, "node.zone");
+    char zone[64];
+
+    config_lock(config); /* Discovery may change the zone. */
+    bool has_zone = key != NULL && snprintf(zone, sizeof zone, "%s", key->text) > 0;
+
+    config_unlock(config);
 
     reply_map(reply, 7 + has_zone);
     reply_pair_text(reply, "server", "loomcache");
@@ -139,7 +146,7 @@ static void reply_hello(struct call *call)
     reply_pair_text(reply, "role", is_replica(server_of(call)) ? "replica" : "master");
     reply_text(reply, "modules");
     reply_array(reply, 0);
-    if (has_zone) reply_pair_text(reply, "availability_zone", zone->text);
+    if (has_zone) reply_pair_text(reply, "availability_zone", zone);
 }
 
 static void run_hello(struct call *call)

@@ -37,6 +37,7 @@ struct bus_calls {
     enum cluster_hello_result (*accept_hello)(struct cluster *cluster, struct slice hello,
                                               bool outbound, uint64_t now_ms, uint32_t *ret_peer,
                                               struct error *error);
+    void (*peer_address)(struct cluster *cluster, uint32_t peer, const char *ip); /* Optional. */
     void (*link_up)(struct cluster *cluster, uint32_t peer, uint64_t now_ms);
     void (*link_down)(struct cluster *cluster, uint32_t peer, uint64_t now_ms);
     struct link_out *(*out)(struct cluster *cluster, uint32_t peer);

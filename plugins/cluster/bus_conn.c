@@ -129,6 +129,7 @@ static int accept_hello(struct bus_conn *conn, struct slice hello, struct error 
     conn->since_ms = conn->last_read_ms = bus->now_ms;
     bus->links[peer] = conn;
     METRIC_SET(bus->stats.n_links, bus->stats.n_links + 1);
+    if (bus->calls->peer_address != NULL) bus->calls->peer_address(bus->cluster, peer, conn->at);
     bus->calls->link_up(bus->cluster, peer, bus->now_ms);
     bus->next_refresh_ms = 0;
     /* The cluster logs the identity of the peer itself. */

@@ -23,6 +23,7 @@
 #include "plugins/cluster/bus.h"
 #include "plugins/cluster/copies.h"
 #include "plugins/cluster/peers.h"
+#include "plugins/cluster/scaling.h"
 #include "plugins/cluster/surveys.h"
 #include "plugins/cluster/topology.h"
 
@@ -30,7 +31,8 @@
 struct discovery {
     struct host_services services;
     struct loom_discovery_sink sink; /* The plugin borrows this until its fini() is called. */
-    bool is_new; /* True until the plugin has delivered its first list of peers. */
+    bool is_new;    /* True until the plugin has delivered its first list of peers. */
+    bool has_scale; /* True once the plugin has reported a scale. */
 };
 
 struct clustering {           /* The state of the cluster module. */
@@ -45,6 +47,8 @@ struct clustering {           /* The state of the cluster module. */
     struct peers peers;
     /* Hash of the warnings logged for the last list of peers, used to suppress repeats. */
     uint64_t warnings_hash;
+    bool shows_discovered_zone; /* True once discovery has replaced the value of node.zone. */
+    struct scaling scaling;
     struct copies copies;
     struct surveys surveys;
     bool has_suggested_redirect; /* Atomic. */

@@ -9,13 +9,14 @@
 #include "core/plugin/slow.h"
 #include "core/server/plugins.h"
 #include "plugins/cluster/clustering.h"
+#include "plugins/cluster/options.h"
 #include "plugins/cluster/replica/transport/peer_check.h"
 
 _Static_assert(PEERS_MAX <= PEER_CHECK_MAX, "every discovered peer must be validated");
 
 struct discovery_check {
     struct peer_check_input peers[PEERS_MAX];
-    uint16_t cluster_ports[PEERS_MAX];
+    const struct loom_peer *found[PEERS_MAX];
     struct peer_check_result results[PEERS_MAX];
     struct cluster_target targets[PEERS_MAX];
 };
@@ -30,7 +31,7 @@ static size_t choose_targets(struct clustering *c, struct discovery_check *v, co
     for (size_t i = 0; i < c->peers.n; i++) {
         const struct loom_peer *peer = &c->peers.all[i];
 
-        v->cluster_ports[n] = peer->cluster_port;
+        v->found[n] = peer;
         if (strlen(peer->name) < CLUSTER_NAME_BYTES && strlen(peer->host) < CLUSTER_NAME_BYTES)
             v->peers[n++] = (struct peer_check_input){peer->name, peer->host, peer->port};
     }
@@ -43,17 +44,21 @@ static size_t choose_targets(struct clustering *c, struct discovery_check *v, co
 
     c->warnings_hash = hash;
     for (size_t i = 0; i < n; i++) {
-        const struct peer_check_input *peer = &v->peers[i];
+        const struct loom_peer *peer = v->found[i];
 
         if (warn && *v->results[i].text) LOG_WARN("cluster", "discovery: %s", v->results[i].text);
-        if (!peer_check_is_usable(v->results[i].status)) continue;
-        if (v->cluster_ports[i] != 0 || peer->port <= UINT16_MAX - CLUSTER_PORT_OFFSET) {
+        /* This node is passed on for its zone and machine. The cluster never connects to itself. */
+        if (!peer_check_is_usable(v->results[i].status) && v->results[i].status != PEER_CHECK_SELF)
+            continue;
+        if (peer->cluster_port != 0 || peer->port <= UINT16_MAX - CLUSTER_PORT_OFFSET) {
             struct cluster_target *target = &v->targets[n_targets++];
 
             snprintf(target->name, sizeof target->name, "%s", peer->name);
             snprintf(target->host, sizeof target->host, "%s", peer->host);
-            target->port = v->cluster_ports[i] != 0 ? v->cluster_ports[i]
-                                                    : (uint16_t)(peer->port + CLUSTER_PORT_OFFSET);
+            snprintf(target->zone, sizeof target->zone, "%s", peer->zone);
+            snprintf(target->machine, sizeof target->machine, "%s", peer->machine);
+            target->port = peer->cluster_port != 0 ? peer->cluster_port
+                                                   : (uint16_t)(peer->port + CLUSTER_PORT_OFFSET);
         } else if (warn) {
             LOG_WARN("cluster",
                      "discovery: cannot derive the peer port of '%s': its client port %u plus %u "
@@ -77,6 +82,24 @@ static int update_bus_targets(struct clustering *c, const char *self)
     return rc;
 }
 
+/* show_zone() makes HELLO, INFO and CONFIG GET report the zone in which discovery lists this node,
+ * unless node.zone is set. */
+static void show_zone(struct server *server)
+{
+    struct clustering *c = clustering_of(server);
+    const char *shown = cluster_config(server->config)->zone;
+
+    if (*shown != '\0' && !c->shows_discovered_zone) return;
+    for (const struct loom_peer *peer = c->peers.all; peer < c->peers.all + c->peers.n; peer++) {
+        if (strcmp(peer->name, server->config->node.id) != 0) continue;
+        if (strcmp(peer->zone, shown) == 0) return;
+        c->shows_discovered_zone = true;
+        LOG_INFO("discovery", "zone discovered: this node is in zone '%s'", peer->zone);
+        config_correct_text(server->config, "node.zone", peer->zone, NULL);
+        return;
+    }
+}
+
 static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
 {
     struct discovery *from = to;
@@ -85,17 +108,28 @@ static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
 
     if (from != c->active && !from->is_new) return;
     if (from->is_new && c->active != NULL) METRIC_SET(server->plugins_changed, true);
+    if (from->is_new && !from->has_scale) scaling_forget(server);
     /* The old instance is closed later by discovery_swap(), not from within this callback. */
     from->is_new = false;
     c->active = from;
     int rc = peers_set(&c->peers, all, n);
 
+    if (rc == 0 && c->bus != NULL) show_zone(server);
     if (rc == 0 && c->bus != NULL) rc = update_bus_targets(c, server->config->node.id);
     if (rc != 0)
         LOG_WARN(
             "discovery",
             "cannot store %zu discovered peers: out of memory. The previous list is still in use",
             n);
+}
+
+static void on_scaled(void *to, const struct loom_scale *scale)
+{
+    struct discovery *from = to;
+
+    if (from != clustering_of(from->services.server)->active && !from->is_new) return;
+    from->has_scale = true;
+    scaling_report(from->services.server, scale);
 }
 
 static void on_discovery_failed(void *to, int code, const char *message)
@@ -118,7 +152,9 @@ static int start_discovery(struct server *server, struct discovery *d, const str
     int rc = host_services_open(&d->services, server, plugin, error);
 
     if (rc != 0) return rc;
-    d->sink = (struct loom_discovery_sink){sizeof d->sink, on_peers_found, on_discovery_failed, d};
+    d->sink = (struct loom_discovery_sink){sizeof d->sink, on_peers_found, on_discovery_failed, d,
+                                           on_scaled};
+    d->has_scale = false;
     d->is_new = true;
     SLOW_CALL(rc = ops->init(d->services.instance->self, &d->services.instance->host, &d->sink));
     if (rc == 0) return 0;
@@ -167,6 +203,7 @@ void discovery_close(struct server *server)
 {
     struct clustering *c = clustering_of(server);
 
+    scaling_close(server);
     host_services_close(&c->discoveries[1].services);
     host_services_close(&c->discoveries[0].services);
     c->active = NULL;

@@ -12,7 +12,6 @@
 #include "plugins/cluster/options.h"
 #include "plugins/wal/options.h"
 
-#define TRANSFER_MS 2000
 #define CLOSE_PEERS_MS 3000
 /* A silent connection is closed after this many election timeouts. By then new leaders have been
  * elected. */
@@ -153,6 +152,7 @@ static int clustering_join(struct server *server, struct error *error)
         .lease = own->lease,
         .redirect = own->routing == CONFIG_ROUTING_REDIRECT,
         .exec_by_group = own->exec_by_group,
+        .auto_rejoin = own->auto_rejoin,
         .restart = process_restart,
         .secret = *own->secret != '\0' ? own->secret : NULL,
         .wake = bus_wake,
@@ -163,6 +163,10 @@ static int clustering_join(struct server *server, struct error *error)
     snprintf(settings.labels.zone, MEMBERS_LABEL_BYTES, "%s", own->zone);
     snprintf(settings.labels.machine, MEMBERS_LABEL_BYTES, "%s", own->machine);
     settings.labels.is_reader = own->role == CONFIG_ROLE_READER;
+    const struct loom_discovery_ops *discovery =
+        config->discovery_plugin != NULL ? config->discovery_plugin->ops : NULL;
+
+    settings.discovers_labels = discovery != NULL && (discovery->hints & LOOM_HINT_LOCATIONS);
     /* Start discovery first, because it may supply this node's host name. */
     int rc = discovery_open(server, error);
 
@@ -173,6 +177,7 @@ static int clustering_join(struct server *server, struct error *error)
         rc = cache_attach(clustering_of(server)->cache, &settings, &server->cluster, error);
     else rc = cluster_open(server->replica, &settings, &server->cluster, error);
     if (rc == 0) show_replicas(server);
+    if (rc == 0) scaling_publish(server);
     if (rc == 0) rc = bus_attach(bus, server->cluster, error);
     if (rc == 0)
         LOG_INFO("cluster", "cluster address: node %s at %s, peer port %u, client port %u",
@@ -199,27 +204,9 @@ static int clustering_start(struct server *server, struct error *error)
 
 /* ---- stopping -------------------------------------------------------------------------------- */
 
-static uint32_t begin_transfer(struct shutdown *s)
+static void clustering_cancel(struct server *server)
 {
-    bool standalone = clustering_of(s->server)->bus == NULL;
-
-    shutdown_set_outcome(s,
-                         standalone ? "this node is the only voter" : "this node leads no groups");
-    return TRANSFER_MS;
-}
-
-/* is_transferred() returns true once this node leads no group. Its first call makes the bus thread
- * start the transfers. */
-static bool is_transferred(struct shutdown *s, bool late)
-{
-    struct bus *bus = clustering_of(s->server)->bus;
-    uint32_t n = bus != NULL ? bus_transfer(bus) : 0;
-
-    if (late && n == UINT32_MAX) shutdown_set_outcome(s, "the cluster bus thread did not respond");
-    else if (late && n > 0)
-        shutdown_set_outcome(
-            s, "this node still leads %u groups; the other members will elect new leaders", n);
-    return n == 0;
+    if (server->cluster != NULL) cluster_forbid_rejoin(server->cluster);
 }
 
 static uint32_t close_peers(struct shutdown *s)
@@ -248,7 +235,7 @@ static bool peers_are_closed(struct shutdown *s, bool late)
 /* Leadership is transferred before the shutdown phases of the WAL, and peer connections are closed
  * after them. */
 static const struct shutdown_phase cluster_phases[] = {
-    {SHUTDOWN_DRAIN + 10, "transfer leadership", begin_transfer, is_transferred},
+    {SHUTDOWN_DRAIN + 10, "transfer leadership", scaling_begin_stop, scaling_may_stop},
     {SHUTDOWN_CLOSE_CLIENTS + 20, "close peer connections", close_peers, peers_are_closed},
     {0},
 };
@@ -284,7 +271,8 @@ const struct module cluster_module = {
               [MODULE_SERVE] = clustering_start},
     .surveyed = cross_slot_surveyed,
     .plugins_changed = discovery_swap,
-    .stop = {[MODULE_DETACH] = discovery_close,
+    .stop = {[MODULE_CANCEL] = clustering_cancel,
+             [MODULE_DETACH] = discovery_close,
              [MODULE_HALT] = clustering_halt,
              [MODULE_CLOSE] = clustering_close},
 };

@@ -258,11 +258,13 @@ static const char *const routing_choices[] = {"forward", "redirect", NULL};
 static const struct config_def definitions[] = {
     CONFIG_DEF("node", "zone", STR, zone, "", 0, 63,
         "The availability zone of this node. With three or more zones, the voters of each Raft "
-        "group are spread over them. HELLO and INFO report it as availability_zone.",
+        "group are spread over them. HELLO and INFO report it as availability_zone. If it is "
+        "empty, the discovery plugin may supply it.",
         .verify = verify_label, .accepts = ACCEPTS_LABEL),
     CONFIG_DEF("node", "machine", STR, machine, "", 0, 63,
         "The machine on which this node runs. With fewer than three zones, the voters of each "
-        "Raft group are spread over the machines.",
+        "Raft group are spread over the machines. If it is empty, the discovery plugin may "
+        "supply it.",
         .verify = verify_label, .accepts = ACCEPTS_LABEL),
     CONFIG_DEF("node", "role", CHOICE, role, "voter", 0, 0,
         "In a cluster, a reader is a read replica: it holds a copy of all keys and serves reads, "
@@ -319,6 +321,12 @@ static const struct config_def definitions[] = {
     CONFIG_DEF("cluster", "replace_after", MS, replace_after_ms, "0", 0, 30 * DAY_MS,
         "A member that is unreachable for this long is removed, and its groups move to other "
         "nodes. 0 disables this."),
+    CONFIG_DEF("cluster", "leave_timeout", MS, leave_timeout_ms, "4min", 0, DAY_MS,
+        "If discovery reports that a stopping node has been scaled away, the node waits this long "
+        "for its groups to move to other nodes. 0 disables the removal of such nodes."),
+    CONFIG_DEF("cluster", "auto_rejoin", BOOL, auto_rejoin, "false", 0, 0,
+        "If a starting node learns that it was removed, or that its data directory is an old copy, "
+        "it sets its data aside and joins as a new node."),
     CONFIG_DEF("cluster", "scrub_interval", MS, scrub_interval_ms, "10min", 0, 30 * DAY_MS,
         "The members compare all their data (a scrub) once in this interval. 0 means only on "
         "request."),

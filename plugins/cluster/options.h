@@ -23,7 +23,9 @@ struct cluster_config {
     const char *sentinel_name;
     uint32_t wait_ms;
     uint32_t max_staleness_ms;
-    uint32_t replace_after_ms;    /* 0 disables automatic replacement. */
+    uint32_t replace_after_ms; /* 0 disables automatic replacement. */
+    uint32_t leave_timeout_ms; /* 0 means that a stopping node never leaves. */
+    bool auto_rejoin;
     uint32_t scrub_interval_ms;   /* 0 disables periodic scrubs. */
     uint64_t transfer_rate_bytes; /* Bytes per second, or 0 for no limit. */
     bool lease;

@@ -1,11 +1,15 @@
 /* This file stores the list of discovered peers and logs its changes (peers.h). */
 #include "plugins/cluster/peers.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/config/config_table.h"
+#include "plugins/cluster/replica/placement/members.h"
 
 #define PORT_DEFAULT 7654
 #define TEXT_MAX 255 /* Maximum length of a name or host, as in DNS. */
@@ -70,6 +74,16 @@ static void sort_and_deduplicate(struct peers *set)
     set->n = n;
 }
 
+/* copy_label() stores a zone or machine in the form that node.zone accepts. A value that is too
+ * long ends with a checksum, so that different values stay different. */
+static const char *copy_label(char ret[MEMBERS_LABEL_BYTES], const char *text)
+{
+    if (snprintf(ret, MEMBERS_LABEL_BYTES, "%s", text) >= MEMBERS_LABEL_BYTES)
+        snprintf(ret + MEMBERS_LABEL_BYTES - 10, 10, "-%08x", crc32c(0, text, strlen(text)));
+    for (char *at = ret; *(at += strspn(at, CONFIG_ID_LETTERS)) != '\0';) *at = '_';
+    return ret;
+}
+
 /* copy_peers() copies the valid peers and their strings into one allocation. It returns false if
  * memory is exhausted. */
 static bool copy_peers(struct peers *set, const struct loom_peer *all, size_t n)
@@ -81,6 +95,7 @@ static bool copy_peers(struct peers *set, const struct loom_peer *all, size_t n)
         const struct loom_peer *from = peer_at(all, i);
         if (!is_peer(from)) continue;
         bytes += sizeof set->all[0] + strlen(from->name) + strlen(from->host) + 2;
+        bytes += 2 * MEMBERS_LABEL_BYTES;
         n_good++;
     }
     *set = (struct peers){.all = mem_alloc(MEM_OTHER, bytes)};
@@ -93,6 +108,10 @@ static bool copy_peers(struct peers *set, const struct loom_peer *all, size_t n)
         *peer = (struct loom_peer){sizeof *peer, from->port, from->cluster_port, .name = texts};
         peer->host = texts = stpcpy(texts, from->name) + 1;
         texts = stpcpy(texts, from->host) + 1;
+        peer->zone = copy_label(texts, LOOM_HAS(from, zone) ? from->zone : "");
+        texts += MEMBERS_LABEL_BYTES;
+        peer->machine = copy_label(texts, LOOM_HAS(from, machine) ? from->machine : "");
+        texts += MEMBERS_LABEL_BYTES;
         if (peer->port == 0) peer->port = PORT_DEFAULT;
     }
     sort_and_deduplicate(set);

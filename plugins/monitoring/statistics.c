@@ -85,7 +85,9 @@ static void server_statistics(struct statistics_reader *f)
     statistics_line(f, "run_id:%s", server->run_id);
     const struct config_key *zone = config_find(config, "node.zone");
 
+    config_lock(server->config); /* Discovery may change the zone. */
     statistics_line(f, "availability_zone:%s", zone != NULL ? zone->text : "");
+    config_unlock(server->config);
     STATISTIC(f, "tcp_port", config->server.enabled ? config_client_port(config) : 0);
     STATISTIC(f, "server_time_usec", clock_unix_us());
     STATISTIC(f, "uptime_in_seconds", up_ms / 1000);

@@ -226,6 +226,10 @@ static const struct golden all[] = {
     AT(loom_call_host, interrupted, 312), AT(loom_script, memory_bytes, 104), AT(loom_script, roll_back, 112),
     /* 1.5 */
     AT(loom_type, count_elements, 160),
+    /* 1.6 */
+    AT(loom_peer, zone, 24), AT(loom_peer, machine, 32), IS(LOOM_HINT_LOCATIONS, 1),
+    AT(loom_discovery_sink, scaled, 32), GROWS(loom_scale, 24), AT(loom_scale, first, 4), AT(loom_scale, count, 8),
+    AT(loom_scale, prefix, 16),
 };
 /* clang-format on */
 

@@ -36,7 +36,8 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("forwarding", "gather forward slow_command route batch pop_in_order "
                    "upload submit_call scatter_classify scatter reach divide "
                    "reroute forward_in submit_queue"),
-    ("membership", "agreement unsharded cluster_file view targets cluster_time log_loss "
+    ("recovery", "set_aside"),
+    ("membership", "agreement unsharded cluster_file view scale addresses rejoin targets cluster_time log_loss "
                    "level_report table_changes join bootstrap gossip hello "
                    "barrier membership_change log_ends lost_groups force_new_cluster reconciler admin"),
     ("recovery", "unusable_snapshots regroup identity history recover"),

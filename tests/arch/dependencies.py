@@ -120,8 +120,8 @@ def rule_core_has_layers():
 
 
 def rule_executable_has_no_library_of_a_plugin():
-    """The executable does not load Lua, OpenSSL, c-ares or LMDB, even indirectly."""
-    for library in re.findall(r"^\s*(lib(?:lua|ssl|crypto|cares|lmdb)\S*)", output("ldd", "./loomcache"), re.M):
+    """The executable does not load Lua, OpenSSL, c-ares, LMDB or libcurl, even indirectly."""
+    for library in re.findall(r"^\s*(lib(?:lua|ssl|crypto|cares|lmdb|curl)\S*)", output("ldd", "./loomcache"), re.M):
         yield f"the executable loads {library}"
 
 

@@ -32,10 +32,10 @@ def test_builds_on_debian_12(scene):
 
 def test_says_what_it_is(_scene):
     config = inspect("loomcache:1.0", ".Config")
-    assert config["User"] == "7654:7654" and config["StopSignal"] == "SIGTERM", config
+    assert not config.get("User") and config["StopSignal"] == "SIGTERM", config
     assert set(config["ExposedPorts"]) == {"7654/tcp", "8080/tcp", "9090/tcp"}, config
     assert list(config["Volumes"]) == [WAL], config
-    assert config["Healthcheck"]["Test"] == ["CMD", "/usr/local/bin/loomcache", "--healthcheck"]
+    assert config["Healthcheck"]["Test"] == ["CMD", "/usr/local/libexec/loomcache-entrypoint", "--healthcheck"]
 
 
 def test_quick_start(scene):
@@ -69,7 +69,7 @@ def test_strings_only(scene):
     scene.run("--health-interval=1s", arguments=["/usr/local/share/loomcache/strings-only.ini"])
     assert_healthy_and_serving()
     assert str(ask("HSET", "h", "a", "b")).startswith("ERR")
-    mapped = docker("exec", "loomcache-node", "cat", "/proc/1/maps")
+    mapped = docker("exec", "--user", "7654", "loomcache-node", "cat", "/proc/1/maps")
     assert "command_strings.so" in mapped, mapped
     assert not any(name in mapped for name in ("liblua", "libssl", "/wal.so", "/cluster.so")), mapped
 
@@ -110,6 +110,27 @@ def test_needs_no_right_and_no_root_directory(scene):
     status = docker("exec", "loomcache-node", "grep", "-E", "^(CapEff|NoNewPrivs|Uid)",
                     "/proc/1/status")
     assert "CapEff:\t0000000000000000" in status and "NoNewPrivs:\t1" in status, status
+
+
+def test_takes_over_a_volume_of_root(scene):
+    """A symbolic link in the volume must not give the node a file outside the volume."""
+    volume, persistent = ("-v", f"loomcache-wal:{WAL}"), ("-e", "LOOMCACHE_SERVER_PERSISTENCE_ENABLED=true")
+    docker("run", "--rm", *volume, "--entrypoint", "sh", "loomcache:1.0", "-c",
+           f"cd {WAL} && mkdir lost+found && ln -s /etc/passwd link && chown 0:0 . && chmod 755 .")
+    scene.start(*volume, *persistent)
+    assert ask("SET", "a", "b") == "OK"
+    status = docker("exec", "loomcache-node", "cat", "/proc/1/status")
+    for line in "Uid:\t7654\t7654\t7654\t7654", "Groups:\t7654 \n", "CapPrm:\t0000000000000000":
+        assert line in status, status
+    assert docker("exec", "loomcache-node", "stat", "-c", "%u", WAL, "/etc/passwd").split() == ["7654", "0"]
+
+
+def test_starts_as_another_user(scene):
+    for options in ("--user", "1234"), ("--cap-drop", "ALL"):
+        scene.clean()
+        scene.start(*options, "-e", "LOOMCACHE_SERVER_PERSISTENCE_ENABLED=true")
+        assert ask("SET", "a", "b") == "OK"
+    assert "running as root" in log_of("loomcache-node"), log_of("loomcache-node")
 
 
 def test_volatile_and_closed(scene):

@@ -13,14 +13,14 @@ from kit.until import until
 from kit.wire import Wire
 
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
-ABOVE_BASE_MAX = 25_000_000
+ABOVE_BASE_MAX = 32_000_000  # This includes 8 MB for OpenSSL, which is copied if the base image has an older version.
 WAL = "/var/lib/loomcache/wal"
 # These are the names that the guide uses. The tests touch no other containers (see claim()).
 COMPOSED = ["loomcache-node1", "loomcache-node2", "loomcache-node3"]
 CONTAINERS = ["loomcache-node", "loomcache-restored", "loomcache-systemd", *COMPOSED]
 PROJECT = "loomtest"  # Compose names its volumes after the project.
 VOLUMES = ["loomcache-wal", "loomcache-wal-restored", *(f"{PROJECT}_wal{i}" for i in (1, 2, 3))]
-CLOSED = ["--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges"]
+CLOSED = ["--user", "7654:7654", "--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges"]
 
 
 def docker(*words, ok=True, limit_s=60):

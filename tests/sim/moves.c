@@ -95,6 +95,32 @@ static bool is_removed(struct sim *sim, const struct sim_node *node)
     return false;
 }
 
+/* report_scale() tells every running node that the last n_away nodes are scaled away. */
+static void report_scale(struct sim *sim, uint32_t n_away)
+{
+    sim->n_scaled_away = n_away;
+    for (struct sim_node *node = sim->nodes; node < sim->nodes + sim->setup.n_nodes; node++)
+        if (node->up && !node->broken)
+            cluster_scaled(node->cluster,
+                           &(struct cluster_scale){"node", 1, sim->setup.n_nodes - n_away, node->cluster->now_ms});
+}
+
+/* scale_down() lets two nodes leave at once. The other nodes remove one that crashes meanwhile. Both come back empty
+ * once both are removed. */
+static void scale_down(struct sim *sim)
+{
+    struct sim_node *end = sim->nodes + sim->setup.n_nodes, *first = end - 2;
+    bool is_complete = is_removed(sim, first) && is_removed(sim, first + 1);
+
+    report_scale(sim, is_complete ? 0 : 2);
+    for (struct sim_node *node = first; node < end; node++) {
+        node->leaving = true;
+        if (is_complete) wipe(sim, node);
+        else if (node->up && !node->broken && !node->paused)
+            membership_table_leave(node->cluster, node->cluster->now_ms);
+    }
+}
+
 static void begin(struct sim *sim)
 {
     uint32_t n = sim->setup.n_nodes;
@@ -102,6 +128,7 @@ static void begin(struct sim *sim)
 
     if (!may_lose_one(sim)) return;
     if (n - sim->setup.n_readers == 3 || sim_below(sim, 2) == 0) wipe(sim, node);
+    else if (n - sim->setup.n_readers >= 5 && asked->index % 2 == 0) scale_down(sim);
     else if (asked->up && !asked->broken && !asked->paused)
         node->leaving = cluster_leave(asked->cluster, node->name, &(struct error){0}) == 0;
 }
@@ -112,6 +139,10 @@ void moves_event(struct sim *sim)
 
     look_later(sim);
     if (sim->paused != NULL) return;
+    if (sim->n_scaled_away > 0) {
+        scale_down(sim);
+        return;
+    }
     for (uint32_t i = 0; i < sim->setup.n_nodes; i++) {
         struct sim_node *node = &sim->nodes[i];
 

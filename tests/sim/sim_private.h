@@ -165,6 +165,7 @@ struct sim_conn {
 };
 
 struct sim {
+    uint32_t n_scaled_away; /* The number of nodes that a scale-down is removing (moves.c). */
     struct sim_setup setup;
     struct sim_result *result;
     struct random random, entropy;

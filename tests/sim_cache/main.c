@@ -172,6 +172,45 @@ static void replace_most_nodes(void)
     settle("the replacement of most nodes");
 }
 
+/* stop_scaled_away() ends the nodes beyond `count` that no longer vote, and returns the number that still run. */
+static uint32_t stop_scaled_away(uint32_t count)
+{
+    uint32_t n_up = 0;
+
+    for (struct node *node = sim.nodes + count; node < sim.nodes + sim.n_nodes; node++) {
+        sim.current = node;
+        if (node->is_up && cache_release_all(node->cluster, clock_boot_ms()) == 0) node_end(node, true);
+        n_up += node->is_up;
+    }
+    return n_up;
+}
+
+/* scale_down() starts a cluster with numbered names, and stops any number of its nodes at once. Without a partition,
+ * the others must serve although discovery still lists all nodes. */
+static void scale_down(void)
+{
+    const struct cluster_scale scale = {.prefix = "n", .count = 1 + draw(sim.n_nodes - 1)};
+    bool has_partition = draw(2);
+    uint32_t n_listed = sim.n_listed;
+
+    sim.n_listed = sim.n_nodes;
+    memset(sim.cut_until_ms, 0, sizeof sim.cut_until_ms);
+    for (uint32_t i = 0; i < sim.n_nodes; i++) snprintf(sim.nodes[i].name, sizeof sim.nodes[i].name, "n%u", i);
+    start_all();
+    settle("its second start");
+    for (uint32_t i = 0; i < sim.n_nodes; i++) cluster_scaled(sim.nodes[i].cluster, &scale);
+    for (uint64_t end_ms = sim.now_ms + 120000; sim.wrong[0] == '\0' && stop_scaled_away(scale.count) > 0;) {
+        if (has_partition && draw(100) == 0) cut(draw(1u << sim.n_nodes), draw(2), draw(4000));
+        run_for(50);
+        if (sim.now_ms > end_ms) report_wrong("the nodes that were scaled away do not leave");
+    }
+    if (has_partition) sim.n_listed = scale.count;
+    for (uint32_t i = 0; i < scale.count; i++) node_discover(&sim.nodes[i]);
+    settle("a scale-down");
+    for (uint32_t i = 0; i < sim.n_nodes; i++) node_end(&sim.nodes[i], false);
+    sim.n_listed = n_listed;
+}
+
 static void run_seed(uint64_t seed)
 {
     memset(&sim, 0, sizeof sim);
@@ -198,6 +237,7 @@ static void run_seed(uint64_t seed)
     lose_one_node();
     if (sim.n_listed == sim.n_nodes) replace_most_nodes();
     for (uint32_t i = 0; i < sim.n_nodes; i++) node_end(&sim.nodes[i], false);
+    if (seed % 4 == 0) scale_down();
 }
 
 int main(int argc, char **argv)

@@ -76,6 +76,7 @@ void report_wrong(const char *format, ...) LOOM_PRINTF(1, 2);
 
 /* nodes.c */
 uint64_t node_clock_us(void *unused);
+void node_discover(struct node *node); /* Reports the first sim.n_listed nodes to the node. */
 void node_boot(struct node *node);
 /* node_discover() gives a node the current names of the listed nodes. */
 void node_discover(struct node *node);

@@ -75,6 +75,8 @@ static const struct flag {
      "backup, cluster recover: use only the Raft groups on this node; import: skip unsupported "
      "records; import, copy: accept evictions; audit verify: allow deleted older files",
      INTO(partial), .commands = {"backup", "cluster recover", "import", "copy", "audit verify"}},
+    {"--unconfirmed", NULL, "backup: leave the metric of the last backup to confirm-backup",
+     INTO(unconfirmed), .commands = {"backup"}},
     {"--key-file", "FILE", "audit verify: file that contains the value of audit.key",
      INTO(key_file), .commands = {"audit verify"}},
     {"--anchor", "LIST",

@@ -107,6 +107,18 @@ static int backup_to_file(struct backup *backup, struct error *error)
     return rc;
 }
 
+static int record_success(struct link *link, struct error *error)
+{
+    return link_run(link, WORDS("LOOM.BACKUP", "END", "SUCCEEDED"), error);
+}
+
+int backup_confirm(struct link *link, const struct ctl_args *args, struct error *error)
+{
+    int rc = record_success(link, error);
+
+    return rc == 0 ? print_done(args->json, "OK. The time of the last backup is recorded.") : rc;
+}
+
 int backup_run(struct link *link, const struct ctl_args *args, struct error *error)
 {
     bool is_pipe = strcmp(args->words[0], "-") == 0;
@@ -126,8 +138,7 @@ int backup_run(struct link *link, const struct ctl_args *args, struct error *err
     int rc = is_pipe ? fetch_with_retries(backup, error) : backup_to_file(backup, error);
 
     /* This only sets a metric, and a node of the previous release refuses it. */
-    if (rc == 0 && !args->partial)
-        link_run(link, WORDS("LOOM.BACKUP", "END", "SUCCEEDED"), &(struct error){0});
+    if (rc == 0 && !args->partial && !args->unconfirmed) record_success(link, &(struct error){0});
     if (rc == 0) report(backup, args->json);
     mem_free(MEM_OTHER, backup);
     return rc;

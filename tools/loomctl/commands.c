@@ -109,6 +109,8 @@ const struct ctl_command ctl_commands[] = {
     ONLINE("shutdown", "", "stop the node", 0, 0, run_shutdown),
     ONLINE("backup", "FILE", "back up the node or cluster to a new file, or to a pipe if FILE is -",
            1, 1, backup_run),
+    ONLINE("confirm-backup", "", "record that a backup made with --unconfirmed is safely stored", 0,
+           0, backup_confirm),
     ONLINE("copy", "HOST PORT", "copy all keys of all databases to another node or cluster", 2, 2,
            copy_run),
     ONLINE("import", "FILE | --from HOST:PORT",

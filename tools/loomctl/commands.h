@@ -86,6 +86,9 @@ int cluster_run_replicas(struct link *link, const struct ctl_args *args, struct 
  * cluster, take a snapshot, and downloads the files. FILE must not exist, and appears only after it
  * has been verified. */
 int backup_run(struct link *link, const struct ctl_args *args, struct error *error);
+/* backup_confirm() implements `loomctl confirm-backup`, which sets the node's metric of the last
+ * backup to the current time. */
+int backup_confirm(struct link *link, const struct ctl_args *args, struct error *error);
 /* backup_restore() implements `loomctl restore FILE DIR`. DIR must be empty or absent. */
 int backup_restore(struct link *link, const struct ctl_args *args, struct error *error);
 

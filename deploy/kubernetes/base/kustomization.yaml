@@ -1,5 +1,5 @@
 # Defines a three-node LoomCache cluster. Apply an overlay, which selects the discovery plugin:
-#   kubectl apply -k deploy/kubernetes/overlays/dns      (or overlays/env)
+#   kubectl apply -k deploy/kubernetes/overlays/kubernetes
 # The manifests name no namespace, so kubectl uses the current one. See docs/guides/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
@@ -12,7 +12,3 @@ resources:
 configMapGenerator:
   - name: loomcache-config
     files: [loomcache.ini]
-labels:
-  - pairs:
-      app.kubernetes.io/name: loomcache
-      app.kubernetes.io/part-of: loomcache

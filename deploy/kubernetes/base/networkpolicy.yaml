@@ -1,28 +1,31 @@
-# Only LoomCache pods may connect to the peer port. The client port also admits pods in this
-# namespace with the label loomcache-client: "true". The metrics and health ports are unrestricted.
+# scripts/generate-chart derives this file from the Helm chart. Do not edit it.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: loomcache
+  labels:
+    app.kubernetes.io/name: loomcache
+    app.kubernetes.io/part-of: loomcache
 spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/name: loomcache
-  policyTypes: [Ingress]
+  policyTypes:
+  - Ingress
   ingress:
-    - from:
-        - podSelector:
-            matchLabels:
-              app.kubernetes.io/name: loomcache
-      ports:
-        - {port: cache}
-        - {port: peer}
-    - from:
-        - podSelector:
-            matchLabels:
-              loomcache-client: "true"
-      ports:
-        - {port: cache}
-    - ports:
-        - {port: metrics}
-        - {port: health}
+  - from:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/name: loomcache
+    ports:
+    - port: cache
+    - port: peer
+  - ports:
+    - port: cache
+    from:
+    - podSelector:
+        matchLabels:
+          loomcache-client: 'true'
+  - ports:
+    - port: metrics
+    - port: health

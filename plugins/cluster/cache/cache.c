@@ -2,8 +2,11 @@
 #include "core/base/mem.h"
 #include "core/base/random.h"
 #include "plugins/cluster/cache/cache_private.h"
+#include "plugins/cluster/replica/membership/addresses.h"
 
 #define TICK_MS 100u
+/* A node that leaves gives up after this many leases without a majority. */
+#define LEAVE_LEASES 4u
 /* A peer has one batch in flight for each group and thread, unless it keeps reconnecting. */
 #define INBOX_BYTES_MAX (1024ull << 20)
 
@@ -106,6 +109,7 @@ static void run_cache_timers(struct cache_mode *cache, uint64_t now_ms)
     if (now_ms > cache->ran_ms + cache->lease_ms / 2) cache->resumed_ms = now_ms;
     cache->ran_ms = now_ms;
     cache->next_tick_ms = now_ms + TICK_MS;
+    addresses_tick(cache->cluster, now_ms);
     cache_update_eligibility(cache, now_ms);
     cache_compare_metadata(cache, now_ms);
     cache_coordinate(cache, now_ms);
@@ -151,7 +155,9 @@ uint32_t cache_release_all(struct cluster *c, uint64_t now_ms)
     cache->nodes[CACHE_SELF].flags |= CACHE_STOPPING;
     cache_announce_soon(cache);
     run_cache_timers(cache, now_ms);
-    return 0;
+    /* A node that is scaled away keeps granting leases until the others no longer need its vote. */
+    return cache->nodes[CACHE_SELF].is_voter && cluster_is_scaled_away(c) &&
+           now_ms < cache->majority_ms + LEAVE_LEASES * cache->lease_ms;
 }
 
 /* ---- frames ---------------------------------------------------------------------------------- */
@@ -226,6 +232,7 @@ int cache_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t channe
         return error_set(error, LOOM_E_IO,
                          "forwarded commands were lost: a message was invalid, or did not fit into "
                          "memory or the send queue");
+    if (kind == LINK_BOOTSTRAP && addresses_receive(c, peer, u)) return 0;
     if (kind == LINK_BROADCAST) return cluster_receive_broadcast(c, channel, payload, error);
     if (kind == LINK_FORWARD && thread < REPLICA_QUEUES_MAX)
         return pass_to_queue(cache->queues[(index + thread) % n_queues], &head, payload, error);

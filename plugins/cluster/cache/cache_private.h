@@ -211,6 +211,7 @@ struct cache_mode {
     /* A lease needs the grants of more than half of this number of nodes (see nodes.c). */
     uint32_t n_expected;
     bool was_eligible;
+    struct cluster_scale scale; /* A copy of cluster->scale. */
     uint32_t n_discovered, n_discovered_max;
     uint64_t discovery_digest, discovery_changed_ms;
     uint64_t started_ms, ran_ms, next_tick_ms;

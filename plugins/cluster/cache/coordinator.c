@@ -10,6 +10,7 @@
 #include "core/base/log.h"
 #include "core/base/random.h"
 #include "plugins/cluster/cache/cache_private.h"
+#include "plugins/cluster/replica/membership/scale.h"
 
 /* A new cluster waits this many leases for cluster.expect nodes before it starts with fewer. */
 #define BOOTSTRAP_LEASES 2u
@@ -73,16 +74,35 @@ static void set_voter(struct cache_table *draft, struct cache_member *member, bo
     random_entropy(&draft->voters_id, sizeof draft->voters_id);
 }
 
-/* change_one_voter() removes a lost voter, or else adds a node. A lost voter stays as long as the
- * cluster expects it to return. */
+/* keeps_majority() returns true if most voters are still alive after one that is alive has left. */
+static bool keeps_majority(const struct cache_mode *cache, uint64_t now_ms)
+{
+    const struct cache_table *draft = &cache->draft;
+    uint32_t n_alive = 0;
+
+    for (uint32_t i = 0; i < draft->n_members; i++)
+        n_alive += draft->members[i].is_voter && member_has(cache, &draft->members[i], 0, now_ms);
+    return 2 * n_alive > draft->n_voters + 1;
+}
+
+/* is_dispensable() returns true for a voter that is lost or leaves. A lost voter stays as long as
+ * the cluster expects it to return. */
+static bool is_dispensable(const struct cache_mode *cache, const struct cache_member *voter,
+                           uint64_t now_ms)
+{
+    if (!member_has(cache, voter, 0, now_ms)) return cache->draft.n_voters > cache->n_expected;
+    return member_has(cache, voter, CACHE_STOPPING, now_ms) &&
+           scale_excludes(&cache->scale, voter->name) && keeps_majority(cache, now_ms);
+}
+
+/* change_one_voter() removes a voter, or else adds a node. */
 static void change_one_voter(struct cache_mode *cache, uint64_t now_ms)
 {
     struct cache_table *draft = &cache->draft;
     struct cache_member *end = draft->members + draft->n_members;
 
     for (struct cache_member *m = draft->members; m < end; m++) {
-        if (!m->is_voter || draft->n_voters <= cache->n_expected || member_has(cache, m, 0, now_ms))
-            continue;
+        if (!m->is_voter || !is_dispensable(cache, m, now_ms)) continue;
         set_voter(draft, m, false);
         return;
     }

@@ -119,6 +119,7 @@ static void record_sender(struct cache_mode *cache, const struct peer *peer,
     node->id = peer->id;
     node->process = h->process;
     node->flags = h->flags;
+    METRIC_SET(cache->cluster->peers[peer->index].stopping, (h->flags & CACHE_STOPPING) != 0);
     node->is_voter = member != NULL && member->is_voter;
     METRIC_SET(node->received_ms, now_ms);
     for (uint32_t i = 0; i <= cache->n_groups; i++)

@@ -4,6 +4,7 @@
 #include "core/base/log.h"
 #include "plugins/cluster/cache/cache_private.h"
 #include "plugins/cluster/replica/membership/membership.h"
+#include "plugins/cluster/replica/membership/scale.h"
 
 bool cache_node_has(const struct cache_mode *cache, uint32_t node, uint8_t flags, uint64_t now_ms)
 {
@@ -26,6 +27,7 @@ static void read_discovery(struct cache_mode *cache, uint64_t now_ms)
     struct cluster *c = cache->cluster;
     uint64_t digest = 0;
 
+    cache->scale = scale_of(c);
     cache->n_discovered = targets_n_discovered(c);
     if (cache->n_discovered > cache->n_discovered_max)
         cache->n_discovered_max = cache->n_discovered;
@@ -37,15 +39,46 @@ static void read_discovery(struct cache_mode *cache, uint64_t now_ms)
     cache->discovery_digest = digest;
 }
 
+/* has_left() returns true if the node is scaled away, has announced its stop, and no longer
+ * votes. */
+static bool has_left(const struct cache_mode *cache, const char *name)
+{
+    const struct cluster *c = cache->cluster;
+
+    if (cache->table.n_voters == 0 || !scale_excludes(&cache->scale, name)) return false;
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        if (strcmp(c->peers[i].name, name) == 0)
+            return (cache->nodes[i].flags & CACHE_STOPPING) && !cache->nodes[i].is_voter;
+    return false;
+}
+
+/* count_remaining() counts the discovered nodes without those that have left. Discovery lists a
+ * stopped pod for a while, and the remaining nodes may not be a majority of that list. */
+static uint32_t count_remaining(const struct cache_mode *cache)
+{
+    const struct cluster *c = cache->cluster;
+    uint32_t n = cache->n_discovered;
+
+    for (size_t i = 0; i < c->n_discovered && n > 1; i++) {
+        bool is_repeated = i > 0 && strcmp(c->discovered[i - 1].name, c->discovered[i].name) == 0;
+
+        n -= !is_repeated && has_left(cache, c->discovered[i].name);
+    }
+    return n;
+}
+
 /* A node that restarts has forgotten the voters, so it could join a minority that has an old table.
  * To prevent that, it must also reach most of the nodes that discovery lists. A running node adopts
  * a longer list only once most of its nodes take part. Otherwise the cluster would stop while the
  * new nodes start. */
 static void update_expected(struct cache_mode *cache, uint64_t now_ms)
 {
-    uint32_t expect = cache->cluster->settings.expect;
-    uint32_t n = cache->n_discovered > expect ? cache->n_discovered : expect;
+    uint32_t expect = cache->cluster->settings.expect, n = count_remaining(cache);
 
+    if (scale_includes(&cache->scale, cache->replica->node_id) ||
+        scale_excludes(&cache->scale, cache->replica->node_id))
+        expect = expect < cache->scale.count ? expect : cache->scale.count;
+    if (n < expect) n = expect;
     if (!cache->was_eligible || n < cache->n_expected ||
         2 * cache_count_nodes(cache, CACHE_ELIGIBLE, now_ms) > n)
         cache->n_expected = n;

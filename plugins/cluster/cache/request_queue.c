@@ -8,6 +8,7 @@
 const struct bus_calls bus_calls_cache = {.start = cache_start,
                                           .hello = cluster_hello,
                                           .accept_hello = cluster_accept_hello,
+                                          .peer_address = cluster_peer_address,
                                           .link_up = cluster_link_up,
                                           .link_down = cache_link_down,
                                           .out = cluster_out,

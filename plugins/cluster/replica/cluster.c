@@ -14,6 +14,7 @@
 #include "plugins/cluster/replica/forwarding/slow_command.h"
 #include "plugins/cluster/replica/group/read_report.h"
 #include "plugins/cluster/replica/group/split.h"
+#include "plugins/cluster/replica/membership/addresses.h"
 #include "plugins/cluster/replica/membership/level_report.h"
 #include "plugins/cluster/replica/snapshot/install.h"
 
@@ -137,6 +138,7 @@ static uint64_t run_timers(struct cluster *c, uint64_t now_ms)
     peers_update_suspicion(c, now_ms);
     peers_count_disk_faults(c);
     bootstrap_tick(c, now_ms);
+    addresses_tick(c, now_ms);
     protocol_tick(c, now_ms);
     unsharded_update(c);
     force_tick(c, now_ms);
@@ -383,6 +385,7 @@ static bool accepts_group_frame(const struct cluster *c, const struct peer *peer
 static int bootstrap_frame(struct cluster *c, struct peer *peer, struct unpack u,
                            struct error *error)
 {
+    if (addresses_receive(c, peer, u)) return 0;
     switch (unpack_u8(&u)) {
     case BOOTSTRAP_MSG_RELEASE_VOTE: bootstrap_receive_release(c, peer, unpack_rest(&u)); return 0;
     case BOOTSTRAP_MSG_LOG_STATE: return log_loss_receive_state(c, peer, &u, error);

@@ -41,6 +41,7 @@ struct cluster_settings {
      * it adopts that number. */
     bool requires_replicas;
     struct node_labels labels; /* The zone, machine and role of this node. */
+    bool discovers_labels;     /* True if discovery supplies the zones and machines of nodes. */
     /* Election timeout and heartbeat interval. They must be equal on all nodes. */
     uint32_t election_ms, heartbeat_ms;
     /* Time for which a command waits for a leader before it fails with -CLUSTERDOWN. */
@@ -59,12 +60,13 @@ struct cluster_settings {
     bool lease;    /* True if a leader may serve reads under its lease. */
     bool redirect; /* True if all clients get MOVED instead of having their commands forwarded. */
     bool exec_by_group; /* See forwarding/divide.h. It is a relaxed atomic. */
+    bool auto_rejoin;   /* See membership/rejoin.c. It is a relaxed atomic. */
     /* Secret that all members share, or NULL if peers are not authenticated. */
     const char *secret;
     /* wake() must cause cluster_run_once() to be called soon on the cluster thread, because output
      * or other work is pending. Any thread may call it. */
     void (*wake)(void *arg);
-    /* restart() re-executes the program after its empty data directory has been adapted to the
+    /* restart() re-executes the program after its data directory has been prepared for the
      * cluster that it joins. It returns only on failure. It may be NULL. */
     void (*restart)(void);
     void *arg;
@@ -131,6 +133,8 @@ int cluster_validate_proof(struct cluster *cluster, struct slice hello, const ui
  * is lost. */
 void cluster_link_up(struct cluster *cluster, uint32_t peer, uint64_t now_ms);
 void cluster_link_down(struct cluster *cluster, uint32_t peer, uint64_t now_ms);
+/* cluster_peer_address() records the remote IP address of a peer's new connection. */
+void cluster_peer_address(struct cluster *cluster, uint32_t peer, const char *ip);
 /* cluster_out() returns the output queue of a peer, or NULL if the peer does not exist. The queue
  * is valid until the cluster is closed. */
 struct link_out *cluster_out(struct cluster *cluster, uint32_t peer);
@@ -142,6 +146,8 @@ int cluster_frame(struct cluster *cluster, uint32_t peer, uint8_t kind, uint16_t
 /* A cluster_target is a node to which the cluster bus should be connected. */
 struct cluster_target {
     char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
+    /* Only for cluster_discovered(): the node's location, or empty strings if it is unknown. */
+    char zone[MEMBERS_LABEL_BYTES], machine[MEMBERS_LABEL_BYTES];
     uint16_t port;
     bool linked; /* True if a link to the node exists. */
     /* True if connections that this node opens take precedence, so it should reconnect first when
@@ -151,13 +157,30 @@ struct cluster_target {
     bool wanted;
 };
 /* cluster_discovered() replaces the set of nodes that the discovery plugin has found. The caller
- * has already validated them. */
+ * has already validated them. The set may include this node. [cluster thread] */
 void cluster_discovered(struct cluster *cluster, const struct cluster_target *all, size_t n);
 /* cluster_targets() stores up to capacity nodes to connect to in ret and returns their number. */
 size_t cluster_targets(struct cluster *cluster, struct cluster_target *ret, size_t capacity);
 /* cluster_next_lost_target() finds the next node that discovery lists, that was once connected, and
  * that no longer is. *cursor starts at 0. It returns false if there is none. [any-thread] */
 bool cluster_next_lost_target(struct cluster *cluster, size_t *cursor, struct cluster_target *ret);
+
+/* ---- scaling (membership/scale.h, any thread) ------------------------------------------------ */
+
+/* This is a struct loom_scale (discovery.h). With a count of 0 it says nothing about any node. */
+struct cluster_scale {
+    char prefix[CLUSTER_NAME_BYTES];
+    uint32_t first, count;
+    uint64_t asked_ms; /* The scale was in effect at this time or later. */
+};
+void cluster_scaled(struct cluster *cluster, const struct cluster_scale *scale);
+/* cluster_is_scaled_away() returns true if this node is not meant to run according to the scale. */
+bool cluster_is_scaled_away(struct cluster *cluster);
+/* cluster_misses_member() returns true if a member is unreachable or stopping. The caller should
+ * then report the scale frequently. */
+bool cluster_misses_member(struct cluster *cluster);
+/* cluster_forbid_rejoin() turns auto_rejoin off, so that a stopping process does not restart. */
+void cluster_forbid_rejoin(struct cluster *cluster);
 
 /* ---- the cluster's thread ------------------------------------------------------------------ */
 
@@ -351,7 +374,8 @@ int cluster_restart_lost(struct cluster *cluster, struct lost_groups *ret, struc
 
 /* cluster_transfer_all() transfers leadership of every group to other nodes, in the third phase of
  * shutdown. It returns the number of groups that this node still leads. Call it repeatedly until it
- * returns 0 or the shutdown times out. */
+ * returns 0 or the shutdown times out. A node that is scaled away first leaves the cluster, and the
+ * result is not 0 until it has been removed. */
 uint32_t cluster_transfer_all(struct cluster *cluster, uint64_t now_ms);
 
 #define CLUSTER_TWO_ZONES                                                                          \

@@ -50,6 +50,16 @@ struct cluster {
     bool removed; /* True if the membership table lists this node as removed (atomic). */
     struct cluster_target *discovered;
     size_t n_discovered;
+    struct cluster_scale scale; /* Protected by lock. */
+    struct {                    /* The addresses that peers have supplied (addresses.c). */
+        struct learned_address {
+            char name[CLUSTER_NAME_BYTES], ip[PEER_IP_BYTES];
+            uint16_t port;
+            uint64_t until_ms;
+        } learned[CLUSTER_NODES_MAX]; /* Protected by lock. */
+        uint64_t next_ms;
+        uint32_t n_asked;
+    } addresses;
     /* The cluster identity file (`cluster`, see cluster_file.c), followed by copies of its contents
      * that other threads may read. */
     struct cluster_file *identity_file;

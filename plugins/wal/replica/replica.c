@@ -9,6 +9,7 @@
 #include "core/base/mem.h"
 #include "plugins/wal/replica/group/group.h"
 #include "plugins/wal/replica/recovery/identity.h"
+#include "plugins/wal/replica/recovery/set_aside.h"
 #include "plugins/wal/replica/snapshot/snapshotter.h"
 
 /* ---- opening --------------------------------------------------------------------------------- */
@@ -120,6 +121,7 @@ int replica_open(const struct replica_settings *settings, struct store *store, s
     if (r == NULL) return error_set(error, LOOM_E_NOMEM, "cannot open the WAL: out of memory");
     int rc = lock_data_dir(r, error);
 
+    if (rc == 0) rc = set_aside_if_requested(r, error);
     if (rc == 0) rc = identity_open(r, error);
     if (rc == 0) rc = open_groups(r, error);
     if (rc == 0) store_set_logged(store);

@@ -11,6 +11,14 @@ def required(name, group="test"):
     return path
 
 
+def of_group(name, group):
+    """Like required(), for a program that scripts/setup installs into the directory of its group."""
+    path = where.SOURCE / "build" / "tools" / group / "bin" / name
+    if not path.exists():
+        raise Skip(f"{name} is not installed. Run: scripts/setup {group}")
+    return path
+
+
 def node_with_packages(directory):
     """Returns the path of Node.js, or skips the test unless the packages match the directory's lock file."""
     installed = directory / "node_modules" / ".installed-lock.json"

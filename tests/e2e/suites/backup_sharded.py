@@ -124,9 +124,13 @@ def test_through_a_pipe(scene):
     def ctl(*words, data=b""):
         return subprocess.run([where.build() / "loomctl", *map(str, words)], input=data, capture_output=True,
                               timeout=60, check=False)
+    assert ctl("-p", node.port, "backup", "--unconfirmed", "-").returncode == 0
     assert node.metrics()[BACKUP_METRIC] == 0
     done = ctl("-p", node.port, "backup", "-")
-    assert node.metrics()[BACKUP_METRIC] > 0
+    first = node.metrics()[BACKUP_METRIC]
+    assert first > 0
+    until(lambda: ctl("-p", node.port, "confirm-backup").returncode == 0 and node.metrics()[BACKUP_METRIC] > first,
+          "confirm-backup to advance the metric")
     assert done.returncode == 0 and b"backup written" in done.stderr, done.stderr
     assert ctl("restore", "-", scene.directory / "cut", data=done.stdout[:-1]).returncode == 1
     assert not (scene.directory / "cut").exists()

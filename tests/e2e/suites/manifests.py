@@ -78,7 +78,7 @@ def test_rendered_as_kubectl_does(_scene):
     """The expected hashes come from kustomize's own examples."""
     assert hash_of({"one": ""}) == "9g67k2htb6"
     assert hash_of({"two": "2", "one": "", "three": "3"}) == "f5h7t85m9b"
-    for overlay in OVERLAYS:
+    for overlay in (*OVERLAYS, "kubernetes"):
         compare(KUBERNETES / "overlays" / overlay)
 
 
@@ -196,11 +196,12 @@ def test_components_fit(scene):
         if name == "password":
             wanted = {"LOOMCACHE_SERVER_REQUIREPASS": "password", "LOOMCTL_PASSWORD": "password",
                       "LOOMCACHE_CLUSTER_SECRET": "cluster"}
-            mount = container(all_)["volumeMounts"][-1]
-            volume = one(all_, "StatefulSet")["spec"]["template"]["spec"]["volumes"][-1]
-            assert volume["name"] == mount["name"] and volume["secret"]["secretName"] == "loomcache-password"
+            mounts = {mount["mountPath"]: mount["name"] for mount in container(all_)["volumeMounts"]}
+            volumes = {x["name"]: x for x in one(all_, "StatefulSet")["spec"]["template"]["spec"]["volumes"]}
             for variable, key in wanted.items():
-                assert environment(all_)[f"{variable}_FILE"]["value"] == f"{mount['mountPath']}/{key}"
+                mount_path, file = environment(all_)[f"{variable}_FILE"]["value"].rsplit("/", 1)
+                secret = volumes[mounts[mount_path]]["secret"]
+                assert secret["secretName"] == "loomcache-password" and {"key": key, "path": file} in secret["items"]
         else:
             monitor = one(all_, "ServiceMonitor")["spec"]
             wanted = monitor["selector"]["matchLabels"].items()

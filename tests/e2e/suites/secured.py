@@ -114,14 +114,16 @@ def test_the_parts_of_the_overlay_meet(scene):
     monitor, = kustomize.render(manifests.KUBERNETES / "components" / "servicemonitor-tls")
     assert monitor["spec"]["endpoints"][0]["tlsConfig"]["serverName"] in spec["dnsNames"]
     directory, mount = Authority(scene).issue().directory, manifests.container(all_)["volumeMounts"][-1]["mountPath"]
-    variables = {key: value.replace(mount, str(directory))
-                 for key, value in manifests.one(all_, "ConfigMap", "loomcache-tls-settings")["data"].items()}
+    variables = {key: one["value"].replace(mount, str(directory))
+                 for key, one in manifests.environment(all_).items() if "_TLS_" in key}
+    variables.update(LOOMCACHE_DISCOVERY_PLUGIN="dns", LOOMCACHE_DISCOVERY_DNS_NAME="loomcache-headless")
     manifests.accepted(scene, (manifests.KUBERNETES / "base" / "loomcache.ini").read_text(), variables)
 
 
 @long
 def test_the_overlay_runs_grows_and_takes_a_renewed_certificate(scene):
     all_, ca = overlay(), Authority(scene)
+    manifests.environment(all_)["LOOMCACHE_DISCOVERY_PLUGIN"]["value"] = "dns"  # The emulator has no API server.
     names = manifests.one(all_, "Certificate", "loomcache-tls")["spec"]["dnsNames"]
     first, second = (ca.issue("loomcache", hosts=names) for _ in range(2))
     for name, data in (("loomcache-tls", {path.name: path.read_text() for path in first.directory.iterdir()}),

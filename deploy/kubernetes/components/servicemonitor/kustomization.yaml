@@ -1,6 +1,6 @@
-# Adds a ServiceMonitor. The Prometheus operator's CRDs must be installed. To use it, add this line
-# to your overlay's kustomization.yaml:
-#   components: [../../components/servicemonitor]
+# scripts/generate-chart derives this file from the Helm chart. Do not edit it.
+# Adds a ServiceMonitor. The Prometheus operator's CRDs must be installed.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
-resources: [servicemonitor.yaml]
+resources:
+- resources.yaml

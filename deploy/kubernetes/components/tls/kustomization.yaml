@@ -1,26 +1,79 @@
-# Enables TLS on the client, peer, health and metrics ports. It requires the Secret loomcache-tls
-# with tls.crt, tls.key and ca.crt. components/cert-manager creates that Secret. To create it
-# yourself, use a certificate for the names that are listed in that component:
+# scripts/generate-chart derives this file from the Helm chart. Do not edit it.
+# Enables TLS on every port. It requires the Secret loomcache-tls, which components/cert-manager
+# creates. To create it yourself, use a certificate for the names that are listed in that component:
 #   kubectl create secret generic loomcache-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt
 # When the Secret changes, the nodes reload it without a restart.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
-  - target: {kind: StatefulSet, name: loomcache}
-    patch: |-
-      - op: add
-        path: /spec/template/spec/volumes/-
-        # 288 is mode 0440, which lets the pod's fsGroup read the files.
-        value: {name: tls, secret: {secretName: loomcache-tls, defaultMode: 288}}
-      # The whole directory is mounted, because Kubernetes never updates a subPath mount.
-      - op: add
-        path: /spec/template/spec/containers/0/volumeMounts/-
-        value: {name: tls, mountPath: /etc/loomcache-tls, readOnly: true}
-      - op: add
-        path: /spec/template/spec/containers/0/envFrom
-        value: [configMapRef: {name: loomcache-tls-settings}]
-      # The kubelet does not verify the certificate.
-      - {op: add, path: /spec/template/spec/containers/0/startupProbe/httpGet/scheme, value: HTTPS}
-      - {op: add, path: /spec/template/spec/containers/0/livenessProbe/httpGet/scheme, value: HTTPS}
-      - {op: add, path: /spec/template/spec/containers/0/readinessProbe/httpGet/scheme, value: HTTPS}
-resources: [settings.yaml]
+- target:
+    kind: StatefulSet
+    name: loomcache
+  patch: |
+    - op: add
+      path: /spec/template/spec/containers/0/env/-
+      value:
+        name: LOOMCACHE_TLS_CLIENTS
+        value: 'on'
+    - op: add
+      path: /spec/template/spec/containers/0/env/-
+      value:
+        name: LOOMCACHE_TLS_HTTP
+        value: 'on'
+    - op: add
+      path: /spec/template/spec/containers/0/env/-
+      value:
+        name: LOOMCACHE_TLS_CERT_FILE
+        value: /etc/loomcache-tls/tls.crt
+    - op: add
+      path: /spec/template/spec/containers/0/env/-
+      value:
+        name: LOOMCACHE_TLS_KEY_FILE
+        value: /etc/loomcache-tls/tls.key
+    - op: add
+      path: /spec/template/spec/containers/0/env/-
+      value:
+        name: LOOMCACHE_TLS_CA_FILE
+        value: /etc/loomcache-tls/ca.crt
+    - op: add
+      path: /spec/template/spec/containers/0/env/-
+      value:
+        name: LOOMCACHE_TLS_PEERS
+        value: 'on'
+    - op: add
+      path: /spec/template/spec/containers/0/env/-
+      value:
+        name: LOOMCACHE_TLS_PEER_NAMES
+        value: loomcache-*.loomcache-headless
+    - op: add
+      path: /spec/template/spec/containers/0/env/-
+      value:
+        name: LOOMCTL_CACERT
+        value: /etc/loomcache-tls/ca.crt
+    - op: add
+      path: /spec/template/spec/containers/0/env/-
+      value:
+        name: LOOMCTL_SNI
+        value: loomcache
+    - op: replace
+      path: /spec/template/spec/containers/0/livenessProbe/httpGet/scheme
+      value: HTTPS
+    - op: replace
+      path: /spec/template/spec/containers/0/readinessProbe/httpGet/scheme
+      value: HTTPS
+    - op: replace
+      path: /spec/template/spec/containers/0/startupProbe/httpGet/scheme
+      value: HTTPS
+    - op: add
+      path: /spec/template/spec/containers/0/volumeMounts/-
+      value:
+        name: tls
+        mountPath: /etc/loomcache-tls
+        readOnly: true
+    - op: add
+      path: /spec/template/spec/volumes/-
+      value:
+        name: tls
+        secret:
+          secretName: loomcache-tls
+          defaultMode: 288

@@ -1,4 +1,4 @@
-# Extends overlays/dns with a client password, a cluster secret, and TLS on every port. It requires
+# Extends overlays/kubernetes with a client password, a cluster secret, and TLS on every port. It requires
 # cert-manager.
 #   kubectl create secret generic loomcache-password \
 #     --from-literal=password="$(openssl rand -hex 24)" --from-literal=cluster="$(openssl rand -hex 24)"
@@ -6,7 +6,7 @@
 # Mount only ca.crt from the Secret loomcache-tls in client pods. tls.key is the nodes' private key.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [../dns]
+resources: [../kubernetes]
 components:
   - ../../components/password
   - ../../components/tls

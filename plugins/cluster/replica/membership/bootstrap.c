@@ -32,6 +32,7 @@
 
 #include "core/base/log.h"
 #include "plugins/cluster/replica/membership/reconciler.h"
+#include "plugins/cluster/replica/membership/scale.h"
 
 #define WARN_EVERY_MS 30000u
 /* A node waits this long after startup before it bootstraps. Members of an existing cluster connect
@@ -107,7 +108,13 @@ static bool are_enough(struct cluster *c, uint32_t n, uint64_t now_ms)
                  "cannot bootstrap yet: only %u of the %u discovered nodes are connected and "
                  "empty, but more than half are required",
                  n, n_all);
-    return n >= c->settings.expect && 2 * n > n_all;
+    if (n < c->settings.expect || 2 * n <= n_all) return false;
+    bool has_first = scale_has_first_node(c);
+
+    if (!has_first && may_warn(c, now_ms))
+        LOG_WARN("cluster", "cannot bootstrap yet: the node with the lowest number is not "
+                            "connected, and may already belong to a cluster. Start that node");
+    return has_first;
 }
 
 /* ---- votes ----------------------------------------------------------------------------------- */

@@ -192,6 +192,7 @@ int log_loss_receive_report(struct cluster *c, const struct peer *peer, struct u
             "invalid data loss report: peer '%s' claims that this node lost entry %" PRIu64
             " of group %u, which contradicts the log state that this node sent",
             peer->name, index, group);
+    rejoin_as_new(c, "the data directory lacks entries that this node has acknowledged");
     error_set(
         &why, LOOM_E_CORRUPT,
         "data loss detected in %s: group %u no longer has entry %" PRIu64

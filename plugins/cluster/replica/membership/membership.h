@@ -26,6 +26,11 @@ void gossip_send(struct cluster *c, uint64_t now_ms);
 /* targets_n_nodes() estimates the number of nodes, including this one. It returns the number of
  * discovered nodes or of connected nodes, whichever is larger. */
 uint32_t targets_n_nodes(struct cluster *c);
+/* targets_labels() returns the labels that the membership table should list for `peer`, or for this
+ * node if it is NULL. A node's own settings take precedence over discovery. `listed` holds the
+ * node's current labels in the table, or is NULL. Call it on the cluster thread or with c->lock. */
+struct node_labels targets_labels(const struct cluster *c, const struct peer *peer,
+                                  const struct node_labels *listed);
 /* targets_n_discovered() counts only this node and the nodes that discovery lists. */
 uint32_t targets_n_discovered(struct cluster *c);
 
@@ -37,7 +42,9 @@ enum bootstrap_message {
     BOOTSTRAP_MSG_JOIN_REFUSED = 3,
     BOOTSTRAP_MSG_LOG_STATE,
     BOOTSTRAP_MSG_LOG_LOST,
-    BOOTSTRAP_MSG_RELEASE_VOTE
+    BOOTSTRAP_MSG_RELEASE_VOTE,
+    BOOTSTRAP_MSG_ASK_ADDRESS,
+    BOOTSTRAP_MSG_ADDRESS
 };
 /* bootstrap_tick() advances the bootstrap state machine (bootstrap.c). */
 void bootstrap_tick(struct cluster *c, uint64_t now_ms);
@@ -58,6 +65,10 @@ void join_refused(struct cluster *c, const struct peer *peer, struct slice reaso
 /* join_check_partitions() returns LOOM_E_INVALID if the peer has fewer partitions than the cluster
  * has groups. The caller holds c->lock. */
 int join_check_partitions(const struct cluster *c, const struct peer *peer, struct error *error);
+
+/* rejoin_as_new() restarts the process without its data (rejoin.c). It returns if
+ * cluster.auto_rejoin is off, if this node is scaled away, or after an error. */
+void rejoin_as_new(struct cluster *c, const char *reason);
 
 /* ---- log_loss.c ------------------------------------------------------------------------------ */
 

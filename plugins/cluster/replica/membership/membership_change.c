@@ -289,6 +289,8 @@ uint32_t cluster_transfer_all(struct cluster *c, uint64_t now_ms)
     uint32_t n = 0;
 
     if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return 0;
+    /* A stopping leader changes no members, so the node leaves before it counts as stopping. */
+    if (!METRIC_READ(c->stopping) && membership_table_leave(c, now_ms)) return 1;
     if (!__atomic_exchange_n(&c->stopping, 1, __ATOMIC_RELAXED)) {
         __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
         gossip_send(c, now_ms);

@@ -9,10 +9,12 @@
 #include "core/base/log.h"
 #include "core/base/mem.h"
 #include "plugins/cluster/replica/membership/level_report.h"
+#include "plugins/cluster/replica/membership/scale.h"
 
 #define TICK_INTERVAL_MS 200u
 #define REPORT_EVERY_MS 1000u
 #define REMOVED_EVERY_MS 10000u
+#define STRANDED_EVERY_MS 10000u
 #define HOLD_MS 600000u
 #define REPORT_BYTES (16 + CLUSTER_GROUPS_MAX * (22 + 8 * RECONCILE_MEMBERS_MAX))
 
@@ -179,6 +181,42 @@ static void log_if_removed(struct cluster *c, uint64_t now_ms)
     LOG_ERROR("cluster", "cannot use data directory %s: %s", c->replica->dir, CLUSTER_REMOVED);
 }
 
+/* rejoin_if_removed() undoes a removal that began before this process started. A later removal is
+ * an operator's decision, and stands unless the scale says that this node is meant to run. */
+static void rejoin_if_removed(struct cluster *c)
+{
+    struct reconciler *s = c->reconciler;
+
+    pthread_mutex_lock(&c->lock);
+    s->was_active |= members_state(c->members, c->replica->self) == MEMBER_ACTIVE &&
+                     report_is_current(c, &s->reports[replica_membership_id(c->replica)]);
+    bool is_wanted = !s->was_active || scale_includes(&c->scale, c->replica->node_id);
+    pthread_mutex_unlock(&c->lock);
+    if (is_wanted && cluster_is_removed(c))
+        rejoin_as_new(c, "this node was removed from the cluster");
+}
+
+/* log_if_stranded() explains the outage after a scale-down that did not wait for the groups. */
+static void log_if_stranded(struct cluster *c, uint64_t now_ms)
+{
+    uint64_t since_ms = METRIC_READ(c->force.leaderless_ms);
+
+    if (since_ms == 0 || now_ms < since_ms + RECONCILE_FRESH_MS ||
+        now_ms < c->reconciler->next_stranded_ms)
+        return;
+    pthread_mutex_lock(&c->lock);
+    for (const struct members_node *at = c->members->all; at < c->members->all + c->members->n;
+         at++) {
+        if (node_is_present(c, at->id) || !scale_excludes(&c->scale, at->name)) continue;
+        c->reconciler->next_stranded_ms = now_ms + STRANDED_EVERY_MS;
+        LOG_ERROR("cluster",
+                  "scale-down incomplete: a Raft group has no leader, and '%s' stopped before its "
+                  "groups had moved. Keep its volume, and scale up again",
+                  at->name);
+    }
+    pthread_mutex_unlock(&c->lock);
+}
+
 void reconciler_tick(struct cluster *c, uint64_t now_ms)
 {
     struct reconciler *s = c->reconciler;
@@ -196,7 +234,9 @@ void reconciler_tick(struct cluster *c, uint64_t now_ms)
     if (fresh) membership_query_stale(c, now_ms);
     membership_table_save(c, now_ms);
     cluster_file_adopt_replicas(c, now_ms);
+    rejoin_if_removed(c);
     log_if_removed(c, now_ms);
+    log_if_stranded(c, now_ms);
 }
 
 /* ---- incoming messages ----------------------------------------------------------------------- */

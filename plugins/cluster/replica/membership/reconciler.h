@@ -101,6 +101,9 @@ struct reconciler {
     uint32_t drained, rebalance; /* Flags set by operator commands. Atomic. */
     bool checked; /* True once the file `members` has been checked against the cluster id. */
     uint64_t next_ms, next_report_ms, next_save_ms, next_proposal_ms, next_removed_ms;
+    uint64_t next_leave_ms, next_stranded_ms;
+    /* True once this process has seen itself as an active member in a current table. */
+    bool was_active;
     uint64_t saved_epoch, proposed_epoch;
     /* Time since which this node has led the membership group without any node joining. */
     uint64_t watched_ms;
@@ -127,6 +130,9 @@ bool cluster_is_led(struct cluster *c, uint32_t group);
 /* membership_table_tick() proposes the next pending change of the membership table, if this node
  * leads the membership group. */
 void membership_table_tick(struct cluster *c, uint64_t now_ms);
+/* membership_table_leave() requests the removal of this node if it is scaled away. It returns true
+ * while the node should wait for that removal, and must be called again. */
+bool membership_table_leave(struct cluster *c, uint64_t now_ms);
 /* membership_table_load() and membership_table_save() read and write the file `members`, which
  * caches the membership table across restarts. */
 void membership_table_read(struct cluster *c);

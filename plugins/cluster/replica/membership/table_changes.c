@@ -13,6 +13,7 @@
 #include "core/base/disk.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "plugins/cluster/replica/membership/scale.h"
 
 #define FILE_NAME "members"
 #define FILE_MAGIC "LMEM"
@@ -134,7 +135,7 @@ struct members_command membership_table_command(const struct cluster *c, enum me
                                       .replicas = c->identity_file->replicas,
                                       .at_ms = clock_unix_ms()};
 
-    if (protocol_is_active(c, PROTOCOL_8)) command.labels = peer != NULL ? peer->labels : s->labels;
+    if (protocol_is_active(c, PROTOCOL_8)) command.labels = targets_labels(c, peer, NULL);
     memcpy(command.cluster, c->identity_file->id, 16);
     memcpy(command.uuid, peer != NULL ? peer->uuid : c->replica->uuid, 16);
     snprintf(command.name, sizeof command.name, "%s",
@@ -201,7 +202,48 @@ int membership_table_propose(struct cluster *c, const struct members_command *co
                      "Try again, or use another node");
 }
 
+bool membership_table_leave(struct cluster *c, uint64_t now_ms)
+{
+    const struct members_command command = {.kind = MEMBERS_LEAVE, .id = c->replica->self};
+
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED || !cluster_is_scaled_away(c)) return false;
+    pthread_mutex_lock(&c->lock);
+    enum member_state state = members_state(c->members, command.id);
+    bool has_successor = members_n_voting(c->members, command.id) > 0;
+    pthread_mutex_unlock(&c->lock);
+    if (state == MEMBER_UNKNOWN || state == MEMBER_REMOVED) return false;
+    if (state != MEMBER_LEAVING && has_successor && now_ms >= c->reconciler->next_leave_ms) {
+        c->reconciler->next_leave_ms = now_ms + REFUSED_PAUSE_MS;
+        membership_table_propose(c, &command, &(struct error){0});
+    }
+    return true;
+}
+
 /* ---- on the leader --------------------------------------------------------------------------- */
+
+/* missed_since_ms() returns the time since which this leader knows the node to be unreachable. */
+static uint64_t missed_since_ms(struct cluster *c, const struct members_node *node)
+{
+    const struct peer *peer = peer_of_id(c, node->id);
+    uint64_t since_ms = c->reconciler->watched_ms;
+
+    return peer != NULL && peer->down_ms > since_ms ? peer->down_ms : since_ms;
+}
+
+/* was_scaled_away() returns true if an unreachable node will not return. An older scale could
+ * precede the scale-up that added the node. */
+static bool was_scaled_away(struct cluster *c, const struct members_node *node)
+{
+    if (node->state == MEMBER_LEAVING || !scale_excludes(&c->scale, node->name) ||
+        c->scale.asked_ms <= missed_since_ms(c, node) ||
+        members_n_voting(c->applied_members, node->id) == 0)
+        return false;
+    LOG_INFO("cluster",
+             "node scaled away: '%s' has stopped without leaving. Its groups are being moved to "
+             "other nodes",
+             node->name);
+    return true;
+}
 
 /* should_replace() returns true if the node has been disconnected from this node for longer than
  * cluster.replace_after, and enough other nodes are connected to take its groups. Only one node is
@@ -209,11 +251,9 @@ int membership_table_propose(struct cluster *c, const struct members_command *co
 static bool should_replace(struct cluster *c, const struct members_node *node, uint64_t now_ms)
 {
     const struct members *m = c->applied_members;
-    const struct peer *peer = peer_of_id(c, node->id);
-    uint64_t since_ms = c->reconciler->watched_ms, after_ms = c->settings.replace_after_ms;
+    uint64_t since_ms = missed_since_ms(c, node), after_ms = c->settings.replace_after_ms;
     uint32_t n_present = 0;
 
-    if (peer != NULL && peer->down_ms > since_ms) since_ms = peer->down_ms;
     if (after_ms == 0 || now_ms < since_ms + after_ms) return false;
     for (uint32_t i = 0; i < m->n; i++) {
         if (m->all[i].state == MEMBER_LEAVING) return false;
@@ -248,13 +288,12 @@ static bool find_due_placement(struct cluster *c, struct members_command *ret)
 
     if (!protocol_is_active(c, PROTOCOL_8)) return false;
     for (const struct members_node *node = m->all; node < m->all + m->n; node++) {
-        const struct peer *peer = peer_of_id(c, node->id);
-        const struct node_labels *labels = peer != NULL ? &peer->labels : &c->settings.labels;
+        const struct node_labels labels = targets_labels(c, peer_of_id(c, node->id), &node->labels);
 
-        if (!node_is_present(c, node->id) || node_labels_equal(labels, &node->labels) ||
-            members_check_role(m, node->id, labels, NULL) != 0)
+        if (!node_is_present(c, node->id) || node_labels_equal(&labels, &node->labels) ||
+            members_check_role(m, node->id, &labels, NULL) != 0)
             continue;
-        *ret = (struct members_command){.kind = MEMBERS_LABELS, .id = node->id, .labels = *labels};
+        *ret = (struct members_command){.kind = MEMBERS_LABELS, .id = node->id, .labels = labels};
         return true;
     }
     *ret = (struct members_command){
@@ -287,7 +326,8 @@ static bool find_due(struct cluster *c, uint64_t now_ms, struct members_command 
         if (present) *ret = membership_table_command(c, MEMBERS_ADDRESS, peer_of_id(c, node->id));
         ret->id = node->id;
         if (node->state == MEMBER_LEAVING && is_drained(c, node->id)) ret->kind = MEMBERS_REMOVE;
-        else if (!present && should_replace(c, node, now_ms)) ret->kind = MEMBERS_LEAVE;
+        else if (!present && (was_scaled_away(c, node) || should_replace(c, node, now_ms)))
+            ret->kind = MEMBERS_LEAVE;
         else if (present && node->state == MEMBER_JOINING) ret->kind = MEMBERS_ACTIVATE;
         else if (!present || (!strcmp(ret->peer, node->peer) && !strcmp(ret->client, node->client)))
             continue;

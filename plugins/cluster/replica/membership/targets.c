@@ -1,5 +1,5 @@
-/* This file computes the nodes to connect to: the members, the discovered nodes, and nodes that
- * were connected recently. */
+/* This file computes the nodes to connect to: the members, the discovered nodes, nodes that
+ * were connected recently, and the addresses that peers have supplied. */
 #include <stdio.h>
 
 #include "core/base/mem.h"
@@ -21,6 +21,29 @@ void cluster_discovered(struct cluster *c, const struct cluster_target *all, siz
     pthread_mutex_unlock(&c->lock);
     mem_free(MEM_OTHER, old);
     cluster_wake(c);
+}
+
+static void fill_labels(struct node_labels *labels, const char *zone, const char *machine)
+{
+    if (*labels->zone == '\0') snprintf(labels->zone, sizeof labels->zone, "%s", zone);
+    if (*labels->machine == '\0') snprintf(labels->machine, sizeof labels->machine, "%s", machine);
+}
+
+struct node_labels targets_labels(const struct cluster *c, const struct peer *peer,
+                                  const struct node_labels *listed)
+{
+    struct node_labels labels = peer != NULL ? peer->labels : c->settings.labels;
+    const char *name = peer != NULL ? peer->name : c->replica->node_id;
+
+    for (size_t i = 0; i < c->n_discovered; i++) {
+        if (strcmp(c->discovered[i].name, name) != 0) continue;
+        fill_labels(&labels, c->discovered[i].zone, c->discovered[i].machine);
+        return labels;
+    }
+    /* Replicas must not move merely because discovery is unavailable. */
+    if (c->settings.discovers_labels && listed != NULL)
+        fill_labels(&labels, listed->zone, listed->machine);
+    return labels;
 }
 
 /* nodes_of() returns the number of nodes that the name of discovered target i represents. A name
@@ -115,6 +138,14 @@ static void add_recent_peers(struct targets *t, uint64_t now_ms)
     }
 }
 
+static void add_learned_addresses(struct targets *t, uint64_t now_ms)
+{
+    const struct learned_address *all = t->c->addresses.learned;
+
+    for (const struct learned_address *at = all; at < all + CLUSTER_NODES_MAX; at++)
+        if (now_ms < at->until_ms) add_target(t, at->name, at->ip, at->port, false);
+}
+
 static bool is_connected(const struct cluster *c, const struct cluster_target *target)
 {
     for (uint32_t i = 0; i < c->n_peers; i++) {
@@ -137,6 +168,7 @@ size_t cluster_targets(struct cluster *c, struct cluster_target *ret, size_t cap
     for (size_t i = 0; i < c->n_discovered; i++)
         add_target(&t, c->discovered[i].name, c->discovered[i].host, c->discovered[i].port, false);
     add_recent_peers(&t, METRIC_READ(c->now_ms));
+    add_learned_addresses(&t, METRIC_READ(c->now_ms));
     for (size_t i = 0; i < t.n; i++) {
         const struct members_node *node = members_named(c->members, t.all[i].name);
 

@@ -363,16 +363,37 @@ static void choose_even_members(struct work *w)
     }
 }
 
-/* choose_membership_group() gives the membership group the nearest nodes that its domains allow. */
-static void choose_membership_group(struct work *w, uint32_t n_members)
+/* choose_first_nodes() gives a group the first nodes that its domains allow, and lists them in ring
+ * order. Shorter names come first, so that cache-2 precedes cache-10. */
+static void choose_first_nodes(struct work *w, uint32_t group, uint64_t key, uint32_t n_members)
 {
     struct pair nearest[RING_NODES_MAX];
-    uint32_t n = walk_points(w, point_of(METADATA_KEY, 0, GROUP_SEED), nearest, w->n);
+    uint32_t n = walk_points(w, point_of(key, 0, GROUP_SEED), nearest, w->n), n_ordered = 0;
+    uint8_t ordered[RING_REPLICAS_MAX];
 
     w->per_domain = domain_limit(w, n_members);
-    for (uint32_t i = 0; i < n && w->n_of[w->n_groups] < n_members; i++)
-        if (may_join(w, w->n_groups, nearest[i].node, w->n))
-            assign_node(w, w->n_groups, nearest[i].node);
+    while (w->n_of[group] < n_members) {
+        uint32_t first = w->n;
+
+        for (uint32_t i = 0; i < w->n; i++)
+            if (may_join(w, group, i, w->n) &&
+                (first == w->n || strlen(w->nodes[i].name) < strlen(w->nodes[first].name)))
+                first = i;
+        LOOM_ASSERT(first < w->n); /* domain_limit() leaves enough nodes. */
+        assign_node(w, group, first);
+    }
+    for (uint32_t i = 0; i < n; i++)
+        if (group_has_node(w, group, nearest[i].node)) ordered[n_ordered++] = nearest[i].node;
+    memcpy(w->of[group], ordered, n_ordered);
+}
+
+/* choose_nearest_nodes() places the membership group in RING_BOUNDED. */
+static void choose_nearest_nodes(struct work *w)
+{
+    struct pair nearest[RING_NODES_MAX];
+
+    walk_points(w, point_of(METADATA_KEY, 0, GROUP_SEED), nearest, w->n);
+    for (uint32_t i = 0; i < w->n_members; i++) assign_node(w, w->n_groups, nearest[i].node);
 }
 
 /* ---- leaders --------------------------------------------------------------------------------- */
@@ -448,16 +469,18 @@ static int place_all(struct work *w, enum ring_version version, struct error *er
     if (rc != 0) return rc;
     w->cap = (5 * memberships + 4 * w->n - 1) / (4 * w->n);
     if (version == RING_BOUNDED) {
-        for (uint32_t i = 0; i < w->n; i++) w->domain[i] = (uint8_t)i;
         choose_members(w);
-    } else {
-        ring_domains(w->nodes, w->n, w->domain);
-        choose_even_members(w);
+        choose_leaders(w);
+        choose_nearest_nodes(w);
+        return 0;
     }
-    choose_leaders(w);
-    uint32_t least = version == RING_BOUNDED ? 1 : w->n < 3 ? w->n : 3;
+    uint32_t least = w->n < 3 ? w->n : 3;
 
-    choose_membership_group(w, w->n_members > least ? w->n_members : least);
+    ring_domains(w->nodes, w->n, w->domain);
+    if (w->n_groups == 1) choose_first_nodes(w, 0, 0, w->n_members);
+    else choose_even_members(w);
+    choose_leaders(w);
+    choose_first_nodes(w, w->n_groups, METADATA_KEY, w->n_members > least ? w->n_members : least);
     return 0;
 }
 

@@ -32,7 +32,9 @@
 enum ring_version {
     RING_BOUNDED, /* No node holds more than 5/4 of the average. Zones are ignored. */
     /* The members of a group are spread over failure domains (ring_domains()), and the loads are as
-     * even as that allows. The membership group has at least three members. */
+     * even as that allows. The membership group has at least three members. It is on the first
+     * nodes by name, and so is a sole data group. Moving them would spread no load, and nodes with
+     * higher numbers are the first that an orchestrator stops. */
     RING_EVEN
 };
 

@@ -11,6 +11,8 @@
 
 /* The state of the connection to a peer. PEER_AUTHENTICATING means that the peer is connected but
  * has not yet proven that it has the cluster secret. */
+#define PEER_IP_BYTES 48u /* Size of an IPv6 address as text, with its NUL. */
+
 enum peer_link { PEER_DOWN, PEER_AUTHENTICATING, PEER_LINKED };
 
 /* The epochs (core/command/epoch.h) that a peer reported in its hello message, for each command
@@ -28,6 +30,7 @@ struct peer {
     uint64_t id; /* Node id, or 0 if the slot is free. */
     uint8_t uuid[16];
     char name[CLUSTER_NAME_BYTES], host[CLUSTER_NAME_BYTES];
+    char ip[PEER_IP_BYTES]; /* The remote address of the connection, or empty if unknown. */
     uint16_t peer_port, client_port;
     enum peer_link link; /* Connection state. Accessed with relaxed atomics. */
     bool stopping;       /* True if the peer announced that it is stopping. Relaxed atomic. */

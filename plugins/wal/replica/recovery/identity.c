@@ -17,6 +17,7 @@
 #include "plugins/wal/files/segment.h"
 #include "plugins/wal/replica/recovery/identity.h"
 #include "plugins/wal/replica/recovery/regroup.h"
+#include "plugins/wal/replica/recovery/set_aside.h"
 #include "plugins/wal/replica/recovery/unusable_snapshots.h"
 
 #define FILE_NAME "node"
@@ -187,6 +188,7 @@ static int warn_if_data_in_subdir(void *arg, const char *name)
     char path[PATH_BYTES];
     int fd;
 
+    if (strcmp(name, SET_ASIDE_DIR) == 0) return 0;
     if (snprintf(path, sizeof path, "%s/%s/" FILE_NAME, r->dir, name) >= (int)sizeof path) return 0;
     fd = r->disk->ops->open(r->disk, path, DISK_READ);
     if (fd < 0) return 0;

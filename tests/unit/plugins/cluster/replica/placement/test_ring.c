@@ -343,6 +343,16 @@ Test(ring, the_membership_group_has_three_voters_with_one_replica)
     }
 }
 
+Test(ring, added_nodes_take_neither_the_membership_group_nor_a_sole_data_group)
+{
+    name_nodes(12, 0);
+    place_evenly(3, 1, 3, &before);
+    for (uint32_t n = 4; n <= 12; n++) {
+        place_evenly(n, 1, 3, &after);
+        cr_assert_arr_eq(before.members, after.members, sizeof before.members, "%u nodes", n);
+    }
+}
+
 Test(ring, an_even_ring_moves_little_more_than_a_new_node_receives)
 {
     uint32_t n_moved = 0, n_needed = 0, n_others;

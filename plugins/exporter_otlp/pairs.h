@@ -1,0 +1,24 @@
+/* This is a parser for lists of the form "key=value, key=value", as in the variables
+ * OTEL_EXPORTER_OTLP_HEADERS and OTEL_RESOURCE_ATTRIBUTES. Values may be percent-encoded.
+ *
+ * Thread: [any-thread]. */
+#ifndef PLUGINS_EXPORTER_OTLP_PAIRS_H
+#define PLUGINS_EXPORTER_OTLP_PAIRS_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+#define PAIRS_MAX 32
+#define PAIRS_TEXT_BYTES 4096 /* The size of the longest option, with its NUL. */
+
+struct pairs {
+    size_t n;
+    const char *keys[PAIRS_MAX], *values[PAIRS_MAX]; /* These point into `text`. */
+    char text[PAIRS_TEXT_BYTES];
+};
+
+/* pairs_parse() returns false unless `list` has at most PAIRS_MAX pairs, each key consists of
+ * letters, digits and "._-", and each value is not empty and has no control characters. */
+bool pairs_parse(struct pairs *ret, const char *list);
+
+#endif

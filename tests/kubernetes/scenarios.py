@@ -1,0 +1,233 @@
+"""These tests run on a real Kubernetes, each in its own namespace. A client writes through the Service throughout."""
+import contextlib
+import os
+import pathlib
+import re
+import ssl
+import tempfile
+import time
+
+import yaml
+
+from suite import HERE, SOURCE, output
+import guide
+from release import Release, Writer, slowly
+from kit.wire import Refused
+
+GUIDE = "kubernetes.md"
+
+
+class Scene(contextlib.ExitStack):
+    """A Scene is the namespace of one test. close() stops the test's clients."""
+
+    def __init__(self, namespace):
+        super().__init__()
+        self.namespace, self.release = namespace, Release(namespace)
+
+    def writer(self, release=None):
+        writer = Writer(release or self.release)
+        self.callback(writer.stopped.set)
+        return writer
+
+
+def follow(heading):
+    """Runs the commands of one section of the guide exactly as they are written, and returns their output."""
+    print(f"       {time.strftime('%T')} {heading}", flush=True)
+    return "".join(output("bash", "-c", command, cwd=SOURCE) for command in guide.commands(GUIDE, heading))
+
+
+def leader(release):
+    """Returns the name of the pod that leads the last Raft group, which is a data group."""
+    return release.status()["groups"][-1]["leader"]
+
+
+def test_guide(scene):
+    release = scene.release
+    printed = follow("Install")
+    secrets = release.get("secret", "loomcache")["data"]
+    assert printed.endswith(release.secret("password")) and len(release.secret("password")) == 32, printed
+    assert len({pod["spec"]["nodeName"] for pod in release.pods().values()}) == 3
+    assert all(f"zone-{n}" in printed for n in (1, 2, 3)), printed
+    writer = scene.writer()
+    with writer.during():
+        before = release.uids()
+        follow("Change the configuration")
+        assert not set(before.values()) & set(release.uids().values())
+        assert release.ask("CONFIG", "GET", "eviction.policy")[1] == b"sieve"
+    for options in (), ("--force", "--grace-period=0"):
+        with writer.during(is_planned=not options):
+            release.kubectl("delete", "pod", leader(release), *options)
+            release.settle(3)
+    before = release.uids()
+    for heading, n in (("Scale up", 5), ("Scale down", 3)) * 2:  # The second round finds the old claims.
+        with writer.during():
+            follow(heading)
+            release.settle(n)
+    assert release.uids() == before, "scaling restarted a pod"
+    with writer.during():
+        claim = release.get("pvc", "wal-data-loomcache-1")["metadata"]["uid"]
+        follow("Replace a lost volume")
+        release.settle(3)
+        assert release.get("pvc", "wal-data-loomcache-1")["metadata"]["uid"] != claim
+    with writer.during():
+        saved = writer.acknowledged.copy()
+        assert "backup stored and verified" in follow("Backups")
+        assert "backup verified and restored" in follow("Restore into a new release")
+    assert release.get("secret", "loomcache")["data"] == secrets
+    writer.stopped.set()
+    follow("Uninstall")
+    check_restored(scene, Release(scene.namespace, "restored-loomcache"), saved)
+
+
+def check_restored(scene, restored, saved):
+    """The first pod must not restore the backup again when it loses its volume."""
+    restored.settle(3)
+    restored.has_all(saved)
+    with scene.writer(restored).during():
+        restored.kubectl("delete", "pvc", f"wal-data-{restored.name}-0", "--wait=false")
+        restored.kubectl("delete", "pod", f"{restored.name}-0")
+        restored.settle(3)
+    assert "restore skipped" in restored.kubectl("logs", f"{restored.name}-0", "-c", "restore-plan")
+
+
+def test_backups_are_pruned_and_failures_are_visible(scene):
+    release, remote = scene.release, f":s3:backups/{scene.namespace}/loomcache"
+    output("bash", "-c", guide.commands(GUIDE, "Backups")[0])
+    output("rclone", "rcat", f"{remote}/other-20200101T000000Z.loom", stdin="This belongs to another release.")
+    endpoint = os.environ["S3_URL"]
+    release.apply(architecture="standalone", backup={
+        "enabled": True, "keep": 2, "s3": {"bucket": "missing", "endpoint": endpoint, "existingSecret": "s3"}})
+    release.kubectl("patch", "cronjob", "loomcache-backup",
+                    "-p", '{"spec":{"jobTemplate":{"spec":{"backoffLimit":0}}}}')
+    release.run_backup("refused", "Failed")
+    assert release.last_backup_ms() == 0
+    release.kubectl("delete", "cronjob", "loomcache-backup")
+    release.apply(backup={"s3": {"bucket": "backups"}})
+    for job in "first", "second", "third":
+        release.run_backup(job)
+    assert release.last_backup_ms() > 0
+    stored = output("rclone", "lsf", remote).split()
+    assert len(stored) == 3 and stored[2].startswith("other-"), stored
+    assert stored[1] in release.kubectl("logs", "job/third", "-c", "upload")
+
+
+def test_a_single_node_becomes_a_cluster_through_a_volume(scene):
+    old, new = scene.release, Release(scene.namespace, "new-loomcache")
+    old.apply(architecture="standalone", backup={"enabled": True})
+    old.helm("test", old.name)
+    old.ask("SET", "kept", "1")
+    old.run_backup("now")
+    try:
+        old.apply(architecture="replication")
+    except AssertionError as error:
+        assert "architecture cannot change" in str(error), error
+    else:
+        raise AssertionError("the architecture was changed")
+    old.helm("uninstall", old.name)
+    new.apply(restore={"enabled": True, "existingClaim": "loomcache-backup"})
+    new.settle(3)
+    new.has_all({"kept": b"1"})
+
+
+def issue_certificate(scene, names):
+    """Takes the role of cert-manager, and returns a TLS context for clients."""
+    directory = pathlib.Path(scene.enter_context(tempfile.TemporaryDirectory()))
+    request = ("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-days", "90")
+    output(*request, "-subj", "/CN=ca", "-keyout", "ca.key", "-out", "ca.crt", cwd=directory)
+    output(*request, "-subj", "/CN=loomcache", "-keyout", "tls.key", "-out", "tls.crt", "-CA", "ca.crt", "-CAkey",
+           "ca.key", "-addext", "basicConstraints=CA:FALSE", "-addext", "extendedKeyUsage=serverAuth,clientAuth",
+           "-addext", "subjectAltName=" + ",".join(f"DNS:{name}" for name in names), cwd=directory)
+    scene.release.kubectl("create", "secret", "generic", "loomcache-tls", "--from-file=tls.crt", "--from-file=tls.key",
+                          "--from-file=ca.crt", cwd=directory)
+    return ssl.create_default_context(cafile=directory / "ca.crt")
+
+
+def test_tls_users_and_plugins(scene):
+    """The values are the guide's example, without the parts that need cert-manager or the Prometheus operator."""
+    release = scene.release
+    values = yaml.safe_load(re.search(r"```yaml\n(tls:.*?)```", (guide.GUIDES / GUIDE).read_text(), re.S)[1])
+    values.update(tls={"enabled": True, "existingSecret": "loomcache-tls"}, metrics={"dashboard": {"enabled": True}})
+    release.tls = issue_certificate(scene, ["loomcache", f"*.loomcache-headless.{scene.namespace}.svc.cluster.local"])
+    release.apply(**values, backup={"enabled": True})
+    release.helm("test", release.name)
+    with scene.writer().during():
+        release.apply(replicaCount=4)
+        release.settle(4)
+        release.run_backup("now")
+    assert release.ask("GETOR", "color", "blue") == b"blue"
+    with release.connector()() as wire:
+        assert wire.ask("AUTH", "app", release.secret("user-app")) == "OK"
+        assert wire.ask("SET", "app:1", "a") == "OK" and wire.ask("SET", "other", "a").startswith("NOPERM")
+        assert isinstance(wire.ask("AUTH", "app", "wrong"), Refused)
+
+
+def test_cache_mode(scene):
+    release = scene.release
+    release.apply(architecture="cache")
+    release.helm("test", release.name)
+    assert not release.get("pvc")
+    for n in 5, 2:
+        release.apply(replicaCount=n)
+        release.settle(n)
+        written = {f"key:{i}": b"%d" % n for i in range(200)}
+        release.ask("MSET", *(word for pair in written.items() for word in pair))
+        release.has_all(written)
+
+
+def test_apply_after_a_manual_scale_up(scene):
+    """kubectl apply returns to three pods, after voters may have moved to the new pods."""
+    release = scene.release
+    follow("Plain manifests")
+    with scene.writer().during():
+        release.kubectl("scale", "statefulset", "loomcache", "--replicas=5")
+        release.settle(5)
+        follow("Plain manifests")
+        release.settle(3)
+
+
+def test_five_pods_survive_the_loss_of_a_machine(scene):
+    """Without zones, the replicas must be on different machines. The test's client is routed through node-1."""
+    release = scene.release
+    for n in 1, 2, 3:
+        output("kubectl", "label", "node", f"node-{n}", "topology.kubernetes.io/zone-")
+        scene.callback(output, "kubectl", "label", "node", f"node-{n}", f"topology.kubernetes.io/zone=zone-{n}")
+    release.apply(replicaCount=5, configuration={"cluster": {"groups": 4}})
+    release.settle(5)
+    machines = {name: pod["spec"]["nodeName"] for name, pod in release.pods().items()}
+    assert len(set(machines.values())) == 3, machines
+    lost = max("node-2", "node-3", key=list(machines.values()).count)
+    survivor = next(pod for pod, machine in machines.items() if machine != lost)
+    writer = scene.writer()
+    # The Service sends clients to the lost pods until Kubernetes notices the failure, after about 50 s.
+    with writer.during(pause_max_s=120, is_planned=False):
+        output(HERE / "cluster", "stop-node", lost[-1])
+        try:
+            assert release.ask("MGET", *(f"key:{i}" for i in range(1, 100)), pod=survivor)
+            writer.advance()
+        finally:
+            output(HERE / "cluster", "start-node", lost[-1])
+        slowly(lambda: all(release.loomctl("ping", pod=pod).returncode == 0 for pod in machines), "all pods to return")
+        release.settle(5)
+
+
+def test_rolling_restarts_with_old_dns_answers(scene):
+    release = scene.release
+    release.apply(cluster={"discovery": "dns"})
+    writer = scene.writer()
+    for _ in range(5):
+        with writer.during():
+            release.kubectl("rollout", "restart", "statefulset", "loomcache")
+            release.settle(3)
+
+
+def test_minimal_statefulset_on_volumes_of_root(scene):
+    release = scene.release
+    output("kubectl", "label", "namespace", scene.namespace, "--overwrite",
+           "pod-security.kubernetes.io/enforce=baseline")
+    release.kubectl("apply", "-f", HERE / "minimal-statefulset.yaml")
+    release.settle(3)
+    release.ask("SET", "kept", "1", pod="loomcache-0")
+    release.has_all({"kept": b"1"})
+    status = release.kubectl("exec", "loomcache-0", "--", "cat", "/proc/1/status")
+    assert "Uid:\t7654\t7654\t7654\t7654" in status and "CapPrm:\t0000000000000000" in status, status
+    assert not any(pod["status"]["containerStatuses"][0]["restartCount"] for pod in release.pods().values())
