@@ -28,6 +28,17 @@ static void close_end(struct node *node, struct end *end)
     end->is_open = false;
 }
 
+/* knows_address() returns true if the cluster bus of a node would connect to the other node. */
+static bool knows_address(const struct node *node, const struct node *other)
+{
+    struct cluster_target targets[2 * N_NODES]; /* A node has at most two names in one cluster. */
+    size_t n = cluster_targets(node->cluster, targets, 2 * N_NODES);
+
+    for (size_t i = 0; i < n; i++)
+        if (strcmp(targets[i].host, other->name) == 0) return true;
+    return false;
+}
+
 static void connect_nodes(struct node *pair[2])
 {
     static const uint8_t nonce[16] = {1};
@@ -184,7 +195,7 @@ static void step_node(struct node *node)
 
         if (node->ends[i].is_open) receive_bytes(node, i);
         else if (i > self && runs(other) && !other->ends[self].is_open && !is_cut(self, i) && !is_cut(i, self) &&
-                 draw(10) == 0)
+                 draw(10) == 0 && (knows_address(node, other) || knows_address(other, node)))
             connect_nodes((struct node *[]){node, other});
         sim.current = node;
     }
