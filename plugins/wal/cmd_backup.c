@@ -21,6 +21,8 @@
 
 #define NAME_MAX_BYTES 128
 #define BARRIER_MS 30000u /* Time that the node may take to catch up with the cluster. */
+/* FLUSHDB and FLUSHALL abort a snapshot. A backup starts at most this many. */
+#define SNAPSHOTS_MAX 5u
 
 static uint64_t now_ms(void) { return clock_monotonic_ns() / 1000000; }
 
@@ -277,6 +279,10 @@ static int advance(struct backup *backup, struct error *error)
             return rc == 0 || rc == LOOM_E_BUSY ? LOOM_E_TIMEOUT : rc;
         }
         rc = replica_snapshot_wait(replica, 0, error);
+        if (rc == LOOM_E_CANCELLED && ++backup->n_aborted < SNAPSHOTS_MAX) {
+            backup->started = false;
+            return LOOM_E_TIMEOUT;
+        }
         if (rc == 0 && is_member && backup->scope == BACKUP_WHOLE)
             rc = replica_sequencer(replica)->holds_all(backup->server->cluster, error);
         if (rc != 0) return rc;

@@ -47,7 +47,8 @@ struct backup {
     uint64_t begun_ms;
     /* True once a snapshot has been started that includes every write acknowledged before BEGIN. */
     bool started;
-    uint64_t sequence; /* Sequence number of the pinned snapshot, or 0 if it is not ready yet. */
+    uint32_t n_aborted; /* Number of its snapshots that were aborted. */
+    uint64_t sequence;  /* Sequence number of the pinned snapshot, or 0 if it is not ready yet. */
     enum backup_scope scope;
     struct backup_group *groups; /* REPLICA_IDS_MAX elements, or NULL if none are offered. */
 };

@@ -209,3 +209,22 @@ def test_a_source_dies(scene):
         assert backup.wait(200) == 0
     cluster.stop_all()
     check_backup(scene, file)
+
+
+def test_flushdb_does_not_fail_a_backup(scene):
+    cluster, file = sharded(scene, 1, cluster__expect=1, snapshot__rate="1MiB"), scene.directory / "backup"
+    node = cluster.nodes[0]
+    fill(node)
+    with node.wire(limit_s=60) as wire:
+        assert wire.ask("SELECT", 1) == "OK"
+        # At this rate, the snapshot would take 20 s.
+        assert set(ask_all(wire, [("SET", i, os.urandom(100_000)) for i in range(200)])) == {"OK"}
+        with subprocess.Popen([where.build() / "loomctl", "-p", str(cluster.ports[0]), "backup", file]) as backup:
+            scene.cleanups.append(backup.kill)
+            until(lambda: any(path.stat().st_size > 30_000 for path in cluster.directory_of(0).glob("**/snap*.part")),
+                  "the snapshot to write keys", 30)
+            assert wire.ask("FLUSHDB") == "OK"
+            assert backup.wait(50) == 0
+    node.wait_log("snapshot aborted")
+    cluster.stop_all()
+    check_backup(scene, file)
