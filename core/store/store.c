@@ -185,8 +185,6 @@ uint8_t store_db_logical(const struct store *store, uint8_t physical)
     return logical;
 }
 
-uint32_t store_mark(const struct store *store) { return 1 + (uint32_t)(store->hash_seed % 31); }
-
 /* forget_versions() invalidates the WATCH versions of a database in partitions [first, first +
  * n). */
 static void forget_versions(struct store *store, uint32_t first, uint32_t n, int db,

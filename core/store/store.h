@@ -338,9 +338,6 @@ void store_key_make(const struct store *store, struct slice name, uint8_t db,
 /* store_db() maps a logical database to a physical database. store_db_logical() is the inverse. */
 uint8_t store_db(const struct store *store, uint8_t logical);
 uint8_t store_db_logical(const struct store *store, uint8_t physical);
-/* store_mark() returns a number from 1 to 31 that is derived from the store's hash seed. SCAN
- * cursors include it, because a cursor is meaningful only to the store that created it. */
-uint32_t store_mark(const struct store *store);
 /* store_swap_dbs() swaps two logical databases. The caller holds all locks. A store_key created
  * earlier then refers to the other database, so code that locks after creating a key must compare
  * key.db with store_db() again. It costs O(keys) if the databases are in different pools. */

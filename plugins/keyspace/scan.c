@@ -13,12 +13,12 @@
  * In a cluster, one call scans one Raft group on the group's leader. The next call may reach
  * another node, whose index differs:
  *
- *   | mark, 5 bits | position, 8 bits, in 1/256 of the slots | index cursor, 40 bits |
+ *   | mark, 5 bits | position, 8 bits | mark, 20 bits | upper 20 bits of the index cursor |
  *
- * The position identifies a partition independently of the node's number of partitions. The mark
- * identifies the store. A store with another mark restarts the partition, so keys may be returned
- * twice but none is missed. One in 31 stores has the same mark as another. A scan across a leader
- * change between two such stores may miss keys, as every scan across a Redis failover may. */
+ * The position counts in 1/256 of the slots, so it does not depend on the node's number of
+ * partitions. The mark identifies the store. A store with another mark restarts the partition, so
+ * keys may be returned twice but none is missed. Two stores have the same mark with a probability
+ * of 2^-25. */
 #include "core/base/glob.h"
 #include "core/command/command.h"
 #include "core/command/session.h"
@@ -31,6 +31,12 @@
 #define POSITION_BITS 8
 #define POSITION_MASK ((1u << POSITION_BITS) - 1)
 #define MARK_SHIFT (CURSOR_BITS + POSITION_BITS)
+/* A call ends only at an index cursor that is a multiple of INDEX_STEP, which leaves space for the
+ * mark. Every cursor of an index with up to 2^20 buckets is such a multiple. */
+#define INDEX_BITS 20
+#define INDEX_MASK ((UINT64_C(1) << INDEX_BITS) - 1)
+#define INDEX_STEP (UINT64_C(1) << (32 - INDEX_BITS))
+#define MARK_MASK (UINT64_C(31) << MARK_SHIFT | (CURSOR_MASK & ~INDEX_MASK))
 
 /* These limits apply to one SCAN regardless of COUNT, because the thread also serves other
  * clients. */
@@ -92,14 +98,24 @@ static uint32_t positions_per_partition(const struct call *call)
     return call->n_partitions != 0 ? STORE_PARTITIONS_MAX / store_n_partitions(call->store) : 1;
 }
 
+/* mark_of() returns the store's mark in the bits that it has in a cursor. The mark is the hash of a
+ * fixed key in a fixed physical database, so it depends only on the store's hash seed. */
+static uint64_t mark_of(const struct call *call)
+{
+    struct store_key key;
+
+    store_key_make(call->store, slice_of("mark", 4), store_db_logical(call->store, 0), &key);
+    return key.key.hash & MARK_MASK;
+}
+
 /* parse_cursor() decodes the client's cursor, and returns false if it is invalid. */
 static bool parse_cursor(const struct call *call, struct scan *scan)
 {
     uint64_t cursor;
 
     if (!bytes_to_u64(call->argv[1], &cursor)) return false;
-    scan->cursor = cursor & CURSOR_MASK;
     if (call->n_partitions == 0) {
+        scan->cursor = cursor & CURSOR_MASK;
         scan->partition = (uint32_t)(cursor >> CURSOR_BITS);
         return cursor >> CURSOR_BITS < store_n_partitions(call->store);
     }
@@ -111,8 +127,8 @@ static bool parse_cursor(const struct call *call, struct scan *scan)
     bool is_in_group = scan->partition >= call_first(call) && scan->partition < call_end(call);
 
     if (!is_in_group) scan->partition = call_first(call);
-    if (!is_in_group || position % width != 0 || cursor >> MARK_SHIFT != store_mark(call->store))
-        scan->cursor = 0;
+    if (is_in_group && position % width == 0 && (cursor & MARK_MASK) == mark_of(call))
+        scan->cursor = (cursor & INDEX_MASK) * INDEX_STEP;
     return true;
 }
 
@@ -128,16 +144,14 @@ static bool has_whole_db(const struct call *call)
  * of a script or of an unsharded database is complete at the end of its Raft group. */
 static uint64_t cursor_of(const struct call *call, const struct scan *scan)
 {
-    uint64_t mark = call->n_partitions != 0 ? store_mark(call->store) : 0;
+    uint64_t position = (uint64_t)(scan->partition * positions_per_partition(call)) << CURSOR_BITS;
 
     if (scan->partition >= (call->is_from_script || has_whole_db(call)
                                 ? call_end(call)
                                 : store_n_partitions(call->store)))
         return 0;
-    if (scan->cursor == 0) mark = 0;
-    return mark << MARK_SHIFT |
-           (uint64_t)(scan->partition * positions_per_partition(call)) << CURSOR_BITS |
-           scan->cursor;
+    if (call->n_partitions == 0 || scan->cursor == 0) return position | scan->cursor;
+    return position | mark_of(call) | scan->cursor / INDEX_STEP;
 }
 
 static bool parse_scan(struct call *call, struct scan *scan)
@@ -198,7 +212,7 @@ static uint64_t scan_partition(struct call *call, struct scan *scan, struct part
     do {
         cursor = partition_scan(p, cursor, scan_each, scan);
         scan->n_steps++;
-    } while (cursor != 0 && !scan_enough(scan));
+    } while (cursor != 0 && (!scan_enough(scan) || cursor % INDEX_STEP != 0));
     call_unlock(call, p);
     LOOM_ASSERT(cursor <= CURSOR_MASK);
     return cursor;

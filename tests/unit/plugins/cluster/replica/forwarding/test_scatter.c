@@ -360,18 +360,18 @@ Test(scatter, a_scan_goes_on_at_another_leader)
     fill(300);
     const char *output = node_say(&node, "SCAN 0 COUNT 3");
     uint64_t cursor = strtoull(strchr(output + 5, '\n') + 1, NULL, 10);
-    uint64_t mark = cursor >> 48, other = mark % 31 + 1;
 
-    cr_assert_eq(mark, store_mark(node.store));
-    cr_assert_neq(cursor & ((1ull << 40) - 1), 0);
+    cr_assert_neq(cursor & ((1ull << 20) - 1), 0);
     snprintf(line, sizeof line, "SCAN %lu COUNT 3", (unsigned long)cursor);
     char *next = strdup(node_say(&node, line));
     char *first = strdup(node_say(&node, "SCAN 0 COUNT 3"));
 
     cr_assert_str_neq(next, first);
-    cursor = other << 48 | (cursor & ((1ull << 48) - 1));
-    snprintf(line, sizeof line, "SCAN %lu COUNT 3", (unsigned long)cursor);
-    says(line, first);
+    for (int bit = 20; bit < 53; bit++) {
+        if (bit >= 40 && bit < 48) continue; /* These bits are the position, and the other 25 are the mark. */
+        snprintf(line, sizeof line, "SCAN %lu COUNT 3", (unsigned long)(cursor ^ 1ull << bit));
+        says(line, first);
+    }
     free(next);
     free(first);
     stop();
