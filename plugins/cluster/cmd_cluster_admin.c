@@ -8,6 +8,7 @@
 #include "plugins/cluster/clustering.h"
 #include "plugins/cluster/doctor_zones.h"
 #include "plugins/cluster/replica/check/check.h"
+#include "plugins/cluster/replica/membership/membership.h"
 
 #define LAG_MANY 10000u
 #define INSTALLS_SHOWN 8
@@ -248,13 +249,22 @@ static void diagnose_dropped_nodes(struct findings *f, const struct topology *t,
                                    struct cluster *cluster)
 {
     struct cluster_target lost;
+    size_t n_known = t->n_nodes, n_listed = targets_n_discovered(cluster);
 
-    for (size_t cursor = 0; cluster_next_lost_target(cluster, &cursor, &lost);)
-        if (topology_named(t, lost.name) == NULL)
-            report(f,
-                   "bad node unreachable: %s (%s:%u) is no longer a member, but discovery lists "
-                   "it. Start it, or take it out of the lists",
-                   lost.name, lost.host, lost.port);
+    for (size_t cursor = 0; cluster_next_lost_target(cluster, &cursor, &lost);) {
+        if (topology_named(t, lost.name) != NULL) continue;
+        n_known++;
+        report(f,
+               "bad node unreachable: %s (%s:%u) is no longer a member, but discovery lists it. "
+               "Start it, or take it out of the lists",
+               lost.name, lost.host, lost.port);
+    }
+    /* An address that was never connected may belong to a running node, so it is not named. */
+    if (n_listed > n_known)
+        report(f,
+               "warn nodes missing: discovery lists %zu nodes, but only %zu are known. The others "
+               "count toward the majority. Start them, or take them out of the lists",
+               n_listed, n_known);
 }
 
 /* The number of groups that have one kind of problem, and the first such group. */

@@ -192,6 +192,49 @@ def test_the_doctor_reports_a_listed_node_that_was_dropped(scene):
     until(lambda: "unreachable" not in loomctl(first, "cluster", "doctor").stdout, "the report to end", 60)
 
 
+def doctor(node):
+    return loomctl(node, "cluster", "doctor").stdout
+
+
+def srv_names(cluster, n):
+    """Lists the first n nodes as SRV records do: under names that are not their node ids."""
+    return ", ".join(f"{cluster.name(i)}.cache.example=127.0.0.1:{cluster.ports[i]}" for i in range(n))
+
+
+@long
+def test_three_nodes_with_dns_names_survive_the_loss_of_one(scene):
+    cluster = cache_cluster(scene)
+    for i in range(3):
+        cluster.start(i, discovery_DOT_static__nodes=srv_names(cluster, 3))
+    settle(cluster)
+    cluster.kill(2)
+    settle(cluster)
+    fill(cluster.nodes[0], "new")
+
+
+@long
+def test_the_doctor_reports_dead_nodes_that_are_listed_by_address(scene):
+    cluster = cache_cluster(scene, 4, server__bind="127.0.0.1")
+
+    def start(i):
+        """Every node lists three nodes, so that the fourth replaces a dead voter. It knows only its own name."""
+        cluster.start(i, discovery_DOT_static__nodes=", ".join(
+            f"{cluster.name(k) if k == i else f'address-{k}'}=127.0.0.1:{cluster.ports[k]}" for k in (0, 1, max(i, 2))))
+    for i in (0, 2):
+        start(i)
+    settle(cluster)
+    first = cluster.nodes[0]
+    assert "nodes missing: discovery lists 3 nodes, but only 2" in doctor(first)
+    for i in (1, 3):
+        start(i)
+    settle(cluster)
+    cluster.kill(1)
+    until(lambda: "node-2" not in cluster.status(0)["nodes"], "the dead node to be dropped", 60)
+    assert "node unreachable: node-2" in doctor(first)
+    start(1)
+    until(lambda: "unreachable" not in (text := doctor(first)) and "missing" not in text, "the report to end", 60)
+
+
 def use_libraries(cluster):
     """A change is on every node when its reply arrives, and a cluster client can send it to every node."""
     call_all = [("FCALL", "name", 1, key) for key in KEYS[:30]]

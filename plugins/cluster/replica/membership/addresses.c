@@ -20,7 +20,11 @@
 
 void cluster_peer_address(struct cluster *c, uint32_t peer, const char *ip)
 {
+    /* A dual-stack listener reports an IPv4 address in its IPv6 form. */
+    if (strncmp(ip, "::ffff:", 7) == 0 && strchr(ip, '.') != NULL) ip += 7;
+    pthread_mutex_lock(&c->lock);
     snprintf(c->peers[peer].ip, sizeof c->peers[peer].ip, "%s", ip);
+    pthread_mutex_unlock(&c->lock);
 }
 
 /* next_informant() returns the connected peers in turn, or NULL if there is none. */
@@ -62,8 +66,7 @@ void addresses_tick(struct cluster *c, uint64_t now_ms)
 
 static bool is_loopback(const char *ip)
 {
-    return strncmp(ip, "127.", 4) == 0 || strncmp(ip, "::ffff:127.", 11) == 0 ||
-           strcmp(ip, "::1") == 0;
+    return strncmp(ip, "127.", 4) == 0 || strcmp(ip, "::1") == 0;
 }
 
 static void answer_question(struct cluster *c, struct peer *from, struct unpack *u)

@@ -1,6 +1,7 @@
 /* This file computes the nodes to connect to: the members, the discovered nodes, nodes that
  * were connected recently, and the addresses that peers have supplied. */
 #include <stdio.h>
+#include <strings.h>
 
 #include "core/base/mem.h"
 #include "plugins/cluster/replica/membership/membership.h"
@@ -62,21 +63,41 @@ static uint32_t nodes_of(const struct cluster *c, size_t i)
     return n[0] > n[1] ? n[0] : n[1];
 }
 
+/* lists_node() returns true if a discovered target is the node with this name and address. DNS does
+ * not know node ids: an SRV record lists the node cache-0 as cache-0.service. */
+static bool lists_node(const struct cluster_target *target, const char *name, const char *host,
+                       uint16_t port)
+{
+    size_t n = strlen(name);
+
+    if (strcmp(target->name, name) == 0) return true;
+    if (target->port != port) return false;
+    /* A numeric id such as "10" must not match the address 10.0.0.1. */
+    return strcasecmp(target->host, host) == 0 ||
+           (strspn(name, "0123456789.") < n && strncasecmp(target->name, name, n) == 0 &&
+            target->name[n] == '.');
+}
+
+static bool lists_this_node(const struct cluster *c, const struct cluster_target *target)
+{
+    return lists_node(target, c->replica->node_id, c->settings.host, c->settings.peer_port);
+}
+
 uint32_t targets_n_discovered(struct cluster *c)
 {
     uint32_t all = 0;
-    /* True if a name has several addresses. This node is then assumed to be among them. */
-    bool service = false;
+    bool has_self = false;
 
     pthread_mutex_lock(&c->lock);
     for (size_t i = 0; i < c->n_discovered; i++) {
         uint32_t n = strcmp(c->discovered[i].name, c->replica->node_id) != 0 ? nodes_of(c, i) : 0;
 
-        service |= n > 1;
+        /* If a name has several addresses, this node is assumed to be among them. */
+        has_self |= n > 1 || (n == 1 && lists_this_node(c, &c->discovered[i]));
         all += n;
     }
     pthread_mutex_unlock(&c->lock);
-    return all + !service;
+    return all + !has_self;
 }
 
 uint32_t targets_n_nodes(struct cluster *c)
@@ -179,18 +200,35 @@ size_t cluster_targets(struct cluster *c, struct cluster_target *ret, size_t cap
     return t.n;
 }
 
-/* An address that was never connected may be another address of a running node, so only known peers
- * count. */
+static bool lists_peer(const struct cluster_target *target, const struct peer *peer)
+{
+    return lists_node(target, peer->name, peer->host, peer->peer_port) ||
+           lists_node(target, peer->name, peer->ip, peer->peer_port);
+}
+
+/* is_running() returns true if the target is this node or a connected peer. Either may have taken
+ * over the address of a dead node. */
+static bool is_running(const struct cluster *c, const struct cluster_target *target)
+{
+    for (const struct peer *peer = c->peers; peer < c->peers + c->n_peers; peer++)
+        if (METRIC_READ(peer->link) != PEER_DOWN && lists_peer(target, peer)) return true;
+    return lists_this_node(c, target);
+}
+
 bool cluster_next_lost_target(struct cluster *c, size_t *cursor, struct cluster_target *ret)
 {
     bool found = false;
 
     pthread_mutex_lock(&c->lock);
-    while (!found && *cursor < c->n_discovered) {
-        *ret = c->discovered[(*cursor)++];
-        for (uint32_t i = 0; i < c->n_peers; i++)
-            found |= c->peers[i].id != 0 && strcmp(c->peers[i].name, ret->name) == 0;
-        found = found && !is_connected(c, ret);
+    while (!found && *cursor < c->n_peers) {
+        const struct peer *peer = &c->peers[(*cursor)++];
+
+        for (size_t i = 0; !found && peer->id != 0 && i < c->n_discovered; i++) {
+            found = lists_peer(&c->discovered[i], peer) && !is_running(c, &c->discovered[i]);
+            if (!found) continue;
+            *ret = c->discovered[i];
+            memcpy(ret->name, peer->name, sizeof ret->name);
+        }
     }
     pthread_mutex_unlock(&c->lock);
     return found;
