@@ -260,8 +260,8 @@ static int check_name(struct cluster *c, const struct hello *h, struct error *er
 
     if (members_state(c->members, h->id) == MEMBER_REMOVED) {
         /* The node was down when it was removed. Accept it, so that it learns of its removal
-         * (gossip.c). */
-        if (h->bootstrap == BOOTSTRAP_FORMED && !(h->flags & FLAG_REMOVED)) return 0;
+         * (gossip.c, or join.c if it had not finished joining). */
+        if (!(h->flags & FLAG_REMOVED)) return 0;
         return error_set(error, LOOM_E_INVALID,
                          "peer refused: '%s' (id %016" PRIx64
                          ") was removed from this cluster. Empty its data directory to let it join "

@@ -177,24 +177,15 @@ int join_check_partitions(const struct cluster *c, const struct peer *peer, stru
 }
 
 /* join_decide() decides on a join request. It returns 0 if the command in *ret should be proposed,
- * 1 if the peer is already a member, or a negative error code if the request is refused. The caller
- * holds c->lock. */
+ * 1 if the table already lists the peer as a member or as removed, or a negative error code if the
+ * request is refused. The caller holds c->lock. */
 static int join_decide(struct cluster *c, const struct peer *peer, struct members_command *ret,
                        struct error *error)
 {
     const struct members_node *named = members_named(c->members, peer->name);
     const struct peer *holder;
 
-    switch (members_state(c->members, peer->id)) {
-    case MEMBER_UNKNOWN: break;
-    case MEMBER_REMOVED:
-        return error_set(error, LOOM_E_STATE,
-                         "node %016" PRIx64
-                         " ('%s') was removed from the cluster and cannot rejoin. Empty its data "
-                         "directory to let it join as a new node",
-                         peer->id, peer->name);
-    default: return 1;
-    }
+    if (members_state(c->members, peer->id) != MEMBER_UNKNOWN) return 1;
     if (join_check_partitions(c, peer, error) != 0) return LOOM_E_INVALID;
     *ret = membership_table_command(c, MEMBERS_ADD, peer);
     if (members_check_role(c->members, named != NULL ? named->id : peer->id, &peer->labels, error))

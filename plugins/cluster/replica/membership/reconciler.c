@@ -177,6 +177,7 @@ static void check_file(struct cluster *c)
 static void log_if_removed(struct cluster *c, uint64_t now_ms)
 {
     if (now_ms < c->reconciler->next_removed_ms || !cluster_is_removed(c)) return;
+    if (c->reconciler->is_departing) return;
     c->reconciler->next_removed_ms = now_ms + REMOVED_EVERY_MS;
     LOG_ERROR("cluster", "cannot use data directory %s: %s", c->replica->dir, CLUSTER_REMOVED);
 }

@@ -104,6 +104,7 @@ struct reconciler {
     uint64_t next_leave_ms, next_stranded_ms;
     /* True once this process has seen itself as an active member in a current table. */
     bool was_active;
+    bool is_departing; /* True once this stopping node waits for its own removal. */
     uint64_t saved_epoch, proposed_epoch;
     /* Time since which this node has led the membership group without any node joining. */
     uint64_t watched_ms;

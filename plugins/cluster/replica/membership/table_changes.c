@@ -212,6 +212,7 @@ bool membership_table_leave(struct cluster *c, uint64_t now_ms)
     bool has_successor = members_n_voting(c->members, command.id) > 0;
     pthread_mutex_unlock(&c->lock);
     if (state == MEMBER_UNKNOWN || state == MEMBER_REMOVED) return false;
+    c->reconciler->is_departing = true;
     if (state != MEMBER_LEAVING && has_successor && now_ms >= c->reconciler->next_leave_ms) {
         c->reconciler->next_leave_ms = now_ms + REFUSED_PAUSE_MS;
         membership_table_propose(c, &command, &(struct error){0});
