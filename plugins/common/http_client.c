@@ -146,12 +146,20 @@ static int watch_curl_socket(CURL *easy, curl_socket_t fd, int events, void *arg
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
+/* A node can restart itself with exec(), and libcurl's own sockets would then stay open. */
+static curl_socket_t open_curl_socket(void *unused, curlsocktype purpose, struct curl_sockaddr *to)
+{
+    (void)unused, (void)purpose;
+    return socket(to->family, to->socktype | SOCK_CLOEXEC, to->protocol);
+}
+
 static bool set_connection_options(CURL *easy, const struct http_client_request *request)
 {
     bool failed = curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http,https") != CURLE_OK;
 
     curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
     curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
+    curl_easy_setopt(easy, CURLOPT_OPENSOCKETFUNCTION, open_curl_socket);
     /* Without this option, libcurl blocks at the end of a request until its DNS lookup returns. */
     curl_easy_setopt(easy, CURLOPT_QUICK_EXIT, 1L);
     curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_MS);

@@ -3,6 +3,7 @@ import contextlib
 import http.server
 import json
 import os
+import pathlib
 import pty
 import queue
 import re
@@ -98,11 +99,24 @@ def test_requests_and_responses(scene):
     assert "a,b=" not in node.log() and counter(node, "series_omitted") == 0
 
 
+def inheritable_sockets(pid):
+    """Returns the TCP sockets that would stay open if the node restarted itself."""
+    process, found = pathlib.Path(f"/proc/{pid}"), []
+    sockets = {f"socket:[{line.split()[9]}]" for line in (process / "net/tcp").read_text().splitlines()[1:]}
+    for link in (process / "fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            flags = re.search(r"flags:\s*(\d+)", (process / "fdinfo" / link.name).read_text())[1]
+            if os.readlink(link) in sockets and not int(flags, 8) & os.O_CLOEXEC:
+                found.append(link.name)
+    return found
+
+
 def test_a_silent_receiver_gets_one_request_at_a_time(scene):
     with socket.create_server(("127.0.0.1", 0)) as listener:
         node = exporting_node(scene, f"http://127.0.0.1:{listener.getsockname()[1]}/", timeout="10min")
         until(lambda: counter(node, "exports_skipped") >= 3, "exports to be skipped")
         miss(node, 100)
+        assert not inheritable_sockets(node.process.pid)
         listener.setblocking(False)
         with listener.accept()[0]:
             try:
