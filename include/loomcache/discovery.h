@@ -42,7 +42,8 @@ struct loom_peer {
     {(uint32_t)sizeof(struct loom_peer), port_, 0, name_, host_, NULL, NULL}
 
 /* A plugin that reports zones or machines sets LOOM_HINT_LOCATIONS in `hints`. A member that the
- * plugin does not list, for example before its first lookup, then keeps its zone and machine. */
+ * plugin does not list, for example before its first lookup, then keeps its zone and machine. An
+ * empty node does not bootstrap a replicated cluster until such a plugin has listed a node. */
 #define LOOM_HINT_LOCATIONS 1u
 
 /* This struct describes the nodes that an orchestrator is meant to run, whether or not they are
@@ -84,7 +85,8 @@ struct loom_discovery_sink {
     /* [control] scaled() reports which nodes are meant to run. Calling it is optional; check
      * LOOM_HAS(sink, scaled) first. A plugin that calls it must do so soon after init(), and again
      * after each refresh(), even if nothing has changed. Report only what the orchestrator has just
-     * answered, never a cached value, and report nothing if it does not answer. */
+     * answered, never a cached value, and report nothing if it does not answer. One report may
+     * answer all calls of refresh() that arrived while its lookup was in progress. */
     void (*scaled)(void *to, const struct loom_scale *scale);
     /* --- 1.6 --- */
 };

@@ -13,7 +13,7 @@
 #define TICK_MS 250u
 #define URGENT_REFRESH_MS 2000u /* The interval while a member is unreachable or stopping. */
 #define REFRESH_MS 30000u
-#define ASK_MS 2000u /* A stopping node waits this long for the scale, and then uses the last. */
+#define ASK_MS 10000u /* A stopping node waits this long for the scale, and then uses the last. */
 #define TRANSFER_MS 2000u
 #define SCALE_BYTES_1_6 24u
 
@@ -128,8 +128,14 @@ static void decide_departure(struct shutdown *s, bool late)
 {
     struct scaling *own = scaling_of(s->server);
     uint32_t limit_ms = cluster_config(s->server->config)->leave_timeout_ms;
+    bool is_old = own->scale.asked_ms < own->stopped_ms;
 
-    if (own->scale.asked_ms < own->stopped_ms && !late) {
+    if (is_old && late)
+        LOG_WARN("cluster",
+                 "cannot confirm the scale: discovery has not answered within %u s, so the last "
+                 "scale of %u nodes applies. Keep this node's data directory while it is a member",
+                 ASK_MS / 1000, own->scale.count);
+    if (is_old && !late) {
         if (own->unanswered_ms == 0) refresh_scale(s->server);
     } else if (cluster_is_scaled_away(s->server->cluster)) {
         LOG_INFO("cluster",

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #define RETRY_MAX_MS 30000u
+#define STATUS_NOT_FOUND 404
 /* The random suffix of a Deployment's pod has five characters, which can all be digits. */
 #define ORDINAL_DIGITS_MAX 4
 
@@ -21,6 +22,14 @@ static void fail_statefulset(struct statefulset *set)
 
 static bool is_count(json_int_t number) { return number >= 0 && number <= INT32_MAX; }
 
+static void send_scale(const struct statefulset *set, uint32_t first, uint32_t count)
+{
+    char prefix[API_NAME_BYTES + 1];
+
+    snprintf(prefix, sizeof prefix, "%s-", set->name);
+    set->sink->scaled(set->sink->to, &(struct loom_scale)LOOM_SCALE(prefix, first, count));
+}
+
 static bool report_scale(struct statefulset *set, const json_t *object)
 {
     const json_t *spec = json_object_get(object, "spec");
@@ -28,16 +37,13 @@ static bool report_scale(struct statefulset *set, const json_t *object)
     json_int_t count = json_integer_value(replicas);
     json_int_t first =
         json_integer_value(json_object_get(json_object_get(spec, "ordinals"), "start"));
-    char prefix[API_NAME_BYTES + 1];
 
     if (!json_is_integer(replicas) || !is_count(count) || !is_count(first))
         return api_describe(&set->api, "the API server sent a malformed StatefulSet");
     api_succeeded(&set->api);
     /* The pods of a deleted StatefulSet may return with their volumes, so they stay members. */
-    if (*api_text(json_object_get(object, "metadata"), "deletionTimestamp") != '\0') return true;
-    snprintf(prefix, sizeof prefix, "%s-", set->name);
-    set->sink->scaled(set->sink->to,
-                      &(struct loom_scale)LOOM_SCALE(prefix, (uint32_t)first, (uint32_t)count));
+    if (*api_text(json_object_get(object, "metadata"), "deletionTimestamp") != '\0') count = 0;
+    send_scale(set, (uint32_t)first, (uint32_t)count);
     return true;
 }
 
@@ -47,6 +53,7 @@ static void on_statefulset(void *arg, const struct http_client_result *result)
     json_t *object = json_loadb(result->body, result->body_bytes, 0, NULL);
 
     if (!api_check_result(&set->api, result) || !report_scale(set, object)) fail_statefulset(set);
+    if (result->status == STATUS_NOT_FOUND) send_scale(set, 0, 0);
     json_decref(object);
 }
 
@@ -99,7 +106,8 @@ void statefulset_refresh(struct statefulset *set)
 {
     if (*set->name == '\0') return;
     set->api.n_failures = 0; /* A stopping node waits only briefly, so retry soon. */
-    get_statefulset(set);
+    /* If each call canceled the request in progress, a slow server could never answer. */
+    if (!http_client_is_busy(&set->api.http)) get_statefulset(set);
 }
 
 void statefulset_stop(struct statefulset *set) { api_client_fini(&set->api); }

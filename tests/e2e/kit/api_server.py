@@ -125,12 +125,14 @@ class ScriptedApiServer(Endpoint):
     """A ScriptedApiServer starts at once, and can send responses that a real server sends rarely or never.
 
     A list returns `slices`. A watch sends the items of the queue `events`: a dict is an event, bytes are sent as they
-    are, and None ends the watch. A request needs `token`.
+    are, and None ends the watch. A request needs `token`. The StatefulSet is the result of the function
+    `stateful_set`, or forbidden if that is None.
     """
 
     def __init__(self, scene):
         super().__init__(scene)
         self.slices, self.events, self.token, self.n_watches = [], queue.Queue(), "first", 0
+        self.stateful_set = None
         self.token_file.write_text("first\n")
         handler = type("Handler", (http.server.BaseHTTPRequestHandler,),
                        {"do_GET": lambda request: self.respond(request), "log_message": lambda *_: None})
@@ -146,6 +148,8 @@ class ScriptedApiServer(Endpoint):
         query = urllib.parse.parse_qs(urllib.parse.urlsplit(request.path).query)
         if request.headers["Authorization"] != f"Bearer {self.token}":
             status, body = 401, {}
+        elif "/statefulsets/" in request.path and self.stateful_set is not None:
+            status, body = 200, self.stateful_set()
         elif query.get("labelSelector") != [f"kubernetes.io/service-name={SERVICE}"]:
             status, body = 403, {"message": "forbidden"}
         else:

@@ -3,6 +3,7 @@ import json
 import re
 import signal
 import subprocess
+import threading
 
 import yaml
 
@@ -105,6 +106,52 @@ def stateful_set(replicas):
             "spec": {"replicas": replicas, "selector": {"matchLabels": labels}, "ordinals": {"start": 1},
                      "template": {"metadata": {"labels": labels},
                                   "spec": {"containers": [{"name": "cache", "image": "loomcache"}]}}}}
+
+
+@long
+def test_a_new_pod_forms_no_cluster_before_it_has_the_list_of_pods(scene):
+    api = ScriptedApiServer(scene)
+    api.slices, api.token = [endpoint_slice("a", 1, endpoint("node-1", "127.0.0.1"))], "second"
+    cluster = lone_node(scene, api.options())
+    node = cluster.start(0)
+    node.wait_log("cannot bootstrap yet: discovery has not listed any node")
+    assert "bootstrap started" not in node.log()
+    api.token = "first"
+    cluster.ready()
+
+
+def scripted_cluster(scene, n, **options):
+    api = ScriptedApiServer(scene)
+    cluster = Cluster(scene, n, cluster__expect=n, **api.options(**options))
+    api.slices = [endpoint_slice(f"slice-{i}", port, endpoint(cluster.name(i), "127.0.0.1"))
+                  for i, port in enumerate(cluster.ports)]
+    api.stateful_set = lambda: stateful_set(n)
+    for node in cluster.start_all().nodes:
+        node.wait_log("scale changed")
+    return api, cluster
+
+
+@long
+def test_scaling_down_with_a_slow_api_server(scene):
+    api, cluster = scripted_cluster(scene, 4)
+    api.stateful_set = lambda: threading.Event().wait(3) or stateful_set(2)  # The nodes ask every 2 s.
+    last = cluster.nodes[3]
+    last.process.send_signal(signal.SIGTERM)
+    assert last.ended(120) == 0 and "has left the cluster" in last.log(), last.log()[-2000:]
+    cluster.kill(2)
+    until(lambda: sorted(locations(cluster)) == ["node-1", "node-2"], "the killed node to be removed", 60)
+
+
+@long
+def test_the_deletion_of_the_stateful_set_ends_a_departure(scene):
+    api, cluster = scripted_cluster(scene, 2)
+    cluster.kill(0)
+    api.stateful_set = lambda: stateful_set(1)
+    last = cluster.nodes[1]
+    last.process.send_signal(signal.SIGTERM)
+    last.wait_log("leaving the cluster")
+    api.stateful_set = lambda: {**stateful_set(1), "metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}}
+    assert last.ended(60) == 0
 
 
 def real_cluster(scene, n, **options):

@@ -69,7 +69,7 @@ class Scaled(Filled):
         running = [i for i, node in enumerate(self.nodes) if node is not None]
         self.declare(count, len(running))
         for log in self.terminate(*running[count:]):
-            assert "has left the cluster" in log, log[-2000:]
+            assert "has left the cluster" in log and "cannot use data directory" not in log, log[-2000:]
 
     def ids(self):
         return {name: node["id"] for name, node in self.status(0)["nodes"].items()}
@@ -119,6 +119,7 @@ def test_a_restart_and_a_scale_of_zero_keep_the_replicas(scene):
     cluster.grow(4)
     cluster.file.unlink()  # The orchestrator does not answer.
     logs += cluster.terminate(3)
+    assert "cannot confirm the scale" in logs[1]
     cluster.grow(4)
     cluster.declare(0)
     logs += cluster.terminate(0, 1, 2, 3)
@@ -197,6 +198,41 @@ def test_an_empty_and_an_old_data_directory_rejoin(scene):
             shutil.copytree(source, cluster.directory_of(2))
         cluster.grow(3)
         cluster.check_keys(2)
+
+
+@long
+def test_a_node_that_was_removed_before_it_recorded_its_cluster_rejoins(scene):
+    cluster = Scaled(scene, 3)
+    cluster.fill()
+    cluster.start(3, discovery_DOT_scaled__file=scene.directory / "missing").wait_log("recovery complete")
+    cluster.kill(3)
+    shutil.copytree(cluster.directory_of(3), scene.directory / "joining")
+    cluster.grow(4)
+    cluster.shrink(3)
+    shutil.rmtree(cluster.directory_of(3))
+    shutil.copytree(scene.directory / "joining", cluster.directory_of(3))
+    cluster.grow(4)
+    cluster.check_keys(3)
+
+
+@long
+@lasting(400)
+def test_a_scale_down_is_undone_while_the_nodes_leave(scene):
+    cluster = Scaled(scene, 5, cluster__groups=8)
+    cluster.fill()
+    with Clients(first_nodes(cluster, 1), n=2, limit_s=60) as clients:
+        cluster.declare(1)
+        for node in cluster.nodes[1:]:
+            node.process.send_signal(signal.SIGTERM)
+        cluster.nodes[0].wait_log("node leaving")
+        cluster.declare(5)
+        for i in range(1, 5):
+            assert cluster.nodes[i].ended(120) == 0
+            cluster.kill(i)
+        cluster.grow(5)
+        clients.wait(50)
+    clients.check()
+    cluster.check_keys()
 
 
 @long

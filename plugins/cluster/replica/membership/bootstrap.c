@@ -109,6 +109,14 @@ static bool are_enough(struct cluster *c, uint32_t n, uint64_t now_ms)
                  "empty, but more than half are required",
                  n, n_all);
     if (n < c->settings.expect || 2 * n <= n_all) return false;
+    /* An orchestrator lists every node, including this one. Without its list, a node that was added
+     * with cluster.expect = 1 would form a second cluster. */
+    if (c->settings.discovers_labels && c->n_discovered == 0) {
+        if (may_warn(c, now_ms))
+            LOG_WARN("cluster", "cannot bootstrap yet: discovery has not listed any node, and a "
+                                "cluster may already exist. Check the log for discovery errors");
+        return false;
+    }
     bool has_first = scale_has_first_node(c);
 
     if (!has_first && may_warn(c, now_ms))
