@@ -49,6 +49,7 @@ struct archive_source {
 };
 
 /* archive_fd_put() and archive_fd_get() are a sink and a source for a blocking file descriptor.
+ * They fail after Ctrl-C (interrupt.h), even while they wait for a pipe.
  * Their arg points to this struct. */
 struct archive_fd {
     int fd;

@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "tools/loomctl/archive_private.h"
+#include "tools/loomctl/interrupt.h"
 
 static int failed(const struct archive_fd *fd, const char *operation, struct error *error)
 {
@@ -17,6 +18,7 @@ int archive_fd_put(void *arg, const void *at, size_t bytes, struct error *error)
     const char *from = at;
 
     while (bytes > 0) {
+        if (interrupt_check(error) != 0) return LOOM_E_CANCELLED;
         ssize_t n = write(fd->fd, from, bytes);
 
         if (n < 0 && errno == EINTR) continue;
@@ -32,6 +34,7 @@ ssize_t archive_fd_get(void *arg, void *to, size_t bytes, struct error *error)
     const struct archive_fd *fd = arg;
 
     for (;;) {
+        if (interrupt_check(error) != 0) return LOOM_E_CANCELLED;
         ssize_t n = read(fd->fd, to, bytes);
 
         if (n >= 0) return n;

@@ -10,13 +10,6 @@
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/progress_bar.h"
 
-ssize_t backup_get(void *from, void *to, size_t bytes, struct error *error)
-{
-    int rc = interrupt_check(error);
-
-    return rc != 0 ? rc : archive_fd_get(from, to, bytes, error);
-}
-
 static int check_archive(int fd, const char *name, struct error *error)
 {
     struct archive_fd from = {.fd = fd, .name = name};
@@ -29,7 +22,7 @@ static int check_archive(int fd, const char *name, struct error *error)
         return error_set(error, LOOM_E_IO, "cannot seek to the start of %s: %s", name,
                          strerror(errno));
     progress_bar_begin(&progress, "verifying checksums");
-    rc = archive_read(&(struct archive_source){backup_get, &from}, &visitor, &totals, error);
+    rc = archive_read(&(struct archive_source){archive_fd_get, &from}, &visitor, &totals, error);
     progress_bar_clear(&progress);
     return rc == 0 ? 0 : error_wrap(error, "%s", name);
 }

@@ -11,8 +11,6 @@
  * appears in error messages.
  * Errors: LOOM_E_CORRUPT, LOOM_E_IO, LOOM_E_NOMEM, LOOM_E_CANCELLED (see interrupt.h). */
 int backup_check(int fd, const char *name, struct snapshot_found *ret, struct error *error);
-/* backup_get() is archive_fd_get(), except that it fails after Ctrl-C. */
-ssize_t backup_get(void *from, void *to, size_t bytes, struct error *error);
 /* backup_check_snapshot() verifies every block of the only snapshot in the directory `name`. */
 int backup_check_snapshot(struct disk *disk, const char *name, struct snapshot_found *ret,
                           struct error *error);

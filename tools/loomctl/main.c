@@ -1,6 +1,8 @@
 /* The program loomctl runs one administrative command, against a node or on a node's files. */
+#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "tools/loomctl/args.h"
 #include "tools/loomctl/link.h"
@@ -27,12 +29,22 @@ static int run(const struct ctl_args *args)
     return code;
 }
 
+/* A connection must not get the number of a closed standard stream, because the node would then
+ * execute the output as commands. Writes to the placeholder fail. */
+static bool reserve_standard_streams(void)
+{
+    for (int fd = 0; fd <= STDERR_FILENO; fd++)
+        if (fcntl(fd, F_GETFD) < 0 && open("/dev/null", O_RDONLY | O_CLOEXEC) != fd) return false;
+    return true;
+}
+
 int main(int argc, char **argv)
 {
     struct ctl_args args;
     struct error error = {0};
     int code = CTL_OK;
 
+    if (!reserve_standard_streams()) return CTL_FAILED;
     /* A closed connection or pipe must give an error message instead of killing the program. */
     signal(SIGPIPE, SIG_IGN);
     if (ctl_args_parse(argc, argv, &args, &error) != 0) return print_failure(&error);

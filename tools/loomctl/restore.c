@@ -63,7 +63,7 @@ static int unpack(int fd, const char *file, const char *dir, struct error *error
     if (file != standard_input && lseek(fd, 0, SEEK_SET) != 0)
         return restore_failed(file, "cannot seek to the start", errno, error);
     progress_bar_begin(&progress, "restoring");
-    rc = archive_unpack(&(struct archive_source){backup_get, &from}, disk_real(), dir,
+    rc = archive_unpack(&(struct archive_source){archive_fd_get, &from}, disk_real(), dir,
                         progress_bar_callback, &progress, &totals, error);
     progress_bar_clear(&progress);
     return rc;

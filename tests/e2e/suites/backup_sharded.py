@@ -1,6 +1,7 @@
 """This suite tests backups of clusters in which no node holds every Raft group, and restores with other numbers of
 groups."""
 import os
+import pathlib
 import shutil
 import subprocess
 
@@ -136,6 +137,24 @@ def test_through_a_pipe(scene):
     assert not (scene.directory / "cut").exists()
     assert ctl("restore", "-", scene.directory / "whole", "--groups", 4, data=done.stdout).returncode == 0
     check_standalone(scene, scene.directory / "whole")
+
+
+@long
+def test_closed_and_stalled_pipes(scene):
+    node = scene.node(server__persistence_enabled="true", persistence__dir=scene.directory / "data")
+    with node.wire() as wire:
+        assert wire.ask("SET", "large", os.urandom(2 << 20)) == "OK"
+    backup = [where.build() / "loomctl", "-p", str(node.port), "backup", "-"]
+    for words in ([backup[0], "restore", "-", scene.directory / "stalled"], backup):
+        process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+        scene.cleanups.append(process.kill)
+        wchan = pathlib.Path(f"/proc/{process.pid}/wchan")
+        until(lambda wchan=wchan: "pipe" in wchan.read_text(), "loomctl to wait for its pipe")
+        process.terminate()
+        assert process.wait(20) == 1 and b"interrupted" in process.stderr.read()
+    assert not (scene.directory / "stalled").exists()
+    done = subprocess.run(["sh", "-c", '"$@" >&-', "sh", *backup], capture_output=True, timeout=60, check=False)
+    assert done.returncode == 1 and b"standard output: cannot write" in done.stderr, done.stderr
 
 
 @long
