@@ -216,7 +216,6 @@ def test_a_node_that_was_removed_before_it_recorded_its_cluster_rejoins(scene):
 
 
 @long
-@lasting(400)
 def test_a_scale_down_is_undone_while_the_nodes_leave(scene):
     cluster = Scaled(scene, 5, cluster__groups=8)
     cluster.fill()
