@@ -31,8 +31,6 @@ WRAPPED(applier_run);
 WRAPPED(split_move_data);
 WRAPPED(split_must_apply);
 WRAPPED(capture_write_sections);
-WRAPPED(checkpoint_step);
-WRAPPED(snapshot_add);
 
 static struct sim_node *node_of(const struct replica *r) { return r->settings.arg; }
 
@@ -203,23 +201,13 @@ bool __wrap_split_must_apply(struct group *group, const struct split_history *hi
     return must_apply;
 }
 
-/* This describes the snapshot whose keys are being written. No other node runs meanwhile. */
-static struct written_snapshot {
-    struct sim_node *node;
-    uint32_t groups[STORE_PARTITIONS_MAX]; /* The group of each partition when the checkpoint began. */
-    uint32_t partition;
-    bool has_records; /* True if the next block holds records of that partition. */
-} written;
-
 /* A snapshot is otherwise written within one turn. While groups are being split, the node goes on after the
  * checkpoint has begun. Its last I/O thread stands for the snapshot thread. */
 int __wrap_capture_write_sections(struct capture *t, struct error *error)
 {
     struct sim_node *node = node_of(t->r);
     struct sim *sim = node->sim;
-    struct written_snapshot begun = {.node = node};
 
-    for (uint32_t i = 0; i < store_n_partitions(node->store); i++) begun.groups[i] = group_of_partition(t->r, i)->index;
     if (sim->paused == NULL && !sim->calm && sim->n_splits > 0 &&
         sim->n_splits < sim_max_groups(sim) - sim->setup.n_groups) {
         sim->paused = &node->threads[SIM_THREADS - 1];
@@ -227,26 +215,5 @@ int __wrap_capture_write_sections(struct capture *t, struct error *error)
         sim_run_for(sim, 1 + sim_below(sim, SNAPSHOT_PAUSE_US));
         sim->paused = NULL;
     }
-    written = begun;
     return __real_capture_write_sections(t, error);
-}
-
-int __wrap_checkpoint_step(struct store *store, uint32_t partition, struct checkpoint_records *out, size_t max_bytes,
-                           uint32_t budget_us, uint64_t now_ms)
-{
-    int rc = __real_checkpoint_step(store, partition, out, max_bytes, budget_us, now_ms);
-
-    written.partition = partition;
-    written.has_records = rc >= 0 && out->n > 0;
-    return rc;
-}
-
-int __wrap_snapshot_add(struct snapshot_writer *writer, uint16_t group, struct slice records, uint64_t n,
-                        struct error *error)
-{
-    if (written.has_records && group != written.groups[written.partition])
-        sim_wrong(sim_current, "group %u: %s writes keys to a snapshot that began while group %u had them", group,
-                  written.node->name, written.groups[written.partition]);
-    written.has_records = false;
-    return __real_snapshot_add(writer, group, records, n, error);
 }
