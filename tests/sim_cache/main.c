@@ -156,12 +156,28 @@ static void lose_one_node(void)
     settle("the loss of a node");
 }
 
+/* replace_first_node() returns while both the new node and its lost predecessor are voters. */
+static void replace_first_node(void)
+{
+    struct node *node = &sim.nodes[0];
+
+    node_end(node, false);
+    node->name[0] = 'r';
+    node_boot(node);
+    for (uint32_t i = 0; i < sim.n_nodes; i++) node_discover(&sim.nodes[i]);
+    for (uint64_t end_ms = sim.now_ms + RECOVER_MS; sim.wrong[0] == '\0' && !node->cache->nodes[CACHE_SELF].is_voter;) {
+        step();
+        if (sim.now_ms > end_ms) report_wrong("a node with a new name does not become a voter");
+    }
+}
+
 /* Most nodes return under new names, as the pods of a Deployment do, so the old voters never have a majority again. */
 static void replace_most_nodes(void)
 {
     start_all();
     run_for(2 * RESUME_MS); /* The last cut ends meanwhile. */
     settle("the return of a node");
+    if (draw(4) == 0) replace_first_node();
     for (uint32_t i = 1 + draw((sim.n_nodes - 1) / 2); i < sim.n_nodes; i++) {
         node_end(&sim.nodes[i], false);
         sim.nodes[i].name[0] = 'r';

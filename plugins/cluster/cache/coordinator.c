@@ -233,14 +233,16 @@ static void choose_term(struct cache_mode *cache)
 
 /* voters_are_replaced() returns true if most voters are lost and discovery confirms that: it once
  * listed as many nodes as there are voters, it has changed, and all nodes that it lists now are
- * here. This happens when most pods are deleted at once, or return under new names. */
+ * here. This happens when most pods are deleted at once, or return under new names. One more
+ * voter is allowed, because a new node is added before its lost predecessor is removed. That voter
+ * alone is never a majority. */
 static bool voters_are_replaced(const struct cache_mode *cache, uint64_t now_ms)
 {
     uint64_t wait_ms = (uint64_t)REPLACE_LEASES * cache->lease_ms;
 
     return now_ms >= cache->majority_ms + wait_ms && cache->discovery_changed_ms != 0 &&
            cache->discovery_changed_ms + wait_ms >= cache->majority_ms &&
-           cache->n_discovered_max >= cache->table.n_voters &&
+           cache->n_discovered_max + 1 >= cache->table.n_voters &&
            cache_count_nodes(cache, CACHE_ELIGIBLE, now_ms) >= cache->n_discovered;
 }
 
