@@ -33,8 +33,10 @@ static int run(const struct ctl_args *args)
  * execute the output as commands. Writes to the placeholder fail. */
 static bool reserve_standard_streams(void)
 {
-    for (int fd = 0; fd <= STDERR_FILENO; fd++)
+    for (int fd = 0; fd <= STDERR_FILENO; fd++) {
+        /* cppcheck-suppress leakReturnValNotUsed ; the placeholder stays open until the exit */
         if (fcntl(fd, F_GETFD) < 0 && open("/dev/null", O_RDONLY | O_CLOEXEC) != fd) return false;
+    }
     return true;
 }
 
