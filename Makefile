@@ -66,7 +66,7 @@ test-docker: build/dev/build.ninja | setup-docker
 ## test-chart  Lint the Helm chart, and validate its output in every mode. Needs no cluster.
 test-chart: build/dev/build.ninja | setup-test
 	@scripts/setup helm
-	@cmake --build build/dev --target loomcache
+	@cmake --build build/dev
 	@tests/kubernetes/check-chart build/dev
 
 ## test-kubernetes  Run the chart on a real Kubernetes on this machine. Needs root and cgroup v1.
