@@ -6,7 +6,8 @@ data=/var/lib/loomcache/wal
 
 rm -rf $data/restoring/files
 mkdir -p $data/restoring
-loomctl restore /scratch/backup.loom $data/restoring/files
+loomctl restore /scratch/backup.loom $data/restoring/files >/scratch/report
+head -n 1 /scratch/report # The remaining lines explain how to start a node by hand.
 cp -alf $data/restoring/files/* $data
 sync -f $data
 rm /scratch/wanted /scratch/backup.loom
