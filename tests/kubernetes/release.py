@@ -85,6 +85,11 @@ class Release:
         done = self.loomctl("--json", "cluster", "status")
         return json.loads(done.stdout) if done.returncode == 0 else None
 
+    def doctor(self):
+        done = self.loomctl("cluster", "doctor")
+        assert done.stdout, done.stderr
+        return done.stdout
+
     def settle(self, n):
         """Waits until exactly n pods exist and are the members of the cluster, and the doctor finds no problem."""
         names = {f"{self.name}-{i}" for i in range(n)}

@@ -1,20 +1,38 @@
 """These tests run on a real Kubernetes, each in its own namespace. A client writes through the Service throughout."""
 import contextlib
+import http.server
 import os
 import pathlib
 import re
+import shutil
 import ssl
 import tempfile
+import textwrap
+import threading
 import time
 
 import yaml
 
-from suite import HERE, SOURCE, output
+from suite import CHART, HERE, MACHINE, SOURCE, output
 import guide
-from release import Release, Writer, slowly
+from release import LIMIT_S, Release, Writer, slowly
+from kit import where
 from kit.wire import Refused
 
 GUIDE = "kubernetes.md"
+APPLICATION = """\
+apiVersion: v1
+kind: Pod
+metadata: {name: application, annotations: {helm.sh/hook: test}}
+spec:
+  restartPolicy: Never
+  securityContext: {{ toJson .Values.loomcache.podSecurityContext }}
+  containers:
+    - name: application
+      image: loomcache:1.0
+      securityContext: {{ toJson .Values.loomcache.containerSecurityContext }}
+      command: [env, LOOMCTL_PASSWORD=$(REDIS_PASSWORD), loomctl, -h, $(REDIS_HOST), -p, "6379", status]
+"""
 
 
 class Scene(contextlib.ExitStack):
@@ -24,16 +42,24 @@ class Scene(contextlib.ExitStack):
         super().__init__()
         self.namespace, self.release = namespace, Release(namespace)
 
+    def directory(self):
+        return pathlib.Path(self.enter_context(tempfile.TemporaryDirectory()))
+
     def writer(self, release=None):
         writer = Writer(release or self.release)
         self.callback(writer.stopped.set)
         return writer
 
 
-def follow(heading):
+def follow(heading, cwd=SOURCE):
     """Runs the commands of one section of the guide exactly as they are written, and returns their output."""
     print(f"       {time.strftime('%T')} {heading}", flush=True)
-    return "".join(output("bash", "-c", command, cwd=SOURCE) for command in guide.commands(GUIDE, heading))
+    return "".join(output("bash", "-c", command, cwd=cwd) for command in guide.commands(GUIDE, heading))
+
+
+def example(key):
+    """Returns the guide's first YAML example that begins with the given key."""
+    return re.search(rf"```yaml\n({key}:.*?)```", (guide.GUIDES / GUIDE).read_text(), re.S)[1]
 
 
 def leader(release):
@@ -72,11 +98,18 @@ def test_guide(scene):
     with writer.during():
         saved = writer.acknowledged.copy()
         assert "backup stored and verified" in follow("Backups")
+        check_download(scene)
         assert "backup verified and restored" in follow("Restore into a new release")
     assert release.get("secret", "loomcache")["data"] == secrets
     writer.stopped.set()
     follow("Uninstall")
     check_restored(scene, Release(scene.namespace, "restored-loomcache"), saved)
+
+
+def check_download(scene):
+    directory = scene.directory()
+    follow("Download a backup", cwd=directory)
+    output("bash", "-c", 'cat backup.loom | "$0" restore - data', where.build() / "loomctl", cwd=directory)
 
 
 def check_restored(scene, restored, saved):
@@ -131,7 +164,7 @@ def test_a_single_node_becomes_a_cluster_through_a_volume(scene):
 
 def issue_certificate(scene, names):
     """Takes the role of cert-manager, and returns a TLS context for clients."""
-    directory = pathlib.Path(scene.enter_context(tempfile.TemporaryDirectory()))
+    directory = scene.directory()
     request = ("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-days", "90")
     output(*request, "-subj", "/CN=ca", "-keyout", "ca.key", "-out", "ca.crt", cwd=directory)
     output(*request, "-subj", "/CN=loomcache", "-keyout", "tls.key", "-out", "tls.crt", "-CA", "ca.crt", "-CAkey",
@@ -145,7 +178,7 @@ def issue_certificate(scene, names):
 def test_tls_users_and_plugins(scene):
     """The values are the guide's example, without the parts that need cert-manager or the Prometheus operator."""
     release = scene.release
-    values = yaml.safe_load(re.search(r"```yaml\n(tls:.*?)```", (guide.GUIDES / GUIDE).read_text(), re.S)[1])
+    values = yaml.safe_load(example("tls"))
     values.update(tls={"enabled": True, "existingSecret": "loomcache-tls"}, metrics={"dashboard": {"enabled": True}})
     release.tls = issue_certificate(scene, ["loomcache", f"*.loomcache-headless.{scene.namespace}.svc.cluster.local"])
     release.apply(**values, backup={"enabled": True})
@@ -159,6 +192,46 @@ def test_tls_users_and_plugins(scene):
         assert wire.ask("AUTH", "app", release.secret("user-app")) == "OK"
         assert wire.ask("SET", "app:1", "a") == "OK" and wire.ask("SET", "other", "a").startswith("NOPERM")
         assert isinstance(wire.ask("AUTH", "app", "wrong"), Refused)
+
+
+def test_as_a_subchart_in_place_of_redis(scene):
+    """The parent chart uses the guide's examples, and keeps the Service name, the port and the Secret of Redis."""
+    release, parent = scene.release, scene.directory() / "shop"
+    shutil.copytree(CHART, parent.with_name("loomcache"))
+    (parent / "templates").mkdir(parents=True)
+    (parent / "Chart.yaml").write_text("apiVersion: v2\nname: shop\nversion: 1.0.0\n" + example("dependencies"))
+    (parent / "templates/application.yaml").write_text(APPLICATION + textwrap.indent(example("env"), " " * 6))
+    (parent / "values.yaml").write_text(yaml.safe_dump({"loomcache": {
+        "fullnameOverride": "shop-redis-master", "service": {"ports": {"redis": 6379}},
+        "auth": {"existingSecret": "{{ .Release.Name }}-redis", "existingSecretPasswordKey": "redis-password"}}}))
+    release.kubectl("create", "secret", "generic", "shop-redis", f"--from-literal=redis-password={os.urandom(9).hex()}")
+    release.helm("dependency", "update", "--skip-refresh", parent)
+    release.helm("install", "shop", parent, "--wait")
+    release.helm("test", "shop")
+
+
+def test_metrics_are_pushed_to_a_service(scene):
+    """The exporter must work with the image's libraries and the cluster's DNS. exporter_otlp.py checks the format."""
+    release, bodies = scene.release, []
+
+    class Receiver(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            bodies.append(self.rfile.read(int(self.headers["Content-Length"])))
+            self.send_response_only(200)
+            self.end_headers()
+
+    server = scene.enter_context(http.server.HTTPServer((MACHINE, 0), Receiver))
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    scene.callback(server.shutdown)
+    release.kubectl("apply", "-f", "-", stdin=yaml.safe_dump_all([
+        {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "collector"}, "spec": {"ports": [{"port": 4318}]}},
+        {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
+         "metadata": {"name": "collector", "labels": {"kubernetes.io/service-name": "collector"}},
+         "ports": [{"port": server.server_port}], "endpoints": [{"addresses": [MACHINE]}]}]))
+    release.apply(architecture="standalone", persistence={"enabled": False},
+                  metrics={"otlp": {"endpoint": "http://collector:4318/v1/metrics"}},
+                  configuration={"exporter": {"otlp": {"interval": "1s"}}})
+    slowly(lambda: any(b"loomcache-0" in body for body in bodies), "the metrics of the pod", 60)
 
 
 def test_cache_mode(scene):
@@ -195,6 +268,7 @@ def test_five_pods_survive_the_loss_of_a_machine(scene):
     release.settle(5)
     machines = {name: pod["spec"]["nodeName"] for name, pod in release.pods().items()}
     assert len(set(machines.values())) == 3, machines
+    slowly(lambda: "majority in one" not in release.doctor(), "the voters to be on different machines", 120)
     lost = max("node-2", "node-3", key=list(machines.values()).count)
     survivor = next(pod for pod, machine in machines.items() if machine != lost)
     writer = scene.writer()
@@ -208,6 +282,47 @@ def test_five_pods_survive_the_loss_of_a_machine(scene):
             output(HERE / "cluster", "start-node", lost[-1])
         slowly(lambda: all(release.loomctl("ping", pod=pod).returncode == 0 for pod in machines), "all pods to return")
         release.settle(5)
+
+
+def test_one_machine_gets_a_warning(scene):
+    """The chart must also work on a developer's cluster, which has only one machine."""
+    release = scene.release
+    release.apply(nodeSelector={"kubernetes.io/hostname": "node-1"})
+    release.helm("test", release.name)
+    for domain in "machine node-1", "zone zone-1":
+        slowly(lambda d=domain: f"half of their voters in {d}" in release.doctor(), f"a warning about {domain}", 60)
+
+
+def test_the_data_outlives_the_pods(scene):
+    """kubectl bypasses the chart's check of the replica count. That may cost availability, but no data."""
+    release = scene.release
+    release.apply(terminationGracePeriodSeconds=100)
+    release.settle(3)
+    writer = scene.writer()
+    for n in 1, 0:
+        with writer.during(pause_max_s=LIMIT_S, is_planned=False):
+            release.kubectl("scale", "statefulset", "loomcache", f"--replicas={n}")
+            slowly(lambda n=n: len(release.pods()) == n, f"exactly {n} pods")
+            release.kubectl("scale", "statefulset", "loomcache", "--replicas=3")
+            release.settle(3)
+    writer.stopped.set()
+    release.helm("uninstall", release.name, "--wait")
+    release.apply()  # The new release has a new password and a new cluster secret.
+    release.settle(3)
+    release.has_all(writer.acknowledged.copy())
+
+
+def test_a_new_password_replaces_the_old_one(scene):
+    release = scene.release
+    release.apply()
+    release.ask("SET", "kept", "1")
+    old = release.secret("password")
+    release.apply(auth={"password": "a new password"})
+    release.settle(3)
+    release.has_all({"kept": b"1"})
+    for pod in release.pods():
+        with release.connector(pod)() as wire:
+            assert isinstance(wire.ask("AUTH", old), Refused)
 
 
 def test_rolling_restarts_with_old_dns_answers(scene):

@@ -9,6 +9,7 @@ import traceback
 HERE = pathlib.Path(__file__).resolve().parent
 SOURCE = HERE.parents[1]
 CHART, TOOLS = SOURCE / "deploy/helm/loomcache", SOURCE / "build/tools"
+MACHINE = "10.216.0.254"  # This is the machine's address in the network of the cluster.
 
 sys.path += [str(SOURCE / "tests/docker"), str(SOURCE / "tests/e2e")]
 os.environ["PATH"] = f"{TOOLS}/helm/bin:{TOOLS}/kubernetes/bin:{os.environ['PATH']}:{TOOLS}/usr/bin"
