@@ -239,7 +239,7 @@ def test_cache_mode(scene):
     release.apply(architecture="cache")
     release.helm("test", release.name)
     assert not release.get("pvc")
-    for n in 5, 2:
+    for n in 5, 2, 1:
         release.apply(replicaCount=n)
         release.settle(n)
         written = {f"key:{i}": b"%d" % n for i in range(200)}
@@ -256,6 +256,18 @@ def test_apply_after_a_manual_scale_up(scene):
         release.settle(5)
         follow("Plain manifests")
         release.settle(3)
+
+
+def test_one_upgrade_scales_down_and_restarts(scene):
+    """Kubernetes restarts the remaining pods while the others leave. The rollback does the reverse."""
+    release = scene.release
+    release.apply(replicaCount=5, configuration={"cluster": {"groups": 4}})
+    release.settle(5)
+    with scene.writer().during():
+        release.apply(replicaCount=3, configuration={"eviction": {"policy": "sieve"}})
+        release.settle(3)
+        release.helm("rollback", release.name)
+        release.settle(5)
 
 
 def test_five_pods_survive_the_loss_of_a_machine(scene):
@@ -330,7 +342,7 @@ def test_rolling_restarts_with_old_dns_answers(scene):
     release.apply(cluster={"discovery": "dns"})
     writer = scene.writer()
     for _ in range(5):
-        with writer.during():
+        with writer.during(pause_max_s=5):  # Two nodes that dial each other's old addresses cause a longer pause.
             release.kubectl("rollout", "restart", "statefulset", "loomcache")
             release.settle(3)
 
@@ -342,6 +354,8 @@ def test_minimal_statefulset_on_volumes_of_root(scene):
     release.kubectl("apply", "-f", HERE / "minimal-statefulset.yaml")
     release.settle(3)
     release.ask("SET", "kept", "1", pod="loomcache-0")
+    release.kubectl("delete", "pods", "--all")  # They return in order, so the first must be ready without a quorum.
+    release.settle(3)
     release.has_all({"kept": b"1"})
     status = release.kubectl("exec", "loomcache-0", "--", "cat", "/proc/1/status")
     assert "Uid:\t7654\t7654\t7654\t7654" in status and "CapPrm:\t0000000000000000" in status, status
