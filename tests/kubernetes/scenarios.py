@@ -1,4 +1,4 @@
-"""These tests run on a real Kubernetes, each in its own namespace. A client writes through the Service throughout."""
+"""These tests run on a real Kubernetes, each in its own namespace. A Writer detects lost writes."""
 import contextlib
 import http.server
 import os
