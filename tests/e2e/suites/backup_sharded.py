@@ -1,6 +1,7 @@
 """This suite tests backups of clusters in which no node holds every Raft group, and restores with other numbers of
 groups."""
 import os
+import pathlib
 import shutil
 import subprocess
 
@@ -139,6 +140,24 @@ def test_through_a_pipe(scene):
 
 
 @long
+def test_closed_and_stalled_pipes(scene):
+    node = scene.node(server__persistence_enabled="true", persistence__dir=scene.directory / "data")
+    with node.wire() as wire:
+        assert wire.ask("SET", "large", os.urandom(2 << 20)) == "OK"
+    backup = [where.build() / "loomctl", "-p", str(node.port), "backup", "-"]
+    for words in ([backup[0], "restore", "-", scene.directory / "stalled"], backup):
+        process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+        scene.cleanups.append(process.kill)
+        wchan = pathlib.Path(f"/proc/{process.pid}/wchan")
+        until(lambda wchan=wchan: "pipe" in wchan.read_text(), "loomctl to wait for its pipe")
+        process.terminate()
+        assert process.wait(20) == 1 and b"interrupted" in process.stderr.read()
+    assert not (scene.directory / "stalled").exists()
+    done = subprocess.run(["sh", "-c", '"$@" >&-', "sh", *backup], capture_output=True, timeout=60, check=False)
+    assert done.returncode == 1 and b"standard output: cannot write" in done.stderr, done.stderr
+
+
+@long
 @lasting(180)
 def test_missing_slots_fail_the_backup(scene):
     cluster = sharded(scene)
@@ -207,5 +226,24 @@ def test_a_source_dies(scene):
         cluster.kill(until(lambda: next((i for i in range(1, 5) if "backup started" in cluster.nodes[i].log()), None),
                            "a second source", 60))
         assert backup.wait(200) == 0
+    cluster.stop_all()
+    check_backup(scene, file)
+
+
+def test_flushdb_does_not_fail_a_backup(scene):
+    cluster, file = sharded(scene, 1, cluster__expect=1, snapshot__rate="1MiB"), scene.directory / "backup"
+    node = cluster.nodes[0]
+    fill(node)
+    with node.wire(limit_s=60) as wire:
+        assert wire.ask("SELECT", 1) == "OK"
+        # At this rate, the snapshot would take 20 s.
+        assert set(ask_all(wire, [("SET", i, os.urandom(100_000)) for i in range(200)])) == {"OK"}
+        with subprocess.Popen([where.build() / "loomctl", "-p", str(cluster.ports[0]), "backup", file]) as backup:
+            scene.cleanups.append(backup.kill)
+            until(lambda: any(path.stat().st_size > 30_000 for path in cluster.directory_of(0).glob("**/snap*.part")),
+                  "the snapshot to write keys", 30)
+            assert wire.ask("FLUSHDB") == "OK"
+            assert backup.wait(50) == 0
+    node.wait_log("snapshot aborted")
     cluster.stop_all()
     check_backup(scene, file)
