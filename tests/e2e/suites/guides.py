@@ -22,7 +22,8 @@ def page_test(page):
     @lasting(300)
     def test(scene):
         prefix = install(scene)
-        environment = {"PATH": f"{prefix}/bin:{os.environ['PATH']}", "HOME": str(scene.directory), "TERM": "dumb",
+        path = f"{prefix}/bin:{os.environ['PATH']}:{where.SOURCE}/build/tools/usr/bin"
+        environment = {"PATH": path, "HOME": str(scene.directory), "TERM": "dumb",
                        "LC_ALL": "C.UTF-8", "CMAKE_PREFIX_PATH": str(prefix),
                        "PKG_CONFIG_PATH": str(next(prefix.rglob("loomcache.pc")).parent)}
         (scene.directory / "work").mkdir()
