@@ -146,7 +146,7 @@ endforeach()
 # include path.
 set(frozen_folders)
 set(grown_folders)
-foreach(minor 1.0 1.1 1.2 1.3 1.4 1.5)
+foreach(minor 1.0 1.1 1.2 1.3 1.4 1.5 1.6 1.7)
     file(GLOB frozen_headers abi/v${minor}/loomcache/*.h)
     foreach(header IN LISTS frozen_headers)
         cmake_path(GET header FILENAME name)

@@ -9,6 +9,7 @@
 #include <loomcache/discovery.h>
 #include <loomcache/eviction.h>
 #include <loomcache/exporter.h>
+#include <loomcache/source.h>
 #include <loomcache/storage.h>
 
 #include "core/base/mem.h"
@@ -48,7 +49,20 @@ static const struct function exporter_functions[] = {
 #undef OPS
 #define OPS struct loom_command_ops
 static const struct function command_functions[] = {MAY(init), MAY(fini), MAY(check), {0}};
+#undef OPS
+#define OPS struct loom_source_ops
+static const struct function source_functions[] = {
+    NEEDS(load), MAY(store), MAY(close), MAY(init), MAY(fini), MAY(check), {0}};
 /* clang-format on */
+
+static int check_source(const void *table, struct error *error)
+{
+    const struct loom_source_ops *ops = table;
+
+    if (ops->worker_size <= REGISTRY_INSTANCE_MAX) return 0;
+    return error_set(error, LOOM_E_CONFIG, "worker_size exceeds the limit of %u bytes",
+                     REGISTRY_INSTANCE_MAX);
+}
 
 static int check_storage(const void *table, struct error *error)
 {
@@ -107,6 +121,9 @@ static const struct kind {
     [PLUGIN_COMMAND] = {"command", "command plugin", LOOM_KIND_COMMAND,
                         sizeof(struct loom_command_ops), offsetof(struct loom_command_ops, type),
                         OPTIONS_ANY | LOOM_CLUSTER, command_functions, NULL},
+    [PLUGIN_SOURCE] = {"source", "source", LOOM_KIND_SOURCE, sizeof(struct loom_source_ops),
+                       offsetof(struct loom_source_ops, store), OPTIONS_ANY, source_functions,
+                       check_source},
     [PLUGIN_INTERNAL] = {.name = "internal", .noun = "internal plugin"},
 };
 
@@ -149,8 +166,8 @@ static int check_kind(const char *id, enum plugin_kind *ret, struct error *error
             "unsupported draft plugin API %s: rebuild the plugin with the headers of this release",
             shown);
     return error_set(error, LOOM_E_CONFIG,
-                     "unknown plugin kind \"%s\": expected %s, %s, %s, %s or %s", shown,
-                     kinds[0].id, kinds[1].id, kinds[2].id, kinds[3].id, kinds[4].id);
+                     "unknown plugin kind \"%s\": expected %s, %s, %s, %s, %s or %s", shown,
+                     kinds[0].id, kinds[1].id, kinds[2].id, kinds[3].id, kinds[4].id, kinds[5].id);
 }
 
 static int check_name(const char *name, struct error *error)

@@ -29,6 +29,7 @@ enum plugin_kind {
     PLUGIN_DISCOVERY,
     PLUGIN_EXPORTER,
     PLUGIN_COMMAND,
+    PLUGIN_SOURCE,
     PLUGIN_KINDS, /* The kinds above are public. */
     /* A bundled internal plugin (bundled.h). A registry never contains one. */
     PLUGIN_INTERNAL = PLUGIN_KINDS

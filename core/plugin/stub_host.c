@@ -9,6 +9,7 @@
 #include <loomcache/exporter.h>
 #include <loomcache/http.h>
 #include <loomcache/loop.h>
+#include <loomcache/source.h>
 #include <loomcache/storage.h>
 
 static uint64_t stub_timer(const struct loom_host *host, uint32_t first_ms, uint32_t repeat_ms,
@@ -97,7 +98,9 @@ int stub_host_start(const struct plugin_instance *instance)
         .struct_size = sizeof sink, .found = stub_found, .failed = stub_failed};
     static const struct loom_metrics_source source = {.struct_size = sizeof source,
                                                       .sample = no_metrics};
+    static const struct loom_source_env section = {.struct_size = sizeof section, .name = "stub"};
     const void *ops = instance->plugin->ops;
+    const struct loom_source_ops *rows = ops;
     const struct loom_command_ops *commands = ops;
     void *self = instance->self;
 
@@ -109,6 +112,7 @@ int stub_host_start(const struct plugin_instance *instance)
     case PLUGIN_DISCOVERY:
         return ((const struct loom_discovery_ops *)ops)->init(self, &instance->host, &sink);
     case PLUGIN_COMMAND: return commands->init != NULL ? commands->init(self, &instance->host) : 0;
+    case PLUGIN_SOURCE: return rows->init != NULL ? rows->init(self, &instance->host, &section) : 0;
     default: return ((const struct loom_exporter_ops *)ops)->init(self, &instance->host, &source);
     }
 }

@@ -40,7 +40,7 @@
 
 /* LOOM_ABI is the ABI version of these headers, as major * 100 + minor. Use it in messages only. To
  * detect a feature, use LOOM_HAS(). */
-#define LOOM_ABI 106u
+#define LOOM_ABI 107u
 
 #ifdef __cplusplus
 /* LOOM_STATIC_ASSERT and LOOM_C_LINKAGE let the same declarations compile as C and as C++. */
