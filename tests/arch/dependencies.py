@@ -19,7 +19,7 @@ import sys
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
 CORE_LINES_MAX = 42_600  # This includes comments.
 LAYERS = {"base": 0, "protocol": 1, "plugin": 1, "store": 2, "command": 3, "config": 4, "server": 5}
-PUBLIC_KINDS = ("command_", "discovery_", "eviction_", "exporter_", "storage_")
+PUBLIC_KINDS = ("command_", "discovery_", "eviction_", "exporter_", "source_", "storage_")
 PREFIX = "__wrap_"  # of the executable's exports: see cmake/LoomBundled.cmake
 CYCLES = SOURCE / "tests/arch/cycles.txt"
 SERVER_CYCLE_MAX = 8  # files
@@ -120,8 +120,8 @@ def rule_core_has_layers():
 
 
 def rule_executable_has_no_library_of_a_plugin():
-    """The executable does not load Lua, OpenSSL, c-ares, LMDB or libcurl, even indirectly."""
-    for library in re.findall(r"^\s*(lib(?:lua|ssl|crypto|cares|lmdb|curl)\S*)", output("ldd", "./loomcache"), re.M):
+    """The executable does not load Lua, OpenSSL, c-ares, LMDB, libcurl or libpq, even indirectly."""
+    for library in re.findall(r"^\s*(lib(?:lua|ssl|crypto|cares|lmdb|curl|pq)\S*)", output("ldd", "./loomcache"), re.M):
         yield f"the executable loads {library}"
 
 
