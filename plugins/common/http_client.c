@@ -153,7 +153,7 @@ static curl_socket_t open_curl_socket(void *unused, curlsocktype purpose, struct
     return socket(to->family, to->socktype | SOCK_CLOEXEC, to->protocol);
 }
 
-static bool set_connection_options(CURL *easy, const struct http_client_request *request)
+bool http_client_configure(CURL *easy, const struct http_client_request *request)
 {
     bool failed = curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http,https") != CURLE_OK;
 
@@ -210,7 +210,7 @@ int http_client_start(struct http_client *client, const struct http_client_reque
     client->refusal = NULL;
     client->error[0] = '\0';
     client->easy = curl_easy_init();
-    if (client->easy != NULL && set_connection_options(client->easy, request) &&
+    if (client->easy != NULL && http_client_configure(client->easy, request) &&
         set_request_options(client) &&
         curl_multi_add_handle(client->multi, client->easy) == CURLM_OK)
         return 0;
@@ -221,13 +221,18 @@ int http_client_start(struct http_client *client, const struct http_client_reque
 /* libcurl is never cleaned up, because the host never unloads a plugin. */
 static void start_libcurl(void) { curl_global_init(CURL_GLOBAL_DEFAULT); }
 
-int http_client_init(struct http_client *client, const struct loom_host *host,
-                     const struct loom_loop *loop)
+CURLM *http_client_new_multi(void)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
 
     pthread_once(&once, start_libcurl);
-    *client = (struct http_client){.host = host, .loop = loop, .multi = curl_multi_init()};
+    return curl_multi_init();
+}
+
+int http_client_init(struct http_client *client, const struct loom_host *host,
+                     const struct loom_loop *loop)
+{
+    *client = (struct http_client){.host = host, .loop = loop, .multi = http_client_new_multi()};
     if (client->multi == NULL) return LOOM_E_NOMEM;
     curl_multi_setopt(client->multi, CURLMOPT_SOCKETFUNCTION, watch_curl_socket);
     curl_multi_setopt(client->multi, CURLMOPT_SOCKETDATA, client);

@@ -76,4 +76,12 @@ static inline bool http_client_is_busy(const struct http_client *client)
  * which would appear in log messages. [any-thread] */
 bool http_client_is_url(const char *text);
 
+/* The remaining functions are for a plugin that runs libcurl itself. [any-thread] */
+
+/* http_client_new_multi() initializes libcurl if necessary, and calls curl_multi_init(). */
+CURLM *http_client_new_multi(void);
+/* http_client_configure() sets the connection options of `easy` from the request's ca_file,
+ * timeout_ms and is_direct. It returns false if memory is exhausted. */
+bool http_client_configure(CURL *easy, const struct http_client_request *request);
+
 #endif

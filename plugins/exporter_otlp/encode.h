@@ -8,7 +8,7 @@
 
 #include <jansson.h>
 
-#include "pairs.h"
+#include "../common/pairs.h"
 
 struct otlp_sample {
     const struct loom_metric *const *all;

@@ -7,14 +7,11 @@
 #include <string.h>
 
 #include "../common/http_client.h"
+#include "../common/pairs.h"
 #include "encode.h"
-#include "pairs.h"
 
 #define RESPONSE_MAX_BYTES 65536
 #define REASON_BYTES 400
-#define PAIRS_FORM                                                                                 \
-    "expected up to 32 pairs such as key=value, separated by commas. Write a "                     \
-    "comma in a value as %%2C, and a percent sign as %%25"
 
 struct otlp {
     /* These fields are set from the options. */

@@ -80,7 +80,7 @@ static bool may_have_outdated_type(const struct pg_call *call, const PGresult *e
            monotonic_now_ms() - call->connection->connected_ms > TYPES_TRUSTED_MS;
 }
 
-/* handle_statement_error() fails row i if `is_final`. It returns false if the session is unusable. */
+/* handle_statement_error() fails row i if `is_final`. It returns false to end the session. */
 static bool handle_statement_error(struct pg_call *call, const PGresult *error, uint32_t i,
                                    bool is_final)
 {
@@ -111,7 +111,7 @@ static void report_loaded_row(struct pg_call *call, uint32_t i, const PGresult *
 /* read_transaction() reads the results of the unfinished rows from `first` to before `end`. */
 static bool read_transaction(struct pg_call *call, uint32_t first, uint32_t end)
 {
-    bool is_alone = next_unfinished_row(call, first + 1) >= end, is_committed = true;
+    bool has_one_row = next_unfinished_row(call, first + 1) >= end, is_committed = true;
     ExecStatusType status = PGRES_COMMAND_OK;
 
     for (uint32_t i = first; status != PGRES_PIPELINE_SYNC; i = next_unfinished_row(call, i + 1)) {
@@ -122,7 +122,7 @@ static bool read_transaction(struct pg_call *call, uint32_t first, uint32_t end)
         status = PQresultStatus(result);
         if (status == PGRES_FATAL_ERROR) {
             /* An error after the last row comes from the commit, and any row may have caused it. */
-            bool is_final = is_alone || (i < end && pg_error_rejects_row(result));
+            bool is_final = has_one_row || (i < end && pg_error_rejects_row(result));
 
             is_usable = handle_statement_error(call, result, i < end ? i : first, is_final);
             is_committed = false;

@@ -1,0 +1,266 @@
+/* This file runs the requests of one batch concurrently (requests.h). */
+#include "requests.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "../common/monotonic.h"
+#include "url_template.h"
+
+/* A body that is not a value is read only so that the connection can be used again. */
+#define DISCARDED_MAX_BYTES 65536
+#define TIMEOUT_MESSAGE "the HTTP server did not reply within the timeout"
+
+static const char *const method_names[] = {"GET", "PUT", "DELETE"};
+
+struct http_call {
+    const struct http_source *source;
+    struct http_source_worker *worker;
+    struct loom_source_batch *batch;
+    bool is_load;
+    uint32_t n_started, n_finished; /* These count rows. */
+};
+
+/* ---- responses ------------------------------------------------------------------------------- */
+
+static long status_of_request(const struct http_source_request *request)
+{
+    long status = 0;
+
+    curl_easy_getinfo(request->easy, CURLINFO_RESPONSE_CODE, &status);
+    return status;
+}
+
+static bool is_value_response(const struct http_source_request *request)
+{
+    long status = status_of_request(request);
+
+    return request->method == HTTP_SOURCE_GET && (status == 200 || status == 204);
+}
+
+static size_t on_row_data(char *at, size_t size, size_t n, void *arg)
+{
+    struct http_source_request *request = arg;
+    size_t bytes = size * n, total = request->body_bytes + bytes;
+    bool is_value = is_value_response(request);
+
+    request->is_too_large = total > (is_value ? request->value_max_bytes : DISCARDED_MAX_BYTES);
+    if (request->is_too_large || bytes == 0) return 0;
+    if (is_value && total > request->value_capacity) {
+        size_t capacity =
+            2 * total < request->value_max_bytes ? 2 * total : request->value_max_bytes;
+        char *grown = realloc(request->value, capacity);
+
+        if (grown == NULL) return 0;
+        request->value = grown;
+        request->value_capacity = capacity;
+    }
+    if (is_value) memcpy(request->value + request->body_bytes, at, bytes);
+    request->body_bytes = total;
+    return bytes;
+}
+
+/* code_of_status() returns 0 for an absent row and for a finished write. The status 202 is an
+ * error, because the write is not durable yet. With 412, the server has a newer version. */
+static int code_of_status(const struct http_source_request *request, long status)
+{
+    if (status == 200 || status == 201 || status == 204 || status == 412)
+        return request->method != HTTP_SOURCE_GET ? 0 : LOOM_E_IO;
+    if (status == 404 || status == 410) return request->method != HTTP_SOURCE_PUT ? 0 : LOOM_E_IO;
+    if (status == 400 || status == 413 || status == 414 || status == 422) return LOOM_E_INVALID;
+    return LOOM_E_IO;
+}
+
+static void report_response(struct loom_source_batch *batch,
+                            const struct http_source_request *request, CURLcode result)
+{
+    const char *method = method_names[request->method];
+    long status = status_of_request(request);
+    int code = code_of_status(request, status);
+    uint32_t i = request->row_index;
+
+    if (result != CURLE_OK && !request->is_too_large)
+        batch->failed(batch, i, result == CURLE_OPERATION_TIMEDOUT ? LOOM_E_TIMEOUT : LOOM_E_IO,
+                      "the HTTP request failed: %s: %s", method,
+                      *request->error != '\0' ? request->error : curl_easy_strerror(result));
+    else if (is_value_response(request) && request->is_too_large)
+        batch->failed(batch, i, LOOM_E_INVALID,
+                      "the HTTP response is larger than value_max (%zu bytes)",
+                      request->value_max_bytes);
+    else if (is_value_response(request))
+        batch->found(batch, i, request->value != NULL ? request->value : "", request->body_bytes,
+                     0);
+    else if (code != 0)
+        batch->failed(
+            batch, i, code, "the HTTP server replied with status %ld to %s%s", status, method,
+            status / 100 == 3 ? ". Redirects are not followed: correct the option url" : "");
+}
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+static bool add_request_header(struct http_source_request *request, const char *name,
+                               const char *value)
+{
+    char line[PAIRS_TEXT_BYTES + 32];
+
+    snprintf(line, sizeof line, "%s: %s", name, value);
+    struct curl_slist *longer = curl_slist_append(request->headers, line);
+
+    if (longer != NULL) request->headers = longer;
+    return longer != NULL;
+}
+
+static bool add_row_headers(const struct http_source *source, struct http_source_request *request,
+                            const struct loom_source_row *row)
+{
+    const struct pairs *pairs = &source->header_pairs;
+    char version[24];
+
+    for (size_t i = 0; i < pairs->n; i++)
+        if (!add_request_header(request, pairs->keys[i], pairs->values[i])) return false;
+    if (request->method == HTTP_SOURCE_GET) return true;
+    snprintf(version, sizeof version, "%" PRIu64, row->version);
+    if (!add_request_header(request, "LoomCache-Version", version)) return false;
+    if (request->method == HTTP_SOURCE_DELETE) return true;
+    /* The empty Expect header keeps libcurl from waiting for "100 Continue". */
+    return add_request_header(request, "Content-Type", source->content_type) &&
+           add_request_header(request, "Expect", "");
+}
+
+static bool submit_row_request(struct http_call *call, struct http_source_request *request,
+                               const char *url)
+{
+    const struct loom_source_row *row = call->batch->rows[request->row_index];
+    const struct http_client_request connection = {.ca_file = call->source->ca_file};
+    CURL *easy = request->easy = curl_easy_init();
+
+    if (easy == NULL || !add_row_headers(call->source, request, row)) return false;
+    curl_easy_setopt(easy, CURLOPT_HTTPHEADER, request->headers);
+    curl_easy_setopt(easy, CURLOPT_PRIVATE, request);
+    curl_easy_setopt(easy, CURLOPT_ERRORBUFFER, request->error);
+    curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, on_row_data);
+    curl_easy_setopt(easy, CURLOPT_WRITEDATA, request);
+    if (request->method == HTTP_SOURCE_PUT) {
+        curl_easy_setopt(easy, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)row->value_bytes);
+        curl_easy_setopt(easy, CURLOPT_POSTFIELDS, row->value);
+    }
+    return http_client_configure(easy, &connection) &&
+           curl_easy_setopt(easy, CURLOPT_CUSTOMREQUEST, method_names[request->method]) ==
+               CURLE_OK &&
+           curl_easy_setopt(easy, CURLOPT_USERAGENT, "loomcache") == CURLE_OK &&
+           curl_easy_setopt(easy, CURLOPT_URL, url) == CURLE_OK &&
+           curl_multi_add_handle(call->worker->multi, easy) == CURLM_OK;
+}
+
+static void end_row_request(struct http_call *call, struct http_source_request *request)
+{
+    if (request->easy != NULL) curl_multi_remove_handle(call->worker->multi, request->easy);
+    curl_easy_cleanup(request->easy);
+    curl_slist_free_all(request->headers);
+    free(request->value);
+    memset(request, 0, sizeof *request);
+    call->n_finished++;
+}
+
+/* start_next_row() fails rows until the request of one starts in the free slot `request`. */
+static void start_next_row(struct http_call *call, struct http_source_request *request)
+{
+    struct loom_source_batch *batch = call->batch;
+
+    while (call->n_started < batch->n_rows) {
+        uint32_t i = call->n_started++;
+        const struct loom_source_row *row = batch->rows[i];
+        char url[URL_BYTES];
+        const char *refusal = url_template_expand(call->source->url, row->id, row->id_bytes, url);
+
+        request->row_index = i;
+        request->value_max_bytes = call->source->value_max_bytes;
+        if (call->is_load) request->method = HTTP_SOURCE_GET;
+        else request->method = row->value != NULL ? HTTP_SOURCE_PUT : HTTP_SOURCE_DELETE;
+        if (refusal != NULL) batch->failed(batch, i, LOOM_E_INVALID, "%s", refusal);
+        else if (submit_row_request(call, request, url)) return;
+        else batch->failed(batch, i, LOOM_E_NOMEM, "out of memory");
+        end_row_request(call, request);
+    }
+}
+
+/* ---- batches --------------------------------------------------------------------------------- */
+
+static void collect_responses(struct http_call *call)
+{
+    const CURLMsg *message;
+    int n_left;
+
+    while ((message = curl_multi_info_read(call->worker->multi, &n_left)) != NULL) {
+        void *request = NULL;
+
+        if (message->msg != CURLMSG_DONE) continue;
+        curl_easy_getinfo(message->easy_handle, CURLINFO_PRIVATE, &request);
+        report_response(call->batch, request, message->data.result);
+        end_row_request(call, request);
+        start_next_row(call, request);
+    }
+}
+
+/* LOOM_SOURCE_ALL_ROWS would also fail the absent rows and the finished writes. */
+static void fail_unfinished_requests(struct http_call *call, int code, const char *message)
+{
+    for (uint32_t i = 0; i < call->source->concurrency; i++) {
+        struct http_source_request *request = &call->worker->requests[i];
+
+        if (request->easy == NULL) continue;
+        call->batch->failed(call->batch, request->row_index, code, "%s", message);
+        end_row_request(call, request);
+    }
+    for (uint32_t i = call->n_started; i < call->batch->n_rows; i++)
+        call->batch->failed(call->batch, i, code, "%s", message);
+}
+
+static void run_row_requests(struct http_call *call)
+{
+    struct http_source_worker *worker = call->worker;
+    uint64_t now_ms, deadline_ms = monotonic_now_ms() + call->batch->timeout_ms;
+    CURLMcode rc = CURLM_OK;
+    int n_running;
+
+    if (worker->multi == NULL) worker->multi = http_client_new_multi();
+    if (worker->multi == NULL) {
+        fail_unfinished_requests(call, LOOM_E_NOMEM, "out of memory");
+        return;
+    }
+    curl_multi_setopt(worker->multi, CURLMOPT_MAXCONNECTS, (long)call->source->concurrency);
+    for (uint32_t i = 0; i < call->source->concurrency; i++)
+        start_next_row(call, &worker->requests[i]);
+    while (rc == CURLM_OK && call->n_finished < call->batch->n_rows &&
+           (now_ms = monotonic_now_ms()) < deadline_ms) {
+        /* This does not wait if a request has just been added. */
+        rc = curl_multi_poll(worker->multi, NULL, 0, (int)(deadline_ms - now_ms), NULL);
+        if (rc == CURLM_OK) rc = curl_multi_perform(worker->multi, &n_running);
+        collect_responses(call);
+    }
+    if (rc == CURLM_OK) fail_unfinished_requests(call, LOOM_E_TIMEOUT, TIMEOUT_MESSAGE);
+    else fail_unfinished_requests(call, LOOM_E_IO, curl_multi_strerror(rc));
+}
+
+void http_source_load(void *self, void *worker, struct loom_source_batch *batch)
+{
+    struct http_call call = {.source = self, .worker = worker, .batch = batch, .is_load = true};
+
+    run_row_requests(&call);
+}
+
+void http_source_store(void *self, void *worker, struct loom_source_batch *batch)
+{
+    struct http_call call = {.source = self, .worker = worker, .batch = batch};
+
+    run_row_requests(&call);
+}
+
+void http_source_close(void *self, void *worker)
+{
+    struct http_source_worker *own = worker;
+
+    (void)self;
+    if (own->multi != NULL) curl_multi_cleanup(own->multi);
+}
