@@ -1,0 +1,180 @@
+"""Tests the source http against an HTTP server that records its requests."""
+import http.server
+import itertools
+import re
+import socket
+import ssl
+import threading
+import urllib.parse
+
+from kit import source_plugin, where
+from kit.pki import Authority
+from kit.runner import needs_wal
+from kit.source_plugin import configuration_error, load_error, rejected_ids, write
+from kit.until import until
+
+
+class Request(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_GET(self):
+        self.id = self.path.removeprefix("/rows/")
+        self.body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.server.requests.append({"method": self.command, "id": self.id, "body": self.body, **self.headers})
+        self.server.respond(self)
+    do_PUT = do_DELETE = do_GET
+
+    def reply(self, status, body=b"", missing_bytes=0):
+        self.wfile.write(b"HTTP/1.1 %d Status\r\nLocation: /rows/200\r\nContent-Length: %d\r\n\r\n%s"
+                         % (status, len(body) + missing_bytes, body))
+
+
+class Service(http.server.ThreadingHTTPServer):
+    request_queue_size = 128
+
+    def __init__(self, scene, respond, certificate=None):
+        super().__init__(("127.0.0.1", 0), Request)
+        self.scene, self.respond, self.requests = scene, respond, []
+        self.origin = f"http{'s' if certificate else ''}://localhost:{self.server_port}"
+        if certificate:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(certificate.crt, certificate.key)
+            self.socket = context.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
+        threading.Thread(target=self.serve_forever, args=(.05,), daemon=True).start()
+        scene.cleanups += [self.server_close, self.shutdown]
+
+    def handle_error(self, *_):
+        """The node may close a connection at any time."""
+
+    def connect(self, **options):
+        return source_plugin.connect(self.scene, plugin="http", **{"url": self.origin + "/rows/{id}", **options})
+
+    def received(self, method, name):
+        return [request for request in self.requests if (request["method"], request["id"]) == (method, name)]
+
+
+def echo_path(request):
+    request.reply(200, request.path.encode())
+
+
+def test_statuses_of_a_load(scene):
+    body = bytes(range(256)) * 400
+    service = Service(scene, lambda request: request.reply(int(request.id[:3]), body * (request.id != "204")))
+    wire = service.connect()
+    assert wire.ask("MGET", "r:200", "r:204", "r:404", "r:410") == [body, b"", None, None]
+    for status in (202, 206, 301, 307, 400, 401, 412, 500):
+        assert f"status {status}" in load_error(wire, f"r:{status}")
+        assert wire.ask("GET", f"r:200-{status}") == body  # A success keeps the circuit breaker closed.
+    assert len(service.received("GET", "200")) == 1, "a redirect was followed"
+
+
+def test_an_id_cannot_leave_the_path(scene):
+    service = Service(scene, echo_path)
+    in_path, in_query = (service.connect(url=service.origin + rest) for rest in ("/rows/{id}/value", "/?id={id}&a=b"))
+    unsafe = [".", "..", ".. ", "..;", "..?", "..#", "../admin", "..\\admin", "%2e%2e", "//b", "a\0", "a\r\nHost: b"]
+    for name in ("", "x" * 2049, *unsafe):
+        assert "cannot appear in a URL" in load_error(in_path, f"r:{name}")
+    assert "cannot appear in a URL" in load_error(in_query, "r:")
+    assert not service.requests
+    for name in ("@other:80", "a b+c&d=e", "..a", "{id}", "ü" * 1024, *unsafe):
+        encoded = urllib.parse.quote(name, safe="").encode()
+        assert in_query.ask("GET", f"r:{name}") == b"/?id=%s&a=b" % encoded
+        assert name in unsafe or in_path.ask("GET", f"r:{name}") == b"/rows/%s/value" % encoded
+
+
+def test_a_batch_runs_concurrently_on_reused_connections(scene):
+    barrier, sockets = threading.Barrier(4, timeout=30), set()
+
+    def respond(request):
+        sockets.add(request.connection)
+        barrier.wait()
+        request.reply(200, request.id.encode())
+    wire = Service(scene, respond).connect(concurrency=4)
+
+    def load(ids):
+        assert wire.ask("MGET", *(f"r:{i}" for i in ids)) == [b"%d" % i for i in ids]
+    load(range(12))
+    load(range(12, 24))
+    assert len(sockets) == 4
+    for idle in sockets:
+        idle.shutdown(socket.SHUT_RDWR)
+    load(range(24, 28))
+
+
+def test_a_body_is_complete_and_bounded(scene):
+    def respond(request):
+        request.close_connection = True
+        if request.id == "truncated":
+            request.reply(200, b"half", missing_bytes=4)
+        elif request.id.startswith("endless"):
+            request.wfile.write(b"HTTP/1.0 %d Status\r\n\r\n" % int(request.id[-3:]))
+            request.wfile.writelines(itertools.repeat(b"x" * 4096))
+        else:
+            request.reply(200, b"x" * int(request.id))
+    wire = Service(scene, respond).connect(value_max="64KiB")
+    assert "the HTTP request failed" in load_error(wire, "r:truncated")
+    assert wire.ask("GET", "r:65536") == b"x" * 65536
+    assert "value_max" in load_error(wire, "r:65537")
+    assert "value_max" in load_error(wire, "r:endless200")
+    assert "status 500" in load_error(wire, "r:endless500")
+
+
+def test_a_silent_server_does_not_hold_a_thread(scene):
+    service = Service(scene, lambda request: request.id == "silent" or echo_path(request))
+    wire = service.connect(timeout="500ms")
+    until(lambda: load_error(wire, "r:silent") and service.requests, "the request")
+    until(lambda: wire.ask("GET", "r:a") == b"/rows/a", "the only thread to load another key")
+
+
+@needs_wal
+def test_writes_and_deletions(scene):
+    def respond(request):
+        """Replies to the first request for an id such as 503 with that status."""
+        is_first = len(service.received(request.command, request.id)) == 1
+        request.reply(int(request.id) if request.id.isdigit() and is_first else 204)
+    service = Service(scene, respond)
+    wire = service.connect(write="behind")
+    accepted, rejected, retried = {"200", "201", "412"}, {"400", "413", "422"}, {"202", "307", "401", "404", "503"}
+    write(wire, dict.fromkeys(accepted | rejected | retried | {".."}, "value"))
+    until(lambda: all(len(service.received("PUT", name)) == 2 for name in retried), "the retries")
+    until(lambda: rejected_ids(wire) == rejected | {".."}, "the dead letters")
+    assert all(len(service.received("PUT", name)) == 1 for name in accepted | rejected)
+
+    wire = service.connect(write="through", delete_rows="true", content_type="image/png")
+    values = [bytes(range(256)) * 2000, b""]
+    for value in values:
+        write(wire, {"a": value})
+    assert wire.ask("DEL", "r:a") == 1
+    puts = service.received("PUT", "a")
+    assert [(put["body"], put["Content-Type"]) for put in puts] == [(value, "image/png") for value in values]
+    first, second, third = (int(request["LoomCache-Version"]) for request in puts + service.received("DELETE", "a"))
+    assert 0 < first < second < third
+    write(wire, {"404": "value"})
+    assert wire.ask("DEL", "r:404") == 1 and len(service.received("DELETE", "404")) == 1
+
+
+def test_https_and_secret_headers(scene):
+    certificate = Authority(scene).issue()
+    service = Service(scene, echo_path, certificate)
+    for options in ({}, {"ca_file": certificate.ca, "url": f"https://127.0.0.1:{service.server_port}/{{id}}"}):
+        assert "certificate" in load_error(service.connect(**options), "r:a")
+    wire = service.connect(ca_file=certificate.ca, headers="Authorization=Bearer hunter2, Accept=a%2Cb")
+    assert wire.ask("GET", "r:a") == b"/rows/a"
+    assert [(each["Authorization"], each["Accept"]) for each in service.requests] == [("Bearer hunter2", "a,b")]
+    assert "hunter2" not in f"{wire.ask('CONFIG', 'GET', '*')} {scene.nodes[-1].log()}"
+
+
+def test_invalid_options(scene):
+    for url in ("http://a/", "http://{id}/", "http://a{id}", "http:///{id}", "http://a/{id}/{id}", "http://a/#{id}",
+                "http://a/%2{id}", "file://localhost/{id}", "http://user:password@a/{id}"):
+        assert "expected a URL" in configuration_error(scene, plugin="http", url=url), url
+    error = configuration_error(scene, plugin="http", url="http://a/{id}", headers="A=hunter2%0D%0AHost: b")
+    assert "key=value" in error and "hunter2" not in error, error
+    assert "cannot read" in configuration_error(scene, plugin="http", url="http://a/{id}", ca_file="missing")
+
+
+def test_the_configuration_of_the_guide(scene):
+    ini = re.search(r"```ini\n(.*?)```", (where.SOURCE / "docs/guides/source-http.md").read_text(), re.S)[1]
+    ini = ini.replace("https://shop.example.com", Service(scene, echo_path).origin)
+    with scene.node(scene.file("guide.ini", ini), env={"no_proxy": "*"}).wire() as wire:
+        assert wire.ask("GET", "product:42") == b"/products/42"
