@@ -226,7 +226,14 @@ struct call {
     /* True if the call is one step of another command, which publishes the keyspace event
      * itself. */
     bool suppress_events;
+    uint8_t review; /* Bits of enum call_review, which a module's command_arrived() may set. */
 };
+
+/* A module can ask to review the reply of a client's command (core/server/conn_review.h). With
+ * REVIEW_MAY_RETRY, the reply may be the error CALL_RETRY, which means that the command has changed
+ * nothing and can run again. */
+enum call_review { REVIEW_MAY_RETRY = 1, REVIEW_MAY_DELAY = 2 };
+#define CALL_RETRY "TRYAGAIN the command was not run, because a key must be loaded first"
 
 /* ---- the command table ---------------------------------------------------------------------- */
 
@@ -238,6 +245,9 @@ struct call {
  * Errors: LOOM_E_LIMIT if the table is full or a name is empty. LOOM_E_INVALID if a name is already
  * registered or a parent command is missing. */
 int command_register(const struct command *defs);
+/* command_set_run() replaces the function of command i during startup. A module can thus wrap
+ * commands at no cost to the nodes that do not use it. */
+void command_set_run(size_t i, void (*run)(struct call *call));
 /* command_find() looks up a command by name, ignoring case, and returns NULL if it is unknown. It
  * takes a few nanoseconds and may be called on any thread. */
 const struct command *command_find(struct slice name);

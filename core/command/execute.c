@@ -517,15 +517,15 @@ static __attribute__((noinline)) bool is_unauthorized(struct executor *x, struct
 static __attribute__((noinline)) void run_intercepted(struct executor *x, struct call *call,
                                                       struct prepared *prepared)
 {
-    if (is_intercepted(x, call, prepared)) {
-        prepared->not_run = true;
-        return;
-    }
+    if ((prepared->not_run = is_intercepted(x, call, prepared))) return;
     const struct measured_start start = stats_measure_begin(call);
+    size_t before = call->reply->bytes;
 
     if (call->command->flags & (COMMAND_ADMIN | COMMAND_ALL_KEYS))
         run_administrative(x, call, prepared);
     else run_authorized(x, call, prepared);
+    if (call->review != 0 && call->reply->bytes > before && x->hooks.review(call, before))
+        prepared->not_run = true;
     if (!prepared->not_run) stats_measure_end(call, start);
 }
 

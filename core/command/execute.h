@@ -50,7 +50,8 @@ enum intercept_reason {
     INTERCEPT_TRACKING = 4,
     INTERCEPT_TIER = 8,
     INTERCEPT_BUSY = 16,
-    INTERCEPT_MEASURE = 32 /* Commands are also reported to hooks.measured. */
+    INTERCEPT_MEASURE = 32, /* Commands are also reported to hooks.measured. */
+    INTERCEPT_SOURCE = 64
 };
 
 struct refusal;        /* Defined by the ACL plugin. */
@@ -81,6 +82,9 @@ struct execute_hooks {
      * command before the command is queued, run or proposed. If it returns false, the command is
      * rejected if the hook wrote an error reply, and is held otherwise. */
     bool (*intercept)(void *arg, struct call *call);
+    /* review() is called for a command with call->review that has written its reply at the offset
+     * `before`. It returns true if it has taken the reply back and holds the command. */
+    bool (*review)(struct call *call, size_t before);
     /* nested() is called under the same condition, before each command that EXEC or a script
      * runs. */
     void (*nested)(void *arg, const struct call *call);

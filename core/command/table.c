@@ -179,6 +179,8 @@ const struct command *command_resolve(uint32_t argc, const struct slice *argv)
     return command != NULL && command_takes(command, argc) ? command : NULL;
 }
 
+void command_set_run(size_t i, void (*run)(struct call *call)) { defs[i].run = run; }
+
 size_t command_count(void) { return n_defs; }
 
 const struct command *command_at(size_t i)

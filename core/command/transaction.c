@@ -218,12 +218,15 @@ static void run_queued(struct call *exec, struct transaction *t, const struct qu
     execute_locked(call.executor, &call);
 }
 
+bool (*transaction_guard)(struct call *exec, const struct transaction *t);
+
 void transaction_run(struct call *exec, struct transaction *t)
 {
     const size_t reply_start = exec->reply->bytes;
     const uint8_t db = exec->session->db;
     struct unit unit;
 
+    if (transaction_guard != NULL && !transaction_guard(exec, t)) return;
     unit_begin(&unit, exec, UNIT_TRANSACTION, t->flags & COMMAND_WRITE);
     reply_array(exec->reply, t->n_commands);
     for (const struct queued *q = t->first; q != NULL && unit.stop == UNIT_RUNS; q = q->next) {

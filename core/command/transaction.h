@@ -113,6 +113,9 @@ int transaction_add(struct transaction *t, const struct call *call);
 /* transaction_run() runs the queued commands in order, and writes an array with one reply for each.
  * The caller holds all locks that they need. */
 void transaction_run(struct call *exec, struct transaction *t);
+/* A module may set this function during startup. transaction_run() calls it first. If it returns
+ * false, it has written the reply, and no command runs. */
+extern bool (*transaction_guard)(struct call *exec, const struct transaction *t);
 /* transaction_run_early() runs the queued command q now, before the others and with no lock held.
  * It saves the reply, which transaction_run() later writes at the command's position. It returns 0
  * or LOOM_E_NOMEM. */

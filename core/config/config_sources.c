@@ -131,6 +131,24 @@ static void variable_warn_unknown(struct config *config, const char *unknown)
                 DID_YOU_MEAN(suggestion));
 }
 
+/* variable_source_section() returns the longest [source.NAME] section with which the name of a
+ * variable begins, or NULL. */
+static const char *variable_source_section(const struct ini *sources, const char *variable)
+{
+    const char *best = NULL;
+    char name[CONFIG_NAME_MAX];
+
+    for (size_t i = 0; i < sources->n; i++) {
+        const char *section = sources->entries[i].section;
+
+        option_env_name(section, "", name, sizeof name);
+        if (STARTS(section, "source.") && strncmp(variable, name, strlen(name)) == 0 &&
+            (best == NULL || strlen(section) > strlen(best)))
+            best = section;
+    }
+    return best;
+}
+
 /* variable_add_for_plugin() maps a variable such as LOOMCACHE_EVICTION_LRU_SAMPLED_SAMPLES to a
  * plugin's option. Both plugin names and keys may contain underscores. It therefore tries each
  * underscore as the separator, until it finds a plugin that has the remainder as a key. */
@@ -142,7 +160,12 @@ static int variable_add_for_plugin(struct config *config, const struct variable 
     enum plugin_kind kind;
 
     for (size_t i = 0; var->name[i] != '\0'; i++) lower[i] = (char)tolower((uint8_t)var->name[i]);
-    bool has_kind = plugin_kind_of(strsep(&name, "_"), &kind) && name != NULL;
+    const char *section = variable_source_section(&config->state->sources, var->name);
+
+    if (section != NULL)
+        return variable_add(config, var, section, name + strlen(section) + 1, error);
+    bool has_kind =
+        plugin_kind_of(strsep(&name, "_"), &kind) && name != NULL && kind != PLUGIN_SOURCE;
 
     for (size_t end = has_kind ? strlen(name) : 0; end-- > 0;) {
         const char *key = name + end + 1;
@@ -266,7 +289,8 @@ static int section_unknown(const struct config_state *state, const struct ini_en
     return error_set(
         error, LOOM_E_CONFIG,
         "%.200s: unknown section [%s]. A plugin's section must be named [eviction.<name>], "
-        "[storage.<name>], [discovery.<name>], [exporter.<name>] or [command.<name>]",
+        "[storage.<name>], [discovery.<name>], [exporter.<name>], [source.<name>] or "
+        "[command.<name>]",
         entry->location, shown);
 }
 
@@ -333,7 +357,8 @@ int config_check_plugins(const struct config *config, const struct ini *sources,
         const struct ini_entry *entry = &sources->entries[i];
         const struct option_setting setting = {entry->key, entry->value, entry->location};
         const char *name = config_section_plugin(entry->section, &kind);
-        if (name == NULL || config_is_secret_file(config, entry)) continue;
+        /* The section of a source has a name of its own, and the sources plugin validates it. */
+        if (name == NULL || kind == PLUGIN_SOURCE || config_is_secret_file(config, entry)) continue;
         rc = registry_find(config->registry, kind, name, &plugin, error);
         if (rc == 0) rc = options_apply(plugin->options, entry->section, &setting, 1, NULL, error);
         else error_wrap(error, "%.200s: [%.100s]", entry->location, entry->section);

@@ -9,6 +9,11 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 
+static const char *instance_section(const struct plugin_instance *instance)
+{
+    return instance->env.section != NULL ? instance->env.section : instance->plugin->section;
+}
+
 #define LINE_BYTES 1024 /* The maximum size of a plugin's log line. */
 
 /* --- host functions -------------------------------------------------------------------------- */
@@ -31,7 +36,7 @@ static void host_log(const struct loom_host *host, enum loom_log_level level, co
     va_start(args, format);
     vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    log_line(&instance->log_sites[level], level, instance->plugin->section, "%s", line);
+    log_line(&instance->log_sites[level], level, instance_section(instance), "%s", line);
 }
 
 static int host_fail(const struct loom_host *host, int code, const char *key, const char *format,
@@ -198,8 +203,8 @@ static int report_start_error(const struct plugin_instance *instance, int code, 
 
     option_load(option, instance->self, &value);
     error_set(error, code, "%.400s", why);
-    option_wrap(error, location != NULL ? location : "default", plugin->section, option->key,
-                option_shown(option, option_format(&value, text, sizeof text)));
+    option_wrap(error, location != NULL ? location : "default", instance_section(instance),
+                option->key, option_shown(option, option_format(&value, text, sizeof text)));
     return code;
 }
 
@@ -218,8 +223,8 @@ int plugin_instance_create(const struct plugin *plugin, const struct option_sett
     set_listed(instance, true);
     instance->self = host_alloc(&instance->host, plugin->instance_bytes);
     if (instance->self == NULL) goto no_memory;
-    rc = options_apply(plugin->options, plugin->section, settings, n_settings, instance->self,
-                       error);
+    rc = options_apply(plugin->options, instance_section(instance), settings, n_settings,
+                       instance->self, error);
     if (rc == 0) rc = own_strings(instance, settings, n_settings);
     if (rc == LOOM_E_NOMEM) goto no_memory;
     if (rc == 0 && plugin_head(plugin)->check != NULL &&

@@ -47,7 +47,8 @@ struct plugin_env {
      * itself is NULL, the instance has no extensions. */
     const void *(*extension)(void *arg, const char *id);
     void *arg;
-    bool quiet; /* If true, the plugin's log lines are discarded (for --describe). */
+    const char *section; /* The INI section for messages, or NULL for that of the plugin. */
+    bool quiet;          /* If true, the plugin's log lines are discarded (for --describe). */
 };
 
 struct plugin_counter {

@@ -6,60 +6,18 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/command/arguments.h"
 #include "core/command/blocking.h"
 #include "core/command/stats.h"
 #include "core/server/conn_blocked.h"
 #include "core/server/conn_memory.h"
 #include "core/server/conn_priority.h"
+#include "core/server/conn_review.h"
 #include "core/server/conn_suspend.h"
 #include "core/server/login.h"
 #include "core/server/module.h"
 #include "core/store/waiter.h"
 
 #define ROUNDS_MAX 1024
-
-/* A held command, stored as it was received. If argc is 0, the entry is instead a fatal error, and
- * argv[0] is its text. */
-struct held {
-    struct held *next;
-    uint32_t argc;
-    struct loom_blob **blobs; /* The blobs of large arguments, or NULL if there are none. */
-    size_t bytes;
-    struct slice argv[];
-};
-
-/* ---- held commands --------------------------------------------------------------------------- */
-
-static struct held *held_new(const struct call *call)
-{
-    struct arguments_size size = arguments_size(call);
-    struct held *held = mem_alloc(MEM_CONN, sizeof *held + size.bytes);
-
-    if (held == NULL) return NULL;
-    held->next = NULL;
-    held->argc = call->argc;
-    held->bytes = sizeof *held + size.bytes + size.blob_bytes;
-    held->blobs = arguments_copy(call, held->argv);
-    return held;
-}
-
-static struct held *held_new_error(const char *error)
-{
-    size_t n = strlen(error);
-    struct held *held = mem_zalloc(MEM_CONN, sizeof *held + sizeof(struct slice) + n);
-
-    if (held == NULL) return NULL;
-    held->bytes = sizeof *held + sizeof(struct slice) + n;
-    held->argv[0] = slice_of(memcpy(held->argv + 1, error, n), n);
-    return held;
-}
-
-static void held_free(struct held *held)
-{
-    arguments_drop(held->argc, held->blobs);
-    mem_free(MEM_CONN, held);
-}
 
 /* ---- hooks ----------------------------------------------------------------------------------- */
 
@@ -95,10 +53,20 @@ static enum execute_action on_propose(void *arg, struct call *call, const struct
         call_failed(call, LOOM_E_NOMEM);
         return EXECUTE_TAKEN;
     }
+    if (t->n_retryable != 0 && !review_may_follow(call)) return EXECUTE_HOLD;
     if ((action = throttle_admit(t, call)) != EXECUTE_NOW) return action;
+    struct held *copy = NULL;
+
+    if (call->review != 0 && (copy = held_new(call)) == NULL) {
+        if (t->first != NULL) return EXECUTE_HOLD;
+        throttle_drained(t);
+        call_failed(call, LOOM_E_NOMEM);
+        return EXECUTE_TAKEN;
+    }
     if (call->command->flags & COMMAND_BLOCKS) call->wait_id = blocked_wait_id(t->conn);
     else if (waiters_expected(call->store)) priority_client_announce(t->conn, call, key);
     action = loop->server->wal->propose(loop->queue, call, key, &request);
+    if (copy != NULL) review_begin(t, call, copy, request);
     if (request == NULL && t->first == NULL) throttle_drained(t);
     if (t->conn->priority != NULL) priority_client_proposed(t->conn, request);
     if (action == EXECUTE_TAKEN && request != NULL) {
@@ -210,7 +178,8 @@ void requests_done(struct loop *loop, struct pending_reply *request)
         release_request(loop, request);
         return;
     }
-    if (request->command != NULL && !is_would_block(request)) count_request(loop, request);
+    if (request->command != NULL && !is_would_block(request) && !review_is_retry(request))
+        count_request(loop, request);
     else if (request->owner == NULL && request->client_wait_id != 0 &&
              !(request->client_wait_id & BLOCKING_RETRY))
         blocked_unwait(loop, request->client_wait_id, request->db, request->argc, request->argv);
@@ -337,6 +306,7 @@ static bool send_completed(struct conn_requests *t, struct reply *reply)
     while (t->first != NULL && t->first->done && !suspend_if_fenced(t, t->first)) {
         struct pending_reply *request = t->first;
 
+        if (request->reviewed != NULL && !review_request(t, request, reply)) break;
         t->first = request->conn_next;
         if (t->first == NULL) t->last = &t->first;
         t->n--;
@@ -551,6 +521,7 @@ void requests_drop(struct conn *conn)
     throttle_drained(t);
     for (struct pending_reply *request = t->first, *next; request != NULL; request = next) {
         next = request->conn_next;
+        if (request->reviewed != NULL) held_free(request->reviewed);
         if (request->done) release_request(conn->loop, request);
         else request->owner = NULL;
     }
@@ -570,6 +541,7 @@ int requests_open(struct loop *loop, struct error *error)
     loop->executor.hooks.block = on_block;
     loop->executor.hooks.intercept = suspend_intercept;
     loop->executor.hooks.nested = suspend_intercept_nested;
+    loop->executor.hooks.review = review_immediate;
     loop->executor.hooks.yield = on_yield;
     if (loop->server->wal == NULL) return 0;
     int rc = waker_open(&loop->uv, &loop->queue_waker, on_queue_wake, loop, false);

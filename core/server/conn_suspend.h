@@ -10,6 +10,22 @@
 
 #include "core/server/conn_requests.h"
 
+/* A held command, stored as it was received. If argc is 0, the entry is instead a fatal error, and
+ * argv[0] is its text. */
+struct held {
+    struct held *next;
+    uint32_t argc;
+    struct loom_blob **blobs; /* The blobs of large arguments, or NULL if there are none. */
+    size_t bytes;
+    uint64_t submitted_ms; /* This member and the next are only for conn_review.h. */
+    bool may_retry;
+    struct slice argv[];
+};
+/* The first two functions return NULL if memory ran out. */
+struct held *held_new(const struct call *call);
+struct held *held_new_error(const char *error);
+void held_free(struct held *held);
+
 struct conn_requests {
     struct conn *conn;
     uint8_t reasons; /* A bit for each enum suspend_reason that applies. */
@@ -18,7 +34,9 @@ struct conn_requests {
     TAILQ_ENTRY(conn_requests) woken_link;
     struct pending_reply *first, **last;
     struct held *held_first, **held_last;
-    uint32_t n;
+    /* While requests are being turned into held commands, this is the position of the next one. */
+    struct held **retry_at;
+    uint32_t n, n_retryable; /* The number of requests, and of those with REVIEW_MAY_RETRY. */
     /* Time since which the first request has been waiting for a blocked WAL, or 0. */
     uint64_t waiting_since_ms;
     /* The latest deferred request if it waits for the WAL, or NULL. It is only compared. */

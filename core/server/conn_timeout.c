@@ -30,6 +30,7 @@ static bool abandon(struct conn_requests *t, struct pending_reply **at)
     if (error == NULL) return false;
     if (t->conn->priority != NULL) priority_client_answered(t->conn, request);
     error->owner = t;
+    error->reviewed = request->reviewed;
     error->conn_next = request->conn_next;
     if (t->last == &request->conn_next) t->last = &error->conn_next;
     t->bytes += error->bytes;

@@ -44,6 +44,17 @@ enum module_stop {
     MODULE_STOPS
 };
 
+/* These are the argument and the result of reply_reviewed(). */
+enum reviewed_reply { REVIEWED_SUCCESS, REVIEWED_ERROR, REVIEWED_RETRY /* It is CALL_RETRY. */ };
+enum review_result {
+    REVIEW_SEND,     /* The reply is sent. This is not allowed for REVIEWED_RETRY. */
+    REVIEW_REPLACED, /* The hook has written another reply to call->reply. */
+    REVIEW_RETRY,    /* The command is held, and is then presented to command_arrived() again. */
+    /* The hook runs again after requests_wake() and at every tick. Only the reply of a logged write
+     * can be delayed. */
+    REVIEW_DELAY
+};
+
 struct module {
     const char *name;
     /* The size of the state that module_state() returns. The state starts zeroed. */
@@ -120,6 +131,11 @@ struct module {
     bool (*command_arrived)(struct call *call, bool again);
     void (*command_held)(const struct call *call);
     void (*command_nested)(const struct call *call);
+    /* reply_reviewed() runs if command_arrived() has set call->review, when all earlier replies of
+     * the client have been sent. The command was submitted at since_ms, by clock_boot_ms(). Only
+     * one module may have this hook. */
+    enum review_result (*reply_reviewed)(struct call *call, enum reviewed_reply reply,
+                                         uint64_t since_ms);
     /* client_served() runs on a node without a WAL, after commands that were intercepted or that
      * caused a change notification (observer.h). Anything that it writes to loop->reply follows
      * their replies. */

@@ -36,6 +36,11 @@ struct observers {
      * logical database. */
     void (*read)(void *arg, const struct partition *p, struct slice key, uint8_t db, bool is_miss);
     void *read_arg;
+    /* These two callbacks follow the contents of the index at once, also while changes are applied
+     * or undone. entry() reports an entry that was added, reallocated or removed. cleared() reports
+     * that all entries of the partition were removed. Setting both enables them. */
+    void (*entry)(const struct partition *p, const loom_entry *e, bool is_removed);
+    void (*cleared)(const struct partition *p);
 };
 /* store_observers() returns the store's callbacks. Fill them in during initialization, before
  * enabling any notification. */

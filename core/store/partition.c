@@ -148,6 +148,7 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT) object_set_timer(p, e, hash, 0);
     value_account(p, e, -1);
     count_items(p, e, -1);
+    observer_entry(p, e, true);
     entry_release(p, e);
     use_entry(part, -charged, -1);
 }
@@ -225,6 +226,7 @@ static int insert(const struct store_key *key, const struct loom_value *v, int64
     METRIC_ADD(p->stats.inserts, 1);
     count_items(p, e, 1);
     use_entry(part_of_entry(p, e), charge, 1);
+    observer_entry(p, e, false);
     if (v->type == LOOM_TYPE_OBJECT) object_schedule(p, e, key->key.hash);
     *ret = e;
     return 0;
@@ -258,6 +260,7 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
     entry_release(p, old);
     count_items(p, e, 1);
     use_entry(part_of_entry(p, e), grown, 0);
+    observer_entry(p, e, false);
     if (!reinsert) policy_reweigh(p, e, grown);
     *ret = e;
     return 0;
@@ -534,6 +537,7 @@ static void clear_all(struct partition *p)
 {
     LOOM_ASSERT(!p->frozen);
     watch_bump_all(p);
+    if (p->store->observers.cleared != NULL) p->store->observers.cleared(p);
     METRIC_SET(p->refused, NULL);
     partition_free_entries(p);
     p->digest.lost |= p->digest.walking;
@@ -590,11 +594,4 @@ uint64_t partition_expired(struct partition *p, uint32_t budget_us, uint64_t n_m
     METRIC_SET(p->expire_behind, p->expire_cursor != 0 && c.n_wanted * 10 > c.n_expiring &&
                                      c.n_wanted * 100 > c.n_seen);
     return n;
-}
-
-void partition_record_lock_time(struct partition *p, uint64_t start_ns)
-{
-    uint64_t held_ns = clock_monotonic_ns() - start_ns;
-
-    if (held_ns > p->stats.lock_max_ns) METRIC_SET(p->stats.lock_max_ns, held_ns);
 }

@@ -88,6 +88,12 @@ static inline bool partition_set_has(const struct partition_set *set, uint32_t i
     return (set->bits[i / 64] >> (i % 64) & 1) != 0;
 }
 
+static inline void observer_entry(const struct partition *p, const loom_entry *e, bool is_removed)
+{
+    if (__builtin_expect(p->store->observers.entry != NULL, 0))
+        p->store->observers.entry(p, e, is_removed);
+}
+
 /* ---- pools -------------------------------------------------------------------------------- */
 
 #define POOLS_ALL ((1u << STORE_POOLS) - 1)

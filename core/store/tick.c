@@ -47,3 +47,10 @@ uint64_t store_tick(struct store *store, uint32_t partition, uint64_t now_ms, ui
     objects_reclaim(RECLAIM_BUDGET);
     return removed;
 }
+
+void partition_record_lock_time(struct partition *p, uint64_t start_ns)
+{
+    uint64_t held_ns = clock_monotonic_ns() - start_ns;
+
+    if (held_ns > p->stats.lock_max_ns) METRIC_SET(p->stats.lock_max_ns, held_ns);
+}

@@ -290,3 +290,61 @@ tests:
               summary: The storage backend of b is full, failing or unresponsive
               description: >-
                 Check /health and the node's log for the cause.
+
+  - interval: 1m
+    input_series:
+      - {series: 'loomcache_source_backlog_age_seconds{instance="a", source="s"}', values: '1x9'}
+      - {series: 'loomcache_source_backlog_age_seconds{instance="b", source="s"}', values: '90x9'}
+      - {series: 'loomcache_source_backlog_bytes{instance="a", source="s"}', values: '10x9'}
+      - {series: 'loomcache_source_backlog_bytes{instance="b", source="s"}', values: '90x9'}
+      - {series: 'loomcache_source_backlog_max_bytes{instance="a", source="s"}', values: '100x9'}
+      - {series: 'loomcache_source_backlog_max_bytes{instance="b", source="s"}', values: '100x9'}
+      - {series: 'loomcache_source_dead_letters_total{instance="a", source="s"}', values: '3x9'}
+      - {series: 'loomcache_source_dead_letters_total{instance="b", source="s"}', values: '0+1x9'}
+      - {series: 'loomcache_source_breaker_open{instance="a", source="s"}', values: '0x9'}
+      - {series: 'loomcache_source_breaker_open{instance="b", source="s"}', values: '1x9'}
+      - {series: 'loomcache_source_load_errors_total{instance="a", source="s"}', values: '0+1x9'}
+      - {series: 'loomcache_source_load_errors_total{instance="b", source="s"}', values: '0+1x9'}
+      - {series: 'loomcache_source_sections_differ{instance="a", source="s"}', values: '0x9'}
+      - {series: 'loomcache_source_sections_differ{instance="b", source="s"}', values: '1x9'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: LoomcacheSourceBacklogOld
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b, source: s}
+            exp_annotations:
+              summary: Writes to source s have waited for over a minute
+              description: >-
+                The database lacks acknowledged writes. Look for "store failed" in the node's log.
+      - eval_time: 8m
+        alertname: LoomcacheSourceBacklogNearlyFull
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: b, source: s}
+            exp_annotations:
+              summary: The backlog of source s is over 80% full
+              description: >-
+                A full backlog refuses writes. Check the database, or raise backlog_max.
+      - eval_time: 8m
+        alertname: LoomcacheSourceRejectsWrites
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b, source: s}
+            exp_annotations:
+              summary: Source s has rejected writes
+              description: >-
+                The dead-letter stream contains the writes and the reasons.
+      - eval_time: 8m
+        alertname: LoomcacheSourceUnavailable
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: b, source: s}
+            exp_annotations:
+              summary: b cannot load keys from source s
+              description: >-
+                Misses fail or return stale values. Look for "load failed" in the node's log.
+      - eval_time: 8m
+        alertname: LoomcacheSourceSectionsDiffer
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: b, source: s}
+            exp_annotations:
+              summary: b and another node have different sources
+              description: >-
+                A leader without a key's section neither loads nor stores it. Give all nodes the same sections.

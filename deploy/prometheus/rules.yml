@@ -313,3 +313,46 @@ groups:
           description: >-
             The previous certificates are still in use, but a restart would fail. Check the node's log for
             the cause.
+
+      - alert: LoomcacheSourceBacklogOld
+        expr: loomcache_source_backlog_age_seconds > 60
+        labels: {severity: warning}
+        annotations:
+          summary: "Writes to source {{ $labels.source }} have waited for over a minute"
+          description: >-
+            The database lacks acknowledged writes. Look for "store failed" in the node's log.
+
+      - alert: LoomcacheSourceBacklogNearlyFull
+        expr: loomcache_source_backlog_bytes > 0.8 * loomcache_source_backlog_max_bytes
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The backlog of source {{ $labels.source }} is over 80% full"
+          description: >-
+            A full backlog refuses writes. Check the database, or raise backlog_max.
+
+      - alert: LoomcacheSourceRejectsWrites
+        expr: increase(loomcache_source_dead_letters_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Source {{ $labels.source }} has rejected writes"
+          description: >-
+            The dead-letter stream contains the writes and the reasons.
+
+      - alert: LoomcacheSourceUnavailable
+        expr: loomcache_source_breaker_open == 1 and increase(loomcache_source_load_errors_total[5m]) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load keys from source {{ $labels.source }}"
+          description: >-
+            Misses fail or return stale values. Look for "load failed" in the node's log.
+
+      - alert: LoomcacheSourceSectionsDiffer
+        expr: loomcache_source_sections_differ == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} and another node have different sources"
+          description: >-
+            A leader without a key's section neither loads nor stores it. Give all nodes the same sections.

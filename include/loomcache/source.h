@@ -3,7 +3,7 @@
  *
  * A source only reads and writes rows. The host decides when to do so. It combines concurrent
  * misses, forms batches, retries, and keeps the writes that the database has not accepted yet. In a
- * cluster, only the leader of a key's Raft group calls the source.
+ * cluster, one node at a time loads a key, and the leader of the key's Raft group stores it.
  *
  * Each section [source.NAME] of the INI file creates one instance, and contains the options of that
  * instance. No option can be LOOM_LIVE. These keys belong to the host, so an option cannot use

@@ -116,8 +116,9 @@ static bool redirect_client(struct submit_queue *queue, const struct call *call,
                             struct group *group, char *why, size_t capacity)
 {
     struct cluster *c = queue->replica->cluster;
-    /* As on a Redis replica, a write after READONLY is redirected. */
-    bool wants = c->settings.redirect || call->session->cluster_client ||
+    /* As on a Redis replica, a write after READONLY is redirected. A detached call has no client
+     * that could follow a redirection. */
+    bool wants = (c->settings.redirect && !call->detached) || call->session->cluster_client ||
                  (call->session->readonly && (call->command->flags & COMMAND_WRITE));
     const struct peer *peer = wants ? peer_of_id(c, leader_of(c, group->index)) : NULL;
 

@@ -52,6 +52,14 @@ static bool reserve_reply(struct reply *reply)
     return false;
 }
 
+/* may_try_again() returns true if the write was refused, so that its token stays unused. */
+static bool may_try_again(const struct reply *reply)
+{
+    const struct slice text = slice_of(reply->at + reply->start, reply->bytes - reply->start);
+
+    return slice_begins(text, "-OOM ") || slice_begins(text, "-TRYAGAIN ");
+}
+
 /* execute_once() runs the command that a LOOM.ONCE wraps only if the token is new, and otherwise
  * returns the stored reply. */
 static void execute_once(struct replica *r, struct call *call, struct store_key *key)
@@ -72,10 +80,7 @@ static void execute_once(struct replica *r, struct call *call, struct store_key 
         call->session->proto = 2;
         reply_begin(call->reply, 2, call->reply->limit);
         execute_detached(call->executor, &inner, key);
-        /* A write that was refused for lack of memory may be tried again with the same token. */
-        if (reply_waiting(call->reply) < 5 ||
-            memcmp(call->reply->at + call->reply->start, "-OOM ", 5) != 0)
-            dedup_keep(dedup, key->slot, token, call->reply);
+        if (!may_try_again(call->reply)) dedup_keep(dedup, key->slot, token, call->reply);
         call->session->proto = proto;
         if (proto == 3 && reply_waiting(call->reply) == 5 &&
             memcmp(call->reply->at + call->reply->start, "$-1\r\n", 5) == 0)

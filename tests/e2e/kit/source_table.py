@@ -1,0 +1,90 @@
+"""This module puts nodes of every kind in front of a PostgreSQL table whose loads a test can count and delay."""
+import contextlib
+
+from kit.cluster import Cluster
+from kit.durable import Durable
+from kit.postgres import Postgres
+from kit.until import until
+
+# load_row() reads the row before it waits, so that a delayed load returns an old value.
+SCHEMA = """
+CREATE TABLE items (id text PRIMARY KEY, value text CHECK (value <> 'bad'), version bigint NOT NULL DEFAULT 0);
+CREATE SEQUENCE loads;
+SELECT nextval('loads');
+CREATE FUNCTION load_row(wanted text) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE result text := (SELECT value FROM items WHERE id = wanted);
+BEGIN
+    PERFORM nextval('loads'), pg_advisory_xact_lock_shared(hashtext(wanted));
+    RETURN result;
+END $$"""
+UPSERT = ("INSERT INTO items VALUES ($1, {}, {}) ON CONFLICT (id) DO UPDATE "
+          "SET value = excluded.value, version = excluded.version WHERE items.version < excluded.version")
+STEADY = {"cluster__election_timeout": "2s", "cluster__wait": "15s", "persistence__sync": "never"}
+
+
+class Table(Postgres):
+    def __init__(self, scene, **rows):
+        super().__init__(scene)
+        self.sql(SCHEMA)
+        self.put(**rows)
+
+    def section(self, name="t", **settings):
+        """Returns the options of a node for the keys that begin with the name and a colon."""
+        settings = {"plugin": "postgres", "prefix": f"{name}:", "connection": self.conninfo, "timeout": "30s",
+                    "threads": 2, "load": "SELECT load_row($1)", "store": UPSERT.format("$2", "$3"),
+                    "delete": UPSERT.format("NULL", "$2"), **settings}
+        return {f"source_DOT_{name}__{key}": value for key, value in settings.items()}
+
+    def put(self, **rows):
+        self.sql("INSERT INTO items SELECT * FROM unnest(%s::text[], %s::text[]) "
+                 "ON CONFLICT (id) DO UPDATE SET value = excluded.value", list(rows), list(map(str, rows.values())))
+
+    def rows(self):
+        return dict(self.sql("SELECT id, value FROM items WHERE value IS NOT NULL"))
+
+    def n_loads(self):
+        return self.sql("SELECT last_value - 1 FROM loads")[0][0]
+
+    @contextlib.contextmanager
+    def delaying(self, name):
+        """Delays the loads of one row. The value is a function that waits until such a load has read the row."""
+        self.sql("SELECT pg_advisory_lock(hashtext(%s))", name)
+        yield lambda: until(lambda: self.sql("SELECT 1 FROM pg_locks WHERE NOT granted"), "the load to begin")
+        self.sql("SELECT pg_advisory_unlock(hashtext(%s))", name)
+
+
+# Each kind returns a list of nodes. In a cluster with one Raft group, the leader is the last.
+def in_memory(scene, **options):
+    return [scene.node(**options)]
+
+
+def durable(scene, **options):
+    return [Durable(scene, persistence__sync="never", **options).start()]
+
+
+def clustered(scene, **options):
+    cluster = Cluster(scene, **{**STEADY, **options}).start_all().calm()
+    leader = cluster.status(0)["leaders"][0]
+    return [cluster.nodes[i] for i in sorted(range(len(cluster.nodes)), key=lambda i: cluster.name(i) == leader)]
+
+
+def sharded(scene, **options):
+    """Starts four nodes, so that each lacks some of the Raft groups."""
+    return clustered(scene, n=4, cluster__groups=8, cluster__expect=4, **options)
+
+
+def cache_mode(scene, **options):
+    return Cluster(scene, cluster__mode="cache", server__persistence_enabled=None, persistence__dir=None,
+                   persistence__segment_size=None, cluster__wait="15s", **options).start_all().nodes
+
+
+def total(nodes, field):
+    """Returns the sum of an INFO field over the running nodes."""
+    def of(node):
+        with node.wire() as wire:
+            return int(wire.ask("INFO", "everything").decode().split(f"\n{field}:")[1].split()[0])
+    return sum(of(node) for node in nodes if node is not None)
+
+
+def drained(nodes, name="t"):
+    until(lambda: total(nodes, f"source_{name}_backlog_keys") == 0, "the backlog to be empty", 60)

@@ -1,0 +1,177 @@
+"""This suite tests read-through with a real PostgreSQL, on every kind of node."""
+import subprocess
+
+from kit import kinds, where
+from kit.runner import lasting, long
+from kit.source_table import Table, cache_mode, clustered, durable, in_memory, sharded, total
+from kit.until import until
+from kit.wire import Refused, command
+
+
+def pipeline(wire, *lines):
+    wire.send(b"".join(command(*line.split()) for line in lines))
+    return [wire.reply() for _ in lines]
+
+
+def commands_see_the_rows(table, nodes):
+    wire = nodes[0].wire()
+    for line, expected in {"GET {}": b"41", "EXISTS {}": 1, "STRLEN {}": 2, "TYPE {}": "string", "INCR {}": 42,
+                           "APPEND {} x": 3, "SETNX {} x": 0, "SET {} x NX": None, "SET {} x XX": "OK",
+                           "SET {} x GET": b"41", "GETDEL {}": b"41", "BITCOUNT {}": 6, "MSETNX {} x": 0,
+                           "LOOM.ONCE token INCR {}": 42, "EVAL return(redis.call('incr',KEYS[1])) 1 {}": 42,
+                           "EVAL_RO return(redis.call('get',KEYS[1])) 1 {}": b"41"}.items():
+        if line.startswith("LOOM.ONCE") and total(nodes, "aof_enabled") == 0:
+            continue
+        table.put(n=41)
+        assert pipeline(wire, "DEL t:n", line.format("t:n"))[1] == expected, line
+    before = table.n_loads()
+    assert pipeline(wire, "SET t:a 1", "DEL t:a", "TTL t:a", "EXPIRE t:a 9", "GET a") == ["OK", 1, -2, 0, None]
+    assert table.n_loads() == before
+    assert (replies := {node.wire().ask("GET", "t:absent") for node in nodes * 2}) == {None}, replies
+    assert table.n_loads() == before + 1
+    table.put(absent="")
+    assert pipeline(wire, "GET t:absent", "DEL t:absent", "GET t:absent") == [None, 0, b""]
+    assert 0 < wire.ask("TTL", "t:absent") <= 300 and sorted(wire.ask("KEYS", "*")) == [b"t:absent", b"t:n"]
+    assert "is internal" in wire.ask("LOOM.SOURCE", "t:a", "claim", "x", 0, "")
+    assert "too long" in wire.ask("GET", "t:" + "x" * 3000)
+
+
+def order_is_kept(table, nodes):
+    wire = nodes[0].wire()
+    table.put(p=1, q=2, r=3, s=4)
+    assert pipeline(wire, "GET t:p", "GET plain", "GET t:q", "SET t:p 7", "SET plain 1", "INCR t:r", "GET t:r", "PING",
+                    "GET t:p") == [b"1", None, b"2", "OK", "OK", 4, b"4", "PONG", b"7"]
+    wire.send(command("CLIENT", "REPLY", "SKIP") + command("INCR", "t:s"))
+    assert wire.ask("GET", "t:s") == b"5"
+    assert pipeline(wire, "DEL t:p", "WATCH t:p", "GET t:p", "MULTI", "INCR t:p", "EXEC")[-1] == [2]
+    assert pipeline(wire, "DEL t:p", "MULTI", "INCR t:p", "DEL t:p", "GET t:p", "EXEC", "GET t:p")[-2:] == [
+        [2, 1, None], b"1"]
+    assert "must declare" in wire.ask("EVAL", "return redis.call('incr', 't:{p}')", 1, "p")
+
+
+def a_transaction_runs_once(table, nodes):
+    wire, other = nodes[0].wire(), nodes[-1].wire()
+    table.put(**{"{x}1": 1, "{x}2": 2})
+    assert wire.ask("GET", "t:{x}1") == b"1"
+    pipeline(wire, "MULTI", "INCR {x}runs", "GET t:{x}1", "GET t:{x}2")
+    with table.delaying("{x}2") as has_begun:
+        wire.send(command("EXEC"))
+        has_begun()
+        other.ask("DEL", "t:{x}1")
+    assert wire.reply() == [1, b"1", b"2"]
+
+
+def misses_share_one_load(table, nodes):
+    table.put(hot="h", cold="c", **{f"m{i}": i for i in range(100)})
+    before, wires = table.n_loads(), [nodes[i % len(nodes)].wire() for i in range(1000)]
+    with table.delaying("hot"):
+        for wire in wires:
+            wire.send(command("GET", "t:hot"))
+        until(lambda: total(nodes, "blocked_clients") == len(wires), "all clients to wait")
+        assert [node.wire().ask("GET", "t:cold") for node in nodes] == [b"c"] * len(nodes)
+        wires.pop(0).close()
+    assert {wire.reply() for wire in wires} == {b"h"} and table.n_loads() == before + 2
+    before = total(nodes, "source_t_load_calls")
+    assert wires[0].ask("MGET", *(f"t:m{i}" for i in range(101))) == [b"%d" % i for i in range(100)] + [None]
+    assert total(nodes, "source_t_load_calls") == before + 1
+
+
+def a_slow_load_overwrites_nothing(table, nodes):
+    reader, writer = nodes[0].wire(), nodes[-1].wire()
+    for i, line in enumerate(("SET {} new", "DEL {}", "EXPIRE {} 0", "FLUSHDB", "FLUSHALL")):
+        name = f"slow{i}"
+        table.put(**{name: "old"})
+        with table.delaying(name) as has_begun:
+            reader.send(command("GET", f"t:{name}"))
+            has_begun()
+            table.put(**{name: "new"})
+            assert not isinstance(writer.ask(*line.format(f"t:{name}").split()), Refused)
+        assert reader.reply() == b"new" == writer.ask("GET", f"t:{name}"), line
+
+
+def values_are_refreshed_ahead(table, nodes):
+    wire = nodes[0].wire()
+    table.put(ahead="old", own="row")
+    expiry_ms = (int(wire.ask("TIME")[0]) + 600) * 1000 // 16 * 16 + 13  # A loaded value has this remainder.
+    assert pipeline(wire, f"SET r:own mine PXAT {expiry_ms}", "GET r:own", "GET r:ahead") == ["OK", b"mine", b"old"]
+    table.put(ahead="new")
+    before = table.n_loads()
+    with table.delaying("ahead"):
+        until(lambda: wire.ask("GET", "r:ahead") == b"old" and table.n_loads() > before, "the refresh to begin")
+        assert wire.ask("GET", "r:ahead") == b"old"
+    until(lambda: wire.ask("GET", "r:ahead") == b"new", "the refresh to end")
+    assert wire.ask("GET", "r:own") == b"mine"
+
+
+def an_outage_is_an_error(table, nodes):
+    wire = nodes[0].wire()
+    table.put(stale="1", down="d")
+    assert wire.ask("GET", "s:stale") == b"1"
+    table.put(stale="2")
+    table.stop()
+    until(lambda: wire.ask("TTL", "s:stale") < 3600, "the value to expire")
+    assert wire.ask("GET", "s:stale") == b"1" and total(nodes, "source_s_stale_reads") > 0
+    assert wire.ask("INCR", "s:stale").startswith("IOERR source s cannot load")
+    assert wire.ask("MGET", "plain", "t:down").startswith("IOERR source t cannot load")
+    replies = pipeline(wire, "MULTI", "SET {t:down} 1", "GET t:down", "EXEC", "EXISTS {t:down}")
+    assert replies[3].startswith("EXECABORT") and replies[4] == 0
+    until(lambda: "circuit breaker is open" in wire.ask("GET", "t:down"), "the breaker to open")
+    assert nodes[0].metrics()['loomcache_source_breaker_open{source="t"}'] == 1
+    table.start()
+    until(lambda: pipeline(wire, "GET t:down", "GET s:stale") == [b"d", b"2"], "loads to work again")
+
+
+def reads(scene, start):
+    """All checks share the servers, because starting them takes most of the time."""
+    table = Table(scene)
+    nodes = start(**table.section(), **table.section("r", ttl="1h", refresh_after="200ms"),
+                  **table.section("s", ttl="1s", stale_for="1h"))
+    for check in (commands_see_the_rows, order_is_kept, a_transaction_runs_once, misses_share_one_load,
+                  a_slow_load_overwrites_nothing, values_are_refreshed_ahead, an_outage_is_an_error):
+        check(table, nodes)
+    nodes[0].stop()
+
+
+kinds.on(in_memory, durable, clustered, mark=lasting(120))(reads)
+kinds.on(sharded, cache_mode, mark=lambda test: long(lasting(180)(test)))(reads)
+
+
+def test_a_full_cache_still_answers(scene):
+    table = Table(scene, **{str(i): "x" * 20000 for i in range(400)})
+    node = scene.node(storage__max_memory="4MiB", **table.section())
+    wire = node.wire()
+    for policy in ("wtinylfu", "lfu", "none"):
+        assert wire.ask("CONFIG", "SET", "eviction.policy", policy) == "OK"
+        assert {wire.ask("GET", f"t:{i}") for i in range(400)} == {b"x" * 20000}, policy
+    assert set(wire.ask("MGET", *(f"t:absent{i}" for i in range(100)))) == {None}
+
+
+def test_a_load_times_out(scene):
+    table = Table(scene, k="v")
+    node = scene.node(**table.section(timeout="200ms"))
+    table.pause()
+    assert node.wire().ask("GET", "t:k").startswith("IOERR source t cannot load")
+    node.wire().send(command("GET", "t:k"))
+    node.stop()
+
+
+def test_invalid_sections_are_refused(scene):
+    head = "[source.u]\nplugin = postgres\nprefix = u:\nload = SELECT $1\n"
+    secret = {"LOOMCACHE_SOURCE_U_CONNECTION_FILE": str(scene.file("secret", "host=db\n"))}
+
+    def check(text):
+        return subprocess.run([where.program(), "--check-config", scene.file("a.ini", text)], env=secret,
+                              capture_output=True, text=True, check=False)
+    assert check(head).returncode == 0
+    for text, words in {head + "tttl = 1s": "a.ini:5: [source.u] tttl: unknown key; did you mean ttl?",
+                        head + "write = behind": "a.ini:5: [source.u] write = behind: pending writes must survive",
+                        head + "refresh_after = 1d": "expected less than ttl",
+                        head + "database = 15": "Change [source] state_database",
+                        head + "store = SELECT 1": "a.ini:5: [source.u] store = SELECT 1: expected",
+                        head + head.replace(".u", ".v"): "a.ini:7: [source.v] prefix = u:: the prefix overlaps",
+                        head + "[database.15]\nmax_memory = 1MiB\npolicy = lru": "holds the pending writes",
+                        head + "[plugins]\ndisable = sources": "disable",
+                        head.replace("postgres", "postgress"): "a.ini:2: [source.u] plugin = postgress",
+                        head.replace("prefix = u:\n", ""): "prefix"}.items():
+        done = check(text)
+        assert done.returncode == 2 and words in done.stderr, (text, done.stderr)
