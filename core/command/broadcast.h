@@ -93,6 +93,9 @@ struct broadcast_ops {
     /* group() describes the Raft group `index` in *ret, and takes that group's lock to do so. It
      * returns false if no such group exists. */
     bool (*group)(struct cluster *cluster, uint32_t index, struct broadcast_group *ret);
+    /* leaders_version() returns a number that changes whenever the known leader of a data group
+     * changes, before any request is sent to the new leader. It takes no lock. */
+    uint64_t (*leaders_version)(const struct cluster *cluster);
     /* survey() is the part of survey_run() (core/server/survey.h) that asks the other nodes. */
     void (*survey)(struct call *call, const struct module *module, struct slice question,
                    void (*finish)(struct call *call, const struct survey *survey));

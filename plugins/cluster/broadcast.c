@@ -22,6 +22,8 @@ static bool view_group(struct cluster *cluster, uint32_t index, struct broadcast
     struct cluster_group group;
 
     if (!cluster_nth_group(cluster, index, &group)) return false;
+    /* A node that has stepped down remains the last known leader until it learns of the next. */
+    if (group.leader == cluster_self(cluster) && !group.leads) group.leader = 0;
     *ret = (struct broadcast_group){.term = group.term,
                                     .leader = group.leader,
                                     .n_voters = group.n_voters,
@@ -46,5 +48,6 @@ const struct broadcast_ops clustering_broadcast = {
     .slow_ms = slow_command_ms,
     .copy_users = cache_copy_users,
     .group = view_group,
+    .leaders_version = cluster_leaders_version,
     .survey = surveys_ask,
 };

@@ -191,10 +191,18 @@ static void caches_drop(struct tracking *t)
     invalidations_wake(t);
 }
 
+static uint64_t known_leaders_version(const struct tracking *t)
+{
+    return t->server->broadcast->leaders_version(t->server->cluster);
+}
+
+/* A change of leader cannot wait for the next tick. Reads go to the new leader at once, and it
+ * sends no invalidations to this node until it has received an ASK. */
 bool nodes_check_lease(struct tracking *t)
 {
     if (t->server->cluster == NULL) return true;
-    if (t->has_lease && clock_boot_ms() >= t->lease_expiry_ms) {
+    if (t->has_lease &&
+        (clock_boot_ms() >= t->lease_expiry_ms || t->leaders_version != known_leaders_version(t))) {
         t->has_lease = false;
         caches_drop(t);
     }
@@ -232,7 +240,7 @@ static uint64_t group_until_ms(struct tracking *t, const struct broadcast_group 
  * have applied writes without sending their invalidations. */
 static void update_lease(struct tracking *t)
 {
-    uint64_t until_ms = UINT64_MAX, fingerprint = 0;
+    uint64_t until_ms = UINT64_MAX, fingerprint = 0, version = known_leaders_version(t);
     bool leads[CLUSTER_NODES_MAX] = {false};
     struct broadcast_group group = {0};
 
@@ -257,6 +265,7 @@ static void update_lease(struct tracking *t)
     t->has_lease = has_lease;
     t->lease_expiry_ms = until_ms;
     t->leaders_fingerprint = fingerprint;
+    t->leaders_version = version;
     pthread_mutex_unlock(&t->lock);
     if (has_lease && !had_lease) requests_wake(t->server);
 }

@@ -150,6 +150,7 @@ struct tracking {
     /* True while this node is guaranteed to receive every invalidation in time. */
     bool has_lease;
     uint64_t lease_expiry_ms, leaders_fingerprint;
+    uint64_t leaders_version; /* The lease is valid only while the cluster reports this version. */
     /* Time of the last ASK, and time since which a first reader has been waiting for answers. */
     uint64_t asked_ms, waiting_since_ms;
     uv_timer_t timer; /* Only the control thread uses the timer. */
@@ -229,7 +230,7 @@ uint64_t nodes_acknowledge(struct tracking *t, uint64_t sent_seq);
  * message from this node. */
 uint64_t nodes_wait_ms(const struct tracking *t);
 /* nodes_check_lease() returns true if this node is guaranteed to receive every invalidation in
- * time. When it finds that the lease has expired, it invalidates the caches of all readers. */
+ * time. When it finds that the lease has ended, it invalidates the caches of all readers. */
 bool nodes_check_lease(struct tracking *t);
 /* nodes_track_read() tracks a key that a script of a local client has read, on any node. The caller
  * holds the lock. */

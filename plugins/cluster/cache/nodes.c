@@ -145,8 +145,7 @@ void cache_set_route(struct cache_mode *cache, uint32_t group, uint32_t node, ui
     __atomic_store_n(&cache->routes_version, cache->routes_version + 1, __ATOMIC_RELEASE);
     pthread_mutex_unlock(&cache->lock);
     pthread_mutex_lock(&c->lock);
-    c->leaders[group] =
-        (struct leader_hint){generation, generation != 0 ? cache->nodes[node].id : 0};
+    leader_set(c, group, generation, generation != 0 ? cache->nodes[node].id : 0);
     pthread_mutex_unlock(&c->lock);
     cache->next_retry_ms = 0;
 }

@@ -263,6 +263,11 @@ bool cluster_leads(struct cluster *c, const struct partition *p)
     return leader_of(c, group_of_partition(c->replica, p->index)->index) == c->replica->self;
 }
 
+uint64_t cluster_leaders_version(const struct cluster *c)
+{
+    return __atomic_load_n(&c->leaders_version, __ATOMIC_SEQ_CST);
+}
+
 void cluster_fence_cleared(struct cluster *c)
 {
     if (__atomic_load_n(&c->fenced, __ATOMIC_SEQ_CST)) cluster_wake(c);

@@ -214,6 +214,7 @@ int cluster_receive_broadcast(struct cluster *c, uint16_t channel, struct slice 
 bool cluster_is_formed(const struct cluster *cluster);
 uint64_t cluster_self(const struct cluster *cluster);
 bool cluster_leads(struct cluster *cluster, const struct partition *p);
+uint64_t cluster_leaders_version(const struct cluster *cluster);
 void cluster_fence_cleared(struct cluster *cluster);
 const char *cluster_broadcast_refusal(struct cluster *cluster);
 

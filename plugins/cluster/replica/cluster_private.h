@@ -42,6 +42,7 @@ struct cluster {
     uint32_t n_peers; /* Number of slots of peers[] in use (atomic). */
     /* Last known leader of each group. Protected by lock. */
     struct leader_hint leaders[CLUSTER_GROUPS_MAX];
+    uint64_t leaders_version; /* Number of changes to the data groups in leaders[] (atomic). */
     /* The newest membership table known to this node. If the node is a member of the membership
      * group, the table is applied from that group's Raft log. Protected by lock. */
     struct members *members;

@@ -4,8 +4,9 @@ import threading
 import time
 
 from kit import kinds
-from kit.cluster import Cluster
+from kit.cluster import Cluster, status
 from kit.network import Network
+from kit.preload import preloaded
 from kit.runner import lasting, long
 from kit.until import until
 from kit.wire import Closed, Refused, command
@@ -204,6 +205,64 @@ def test_through_any_node(scene):
     comes_before_the_ok(Reader(nodes[1]), nodes[2].wire(), 100)
     with History(nodes, nodes) as history:
         history.goes_on(300)
+    cluster.stop_all()
+
+
+def cache_a_key(reader):
+    def is_cached():
+        reader.fetch([b"k"])
+        return not reader.news() and reader.cache
+    until(is_cached, "the node to have a lease")
+
+
+@lasting(120)
+def test_the_lease_ends_as_soon_as_another_leader_is_known(scene):
+    """The node sends its reads to the new leader at once, although that leader may not know of its readers."""
+    cluster = Cluster(scene, tracking__lease="8s", **STEADY).start_all().calm()
+    reader, admin = Reader(cluster.nodes[0]), cluster.nodes[0].wire()
+    for _ in range(4):
+        cache_a_key(reader)
+        leader = status(admin)["groups"][0]["leader"]
+        target = cluster.name(2 if leader == cluster.name(1) else 1)
+        while status(admin)["groups"][0]["leader"] == leader:  # A pause would let the node's timer run.
+            admin.ask("LOOM.CLUSTER", "TRANSFER", 0, target)
+        assert None in reader.news()
+    cluster.stop_all()
+
+
+@lasting(120)
+def test_a_leader_that_steps_down_has_no_lease_from_itself(scene):
+    """Otherwise one follower could renew its lease after a partition, without the new leader."""
+    cluster = Cluster(scene, tracking__lease="60s", **STEADY).start_all().calm()
+    leader = leader_of(cluster)
+    reader = Reader(cluster.nodes[leader])
+    cache_a_key(reader)
+    for i in {0, 1, 2} - {leader}:
+        cluster.kill(i)
+    until(lambda: None in reader.news(), "the former leader to invalidate all keys", 30)
+    cluster.kill(leader)
+
+
+@lasting(120)
+def test_the_first_reader_does_not_miss_an_uncommitted_write(scene):
+    """A write that ran while the cluster had no reader sends no invalidation when it commits."""
+    hang = scene.directory / "sync hangs"
+    options = {**STEADY, "persistence__sync": "always", "persistence__stall_timeout": "60s", "tracking__lease": "30s",
+               "cluster__election_timeout": "10s"}
+    cluster = Cluster(scene, env=preloaded(sync_hangs=hang), **options).start_all().calm()
+    leader = leader_of(cluster)
+    writer, observer = cluster.nodes[leader].wire(), cluster.nodes[leader].wire()
+    hang.touch()
+    writer.send(command("SET", "k", 1))
+    until(lambda: b"db0" in observer.ask("INFO", "keyspace"), "the leader to execute the write")
+    reader = Reader(cluster.nodes[leader - 1])
+    reader.wire.send(command("GET", "k"))
+    select.select([reader.wire.socket], [], [], .3)  # Only a wrong reply can arrive in this time.
+    hang.unlink()
+    reader.cache[b"k"] = reader.reply()
+    assert writer.reply() == "OK"
+    reader.news()
+    assert reader.cache.get(b"k", b"1") == b"1", reader.cache
     cluster.stop_all()
 
 

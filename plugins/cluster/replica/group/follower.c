@@ -42,10 +42,12 @@ static const struct local_read *local_read_of(const struct request *request)
 }
 
 /* may_stay() returns true if this follower may serve the request. A resent request is excluded
- * because it has already waited, possibly in this queue. */
+ * because it has already waited, possibly in this queue. A tracking client must not read the value
+ * from before an uncommitted write, because that write sends no invalidation if it was executed
+ * before the cluster had a tracking client. */
 static bool may_stay(const struct request *request)
 {
-    return !request->logged && !request->once && !request->repeated &&
+    return !request->logged && !request->once && !request->repeated && !request->tracks &&
            request->bytes <= READ_BYTES_MAX && local_read_of(request) != NULL;
 }
 

@@ -51,7 +51,7 @@ static void update_leaders(struct cluster *c, const struct peer *peer, struct un
     }
     pthread_mutex_lock(&c->lock);
     for (uint32_t i = 0; i < replica_n_ids(c->replica); i++)
-        if (c->leaders[i].id == peer->id && !leads[i]) c->leaders[i].id = 0;
+        if (c->leaders[i].id == peer->id && !leads[i]) leader_set(c, i, c->leaders[i].term, 0);
     pthread_mutex_unlock(&c->lock);
 }
 

@@ -154,15 +154,22 @@ struct leader_hint leader_with_term(struct cluster *c, uint32_t group)
 
 uint64_t leader_of(struct cluster *c, uint32_t group) { return leader_with_term(c, group).id; }
 
+void leader_set(struct cluster *c, uint32_t group, uint64_t term, uint64_t id)
+{
+    c->leaders[group] = (struct leader_hint){term, id};
+    if (group != replica_membership_id(c->replica))
+        __atomic_fetch_add(&c->leaders_version, 1, __ATOMIC_SEQ_CST);
+}
+
 void leader_update(struct cluster *c, uint32_t group, uint64_t term, uint64_t id)
 {
-    struct leader_hint *hint = &c->leaders[group];
+    const struct leader_hint *hint = &c->leaders[group];
     bool changed = false;
 
     pthread_mutex_lock(&c->lock);
     if (term > hint->term || (term == hint->term && id != 0 && id != hint->id)) {
         changed = id != 0 && id != hint->id;
-        *hint = (struct leader_hint){term, id};
+        leader_set(c, group, term, id);
     }
     pthread_mutex_unlock(&c->lock);
     if (changed) cluster_wake(c); /* Commands may be waiting for a leader. */

@@ -134,6 +134,8 @@ void peers_update_suspicion(struct cluster *c, uint64_t now_ms);
 enum disk_fault peer_disk_fault(const struct peer *peer);
 /* peers_count_disk_faults() updates replica.majority_at_fault. */
 void peers_count_disk_faults(struct cluster *c);
+/* leader_set() replaces the last known leader of a group. The caller holds the cluster's lock. */
+void leader_set(struct cluster *c, uint32_t group, uint64_t term, uint64_t id);
 /* leader_update() records that node `id` leads the group in `term`, as reported by a peer or by the
  * local Raft engine. Reports from older terms are ignored. */
 void leader_update(struct cluster *c, uint32_t group, uint64_t term, uint64_t id);
