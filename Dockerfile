@@ -11,7 +11,9 @@ COPY scripts/setup scripts/apt.sh scripts/
 RUN dpkg-query -W >/base-packages && scripts/setup build
 COPY . .
 # Naming the chart library makes the build fail if the file is missing.
-RUN cmake --preset release -D LOOM_CHART_JS=/usr/share/javascript/chart.js/chart.min.js && \
+# The image contains stripped programs, so debug information would only slow down the build.
+RUN LOOM_DEBUG_LEVEL=0 cmake --preset release \
+        -D LOOM_CHART_JS=/usr/share/javascript/chart.js/chart.min.js && \
     cmake --build build/release
 RUN cd build/release && \
     ../../scripts/check-hardening loomcache loomctl loomcache-check plugins/*.so

@@ -236,3 +236,5 @@ endforeach()
 # The longest tests start first, so that none of them runs alone at the end.
 set_tests_properties(unit_cluster e2e_self_check e2e_memory_limit e2e_kubernetes e2e_membership e2e_scaling
                      PROPERTIES COST 1000)
+set_tests_properties(e2e_guides e2e_types_limits e2e_wal_size e2e_storage e2e_reply_order e2e_users_cluster
+                     PROPERTIES COST 500)
