@@ -62,7 +62,8 @@ bool review_request(struct conn_requests *t, struct pending_reply *request, stru
                         .argc = copy->argc,
                         .argv = copy->argv,
                         .now_ms = loop->now_ms,
-                        .silent = request->silent};
+                        .silent = request->silent,
+                        .review = copy->may_retry ? REVIEW_MAY_RETRY : REVIEW_MAY_DELAY};
     enum reviewed_reply reply = copy->may_retry && review_is_retry(request) ? REVIEWED_RETRY
                                 : pending_reply_starts_with(request, "-")   ? REVIEWED_ERROR
                                                                             : REVIEWED_SUCCESS;

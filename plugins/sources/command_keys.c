@@ -1,10 +1,12 @@
 /* This file classifies commands by their use of a source's keys (see command_keys.h). */
 #include "plugins/sources/command_keys.h"
 
+#include <loomcache/command.h>
+
 #include "core/command/normalize.h"
 
 /* These commands do not read the value, but depend on whether the row exists. */
-#define LOADING_COMMANDS "exists, type, strlen, setnx, msetnx"
+#define LOADING_COMMANDS "exists, type, strlen, setnx, msetnx, restore"
 /* These commands move what the cache holds to another server. */
 #define COPYING_COMMANDS "dump, migrate"
 #define HAS_CONDITIONS 128u /* The options of the command decide about KEY_LOADS. */
@@ -25,7 +27,7 @@ static uint8_t classify_uses(const struct command *c)
     if (option_lists_word("del, unlink", c->name)) uses |= KEY_DELETES | KEY_DELETES_ALWAYS;
     else if (option_lists_word("getdel, delex, delifeq", c->name)) uses |= KEY_DELETES;
     else if (reads_value || (is_for_strings && (c->flags & COMMAND_GROWS))) uses |= KEY_STORES;
-    if (option_lists_word("set, msetex", c->name)) uses |= HAS_CONDITIONS;
+    if (option_lists_word("set, msetex, restore", c->name)) uses |= HAS_CONDITIONS;
     return uses | KEY_WRITES;
 }
 
@@ -48,10 +50,27 @@ uint32_t key_uses_of(const struct command *command, uint32_t argc, const struct 
         keys.n == 0)
         return uses;
     for (uint32_t i = key_positions_at(&keys, keys.n - 1) + 2; i < argc; i++)
-        if (slice_is(argv[i], "nx") || slice_is(argv[i], "xx") || slice_is(argv[i], "get") ||
-            normalize_is_comparison(argv[i]))
+        if (slice_is(argv[i], "replace")) return uses & ~(uint32_t)KEY_LOADS;
+        else if (slice_is(argv[i], "nx") || slice_is(argv[i], "xx") || slice_is(argv[i], "get") ||
+                 normalize_is_comparison(argv[i]))
             return uses | KEY_LOADS;
     return uses;
+}
+
+bool key_is_only_read(const struct call *call, uint32_t i)
+{
+    const struct command *c = call->command;
+    struct key_positions positions;
+
+    if (call->n_keys == 1) return false;
+    if (c->api_def == NULL) return (i == 0 ? c->acl.first_key : c->acl.other_keys) == LOOM_USE_READ;
+    /* The host merges adjacent groups of keys, so this needs the plugin's own definition. */
+    const struct command grouped = {.key_groups = c->api_def->keys, .key_step = c->key_step};
+
+    command_key_positions(&grouped, call->argc, call->argv, &positions);
+    for (size_t k = 0; k < LOOM_KEY_GROUPS; i -= positions.runs[k++].n)
+        if (i < positions.runs[k].n) return grouped.key_groups[k].access == LOOM_KEY_READ;
+    return false;
 }
 
 static void each_of_command(const struct command *command, uint32_t argc, const struct slice *argv,

@@ -23,6 +23,29 @@ static bool is_nested(const struct call *call) { return call->locked || call->is
 
 /* ---- missing keys ---------------------------------------------------------------------------- */
 
+/* This counts the transactions and scripts that this thread has begun. */
+static _Thread_local uint64_t n_units;
+
+/* own_removal() returns the mark for a key that the running transaction or script has removed. Its
+ * text is unique, because the next script may run before the mark expires, and the row exists. */
+static struct mark own_removal(void)
+{
+    struct mark mark = {MARK_REMOVED, ""};
+
+    snprintf(mark.text, sizeof mark.text, "%" PRIx64 "-%" PRIx64,
+             sources.seed + (uintptr_t)&n_units, n_units);
+    return mark;
+}
+
+/* means_nil() returns true if a missing key with this mark needs no load. */
+static bool means_nil(const struct call *call, const struct mark *mark)
+{
+    if (mark->kind != MARK_REMOVED || !is_nested(call)) return mark->kind == MARK_ABSENT;
+    const struct mark own = own_removal();
+
+    return strcmp(mark->text, own.text) == 0;
+}
+
 /* is_usable() returns true if a command may run on what the cache has for a key. A command that
  * writes must not use a stale value, because its result would count as new. */
 static bool is_usable(const struct call *call, struct source *source, const struct store_key *key,
@@ -31,18 +54,17 @@ static bool is_usable(const struct call *call, struct source *source, const stru
     enum cached_age age = cached_age(source, key);
 
     if (age == CACHED_FRESH) return true;
-    enum mark_kind mark = mark_get(source, key).kind;
+    const struct mark mark = mark_get(source, key);
 
     if (age == CACHED_REFRESH_DUE) {
-        if (mark == MARK_NONE) job_start_background(source, name_of_key(key), 0);
+        if (mark.kind == MARK_NONE) job_start_background(source, name_of_key(key), 0);
         return true;
     }
-    if (age == CACHED_STALE && mark == MARK_FAILED && !(uses & KEY_WRITES)) {
+    if (age == CACHED_STALE && mark.kind == MARK_FAILED && !(uses & KEY_WRITES)) {
         SOURCE_COUNT(source, stale_reads, !is_nested(call));
         return true;
     }
-    if (age == CACHED_MISSING && (mark == MARK_ABSENT || (mark == MARK_REMOVED && is_nested(call))))
-        return true;
+    if (age == CACHED_MISSING && means_nil(call, &mark)) return true;
     /* The eviction policy and the statistics must see the miss. */
     if (age == CACHED_MISSING && !(uses & KEY_WRITES)) partition_find(key, STORE_READ);
     if (is_nested(call)) job_start_background(source, name_of_key(key), 0);
@@ -69,6 +91,7 @@ static bool guard_declared_keys(struct call *call, const struct transaction *t)
 {
     struct declared_keys all = {call, true};
 
+    n_units++;
     source_keys_each(call, t, check_declared_key, &all);
     if (!all.are_usable) reply_error(call->reply, CALL_RETRY);
     return all.are_usable;
@@ -187,12 +210,16 @@ static void finish_key(struct guarded_write *w, struct source *source, const str
         add_pending_write(w, source, key, slice_of(NULL, 0));
     if (has_changed) cached_note_write(source, key);
     /* A command that has seen the row and changed nothing leaves the mark valid. */
-    if (!has_changed && !(w->uses & (KEY_DELETES_ALWAYS | KEY_STORES)) && is_nested(w->call))
-        return;
     if (!has_changed && (w->uses & KEY_LOADS)) return;
+    if (!is_nested(w->call) || partition_find(key, STORE_PEEK) != NULL) {
+        mark_remove(source, key);
+        return;
+    }
+    const struct mark old = mark_get(source, key), removal = own_removal();
+
     mark_remove(source, key);
-    if (is_nested(w->call) && partition_find(key, STORE_PEEK) == NULL)
-        mark_set(source, key, MARK_REMOVED, slice_of("", 0), 1);
+    if (has_changed || (w->uses & KEY_DELETES_ALWAYS) || means_nil(w->call, &old))
+        mark_set(source, key, removal.kind, slice_of_text(removal.text), 1);
 }
 
 /* run_without_evicting() keeps a command from evicting one of its own values before that has been
@@ -226,7 +253,8 @@ static void guard_write(struct call *call, uint32_t uses)
     for (uint32_t i = 0; i < call->n_keys && w.rc == 0; i++) {
         struct source *source = source_of(name_of_key(&call->keys[i]), call->session->db);
 
-        if (source != NULL) finish_key(&w, source, &call->keys[i], has_changed);
+        if (source != NULL && !key_is_only_read(call, i))
+            finish_key(&w, source, &call->keys[i], has_changed);
     }
     if (w.rc != 0) {
         effects_current->has_failed |= !effects_roll_back(&savepoint);
@@ -254,6 +282,23 @@ static bool enters_source(const struct call *call)
     return false;
 }
 
+/* changes_pending_write() returns true if a client would replace a pending write, as the import of
+ * an earlier export does. DEL is allowed, so that an operator can abandon a write. */
+static bool changes_pending_write(const struct call *call)
+{
+    struct slice name;
+
+    if (call->session->db != sources.state_db ||
+        (key_uses_of(call->command, call->argc, call->argv) & (KEY_WRITES | KEY_DELETES_ALWAYS)) !=
+            KEY_WRITES)
+        return false;
+    for (const struct store_key *key = call->keys; key < call->keys + call->n_keys; key++)
+        if (state_key_parse(name_of_key(key), STATE_PENDING, &name) != NULL &&
+            partition_find(key, STORE_PEEK) != NULL)
+            return true;
+    return false;
+}
+
 static void guard_keys(struct call *call)
 {
     bool are_usable = true;
@@ -261,6 +306,13 @@ static void guard_keys(struct call *call)
 
     if (call->n_keys == 0 || call->keys->partition->dry_run != NULL || store_writer.replays) {
         run_inner(call);
+        return;
+    }
+    if (changes_pending_write(call)) {
+        call_error(
+            call,
+            "this key of database %u holds a write that has not reached its source yet. Wait until the backlog is empty",
+            sources.state_db);
         return;
     }
     if (enters_source(call)) {

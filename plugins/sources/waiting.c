@@ -161,6 +161,27 @@ static void add_if_needed(void *w, const struct source_key *key)
     if (key->uses & KEY_LOADS) wait_add_key(w, key);
 }
 
+/* transaction_can_repeat() returns false if a command such as SELECT may have run already, because
+ * it runs before the transaction is submitted. */
+static bool transaction_can_repeat(const struct transaction *t)
+{
+    for (const struct queued *q = t->first; q != NULL; q = q->next)
+        if (!(q->command->flags & (COMMAND_ROUTED | COMMAND_PUBLISHES))) return false;
+    return true;
+}
+
+/* must_not_miss() returns true if a later miss would harm a command in a cluster. A load after WATCH
+ * aborts the transaction, and one that is divided among Raft groups would run only in part. */
+static bool must_not_miss(const struct call *call, const struct transaction *t)
+{
+    int n_partitions = 0;
+
+    if (t == NULL) return call->command->flags & COMMAND_WATCHES;
+    for (size_t i = 0; i < STORE_PARTITIONS_MAX / 64; i++)
+        n_partitions += __builtin_popcountll(t->partitions.bits[i]);
+    return n_partitions > 1 || t->locks_all || !transaction_can_repeat(t);
+}
+
 /* start_loads() queues all loads of a command under one lock, so that they form one batch. */
 static void start_loads(const struct call *call, struct client_wait *w, bool has_missed)
 {
@@ -168,8 +189,8 @@ static void start_loads(const struct call *call, struct client_wait *w, bool has
 
     wait_release_jobs(w);
     w->n_rounds++;
-    /* A load after WATCH would abort the transaction, so only the leader's copy counts for it. */
-    bool asks_leader = (call->command->flags & COMMAND_WATCHES) && sources.server->cluster != NULL;
+    /* This node's copy may still have a key that the leader has removed. */
+    bool asks_leader = sources.server->cluster != NULL && must_not_miss(call, t);
 
     source_keys_each(call, t, asks_leader ? add_if_needed : add_if_missing, w);
     if (w->n_keys == 0 && has_missed) source_keys_each(call, t, add_if_needed, w);
@@ -233,15 +254,6 @@ static struct transaction *transaction_copy(const struct call *exec)
         t->last->has_reply = q->has_reply;
     }
     return t;
-}
-
-/* transaction_can_repeat() returns false if a command such as SELECT may have run already, because
- * it runs before the transaction is submitted. */
-static bool transaction_can_repeat(const struct transaction *t)
-{
-    for (const struct queued *q = t->first; q != NULL; q = q->next)
-        if (!(q->command->flags & (COMMAND_ROUTED | COMMAND_PUBLISHES))) return false;
-    return true;
 }
 
 /* retry_command() starts the next round of loads. It returns false after writing a reply. */
@@ -413,12 +425,13 @@ static void load_ahead(void *session, const struct source_key *key)
         job_start_background(key->source, key->name, ((struct session *)session)->id);
 }
 
-/* The misses of a pipeline are loaded together. A held command has not been authorized yet. */
+/* The misses of a pipeline are loaded together. A held command has been authorized only if it is marked for review. */
 void sources_command_held(const struct call *call)
 {
     const struct client_wait *w = wait_find(call->session->id);
 
-    if (w != NULL && !w->is_confirming && call->session->permissions == NULL &&
-        call->command != NULL && command_takes(call->command, call->argc))
+    if (w != NULL && !w->is_confirming &&
+        (call->session->permissions == NULL || call->review != 0) && call->command != NULL &&
+        command_takes(call->command, call->argc))
         source_keys_each(call, NULL, load_ahead, call->session);
 }

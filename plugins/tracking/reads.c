@@ -74,6 +74,20 @@ static void transaction_track(struct tracker *reader, const struct transaction *
     }
 }
 
+/* A read that misses the key of a source arrives again after the load, possibly after later reads.
+ * The load invalidates the key, so CLIENT CACHING YES must also apply to that repetition. */
+static void repeat_opt_in(struct tracker *reader, const struct call *call)
+{
+    if (!(reader->mode & MODE_OPTIN) || call->argc < 2 ||
+        !(METRIC_READ(call->executor->intercept_mask) & INTERCEPT_SOURCE))
+        return;
+    uint64_t hash =
+        hash_key(call->argv[1].at, call->argv[1].bytes, 0, command_index(call->command));
+
+    if (reader->caching) reader->opted_in = hash;
+    else reader->caching = hash == reader->opted_in;
+}
+
 bool reads_arrived(struct call *call, bool is_retry)
 {
     const struct command *def = call->command;
@@ -89,6 +103,7 @@ bool reads_arrived(struct call *call, bool is_retry)
     if (!is_retry && strncmp(def->name, "client|", 7) != 0) {
         reader->caching = reader->caching_next;
         reader->caching_next = false;
+        repeat_opt_in(reader, call);
     }
     if ((def->flags & COMMAND_SCRIPT) && is_logged) script_track(reader);
     if (def->flags & COMMAND_SCRIPT ? is_logged : (def->flags & COMMAND_READ) != 0)

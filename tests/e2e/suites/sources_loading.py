@@ -89,6 +89,52 @@ def a_slow_load_overwrites_nothing(table, nodes):
         assert reader.reply() == b"new" == writer.ask("GET", f"t:{name}"), line
 
 
+def a_transaction_invalidates(table, nodes):
+    reader, writer = nodes[0].wire(), nodes[-1].wire()
+    table.put(racing="old")
+    with table.delaying("racing") as has_begun:
+        reader.send(command("GET", "t:racing"))
+        has_begun()
+        table.put(racing="new")
+        pipeline(writer, "MULTI", "EXPIRE t:racing 0", "EXEC")
+    assert reader.reply() == b"new" and reader.ask("GET", "t:inserted") is None
+    table.put(inserted="i")
+    assert pipeline(writer, "MULTI", "EXPIRE t:inserted 0", "GET t:inserted", "EXEC", "GET t:inserted")[-2:] == [
+        [0, None], b"i"]
+
+
+def a_removal_ends_with_its_script(table, nodes):
+    table.put(**{"{gone}": "row"})
+    lines = ["EVAL return(redis.call('del','t:{gone}')) 1 gone", "EVAL return(redis.call('get','t:{gone}')) 1 gone"]
+    assert None not in pipeline(nodes[0].wire(), *lines * 10)
+
+
+def restore_sees_the_row(table, nodes):
+    wire = nodes[0].wire()
+    table.put(taken="row", replaced="row")
+    dump, before = pipeline(wire, "SET dumped d", "DUMP dumped")[1], table.n_loads()
+    assert wire.ask("RESTORE", "t:replaced", 0, dump, "REPLACE") == "OK" and table.n_loads() == before
+    assert wire.ask("RESTORE", "t:taken", 0, dump).startswith("BUSYKEY")
+
+
+def a_copied_value_keeps_its_age(table, nodes):
+    wire = nodes[0].wire()
+    table.put(**{"{copied}": "old"})
+    assert pipeline(wire, "COPY r:{copied} copied", "BITOP NOT copied r:{copied}") == [1, 3]
+    table.put(**{"{copied}": "new"})
+    until(lambda: wire.ask("GET", "r:{copied}") == b"new", "the refresh", 10)
+
+
+def a_miss_is_tracked_on_request(table, nodes):
+    table.put(tracked="old")
+    with nodes[0].wire() as wire:
+        pipeline(wire, "HELLO 3", "CLIENT TRACKING ON OPTIN", "CLIENT CACHING YES")
+        wire.send(command("GET", "t:tracked") + command("GET", "untracked"))
+        until(lambda: wire.reply() == b"old", "the reply")
+        nodes[-1].wire().ask("SET", "t:tracked", "new")
+        until(lambda: wire.reply() == [b"invalidate", [b"t:tracked"]], "the invalidation")
+
+
 def values_are_refreshed_ahead(table, nodes):
     wire = nodes[0].wire()
     table.put(ahead="old", own="row")
@@ -127,13 +173,31 @@ def reads(scene, start):
     nodes = start(**table.section(), **table.section("r", ttl="1h", refresh_after="200ms"),
                   **table.section("s", ttl="1s", stale_for="1h"))
     for check in (commands_see_the_rows, order_is_kept, a_transaction_runs_once, misses_share_one_load,
-                  a_slow_load_overwrites_nothing, values_are_refreshed_ahead, an_outage_is_an_error):
+                  a_slow_load_overwrites_nothing, a_transaction_invalidates, restore_sees_the_row,
+                  a_removal_ends_with_its_script, a_copied_value_keeps_its_age, a_miss_is_tracked_on_request,
+                  values_are_refreshed_ahead, an_outage_is_an_error):
         check(table, nodes)
     nodes[0].stop()
 
 
 kinds.on(in_memory, durable, clustered, mark=lasting(120))(reads)
 kinds.on(sharded, cache_mode, mark=lambda test: long(lasting(180)(test)))(reads)
+
+
+@long
+@lasting(180)
+def test_pipelines_and_divided_transactions_on_a_follower(scene):
+    table = Table(scene, **{str(i): i for i in range(8)})
+    nodes = clustered(scene, cluster__groups=4, cluster__exec_by_group="true", **table.section())
+    wire, other = nodes[0].wire(), nodes[-1].wire()
+    for i in range(200):
+        pipeline(wire, "MULTI", *(f"GET t:{k}" for k in range(8)))
+        other.ask("DEL", f"t:{i % 8}")
+        assert wire.ask("EXEC") == [b"%d" % k for k in range(8)]
+    assert pipeline(wire, "ACL SETUSER app on nopass ~t:* +@all", "AUTH app any") == ["OK", "OK"]
+    before = total(nodes, "source_t_load_calls")
+    assert set(pipeline(wire, *(f"GET t:none{i}" for i in range(200)))) == {None}
+    assert total(nodes, "source_t_load_calls") < before + 150
 
 
 def test_a_full_cache_still_answers(scene):

@@ -98,6 +98,11 @@ def test_pending_writes_survive_a_restart(scene):
     node.kill()
     node = setup.start()
     assert node.wire().ask("GET", "t:gone") is None
+    wire = node.wire()
+    name, = run(wire, "SELECT 15", "KEYS *w0:t:saved")
+    dump = wire.ask("DUMP", name)
+    for words in (("RESTORE", name, 0, dump, "REPLACE"), ("PEXPIRE", name, 1)):
+        assert "has not reached its source" in wire.ask(*words)
     table.start()
     drained([node])
     assert table.rows() == {"saved": "1", "logged": "x" * (5 << 20)}
