@@ -309,10 +309,10 @@ static void guard_keys(struct call *call)
         return;
     }
     if (changes_pending_write(call)) {
-        call_error(
-            call,
-            "this key of database %u holds a write that has not reached its source yet. Wait until the backlog is empty",
-            sources.state_db);
+        call_error(call,
+                   "this key of database %u holds a write that has not reached its source yet. "
+                   "Wait until the backlog is empty",
+                   sources.state_db);
         return;
     }
     if (enters_source(call)) {

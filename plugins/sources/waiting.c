@@ -170,8 +170,8 @@ static bool transaction_can_repeat(const struct transaction *t)
     return true;
 }
 
-/* must_not_miss() returns true if a later miss would harm a command in a cluster. A load after WATCH
- * aborts the transaction, and one that is divided among Raft groups would run only in part. */
+/* must_not_miss() returns true if a later miss would harm a command in a cluster. A load after
+ * WATCH aborts the transaction, and one divided among Raft groups would run only in part. */
 static bool must_not_miss(const struct call *call, const struct transaction *t)
 {
     int n_partitions = 0;
@@ -425,7 +425,8 @@ static void load_ahead(void *session, const struct source_key *key)
         job_start_background(key->source, key->name, ((struct session *)session)->id);
 }
 
-/* The misses of a pipeline are loaded together. A held command has been authorized only if it is marked for review. */
+/* The misses of a pipeline are loaded together. A held command has been authorized only if it
+ * is marked for review. */
 void sources_command_held(const struct call *call)
 {
     const struct client_wait *w = wait_find(call->session->id);
