@@ -123,6 +123,7 @@ struct command {
     /* For a command that uses the plugin API (command_api.h): the definition that this struct was
      * translated from. It is NULL for other commands. */
     const struct loom_command *api_def;
+    const struct loom_command_ops *api_ops; /* The table of api_def's plugin. */
     /* The data type of the plugin that defines the command, or NULL. */
     const struct loom_type *type;
     /* For COMMAND_NORMALIZED: the function that rewrites the arguments, or NULL for the standard
@@ -230,7 +231,7 @@ struct call {
 
 /* ---- the command table ---------------------------------------------------------------------- */
 
-#define COMMANDS_MAX 384u
+#define COMMANDS_MAX 448u
 
 /* command_register() adds copies of the definitions in `defs`, which ends with a NULL name. All
  * data that they point to must be static. A definition named like "client|tracking" is added to the

@@ -90,6 +90,7 @@ static void run_type_command(struct call *call)
     bool builds = (call->command->flags & COMMAND_EXPANDS) && call->n_keys > 1;
 
     if ((call->command->flags & COMMAND_GROWS) && call->n_keys > 0 &&
+        !(call->command->api_def->flags & LOOM_CMD_RESERVES) &&
         !reserve_memory(call, written_key(call)))
         return;
     command_api_call_begin(&api, call, call->command->set);
@@ -191,6 +192,7 @@ static struct command translate_def(const struct loom_command *from,
                           .summary = from->summary,
                           .acl = command_api_def_acl(ops, from),
                           .api_def = from,
+                          .api_ops = ops,
                           .type = ops->type,
                           .set = set,
                           .epoch = (uint8_t)(from->flags / LOOM_CMD_SINCE(1))};
@@ -199,6 +201,7 @@ static struct command translate_def(const struct loom_command *from,
     if (from->flags & LOOM_CMD_FAST) def.flags |= COMMAND_FAST;
     if (from->flags & LOOM_CMD_GROWS) def.flags |= COMMAND_GROWS;
     if ((from->flags & LOOM_CMD_GROWS) && builds_a_value(from->keys)) def.flags |= COMMAND_EXPANDS;
+    if (from->flags & LOOM_CMD_RESERVES) def.flags |= COMMAND_EXPANDS;
     if (from->flags & LOOM_CMD_BLIND) def.flags |= COMMAND_BLIND;
     if (from->flags & LOOM_CMD_BLOCKS) def.flags |= COMMAND_BLOCKS;
     if (from->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS | LOOM_CMD_AT_OPTION))
@@ -274,11 +277,6 @@ int command_api_dump(struct call *call, const struct loom_type *type, struct loo
 {
     struct command_api_call api;
 
-    if (type->dump == NULL) {
-        call_error(call, "cannot dump a value of type %s: the type has no Redis RDB encoding",
-                   type->name);
-        return LOOM_E_UNSUPPORTED;
-    }
     command_api_call_begin(&api, call, command_api_set_of_type(type));
     api.only_peeks = true; /* DUMP has already counted the access. */
     int rc = type->dump(&api.public, to);

@@ -5,14 +5,16 @@
  *   command_api_call.c    implements the host functions that a running command calls
  *   command_api_string.c  implements the host functions for strings
  *   command_api_plugin.c  validates third-party plugins, at load time and on every host call
+ *   command_api_def.c     validates one command definition
  *   script_host.h         is the interface for commands that call other commands
  *
- * The memory limit is enforced in one of three ways:
+ * The memory limit is enforced in one of four ways:
  * - A command that modifies a value in place cannot be measured in a dry run. Its growth is
  *   estimated from its arguments, and keys are evicted before it runs. Its writes may then exceed
  *   the limit, so that no eviction invalidates its pointers.
  * - A command with LOOM_CMD_STRINGS needs no estimate. The store can simulate its writes, so the
  *   command itself is executed as a dry run, and each real write evicts keys as needed.
+ * - A command with LOOM_CMD_RESERVES declares the size of its value, first in a dry run.
  * - A command that builds a new value only reads and overwrites keys (SUNIONSTORE, RESTORE), and
  *   may need far more memory than any estimate. It is stopped when it reaches the memory limit. */
 #ifndef CORE_COMMAND_COMMAND_API_H
@@ -40,8 +42,8 @@ int command_api_register_bundled(void);
 int command_api_register_plugin(struct plugin_instance *instance, struct error *error);
 
 /* command_api_encoding() and command_api_dump() call the type's encoding() or dump() for key 0 of
- * the call, which must hold a value of that type. On failure, they write an error reply and return
- * NULL or a negative code. */
+ * the call, which must hold a value of that type. dump() must not be NULL. On failure, they write
+ * an error reply and return NULL or a negative code. */
 const char *command_api_encoding(struct call *call, const struct loom_type *type);
 int command_api_dump(struct call *call, const struct loom_type *type, struct loom_writer *to,
                      uint16_t *ret_rdb_version);
@@ -84,7 +86,7 @@ struct command_api_call {
 
 /* COMMAND_API_FLAGS is the mask of all known LOOM_CMD_* flags. The next three constants are the
  * sizes of the public structs in the first ABI version that had them. */
-#define COMMAND_API_FLAGS (2u * LOOM_CMD_BLIND - 1)
+#define COMMAND_API_FLAGS (2u * LOOM_CMD_RESERVES - 1)
 #define COMMAND_API_DEF_BYTES_1_0 104u
 #define COMMAND_API_TYPE_BYTES_1_0 96u
 #define COMMAND_API_LANGUAGE_BYTES_1_1 48u
@@ -111,6 +113,12 @@ static inline const struct epochs *command_api_epochs(const struct call *call)
 {
     return call->executor != NULL ? call->executor->epochs : epochs_newest();
 }
+/* command_api_def_fault() returns the reason why a command definition is invalid, or NULL if it is
+ * valid. `parent` is NULL unless the definition is a subcommand. */
+const char *command_api_def_fault(const struct loom_command_ops *ops,
+                                  const struct loom_command *def,
+                                  const struct loom_command *parent);
+bool command_api_name_is_valid(const char *name);
 /* command_api_plugin_self() returns the instance (`self`) of the third-party plugin that owns the
  * command set. */
 void *command_api_plugin_self(uint8_t set);

@@ -176,12 +176,35 @@ static struct loom_object hold_object(struct command_api_call *api, struct objec
     return (struct loom_object){object->data, &object->heap};
 }
 
+/* object_limit() returns the size at which the allocations of an object fail. It stops a
+ * third-party command that has not called reserve() from building a value that could never be
+ * kept. */
+static uint64_t object_limit(const struct command_api_call *api)
+{
+    const struct call *call = api->call;
+
+    if (call->command->set == EPOCH_OWN_SET || call->n_keys == 0) return UINT64_MAX;
+    return dry_run_value_max(&call->keys[0]);
+}
+
+static int host_reserve(struct loom_call *c, uint32_t key, uint64_t bytes)
+{
+    struct command_api_call *api = command_api_of(c);
+    const loom_entry *e = command_api_find(api, key, STORE_PEEK);
+    /* An eviction is safe only if the command cannot have read any value. */
+    int rc = dry_run_reserve(command_api_key(api, key), e, bytes, e == NULL && c->n_keys == 1);
+
+    return rc == 0 ? 0 : command_api_failed(api, rc);
+}
+
 static int host_create(struct loom_call *c, const struct loom_type *type, struct loom_object *ret)
 {
     struct object *object = object_new(type, c->now_ms);
 
     if (object == NULL) return host_reply_nomem(c);
     object->heap_max_bytes = command_api_of(c)->build_max_bytes;
+    if (object->heap_max_bytes == UINT64_MAX)
+        object->heap_max_bytes = object_limit(command_api_of(c));
     *ret = hold_object(command_api_of(c), object);
     return 0;
 }
@@ -304,6 +327,7 @@ static int host_change(struct loom_call *c, uint32_t key, struct loom_object *re
     if (partition_change(k, &api->found, &object) != 0) return host_reply_nomem(c);
     loom_blob_hold(&object->blob);
     object->key = k;
+    if (api->call->command->flags & COMMAND_GROWS) object->heap_max_bytes = object_limit(api);
     *ret = hold_object(api, object);
     return 0;
 }
@@ -488,7 +512,8 @@ const struct loom_call_host command_api_host = {.struct_size = sizeof command_ap
                                                 .find_type = host_find_type,
                                                 .note_expired = host_note_expired,
                                                 .edit_range = command_api_string_edit_range,
-                                                .interrupted = host_interrupted};
+                                                .interrupted = host_interrupted,
+                                                .reserve = host_reserve};
 
 void command_api_call_set_limits(struct command_api_call *api)
 {

@@ -11,8 +11,6 @@
 #include "core/plugin/slow.h"
 #include "core/store/types.h"
 
-#define NAME_LETTERS "abcdefghijklmnopqrstuvwxyz0123456789._-"
-#define NAME_BYTES_MAX 31u
 #define DEFS_MAX 256u
 /* All replicas must agree on these flags, so they are part of the plugin's digest. */
 #define SHAPE_FLAGS                                                                                \
@@ -31,118 +29,6 @@ uint8_t command_api_set_of_type(const struct loom_type *type)
 }
 
 /* ---- tables ---------------------------------------------------------------------------------- */
-
-static const char *keys_fault(const struct loom_command *def)
-{
-    uint32_t min_argc = (uint32_t)(def->arity < 0 ? -def->arity : def->arity);
-    bool writes = false;
-
-    for (size_t i = 0; i < LOOM_KEY_GROUPS && def->keys[i].access != 0; i++) {
-        const struct loom_keys *g = &def->keys[i];
-        bool is_optional_tail = i > 0 && g->last == -1 && (uint32_t)g->first == min_argc;
-
-        writes |= g->access != LOOM_KEY_READ;
-        if (g->access > LOOM_KEY_OVERWRITE)
-            return "a key group has an unknown access mode: use a value of enum loom_access";
-        if (g->first < 1 || g->count_at < 0 || (g->last >= 0 && g->last < g->first && !g->count_at))
-            return "a key group is not a valid range of arguments";
-        if (g->after == NULL && g->count_at == 0 && (uint32_t)g->first >= min_argc &&
-            !is_optional_tail)
-            return "a key position lies beyond the arguments that the arity requires";
-    }
-    return !writes && (def->flags & LOOM_CMD_GROWS)
-               ? "LOOM_CMD_GROWS requires a key that the command writes"
-               : NULL;
-}
-
-static const char *strings_fault(const struct loom_command *def)
-{
-    const uint32_t expanding = LOOM_CMD_STRINGS | LOOM_CMD_GROWS;
-    const struct loom_keys *g = def->keys;
-
-    if ((def->flags & LOOM_CMD_STRINGS) && (def->flags & (LOOM_CMD_BLOCKS | LOOM_CMD_CALLS)))
-        return "LOOM_CMD_STRINGS cannot be combined with LOOM_CMD_BLOCKS or LOOM_CMD_CALLS";
-    if ((def->flags & LOOM_CMD_EXPANDS) && (def->flags & expanding) != expanding)
-        return "LOOM_CMD_EXPANDS requires both LOOM_CMD_STRINGS and LOOM_CMD_GROWS";
-    if ((def->flags & LOOM_CMD_PAIRS) &&
-        (g->access == 0 || g[1].access != 0 || g->half || g->after != NULL || g->count_at > 1 ||
-         g->first != g->count_at + 1 || (def->flags & LOOM_CMD_CALLS)))
-        return "LOOM_CMD_PAIRS requires a single range of keys that starts at argument 1 or is "
-               "counted by it, and cannot be combined with LOOM_CMD_CALLS";
-    return keys_fault(def);
-}
-
-/* has_time_argument() returns true if the keys and the arity allow the Unix time that a
- * LOOM_CMD_AT_* flag declares. With LOOM_CMD_AT_OPTION, the time is optional, and it may follow any
- * number of key-value pairs. */
-static bool has_time_argument(const struct loom_command *def)
-{
-    bool is_fixed = def->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS);
-    int32_t min_argc = is_fixed ? 3 : 2;
-
-    if (!is_fixed && (def->flags & LOOM_CMD_PAIRS)) return true;
-    return def->keys[0].first == 1 && def->keys[0].access != 0 && def->keys[0].after == NULL &&
-           (def->arity <= -min_argc || def->arity >= 3);
-}
-
-static const char *acl_fault(const struct loom_command *def, struct loom_acl acl)
-{
-    if (acl.categories >= 2u * LOOM_CATEGORY_SCRIPTING)
-        return ".acl.categories contains an unknown ACL category";
-    if ((acl.categories & LOOM_CATEGORY_FAST) && (acl.categories & LOOM_CATEGORY_SLOW))
-        return "LOOM_CATEGORY_FAST and LOOM_CATEGORY_SLOW cannot both be set";
-    if (acl.first_key > LOOM_USE_METADATA || acl.other_keys > LOOM_USE_METADATA)
-        return ".acl contains an unknown key usage: use a value of enum loom_key_use";
-    if (def->keys[0].access == 0 && (acl.first_key || acl.other_keys || acl.read_write_options))
-        return ".acl declares a key usage, but the command has no keys";
-    return NULL;
-}
-
-/* is_generated_help() returns true for a HELP subcommand that the host generates from the command
- * table. */
-static bool is_generated_help(const struct loom_command *def, const char *subcommand)
-{
-    return strcmp(subcommand, "help") == 0 && def->run == NULL && def->children == NULL &&
-           def->arity == 2 && def->keys[0].access == 0;
-}
-
-/* def_fault() returns the reason why a command definition is invalid, or NULL if it is valid.
- * `parent` is NULL unless the definition is a subcommand. */
-static const char *def_fault(const struct loom_command_ops *ops, const struct loom_command *def,
-                             const struct loom_command *parent)
-{
-    size_t n = parent != NULL ? strlen(parent->name) : 0;
-    const char *own = def->name + (parent != NULL ? n + 1 : 0);
-
-    if (parent != NULL && (strncmp(def->name, parent->name, n) != 0 || def->name[n] != '|'))
-        return "the name of a subcommand must have the form \"command|subcommand\"";
-    if (*own == '\0' || strlen(own) > NAME_BYTES_MAX || own[strspn(own, NAME_LETTERS)] != '\0')
-        return "the name must have 1 to 31 characters from a-z, 0-9 and ._-";
-    if (parent == NULL && command_find(slice_of(own, strlen(own))) != NULL)
-        return "another command with this name already exists";
-    bool is_answered = def->run != NULL || (parent != NULL && is_generated_help(def, own));
-
-    if (is_answered == (def->children != NULL) || (parent != NULL && def->children != NULL))
-        return "set exactly one of .run and .children";
-    if (def->arity == 0 || def->arity > INT16_MAX || def->arity < -INT16_MAX)
-        return ".arity must not be 0, and must be between -32767 and 32767";
-    if (def->summary == NULL) return ".summary must not be NULL";
-    if (def->flags % LOOM_CMD_SINCE(1) & ~COMMAND_API_FLAGS)
-        return ".flags contains a flag that this version of LoomCache does not support";
-    if (def->flags / LOOM_CMD_SINCE(1) > (ops->epoch != 0 ? ops->epoch : 1))
-        return "the epoch in LOOM_CMD_SINCE() is newer than the plugin's .epoch";
-    if ((def->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS | LOOM_CMD_AT_OPTION)) &&
-        (parent != NULL || !has_time_argument(def)))
-        return "LOOM_CMD_AT_S, LOOM_CMD_AT_MS and LOOM_CMD_AT_OPTION require a top-level command "
-               "with a key as argument 1 and a further argument after it";
-    if ((def->flags & LOOM_CMD_CALLS) && (parent != NULL || def->children != NULL ||
-                                          (def->flags & LOOM_CMD_BLOCKS) || !def->keys[0].access))
-        return "LOOM_CMD_CALLS requires a key, and cannot be combined with subcommands or "
-               "LOOM_CMD_BLOCKS";
-    const char *fault = acl_fault(def, command_api_def_acl(ops, def));
-
-    return fault != NULL ? fault : strings_fault(def);
-}
 
 /* digest_acl() adds the ACL fields to the CRC. Default values add nothing, so a plugin that was
  * built before ABI 1.3 keeps its digest. */
@@ -186,7 +72,7 @@ static int check_defs(const struct loom_command_ops *ops, const struct loom_comm
         const char *fault =
             ++n > DEFS_MAX
                 ? "its table has more than 256 commands, or does not end with a zeroed element"
-                : def_fault(ops, def, parent);
+                : command_api_def_fault(ops, def, parent);
 
         if (fault != NULL)
             return error_set(error, LOOM_E_CONFIG, "invalid command '%.64s': %s", def->name, fault);
@@ -202,6 +88,7 @@ static int check_table(const struct loom_command_ops *ops, struct epoch_set *set
 {
     const struct loom_type *type = ops->type;
     const char *language = LOOM_HAS(ops, language) ? ops->language->name : NULL;
+    const char *category = LOOM_HAS(ops, category) ? ops->category : NULL;
     uint32_t newest = ops->epoch != 0 ? ops->epoch : 1;
     uint32_t oldest = ops->epoch_least != 0 ? ops->epoch_least : 1;
 
@@ -216,12 +103,20 @@ static int check_table(const struct loom_command_ops *ops, struct epoch_set *set
                          "invalid command table: set it with LOOM_COMMANDS()");
     if (type != NULL && (type->struct_size < COMMAND_API_TYPE_BYTES_1_0 || type->name == NULL))
         return error_set(error, LOOM_E_CONFIG, "invalid data type: set its .struct_size and .name");
+    if ((category != NULL &&
+         (!command_api_name_is_valid(category) || strcmp(category, "all") == 0)) ||
+        (LOOM_HAS(ops, module_name) && !command_api_name_is_valid(ops->module_name)))
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid .category or .module_name: expected 1 to 31 characters from a-z, "
+                         "0-9 and ._-, and a category other than \"all\"");
     set->oldest = (uint8_t)oldest;
     set->newest = (uint8_t)newest;
     for (size_t i = 0; type != NULL && i < EPOCH_SPAN_MAX; i++)
         set->digests[i] = crc32c(0, type->name, strlen(type->name));
     for (size_t i = 0; language != NULL && i < EPOCH_SPAN_MAX; i++)
         set->digests[i] = crc32c(set->digests[i], language, strlen(language) + 1);
+    for (size_t i = 0; category != NULL && i < EPOCH_SPAN_MAX; i++)
+        set->digests[i] = crc32c(set->digests[i], category, strlen(category) + 1);
     for (const struct loom_command *const *table = ops->commands; table && *table; table++)
         if (check_defs(ops, *table, NULL, set, error) != 0) return LOOM_E_CONFIG;
     return 0;
@@ -372,6 +267,8 @@ static bool may_be(struct loom_call *c, const struct loom_type *type, bool as_ob
         refuse_call(c, "used a data type that its plugin does not define");
     else if (as_object && (type == NULL || type->object_size == 0))
         refuse_call(c, "created an object of a type that has no object_size");
+    else if (!as_object && type != NULL && LOOM_HAS(type, never_packed))
+        refuse_call(c, "wrote a packed value of a type that has never_packed");
     else if (as_object && guard_of(c)->api->evicts)
         refuse_call(c, "used an object although it has LOOM_CMD_STRINGS");
     return guard_of(c)->fault == NULL;
@@ -411,6 +308,14 @@ static int guard_create(struct loom_call *c, const struct loom_type *type, struc
 static int guard_adopt(struct loom_call *c, uint32_t key, struct loom_object object, uint64_t ms)
 {
     return may_touch(c, key, true) ? guard_of(c)->real->adopt(c, key, object, ms) : LOOM_E_INVALID;
+}
+static int guard_reserve(struct loom_call *c, uint32_t key, uint64_t bytes)
+{
+    const struct loom_command *def = guard_of(c)->api->call->command->api_def;
+
+    if (def == NULL || !(def->flags & LOOM_CMD_RESERVES))
+        refuse_call(c, "called loom_reserve() without LOOM_CMD_RESERVES");
+    return may_touch(c, key, true) ? guard_of(c)->real->reserve(c, key, bytes) : LOOM_E_INVALID;
 }
 static int guard_end_at(struct loom_call *c, uint32_t key, uint64_t ends_ms)
 {
@@ -528,6 +433,7 @@ static void guard_open(struct guard *guard, struct command_api_call *api, bool n
     host->change = guard_change;
     host->create = guard_create;
     host->adopt = guard_adopt;
+    host->reserve = guard_reserve;
     host->end_at = guard_end_at;
     host->note_expired = guard_note_expired;
     host->remove = guard_remove;

@@ -126,8 +126,7 @@ const char *checkpoint_record_parse(struct unpack *u, struct checkpoint_record *
     ret->key = unpack_slice(u, key_bytes);
     ret->value = unpack_slice(u, value_bytes);
     if (u->bad) return truncated;
-    if (kind == CHECKPOINT_PACKED && ret->type->check != NULL &&
-        !ret->type->check((struct loom_span){ret->value.at, ret->value.bytes}))
+    if (kind == CHECKPOINT_PACKED && !types_accept_packed(ret->type, ret->value))
         return "the value is not valid for its data type";
     return kind == LOOM_TYPE_STRING_LZ4 ? check_lz4(ret->value) : NULL;
 }

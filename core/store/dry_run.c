@@ -9,6 +9,8 @@
 #define MARGIN_PARTS 64
 /* Keys stay protected long enough to apply the write and to evict any excess over the limit. */
 #define PROTECTED_MS 5000
+/* This limit keeps the sum over the commands of a transaction from overflowing. */
+#define RESERVE_BYTES_MAX (1ull << 40)
 
 /* ---- counting -------------------------------------------------------------------------------- */
 
@@ -145,6 +147,52 @@ void dry_run_protect(const struct store_key *key)
 
     protect_keys(pool, &(struct dry_run){.n_keys = 1, .keys = {{key->key.hash, 0, pool->index}}},
                  key->partition->now_ms);
+}
+
+uint64_t dry_run_value_max(const struct store_key *key)
+{
+    const struct pool_part *part = key->partition->part_of[key->key.db];
+    int64_t max = METRIC_READ(part->pool->max_bytes);
+    /* The other partitions are not locked, so this one stands for all. */
+    int64_t left = max - max / MARGIN_PARTS - part->fixed_bytes * part->pool->store->n_partitions;
+
+    if (max == 0 || key->partition->applies) return UINT64_MAX;
+    return (uint64_t)(left > max / 2 ? left : max / 2);
+}
+
+static int refuse_value(const struct store_key *key)
+{
+    METRIC_ADD(key->partition->stats.oom, 1);
+    METRIC_ADD(key->partition->part_of[key->key.db]->oom, 1);
+    return LOOM_E_NOSPACE;
+}
+
+int dry_run_reserve(const struct store_key *key, const loom_entry *e, uint64_t bytes,
+                    bool may_evict)
+{
+    struct partition *p = key->partition;
+    const struct pool *pool = pool_of_key(key);
+    bool fits = bytes <= dry_run_value_max(key) && bytes <= RESERVE_BYTES_MAX;
+    int64_t grown = fits ? (int64_t)bytes - dry_run_charge(e) : 0;
+
+    if (p->dry_run != NULL) {
+        /* The key is added first, because its value is not rounded up like one allocation. */
+        if (grown > 0 && e == NULL) dry_run_put(key, e, 0, false);
+        if (grown > 0) dry_run_grow(key, e, (uint64_t)grown);
+        return LOOM_E_CANCELLED;
+    }
+    if (!fits) return refuse_value(key);
+    if (grown <= 0) return 0;
+    bool is_large = (int64_t)bytes > METRIC_READ(pool->large_bytes);
+
+    if (is_large) dry_run_protect(key);
+    if (may_evict && !is_large) return partition_reserve(key, (uint64_t)grown);
+    if (p->applies || pool_evicts(pool) || pool_uses_tier(pool)) return 0;
+    struct pool_usage used = pool_usage(pool, 0, pool->store->n_partitions);
+    int64_t max_bytes = METRIC_READ(pool->max_bytes), max_items = METRIC_READ(pool->max_items);
+
+    if (max_bytes != 0 && used.bytes + grown > max_bytes) return refuse_value(key);
+    return e == NULL && max_items != 0 && used.items >= max_items ? refuse_value(key) : 0;
 }
 
 int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_ms)

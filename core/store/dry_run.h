@@ -48,5 +48,15 @@ void dry_run_attach_all(struct store *store, const struct partition_set *set, st
 int dry_run_admit(struct store *store, const struct dry_run *dry, uint64_t now_ms);
 /* dry_run_protect() protects one key like the keys of a large write. The caller holds its lock. */
 void dry_run_protect(const struct store_key *key);
+/* dry_run_value_max() returns about the size of the largest value that the key's pool could keep,
+ * or UINT64_MAX if no limit applies. The caller holds the key's lock. */
+uint64_t dry_run_value_max(const struct store_key *key);
+/* dry_run_reserve() admits a value of `bytes` bytes in place of e, which may be NULL, while the
+ * key's lock is held. A large value is protected from the evictions that follow the write. Space
+ * for a small one is freed at once if may_evict is true.
+ * Errors: LOOM_E_NOSPACE, without evicting. A dry run records the size and gets
+ * LOOM_E_CANCELLED. */
+int dry_run_reserve(const struct store_key *key, const loom_entry *e, uint64_t bytes,
+                    bool may_evict);
 
 #endif

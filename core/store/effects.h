@@ -58,7 +58,7 @@ struct effects {
     bool
         repeats_small; /* True if may_repeat also applies to small objects, for testing a plugin. */
     /* Bit types_kind(type) is set if some replica may not have the type's patch() yet. */
-    uint16_t undescribed_kinds;
+    uint32_t undescribed_kinds;
     /* Values that the replicas already have. EFFECT_NAMED refers to them by their index. */
     struct loom_blob *const *named;
     uint32_t n_named;

@@ -20,7 +20,7 @@ static struct loom_blob *entry_blob(const loom_entry *e)
 static size_t bytes_for(uint32_t key_bytes, const struct loom_value *v)
 {
     return sizeof(loom_entry) + (v->expires_ms ? 8 : 0) + key_bytes +
-           (v->blob ? sizeof v->blob : (size_t)v->bytes);
+           (v->blob ? sizeof v->blob : (size_t)v->bytes) + type_number_is_extended(v->type);
 }
 
 loom_entry *entry_create(struct partition *p, const struct loom_key *key,
@@ -35,6 +35,11 @@ loom_entry *entry_create(struct partition *p, const struct loom_key *key,
                           (v->expires_ms ? LOOM_ENTRY_EXPIRES : 0),
                       .key_bytes = key->bytes,
                       .kind = (uint8_t)(key->db << 4 | v->type)};
+    if (__builtin_expect(type_number_is_extended(v->type), 0)) {
+        e->size_flags++;
+        e->kind = (uint8_t)(key->db << 4 | LOOM_TYPE_EXTENDED);
+        ((uint8_t *)e)[bytes - 1] = v->type;
+    }
     if (v->expires_ms) memcpy(e + 1, &v->expires_ms, sizeof v->expires_ms);
     memcpy(loom_entry_value(e) - key->bytes, key->at, key->bytes);
     if (v->blob != NULL) {
@@ -69,13 +74,14 @@ uint64_t entry_charge_of(uint32_t key_bytes, const struct loom_value *v)
 struct loom_value entry_value(loom_entry *e)
 {
     struct loom_blob *blob = entry_blob(e);
+    uint32_t inline_bytes = loom_entry_value_bytes(e) - (loom_entry_type(e) == LOOM_TYPE_EXTENDED);
 
     if (entry_is_offloaded(e))
-        return (struct loom_value){.bytes = entry_locator(e)->bytes, .type = loom_entry_type(e)};
+        return (struct loom_value){.bytes = entry_locator(e)->bytes, .type = entry_type_number(e)};
     return (struct loom_value){.at = blob ? loom_blob_at(blob) : loom_entry_value(e),
-                               .bytes = blob ? blob->bytes : loom_entry_value_bytes(e),
+                               .bytes = blob ? blob->bytes : inline_bytes,
                                .blob = blob,
-                               .type = loom_entry_type(e)};
+                               .type = entry_type_number(e)};
 }
 
 struct loom_key entry_key(const struct partition *p, const loom_entry *e)

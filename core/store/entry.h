@@ -26,11 +26,23 @@
 #define LOOM_TYPE_STRING_LZ4 1u
 /* This and the following numbers are the packed encodings of other types (types.h). */
 #define LOOM_TYPE_PACKED 2u
+/* The value is packed, and the last byte of the value part is the number of its type. */
+#define LOOM_TYPE_EXTENDED 14u
 /* The value is an empty blob that is charged the object's size (object.h). */
 #define LOOM_TYPE_OBJECT 15u
 #define LOOM_TYPE_MASK 0x0fu
 
 static inline uint8_t loom_entry_type(const loom_entry *e) { return e->kind & LOOM_TYPE_MASK; }
+/* entry_type_number() is like loom_entry_type(), but it resolves LOOM_TYPE_EXTENDED. */
+static inline uint8_t entry_type_number(const loom_entry *e)
+{
+    if (loom_entry_type(e) != LOOM_TYPE_EXTENDED) return loom_entry_type(e);
+    return ((const uint8_t *)e)[loom_entry_bytes(e) - 1];
+}
+static inline bool type_number_is_extended(uint8_t number)
+{
+    return number >= LOOM_TYPE_EXTENDED && number != LOOM_TYPE_OBJECT;
+}
 
 /* A locator is the value part of an entry that has its value in the storage backend, or queued to
  * be written there (tier.h). */
@@ -50,7 +62,8 @@ struct __attribute__((packed, may_alias)) locator {
 /* entry_locator() returns the entry's locator, or NULL if it has none. */
 static inline struct locator *entry_locator(const loom_entry *e)
 {
-    bool has = (e->size_flags & (LOOM_ENTRY_OUTLINE | LOOM_ENTRY_VALUE_MASK)) ==
+    LOOM_STATIC_ASSERT(sizeof(struct locator) % 2 == 0, "the mask ignores an extended type's byte");
+    bool has = (e->size_flags & (LOOM_ENTRY_OUTLINE | (LOOM_ENTRY_VALUE_MASK - 1))) ==
                (LOOM_ENTRY_OUTLINE | sizeof(struct locator));
 
     return has ? (struct locator *)(uintptr_t)(loom_entry_key(e) + e->key_bytes) : NULL;
@@ -70,9 +83,16 @@ struct loom_value {
     uint64_t bytes;
     /* If not NULL, `at` points into this blob. An entry takes its own reference. */
     struct loom_blob *blob;
-    uint8_t type;        /* One of the LOOM_TYPE_* values. */
+    uint8_t type;        /* A result of entry_type_number(). */
     uint64_t expires_ms; /* Expiry time, or 0 for none. */
 };
+
+/* value_is_plain_inline() returns true if the value part would consist of the value's bytes
+ * alone. */
+static inline bool value_is_plain_inline(const struct loom_value *v)
+{
+    return v->blob == NULL && v->type < LOOM_TYPE_EXTENDED;
+}
 
 struct partition;
 

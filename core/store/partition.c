@@ -302,7 +302,7 @@ static bool overwrite(struct partition *p, loom_entry *e, const struct loom_valu
 {
     bool expires = v->expires_ms != 0;
 
-    if (v->blob != NULL || (e->size_flags & LOOM_ENTRY_OUTLINE)) return false;
+    if (!value_is_plain_inline(v) || (e->size_flags & LOOM_ENTRY_OUTLINE)) return false;
     if (expires != ((e->size_flags & LOOM_ENTRY_EXPIRES) != 0)) return false;
     if (expires && policy_needs_reinsert(p, e, v->expires_ms)) return false;
     uint32_t bytes = loom_entry_bytes(e);

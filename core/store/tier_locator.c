@@ -4,6 +4,7 @@
 
 #include "core/store/access.h"
 #include "core/store/tier_private.h"
+#include "core/store/types.h"
 
 /* The rebuild is invisible to clients, checkpoints and digests, because the new entry keeps the
  * marks of the old entry. */
@@ -13,7 +14,7 @@ loom_entry *locator_rebuild(struct partition *p, loom_entry *e, const struct loc
     const struct loom_key key = entry_key(p, e);
     const struct loom_value v = {.at = locator,
                                  .bytes = sizeof *locator,
-                                 .type = loom_entry_type(e),
+                                 .type = entry_type_number(e),
                                  .expires_ms = expires_ms};
     int64_t was = (int64_t)entry_charge(e);
     loom_entry *to = entry_create(p, &key, &v);
@@ -86,8 +87,9 @@ loom_entry *locator_find(const struct store_key *key)
 uint32_t label_of(loom_entry *e, char *ret)
 {
     const struct locator *locator = entry_locator(e);
-    const struct label label = {LABEL_VERSION, e->kind, locator->crc, locator->raw_bytes,
-                                loom_entry_expires_ms(e)};
+    uint8_t number = entry_type_number(e);
+    const struct label label = {number > LOOM_TYPE_MASK ? number : LABEL_VERSION, e->kind,
+                                locator->crc, locator->raw_bytes, loom_entry_expires_ms(e)};
 
     memcpy(ret, &label, sizeof label);
     memcpy(ret + sizeof label, loom_entry_key(e), e->key_bytes);
@@ -99,7 +101,8 @@ bool label_key(const struct store *store, const struct loom_io *io, struct store
     const struct label *label = (const void *)io->label;
 
     if (io->label_bytes < sizeof *label || io->label_bytes - sizeof *label > STORE_KEY_MAX ||
-        label->version != LABEL_VERSION)
+        (label->version != LABEL_VERSION &&
+         (label->version <= LOOM_TYPE_MASK || label->version >= TYPES_NUMBERS)))
         return false;
     store_key_make_physical(store, slice_of(label + 1, io->label_bytes - sizeof *label),
                             label->kind >> 4, ret);

@@ -19,7 +19,8 @@
 /* The backend stores this label, followed by the key, with each value. The format is not portable
  * between machines. */
 struct __attribute__((packed, may_alias)) label {
-    /* LABEL_VERSION, or LABEL_SEAL for the seal of a clean shutdown (see tier_warm.c). */
+    /* LABEL_VERSION, or LABEL_SEAL for the seal of a clean shutdown (see tier_warm.c). A type
+     * number that does not fit into `kind` takes the place of LABEL_VERSION. */
     uint8_t version;
     uint8_t kind; /* Physical database and value type, as in loom_entry.kind. */
     uint32_t crc, raw_bytes;

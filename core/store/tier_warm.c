@@ -35,8 +35,9 @@ static uint64_t hash_types(void)
     uint64_t hash = 0;
 
     for (size_t i = 0; types_at(i) != NULL; i++)
-        hash =
-            hash_key(types_at(i)->name, strlen(types_at(i)->name), 0, hash + types_at(i)->version);
+        if (!LOOM_HAS(types_at(i), never_packed))
+            hash = hash_key(types_at(i)->name, strlen(types_at(i)->name), 0,
+                            hash + types_at(i)->version);
     return hash;
 }
 
@@ -175,10 +176,11 @@ static int insert_found(const struct store_key *key, const struct loom_io *io)
                                     .bytes = io->value_bytes,
                                     .crc = label->crc,
                                     .raw_bytes = label->raw_bytes};
-    const struct loom_value v = {.at = &locator,
-                                 .bytes = sizeof locator,
-                                 .type = label->kind & LOOM_TYPE_MASK,
-                                 .expires_ms = label->expires_ms};
+    const struct loom_value v = {
+        .at = &locator,
+        .bytes = sizeof locator,
+        .type = label->version != LABEL_VERSION ? label->version : label->kind & LOOM_TYPE_MASK,
+        .expires_ms = label->expires_ms};
     struct partition *p = key->partition;
     loom_entry *e;
 

@@ -5,9 +5,9 @@
 
 #include "core/store/object.h"
 
-#define TYPES_MAX (LOOM_TYPE_OBJECT - LOOM_TYPE_PACKED)
+#define TYPES_MAX (TYPES_NUMBERS - LOOM_TYPE_PACKED - 1)
 
-static const struct loom_type *types[TYPES_MAX];
+static const struct loom_type *types[TYPES_MAX], *by_number[TYPES_NUMBERS];
 static size_t n_types;
 
 static bool has_valid_expiry(const struct loom_type *type)
@@ -27,7 +27,12 @@ int types_register(const struct loom_type *type)
         type->version > UINT8_MAX || !has_valid_expiry(type) ||
         (type->object_size != 0 && !(type->encode && type->decode && type->release)))
         return LOOM_E_INVALID;
-    types[n_types++] = type;
+    /* A type without packed values is numbered from the top, so that it renumbers no other type. */
+    int step = LOOM_HAS(type, never_packed) ? -1 : 1;
+    int number = step < 0 ? TYPES_NUMBERS - 1 : LOOM_TYPE_PACKED;
+
+    while (by_number[number] != NULL || number == LOOM_TYPE_OBJECT) number += step;
+    types[n_types++] = by_number[number] = type;
     return 0;
 }
 
@@ -42,12 +47,12 @@ const struct loom_type *types_find(struct slice name)
 
 uint8_t types_kind(const struct loom_type *type)
 {
-    size_t i = 0;
+    uint8_t number = LOOM_TYPE_PACKED;
 
     if (type == NULL) return LOOM_TYPE_STRING;
-    while (i < n_types && types[i] != type) i++;
-    LOOM_ASSERT(i < n_types);
-    return (uint8_t)(LOOM_TYPE_PACKED + i);
+    while (number < TYPES_NUMBERS && by_number[number] != type) number++;
+    LOOM_ASSERT(number < TYPES_NUMBERS);
+    return number;
 }
 
 const struct loom_type *value_type(loom_entry *e)
@@ -55,7 +60,7 @@ const struct loom_type *value_type(loom_entry *e)
     uint8_t kind = loom_entry_type(e);
 
     if (kind < LOOM_TYPE_PACKED) return NULL;
-    return kind == LOOM_TYPE_OBJECT ? object_of(e)->type : types[kind - LOOM_TYPE_PACKED];
+    return kind == LOOM_TYPE_OBJECT ? object_of(e)->type : by_number[entry_type_number(e)];
 }
 
 const char *value_type_name(loom_entry *e)

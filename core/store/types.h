@@ -3,8 +3,8 @@
  *
  * An entry has four bits for its type. Two of the values denote strings, and one denotes an object,
  * which stores its own type. The other values are assigned to the packed encodings of the types in
- * order of registration. These numbers never leave the process, because snapshots and digests use
- * type names. */
+ * order of registration. Later types have an additional byte in the entry (LOOM_TYPE_EXTENDED).
+ * Snapshots and digests use type names. Only a warm start depends on the numbers (tier_warm.c). */
 #ifndef CORE_STORE_TYPES_H
 #define CORE_STORE_TYPES_H
 
@@ -13,6 +13,7 @@
 #include "core/store/store.h"
 
 #define TYPES_NAME_MAX 31u
+#define TYPES_NUMBERS 32u /* Every result of types_kind() is below this number. */
 
 /* types_register() adds a type during initialization.
  * Errors: LOOM_E_LIMIT if there are too many types. LOOM_E_INVALID if the name is taken or too
@@ -24,6 +25,12 @@ const struct loom_type *types_find(struct slice name); /* It returns NULL for an
 /* types_kind() returns the number of the type's packed encoding, or LOOM_TYPE_STRING if type is
  * NULL. */
 uint8_t types_kind(const struct loom_type *type);
+/* types_accept_packed() validates a packed value that comes from outside the process. */
+static inline bool types_accept_packed(const struct loom_type *type, struct slice packed)
+{
+    return !LOOM_HAS(type, never_packed) &&
+           (type->check == NULL || type->check((struct loom_span){packed.at, packed.bytes}));
+}
 
 /* value_type() returns the type of an entry's value, or NULL for a string. This and the following
  * functions need the partition's lock. */

@@ -267,7 +267,7 @@ int partition_put_delta(const struct store_key *key, loom_entry *e, struct slice
                         uint64_t expires_ms)
 {
     uint8_t kind =
-        loom_entry_type(e) == LOOM_TYPE_STRING_LZ4 ? LOOM_TYPE_STRING : loom_entry_type(e);
+        loom_entry_type(e) == LOOM_TYPE_STRING_LZ4 ? LOOM_TYPE_STRING : entry_type_number(e);
     struct store_put put = {.expires_ms = expires_ms, .old = e, .borrow = true, .kind = kind};
     const struct loom_type *type = value_type(e);
     struct value_view old;

@@ -116,7 +116,14 @@ enum loom_command_flag {
     /* The command does not read the values of its keys, so the host does not prefetch values that
      * are in a storage backend (storage.h). If the command reads one anyway, it waits for the disk
      * while it holds its locks. */
-    LOOM_CMD_BLIND = 1024
+    LOOM_CMD_BLIND = 1024,
+
+    /* Since ABI 1.7. The command calls loom_reserve() before it creates or enlarges a value, so the
+     * host does not estimate its memory from its arguments. The host may first call run() as a dry
+     * run, in which the reply is discarded, and loom_reserve() and loom_change() fail. This flag
+     * requires LOOM_CMD_GROWS, and excludes LOOM_CMD_STRINGS, LOOM_CMD_BLOCKS and
+     * LOOM_CMD_CALLS. */
+    LOOM_CMD_RESERVES = 2048
 };
 
 /* LOOM_CMD_SINCE() is combined with the flags of a command. It declares that the command exists
@@ -258,6 +265,16 @@ struct loom_command_ops {
     /* The group of each table in `commands`, in the same order. A NULL element means `group`. */
     const char *const *table_groups;
     /* --- 1.3 --- */
+
+    /* An ACL category for all commands of the plugin, such as "bloom". It takes the place of the
+     * default @keyspace, and must never change. Plugins may share a category. This name and the
+     * next have 1 to 31 characters of [a-z0-9._-]. */
+    const char *category;
+    /* The name and the version in MODULE LIST, by which clients detect a feature. The defaults are
+     * the plugin's name and its epoch. */
+    const char *module_name;
+    uint64_t module_version;
+    /* --- 1.7 --- */
 };
 
 /* LOOM_COMMANDS() initializes row_size and commands in a struct loom_command_ops. */
@@ -636,6 +653,15 @@ struct loom_call_host {
      * Cost: about as much as reading the clock. */
     bool (*interrupted)(struct loom_call *);
     /* --- 1.4 --- */
+
+    /* reserve() declares that the key's whole value is about to use `bytes` bytes of memory. Call
+     * it once, before the first write and the first large allocation. It requires
+     * LOOM_CMD_RESERVES. If the value fits, the host evicts other keys for it. Values that the
+     * command has read stay valid.
+     * Errors: LOOM_E_NOSPACE (-OOM) if the value cannot fit within the memory limit, in which case
+     * nothing has been evicted; LOOM_E_CANCELLED in a dry run. */
+    int (*reserve)(struct loom_call *, uint32_t key, uint64_t bytes);
+    /* --- 1.7 --- */
 };
 
 /* Each macro below calls a function of struct loom_call_host, which documents its parameters and
@@ -701,6 +727,9 @@ struct loom_call_host {
 #define loom_note_expired(c, key, n) ((c)->host->note_expired(c, key, n))
 #define loom_edit_range(c, key, bytes, from, n, ret)                                               \
     ((c)->host->edit_range(c, key, bytes, from, n, ret))
+
+/* This macro needs ABI 1.7. An older host refuses a command that has LOOM_CMD_RESERVES. */
+#define loom_reserve(c, key, bytes) ((c)->host->reserve(c, key, bytes))
 
 /* loom_find_string() is like loom_find(), but it also writes the -WRONGTYPE error reply when it
  * returns LOOM_HOLDS_OTHER. */

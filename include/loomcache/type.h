@@ -104,8 +104,8 @@ struct loom_type {
      * must never change. */
     const char *name;
 
-    /* [any-thread] check() is optional. It validates a packed value from a snapshot or a log entry,
-     * and returns true if the type's commands can safely use these bytes. */
+    /* [any-thread] check() is optional. It validates a packed value from a snapshot, a log entry or
+     * RESTORE, and returns true if the type's commands can safely use these bytes. */
     bool (*check)(struct loom_span packed);
 
     /* The size of an object's root in bytes. A zeroed root must be a valid empty object. If the
@@ -121,7 +121,7 @@ struct loom_type {
 
     /* [any-thread] decode() adds the next chunk from encode() to the object, which is zeroed before
      * the first chunk. It allocates from `heap`. The chunk is borrowed, and must be validated
-     * because it comes from a disk or from another node.
+     * because it comes from a disk, from another node or from RESTORE. Any chunk may be the last.
      * Returns: 0, LOOM_E_CORRUPT or LOOM_E_NOMEM. After an error, the host calls release(), so the
      * object must stay consistent. */
     int (*decode)(void *object, struct loom_heap *heap, struct loom_span piece);
@@ -152,7 +152,8 @@ struct loom_type {
 
     /* dump() implements DUMP. It writes the value to `to` in the RDB format of Redis, starting with
      * the type byte. The host appends the RDB version and the checksum. If the function is NULL,
-     * DUMP fails for this type.
+     * a host with ABI 1.7 implements DUMP and RESTORE itself: with encode() and decode() for an
+     * object, and with check() for a packed value. Only LoomCache can read that format.
      * Returns: the oldest RDB version that supports the encoding, or a negative LOOM_E_* code. */
     int (*dump)(struct loom_call *call, struct loom_writer *to);
 
@@ -218,6 +219,11 @@ struct loom_type {
      * in the background, so it should take O(log n) time. */
     uint64_t (*count_elements)(const void *object, struct loom_span packed);
     /* --- 1.5 --- */
+
+    /* If true, every value is an object, and the host refuses packed values of this type. Adding or
+     * removing such a type does not affect a warm start from a storage backend (storage.h). */
+    bool never_packed;
+    /* --- 1.7 --- */
 };
 
 #endif

@@ -9,20 +9,59 @@
 #define BIT(name) LOOM_CATEGORY_##name
 #define COUNT(table) (sizeof(table) / sizeof *(table))
 
-static const char *const names[CATEGORIES] = {
-    "@keyspace",   "@read",        "@write",    "@set",         "@sortedset", "@list",
-    "@hash",       "@string",      "@bitmap",   "@hyperloglog", "@geo",       "@stream",
-    "@pubsub",     "@admin",       "@fast",     "@slow",        "@blocking",  "@dangerous",
-    "@connection", "@transaction", "@scripting"};
+static const char *const names[CATEGORIES_BUILT_IN] = {
+    "keyspace", "read",   "write",       "set",       "sortedset",  "list",        "hash",
+    "string",   "bitmap", "hyperloglog", "geo",       "stream",     "pubsub",      "admin",
+    "fast",     "slow",   "blocking",    "dangerous", "connection", "transaction", "scripting"};
 
-const char *category_name(enum category category) { return names[category]; }
+static const char *declared_category(const struct command *def)
+{
+    return def->api_ops != NULL && LOOM_HAS(def->api_ops, category) ? def->api_ops->category : NULL;
+}
+
+static size_t category_position(const char *const *all, size_t n, struct slice name)
+{
+    size_t i = 0;
+
+    while (i < n && !slice_is(name, all[i])) i++;
+    return i;
+}
+
+/* list_categories() stores the names of all categories in ret, and returns their number. */
+static size_t list_categories(const char *ret[CATEGORIES])
+{
+    const char *previous = NULL;
+    size_t n = CATEGORIES_BUILT_IN;
+
+    memcpy(ret, names, sizeof names);
+    for (size_t i = 0; i < command_count() && n < CATEGORIES; i++) {
+        const char *name = declared_category(command_at(i));
+
+        if (name != NULL && name != previous && category_position(ret, n, slice_of_text(name)) == n)
+            ret[n++] = name;
+        previous = name;
+    }
+    return n;
+}
+
+const char *category_name(enum category category)
+{
+    const char *all[CATEGORIES];
+
+    if (category < CATEGORIES_BUILT_IN) return names[category];
+    return category < list_categories(all) ? all[category] : NULL;
+}
 
 enum category category_find(struct slice name)
 {
-    enum category category = 0;
+    const char *all[CATEGORIES];
+    size_t i = category_position(names, CATEGORIES_BUILT_IN, name);
 
-    while (category < CATEGORIES && !slice_is(name, names[category] + 1)) category++;
-    return category;
+    if (i < CATEGORIES_BUILT_IN) return (enum category)i;
+    size_t n = list_categories(all);
+
+    i = category_position(all, n, name);
+    return i < n ? (enum category)i : CATEGORIES;
 }
 
 /* ---- categories ------------------------------------------------------------------------------ */
@@ -50,6 +89,7 @@ static uint32_t bits_of_group(const struct command *def)
 
     for (size_t i = 0; i < COUNT(groups); i++)
         if (strcmp(def->group, groups[i].group) == 0) return groups[i].bit;
+    if (declared_category(def) != NULL) return 0;
     return def->flags & (COMMAND_READ | COMMAND_WRITE) ? BIT(KEYSPACE) : 0;
 }
 
@@ -67,16 +107,20 @@ static uint32_t bits_of_definition(const struct command *def)
     return (bits | def->acl.categories) & ~def->excluded_categories;
 }
 
-uint32_t category_bits(const struct command *def)
+uint64_t category_bits(const struct command *def)
 {
     /* Cached results. Zero means not computed yet, because every command is in @fast or @slow. */
-    static uint32_t cache[COMMANDS_MAX];
+    static uint64_t cache[COMMANDS_MAX];
     size_t i = command_index(def);
     bool is_cacheable = command_at(i) == def;
-    uint32_t bits = is_cacheable ? METRIC_READ(cache[i]) : 0;
+    uint64_t bits = is_cacheable ? METRIC_READ(cache[i]) : 0;
 
     if (bits != 0) return bits;
+    const char *declared = declared_category(def);
+
     bits = bits_of_definition(def);
+    if (declared != NULL && def->children == NULL)
+        bits |= 1ull << category_find(slice_of_text(declared));
     if (is_cacheable) METRIC_SET(cache[i], bits);
     return bits;
 }

@@ -6,23 +6,26 @@
  * tests/fixtures/acl-permissions.txt records the values.
  *
  * Thread: any.
- * Cost: one memory load for a command, and a search of the group names for a subcommand. */
+ * Cost: one memory load for a command, and a search of the groups and categories for a
+ * subcommand. */
 #ifndef PLUGINS_ACL_CATEGORY_H
 #define PLUGINS_ACL_CATEGORY_H
 
 #include "core/command/command.h"
 
-/* A category's number is the position of its bit in enum loom_category. */
-enum category { CATEGORIES = 21 };
-LOOM_STATIC_ASSERT(LOOM_CATEGORY_SCRIPTING == 1 << (CATEGORIES - 1), "each category has a name");
+/* A category's number is the position of its bit in enum loom_category. The categories that
+ * plugins declare follow in load order, so their numbers must not leave the process. */
+enum category { CATEGORIES_BUILT_IN = 21, CATEGORIES = 63 };
+LOOM_STATIC_ASSERT(LOOM_CATEGORY_SCRIPTING == 1 << (CATEGORIES_BUILT_IN - 1),
+                   "each category has a name");
 
-/* category_name() returns the name of a category, including the leading '@'. */
+/* category_name() returns the name of a category, without the '@', or NULL past the last one. */
 const char *category_name(enum category category);
 /* category_find() looks up a name without the '@', ignoring case. It returns CATEGORIES if the name
  * is unknown. */
 enum category category_find(struct slice name);
-/* category_bits() returns the command's categories as a mask of enum loom_category. */
-uint32_t category_bits(const struct command *def);
+/* category_bits() returns the command's categories as a mask, with one bit for each number. */
+uint64_t category_bits(const struct command *def);
 
 /* The permissions that a command needs on a key. The value 0 means that the command reveals only
  * the existence or size of the key, so either permission is sufficient. */

@@ -163,9 +163,11 @@ static void run_cat(struct call *call)
     if (call->argc > 3) {
         call_bad_subcommand(call, "ACL");
     } else if (call->argc == 2) {
-        reply_array(call->reply, CATEGORIES);
-        for (; category < CATEGORIES; category++)
-            reply_text(call->reply, category_name(category) + 1);
+        size_t header_offset = reply_later(call->reply);
+
+        for (; category_name(category) != NULL; category++)
+            reply_text(call->reply, category_name(category));
+        reply_array_at(call->reply, header_offset, category);
     } else if (category == CATEGORIES) {
         call_error(call, "Unknown category '%.*s'", CMD_SHOWN(call->argv[2], 128));
     } else {

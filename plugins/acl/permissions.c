@@ -162,13 +162,18 @@ static int edit_commands(const struct edit *edit, struct slice word)
 {
     struct permissions_list *rules = &edit->selector->rules;
     struct permissions_rule rule = {slice_from(word, 1), .category = CATEGORIES, word.at[0] == '+'};
+    bool checks_names = !(edit->options & (PERMISSIONS_ANY_NAME | PERMISSIONS_AS_WRITTEN));
     const char *message = NULL;
     uint32_t n = 0;
 
     if (rule.text.bytes > 0 && rule.text.at[0] == '@') {
         rule.category = (uint8_t)category_find(slice_from(rule.text, 1));
-        if (rule.category == CATEGORIES) message = unknown_name;
-    } else if (!(edit->options & (PERMISSIONS_ANY_NAME | PERMISSIONS_AS_WRITTEN))) {
+        /* A stored rule may outlive the plugin of its category. It then matches no command. */
+        if (rule.category == CATEGORIES) message = checks_names ? unknown_name : NULL;
+        else if (rule.category >= CATEGORIES_BUILT_IN &&
+                 (edit->options & PERMISSIONS_BUILT_IN_CATEGORIES))
+            message = "The category of a plugin needs all nodes of the cluster to be upgraded";
+    } else if (checks_names) {
         message = rule_error(rule.text, rule.allows);
     }
     if (message != NULL) return edit_refused(edit, message);

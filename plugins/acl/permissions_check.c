@@ -36,7 +36,7 @@ static bool selector_allows_command(struct selector *s, const struct access_quer
 
     if (result != RESULT_UNKNOWN) return result == RESULT_ALLOWED;
     const char *name = command_at(index)->name;
-    uint32_t categories = category_bits(query->def);
+    uint64_t categories = category_bits(query->def);
     size_t bytes = strlen(name);
 
     for (uint32_t i = 0; i < s->rules.n; i++) {

@@ -94,8 +94,8 @@ int user_table_set_replicated(struct user_table *table, const struct slice *text
  * previous call. */
 int user_table_set_password(struct user_table *table, struct error *error);
 int user_table_set_local(struct user_table *table, const struct ini *sources, struct error *error);
-/* user_table_check_entry() validates one entry of [users]. It accepts unknown command names,
- * because it runs before plugins have registered their commands. */
+/* user_table_check_entry() validates one entry of [users]. It accepts unknown commands and
+ * categories, because it runs before plugins have registered their commands. */
 int user_table_check_entry(const struct ini_entry *entry, struct error *error);
 
 #endif

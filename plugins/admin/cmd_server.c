@@ -4,6 +4,7 @@
 #include "core/base/text.h"
 #include "core/server/cmd_defs.h"
 #include "plugins/admin/admin.h"
+#include "plugins/admin/introspect.h"
 
 static void run_time(struct call *call)
 {
@@ -54,13 +55,37 @@ static void run_shutdown(struct call *call)
 
 /* ---- MODULE ---------------------------------------------------------------------------------- */
 
-static void run_modules(struct call *call) { reply_array(call->reply, 0); }
+/* The commands of one plugin are adjacent in the command table. */
+static void run_modules(struct call *call)
+{
+    const struct loom_command_ops *ops = NULL;
+    struct reply *reply = call->reply;
+    size_t header_at = reply_later(reply), n = 0;
+
+    for (size_t i = 0; i < command_count(); i++) {
+        const struct command *command = command_at(i);
+        const char *name = introspect_module(command);
+
+        if (name == NULL || command->api_ops == ops) continue;
+        ops = command->api_ops;
+        reply_map(reply, 4);
+        reply_pair_text(reply, "name", name);
+        reply_pair_int(reply, "ver",
+                       LOOM_HAS(ops, module_version) ? (int64_t)ops->module_version
+                                                     : epoch_set_at(command->set)->newest);
+        reply_pair_text(reply, "path", "");
+        reply_text(reply, "args");
+        reply_array(reply, 0);
+        n++;
+    }
+    reply_array_at(reply, header_at, n);
+}
 
 static const struct command module_subcommands[] = {
     CMD_DEF("module|help", cmd_help, 2, COMMAND_LOADING, "server", "5.0.0", "",
             "Lists the subcommands."),
     CMD_DEF("module|list", run_modules, 2, COMMAND_ADMIN, "server", "4.0.0", "",
-            "Returns an empty list. Use PLUGIN LIST instead."),
+            "Lists the command plugins that clients see as modules. See also PLUGIN LIST."),
     CMD_END,
 };
 

@@ -61,16 +61,25 @@ static void run_docs(struct call *call)
 
 #define COMMAND_NAME_MAX_BYTES 128
 
+const char *introspect_module(const struct command *command)
+{
+    const struct loom_command_ops *ops = command->api_ops;
+
+    if (ops != NULL && LOOM_HAS(ops, module_name)) return ops->module_name;
+    return command->set != EPOCH_OWN_SET ? epoch_set_at(command->set)->name : NULL;
+}
+
 /* list_names() writes the names of a command and its subcommands that pass the call's filter, and
  * returns their number. */
 static uint64_t list_names(struct call *call, struct glob *glob, const struct command *command)
 {
+    const char *module = introspect_module(command);
     uint64_t n = 1;
 
     if (glob != NULL) n = glob_match(glob, slice_of(command->name, strlen(command->name)));
-    else if (call->argc > 2) /* No command belongs to a Redis module. */
-        n = slice_is(call->argv[3], "aclcat") &&
-            (category_bits(command) >> category_find(call->argv[4]) & 1);
+    else if (call->argc > 2 && slice_is(call->argv[3], "aclcat"))
+        n = category_bits(command) >> category_find(call->argv[4]) & 1;
+    else if (call->argc > 2) n = module != NULL && slice_is(call->argv[4], module);
     if (n > 0) reply_text(call->reply, command->name);
     for (size_t i = 0; i < introspect_n_children(command); i++)
         n += list_names(call, glob, &command->children[i]);

@@ -33,4 +33,8 @@ void introspect_reply_key_specs(struct reply *reply, const struct command *comma
 /* introspect_reply_keys() answers COMMAND GETKEYS or COMMAND GETKEYSANDFLAGS. */
 void introspect_reply_keys(struct call *call, bool with_flags);
 
+/* introspect_module() returns the name under which MODULE LIST shows the command's plugin, or NULL
+ * if the command counts as part of the server. */
+const char *introspect_module(const struct command *command);
+
 #endif

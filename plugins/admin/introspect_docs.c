@@ -162,7 +162,7 @@ static void print_missing(FILE *to)
     fputs("\nOf the commands that only Redis 8.8 has, DELEX, DIGEST, XDELEX and XACKDEL are "
           "implemented.\nINCREX, XNACK and XCFGSET are not. Neither are the options that "
           "only Redis adds to older commands, such as\nIDMP of XADD and ACKED of XTRIM. Arrays, "
-          "vector sets, JSON, search, time series and Bloom filters are not planned.\n",
+          "vector sets, JSON, search and time series are not planned.\n",
           to);
 }
 

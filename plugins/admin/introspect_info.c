@@ -46,11 +46,16 @@ static void reply_flags(struct reply *reply, const struct command *command)
         if (all[i].is_set) reply_simple(reply, all[i].word);
 }
 
-static void reply_categories(struct reply *reply, uint32_t bits)
+static void reply_categories(struct reply *reply, uint64_t bits)
 {
-    reply_set(reply, (uint64_t)__builtin_popcount(bits));
-    for (enum category category = 0; category < CATEGORIES; category++)
-        if (bits >> category & 1) reply_simple(reply, category_name(category));
+    reply_set(reply, (uint64_t)__builtin_popcountll(bits));
+    for (enum category category = 0; category < CATEGORIES; category++) {
+        char name[40];
+
+        if (!(bits >> category & 1)) continue;
+        snprintf(name, sizeof name, "@%s", category_name(category));
+        reply_simple(reply, name);
+    }
 }
 
 size_t introspect_n_children(const struct command *command)

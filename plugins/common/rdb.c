@@ -87,6 +87,12 @@ const char *rdb_type_name(struct slice payload)
     return byte < sizeof names / sizeof *names ? names[byte] : NULL;
 }
 
+bool rdb_is_plugin_value(struct slice payload)
+{
+    return payload.bytes > RDB_PLUGIN_HEAD_BYTES &&
+           memcmp(payload.at, RDB_PLUGIN_HEAD, RDB_PLUGIN_HEAD_BYTES) == 0;
+}
+
 /* take_length() reads the rest of an RDB length. `first` is its first byte, which the caller has
  * read. */
 static uint64_t take_length(struct unpack *u, uint8_t first)

@@ -23,6 +23,12 @@
  * normalize.h). */
 #define RDB_VERSION_MAX 11u
 #define RDB_TYPE_STRING 0u
+#define RDB_TYPE_MODULE 7u
+/* A value of a type without dump() begins with these bytes: RDB_TYPE_MODULE, the 64-bit id of a
+ * module type named "loomcache", and the tag of a string. That string is the name of the value's
+ * type. */
+#define RDB_PLUGIN_HEAD "\x07\x81\x96\x8a\x26\x71\xa7\x21\x78\x00\x05"
+#define RDB_PLUGIN_HEAD_BYTES (sizeof RDB_PLUGIN_HEAD - 1)
 /* In a FUNCTION DUMP payload, each library is this byte followed by its code as a string. */
 #define RDB_TYPE_LIBRARY 245u
 #define RDB_VERSION_LIBRARY 10u
@@ -56,6 +62,9 @@ bool rdb_verify(struct slice payload);
 /* rdb_type_name() returns the name that TYPE would report for the payload's value, based on its
  * first byte. It returns NULL for a string, and for a type that no bundled plugin can restore. */
 const char *rdb_type_name(struct slice payload);
+
+/* rdb_is_plugin_value() returns true if the payload begins with RDB_PLUGIN_HEAD. */
+bool rdb_is_plugin_value(struct slice payload);
 
 /* A string that was parsed from a payload. */
 struct rdb_string {

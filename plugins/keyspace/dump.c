@@ -37,9 +37,11 @@ static void dump_typed(struct call *call, const struct loom_type *type)
 {
     static const char tail[RDB_TAIL_BYTES];
     struct object_buffer rdb = OBJECT_BUFFER;
-    uint16_t version;
+    uint16_t version = 0;
+    int rc = type->dump != NULL ? command_api_dump(call, type, &rdb.writer, &version)
+                                : dump_plugin_value(call, type, &rdb.writer);
 
-    if (command_api_dump(call, type, &rdb.writer, &version) == 0) {
+    if (rc == 0) {
         object_buffer_write(&rdb.writer, tail, sizeof tail);
         if (rdb.failed) call_failed(call, LOOM_E_NOMEM);
         else reply_bulk(call->reply, rdb.at, rdb_seal(rdb.at, rdb.bytes - sizeof tail, version));
@@ -181,11 +183,11 @@ static void restore_typed(struct call *call, const struct restore *restore)
 {
     uint64_t expires_ms = restore->expires_ms;
     const struct store_key *key = &call->keys[0];
-    struct slice payload = call->argv[3];
-    int rc = 0;
+    struct slice rdb = slice_of(call->argv[3].at, call->argv[3].bytes - RDB_TAIL_BYTES);
+    int rc =
+        rdb_is_plugin_value(rdb) ? restore_plugin_value(call, rdb) : command_api_restore(call, rdb);
 
-    if (command_api_restore(call, slice_of(payload.at, payload.bytes - RDB_TAIL_BYTES)) != 0)
-        return;
+    if (rc != 0) return;
     loom_entry *e =
         expires_ms != 0 && key->partition->dry_run == NULL ? partition_find(key, STORE_PEEK) : NULL;
 

@@ -73,7 +73,7 @@ static int copy_value(const struct store_key *from, loom_entry *e, const struct 
                             .expires_ms = loom_entry_expires_ms(e),
                             .borrow = borrow,
                             .from = from,
-                            .kind = call_is_string(e) ? LOOM_TYPE_STRING : loom_entry_type(e)};
+                            .kind = call_is_string(e) ? LOOM_TYPE_STRING : entry_type_number(e)};
 
     /* The value is stored inline in the entry. */
     if (view.blob == NULL && view.unpacked == NULL) {

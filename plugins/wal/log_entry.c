@@ -9,16 +9,16 @@
 #define TIMESTAMP_OFFSET 1u
 #define HEAD_BYTES 11u
 
-static uint16_t undescribed_kinds(const struct epochs *epochs)
+static uint32_t undescribed_kinds(const struct epochs *epochs)
 {
     const struct loom_type *type;
-    unsigned kinds = 0;
+    uint32_t kinds = 0;
 
     for (size_t i = 0; (type = types_at(i)) != NULL; i++)
         if (LOOM_HAS(type, patch_epoch) &&
             type->patch_epoch > epochs->of[command_api_set_of_type(type)])
             kinds |= 1u << types_kind(type);
-    return (uint16_t)kinds;
+    return kinds;
 }
 
 void log_entry_begin(struct effects *fx, const struct epochs *epochs)

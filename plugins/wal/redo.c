@@ -123,8 +123,7 @@ static int redo_packed(struct redo *redo, const struct effect_record *record)
     int rc = take_type(&u, &type);
 
     if (rc != 0) return rc;
-    if (type->check != NULL && !type->check((struct loom_span){u.at, unpack_left(&u)}))
-        return LOOM_E_CORRUPT;
+    if (!types_accept_packed(type, unpack_rest(&u))) return LOOM_E_CORRUPT;
     return put(redo, record,
                (struct store_put){.value = unpack_rest(&u), .kind = types_kind(type)});
 }
@@ -175,10 +174,11 @@ static int redo_link(struct redo *redo, const struct effect_record *record)
     int rc = value_read(from.partition, e, &view);
 
     if (rc != 0) return rc;
-    rc = put(redo, record,
-             (struct store_put){.value = {view.at, view.bytes},
-                                .blob = view.blob,
-                                .kind = call_is_string(e) ? LOOM_TYPE_STRING : loom_entry_type(e)});
+    rc = put(
+        redo, record,
+        (struct store_put){.value = {view.at, view.bytes},
+                           .blob = view.blob,
+                           .kind = call_is_string(e) ? LOOM_TYPE_STRING : entry_type_number(e)});
     value_release(&view);
     return rc;
 }

@@ -183,11 +183,10 @@ Test(command_api, keys_of_a_type_are_keys_like_any_other, .init = open_plain, .f
         {"PEXPIRE large 200", INT("1")}, {"ADD large efg", OK}, {"PTTL small", INT("100")}, {"PTTL large", INT("200")},
         {"TYPE small", "+pile\r\n"}, {"TYPE large", "+pile\r\n"}, {"OBJECT ENCODING large", BULK("4", "pile")},
         {"GET small", WRONGTYPE}, {"APPEND large x", WRONGTYPE}, {"SET s v", OK}, {"SHOW s", WRONGTYPE},
-        {"SCAN 0 TYPE string COUNT 1000", ARRAY("2") BULK("1", "0") ARRAY("1") BULK("1", "s")},
-        {"DUMP small", ERROR("ERR cannot dump a value of type pile: the type has no Redis RDB encoding")},
-        {"RENAME small x", OK}, {"SHOW x", BULK("3", "abc")}, {"COPY large y", INT("1")}, {"ADD y h", OK},
-        {"SHOW large", BULK("7", "abcdefg")}, {"SHOW y", BULK("8", "abcdefgh")}, {"PERSIST y", INT("1")},
-        {"RENAME y s", OK}, {"SHOW s", BULK("8", "abcdefgh")}, {"SET large v", OK}, {"GET large", BULK("1", "v")});
+        {"SCAN 0 TYPE string COUNT 1000", ARRAY("2") BULK("1", "0") ARRAY("1") BULK("1", "s")}, {"RENAME small x", OK},
+        {"SHOW x", BULK("3", "abc")}, {"COPY large y", INT("1")}, {"ADD y h", OK}, {"SHOW large", BULK("7", "abcdefg")},
+        {"SHOW y", BULK("8", "abcdefgh")}, {"PERSIST y", INT("1")}, {"RENAME y s", OK},
+        {"SHOW s", BULK("8", "abcdefgh")}, {"SET large v", OK}, {"GET large", BULK("1", "v")});
 }
 
 Test(command_api, an_error_takes_the_place_of_the_reply, .init = open_plain, .fini = close_clean)

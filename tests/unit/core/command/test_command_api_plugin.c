@@ -88,6 +88,16 @@ Test(command_api_plugin, invalid_acl_declarations_are_refused)
     expect_refusal(def, "but the command has no keys");
 }
 
+Test(command_api_plugin, reserving_needs_a_plain_command_that_grows)
+{
+    struct loom_command def = plain_def();
+
+    def.flags = LOOM_CMD_RESERVES;
+    expect_refusal(def, "LOOM_CMD_RESERVES requires");
+    def.flags |= LOOM_CMD_GROWS | LOOM_CMD_BLOCKS;
+    expect_refusal(def, "LOOM_CMD_RESERVES requires");
+}
+
 Test(command_api_plugin, only_a_later_group_of_keys_may_be_empty)
 {
     struct loom_command def = plain_def();
