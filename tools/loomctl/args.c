@@ -24,7 +24,7 @@ static const struct flag {
     uint64_t min, max; /* Range of a numeric value. If max is 0, the value is a string. */
     bool implies_tls;  /* True if the flag implies --tls. */
     /* The commands that accept the flag. An empty list means all commands. */
-    const char *commands[5];
+    const char *commands[6];
 } flags[] = {
     {"--host", "HOST", "host name, address or Unix socket path of the node (default 127.0.0.1)",
      INTO(host), .brief = "-h"},
@@ -72,9 +72,10 @@ static const struct flag {
      "accept the loss of writes that only the lost nodes have",
      INTO(unsafe), .commands = {"cluster recover", "cluster restart-lost"}},
     {"--partial", NULL,
-     "backup, cluster recover: use only the Raft groups on this node; import: skip unsupported "
-     "records; import, copy: accept evictions; audit verify: allow deleted older files",
-     INTO(partial), .commands = {"backup", "cluster recover", "import", "copy", "audit verify"}},
+     "backup, cluster recover: use only the Raft groups on this node; import, export: skip "
+     "unsupported records; import, copy: accept evictions; audit verify: allow deleted older files",
+     INTO(partial),
+     .commands = {"backup", "cluster recover", "import", "export", "copy", "audit verify"}},
     {"--unconfirmed", NULL, "backup: leave the metric of the last backup to confirm-backup",
      INTO(unconfirmed), .commands = {"backup"}},
     {"--key-file", "FILE", "audit verify: file that contains the value of audit.key",

@@ -38,7 +38,8 @@ struct export
     struct error *error;
     /* pending holds bytes not yet written at offset. scratch holds a key read from the file. */
     struct text pending, scratch;
-    uint64_t offset, n_keys;
+    uint64_t offset, n_keys, n_plugin_values;
+    bool partial;
     unsigned version, db;
     struct index keys; /* The keys written for the current database. */
     struct written *newest;
@@ -158,7 +159,21 @@ static int export_key(void *arg, const struct walk_key *key)
     text_add_bytes(&e->pending, payload.at + 1, payload.bytes - 1 - RDB_TAIL_BYTES);
     if (version > e->version) e->version = version;
     e->n_keys++;
+    e->n_plugin_values += rdb_is_plugin_value(payload);
     return e->pending.used >= WRITE_BYTES || e->pending.failed ? write_pending(e) : 0;
+}
+
+static int skip_undumpable(void *arg, const struct walk_key *key, const char *reason)
+{
+    struct export *e = arg;
+
+    if (!e->partial)
+        return error_set(e->error, LOOM_E_UNSUPPORTED,
+                         "export failed: database %u, key \"%s\": %.200s. Use --partial to skip it",
+                         key->db, PLAIN(80, key->name), reason);
+    fprintf(stderr, "skipped: database %u, key \"%s\": %s\n", key->db, PLAIN(80, key->name),
+            PLAIN(200, slice_of_text(reason)));
+    return 0;
 }
 
 /* The payload of FUNCTION DUMP consists of the RDB records for the libraries, followed by a
@@ -224,11 +239,16 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
 {
     struct export e = {.file = {.name = args->words[0], .fd = -1},
                        .error = error,
+                       .partial = args->partial,
                        .offset = RDB_FILE_HEADER_BYTES,
                        .version = RDB_VERSION_WRITTEN,
                        .db = WALK_DATABASES};
-    struct walk walk = {
-        .from = link, .absolute = true, .visit = export_key, .arg = &e, .error = error};
+    struct walk walk = {.from = link,
+                        .absolute = true,
+                        .visit = export_key,
+                        .undumpable = skip_undumpable,
+                        .arg = &e,
+                        .error = error};
     int rc = link_prepare_bulk(link, error);
 
     interrupt_watch();
@@ -243,6 +263,11 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
     text_free(&e.scratch);
     forget_written(&e);
     if (rc != 0) return rc;
+    if (e.n_plugin_values > 0)
+        fprintf(stderr,
+                "warning: only LoomCache can load this file: %" PRIu64
+                " keys have a type without a Redis encoding\n",
+                e.n_plugin_values);
     if (args->json)
         printf("{\"keys\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"version\":%u}\n", e.n_keys, e.offset,
                e.version);

@@ -7,6 +7,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "core/base/hash.h"
+#include "plugins/common/rdb.h"
 #include "tools/loomctl/evictions.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/rdb_file.h"
@@ -54,6 +56,53 @@ int import_keys(struct input *input, uint64_t all_bytes, struct feed *feed, uint
 
 /* ---- a file ---------------------------------------------------------------------------------- */
 
+#define MODULE_TYPES_MAX 64u
+
+/* This struct remembers which types of modules and plugins the node can read. */
+struct module_types {
+    size_t n;
+    uint64_t ids[MODULE_TYPES_MAX];
+    bool is_unreadable[MODULE_TYPES_MAX];
+};
+
+static uint64_t module_type_id(struct slice payload)
+{
+    size_t bytes = RDB_HEAD_MAX;
+
+    if (rdb_is_plugin_value(payload))
+        bytes = RDB_PLUGIN_HEAD_BYTES + 1 + (uint8_t)payload.at[RDB_PLUGIN_HEAD_BYTES];
+    return hash_key(payload.at, bytes < payload.bytes ? bytes : payload.bytes, 0, 0);
+}
+
+/* check_module_value() marks the record as unsupported if no plugin of the node reads its type.
+ * Only RESTORE can find that out, so the first value of each type is restored as an expired key. */
+static int check_module_value(struct feed *feed, struct module_types *known,
+                              struct rdb_record *record)
+{
+    const struct slice words[] = {slice_of_text("RESTORE"), slice_of_text("loomctl:import:probe"),
+                                  slice_of_text("1"), record->payload, slice_of_text("ABSTTL")};
+    uint64_t id = module_type_id(record->payload);
+    size_t i = 0;
+
+    while (i < known->n && known->ids[i] != id) i++;
+    if (i == MODULE_TYPES_MAX) return 0; /* The import itself reports any further types. */
+    if (i == known->n) {
+        redisReply *reply = NULL;
+        int rc = link_send(feed->link, 5, words, feed->error);
+
+        if (rc == 0) rc = link_receive_any(feed->link, &reply, feed->error);
+        if (rc != 0) return rc;
+        known->ids[known->n++] = id;
+        known->is_unreadable[i] =
+            reply->type == REDIS_REPLY_ERROR && slice_begins(bulk_of(reply), "ERR Bad data format");
+        freeReplyObject(reply);
+    }
+    if (!known->is_unreadable[i]) return 0;
+    record->kind = RDB_RECORD_UNSUPPORTED;
+    record->unsupported = "a value of a module or plugin that the node does not have";
+    return 0;
+}
+
 /* check_rdb() verifies the file, and reports all unsupported records. With --partial, import_keys()
  * reports them instead. */
 static int check_rdb(struct input *input, uint64_t all_bytes, struct feed *feed)
@@ -61,12 +110,16 @@ static int check_rdb(struct input *input, uint64_t all_bytes, struct feed *feed)
     char origin[RDB_DESCRIPTION_BYTES];
     struct rdb_file file;
     struct rdb_record record;
+    struct module_types known = {0};
     uint64_t n_unsupported = 0;
     int rc = rdb_file_open(&file, input, feed->error);
 
     progress_bar_begin(feed->progress, "checking");
     while (rc == 0 && (rc = rdb_file_next(&file, &record)) == 0 && record.kind != RDB_RECORD_END) {
         progress_bar_show(feed->progress, record.offset, all_bytes);
+        if (record.kind == RDB_RECORD_KEY && record.payload.at[0] == RDB_TYPE_MODULE &&
+            !feed->partial)
+            rc = check_module_value(feed, &known, &record);
         if (record.kind != RDB_RECORD_UNSUPPORTED || feed->partial) continue;
         progress_bar_clear(feed->progress);
         fprintf(stderr, "unsupported record: %s: %s\n", rdb_record_describe(&record, origin),

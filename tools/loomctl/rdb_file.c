@@ -15,7 +15,7 @@
 #define CHUNK_BYTES (1u << 20)
 #define ID_BYTES 16 /* Size of a stream entry's ID. */
 
-enum { TYPE_MODULE = 7, TYPE_HASH_EXPIRING = 22, TYPE_HASH_DRAFT = 23, TYPE_ARRAY = 28 };
+enum { TYPE_HASH_EXPIRING = 22, TYPE_HASH_DRAFT = 23, TYPE_ARRAY = 28 };
 enum { LIST_NODE_PACKED = 2 };
 enum { PACKED_INT_32 = 2, PACKED_LZF = 3 };
 
@@ -217,7 +217,7 @@ static const char *const shapes[] = {
     [3] = "(sd)",                            /* sorted set */
     [4] = "(ss)",                            /* hash */
     [5] = "(s8)",                            /* sorted set */
-    [TYPE_MODULE] = "lm",                    /* module value, starting with its ID */
+    [RDB_TYPE_MODULE] = "lm",                /* module value, starting with its ID */
     [9] = "s",                               /* hash, zipmap */
     [10] = "s",                              /* list, ziplist */
     [11] = "s",                              /* set, intset */
@@ -274,7 +274,7 @@ static const char *pass_value(struct rdb_file *f, unsigned type)
                           "unknown RDB value type %u: the rest of the file cannot be parsed", type);
     if (!valkey && (type == TYPE_HASH_EXPIRING || type == TYPE_HASH_DRAFT))
         return "a hash in the format of a release candidate of Redis 7.4";
-    return type == TYPE_MODULE ? "a value of a module" : NULL;
+    return NULL;
 }
 
 /* ---- records --------------------------------------------------------------------------------- */

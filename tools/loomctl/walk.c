@@ -49,9 +49,14 @@ static int visit_key(struct walk *w, const redisReply *key)
     int64_t expiry_ms = 0;
     int rc = receive_number(w, expiry_command(w), &expiry_ms);
 
-    if (rc == 0) rc = link_receive(w->from, &dump, w->error);
+    if (rc == 0) rc = link_receive_any(w->from, &dump, w->error);
     if (rc != 0) return rc;
-    if (dump->type == REDIS_REPLY_STRING && (expiry_ms > 0 || expiry_ms == -1)) {
+    if (dump->type == REDIS_REPLY_ERROR) {
+        if (w->undumpable != NULL && slice_begins(bulk_of(dump), "ERR cannot dump"))
+            rc = w->undumpable(w->arg, &(struct walk_key){.db = w->db, .name = bulk_of(key)},
+                               dump->str + strlen("ERR "));
+        else rc = link_refused(w->from, dump, w->error);
+    } else if (dump->type == REDIS_REPLY_STRING && (expiry_ms > 0 || expiry_ms == -1)) {
         rc = w->visit(w->arg, &(struct walk_key){w->db, bulk_of(key), bulk_of(dump),
                                                  expiry_ms > 0 ? expiry_ms : 0});
         w->n_visited++;

@@ -22,6 +22,8 @@ struct walk {
     bool absolute; /* True to report expiry_ms as a Unix time, false for a time to live. */
     /* An error from visit() ends the walk. */
     int (*visit)(void *arg, const struct walk_key *key);
+    /* If not NULL, undumpable() is called instead for a key whose type does not support DUMP. */
+    int (*undumpable)(void *arg, const struct walk_key *key, const char *reason);
     void *arg;
     struct error *error;
     uint64_t n_expected; /* Number of keys, as counted by walk_count(). */

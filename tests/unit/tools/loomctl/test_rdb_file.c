@@ -73,7 +73,7 @@ Test(rdb_file, every_kind_of_record)
     read_all(file, with_checksum(file, redis, sizeof redis - 1), output, sizeof output);
     cr_assert_str_eq(output, "a 0 513\n-2 1 2000\nzzzzzzzzzz 3 0\nd 5 0\ne 18 0\nf 15 0\ng 21 0\n"
                              "h 26 0\ni 27 0\nj 24 0\nk 25 0\n- 245 0\n"
-                             "-: auxiliary data of a module\nl: a value of a module\n"
+                             "-: auxiliary data of a module\nl 7 0\n"
                              "m: an array, a type that only Redis has\n"
                              "-: module metadata for the next key\nn 0 3\n"
                              "o: a database above 15\nstream 3");
