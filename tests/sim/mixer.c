@@ -52,7 +52,9 @@ static const char *const sets[] = {
     "SADD @s # # #", "SADD @s _ $ #", "SADD @s _ _", "SREM @s #", "SCARD @s", "SISMEMBER @s #", "SMISMEMBER @s # #",
     "SMEMBERS @s", "SPOP @s", "SPOP @s 2", "SRANDMEMBER @s #", "SMOVE @s @s #", "SINTER @s @s", "SUNION @s @s",
     "SDIFF @s @s", "SINTERCARD 2 @s @s", "SINTERSTORE @s @s @s", "SUNIONSTORE @s @s @s", "SDIFFSTORE @s @s @s",
-    "SSCAN @s 0", "PFADD @p # $", "PFCOUNT @p @p", "PFMERGE @p @p", "SORT @s BY nosort STORE @l", NULL};
+    "SSCAN @s 0", "PFADD @p # $", "PFCOUNT @p @p", "PFMERGE @p @p", "SORT @s BY nosort STORE @l",
+    "BF.RESERVE @f 0.1 #", "BF.ADD @f $", "BF.MADD @f # $", "BF.INSERT @f CAPACITY 1 ITEMS # $", "BF.EXISTS @f #",
+    "BF.MEXISTS @f # #", "BF.CARD @f", "BF.INFO @f", "BF.DEBUG @f", "BF.SCANDUMP @f #", "BF.LOADCHUNK @f # $", NULL};
 static const char *const sorted_sets[] = {
     "ZADD @z # # #.5 $", "ZADD @z # _ # _", "ZADD @z GT CH # _", "ZINCRBY @z # #", "ZREM @z #", "ZCARD @z",
     "ZSCORE @z #", "ZMSCORE @z # #", "ZRANK @z #", "ZREVRANK @z #", "ZCOUNT @z 0 #", "ZLEXCOUNT @z - +",

@@ -78,6 +78,24 @@ for (const RESP of [2, 3]) {
         c.destroy();
     });
 
+    check(about('bloom filters'), async () => {
+        const client = await fresh();
+        const binary = client.withTypeMapping({ [RESP_TYPES.BLOB_STRING]: Buffer });
+
+        assert.equal(await client.bf.reserve('seen', 0.001, 2, { EXPANSION: 4 }), 'OK');
+        assert.equal(await client.bf.add('seen', 'a'), true);
+        assert.deepEqual(await client.bf.mAdd('seen', ['a', 'b']), [false, true]);
+        assert.deepEqual(await client.bf.insert('seen', ['c'], { NOCREATE: true }), [true]);
+        for (let at = { iterator: 0 }; (at = await binary.bf.scanDump('seen', at.iterator)).iterator !== 0;)
+            assert.equal(await client.bf.loadChunk('copy', at.iterator, at.chunk), 'OK');
+        assert.equal(await client.bf.exists('copy', 'a'), true);
+        assert.deepEqual(await client.bf.mExists('copy', ['c', 'd']), [true, false]);
+        assert.equal(await client.bf.card('copy'), 3);
+        assert.equal((await client.bf.info('copy'))['Number of filters'], 2);
+        assert.deepEqual((await client.moduleList()).map(module => module.name), ['bf']);
+        await client.close();
+    });
+
     check(about('server commands'), async () => {
         const c = await fresh();
         assert.equal((await c.configGet('port')).port, String(port));

@@ -16,7 +16,7 @@ from suites.storage import BACKENDS, on_disk
 EXIT_START, EXIT_CONFIG = 1, 2
 NO_SCRIPTS = "lua,scripting"
 NO_HASHES = f"hashes,{NO_SCRIPTS}"
-ONLY_STRINGS = f"bitmaps,hyperloglog,lists,sets,sorted_sets,streams,sort,pubsub,migrate,cluster,{NO_HASHES}"
+ONLY_STRINGS = f"bitmaps,bloom,hyperloglog,lists,sets,sorted_sets,streams,sort,pubsub,migrate,cluster,{NO_HASHES}"
 REPLACED_HASHES = {"plugins__commands": "hashes", "plugins__load": where.build() / "plugins" / "command_hashes.so"}
 HASHES = "plugin hashes (command_hashes.so)"
 SCRIPTING = "plugin scripting (scripting.so)"

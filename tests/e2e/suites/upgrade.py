@@ -11,6 +11,7 @@ from kit.until import until
 from suites.failover import Survivors, pipeline
 from suites.membership import tool
 from suites.old_data import REFUSAL, TIMEOUTS
+from suites.plugins_commands import answer
 from suites.plugins_data import assert_refused
 from suites.zones import READER, doctor, is_spread
 
@@ -154,6 +155,29 @@ def test_zones_and_readers_wait_for_the_last_node(scene):
         clients.wait(200)
     clients.check()
     assert "zone" not in doctor(cluster.calm(60))
+    cluster.stop_all()
+
+
+@long
+@lasting(900)
+def test_bloom_filters_wait_for_the_last_node(scene):
+    with scene.node().wire() as wire:
+        assert wire.ask("BF.ADD", "k", "a") == 1
+        calls = [("BF.ADD", "k", "a"), ("RESTORE", "copy", 0, wire.ask("DUMP", "k"), "REPLACE"),
+                 ("ACL", "SETUSER", "app", "+@bloom")]
+    previous, cluster = previous_program(), Cluster(scene, cluster__groups=1)
+    for i in range(3):
+        cluster.start(i, program=previous)
+    for i in range(3):
+        cluster.ready().stop(i)
+        cluster.start(i, program=where.program())
+        lead(cluster.ready(), i)
+        if i < 2:
+            with cluster.nodes[i].wire(limit_s=60) as wire:
+                assert all("to be upgraded" in reply for reply in ask_all(wire, calls))
+                assert "Unknown" in wire.ask("EVAL", "return redis.call('bf.add', 'k', 'a')", 0)
+    assert [answer(cluster.nodes[0], *call) for call in calls] == [1, "OK", "OK"]
+    assert all(answer(node, "BF.EXISTS", "copy", "a") == 1 for node in cluster.nodes)
     cluster.stop_all()
 
 

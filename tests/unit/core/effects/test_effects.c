@@ -22,7 +22,8 @@ static const char *const strings[] = {
     "SET @ $", "SET @ $ PX 1#", "SET @ $ KEEPTTL", "APPEND @ $", "SETRANGE @ #% $", "GETDEL @", "GETEX @ PERSIST",
     "MSET @ $ @ $", "SET @ #", "INCRBY @ -#", "INCRBYFLOAT @ #.5", "SETBIT @ 1##% %", "BITOP XOR @ @ @",
     "BITFIELD @ INCRBY u13 1# #", "BITFIELD @ SET i64 1# -# GET u8 0 SET u9 9#%% #", "PFADD @p #", "PFADD @p * $#",
-    "PFMERGE @p @p", "PFCOUNT @p", NULL};
+    "PFMERGE @p @p", "PFCOUNT @p", "BF.INSERT @f CAPACITY 2 EXPANSION 7000 ITEMS ## ##", "BF.MADD @f * ##",
+    "COPY @f @f REPLACE", NULL};
 static const char *const hashes[] = {
     "HSET @h # $", "HSET @h * ## #", "HSET @h # $ # $", "HDEL @h # #", "HDEL @h * #", "HINCRBY @h # #",
     "HGETDEL @h FIELDS 1 #", "HPEXPIRE @h 1# FIELDS 3 # # #", "HPEXPIREAT @h ~ FIELDS 2 % %",
