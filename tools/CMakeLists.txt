@@ -13,6 +13,10 @@ file(GLOB sources CONFIGURE_DEPENDS check/*.c)
 loom_program(loomcache-check ${sources}
              LIBS loom_advisor loom_keyspace loom_scripting loom_acl loom_wal loom_common
                   loom_manifest)
+foreach(function clock_gettime gettimeofday time) # Plugins must find these in clock_shift.c.
+    target_link_options(loomcache-check PRIVATE LINKER:--export-dynamic-symbol=${function})
+endforeach()
+set_property(SOURCE check/clock_shift.c PROPERTY COMPILE_OPTIONS -fno-lto)
 
 # The build itself runs loomcache-stamp, so it is built without sanitizers. Some sanitizers need a
 # special launcher.

@@ -17,6 +17,7 @@
 
 static bool is_ok(const struct backend *b)
 {
+    conformance_progress(); /* Every call of the backend is followed by this function. */
     return __atomic_load_n(&b->error->code, __ATOMIC_RELAXED) == 0;
 }
 

@@ -3,6 +3,8 @@
  * log entries of the other calls, and must then hold the same values. The leader is compacted and
  * removes expired elements. The follower repeatedly encodes and decodes its values, as a restart
  * from a snapshot would. */
+#include "tools/check/commands.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -20,14 +22,11 @@
 #include "plugins/keyspace/keyspace.h"
 #include "plugins/scripting/script.h"
 #include "plugins/wal/redo.h"
-#include "tools/check/conformance.h"
 
-#define ARGUMENTS_MAX 12u
-#define PLUGIN_COMMANDS_MAX 512u
 #define REPLY_BYTES_MAX (1u << 20)
 #define DIFFERENT "two replicas hold different values"
 
-static const char *const keys[] = {"a", "b", "c", "d"};
+const char *const pair_keys[PAIR_KEYS] = {"a", "b", "c", "d"};
 static const char *const words[] = {"0",
                                     "1",
                                     "2",
@@ -44,25 +43,6 @@ static const char *const words[] = {"0",
                                     "-9223372036854775808"};
 #define COUNT(all) (sizeof(all) / sizeof *(all))
 
-struct replica {
-    struct store *store;
-    struct executor executor;
-    struct reply reply;
-};
-
-struct pair {
-    struct replica leader, follower;
-    struct store_log log;
-    struct effects fx;
-    struct plugin_instance *instance;
-    const struct command *commands[PLUGIN_COMMANDS_MAX];
-    size_t n_commands;
-    struct random random;
-    struct slice argv[ARGUMENTS_MAX];
-    uint32_t argc;
-    uint64_t now_ms;
-};
-
 /* register_callees() registers the commands that a command with LOOM_CMD_CALLS may call. */
 static void register_callees(const struct plugin *subject)
 {
@@ -77,7 +57,7 @@ static void register_callees(const struct plugin *subject)
     command_api_register_bundled();
 }
 
-static int open_pair(struct pair *pair, const struct subject *s, struct error *error)
+int pair_open(struct pair *pair, const struct subject *s, struct error *error)
 {
     int rc = stub_host_open(s->plugin, s->settings, s->n_settings, &pair->instance, error);
 
@@ -128,11 +108,13 @@ static struct slice draw_word(struct pair *pair, const struct command *command)
     return slice_of_text(words[random_below(&pair->random, COUNT(words))]);
 }
 
-static const struct command *draw_call(struct pair *pair)
+const struct command *pair_draw_call(struct pair *pair)
 {
     /* The plugin is only a scripting language, and the checks cannot generate its scripts. */
     if (pair->n_commands == 0) return NULL;
-    const struct command *command = pair->commands[random_below(&pair->random, pair->n_commands)];
+    pair->before_draw = pair->random;
+    pair->drawn = random_below(&pair->random, pair->n_commands);
+    const struct command *command = pair->commands[pair->drawn];
     const char *bar = strchr(command->name, '|');
     uint32_t positions[ARGUMENTS_MAX];
 
@@ -144,15 +126,14 @@ static const struct command *draw_call(struct pair *pair)
     pair->argv[0] = slice_of(command->name, strcspn(command->name, "|"));
     if (bar != NULL) pair->argv[1] = slice_of_text(bar + 1);
     for (int i = command_keys(command, pair->argc, pair->argv, positions, ARGUMENTS_MAX); i-- > 0;)
-        pair->argv[positions[i]] = slice_of_text(keys[random_below(&pair->random, COUNT(keys))]);
+        pair->argv[positions[i]] = slice_of_text(pair_keys[random_below(&pair->random, PAIR_KEYS)]);
     return command;
 }
 
 /* ---- the leader's effects -------------------------------------------------------------------- */
 
-static void execute_at_leader(struct pair *pair, const struct command *command)
+void pair_execute(struct pair *pair, struct replica *r, const struct command *command)
 {
-    struct replica *r = &pair->leader;
     struct session session;
     struct call call = {.command = command,
                         .executor = &r->executor,
@@ -167,9 +148,10 @@ static void execute_at_leader(struct pair *pair, const struct command *command)
 
     session_init(&session, 0);
     reply_begin(&r->reply, 3, REPLY_BYTES_MAX);
-    effects_current = &pair->fx;
+    effects_current = r == &pair->leader ? &pair->fx : NULL;
     execute_detached(&r->executor, &call, NULL);
     effects_current = NULL;
+    pair->used_random = call.seed != 0;
 }
 
 static void begin_entry(struct pair *pair)
@@ -179,19 +161,14 @@ static void begin_entry(struct pair *pair)
     log_entry_begin(&pair->fx, epochs_newest());
 }
 
-/* replicate() applies the leader's entry to the follower. It returns NULL, or a description of the
- * failure. */
-static const char *replicate(struct pair *pair)
+const char *pair_apply(struct pair *pair, struct slice bytes)
 {
     struct log_entry entry;
     struct effect_record record = {0};
     struct redo redo = {pair->follower.store, &pair->follower.executor, &entry, .n_partitions = 1};
     bool is_same_key;
 
-    log_entry_finish(&pair->fx, pair->now_ms, LOG_ENTRY_SPANS);
-    effects_drop_undo(&pair->fx);
-    int rc = log_entry_parse(slice_of(pair->fx.redo.at, pair->fx.redo.bytes), &entry,
-                             &(struct error){0});
+    int rc = log_entry_parse(bytes, &entry, &(struct error){0});
 
     if (rc != 0) return "the log entry is malformed";
     redo_begin(&redo);
@@ -202,22 +179,28 @@ static const char *replicate(struct pair *pair)
     return redo.mismatches != 0 ? DIFFERENT : NULL;
 }
 
+static const char *replicate(struct pair *pair)
+{
+    log_entry_finish(&pair->fx, pair->now_ms, LOG_ENTRY_SPANS);
+    effects_drop_undo(&pair->fx);
+    return pair_apply(pair, slice_of(pair->fx.redo.at, pair->fx.redo.bytes));
+}
+
 /* ---- values ---------------------------------------------------------------------------------- */
 
-/* find_key() also finds a key that has expired. */
-static loom_entry *find_key(struct store *store, const char *name, struct store_key *ret_key)
+loom_entry *pair_find_key(struct store *store, const char *name, struct store_key *ret_key)
 {
     store_key_make(store, slice_of_text(name), 0, ret_key);
     return key_index_find(&ret_key->partition->keys, &ret_key->key);
 }
 
-static uint64_t hash_keys(struct store *store)
+uint64_t pair_hash_keys(struct store *store)
 {
     uint64_t sum = 0;
 
-    for (size_t k = 0; k < COUNT(keys); k++) {
+    for (size_t k = 0; k < PAIR_KEYS; k++) {
         struct store_key key;
-        loom_entry *e = find_key(store, keys[k], &key);
+        loom_entry *e = pair_find_key(store, pair_keys[k], &key);
         uint64_t hash = 0;
 
         if (e != NULL) value_hash(key.partition, e, entry_deadline_ms(e), &hash);
@@ -282,8 +265,8 @@ static const char *maintain_leader(struct pair *pair, bool removes_keys)
 
     effects_current = &pair->fx;
     partition_lock(p, pair->now_ms);
-    for (size_t k = 0; fault == NULL && k < COUNT(keys); k++) {
-        find_key(pair->leader.store, keys[k], &key);
+    for (size_t k = 0; fault == NULL && k < PAIR_KEYS; k++) {
+        pair_find_key(pair->leader.store, pair_keys[k], &key);
         loom_entry *e = partition_find(&key, STORE_PEEK);
 
         if (e != NULL && removes_keys) partition_remove(&key, e);
@@ -302,8 +285,8 @@ static const char *reload_follower(struct pair *pair)
     struct store_key key;
 
     partition_apply(p, pair->now_ms);
-    for (size_t k = 0; fault == NULL && k < COUNT(keys); k++) {
-        loom_entry *e = find_key(pair->follower.store, keys[k], &key);
+    for (size_t k = 0; fault == NULL && k < PAIR_KEYS; k++) {
+        loom_entry *e = pair_find_key(pair->follower.store, pair_keys[k], &key);
 
         if (e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT) fault = reload_object(&key, e);
     }
@@ -326,21 +309,22 @@ static const char *roll_back(struct pair *pair, const struct effects_position *t
     pair->fx.has_failed = false;
     /* The change can be neither logged nor undone, so both stores start again without keys. */
     if (rc == LOOM_E_STATE) {
-        for (size_t k = 0; k < COUNT(keys); k++)
+        for (size_t k = 0; k < PAIR_KEYS; k++)
             effects_add(&pair->fx,
-                        &(struct effect_record){EFFECT_DELETE, .key = slice_of_text(keys[k])});
+                        &(struct effect_record){EFFECT_DELETE, .key = slice_of_text(pair_keys[k])});
         return maintain_leader(pair, true);
     }
     if (rc != 0) return "patch() rejected an inverse edit that the plugin described";
-    return hash_keys(pair->leader.store) == before ? NULL : "a rollback did not restore the values";
+    return pair_hash_keys(pair->leader.store) == before ? NULL
+                                                        : "a rollback did not restore the values";
 }
 
 /* step_pair() runs one call, in which the allocation number fail_at fails unless that is 0. */
 static const char *step_pair(struct pair *pair, uint64_t fail_at)
 {
-    const struct command *command = draw_call(pair);
+    const struct command *command = pair_draw_call(pair);
     bool undoes = random_below(&pair->random, 8) == 0, inspects = pair->now_ms % 8 == 0;
-    uint64_t before = undoes || fail_at != 0 ? hash_keys(pair->leader.store) : 0;
+    uint64_t before = undoes || fail_at != 0 ? pair_hash_keys(pair->leader.store) : 0;
     const char *fault = NULL;
 
     if (command == NULL) return NULL;
@@ -348,21 +332,25 @@ static const char *step_pair(struct pair *pair, uint64_t fail_at)
     const struct effects_position start = effects_position(&pair->fx);
 
     mem_fail_at(fail_at);
-    execute_at_leader(pair, command);
+    if (pair->execute != NULL) fault = pair->execute(pair, command);
+    else pair_execute(pair, &pair->leader, command);
     mem_fail_at(0);
+    if (fault != NULL) return fault;
     if (pair->instance->n_faults > 0)
         return "a command violated the plugin API (see the log line above)";
     if (undoes || pair->fx.has_failed) fault = roll_back(pair, &start, before);
     /* Without the removal, values would only grow. */
     if (fault == NULL && inspects) fault = maintain_leader(pair, pair->now_ms % 512 == 0);
     if (fault == NULL) fault = replicate(pair);
+    if (fault == NULL && pair->after_step != NULL) fault = pair->after_step(pair);
     conformance_compact(pair->leader.store, pair->now_ms);
     if (fault == NULL && inspects) fault = reload_follower(pair);
     if (fault != NULL || !inspects) return fault;
-    return hash_keys(pair->leader.store) == hash_keys(pair->follower.store) ? NULL : DIFFERENT;
+    return pair_hash_keys(pair->leader.store) == pair_hash_keys(pair->follower.store) ? NULL
+                                                                                      : DIFFERENT;
 }
 
-static int report_call(const struct pair *pair, const char *fault, struct error *error)
+int pair_report(const struct pair *pair, const char *fault, struct error *error)
 {
     char line[300] = "";
 
@@ -384,32 +372,40 @@ static int close_pair(struct pair *pair, uint64_t before, struct error *error)
                      mem_used(MEM_BLOB) - before);
 }
 
-static int run_pair(const struct subject *s, bool allocations_fail, struct error *error)
+int pair_run(struct pair *pair, const struct subject *s, uint64_t n, struct error *error)
 {
-    static struct pair pair = {.now_ms = CONFORMANCE_NOW_MS};
     uint64_t before = mem_used(MEM_BLOB);
 
-    if (open_pair(&pair, s, error) != 0) return error->code;
-    for (uint64_t i = 0; i < s->n_steps / (allocations_fail ? 8 : 4); i++, pair.now_ms++) {
-        const char *fault = step_pair(&pair, allocations_fail ? random_below(&pair.random, 8) : 0);
+    if (pair_open(pair, s, error) != 0) return error->code;
+    for (pair->now_ms = CONFORMANCE_NOW_MS; n > 0; n--, pair->now_ms++) {
+        const char *fault =
+            step_pair(pair, pair->allocations_fail ? random_below(&pair->random, 8) : 0);
 
-        if (fault != NULL) return report_call(&pair, fault, error);
+        if (fault != NULL) return pair_report(pair, fault, error);
+        conformance_progress();
     }
-    return close_pair(&pair, before, error);
+    return close_pair(pair, before, error);
 }
 
 static int try_replicas(const struct subject *s, struct error *error)
 {
-    return run_pair(s, false, error);
+    static struct pair pair;
+
+    return pair_run(&pair, s, s->n_steps / 4, error);
 }
 
 static int try_failing_calls(const struct subject *s, struct error *error)
 {
-    return run_pair(s, true, error);
+    static struct pair pair = {.allocations_fail = true};
+
+    return pair_run(&pair, s, s->n_steps / 8, error);
 }
 
 const struct conformance_check command_checks[] = {
     {"keeps two replicas equal under random calls", try_replicas, true},
     {"leaves valid values when allocations fail", try_failing_calls, false},
+    {"changes values only as it declares", probe_declared_access, false},
+    {"agrees with a replica in another process", probe_other_process, false},
+    {"validates damaged values", probe_damaged_input, false},
     {0},
 };

@@ -4,6 +4,7 @@
 #ifndef TOOLS_CHECK_CONFORMANCE_H
 #define TOOLS_CHECK_CONFORMANCE_H
 
+#include "core/plugin/host.h"
 #include "core/store/store.h"
 
 #define CONFORMANCE_NOW_MS 1700000000000ull
@@ -27,6 +28,33 @@ struct conformance_check {
 /* Each array ends with a zeroed element. */
 extern const struct conformance_check eviction_checks[], command_checks[], instance_checks[];
 extern const struct conformance_check storage_checks[], node_wide_checks[];
+extern const struct conformance_check source_checks[], source_write_checks[];
+
+/* conformance_replay_commands() is the second half of the check of commands in another process. */
+int conformance_replay_commands(const struct subject *subject, struct error *error);
+
+/* conformance_progress() shows that the plugin does not hang. Any thread may call it. */
+void conformance_progress(void);
+/* conformance_activity() sets a static text, such as "in a timer", for the report of a crash or a
+ * hang. NULL removes it. */
+void conformance_activity(const char *text);
+
+/* conformance_fault() records a failure of the check, unless it has one. Any thread may call it. */
+void conformance_fault(const char *format, ...) LOOM_PRINTF(1, 2);
+/* conformance_stop() stops and destroys an instance, whose used_bytes was bytes_before before
+ * init(). It returns the recorded failure, which may be a memory leak, or 0. */
+int conformance_stop(struct plugin_instance *instance, int64_t bytes_before, struct error *error);
+
+struct conformance_resources {
+    int n_files, n_threads;
+};
+struct conformance_resources conformance_count_resources(void);
+/* conformance_check_resources() fails if the process has more files or threads than before. */
+int conformance_check_resources(struct conformance_resources before, struct error *error);
+/* conformance_malloc_bytes() returns the size of all allocations, or 0 without jemalloc. */
+size_t conformance_malloc_bytes(void);
+/* conformance_runnable_ns() returns how long this thread has used or awaited a processor. */
+uint64_t conformance_runnable_ns(void);
 
 /* conformance_store_open() opens a store with one partition. The eviction policy is the bundled one
  * named by policy. If policy is NULL, it is the plugin under test, or lru if that plugin is of

@@ -198,6 +198,7 @@ static int run_model(struct model *m, bool claims, struct error *error)
     for (i = 0; i < m->subject->n_steps / (m->weighs ? 4 : 1) && m->fault == NULL;
          i++, m->now_ms++) {
         if (m->fails && draw(m, 64) == 0) mem_fail_at(1 + draw(m, 3));
+        conformance_progress();
         conformance_compact(m->store, m->now_ms);
         if (claims && draw(m, 16) == 0) step_claims(m);
         else step_client(m);
@@ -271,6 +272,7 @@ static double replay(const struct subject *s, const char *policy, double *ret_hi
         }
         partition_unlock(key.partition);
         store_rebalance(store, CONFORMANCE_NOW_MS);
+        if (i % 1024 == 0) conformance_progress();
     }
     for (number = 0; number < scanned && n_resident < CAPACITY / 2; number++) {
         const struct store_key key = key_of(store, &number);
@@ -283,6 +285,7 @@ static double replay(const struct subject *s, const char *policy, double *ret_hi
         const struct store_key key = key_of(store, &resident[random_below(&random, n_resident)]);
 
         partition_find(&key, STORE_READ);
+        if (i % 1024 == 0) conformance_progress();
     }
     *ret_hit_ns = (double)(clock_thread_ns() - start_ns) / (double)n;
     store_close(store);

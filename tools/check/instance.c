@@ -20,6 +20,7 @@ static int start_and_stop(const struct subject *s, uint64_t k, bool *ret_reached
         return error->code;
     int64_t before = instance->used_bytes;
 
+    conformance_progress();
     mem_fail_at(k);
     int rc = stub_host_start(instance);
 
@@ -58,24 +59,6 @@ static int try_allocation_failures(const struct subject *subject, struct error *
 const struct conformance_check instance_checks[] = {
     {"starts, and frees its memory when it stops", try_lifecycle, false},
     {"frees its memory when any allocation fails", try_allocation_failures, false},
-    {0},
-};
-
-/* An error from init() passes this check. The plugin may need a real node's environment, and a node
- * survives such an error. */
-static int try_survival(const struct subject *s, struct error *error)
-{
-    struct plugin_instance *instance;
-
-    if (stub_host_open(s->plugin, s->settings, s->n_settings, &instance, error) != 0)
-        return error->code;
-    if (stub_host_start(instance) == 0) plugin_instance_stop(instance);
-    plugin_instance_destroy(instance);
-    return 0;
-}
-
-const struct conformance_check node_wide_checks[] = {
-    {"returns from init() and fini()", try_survival, true},
     {0},
 };
 

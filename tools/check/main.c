@@ -1,29 +1,23 @@
 /* The program loomcache-check runs the conformance checks for each plugin in a shared object, and
  * reports the results in TAP format. */
-#include <ftw.h>
-#include <limits.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/resource.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
-#include "core/plugin/attribution.h"
-#include "tools/check/conformance.h"
+#include "tools/check/process.h"
 #include "tools/check/trace_replay.h"
 
 #define STEPS 2000000u
 #define QUICK_STEPS 20000u
 #define CPU_S 120u
 #define QUICK_CPU_S 2u
-#define WAIT_PER_CPU 10u /* The wall-clock limit is this multiple of the CPU limit. */
+#define STALL_S 20u
 #define EXIT_USAGE 2
 
 static const char usage[] =
     "usage: loomcache-check [--quick] [--steps N] [--only KIND.NAME] [--path DIRECTORIES]\n"
-    "                       FILE [KEY=VALUE ...]\n"
+    "                       [--timeout SECONDS] [--write] FILE [KEY=VALUE ...]\n"
     "       loomcache-check --trace TRACE [--only KIND.NAME] [--path DIRECTORIES]\n"
     "                       [FILE [KEY=VALUE ...]]\n"
     "Checks that each plugin in FILE follows the rules of its kind. The output is in TAP format.\n"
@@ -31,6 +25,8 @@ static const char usage[] =
     "  --steps   number of random operations in each check (default 2000000)\n"
     "  --only    check only the plugin with this kind and name\n"
     "  --path    directories of the bundled plugins, if they are not in the default location\n"
+    "  --timeout the time after which a call into the plugin counts as a hang (default 20)\n"
+    "  --write   also check store() of a source, which writes rows to its database\n"
     "  --trace   instead of checking, replay a file from loomctl trace, and print the miss ratios\n"
     "            of the eviction policies in FILE and of the bundled ones\n"
     "Set plugin options with KEY=VALUE, or with the variables LOOMCACHE_<KIND>_<NAME>_<KEY>.\n"
@@ -39,19 +35,25 @@ static const char usage[] =
     "The exit code is 0 if all checks pass, 1 if a check fails, and 2 for invalid usage.\n";
 
 struct arguments {
-    bool is_quick;
+    bool is_quick, writes;
+    struct check_limits limits;
     uint64_t n_steps;
     const char *only, *file, *trace;
     char path[OPTION_TEXT_MAX];
     char **settings;
+    bool is_restarted; /* True in the process that check_process_restart() has started. */
 };
 
 static bool parse_arguments(char **argv, struct arguments *ret)
 {
     plugin_file_default_path(ret->path, sizeof ret->path);
+    ret->limits.stall_s = STALL_S;
     for (argv++; *argv != NULL && **argv == '-'; argv++) {
         if (strcmp(*argv, "--quick") == 0) ret->is_quick = true;
+        else if (strcmp(*argv, "--write") == 0) ret->writes = true;
         else if (argv[1] == NULL) return false;
+        else if (strcmp(*argv, "--timeout") == 0)
+            ret->limits.stall_s = (uint32_t)strtoul(*++argv, NULL, 10);
         else if (strcmp(*argv, "--only") == 0) ret->only = *++argv;
         else if (strcmp(*argv, "--trace") == 0) ret->trace = *++argv;
         else if (strcmp(*argv, "--steps") == 0) ret->n_steps = strtoull(*++argv, NULL, 10);
@@ -59,6 +61,8 @@ static bool parse_arguments(char **argv, struct arguments *ret)
         else return false;
     }
     if ((ret->file = *argv) == NULL) return ret->trace != NULL;
+    if (ret->limits.stall_s == 0) return false;
+    ret->limits.cpu_s = ret->is_quick ? QUICK_CPU_S : CPU_S;
     if (ret->n_steps == 0) ret->n_steps = ret->is_quick ? QUICK_STEPS : STEPS;
     for (ret->settings = ++argv; *argv != NULL; argv++)
         if (strchr(*argv, '=') == NULL) return false;
@@ -89,88 +93,6 @@ static size_t gather_settings(const struct plugin *plugin, char **given,
     return n;
 }
 
-/* ---- one check, in its own process ----------------------------------------------------------- */
-
-static int result_fd;
-
-static void on_check_signal(int number)
-{
-    char where[ATTRIBUTION_TEXT_BYTES];
-    bool is_timeout = number == SIGXCPU || number == SIGALRM;
-
-    if (is_timeout) dprintf(result_fd, "timed out");
-    else dprintf(result_fd, "killed by SIG%s", sigabbrev_np(number));
-    if (attribution_find(where) != NULL) dprintf(result_fd, "; stack: %s", where);
-    _exit(EXIT_FAILURE);
-}
-
-static _Noreturn void run_child(const struct conformance_check *check,
-                                const struct subject *subject, uint32_t cpu_s,
-                                const char *directory)
-{
-    static const int signals[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT, SIGXCPU, SIGALRM};
-    struct error result = {0};
-    char where[ATTRIBUTION_TEXT_BYTES];
-
-    /* The first call loads a library, which is not safe in a signal handler. */
-    attribution_find(where);
-    for (size_t i = 0; i < sizeof signals / sizeof *signals; i++)
-        signal(signals[i], on_check_signal);
-    LOOM_ASSERT(*directory == '\0' || chdir(directory) == 0);
-    setrlimit(RLIMIT_CPU, &(struct rlimit){cpu_s, cpu_s + 1});
-    alarm(cpu_s * WAIT_PER_CPU);
-    int rc = check->run(subject, &result);
-
-    dprintf(result_fd, "%s", result.text);
-    _exit(rc == 0 ? EXIT_SUCCESS : EXIT_FAILURE);
-}
-
-/* make_directory() creates the working directory for a check that writes files. It sets ret to ""
- * if the check needs none. */
-static bool make_directory(const struct subject *subject, char ret[PATH_MAX])
-{
-    const char *parent = getenv("TMPDIR");
-
-    *ret = '\0';
-    if (subject->plugin->kind != PLUGIN_STORAGE) return true;
-    snprintf(ret, PATH_MAX, "%s/loomcache-check-XXXXXX", parent && *parent ? parent : "/tmp");
-    return mkdtemp(ret) != NULL;
-}
-
-static int remove_one(const char *path, const struct stat *status, int type, struct FTW *where)
-{
-    (void)status, (void)type, (void)where;
-    remove(path);
-    return 0;
-}
-
-static bool run_check(const struct conformance_check *check, const struct subject *subject,
-                      uint32_t cpu_s, char *result, size_t capacity)
-{
-    int ends[2], status = -1;
-    char directory[PATH_MAX];
-    size_t bytes = 0;
-    pid_t pid;
-
-    fflush(stdout);
-    if (!make_directory(subject, directory) || pipe(ends) != 0 || (pid = fork()) < 0) {
-        perror("loomcache-check");
-        exit(EXIT_FAILURE);
-    }
-    result_fd = ends[1];
-    if (pid == 0) run_child(check, subject, cpu_s, directory);
-    close(ends[1]);
-    for (ssize_t n; (n = read(ends[0], result + bytes, capacity - 1 - bytes)) > 0;)
-        bytes += (size_t)n;
-    result[bytes] = '\0';
-    close(ends[0]);
-    waitpid(pid, &status, 0);
-    if (*directory != '\0') nftw(directory, remove_one, 16, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
-    if (status != 0 && bytes == 0)
-        snprintf(result, capacity, "the check's process exited without a message");
-    return status == 0;
-}
-
 /* ---- all checks ------------------------------------------------------------------------------ */
 
 struct tally {
@@ -181,28 +103,32 @@ static void run_checks(const struct plugin *plugin, const struct arguments *args
                        struct tally *tally)
 {
     static const struct conformance_check *const of_kind[PLUGIN_KINDS] = {
-        [PLUGIN_EVICTION] = eviction_checks,
-        [PLUGIN_STORAGE] = storage_checks,
-        [PLUGIN_DISCOVERY] = node_wide_checks,
-        [PLUGIN_EXPORTER] = node_wide_checks,
-        [PLUGIN_COMMAND] = command_checks};
-    const struct conformance_check *const lists[] = {instance_checks, of_kind[plugin->kind], NULL};
+        [PLUGIN_EVICTION] = eviction_checks,   [PLUGIN_STORAGE] = storage_checks,
+        [PLUGIN_DISCOVERY] = node_wide_checks, [PLUGIN_EXPORTER] = node_wide_checks,
+        [PLUGIN_COMMAND] = command_checks,     [PLUGIN_SOURCE] = source_checks};
+    bool writes = args->writes && plugin->kind == PLUGIN_SOURCE;
+    const struct conformance_check *const lists[] = {instance_checks, of_kind[plugin->kind],
+                                                     writes ? source_write_checks : NULL, NULL};
     struct option_setting settings[OPTIONS_MAX];
-    char result[1024];
+    char result[CHECK_RESULT_BYTES];
 
     if (args->only != NULL && strcmp(args->only, plugin->section) != 0) return;
     const struct subject subject = {
         plugin, settings, gather_settings(plugin, args->settings, settings), args->n_steps};
 
+    if (args->is_restarted) check_process_finish(conformance_replay_commands, &subject);
     for (size_t i = 0; lists[i] != NULL; i++)
         for (const struct conformance_check *check = lists[i]; check->title != NULL; check++) {
             if (args->is_quick && !check->is_quick) continue;
-            bool good = run_check(check, &subject, args->is_quick ? QUICK_CPU_S : CPU_S, result,
-                                  sizeof result);
+            bool good = check_process_run(check, &subject, args->limits, result);
 
             tally->n_failed += !good;
             printf("%sok %u - %s %s%s%s\n", good ? "" : "not ", ++tally->n, plugin->section,
                    check->title, *result != '\0' ? ": " : "", result);
+            if (good || strncmp(result, CHECK_TIMED_OUT, strlen(CHECK_TIMED_OUT)) != 0) continue;
+            printf("# The remaining checks of %s are not run, because it hangs.\n",
+                   plugin->section);
+            return;
         }
 }
 
@@ -243,13 +169,39 @@ static int run_trace(const struct arguments *args, const char *file)
     return rc == 0 ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 
+/* ---- the program ----------------------------------------------------------------------------- */
+
+static struct registry *registry;
+static char plugin_path[OPTION_TEXT_MAX];
+
+static int try_loading(const struct subject *none, struct error *error)
+{
+    (void)none;
+    return registry_load(registry, plugin_path, error);
+}
+
+/* load_subject() first loads the file in a child process, because a constructor or the entry
+ * function may crash or hang. */
+static bool load_subject(const struct arguments *args, char ret[CHECK_RESULT_BYTES])
+{
+    static const struct conformance_check check = {.run = try_loading};
+    struct error error = {0};
+    int rc = registry_create(args->path, &registry, &error);
+
+    if (rc == 0 && !args->is_restarted &&
+        !check_process_run(&check, &(struct subject){0}, args->limits, ret))
+        return false;
+    if (rc == 0) rc = try_loading(NULL, &error);
+    snprintf(ret, CHECK_RESULT_BYTES, "%s", error.text);
+    return rc == 0;
+}
+
 int main(int argc, char **argv)
 {
     static struct arguments args;
-    struct registry *registry = NULL;
+    const char *restarted_for = check_process_init(argv);
     struct tally tally = {1, 0};
-    struct error error;
-    char file[OPTION_TEXT_MAX];
+    char result[CHECK_RESULT_BYTES];
 
     if (!parse_arguments(argv, &args)) {
         bool is_help = argc == 2 && strcmp(argv[1], "--help") == 0;
@@ -258,16 +210,18 @@ int main(int argc, char **argv)
         return is_help ? EXIT_SUCCESS : EXIT_USAGE;
     }
     if (args.file == NULL) return run_trace(&args, NULL);
-    snprintf(file, sizeof file, "%s%s", strchr(args.file, '/') != NULL ? "" : "./", args.file);
-    if (args.trace != NULL) return run_trace(&args, file);
-    puts("TAP version 13");
-    if (registry_create(args.path, &registry, &error) != 0 ||
-        registry_load(registry, file, &error) != 0) {
-        printf("not ok 1 - loads: %s\n1..1\n", error.text);
+    snprintf(plugin_path, sizeof plugin_path, "%s%s", strchr(args.file, '/') != NULL ? "" : "./",
+             args.file);
+    if (args.trace != NULL) return run_trace(&args, plugin_path);
+    args.is_restarted = restarted_for != NULL;
+    if (args.is_restarted) args.only = restarted_for;
+    else puts("TAP version 13");
+    if (!load_subject(&args, result)) {
+        printf("not ok 1 - loads: %s\n1..1\n", result);
         registry_destroy(registry);
         return EXIT_FAILURE;
     }
-    printf("ok 1 - loads\n");
+    if (!args.is_restarted) puts("ok 1 - loads");
     for (size_t i = 0; i < registry_count(registry); i++)
         run_checks(registry_at(registry, i), &args, &tally);
     if (tally.n == 1 && args.only != NULL) {
@@ -275,6 +229,7 @@ int main(int argc, char **argv)
         tally.n_failed++;
     }
     printf("1..%u\n", tally.n);
-    registry_destroy(registry);
-    return tally.n_failed == 0 ? EXIT_SUCCESS : EXIT_FAILURE;
+    fflush(stdout);
+    /* exit() would run the plugin's destructors without a time limit. */
+    _exit(tally.n_failed == 0 ? EXIT_SUCCESS : EXIT_FAILURE);
 }

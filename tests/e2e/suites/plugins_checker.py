@@ -1,0 +1,88 @@
+"""This suite gives loomcache-check one faulty plugin for each fault that it must find (tests/abi/fixtures/faulty.h)."""
+import concurrent.futures
+import os
+import pathlib
+import subprocess
+
+from kit import where
+from kit.runner import Skip, lasting
+from suites.plugins_misbehaving import fixture
+
+OTHER_PROCESS = "a replica in another process holds different values"
+
+
+def expect(name, verdicts, *words):
+    """Checks the fixture once with each fault. The verdict is a part of a failed check's line, or None for a pass."""
+    def run(fault):
+        done = subprocess.run([where.build() / "loomcache-check", "--steps", "8000", *words, fixture(name)], text=True,
+                              capture_output=True, timeout=200, check=False, env=os.environ | {"FAULT": fault})
+        failures = "\n".join(line for line in done.stdout.splitlines() if line.startswith("not ok"))
+        verdict, output = verdicts[fault], f"{fault}: {done.stdout}{done.stderr[-2000:]}"
+        assert done.returncode == (verdict is not None) and (verdict or "") in failures, output
+        assert done.stdout.splitlines()[-1].startswith("1.."), output
+
+    with concurrent.futures.ThreadPoolExecutor(3) as pool:  # Many of the checks only wait.
+        list(pool.map(run, verdicts))
+
+
+@lasting(300)
+def test_commands(_):
+    expect("faulty_commands", {
+        "none": None, "pid": OTHER_PROCESS, "minute": OTHER_PROCESS,
+        "seeded_read": "a different reply in another process",
+        "read_writes": "only declares LOOM_KEY_READ changed a value", "no_change": "without loom_change()",
+        "decode_bounds": "SIGSEGV after decode() received a damaged chunk",
+        "decode_overflow": "wrote beyond an allocation", "decode_leak": "release() did not free",
+        "check_bounds": "SIGSEGV after check()", "patch_bounds": "SIGSEGV after patch()",
+        "restore_bounds": "SIGSEGV after restore()", "restore_early": "restore() changed the key"})
+
+
+def test_a_hash_that_is_seeded_by_an_address(_):
+    if where.sanitized() or len({subprocess.check_output(["cat", "/proc/self/maps"]) for _ in range(2)}) == 1:
+        raise Skip("addresses may be the same in every process")
+    expect("faulty_commands", {"address": OTHER_PROCESS})
+
+
+@lasting(300)
+def test_discovery(_):
+    expect("faulty_node_wide", {
+        "none": None, "thread": "thread leak", "file": "file descriptor leak", "blocks": "blocked the control thread",
+        "timer": "SIGABRT in a timer", "watch": "SIGABRT in a watch", "post": "SIGABRT in a posted call",
+        "refresh": "SIGABRT in refresh()", "memory": "memory leak", "peer": "an invalid peer",
+        "wrong_thread": "found() was called on a thread of the plugin", "exit": "exited without a message",
+    }, "--only", "discovery.faulty")
+
+
+def test_exporters(_):
+    expect("faulty_node_wide", {"none": None, "timer": "SIGABRT in a timer", "page": "SIGABRT in a page",
+                                "old_sample": "SIGSEGV in a page", "status": "expected an HTTP status code"},
+           "--only", "exporter.faulty")
+
+
+def test_a_hang_gets_a_verdict(_):
+    expect("faulty_node_wide", {"constructor_hangs": "loads: timed out", "hangs_without_signals": "timed out"},
+           "--timeout", "1", "--only", "discovery.faulty")
+    expect("faulty_commands", {"command_hangs": "timed out"}, "--timeout", "1")
+    expect("faulty_source", {"load_hangs": "timed out"}, "--timeout", "1")
+
+
+@lasting(300)
+def test_sources(_):
+    expect("faulty_source", {
+        "store": None,  # Without --write, store() is never called.
+        "overrun": "but timeout_ms was", "shared": "different results in concurrent batches",
+        "option": "the key timeout", "index": "received the index 16, but", "twice": "already reported",
+        "injection": "found a row for the id \"x' OR", "nul": 'found a row for the id "1\\x00x"',
+        "long_id": 'SIGABRT for the id "777', "outage": "could open the circuit breaker",
+        "code": "expected a LOOM_E_* code", "secret": "the secret option password", "alloc": "use malloc()",
+        "file": "file descriptor leak", "worker_size": "beyond the worker_size"})
+    expect("faulty_source", {
+        "none": None, "text": "did not return the value", "first_only": "did not return the value",
+        "nul": "a write to a longer id", "version": "an older version overwrote", "tombstone": "restored a deleted row",
+    }, "--write")
+
+
+def test_a_source_that_leaks_from_malloc(_):
+    if b"mallctl" not in pathlib.Path(where.build(), "loomcache-check").read_bytes():
+        raise Skip("only jemalloc counts the allocations")
+    expect("faulty_source", {"malloc": "bytes from malloc() are still allocated"})
