@@ -1,5 +1,4 @@
-/* This file implements CONFIG GET, CONFIG SET, the lock of the configuration and the lookup of the
- * client ports. */
+/* This file implements CONFIG GET, CONFIG SET and the lookup of the client ports. */
 #include <inttypes.h>
 #include <string.h>
 #include <strings.h>
@@ -7,12 +6,11 @@
 #include "core/base/glob.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/config/config_builds.h"
 #include "core/config/config_private.h"
 
 #define PAIRS_MAX 64
 
-void config_lock(struct config *config) { pthread_mutex_lock(&config->state->lock); }
-void config_unlock(struct config *config) { pthread_mutex_unlock(&config->state->lock); }
 const char *config_file(const struct config *config) { return config->state->sources.file; }
 const char *config_working_dir(const struct config *config) { return config->state->working_dir; }
 
@@ -28,18 +26,6 @@ void config_on_change(struct config *config,
 }
 
 /* --- CONFIG GET ------------------------------------------------------------------------------- */
-
-void config_get_plain(const struct config *config, const struct config_key *key, char *ret)
-{
-    (void)config;
-    switch (key->value.type) {
-    case LOOM_OPT_BOOL: strcpy(ret, key->value.as.boolean ? "yes" : "no"); break;
-    case OPTION_US: snprintf(ret, OPTION_TEXT_MAX, "%" PRId64, key->value.as.us); break;
-    case LOOM_OPT_SIZE:
-    case LOOM_OPT_MS: snprintf(ret, OPTION_TEXT_MAX, "%" PRIu64, key->value.as.integer); break;
-    default: snprintf(ret, OPTION_TEXT_MAX, "%s", key->text);
-    }
-}
 
 static bool config_name_matches(struct glob *glob, const char *name)
 {
@@ -258,8 +244,8 @@ static int config_batch_add(const struct config *config, struct config_batch *ba
     return rc;
 }
 
-int config_set(struct config *config, const struct config_pair *pairs, size_t n_pairs,
-               size_t *ret_at, struct error *error)
+static int set_pairs(struct config *config, const struct config_pair *pairs, size_t n_pairs,
+                     bool renews, size_t *ret_at, struct error *error)
 {
     struct config_batch batch = {0};
     size_t at;
@@ -271,6 +257,8 @@ int config_set(struct config *config, const struct config_pair *pairs, size_t n_
                          PAIRS_MAX);
     }
     config_lock(config);
+    for (at = 0; renews && at < n_pairs && rc == 0; at++)
+        if ((rc = config_renew_named(config, &pairs[at], error)) != 0) *ret_at = at;
     for (at = 0; at < n_pairs && rc == 0; at++) {
         rc = config_batch_add(config, &batch, &pairs[at], at, error);
         if (rc != 0) *ret_at = at;
@@ -279,9 +267,22 @@ int config_set(struct config *config, const struct config_pair *pairs, size_t n_
         rc = config_commit(config, batch.changes, batch.n, CONFIG_FROM_CLIENT, &at, error);
         if (rc != 0) *ret_at = batch.pair_of[at];
     }
+    if (rc != 0) config_settle_builds(config, rc, error);
+    else if ((rc = config_settle_builds(config, 0, error)) != 0) *ret_at = n_pairs - 1;
     config_unlock(config);
     for (size_t i = 0; i < batch.n; i++) mem_free(MEM_CONFIG, batch.changes[i].text);
     return rc;
+}
+
+int config_set(struct config *config, const struct config_pair *pairs, size_t n_pairs,
+               size_t *ret_at, struct error *error)
+{
+    return set_pairs(config, pairs, n_pairs, true, ret_at, error);
+}
+
+int config_set_loaded(struct config *config, const struct config_pair *pair, struct error *error)
+{
+    return set_pairs(config, pair, 1, false, &(size_t){0}, error);
 }
 
 uint32_t config_second_port(const struct config *config)

@@ -1,4 +1,4 @@
-/* This file looks up keys, parses their values, and applies or rolls back changes. */
+/* This file locks and looks up keys, parses their values, and applies or rolls back changes. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -6,6 +6,9 @@
 
 #include "core/base/mem.h"
 #include "core/config/config_private.h"
+
+void config_lock(struct config *config) { pthread_mutex_lock(&config->state->lock); }
+void config_unlock(struct config *config) { pthread_mutex_unlock(&config->state->lock); }
 
 struct config_key *config_find(const struct config *config, const char *name)
 {
@@ -33,6 +36,18 @@ void *config_values(const struct config *config, const struct config_table *tabl
     for (size_t i = 0;; i++) {
         LOOM_ASSERT(i < config->state->n_tables);
         if (config->state->tables[i] == table) return config->state->values[i];
+    }
+}
+
+void config_get_plain(const struct config *config, const struct config_key *key, char *ret)
+{
+    (void)config;
+    switch (key->value.type) {
+    case LOOM_OPT_BOOL: strcpy(ret, key->value.as.boolean ? "yes" : "no"); break;
+    case OPTION_US: snprintf(ret, OPTION_TEXT_MAX, "%" PRId64, key->value.as.us); break;
+    case LOOM_OPT_SIZE:
+    case LOOM_OPT_MS: snprintf(ret, OPTION_TEXT_MAX, "%" PRIu64, key->value.as.integer); break;
+    default: snprintf(ret, OPTION_TEXT_MAX, "%s", key->text);
     }
 }
 
@@ -157,7 +172,9 @@ static int config_notify_change(const struct config_state *state,
                                 const struct config_change *change, struct error *error)
 {
     if (state->on_change == NULL) return 0;
-    if (option_equal(&change->value, &change->key->value) && !change->key->def.always_applied)
+    /* A rollback passes no error, and must not try a new build again. */
+    if (option_equal(&change->value, &change->key->value) && !change->key->def.always_applied &&
+        (error == NULL || !state->selects_renewed[change->key - state->keys]))
         return 0;
     return state->on_change(state->arg, change->key, error);
 }

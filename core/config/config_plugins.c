@@ -49,9 +49,8 @@ int config_adopt_plugins(struct config *config, struct error *error)
         struct config_plugin *own = state->plugins[i];
 
         if (own == NULL) {
-            own = mem_zalloc(MEM_CONFIG, sizeof *own + n * sizeof *own->settings);
+            own = mem_zalloc(MEM_CONFIG, sizeof *own);
             if ((state->plugins[i] = own) == NULL) return config_no_memory(error);
-            own->first_key = state->n_keys;
         }
         while (rc == 0 && own->n_keys < n)
             rc = adopt_key(config, plugin, own, &plugin->options[own->n_keys], error);
@@ -63,20 +62,24 @@ const struct option_setting *config_settings(const struct config *config, enum p
                                              const char *name, size_t *ret_n)
 {
     const struct config_state *state = config->state;
+    const struct plugin *found = NULL;
     struct config_plugin *own = NULL;
 
     *ret_n = 0;
     for (size_t i = 0; i < registry_count(config->registry); i++) {
         const struct plugin *plugin = registry_at(config->registry, i);
 
-        if (plugin->kind == kind && strcmp(plugin->name, name) == 0) own = state->plugins[i];
+        if (plugin->kind != kind || strcmp(plugin->name, name) != 0) continue;
+        found = plugin;
+        own = state->plugins[i];
     }
-    for (size_t i = 0; own != NULL && i < own->n_keys; i++) {
-        const struct config_key *key = &state->keys[own->first_key + i];
+    for (size_t i = state->n_defs; own != NULL && i < state->n_keys; i++) {
+        const struct config_key *key = &state->keys[i];
+
+        if (key->plugin != found || key->origin == CONFIG_FROM_DEFAULT) continue;
         const struct ini_entry *entry =
             ini_find(&state->sources, key->def.section, key->def.option.key);
 
-        if (key->origin == CONFIG_FROM_DEFAULT) continue;
         own->settings[(*ret_n)++] = (struct option_setting){
             key->def.option.key, key->text,
             entry != NULL && key->origin != CONFIG_FROM_CLIENT ? entry->location : "at run time"};
@@ -117,26 +120,6 @@ int config_load_plugin(struct config *config, enum plugin_kind kind, const char 
     /* During startup the keys are created later, after the plugins' environment variables have been
      * read. */
     return rc == 0 && config->state->is_loaded ? config_adopt_plugins(config, error) : rc;
-}
-
-int config_load_file(struct config *config, const char *file, struct error *error)
-{
-    struct config_key *key = config_find(config, "plugins.load");
-    char files[OPTION_TEXT_MAX + PATH_MAX];
-    struct config_change change = {0};
-
-    snprintf(files, sizeof files, "%s%s%s", key->text, *key->text ? ", " : "", file);
-    if (!option_lists_word(key->text, file) && config_stage(key, files, &change, error) != 0)
-        return error_wrap(error, "cannot add %s to [plugins] load", file);
-    int rc = registry_load(config->registry, file, error);
-
-    if (rc == 0) rc = config_adopt_plugins(config, error);
-    if (rc == 0 && change.key != NULL) {
-        config_swap(&change);
-        key->origin = CONFIG_FROM_CLIENT;
-    }
-    mem_free(MEM_CONFIG, change.text);
-    return rc;
 }
 
 /* ---- Redis' names of policies ---------------------------------------------------------------- */

@@ -14,8 +14,8 @@
 
 /* The keys of one loaded plugin. */
 struct config_plugin {
-    size_t first_key, n_keys;
-    struct option_setting settings[]; /* Storage for the result of config_settings(). */
+    size_t n_keys;
+    struct option_setting settings[OPTIONS_MAX]; /* Storage for the result of config_settings(). */
 };
 
 struct config_state {
@@ -32,6 +32,10 @@ struct config_state {
     size_t n_keys, n_defs;
     /* The index is the plugin's index in the registry. */
     struct config_plugin *plugins[REGISTRY_PLUGINS_MAX];
+    /* The builds that the change in progress has replaced (config_builds.h), by the same index. */
+    const struct plugin *replaced[REGISTRY_PLUGINS_MAX];
+    bool selects_renewed
+        [CONFIG_KEYS_MAX]; /* True for the keys that select plugins of their kinds. */
     bool is_loaded;
     const struct ini *reloading; /* The sources of the reload in progress, or NULL. */
     char working_dir[PATH_MAX];

@@ -3,7 +3,9 @@
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/config/config_builds.h"
 #include "core/config/config_private.h"
+#include "core/plugin/builds.h"
 
 struct reload {
     struct config *config;
@@ -128,6 +130,27 @@ static int reload_apply_all(struct reload *r, struct error *error)
     return rc == 0 && end < r->n ? reload_apply(r, end, r->n - end, error) : rc;
 }
 
+static void report_old_build(const struct reload *r, struct error *why)
+{
+    error_wrap(why, "configuration reload: the previous build of a plugin is still in use");
+    r->report(r->arg, LOOM_LOG_WARN, why->text);
+}
+
+/* reload_builds() loads the rebuilt plugins. A build that is refused does not stop the reload. */
+static void reload_builds(const struct reload *r)
+{
+    struct error why;
+
+    if (config_renew_file(r->config, NULL, &why) != 0) report_old_build(r, &why);
+    for (size_t i = 0; i < registry_count(r->config->registry); i++) {
+        const struct plugin *plugin = registry_at(r->config->registry, i);
+
+        if (plugin_can_swap(plugin) || !registry_is_outdated(plugin)) continue;
+        error_set(&why, LOOM_E_STATE, "the new build of %s needs a restart", plugin->section);
+        report_old_build(r, &why);
+    }
+}
+
 void config_on_reload(struct config *config, struct server *server)
 {
     config->state->server = server;
@@ -139,6 +162,7 @@ int config_reload(struct config *config,
 {
     const struct ini *at_start = &config->state->sources;
     struct reload r = {.config = config, .report = report, .arg = arg};
+    struct error refusal;
     int rc;
 
     config_lock(config);
@@ -148,6 +172,7 @@ int config_reload(struct config *config,
         if (at_start->entries[i].rank != CONFIG_FROM_FILE &&
             at_start->entries[i].line != CONFIG_SECRET_LINE)
             rc = ini_add(&r.sources, &at_start->entries[i], error);
+    if (rc == 0) reload_builds(&r);
     if (rc == 0) rc = config_read_secrets(config, &r.sources, error);
     if (rc == 0) rc = config_resolve_aliases(config, &r.sources, report, arg, error);
     if (rc == 0) rc = config_check_entries(config, &r.sources, error);
@@ -155,6 +180,7 @@ int config_reload(struct config *config,
     if (rc == 0) rc = config_adopt_plugins(config, error);
     if (rc == 0) rc = reload_stage(&r, error);
     if (rc == 0) rc = reload_apply_all(&r, error);
+    if (config_settle_builds(config, rc, &refusal) != rc) report_old_build(&r, &refusal);
     for (size_t i = 0; i < config->state->n_tables && rc == 0; i++) {
         const struct config_table *table = config->state->tables[i];
         struct error why;

@@ -87,7 +87,7 @@ static int draft_read_back(const struct draft *draft, const struct config_state 
 
     for (size_t i = 0; i < state->n_keys && rc == 0; i++) {
         const struct config_key *key = &state->keys[i];
-        if (key->origin != CONFIG_FROM_CLIENT) continue;
+        if (key->origin != CONFIG_FROM_CLIENT || key->def.section == NULL) continue;
         const struct ini_entry *entry = ini_find(&ini, key->def.section, key->def.option.key);
         if (entry != NULL && strcmp(entry->value, key->text) == 0) continue;
         rc = error_set(error, LOOM_E_CONFIG,
@@ -112,7 +112,7 @@ static int draft_install(const struct draft *draft, const char *path, struct err
  * change, unless the environment or the command line overrides the key. */
 static int rewrite_adopt(struct config_key *key, const struct ini *sources, struct error *error)
 {
-    if (key->origin != CONFIG_FROM_CLIENT) return 0;
+    if (key->origin != CONFIG_FROM_CLIENT || key->def.section == NULL) return 0;
     const struct ini_entry *entry = ini_find(sources, key->def.section, key->def.option.key);
 
     if (entry == NULL || entry->rank == CONFIG_FROM_FILE) {
@@ -143,7 +143,8 @@ int config_rewrite(struct config *config, struct error *error)
     config_lock(config);
     rc = ini_read(path, draft.at, &draft.bytes, error);
     for (size_t i = 0; i < state->n_keys && rc == 0; i++)
-        if (state->keys[i].origin == CONFIG_FROM_CLIENT) draft_set(&draft, &state->keys[i]);
+        if (state->keys[i].origin == CONFIG_FROM_CLIENT && state->keys[i].def.section != NULL)
+            draft_set(&draft, &state->keys[i]);
     if (rc == 0) rc = draft_read_back(&draft, state, error);
     if (rc == 0) rc = draft_install(&draft, path, error);
     for (size_t i = 0; i < state->n_keys && rc == 0; i++)

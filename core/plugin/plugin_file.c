@@ -2,19 +2,29 @@
 #include "core/plugin/plugin_file.h"
 
 #include <dlfcn.h>
+#include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "core/base/hash.h"
+#include "core/plugin/builds.h"
 #include "core/plugin/elf.h"
 #include "core/plugin/trust.h"
 
 /* The build defines this relative path from the executable's directory to the installed plugins. */
 #ifndef LOOM_PLUGINS_FROM_BIN
 #define LOOM_PLUGINS_FROM_BIN "../lib/loomcache/plugins"
+#endif
+
+/* The build defines this list of the file names of its own plugins. */
+#ifndef LOOM_OWN_PLUGINS
+#define LOOM_OWN_PLUGINS ""
 #endif
 
 /* This is the size of struct loom_plugin in ABI 1.0. It is not sizeof, because the struct may grow
@@ -42,19 +52,107 @@ static int find_entry(const char *path, const struct loom_plugin *(**ret)(void),
     return rc;
 }
 
+/* This struct describes a loaded file without a build stamp. The dynamic linker would return it
+ * again for the same path or inode, whatever the file contains by then. */
+static struct image {
+    uint64_t content_hash, path_hash;
+    ino_t inode;
+    const struct loom_plugin *(*entry)(void); /* NULL if the file could not be loaded. */
+} images[REGISTRY_PLUGINS_MAX + BUILDS_MAX];
+static size_t n_images;
+static bool uses_copies;
+
+void plugin_file_use_copies(void) { uses_copies = true; }
+
+/* scan_file() fills in *ret, and copies the file to copy_fd unless that is negative. */
+static bool scan_file(const char *path, int copy_fd, struct image *ret)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    char block[16384];
+    struct stat st;
+    ssize_t n = -1;
+
+    if (fd < 0) return false;
+    if (fstat(fd, &st) == 0 && S_ISREG(st.st_mode)) {
+        *ret = (struct image){.path_hash = hash_key(path, strlen(path), 0, 0), .inode = st.st_ino};
+        while ((n = read(fd, block, sizeof block)) > 0 &&
+               (copy_fd < 0 || write(copy_fd, block, (size_t)n) == n))
+            ret->content_hash = hash_key(block, (size_t)n, 0, ret->content_hash);
+    }
+    close(fd);
+    return n == 0;
+}
+
+bool plugin_file_differs(const char *path, const struct loom_plugin *about)
+{
+    struct image now;
+
+    for (size_t i = 0; i < n_images; i++)
+        if (images[i].entry != NULL && images[i].entry() == about)
+            return scan_file(path, -1, &now) ? now.content_hash != images[i].content_hash
+                                             : access(path, F_OK) == 0;
+    return false;
+}
+
+/* load_copy() loads a copy in memory. Its descriptor stays open, so that its name stays unique and
+ * a debugger can read it. A debugger would take /proc/self for its own process. */
+static int load_copy(const char *path, struct image *image, struct error *error)
+{
+    char pid[24] = "", name[64];
+    int rc, fd = memfd_create(strrchr(path, '/') + 1, MFD_CLOEXEC);
+
+    if (fd < 0 || !scan_file(path, fd, image) || readlink("/proc/self", pid, sizeof pid - 1) < 0) {
+        rc = error_set(error, LOOM_E_CONFIG, "the file cannot be copied: %s", strerror(errno));
+    } else {
+        snprintf(name, sizeof name, "/proc/%s/fd/%d", pid, fd);
+        rc = elf_check(name, &(struct elf_stamp){0}, error);
+        if (rc == 0) return find_entry(name, &image->entry, error);
+    }
+    if (fd >= 0) close(fd);
+    return rc;
+}
+
+/* find_build() is like find_entry(), but always returns the build that the file contains now. The
+ * plugins of this release are mapped from their files, so that profilers find their symbols. */
+static int find_build(const char *path, const struct loom_plugin *(**ret)(void),
+                      struct error *error)
+{
+    bool is_new = true, is_own = option_lists_word(LOOM_OWN_PLUGINS, strrchr(path, '/') + 1);
+    struct image image;
+    int rc = LOOM_E_CONFIG;
+
+    if (!scan_file(path, -1, &image))
+        return error_set(error, LOOM_E_CONFIG, "the file cannot be read: %s", strerror(errno));
+    for (const struct image *old = images; old < images + n_images; old++) {
+        if (old->content_hash == image.content_hash && (*ret = old->entry) != NULL) return 0;
+        is_new &= old->path_hash != image.path_hash && old->inode != image.inode;
+    }
+    if (n_images == sizeof images / sizeof *images)
+        return error_set(error, LOOM_E_CONFIG,
+                         "too many files were loaded: the limit is %zu. Restart the node",
+                         n_images);
+    if (!is_new || (uses_copies && !is_own)) rc = load_copy(path, &image, error);
+    /* A copy finds no library through $ORIGIN, and a security policy may forbid running it. */
+    if (rc != 0 && is_new) rc = find_entry(path, &image.entry, error);
+    images[n_images++] = image;
+    *ret = image.entry;
+    return rc;
+}
+
 int plugin_file_open(const char *path, const struct loom_plugin **ret, struct error *error)
 {
     const struct loom_plugin *(*entry)(void) = NULL;
     const struct loom_plugin *about;
     char real[PATH_MAX];
     struct error why;
-    int rc = elf_check(path, &(struct elf_stamp){0}, &why);
+    struct elf_stamp stamp;
+    int rc = elf_check(path, &stamp, &why);
 
     if (rc != 0)
         return error_set(error, rc, "%.200s. Reinstall the plugin, or choose another one",
                          why.text);
     rc = trust_check(path, real, error);
-    if (rc == 0) rc = find_entry(real, &entry, error);
+    if (rc == 0) rc = (*stamp.build_id != '\0' ? find_entry : find_build)(real, &entry, error);
     if (rc != 0) return rc;
     about = entry();
     if (about == NULL)

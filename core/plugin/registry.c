@@ -15,6 +15,7 @@
 #include "core/base/disk.h"
 #include "core/base/mem.h"
 #include "core/plugin/attribution.h"
+#include "core/plugin/builds.h"
 #include "core/plugin/bundled.h"
 #include "core/plugin/offer.h"
 #include "core/plugin/options.h"
@@ -24,11 +25,11 @@
  * and old plugins must still load. */
 #define OFFER_BYTES_1_0 40u
 
-struct file {
-    char *path;
-    /* The device and inode identify a file that is loaded again under another name. */
-    dev_t device;
-    ino_t inode;
+struct build {
+    struct plugin *plugin;
+    const struct loom_plugin *about;
+    const struct loom_offer *offer;
+    size_t number; /* The result of registry_build_number(). */
 };
 
 struct registry {
@@ -36,10 +37,11 @@ struct registry {
     char *dirs[REGISTRY_DIRS_MAX]; /* Pointers into `split`. */
     char *split;                   /* A copy of `path` with each ':' replaced by NUL. */
     size_t n_dirs;
-    struct file files[FILES_MAX];
+    char *files[FILES_MAX];
     size_t n_files;
-    struct plugin *plugins[REGISTRY_PLUGINS_MAX];
-    size_t n_plugins;
+    const struct plugin *plugins[REGISTRY_PLUGINS_MAX]; /* The current build of each plugin. */
+    struct build builds[REGISTRY_PLUGINS_MAX + BUILDS_MAX];
+    size_t n_plugins, n_builds;
     struct registry_instances instances;
     bool is_unattributed;
 };
@@ -79,11 +81,11 @@ void registry_destroy(struct registry *registry)
 {
     if (registry == NULL) return;
     LOOM_ASSERT(LIST_EMPTY(&registry->instances.list));
-    for (size_t i = 0; i < registry->n_plugins; i++) {
-        attribution_remove(registry->plugins[i]);
-        mem_free(MEM_CONFIG, registry->plugins[i]);
+    for (size_t i = 0; i < registry->n_builds; i++) {
+        attribution_remove(registry->builds[i].plugin);
+        mem_free(MEM_CONFIG, registry->builds[i].plugin);
     }
-    for (size_t i = 0; i < registry->n_files; i++) mem_free(MEM_CONFIG, registry->files[i].path);
+    for (size_t i = 0; i < registry->n_files; i++) mem_free(MEM_CONFIG, registry->files[i]);
     pthread_mutex_destroy(&registry->instances.lock);
     mem_free(MEM_CONFIG, registry->split);
     mem_free(MEM_CONFIG, registry->path);
@@ -132,50 +134,75 @@ static int check_can_add(const struct registry *registry, const struct plugin *o
     return 0;
 }
 
-static int take_offers(struct registry *registry, const struct loom_plugin *about, const char *path,
-                       struct error *error)
+static const struct build *build_of(const struct plugin *plugin)
 {
-    size_t n = 0;
+    const struct build *build = plugin->registry->builds;
 
-    for (const struct loom_offer *o = about->offers; o->struct_size != 0; o = LOOM_NEXT(o)) {
-        struct plugin *plugin;
+    while (build->plugin != plugin) build++;
+    return build;
+}
 
-        if (o->struct_size < OFFER_BYTES_1_0 || o->struct_size > UINT16_MAX ||
-            o->struct_size % 8 != 0)
-            return error_set(error, LOOM_E_CONFIG, "invalid offer: define it with LOOM_OFFER()");
-        if (++n > REGISTRY_OFFERS_MAX)
-            return error_set(error, LOOM_E_CONFIG, "too many offers in one file: the limit is %d",
-                             REGISTRY_OFFERS_MAX);
-        int rc = offer_take(o, &plugin, error);
+/* take_offer() validates build->offer, and allocates build->plugin. */
+static int take_offer(struct registry *registry, struct build *build, const char *path,
+                      struct error *error)
+{
+    const struct loom_plugin *about = build->about;
+    uint64_t bytes = build->offer->struct_size;
 
-        if (rc != 0) return rc;
-        plugin->registry = registry;
-        plugin->vendor = about->vendor ? about->vendor : "";
-        plugin->version = about->version ? about->version : "";
-        plugin->license = about->license ? about->license : "";
-        plugin->file = path;
-        if ((rc = check_can_add(registry, plugin, error)) != 0) {
-            mem_free(MEM_CONFIG, plugin);
-            return rc;
-        }
-        registry->plugins[registry->n_plugins++] = plugin;
-    }
+    if (bytes < OFFER_BYTES_1_0 || bytes > UINT16_MAX || bytes % 8 != 0)
+        return error_set(error, LOOM_E_CONFIG, "invalid offer: define it with LOOM_OFFER()");
+    int rc = offer_take(build->offer, &build->plugin, error);
+
+    if (rc != 0) return rc;
+    build->plugin->registry = registry;
+    build->plugin->vendor = about->vendor ? about->vendor : "";
+    build->plugin->version = about->version ? about->version : "";
+    build->plugin->license = about->license ? about->license : "";
+    build->plugin->file = path;
     return 0;
 }
 
-/* take_file() registers either all offers of a file or, after an error, none of them. */
-static int take_file(struct registry *registry, const char *path, const struct stat *st,
+/* add_offer() lists a new plugin. If the file `is_known`, it skips a plugin that came from it. */
+static int add_offer(struct registry *registry, struct build build, const char *path, bool is_known,
                      struct error *error)
 {
+    int rc = take_offer(registry, &build, path, error);
+
+    if (rc != 0) return rc;
+    const struct plugin *before = find_loaded(registry, build.plugin->kind, build.plugin->name);
+
+    if ((is_known && before != NULL && before->file == path) ||
+        (rc = check_can_add(registry, build.plugin, error)) != 0) {
+        mem_free(MEM_CONFIG, build.plugin);
+        return rc;
+    }
+    registry->plugins[registry->n_plugins++] = build.plugin;
+    registry->builds[registry->n_builds++] = build;
+    return 0;
+}
+
+/* find_file() returns the path under which a file was loaded, or NULL. It compares the present
+ * inodes, because a rebuilt file has a new one, and another file may have received the old one. */
+static char *find_file(const struct registry *registry, const char *path)
+{
+    struct stat st, other;
+
+    for (size_t i = 0; i < registry->n_files && stat(path, &st) == 0; i++)
+        if (stat(registry->files[i], &other) == 0 && other.st_dev == st.st_dev &&
+            other.st_ino == st.st_ino)
+            return registry->files[i];
+    return NULL;
+}
+
+/* take_file() registers either all new offers of a file or, after an error, none of them. */
+static int take_file(struct registry *registry, const char *path, struct error *error)
+{
     const struct loom_plugin *about = NULL;
-    size_t n_before = registry->n_plugins;
-    char *copy;
+    size_t n_before = registry->n_plugins, n = 0;
+    char *known = find_file(registry, path), *copy;
     int rc;
 
-    for (size_t i = 0; i < registry->n_files; i++)
-        if (registry->files[i].device == st->st_dev && registry->files[i].inode == st->st_ino)
-            return 0;
-    if (registry->n_files == FILES_MAX)
+    if (known == NULL && registry->n_files == FILES_MAX)
         return error_set(error, LOOM_E_CONFIG, "too many plugin files: the limit is %d", FILES_MAX);
     if (bundled_is_internal_file(path))
         return error_set(error, LOOM_E_CONFIG,
@@ -183,18 +210,36 @@ static int take_file(struct registry *registry, const char *path, const struct s
                          "is loaded by default, unless [plugins] disable lists it");
     rc = plugin_file_open(path, &about, error);
     if (rc != 0 || bundled_has_loaded(about)) return rc;
-    copy = mem_strdup(MEM_CONFIG, path);
+    copy = known != NULL ? known : mem_strdup(MEM_CONFIG, path);
     if (copy == NULL) return no_memory(error);
-    rc = take_offers(registry, about, copy, error);
+    for (const struct loom_offer *o = about->offers; o->struct_size != 0; o = LOOM_NEXT(o)) {
+        const struct build b = {.about = about, .offer = o};
+
+        rc = ++n <= REGISTRY_OFFERS_MAX
+                 ? add_offer(registry, b, copy, known != NULL, error)
+                 : error_set(error, LOOM_E_CONFIG, "too many offers in one file: the limit is %d",
+                             REGISTRY_OFFERS_MAX);
+        if (rc != 0) break;
+    }
     if (rc == 0) {
-        registry->files[registry->n_files++] = (struct file){copy, st->st_dev, st->st_ino};
+        if (known == NULL) registry->files[registry->n_files++] = copy;
         for (size_t i = n_before; !registry->is_unattributed && i < registry->n_plugins; i++)
             attribution_add(registry->plugins[i], about);
         return 0;
     }
-    while (registry->n_plugins > n_before)
-        mem_free(MEM_CONFIG, registry->plugins[--registry->n_plugins]);
-    mem_free(MEM_CONFIG, copy);
+    for (; registry->n_plugins > n_before; registry->n_plugins--)
+        mem_free(MEM_CONFIG, registry->builds[--registry->n_builds].plugin);
+    if (known == NULL) mem_free(MEM_CONFIG, copy);
+    return rc;
+}
+
+static int name_file_in_error(const char *path, int rc, struct error *error)
+{
+    if (rc != 0 && error != NULL) {
+        char message[sizeof error->text];
+        memcpy(message, error->text, sizeof message);
+        error_set(error, rc, "cannot load plugin %.190s: %.295s", path, message);
+    }
     return rc;
 }
 
@@ -203,14 +248,9 @@ static int load_path(struct registry *registry, const char *path, struct error *
     struct stat st;
     int rc = stat(path, &st) != 0
                  ? error_set(error, LOOM_E_CONFIG, "the file cannot be opened: %s", strerror(errno))
-                 : take_file(registry, path, &st, error);
+                 : take_file(registry, path, error);
 
-    if (rc != 0 && error != NULL) {
-        char message[sizeof error->text];
-        memcpy(message, error->text, sizeof message);
-        error_set(error, rc, "cannot load plugin %.190s: %.295s", path, message);
-    }
-    return rc;
+    return name_file_in_error(path, rc, error);
 }
 
 /* --- the search path -------------------------------------------------------------------------- */
@@ -353,4 +393,70 @@ int registry_load_all(struct registry *registry, struct error *error)
     for (size_t i = 0; i < registry->n_dirs && rc == 0; i++)
         rc = load_directory(registry, registry->dirs[i], error);
     return rc;
+}
+
+/* --- later builds (builds.h) ------------------------------------------------------------------ */
+
+bool registry_is_outdated(const struct plugin *plugin)
+{
+    return plugin->registry != NULL && plugin_file_differs(plugin->file, build_of(plugin)->about);
+}
+
+bool registry_is_from(const struct plugin *plugin, const char *file)
+{
+    char path[PATH_MAX];
+
+    if (strchr(file, '/') != NULL) return find_file(plugin->registry, file) == plugin->file;
+    return in_search_path(plugin->registry, file, path, sizeof path) &&
+           find_file(plugin->registry, path) == plugin->file;
+}
+
+size_t registry_build_number(const struct plugin *plugin) { return build_of(plugin)->number; }
+
+void registry_set_build(size_t i, const struct plugin *build)
+{
+    build->registry->plugins[i] = build;
+}
+
+int registry_share(struct registry *registry, const struct plugin *plugin, struct error *error)
+{
+    return add_offer(registry, *build_of(plugin), plugin->file, true, error);
+}
+
+static int take_build(const struct plugin *old, const struct plugin **ret, struct error *error)
+{
+    struct registry *registry = old->registry;
+    struct build b = {.number = registry->n_builds - registry->n_plugins + 1};
+    int rc = plugin_file_open(old->file, &b.about, error);
+
+    if (rc != 0) return rc;
+    for (size_t i = 0; i < registry->n_builds; i++) {
+        *ret = registry->builds[i].plugin;
+        if (registry->builds[i].about == b.about && strcmp((*ret)->section, old->section) == 0)
+            return 0;
+    }
+    if (b.number > BUILDS_MAX)
+        return error_set(error, LOOM_E_CONFIG,
+                         "too many new builds: the limit is %d, because old code stays in memory. "
+                         "Restart the node",
+                         BUILDS_MAX);
+    b.offer = b.about->offers;
+    for (size_t n = 0; n < REGISTRY_OFFERS_MAX && b.offer->struct_size != 0; n++) {
+        if ((rc = take_offer(registry, &b, old->file, error)) != 0) return rc;
+        if (strcmp(b.plugin->section, old->section) == 0) {
+            registry->builds[registry->n_builds++] = b;
+            attribution_add(b.plugin, b.about);
+            *ret = b.plugin;
+            return 0;
+        }
+        mem_free(MEM_CONFIG, b.plugin);
+        b.offer = LOOM_NEXT(b.offer);
+    }
+    return error_set(error, LOOM_E_CONFIG, "the file no longer provides %s %s",
+                     plugin_kind_noun(old->kind), old->name);
+}
+
+int registry_load_build(const struct plugin *old, const struct plugin **ret, struct error *error)
+{
+    return name_file_in_error(old->file, take_build(old, ret, error), error);
 }

@@ -79,6 +79,7 @@ int host_services_open(struct host_services *services, struct server *server,
         config_settings(server->config, plugin->kind, plugin->name, &n);
 
     if (rc == 0) rc = plugin_instance_create(plugin, settings, n, &env, &services->instance, error);
+    if (rc == 0) services->instance->is_starting = true;
     config_unlock(server->config);
     if (rc == 0) services->digest = host_services_digest(services);
     else withdraw_services(services);
@@ -94,8 +95,9 @@ uint32_t host_services_digest(const struct host_services *services)
     config_lock(config);
     for (size_t i = 0; i < options_count(options); i++) {
         if (options[i].flags & LOOM_LIVE) continue;
-        const char *text =
-            config_find_in(config, services->instance->plugin->section, options[i].key)->text;
+        const struct config_key *key =
+            config_find_in(config, services->instance->plugin->section, options[i].key);
+        const char *text = key != NULL ? key->text : ""; /* A new build may lack the option. */
 
         crc = crc32c(crc, text, strlen(text) + 1);
     }
@@ -122,8 +124,12 @@ void host_services_update(struct host_services *services)
         if (!(option->flags & LOOM_LIVE)) continue;
         /* The lock is released before the plugin's changed() runs, which may read the metrics. */
         config_lock(config);
-        snprintf(text, sizeof text, "%s", config_find_in(config, section, option->key)->text);
+        const struct config_key *key = config_find_in(config, section, option->key);
+        bool is_current_build = key != NULL && key->plugin == instance->plugin;
+
+        if (is_current_build) snprintf(text, sizeof text, "%s", key->text);
         config_unlock(config);
+        if (!is_current_build) continue;
         option_load(option, instance->self, &current);
         if (option_parse(option, text, &wanted, NULL) != 0 || option_equal(&current, &wanted))
             continue;

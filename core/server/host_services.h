@@ -24,6 +24,11 @@ struct host_services {
  * the same address until it is closed. */
 int host_services_open(struct host_services *services, struct server *server,
                        const struct plugin *plugin, struct error *error);
+/* host_services_started() records that init() has succeeded. */
+static inline void host_services_started(const struct host_services *services)
+{
+    METRIC_SET(services->instance->is_starting, false);
+}
 /* host_services_failed() cleans up after init() has failed with code. It copies the plugin's
  * message to error, destroys the instance and its services, and returns a negative code. */
 int host_services_failed(struct host_services *services, int code, struct error *error);

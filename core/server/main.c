@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "core/base/log.h"
+#include "core/plugin/builds.h"
 #include "core/server/config_core.h"
 #include "core/server/module.h"
 #include "core/server/process.h"
@@ -107,6 +108,6 @@ int main(int argc, char **argv)
     case CONFIG_VERSION: printf("loomcache %s\n", LOOM_VERSION); return 0;
     case CONFIG_CHECK: return config_check(&args, environ, stdout, stderr);
     case CONFIG_DESCRIBE: return config_describe(&args, environ, stdout, stderr);
-    default: return run_node(&args);
+    default: plugin_file_use_copies(); return run_node(&args);
     }
 }

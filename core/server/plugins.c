@@ -4,6 +4,7 @@
 
 #include "core/base/log.h"
 #include "core/command/command_api.h"
+#include "core/config/config_builds.h"
 #include "core/plugin/preflight.h"
 #include "core/server/module.h"
 #include "core/store/policy.h"
@@ -90,10 +91,9 @@ void plugins_revert_setting(struct server *server, const char *key, const char *
 {
     const struct config_pair pair = {slice_of_text(key), slice_of_text(running)};
     struct error error;
-    size_t at;
 
     LOG_ERROR("plugin", "plugin swap failed: %s. %s remains \"%s\"", why->text, key, running);
-    if (config_set(server->config, &pair, 1, &at, &error) != 0)
+    if (config_set_loaded(server->config, &pair, &error) != 0)
         LOG_ERROR("plugin", "%s", error.text);
 }
 

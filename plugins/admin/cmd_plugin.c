@@ -9,6 +9,7 @@
 #include "core/base/pack.h"
 #include "core/config/config_table.h"
 #include "core/plugin/attribution.h"
+#include "core/plugin/builds.h"
 #include "core/plugin/bundled.h"
 #include "core/plugin/host.h"
 #include "core/plugin/options.h"
@@ -56,7 +57,8 @@ static void gather(void *arg, const struct plugin_instance *instance)
     struct gathered *g = arg;
     int64_t bytes = METRIC_READ(instance->used_bytes);
 
-    if (instance->plugin != g->plugin) return;
+    /* loomctl takes an instance as proof that a swap has succeeded. */
+    if (instance->plugin != g->plugin || METRIC_READ(instance->is_starting)) return;
     g->n_instances++;
     g->n_faults += METRIC_READ(instance->n_faults);
     if (bytes > 0) g->bytes += (uint64_t)bytes;
@@ -94,9 +96,10 @@ static void reply_plugin(struct reply *reply, const struct config *config,
                          const struct plugin *plugin)
 {
     struct gathered g = {.plugin = plugin};
+    bool is_outdated = registry_is_outdated(plugin);
 
     plugin_instances_each(config->registry, gather, &g);
-    reply_map(reply, IDENTITY + 6);
+    reply_map(reply, IDENTITY + 6u + is_outdated);
     reply_identity(reply, plugin);
     reply_pair_int(reply, "instances", g.n_instances);
     reply_pair_int(reply, "memory-bytes", (int64_t)g.bytes);
@@ -109,6 +112,7 @@ static void reply_plugin(struct reply *reply, const struct config *config,
     for (uint32_t i = 0; i < g.n_counters; i++) {
         reply_pair_int(reply, g.counters[i].name, (int64_t)g.counters[i].value);
     }
+    if (is_outdated) reply_pair_int(reply, "file-changed", 1);
 }
 
 /* loaded_plugin_at() returns the i-th loaded plugin, or NULL after the last. The registry's plugins
@@ -174,6 +178,34 @@ static bool take_word(struct call *call, uint32_t arg, char ret[OPTION_KEY_MAX *
     return false;
 }
 
+/* check_started() fails if the file has a plugin that does not run and cannot be swapped in. */
+static int check_started(const struct config *config, const char *file, struct error *error)
+{
+    static const char *const settings[PLUGIN_KINDS] = {[PLUGIN_STORAGE] = "[storage] backend",
+                                                       [PLUGIN_COMMAND] = "[plugins] commands",
+                                                       [PLUGIN_SOURCE] = "[source.NAME] plugin"};
+
+    for (size_t i = 0; i < registry_count(config->registry); i++) {
+        const struct plugin *plugin = registry_at(config->registry, i);
+        struct gathered g = {.plugin = plugin};
+
+        if (plugin_can_swap(plugin) || !registry_is_from(plugin, file)) continue;
+        plugin_instances_each(config->registry, gather, &g);
+        if (g.n_instances == 0)
+            return error_set(error, LOOM_E_UNSUPPORTED,
+                             "restart needed: the file is loaded, but %s %s cannot start at run "
+                             "time. Name it in %s and the file in [plugins] load, and restart the "
+                             "node",
+                             plugin_kind_noun(plugin->kind), plugin->name, settings[plugin->kind]);
+        if (registry_is_outdated(plugin))
+            return error_set(error, LOOM_E_UNSUPPORTED,
+                             "restart needed: %s %s cannot be replaced at run time, so its "
+                             "previous build is still in use",
+                             plugin_kind_noun(plugin->kind), plugin->name);
+    }
+    return 0;
+}
+
 static void run_plugin_load(struct call *call)
 {
     struct config *config = server_of(call)->config;
@@ -184,6 +216,7 @@ static void run_plugin_load(struct call *call)
     config_lock(config);
     int rc = config_load_file(config, file, &error);
 
+    if (rc == 0) rc = check_started(config, file, &error);
     config_unlock(config);
     if (rc == 0) reply_ok(call->reply);
     else call_error(call, "%s", error.text);

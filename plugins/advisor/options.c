@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "core/base/log.h"
+#include "core/plugin/builds.h"
 #include "core/plugin/preflight.h"
 #include "core/server/server.h"
 
@@ -71,6 +72,16 @@ int advisor_check_listed(struct server *server, struct error *error)
     return rc;
 }
 
+static const struct plugin *loaded_policy(const struct config *config, const char *name)
+{
+    for (size_t i = 0; i < registry_count(config->registry); i++) {
+        const struct plugin *loaded = registry_at(config->registry, i);
+
+        if (loaded->kind == PLUGIN_EVICTION && strcmp(loaded->name, name) == 0) return loaded;
+    }
+    return NULL;
+}
+
 int advisor_load_candidates(struct config *config, struct candidates *ret, struct error *error)
 {
     struct names names;
@@ -78,17 +89,14 @@ int advisor_load_candidates(struct config *config, struct candidates *ret, struc
 
     list_names(config, &names);
     for (uint32_t i = 0; rc == 0 && i < names.n; i++) {
-        const char *name = names.of[i], *file = NULL;
+        const char *name = names.of[i];
+        const struct plugin *loaded = loaded_policy(config, name);
         size_t n;
         const struct option_setting *settings = config_settings(config, PLUGIN_EVICTION, name, &n);
 
-        for (size_t k = 0; k < registry_count(config->registry); k++) {
-            const struct plugin *loaded = registry_at(config->registry, k);
-
-            if (loaded->kind == PLUGIN_EVICTION && strcmp(loaded->name, name) == 0)
-                file = loaded->file;
-        }
-        if (candidates_add(ret, name, file, settings, n, error) != 0)
+        /* The file may hold a newer build by now, which has not been checked. */
+        if ((loaded != NULL && registry_share(ret->registry, loaded, error) != 0) ||
+            candidates_add(ret, name, NULL, settings, n, error) != 0)
             LOG_INFO("advisor", "policy not simulated: %s", error->text);
     }
     return rc;
@@ -109,7 +117,9 @@ uint64_t advisor_candidates_digest(const struct config *config)
         size_t n;
         const struct option_setting *settings =
             config_settings(config, PLUGIN_EVICTION, names.of[i], &n);
+        const struct plugin *loaded = loaded_policy(config, names.of[i]);
 
+        if (loaded != NULL) digest += registry_build_number(loaded);
         digest = digest_text(digest, names.of[i]);
         for (size_t k = 0; k < n; k++)
             digest = digest_text(digest_text(digest, settings[k].key), settings[k].value);

@@ -6,6 +6,7 @@
 #include "core/base/hash.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/config/config_builds.h"
 #include "core/plugin/slow.h"
 #include "core/server/plugins.h"
 #include "plugins/cluster/clustering.h"
@@ -157,7 +158,10 @@ static int start_discovery(struct server *server, struct discovery *d, const str
     d->has_scale = false;
     d->is_new = true;
     SLOW_CALL(rc = ops->init(d->services.instance->self, &d->services.instance->host, &d->sink));
-    if (rc == 0) return 0;
+    if (rc == 0) {
+        host_services_started(&d->services);
+        return 0;
+    }
     clustering_of(server)->active = before;
     return host_services_failed(&d->services, rc, error);
 }
@@ -194,6 +198,7 @@ void discovery_swap(struct server *server)
     host_services_close(&other->services);
     if (plugin_of(old) == wanted && !host_services_is_stale(&old->services)) return;
     if (start_discovery(server, other, wanted, &error) == 0) return;
+    config_restore_build(server->config, plugin_of(old));
     /* Accept the current settings as applied, or the swap would be retried forever. */
     old->services.digest = host_services_digest(&old->services);
     plugins_revert_setting(server, "discovery.plugin", plugin_of(old)->name, &error);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/config/config_builds.h"
 #include "core/plugin/slow.h"
 #include "core/server/cmd_defs.h"
 #include "core/server/conn.h"
@@ -143,6 +144,7 @@ static int open_exporter(struct server *server, const struct plugin *plugin, str
     struct plugin_instance *instance = exporter->instance;
 
     SLOW_CALL(rc = ops->init(instance->self, &instance->host, &monitoring_of(server)->source));
+    if (rc == 0) host_services_started(exporter);
     return rc == 0 ? 0 : host_services_failed(exporter, rc, error);
 }
 
@@ -162,36 +164,49 @@ static void keep_exporters(struct server *server, const struct plugin *const *ke
 
 static void close_exporters(struct server *server) { keep_exporters(server, NULL, 0); }
 
+static bool has_new_build(const struct plugin *plugin, const struct plugin *const *wanted, size_t n)
+{
+    while (n-- > 0)
+        if (wanted[n] != plugin && strcmp(wanted[n]->name, plugin->name) == 0) return true;
+    return false;
+}
+
 /* swap_exporters() starts the newly configured exporters before it stops the old exporters. If one
- * fails to start, the old set keeps running and the setting is reverted. */
+ * fails to start, the old set keeps running and the setting is reverted. Two builds of one exporter
+ * need the same port, so the old build stops first, and starts again after a failure. */
 static void swap_exporters(struct server *server)
 {
     const struct plugin *old[EXPORTER_SLOTS], *wanted[CONFIG_EXPORTERS_MAX];
     char names[EXPORTER_SLOTS * OPTION_KEY_MAX] = "";
     size_t n_old = 0, bytes = 0;
-    struct error error;
+    struct error error, why;
     int rc = 0;
 
-    for (size_t i = 0; i < EXPORTER_SLOTS; i++) {
-        struct host_services *exporter = &monitoring_of(server)->exporters[i];
-
-        if (exporter->instance != NULL && host_services_is_stale(exporter))
-            host_services_close(exporter);
-        const struct plugin_instance *instance = exporter->instance;
-
-        if (instance == NULL) continue;
-        old[n_old++] = instance->plugin;
-        bytes +=
-            (size_t)sprintf(names + bytes, "%s%s", bytes > 0 ? "," : "", instance->plugin->name);
-    }
     config_lock(server->config);
     size_t n = server->config->n_exporters;
 
     memcpy(wanted, server->config->exporter_plugins, sizeof wanted);
     config_unlock(server->config);
+    for (size_t i = 0; i < EXPORTER_SLOTS; i++) {
+        struct host_services *exporter = &monitoring_of(server)->exporters[i];
+
+        if (exporter->instance == NULL) continue;
+        const struct plugin *plugin = exporter->instance->plugin;
+        bool is_rebuilt = has_new_build(plugin, wanted, n);
+
+        if (is_rebuilt || host_services_is_stale(exporter)) host_services_close(exporter);
+        if (exporter->instance == NULL && !is_rebuilt) continue;
+        old[n_old++] = plugin;
+        bytes += (size_t)sprintf(names + bytes, "%s%s", bytes > 0 ? "," : "", plugin->name);
+    }
     for (size_t i = 0; rc == 0 && i < n; i++)
         if (find_exporter(server, wanted[i]) == NULL) rc = open_exporter(server, wanted[i], &error);
     keep_exporters(server, rc == 0 ? wanted : old, rc == 0 ? n : n_old);
+    for (size_t i = 0; rc != 0 && i < n_old; i++) {
+        config_restore_build(server->config, old[i]);
+        if (find_exporter(server, old[i]) == NULL && open_exporter(server, old[i], &why) != 0)
+            LOG_ERROR("plugin", "cannot restart the previous build of an exporter: %s", why.text);
+    }
     if (rc != 0) plugins_revert_setting(server, "exporter.plugins", names, &error);
 }
 

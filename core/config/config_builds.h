@@ -1,0 +1,27 @@
+/* These functions make rebuilt plugins (core/plugin/builds.h) part of a configuration change.
+ *
+ * Before the change, a config_renew function makes the new builds current and gives them the keys
+ * of the old builds. The setters then see a plugin that is not in use, and check and swap it like
+ * any other. config_settle_builds() ends the change.
+ *
+ * Thread: any, with the lock held from the first call to the last, unless stated otherwise. */
+#ifndef CORE_CONFIG_CONFIG_BUILDS_H
+#define CORE_CONFIG_CONFIG_BUILDS_H
+
+#include "core/config/config_table.h"
+
+/* config_renew_named() renews the plugins that a pair of CONFIG SET selects, if there are any. */
+int config_renew_named(struct config *config, const struct config_pair *pair, struct error *error);
+/* config_renew_file() renews the plugins of one file, or of all files if `file` is NULL. */
+int config_renew_file(struct config *config, const char *file, struct error *error);
+/* config_settle_builds() puts the new builds into use if rc, the result of the change, is 0. After
+ * a failure it restores the old builds. It returns rc, or the error of a setter. */
+int config_settle_builds(struct config *config, int rc, struct error *error);
+
+/* The next two functions undo a swap whose node-wide plugin did not start, and take the lock
+ * themselves. config_restore_build() makes a former build current again. config_set_loaded() is a
+ * config_set() that loads no new build. */
+void config_restore_build(struct config *config, const struct plugin *build);
+int config_set_loaded(struct config *config, const struct config_pair *pair, struct error *error);
+
+#endif
