@@ -17,14 +17,23 @@
 
 /* ---- new ------------------------------------------------------------------------------------- */
 
+/* In the printed commands, '@' stands for the plugin's name. */
 static const struct example {
-    const char *kind, *file, *name, *setting;
+    const char *kind, *file, *name;
+    const char *settings;    /* The arguments with which a node uses the plugin. */
+    const char *preparation; /* A command that creates the plugin's input, or NULL. */
 } examples[] = {
-    {"eviction", "eviction_random/random.c", "random_c", "eviction.policy"},
-    {"command", "command_tally/tally.c", "tally", "plugins.commands"},
-    {"discovery", "discovery_file/listfile.c", "listfile", "discovery.plugin"},
-    {"exporter", "exporter_json/jsonpage.c", "jsonpage", "exporter.plugins"},
-    {"storage", "storage_perfile/perfile.c", "perfile", "storage.backend"},
+    {"eviction", "eviction_random/random.c", "random_c", "--set eviction.policy=@", NULL},
+    {"command", "command_tally/tally.c", "tally", "--set plugins.commands=@", NULL},
+    {"discovery", "discovery_file/listfile.c", "listfile",
+     "--set discovery.plugin=@ --set discovery.@.path=$PWD/peers",
+     "echo 'node-2 localhost 7655' >peers"},
+    {"exporter", "exporter_json/jsonpage.c", "jsonpage", "--set exporter.plugins=@", NULL},
+    {"storage", "storage_perfile/perfile.c", "perfile",
+     "--set storage.backend=@ --set storage.@.dir=values", NULL},
+    {"source", "source_rowfiles/rowfiles.c", "rowfiles",
+     "--set source.users.plugin=@ --set source.users.prefix=user:",
+     "mkdir rows && printf '0 Ada' >rows/1"},
 };
 
 /* read_example() reads an example's source, from beside the program in a build directory, or else
@@ -86,11 +95,15 @@ static int write_skeleton(const struct example *example, const char *name, struc
         write_renamed(directory, "CMakeLists.txt", cmake_text, "DIRECTORY", directory, error) != 0)
         return LOOM_E_IO;
     printf("Created %s/%s, a complete plugin for you to edit. Build, check and run it with:\n\n"
-           "    cd %s && cmake -B build && cmake --build build\n"
-           "    loomcache-check build/%s.so\n"
-           "    loomcache --set plugins.load=$PWD/build/%s.so --set %s=%s",
-           directory, file, directory, directory, directory, example->setting, name);
-    if (strcmp(example->kind, "storage") == 0) printf(" --set storage.%s.dir=values", name);
+           "    cd %s && cmake -B build && cmake --build build\n",
+           directory, file, directory);
+    if (example->preparation != NULL) printf("    %s\n", example->preparation);
+    printf("    loomcache-check build/%s.so\n"
+           "    loomcache --set plugins.load=$PWD/build/%s.so ",
+           directory, directory);
+    for (const char *c = example->settings; *c != '\0'; c++)
+        if (*c == '@') fputs(name, stdout);
+        else putchar(*c);
     putchar('\n');
     return 0;
 }
@@ -110,14 +123,14 @@ int plugin_run_new(struct link *link, const struct ctl_args *args, struct error 
             return write_skeleton(&examples[i], name, error);
     return error_set(
         error, LOOM_E_CONFIG,
-        "invalid plugin kind: expected eviction, command, discovery, exporter or storage");
+        "invalid plugin kind: expected eviction, command, discovery, exporter, storage or source");
 }
 
 /* ---- swap ------------------------------------------------------------------------------------ */
 
 /* ask_unstarted() sets *ret to 1 while an exporter or discovery plugin has not started. Such a
- * plugin starts after the reply to PLUGIN SWAP, and the node reverts the setting if the start
- * fails. */
+ * plugin starts after the reply to PLUGIN SWAP, and the node reverts the setting, or returns to
+ * the previous build, if the start fails. */
 static int ask_unstarted(struct link *link, const char *kind, const char *name, uint64_t *ret,
                          struct error *error)
 {
@@ -134,7 +147,8 @@ static int ask_unstarted(struct link *link, const char *kind, const char *name, 
 
     if (n == NULL || chosen == NULL)
         rc = rc != 0 ? rc : link_unexpected(link, "PLUGIN INFO", error);
-    else if (strcmp(chosen->str, name) != 0)
+    else if (strcmp(chosen->str, name) != 0 ||
+             link_field(info, "file-changed", REDIS_REPLY_INTEGER) != NULL)
         rc = error_set(error, LOOM_E_CONFIG,
                        "swap failed on %s: %s %s did not start. See the node's log for the reason",
                        link->where, kind, name);

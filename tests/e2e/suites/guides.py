@@ -17,16 +17,20 @@ def install(scene):
     return prefix
 
 
+def user_environment(scene):
+    """Installs the build, creates the directory "work", and returns the environment of a user's shell."""
+    prefix = install(scene)
+    path = f"{prefix}/bin:{os.environ['PATH']}:{where.SOURCE}/build/tools/usr/bin"
+    (scene.directory / "work").mkdir()
+    return {"PATH": path, "HOME": str(scene.directory), "TERM": "dumb", "LC_ALL": "C.UTF-8",
+            "CMAKE_PREFIX_PATH": str(prefix), "PKG_CONFIG_PATH": str(next(prefix.rglob("loomcache.pc")).parent)}
+
+
 def page_test(page):
     @needs_wal
     @lasting(300)
     def test(scene):
-        prefix = install(scene)
-        path = f"{prefix}/bin:{os.environ['PATH']}:{where.SOURCE}/build/tools/usr/bin"
-        environment = {"PATH": path, "HOME": str(scene.directory), "TERM": "dumb",
-                       "LC_ALL": "C.UTF-8", "CMAKE_PREFIX_PATH": str(prefix),
-                       "PKG_CONFIG_PATH": str(next(prefix.rglob("loomcache.pc")).parent)}
-        (scene.directory / "work").mkdir()
+        environment = user_environment(scene)
         if page.parent == where.SOURCE:  # The README's commands are typed in the source directory.
             (scene.directory / "work/config").symlink_to(where.SOURCE / "config")
         transcript.run_page(page, scene.directory, environment)
@@ -49,3 +53,29 @@ def test_the_installed_documentation_has_no_dead_links(scene):
             for target in re.findall(r"\]\((?!\w+:)([^)#\s]+)", page.read_text())
             if not (page.parent / target).exists()]
     assert not dead, dead
+
+
+@needs_wal
+@lasting(600)
+def test_the_commands_that_each_skeleton_prints(scene):
+    cli = "redis-cli -p 7654"
+    proofs = {"eviction": f"{cli} --raw config get eviction.policy\n...\nmine",
+              "command": f"{cli} mine.add t 7\n(integer) 7",
+              "discovery": "grep -c 'peer added: node-2' node.log\n1",
+              "exporter": f"{cli} --raw plugin info mine\n...\ninstances\n1\n...",
+              "storage": f"{cli} --raw plugin info mine\n...\ninstances\n1\n...",
+              "source": f'{cli} get user:1\n"Ada"'}
+    environment = user_environment(scene)
+
+    def plugin_new(kind):
+        return subprocess.run(["loomctl", "plugin", "new", kind, "mine"], cwd=scene.directory / "work", env=environment,
+                              capture_output=True, text=True, check=False)
+
+    assert re.split(", | or ", plugin_new("other").stderr.split("expected ")[1].strip()) == list(proofs)
+    steps = ['loomcache-check() { command loomcache-check --steps 2000 "$@"; }']  # The default takes much longer.
+    for kind, proof in proofs.items():
+        *commands, node = re.findall(r"^    (.*)", plugin_new(kind).stdout, re.M)
+        steps += [f"{command} && echo succeeded\n...\nsucceeded" for command in commands]
+        steps += [f"{node} 2>node.log &", f"{cli} set k v\nOK", proof, "kill $! && wait $! && cd .."]
+    page = scene.file("skeletons.md", "```console\n" + "".join(f"$ {step}\n" for step in steps) + "```\n")
+    transcript.run_page(page, scene.directory, environment)
