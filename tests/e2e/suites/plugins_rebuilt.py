@@ -135,3 +135,19 @@ def test_other_kinds_ask_for_a_restart(scene):
     author.node.process.send_signal(signal.SIGHUP)
     author.node.wait_log("the new build of command.stack needs a restart")
     assert author.ask("STACK.PUSH", "s", 7) == 7
+
+
+def test_a_plugin_finds_its_library_through_origin(scene):
+    def compile_to(name, *words):
+        subprocess.run(["cc", "-shared", "-fPIC", "-o", name, *words], cwd=scene.directory, check=True)
+
+    compile_to("libnear.so", scene.file("near.c", "int near(void) { return 0; }"))
+    compile_to("linked.so", where.SOURCE / "examples/eviction_random/random.c", f"-I{where.SOURCE}/include", "-L.",
+               "-Wl,--no-as-needed,-rpath,$ORIGIN", "-lnear")
+    author, file = Author(scene), scene.directory / "linked.so"
+    assert author.ask("PLUGIN", "LOAD", file.name) == "OK"
+    code = file.read_bytes()
+    file.unlink()
+    file.write_bytes(code.replace(b"You\0", b"New\0"))
+    assert author.ask("PLUGIN", "SWAP", "eviction", "random_c") == "OK"
+    assert b"New" in author.ask("PLUGIN", "INFO", "random_c")
