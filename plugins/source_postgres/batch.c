@@ -9,6 +9,8 @@
 
 #define SHARED_PASSES_MAX 3      /* The number of passes in which all rows share one transaction. */
 #define ROW_MAX_BYTES 1000000000 /* The server disconnects a client whose message exceeds 1 GiB. */
+#define LOCK_WAITS_MAX 10        /* A batch of writes has time to wait for this many locked rows. */
+#define LOCK_NOT_AVAILABLE "55P03"
 #define TYPES_TRUSTED_MS 1000
 
 struct pg_call {
@@ -122,7 +124,8 @@ static bool read_transaction(struct pg_call *call, uint32_t first, uint32_t end)
         status = PQresultStatus(result);
         if (status == PGRES_FATAL_ERROR) {
             /* An error after the last row comes from the commit, and any row may have caused it. */
-            bool is_final = has_one_row || (i < end && pg_error_rejects_row(result));
+            bool is_final = has_one_row || (i < end && (pg_error_rejects_row(result) ||
+                                                        pg_error_is(result, LOCK_NOT_AVAILABLE)));
 
             is_usable = handle_statement_error(call, result, i < end ? i : first, is_final);
             is_committed = false;
@@ -159,8 +162,10 @@ static bool send_unfinished_rows(struct pg_call *call, bool commits_each)
 static bool run_passes(struct pg_call *call)
 {
     uint32_t n_rows = call->batch->n_rows;
+    /* A batch that is too slow for one transaction would be rolled back at every attempt. */
+    int n_shared = call->connection->has_timed_out ? 0 : SHARED_PASSES_MAX;
 
-    for (int pass = 0; pass < SHARED_PASSES_MAX && call->n_unfinished > 0; pass++) {
+    for (int pass = 0; pass < n_shared && call->n_unfinished > 0; pass++) {
         uint32_t n_before = call->n_unfinished;
 
         if (!send_unfinished_rows(call, false) ||
@@ -177,9 +182,13 @@ static bool run_passes(struct pg_call *call)
 static bool run_in_session(struct pg_call *call)
 {
     struct pg_connection *connection = call->connection;
+    uint32_t timeout_ms = call->batch->timeout_ms;
 
     call->has_old_session = connection->conn != NULL || connection->connector != NULL;
-    if (pg_connect(connection, call->options->conninfo, call->batch->timeout_ms) &&
+    if (pg_connect(connection, call->options->conninfo) &&
+        pg_set_timeout(connection, PG_STATEMENT_TIMEOUT, timeout_ms) &&
+        pg_set_timeout(connection, PG_LOCK_TIMEOUT,
+                       call->is_load ? 0 : timeout_ms / LOCK_WAITS_MAX + 1) &&
         prepare_rows(call) && run_passes(call))
         return true;
     pg_disconnect(connection);
@@ -207,6 +216,7 @@ static void execute_statements(const struct pg_options *options, struct pg_conne
     for (uint32_t i = 0; i < batch->n_rows; i++)
         if (!call.is_finished[i])
             batch->failed(batch, i, connection->code, "%s", connection->message);
+    connection->has_timed_out = monotonic_now_ms() >= connection->deadline_ms;
     free(call.is_finished);
 }
 

@@ -188,8 +188,9 @@ bool pg_prepare(struct pg_connection *connection, enum pg_statement statement, c
 /* By default, libpq prints the server's warnings to stderr, where they would corrupt the log. */
 static void discard_server_message(void *arg, const char *message) { (void)arg, (void)message; }
 
-static bool open_pipeline(struct pg_connection *connection, const char *conninfo)
+bool pg_connect(struct pg_connection *connection, const char *conninfo)
 {
+    if (connection->conn != NULL) return true;
     if (connection->connector == NULL) connection->connector = pg_connector_start(conninfo);
     if (connection->connector == NULL)
         return pg_fail(connection, LOOM_E_NOMEM, "cannot start a thread to connect to PostgreSQL");
@@ -206,17 +207,18 @@ static bool open_pipeline(struct pg_connection *connection, const char *conninfo
     return true;
 }
 
-bool pg_connect(struct pg_connection *connection, const char *conninfo, uint32_t timeout_ms)
+bool pg_set_timeout(struct pg_connection *connection, enum pg_timeout timeout, uint32_t ms)
 {
-    if (connection->conn == NULL && !open_pipeline(connection, conninfo)) return false;
-    if (connection->statement_timeout_ms >= timeout_ms) return true;
-    PGresult *result = query_with_number(
-        connection, "statement_timeout",
-        "SELECT pg_catalog.set_config('statement_timeout', $1, false)", timeout_ms);
+    const char *name = timeout == PG_LOCK_TIMEOUT ? "lock_timeout" : "statement_timeout";
+    char sql[80];
+
+    if (connection->timeouts_ms[timeout] == ms) return true;
+    snprintf(sql, sizeof sql, "SELECT pg_catalog.set_config('%s', $1, false)", name);
+    PGresult *result = query_with_number(connection, name, sql, ms);
 
     if (result == NULL) return false;
     PQclear(result);
-    connection->statement_timeout_ms = timeout_ms;
+    connection->timeouts_ms[timeout] = ms;
     return true;
 }
 
@@ -224,6 +226,6 @@ void pg_disconnect(struct pg_connection *connection)
 {
     PQfinish(connection->conn);
     connection->conn = NULL;
-    connection->statement_timeout_ms = 0;
+    memset(connection->timeouts_ms, 0, sizeof connection->timeouts_ms);
     memset(connection->prepared, 0, sizeof connection->prepared);
 }

@@ -14,6 +14,7 @@
 #define PG_TIMEOUT_MESSAGE "PostgreSQL did not reply within the timeout"
 
 enum pg_statement { PG_LOAD, PG_STORE, PG_DELETE, PG_N_STATEMENTS };
+enum pg_timeout { PG_STATEMENT_TIMEOUT, PG_LOCK_TIMEOUT, PG_N_TIMEOUTS };
 
 /* Each name is both the key of an option and the name of the prepared statement. */
 extern const char *const pg_statement_names[PG_N_STATEMENTS];
@@ -29,14 +30,17 @@ struct pg_connection {
     PGconn *conn;
     struct pg_connector *connector; /* The attempt to connect that is in progress, or NULL. */
     struct pg_prepared prepared[PG_N_STATEMENTS];
-    uint32_t statement_timeout_ms;      /* The setting of the session, or 0. */
-    uint64_t connected_ms, deadline_ms; /* These are times of monotonic_now_ms(). */
-    int code;                           /* The LOOM_E_* code of the last failure. */
+    uint32_t timeouts_ms[PG_N_TIMEOUTS]; /* The settings of the session, or 0. */
+    bool has_timed_out;                  /* True if the previous batch has timed out. */
+    uint64_t connected_ms, deadline_ms;  /* These are times of monotonic_now_ms(). */
+    int code;                            /* The LOOM_E_* code of the last failure. */
     char message[PG_MESSAGE_BYTES];
 };
 
-/* pg_connect() connects if necessary, and lets the server end statements after timeout_ms. */
-bool pg_connect(struct pg_connection *connection, const char *conninfo, uint32_t timeout_ms);
+/* pg_connect() does nothing if the connection is open. */
+bool pg_connect(struct pg_connection *connection, const char *conninfo);
+/* pg_set_timeout() changes a setting of the session unless it has that value. */
+bool pg_set_timeout(struct pg_connection *connection, enum pg_timeout timeout, uint32_t ms);
 /* pg_disconnect() does not abandon an attempt to connect. */
 void pg_disconnect(struct pg_connection *connection);
 

@@ -17,7 +17,7 @@ bool pg_error_is(const PGresult *error, const char *prefix)
 
 bool pg_error_rejects_row(const PGresult *error)
 {
-    /* This state reports an id that is too long for an index. However, it also reports that the
+    /* This state reports a row that is too long for an index. However, it also reports that the
      * database refuses all writes because it has run out of transaction ids. */
     if (pg_error_is(error, "54000"))
         return *error_field(error, PG_DIAG_CONSTRAINT_NAME) != '\0' ||

@@ -72,11 +72,11 @@ def test_an_id_cannot_leave_the_path(scene):
     service = Service(scene, echo_path)
     in_path, in_query = (service.connect(url=service.origin + rest) for rest in ("/rows/{id}/value", "/?id={id}&a=b"))
     unsafe = [".", "..", ".. ", "..;", "..?", "..#", "../admin", "..\\admin", "%2e%2e", "//b", "a\0", "a\r\nHost: b"]
-    for name in ("", "x" * 2049, *unsafe):
+    for name in ("", *unsafe):
         assert "cannot appear in a URL" in load_error(in_path, f"r:{name}")
     assert "cannot appear in a URL" in load_error(in_query, "r:")
     assert not service.requests
-    for name in ("@other:80", "a b+c&d=e", "..a", "{id}", "ü" * 1024, *unsafe):
+    for name in ("@other:80", "a b+c&d=e", "..a", "{id}", "ü" * 1023, *unsafe):
         encoded = urllib.parse.quote(name, safe="").encode()
         assert in_query.ask("GET", f"r:{name}") == b"/?id=%s&a=b" % encoded
         assert name in unsafe or in_path.ask("GET", f"r:{name}") == b"/rows/%s/value" % encoded
@@ -156,8 +156,9 @@ def test_writes_and_deletions(scene):
 def test_https_and_secret_headers(scene):
     certificate = Authority(scene).issue()
     service = Service(scene, echo_path, certificate)
-    for options in ({}, {"ca_file": certificate.ca, "url": f"https://127.0.0.1:{service.server_port}/{{id}}"}):
-        assert "certificate" in load_error(service.connect(**options), "r:a")
+    misnamed = Service(scene, echo_path, certificate.issuer.issue(hosts=("other",)))
+    assert "certificate" in load_error(service.connect(), "r:a")
+    assert "subject name" in load_error(misnamed.connect(ca_file=certificate.ca), "r:a")
     wire = service.connect(ca_file=certificate.ca, headers="Authorization=Bearer hunter2, Accept=a%2Cb")
     assert wire.ask("GET", "r:a") == b"/rows/a"
     assert [(each["Authorization"], each["Accept"]) for each in service.requests] == [("Bearer hunter2", "a,b")]

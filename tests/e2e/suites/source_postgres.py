@@ -60,12 +60,12 @@ def test_bytea_keeps_every_byte(scene):
 
 @needs_wal
 def test_rows_share_a_commit_and_are_rejected_individually(scene):
-    database = with_table(scene, value_type="varchar(9) CHECK (value <> 'bad') UNIQUE DEFERRABLE INITIALLY DEFERRED")
+    database = with_table(scene, value_type="text CHECK (value <> 'bad') UNIQUE DEFERRABLE INITIALLY DEFERRED")
     wire, stored, rejected = connect(scene, database, **WRITES), {}, set()
     for is_shared, bad in ((True, {}), (True, {"check": "bad", "nul": "a\0b", "0\0": "nul in id"}),
                            (False, {"at commit": "0"}),
-                           (False, {"long": "x" * 10, "encoding": b"\xff", "again": "bad",
-                                    os.urandom(2000).hex(): "id 1", os.urandom(5000).hex(): "id 2"})):
+                           (False, {"encoding": b"\xff", "again": "bad",
+                                    "long": os.urandom(2000).hex(), "longer": os.urandom(5000).hex()})):
         good = {str(i): str(i) for i in range(len(stored), len(stored) + 40)}
         write(wire, dict(list(good.items())[:20]) | bad | good)
         stored |= good
@@ -91,6 +91,21 @@ def test_other_errors_are_retried(scene):
     database.sql("DROP TRIGGER fail ON items")
     await_rows(database, rows)
     assert not rejected_ids(wire) and "from the trigger" not in scene.nodes[0].log()
+
+
+@needs_wal
+def test_a_locked_row_or_a_slow_batch_does_not_stop_the_writes(scene):
+    database = with_table(scene)
+    store = WRITES["store"] + " RETURNING pg_sleep(CASE value WHEN 'slow' THEN 0.1 ELSE 0 END)"
+    wire, holder = connect(scene, database, write="behind", store=store, timeout="1s"), database.connect()
+    holder.cursor().execute("BEGIN; INSERT INTO items VALUES ('locked')")
+    rows = dict.fromkeys(map(str, range(15)), "fast")
+    write(wire, {"locked": "fast"} | rows)
+    await_rows(database, rows)
+    holder.close()
+    rows = dict.fromkeys(rows, "slow")
+    write(wire, rows)
+    await_rows(database, {"locked": "fast"} | rows)
 
 
 def test_an_unusable_session_is_replaced_without_an_error(scene):
