@@ -162,7 +162,7 @@ static bool send_unfinished_rows(struct pg_call *call, bool commits_each)
 static bool run_passes(struct pg_call *call)
 {
     uint32_t n_rows = call->batch->n_rows;
-    /* A batch that is too slow for one transaction would be rolled back at every attempt. */
+    /* A batch that is too slow for one transaction would time out at every attempt. */
     int n_shared = call->connection->has_timed_out ? 0 : SHARED_PASSES_MAX;
 
     for (int pass = 0; pass < n_shared && call->n_unfinished > 0; pass++) {

@@ -105,6 +105,7 @@ def test_a_locked_row_or_a_slow_batch_does_not_stop_the_writes(scene):
     holder.close()
     rows = dict.fromkeys(rows, "slow")
     write(wire, rows)
+    until(lambda: b"source_rows_backlog_keys:0\r" in wire.ask("INFO", "loomcache"), "an empty backlog")
     await_rows(database, {"locked": "fast"} | rows)
 
 
