@@ -179,13 +179,18 @@ static bool is_in_sparse_slab(void *at)
            slab.n_free * 16 > slab.n_regions;
 }
 
+extern size_t __sanitizer_get_heap_size(void) __attribute__((weak));
+
 /* The thread cache is bypassed, because it would hand out the regions that were just vacated.
  * jemalloc itself fills one slab after another. */
 void *mem_relocate(void *at, bool always)
 {
-    if (!always && !is_in_sparse_slab(at)) return at;
+    /* A preloaded AddressSanitizer replaces malloc() and free(), but not jemalloc's functions. */
+    bool uses_jemalloc = mallocx != NULL && __sanitizer_get_heap_size == NULL;
+
+    if (!always && !(uses_jemalloc && is_in_sparse_slab(at))) return at;
     size_t bytes = malloc_usable_size(at);
-    void *to = mallocx != NULL ? mallocx(bytes, NO_THREAD_CACHE) : malloc(bytes);
+    void *to = uses_jemalloc ? mallocx(bytes, NO_THREAD_CACHE) : malloc(bytes);
 
     if (to == NULL || malloc_usable_size(to) != bytes) {
         free(to);
@@ -193,7 +198,7 @@ void *mem_relocate(void *at, bool always)
     }
     memcpy(to, at, bytes);
     buffer_poison_freed(at, bytes);
-    if (dallocx != NULL) dallocx(at, NO_THREAD_CACHE);
+    if (uses_jemalloc) dallocx(at, NO_THREAD_CACHE);
     else free(at);
     return to;
 }

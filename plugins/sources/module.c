@@ -53,7 +53,19 @@ static int sources_load(struct server *server, struct error *error)
 static int sources_serve(struct server *server, struct error *error)
 {
     (void)server;
-    return workers_start(error);
+    SOURCES_EACH (source) {
+        bool ok = !source->env.stores || worker_spawn(source, writer_step);
+
+        if (source->settings.write == SOURCE_WRITE_THROUGH)
+            ok = ok && worker_spawn(source, confirmer_step);
+        for (uint32_t i = 0; ok && i < source->settings.n_threads; i++)
+            ok = worker_spawn(source, loader_step);
+        if (!ok)
+            return error_set(error, LOOM_E_NOMEM,
+                             "cannot start the threads of [%s]. Lower its setting threads",
+                             source->section);
+    }
+    return 0;
 }
 
 static void sources_detach(struct server *server)

@@ -207,7 +207,7 @@ static void on_row_found(struct loom_source_batch *batch, uint32_t index, const 
     struct worker_thread *worker = (struct worker_thread *)batch;
     uint64_t max_bytes = worker->source->settings.value_max_bytes;
 
-    if (index >= batch->n_rows || worker->step != loader_step) {
+    if (index >= batch->n_rows || batch->rows[index]->version != 0) {
         on_row_failed(batch, index, LOOM_E_STATE, "the plugin has called found() incorrectly");
         return;
     }
@@ -278,7 +278,7 @@ static void worker_free(struct worker_thread *worker)
     mem_free(MEM_OTHER, worker);
 }
 
-static bool worker_spawn(struct source *source, void (*step)(struct worker_thread *worker))
+bool worker_spawn(struct source *source, void (*step)(struct worker_thread *worker))
 {
     static uint32_t n_started;
     struct worker_thread *worker = mem_alloc(MEM_OTHER, sizeof *worker);
@@ -301,23 +301,6 @@ static bool worker_spawn(struct source *source, void (*step)(struct worker_threa
     }
     workers = worker;
     return true;
-}
-
-int workers_start(struct error *error)
-{
-    SOURCES_EACH (source) {
-        bool ok = !source->env.stores || worker_spawn(source, writer_step);
-
-        if (source->settings.write == SOURCE_WRITE_THROUGH)
-            ok = ok && worker_spawn(source, confirmer_step);
-        for (uint32_t i = 0; ok && i < source->settings.n_threads; i++)
-            ok = worker_spawn(source, loader_step);
-        if (!ok)
-            return error_set(error, LOOM_E_NOMEM,
-                             "cannot start the threads of [%s]. Lower its setting threads",
-                             source->section);
-    }
-    return 0;
 }
 
 void workers_join(void)

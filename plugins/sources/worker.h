@@ -60,9 +60,9 @@ struct worker_thread {
     for (struct work_item **item##_at = (worker)->items, *item;                                    \
          item##_at < (worker)->items + (worker)->n_items && (item = *item##_at); item##_at++)
 
-/* workers_start() starts the threads of all sources. workers_join() ends them after the I/O threads
- * have ended. It waits for calls of plugins to return. [control] */
-int workers_start(struct error *error);
+/* worker_spawn() starts a thread that repeats step(), or returns false. workers_join() ends all
+ * threads after the I/O threads have ended. It waits for calls of plugins to return. [control] */
+bool worker_spawn(struct source *source, void (*step)(struct worker_thread *worker));
 void workers_join(void);
 
 /* worker_wait() waits for a signal, for at most `ms`. The caller holds sources.lock. */

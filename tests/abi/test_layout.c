@@ -11,6 +11,7 @@
 #include <loomcache/loop.h>
 #include <loomcache/plugin.h>
 #include <loomcache/script.h>
+#include <loomcache/source.h>
 #include <loomcache/storage.h>
 #include <loomcache/type.h>
 
@@ -233,6 +234,15 @@ static const struct golden all[] = {
     /* 1.7 */
     AT(loom_command_ops, category, 128), AT(loom_command_ops, module_name, 136), IS(LOOM_CMD_RESERVES, 2048),
     AT(loom_command_ops, module_version, 144), AT(loom_call_host, reserve, 320), AT(loom_type, never_packed, 168),
+    GROWS(loom_source_row, 40), AT(loom_source_row, id_bytes, 4), AT(loom_source_row, id, 8),
+    AT(loom_source_row, value, 16), AT(loom_source_row, value_bytes, 24), AT(loom_source_row, version, 32),
+    GROWS(loom_source_batch, 40), AT(loom_source_batch, n_rows, 4), AT(loom_source_batch, rows, 8),
+    AT(loom_source_batch, timeout_ms, 16), AT(loom_source_batch, found, 24), AT(loom_source_batch, failed, 32),
+    GROWS(loom_source_env, 24), AT(loom_source_env, stores, 4), AT(loom_source_env, deletes, 5),
+    AT(loom_source_env, name, 8), AT(loom_source_env, value_max_bytes, 16), IS(LOOM_SOURCE_ALL_ROWS, 4294967295),
+    GROWS(loom_source_ops, 104), AT(loom_source_ops, worker_size, 56), AT(loom_source_ops, load, 64),
+    AT(loom_source_ops, store, 72), AT(loom_source_ops, close, 80), AT(loom_source_ops, init, 88),
+    AT(loom_source_ops, fini, 96),
 };
 /* clang-format on */
 

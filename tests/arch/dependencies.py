@@ -17,7 +17,7 @@ import subprocess
 import sys
 
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
-CORE_LINES_MAX = 42_600  # This includes comments.
+CORE_LINES_MAX = 42_950  # This includes comments.
 LAYERS = {"base": 0, "protocol": 1, "plugin": 1, "store": 2, "command": 3, "config": 4, "server": 5}
 PUBLIC_KINDS = ("command_", "discovery_", "eviction_", "exporter_", "source_", "storage_")
 PREFIX = "__wrap_"  # of the executable's exports: see cmake/LoomBundled.cmake

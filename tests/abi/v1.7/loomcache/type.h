@@ -1,0 +1,229 @@
+/* This header defines how a plugin adds a data type. A type is registered together with the
+ * commands that work on it (command.h).
+ *
+ * A value has one of two representations, and a command may replace one with the other:
+ *
+ *   packed   A byte string that is stored like a string value, without an allocation of its own.
+ *            It is read with loom_look() and replaced as a whole with loom_write(). This is
+ *            sufficient for most types.
+ *   object   A data structure with pointers, for values that are too large to copy on every
+ *            write. The host allocates object_size bytes for its root and provides a heap. The
+ *            memory that is allocated from the heap counts as the memory usage of the key.
+ *
+ * The representation is part of the data: snapshots preserve it, and replicas compare it. The
+ * functions of a type must be deterministic and depend only on their arguments, because every
+ * replica must arrive at the same data. Serialize numbers in little-endian byte order.
+ *
+ * Logging. The host logs a packed value or a new object by its content. It logs a change to an
+ * existing object as the edits that the type describes, if the type has patch(). Otherwise it logs
+ * the whole object if that uses at most 8 KiB, or else the command, which replicas then repeat.
+ *
+ * Threads. An object is never modified while a checkpoint, a digest computation or a second key
+ * refers to it. The command receives a copy instead (see share()). encode() and release() of one
+ * copy may therefore run on any thread while a command modifies the other copy. No function here
+ * may block, because a partition lock may be held. */
+#ifndef LOOMCACHE_TYPE_H
+#define LOOMCACHE_TYPE_H
+
+#include <loomcache/plugin.h>
+
+/* A span refers to bytes that it does not own. They are not NUL-terminated. */
+struct __attribute__((may_alias)) loom_span {
+    const char *at;
+    size_t bytes;
+};
+
+enum loom_edit { LOOM_EDIT_REDO, LOOM_EDIT_UNDO };
+
+/* A heap allocates the memory of one object and accounts it to the object's key. Pass the heap
+ * itself as the first argument. The host owns it. Use it only during the call that received it. */
+struct loom_heap {
+    uint32_t struct_size;
+
+    /* alloc() allocates `bytes` of uninitialized memory, aligned to 8 bytes.
+     * Returns: NULL if no memory is available. A command must then leave the object in a consistent
+     * state and call loom_reply_nomem(). */
+    void *(*alloc)(struct loom_heap *heap, size_t bytes);
+
+    /* free() releases an allocation. `bytes` must be the size that was passed to alloc(). `at` may
+     * be NULL. */
+    void (*free)(struct loom_heap *heap, void *at, size_t bytes);
+
+    /* disown() stops accounting an allocation of `bytes` bytes to this object, without freeing it.
+     * Call it when the object drops an allocation that a copy still uses (see share()). */
+    void (*disown)(struct loom_heap *heap, size_t bytes);
+    /* --- 1.0 --- */
+
+    /* relocate() may be called only from compact(). It moves an allocation if that reduces
+     * fragmentation, and cannot fail. `bytes` must be the size that was passed to alloc(). The
+     * allocation must not be shared with a copy. It subtracts its cost from *budget.
+     * Returns: the address of the allocation, which is `at` if it has not moved. */
+    void *(*relocate)(struct loom_heap *heap, void *at, size_t bytes, int64_t *budget);
+
+    /* describe() is for types with patch(), and is NULL while the host needs no description.
+     * Otherwise the type must describe every change that it makes to the object, in order: as an
+     * edit that repeats the change (LOOM_EDIT_REDO), and as one that takes it back
+     * (LOOM_EDIT_UNDO). The host applies inverse edits in reverse order. If a described change
+     * fails, describe the opposite change too.
+     * Returns: space for one edit of `bytes` bytes, which the caller must fill in before it calls
+     * any other host function, or NULL if the edit is not needed. */
+    char *(*describe)(struct loom_heap *heap, enum loom_edit direction, size_t bytes);
+
+    /* keep() may be called while describe is not NULL, before a change that would have a large
+     * inverse. The host copies the object, with share() if the type has it. Unless that fails, it
+     * needs no further inverse edits from this command. */
+    void (*keep)(struct loom_heap *heap);
+    /* --- 1.4 --- */
+};
+
+/* A writer receives the output of encode() and dump(). It is valid only during that call. */
+struct loom_writer {
+    uint32_t struct_size;
+
+    /* write() appends `bytes` bytes from `at` to the output. It returns no error, because the
+     * writer records a failure itself. */
+    void (*write)(struct loom_writer *to, const void *at, size_t bytes);
+    /* --- 1.0 --- */
+};
+
+/* An object is serialized as a sequence of chunks. encode() ends a chunk after the element that
+ * takes its size beyond LOOM_PIECE_BYTES bytes. */
+#define LOOM_PIECE_BYTES 32768u
+
+struct loom_call;
+
+/* This struct defines a data type. It must be static. */
+struct loom_type {
+    uint32_t struct_size;
+
+    /* The format version of packed values and encoded chunks, at most 255. The host refuses a
+     * snapshot that has a newer version. For a log entry, the plugin's epoch decides instead. */
+    uint32_t version;
+
+    /* The name that TYPE returns and that snapshots contain: 1 to 31 characters of [a-z0-9_]. It
+     * must never change. */
+    const char *name;
+
+    /* [any-thread] check() is optional. It validates a packed value from a snapshot, a log entry or
+     * RESTORE, and returns true if the type's commands can safely use these bytes. */
+    bool (*check)(struct loom_span packed);
+
+    /* The size of an object's root in bytes. A zeroed root must be a valid empty object. If the
+     * size is not 0, encode(), decode() and release() are required. A type that is always packed
+     * leaves this field and the next five functions 0. */
+    uint32_t object_size;
+
+    /* [any-thread] encode() writes one chunk of the object to `to`. *cursor is 0 for the first
+     * chunk. The function sets it to the position of the next chunk, or to 0 after the last chunk.
+     * Equal data must produce equal chunks, regardless of the order of the writes that created
+     * them. */
+    void (*encode)(const void *object, uint64_t *cursor, struct loom_writer *to);
+
+    /* [any-thread] decode() adds the next chunk from encode() to the object, which is zeroed before
+     * the first chunk. It allocates from `heap`. The chunk is borrowed, and must be validated
+     * because it comes from a disk, from another node or from RESTORE. Any chunk may be the last.
+     * Returns: 0, LOOM_E_CORRUPT or LOOM_E_NOMEM. After an error, the host calls release(), so the
+     * object must stay consistent. */
+    int (*decode)(void *object, struct loom_heap *heap, struct loom_span piece);
+
+    /* [any-thread] release() frees about `budget` of the object's allocations through `heap`. The
+     * host frees the root itself.
+     * Returns: true when all allocations are freed. After false, the host calls it again, possibly
+     * later and on another thread. */
+    bool (*release)(void *object, struct loom_heap *heap, uint32_t budget);
+
+    /* [owner] share() is optional. It makes the zeroed root `copy` equal to `object` in bounded
+     * time, and cannot fail. The two roots share all other memory, and the type must copy a shared
+     * part before modifying it (copy-on-write). If share() is NULL, the host copies the object with
+     * encode() and decode() while it holds the partition's lock. */
+    void (*share)(const void *object, void *copy);
+
+    /* [owner] fingerprint() is optional and must take O(1) time. It returns a number that depends
+     * only on the data, such as the number of elements. Replicas compare it after each write to
+     * detect divergence. */
+    uint64_t (*fingerprint)(const void *object);
+
+    /* The next three functions are optional. Each is an [owner] function that is called like a
+     * command, with the value concerned as key 0 of `call`. They must not write a reply, except for
+     * the error that a failed host function writes. */
+    /* encoding() returns a static string, which is the reply of OBJECT ENCODING. If the function is
+     * NULL, the reply is the type's name. */
+    const char *(*encoding)(struct loom_call *call);
+
+    /* dump() implements DUMP. It writes the value to `to` in the RDB format of Redis, starting with
+     * the type byte. The host appends the RDB version and the checksum. If the function is NULL,
+     * a host with ABI 1.7 implements DUMP and RESTORE itself: with encode() and decode() for an
+     * object, and with check() for a packed value. Only LoomCache can read that format.
+     * Returns: the oldest RDB version that supports the encoding, or a negative LOOM_E_* code. */
+    int (*dump)(struct loom_call *call, struct loom_writer *to);
+
+    /* restore() implements RESTORE. It parses `rdb`, which has the format that dump() writes, and
+     * replaces the key's value with the result, without an expiry. `rdb` is borrowed and comes from
+     * a client, so it must be validated.
+     * Returns: 0; LOOM_E_UNSUPPORTED if the type byte belongs to another type; LOOM_E_CORRUPT for
+     * invalid data; or the error of a host function. The key must be unchanged after any error. */
+    int (*restore)(struct loom_call *call, struct loom_span rdb);
+    /* --- 1.0 --- */
+
+    /* The remaining fields are for objects with elements that expire individually, such as the
+     * fields of a hash. The host removes expired elements in the background, in bounded steps that
+     * are logged like writes. Until then, the type's commands must treat them as missing. While all
+     * elements have an expiry time, commands must pass the latest to loom_end_at(), so that the
+     * host deletes the key instead of emptying it.
+     *
+     * Set all three functions and expiry_event, or none of them. They are [owner] functions. The
+     * first two should take O(log n) time, and must accept an object that is partly decoded. An
+     * element has expired if its expiry time is not after now_ms. */
+    /* next_expiry_ms() returns the earliest expiry time of any stored element, as a Unix time in
+     * milliseconds, or 0 if no element has one. */
+    uint64_t (*next_expiry_ms)(const void *object);
+
+    /* count_expired() returns the number of expired elements that are still stored. */
+    uint64_t (*count_expired)(const void *object, uint64_t now_ms);
+
+    /* remove_expired() removes the `limit` expired elements with the earliest times, or all expired
+     * elements if there are fewer. A type that has this function should also have patch(), because
+     * the host otherwise logs the whole object after each call.
+     * Returns: 0 or LOOM_E_NOMEM. The object must be consistent in both cases. */
+    int (*remove_expired)(void *object, struct loom_heap *heap, uint64_t now_ms, uint32_t limit);
+
+    /* The keyspace event that the host publishes after it has removed expired elements, such as
+     * "hexpired", and its class (enum loom_event). "del" follows if the key has been deleted. */
+    const char *expiry_event;
+    uint32_t expiry_event_class;
+
+    /* [owner] compact() is optional, and lets the host defragment the memory of an object. It
+     * passes each allocation that is not shared with a copy to heap->relocate(), and stores the
+     * address that is returned. It must not change the data. *cursor is 0 at first. When *budget is
+     * no longer positive, the function sets *cursor to the position where it will continue, and at
+     * the end it sets *cursor to 0. Commands may modify the object between two calls, so any cursor
+     * must be accepted. The host also moves the root of a type that has this function, so nothing
+     * may point to the root. */
+    void (*compact)(void *object, struct loom_heap *heap, uint64_t *cursor, int64_t *budget);
+
+    /* [owner] patch() is optional, and applies one edit that the type has described through
+     * heap->describe(). With it, a change to a large object is logged as its edits. Edits come from
+     * disks and from other nodes, so the function must validate them.
+     * Returns: 0, LOOM_E_CORRUPT if the edit is malformed or does not fit the object, or
+     * LOOM_E_NOMEM. The object must be consistent in every case. */
+    int (*patch)(void *object, struct loom_heap *heap, struct loom_span edit);
+
+    /* The first epoch of the plugin (command.h) that has patch(), or 0 if the type has always had
+     * it. While an older epoch is active, the host logs changes as if the type had no patch(). */
+    uint32_t patch_epoch;
+    /* --- 1.4 --- */
+
+    /* [owner] count_elements() is optional, and returns the number of elements of a value, for the
+     * list of the longest keys. The value is `object`, or `packed` if `object` is NULL. The number
+     * includes expired elements that are still stored. The host calls the function for every key
+     * in the background, so it should take O(log n) time. */
+    uint64_t (*count_elements)(const void *object, struct loom_span packed);
+    /* --- 1.5 --- */
+
+    /* If true, every value is an object, and the host refuses packed values of this type. Adding or
+     * removing such a type does not affect a warm start from a storage backend (storage.h). */
+    bool never_packed;
+    /* --- 1.7 --- */
+};
+
+#endif
