@@ -12,9 +12,14 @@
 
 /* ---- the circuit breaker, with sources.lock held --------------------------------------------- */
 
-static bool breaker_admits(struct source *source, uint64_t now_ms)
+/* One key that always fails must not make the others fail. */
+static bool breaker_admits(const struct job *job, uint64_t now_ms)
 {
-    if (source->breaker.n_failures < SOURCE_BREAKER_FAILURES) return true;
+    struct source *source = job->source;
+
+    if (source->breaker.n_failures < SOURCE_BREAKER_FAILURES ||
+        (source->breaker.only_key != 0 && source->breaker.only_key != job->node.hash))
+        return true;
     if (now_ms < source->breaker.probe_ms) return false;
     source->breaker.probe_ms = now_ms + source->settings.timeout_ms;
     return true;
@@ -62,7 +67,9 @@ static void take_loads(struct worker_thread *worker)
         if (worker->n_items > 0 && job->client != worker->items[0]->job->client &&
             source->n_idle_loaders > 0)
             break;
-        if ((item = worker_add_item(worker, job->key)) == NULL) break;
+        if (worker->n_items * source->row_bytes > WORKER_BATCH_BYTES ||
+            (item = worker_add_item(worker, job->key)) == NULL)
+            break;
         TAILQ_REMOVE(&source->queued, job, link);
         job->claimed_ns = clock_monotonic_ns();
         item->job = job;
@@ -118,7 +125,7 @@ static void select_claimed(struct worker_thread *worker)
             item->job = NULL;
         } else if (is_late) {
             item_fail(item, ITEM_INVALID, "timed out waiting for a free thread");
-        } else if (!is_admitted && !(is_admitted = breaker_admits(source, now_ms))) {
+        } else if (!is_admitted && !(is_admitted = breaker_admits(item->job, now_ms))) {
             item_fail(item, ITEM_INVALID, "the circuit breaker is open: %s", source->breaker.error);
         } else {
             item->job->until_ms = now_ms + source->settings.timeout_ms + OVERRUN_MS;
@@ -136,6 +143,7 @@ static void call_load(struct worker_thread *worker)
     uint64_t start_ns = clock_monotonic_ns();
     const char *error = NULL;
     bool has_answer = false;
+    uint32_t n_found = 0;
 
     if (worker_call(worker, source->ops->load) == 0) return;
     SOURCE_COUNT(source, load_calls, 1);
@@ -143,10 +151,19 @@ static void call_load(struct worker_thread *worker)
     pthread_mutex_lock(&sources.lock);
     ITEMS_EACH (item, worker) {
         if (item->job != NULL) item->job->until_ms += job_load_limit_ms(source);
-        if (item->result == ITEM_FAILED) error = item->error;
+        if (item->result == ITEM_FAILED) {
+            uint64_t hash = sources_hash(item->key), *only_key = &source->breaker.only_key;
+            bool is_first = error == NULL && source->breaker.n_failures == 0;
+
+            *only_key = is_first || *only_key == hash ? hash : 0;
+            error = item->error;
+        }
+        n_found += item->result == ITEM_FOUND;
         has_answer |= item->result == ITEM_FOUND || item->result == ITEM_CALLED;
     }
-    breaker_record(source, has_answer ? NULL : error);
+    if (n_found != 0) source->row_bytes = worker->found_bytes / n_found;
+    /* A plugin may refuse an invalid id without a query, which shows nothing about the database. */
+    if (has_answer || error != NULL) breaker_record(source, has_answer ? NULL : error);
     pthread_mutex_unlock(&sources.lock);
     if (error != NULL) LOG_WARN("source", "load failed: source %s: %s", source->name, error);
 }

@@ -21,6 +21,7 @@ static int sources_prepare(struct server *server, struct error *error)
 
     if (rc != 0 || sources.n == 0) return rc;
     sources.server = server;
+    sources.exec_by_group = config_find(server->config, "cluster.exec_by_group");
     sources.seed = hash_key(server->run_id, sizeof server->run_id, 0, clock_monotonic_ns());
     SOURCES_EACH (source) {
         TAILQ_INIT(&source->queued);
@@ -71,7 +72,10 @@ static int sources_serve(struct server *server, struct error *error)
 static void sources_detach(struct server *server)
 {
     (void)server;
+    /* After this, no worker posts to an I/O thread, which is about to end. */
+    pthread_mutex_lock(&sources.lock);
     METRIC_SET(sources.is_stopping, true);
+    pthread_mutex_unlock(&sources.lock);
 }
 
 static void sources_halt(struct server *server)

@@ -53,9 +53,11 @@ struct source {
     uint64_t claimed_due_ms;
     struct job_queue confirmations;
     uint32_t n_idle_loaders;
+    uint64_t row_bytes; /* The mean size of the rows of the last load, which limits the next. */
     pthread_cond_t has_loads, has_writes, has_confirmations;
     struct {
         uint32_t n_failures; /* The number of consecutive calls of load() that have failed. */
+        uint64_t only_key;   /* The hash of the key, if all of them were for one key, or else 0. */
         uint64_t probe_ms;   /* An open breaker lets the next call through at this time. */
         char error[SOURCE_ERROR_BYTES];
     } breaker;
@@ -71,6 +73,7 @@ struct source {
  * `lock` do not change after startup. */
 extern struct sources {
     struct server *server;
+    const struct config_key *exec_by_group; /* The setting of a cluster, or NULL. */
     struct source *all[SOURCES_MAX];
     uint32_t n;
     uint8_t state_db;

@@ -179,7 +179,8 @@ static bool must_not_miss(const struct call *call, const struct transaction *t)
     if (t == NULL) return call->command->flags & COMMAND_WATCHES;
     for (size_t i = 0; i < STORE_PARTITIONS_MAX / 64; i++)
         n_partitions += __builtin_popcountll(t->partitions.bits[i]);
-    return n_partitions > 1 || t->locks_all || !transaction_can_repeat(t);
+    return !transaction_can_repeat(t) || ((n_partitions > 1 || t->locks_all) &&
+                                          METRIC_READ(sources.exec_by_group->value.as.boolean));
 }
 
 /* start_loads() queues all loads of a command under one lock, so that they form one batch. */

@@ -137,17 +137,16 @@ void worker_execute(struct worker_thread *worker, uint32_t db)
     ITEMS_EACH (item, worker) {
         if (item->argc == 0) continue;
         item->reply_type = '-';
-        item->reply = slice_of_text(REQUEST_NO_MEMORY);
+        item->reply = slice_of_text("ERR the node is shutting down or is out of memory");
         n++;
     }
     worker->db = (uint8_t)db;
     worker->n_unanswered = n + 1; /* The items must stay until submit_items() has seen them all. */
-    if (n != 0 && loop_post(worker->loop, submit_items, worker) == 0) {
-        pthread_mutex_lock(&sources.lock);
+    pthread_mutex_lock(&sources.lock);
+    if (n != 0 && !sources.is_stopping && loop_post(worker->loop, submit_items, worker) == 0)
         while (worker->n_unanswered > 0 && !have_loops_ended)
             pthread_cond_wait(&worker->is_answered, &sources.lock);
-        pthread_mutex_unlock(&sources.lock);
-    }
+    pthread_mutex_unlock(&sources.lock);
     ITEMS_EACH (item, worker) item->argc = 0;
 }
 

@@ -210,6 +210,26 @@ def test_a_full_cache_still_answers(scene):
     assert set(wire.ask("MGET", *(f"t:absent{i}" for i in range(100)))) == {None}
 
 
+def test_large_rows_are_loaded_at_most_twice(scene):
+    table = Table(scene)
+    table.sql("INSERT INTO items SELECT i, repeat('x', 1000000) FROM generate_series(0, 29) i")
+    wire = scene.node(**table.section()).wire()
+    assert set(wire.ask("MGET", *(f"t:{i}" for i in range(30)))) == {b"x" * 1000000}
+    assert table.n_loads() <= 60
+
+
+def test_the_breaker_reflects_the_database(scene):
+    table = Table(scene, good="g")
+    table.sql("CREATE FUNCTION faulty(id text) RETURNS text LANGUAGE plpgsql AS "
+              "$$ BEGIN IF id LIKE 'bad%' THEN RAISE 'broken'; END IF; RETURN load_row(id); END $$")
+    node = scene.node(**table.section(load="SELECT faulty($1)"))
+    wire = node.wire()
+    assert pipeline(wire, *["GET t:bad"] * 8)[-1].startswith("IOERR") and wire.ask("GET", "t:good") == b"g"
+    for i in range(5):
+        assert wire.ask("GET", f"t:bad{i}").startswith("IOERR") and wire.ask("GET", "t:\0").startswith("IOERR")
+    assert total([node], "source_t_breaker_open") == 1
+
+
 def test_a_load_times_out(scene):
     table = Table(scene, k="v")
     node = scene.node(**table.section(timeout="200ms"))
