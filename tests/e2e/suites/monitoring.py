@@ -155,7 +155,8 @@ def work(node):
 
 @lasting(120)
 def test_every_question_has_an_answer(scene):
-    durable = Durable(scene, storage__max_items=200, storage__partitions=4)
+    durable = Durable(scene, storage__max_items=200, storage__partitions=4, source_DOT_s__plugin="http",
+                      source_DOT_s__prefix="s:", source_DOT_s__url="http://127.0.0.1:1/{id}")
     node = durable.start()
     prometheus = Prometheus(scene, at(node))
     with node.wire() as wire:
