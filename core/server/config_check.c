@@ -59,11 +59,11 @@ int config_check(const struct config_args *args, char *const *environment, FILE 
     struct config *config = config_load_and_report(args, environment, err);
 
     if (config == NULL) return EXIT_CONFIG;
+    /* The commands come first, because ACL rules name them. */
+    if (check_commands(config, &error) != 0) return config_refused(config, &error, err);
     MODULES_EACH (module)
         if (module->check_config != NULL && module->check_config(config, &error) != 0)
             return config_refused(config, &error, err);
-    if (config->n_commands > 0 && check_commands(config, &error) != 0)
-        return config_refused(config, &error, err);
     fprintf(out, "%s: valid (eviction %s, storage %s, discovery %s, %zu exporters)\n",
             args->file ? args->file : "defaults", config->eviction_plugin->name,
             config->storage.backend, config->discovery_plugin->name, config->n_exporters);

@@ -196,6 +196,7 @@ const struct module acl_module = {
             {.section = STATISTICS_STATS, .report = acl_readiness, .health = true},
             {0}},
     .start = {[MODULE_PREPARE] = acl_prepare, [MODULE_LOAD] = acl_load, [MODULE_SERVE] = acl_serve},
+    .check_config = user_table_check_config,
     .tick = acl_state_tick,
     .hash_password = password_hash,
     .stop = {[MODULE_DETACH] = acl_detach, [MODULE_CLOSE] = acl_close},

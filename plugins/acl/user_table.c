@@ -213,8 +213,8 @@ int user_table_check_entry(const struct ini_entry *entry, struct error *error)
     return rc;
 }
 
-static int read_local_users(const struct user_table *table, const struct ini *sources,
-                            struct users *ret, struct error *error)
+static int read_local_users(unsigned options, const struct ini *sources, struct users *ret,
+                            struct error *error)
 {
     int rc = 0;
 
@@ -224,12 +224,21 @@ static int read_local_users(const struct user_table *table, const struct ini *so
 
         if (strcmp(at->section, "users") != 0 || ini_find(sources, "users", at->key) != at)
             continue;
-        rc = declare_entry(at, user_table_options(table), &user, error);
+        rc = declare_entry(at, options, &user, error);
         if (rc == 0 && users_put(ret, user) != 0)
             rc = error_set(error, LOOM_E_NOMEM, "cannot add the user: out of memory");
         if (rc != 0) option_wrap(error, at->location, at->section, at->key, "***");
         user_drop(user);
     }
+    return rc;
+}
+
+int user_table_check_config(const struct config *config, struct error *error)
+{
+    struct users local = {0};
+    int rc = read_local_users(0, config_sources(config), &local, error);
+
+    users_free(&local);
     return rc;
 }
 
@@ -263,7 +272,8 @@ static void audit_local_changes(const struct user_table *table, const struct use
 int user_table_set_local(struct user_table *table, const struct ini *sources, struct error *error)
 {
     struct users local = {0};
-    int rc = sources->n > 0 ? read_local_users(table, sources, &local, error) : 0;
+    int rc =
+        sources->n > 0 ? read_local_users(user_table_options(table), sources, &local, error) : 0;
 
     pthread_mutex_lock(&table->edit_lock);
     const struct user *user = users_find(&local, USER_DEFAULT);

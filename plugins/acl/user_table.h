@@ -97,5 +97,7 @@ int user_table_set_local(struct user_table *table, const struct ini *sources, st
 /* user_table_check_entry() validates one entry of [users]. It accepts unknown commands and
  * categories, because it runs before plugins have registered their commands. */
 int user_table_check_entry(const struct ini_entry *entry, struct error *error);
+/* user_table_check_config() validates [users] again once all commands are registered. */
+int user_table_check_config(const struct config *config, struct error *error);
 
 #endif

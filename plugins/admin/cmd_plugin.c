@@ -83,8 +83,11 @@ static void reply_identity(struct reply *reply, const struct plugin *plugin)
 static void reply_options(struct reply *reply, const struct config *config,
                           const struct plugin *plugin)
 {
-    reply_map(reply, options_count(plugin->options));
-    for (size_t i = 0; i < options_count(plugin->options); i++) {
+    /* The options of a source belong to its sections, so the plugin itself has no values. */
+    size_t n = plugin->kind != PLUGIN_SOURCE ? options_count(plugin->options) : 0;
+
+    reply_map(reply, n);
+    for (size_t i = 0; i < n; i++) {
         const struct loom_option *option = &plugin->options[i];
         const struct config_key *key = config_find_in(config, plugin->section, option->key);
 

@@ -63,7 +63,9 @@ static void backlog_remove(struct source *source, struct backlog_item *item)
 
 static bool leads_partition(const struct partition *p)
 {
-    return METRIC_READ(METRIC_READ(p->log)->is_writable);
+    const struct store_log *log = METRIC_READ(p->log);
+
+    return log != NULL && METRIC_READ(log->is_writable);
 }
 
 static void backlog_on_entry(const struct partition *p, const loom_entry *e, bool is_removed)
@@ -72,7 +74,7 @@ static void backlog_on_entry(const struct partition *p, const loom_entry *e, boo
     struct source *source;
 
     if (loom_entry_db(e) != store_db(p->store, sources.state_db) ||
-        (source = state_key_parse(name, STATE_PENDING, &key)) == NULL || !source->env.stores)
+        (source = state_key_parse(name, STATE_PENDING, &key)) == NULL)
         return;
     pthread_mutex_lock(&sources.lock);
     struct backlog_item *item = backlog_find(source, name);
@@ -106,7 +108,6 @@ static void backlog_on_cleared(const struct partition *p)
 void backlog_open(struct store *store)
 {
     SOURCES_EACH (source) {
-        if (!source->env.stores) continue;
         TAILQ_INIT(&source->backlog.by_age);
         for (uint32_t i = 0; i < STORE_PARTITIONS_MAX; i++) TAILQ_INIT(&source->backlog.of[i]);
         store_observers(store)->entry = backlog_on_entry;

@@ -31,7 +31,7 @@ static int sources_prepare(struct server *server, struct error *error)
         pthread_cond_init(&source->has_writes, NULL);
         pthread_cond_init(&source->has_confirmations, NULL);
         LOG_INFO(
-            "source", "source configured: %s serves the keys %s* of database %u with plugin %s",
+            "source", "source configured: %s serves the prefix '%s' in database %u with plugin %s",
             source->name, source->settings.prefix, source->settings.db, source->settings.plugin);
     }
     state_init();
@@ -57,6 +57,8 @@ static int sources_serve(struct server *server, struct error *error)
     SOURCES_EACH (source) {
         bool ok = !source->env.stores || worker_spawn(source, writer_step);
 
+        if (!source->env.stores && METRIC_READ(source->backlog.bytes) != 0)
+            LOG_WARN("source", SOURCE_STRANDED, source->section);
         if (source->settings.write == SOURCE_WRITE_THROUGH)
             ok = ok && worker_spawn(source, confirmer_step);
         for (uint32_t i = 0; ok && i < source->settings.n_threads; i++)

@@ -166,6 +166,8 @@ static int check_settings(const struct config *config, const struct source *sour
          "this database holds the state of all sources. Change [source] state_database"},
         {overlaps_another(source), "prefix",
          "the prefix overlaps that of an earlier section. A key can have only one source"},
+        {source->prefix.at[source->prefix.bytes - 1] == '*', "prefix",
+         "a prefix is not a pattern. Remove the *"},
         {s->ttl_ms != 0 && s->ttl_ms < 100, "ttl", "expected 0 for no expiry, or at least 100ms"},
         {s->refresh_after_ms != 0 && s->refresh_after_ms >= s->ttl_ms, "refresh_after",
          "expected less than ttl"},
@@ -196,6 +198,11 @@ static int add_source(struct config *config, const struct ini_entry *first, cons
                          "%.150s: [%s]: expected at most %u sources, whose names consist of "
                          "letters, digits, '.', '_' and '-'",
                          first->location, first->section, SOURCES_MAX);
+    if (ini_find(ini, first->section, "plugin") == NULL ||
+        ini_find(ini, first->section, "prefix") == NULL)
+        return error_set(error, LOOM_E_CONFIG,
+                         "%.150s: [%s]: expected both the keys plugin and prefix in this section",
+                         first->location, first->section);
     struct source *source = mem_zalloc(MEM_CONFIG, sizeof *source);
 
     if (source == NULL) return error_set(error, LOOM_E_NOMEM, "out of memory for a source");

@@ -14,6 +14,10 @@
 /* A claim outlasts the timeout of its load by this much, to allow for the two commits. */
 #define SOURCE_CLAIM_SLACK_MS 1000u
 
+#define SOURCE_STRANDED                                                                            \
+    "pending writes are not stored: [%s] has write = none, but the database lacks earlier "        \
+    "writes. Set write = behind until the backlog is empty"
+
 enum source_write { SOURCE_WRITE_NONE, SOURCE_WRITE_BEHIND, SOURCE_WRITE_THROUGH };
 
 /* These are the host's keys of one section. options.c describes them. */

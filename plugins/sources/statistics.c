@@ -6,6 +6,7 @@
 #include "core/base/pack.h"
 #include "plugins/sources/backlog.h"
 
+#define BACKLOG_OLD_MS 10000u
 #define ANNOUNCE_MS 1000u
 #define MISMATCH_LASTS_MS (5 * ANNOUNCE_MS)
 #define MISMATCH                                                                                   \
@@ -110,9 +111,15 @@ static void report_source(struct statistics_reader *f, const struct source *sour
     REPORT("backlog_age_ms", age_ms, .unit = STATISTIC_MS,
            GAUGE("loomcache_source_backlog_age_seconds",
                  "Time for which this node has held the oldest write that it must store."));
+    if (n_writes != 0 && !source->env.stores)
+        statistics_problem(f, PROBLEM_WARNING, SOURCE_STRANDED, source->section);
+    else if (age_ms > BACKLOG_OLD_MS)
+        statistics_problem(f, PROBLEM_WARNING,
+                           "source %s has not stored a write for %" PRIu64 " s: see the log",
+                           source->name, age_ms / 1000);
     if (is_open)
-        statistics_problem(f, PROBLEM_WARNING, "source %s cannot load keys: see the log",
-                           source->name);
+        statistics_problem(f, PROBLEM_WARNING,
+                           "the last loads of source %s have failed: see the log", source->name);
 }
 
 void sources_statistics(struct statistics_reader *f)

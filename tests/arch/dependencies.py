@@ -230,17 +230,19 @@ def rule_one_directory_is_one_plugin():
 
 
 @functools.cache
-def build_edges(file):
-    """(inputs that make ninja rebuild the file, files that have it as any kind of input)"""
-    inputs, _, outputs = output("ninja", "-t", "query", file).partition("  outputs:\n")
-    return {line.split()[-1] for line in inputs.splitlines()[2:] if "||" not in line}, outputs.split()
+def build_users():
+    """Maps each file to the files that ninja rebuilds when it changes. One ninja query per file would take minutes."""
+    users = {}
+    for outputs, inputs in re.findall(r"^build (.*?): \S+ (.*)", (BUILD / "build.ninja").read_text(), re.M):
+        for file in inputs.split("||")[0].split():
+            users.setdefault(file, set()).update(outputs.split("|")[0].split())
+    return users
 
 
 def rebuilt_after(file):
-    for user in build_edges(file)[1]:
-        if file in build_edges(user)[0]:
-            yield user
-            yield from rebuilt_after(user)
+    for user in build_users().get(file, ()):
+        yield user
+        yield from rebuilt_after(user)
 
 
 def rule_a_data_type_rebuilds_alone():

@@ -250,6 +250,8 @@ def test_invalid_sections_are_refused(scene):
     for text, words in {head + "tttl = 1s": "a.ini:5: [source.u] tttl: unknown key; did you mean ttl?",
                         head + "write = behind": "a.ini:5: [source.u] write = behind: pending writes must survive",
                         head + "refresh_after = 1d": "expected less than ttl",
+                        head.replace("u:", "u:*"): "a prefix is not a pattern",
+                        head + "[users]\napp = on nopass ~u:* +@raed": "a.ini:6: [users] app",
                         head + "database = 15": "Change [source] state_database",
                         head + "store = SELECT 1": "a.ini:5: [source.u] store = SELECT 1: expected",
                         head + head.replace(".u", ".v"): "a.ini:7: [source.v] prefix = u:: the prefix overlaps",

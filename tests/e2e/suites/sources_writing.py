@@ -96,6 +96,10 @@ def test_pending_writes_survive_a_restart(scene):
     node = setup.start()
     run(node.wire(), "SET t:saved 1", "DEL t:gone", "SAVE", "SET t:logged " + "x" * (5 << 20))
     node.kill()
+    node = setup.start(source_DOT_t__write="none", source_DOT_t__delete_rows="false")
+    assert "pending writes are not stored" in node.log() and "are not stored" in node.http("/health")[1]
+    assert node.wire().ask("FLUSHALL").startswith("TRYAGAIN")
+    node.stop()
     node = setup.start()
     assert node.wire().ask("GET", "t:gone") is None
     wire = node.wire()
