@@ -45,11 +45,14 @@ class Table(Postgres):
     def n_loads(self):
         return self.sql("SELECT last_value - 1 FROM loads")[0][0]
 
+    def is_delaying(self):
+        return bool(self.sql("SELECT 1 FROM pg_locks WHERE NOT granted"))
+
     @contextlib.contextmanager
     def delaying(self, name):
         """Delays the loads of one row. The value is a function that waits until such a load has read the row."""
         self.sql("SELECT pg_advisory_lock(hashtext(%s))", name)
-        yield lambda: until(lambda: self.sql("SELECT 1 FROM pg_locks WHERE NOT granted"), "the load to begin")
+        yield lambda: until(self.is_delaying, "the load to begin")
         self.sql("SELECT pg_advisory_unlock(hashtext(%s))", name)
 
 

@@ -140,10 +140,9 @@ def values_are_refreshed_ahead(table, nodes):
     table.put(ahead="old", own="row")
     expiry_ms = (int(wire.ask("TIME")[0]) + 600) * 1000 // 16 * 16 + 13  # A loaded value has this remainder.
     assert pipeline(wire, f"SET r:own mine PXAT {expiry_ms}", "GET r:own", "GET r:ahead") == ["OK", b"mine", b"old"]
-    table.put(ahead="new")
-    before = table.n_loads()
     with table.delaying("ahead"):
-        until(lambda: wire.ask("GET", "r:ahead") == b"old" and table.n_loads() > before, "the refresh to begin")
+        table.put(ahead="new")
+        until(lambda: wire.ask("GET", "r:ahead") == b"old" and table.is_delaying(), "the refresh to begin")
         assert wire.ask("GET", "r:ahead") == b"old"
     until(lambda: wire.ask("GET", "r:ahead") == b"new", "the refresh to end")
     assert wire.ask("GET", "r:own") == b"mine"
