@@ -8,6 +8,19 @@
 #include "core/command/call.h"
 #include "core/command/execute.h"
 
+static _Thread_local const struct normalized *latest_rewrite; /* It is NULL between commands. */
+
+struct call normalize_original(const struct call *call)
+{
+    struct call original = *call;
+
+    if (latest_rewrite != NULL && latest_rewrite->argv == call->argv) {
+        original.argv = latest_rewrite->client_argv;
+        original.blobs = latest_rewrite->client_blobs;
+    }
+    return original;
+}
+
 int normalize_replace(struct call *call, struct normalized *n, uint32_t arg, struct slice with,
                       struct loom_blob *blob)
 {
@@ -23,6 +36,7 @@ int normalize_replace(struct call *call, struct normalized *n, uint32_t arg, str
         n->client_blobs = call->blobs;
         call->argv = n->argv;
         call->blobs = n->blobs;
+        latest_rewrite = n;
     }
     n->argv[arg] = with;
     n->blobs[arg] = blob;
@@ -105,6 +119,7 @@ void normalize_end(struct call *call, struct normalized *n)
 {
     loom_blob_drop(n->payload);
     if (n->argv == NULL) return;
+    latest_rewrite = NULL;
     call->argv = n->client_argv;
     call->blobs = n->client_blobs;
     mem_free(MEM_BUFFER, n->argv);

@@ -29,6 +29,9 @@ struct normalized {
  * LOOM_E_NOMEM, and normalize_end() must be called in both cases. */
 int normalize_begin(struct call *call, struct normalized *n);
 void normalize_end(struct call *call, struct normalized *n);
+/* normalize_original() returns the call with the client's own arguments. A command that will arrive
+ * again must be saved in that form, or its time would be converted twice. */
+struct call normalize_original(const struct call *call);
 /* normalize_replace() replaces the argument `arg` with `with`, without copying the bytes. It is
  * meant for a command's own normalize function. `blob` is the blob that contains `with`, or NULL.
  * It returns 0 or LOOM_E_NOMEM. */

@@ -3,18 +3,20 @@
 
 #include "core/base/mem.h"
 #include "core/command/arguments.h"
+#include "core/command/normalize.h"
 #include "core/server/conn_suspend.h"
 
 struct held *held_new(const struct call *call)
 {
-    struct arguments_size size = arguments_size(call);
+    const struct call original = normalize_original(call);
+    struct arguments_size size = arguments_size(&original);
     struct held *held = mem_alloc(MEM_CONN, sizeof *held + size.bytes);
 
     if (held == NULL) return NULL;
     held->next = NULL;
     held->argc = call->argc;
     held->bytes = sizeof *held + size.bytes + size.blob_bytes;
-    held->blobs = arguments_copy(call, held->argv);
+    held->blobs = arguments_copy(&original, held->argv);
     return held;
 }
 

@@ -40,7 +40,6 @@ static struct client_wait *wait_find(uint64_t client)
     return (struct client_wait *)node;
 }
 
-/* The arguments after the first may differ between attempts, because they are normalized. */
 static uint64_t hash_command(const struct call *call)
 {
     return command_index(call->command) + (call->argc > 1 ? sources_hash(call->argv[1]) : 0);

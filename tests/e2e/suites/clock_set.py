@@ -5,6 +5,7 @@ from kit.cluster import Cluster
 from kit.durable import Durable
 from kit.kinds import clustered, durable, on, in_memory
 from kit.preload import preloaded
+from kit.source_table import Table
 from kit.until import until
 
 HOUR_S = 3600
@@ -60,6 +61,13 @@ def unix_times_follow(scene, start):
             assert abs(int(wire.ask("TIME")[0]) - clock.now_s()) < 100
             assert wire.ask("EXPIREAT", "k", clock.now_s() - 10) == 1 and wire.ask("EXISTS", "k") == 0
             assert has_1000_s(wire, "relative")
+
+
+def test_a_command_that_waits_is_converted_once(scene):
+    clock = Clock(scene, -HOUR_S)
+    wire = durable(scene, env=clock.env, **Table(scene, k="v").section()).wire()
+    clock.set(-2 * HOUR_S)
+    assert wire.ask("GETEX", "t:k", "EXAT", clock.now_s() + 1000) == b"v" and has_1000_s(wire, "t:k")
 
 
 def test_a_restart_changes_no_time(scene):
