@@ -83,6 +83,6 @@ def test_sources(_):
 
 
 def test_a_source_that_leaks_from_malloc(_):
-    if b"mallctl" not in pathlib.Path(where.build(), "loomcache-check").read_bytes():
+    if where.sanitized() or b"mallctl" not in pathlib.Path(where.build(), "loomcache-check").read_bytes():
         raise Skip("only jemalloc counts the allocations")
     expect("faulty_source", {"malloc": "bytes from malloc() are still allocated"})
