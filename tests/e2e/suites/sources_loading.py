@@ -46,7 +46,9 @@ def order_is_kept(table, nodes):
     assert pipeline(wire, "DEL t:p", "WATCH t:p", "GET t:p", "MULTI", "INCR t:p", "EXEC")[-1] == [2]
     assert pipeline(wire, "DEL t:p", "MULTI", "INCR t:p", "DEL t:p", "GET t:p", "EXEC", "GET t:p")[-2:] == [
         [2, 1, None], b"1"]
-    assert "must declare" in wire.ask("EVAL", "return redis.call('incr', 't:{p}')", 1, "p")
+    script = "EVAL", "return redis.call('incr', 't:{p}')", 1, "p"
+    assert "must declare" in wire.ask(*script)
+    until(lambda: wire.ask(*script) == 1, "the background load of the undeclared key")
 
 
 def a_transaction_runs_once(table, nodes):
@@ -70,7 +72,7 @@ def misses_share_one_load(table, nodes):
         until(lambda: total(nodes, "blocked_clients") == len(wires), "all clients to wait")
         assert [node.wire().ask("GET", "t:cold") for node in nodes] == [b"c"] * len(nodes)
         wires.pop(0).close()
-    assert {wire.reply() for wire in wires} == {b"h"} and table.n_loads() == before + 2
+    assert (found := ({wire.reply() for wire in wires}, table.n_loads() - before)) == ({b"h"}, 2), found
     before = total(nodes, "source_t_load_calls")
     assert wires[0].ask("MGET", *(f"t:m{i}" for i in range(101))) == [b"%d" % i for i in range(100)] + [None]
     assert total(nodes, "source_t_load_calls") == before + 1
