@@ -66,6 +66,8 @@ def durable(scene, **options):
 
 
 def clustered(scene, **options):
+    """No node fails in these tests, so the timeouts are long enough that a stalled leader keeps its role."""
+    options = {"cluster__election_timeout": "10s", "tracking__lease": "30s", **options}
     cluster = Cluster(scene, **{**STEADY, **options}).start_all().calm()
     leader = cluster.status(0)["leaders"][0]
     return [cluster.nodes[i] for i in sorted(range(len(cluster.nodes)), key=lambda i: cluster.name(i) == leader)]
@@ -87,6 +89,11 @@ def total(nodes, field):
         with node.wire() as wire:
             return int(wire.ask("INFO", "everything").decode().split(f"\n{field}:")[1].split()[0])
     return sum(of(node) for node in nodes if node is not None)
+
+
+def loads_ended(nodes):
+    """Waits for the background loads that pipelines and scripts start, which can outlast their replies."""
+    until(lambda: total(nodes, "source_t_loading_keys") == 0, "the background loads to end")
 
 
 def drained(nodes, name="t"):

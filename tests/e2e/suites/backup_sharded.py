@@ -1,5 +1,6 @@
 """This suite tests backups of clusters in which no node holds every Raft group, and restores with other numbers of
 groups."""
+import contextlib
 import os
 import pathlib
 import shutil
@@ -230,6 +231,12 @@ def test_a_source_dies(scene):
     check_backup(scene, file)
 
 
+def is_writing_keys(directory):
+    with contextlib.suppress(FileNotFoundError):  # A snapshot is renamed when it is complete.
+        return any(path.stat().st_size > 30_000 for path in directory.glob("**/snap*.part"))
+    return False
+
+
 def test_flushdb_does_not_fail_a_backup(scene):
     cluster, file = sharded(scene, 1, cluster__expect=1, snapshot__rate="1MiB"), scene.directory / "backup"
     node = cluster.nodes[0]
@@ -240,8 +247,7 @@ def test_flushdb_does_not_fail_a_backup(scene):
         assert set(ask_all(wire, [("SET", i, os.urandom(100_000)) for i in range(200)])) == {"OK"}
         with subprocess.Popen([where.build() / "loomctl", "-p", str(cluster.ports[0]), "backup", file]) as backup:
             scene.cleanups.append(backup.kill)
-            until(lambda: any(path.stat().st_size > 30_000 for path in cluster.directory_of(0).glob("**/snap*.part")),
-                  "the snapshot to write keys", 30)
+            until(lambda: is_writing_keys(cluster.directory_of(0)), "the snapshot to write keys", 30)
             assert wire.ask("FLUSHDB") == "OK"
             assert backup.wait(50) == 0
     node.wait_log("snapshot aborted")

@@ -177,5 +177,6 @@ def test_invalid_options(scene):
 def test_the_configuration_of_the_guide(scene):
     ini = re.search(r"```ini\n(.*?)```", (where.SOURCE / "docs/guides/source-http.md").read_text(), re.S)[1]
     ini = ini.replace("https://shop.example.com", Service(scene, echo_path).origin)
-    with scene.node(scene.file("guide.ini", ini), env={"no_proxy": "*"}).wire() as wire:
+    node = scene.node(scene.file("guide.ini", ini), source_DOT_products__timeout="15s", env={"no_proxy": "*"})
+    with node.wire() as wire:
         assert wire.ask("GET", "product:42") == b"/products/42"

@@ -96,7 +96,9 @@ def test_other_errors_are_retried(scene):
 @needs_wal
 def test_a_locked_row_or_a_slow_batch_does_not_stop_the_writes(scene):
     database = with_table(scene)
-    store = WRITES["store"] + " RETURNING pg_sleep(CASE value WHEN 'slow' THEN 0.1 ELSE 0 END)"
+    # A batch that has timed out may still run later, so it must not overwrite newer rows.
+    store = WRITES["store"] + " WHERE items.version <= $3"
+    store += " RETURNING pg_sleep(CASE value WHEN 'slow' THEN 0.1 ELSE 0 END)"
     wire, holder = connect(scene, database, write="behind", store=store, timeout="1s"), database.connect()
     holder.cursor().execute("BEGIN; INSERT INTO items VALUES ('locked')")
     rows = dict.fromkeys(map(str, range(15)), "fast")
@@ -214,7 +216,8 @@ def test_the_example(scene):
     (database.data / "pg_hba.conf").write_text("host all postgres all trust\nhost all cache all scram-sha-256\n")
     database.sql(schema.read_text() + "SELECT pg_reload_conf()")
     # These variables of libpq replace the network of Compose, so the INI file needs no change.
-    node = scene.node(ini, persistence__dir="wal", env={"PGHOSTADDR": "127.0.0.1", "PGPORT": str(database.port)})
+    node = scene.node(ini, persistence__dir="wal", source_DOT_users__timeout="15s",
+                      env={"PGHOSTADDR": "127.0.0.1", "PGPORT": str(database.port)})
     until(lambda: node.wire().ask("GET", "user:0") is None, "the first load")
     for line, expected in re.findall(r"^\$ (.*)\n((?:[^$`].*\n)*)", (EXAMPLE / "README.md").read_text(), re.M):
         run_example_command(node, database, line, expected)

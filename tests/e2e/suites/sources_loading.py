@@ -3,7 +3,7 @@ import subprocess
 
 from kit import kinds, where
 from kit.runner import lasting, long
-from kit.source_table import Table, cache_mode, clustered, durable, in_memory, sharded, total
+from kit.source_table import Table, cache_mode, clustered, durable, in_memory, loads_ended, sharded, total
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -24,6 +24,7 @@ def commands_see_the_rows(table, nodes):
             continue
         table.put(n=41)
         assert pipeline(wire, "DEL t:n", line.format("t:n"))[1] == expected, line
+    loads_ended(nodes)
     before = table.n_loads()
     assert pipeline(wire, "SET t:a 1", "DEL t:a", "TTL t:a", "EXPIRE t:a 9", "GET a") == ["OK", 1, -2, 0, None]
     assert table.n_loads() == before
@@ -43,6 +44,7 @@ def order_is_kept(table, nodes):
                     "GET t:p") == [b"1", None, b"2", "OK", "OK", 4, b"4", "PONG", b"7"]
     wire.send(command("CLIENT", "REPLY", "SKIP") + command("INCR", "t:s"))
     assert wire.ask("GET", "t:s") == b"5"
+    loads_ended(nodes)  # WATCH would share a load that found the key before DEL.
     assert pipeline(wire, "DEL t:p", "WATCH t:p", "GET t:p", "MULTI", "INCR t:p", "EXEC")[-1] == [2]
     assert pipeline(wire, "DEL t:p", "MULTI", "INCR t:p", "DEL t:p", "GET t:p", "EXEC", "GET t:p")[-2:] == [
         [2, 1, None], b"1"]
@@ -66,10 +68,11 @@ def a_transaction_runs_once(table, nodes):
 def misses_share_one_load(table, nodes):
     table.put(hot="h", cold="c", **{f"m{i}": i for i in range(100)})
     before, wires = table.n_loads(), [nodes[i % len(nodes)].wire() for i in range(1000)]
-    with table.delaying("hot"):
+    with table.delaying("hot") as has_begun:
         for wire in wires:
             wire.send(command("GET", "t:hot"))
         until(lambda: total(nodes, "blocked_clients") == len(wires), "all clients to wait")
+        has_begun()
         assert [node.wire().ask("GET", "t:cold") for node in nodes] == [b"c"] * len(nodes)
         wires.pop(0).close()
     assert (found := ({wire.reply() for wire in wires}, table.n_loads() - before)) == ({b"h"}, 2), found
@@ -178,6 +181,7 @@ def reads(scene, start):
                   a_removal_ends_with_its_script, a_copied_value_keeps_its_age, a_miss_is_tracked_on_request,
                   values_are_refreshed_ahead, an_outage_is_an_error):
         check(table, nodes)
+        loads_ended(nodes)
     nodes[0].stop()
 
 
