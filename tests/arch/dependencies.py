@@ -45,9 +45,20 @@ def words_of(file):
 
 
 @functools.cache
+def object_listings():
+    """{object file: its lines from nm}. One call lists all files, because nm loads the LTO plugins at every start."""
+    found = {file: [] for file in objects().values()}
+    for line in output("nm", "-gPA", *found).splitlines():
+        file, symbol = line.split(": ", 1)
+        found[file].append(symbol)
+    return found
+
+
+@functools.cache
 def symbols(file, *options):
     """(defined, undefined) global symbols."""
-    found = [line.split()[:2] for line in output("nm", "-gP", *options, file).splitlines()]
+    lines = object_listings().get(file) or output("nm", "-gP", *options, file).splitlines()
+    found = [line.split()[:2] for line in lines]
     return ({name for name, kind in found if kind not in "Uvw"}, {name for name, kind in found if kind == "U"})
 
 
