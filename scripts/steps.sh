@@ -15,6 +15,14 @@ asan_scenarios="$asan_scenarios|directory_copy|memory_limit|disk_full|persistenc
 asan_scenarios="$asan_scenarios|persistence_limits|cluster_one_group|types_limits|plugins_frozen"
 asan_scenarios="$asan_scenarios|plugins_misbehaving|persistence_data|partitions|failover|guides"
 asan_scenarios="$asan_scenarios|console_browser|old_data|wal_size|disk_stall|compaction"
+# These suites mostly start nodes, or check decisions in code that other tests run under ASan.
+asan_scenarios="$asan_scenarios|plugins_bundled|plugins_data|plugins_checker|config|start"
+asan_scenarios="$asan_scenarios|config_effect|hardening|self_check|secured|manifests|man_pages"
+asan_scenarios="$asan_scenarios|advisor|policy_inputs|pools|slow_commands|clock_set|developer"
+asan_scenarios="$asan_scenarios|users_cluster|cluster_databases|cluster_standalone_clients"
+asan_scenarios="$asan_scenarios|standalone_to_cluster|zones|lost_groups|scale_down|crash"
+asan_scenarios="$asan_scenarios|backup_sharded|persistence_tools|old_wal|loomctl|loomctl_losses"
+asan_scenarios="$asan_scenarios|acl_recorded_permissions|cluster_env_discovery|cluster_lock"
 asan_programs='unit_(cluster|wal_replica|store|wal_files|kit)'
 asan_models='*damage/every_*|*power/*|@(store|store_faults|logged_model|raft_sim)/*'
 
