@@ -149,9 +149,8 @@ def await_leaders(group, n_groups=16):
 def valkey(bench):
     def one(label, *more):
         return Server(bench, "valkey-1t", 1, 1024, sync="always", label=label, more=more)
-    primary = one("valkey, primary")
-    replicas = [one(f"valkey, replica {i}", "--replicaof", "127.0.0.1", primary.port,
-                    "--repl-diskless-sync-delay", "0") for i in (1, 2)]
+    primary = one("valkey, primary", "--repl-diskless-sync-delay", "0")
+    replicas = [one(f"valkey, replica {i}", "--replicaof", "127.0.0.1", primary.port) for i in (1, 2)]
     until("valkey's replicas to come online",
           lambda: servers.ask(primary.port, "INFO", "replication").count("state=online") == 2)
     return Group("valkey", [primary] + replicas)

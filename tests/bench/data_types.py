@@ -32,6 +32,7 @@ from servers import Server
 CONNECTIONS, QUEUE_PAIRS, LIMIT_MB = 50, 24, 8192
 MEMORY_TARGET, CPU_TARGETS, STALL_TARGET_MS = 0.8, {16: 0.8, 1: 1.0}, 1
 COMMANDS_PER_ROUND = {16: 64000, 1: 8000}
+CPU_KEYS = 100000
 
 
 def resp(text):
@@ -204,19 +205,21 @@ def cases(n_keys):
             "EVALSHA of a queue move": (None, jobs, each(f"EVALSHA {SHA['move']} 3 waiting active begun {{}}"))}
 
 
-def cpu(bench, of_scripts=False):
-    o, names, rows, n_keys = bench.options, names_of(bench), [], scaled(bench, 100000)
+def cpu_rounds(bench, is_wanted):
+    """Returns {(case, pipeline depth): rounds} for the pairs that is_wanted(case, depth) accepts."""
+    o, names, found, n_keys = bench.options, names_of(bench), {}, scaled(bench, CPU_KEYS)
     running = [Server(bench, name, o.threads, LIMIT_MB) for name in names]
     rng, flush = random.Random(1), [resp("FLUSHALL SYNC")]
     for case, (once, per_round, commands) in cases(n_keys).items():
-        if case.startswith("EVALSHA") != of_scripts:
+        depths = [depth for depth in CPU_TARGETS if is_wanted(case, depth)]
+        if not depths:
             continue
         progress(f"types, CPU: {case}")
         if once is not None:
             setup = Script(bench, [flush + once], 200, "setup")
             for server in running:
                 setup.play(server)
-        for depth, target in CPU_TARGETS.items():
+        for depth in depths:
             n_each = scaled(bench, COMMANDS_PER_ROUND[depth], 1600) // CONNECTIONS
             setup = per_round and Script(bench, [flush + per_round(n_each)], 200, "setup")
             script = Script(bench, [commands(i, rng.choices(range(n_keys - 9), k=n_each))
@@ -226,14 +229,20 @@ def cpu(bench, of_scripts=False):
                 if setup:
                     setup.play(server)
                 return script.play(server)
-            got = rounds_of(running, o.rounds, one)
-            peer = best_peer(got, "cpu")
-            each = ratios(got, "loomcache", peer, "cpu") if peer else None
-            rows.append([f"{case}, pipeline {depth}"] + [f"{median([r['cpu'] for r in got[n]]):.2f}" for n in names]
-                        + ([f"{median(each):.2f}", f"{min(each):.2f}-{max(each):.2f}"] if peer else ["", ""])
-                        + at_most(each and median(each), target))
+            found[case, depth] = rounds_of(running, o.rounds, one, warm_up=True)
     for server in running:
         server.kill()
+    return found
+
+
+def cpu(bench, of_scripts=False):
+    o, names, rows, n_keys = bench.options, names_of(bench), [], scaled(bench, CPU_KEYS)
+    for (case, depth), got in cpu_rounds(bench, lambda case, _: case.startswith("EVALSHA") == of_scripts).items():
+        peer = best_peer(got, "cpu")
+        each = ratios(got, "loomcache", peer, "cpu") if peer else None
+        rows.append([f"{case}, pipeline {depth}"] + [f"{median([r['cpu'] for r in got[n]]):.2f}" for n in names]
+                    + ([f"{median(each):.2f}", f"{min(each):.2f}-{max(each):.2f}"] if peer else ["", ""])
+                    + at_most(each and median(each), CPU_TARGETS[depth]))
     return (f"CPU microseconds per command; {o.threads} LoomCache threads, {n_keys} hashes or members, "
             f"{o.rounds} rounds:\n\n"
             + table(["case", *names, "ratio to best peer", "range over rounds", "target", "met"], rows))

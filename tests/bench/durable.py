@@ -53,6 +53,21 @@ def open_disk(bench):
     return False
 
 
+def require_disk(bench):
+    if not open_disk(bench):
+        raise SystemExit("bench: no directory on a disk was found. Name one with --disk.")
+
+
+def await_snapshots(nodes):
+    """Waits for running snapshots, which would otherwise slow down the round of the next server."""
+    deadline = time.monotonic() + SAVE_S
+    for node in nodes:
+        while "rdb_bgsave_in_progress:1" in servers.ask(node.port, "INFO", "persistence"):
+            if time.monotonic() > deadline:
+                raise SystemExit(f"bench: {node.name}: a snapshot takes more than {SAVE_S} s")
+            time.sleep(.02)
+
+
 def close_disk(bench):
     servers.stop_all()
     shutil.rmtree(bench.disk, ignore_errors=True)

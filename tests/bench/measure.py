@@ -23,9 +23,11 @@ def fill(bench, server, n_keys, key_bytes, value_bytes):
                     key_bytes=key_bytes, value_bytes=value_bytes, sequential=True, count=n_keys)
 
 
-def rounds_of(servers, n_rounds, one):
+def rounds_of(servers, n_rounds, one, warm_up=False):
     """Returns {name: [result of each round]}. The order rotates, so that a disturbance affects all servers alike."""
     got, order = {s.name: [] for s in servers}, list(servers)
+    for server in order if warm_up else ():
+        one(server, n_rounds)
     for i in range(n_rounds):
         for server in order[i % len(order):] + order[:i % len(order)]:
             got[server.name].append(one(server, i))

@@ -55,14 +55,21 @@ def load_average():
     return " ".join(f"{x:.1f}" for x in os.getloadavg())
 
 
+def cpu_ticks():
+    """Returns the machine's clock ticks: all of them, and those that the hypervisor gave to other machines."""
+    ticks = [int(word) for word in first_of("/proc/stat", "^cpu (.*)").split()[:8]]
+    return sum(ticks), ticks[7]
+
+
 def conditions(bench, names, repeat):
     """Returns the list above each result: date, machine, versions and the command that repeats the run."""
     git = subprocess.run(["git", "-C", ROOT, "describe", "--always", "--dirty"], text=True,
                          capture_output=True, check=False).stdout.strip()
     memory = int(first_of("/proc/meminfo", r"^MemTotal:\s+(\d+)")) >> 20
+    total, stolen = (after - before for after, before in zip(cpu_ticks(), bench.ticks))
     lines = [
         time.strftime("%d %B %Y, %H:%M UTC", time.gmtime()) + f"; load average before {bench.load}"
-        f", after {load_average()}",
+        f", after {load_average()}; steal time {100 * stolen / max(total, 1):.0f} %",
         f"{first_of('/proc/cpuinfo', '^model name.*: (.*)')}, {os.cpu_count()} CPUs, {memory} GiB, "
         f"Linux {platform.release()}, {first_of('/etc/os-release', 'PRETTY_NAME=.(.*).$')}",
         servers.version([os.path.join(bench.options.build, "loomcache"), "--version"])

@@ -19,7 +19,8 @@ PEERS = {  # name: (environment variable, program)
     "pogocache": ("POGOCACHE", "pogocache"),
 }
 PROGRAMS = {**PEERS, "etcd": ("ETCD", "etcd")}  # etcd is a peer only in the measurement "cluster".
-UNPACKED = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../build/tools/usr/bin")
+TOOLS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../build/tools")
+UNPACKED = f"{TOOLS}/usr/bin"  # scripts/setup bench unpacks Debian's packages here.
 
 
 def find(name):
@@ -28,7 +29,8 @@ def find(name):
     named = os.environ.get(variable)
     if named:
         return named if os.access(named, os.X_OK) else None
-    return shutil.which(program) or shutil.which(program, path=UNPACKED)  # scripts/setup bench fills UNPACKED.
+    from_conda = shutil.which(program, path=f"{TOOLS}/bench-{program}/bin")
+    return from_conda or shutil.which(program) or shutil.which(program, path=UNPACKED)
 
 
 def version(command):

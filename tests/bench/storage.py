@@ -16,11 +16,12 @@ EAGER = "ext_max_sleep=1000"  # By default, memcached's writer sleeps up to a se
 STUB_BYTES = 10
 
 
-def start_all(bench, memory_mb):
+def start_all(bench, memory_mb, labels):
     threads, disk_mb = bench.options.threads, max(memory_mb * TIMES * 6, 1024)  # LMDB has a high space overhead.
     backends = [os.path.basename(path)[len("storage_"):-len(".so")]
                 for path in sorted(glob.glob(os.path.join(bench.options.build, "plugins", "storage_*.so")))]
     ways = [("file, page cache", "file", ["storage.file.direct=false"])] + [(name, name, []) for name in backends]
+    ways = [way for way in ways if not labels or way[0] in labels]
     all_ = [Server(bench, "loomcache", threads, memory_mb, label=label, settings=[
         f"storage.backend={name}", f"storage.{name}.dir={bench.disk}/{i}", f"storage.max_stored={disk_mb}MiB",
         f"storage.readers={READERS}", "storage.save_within=0", *more]) for i, (label, name, more) in enumerate(ways)]
@@ -31,13 +32,14 @@ def start_all(bench, memory_mb):
     return all_
 
 
-def one_size(bench, value_bytes):
+def measure_size(bench, value_bytes, labels=None):
+    """Returns a title, the running servers, and their fills and rounds by name. `labels` selects backends."""
     o = bench.options
     memory_mb = int(MEMORY_MB * o.scale)
     n_keys = (TIMES * memory_mb << 20) // value_bytes
     shape = {"connections": 50, "threads": o.client_threads, "keys": n_keys, "key_bytes": KEY_BYTES,
              "value_bytes": value_bytes}
-    all_ = start_all(bench, memory_mb)
+    all_ = start_all(bench, memory_mb, labels)
     # memcached reassigns slabs to its small extstore headers slowly, and evicts meanwhile. Small values prepare them.
     for server in all_:
         load.run(bench, server, "set", sequential=True, count=n_keys, pipeline=32,
@@ -47,15 +49,23 @@ def one_size(bench, value_bytes):
         load.run(bench, server, "get", seconds=o.seconds, seed=99, **shape)
     rounds = rounds_of(all_, o.rounds, lambda server, i: load.run(bench, server, "get", seconds=o.seconds,
                                                                   seed=i + 1, **shape))
+    return f"{n_keys} values of {value_bytes} bytes, {memory_mb} MiB of memory", all_, fills, rounds
+
+
+def hit_ratio(gets):
+    return 1 - sum(one["misses"] for one in gets) / sum(one["ops"] for one in gets)
+
+
+def one_size(bench, value_bytes):
+    title, all_, fills, rounds = measure_size(bench, value_bytes)
     rows = []
     for server in all_:
         fill, gets = fills[server.name], rounds[server.name]
-        hits = 1 - sum(one["misses"] for one in gets) / sum(one["ops"] for one in gets)
-        rows.append([server.name, f"{fill['rps']:.0f}", f"{fill['cpu']:.1f}", f"{hits:.3f}",
+        rows.append([server.name, f"{fill['rps']:.0f}", f"{fill['cpu']:.1f}", f"{hit_ratio(gets):.3f}",
                      *(f"{median([one[field] for one in gets]):.{digits}f}"
                        for field, digits in (("rps", 0), ("cpu", 1), ("p99", 0))), server.rss_bytes() >> 20])
         server.stop()
-    return f"{n_keys} values of {value_bytes} bytes, {memory_mb} MiB of memory:\n\n" + table(
+    return f"{title}:\n\n" + table(
         ["backend", "SETs/s", "CPU µs per SET", "hit ratio", "GETs/s", "CPU µs per GET", "p99 µs", "RSS, MiB"], rows)
 
 
