@@ -75,7 +75,7 @@ test-kubernetes: build/dev/build.ninja | setup-dev
 	@cmake --build build/dev
 	@tests/kubernetes/run build/dev $(ARGS)
 
-## test-instructions  Compare the instructions per GET and SET with the recorded baseline.
+## test-instructions  Compare the instructions per command with the recorded baseline.
 test-instructions: build
 	@scripts/setup valgrind
 	@tests/bench/instructions --check build/release || [ $$? = 77 ]
