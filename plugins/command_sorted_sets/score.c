@@ -74,16 +74,20 @@ static void generate_digits(struct binary upper, uint64_t width, uint64_t distan
                             struct decimal *d)
 {
     int shift = -upper.exponent;
-    uint64_t one = UINT64_C(1) << shift, rest = upper.fraction, unit = one;
-    for (; unit <= rest / 10; unit *= 10) d->exponent++;
+    uint64_t rest = upper.fraction;
+    /* The integer part has at most 32 bits, and a 32-bit division is several times faster. */
+    uint32_t power = 1;
+    for (; power <= (rest >> shift) / 10; power *= 10) d->exponent++;
+    uint64_t unit = (uint64_t)power << shift;
     d->n = 0;
     for (bool whole = true;; d->exponent--) {
-        uint64_t digit = unit == one ? rest >> shift : rest / unit;
+        uint64_t digit = power == 1 ? rest >> shift : (uint32_t)(rest >> shift) / power;
         if (digit || d->n) d->digits[d->n++] = (char)('0' + digit);
         rest -= digit * unit;
         if (rest < width || (whole && rest == width)) break;
-        if (unit > one) {
-            unit /= 10;
+        if (power > 1) {
+            power /= 10;
+            unit = (uint64_t)power << shift;
         } else {
             whole = false;
             rest *= 10;

@@ -31,9 +31,9 @@ static double score_of_order(uint64_t order)
  * bytes. */
 static struct loom_span value_of_order(char at[8], uint64_t order)
 {
-    size_t bytes = 0;
-    for (; order; order <<= 8) at[bytes++] = (char)(order >> 56);
-    return span_of(at, bytes);
+    uint64_t big_endian = htobe64(order);
+    memcpy(at, &big_endian, sizeof big_endian);
+    return span_of(at, order ? 8 - (size_t)__builtin_ctzll(order) / 8 : 0);
 }
 
 static uint64_t order_of_value(struct loom_span value)
@@ -213,7 +213,7 @@ static int insert_scored(struct collection *set, struct member member)
     if (collection_is_packed(set)) return cursor_insert(&at, &element);
     struct element beside = at.element;
     bool shares = at.valid && beside.order == element.order;
-    if (!shares && at.rank) {
+    if (!shares && cursor_may_follow(&at, element.order)) {
         cursor_previous(&at);
         beside = at.element;
         shares = beside.order == element.order;

@@ -77,7 +77,8 @@ BLOCK_INLINE void block_store_slot(const struct block *b, uint32_t index, uint64
     const struct block_format f = b->format;
     char *at = store(b->slots + index * b->stride, (order - f.base) >> f.shift, f.order_width);
 
-    store(store(at, lengths.name, f.name_width), lengths.value, f.value_width);
+    store(at, lengths.name | (uint64_t)lengths.value << 8 * f.name_width,
+          f.name_width + f.value_width);
 }
 
 BLOCK_INLINE void resize(struct block *b, uint32_t count, uint32_t body_bytes)
@@ -108,8 +109,12 @@ void block_extend(struct block *b, const struct block *source, uint32_t from, ui
 
     memmove(body, b->body, b->body_bytes);
     memcpy(body + b->body_bytes, source->body + begin, bytes);
+    /* The compiler must assume that a byte store changes *b and *source, but not these copies. */
+    const struct block into = *b, out_of = *source;
+
     for (uint32_t i = from; i < to; i++)
-        block_store_slot(b, b->count + i - from, block_order(source, i), block_lengths(source, i));
+        block_store_slot(&into, into.count + i - from, block_order(&out_of, i),
+                         block_lengths(&out_of, i));
     resize(b, b->count + to - from, b->body_bytes + bytes);
 }
 
@@ -164,20 +169,28 @@ void block_set_value(struct block *b, uint32_t index, uint32_t offset, struct lo
 
 /* ---- reading -------------------------------------------------------------------------------- */
 
-/* bisect_orders() returns the first index with an order that is not less than `order`. The search
- * has no data-dependent branch. */
+/* bisect_orders() returns the first index with an order that is not less than `order`. It encodes
+ * that order once, instead of decoding each slot. A load has the order field in its high bytes, so
+ * the bytes below cannot change a comparison. The search has no data-dependent branch. */
 BLOCK_INLINE uint32_t bisect_orders(const struct block *b, uint64_t order)
 {
-    uint32_t low = 0, n = b->count;
+    const struct block_format *f = &b->format;
+    size_t low = 0, n = b->count, stride = b->stride;
 
-    if (n == 0 || b->format.order_width == 0) return order ? n : 0;
+    if (n == 0 || order <= f->base) return 0;
+    if (f->order_width == 0) return b->count;
+    unsigned spare_bits = 64 - 8u * f->order_width;
+    uint64_t field = ((order - f->base - 1) >> f->shift) + 1, wanted = field << spare_bits;
+    const char *fields = b->slots + f->order_width - 8;
+
+    if (wanted >> spare_bits != field) return b->count;
     while (n > 1) {
-        uint32_t half = n / 2;
+        size_t half = n / 2;
 
-        low = block_order(b, low + half - 1) < order ? low + half : low;
+        low = block_load64(fields + (low + half) * stride) < wanted ? low + half : low;
         n -= half;
     }
-    return low + (block_order(b, low) < order);
+    return (uint32_t)low + (block_load64(fields + low * stride) < wanted);
 }
 
 uint32_t block_find(const struct block *b, uint64_t order, struct loom_span name,

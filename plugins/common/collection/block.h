@@ -162,7 +162,18 @@ BLOCK_INLINE uint32_t block_sizes(const struct block *b, uint32_t from, uint32_t
     uint32_t sum = 0;
 
     if (b->body_bytes == 0) return 0;
-    for (uint32_t i = from; i < to; i++) sum += block_size(b, i);
+    if ((b->format.name_width | b->format.value_width) != 1) {
+        for (uint32_t i = from; i < to; i++) sum += block_size(b, i);
+        return sum;
+    }
+    /* Lengths of one byte are the usual case, and need no decoding. */
+    const uint8_t *lengths = (const uint8_t *)b->slots;
+    size_t stride = b->stride, at = from * stride + b->format.order_width, end = to * stride;
+
+    if (b->format.name_width == b->format.value_width)
+        for (; at < end; at += stride) sum += (uint32_t)lengths[at] + lengths[at + 1];
+    else
+        for (; at < end; at += stride) sum += lengths[at];
     return sum;
 }
 

@@ -126,6 +126,13 @@ bool collection_search(struct collection *c, unsigned sequence, struct loom_span
  * element. */
 bool cursor_next(struct cursor *cursor);
 bool cursor_previous(struct cursor *cursor);
+/* cursor_may_follow() returns false if no element precedes the cursor, or if it can tell without
+ * moving that the preceding element does not have this order. */
+static inline bool cursor_may_follow(const struct cursor *cursor, uint64_t order)
+{
+    if (cursor->index == 0) return cursor->rank != 0 && cursor->rank != UINT64_MAX;
+    return block_order(&cursor->block, cursor->index - 1) == order;
+}
 
 /* cursor_insert() inserts an element before the cursor's position, and leaves the cursor at the new
  * element. */

@@ -86,6 +86,8 @@ static uint32_t branch_by_order(const struct inner *inner, uint64_t order, struc
     }
     uint32_t low = (uint32_t)(at - branches);
     if (low + 1 == high || at[1].order != order || name.bytes == 0) return low;
+    /* Usually only one branch starts with this order. */
+    if (low + 2 < high && at[2].order != order) high = low + 2;
     while (high - low > 1) {
         uint32_t middle = (low + high) / 2;
 
