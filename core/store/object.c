@@ -140,7 +140,14 @@ struct object *object_in(const struct loom_blob *blob)
     return blob->destroy == object_destroy ? (struct object *)(uintptr_t)blob : NULL;
 }
 
-struct object *object_of(loom_entry *e) { return (struct object *)(void *)entry_value(e).blob; }
+/* An object is never offloaded, so the value part of its entry is a plain pointer. */
+struct object *object_of(loom_entry *e)
+{
+    struct object *object;
+
+    memcpy(&object, loom_entry_value(e), sizeof object);
+    return object;
+}
 
 /* ---- encoding and hashing -------------------------------------------------------------------- */
 
