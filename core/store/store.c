@@ -460,9 +460,27 @@ void store_reset_stats(struct store *store)
 
 /* ---- locks ----------------------------------------------------------------------------------- */
 
+#define SPIN_TRIES 16
+#define SPIN_PAUSES 4 /* Each try takes the lock's cache line away from the holder. */
+
+/* lock_contended() spins for a few microseconds before it sleeps. Most commands end within that
+ * time, and sleeping and being woken costs more. */
+static __attribute__((noinline)) void lock_contended(struct partition *p)
+{
+    for (int i = 1; i <= SPIN_TRIES * SPIN_PAUSES; i++) {
+#if defined(__x86_64__)
+        __builtin_ia32_pause();
+#elif defined(__aarch64__)
+        __asm__ volatile("isb");
+#endif
+        if (i % SPIN_PAUSES == 0 && pthread_mutex_trylock(&p->lock) == 0) return;
+    }
+    stall_lock(&p->lock);
+}
+
 void partition_lock(struct partition *p, uint64_t now_ms)
 {
-    stall_lock(&p->lock);
+    if (__builtin_expect(pthread_mutex_trylock(&p->lock) != 0, 0)) lock_contended(p);
     p->now_ms = now_ms;
     if (__builtin_expect(p->log != NULL, 0)) logged_locked(p);
 }
