@@ -9,22 +9,12 @@
 #include "core/command/blocking.h"
 #include "core/command/call.h"
 #include "core/command/normalize.h"
+#include "core/command/prepare.h"
 #include "core/command/stats.h"
 #include "core/command/validate.h"
 #include "core/store/compact.h"
 #include "core/store/logged.h"
 #include "core/store/waiter.h"
-
-/* This struct holds one command of a batch after its lookup. If the command has exactly one key,
- * the key is already hashed. */
-struct prepared {
-    const struct command *command; /* NULL if the command is unknown. */
-    bool hashed, is_prefetched;
-    /* True if the command was rejected, queued or postponed, so it is not counted as a call. */
-    bool not_run;
-    struct store_key key;
-    uint64_t ns; /* The run time if the command was timed individually, or else 0. */
-};
 
 /* ---- statistics ------------------------------------------------------------------------------ */
 
@@ -51,13 +41,6 @@ static void count_batch(struct executor *x, const struct prepared *all, size_t n
 }
 
 /* ---- keys and locks -------------------------------------------------------------------------- */
-
-static bool one_key(const struct command *command, uint32_t argc)
-{
-    return command->first_key > 0 && command->first_key == command->last_key &&
-           argc > (uint32_t)command->first_key &&
-           !(command->flags & (COMMAND_SUBCOMMANDS | COMMAND_BLOCKS | COMMAND_ALL_KEYS));
-}
 
 __attribute__((cold, noinline)) static void key_remake(const struct call *call,
                                                        struct store_key *key)
@@ -137,7 +120,7 @@ __attribute__((noinline)) static void run_one_logged_key(struct call *call, stru
 }
 
 /* The attribute flatten makes the compiler inline the locking, for the same reason as in
- * prepare(). */
+ * prepare_batch(). */
 __attribute__((flatten, noinline)) static void run_one_key(struct call *call, struct store_key *key)
 {
     call->keys = key;
@@ -466,12 +449,23 @@ static inline bool is_plain_read(const struct executor *x, const struct call *ca
            (!x->propose_reads || executor_has_lease(x, &prepared->key));
 }
 
+/* lacks_time_option() returns true for a command such as a plain SET, whose only time would be an
+ * option for which it has too few arguments. Normalization would not change it. */
+static inline bool lacks_time_option(const struct call *call)
+{
+    const struct command *def = call->command;
+
+    return call->argc <= 3 && def->api_def != NULL && def->normalize == NULL &&
+           !(def->api_def->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS));
+}
+
 __attribute__((always_inline)) static inline void
 run_authorized(struct executor *x, struct call *call, struct prepared *prepared)
 {
     if (__builtin_expect(waiters_expected(x->store), 0))
         run_after_blocked_clients(x, call, prepared);
-    else if (call->command->flags & COMMAND_NORMALIZED) run_normalized(x, call, prepared);
+    else if ((call->command->flags & COMMAND_NORMALIZED) && !lacks_time_option(call))
+        run_normalized(x, call, prepared);
     else if (is_plain_read(x, call, prepared)) run_one_key(call, &prepared->key);
     else run_checked(x, call, prepared);
     if (__builtin_expect(call->met_hazard, 0) && !prepared->not_run) defer_read(x, call, prepared);
@@ -575,46 +569,6 @@ static void run_item(struct executor *x, struct call *call, struct prepared *pre
 
 /* ---- the batch ------------------------------------------------------------------------------- */
 
-/* runs_now() returns true if the command accesses its key now. Logged writes run later, so their
- * keys are prefetched when they are executed. */
-static bool runs_now(const struct executor *x, const struct prepared *p)
-{
-    return x->hooks.propose == NULL || !(p->command->flags & COMMAND_WRITE);
-}
-
-/* has_script_key() returns true for a script whose fourth word is probably its first key. */
-static bool has_script_key(const struct command *def, const struct execute_item *item)
-{
-    return def != NULL && (def->flags & COMMAND_SCRIPT) && item->argc > 3 &&
-           item->argv[3].bytes <= STORE_KEY_MAX;
-}
-
-/* prepare() looks up the commands of a batch, and hashes and prefetches their keys. The attribute
- * flatten forces the lookup and the hash functions to be inlined, which saves about 5% of a GET.
- * Without it, inlining would depend on the size of the whole program. */
-__attribute__((flatten)) static void prepare(struct executor *x, const struct session *session,
-                                             const struct execute_item *items, size_t n,
-                                             struct prepared *all)
-{
-    for (size_t i = 0; i < n; i++) {
-        const struct execute_item *item = &items[i];
-        struct prepared *p = &all[i];
-
-        p->command = command_find(item->argv[0]);
-        p->ns = 0;
-        p->not_run = p->is_prefetched = false;
-        p->hashed = p->command != NULL && one_key(p->command, item->argc) &&
-                    item->argv[p->command->first_key].bytes <= STORE_KEY_MAX;
-        if (!p->hashed && !has_script_key(p->command, item)) continue;
-        store_key_make(x->store, item->argv[p->hashed ? p->command->first_key : 3], session->db,
-                       &p->key);
-        if ((p->is_prefetched = n > 1 && runs_now(x, p))) store_prefetch(&p->key, 0);
-    }
-    for (int stage = 1; n > 1 && stage <= 2; stage++)
-        for (size_t i = 0; i < n; i++)
-            if (all[i].is_prefetched) store_prefetch(&all[i].key, stage);
-}
-
 #define CALL_ZEROED_FROM offsetof(struct call, n_keys)
 LOOM_STATIC_ASSERT(CALL_ZEROED_FROM <= 9 * sizeof(uint64_t),
                    "run_chunk() must set every member of struct call before n_keys");
@@ -629,7 +583,9 @@ static size_t run_chunk(struct executor *x, struct session *session, struct repl
     size_t i = 0;
 
     if (__builtin_expect(x->leases_ms != NULL, 0)) x->batch_ms = clock_boot_ms();
-    prepare(x, session, items, n, all);
+    pthread_mutex_t *batch_lock = prepare_batch(x, db, items, n, all);
+
+    if (batch_lock != NULL) stall_lock(batch_lock);
     for (; i < n && !session->close_after_reply; i++) {
         struct call call;
 
@@ -648,6 +604,7 @@ static size_t run_chunk(struct executor *x, struct session *session, struct repl
         if (session->db != db) all[i].hashed = false;
         run_item(x, &call, &all[i], start_ns, &timed);
     }
+    if (batch_lock != NULL) pthread_mutex_unlock(batch_lock);
     if (__builtin_expect(x->has_script_lock, 0)) {
         x->has_script_lock = false;
         pthread_mutex_unlock(&script_lock);

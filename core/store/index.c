@@ -7,6 +7,8 @@
 #include <emmintrin.h>
 #endif
 
+#include "core/store/prefetch.h"
+
 #define SLOT_MASK 0xfffu /* The mask has one bit per slot of a bucket. */
 /* The table grows at this load. A higher load would need too many overflow buckets. */
 #define GROW_PCT 80
@@ -466,6 +468,17 @@ static const struct bucket *hinted_bucket(const struct key_index *t, uint64_t ha
     return &array[index_of(hash, hint & HINT_BITS)];
 }
 
+/* prefetch_value() prefetches an entry from its third cache line on. Entries are not aligned to
+ * lines, so the last byte may be in a line of its own. */
+static inline void prefetch_value(const loom_entry *e)
+{
+    uint32_t bytes = loom_entry_bytes(e);
+
+    __builtin_prefetch((const char *)e + bytes - 1);
+    for (uint32_t at = 128; at < bytes && at < PREFETCH_BYTES; at += 64)
+        __builtin_prefetch((const char *)e + at);
+}
+
 void key_index_prefetch(const struct key_index *t, uint64_t hash, int stage)
 {
     if (!PREFETCHES) return;
@@ -485,10 +498,45 @@ void key_index_prefetch(const struct key_index *t, uint64_t hash, int stage)
         __builtin_prefetch((const char *)e + 64);
         return;
     }
-    uint32_t bytes = loom_entry_bytes(e);
+    prefetch_value(e);
+}
 
-    for (uint32_t at = 128; at < bytes && at < PREFETCH_BYTES; at += 64)
-        __builtin_prefetch((const char *)e + at);
+/* Without -mprfchw, the compiler's prefetch leaves a line shared with the core that wrote it. */
+static inline void prefetch_for_write(const void *at)
+{
+#ifdef __x86_64__
+    __asm__ volatile("prefetchw (%0)" : : "r"(at));
+#else
+    __builtin_prefetch(at, 1);
+#endif
+}
+
+/* A prefetch that misses the TLB does not retire until the page walk ends. The loops are short, so
+ * that the walks for several keys overlap. */
+void prefetch_lookups(struct prefetch *all, size_t n)
+{
+    if (!PREFETCHES) return;
+    for (struct prefetch *p = all; p < all + n; p++) {
+        p->at = hinted_bucket(&p->partition->keys, p->hash);
+        __builtin_prefetch(p->at);
+        prefetch_for_write(p->counter);
+    }
+    for (struct prefetch *p = all; p < all + n; p++) {
+        const struct bucket *b = p->at;
+        uint32_t found = match(b, tag_of(p->hash));
+
+        p->at = NULL;
+        if (found == 0) continue;
+        p->at = loom_at(&p->partition->keys.env.space, b->ref[__builtin_ctz(found)]);
+        __builtin_prefetch(p->at);
+        __builtin_prefetch((const char *)p->at + 64);
+    }
+    for (const struct prefetch *p = all; p < all + n; p++) {
+        prefetch_for_write(&p->partition->lock);
+        prefetch_for_write(&p->partition->now_ms);
+        prefetch_for_write(&p->partition->stats.hits);
+        if (p->at != NULL) prefetch_value(p->at);
+    }
 }
 
 bool key_index_verify(struct key_index *t, size_t n_resident)

@@ -1,0 +1,76 @@
+/* This file prepares the commands of a batch (see prepare.h). */
+#include "core/command/prepare.h"
+
+#include <string.h>
+
+#include "core/store/prefetch.h"
+
+#define BATCH_LOCK_MIN_COMMANDS 4
+
+/* Threads that run batches on the same key would wake each other after every command. A batch lock
+ * makes them alternate once per batch. It protects no data, and is taken before any other lock. */
+static struct {
+    pthread_mutex_t mutex;
+} __attribute__((aligned(64))) batch_locks[STORE_PARTITIONS_MAX];
+
+__attribute__((constructor)) static void batch_locks_init(void)
+{
+    for (size_t i = 0; i < STORE_PARTITIONS_MAX; i++)
+        pthread_mutex_init(&batch_locks[i].mutex, NULL);
+}
+
+/* runs_now() returns true if the command accesses its key now. Logged writes run later, so their
+ * keys are prefetched when they are executed. */
+static bool runs_now(const struct executor *x, const struct prepared *p)
+{
+    return x->hooks.propose == NULL || !(p->command->flags & COMMAND_WRITE);
+}
+
+/* has_script_key() returns true for a script whose fourth word is probably its first key. */
+static bool has_script_key(const struct command *def, const struct execute_item *item)
+{
+    return def != NULL && (def->flags & COMMAND_SCRIPT) && item->argc > 3 &&
+           item->argv[3].bytes <= STORE_KEY_MAX;
+}
+
+/* The attribute flatten forces the lookup and the hash functions to be inlined, which saves about
+ * 5% of a GET. Without it, inlining would depend on the size of the whole program. */
+__attribute__((flatten)) pthread_mutex_t *prepare_batch(const struct executor *x, uint8_t db,
+                                                        const struct execute_item *items, size_t n,
+                                                        struct prepared *all)
+{
+    struct prefetch wanted[EXECUTE_BATCH];
+    size_t n_wanted = 0, n_same = 1; /* The first n_same commands have the same key. */
+
+    for (size_t i = 0; i < n; i++) {
+        const struct execute_item *item = &items[i];
+        struct prepared *p = &all[i];
+
+        p->command = command_find(item->argv[0]);
+        p->ns = 0;
+        p->not_run = false;
+        p->hashed = p->command != NULL && one_key(p->command, item->argc) &&
+                    item->argv[p->command->first_key].bytes <= STORE_KEY_MAX;
+        if (!p->hashed && !has_script_key(p->command, item)) continue;
+        struct slice name = item->argv[p->hashed ? p->command->first_key : 3];
+
+        if (i == n_same && p->hashed && all->hashed && name.bytes == all->key.key.bytes &&
+            memcmp(name.at, all->key.key.at, name.bytes) == 0) {
+            p->key = all->key;
+            p->key.key.at = name.at;
+            n_same++;
+            continue;
+        }
+        store_key_make(x->store, name, db, &p->key);
+        if (n > 1 && runs_now(x, p))
+            prefetch_init(&wanted[n_wanted++], &p->key,
+                          p->command->flags & COMMAND_WRITE ? ACCESS_WRITE : ACCESS_HIT);
+    }
+    if (n_wanted > 1) prefetch_lookups(wanted, n_wanted);
+    /* A command that is proposed or intercepted may not need its partition, and must not wait for
+     * a batch that does. */
+    if (n_same < n || n < BATCH_LOCK_MIN_COMMANDS || x->hooks.propose != NULL ||
+        METRIC_READ(x->intercept_mask) != 0)
+        return NULL;
+    return &batch_locks[all->key.partition->index].mutex;
+}

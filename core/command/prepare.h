@@ -1,0 +1,31 @@
+/* This header is private to the executor. It prepares a batch before its first command runs.
+ * Thread: the connection's loop, with no lock held. */
+#ifndef CORE_COMMAND_PREPARE_H
+#define CORE_COMMAND_PREPARE_H
+
+#include "core/command/execute.h"
+
+/* This struct holds one command of a batch after its lookup. If the command has exactly one key,
+ * the key is already hashed. */
+struct prepared {
+    const struct command *command; /* NULL if the command is unknown. */
+    bool hashed;
+    /* True if the command was rejected, queued or postponed, so it is not counted as a call. */
+    bool not_run;
+    struct store_key key;
+    uint64_t ns; /* The run time if the command was timed individually, or else 0. */
+};
+
+static inline bool one_key(const struct command *command, uint32_t argc)
+{
+    return command->first_key > 0 && command->first_key == command->last_key &&
+           argc > (uint32_t)command->first_key &&
+           !(command->flags & (COMMAND_SUBCOMMANDS | COMMAND_BLOCKS | COMMAND_ALL_KEYS));
+}
+
+/* prepare_batch() looks up 1 to EXECUTE_BATCH commands, and hashes and prefetches their keys. It
+ * returns NULL, or a batch lock that the caller holds while it runs the commands. */
+pthread_mutex_t *prepare_batch(const struct executor *x, uint8_t db,
+                               const struct execute_item *items, size_t n, struct prepared *all);
+
+#endif

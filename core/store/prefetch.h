@@ -1,0 +1,27 @@
+/* These functions prefetch the memory that the lookups of several keys will touch.
+ * Thread: any. They need no lock. */
+#ifndef CORE_STORE_PREFETCH_H
+#define CORE_STORE_PREFETCH_H
+
+#include "core/store/counter.h"
+
+struct prefetch {
+    const struct partition *partition;
+    uint64_t hash;
+    const struct access_bucket *counter;
+    const void *at; /* The index bucket, and later the entry or NULL. */
+};
+
+static inline void prefetch_init(struct prefetch *ret, const struct store_key *key,
+                                 enum access_kind kind)
+{
+    ret->partition = key->partition;
+    ret->hash = key->key.hash;
+    ret->counter = &key->partition->counted[kind][counter_bucket(key->key.hash)];
+}
+
+/* prefetch_lookups() prefetches the locks, access counters, index buckets and entries of n keys. It
+ * is in index.c. */
+void prefetch_lookups(struct prefetch *all, size_t n);
+
+#endif
