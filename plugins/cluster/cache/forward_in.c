@@ -1,10 +1,12 @@
 /* This file executes the commands that other nodes forward, and sends the replies. An I/O thread
  * does that, so that a slow command does not delay the leases. */
 #include "core/base/mem.h"
+#include "core/command/fetch.h"
 #include "core/command/transaction.h"
 #include "plugins/acl/permissions.h"
 #include "plugins/cluster/cache/cache_private.h"
 #include "plugins/cluster/cache/forward_frame.h"
+#include "plugins/wal/replica/state/prefetch.h"
 #include "plugins/wal/transaction_log.h"
 
 #define REPLY_BYTES_MAX (LINK_MESSAGE_MAX - 2 * CACHE_MESSAGE_BYTES)
@@ -17,6 +19,7 @@ struct intake {
     uint64_t peer_id;
     struct error error;
     bool has_written;
+    bool awaits_values; /* True if a command may need a value from the storage backend. */
 };
 
 /* read_request() reads the next command into *ret, which borrows the arguments. It leaves
@@ -60,12 +63,68 @@ static bool read_request(struct intake *t, struct request *ret)
     return rc == 0 || rc == LOOM_E_UNSUPPORTED;
 }
 
+static void release_forwarded(const struct request *request)
+{
+    if (request->permissions != NULL) permissions_drop(request->permissions);
+    if (request->transaction != NULL) transaction_destroy(request->transaction);
+}
+
+struct batch_head {
+    uint64_t id, generation;
+    uint32_t group, n;
+};
+
+static struct batch_head read_batch_head(struct unpack *u)
+{
+    uint32_t group = unpack_u16(u);
+    uint64_t id = unpack_u64(u), generation = unpack_u64(u);
+
+    return (struct batch_head){id, generation, group, unpack_u32(u)};
+}
+
+/* start_fetches() starts to read the values of a whole message from the storage backend, so that
+ * the reads overlap. It returns false if all values are known to be in memory. */
+static bool start_fetches(struct cache_queue *q, struct unpack batches, struct slice records)
+{
+    struct intake t = {.q = q, .batches = batches};
+    bool is_valid = true, may_miss = false;
+
+    record_read_begin(&t.records, records);
+    while (is_valid && !t.batches.bad && unpack_left(&t.batches) > 0) {
+        for (uint32_t n = read_batch_head(&t.batches).n; is_valid && n > 0; n--) {
+            struct request r;
+
+            is_valid = read_request(&t, &r);
+            if (r.transaction != NULL) may_miss = true;
+            else if (r.command != NULL)
+                may_miss |= fetch_ahead(q->queue->replica->store, r.command, r.argc, r.argv, r.db,
+                                        q->queue->now_ms) != TIER_READY;
+            release_forwarded(&r);
+        }
+    }
+    record_reader_free(&t.records);
+    return may_miss;
+}
+
+static void await_values(const struct submit_queue *queue, const struct request *request)
+{
+    struct request of_peer = *request;
+    struct tier_status status;
+
+    /* Without this check, a hung disk would delay this thread once for every command. */
+    tier_status(queue->replica->store, &status);
+    if (status.hangs) return;
+    of_peer.origin = REQUEST_OF_PEER;
+    prefetch_requests(queue->replica->store, &of_peer, 1, queue->now_ms);
+}
+
 /* answer_request() executes a request and appends its reply. It returns false if it did neither. */
 static bool answer_request(struct intake *t, uint32_t group, struct request *request)
 {
     struct reply *reply = &t->q->queue->reply, *out = &t->q->out;
     const char *error = NULL;
 
+    if (t->awaits_values) await_values(t->q->queue, request);
     if (request->command == NULL)
         error = "ERR the owner of the key lacks this command. It may run an older release";
     else if (!cache_execute(t->q->queue, group, request)) return false;
@@ -93,27 +152,25 @@ static bool serve_batch(struct intake *t, uint64_t now_ms)
 {
     struct cache_mode *cache = t->q->cache;
     struct reply *out = &t->q->out;
-    uint32_t group = unpack_u16(&t->batches);
-    uint64_t id = unpack_u64(&t->batches), generation = unpack_u64(&t->batches);
-    uint32_t n = unpack_u32(&t->batches), n_answered = 0;
+    const struct batch_head head = read_batch_head(&t->batches);
+    uint32_t group = head.group, n_answered = 0;
 
     if (t->batches.bad || group >= cache->n_groups) return false;
-    bool is_valid = true, may_execute = cache_has_generation(cache, group, generation, now_ms);
+    bool is_valid = true, may_execute = cache_has_generation(cache, group, head.generation, now_ms);
 
     cache_put(out, group, 2);
-    cache_put(out, id, 8);
+    cache_put(out, head.id, 8);
     size_t count_at = out->bytes;
 
     cache_put(out, 0, 4);
-    for (uint32_t i = 0; is_valid && i < n; i++) {
+    for (uint32_t i = 0; is_valid && i < head.n; i++) {
         struct request request;
 
         is_valid = read_request(t, &request);
         may_execute = may_execute && is_valid && !out->failed && out->bytes < CACHE_MESSAGE_BYTES &&
                       answer_request(t, group, &request);
         n_answered += may_execute;
-        if (request.permissions != NULL) permissions_drop(request.permissions);
-        if (request.transaction != NULL) transaction_destroy(request.transaction);
+        release_forwarded(&request);
     }
     if (!out->failed) le_put(out->at + count_at, n_answered, 4);
     return is_valid;
@@ -180,7 +237,11 @@ void cache_serve(struct cache_queue *q, const struct cache_message *message)
     if (METRIC_READ(peer->epoch) != message->epoch || !peer_is_linked(peer)) return;
     cache_await_metadata(q->cache, unpack_u64(&u));
     t.batches = unpack_of(unpack_slice(&u, unpack_u32(&u)));
-    record_read_begin(&t.records, unpack_rest(&u));
+    const struct slice records = unpack_rest(&u);
+
+    t.awaits_values =
+        store_has_tier(q->queue->replica->store) && start_fetches(q, t.batches, records);
+    record_read_begin(&t.records, records);
     reply_begin(&q->out, 2, 0);
     cache_put(&q->out, 0, 8);
     while (!u.bad && unpack_left(&t.batches) > 0) u.bad = !serve_batch(&t, now_ms);

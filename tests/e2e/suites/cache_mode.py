@@ -9,11 +9,12 @@ import time
 from kit import browser as browsers
 from kit import where
 from kit.cluster import Cluster, status
+from kit.durable import ask_all
 from kit.network import Network
-from kit.runner import long
+from kit.runner import lasting, long
 from kit.until import until
 from kit.wire import Refused, command
-from suites.storage import on_disk
+from suites import storage
 
 KEYS = [f"key:{i}" for i in range(300)]
 LIBRARY = "#!lua name=lib\nredis.register_function('name', function(keys) return keys[1] end)"
@@ -354,7 +355,7 @@ def test_a_node_that_is_cut_off_returns_no_older_value(scene):
 @long
 def test_a_restarted_node_does_not_load_its_saved_keys(scene):
     cluster = cache_cluster(scene, 1, cluster__expect=1, cluster__cache_lease="800ms", storage__save_within="60s",
-                            **on_disk(scene.directory / "values")).start_all()
+                            **storage.on_disk(scene.directory / "values")).start_all()
     fill(cluster.nodes[0], "old" * 1000)
     cluster.stop(0)
     node = cluster.start(0)
@@ -377,3 +378,20 @@ def test_the_console_shows_the_owners(scene):
     cluster.kill(2)
     browser.see("[data-node=node-3].bad", "unreachable")
     browser.check()
+
+
+@lasting(120)
+def test_owner_fetches_before_a_forwarded_command(scene):
+    """The owner reads a value from the storage backend before it takes the lock."""
+    cluster = cache_cluster(scene, eviction__policy="fifo")
+    for i in range(3):
+        cluster.start(i, **storage.on_disk(scene.directory / f"values-{i}", storage__save_within=0))
+
+    def steps():
+        with cluster.nodes[0].wire() as wire, cluster.nodes[1].wire() as owner:
+            storage.fill(wire, range(5000))
+            assert len(storage.present(wire, range(200))) == 200
+            for i in range(200, 500):
+                assert ask_all(wire, [("MULTI",), ("GET", i), ("EXEC",)])[-1] == [storage.value(i)]
+            assert storage.info(owner, "storage_locked_reads") < storage.info(owner, "storage_reads") / 2
+    while_stable(cluster, steps)
