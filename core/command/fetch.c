@@ -43,10 +43,22 @@ static void fetch_keys(struct fetching *f, const struct command *command, uint32
 
         if (name.bytes > STORE_KEY_MAX) continue;
         store_key_make(f->store, name, db, &key);
-        enum tier_value value = tier_fetch(&key, &f->budget_bytes, f->now_ms);
+        enum tier_value value = tier_queue_fetch(&key, &f->budget_bytes, f->now_ms);
 
         if (value > f->fetched.worst) f->fetched.worst = value;
         f->fetched.n_missing += value != TIER_READY;
+    }
+}
+
+static void fetch_queued(struct fetching *f, const struct transaction *t, uint8_t db)
+{
+    uint64_t n;
+
+    for (const struct queued *q = t->first; q != NULL; q = q->next) {
+        if (q->has_reply) continue;
+        if (q->command->shape == SHAPE_CHOOSES_DB && bytes_to_u64(q->argv[1], &n) && n < STORE_DBS)
+            db = (uint8_t)n;
+        fetch_keys(f, q->command, q->argc, q->argv, db);
     }
 }
 
@@ -57,9 +69,7 @@ struct fetched fetch_call(const struct call *call)
 
     if (!session_in_multi(session))
         fetch_keys(&f, call->command, call->argc, call->argv, session->db);
-    else if (slice_is(call->argv[0], "exec"))
-        for (const struct queued *q = session->transaction->first; q != NULL; q = q->next)
-            if (!q->has_reply) fetch_keys(&f, q->command, q->argc, q->argv, session->db);
+    else if (slice_is(call->argv[0], "exec")) fetch_queued(&f, session->transaction, session->db);
     return f.fetched;
 }
 
@@ -70,5 +80,6 @@ enum tier_value fetch_ahead(struct store *store, const struct command *command, 
     struct fetching f = {store, now_ms, tier_fetch_budget_bytes(store), {0}};
 
     fetch_keys(&f, command, argc, argv, db);
+    if (f.fetched.n_missing > 0) tier_wake_reader(store);
     return f.fetched.worst;
 }

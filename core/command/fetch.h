@@ -15,8 +15,8 @@ struct fetched {
     enum tier_value worst; /* The highest result of tier_fetch() among the keys. */
     uint32_t n_missing;
 };
-/* fetch_call() starts fetching the values of a validated call. For EXEC, it fetches the values of
- * all queued commands. */
+/* fetch_call() queues fetches for the values of a call with valid arity, or for EXEC, of all queued
+ * commands. If values are missing, the caller must call tier_wake_reader() soon. */
 struct fetched fetch_call(const struct call *call);
 /* fetch_ahead() starts fetching the values of a command that will run soon and that does not wait
  * for the result. The arguments must match the command's arity. The function returns the highest

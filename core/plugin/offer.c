@@ -37,7 +37,7 @@ static const struct function eviction_functions[] = {
 #define OPS struct loom_storage_ops
 static const struct function storage_functions[] = {
     NEEDS(init), NEEDS(fini), NEEDS(put), NEEDS(get), NEEDS(drop), MAY(charge), MAY(tick),
-    MAY(sync), MAY(recover), MAY(check), {0}};
+    MAY(sync), MAY(recover), MAY(parallel_reads), MAY(try_get), MAY(check), {0}};
 #undef OPS
 #define OPS struct loom_discovery_ops
 static const struct function discovery_functions[] = {

@@ -479,8 +479,8 @@ static const struct config_def defs[] = {
         1024 * TIB_BYTES,
         "The maximum disk space that the storage backend may use."),
     CONFIG_DEF("storage", "readers", U32, storage.readers, "4", 1, TIER_READERS_MAX,
-        "The number of threads that read from the storage backend. Set it to the number of "
-        "reads that the disk can serve in parallel."),
+        "The number of threads that read from the storage backend. With the backend file, each "
+        "thread keeps up to 32 reads in progress, and with lmdb, one."),
     CONFIG_DEF("storage", "timeout", MS, storage.timeout_ms, "5s", 10, MINUTE_MS,
         "A command that has waited this long for a value from the storage backend fails with "
         "-IOERR."),

@@ -86,6 +86,11 @@ enum tier_value {
  * command's values, and is reduced by the size of this value. Once the budget is used up, the
  * function returns TIER_READY without fetching. */
 enum tier_value tier_fetch(const struct store_key *key, int64_t *budget_bytes, uint64_t now_ms);
+/* tier_queue_fetch() is like tier_fetch(), but the read may wait for tier_wake_reader(). One
+ * wake-up and one call to the backend can then serve many values. */
+enum tier_value tier_queue_fetch(const struct store_key *key, int64_t *budget_bytes,
+                                 uint64_t now_ms);
+void tier_wake_reader(struct store *store);
 int64_t tier_fetch_budget_bytes(const struct store *store);
 
 struct tier_status {

@@ -10,7 +10,10 @@
 #include "core/store/tier_private.h"
 
 #define FETCHES_MAX 4096u /* Maximum number of fetches queued for the reader threads. */
-#define READS_PER_CALL 16u
+#define READS_PER_CALL 32u
+/* Beyond this size, a batch gains less from saved wake-ups than from a second thread. */
+#define PARALLEL_BYTES (256 << 10)
+#define AT_ONCE_MAX_BYTES (64u << 10) /* Copying more would delay the caller's other clients. */
 #define APPLY_TRIES 3u
 
 /* A hold keeps a location in the backend from being dropped while the hold exists. */
@@ -178,7 +181,14 @@ static void read_push(struct tier *tier, struct read_queue *queue, struct tier_r
     queue->last = &read->next;
     METRIC_ADD(queue->n, 1);
     pthread_mutex_unlock(&tier->lock);
-    pthread_cond_signal(&tier->to_read);
+}
+
+void tier_wake_reader(struct store *store)
+{
+    struct tier *tier = store->tier;
+
+    if (METRIC_READ(tier->fetches.n) > 0 || METRIC_READ(tier->background_reads.n) > 0)
+        pthread_cond_signal(&tier->to_read);
 }
 
 int tier_read_later(struct partition *p, loom_entry *e,
@@ -190,6 +200,7 @@ int tier_read_later(struct partition *p, loom_entry *e,
     read->done = done;
     read->arg = arg;
     read_push(p->store->tier, &p->store->tier->background_reads, read);
+    tier_wake_reader(p->store);
     return 0;
 }
 
@@ -198,7 +209,33 @@ int64_t tier_fetch_budget_bytes(const struct store *store)
     return store_max_memory(store) != 0 ? tier_headroom_bytes(store) + 1 : INT64_MAX;
 }
 
-static enum tier_value fetch_begin(const struct store_key *key, loom_entry *e)
+static void read_end(struct tier_read *read, int rc);
+
+/* fetch_at_once() completes a fetch on this thread if the backend need not wait for the value. It
+ * demotes nothing, because that could hit another value of the same command. When free memory runs
+ * low, it leaves the fetch to a reader thread, which then demotes many entries at once. */
+static bool fetch_at_once(struct tier *tier, struct tier_read *read)
+{
+    uint64_t bytes = read->hold->blob.bytes;
+    int64_t headroom = tier_headroom_bytes(tier->store);
+
+    if (tier->ops->try_get == NULL || bytes > AT_ONCE_MAX_BYTES ||
+        METRIC_READ(tier->store->pools[POOL_SHARED].free_bytes) < headroom / 2 + (int64_t)bytes ||
+        tier_hangs(tier, &tier->readers_since_ms) || (read->value = blob_new(bytes)) == NULL)
+        return false;
+    const struct loom_io io = io_of(read->hold, loom_blob_at(read->value));
+
+    if (!tier->ops->try_get(tier->instance->self, &io) ||
+        crc32c(0, io.value, bytes) != read->hold->crc)
+        return false;
+    TIER_COUNT(tier, counts.n_reads, 1);
+    TIER_COUNT(tier, counts.read_bytes, bytes);
+    read_end(read, 0);
+    return true;
+}
+
+static enum tier_value fetch_begin(const struct store_key *key, loom_entry *e,
+                                   struct tier_read **ret)
 {
     struct tier *tier = key->partition->store->tier;
     struct locator *locator = entry_locator(e);
@@ -217,26 +254,43 @@ static enum tier_value fetch_begin(const struct store_key *key, loom_entry *e)
     if (read == NULL) return TIER_READY;
     read->key = *key;
     read->key.key.at = memcpy(read->name, key->key.at, key->key.bytes);
-    locator->is_fetching = true;
     TIER_COUNT(tier, fetching_bytes, (int64_t)locator->bytes);
-    read_push(tier, &tier->fetches, read);
+    *ret = read;
     return TIER_FETCH_STARTED;
 }
 
-enum tier_value tier_fetch(const struct store_key *key, int64_t *budget_bytes, uint64_t now_ms)
+enum tier_value tier_queue_fetch(const struct store_key *key, int64_t *budget_bytes,
+                                 uint64_t now_ms)
 {
+    struct tier *tier = key->partition->store->tier;
     enum tier_value value = TIER_READY;
+    struct tier_read *read = NULL;
 
-    if (*budget_bytes <= 0 || is_recovering(key->partition->store->tier)) return value;
+    if (*budget_bytes <= 0 || is_recovering(tier)) return value;
     stall_lock(&key->partition->lock);
     loom_entry *e = locator_find(key);
 
     if (e != NULL && !entry_expired(e, now_ms)) {
         *budget_bytes -= entry_locator(e)->bytes;
-        if (entry_is_offloaded(e)) value = fetch_begin(key, e);
+        if (entry_is_offloaded(e)) value = fetch_begin(key, e, &read);
         else entry_locator(e)->is_awaited = false;
     }
     pthread_mutex_unlock(&key->partition->lock);
+    if (read == NULL) return value;
+    if (fetch_at_once(tier, read)) return TIER_READY;
+    /* Other commands may wait only for a queued fetch, because only a reader thread wakes them. */
+    stall_lock(&key->partition->lock);
+    if ((e = locator_find(key)) != NULL) entry_locator(e)->is_fetching = true;
+    pthread_mutex_unlock(&key->partition->lock);
+    read_push(tier, &tier->fetches, read);
+    return value;
+}
+
+enum tier_value tier_fetch(const struct store_key *key, int64_t *budget_bytes, uint64_t now_ms)
+{
+    enum tier_value value = tier_queue_fetch(key, budget_bytes, now_ms);
+
+    if (value != TIER_READY) tier_wake_reader(key->partition->store);
     return value;
 }
 
@@ -281,18 +335,25 @@ static void read_end(struct tier_read *read, int rc)
 }
 
 /* take_reads() dequeues one reader's share of the pending reads, so that all readers use the disk
- * in parallel. The caller holds tier.lock. */
+ * in parallel. It takes more if the backend reads a batch in parallel itself. The caller holds
+ * tier.lock. */
 static size_t take_reads(struct tier *tier, struct tier_read *ret[READS_PER_CALL])
 {
     struct read_queue *queue = tier->fetches.n > 0 ? &tier->fetches : &tier->background_reads;
     size_t n = 0, n_most = queue->n / tier->settings.n_readers + 1;
     int64_t budget_bytes = tier_fetch_budget_bytes(tier->store) / tier->settings.n_readers + 1;
+    int64_t bytes = 0;
 
-    for (; queue->first != NULL && n < n_most && n < READS_PER_CALL && budget_bytes > 0; n++) {
+    if (queue->first == NULL) return 0;
+    size_t n_parallel =
+        tier->ops->parallel_reads != NULL ? tier->ops->parallel_reads(tier->instance->self) : 1;
+
+    for (; queue->first != NULL && n < READS_PER_CALL && bytes < budget_bytes; n++) {
+        if (n >= n_most && (n >= n_parallel || bytes >= PARALLEL_BYTES)) break;
         ret[n] = queue->first;
         queue->first = ret[n]->next;
         METRIC_ADD(queue->n, UINT32_MAX);
-        budget_bytes -= (int64_t)ret[n]->hold->blob.bytes;
+        bytes += (int64_t)ret[n]->hold->blob.bytes;
     }
     if (queue->first == NULL) queue->last = &queue->first;
     return n;
@@ -306,7 +367,7 @@ static void serve_reads(struct tier *tier, struct tier_read **reads, size_t n_ta
     for (size_t i = 0; i < n_taken; i++) {
         struct tier_read *read = reads[i];
 
-        if ((read->value = blob_new(read->hold->blob.bytes)) == NULL) {
+        if (read->value == NULL && (read->value = blob_new(read->hold->blob.bytes)) == NULL) {
             read_end(read, LOOM_E_NOMEM);
             continue;
         }
@@ -332,6 +393,7 @@ void *tier_reader_main(void *arg)
             pthread_cond_wait(&tier->to_read, &tier->lock);
         pthread_mutex_unlock(&tier->lock);
         if (n == 0) return NULL;
+        tier_wake_reader(tier->store);
         serve_reads(tier, reads, n);
         tier_balance(tier, clock_unix_ms());
         tier->settings.woken(tier->settings.arg);

@@ -340,6 +340,7 @@ void *tier_writer_main(void *arg)
         more |= tier_balance(tier, clock_unix_ms());
         pthread_cond_broadcast(&tier->written);
         s->woken(s->arg);
+        tier_wake_reader(tier->store); /* The thread that queued a fetch may be busy for long. */
         if (now_ms >= tick_ms && tick_backend(tier, now_ms)) continue;
         if (now_ms >= tick_ms) tick_ms = now_ms + TICK_MS;
         pthread_mutex_lock(&tier->lock);

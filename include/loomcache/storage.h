@@ -135,6 +135,18 @@ struct loom_storage_ops {
      * one. */
     int (*recover)(void *self, int (*found)(void *to, const struct loom_io *io), void *to);
     /* --- 1.2 --- */
+
+    /* [any-thread] parallel_reads() returns how many values of one batch get() reads in parallel.
+     * The host then prefers one batch of up to that size to smaller batches on several threads. It
+     * must be fast, and must not call the host. If it is NULL, the host assumes 1. */
+    size_t (*parallel_reads)(const void *self);
+
+    /* [reader] try_get() is like get() for one value, but must not wait for a device or a network.
+     * The host calls it on a thread that serves clients, to save the hand-off to another thread.
+     * Returns: true if it has filled io->value. Otherwise the host calls get() later, so try_get()
+     * reports no errors. */
+    bool (*try_get)(void *self, const struct loom_io *io);
+    /* --- 1.7 --- */
 };
 
 /* LOOM_OFFER_STORAGE() is an argument of LOOM_PLUGIN(). `ops` points to a static struct

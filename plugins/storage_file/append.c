@@ -83,13 +83,16 @@ struct output {
     size_t bytes;
 };
 
+/* flush_values() leaves no dirty pages. The kernel could not reclaim them at once at a container's
+ * memory limit, and a burst of writeback would delay the syncs of a WAL on the same disk. */
 static int flush_values(struct value_log *log, struct output *out)
 {
     size_t whole = round_up(out->bytes, BLOCK_BYTES);
     char name[NAME_BYTES];
 
     memset(log->values_out + out->bytes, 0, whole - out->bytes);
-    if (disk_write(out->segment->values_fd, log->values_out, whole, out->at) != 0)
+    if (disk_write(out->segment->values_fd, log->values_out, whole, out->at) != 0 ||
+        (!out->segment->is_direct && disk_write_back(out->segment->values_fd, whole, out->at) != 0))
         return value_log_disk_failed(log, "write",
                                      value_log_segment_name(out->segment->id, VALUES, name));
     loom_count(log->n_written, whole);

@@ -67,6 +67,16 @@ int disk_write(int fd, const void *from, size_t bytes, uint64_t at)
     return 0;
 }
 
+int disk_write_back(int fd, size_t bytes, uint64_t at)
+{
+    const unsigned flags =
+        SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
+
+    /* Some sandboxes lack the call. The kernel then writes the pages back later. */
+    if (sync_file_range(fd, (off_t)at, (off_t)bytes, flags) == 0) return 0;
+    return errno == ENOSYS || errno == EPERM ? 0 : -1;
+}
+
 int disk_remove(const struct value_log *log, const char *name)
 {
     if (unlinkat(log->dir_fd, name, 0) == 0 || errno == ENOENT) return 0;

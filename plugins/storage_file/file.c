@@ -49,15 +49,6 @@ static void put(void *self, struct loom_io *const *all, size_t n)
     while (may_compact && compact_step(log, wanted_bytes, first_id)) continue;
 }
 
-static void get(void *self, struct loom_io *const *all, size_t n)
-{
-    const struct value_log *log = self;
-
-    for (size_t i = 0; i < n; i++)
-        all[i]->result = segment_read(log, log->slots[place_slot(all[i]->place)], all[i]->value,
-                                      all[i]->value_bytes, place_offset(all[i]->place));
-}
-
 static void drop(void *self, struct loom_io *const *all, size_t n)
 {
     if (n > 0) manifest_retire(self);
@@ -95,6 +86,7 @@ static void fini(void *self)
     struct value_log *log = self;
 
     if (log->dir_fd < 0) return;
+    value_log_close_readers(log);
     append_close(log, &log->fresh);
     append_close(log, &log->survivors);
     for (uint32_t slot = 1; slot < log->slots_end; slot++)
@@ -169,7 +161,7 @@ static int check(const void *self, const struct loom_host *host)
 
 static const struct loom_option options[] = {
     STORAGE_DIR_OPTION(struct value_log, dir),
-    LOOM_OPTION(BOOL, "direct", struct value_log, is_direct, "true", 0, 0,
+    LOOM_OPTION(BOOL, "direct", struct value_log, is_direct, "false", 0, 0,
                 "Whether values bypass the page cache (O_DIRECT), if the file system supports it."),
     LOOM_OPTION_END};
 
@@ -180,12 +172,14 @@ static const struct loom_storage_ops ops = {.struct_size = sizeof ops,
                                             .init = init,
                                             .fini = fini,
                                             .put = put,
-                                            .get = get,
+                                            .get = value_log_get,
                                             .drop = drop,
                                             .charge = charge,
                                             .tick = tick,
                                             .sync = sync_log,
-                                            .recover = recover};
+                                            .recover = recover,
+                                            .parallel_reads = value_log_parallel_reads,
+                                            .try_get = value_log_try_get};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
             LOOM_OFFER_STORAGE("file", "stores values in an append-only log on a local disk or SSD",

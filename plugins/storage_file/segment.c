@@ -40,6 +40,7 @@ int value_log_segment_open(struct value_log *log, struct segment *segment, int f
 
     if (fd < 0) return fd;
     segment->values_fd = fd;
+    posix_fadvise(fd, 0, 0, POSIX_FADV_RANDOM); /* Neighboring values are unrelated. */
     segment->is_direct = log->is_direct && fcntl(fd, F_SETFL, O_DIRECT) == 0;
     if (segment->is_direct == log->is_direct) return 0;
     log->is_direct = false;

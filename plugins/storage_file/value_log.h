@@ -1,7 +1,7 @@
 /* The storage backend "file" keeps values in an append-only value log that consists of segments
  * (Rosenblum and Ousterhout, 1992). A segment is two files:
  *
- *   loom-ID.values   the values, each at a multiple of 16, without headers: a get is one pread
+ *   loom-ID.values   the values, each at a multiple of 16, without headers: a get is one read
  *   loom-ID.labels   for each value: check, label_bytes, value_bytes (32 bits each), label
  *
  * A label is the metadata that the core stores with a value (loomcache/storage.h). The separate
@@ -29,6 +29,7 @@
 #define LABELS_BUFFER_BYTES (LOOM_LABEL_MAX + BLOCK_BYTES)
 #define WINDOW_BYTES (256u << 10) /* Compaction reads this many bytes of values in one step. */
 #define RECORDS_AT_ONCE 512u
+#define AIO_READERS 64u /* Maximum number of threads that use Linux AIO at the same time. */
 #define NAME_BYTES 32
 #define MANIFEST "loom.manifest"
 
@@ -66,6 +67,13 @@ struct head {
     char tail[BLOCK_BYTES];
 };
 
+/* A thread takes one of these for a batch of direct reads. It is set up at its first use. */
+struct aio_reader {
+    bool is_taken;         /* Atomic. */
+    unsigned long context; /* The kernel's aio_context_t, or 0. */
+    char *buffer;
+};
+
 struct value_log {
     /* These fields are set from the options. */
     const char *dir;
@@ -89,6 +97,10 @@ struct value_log {
     char *buffers; /* One allocation that holds the four buffers below. */
     char *values_out, *labels_out, *labels_in, *window;
     size_t values_out_bytes;
+
+    /* These fields belong to the reader threads. */
+    struct aio_reader aio_readers[AIO_READERS];
+    bool lacks_aio; /* Atomic. */
 };
 
 static inline uint64_t round_up(uint64_t bytes, uint64_t to) { return (bytes + to - 1) / to * to; }
@@ -148,6 +160,9 @@ int disk_open(const struct value_log *log, const char *name, int flags);
  * with errno set. errno is ENODATA for a read past the end of the file. */
 int disk_read(int fd, void *to, size_t bytes, uint64_t at);
 int disk_write(int fd, const void *from, size_t bytes, uint64_t at);
+/* disk_write_back() writes a range from the page cache to the disk and waits for it, without making
+ * it durable. It returns 0, or -1 with errno set. */
+int disk_write_back(int fd, size_t bytes, uint64_t at);
 int disk_remove(const struct value_log *log, const char *name);
 /* disk_sweep() deletes the files of all segments that are not in a slot. */
 int disk_sweep(const struct value_log *log);
@@ -185,6 +200,14 @@ static inline uint64_t label_seed(const struct segment *segment, uint32_t record
 {
     return segment->id << RECORD_BITS | record;
 }
+
+/* ---- read.c: get(), try_get() and parallel_reads() ------------------------------------------- */
+
+void value_log_get(void *self, struct loom_io *const *all, size_t n);
+bool value_log_try_get(void *self, const struct loom_io *io);
+size_t value_log_parallel_reads(const void *self);
+/* value_log_close_readers() frees the AIO contexts and their buffers. No get() may be running. */
+void value_log_close_readers(struct value_log *log);
 
 /* ---- append.c -------------------------------------------------------------------------------- */
 

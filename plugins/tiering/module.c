@@ -131,4 +131,5 @@ const struct module tiering_module = {
     .stop = {[MODULE_HALT] = tiering_halt, [MODULE_CLOSE] = tiering_close},
     .command_arrived = waiting_arrived,
     .command_held = waiting_held,
+    .before_sleep = waiting_before_sleep,
 };

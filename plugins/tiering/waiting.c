@@ -6,6 +6,7 @@
 #include "core/command/fetch.h"
 #include "core/command/transaction.h"
 #include "core/server/conn_requests.h"
+#include "core/server/conn_suspend.h"
 #include "core/store/pool.h"
 #include "plugins/tiering/tiering.h"
 
@@ -42,11 +43,29 @@ static enum fetch_decision refuse(struct call *call, const char *why)
     return REFUSED;
 }
 
+/* The fetches of one event-loop iteration reach a reader thread together, as one batch. A
+ * held command may be resumed after before_sleep has run, so it cannot rely on that hook. */
+static struct fetched queue_fetches(const struct call *call)
+{
+    const struct fetched fetched = fetch_call(call);
+    const struct conn *conn = conn_of(call->session);
+
+    if (fetched.n_missing == 0) return fetched;
+    if (conn->requests != NULL && conn->requests->resuming) tier_wake_reader(call->store);
+    else loop_before_sleep(conn->loop);
+    return fetched;
+}
+
+void waiting_before_sleep(struct loop *loop)
+{
+    if (store_has_tier(loop->server->store)) tier_wake_reader(loop->server->store);
+}
+
 static enum fetch_decision decide(struct call *call)
 {
     struct session *session = call->session;
     const struct fetched now =
-        session->fetching.n_setbacks < SETBACKS_MAX ? fetch_call(call) : (struct fetched){0};
+        session->fetching.n_setbacks < SETBACKS_MAX ? queue_fetches(call) : (struct fetched){0};
     uint32_t now_ms = (uint32_t)call->now_ms, n_before = session->fetching.n_missing;
 
     if (now.worst == TIER_READY) return adds_too_much(call) ? WAITS : RUNS;
@@ -78,6 +97,7 @@ void waiting_held(const struct call *call)
 {
     const struct command *command = call->command;
 
-    if (call->session->authenticated && command != NULL && command_takes(command, call->argc))
-        fetch_ahead(call->store, command, call->argc, call->argv, call->session->db, call->now_ms);
+    if (store_has_tier(call->store) && call->session->authenticated && command != NULL &&
+        command_takes(command, call->argc))
+        queue_fetches(call);
 }

@@ -232,6 +232,7 @@ static const struct golden all[] = {
     AT(loom_discovery_sink, scaled, 32), GROWS(loom_scale, 24), AT(loom_scale, first, 4), AT(loom_scale, count, 8),
     AT(loom_scale, prefix, 16),
     /* 1.7 */
+    AT(loom_storage_ops, parallel_reads, 128), AT(loom_storage_ops, try_get, 136),
     AT(loom_command_ops, category, 128), AT(loom_command_ops, module_name, 136), IS(LOOM_CMD_RESERVES, 2048),
     AT(loom_command_ops, module_version, 144), AT(loom_call_host, reserve, 320), AT(loom_type, never_packed, 168),
     GROWS(loom_source_row, 40), AT(loom_source_row, id_bytes, 4), AT(loom_source_row, id, 8),

@@ -20,7 +20,7 @@ def start_all(bench, memory_mb):
     threads, disk_mb = bench.options.threads, max(memory_mb * TIMES * 6, 1024)  # LMDB has a high space overhead.
     backends = [os.path.basename(path)[len("storage_"):-len(".so")]
                 for path in sorted(glob.glob(os.path.join(bench.options.build, "plugins", "storage_*.so")))]
-    ways = [("file, page cache", "file", ["storage.file.direct=false"])] + [(name, name, []) for name in backends]
+    ways = [("file, direct", "file", ["storage.file.direct=true"])] + [(name, name, []) for name in backends]
     all_ = [Server(bench, "loomcache", threads, memory_mb, label=label, settings=[
         f"storage.backend={name}", f"storage.{name}.dir={bench.disk}/{i}", f"storage.max_stored={disk_mb}MiB",
         f"storage.readers={READERS}", "storage.save_within=0", *more]) for i, (label, name, more) in enumerate(ways)]

@@ -186,6 +186,18 @@ static struct loom_io io_of(const struct stored *stored)
                             .value_bytes = stored->value_bytes};
 }
 
+static void check_try_get(struct backend *b, const struct stored *stored, const struct loom_io *io,
+                          const char *when)
+{
+    memset(io->value, 0, io->value_bytes);
+    if (io->result == 0 && b->ops->try_get(b->instance->self, io) &&
+        !matches_generated_text(stored->serial, io->value, io->value_bytes))
+        backend_fail(b,
+                     "try_get() of %" PRIu32
+                     " bytes%s failed: the value differs from the one given to put()",
+                     io->value_bytes, when);
+}
+
 static bool read_back(struct backend *b, struct stored *const *which, size_t n, const char *when)
 {
     struct loom_io ios[BACKEND_BATCH_MAX], *all[BACKEND_BATCH_MAX];
@@ -205,6 +217,7 @@ static bool read_back(struct backend *b, struct stored *const *which, size_t n, 
             backend_fail(b, "get() of %" PRIu32 " bytes%s failed: %s", ios[i].value_bytes, when,
                          ios[i].result != 0 ? error_name(ios[i].result)
                                             : "the value differs from the one given to put()");
+        if (b->ops->try_get != NULL) check_try_get(b, which[i], &ios[i], when);
         free(ios[i].value);
     }
     return is_ok(b);

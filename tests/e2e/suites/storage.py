@@ -96,6 +96,7 @@ def test_only_readers_touch_the_disk(scene):
         assert wire.ask("MGET", 11, 12) == [value(11), value(12)]
         assert ask_all(wire, [("MULTI",), ("APPEND", 13, "x"), ("RENAME", 14, "to"), ("EXEC",)])[-1] == [4001, "OK"]
         assert wire.ask("EVAL", "return redis.call('GET', KEYS[1])", 1, 15) == value(15)
+        assert ask_all(wire, [("SELECT", 1), ("MULTI",), ("SELECT", 0), ("GET", 17), ("EXEC",)])[-1][1] == value(17)
         assert info(wire, "storage_locked_reads") == 0
         assert wire.ask("EVAL", "return redis.call('GET', '16')", 0) == value(16)
         assert info(wire, "storage_locked_reads") > 0
@@ -193,6 +194,23 @@ def test_slow_read_holds_up_one_client(scene):
         wire.send(command("GET", 1))
         moody.calm()
         assert wire.reply() == value(1)
+
+
+def test_cached_value_needs_no_reader_thread(scene):
+    moody = Moody(scene)
+    with scene.node(**moody.options).wire() as wire:
+        fill(wire, range(2000))
+        wire.ask("CONFIG", "SET", "maxmemory", 2 * MEMORY)
+        moody.become("only_cached")  # get() hangs.
+        assert wire.ask("MGET", 0, 1) == [value(0), value(1)] and info(wire, "storage_reads") >= 2
+        moody.become("cache_lies")
+        assert wire.ask("GET", 2) == value(2) and info(wire, "storage_read_errors") == 0
+
+
+def test_direct_reads(scene):
+    with scene.node(**on_disk(scene.directory / "values", storage_DOT_file__direct="true")).wire() as wire:
+        fill(wire, range(2000))
+        assert len(present(wire, range(2000))) == 2000 and info(wire, "storage_reads") > 500
 
 
 def test_unreadable_value_is_a_miss(scene):

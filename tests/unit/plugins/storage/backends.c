@@ -192,6 +192,25 @@ int values_get(void)
     return rc;
 }
 
+uint32_t values_get_batch(void)
+{
+    struct loom_io ios[BATCH_MAX], *all[BATCH_MAX];
+    uint32_t n = t.n_values, n_failed = 0;
+
+    MUST(n <= BATCH_MAX);
+    for (uint32_t i = 0; i < n; i++) {
+        *(all[i] = &ios[i]) = io_of(&t.values[i]);
+        MUST((ios[i].value = calloc(1, ios[i].value_bytes + 1)) != NULL);
+    }
+    if (n > 0) t.ops->get(t.instance->self, all, n);
+    for (uint32_t i = 0; i < n; i++) {
+        MUST(ios[i].result != 0 || memcmp(ios[i].value, text_of(t.values[i].serial), ios[i].value_bytes) == 0);
+        n_failed += ios[i].result != 0;
+        free(ios[i].value);
+    }
+    return n_failed;
+}
+
 uint64_t metric_of(const char *name)
 {
     for (uint32_t i = 0; i < t.instance->n_counters; i++)

@@ -59,6 +59,8 @@ int backend_save(void);
 int values_put(uint32_t n, uint32_t bytes);
 /* values_get - all of them: the first error.  Bytes that are wrong are LOOM_E_INVALID. */
 int values_get(void);
+/* values_get_batch() reads all values with one get(), and returns how many of them failed. */
+uint32_t values_get_batch(void);
 void values_drop(uint32_t from, uint32_t n);
 void values_forget(void);
 

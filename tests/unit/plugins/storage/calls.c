@@ -91,6 +91,14 @@ int fsync(int fd)
     return 0;
 }
 
+int sync_file_range(int fd, off64_t at, off64_t bytes, unsigned flags)
+{
+    (void)fd, (void)at, (void)flags;
+    if (fails(NULL)) return -1;
+    calls.written_back_bytes += (uint64_t)bytes;
+    return 0;
+}
+
 int fdatasync(int fd) { return fsync(fd); }
 
 int openat(int dir_fd, const char *name, int flags, ...)

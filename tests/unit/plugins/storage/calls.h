@@ -14,7 +14,7 @@ struct calls {
     int fault;
     bool is_disk_full;  /* what would make a file grow fails */
     bool has_no_direct; /* the file system */
-    uint64_t n_reads, read_bytes, n_writes, n_direct_reads;
+    uint64_t n_reads, read_bytes, n_writes, n_direct_reads, written_back_bytes;
 };
 extern struct calls calls;
 

@@ -1,7 +1,12 @@
 /* This file tests the I/O cost, compaction and format of the file backend's log. */
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/filter.h>
+#include <linux/seccomp.h>
 #include <string.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include "backends.h"
@@ -26,6 +31,90 @@ Test(file, a_batch_is_two_writes_and_a_get_one_read)
     cr_assert(values_get() == 0 && calls.n_reads == 105);
     cr_assert_eq(calls.n_direct_reads, has_direct() ? 105 : 0);
     cr_assert(values_put(1, 5 * MIB + 1) == 0 && values_get() == 0);
+    backend_end();
+}
+
+static void begin_with_values(const char *direct)
+{
+    backend_choose("file", 128 * MIB);
+    t.direct = direct;
+    cr_assert(backend_begin(false) == 0 && values_put(100, 1001) == 0);
+    calls.n_reads = 0;
+}
+
+static void keep_first_block(const char *path)
+{
+    if (strstr(path, ".values") != NULL) cr_assert_eq(truncate(path, 4096), 0);
+}
+
+Test(file, direct_reads_of_a_batch_are_submitted_together)
+{
+    unsigned long context = 0;
+    bool has_aio = syscall(SYS_io_setup, 1, &context) == 0;
+
+    begin_with_values("true");
+    cr_assert_eq(values_get_batch(), 0);
+    cr_assert_eq(calls.n_reads, has_direct() && has_aio ? 0 : 100);
+    cr_assert(values_put(1, 0) == 0 && values_put(9, 100 * KIB + 1) == 0 && values_put(1, 2 * MIB) == 0);
+    cr_assert_eq(values_get_batch(), 0);
+    values_drop(100, 11);
+    files_each(keep_first_block);
+    cr_assert_eq(values_get_batch(), 96);
+    backend_end();
+}
+
+Test(file, direct_reads_work_without_aio)
+{
+    struct sock_filter deny[] = {BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+                                 BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_io_setup, 0, 1),
+                                 BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | EPERM),
+                                 BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)};
+    const struct sock_fprog program = {4, deny};
+
+    cr_assert(prctl(PR_SET_NO_NEW_PRIVS, 1L, 0L, 0L, 0L) == 0 &&
+              prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &program) == 0);
+    begin_with_values("true");
+    cr_assert(values_get_batch() == 0 && calls.n_reads == 100);
+    cr_assert_eq(t.ops->parallel_reads(t.instance->self) == 1, has_direct());
+    backend_end();
+}
+
+static bool has_nowait(void)
+{
+    int fd = open(scratch_text("probe", "x"), O_RDONLY);
+    char byte;
+    bool has = preadv2(fd, &(struct iovec){&byte, 1}, 1, 0, RWF_NOWAIT) == 1;
+
+    return close(fd) == 0 && has;
+}
+
+static bool try_get_value(uint32_t i)
+{
+    char value[1001];
+    const struct loom_io io = {sizeof io, .place = t.values[i].place, .value = value, .value_bytes = sizeof value};
+
+    return t.ops->try_get(t.instance->self, &io);
+}
+
+Test(file, buffered_values_are_written_back_and_read_without_waiting)
+{
+    begin_with_values("false");
+    cr_assert_geq(calls.written_back_bytes, 100 * 1001);
+    cr_assert(try_get_value(4) == has_nowait() && values_get_batch() == 0);
+    files_each(keep_first_block);
+    cr_assert_not(try_get_value(4));
+    backend_end();
+}
+
+Test(file, try_get_makes_no_direct_read)
+{
+    backend_choose("file", 128 * MIB);
+    t.direct = "true";
+    cr_assert(backend_begin(false) == 0 && values_put(1, 4096) == 0);
+    static _Alignas(4096) char value[4096];
+    const struct loom_io io = {sizeof io, .place = t.values[0].place, .value = value, .value_bytes = sizeof value};
+
+    cr_assert_eq(t.ops->try_get(t.instance->self, &io), !has_direct() && has_nowait());
     backend_end();
 }
 
