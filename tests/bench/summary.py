@@ -140,7 +140,7 @@ def replicated(bench):
 
 def disk(bench):
     o, rows = bench.options, []
-    cases = {"file": "GET, O_DIRECT (default)", "file, page cache": "GET, page cache"}
+    cases = {"file": "GET, page cache (default)", "file, direct": "GET, O_DIRECT"}
     progress("summary: values on disk")
     title, _, _, got = storage.measure_size(bench, 1024, cases)
     hits = {name: storage.hit_ratio(results) for name, results in got.items()}
