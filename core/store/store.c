@@ -7,6 +7,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/base/mutex.h"
 #include "core/store/checkpoint.h"
 #include "core/store/effects_private.h"
 #include "core/store/object.h"
@@ -50,7 +51,7 @@ static int partition_open(struct partition *p, struct store *store, uint16_t ind
     random_entropy(&seed, sizeof seed);
     random_seed(&p->random, seed);
     random_seed(&p->sampling.random, ~seed);
-    pthread_mutex_init(&p->lock, NULL);
+    mutex_init_adaptive(&p->lock);
     rc = arena_open(&p->arena, 1ull << 35, error);
     if (rc != 0) return rc;
     p->space.base = p->arena.base;
@@ -460,27 +461,9 @@ void store_reset_stats(struct store *store)
 
 /* ---- locks ----------------------------------------------------------------------------------- */
 
-#define SPIN_TRIES 16
-#define SPIN_PAUSES 4 /* Each try takes the lock's cache line away from the holder. */
-
-/* lock_contended() spins for a few microseconds before it sleeps. Most commands end within that
- * time, and sleeping and being woken costs more. */
-static __attribute__((noinline)) void lock_contended(struct partition *p)
-{
-    for (int i = 1; i <= SPIN_TRIES * SPIN_PAUSES; i++) {
-#if defined(__x86_64__)
-        __builtin_ia32_pause();
-#elif defined(__aarch64__)
-        __asm__ volatile("isb");
-#endif
-        if (i % SPIN_PAUSES == 0 && pthread_mutex_trylock(&p->lock) == 0) return;
-    }
-    stall_lock(&p->lock);
-}
-
 void partition_lock(struct partition *p, uint64_t now_ms)
 {
-    if (__builtin_expect(pthread_mutex_trylock(&p->lock) != 0, 0)) lock_contended(p);
+    stall_lock(&p->lock);
     p->now_ms = now_ms;
     if (__builtin_expect(p->log != NULL, 0)) logged_locked(p);
 }

@@ -6,26 +6,13 @@
 #include <time.h>
 
 #include "core/base/mem.h"
+#include "core/base/mutex.h"
 #include "plugins/wal/files/wal_private.h"
 
 #define BUFFER_BYTES_MIN (64u << 10)
 #define FRAMES_ON_STACK 16
 
 /* ---- open and close -------------------------------------------------------------------------- */
-
-/* mutexes_open() creates adaptive mutexes, which spin briefly before they sleep. With sync =
- * interval or never, the I/O threads each write a few kilobytes while holding a mutex, and waiting
- * for that takes less time than sleeping and being woken. */
-static void mutexes_open(struct wal *wal)
-{
-    pthread_mutexattr_t attr;
-
-    pthread_mutexattr_init(&attr);
-    pthread_mutexattr_settype(&attr, PTHREAD_MUTEX_ADAPTIVE_NP);
-    pthread_mutex_init(&wal->lock, &attr);
-    pthread_mutex_init(&wal->writing, &attr);
-    pthread_mutexattr_destroy(&attr);
-}
 
 static int locks_open(struct wal *wal)
 {
@@ -34,7 +21,8 @@ static int locks_open(struct wal *wal)
 
     if (rc != 0) return LOOM_E_NOMEM;
     pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-    mutexes_open(wal);
+    mutex_init_adaptive(&wal->lock);
+    mutex_init_adaptive(&wal->writing);
     pthread_cond_init(&wal->wake, &attr);
     pthread_cond_init(&wal->wake_writer, &attr);
     pthread_cond_init(&wal->done, &attr);

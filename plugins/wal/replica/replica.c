@@ -7,6 +7,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/base/mutex.h"
 #include "plugins/wal/replica/group/group.h"
 #include "plugins/wal/replica/recovery/identity.h"
 #include "plugins/wal/replica/recovery/set_aside.h"
@@ -28,7 +29,7 @@ static int open_groups(struct replica *r, struct error *error)
         struct group *group = &r->groups[i];
         struct group_range range = {0};
 
-        pthread_mutex_init(&group->lock, NULL);
+        mutex_init_adaptive(&group->lock);
         group->replica = r;
         group->index = (uint16_t)i;
         if (i != replica_membership_id(r)) range = group_map_range(&r->map, i, 0);

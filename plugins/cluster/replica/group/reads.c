@@ -26,6 +26,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
+#include "core/base/mutex.h"
 #include "plugins/cluster/replica/group/member.h"
 #include "plugins/wal/replica/group/group.h"
 
@@ -74,7 +75,7 @@ int rounds_open(struct cluster *c, struct error *error)
     c->rounds = mem_zalloc(MEM_OTHER, sizeof *c->rounds);
     if (c->rounds == NULL)
         return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
-    pthread_mutex_init(&c->rounds->lock, NULL);
+    mutex_init_adaptive(&c->rounds->lock);
     c->rounds->next = 1;
     return 0;
 }

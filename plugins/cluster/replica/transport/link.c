@@ -14,6 +14,7 @@
 
 #include "core/base/crc32c.h"
 #include "core/base/mem.h"
+#include "core/base/mutex.h"
 #include "plugins/cluster/replica/transport/link_frame.h"
 
 /* A larger buffer is freed when it becomes empty. */
@@ -65,7 +66,7 @@ struct link_out *link_out_new(uint64_t high_bytes)
 
     LOOM_ASSERT(high_bytes > 0 && high_bytes <= LINK_HIGH_MAX);
     if (out == NULL) return NULL;
-    pthread_mutex_init(&out->lock, NULL);
+    mutex_init_adaptive(&out->lock);
     out->high_bytes = high_bytes;
     out->ring = out->bulk = (struct ring){NO_CHANNEL, NO_CHANNEL};
     return out;

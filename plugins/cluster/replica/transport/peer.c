@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "core/base/mem.h"
+#include "core/base/mutex.h"
 #include "core/base/sm.h"
 
 #define HIGH_BYTES (16u << 20) /* High watermark of the send queue for one peer. */
@@ -16,7 +17,7 @@ void peers_open_all(struct cluster *c)
 {
     for (uint32_t i = 0; i < CLUSTER_NODES_MAX; i++) {
         c->peers[i].index = i;
-        pthread_mutex_init(&c->peers[i].forward_lock, NULL);
+        mutex_init_adaptive(&c->peers[i].forward_lock);
     }
 }
 

@@ -2,6 +2,7 @@
 #include "plugins/wal/replica/forwarding/submit_queue.h"
 
 #include "core/base/mem.h"
+#include "core/base/mutex.h"
 #include "core/base/stall.h"
 #include "core/command/transaction.h"
 #include "plugins/wal/replica/forwarding/batch.h"
@@ -48,7 +49,7 @@ struct submit_queue *submit_queue_open(struct replica *replica, struct executor 
     list_clear(&queue->routes.held);
     queue->routes.version = group_map_copy_routes(&replica->map, queue->routes.of);
     queue_count_groups(queue);
-    pthread_mutex_init(&queue->inbox_lock, NULL);
+    mutex_init_adaptive(&queue->inbox_lock);
     queue->open = queue->is_worker = true;
     queue->batch = 1;
     queue->index = replica->n_queues;
