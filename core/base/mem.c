@@ -31,11 +31,13 @@ extern int mallctlbymib(const size_t *mib, size_t n, void *old, size_t *old_byte
 extern const char *malloc_conf;
 const char *malloc_conf = "background_thread:true,max_background_threads:1";
 
-/* Each counter has its own cache line, so that threads that count different purposes do not
- * contend. */
-static struct {
-    int64_t bytes;
-} __attribute__((aligned(64))) used[MEM_PURPOSES];
+/* Every logged write allocates, so each thread counts in cache lines of its own. Threads beyond
+ * this number share them. Only the sum over all shards is meaningful. */
+#define SHARDS 64u
+static struct shard {
+    int64_t bytes[MEM_PURPOSES];
+} __attribute__((aligned(64))) shards[SHARDS];
+static uint64_t n_counting_threads;
 
 static uint64_t fail_at; /* This is 0 unless a test injects a failure. */
 static uint64_t n_requests;
@@ -50,7 +52,11 @@ bool mem_refuse(void)
 
 static void count(enum mem_purpose purpose, int64_t bytes)
 {
-    __atomic_fetch_add(&used[purpose].bytes, bytes, __ATOMIC_RELAXED);
+    static _Thread_local struct shard *own;
+
+    if (__builtin_expect(own == NULL, 0))
+        own = &shards[__atomic_fetch_add(&n_counting_threads, 1, __ATOMIC_RELAXED) % SHARDS];
+    __atomic_fetch_add(&own->bytes[purpose], bytes, __ATOMIC_RELAXED);
 }
 
 void *mem_alloc(enum mem_purpose purpose, size_t bytes)
@@ -106,8 +112,11 @@ void mem_charge(enum mem_purpose purpose, int64_t bytes) { count(purpose, bytes)
 
 uint64_t mem_used(enum mem_purpose purpose)
 {
-    int64_t bytes = __atomic_load_n(&used[purpose].bytes, __ATOMIC_RELAXED);
+    uint64_t n = __atomic_load_n(&n_counting_threads, __ATOMIC_RELAXED);
+    int64_t bytes = 0;
 
+    for (uint32_t i = 0; i < n && i < SHARDS; i++)
+        bytes += __atomic_load_n(&shards[i].bytes[purpose], __ATOMIC_RELAXED);
     return bytes > 0 ? (uint64_t)bytes : 0;
 }
 

@@ -204,19 +204,13 @@ struct access_bucket {
 };
 
 struct partition {
+    /* A hit writes the members up to stats.hits. They fill one cache line on x86-64, so that only
+     * this line moves between the cores. */
     pthread_mutex_t lock;
-    /* The following members are needed for a cache hit and are mostly read. */
-    struct loom_space space;
-    uint8_t touch_kind, touch_max;
-    uint16_t index;
-    uint32_t clock; /* Access counter, which policies use as a logical timestamp. */
+    uint32_t clock;            /* Access counter, which policies use as a logical timestamp. */
+    uint32_t sample_countdown; /* The number of operations until the next random sample. */
     uint64_t now_ms;
-    /* The mark (LOOM_ENTRY_MARK or 0) of entries that the checkpoint need not write. */
-    uint32_t checkpoint_mark;
-    uint32_t checkpointing; /* True while a checkpoint is in progress. */
-    struct store *store;
-    bool tracks_access;    /* True if accesses are tracked (access.h). */
-    struct store_log *log; /* NULL unless the store is logged (logged.h). */
+    struct partition_stats stats;
     /* True if the lock holder must not change anything, which applies to reads in a logged
      * store. */
     bool frozen;
@@ -224,6 +218,16 @@ struct partition {
     bool applies;
     /* The mask of the pools in which the lock holder may neither evict nor be refused. */
     uint32_t ignores_limit;
+    /* The following members are needed for a cache hit and are mostly read. */
+    struct loom_space space __attribute__((aligned(64)));
+    uint8_t touch_kind, touch_max;
+    uint16_t index;
+    /* The mark (LOOM_ENTRY_MARK or 0) of entries that the checkpoint need not write. */
+    uint32_t checkpoint_mark;
+    uint32_t checkpointing; /* True while a checkpoint is in progress. */
+    struct store *store;
+    bool tracks_access;    /* True if accesses are tracked (access.h). */
+    struct store_log *log; /* NULL unless the store is logged (logged.h). */
     /* The mask of the pools in which every write currently behaves as with store_put.borrow,
      * because a script has started writing. */
     uint32_t borrows;
@@ -234,13 +238,9 @@ struct partition {
     struct dry_run *dry_run;
     /* The mark (ENTRY_DIGESTED or 0) of entries that the digest need not add. */
     uint32_t digest_mark;
-    /* The number of operations until the next random sample, and the highest threshold of the
-     * samples by hash (sample.h). */
-    uint32_t sample_countdown;
-    uint64_t sample_below;
-    uint64_t sample_gate; /* UINT64_MAX while there is a random sample, otherwise sample_below. */
-    struct partition_stats stats;
-    struct pool_part shared;
+    uint64_t sample_below; /* The highest threshold of the samples by hash (sample.h). */
+    uint64_t sample_gate;  /* UINT64_MAX while there is a random sample, otherwise sample_below. */
+    struct pool_part shared __attribute__((aligned(64)));
     struct pool_part *part_of[STORE_DBS]; /* The part of each physical database. */
     int64_t entry_bytes; /* The part of stats.used_bytes that is charged to entries. */
     /* The size of the index, minus the amount that own pools pay for it. */
