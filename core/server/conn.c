@@ -7,12 +7,14 @@
  * buffer (conn_output.h). */
 #include "core/server/conn.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <linux/sockios.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
 #include <sys/ioctl.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "core/base/buffer_poison.h"
@@ -164,6 +166,20 @@ void conn_sweep(struct conn *conn, uint64_t quiet_ms)
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
+/* try_send() is uv_try_write(), but takes the shortest path for a reply in one piece. Unlike
+ * write(), sendto() bypasses the kernel's file layer. Its wrapper in the C library is a
+ * cancellation point, which costs two atomic operations. */
+static ssize_t try_send(struct conn *conn, struct iovec *iovecs, size_t n)
+{
+    if (n != 1)
+        return uv_try_write((uv_stream_t *)&conn->tcp, (uv_buf_t *)(void *)iovecs, (unsigned)n);
+    long rc =
+        syscall(SYS_sendto, conn->fd, iovecs->iov_base, iovecs->iov_len, MSG_NOSIGNAL, NULL, 0);
+
+    if (rc >= 0) return rc;
+    return errno == EINTR || errno == ENOBUFS ? UV_EAGAIN : uv_translate_sys_error(errno);
+}
+
 static void flush(struct conn *conn)
 {
     struct reply *reply = &conn->loop->reply;
@@ -188,11 +204,11 @@ static void flush(struct conn *conn)
     for (int i = 0; conn->output == NULL && written < total && i < WRITE_ROUNDS; i++) {
         struct iovec iovecs[OUTPUT_IOVECS_MAX];
         size_t n = reply_iovecs(reply, written, iovecs, OUTPUT_IOVECS_MAX);
-        int rc = uv_try_write((uv_stream_t *)&conn->tcp, (uv_buf_t *)(void *)iovecs, (unsigned)n);
+        ssize_t rc = try_send(conn, iovecs, n);
 
         if (rc == UV_EAGAIN) break;
         if (rc < 0) {
-            conn_close(conn, uv_strerror(rc));
+            conn_close(conn, uv_strerror((int)rc));
             return;
         }
         written += (size_t)rc;
