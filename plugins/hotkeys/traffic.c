@@ -4,12 +4,15 @@
 #include <math.h>
 
 #include "core/base/mem.h"
+#include "core/base/mutex.h"
 #include "plugins/hotkeys/rows.h"
 
 /* A countdown is short at first, and grows with each sample up to these values. The countdown of
  * the keys that do not own a bucket varies by half around its mean. */
 #define OWNER_GAP_MAX 255u
 #define OTHERS_GAP_MAX 170u
+#define OTHERS_GAP_SHARES                                                                          \
+    4u /* That mean is at least this multiple of an average bucket's accesses. */
 #define FORGOTTEN_COUNT .1 /* A row is removed when its weight has decayed to this. */
 #define PACKED_KEYS 256u
 #define PACKED_PREFIXES 512u
@@ -30,8 +33,8 @@ struct countdown_state {
 struct partition_traffic {
     uint64_t random;
     uint32_t n_accesses; /* The number since the last update. */
-    uint8_t first_gap;
-    bool is_active; /* Atomic. True if a bucket has a sample. */
+    uint32_t n_earlier;  /* The number between the last two updates. */
+    bool is_active;      /* Atomic. True if a bucket has a sample. */
     struct countdown_state states[ACCESS_KINDS][COUNTER_BUCKETS][BUCKET_COUNTDOWNS];
 };
 
@@ -110,11 +113,14 @@ static uint8_t restart_owner(struct countdown_state *state)
 }
 
 /* The countdown does not depend on the sampled key, so that no key is favored. It varies at random,
- * so that a periodic workload is sampled evenly. */
+ * so that a periodic workload is sampled evenly. It is longer than an average bucket's share of the
+ * accesses, so that a bucket without a hot key causes few samples, which take a global lock. */
 static uint8_t restart_others(struct countdown_state *state, struct partition_traffic *own)
 {
-    uint32_t gap = state->gap != 0 ? 2u * state->gap : own->first_gap + 1u;
+    uint32_t n = own->n_accesses > own->n_earlier ? own->n_accesses : own->n_earlier;
+    uint32_t gap = 1 + n / COUNTER_BUCKETS * OTHERS_GAP_SHARES;
 
+    if (gap < 2u * state->gap) gap = 2u * state->gap;
     if (gap > OTHERS_GAP_MAX) gap = OTHERS_GAP_MAX;
     state->gap = (uint8_t)gap;
     own->random = own->random * 6364136223846793005u + 1;
@@ -160,7 +166,7 @@ static void on_counted(void *arg, struct partition *p, const struct loom_key *ke
 /* ---- the moving averages --------------------------------------------------------------------- */
 
 /* collect_partition() credits the accesses since each bucket's last sample, and makes the next
- * access a sample. A busy partition starts with a longer gap, which limits the cost. */
+ * access a sample. */
 static void collect_partition(struct traffic *t, struct partition *p, uint64_t now_ms)
 {
     struct partition_traffic *own = &t->partitions[p->index];
@@ -174,15 +180,16 @@ static void collect_partition(struct traffic *t, struct partition *p, uint64_t n
 
             if (states[COUNTDOWN_OWNER].key_id == 0) continue;
             for (uint32_t k = 0; k < BUCKET_COUNTDOWNS; k++) {
-                credit_last(t, &states[k], kind, n_skipped(&states[k], b->countdowns[k]));
+                uint32_t n = n_skipped(&states[k], b->countdowns[k]);
+
+                credit_last(t, &states[k], kind, n);
+                own->n_accesses += n;
                 states[k] = (struct countdown_state){0};
             }
             *b = ACCESS_BUCKET_FRESH;
         }
     pthread_mutex_unlock(&t->lock);
-    uint32_t gap = own->n_accesses / COUNTER_BUCKETS / 8;
-
-    own->first_gap = (uint8_t)(gap < OTHERS_GAP_MAX ? gap : OTHERS_GAP_MAX);
+    own->n_earlier = own->n_accesses;
     own->n_accesses = 0;
     METRIC_SET(own->is_active, false);
     partition_unlock(p);
@@ -293,7 +300,7 @@ struct traffic *traffic_open(struct store *store, const struct prefix_rule *rule
     t->rule = rule;
     t->decay_per_ms = M_LN2 / half_life_ms;
     t->folded_ms = t->idle_until_ms = t->began_ms = boot_ms;
-    pthread_mutex_init(&t->lock, NULL);
+    mutex_init_adaptive(&t->lock);
     for (uint32_t i = 0; i < n; i++) t->partitions[i].random = rule->seed + i;
     store_set_counter(store, &t->counter);
     return t;

@@ -101,6 +101,31 @@ Test(hotkeys, the_hottest_keys_of_a_zipf_workload_are_counted_within_one_percent
     cr_expect_leq(fabs(ranked(LIST_PREFIXES, 0, 1)->rank / N_READS - 1), 1e-4);
 }
 
+static const struct access_counter *real_counter;
+
+static void count_sample(void *n_samples, struct partition *p, const struct loom_key *key, enum access_kind kind)
+{
+    ++*(uint32_t *)n_samples;
+    real_counter->counted(real_counter->arg, p, key, kind);
+}
+
+/* Each period has the accesses of 60,000 requests per second, and one key receives 0.5 % of them. */
+Test(hotkeys, few_accesses_of_a_busy_node_take_the_global_lock)
+{
+    enum { N_READS = 300000, HOT_EVERY = 200 };
+    static uint32_t n_samples;
+    static const struct access_counter counter = {count_sample, &n_samples};
+
+    real_counter = store_partition(store, 0)->counter;
+    store_set_counter(store, &counter);
+    for (uint32_t period = 1; period <= 2; period++) {
+        n_samples = 0;
+        for (uint32_t i = 0; i < N_READS; i++) read_key(i % HOT_EVERY == 0 ? 0 : i);
+        expect_key(ranked(LIST_HOT_KEYS, 0, 1), 0, period * (N_READS / HOT_EVERY), .01);
+    }
+    cr_expect_lt(n_samples, N_READS / 8, "%u samples", n_samples);
+}
+
 /* neighbor_of() returns the next key after `from` that has the bucket of key 0. */
 static uint32_t neighbor_of(uint32_t from)
 {
