@@ -30,6 +30,7 @@
 #include "core/server/conn_unauth.h"
 #include "core/server/login.h"
 #include "core/server/module.h"
+#include "core/store/prefetch.h"
 
 /* The maximum number of direct writes per flush. Any remainder goes to the connection's output
  * buffer. */
@@ -399,22 +400,20 @@ static void serve_counted(struct conn *conn, struct slice input)
 
 /* prefetch_keys() guesses the key of each queued read and prefetches all of these keys together.
  * With one command per connection, their cache misses would otherwise occur one after another. */
-static void prefetch_keys(struct loop *loop)
+static void prefetch_keys(const struct loop *loop)
 {
-    struct store *store = loop->server->store;
+    struct prefetch wanted[LOOP_READS_MAX];
+    size_t n = 0;
 
-    for (uint32_t i = 0; i < loop->n_reads; i++) {
-        struct loop_read *read = &loop->reads[i];
+    for (const struct loop_read *read = loop->reads; read < loop->reads + loop->n_reads; read++) {
+        struct store_key key;
         struct slice name;
 
-        read->has_key = resp_peek_key(read->input, &name) && name.bytes <= STORE_KEY_MAX;
-        if (!read->has_key) continue;
-        store_key_make(store, name, read->conn->session.db, &read->key);
-        store_prefetch(&read->key, 0);
+        if (!resp_peek_key(read->input, &name) || name.bytes > STORE_KEY_MAX) continue;
+        store_key_make(loop->server->store, name, read->conn->session.db, &key);
+        prefetch_init(&wanted[n++], &key, ACCESS_HIT);
     }
-    for (int stage = 1; stage <= 2; stage++)
-        for (uint32_t i = 0; i < loop->n_reads; i++)
-            if (loop->reads[i].has_key) store_prefetch(&loop->reads[i].key, stage);
+    if (n > 1) prefetch_lookups(wanted, n);
 }
 
 void conn_serve_reads(struct loop *loop)

@@ -43,13 +43,10 @@ struct loop_stats {
     uint64_t query_buffer_bytes; /* The memory held by incomplete commands. */
 };
 
-/* The input of one connection in this event-loop iteration, and the key that it probably
- * accesses. */
+/* The input of one connection in this event-loop iteration. */
 struct loop_read {
     struct conn *conn;
     struct slice input;
-    struct store_key key;
-    bool has_key;
 };
 
 struct loop_unauth { /* The unauthenticated connections of one loop (see conn_unauth.h). */

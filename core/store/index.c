@@ -479,26 +479,9 @@ static inline void prefetch_value(const loom_entry *e)
         __builtin_prefetch((const char *)e + at);
 }
 
-void key_index_prefetch(const struct key_index *t, uint64_t hash, int stage)
+void prefetch_bucket(const struct store_key *key)
 {
-    if (!PREFETCHES) return;
-    const struct bucket *b = hinted_bucket(t, hash);
-
-    if (stage == 0) {
-        __builtin_prefetch(b);
-        return;
-    }
-    uint32_t found = match(b, tag_of(hash));
-
-    if (found == 0) return;
-    const loom_entry *e = loom_at(&t->env.space, b->ref[__builtin_ctz(found)]);
-
-    if (stage == 1) {
-        __builtin_prefetch(e);
-        __builtin_prefetch((const char *)e + 64);
-        return;
-    }
-    prefetch_value(e);
+    if (PREFETCHES) __builtin_prefetch(hinted_bucket(&key->partition->keys, key->key.hash));
 }
 
 /* Without -mprfchw, the compiler's prefetch leaves a line shared with the core that wrote it. */
@@ -533,8 +516,6 @@ void prefetch_lookups(struct prefetch *all, size_t n)
     }
     for (const struct prefetch *p = all; p < all + n; p++) {
         prefetch_for_write(&p->partition->lock);
-        prefetch_for_write(&p->partition->now_ms);
-        prefetch_for_write(&p->partition->stats.hits);
         if (p->at != NULL) prefetch_value(p->at);
     }
 }

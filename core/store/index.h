@@ -16,7 +16,7 @@
  * An array is mapped once per size and stays mapped. Prefetching without the lock may therefore
  * read a stale array, where it finds zeros at worst.
  *
- * Thread: the caller holds the partition's lock, except for key_index_prefetch(). */
+ * Thread: the caller holds the partition's lock, except for the functions of prefetch.h. */
 #ifndef CORE_STORE_INDEX_H
 #define CORE_STORE_INDEX_H
 
@@ -86,9 +86,6 @@ uint64_t key_index_scan(struct key_index *t, uint64_t cursor,
 /* key_index_sample() stores up to n entries in ret, chosen with the seed `random`, and returns
  * their number. An entry may appear twice. */
 size_t key_index_sample(struct key_index *t, uint64_t random, loom_entry **ret, size_t n);
-/* key_index_prefetch() prefetches for a lookup of hash. Stage 0 fetches the bucket, stage 1 the
- * entry with a matching tag, and stage 2 that entry's value. */
-void key_index_prefetch(const struct key_index *t, uint64_t hash, int stage);
 /* key_index_step() rehashes up to n_buckets buckets. It starts shrinking the table if the load is
  * low. */
 void key_index_step(struct key_index *t, uint32_t n_buckets);

@@ -1,4 +1,6 @@
 /* These functions prefetch the memory that the lookups of several keys will touch.
+ * They are defined in index.c.
+ *
  * Thread: any. They need no lock. */
 #ifndef CORE_STORE_PREFETCH_H
 #define CORE_STORE_PREFETCH_H
@@ -20,8 +22,9 @@ static inline void prefetch_init(struct prefetch *ret, const struct store_key *k
     ret->counter = &key->partition->counted[kind][counter_bucket(key->key.hash)];
 }
 
-/* prefetch_lookups() prefetches the locks, access counters, index buckets and entries of n keys. It
- * is in index.c. */
+/* prefetch_lookups() prefetches the locks, access counters, index buckets and entries of n keys. */
 void prefetch_lookups(struct prefetch *all, size_t n);
+/* prefetch_bucket() prefetches only the index bucket, for a key that is probably new. */
+void prefetch_bucket(const struct store_key *key);
 
 #endif

@@ -262,14 +262,6 @@ void store_key_make_physical(const struct store *store, struct slice name, uint8
                                  .db = physical};
 }
 
-void store_prefetch(const struct store_key *key, int stage)
-{
-    const struct partition *p = key->partition;
-
-    if (stage == 0) __builtin_prefetch(&p->lock, 1);
-    key_index_prefetch(&p->keys, key->key.hash, stage);
-}
-
 /* ---- moving databases between pools ---------------------------------------------------------- */
 
 /* While a database changes its pool, its entries have both flags and belong to no policy. */

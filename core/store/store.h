@@ -343,10 +343,6 @@ uint8_t store_db_logical(const struct store *store, uint8_t physical);
  * key.db with store_db() again. It costs O(keys) if the databases are in different pools. */
 void store_swap_dbs(struct store *store, uint8_t a, uint8_t b);
 
-/* store_prefetch() prefetches a key's partition lock and index bucket (stage 0), or its entry
- * (stage 1). It needs no lock. */
-void store_prefetch(const struct store_key *key, int stage);
-
 /* store_rebalance() enforces the limits after a write, once the caller has released its locks. The
  * storage tier frees memory first. If the pool is still negative, the largest partitions evict. It
  * costs a few loads when there is nothing to do. */

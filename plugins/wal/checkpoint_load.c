@@ -12,6 +12,7 @@
 #include "core/base/clock.h"
 #include "core/store/checkpoint_record.h"
 #include "core/store/object.h"
+#include "core/store/prefetch.h"
 #include "core/store/tier_private.h"
 
 #define BATCH 32
@@ -97,7 +98,7 @@ static int load_prepare(struct load *l, const struct checkpoint_record *record, 
                                      .type = record->kind,
                                      .expires_ms = record->expires_ms};
     store_key_make(l->store, record->key, record->db, &one->key);
-    store_prefetch(&one->key, 0);
+    prefetch_bucket(&one->key);
     one->type = record->type;
     one->chunk = record->kind == CHECKPOINT_OBJECT_CHUNK ? record->value : slice_of(NULL, 0);
     if (record->kind == CHECKPOINT_OBJECT_CHUNK) return 0;

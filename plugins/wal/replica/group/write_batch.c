@@ -2,6 +2,7 @@
 #include "plugins/wal/replica/group/group.h"
 
 #include "core/command/unit.h"
+#include "core/store/prefetch.h"
 #include "plugins/wal/log_entry.h"
 #include "plugins/wal/replica/group/share.h"
 #include "plugins/wal/replica/state/prefetch.h"
@@ -173,14 +174,14 @@ static bool is_write(const struct group *group, const struct request *request)
     return (flags & (COMMAND_SCRIPT | COMMAND_PUBLISHES)) && !store_log_is_quiet(&group->log);
 }
 
-static void prefetch_keys(const struct request *from)
+static void prefetch_keys(const struct request *t)
 {
-    for (int stage = 0; stage <= 2; stage++) {
-        uint32_t n = 0;
+    struct prefetch wanted[PREFETCH_REQUESTS];
+    size_t n = 0;
 
-        for (const struct request *t = from; t != NULL && n < PREFETCH_REQUESTS; t = t->next, n++)
-            if (t->hashed) store_prefetch(&t->key, stage);
-    }
+    for (uint32_t i = 0; t != NULL && i < PREFETCH_REQUESTS; t = t->next, i++)
+        if (t->hashed) prefetch_init(&wanted[n++], &t->key, ACCESS_WRITE);
+    if (n > 0) prefetch_lookups(wanted, n);
 }
 
 static void show_request(struct worker *worker, const struct request *request)
