@@ -97,7 +97,12 @@ void waiting_held(const struct call *call)
 {
     const struct command *command = call->command;
 
-    if (store_has_tier(call->store) && call->session->authenticated && command != NULL &&
-        command_takes(command, call->argc))
-        queue_fetches(call);
+    if (!store_has_tier(call->store) || !call->session->authenticated || command == NULL ||
+        !command_takes(command, call->argc))
+        return;
+    /* The open transaction belongs to an earlier EXEC that still waits. fetch_call() would skip
+     * this command's keys, and would scan that transaction again for every later EXEC. */
+    if (session_in_multi(call->session))
+        fetch_ahead(call->store, command, call->argc, call->argv, call->session->db, call->now_ms);
+    else queue_fetches(call);
 }

@@ -207,6 +207,21 @@ def test_cached_value_needs_no_reader_thread(scene):
         assert wire.ask("GET", 2) == value(2) and info(wire, "storage_read_errors") == 0
 
 
+def test_pipeline_behind_a_transaction_is_fetched_ahead(scene):
+    moody = Moody(scene, storage__timeout="60s")
+    node = scene.node(**moody.options)
+    with node.wire() as wire, node.wire() as other:
+        fill(wire, [0], 70000)  # Only a reader thread fetches a value of this size.
+        fill(wire, range(1, 3000))
+        wire.ask("CONFIG", "SET", "maxmemory", 2 * MEMORY)
+        moody.become("only_cached")
+        wire.send(b"".join(command("MULTI") + command("GET", i) + command("EXEC") for i in range(10)))
+        until(lambda: info(other, "blocked_clients") == 1 and info(other, "storage_reads") >= 5,
+              "the later values to be read while the first EXEC waits")
+        moody.calm()
+        assert [wire.reply() for _ in range(30)][2::3] == [[value(i, 4000 if i else 70000)] for i in range(10)]
+
+
 def test_direct_reads(scene):
     with scene.node(**on_disk(scene.directory / "values", storage_DOT_file__direct="true")).wire() as wire:
         fill(wire, range(2000))
