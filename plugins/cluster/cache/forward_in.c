@@ -111,9 +111,10 @@ static void await_values(const struct submit_queue *queue, const struct request 
     struct request of_peer = *request;
     struct tier_status status;
 
-    /* Without this check, a hung disk would delay this thread once for every command. */
+    /* No fetch starts during a write backlog, and none ends on a hung disk. Waiting would delay
+     * this thread once for every command. */
     tier_status(queue->replica->store, &status);
-    if (status.hangs) return;
+    if (status.hangs || tier_is_behind(queue->replica->store)) return;
     of_peer.origin = REQUEST_OF_PEER;
     prefetch_requests(queue->replica->store, &of_peer, 1, queue->now_ms);
 }

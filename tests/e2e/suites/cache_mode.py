@@ -380,6 +380,7 @@ def test_the_console_shows_the_owners(scene):
     browser.check()
 
 
+@long
 @lasting(120)
 def test_owner_fetches_before_a_forwarded_command(scene):
     """The owner reads a value from the storage backend before it takes the lock."""
@@ -395,3 +396,26 @@ def test_owner_fetches_before_a_forwarded_command(scene):
                 assert ask_all(wire, [("MULTI",), ("GET", i), ("EXEC",)])[-1] == [storage.value(i)]
             assert storage.info(owner, "storage_locked_reads") < storage.info(owner, "storage_reads") / 2
     while_stable(cluster, steps)
+
+
+@long
+@lasting(120)
+def test_write_backlog_does_not_delay_forwarded_reads(scene):
+    """No fetch starts during a backlog. An owner that waited for one would sleep at least 5 ms for each command."""
+    cluster = cache_cluster(scene)
+    moody = storage.Moody(scene, storage__timeout="60s", storage__save_within=0)
+    for i in range(3):
+        cluster.start(i, **moody.options)
+    settle(cluster)
+    with cluster.nodes[0].wire() as wire, cluster.nodes[1].wire() as owner:
+        storage.fill(wire, range(6000))
+        moody.become("put_hangs")
+        assert owner.ask("CONFIG", "SET", "maxmemory", storage.MEMORY * 3 // 4) == "OK"
+        wire.ask("CONFIG", "SET", "maxmemory", 4 * storage.MEMORY)
+        with cluster.nodes[2].wire() as third:
+            third.ask("CONFIG", "SET", "maxmemory", 4 * storage.MEMORY)
+        began = time.monotonic()
+        storage.present(wire, range(1500))
+        seconds, n_locked = time.monotonic() - began, storage.info(owner, "storage_locked_reads")
+        moody.calm()
+        assert n_locked > 100 and seconds < n_locked * 0.005, (seconds, n_locked)
