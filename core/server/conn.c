@@ -197,7 +197,7 @@ static void flush(struct conn *conn)
         conn_close(conn, "reply exceeded the output buffer limit");
         return;
     }
-    if (total == 0) return;
+    if (total == 0 || conn->closing == CONN_CLOSED) return;
     if (__builtin_expect(conn->filter != NULL, 0)) {
         filter_of(conn)->write(conn, reply);
         return;
