@@ -15,6 +15,7 @@ option(LOOM_WERROR "treat warnings as errors (the default comes from the environ
        $ENV{LOOM_WERROR})
 option(LOOM_LTO "use link-time optimization if the compiler supports it" OFF)
 option(LOOM_FUZZ "build the libFuzzer programs (needs clang)" OFF)
+set(LOOM_PGO "" CACHE STRING "the stage of scripts/build-pgo: generate or use")
 set(LOOM_SANITIZE "" CACHE STRING "sanitizers for all targets, e.g. address,undefined")
 
 include(GNUInstallDirs)

@@ -1,6 +1,7 @@
 # Builds the image of one LoomCache node. See docs/guides/docker.md.
 #   docker build -t loomcache:1.0 . && docker run -p 7654:7654 loomcache:1.0
 # For Debian 12, add --build-arg DEBIAN=debian:bookworm-slim.
+# For profile-guided optimization, add --build-arg PGO=on. The build then takes twice as long.
 ARG DEBIAN=debian:trixie-slim
 
 FROM ${DEBIAN} AS build
@@ -12,9 +13,14 @@ RUN dpkg-query -W >/base-packages && scripts/setup build
 COPY . .
 # Naming the chart library makes the build fail if the file is missing.
 # The image contains stripped programs, so debug information would only slow down the build.
-RUN LOOM_DEBUG_LEVEL=0 cmake --preset release \
-        -D LOOM_CHART_JS=/usr/share/javascript/chart.js/chart.min.js && \
-    cmake --build build/release
+ARG PGO=off
+RUN export LOOM_DEBUG_LEVEL=0 && \
+    set -- -D LOOM_CHART_JS=/usr/share/javascript/chart.js/chart.min.js && \
+    case $PGO in \
+    off) cmake --preset release "$@" && cmake --build build/release ;; \
+    on) scripts/setup pgo && scripts/build-pgo build/release "$@" ;; \
+    *) echo "PGO=$PGO: expected on or off" >&2 && exit 2 ;; \
+    esac
 RUN cd build/release && \
     ../../scripts/check-hardening loomcache loomctl loomcache-check plugins/*.so
 RUN deploy/docker/stage build/release /stage /base-packages

@@ -5,6 +5,11 @@ PREFIX ?= /usr/local
 DESTDIR ?=
 CONFIG ?= $(wildcard config/minimal.ini)
 SECONDS_EACH ?= 60
+PGO ?= off
+ifeq ($(filter on off,$(PGO)),)
+$(error PGO=$(PGO): expected on or off)
+endif
+RELEASE := $(if $(filter on,$(PGO)),build/pgo,build/release)
 
 ifneq ($(shell command -v ccache),)
 export CMAKE_C_COMPILER_LAUNCHER ?= ccache
@@ -17,16 +22,24 @@ endif
 .DEFAULT_GOAL := build
 
 ## build      Build the release version in build/release/. This is the default target.
+##            PGO=on adds profile-guided optimization and uses build/pgo/, also for run, bench,
+##            install and package.
+ifeq ($(PGO),on)
+build:
+	@scripts/setup pgo
+	@scripts/build-pgo $(RELEASE)
+else
 build: build/release/build.ninja
 	@cmake --build build/release
+endif
 
 ## run        Build and run a node with CONFIG (default config/minimal.ini) and extra ARGS.
 run: build
-	@exec build/release/loomcache $(CONFIG) $(ARGS)
+	@exec $(RELEASE)/loomcache $(CONFIG) $(ARGS)
 
 ## run-tls    Like run, but with TLS. It creates a development CA in build/tls/.
 run-tls: build
-	@exec scripts/run-tls build/release/loomcache build/tls $(CONFIG) $(ARGS)
+	@exec scripts/run-tls $(RELEASE)/loomcache build/tls $(CONFIG) $(ARGS)
 
 ## demo       Run three nodes with a built-in workload, and print the address of the web console.
 demo: build
@@ -78,25 +91,25 @@ test-kubernetes: build/dev/build.ninja | setup-dev
 ## test-instructions  Compare the instructions per command with the recorded baseline.
 test-instructions: build
 	@scripts/setup valgrind
-	@tests/bench/instructions --check build/release || [ $$? = 77 ]
+	@tests/bench/instructions --check $(RELEASE) || [ $$? = 77 ]
 
 ## bench      Benchmark LoomCache against Redis, Valkey, memcached and etcd.
 bench: build | setup-dev
 	@scripts/setup bench
-	@tests/bench/run build/release $(ARGS)
+	@tests/bench/run $(RELEASE) $(ARGS)
 
 ## bench-policies  Measure each eviction policy (miss ratio, CPU, memory), the longest pause
 ##                 during a policy change, the overhead of the plugin API, the advisor's error
 ##                 and the results of eviction.policy = auto.
 bench-policies: build | setup-dev
 	@scripts/setup bench
-	@cmake --build build/release --target policy_cost policy_misses advisor_replay
-	@scripts/policy-table build/release
-	@tests/bench/advisor build/release
-	@build/release/policy_cost build/release
-	@tests/bench/policy_instructions build/release
-	@tests/bench/policies build/release
-	@tests/bench/instructions build/release
+	@cmake --build $(RELEASE) --target policy_cost policy_misses advisor_replay
+	@scripts/policy-table $(RELEASE)
+	@tests/bench/advisor $(RELEASE)
+	@$(RELEASE)/policy_cost $(RELEASE)
+	@tests/bench/policy_instructions $(RELEASE)
+	@tests/bench/policies $(RELEASE)
+	@tests/bench/instructions $(RELEASE)
 
 ## fuzz       Run each fuzzer for SECONDS_EACH seconds (default 60).
 fuzz: | setup-dev
@@ -112,16 +125,16 @@ format: | setup-dev
 
 ## install    Install into DESTDIR and PREFIX (default /usr/local).
 install: build
-	@DESTDIR="$(DESTDIR)" cmake --install build/release --prefix "$(PREFIX)"
+	@DESTDIR="$(DESTDIR)" cmake --install $(RELEASE) --prefix "$(PREFIX)"
 
 ## package    Build the Debian package in build/release/package/.
 package: build
 	@scripts/setup package
-	@cd build/release && cpack --config CPackConfig.cmake
+	@cd $(RELEASE) && cpack --config CPackConfig.cmake
 
 ## clean      Remove all builds, but keep the tools in build/tools/.
 clean:
-	@rm -rf $(addprefix build/,dev debug release asan tsan fuzz engine lint-* cluster steps)
+	@rm -rf $(addprefix build/,dev debug release pgo asan tsan fuzz engine lint-* cluster steps)
 
 ## help       Print this list.
 help:

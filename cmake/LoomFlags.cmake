@@ -52,6 +52,20 @@ if(LOOM_SANITIZE)
     add_link_options(-fsanitize=${LOOM_SANITIZE})
 endif()
 
+# GCC keeps the profile of each object file beside it. With partial training, a function that the
+# workload has not called is still optimized for speed.
+if(LOOM_PGO AND NOT CMAKE_C_COMPILER_ID STREQUAL GNU)
+    message(FATAL_ERROR "profile-guided optimization needs GCC. Set CC=gcc, or build with PGO=off")
+elseif(LOOM_PGO STREQUAL generate)
+    add_compile_options(-DLOOM_PGO -fprofile-generate -fprofile-update=atomic)
+    add_link_options(-fprofile-generate)
+elseif(LOOM_PGO STREQUAL use)
+    add_compile_options(-DLOOM_PGO -fprofile-use -fprofile-partial-training -fprofile-correction
+                        -Wno-missing-profile)
+    # GCC warns about impossible paths that it has created by specializing for frequent sizes.
+    add_link_options(-Wno-stringop-overread)
+endif()
+
 set(LOOM_LTO_USED OFF)
 if(LOOM_LTO)
     include(CheckIPOSupported)

@@ -119,9 +119,8 @@ __attribute__((noinline)) static void run_one_logged_key(struct call *call, stru
     if (store_log_is_quiet(p->log) || !key_meets_hazard(call)) run_locked(call);
 }
 
-/* The attribute flatten makes the compiler inline the locking, for the same reason as in
- * prepare_batch(). */
-__attribute__((flatten, noinline)) static void run_one_key(struct call *call, struct store_key *key)
+/* FLATTEN makes the compiler inline the locking, for the same reason as in prepare_batch(). */
+FLATTEN __attribute__((noinline)) static void run_one_key(struct call *call, struct store_key *key)
 {
     call->keys = key;
     call->n_keys = 1;

@@ -33,11 +33,11 @@ static bool has_script_key(const struct command *def, const struct execute_item 
            item->argv[3].bytes <= STORE_KEY_MAX;
 }
 
-/* The attribute flatten forces the lookup and the hash functions to be inlined, which saves about
+/* FLATTEN forces the lookup and the hash functions to be inlined, which saves about
  * 5% of a GET. Without it, inlining would depend on the size of the whole program. */
-__attribute__((flatten)) pthread_mutex_t *prepare_batch(const struct executor *x, uint8_t db,
-                                                        const struct execute_item *items, size_t n,
-                                                        struct prepared *all)
+FLATTEN pthread_mutex_t *prepare_batch(const struct executor *x, uint8_t db,
+                                       const struct execute_item *items, size_t n,
+                                       struct prepared *all)
 {
     struct prefetch wanted[EXECUTE_BATCH];
     size_t n_wanted = 0, n_same = 1; /* The first n_same commands have the same key. */

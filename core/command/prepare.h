@@ -5,6 +5,14 @@
 
 #include "core/command/execute.h"
 
+/* FLATTEN inlines every call in a function. With a profile, GCC would also inline the commands that
+ * are called through pointers, and did not finish within seven minutes. */
+#ifdef LOOM_PGO
+#define FLATTEN
+#else
+#define FLATTEN __attribute__((flatten))
+#endif
+
 /* This struct holds one command of a batch after its lookup. If the command has exactly one key,
  * the key is already hashed. */
 struct prepared {

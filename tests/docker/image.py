@@ -30,6 +30,12 @@ def test_builds_on_debian_12(scene):
     assert "backup" in said, said
 
 
+def test_builds_with_profile_guided_optimization(scene):
+    scene.build("docker build -t loomcache:1.0-pgo --build-arg PGO=on .")
+    assert 0 < size_above("loomcache:1.0-pgo", "debian:trixie-slim") < ABOVE_BASE_MAX
+    assert docker("run", "--rm", "loomcache:1.0-pgo", "--version").startswith("loomcache 1.")
+
+
 def test_says_what_it_is(_scene):
     config = inspect("loomcache:1.0", ".Config")
     assert not config.get("User") and config["StopSignal"] == "SIGTERM", config
