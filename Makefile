@@ -44,7 +44,7 @@ run-tls: build
 ## demo       Run three nodes with a built-in workload, and print the address of the web console.
 demo: build
 	@scripts/setup demo
-	@exec scripts/demo $(ARGS)
+	@exec scripts/demo --build $(RELEASE) $(ARGS)
 
 ## test       Build the dev preset and run the tests. T=NAME selects tests; T=all adds slow tests.
 test: build/dev/build.ninja | setup-test
@@ -140,6 +140,8 @@ clean:
 help:
 	@sed -n 's/^## //p' Makefile
 
+# Full debug information would make the first build much slower.
+build/release/build.ninja: export LOOM_DEBUG_LEVEL ?= 1
 build/release/build.ninja: | setup-build
 $(patsubst %,build/%/build.ninja,dev debug asan tsan): | setup-dev
 
