@@ -71,10 +71,13 @@ endforeach()
 
 # --- the plugins, each declared by its own CMakeLists.txt ---------------------------------------
 file(GLOB plugin_lists CONFIGURE_DEPENDS plugins/*/CMakeLists.txt)
+add_custom_target(server) # This target builds the server and all plugins, but not the tools.
 foreach(list IN LISTS plugin_lists)
     cmake_path(GET list PARENT_PATH folder)
     cmake_path(GET folder FILENAME name)
     add_subdirectory(${folder} ${PROJECT_BINARY_DIR}/obj/${name})
+    get_directory_property(targets DIRECTORY ${folder} BUILDSYSTEM_TARGETS)
+    add_dependencies(server loomcache ${targets})
 endforeach()
 loom_manifest(loom_manifest)
 loom_bundled_directories(bundled_plugins)

@@ -17,24 +17,27 @@ endif
 
 .PHONY: build run test test-asan test-tsan test-long test-docker bench fuzz lint install clean \
         run-tls test-instructions bench-policies cluster demo debug format help package \
-        test-chart test-kubernetes \
+        server test-chart test-kubernetes \
         setup-build setup-dev setup-test setup-long setup-docker
 .DEFAULT_GOAL := build
 
 ## build      Build the release version in build/release/. This is the default target.
 ##            PGO=on adds profile-guided optimization and uses build/pgo/, also for run, bench,
 ##            install and package.
+## server     Like build, but without the tools loomctl and loomcache-check.
 ifeq ($(PGO),on)
-build:
+build server:
 	@scripts/setup pgo
 	@scripts/build-pgo $(RELEASE)
 else
 build: build/release/build.ninja
 	@cmake --build build/release
+server: build/release/build.ninja
+	@cmake --build build/release --target server
 endif
 
 ## run        Build and run a node with CONFIG (default config/minimal.ini) and extra ARGS.
-run: build
+run: server
 	@exec $(RELEASE)/loomcache $(CONFIG) $(ARGS)
 
 ## run-tls    Like run, but with TLS. It creates a development CA in build/tls/.
@@ -89,9 +92,10 @@ test-kubernetes: build/dev/build.ninja | setup-dev
 	@tests/kubernetes/run build/dev $(ARGS)
 
 ## test-instructions  Compare the instructions per command with the recorded baseline.
-test-instructions: build
+test-instructions: build/release/build.ninja
+	@cmake --build build/release
 	@scripts/setup valgrind
-	@tests/bench/instructions --check $(RELEASE) || [ $$? = 77 ]
+	@tests/bench/instructions --check build/release || [ $$? = 77 ]
 
 ## bench      Benchmark LoomCache against Redis, Valkey, memcached and etcd.
 bench: build | setup-dev
