@@ -3,6 +3,7 @@
 
 #include <sys/utsname.h>
 
+#include "core/base/log.h"
 #include "plugins/acl/acl.h"
 #include "plugins/console/console.h"
 
@@ -79,6 +80,20 @@ static int console_attach(struct server *server, struct error *error)
     return error_set(error, LOOM_E_NOMEM, "cannot allocate memory for the console");
 }
 
+/* The address is logged last, so that it appears beside the address of the client port. */
+static int console_log_url(struct server *server, struct error *error)
+{
+    const struct monitoring_api *monitoring = console_of(server)->monitoring;
+    struct text url = {0};
+
+    (void)error;
+    if (monitoring == NULL) return 0;
+    monitoring->add_url(server, &url);
+    if (!url.failed) LOG_INFO("console", "the web console is at %.*s/ui", (int)url.used, url.at);
+    text_free(&url);
+    return 0;
+}
+
 static void console_detach(struct server *server)
 {
     struct console *console = console_of(server);
@@ -107,7 +122,7 @@ const struct module console_module = {
     .name = "console",
     .options = &console_options,
     .state_bytes = sizeof(struct console),
-    .start = {[MODULE_ATTACH] = console_attach},
+    .start = {[MODULE_ATTACH] = console_attach, [MODULE_SERVE] = console_log_url},
     .stop = {[MODULE_DETACH] = console_detach, [MODULE_CLOSE] = console_close},
     .tick = console_tick,
 };

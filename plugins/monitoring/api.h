@@ -11,6 +11,8 @@ struct monitoring_api {
      * the port is disabled, or an error of httpd_serve(). Call it in MODULE_ATTACH or later. */
     int (*serve)(struct server *server, const struct httpd_route *route, struct error *error);
     void (*remove_routes)(struct server *server, const void *owner);
+    /* add_url() appends the scheme, host and port of the health port, for a local browser. */
+    void (*add_url)(const struct server *server, struct text *url);
     /* Each member NAME points to httpd_NAME() of httpd.h or to info_NAME() of info.h. */
     void (*resume)(struct httpd_exchange *exchange);
     void (*respond)(struct httpd_exchange *exchange, int status, const char *content_type,

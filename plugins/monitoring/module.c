@@ -13,6 +13,7 @@
 #include "plugins/monitoring/info.h"
 #include "plugins/monitoring/monitoring.h"
 #include "plugins/monitoring/options.h"
+#include "plugins/tls/api.h"
 
 /* ---- slow log and latency monitor ------------------------------------------------------------ */
 
@@ -105,9 +106,26 @@ static int serve_on_health_port(struct server *server, const struct httpd_route 
     return rc != 0 ? rc : placed.port != 0;
 }
 
+static void add_health_url(const struct server *server, struct text *url)
+{
+    const struct observe_config *config = monitoring_config(server->config);
+    const struct tls_api *tls = server->tls;
+    bool is_https = tls != NULL && (tls->mode(server->certificates, TLS_FOR_HTTP) == TLS_ON ||
+                                    tls->client_mode(server->certificates) == TLS_ON);
+    struct config_address all[CONFIG_ADDRESSES_MAX];
+    int n = config_addresses(config->health.bind, all, CONFIG_ADDRESSES_MAX, &(struct error){0});
+
+    text_add(url, "%s://", is_https ? "https" : "http");
+    if (n <= 0 || option_lists_word("127.0.0.1,0.0.0.0,::", all[0].text))
+        text_add(url, "localhost");
+    else text_add(url, all[0].family == AF_INET6 ? "[%s]" : "%s", all[0].text);
+    text_add(url, ":%u", (unsigned)config->health.port);
+}
+
 static const struct monitoring_api monitoring_functions = {
     .serve = serve_on_health_port,
     .remove_routes = on_plugin_closed,
+    .add_url = add_health_url,
     .resume = httpd_resume,
     .respond = httpd_respond,
     .totals = info_totals,
