@@ -52,15 +52,15 @@ uint64_t random_below(struct random *random, uint64_t n)
     return (uint64_t)(product >> 64);
 }
 
-static struct random *simulated;
+static struct random *simulation;
 
-void random_simulate(struct random *from) { simulated = from; }
+void random_simulate(struct random *from) { simulation = from; }
 
 void random_entropy(void *at, size_t bytes)
 {
     char *p = at;
 
-    for (; simulated != NULL && bytes > 0; bytes--) *p++ = (char)random_next(simulated);
+    for (; simulation != NULL && bytes > 0; bytes--) *p++ = (char)random_next(simulation);
 
     while (bytes > 0) {
         ssize_t n = getrandom(p, bytes, 0);

@@ -10,7 +10,7 @@
 #include "core/base/mem.h"
 #include "core/protocol/inline.h"
 
-#define ERROR_BYTES sizeof(((struct resp_batch *)NULL)->error)
+#define BATCH_ERROR_BYTES sizeof(((struct resp_batch *)NULL)->error)
 /* At most this much is allocated on the strength of an announced length, before any data has
  * arrived. */
 #define BLOB_FIRST_BYTES ((UINT64_C(1) << 20) - sizeof(struct loom_blob))
@@ -36,7 +36,7 @@ void pending_free(struct resp_pending *p)
 
 static enum pending_result protocol_error(char *error, const char *text)
 {
-    snprintf(error, ERROR_BYTES, "Protocol error: %s", text);
+    snprintf(error, BATCH_ERROR_BYTES, "Protocol error: %s", text);
     return PENDING_ERROR;
 }
 
@@ -146,7 +146,7 @@ static enum pending_result length_feed(struct resp_pending *p, const struct resp
     if (input->bytes == 0) return PENDING_NEED_MORE;
     if (p->n_line == 0 && *input->at != '$') {
         unsigned char c = (unsigned char)*input->at;
-        snprintf(error, ERROR_BYTES,
+        snprintf(error, BATCH_ERROR_BYTES,
                  c >= 0x20 && c < 0x7f ? "Protocol error: expected '$', got '%c'"
                                        : "Protocol error: expected '$', got '\\x%02x'",
                  c);

@@ -18,7 +18,7 @@
 LOOM_STATIC_ASSERT(EXT_LOOP_WAITERS_MAX == 1 << SLOT_BITS,
                    "a slot index must fit in the low bits of an id");
 
-struct waiter {
+struct ext_waiter {
     union {
         uv_handle_t any;
         uv_timer_t timer;
@@ -46,7 +46,7 @@ struct ext_loop {
     /* The number of open or closing handles. The struct is freed when the last one has closed. */
     uint32_t n_handles;
     bool closed;
-    struct waiter *slots[EXT_LOOP_WAITERS_MAX];
+    struct ext_waiter *slots[EXT_LOOP_WAITERS_MAX];
     uint64_t last_id;
     pthread_mutex_t lock; /* This lock protects the members below. */
     struct post *posts, **posts_tail;
@@ -107,7 +107,7 @@ int ext_loop_post(struct ext_loop *ext, void (*run)(void *arg), void *arg)
 
 static void on_waiter_closed(uv_handle_t *handle)
 {
-    struct waiter *waiter = handle->data;
+    struct ext_waiter *waiter = handle->data;
     struct ext_loop *ext = waiter->ext;
 
     mem_free(MEM_PLUGIN, waiter);
@@ -116,7 +116,7 @@ static void on_waiter_closed(uv_handle_t *handle)
 
 static uint32_t slot_of(uint64_t id) { return (uint32_t)(id & (EXT_LOOP_WAITERS_MAX - 1)); }
 
-static void waiter_end(struct waiter *waiter)
+static void waiter_end(struct ext_waiter *waiter)
 {
     waiter->ext->slots[slot_of(waiter->id)] = NULL;
     waiter->id = 0;
@@ -130,9 +130,9 @@ static uint64_t next_id(struct ext_loop *ext, uint32_t slot)
 
 /* waiter_new() allocates a waiter that has no handle and is not in its slot yet. It returns NULL if
  * memory ran out or no slot is free. */
-static struct waiter *waiter_new(struct ext_loop *ext)
+static struct ext_waiter *waiter_new(struct ext_loop *ext)
 {
-    struct waiter *waiter;
+    struct ext_waiter *waiter;
     uint32_t slot = 0;
 
     while (slot < EXT_LOOP_WAITERS_MAX && ext->slots[slot] != NULL) slot++;
@@ -146,7 +146,7 @@ static struct waiter *waiter_new(struct ext_loop *ext)
 
 /* waiter_register() puts a waiter with an initialized handle into its slot. After this call, the
  * waiter must be released with waiter_end(). */
-static void waiter_register(struct waiter *waiter)
+static void waiter_register(struct ext_waiter *waiter)
 {
     waiter->handle.any.data = waiter;
     waiter->ext->slots[slot_of(waiter->id)] = waiter;
@@ -157,7 +157,7 @@ static void waiter_register(struct waiter *waiter)
 
 static void on_timer(uv_timer_t *timer)
 {
-    struct waiter *waiter = timer->data;
+    struct ext_waiter *waiter = timer->data;
 
     *waiter->ext->now_ms = clock_unix_ms();
     SLOW_CALLBACK(waiter->fire(waiter->arg));
@@ -167,7 +167,7 @@ static void on_timer(uv_timer_t *timer)
 uint64_t ext_loop_timer(struct ext_loop *ext, uint32_t first_ms, uint32_t repeat_ms,
                         void (*fire)(void *arg), void *arg)
 {
-    struct waiter *waiter = ext->closed ? NULL : waiter_new(ext);
+    struct ext_waiter *waiter = ext->closed ? NULL : waiter_new(ext);
 
     if (waiter == NULL) return 0;
     waiter->fire = fire;
@@ -184,7 +184,7 @@ uint64_t ext_loop_timer(struct ext_loop *ext, uint32_t first_ms, uint32_t repeat
 
 static void on_watch_ready(uv_poll_t *poll, int status, int events)
 {
-    struct waiter *waiter = poll->data;
+    struct ext_waiter *waiter = poll->data;
     uint64_t id = waiter->id;
 
     *waiter->ext->now_ms = clock_unix_ms();
@@ -200,10 +200,10 @@ static void on_watch_ready(uv_poll_t *poll, int status, int events)
         uv_poll_start(poll, waiter->events, on_watch_ready);
 }
 
-static struct waiter *watch_of(struct ext_loop *ext, int fd)
+static struct ext_waiter *watch_of(struct ext_loop *ext, int fd)
 {
     for (uint32_t i = 0; i < EXT_LOOP_WAITERS_MAX; i++) {
-        struct waiter *waiter = ext->slots[i];
+        struct ext_waiter *waiter = ext->slots[i];
         if (waiter != NULL && waiter->handle.any.type == UV_POLL && waiter->fd == fd) return waiter;
     }
     return NULL;
@@ -212,7 +212,7 @@ static struct waiter *watch_of(struct ext_loop *ext, int fd)
 uint64_t ext_loop_watch(struct ext_loop *ext, int fd, bool readable, bool writable,
                         void (*ready)(void *arg, int fd, bool readable, bool writable), void *arg)
 {
-    struct waiter *waiter = watch_of(ext, fd);
+    struct ext_waiter *waiter = watch_of(ext, fd);
 
     if (ext->closed || fd < 0) return 0;
     if (waiter != NULL) {
@@ -246,7 +246,7 @@ uint64_t ext_loop_watch(struct ext_loop *ext, int fd, bool readable, bool writab
 
 void ext_loop_cancel(struct ext_loop *ext, uint64_t id)
 {
-    struct waiter *waiter = ext->slots[slot_of(id)];
+    struct ext_waiter *waiter = ext->slots[slot_of(id)];
 
     if (id != 0 && waiter != NULL && waiter->id == id) waiter_end(waiter);
 }

@@ -9,7 +9,7 @@
 #include "core/server/module.h"
 #include "core/store/policy.h"
 
-#define POLL_MS 100u
+#define SWAP_POLL_MS 100u
 /* The number of steps of a policy swap per timer callback. The control thread then gets 1 ms for
  * other work. */
 #define STEPS_PER_ITERATION 4u
@@ -109,7 +109,7 @@ static void on_plugins_timer(uv_timer_t *timer)
         n_steps += store_swap_step(server->store, server->next_to_swap, clock_unix_ms());
     }
     uv_update_time(timer->loop);
-    uv_timer_start(timer, on_plugins_timer, n_steps > 0 ? 1 : POLL_MS, 0);
+    uv_timer_start(timer, on_plugins_timer, n_steps > 0 ? 1 : SWAP_POLL_MS, 0);
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
@@ -140,7 +140,7 @@ int plugins_open(struct server *server, struct error *error)
         rc = open_commands(server, server->config->command_plugins[i], error);
     uv_timer_init(&server->uv, &server->plugins_timer);
     server->plugins_timer.data = server;
-    if (rc == 0) uv_timer_start(&server->plugins_timer, on_plugins_timer, POLL_MS, 0);
+    if (rc == 0) uv_timer_start(&server->plugins_timer, on_plugins_timer, SWAP_POLL_MS, 0);
     return rc;
 }
 

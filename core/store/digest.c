@@ -12,8 +12,8 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
-#define CHUNK_BYTES (256u << 10) /* A value is hashed in chunks of this size. */
-#define ENTRY_WORK 1024          /* Finding an entry takes as long as hashing this many bytes. */
+#define DIGEST_CHUNK_BYTES (256u << 10) /* A value is hashed in chunks of this size. */
+#define ENTRY_WORK 1024 /* Finding an entry takes as long as hashing this many bytes. */
 /* Cost of one scan step. It equals the bucket size that used_bytes counts. */
 #define VISIT_WORK 64
 /* Encoding one byte of an object takes as long as hashing this many bytes. */
@@ -48,7 +48,7 @@ static uint64_t weight_of(const loom_entry *e)
  * adds the entry to its range. */
 static int64_t hash_chunk(struct digest_value *v)
 {
-    size_t bytes = v->rest.bytes < CHUNK_BYTES ? v->rest.bytes : CHUNK_BYTES;
+    size_t bytes = v->rest.bytes < DIGEST_CHUNK_BYTES ? v->rest.bytes : DIGEST_CHUNK_BYTES;
 
     if (v->object != NULL) {
         bytes = ENCODE_WORK * object_hash_chunk(v->object, &v->cursor, &v->hash);
@@ -145,8 +145,8 @@ static int64_t hash_resident(struct partition *p, loom_entry *e, struct digest_v
     v->blob = view.blob;
     v->rest = slice_of(view.at, view.bytes);
     v->object = view.blob != NULL ? object_in(view.blob) : NULL;
-    bool large = v->object != NULL ? v->object->charge > CHUNK_BYTES / ENCODE_WORK
-                                   : view.blob != NULL && view.bytes > CHUNK_BYTES;
+    bool large = v->object != NULL ? v->object->charge > DIGEST_CHUNK_BYTES / ENCODE_WORK
+                                   : view.blob != NULL && view.bytes > DIGEST_CHUNK_BYTES;
 
     if (!large || !hash_later(p, v))
         while (!v->done) work += hash_chunk(v);

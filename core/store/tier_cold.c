@@ -16,7 +16,7 @@
 /* One search for a victim skips at most this many cold entries that may not be evicted. */
 #define PASSED_MAX 64u
 #define CLOCK_BUCKETS 16 /* Number of index buckets that the CLOCK hand visits per step. */
-#define PAUSE_MS 50u
+#define COLD_PAUSE_MS 50u
 #define CATCH_UP_MS 50u
 
 /* ---- the cold list --------------------------------------------------------------------------- */
@@ -292,7 +292,7 @@ static bool keep_awaited(struct partition *p, loom_entry *e)
     locator->is_awaited = false;
     policy_insert(p, e, entry_hash(p, e));
     if (locator->bytes >= hot_bytes(p) / 8)
-        METRIC_SET(p->tier.paused_until_ms, clock_boot_ms() + PAUSE_MS);
+        METRIC_SET(p->tier.paused_until_ms, clock_boot_ms() + COLD_PAUSE_MS);
     return true;
 }
 

@@ -20,7 +20,7 @@
 #define MARK_FILE "users"
 #define ASKED_FILE "users-asked"
 #define READS_PER_LEASE 3u
-#define MS 1000000u
+#define NS_PER_MS 1000000u
 
 /* ---- internal requests ----------------------------------------------------------------------- */
 
@@ -268,7 +268,7 @@ void acl_state_tick(struct server *server, uint64_t every_ms)
     if (server->broadcast->slow_ms(server->cluster) != 0) return;
     if (!METRIC_READ(state->is_provisional) || acl_is_in_cache_cluster(server) ||
         server->broadcast->is_formed(server->cluster))
-        __atomic_fetch_add(&state->unconfirmed_ns, every_ms * MS, __ATOMIC_RELAXED);
+        __atomic_fetch_add(&state->unconfirmed_ns, every_ms * NS_PER_MS, __ATOMIC_RELAXED);
 }
 
 /* ---- updates --------------------------------------------------------------------------------- */
@@ -333,7 +333,7 @@ int acl_state_take_result(struct acl *acl, uint64_t *ret_version, struct error *
 
 static uint64_t setting_ns(const struct config *config, const char *name)
 {
-    return config_find(config, name)->value.as.integer * MS;
+    return config_find(config, name)->value.as.integer * NS_PER_MS;
 }
 
 int acl_state_open(struct acl *acl, struct error *error)

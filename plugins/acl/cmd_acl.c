@@ -264,3 +264,5 @@ const struct command command_defs_acl[] = {
                   "Manages users and their permissions."),
     CMD_END,
 };
+
+#undef SUBCOMMAND

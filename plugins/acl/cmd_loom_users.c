@@ -142,3 +142,5 @@ const struct command command_defs_loom_users[] = {
             .children = users_subcommands),
     CMD_END,
 };
+
+#undef SUBCOMMAND

@@ -193,3 +193,5 @@ const struct command client_subcommands[] = {
     SUBCOMMAND("unpause", client_unpause, 2, COMMAND_ADMIN, "6.2.0", "", "Ends CLIENT PAUSE."),
     CMD_END,
 };
+
+#undef SUBCOMMAND

@@ -182,3 +182,5 @@ const struct command config_subcommands[] = {
                "parameter value [parameter value ...]", "Changes one or more settings atomically."),
     CMD_END,
 };
+
+#undef SUBCOMMAND

@@ -197,3 +197,5 @@ const struct command connection_commands[] = {
                   "A container for commands about client connections."),
     CMD_END,
 };
+
+#undef DEFINE

@@ -252,3 +252,5 @@ const struct command debug_subcommands[] = {
                "Matches a glob pattern against a string of that many letters a."),
     CMD_END,
 };
+
+#undef SUBCOMMAND

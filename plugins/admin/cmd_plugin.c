@@ -388,3 +388,5 @@ const struct command plugin_subcommands[] = {
                "replaces the eviction policy of every node."),
     CMD_END,
 };
+
+#undef SUBCOMMAND

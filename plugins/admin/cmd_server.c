@@ -116,3 +116,5 @@ const struct command server_commands[] = {
                   "A container for commands that inspect, load and swap plugins."),
     CMD_END,
 };
+
+#undef DEFINE

@@ -142,3 +142,5 @@ const struct command introspect_commands[] = {
             .acl.categories = LOOM_CATEGORY_CONNECTION),
     {0},
 };
+
+#undef SUBCOMMAND

@@ -342,3 +342,5 @@ const struct command command_defs_cluster[] = {
             "An alias of REPLICAOF."),
     CMD_END,
 };
+
+#undef SUBCOMMAND

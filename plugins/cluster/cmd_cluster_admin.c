@@ -613,3 +613,5 @@ const struct command loom_cluster_subcommands[] = {
     SUBCOMMAND("help", cmd_help, 2, "", "Lists the subcommands."),
     CMD_END,
 };
+
+#undef SUBCOMMAND

@@ -227,3 +227,5 @@ const struct command command_defs_sentinel[] = {
         "A container for Redis Sentinel commands. The master is named by cluster.sentinel_name."),
     CMD_END,
 };
+
+#undef SUBCOMMAND

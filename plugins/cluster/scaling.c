@@ -14,7 +14,7 @@
 #define URGENT_REFRESH_MS 2000u /* The interval while a member is unreachable or stopping. */
 #define REFRESH_MS 30000u
 #define ASK_MS 10000u /* A stopping node waits this long for the scale, and then uses the last. */
-#define TRANSFER_MS 2000u
+#define SCALING_TRANSFER_MS 2000u
 #define SCALE_BYTES_1_6 24u
 
 static struct scaling *scaling_of(const struct server *server)
@@ -114,13 +114,13 @@ uint32_t scaling_begin_stop(struct shutdown *s)
     shutdown_set_outcome(s,
                          standalone ? "this node is the only voter" : "this node leads no groups");
     if (!own->is_reported || s->server->cluster == NULL) {
-        begin_step(own, SCALING_TRANSFERRING, TRANSFER_MS);
-        return TRANSFER_MS;
+        begin_step(own, SCALING_TRANSFERRING, SCALING_TRANSFER_MS);
+        return SCALING_TRANSFER_MS;
     }
     begin_step(own, SCALING_ASKING, ASK_MS);
     own->stopped_ms = clock_boot_ms();
     refresh_scale(s->server);
-    return ASK_MS + cluster_config(s->server->config)->leave_timeout_ms + TRANSFER_MS;
+    return ASK_MS + cluster_config(s->server->config)->leave_timeout_ms + SCALING_TRANSFER_MS;
 }
 
 /* decide_departure() ends the step SCALING_ASKING once an answer is newer than the stop. */
@@ -145,7 +145,7 @@ static void decide_departure(struct shutdown *s, bool late)
         shutdown_set_outcome(s, "this node was scaled away, and has left the cluster");
         begin_step(own, SCALING_LEAVING, limit_ms);
     } else {
-        begin_step(own, SCALING_TRANSFERRING, TRANSFER_MS);
+        begin_step(own, SCALING_TRANSFERRING, SCALING_TRANSFER_MS);
     }
 }
 
@@ -160,7 +160,7 @@ static void watch_departure(struct shutdown *s, bool late)
                  "have removed it. If a group has no leader, scale up again");
     shutdown_set_outcome(s, "this node stopped before it had left the cluster");
     scaling_forget(s->server);
-    begin_step(scaling_of(s->server), SCALING_TRANSFERRING, TRANSFER_MS);
+    begin_step(scaling_of(s->server), SCALING_TRANSFERRING, SCALING_TRANSFER_MS);
 }
 
 /* The first call of bus_transfer() makes the bus thread start the removal or the transfers. */

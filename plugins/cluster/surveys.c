@@ -9,7 +9,7 @@
 
 #define OPEN_MAX 256u       /* The maximum number of surveys that wait for answers. */
 #define QUESTIONS_MAX 1024u /* The maximum number of received questions that wait for a thread. */
-#define POLL_MAX_MS 50u
+#define SURVEY_POLL_MAX_MS 50u
 #define MODULE_NAME_BYTES 64u
 
 enum { SURVEY_QUESTION = 1, SURVEY_ANSWER };
@@ -211,7 +211,8 @@ static void on_survey_poll(uv_timer_t *timer)
     }
     pthread_mutex_unlock(&surveys->lock);
     if (waits) {
-        uv_timer_start(timer, on_survey_poll, next_ms < POLL_MAX_MS ? next_ms : POLL_MAX_MS, 0);
+        uv_timer_start(timer, on_survey_poll,
+                       next_ms < SURVEY_POLL_MAX_MS ? next_ms : SURVEY_POLL_MAX_MS, 0);
         return;
     }
     finish_survey(s);

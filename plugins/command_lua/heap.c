@@ -13,7 +13,7 @@
 #define LOW_TRIES 4096u
 #define LARGE_BYTES (1u << 20)
 #define PAGE_BYTES_MAX (64u << 10)
-#define KEPT_BYTES (2u << 20)
+#define HEAP_KEPT_BYTES (2u << 20)
 /* Size classes are this far apart up to SMALL_BYTES. Above that, there are four per doubling. */
 #define STEP_BYTES 16u
 #define SMALL_SHIFT 9u
@@ -51,8 +51,8 @@ void heap_close(struct heap *heap)
 
 void heap_clear(struct heap *heap)
 {
-    if (heap->top > KEPT_BYTES)
-        madvise((char *)heap + KEPT_BYTES, heap->top - KEPT_BYTES, MADV_DONTNEED);
+    if (heap->top > HEAP_KEPT_BYTES)
+        madvise((char *)heap + HEAP_KEPT_BYTES, heap->top - HEAP_KEPT_BYTES, MADV_DONTNEED);
     *heap = (struct heap){.top = sizeof *heap};
 }
 

@@ -186,7 +186,7 @@ static void run_stream(struct loom_call *call)
 
 #define READS_SECOND {LOOM_KEY(LOOM_KEY_READ, 2)}
 /* clang-format off */
-static const struct loom_command subcommands[] = {
+static const struct loom_command xinfo_defs[] = {
     {"xinfo|stream", run_stream, -3, 0, READS_SECOND, "5.0.0",
      "key [FULL [COUNT count]]", "Reports the length, IDs and other details of a stream.",
      LOOM_ACL_DEFAULT},
@@ -201,7 +201,7 @@ static const struct loom_command subcommands[] = {
 
 const struct loom_command stream_info_commands[] = {
     {.name = "xinfo", .arity = -2, .since = "5.0.0", .syntax = "subcommand [argument ...]",
-     .summary = "Reports on streams, consumer groups and consumers.", .children = subcommands},
+     .summary = "Reports on streams, consumer groups and consumers.", .children = xinfo_defs},
     {0},
 };
 /* clang-format on */

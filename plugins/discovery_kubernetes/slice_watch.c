@@ -7,7 +7,7 @@
 #define GROUP "discovery.k8s.io/v1"
 #define SLICES "endpointslices?labelSelector=kubernetes.io%%2Fservice-name%%3D%s"
 #define RULE "{apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch]}"
-#define RETRY_MAX_MS 10000u
+#define WATCH_RETRY_MAX_MS 10000u
 /* A watch that ends sooner is repeated with backoff, so that the plugin cannot flood the server. */
 #define WATCH_MIN_MS 900u
 #define STATUS_GONE 410
@@ -162,7 +162,7 @@ int slice_watch_start(struct slice_watch *watch, const struct api_options *optio
     watch->api = (struct api_client){.options = options,
                                      .subject = watch->subject,
                                      .rule = RULE,
-                                     .retry_max_ms = RETRY_MAX_MS,
+                                     .retry_max_ms = WATCH_RETRY_MAX_MS,
                                      .attempt = list_slices,
                                      .arg = watch};
     return api_client_init(&watch->api, host, loop);

@@ -16,8 +16,8 @@
 #include "core/base/mem.h"
 #include "core/base/metric.h"
 
-#define HANDSHAKE_MS 3000   /* The TLS handshake cannot be cancelled. */
-#define POLL_INTERVAL_MS 20 /* Interval for checking the timeout and cancel. */
+#define HANDSHAKE_MS 3000 /* The TLS handshake cannot be cancelled. */
+#define SOCKET_POLL_MS 20 /* Interval for checking the timeout and cancel. */
 
 static bool await_socket(const struct resp_client *d, short events)
 {
@@ -25,7 +25,7 @@ static bool await_socket(const struct resp_client *d, short events)
     struct pollfd wanted = {.fd = d->fd, .events = events};
 
     while (!METRIC_READ(*d->cancel)) {
-        if (poll(&wanted, 1, POLL_INTERVAL_MS) > 0) return true;
+        if (poll(&wanted, 1, SOCKET_POLL_MS) > 0) return true;
         if (d->timeout_ms != 0 && clock_boot_ms() - start_ms >= d->timeout_ms) break;
     }
     return false;

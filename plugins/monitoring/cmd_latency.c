@@ -176,3 +176,5 @@ const struct command cmd_defs_latency[] = {
                "Deletes the recorded latency spikes of the given events, or of all events."),
     CMD_END,
 };
+
+#undef SUBCOMMAND

@@ -162,3 +162,5 @@ const struct command cmd_defs_memory[] = {
             .excluded_categories = LOOM_CATEGORY_KEYSPACE),
     CMD_END,
 };
+
+#undef SUBCOMMAND

@@ -62,3 +62,5 @@ const struct command cmd_defs_slowlog[] = {
     SUBCOMMAND("reset", slowlog_reset, 2, "", "Deletes all entries of the slow log."),
     CMD_END,
 };
+
+#undef SUBCOMMAND

@@ -186,3 +186,5 @@ const struct command command_defs_eval[] = {
                  "function", "Runs a function that has the flag no-writes."),
     CMD_END,
 };
+
+#undef WRITES

@@ -398,3 +398,6 @@ const struct command command_defs_function[] = {
                   "Manages libraries of Lua functions."),
     CMD_END,
 };
+
+#undef SUBCOMMAND
+#undef WRITES

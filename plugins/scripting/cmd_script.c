@@ -125,3 +125,5 @@ const struct command command_defs_script[] = {
                   "Manages the Lua script cache."),
     CMD_END,
 };
+
+#undef SUBCOMMAND

@@ -13,7 +13,7 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 
-#define READ_BYTES 65536u
+#define RELAY_READ_BYTES 65536u
 #define IO_FLAGS (MSG_DONTWAIT | MSG_NOSIGNAL)
 
 struct tls_relay {
@@ -23,7 +23,7 @@ struct tls_relay {
     bool runs;
     const char *failure; /* Atomic. The TLS error, or NULL. */
     size_t start, bytes; /* Offsets of the start and the end of the unsent data in `plain`. */
-    char input[READ_BYTES], plain[READ_BYTES + TLS_RECORD_BYTES];
+    char input[RELAY_READ_BYTES], plain[RELAY_READ_BYTES + TLS_RECORD_BYTES];
 };
 
 static bool is_transient_error(ssize_t n) { return n < 0 && (errno == EAGAIN || errno == EINTR); }

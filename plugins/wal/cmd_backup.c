@@ -444,3 +444,5 @@ const struct command cmd_defs_backup[] = {
         "Returns up to 1 MiB of a file of the pinned snapshot."),
     CMD_END,
 };
+
+#undef DEF

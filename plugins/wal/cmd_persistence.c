@@ -147,3 +147,5 @@ const struct command command_defs_persistence[] = {
                   "Transfers a snapshot to a client. Used by loomctl backup."),
     CMD_END,
 };
+
+#undef DEF

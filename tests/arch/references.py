@@ -9,12 +9,11 @@
 
 It prints each finding as path:line, and then "N passed, N failed".
 """
-import pathlib
 import re
-import subprocess
 import sys
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+from tree import ROOT, source_files
+
 DOCS = ROOT / "docs"
 FOR_DEVELOPERS = (DOCS / "development", DOCS / "bench.md")
 LINK = re.compile(r"\]\((?!\w+:)([^)#\s]*)(?:#([^)\s]+))?\)")
@@ -60,8 +59,7 @@ def page_findings(page, text):
 
 
 def main():
-    names = subprocess.check_output(["git", "-C", ROOT, "ls-files", "-co", "--exclude-standard"], text=True)
-    files = [ROOT / name for name in names.splitlines() if (ROOT / name).exists()]
+    files = [ROOT / name for name in source_files()]
     passed = failed = 0
     for document in (file for file in files if file.suffix == ".md"):
         text = document.read_text()

@@ -11,6 +11,8 @@ import re
 import subprocess
 import sys
 
+from tree import source_files
+
 COLUMNS, FUNCTION_LINES, FILE_LINES = 100, 70, 600
 TEST_COLUMNS, TEST_FILE_LINES = 120, 800  # Tests have tables with one case per line.
 COMMENT_LINE = re.compile(r" *(/\*|\*( |/|$))")
@@ -61,9 +63,9 @@ def findings(path, text):
             yield number, "a tab"
         if line != line.rstrip() and is_code:
             yield number, "trailing whitespace"
-        for pattern, why in FORBIDDEN:
-            if re.search(pattern, line):
-                yield number, f"{why}: {re.search(pattern, line)[0]}"
+    for pattern, why in FORBIDDEN:
+        for match in re.finditer(pattern, text, re.M):
+            yield text.count("\n", 0, match.start()) + 1, f"{why}: {match[0]}"
     if path.suffix in C_SUFFIXES:
         n_lines = sum(not COMMENT_LINE.match(line) for line in lines)
         if n_lines > file_lines:
@@ -86,10 +88,8 @@ def stands_alone(root, header):
 
 
 def main(root):
-    names = subprocess.run(["git", "-C", root, "ls-files", "-z", "-co", "--exclude-standard"],
-                           capture_output=True, check=True).stdout.decode().split("\0")
     passed = failed = 0
-    for name in sorted(n for n in names if n and (root / n).is_file()):
+    for name in source_files(root=root):
         data = (root / name).read_bytes()
         if b"\0" in data:
             continue  # Skip binary files, such as fuzzer inputs.

@@ -17,10 +17,10 @@ import collections
 import functools
 import pathlib
 import re
-import subprocess
 import sys
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+from tree import ROOT, source_files
+
 PRODUCT = ("core", "plugins", "tools", "include", "examples")
 FROZEN = ("tests/abi/v1.", "tests/fuzz/corpus/")
 WORD_LIST = "docs/development/writing.md"  # This page has to name the words that it forbids.
@@ -128,9 +128,7 @@ def pronoun_rate_is_low(label, texts):
 
 
 def read_files(*patterns):
-    names = subprocess.check_output(["git", "-C", ROOT, "ls-files", "-co", "--exclude-standard", *patterns], text=True)
-    return {name: (ROOT / name).read_text("utf-8") for name in sorted(names.splitlines())
-            if not name.startswith(FROZEN) and (ROOT / name).exists()}
+    return {name: (ROOT / name).read_text("utf-8") for name in source_files(*patterns) if not name.startswith(FROZEN)}
 
 
 def main(paths):

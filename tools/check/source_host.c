@@ -11,7 +11,7 @@
 
 #define THREADS_MAX 8u
 #define VALUE_MAX_BYTES (1u << 20)
-#define CANARY "the end of the worker"
+#define SOURCE_CANARY "the end of the worker"
 
 static const struct subject *subject;
 static const struct loom_source_ops *ops;
@@ -111,10 +111,10 @@ void checked_source_call(void *worker, struct checked_row *rows, uint32_t n, uin
 
 static void *open_checked_worker(void)
 {
-    char *worker = calloc(1, ops->worker_size + sizeof CANARY);
+    char *worker = calloc(1, ops->worker_size + sizeof SOURCE_CANARY);
 
     LOOM_ASSERT(worker != NULL);
-    memcpy(worker + ops->worker_size, CANARY, sizeof CANARY);
+    memcpy(worker + ops->worker_size, SOURCE_CANARY, sizeof SOURCE_CANARY);
     return worker;
 }
 
@@ -122,7 +122,7 @@ static void close_checked_worker(char *worker)
 {
     conformance_progress();
     if (ops->close != NULL) ops->close(instance->self, worker);
-    if (memcmp(worker + ops->worker_size, CANARY, sizeof CANARY) != 0)
+    if (memcmp(worker + ops->worker_size, SOURCE_CANARY, sizeof SOURCE_CANARY) != 0)
         conformance_fault("the plugin wrote beyond the worker_size bytes of a worker");
     free(worker);
 }

@@ -11,7 +11,7 @@
 #define STEPS_PER_VALUE 100u
 #define BATCH_BYTES (SMALL_CAPACITY_BYTES / 128)
 #define READERS 2
-#define ALLOCATIONS_MAX 200u
+#define STORAGE_ALLOCATIONS_MAX 200u
 #define TIMED_BYTES 1024u
 
 /* put_random() stores a batch of mostly small values. */
@@ -225,7 +225,7 @@ static int try_failing_backend(const struct subject *subject, struct error *erro
     for (int is_warm = b->ops->sync != NULL; is_warm >= 0; is_warm--) {
         bool reached = true;
 
-        for (uint64_t k = 1; reached && k <= ALLOCATIONS_MAX; k++)
+        for (uint64_t k = 1; reached && k <= STORAGE_ALLOCATIONS_MAX; k++)
             if (!run_with_failure(b, k, is_warm, &reached))
                 return error_wrap(error, "after allocation %" PRIu64 " failed", k);
     }

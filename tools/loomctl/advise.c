@@ -2,7 +2,7 @@
 #include "tools/loomctl/commands.h"
 #include "tools/loomctl/print.h"
 
-#define LINE_BYTES 1024
+#define ADVICE_LINE_BYTES 1024
 
 static void print_report_lines(struct slice text)
 {
@@ -10,7 +10,7 @@ static void print_report_lines(struct slice text)
         const char *newline = memchr(line, '\n', (size_t)(end - line));
 
         if (newline == NULL) newline = end;
-        puts(PLAIN(LINE_BYTES, slice_of(line, (size_t)(newline - line))));
+        puts(PLAIN(ADVICE_LINE_BYTES, slice_of(line, (size_t)(newline - line))));
         line = newline + 1;
     }
 }

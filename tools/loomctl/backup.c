@@ -17,8 +17,8 @@
 #include "tools/loomctl/part_file.h"
 #include "tools/loomctl/print.h"
 
-#define ATTEMPTS_MAX 6u
-#define PAUSE_MS 200 /* The pause doubles after each attempt. */
+#define BACKUP_ATTEMPTS_MAX 6u
+#define BACKUP_PAUSE_MS 200 /* The pause doubles after each attempt. */
 
 struct backup {
     struct backup_sources sources;
@@ -60,14 +60,15 @@ static int fetch_with_retries(struct backup *backup, struct error *error)
 {
     for (unsigned attempt = 1;; attempt++) {
         int rc = fetch(backup, error);
-        bool is_retried = rc != 0 && attempt < ATTEMPTS_MAX && may_retry(backup, rc);
+        bool is_retried = rc != 0 && attempt < BACKUP_ATTEMPTS_MAX && may_retry(backup, rc);
 
         backup_sources_close(&backup->sources);
         if (!is_retried) return rc;
-        fprintf(stderr, "backup attempt %u of %u failed: %s\n", attempt, ATTEMPTS_MAX, error->text);
+        fprintf(stderr, "backup attempt %u of %u failed: %s\n", attempt, BACKUP_ATTEMPTS_MAX,
+                error->text);
         for (unsigned i = 0; i < 1u << (attempt - 1); i++) {
             if ((rc = interrupt_check(error)) != 0) return rc;
-            usleep(PAUSE_MS * 1000);
+            usleep(BACKUP_PAUSE_MS * 1000);
         }
         if (!backup->has_written) continue;
         part_file_close(&backup->file);

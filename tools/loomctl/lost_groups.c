@@ -10,7 +10,7 @@
 #include "tools/loomctl/print.h"
 #include "tools/loomctl/walk.h"
 
-#define PAUSE_MS 250
+#define RETRY_PAUSE_MS 250
 #define ATTEMPTS_MAX 480 /* Two minutes. A node first waits for ten election timeouts. */
 
 static int confirm_restart(const struct ctl_args *args, struct error *error)
@@ -39,7 +39,7 @@ static int ask_restart(struct link *link, redisReply **ret, struct error *error)
             return rc;
         if (attempt % 20 == 1) fprintf(stderr, "waiting: %s\n", error->text);
         if ((rc = interrupt_check(error)) != 0) return rc;
-        usleep(PAUSE_MS * 1000);
+        usleep(RETRY_PAUSE_MS * 1000);
     }
 }
 
@@ -75,7 +75,7 @@ static int wait_for_leaders(struct link *link, struct error *error)
         freeReplyObject(status);
         if (is_led) return 0;
         if ((rc = interrupt_check(error)) != 0) return rc;
-        usleep(PAUSE_MS * 1000);
+        usleep(RETRY_PAUSE_MS * 1000);
     }
     return error_set(error, LOOM_E_TIMEOUT,
                      "some groups still have no leader. Check loomctl cluster status, and repeat "

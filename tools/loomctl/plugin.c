@@ -13,7 +13,7 @@
 #define NAME_BYTES_MAX 20u /* The name is also the prefix of the plugin's commands. */
 #define EXAMPLE_BYTES_MAX 16384u
 #define POLL_INTERVAL_US 100000u
-#define POLLS_MAX 6000u /* The swap may take ten minutes per node. */
+#define SWAP_POLLS_MAX 6000u /* The swap may take ten minutes per node. */
 
 /* ---- new ------------------------------------------------------------------------------------- */
 
@@ -165,7 +165,7 @@ static int swap_at_node(struct link *link, const struct ctl_args *args, struct e
     int rc = link_run(link, WORDS("PLUGIN", "SWAP", args->words[0], args->words[1]), error);
 
     for (uint32_t n = 0; rc == 0 && left > 0; n++) {
-        if (n == POLLS_MAX)
+        if (n == SWAP_POLLS_MAX)
             return error_set(error, LOOM_E_TIMEOUT, "swap timed out on %s", link->where);
         usleep(POLL_INTERVAL_US);
         rc = is_policy ? link_ask_info(link, "loomcache", "eviction_swap_left", &left, error)

@@ -11,12 +11,12 @@
 #include "core/base/mem.h"
 #include "plugins/wal/files/segment.h"
 
-#define NAMES_MAX 2048u
+#define WATCHED_NAMES_MAX 2048u
 #define READS_MAX 16 /* One poll reads at most this many buffers of events. */
 
 /* This struct holds the hashes of the most recently added file names. 0 marks a removed name. */
 struct name_set {
-    uint64_t hashes[NAMES_MAX];
+    uint64_t hashes[WATCHED_NAMES_MAX];
     uint64_t n_added;
 };
 
@@ -51,12 +51,12 @@ static uint64_t data_file_hash(const char *name)
 
 static void name_set_add(struct name_set *set, uint64_t hash)
 {
-    set->hashes[set->n_added++ % NAMES_MAX] = hash;
+    set->hashes[set->n_added++ % WATCHED_NAMES_MAX] = hash;
 }
 
 static bool name_set_remove(struct name_set *set, uint64_t hash)
 {
-    for (uint64_t i = 0; i < set->n_added && i < NAMES_MAX; i++) {
+    for (uint64_t i = 0; i < set->n_added && i < WATCHED_NAMES_MAX; i++) {
         if (set->hashes[i] != hash) continue;
         set->hashes[i] = 0;
         return true;

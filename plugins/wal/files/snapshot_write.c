@@ -16,7 +16,7 @@
 #include "core/base/mem.h"
 #include "plugins/wal/files/snapshot_private.h"
 
-#define BUFFER_BYTES_MIN (4u << 10)
+#define OUTPUT_BYTES_MIN (4u << 10)
 #define BUFFERS_BYTES (16u << 20)
 #define PUSH_BYTES (1u << 20)
 #define PUSH_ALL_BYTES (8u << 20)
@@ -342,7 +342,7 @@ static void buffer_free(struct snapshot_writer *w, struct part *part)
  * buffers of other groups if the total would exceed BUFFERS_BYTES. */
 static int buffer_grow(struct snapshot_writer *w, struct part *part, uint32_t bytes)
 {
-    uint32_t capacity = part->capacity ? part->capacity : BUFFER_BYTES_MIN;
+    uint32_t capacity = part->capacity ? part->capacity : OUTPUT_BYTES_MIN;
     char *buffer;
     int rc;
 

@@ -4,7 +4,7 @@
 #include "core/base/clock.h"
 #include "plugins/cluster/replica/group/member.h"
 
-#define SEND_INTERVAL_MS 250
+#define TIME_INTERVAL_MS 250
 #define WINDOW_MS 1000
 /* A clock may lag this much without being corrected. Clocks are moved in whole seconds, so this
  * must exceed half a second. */
@@ -35,7 +35,7 @@ static void cluster_time_broadcast(struct cluster *c, uint64_t steady_ms, uint64
     char at[sizeof steady_ms];
 
     if (boot_ms < c->time.next_send_ms || bootstrap_state(c) != BOOTSTRAP_FORMED) return;
-    c->time.next_send_ms = boot_ms + SEND_INTERVAL_MS;
+    c->time.next_send_ms = boot_ms + TIME_INTERVAL_MS;
     le_put(at, steady_ms, sizeof at);
     peers_send_control_all(c, LINK_TIME, slice_of(at, sizeof at));
 }
@@ -60,7 +60,7 @@ int64_t cluster_time_tick(struct cluster *c, uint64_t steady_ms, uint64_t boot_m
             timestamp_ms = METRIC_READ(groups[i].log.clock_ms);
     /* This thread may have been paused since it read the clock, while other threads wrote newer
      * timestamps. */
-    if (clock_boot_ms() - boot_ms > SEND_INTERVAL_MS) return 0;
+    if (clock_boot_ms() - boot_ms > TIME_INTERVAL_MS) return 0;
     int64_t by_ms = (int64_t)((target_ms > timestamp_ms ? target_ms : timestamp_ms) - steady_ms);
 
     return by_ms > BEHIND_MAX_MS || by_ms < -AHEAD_MAX_MS ? by_ms : 0;

@@ -30,7 +30,7 @@
 /* A removed node stays connected this long, so that it learns of its removal. */
 #define REMOVED_GRACE_MS 3000u
 #define FLAG_STOPPING 1u
-#define FLAG_EMPTY 2u
+#define GOSSIP_EMPTY 2u
 #define FLAG_FIELDS 4u
 #define GOSSIP_BYTES (64 + CLUSTER_GROUPS_MAX * 10)
 #define FIELDS_BYTES 4096u
@@ -59,7 +59,7 @@ static size_t write_gossip(struct cluster *c, char *at, size_t capacity)
 {
     struct pack p = pack_into(at, capacity);
     bool leaves = METRIC_READ(c->stopping) || reconciler_drained(c);
-    uint32_t flags = (leaves ? FLAG_STOPPING : 0) | (METRIC_READ(c->pristine) ? FLAG_EMPTY : 0);
+    uint32_t flags = (leaves ? FLAG_STOPPING : 0) | (METRIC_READ(c->pristine) ? GOSSIP_EMPTY : 0);
     char *n_at;
     uint16_t n = 0;
 
@@ -236,7 +236,7 @@ int gossip_receive(struct cluster *c, struct peer *peer, struct slice payload, u
     peer->members_epoch = epoch;
     peer->protocol = protocol < peer->version ? protocol : peer->version;
     METRIC_SET(peer->stopping, (flags & FLAG_STOPPING) != 0);
-    METRIC_SET(peer->pristine, (flags & FLAG_EMPTY) != 0);
+    METRIC_SET(peer->pristine, (flags & GOSSIP_EMPTY) != 0);
     pthread_mutex_unlock(&c->lock);
     expire_disk_report(peer);
     bootstrap_vote_seen(c, peer);

@@ -14,7 +14,7 @@
 #include "plugins/cluster/replica/membership/reconciler.h"
 #include "plugins/wal/replica/recovery/identity.h"
 
-#define RETRY_INTERVAL_MS 500u
+#define JOIN_RETRY_MS 500u
 #define REASON_BYTES 400u
 
 /* ---- sending requests ------------------------------------------------------------------------ */
@@ -117,7 +117,7 @@ static bool role_is_supported(const struct cluster *c, const struct peer *peer)
 
 void join_tick(struct cluster *c, uint64_t now_ms)
 {
-    struct peer *peer = choose_member(c, now_ms / RETRY_INTERVAL_MS);
+    struct peer *peer = choose_member(c, now_ms / JOIN_RETRY_MS);
     const struct members *m = c->members;
     char at[2 * 256 + 32];
     struct pack p = pack_into(at, sizeof at);
@@ -134,7 +134,7 @@ void join_tick(struct cluster *c, uint64_t now_ms)
     if (!cluster_belongs(c) && next.n_groups != c->replica->map.n_initial) {
         adopt_group_count(c, peer);
     } else if (!known && now_ms >= c->next_join_ms) {
-        c->next_join_ms = now_ms + RETRY_INTERVAL_MS;
+        c->next_join_ms = now_ms + JOIN_RETRY_MS;
         if (!replicas_match(c, peer) || !role_is_supported(c, peer)) return;
         join_pack(c, &p);
         peer_send_control(peer, LINK_JOIN, packed(&p));

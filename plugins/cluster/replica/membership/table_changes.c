@@ -15,9 +15,9 @@
 #include "core/base/mem.h"
 #include "plugins/cluster/replica/membership/scale.h"
 
-#define FILE_NAME "members"
+#define TABLE_FILE "members"
 #define FILE_MAGIC "LMEM"
-#define FILE_BYTES (MEMBERS_BYTES_MAX + 8)
+#define TABLE_FILE_BYTES (MEMBERS_BYTES_MAX + 8)
 #define SAVE_EVERY_MS 1000u
 /* Minimum interval for sending the table to one peer. It does not apply during bootstrap. */
 #define MEMBERS_EVERY_MS 1000u
@@ -34,8 +34,9 @@ static struct group *membership_group(const struct cluster *c)
 
 void membership_table_read(struct cluster *c)
 {
-    char *at = mem_alloc(MEM_BUFFER, FILE_BYTES);
-    ssize_t bytes = disk_read_file(c->replica->disk, c->replica->dir, FILE_NAME, at, FILE_BYTES);
+    char *at = mem_alloc(MEM_BUFFER, TABLE_FILE_BYTES);
+    ssize_t bytes =
+        disk_read_file(c->replica->disk, c->replica->dir, TABLE_FILE, at, TABLE_FILE_BYTES);
     struct error error;
     uint32_t crc;
 
@@ -44,7 +45,7 @@ void membership_table_read(struct cluster *c)
         if (memcmp(at, FILE_MAGIC, 4) != 0 || crc != crc32c(0, at + 8, (size_t)bytes - 8) ||
             members_decode(slice_of(at + 8, (size_t)bytes - 8), c->members, &error) != 0)
             LOG_WARN("cluster",
-                     "corrupt membership file %s/" FILE_NAME
+                     "corrupt membership file %s/" TABLE_FILE
                      ": the members will be fetched from peers",
                      c->replica->dir);
         c->reconciler->saved_epoch = c->members->epoch;
@@ -86,7 +87,7 @@ void membership_table_save(struct cluster *c, uint64_t now_ms)
         METRIC_READ(c->replica->disk_stalled))
         return;
     if (bootstrap_state(c) == BOOTSTRAP_FORMED) s->next_save_ms = now_ms + SAVE_EVERY_MS;
-    at = mem_alloc(MEM_BUFFER, FILE_BYTES);
+    at = mem_alloc(MEM_BUFFER, TABLE_FILE_BYTES);
     if (at == NULL) return;
     pthread_mutex_lock(&c->lock);
     n = members_encode(c->members, at + 8, MEMBERS_BYTES_MAX);
@@ -95,10 +96,10 @@ void membership_table_save(struct cluster *c, uint64_t now_ms)
     crc = crc32c(0, at + 8, n);
     memcpy(at, FILE_MAGIC, 4);
     memcpy(at + 4, &crc, sizeof crc);
-    rc = n > 0 ? disk_replace(c->replica->disk, c->replica->dir, FILE_NAME, at, n + 8, NULL) : 0;
+    rc = n > 0 ? disk_replace(c->replica->disk, c->replica->dir, TABLE_FILE, at, n + 8, NULL) : 0;
     if (rc == 0) s->saved_epoch = epoch;
     else
-        LOG_WARN("cluster", "cannot write membership file %s/%s: %s", c->replica->dir, FILE_NAME,
+        LOG_WARN("cluster", "cannot write membership file %s/%s: %s", c->replica->dir, TABLE_FILE,
                  strerror(-rc));
     mem_free(MEM_BUFFER, at);
 }

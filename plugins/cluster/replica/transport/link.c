@@ -5,7 +5,7 @@
  *            --large--> channel: message, message, ...  -------+--> link_take
  *
  * A channel that has its own list of messages is active. An active channel is in a round-robin list
- * (struct ring), and every new message for it, even a small one, is appended to the channel's list.
+ * (struct link_ring), and every new message for it, even a small one, is appended to the channel's list.
  * The gathering buffer may still hold earlier messages of a newly active channel, so the channel's
  * first chunk waits until these bytes have been taken. */
 #include <lz4.h>
@@ -41,7 +41,7 @@ struct channel {
     uint16_t next;               /* Next channel in the round-robin list. */
 };
 
-struct ring {
+struct link_ring {
     uint16_t head, tail; /* First and last channel, or NO_CHANNEL if the list is empty. */
 };
 
@@ -52,7 +52,7 @@ struct link_out {
     bool open;              /* True while connected. Read atomically and written under the lock. */
     uint64_t n_gathered;    /* Total number of bytes appended to `gathering`. */
     struct buffer gathering;
-    struct ring ring, bulk;
+    struct link_ring ring, bulk;
     struct channel channels[LINK_CHANNELS_MAX];
     /* Only the owner thread uses the following members. */
     struct buffer draining;
@@ -68,7 +68,7 @@ struct link_out *link_out_new(uint64_t high_bytes)
     if (out == NULL) return NULL;
     mutex_init_adaptive(&out->lock);
     out->high_bytes = high_bytes;
-    out->ring = out->bulk = (struct ring){NO_CHANNEL, NO_CHANNEL};
+    out->ring = out->bulk = (struct link_ring){NO_CHANNEL, NO_CHANNEL};
     return out;
 }
 
@@ -89,7 +89,7 @@ static void link_out_clear(struct link_out *out)
             mem_free(MEM_BUFFER, m);
         }
     memset(out->channels, 0, sizeof out->channels);
-    out->ring = out->bulk = (struct ring){NO_CHANNEL, NO_CHANNEL};
+    out->ring = out->bulk = (struct link_ring){NO_CHANNEL, NO_CHANNEL};
     out->n_gathered = out->n_taken = 0;
     __atomic_store_n(&out->waiting_bytes, 0, __ATOMIC_RELAXED);
 }
@@ -191,7 +191,7 @@ static bool put_small(struct link_out *out, uint16_t channel, const char *head, 
 
 static void ring_push(struct link_out *out, uint16_t id)
 {
-    struct ring *ring = is_bulk(id) ? &out->bulk : &out->ring;
+    struct link_ring *ring = is_bulk(id) ? &out->bulk : &out->ring;
 
     out->channels[id].next = NO_CHANNEL;
     if (ring->tail == NO_CHANNEL) ring->head = id;
@@ -199,7 +199,7 @@ static void ring_push(struct link_out *out, uint16_t id)
     ring->tail = id;
 }
 
-static uint16_t ring_pop(struct link_out *out, struct ring *ring)
+static uint16_t ring_pop(struct link_out *out, struct link_ring *ring)
 {
     uint16_t id = ring->head;
 
