@@ -1,8 +1,18 @@
 # This file builds LoomCache: the core as one executable, every feature as a shared object, and the
 # tools. New .c files and new directories in plugins/ are found automatically.
 cmake_minimum_required(VERSION 3.25)
+
+# The defaults give the optimized server. Stack traces need only -g1, which compiles faster than -g.
+set(CMAKE_BUILD_TYPE Release CACHE STRING "the build type")
+set(CMAKE_C_FLAGS_RELEASE "-O3 -g1 -fno-plt" CACHE STRING "the compiler options of a release")
 project(LoomCache VERSION 1.0.0 LANGUAGES C
         DESCRIPTION "A cache that speaks the Redis protocol and is made of plugins")
+
+include(CheckSymbolExists)
+check_symbol_exists(__GLIBC__ features.h LOOM_HAVE_GLIBC)
+if(NOT CMAKE_SYSTEM_NAME STREQUAL Linux OR NOT LOOM_HAVE_GLIBC)
+    message(FATAL_ERROR "LoomCache needs Linux with glibc. On other systems, use the Dockerfile")
+endif()
 
 set(CMAKE_C_STANDARD 11)
 set(CMAKE_C_STANDARD_REQUIRED ON)
@@ -10,16 +20,22 @@ set(CMAKE_C_EXTENSIONS ON)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
+option(BUILD_TESTING "build the tests (needs Criterion), and add checks to the server" OFF)
+option(LOOM_UNITY "compile the files of each directory as one unit" ON)
 option(LOOM_JEMALLOC "allocate with jemalloc (off under the sanitizers)" ON)
 option(LOOM_WERROR "treat warnings as errors (the default comes from the environment)"
        $ENV{LOOM_WERROR})
-option(LOOM_LTO "use link-time optimization if the compiler supports it" OFF)
+option(LOOM_LTO "use link-time optimization in a release without tests" ON)
+option(LOOM_COVERAGE "count the executed lines for scripts/coverage (needs gcc)" OFF)
 option(LOOM_FUZZ "build the libFuzzer programs (needs clang)" OFF)
 set(LOOM_PGO "" CACHE STRING "the stage of scripts/build-pgo: generate or use")
 set(LOOM_SANITIZE "" CACHE STRING "sanitizers for all targets, e.g. address,undefined")
 
 include(GNUInstallDirs)
-include(CTest)
+if(BUILD_TESTING)
+    enable_testing()
+    add_compile_definitions(LOOM_PAUSE_POINTS=1)
+endif()
 list(APPEND CMAKE_MODULE_PATH ${PROJECT_SOURCE_DIR}/cmake)
 include(LoomFlags)
 include(LoomDependencies)
@@ -30,6 +46,7 @@ include(LoomBundled)
 file(GLOB_RECURSE core_sources CONFIGURE_DEPENDS core/*.c)
 list(REMOVE_ITEM core_sources ${PROJECT_SOURCE_DIR}/core/server/main.c)
 add_library(loom_core STATIC ${core_sources})
+loom_unity(loom_core)
 if(BUILD_TESTING OR LOOM_FUZZ)
     set_source_files_properties(core/base/buffer_poison.c
         PROPERTIES COMPILE_DEFINITIONS LOOM_POISON_BUFFERS=1)
@@ -46,6 +63,7 @@ function(loom_program name)
     cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "LIBS")
     list(JOIN arg_LIBS , libraries)
     add_executable(${name} ${arg_UNPARSED_ARGUMENTS})
+    loom_unity(${name})
     target_link_libraries(${name} PRIVATE
         $<LINK_GROUP:RESCAN,${libraries},loom_core> loom_hardening)
     target_link_options(${name} PRIVATE LINKER:--as-needed)
@@ -92,5 +110,7 @@ endif()
 
 if(BUILD_TESTING OR LOOM_FUZZ)
     add_subdirectory(tests)
+elseif(EXISTS ${PROJECT_SOURCE_DIR}/tests/CMakeLists.txt)
+    add_subdirectory(tests EXCLUDE_FROM_ALL) # It defines only the target e2e.
 endif()
 include(LoomInstall)

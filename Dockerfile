@@ -14,8 +14,8 @@ COPY . .
 # Naming the chart library makes the build fail if the file is missing.
 # The image contains stripped programs, so debug information would only slow down the build.
 ARG PGO=off
-RUN export LOOM_DEBUG_LEVEL=0 && \
-    set -- -D LOOM_CHART_JS=/usr/share/javascript/chart.js/chart.min.js && \
+RUN set -- -D CMAKE_C_FLAGS_RELEASE="-O3 -fno-plt" \
+        -D LOOM_CHART_JS=/usr/share/javascript/chart.js/chart.min.js && \
     case $PGO in \
     off) cmake --preset release "$@" && cmake --build build/release ;; \
     on) scripts/setup pgo && scripts/build-pgo build/release "$@" ;; \

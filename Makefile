@@ -11,14 +11,10 @@ $(error PGO=$(PGO): expected on or off)
 endif
 RELEASE := $(if $(filter on,$(PGO)),build/pgo,build/release)
 
-ifneq ($(shell command -v ccache),)
-export CMAKE_C_COMPILER_LAUNCHER ?= ccache
-endif
-
 .PHONY: build run test test-asan test-tsan test-long test-docker bench fuzz lint install clean \
         run-tls test-instructions bench-policies cluster demo debug format help package \
         server test-chart test-kubernetes \
-        setup-build setup-dev setup-test setup-long setup-docker
+        setup-build setup-test setup-lint setup-ci setup-long setup-docker
 .DEFAULT_GOAL := build
 
 ## build      Build the release version in build/release/. This is the default target.
@@ -30,10 +26,10 @@ build server:
 	@scripts/setup pgo
 	@scripts/build-pgo $(RELEASE)
 else
-build: build/release/build.ninja
-	@cmake --build build/release
-server: build/release/build.ninja
-	@cmake --build build/release --target server
+build: | setup-build
+	@scripts/build release
+server: | setup-build
+	@scripts/build release server
 endif
 
 ## run        Build and run a node with CONFIG (default config/minimal.ini) and extra ARGS.
@@ -50,62 +46,62 @@ demo: build
 	@exec scripts/demo --build $(RELEASE) $(ARGS)
 
 ## test       Build the dev preset and run the tests. T=NAME selects tests; T=all adds slow tests.
-test: build/dev/build.ninja | setup-test
-	@cmake --build build/dev
+test: | setup-test
+	@scripts/build dev
 	@scripts/run-tests dev $(if $(T),'$(T)')
 
 ## test-asan  Like test, but with AddressSanitizer and UndefinedBehaviorSanitizer.
 ## test-tsan  Like test, but with ThreadSanitizer.
-test-asan test-tsan: test-%: build/%/build.ninja | setup-test
-	@cmake --build build/$*
+test-asan test-tsan: test-%: | setup-test
+	@scripts/build $*
 	@scripts/run-tests $* $(if $(T),'$(T)')
 
 ## debug      Build without optimization and with ASan and UBSan, in build/debug/.
-debug: build/debug/build.ninja
-	@cmake --build build/debug
+debug: | setup-test
+	@scripts/build debug
 
 ## cluster    Run three local nodes. ARGS=--help shows how to run one under gdb or rr.
-cluster: build/dev/build.ninja
-	@cmake --build build/dev
+cluster: | setup-test
+	@scripts/build dev server loomctl
 	@exec scripts/cluster $(ARGS)
 
 ## test-long  Run the long tests and record the results in docs/development/test-long.md.
-test-long: build build/dev/build.ninja | setup-long
-	@cmake --build build/dev
+test-long: build | setup-long
+	@scripts/build dev
 	@scripts/test-long '$(ARGS)'
 
 ## test-docker  Test the image, compose.yaml and the Debian package. Needs Docker or root.
-test-docker: build/dev/build.ninja | setup-docker
-	@cmake --build build/dev --target lincheck
+test-docker: | setup-test setup-docker
+	@scripts/build dev lincheck
 	@tests/docker/run $(ARGS) || [ $$? = 77 ]
 
 ## test-chart  Lint the Helm chart, and validate its output in every mode. Needs no cluster.
-test-chart: build/dev/build.ninja | setup-test
+test-chart: | setup-test
 	@scripts/setup helm
-	@cmake --build build/dev
+	@scripts/build dev
 	@tests/kubernetes/check-chart build/dev
 
 ## test-kubernetes  Run the chart on a real Kubernetes on this machine. Needs root and cgroup v1.
-test-kubernetes: build/dev/build.ninja | setup-dev
+test-kubernetes: | setup-test
 	@scripts/setup kubernetes
-	@cmake --build build/dev
+	@scripts/build dev
 	@tests/kubernetes/run build/dev $(ARGS)
 
 ## test-instructions  Compare the instructions per command with the recorded baseline.
-test-instructions: build/release/build.ninja
-	@cmake --build build/release
+test-instructions: | setup-build
+	@scripts/build release
 	@scripts/setup valgrind
 	@tests/bench/instructions --check build/release || [ $$? = 77 ]
 
 ## bench      Benchmark LoomCache against Redis, Valkey, memcached and etcd.
-bench: build | setup-dev
+bench: build
 	@scripts/setup bench
 	@tests/bench/run $(RELEASE) $(ARGS)
 
 ## bench-policies  Measure each eviction policy (miss ratio, CPU, memory), the longest pause
 ##                 during a policy change, the overhead of the plugin API, the advisor's error
 ##                 and the results of eviction.policy = auto.
-bench-policies: build | setup-dev
+bench-policies: build
 	@scripts/setup bench
 	@cmake --build $(RELEASE) --target policy_cost policy_misses advisor_replay
 	@scripts/policy-table $(RELEASE)
@@ -116,15 +112,16 @@ bench-policies: build | setup-dev
 	@tests/bench/instructions $(RELEASE)
 
 ## fuzz       Run each fuzzer for SECONDS_EACH seconds (default 60).
-fuzz: | setup-dev
+fuzz:
+	@scripts/setup fuzz
 	@scripts/fuzz $(SECONDS_EACH)
 
 ## lint       Check for gcc and clang warnings, and run cppcheck and the style checks.
-lint: | setup-dev
+lint: | setup-lint
 	@scripts/lint
 
 ## format     Format the C files with clang-format.
-format: | setup-dev
+format: | setup-lint
 	@scripts/format
 
 ## install    Install into DESTDIR and PREFIX (default /usr/local).
@@ -138,34 +135,15 @@ package: build
 
 ## clean      Remove all builds, but keep the tools in build/tools/.
 clean:
-	@rm -rf $(addprefix build/,dev debug release pgo asan tsan fuzz engine lint-* cluster steps)
+	@rm -rf $(addprefix build/,dev debug release pgo asan tsan fuzz coverage lint-* cluster steps)
 
 ## help       Print this list.
 help:
 	@sed -n 's/^## //p' Makefile
 
-# Full debug information would make the first build much slower.
-build/release/build.ninja: export LOOM_DEBUG_LEVEL ?= 1
-build/release/build.ninja: | setup-build
-$(patsubst %,build/%/build.ninja,dev debug asan tsan): | setup-dev
+setup-build setup-test setup-lint setup-ci setup-docker: setup-%:
+	@scripts/setup $*
 
-build/%/build.ninja: CMakePresets.json
-	@cmake --preset $*
-	@touch $@
-	@[ $* != dev ] || ln -sf build/dev/compile_commands.json .
-
-setup-build:
-	@scripts/setup build
-
-setup-dev: | setup-build
-	@scripts/setup dev
-
-setup-test: | setup-dev
-	@scripts/setup test
-
-setup-docker: | setup-dev
-	@scripts/setup docker
-
-setup-long: | setup-test setup-docker
+setup-long: | setup-ci setup-docker
 	@scripts/setup libraries
 	@scripts/setup services

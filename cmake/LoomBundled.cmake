@@ -5,7 +5,7 @@
 #
 #   loom_command_plugin(ORDER n [NEEDS ...] [LIBS ...])
 #       plugins/command_<name> uses only the public ABI. Its plugin.c has the entry function.
-#   loom_internal_plugin(ORDER n ABOUT "description" [REQUIRED] [LOGGED] [NEEDS ...]
+#   loom_internal_plugin(ORDER n ABOUT "description" [REQUIRED] [LOGGED] [HOT] [NEEDS ...]
 #                        [SETTINGS ...] [LIBS ...])
 #       plugins/<name> defines `const struct module <name>_module`. It may use the symbols in
 #       core/exports.txt and in the exports.txt of each plugin that it NEEDS.
@@ -17,6 +17,8 @@
 #             commands. It is implied for command plugins. Set it on every internal
 #             plugin that has commands. The only exception is `cluster`, which has commands
 #             but is not LOGGED.
+#   HOT       A release compiles the plugin with -O3, like the core and the command plugins.
+#             Other internal plugins use -O2, which compiles faster.
 #   SETTINGS  These settings are refused while the plugin is disabled: "section", "section.key",
 #             or "section.key=value" for a key of the core that must then have this value.
 #
@@ -86,6 +88,7 @@ target_link_libraries(loom_stamp PRIVATE loom_flags loom_hardening)
 # loom_plugin_library(TARGET SOURCE...) builds a position-independent library for shared objects.
 function(loom_plugin_library target)
     add_library(${target} STATIC ${ARGN})
+    loom_unity(${target})
     target_link_libraries(${target} PUBLIC loom_flags PRIVATE loom_hardening)
     target_compile_options(${target} PRIVATE -fno-semantic-interposition -ftls-model=initial-exec)
     set_target_properties(${target} PROPERTIES
@@ -142,7 +145,8 @@ function(loom_command_plugin)
 endfunction()
 
 function(loom_internal_plugin)
-    cmake_parse_arguments(PARSE_ARGV 0 arg "REQUIRED;LOGGED" "ORDER;ABOUT" "NEEDS;SETTINGS;LIBS")
+    cmake_parse_arguments(PARSE_ARGV 0 arg "REQUIRED;LOGGED;HOT"
+                          "ORDER;ABOUT" "NEEDS;SETTINGS;LIBS")
     cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME name)
     set(flags 0)
     foreach(flag REQUIRED LOGGED)
@@ -153,6 +157,9 @@ function(loom_internal_plugin)
     configure_file(${PROJECT_SOURCE_DIR}/cmake/bundled_entry.c.in entry.c @ONLY)
     loom_bundled_plugin(${name} ${CMAKE_CURRENT_BINARY_DIR}/entry.c)
     loom_link_with_options_file(${name} ${generated}/core.imports)
+    if(NOT arg_HOT)
+        target_compile_options(loom_${name} PRIVATE $<$<CONFIG:Release>:-O2>)
+    endif()
     # The RPATH is for ldd and packaging tools. A node has already loaded these dependencies.
     if(arg_NEEDS)
         target_link_libraries(${name} PRIVATE ${arg_NEEDS})

@@ -24,12 +24,13 @@ function(loomcache_add_plugin name)
         target_link_options(${name} PRIVATE -Wl,-z,defs)
     endif()
     if(TARGET loom_core)
+        loom_unity(${name})
         target_link_libraries(${name} PRIVATE loom_hardening)
         set_target_properties(${name} PROPERTIES
             C_STANDARD 11 C_EXTENSIONS ON
             LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/plugins)
         target_compile_options(${name} PRIVATE
-            -Wall -Wextra -Wshadow -Wvla
+            -Wall -Wextra -Wvla $<$<NOT:$<BOOL:${LOOM_UNITY}>>:-Wshadow>
             $<$<COMPILE_LANGUAGE:C>:-Wstrict-prototypes -Wmissing-prototypes>
             $<$<BOOL:${LOOM_WERROR}>:-Werror>)
         # With a checksum, a damaged file is refused instead of crashing the node.

@@ -4,7 +4,8 @@ add_library(loom_flags INTERFACE)
 target_include_directories(loom_flags INTERFACE ${PROJECT_SOURCE_DIR} ${PROJECT_SOURCE_DIR}/include)
 target_compile_definitions(loom_flags INTERFACE _GNU_SOURCE)
 target_compile_options(loom_flags INTERFACE
-    -Wall -Wextra -Wshadow -Wvla -fno-common -fno-omit-frame-pointer
+    -Wall -Wextra -Wvla -fno-common -fno-omit-frame-pointer
+    $<$<NOT:$<BOOL:$<TARGET_PROPERTY:UNITY_BUILD>>>:-Wshadow> # A unit has the names of many files.
     -fmacro-prefix-map=${PROJECT_SOURCE_DIR}/=  # __FILE__ is relative to the source root.
     $<$<COMPILE_LANGUAGE:C>:-Wstrict-prototypes -Wmissing-prototypes>)
 # Sanitizer builds do not use -Werror, because gcc loses track of value ranges there and gives false
@@ -66,8 +67,33 @@ elseif(LOOM_PGO STREQUAL use)
     add_link_options(-Wno-stringop-overread)
 endif()
 
+# Without atomic updates, threads lose counts, and gcov derives wrong ones from the rest.
+if(LOOM_COVERAGE)
+    add_compile_options(-fprofile-arcs -ftest-coverage -fprofile-update=atomic)
+    add_link_options(--coverage)
+endif()
+
+# loom_unity(TARGET) compiles the target's files as one unit per directory, so that the headers are
+# parsed once. tests/arch/unity.py checks that this does not change the meaning of a file.
+function(loom_unity target)
+    get_target_property(sources ${target} SOURCES)
+    list(LENGTH sources n_sources)
+    if(NOT LOOM_UNITY OR n_sources EQUAL 1)
+        return()
+    endif()
+    foreach(source IN LISTS sources)
+        cmake_path(ABSOLUTE_PATH source NORMALIZE)
+        cmake_path(GET source PARENT_PATH group)
+        cmake_path(RELATIVE_PATH group BASE_DIRECTORY ${PROJECT_SOURCE_DIR})
+        string(MAKE_C_IDENTIFIER ${group} group)
+        set_source_files_properties(${source} PROPERTIES UNITY_GROUP ${group})
+    endforeach()
+    set_target_properties(${target} PROPERTIES UNITY_BUILD ON UNITY_BUILD_MODE GROUP)
+endfunction()
+
+# Tests inspect and intercept the calls between object files, which LTO would remove.
 set(LOOM_LTO_USED OFF)
-if(LOOM_LTO)
+if(LOOM_LTO AND CMAKE_BUILD_TYPE STREQUAL Release AND NOT BUILD_TESTING)
     include(CheckIPOSupported)
     check_ipo_supported(RESULT LOOM_LTO_USED OUTPUT why LANGUAGES C)
     if(NOT LOOM_LTO_USED)

@@ -5,15 +5,21 @@ say() { printf '%s\n' "setup: $*" >&2; }
 fail() { say "$*"; exit 1; }
 cannot_install()
 {
-    fail "cannot install $*. The installer's messages are above. Check the network and the" \
-        "package sources, or install this by hand; then run again: scripts/setup $what"
+    [ ! -f "$log" ] || tail -n 30 "$log" >&2
+    fail "cannot install $*. The installer's messages are in build/setup.log. Check the network" \
+        "and the package sources, or install this by hand; then run again: scripts/setup $what"
 }
+
+# "logged COMMAND..." runs an installer, and appends its output to the log.
+logged() { mkdir -p "${log%/*}" && "$@" </dev/null >>"$log" 2>&1; }
 
 if [ "$(id -u)" = 0 ]; then
     as_root=
 else
     as_root=sudo
 fi
+
+can_be_root() { [ -z "$as_root" ] || { command -v sudo >/dev/null && sudo true; }; }
 
 # Without a network, apt gives up on a file after two attempts of this length.
 apt_limits="-o Acquire::Retries=1 -o Acquire::http::Timeout=15 -o Acquire::https::Timeout=15"
@@ -22,12 +28,10 @@ apt_limits="-o Acquire::Retries=1 -o Acquire::http::Timeout=15 -o Acquire::https
 # waits for another apt process to finish.
 apt_get()
 {
-    if [ -n "$as_root" ] && ! command -v sudo >/dev/null; then
-        fail "installing needs root: install sudo, or run this as root: $0 $what"
-    fi
-    $as_root env DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 \
+    can_be_root || fail "installing needs root: install sudo, or run this as root: $0 $what"
+    logged $as_root env DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 \
         apt-get -q -y -o APT::Get::Remove=false $apt_limits \
-        -o DPkg::Lock::Timeout=300 $suite_options "$@" </dev/null >&2
+        -o DPkg::Lock::Timeout=300 $suite_options "$@"
 }
 
 # "apt_install PACKAGES..." installs packages. It refreshes apt's lists only if the installation
@@ -89,14 +93,15 @@ unpack()
     unpacked=0
     (
         cd "$debs" || exit
-        apt-get -q $apt_limits $suite_options -o APT::Sandbox::User=root download "$@" >&2 || exit
+        logged apt-get $apt_limits $suite_options -o APT::Sandbox::User=root download "$@" || exit
         for deb in *.deb; do dpkg -x "$deb" "$tools" || exit; done
     ) || unpacked=$?
     rm -rf "$debs"
     return $unpacked
 }
 
-codename=$(. /etc/os-release && echo "${VERSION_CODENAME:-unknown}")
+codename=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release 2>/dev/null) || true
 tools=$(cd "$(dirname "$0")/.." && pwd)/build/tools
+log=${tools%/*}/setup.log
 suite_options=
 what=

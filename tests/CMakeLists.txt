@@ -2,20 +2,42 @@
 #   unit/core/<name>/*.c        One Criterion program per directory.                        unit_<name>
 #   unit/plugins/<name>/*.c     The same, and also for unit/tools/<name>/*.c.               unit_<name>
 #   abi/*.c                     One Criterion program.                                      abi
-#   abi/fixtures/<name>.c[c]    Test plugins, built as <build>/tests/fixtures/<name>.so.
+#   abi/fixtures/<name>.c       Test plugins, built as <build>/tests/fixtures/<name>.so.
 #   abi/v1.x/<name>.c           Built as <build>/tests/fixtures/v1.x{,_grown}_<name>.so.
 #   sim/*.c                     The cluster simulator. `sim FROM TO` runs a range of seeds. sim
 #   sim_cache/*.c               The simulator of cache mode, with the same arguments.       sim_cache
 #   kit/*.c                     Helpers that are linked into the test programs above.
-#   tools/<name>.c              A helper program, built with the kit as <build>/tests/<name>.
 #   fuzz/fuzz_<x>.c             A libFuzzer program in the fuzz preset. Other presets replay
 #                               fuzz/corpus/<x>/. The kit and the simulator are linked in.
 #   ../examples/check           Builds the examples against an installed prefix.            examples
-#   e2e/suites/<suite>.py       Real clients and servers, run by e2e/run.                   e2e_<suite>
+#
+# Every entry has the label of its stage: quick, slow or long. Criterion tests whose names begin with SLOW_ or LONG_ form
+# the entries <program>.slow and <program>.long. Criterion entries also have the label `unit`, and write
+# <build>/reports/<entry>.xml. The label `static` marks the entries in which a sanitizer would find nothing new.
 # Every test has LOOM_BUILD_DIR (the programs and plugins/) and LOOM_SOURCE_DIR in its environment.
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/tests)
 
 file(CREATE_LINK ../plugins ${PROJECT_BINARY_DIR}/tests/plugins SYMBOLIC)
+add_compile_options($<$<CONFIG:Release>:-O1>)
+if(LOOM_COVERAGE)
+    add_compile_options(-fno-profile-arcs -fno-test-coverage)
+    target_sources(loomcache-check PRIVATE tools/coverage_exit.c)
+    target_link_options(loomcache-check PRIVATE LINKER:--wrap=_exit)
+endif()
+
+include(e2e.cmake)
+if(NOT BUILD_TESTING AND NOT LOOM_FUZZ)
+    return()
+endif()
+
+include(CheckLinkerFlag)
+foreach(linker lld gold)
+    check_linker_flag(C -fuse-ld=${linker} LOOM_HAVE_${linker})
+    if(LOOM_HAVE_${linker})
+        add_link_options(-fuse-ld=${linker})
+        break()
+    endif()
+endforeach()
 
 # Test programs contain the core and the internal plugins, whose functions they call by name.  They
 # load the command plugins from the shared objects, so a change to one relinks its own tests only.
@@ -32,37 +54,34 @@ target_link_libraries(loom_node INTERFACE
 add_dependencies(loom_node ${command_plugins})
 
 file(GLOB kit CONFIGURE_DEPENDS kit/*.c)
+list(REMOVE_ITEM kit ${lin})
 add_library(loom_kit STATIC ${kit})
-target_link_libraries(loom_kit PUBLIC loom_node)
+target_link_libraries(loom_kit PUBLIC loom_lin loom_node)
 file(GLOB sim CONFIGURE_DEPENDS sim/*.c)
 list(FILTER sim EXCLUDE REGEX "/(main|worker_hooks)[.]c$")
-add_library(loom_sim STATIC ${sim})
+add_library(loom_sim STATIC EXCLUDE_FROM_ALL ${sim})
 target_link_libraries(loom_sim PUBLIC loom_kit)
 
 if(LOOM_FUZZ)
+    add_custom_target(fuzzers)
+    add_dependencies(fuzzers server)
     file(GLOB fuzzers CONFIGURE_DEPENDS fuzz/fuzz_*.c)
     foreach(source IN LISTS fuzzers)
         cmake_path(GET source STEM name)
         add_executable(${name} ${source})
         target_link_libraries(${name} PRIVATE loom_sim)
         target_link_options(${name} PRIVATE -fsanitize=fuzzer -rdynamic) # Plugins need the fuzzer's hooks.
+        add_dependencies(fuzzers ${name})
     endforeach()
     target_compile_options(loom_core PUBLIC -fsanitize=fuzzer-no-link)
     target_compile_options(loom_ctl PRIVATE -fsanitize=fuzzer-no-link)
     return()
 endif()
 
-# abort_on_error is set because Criterion detects a signal in a test's process, but not the exit code of a leak.
-set(suppressions suppressions=${CMAKE_CURRENT_SOURCE_DIR}/tsan.supp)
-# max_uar_stack_size_log is lowered because tests start thousands of threads, and each would map 11 MiB of fake stack.
-set(stack_checks detect_stack_use_after_return=1:max_uar_stack_size_log=16)
-set(test_environment
-    LOOM_BUILD_DIR=${PROJECT_BINARY_DIR}
-    LOOM_SOURCE_DIR=${PROJECT_SOURCE_DIR}
-    ASAN_OPTIONS=abort_on_error=1:${stack_checks}:strict_string_checks=1
-    LSAN_OPTIONS=print_suppressions=0:suppressions=${CMAKE_CURRENT_SOURCE_DIR}/lsan.supp
-    UBSAN_OPTIONS=print_stacktrace=1
-    "TSAN_OPTIONS=halt_on_error=1:abort_on_error=1:second_deadlock_stack=1:${suppressions}")
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS sanitizers.env)
+file(STRINGS sanitizers.env test_environment REGEX "^[A-Z]")
+string(REPLACE "@SOURCE@" ${PROJECT_SOURCE_DIR} test_environment "${test_environment}")
+list(APPEND test_environment LOOM_BUILD_DIR=${PROJECT_BINARY_DIR} LOOM_SOURCE_DIR=${PROJECT_SOURCE_DIR})
 
 # TSan needs address ranges that are unavailable under strong address space randomization, so it is turned off.
 set(launcher)
@@ -73,7 +92,7 @@ if(LOOM_SANITIZE MATCHES thread)
     endif()
 endif()
 
-function(loom_test name timeout_s command)
+function(loom_test name labels timeout_s command)
     if(LOOM_SANITIZE MATCHES thread) # TSan makes a program five to fifteen times slower.
         math(EXPR timeout_s "${timeout_s} * 3")
     endif()
@@ -82,45 +101,63 @@ function(loom_test name timeout_s command)
     endif()
     add_test(NAME ${name} COMMAND ${launcher} ${command} ${ARGN})
     set_tests_properties(${name} PROPERTIES
-        TIMEOUT ${timeout_s} SKIP_RETURN_CODE 77 ENVIRONMENT "${test_environment}")
+        LABELS "${labels}" TIMEOUT ${timeout_s} SKIP_RETURN_CODE 77 ENVIRONMENT "${test_environment}")
 endfunction()
 
 pkg_check_modules(CRITERION REQUIRED IMPORTED_TARGET criterion)
 
-file(GLOB tools CONFIGURE_DEPENDS tools/*.c)
-foreach(source IN LISTS tools)
-    cmake_path(GET source STEM name)
-    add_executable(${name} ${source})
-    target_link_libraries(${name} PRIVATE loom_kit)
-endforeach()
+# Single-threaded tests cannot have data races, so TSan builds leave out the slowest of them.
+set(suites *)
+set(single_threaded)
+if(LOOM_SANITIZE MATCHES thread)
+    set(suites "!(*damage|*power|store_faults|store|logged_model|checkpoint_load|raft_sim|full_member|eviction_traces)")
+    set(single_threaded unit/kit)
+endif()
+
+# Only an indirect dependency calls the function in no_certificates.c, so lld and gold would not export it.
+add_library(loom_unit OBJECT unit/no_certificates.c)
+target_link_libraries(loom_unit PRIVATE loom_flags)
+target_link_options(loom_unit INTERFACE LINKER:--export-dynamic-symbol=mbedtls_x509_crt_parse_file)
+if(LOOM_SANITIZE MATCHES thread)
+    target_sources(loom_unit PRIVATE unit/tsan_arena.c)
+endif()
 
 # loom_criterion(NAME DIRECTORY) builds one test program from the .c files in and below DIRECTORY.
 function(loom_criterion name directory)
     file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${directory}/*.c)
     list(FILTER sources EXCLUDE REGEX "/abi/(fixtures|v1[.][0-9]+)/")
     list(REMOVE_ITEM sources ${server_kit})
-    if(LOOM_SANITIZE MATCHES thread)
-        list(APPEND sources unit/tsan_arena.c)
-    endif()
-    add_executable(${name} ${sources} unit/no_certificates.c)
+    add_executable(${name} ${sources})
     cmake_path(GET directory FILENAME subject)
     if(subject IN_LIST command_plugins)
         target_link_libraries(${name} PRIVATE loom_${subject})
     endif()
-    target_link_libraries(${name} PRIVATE loom_server_kit)
+    target_link_libraries(${name} PRIVATE loom_unit loom_server_kit)
     # Assertions expand to a lot of code that runs only once, so optimizing it takes more time than it saves.
     target_compile_options(${name} PRIVATE -O0 $<$<C_COMPILER_ID:GNU>:-Wno-format-truncation>)
-    loom_test(${name} 900 ${name} --short-filename -j2)
+
+    set(run ${CMAKE_CURRENT_SOURCE_DIR}/unit/run $<TARGET_FILE:${name}>)
+    loom_test(${name} "unit;quick" 900 ${run} ${name} "${suites}/!(SLOW_*|LONG_*)")
+    set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${sources})
+    foreach(stage slow long)
+        string(TOUPPER ${stage}_ prefix)
+        execute_process(COMMAND grep -q "\\<${prefix}[A-Z0-9_]*[a-z]" ${sources} RESULT_VARIABLE absent)
+        if(NOT absent EQUAL 1)
+            loom_test(${name}.${stage} "unit;${stage}" 1800 ${run} ${name}.${stage} "${suites}/${prefix}*")
+        endif()
+    endforeach()
 endfunction()
 
 file(GLOB server_kit CONFIGURE_DEPENDS unit/core/server/*_kit.c unit/core/command/*_kit.c
      unit/core/command/fixture.c unit/plugins/wal/replica/replica_kit.c)
 add_library(loom_server_kit STATIC ${server_kit})
 target_link_libraries(loom_server_kit PUBLIC loom_kit PkgConfig::CRITERION)
+target_compile_options(loom_server_kit PRIVATE -O0 $<$<C_COMPILER_ID:GNU>:-Wno-format-truncation>)
 
 file(GLOB directories CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}
      unit/kit unit/core/* unit/plugins/* unit/plugins/wal/* unit/tools/*)
 list(REMOVE_ITEM directories unit/plugins/wal) # Each of its two large subdirectories is a separate program.
+list(REMOVE_ITEM directories ${single_threaded})
 foreach(directory IN LISTS directories)
     string(REGEX REPLACE "^unit/(core|plugins|tools)/" "unit/" name ${directory})
     string(REPLACE / _ name ${name})
@@ -128,46 +165,13 @@ foreach(directory IN LISTS directories)
 endforeach()
 
 loom_criterion(abi abi)
-file(GLOB fixtures CONFIGURE_DEPENDS abi/fixtures/*.c abi/fixtures/*.cc)
-if(fixtures MATCHES "[.]cc(;|$)")
-    enable_language(CXX)
-endif()
-foreach(source IN LISTS fixtures)
-    cmake_path(GET source STEM name)
-    add_library(fixture_${name} MODULE ${source})
-    set_target_properties(fixture_${name} PROPERTIES
-        PREFIX "" OUTPUT_NAME ${name} C_VISIBILITY_PRESET hidden
-        LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/tests/fixtures)
-    target_link_libraries(fixture_${name} PRIVATE LoomCache::headers)
-endforeach()
 
-# A plugin of each kind is built against the frozen headers, and against a copy with larger structs that simulates a
-# later release. A minor release contains only the headers that it changed, and precedes the earlier releases in the
-# include path.
-set(frozen_folders)
-set(grown_folders)
-foreach(minor 1.0 1.1 1.2 1.3 1.4 1.5 1.6 1.7)
-    file(GLOB frozen_headers abi/v${minor}/loomcache/*.h)
-    foreach(header IN LISTS frozen_headers)
-        cmake_path(GET header FILENAME name)
-        file(READ ${header} text)
-        string(REPLACE "/* --- ${minor} --- */" "uint64_t later[3];" text "${text}")
-        file(CONFIGURE OUTPUT grown/${minor}/loomcache/${name} CONTENT "${text}" @ONLY)
-    endforeach()
-    list(PREPEND frozen_folders ${CMAKE_CURRENT_SOURCE_DIR}/abi/v${minor})
-    list(PREPEND grown_folders ${CMAKE_CURRENT_BINARY_DIR}/grown/${minor})
-    file(GLOB frozen_plugins abi/v${minor}/*.c)
-    foreach(source IN LISTS frozen_plugins)
-        cmake_path(GET source STEM name)
-        foreach(how frozen grown)
-            string(REPLACE _frozen "" target v${minor}_${how}_${name})
-            add_library(${target} MODULE ${source})
-            set_target_properties(${target} PROPERTIES
-                PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/tests/fixtures)
-            target_include_directories(${target} PRIVATE ${${how}_folders})
-        endforeach()
-    endforeach()
-endforeach()
+# The longest entries start first, so that none of them runs alone at the end.
+set_tests_properties(unit_cluster unit_store PROPERTIES COST 1000)
+
+if(LOOM_SANITIZE MATCHES thread) # The remaining programs have one thread, or are static checks.
+    return()
+endif()
 
 file(GLOB fuzzers CONFIGURE_DEPENDS fuzz/fuzz_*.c)
 foreach(source IN LISTS fuzzers)
@@ -175,11 +179,10 @@ foreach(source IN LISTS fuzzers)
     string(REPLACE fuzz_ "" subject ${name})
     add_executable(replay_${subject} ${source} fuzz/replay.c)
     target_link_libraries(replay_${subject} PRIVATE loom_sim)
-    loom_test(fuzz_corpus_${subject} 120
+    loom_test(fuzz_corpus_${subject} quick 120
               replay_${subject} ${CMAKE_CURRENT_SOURCE_DIR}/fuzz/corpus/${subject})
 endforeach()
 
-# The cluster simulator runs a few seeds here, 100 in .ci/run, and thousands in scripts/test-long.
 add_executable(sim sim/main.c sim/worker_hooks.c)
 target_link_libraries(sim PRIVATE loom_sim)
 add_dependencies(sim eviction_fifo eviction_lru)
@@ -187,54 +190,47 @@ add_dependencies(sim eviction_fifo eviction_lru)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS sim/worker_hooks.c)
 file(STRINGS sim/worker_hooks.c wrapped REGEX "^WRAPPED")
 string(REGEX MATCHALL "[a-z_]+" wrapped "${wrapped}")
-list(TRANSFORM wrapped PREPEND LINKER:--wrap=)
-target_link_options(sim PRIVATE ${wrapped})
-set(n_seeds 10)
-if(LOOM_SANITIZE)
-    set(n_seeds 5) # This is one seed for each type.
+# --wrap affects only the calls between object files, so the files that define these functions are compiled separately.
+if(LOOM_UNITY)
+    foreach(function IN LISTS wrapped)
+        execute_process(COMMAND grep -rlE --include=*.c "^([a-z].*[ *])?${function}[(]" core plugins
+            WORKING_DIRECTORY ${PROJECT_SOURCE_DIR} OUTPUT_VARIABLE source OUTPUT_STRIP_TRAILING_WHITESPACE)
+        if(NOT source MATCHES "^(plugins/)?([a-z_]+)/[^\n]*$")
+            message(FATAL_ERROR "cannot find the one file that defines ${function}(), which the simulator wraps")
+        endif()
+        set_source_files_properties(${PROJECT_SOURCE_DIR}/${source} TARGET_DIRECTORY loom_${CMAKE_MATCH_2}
+                                    PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+        set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/${source})
+    endforeach()
 endif()
-loom_test(sim 600 ${CMAKE_CURRENT_SOURCE_DIR}/sim/seeds $<TARGET_FILE:sim> 1 ${n_seeds})
+list(TRANSFORM wrapped PREPEND LINKER:--wrap=)
+# lld also wraps the calls within an object file. A seed must give the same run on every machine.
+target_link_options(sim PRIVATE ${wrapped} -fuse-ld=bfd)
+
+add_executable(sim_engine tools/sim_engine.c)
+target_link_libraries(sim_engine PRIVATE loom_kit)
 
 file(GLOB sim_cache CONFIGURE_DEPENDS sim_cache/*.c)
 add_executable(sim_cache ${sim_cache})
 target_link_libraries(sim_cache PRIVATE loom_kit)
 add_dependencies(sim_cache eviction_fifo)
-loom_test(sim_cache 600 ${CMAKE_CURRENT_SOURCE_DIR}/sim/seeds $<TARGET_FILE:sim_cache> 1 ${n_seeds})
 
-find_package(Python3 REQUIRED COMPONENTS Interpreter)
-if(NOT LOOM_LTO_USED) # LTO objects have no symbol tables.
-    loom_test(arch_calls 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/calls.py ${PROJECT_BINARY_DIR})
-    if(NOT LOOM_SANITIZE)
-        loom_test(arch_dependencies 600 ${CMAKE_CURRENT_SOURCE_DIR}/arch/dependencies.py
-                  ${PROJECT_BINARY_DIR})
-    endif()
-endif()
-
-loom_test(arch_command_names 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/command_names.py ${PROJECT_BINARY_DIR})
-
-loom_test(bench_chart 60 ${CMAKE_CURRENT_SOURCE_DIR}/bench/chart --check)
-
-loom_test(mutation_table 60 ${CMAKE_CURRENT_SOURCE_DIR}/mutation/raft --table)
-loom_test(mutation_table_cache 60 ${CMAKE_CURRENT_SOURCE_DIR}/mutation/cache --table)
-loom_test(mutation_table_effects 60 ${CMAKE_CURRENT_SOURCE_DIR}/mutation/effects --table)
-
-if(TARGET loomcache)
-    loom_test(docs 60 ${CMAKE_CURRENT_SOURCE_DIR}/arch/docs ${PROJECT_BINARY_DIR})
-endif()
-
-file(GLOB examples CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/examples/check)
-if(examples AND TARGET loomcache)
-    loom_test(examples 300 ${examples} ${PROJECT_BINARY_DIR})
-endif()
-
-file(GLOB suites CONFIGURE_DEPENDS e2e/suites/[a-z]*.py)
-foreach(source IN LISTS suites)
-    cmake_path(GET source STEM suite)
-    loom_test(e2e_${suite} 1500 ${CMAKE_CURRENT_SOURCE_DIR}/e2e/run ${PROJECT_BINARY_DIR} ${suite})
+set(here ${CMAKE_CURRENT_SOURCE_DIR})
+foreach(simulator sim sim_cache sim_engine)
+    loom_test(${simulator} quick 600 ${here}/sim/seeds $<TARGET_FILE:${simulator}> 1 3)
+endforeach()
+foreach(simulator sim sim_cache) # Five seeds cover every type of run.
+    loom_test(${simulator}.slow slow 600 ${here}/sim/seeds $<TARGET_FILE:${simulator}> 4 5)
 endforeach()
 
-# The longest tests start first, so that none of them runs alone at the end.
-set_tests_properties(unit_cluster e2e_self_check e2e_memory_limit e2e_kubernetes e2e_membership e2e_scaling
-                     PROPERTIES COST 1000)
-set_tests_properties(e2e_guides e2e_types_limits e2e_wal_size e2e_storage e2e_reply_order e2e_users_cluster
-                     PROPERTIES COST 500)
+if(NOT LOOM_UNITY AND NOT LOOM_SANITIZE) # These checks read the symbols of each source file's object.
+    loom_test(arch_calls "static;quick" 60 ${here}/arch/calls.py ${PROJECT_BINARY_DIR})
+    loom_test(arch_dependencies "static;quick" 600 ${here}/arch/dependencies.py ${PROJECT_BINARY_DIR})
+endif()
+loom_test(arch_command_names "static;quick" 60 ${here}/arch/command_names.py ${PROJECT_BINARY_DIR})
+loom_test(bench_chart "static;quick" 60 ${here}/bench/chart --check)
+loom_test(mutation_table "static;quick" 60 ${here}/mutation/raft --table)
+loom_test(mutation_table_cache "static;quick" 60 ${here}/mutation/cache --table)
+loom_test(mutation_table_effects "static;quick" 60 ${here}/mutation/effects --table)
+loom_test(docs quick 60 ${here}/arch/docs ${PROJECT_BINARY_DIR})
+loom_test(examples slow 300 ${PROJECT_SOURCE_DIR}/examples/check ${PROJECT_BINARY_DIR})

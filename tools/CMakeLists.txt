@@ -1,18 +1,22 @@
 # This file builds the command-line tools. They statically link the code that they share with the
 # server, and load no internal plugin.
+add_compile_options($<$<CONFIG:Release>:-O2>)
+
 file(GLOB sources CONFIGURE_DEPENDS loomctl/*.c)
 list(FILTER sources EXCLUDE REGEX /main.c$)
 add_library(loom_ctl STATIC ${sources}) # The unit tests link this library too.
+loom_unity(loom_ctl)
 target_link_libraries(loom_ctl PUBLIC loom_flags loom_libraries
                       PRIVATE PkgConfig::HIREDIS loom_hardening)
 set_target_properties(loom_ctl PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED})
-loom_program(loomctl loomctl/main.c
-             LIBS loom_ctl loom_advisor loom_wal loom_audit loom_tls loom_common)
+
+# In a unity build, one function brings in its whole directory and the dependencies of that
+# directory. LTO removes the unused code again.
+set(shared loom_advisor loom_acl loom_wal loom_common loom_manifest)
+loom_program(loomctl loomctl/main.c LIBS loom_ctl loom_audit loom_tls ${shared})
 
 file(GLOB sources CONFIGURE_DEPENDS check/*.c)
-loom_program(loomcache-check ${sources}
-             LIBS loom_advisor loom_keyspace loom_scripting loom_acl loom_wal loom_common
-                  loom_manifest)
+loom_program(loomcache-check ${sources} LIBS loom_keyspace loom_scripting ${shared})
 foreach(function clock_gettime gettimeofday time) # Plugins must find these in clock_shift.c.
     target_link_options(loomcache-check PRIVATE LINKER:--export-dynamic-symbol=${function})
 endforeach()

@@ -3,6 +3,8 @@
 file(GLOB sources CONFIGURE_DEPENDS collection/*.c rdb*.c)
 loom_plugin_library(loom_common ${sources})
 target_link_libraries(loom_common PUBLIC loom_libraries)
+# LTO would compile the collections again for each data type.
+set_target_properties(loom_common PROPERTIES INTERPROCEDURAL_OPTIMIZATION OFF)
 
 # Plugins on the public ABI cannot call the core, so they get a copy of these two files.
 loom_plugin_library(loom_common_base

@@ -3,10 +3,12 @@
 #include <criterion/criterion.h>
 #include <criterion/new/assert.h>
 #include <elf.h>
+#include <linux/capability.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "core/base/mem.h"
@@ -121,11 +123,17 @@ Test(refusal, files_that_are_no_shared_objects)
     refused(scratch_dir(), "is a directory");
     refused("/dev/null", "is not a regular file");
     refused("/proc/self/exe", "dlopen() failed");
-    if (geteuid() != 0) {
-        const char *path = scratch_copy(fixture_path("toy.so"), "secret.so");
-        chmod(path, 0);
-        refused(path, "cannot be opened: Permission denied");
-    }
+}
+
+Test(refusal, an_unreadable_file)
+{
+    const char *path = scratch_copy(fixture_path("toy.so"), "secret.so");
+    struct __user_cap_header_struct header = {.version = _LINUX_CAPABILITY_VERSION_3};
+    struct __user_cap_data_struct none[2] = {0};
+
+    chmod(path, 0);
+    cr_assert(syscall(SYS_capset, &header, none) == 0); /* With its capabilities, root may read any file. */
+    refused(path, "cannot be opened: Permission denied");
 }
 
 Test(refusal, another_machine)

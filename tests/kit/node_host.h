@@ -4,8 +4,8 @@
  * struct loom_host, the loop extension (with poll(2)) and the HTTP extension (which records the served paths). The test
  * ends if a plugin frees with the wrong size, watches a closed descriptor, or leaks memory, a timer or a watch.
  *
- * The clock is real time plus the offset from node_host_advance(), so tests need not sleep. The k-th allocation, timer,
- * watch, post, counter or served path can be made to fail. All tables have a fixed size, and an overflow ends the test.
+ * The clock advances only by node_host_advance() and by the waits in which nothing arrived, so a stalled process
+ * fires no timer. The k-th allocation, timer, watch, post, counter or served path can be made to fail. All tables have a fixed size, and an overflow ends the test.
  * The host is single-threaded and uses no test framework. */
 #ifndef TESTS_KIT_NODE_HOST_H
 #define TESTS_KIT_NODE_HOST_H
@@ -77,7 +77,7 @@ struct node_host {
     size_t n_blocks;
     int64_t live_bytes;
 
-    uint64_t now_ms, skew_ms, next_id;
+    uint64_t now_ms, waited_ms, skew_ms, next_id;
     struct node_timer timers[NODE_TIMERS_MAX];
     struct node_watch watches[NODE_WATCHES_MAX];
     struct {

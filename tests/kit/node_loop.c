@@ -10,12 +10,12 @@ static uint64_t real_ms(void)
 {
     struct timespec now;
 
-    clock_gettime(CLOCK_MONOTONIC, &now);
+    clock_gettime(CLOCK_BOOTTIME, &now);
     return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
 }
 
 /* Unix time to the plugin, though it starts anywhere: a date in 2033, so that it looks like one. */
-static void read_clock(struct node_host *h) { h->now_ms = 2000000000000u + real_ms() + h->skew_ms; }
+static void read_clock(struct node_host *h) { h->now_ms = 2000000000000u + h->waited_ms + h->skew_ms; }
 
 void node_loop_init(struct node_host *h)
 {
@@ -182,11 +182,13 @@ void node_host_turn(struct node_host *h, uint32_t wait_ms)
         fds[n++] =
             (struct pollfd){.fd = w->fd, .events = (short)((w->readable ? POLLIN : 0) | (w->writable ? POLLOUT : 0))};
     }
-    read_clock(h);
     next = node_host_next_ms(h);
     if (next > wait_ms) next = wait_ms;
     if (h->n_posts > 0) next = 0;
-    if (poll(fds, (nfds_t)n, (int)next) < 0) {
+    int n_ready = poll(fds, (nfds_t)n, (int)next);
+
+    if (n_ready == 0) h->waited_ms += next;
+    if (n_ready < 0) {
         if (errno != EINTR) node_die("poll: %s", strerror(errno));
         n = 0;
     }
@@ -211,5 +213,5 @@ bool node_host_until(struct node_host *h, uint32_t deadline_ms, bool (*done)(voi
 void node_host_advance(struct node_host *h, uint64_t ms)
 {
     h->skew_ms += ms;
-    h->now_ms += ms; /* exactly; what really passed is seen in the next turn */
+    read_clock(h);
 }

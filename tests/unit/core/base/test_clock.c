@@ -182,7 +182,7 @@ Test(clock_steady, a_long_sleep)
 
 Test(clock_steady, boot_time_goes_on)
 {
-    uint64_t a = clock_boot_ms(), monotonic = clock_monotonic_ns() / 1000000;
+    uint64_t monotonic = clock_monotonic_ns() / 1000000, a = clock_boot_ms();
 
     cr_expect_geq(a + 1, monotonic);
     cr_expect_geq(clock_boot_ms(), a);

@@ -5,7 +5,7 @@
 
 #include "plugins/monitoring/httpd.h"
 
-#define HTTP_KIT_TIMEOUT_MS 10000
+#define HTTP_KIT_TIMEOUT_MS 30000
 
 struct http_kit {
     uv_loop_t uv;

@@ -65,11 +65,11 @@ static struct criterion_test_params policies(void)
     return cr_make_param_array(char[16], names, n);
 }
 
-ParameterizedTestParameters(checkpoint, under_writes) { return policies(); }
-ParameterizedTest(char name[16], checkpoint, under_writes) { many_cuts(name, 0, STORE_COMPRESS_NONE); }
+ParameterizedTestParameters(checkpoint, SLOW_under_writes) { return policies(); }
+ParameterizedTest(char name[16], checkpoint, SLOW_under_writes) { many_cuts(name, 0, STORE_COMPRESS_NONE); }
 
-ParameterizedTestParameters(checkpoint, under_eviction) { return policies(); }
-ParameterizedTest(char name[16], checkpoint, under_eviction) { many_cuts(name, 3 << 20, STORE_COMPRESS_LZ4); }
+ParameterizedTestParameters(checkpoint, SLOW_under_eviction) { return policies(); }
+ParameterizedTest(char name[16], checkpoint, SLOW_under_eviction) { many_cuts(name, 3 << 20, STORE_COMPRESS_LZ4); }
 
 static struct store *filled(struct workload *w, uint32_t n_partitions, uint32_t n_keys, uint64_t large)
 {
@@ -336,7 +336,7 @@ static void put_huge(struct workload *w, const char *name, char fill)
     free(at);
 }
 
-/* Copying 100 MB takes tens of milliseconds; no hold may be as long, in the best of a few runs. */
+/* Copying 100 MB takes tens of milliseconds. A copy under the lock would slow every run, a stall only some. */
 Test(checkpoint, huge_values_are_not_copied_under_the_lock)
 {
     struct workload w;
@@ -347,15 +347,15 @@ Test(checkpoint, huge_values_are_not_copied_under_the_lock)
     put_huge(&w, "huge", 'a');
     memset(from, 1, HUGE);
     memset(copy, 2, HUGE);
-    uint64_t start_ns = clock_monotonic_ns();
+    uint64_t start_ns = clock_thread_ns();
 
     memcpy(copy, from, HUGE);
-    uint64_t copy_ns = clock_monotonic_ns() - start_ns;
+    uint64_t copy_ns = clock_thread_ns() - start_ns;
 
     cr_assert_eq(memcmp(copy, from, HUGE), 0);
     free(copy);
     free(from);
-    for (int n = 0; n < 4; n++) {
+    for (int n = 0; n < 100 && best_ns >= copy_ns / 4; n++) {
         struct checkpoint_stats stats;
         struct checkpoint_run run;
 

@@ -40,7 +40,7 @@ static bool checkpoint_failing(struct workload *w, uint64_t k, int *n_lost)
     return count >= k;
 }
 
-Test(checkpoint_faults, every_allocation_fails_once)
+Test(checkpoint_faults, SLOW_every_allocation_fails_once)
 {
     struct store_settings settings = {.n_partitions = 2, .inline_max = 16384};
     struct store *store = store_kit_open("s3fifo", &settings, NULL);

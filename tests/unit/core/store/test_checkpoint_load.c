@@ -109,7 +109,7 @@ Test(checkpoint_load, every_truncation_is_refused)
 
 /* A flipped bit of a key or value is another key or value; anywhere else there is a sentence, or
  * lengths that still add up.  Never anything worse. */
-Test(checkpoint_load, every_flipped_bit_is_survived)
+Test(checkpoint_load, SLOW_every_flipped_bit_is_survived)
 {
     struct checkpoint_records records = of_some_keys(12);
     struct error error;

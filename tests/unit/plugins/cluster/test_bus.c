@@ -421,12 +421,12 @@ Test(bus, what_nobody_understands_ends_the_link)
     until(linked(&a, 2) && linked(&b, 1));
 }
 
-Test(bus, a_link_on_which_nothing_comes_is_closed)
+Test(bus, SLOW_a_link_on_which_nothing_comes_is_closed)
 {
-    uint64_t end_ms = clock_boot_ms() + 2000;
+    uint64_t end_ms = clock_boot_ms() + 5000;
 
     node_close(&a);
-    silence_ms = 1000;
+    silence_ms = 3000; /* A stall of the process must not count as silence. */
     node_open(&a, 1, 0);
     seek(&a, &b);
     node_start(&a);

@@ -5,6 +5,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
 
 #include "responder.h"
 #include "tests/kit/node_host.h"
@@ -28,10 +31,22 @@ static void tear_down(void)
 
 TestSuite(discovery_dns, .init = set_up, .fini = tear_down, .timeout = 120);
 
+static _Thread_local time_t resolver_epoch_s;
+
+/* c-ares reads the monotonic clock itself. After start(), that clock advances only while the host waits. */
+int clock_gettime(clockid_t clock, struct timespec *ret)
+{
+    if (resolver_epoch_s == 0 || clock != CLOCK_MONOTONIC) return (int)syscall(SYS_clock_gettime, clock, ret);
+    *ret = (struct timespec){resolver_epoch_s + (time_t)(h.waited_ms / 1000), (long)(h.waited_ms % 1000) * 1000000};
+    return 0;
+}
+
 static int start(const char *more)
 {
     char settings[1024];
+    struct timespec now;
 
+    if (resolver_epoch_s == 0 && clock_gettime(CLOCK_MONOTONIC, &now) == 0) resolver_epoch_s = now.tv_sec + 1;
     snprintf(settings, sizeof settings, "name = peers.test.\nserver = 127.0.0.1:%u\n%s", r.port, more);
     return node_discovery_start(&h, "discovery_dns", settings);
 }

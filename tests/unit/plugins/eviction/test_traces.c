@@ -113,22 +113,19 @@ static double replay(const struct loom_eviction_ops *ops, const struct trace *t,
     return ratio;
 }
 
-ParameterizedTestParameters(eviction_traces, miss_ratios)
+ParameterizedTestParameters(eviction_traces, LONG_miss_ratios)
 {
     return cr_make_param_array(struct subject, (void *)(uintptr_t)subjects, N_SUBJECTS);
 }
 
-ParameterizedTest(struct subject *s, eviction_traces, miss_ratios, .timeout = 280)
+ParameterizedTest(struct subject *s, eviction_traces, LONG_miss_ratios, .timeout = 280)
 {
     static char table[8192];
     static struct trace trace;
     struct row row;
     size_t at = 0, n_rows = 0, n_wrong = 0;
     double sum = 0, reference = 0;
-    if (!find_directory()) {
-        fprintf(stderr, "SKIPPED: no traces in %s; set LOOMCACHE_TRACES\n", directory);
-        cr_skip_test("no traces in %s", directory);
-    }
+    if (!find_directory()) cr_skip_test("no traces in %s; set LOOMCACHE_TRACES", directory);
     snprintf(table, sizeof table, "%s/REFERENCE.csv", directory);
     FILE *csv = fopen(table, "r");
     cr_assert(csv != NULL, "%s is missing", table);

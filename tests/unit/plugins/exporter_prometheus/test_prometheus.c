@@ -304,15 +304,11 @@ static int ask_promtool(const char *tool, const char *text)
     return pclose(pipe);
 }
 
-Test(exporter_prometheus, promtool_finds_nothing_to_complain_about)
+Test(exporter_prometheus, SLOW_promtool_finds_nothing_to_complain_about)
 {
     const char *tool = promtool();
 
-    if (tool == NULL) {
-        /* scripts/run-tests repeats this line in its summary. */
-        fputs("SKIPPED: exporter_prometheus: promtool is not installed. Run: scripts/setup test\n", stderr);
-        cr_skip_test("promtool is not installed");
-    }
+    if (tool == NULL) cr_skip_test("promtool is not installed. Run: scripts/setup ci");
     cr_assert_eq(node_exporter_start(&h, "exporter_prometheus", ""), 0);
     SHOW(COUNTER("loomcache_cache_hits_total", "Reads that found \\ their\nkey.", "", 12),
          COUNTER("loomcache_commands_total", "Commands run, by name.", "command=\"get\",note=\"a\\\\b\\\"c\\nd\"", 7),

@@ -65,7 +65,7 @@ Test(httpd_limits, a_dripping_request_is_cut_in_time)
 {
     uint64_t until = clock_monotonic_ns() + HTTP_KIT_TIMEOUT_MS * 1000000ull;
 
-    kit.settings.request_ms = 10 * SHORT_MS;
+    kit.settings.request_ms = 2 * SHORT_MS;
     kit_start(&kit);
     kit_serve(&kit, "/a", say_text, "a");
     cr_assert(client_open(&client, "127.0.0.1", kit.port));

@@ -85,7 +85,7 @@ static void refused(const char *path, const char *what, size_t at)
     strcpy(why, error.text);
 }
 
-Test(snapshot_damage, every_bit_of_every_file)
+Test(snapshot_damage, SLOW_every_bit_of_every_file)
 {
     for (uint16_t g = 0; g < 3; g++) {
         struct fake_file *file = fake_disk_file(fake, path_of(g));
@@ -100,7 +100,7 @@ Test(snapshot_damage, every_bit_of_every_file)
     cr_assert_eq(content_load(content, &fake->disk, "/d", &found, NULL), 0);
 }
 
-Test(snapshot_damage, every_length)
+Test(snapshot_damage, SLOW_every_length)
 {
     for (uint16_t g = 0; g < 3; g++) {
         struct fake_file *file = fake_disk_file(fake, path_of(g));
@@ -166,7 +166,7 @@ static void manifest_refused(const char *what, size_t at)
     found = before;
 }
 
-Test(snapshot_damage, every_bit_of_the_manifest)
+Test(snapshot_damage, SLOW_every_bit_of_the_manifest)
 {
     struct fake_file *file = fake_disk_file(fake, MANIFEST);
 
@@ -177,7 +177,7 @@ Test(snapshot_damage, every_bit_of_the_manifest)
     }
 }
 
-Test(snapshot_damage, every_length_of_the_manifest)
+Test(snapshot_damage, SLOW_every_length_of_the_manifest)
 {
     struct fake_file *file = fake_disk_file(fake, MANIFEST);
     size_t bytes = file->bytes;
@@ -346,7 +346,7 @@ Test(snapshot_damage, forged_blocks)
 }
 
 /* Whoever reads a file knows from the manifest what its foot says; the foot can tell by itself too. */
-Test(snapshot_damage, every_bit_of_a_foot_alone)
+Test(snapshot_damage, SLOW_every_bit_of_a_foot_alone)
 {
     struct snapshot_footer foot = {.n_blocks = 1, .n_records = 2, .raw_bytes = 3, .file_bytes = 4}, read;
     uint8_t at[SNAPSHOT_FOOTER_BYTES];

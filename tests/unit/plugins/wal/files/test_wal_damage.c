@@ -105,7 +105,7 @@ static void flip_all(struct disk_sim *sim, uint64_t n, uint64_t n_least)
     cr_assert(n_least == n ? n_cut == 0 : n_cut > 40);
 }
 
-Test(log_damage, every_byte_of_a_closed_log)
+Test(log_damage, SLOW_every_byte_of_a_closed_log)
 {
     struct disk_sim *sim = killed_log(40, true);
 
@@ -115,7 +115,7 @@ Test(log_damage, every_byte_of_a_closed_log)
 }
 
 /* Started and stopped once more, without a change: it still ended in order. */
-Test(log_damage, every_byte_of_a_log_closed_twice)
+Test(log_damage, SLOW_every_byte_of_a_log_closed_twice)
 {
     struct disk_sim *sim = killed_log(60, true);
 
@@ -125,7 +125,7 @@ Test(log_damage, every_byte_of_a_log_closed_twice)
     disk_sim_free(sim);
 }
 
-Test(log_damage, every_byte_of_a_killed_log)
+Test(log_damage, SLOW_every_byte_of_a_killed_log)
 {
     struct disk_sim *sim = killed_log(40, false);
 
@@ -133,7 +133,7 @@ Test(log_damage, every_byte_of_a_killed_log)
     disk_sim_free(sim);
 }
 
-Test(log_damage, every_byte_of_a_copied_log)
+Test(log_damage, SLOW_every_byte_of_a_copied_log)
 {
     struct disk_sim *sim = killed_log(40, false), *copy = copy_of(sim);
 
@@ -200,7 +200,7 @@ static void flip_held(struct disk_sim *sim, uint64_t held, uint64_t n, uint64_t 
     cr_assert_gt(n_reported, 40);
 }
 
-Test(log_damage, every_byte_with_a_snapshot)
+Test(log_damage, SLOW_every_byte_with_a_snapshot)
 {
     struct disk_sim *closed = killed_log(40, true), *killed, *copy;
 

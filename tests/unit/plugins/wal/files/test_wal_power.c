@@ -64,9 +64,9 @@ static void every_k(enum wal_sync sync, uint64_t n_seeds, bool killed)
     cr_assert_gt(k, 50);
 }
 
-Test(log_power, always) { every_k(WAL_SYNC_ALWAYS, 6, false); }
-Test(log_power, interval) { every_k(WAL_SYNC_INTERVAL, 6, false); }
-Test(log_power, never) { every_k(WAL_SYNC_NEVER, 6, false); }
-Test(log_power, always_after_a_kill) { every_k(WAL_SYNC_ALWAYS, 6, true); }
-Test(log_power, interval_after_a_kill) { every_k(WAL_SYNC_INTERVAL, 6, true); }
-Test(log_power, never_after_a_kill) { every_k(WAL_SYNC_NEVER, 6, true); }
+Test(log_power, SLOW_always) { every_k(WAL_SYNC_ALWAYS, 6, false); }
+Test(log_power, SLOW_interval) { every_k(WAL_SYNC_INTERVAL, 6, false); }
+Test(log_power, SLOW_never) { every_k(WAL_SYNC_NEVER, 6, false); }
+Test(log_power, SLOW_always_after_a_kill) { every_k(WAL_SYNC_ALWAYS, 6, true); }
+Test(log_power, SLOW_interval_after_a_kill) { every_k(WAL_SYNC_INTERVAL, 6, true); }
+Test(log_power, SLOW_never_after_a_kill) { every_k(WAL_SYNC_NEVER, 6, true); }

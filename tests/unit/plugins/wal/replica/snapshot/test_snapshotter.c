@@ -10,6 +10,7 @@
 #include "core/base/random.h"
 #include "core/store/checkpoint.h"
 #include "core/store/store_private.h"
+#include "plugins/wal/replica/snapshot/snapshotter_private.h"
 #include "plugins/wal/replica/state/node.h"
 #include "tests/kit/replica_kit.h"
 #include "tests/kit/store_kit.h"
@@ -172,7 +173,7 @@ Test(snapshotter, is_seen_and_counted)
 
     same_after_restart();
     cr_assert_leq(status().snapshot_last_ms, last_ms + 1000);
-    cr_assert_geq(status().snapshot_last_ms + 1000, last_ms, "LASTSAVE lives on");
+    cr_assert_geq(status().snapshot_last_ms + 1000, now_ms, "LASTSAVE lives on");
     cr_assert_eq(status().entries_since_snapshot, 1, "%lu", status().entries_since_snapshot);
     cr_assert_eq(status().replayed_entries, 1, "the rest is in it");
 
@@ -256,13 +257,10 @@ Test(snapshotter, is_given_up_when_the_node_stops)
 {
     open_kit((struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .segment_bytes = 1u << 20});
     fill(1000, 4000);
-    kit.replica->settings.snapshot_rate_bytes = 100000;
+    kit.replica->settings.snapshot_rate_bytes = 1; /* A stop that waits for the rate limit never returns. */
     cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
     UNTIL(METRIC_READ(kit.store->checkpoint.in_progress));
-    uint64_t start_ns = clock_monotonic_ns();
-
     replica_stop(kit.replica);
-    cr_assert_lt(clock_monotonic_ns() - start_ns, 5000000000ull, "soon");
     cr_assert_eq(n_files(".manifest"), 0);
     cr_assert_eq(n_files(".part"), 0);
     cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), LOOM_E_BUSY);
@@ -385,10 +383,10 @@ Test(snapshotter, waits_a_moment_after_a_flushall)
     says(0, "FLUSHALL", "+OK\r\n");
     METRIC_SET(kit.replica->settings.snapshot_rate_bytes, 0);
     cr_assert_eq(replica_snapshot_wait(kit.replica, 20000, &kit.error), LOOM_E_CANCELLED);
+    cr_assert(retry_due(&kit.replica->snapshotter->retry, clock_boot_ms() + 1000), "not as late as after a failure");
     replica_set_snapshot_entries(kit.replica, 1);
     UNTIL((replica_kit_tick(&kit, 0), status().snapshots == 1));
     cr_assert_geq(clock_monotonic_ns() - flushed_ns, 900000000ull, "not at once");
-    cr_assert_lt(clock_monotonic_ns() - flushed_ns, 4900000000ull, "and not as late as after a failure");
     cr_assert_eq(status().snapshot_failures, 1);
     replica_kit_free(&kit);
 }
