@@ -20,8 +20,11 @@ add_library(loom_allocator INTERFACE) # Programs link this. A plugin uses its pr
 if(LOOM_JEMALLOC)
     pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc>=5.2)
     # jemalloc is linked even into programs that never call malloc, because their libraries do.
-    target_link_libraries(loom_allocator INTERFACE
-        -Wl,--push-state,--no-as-needed PkgConfig::JEMALLOC -Wl,--pop-state)
+    # These are link options, because CMake may move a library away from the flags around it.
+    list(JOIN JEMALLOC_LINK_LIBRARIES , files)
+    target_link_options(loom_allocator INTERFACE
+        -Wl,--push-state,--no-as-needed,${files},--pop-state)
+    target_include_directories(loom_allocator SYSTEM INTERFACE ${JEMALLOC_INCLUDE_DIRS})
     target_compile_definitions(loom_allocator INTERFACE LOOM_JEMALLOC=1)
 endif()
 

@@ -167,7 +167,7 @@ endforeach()
 loom_criterion(abi abi)
 
 # The longest entries start first, so that none of them runs alone at the end.
-set_tests_properties(unit_cluster unit_store PROPERTIES COST 1000)
+set_tests_properties(unit_cluster unit_store unit_wal_files unit_wal_replica PROPERTIES COST 1000)
 
 if(LOOM_SANITIZE MATCHES thread) # The remaining programs have one thread, or are static checks.
     return()

@@ -282,7 +282,7 @@ Test(lin, long_histories_in_less_than_a_second)
 }
 
 /* One read of a long good history sees what was overwritten long before. */
-Test(lin, long_histories_with_one_wrong_answer)
+Test(lin, SLOW_long_histories_with_one_wrong_answer)
 {
     struct random random;
 

@@ -223,11 +223,11 @@ static struct criterion_test_params policies(void)
     return cr_make_param_array(char[16], names, n);
 }
 
-ParameterizedTestParameters(store, SLOW_unlimited) { return policies(); }
-ParameterizedTest(char name[16], store, SLOW_unlimited) { run_model(name, 0, 0, STORE_COMPRESS_NONE); }
+ParameterizedTestParameters(store, LONG_unlimited) { return policies(); }
+ParameterizedTest(char name[16], store, LONG_unlimited) { run_model(name, 0, 0, STORE_COMPRESS_NONE); }
 
 ParameterizedTestParameters(store, SLOW_memory_limit) { return policies(); }
 ParameterizedTest(char name[16], store, SLOW_memory_limit) { run_model(name, 3 << 20, 0, STORE_COMPRESS_NONE); }
 
-ParameterizedTestParameters(store, SLOW_item_limit_compressed) { return policies(); }
-ParameterizedTest(char name[16], store, SLOW_item_limit_compressed) { run_model(name, 0, 400, STORE_COMPRESS_LZ4); }
+ParameterizedTestParameters(store, LONG_item_limit_compressed) { return policies(); }
+ParameterizedTest(char name[16], store, LONG_item_limit_compressed) { run_model(name, 0, 400, STORE_COMPRESS_LZ4); }

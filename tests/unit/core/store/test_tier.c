@@ -210,14 +210,14 @@ Test(tier, compaction_moves_cold_entries_during_checkpoints_digests_and_swaps)
     workload_close(&t.tiered);
 }
 
-ParameterizedTestParameters(tier, holds_what_a_store_without_a_limit_does)
+ParameterizedTestParameters(tier, SLOW_holds_what_a_store_without_a_limit_does)
 {
     static char policies[][16] = {"s3fifo", "lru", "lru_sampled", "wtinylfu", "ttl", "none"};
 
     return cr_make_param_array(char[16], policies, sizeof policies / sizeof *policies);
 }
 
-ParameterizedTest(char *policy, tier, holds_what_a_store_without_a_limit_does)
+ParameterizedTest(char *policy, tier, SLOW_holds_what_a_store_without_a_limit_does)
 {
     struct twins t;
 

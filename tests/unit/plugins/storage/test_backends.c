@@ -272,4 +272,4 @@ static void fail_each_call(const char *name, int fault, uint64_t n_in_a_row)
 }
 
 EACH_BACKEND(backends, any_call_may_fail) { fail_each_call(name->text, EIO, 1); }
-EACH_BACKEND(backends, and_the_next_one_too) { fail_each_call(name->text, ENOSPC, 2); }
+EACH_BACKEND(backends, SLOW_and_the_next_one_too) { fail_each_call(name->text, ENOSPC, 2); }

@@ -105,7 +105,7 @@ Test(archive_disk, same_bytes)
 }
 
 /* Wherever it is cut off, or a head is changed: a sentence, or an index that reads within bounds. */
-Test(archive_disk, cut_off_and_damaged)
+Test(archive_disk, SLOW_cut_off_and_damaged)
 {
     struct archive_disk *archive;
     struct error error;

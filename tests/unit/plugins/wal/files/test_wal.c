@@ -145,7 +145,7 @@ Test(log, a_payload_larger_than_a_segment_gets_one_of_its_own)
 }
 
 /* Bundles of a size that never ends where a segment does. */
-Test(log, bundles_at_the_edge_of_a_segment)
+Test(log, SLOW_bundles_at_the_edge_of_a_segment)
 {
     for (uint64_t size = 4000; size < 4100; size += 3) {
         struct segment segment;

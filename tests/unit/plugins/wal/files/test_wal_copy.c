@@ -60,7 +60,7 @@ static int add(void *arg, const char *name)
     return 0;
 }
 
-Test(log_copy, every_copy_of_a_log_in_use_opens)
+Test(log_copy, SLOW_every_copy_of_a_log_in_use_opens)
 {
     struct disk *disk = disk_real();
     uint64_t n_passed_by = 0, first = 0; /* what the copy's snapshot, if it had one, would ask for */

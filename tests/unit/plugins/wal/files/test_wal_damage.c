@@ -115,7 +115,7 @@ Test(log_damage, SLOW_every_byte_of_a_closed_log)
 }
 
 /* Started and stopped once more, without a change: it still ended in order. */
-Test(log_damage, SLOW_every_byte_of_a_log_closed_twice)
+Test(log_damage, LONG_every_byte_of_a_log_closed_twice)
 {
     struct disk_sim *sim = killed_log(60, true);
 
@@ -284,7 +284,7 @@ Test(log_damage, a_snapshot_at_the_end_of_the_log)
 }
 
 /* The last bundle is there as a whole or not at all, wherever the file was cut. */
-Test(log_damage, a_bundle_cut_at_every_byte)
+Test(log_damage, SLOW_a_bundle_cut_at_every_byte)
 {
     struct disk_sim *sim = disk_sim_new(), *left;
     uint64_t start, end;

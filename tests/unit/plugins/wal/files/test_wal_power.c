@@ -67,6 +67,6 @@ static void every_k(enum wal_sync sync, uint64_t n_seeds, bool killed)
 Test(log_power, SLOW_always) { every_k(WAL_SYNC_ALWAYS, 6, false); }
 Test(log_power, SLOW_interval) { every_k(WAL_SYNC_INTERVAL, 6, false); }
 Test(log_power, SLOW_never) { every_k(WAL_SYNC_NEVER, 6, false); }
-Test(log_power, SLOW_always_after_a_kill) { every_k(WAL_SYNC_ALWAYS, 6, true); }
-Test(log_power, SLOW_interval_after_a_kill) { every_k(WAL_SYNC_INTERVAL, 6, true); }
-Test(log_power, SLOW_never_after_a_kill) { every_k(WAL_SYNC_NEVER, 6, true); }
+Test(log_power, LONG_always_after_a_kill) { every_k(WAL_SYNC_ALWAYS, 6, true); }
+Test(log_power, LONG_interval_after_a_kill) { every_k(WAL_SYNC_INTERVAL, 6, true); }
+Test(log_power, LONG_never_after_a_kill) { every_k(WAL_SYNC_NEVER, 6, true); }

@@ -127,4 +127,4 @@ static void lives(enum wal_sync sync)
 }
 
 Test(replica_memory, every_allocation_always) { lives(WAL_SYNC_ALWAYS); }
-Test(replica_memory, every_allocation_interval) { lives(WAL_SYNC_INTERVAL); }
+Test(replica_memory, SLOW_every_allocation_interval) { lives(WAL_SYNC_INTERVAL); }

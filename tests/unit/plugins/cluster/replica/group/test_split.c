@@ -133,7 +133,7 @@ static bool cut_power_at(uint64_t k, bool at_leader)
     return is_cut;
 }
 
-Test(split, a_power_failure_at_each_disk_write_loses_nothing)
+Test(split, SLOW_a_power_failure_at_each_disk_write_loses_nothing)
 {
     for (int at_leader = 0; at_leader <= 1; at_leader++) {
         uint64_t k = 1;

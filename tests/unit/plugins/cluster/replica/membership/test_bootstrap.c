@@ -179,7 +179,7 @@ Test(bootstrap, one_is_a_cluster_where_one_is_expected)
 }
 
 /* The power of one node goes at each change of its disk, and comes back. */
-Test(bootstrap, goes_on_after_a_crash_at_any_moment)
+Test(bootstrap, SLOW_goes_on_after_a_crash_at_any_moment)
 {
     for (uint64_t k = 1; k < 70; k++) {
         uint32_t victim = k % 3 == 0 ? 1 + k % 2 : 0; /* the bootstrap node has most to write */

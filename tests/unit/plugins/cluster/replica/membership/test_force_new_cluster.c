@@ -89,7 +89,7 @@ Test(force_new_cluster, a_survivor_goes_on_and_new_nodes_join)
     kit_close(&kit);
 }
 
-Test(force_new_cluster, goes_on_after_a_crash_at_any_moment)
+Test(force_new_cluster, SLOW_goes_on_after_a_crash_at_any_moment)
 {
     for (uint64_t k = 1; k < 24; k++) {
         struct kit kit;

@@ -408,8 +408,9 @@ Test(queue, a_token_has_its_reply_after_any_failed_allocation)
 
     for (uint64_t k = 1; is_reached; k++) {
         replica_kit_init(&kit, &(struct replica_kit_setup){.sync = WAL_SYNC_ALWAYS, .n_groups = 1, .n_partitions = 1});
-        cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
+        /* An executor has statistics only for the commands that exist when it starts. */
         if (k == 1) cr_assert_eq(command_register(dedup_command_defs), 0);
+        cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
         replica_kit_send(&kit, 0, "LOOM.ONCE t INCR n");
         mem_fail_at(k);
         replica_kit_turn(&kit, 0);

@@ -223,8 +223,8 @@ static void lives(enum wal_sync sync, uint32_t n_groups, bool many, uint64_t ste
 }
 
 Test(power, SLOW_at_every_call_always) { lives(WAL_SYNC_ALWAYS, 16, false, 1); }
-Test(power, SLOW_at_every_call_always_4_groups) { lives(WAL_SYNC_ALWAYS, 4, false, 2); }
-Test(power, SLOW_at_every_call_always_many_in_progress) { lives(WAL_SYNC_ALWAYS, 16, true, 1); }
+Test(power, LONG_at_every_call_always_4_groups) { lives(WAL_SYNC_ALWAYS, 4, false, 2); }
+Test(power, LONG_at_every_call_always_many_in_progress) { lives(WAL_SYNC_ALWAYS, 16, true, 1); }
 Test(power, SLOW_at_many_calls_interval) { lives(WAL_SYNC_INTERVAL, 16, false, 3); }
-Test(power, SLOW_at_many_calls_interval_many_in_progress) { lives(WAL_SYNC_INTERVAL, 16, true, 3); }
+Test(power, LONG_at_many_calls_interval_many_in_progress) { lives(WAL_SYNC_INTERVAL, 16, true, 3); }
 Test(power, SLOW_at_many_calls_never) { lives(WAL_SYNC_NEVER, 4, false, 3); }

@@ -517,7 +517,7 @@ Test(snapshotter, what_was_replaced_goes_when_the_disk_is_full)
 }
 
 /* A value for which the log has no space waits, and the log that could go waits for a snapshot. */
-Test(snapshotter, does_not_wait_for_what_waits_for_space)
+Test(snapshotter, SLOW_does_not_wait_for_what_waits_for_space)
 {
     struct random random;
     static char line[500001] = "SET a ";
