@@ -5,6 +5,8 @@ loom_plugin_library(loom_common ${sources})
 target_link_libraries(loom_common PUBLIC loom_libraries)
 # LTO would compile the collections again for each data type.
 set_target_properties(loom_common PROPERTIES INTERPROCEDURAL_OPTIMIZATION OFF)
+# Only this file needs loom_common_base, which internal plugins do not link.
+set_source_files_properties(collection/scan.c PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
 # Plugins on the public ABI cannot call the core, so they get a copy of these two files.
 loom_plugin_library(loom_common_base
