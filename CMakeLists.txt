@@ -99,7 +99,9 @@ foreach(list IN LISTS plugin_lists)
 endforeach()
 loom_manifest(loom_manifest)
 loom_bundled_directories(bundled_plugins)
-add_dependencies(loomcache ${bundled_plugins})
+if(NOT LOOM_LTO_USED) # With LTO, this link is the longest step, so it must not wait for the others.
+    add_dependencies(loomcache ${bundled_plugins})
+endif()
 
 # This benchmark is also built only on request.
 if(EXISTS ${PROJECT_SOURCE_DIR}/tests/bench/advisor_replay.c)

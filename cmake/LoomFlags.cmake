@@ -8,6 +8,9 @@ target_compile_options(loom_flags INTERFACE
     $<$<NOT:$<BOOL:$<TARGET_PROPERTY:UNITY_BUILD>>>:-Wshadow> # A unit has the names of many files.
     -fmacro-prefix-map=${PROJECT_SOURCE_DIR}/=  # __FILE__ is relative to the source root.
     $<$<COMPILE_LANGUAGE:C>:-Wstrict-prototypes -Wmissing-prototypes>)
+if(LOOM_UNITY AND CMAKE_C_COMPILER_ID STREQUAL Clang) # Clang takes an included file for a header.
+    target_compile_options(loom_flags INTERFACE -Wno-static-in-inline)
+endif()
 # Sanitizer builds do not use -Werror, because gcc loses track of value ranges there and gives false
 # warnings. The other builds compile the same code.
 if(LOOM_WERROR AND NOT LOOM_SANITIZE)

@@ -11,8 +11,8 @@
 #                               fuzz/corpus/<x>/. The kit and the simulator are linked in.
 #   ../examples/check           Builds the examples against an installed prefix.            examples
 #
-# Every entry has the label of its stage: quick, slow or long. Criterion tests whose names begin with SLOW_ or LONG_ form
-# the entries <program>.slow and <program>.long. Criterion entries also have the label `unit`, and write
+# Every entry has the label of its stage: quick, slow or long. Criterion tests whose names begin with SLOW_ or LONG_
+# form the entries <program>.slow and <program>.long. Criterion entries also have the label `unit`, and write
 # <build>/reports/<entry>.xml. The label `static` marks the entries in which a sanitizer would find nothing new.
 # Every test has LOOM_BUILD_DIR (the programs and plugins/) and LOOM_SOURCE_DIR in its environment.
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/tests)

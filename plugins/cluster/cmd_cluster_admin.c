@@ -613,5 +613,4 @@ const struct command loom_cluster_subcommands[] = {
     SUBCOMMAND("help", cmd_help, 2, "", "Lists the subcommands."),
     CMD_END,
 };
-
 #undef SUBCOMMAND

@@ -5,8 +5,8 @@
  * ends if a plugin frees with the wrong size, watches a closed descriptor, or leaks memory, a timer or a watch.
  *
  * The clock advances only by node_host_advance() and by the waits in which nothing arrived, so a stalled process
- * fires no timer. The k-th allocation, timer, watch, post, counter or served path can be made to fail. All tables have a fixed size, and an overflow ends the test.
- * The host is single-threaded and uses no test framework. */
+ * fires no timer. The k-th allocation, timer, watch, post, counter or served path can be made to fail. All tables have
+ * a fixed size, and an overflow ends the test. The host is single-threaded and uses no test framework. */
 #ifndef TESTS_KIT_NODE_HOST_H
 #define TESTS_KIT_NODE_HOST_H
 

@@ -5,9 +5,9 @@
  *            --large--> channel: message, message, ...  -------+--> link_take
  *
  * A channel that has its own list of messages is active. An active channel is in a round-robin list
- * (struct link_ring), and every new message for it, even a small one, is appended to the channel's list.
- * The gathering buffer may still hold earlier messages of a newly active channel, so the channel's
- * first chunk waits until these bytes have been taken. */
+ * (struct link_ring), and every new message for it, even a small one, is appended to the channel's
+ * list. The gathering buffer may still hold earlier messages of a newly active channel, so the
+ * channel's first chunk waits until these bytes have been taken. */
 #include <lz4.h>
 #include <pthread.h>
 #include <string.h>
