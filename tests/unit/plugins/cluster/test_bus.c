@@ -491,7 +491,7 @@ static void must_be_closed(int fd)
     ssize_t n;
 
     setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patient, sizeof patient);
-    while ((n = recv(fd, bytes, sizeof bytes, 0)) > 0) continue;
+    while ((n = recv(fd, bytes, sizeof bytes, 0)) > 0 || (n < 0 && errno == EINTR)) continue;
     cr_assert(n == 0 || errno == ECONNRESET, "%s", strerror(errno));
     close(fd);
 }
