@@ -10,11 +10,13 @@ ifeq ($(filter on off,$(PGO)),)
 $(error PGO=$(PGO): expected on or off)
 endif
 RELEASE := $(if $(filter on,$(PGO)),build/pgo,build/release)
+SELECTION = $(if $(T),--name '$(T)') $(if $(STAGE),--stage $(STAGE)) $(ARGS)
+TEST_PACKAGES = $(if $(filter-out quick,$(STAGE)),ci,test)
 
 .PHONY: build run test test-asan test-tsan test-long test-docker bench fuzz lint install clean \
         run-tls test-instructions bench-policies cluster demo debug format help package \
-        server test-chart test-kubernetes \
-        setup-build setup-test setup-lint setup-ci setup-long setup-docker
+        server test-stress test-chart test-kubernetes \
+        setup-build setup-test setup-lint setup-ci setup-docker
 .DEFAULT_GOAL := build
 
 ## build      Build the release version in build/release/. This is the default target.
@@ -45,16 +47,22 @@ demo: build
 	@scripts/setup demo
 	@exec scripts/demo --build $(RELEASE) $(ARGS)
 
-## test       Build the dev preset and run the tests. T=NAME selects tests; T=all adds slow tests.
-test: | setup-test
+## test       Build the dev preset and run the quick tests. T=NAME selects tests, STAGE=quick,slow
+##            selects stages, and ARGS is passed to pytest.
+test: | setup-$(TEST_PACKAGES)
 	@scripts/build dev
-	@scripts/run-tests dev $(if $(T),'$(T)')
+	@scripts/run-tests dev $(SELECTION)
 
 ## test-asan  Like test, but with AddressSanitizer and UndefinedBehaviorSanitizer.
-## test-tsan  Like test, but with ThreadSanitizer.
-test-asan test-tsan: test-%: | setup-test
+## test-tsan  Like test, but with ThreadSanitizer and eight I/O threads.
+test-asan test-tsan: test-%: | setup-$(TEST_PACKAGES)
 	@scripts/build $*
-	@scripts/run-tests $* $(if $(T),'$(T)')
+	@scripts/run-tests $* $(SELECTION)
+
+## test-stress  Run the end-to-end tests T=NAME 20 times, while their nodes are stopped at random.
+test-stress: | setup-$(TEST_PACKAGES)
+	@scripts/build dev e2e
+	@scripts/run-tests dev --only pytest --stall --repeat 20 $(SELECTION)
 
 ## debug      Build without optimization and with ASan and UBSan, in build/debug/.
 debug: | setup-test
@@ -65,10 +73,10 @@ cluster: | setup-test
 	@scripts/build dev server loomctl
 	@exec scripts/cluster $(ARGS)
 
-## test-long  Run the long tests and record the results in docs/development/test-long.md.
-test-long: build | setup-long
-	@scripts/build dev
-	@scripts/test-long '$(ARGS)'
+## test-long  Run the oldest part of the long tests, or PART=NAME, or PART=all. The results are
+##            recorded in docs/development/test-long.md.
+test-long: | setup-test
+	@scripts/test-long $(PART)
 
 ## test-docker  Test the image, compose.yaml and the Debian package. Needs Docker or root.
 test-docker: | setup-test setup-docker
@@ -143,7 +151,3 @@ help:
 
 setup-build setup-test setup-lint setup-ci setup-docker: setup-%:
 	@scripts/setup $*
-
-setup-long: | setup-ci setup-docker
-	@scripts/setup libraries
-	@scripts/setup services

@@ -5,8 +5,10 @@ Add the lines of a new command to tests/fixtures/acl-permissions.txt. Never chan
 """
 import difflib
 
+import pytest
+
 from kit import where
-from kit.runner import lasting
+from kit.command_table import pairs, text
 
 RECORD = where.SOURCE / "tests" / "fixtures" / "acl-permissions.txt"
 
@@ -21,14 +23,6 @@ CALLS_WITH_OPTIONS = {
     "copy": ["3 4 db 5", "3 4 replace DB 5"],
     "loom.once": ["3 set 4 5", "3 set 4 5 get", "3 incr 4", "3 move 4 5"],
 }
-
-
-def text(value):
-    return value.decode() if isinstance(value, bytes) else value
-
-
-def pairs(flat):
-    return dict(zip(map(text, flat[::2]), flat[1::2]))
 
 
 def plain_call(name, arity, key_specs):
@@ -90,7 +84,7 @@ def describe_all(wire):
     return [line for info in sorted(wire.ask("COMMAND"), key=lambda entry: entry[0]) for line in describe(wire, info)]
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_every_command_is_as_recorded(scene):
     recorded = [line for line in RECORD.read_text().splitlines() if not line.startswith("#")]
     with scene.node().wire() as wire:

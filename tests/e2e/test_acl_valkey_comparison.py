@@ -6,7 +6,8 @@ refuses must also be refused when it is executed.
 import random
 
 from kit import valkey, where
-from kit.wire import Refused, Wire, command
+from kit.command_table import SHAPES, ask_all, calls_of
+from kit.wire import Refused, Wire
 
 # LoomCache is deliberately stricter for these commands.
 # See the section "ACL" of docs/reference/differences-from-redis.md.
@@ -16,17 +17,6 @@ OTHER_DATABASES = OTHER_KEYS | {"move", "copy"}
 NEED_SHAPES = {"pfmerge", "zdiffstore", "zinterstore", "zunionstore"}
 # Valkey has changed the categories of these commands since 8.0.
 CHANGED_SINCE_8 = {"wait", "waitaof"}
-# In these calls, the key positions depend on keywords or counts.
-SHAPES = [
-    "SET r v GET", "SET w v GET", "SET w v", "BITFIELD r GET u8 0", "BITFIELD r SET u8 0 1",
-    "BITFIELD w INCRBY u8 0 1", "BITOP OR w r r", "BITOP OR r w", "SORT r STORE w", "SORT r STORE r",
-    "SORT r LIMIT 0 1 STORE rw STORE r", "SORT w", "EVAL s 1 r", "EVAL s 1 rw", "EVAL_RO s 2 r w", "FCALL f 1 w",
-    "ZUNIONSTORE w 2 r rw", "ZUNIONSTORE r 1 r", "ZINTERSTORE w 2 r w", "ZDIFFSTORE r 1 r", "ZINTERCARD 1 w",
-    "SINTERCARD 2 r r", "LMPOP 2 rw r LEFT", "BLMPOP 1 1 rw LEFT", "ZMPOP 1 w MIN", "BZMPOP 1 1 r MIN",
-    "XREAD STREAMS r w 0 0", "XREAD STREAMS r w", "XREADGROUP GROUP g c STREAMS w 0", "GEORADIUS r 1 1 1 m STORE w",
-    "GEORADIUS r 1 1 1 m STOREDIST r", "PFMERGE rw r", "PFMERGE w r", "GEORADIUSBYMEMBER r m 1 m STORE r",
-    "MSET w r w r", "MSET w w r w", "MIGRATE h 1 w 0 1", "MIGRATE h 1 rw 0 1", "BLPOP rw r 1", "SELECT 0", "SELECT 1",
-    "SWAPDB 0 1", "SUBSCRIBE r w", "PSUBSCRIBE r* r", "PSUBSCRIBE r?"]
 USERS = ["+@all %R~r %W~w ~rw &r*", "+@all -@write +set +client|id -config ~*", "-@all +select|0 +@read -@slow ~r*",
          "(+@read ~r) (+@write ~w &*) (+@all -@keyspace %W~*)", "+@all ~[^w]* -@fast +@hash -hget"]
 DATABASE_USERS = ["+@all ~* &* db=1", "+@read ~* db=0,2 (+@write ~w db=1)", "+@all ~* resetdbs"]
@@ -40,22 +30,6 @@ def rows(wire):
         found[row[0].decode()] = row[1], set(row[6])
         rest += row[9]
     return found
-
-
-def calls_of(name, arity):
-    words = name.split("|")
-    n = abs(arity) - len(words)
-    fillers = {tuple([first] + [rest] * (n - 1))[:n] for first, rest in
-               (("r", "r"), ("w", "w"), ("rw", "w"), ("rw", "r"), ("r", "w"), ("w", "r"), ("x", "x"))}
-    return [words + list(filler) for filler in sorted(fillers)]
-
-
-def ask_all(wire, calls):
-    said = []
-    for i in range(0, len(calls), 500):
-        wire.send(b"".join(command(*words) for words in calls[i:i + 500]))
-        said += [wire.reply() for _ in calls[i:i + 500]]
-    return said
 
 
 def both(scene):

@@ -6,33 +6,18 @@ import shutil
 import signal
 import subprocess
 
+import pytest
+
+from kit.audit_log import files, lines, said, wait_for
 from kit.cluster import Cluster
 from kit.durable import Durable
+from kit.loomctl import ctl
+from kit.plugins import fixture
 from kit.preload import preloaded
-from kit.runner import long
 from kit.until import until
 from kit.wire import Refused, command
-from suites.loomctl import ctl
-from suites.plugins_misbehaving import fixture
 
 KEY = "a-key-of-the-audit-record"
-
-
-def files(directory, chain="*"):
-    return sorted(directory.glob(f"{chain}-*.jsonl"))
-
-
-def lines(directory, chain="*"):
-    texts = [path.read_text() for path in files(directory, chain)]
-    return [json.loads(line) for text in texts for line in text[:text.rfind("\n") + 1].splitlines()]
-
-
-def said(directory, chain="*"):
-    return [f"{line['kind']} {line['outcome']} {line['what']}" for line in lines(directory, chain)]
-
-
-def wait_for(directory, chain, start):
-    until(lambda: any(text.startswith(start) for text in said(directory, chain)), f"'{start}' in {chain}")
 
 
 def verify(directory, *more, code=0):
@@ -264,7 +249,7 @@ def test_a_disk_that_hangs_holds_nobody_up(scene):
     assert ask_with_a_hanging_disk(scene) == ["OK", None, "OK", "3"]
 
 
-@long
+@pytest.mark.long
 def test_required_gives_up_on_a_disk_that_hangs(scene):
     replies = ask_with_a_hanging_disk(scene, audit__required="true")
     assert replies[0].startswith("NOAUDIT") and replies[1] == b"v"

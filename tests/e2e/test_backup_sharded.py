@@ -6,17 +6,17 @@ import pathlib
 import shutil
 import subprocess
 
+import pytest
+
 from kit import where
 from kit.cluster import Cluster, as_map
 from kit.durable import ask_all
-from kit.runner import lasting, long
+from kit.loomctl import run, tool
+from kit.unreplicated import LIBRARY, PATIENT, holder, sharded
 from kit.until import until
-from suites.membership import run, tool
 
 KEYS = 300
 BACKUP_METRIC = "loomcache_backup_last_success_timestamp_seconds"
-LIBRARY = "#!lua name=kept\nredis.register_function('fetch', function(keys) return redis.call('GET', keys[1]) end)"
-PATIENT = {"cluster__wait": "30s", "persistence__sync": "never"}
 
 
 def fill(node):
@@ -47,16 +47,7 @@ def check_backup(scene, file):
     check_standalone(scene, f"{file}.restored")
 
 
-def sharded(scene, n=3, **options):
-    cluster = Cluster(scene, n, **{"cluster__groups": 8, "cluster__replicas": 1, **PATIENT, **options})
-    return cluster.start_all().calm(60)
-
-
-def holder(cluster, group):
-    return int(cluster.status(0)["leaders"][group].removeprefix("node-")) - 1
-
-
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_restore_with_other_numbers_of_groups(scene):
     old, file = sharded(scene), scene.directory / "backup"
     fill(old.nodes[0])
@@ -84,7 +75,7 @@ def test_restore_with_other_numbers_of_groups(scene):
     new.stop_all()
 
 
-@lasting(240)
+@pytest.mark.timeout(240)
 def test_a_backup_that_no_node_can_hold(scene):
     """The steps are those of the guide. The new cluster has the same settings as the old one."""
     small, file, scratch = {"storage__max_memory": "16MiB"}, scene.directory / "backup", scene.directory / "scratch"
@@ -140,7 +131,7 @@ def test_through_a_pipe(scene):
     check_standalone(scene, scene.directory / "whole")
 
 
-@long
+@pytest.mark.long
 def test_closed_and_stalled_pipes(scene):
     node = scene.node(server__persistence_enabled="true", persistence__dir=scene.directory / "data")
     with node.wire() as wire:
@@ -158,8 +149,8 @@ def test_closed_and_stalled_pipes(scene):
     assert done.returncode == 1 and b"standard output: cannot write" in done.stderr, done.stderr
 
 
-@long
-@lasting(180)
+@pytest.mark.long
+@pytest.mark.timeout(180)
 def test_missing_slots_fail_the_backup(scene):
     cluster = sharded(scene)
     fill(cluster.nodes[0])
@@ -173,8 +164,8 @@ def test_missing_slots_fail_the_backup(scene):
     cluster.stop_all()
 
 
-@long
-@lasting(300)
+@pytest.mark.long
+@pytest.mark.timeout(300)
 def test_while_replicas_move(scene):
     """Every backup that succeeds is complete, and a node does not offer a group that it has not caught up in."""
     cluster = Cluster(scene, 5, cluster__groups=16, cluster__replicas=1, **PATIENT)
@@ -197,7 +188,7 @@ def test_while_replicas_move(scene):
         check_backup(scene, file)
 
 
-@lasting(300)
+@pytest.mark.timeout(300)
 def test_during_and_after_splits(scene):
     cluster = sharded(scene, cluster__groups=2, cluster__replicas=2)
     fill(cluster.nodes[0])
@@ -217,8 +208,8 @@ def test_during_and_after_splits(scene):
         check_backup(scene, file)
 
 
-@long
-@lasting(300)
+@pytest.mark.long
+@pytest.mark.timeout(300)
 def test_a_source_dies(scene):
     cluster, file = sharded(scene, 5, cluster__expect=5, cluster__replicas=3), scene.directory / "backup"
     fill(cluster.nodes[0])

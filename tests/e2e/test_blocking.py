@@ -2,10 +2,11 @@
 import collections
 import threading
 
+import pytest
+
 from kit.cluster import Cluster
 from kit.durable import ask_all
-from kit.kinds import clustered, durable, on, in_memory
-from kit.runner import lasting
+from kit.kinds import clustered, durable, in_memory, on
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -139,7 +140,7 @@ def everything(node, pusher):
 
 
 @on(in_memory, durable, clustered)
-def waits(scene, start):
+def test_waits(scene, start):
     node = start(server__threads=2, **PATIENT)
     with node.wire() as pusher:
         nobody_overtakes(node, pusher)
@@ -170,7 +171,7 @@ def test_at_a_node_without_the_data(scene):
         assert wire.reply() == [b"q", b"x"]
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_at_a_follower_through_a_failover(scene):
     cluster = Cluster(scene, **CALM).start_all().calm()
     leader = next(i for i in range(3) if cluster.name(i) == cluster.status(0)["leaders"][0])
@@ -184,7 +185,7 @@ def test_at_a_follower_through_a_failover(scene):
     assert [wire.reply() for wire in waiting] == [[b"jobs", b"a"], [b"jobs", b"b"]]
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_one_order_over_all_nodes(scene):
     cluster = Cluster(scene, server__blocked_priority_grace="30s", **CALM).start_all().calm()
     leader = next(i for i in range(3) if cluster.name(i) == cluster.status(0)["leaders"][0])
@@ -209,7 +210,7 @@ def test_one_order_over_all_nodes(scene):
         assert waiting[-1].reply() == [b"q", b"x"]
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_each_job_is_done_once(scene):
     """No wake-up is lost, although workers on three nodes connect and disconnect between jobs."""
     cluster, done, n_jobs = Cluster(scene, **CALM).start_all().calm(), [], 600

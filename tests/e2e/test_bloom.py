@@ -4,12 +4,12 @@ import random
 
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all, save
+from kit.loomctl import tool
+from kit.plugins import answer, wal_bytes
+from kit.redis_client import client, raises
+from kit.transfer import do
 from kit.until import until
 from kit.wire import command
-from suites.loomctl_import_export import do
-from suites.membership import tool
-from suites.plugins_commands import answer, wal_bytes
-from suites.redis_py import client, raises
 
 
 def chunks(wire, key):

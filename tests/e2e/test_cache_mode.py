@@ -6,15 +6,15 @@ import hashlib
 import subprocess
 import time
 
+import pytest
+
 from kit import browser as browsers
-from kit import where
+from kit import tier, where
 from kit.cluster import Cluster, status
 from kit.durable import ask_all
 from kit.network import Network
-from kit.runner import lasting, long
 from kit.until import until
 from kit.wire import Refused, command
-from suites import storage
 
 KEYS = [f"key:{i}" for i in range(300)]
 LIBRARY = "#!lua name=lib\nredis.register_function('name', function(keys) return keys[1] end)"
@@ -26,7 +26,7 @@ def cache_cluster(scene, n=3, **options):
                                 **options})
 
 
-def settle(cluster):
+def balanced(cluster):
     """Waits until all running nodes agree that each of them owns an equal share, and returns the owners."""
     running = [i for i, node in enumerate(cluster.nodes) if node is not None]
 
@@ -66,7 +66,7 @@ def generations(cluster):
 def while_stable(cluster, steps):
     """Runs the steps. A failure counts only if no group has changed its owner meanwhile."""
     for _ in range(5):
-        settle(cluster)
+        balanced(cluster)
         before = generations(cluster)
         try:
             return steps()
@@ -151,11 +151,11 @@ def test_nodes_come_and_go_and_no_older_value_returns(scene):
     cluster = cache_cluster(scene, 4, cluster__cache_lease="800ms")
     for i in range(3):
         cluster.start(i)
-    settle(cluster)
+    balanced(cluster)
     first = cluster.nodes[0]
     until(lambda: pipeline(first, [("FUNCTION", "LOAD", "REPLACE", LIBRARY)]) == [b"lib"], "the library to load")
     cluster.start(3)
-    settle(cluster)
+    balanced(cluster)
     fill(first, "old")
     with cluster.nodes[1].wire(limit_s=60) as waiting:
         cluster.pause(1)
@@ -163,13 +163,13 @@ def test_nodes_come_and_go_and_no_older_value_returns(scene):
         waiting.send(b"".join(command("GET", key) for key in KEYS))
         cluster.resume(1)
         assert b"old" not in [waiting.reply() for _ in KEYS]
-    settle(cluster)
+    balanced(cluster)
     assert b"old" not in values(first)
     for i in (0, 2, 3):
         cluster.kill(i)
     for i in (0, 2, 3):
         cluster.start(i)
-    settle(cluster)
+    balanced(cluster)
     assert b"old" not in values(cluster.nodes[0])
     until(lambda: pipeline(cluster.nodes[0], [("FCALL", "name", 1, key) for key in KEYS]) == [k.encode() for k in KEYS],
           "every group to have the library")
@@ -181,12 +181,12 @@ def test_the_doctor_reports_a_listed_node_that_was_dropped(scene):
     three = ", ".join(f"{cluster.name(i)}=localhost:{cluster.ports[i]}" for i in range(3))
     for i in range(3):
         cluster.start(i, discovery_DOT_static__nodes=three)
-    settle(cluster)
+    balanced(cluster)
     cluster.start(3)
-    settle(cluster)
+    balanced(cluster)
     cluster.kill(1)
     # If node-4 coordinates, it expects four voters, and node-2 stays a member.
-    settle(cluster)
+    balanced(cluster)
     first = cluster.nodes[0]
     until(lambda: "node unreachable: node-2" in loomctl(first, "cluster", "doctor").stdout, "a report", 60)
     cluster.start(1)
@@ -202,18 +202,18 @@ def srv_names(cluster, n):
     return ", ".join(f"{cluster.name(i)}.cache.example=127.0.0.1:{cluster.ports[i]}" for i in range(n))
 
 
-@long
+@pytest.mark.long
 def test_three_nodes_with_dns_names_survive_the_loss_of_one(scene):
     cluster = cache_cluster(scene)
     for i in range(3):
         cluster.start(i, discovery_DOT_static__nodes=srv_names(cluster, 3))
-    settle(cluster)
+    balanced(cluster)
     cluster.kill(2)
-    settle(cluster)
+    balanced(cluster)
     fill(cluster.nodes[0], "new")
 
 
-@long
+@pytest.mark.long
 def test_the_doctor_reports_dead_nodes_that_are_listed_by_address(scene):
     cluster = cache_cluster(scene, 4, server__bind="127.0.0.1")
 
@@ -223,12 +223,12 @@ def test_the_doctor_reports_dead_nodes_that_are_listed_by_address(scene):
             f"{cluster.name(k) if k == i else f'address-{k}'}=127.0.0.1:{cluster.ports[k]}" for k in (0, 1, max(i, 2))))
     for i in (0, 2):
         start(i)
-    settle(cluster)
+    balanced(cluster)
     first = cluster.nodes[0]
     assert "nodes missing: discovery lists 3 nodes, but only 2" in doctor(first)
     for i in (1, 3):
         start(i)
-    settle(cluster)
+    balanced(cluster)
     cluster.kill(1)
     until(lambda: "node-2" not in cluster.status(0)["nodes"], "the dead node to be dropped", 60)
     assert "node unreachable: node-2" in doctor(first)
@@ -269,12 +269,12 @@ def test_users_libraries_and_scripts_outlive_their_owner(scene):
     change("ACL", "DELUSER", "deleted")
     assert logins("deleted") == [False] * 3
     change("ACL", "SETUSER", "default", "-set")
-    owner = [cluster.name(i) for i in range(3)].index(settle(cluster)[0])
+    owner = [cluster.name(i) for i in range(3)].index(balanced(cluster)[0])
     cluster.kill(owner)
     restarted = cluster.start(owner)
     restarted.wait_ready()
     assert "NOPERM" in pipeline(restarted, [("SET", "key", 1)])[0]  # Its own configuration would allow this.
-    settle(cluster)
+    balanced(cluster)
     assert logins("kept") == [True] * 3 and logins("deleted") == [False] * 3
     sha = hashlib.sha1(b"return 7").hexdigest()
     calls = [words for key in KEYS for words in (("EVALSHA", sha, 1, key), ("FCALL", "name", 1, key))]
@@ -284,7 +284,7 @@ def test_users_libraries_and_scripts_outlive_their_owner(scene):
 
 def test_a_write_invalidates_tracked_keys_on_other_nodes(scene):
     cluster = cache_cluster(scene, cluster__cache_lease="800ms").start_all()
-    settle(cluster)
+    balanced(cluster)
     with cluster.nodes[0].wire(limit_s=60) as reader, cluster.nodes[0].wire(limit_s=60) as listener:
         client = listener.ask("CLIENT", "ID")
         listener.ask("SUBSCRIBE", "__redis__:invalidate")
@@ -311,11 +311,11 @@ def test_impossible_settings_are_refused(scene):
         node.wait_log("cluster.mode mismatch")
 
 
-@long
+@pytest.mark.long
 def test_a_lost_node_loses_only_its_share_and_writes_resume_within_5_s(scene):
     cluster = cache_cluster(scene).start_all()
     for lost in range(3):
-        before, survivor = settle(cluster), cluster.nodes[lost - 1]
+        before, survivor = balanced(cluster), cluster.nodes[lost - 1]
         fill(survivor, "kept")
         began = time.monotonic()
         cluster.kill(lost)
@@ -323,11 +323,11 @@ def test_a_lost_node_loses_only_its_share_and_writes_resume_within_5_s(scene):
         fill(survivor, "new")
         print(f"writes resumed after {time.monotonic() - began:.1f} s, {n_kept} of {len(KEYS)} keys were kept")
         assert time.monotonic() - began < 5 and len(KEYS) / 2 < n_kept < len(KEYS)
-        assert all(old in (new, cluster.name(lost)) for old, new in zip(before, settle(cluster)))
+        assert all(old in (new, cluster.name(lost)) for old, new in zip(before, balanced(cluster)))
         cluster.start(lost)
 
 
-@long
+@pytest.mark.long
 def test_a_node_that_is_cut_off_returns_no_older_value(scene):
     network = Network(scene, 3)
     cluster = cache_cluster(scene, network=network, cluster__wait="500ms").start_all()
@@ -335,7 +335,7 @@ def test_a_node_that_is_cut_off_returns_no_older_value(scene):
     reads = [words for key in KEYS for words in (("GET", key), ("MGET", key, key), ("GETRANGE", key, 0, -1),
                                                  ("DUMP", key), ("EVAL_RO", script, 1, key))]
     for lost in range(3):
-        settle(cluster)
+        balanced(cluster)
         node, survivor = cluster.nodes[lost], cluster.nodes[lost - 1]
         fill(survivor, "old")
         with node.wire(limit_s=60) as tracking:
@@ -348,25 +348,25 @@ def test_a_node_that_is_cut_off_returns_no_older_value(scene):
         assert "old" not in str(pipeline(node, reads[:25]))
         network.heal()
         assert "old" not in str(pipeline(node, reads))
-        settle(cluster)
+        balanced(cluster)
         assert "old" not in str(pipeline(node, reads))
 
 
-@long
+@pytest.mark.long
 def test_a_restarted_node_does_not_load_its_saved_keys(scene):
     cluster = cache_cluster(scene, 1, cluster__expect=1, cluster__cache_lease="800ms", storage__save_within="60s",
-                            **storage.on_disk(scene.directory / "values")).start_all()
+                            **tier.on_disk(scene.directory / "values")).start_all()
     fill(cluster.nodes[0], "old" * 1000)
     cluster.stop(0)
     node = cluster.start(0)
     node.wait_ready()
     with node.wire() as wire:  # The first lease clears the groups, which would hide a warm start.
         assert b"db0" not in wire.ask("INFO", "keyspace")
-    settle(cluster)
+    balanced(cluster)
     assert set(values(node)) == {None}
 
 
-@long
+@pytest.mark.long
 def test_the_console_shows_the_owners(scene):
     browser = browsers.shared(scene)
     cluster = cache_cluster(scene).start_all()
@@ -380,42 +380,42 @@ def test_the_console_shows_the_owners(scene):
     browser.check()
 
 
-@long
-@lasting(120)
+@pytest.mark.long
+@pytest.mark.timeout(120)
 def test_owner_fetches_before_a_forwarded_command(scene):
     """The owner reads a value from the storage backend before it takes the lock."""
     cluster = cache_cluster(scene, eviction__policy="fifo")
     for i in range(3):
-        cluster.start(i, **storage.on_disk(scene.directory / f"values-{i}", storage__save_within=0))
+        cluster.start(i, **tier.on_disk(scene.directory / f"values-{i}", storage__save_within=0))
 
     def steps():
         with cluster.nodes[0].wire() as wire, cluster.nodes[1].wire() as owner:
-            storage.fill(wire, range(5000))
-            assert len(storage.present(wire, range(200))) == 200
+            tier.fill(wire, range(5000))
+            assert len(tier.present(wire, range(200))) == 200
             for i in range(200, 500):
-                assert ask_all(wire, [("MULTI",), ("GET", i), ("EXEC",)])[-1] == [storage.value(i)]
-            assert storage.info(owner, "storage_locked_reads") < storage.info(owner, "storage_reads") / 2
+                assert ask_all(wire, [("MULTI",), ("GET", i), ("EXEC",)])[-1] == [tier.value(i)]
+            assert tier.info(owner, "storage_locked_reads") < tier.info(owner, "storage_reads") / 2
     while_stable(cluster, steps)
 
 
-@long
-@lasting(120)
+@pytest.mark.long
+@pytest.mark.timeout(120)
 def test_write_backlog_does_not_delay_forwarded_reads(scene):
     """No fetch starts during a backlog. An owner that waited for one would sleep at least 5 ms for each command."""
     cluster = cache_cluster(scene)
-    moody = storage.Moody(scene, storage__timeout="60s", storage__save_within=0)
+    moody = tier.Moody(scene, storage__timeout="60s", storage__save_within=0)
     for i in range(3):
         cluster.start(i, **moody.options)
-    settle(cluster)
+    balanced(cluster)
     with cluster.nodes[0].wire() as wire, cluster.nodes[1].wire() as owner:
-        storage.fill(wire, range(6000))
+        tier.fill(wire, range(6000))
         moody.become("put_hangs")
-        assert owner.ask("CONFIG", "SET", "maxmemory", storage.MEMORY * 3 // 4) == "OK"
-        wire.ask("CONFIG", "SET", "maxmemory", 4 * storage.MEMORY)
+        assert owner.ask("CONFIG", "SET", "maxmemory", tier.MEMORY * 3 // 4) == "OK"
+        wire.ask("CONFIG", "SET", "maxmemory", 4 * tier.MEMORY)
         with cluster.nodes[2].wire() as third:
-            third.ask("CONFIG", "SET", "maxmemory", 4 * storage.MEMORY)
+            third.ask("CONFIG", "SET", "maxmemory", 4 * tier.MEMORY)
         began = time.monotonic()
-        storage.present(wire, range(1500))
-        seconds, n_locked = time.monotonic() - began, storage.info(owner, "storage_locked_reads")
+        tier.present(wire, range(1500))
+        seconds, n_locked = time.monotonic() - began, tier.info(owner, "storage_locked_reads")
         moody.calm()
         assert n_locked > 100 and seconds < n_locked * 0.005, (seconds, n_locked)

@@ -1,26 +1,14 @@
 """This suite runs redis-cli, redis-benchmark and valkey-benchmark against a node."""
 import re
-import subprocess
 
-from kit import programs
-from kit.runner import Skip
+import pytest
+
+from kit.redis_cli import cli, run
 from kit.wire import command
 
 BENCHMARKED = "ping,set,get,incr,mset"
 OURS = [("GETRANGE", "k:__rand_int__", "0", "5"), ("EXPIRE", "k:__rand_int__", "100"),
         ("APPEND", "a:__rand_int__", "x"), ("SETBIT", "b", "7", "1")]
-
-
-def run(node, name, *args, stdin=b"", limit_s=50, code=0):
-    done = subprocess.run([programs.required(name), "-p", str(node.port), *args], input=stdin, timeout=limit_s,
-                          capture_output=True, check=False)
-    said = (done.stdout + done.stderr).decode(errors="replace")
-    assert done.returncode == code, f"{name} {args}: exit code {done.returncode}: {said[-800:]}"
-    return said
-
-
-def cli(node, *args, **how):
-    return run(node, "redis-cli", *args, **how)
 
 
 def test_cli_commands(scene):
@@ -39,7 +27,7 @@ def test_cli_commands(scene):
 def test_cli_resp3(scene):
     node = scene.node()
     if "-3 " not in run(node, "redis-cli", "--help"):
-        raise Skip("this redis-cli has no option -3")
+        pytest.skip("this redis-cli has no option -3")
     assert cli(node, "-3", "SET", "k", "v").strip() == "OK"
     assert "maxmemory" in cli(node, "-3", "CONFIG", "GET", "maxmemory")
     assert "# Server" in cli(node, "-3", "INFO", "server")

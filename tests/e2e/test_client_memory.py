@@ -2,10 +2,11 @@
 import contextlib
 import re
 
+import pytest
+
 from kit import cgroup, pressure, where
 from kit.cluster import Cluster
 from kit.pressure import MIB, send_only
-from kit.runner import Skip, long
 from kit.until import until
 from kit.wire import command
 
@@ -54,7 +55,7 @@ def wal_node(scene, **options):
 
 def in_256_mib(scene, name="memory"):
     if where.sanitized():
-        raise Skip("a sanitizer needs more memory than the container has")
+        pytest.skip("a sanitizer needs more memory than the container has")
     return cgroup.with_memory(scene, 256 * MIB, name)
 
 
@@ -184,12 +185,12 @@ def test_survives_in_256_mib(scene):
     assert_survives(scene.node(prefix=in_256_mib(scene)))
 
 
-@long
+@pytest.mark.long
 def test_survives_in_256_mib_with_a_wal(scene):
     assert_survives(wal_node(scene, prefix=in_256_mib(scene)))
 
 
-@long
+@pytest.mark.long
 def test_survives_in_256_mib_through_a_follower(scene):
     cluster = Cluster(scene, persistence__sync="never")
     for i in range(3):

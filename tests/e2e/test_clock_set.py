@@ -3,7 +3,7 @@ import time
 
 from kit.cluster import Cluster
 from kit.durable import Durable
-from kit.kinds import clustered, durable, on, in_memory
+from kit.kinds import clustered, durable, in_memory, on
 from kit.preload import preloaded
 from kit.source_table import Table
 from kit.until import until
@@ -34,7 +34,7 @@ def has_1000_s(wire, key):
 
 
 @on(in_memory, durable, clustered)
-def unix_times_follow(scene, start):
+def test_unix_times_follow(scene, start):
     clock = Clock(scene, -HOUR_S)
     with start(env=clock.env).wire() as wire:
         wire.ask("SET", "relative", "v", "EX", 1000)

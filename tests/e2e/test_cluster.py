@@ -4,7 +4,7 @@ import re
 import subprocess
 
 from kit import where
-from kit.cluster import Cluster, Clients, as_map
+from kit.cluster import Clients, Cluster, as_map
 from kit.durable import ask_all
 from kit.until import until
 from kit.wire import Refused

@@ -10,15 +10,15 @@ import shutil
 import subprocess
 import threading
 
+import pytest
 import redis
 from redis.cluster import RedisCluster
 
 from kit.cluster import Cluster, as_map, status
+from kit.node_js import FOLDER, node_major, packages
 from kit.programs import required
-from kit.runner import lasting
 from kit.until import until
 from kit.wire import Closed, Refused
-from suites.node_clients import FOLDER, node_major, packages
 
 N_KEYS = 30  # redis-py reloads the whole slot map for every tenth moved slot.
 logging.getLogger("redis").addHandler(logging.NullHandler())
@@ -234,17 +234,17 @@ def tour(scene, routing):
     cluster.stop_all()
 
 
-@lasting(300)
+@pytest.mark.timeout(300)
 def test_forward(scene):
     tour(scene, "forward")
 
 
-@lasting(300)
+@pytest.mark.timeout(300)
 def test_redirect(scene):
     tour(scene, "redirect")
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_subscribers_are_counted_once(scene):
     node = packages()
     cluster = Cluster(scene, cluster__election_timeout="2s", cluster__groups=4).start_all().calm()

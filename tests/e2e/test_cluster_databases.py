@@ -2,12 +2,13 @@
 import re
 import time
 
+import pytest
+
 from kit.cluster import Cluster, status
 from kit.durable import ask_all
-from kit.runner import lasting
+from kit.kinds import PATIENT
 from kit.until import until
 from kit.wire import Refused, command
-from suites.cluster_sharded import PATIENT
 
 KEYS = [f"key{i}" for i in range(40)]
 UNSHARDED_5 = {"database_DOT_5__sharded": "false"}
@@ -102,7 +103,7 @@ def check_blocking_pop(wire, other):
         assert (wire.reply(), wire.reply()) == ([key.encode(), b"job"], 0)
 
 
-@lasting(240)
+@pytest.mark.timeout(240)
 def test_transactions_with_16_groups(scene):
     cluster = Cluster(scene, 3, cluster__groups=16, **UNSHARDED_5, **PATIENT).start_all().calm(90)
     for node in cluster.nodes:
@@ -125,7 +126,7 @@ def test_transactions_with_16_groups(scene):
             assert wire.ask("MGET", "a", "b") == [b"1", b"2"], "an unsharded database is never redirected"
 
 
-@lasting(240)
+@pytest.mark.timeout(240)
 def test_a_job_is_pushed_only_after_it_was_stored(scene):
     """The groups of the keys "b" and "a" differ. A failure in the first keeps the push from running."""
     cluster = Cluster(scene, 1, cluster__expect=1, cluster__replicas=1, cluster__groups=4,
@@ -161,7 +162,7 @@ def refuses_to_start(cluster, i, **options):
     return node.log()
 
 
-@lasting(240)
+@pytest.mark.timeout(240)
 def test_the_setting_changes_only_for_an_empty_database(scene):
     cluster = Cluster(scene, 3, cluster__groups=4, **PATIENT).start_all().calm(90)
     restart(cluster, 0, **UNSHARDED_5)
@@ -198,7 +199,7 @@ def test_the_setting_changes_only_for_an_empty_database(scene):
         assert is_error(wire.ask("RENAME", "a", "b"), "CROSSSLOT")
 
 
-@lasting(240)
+@pytest.mark.timeout(240)
 def test_one_group_keeps_its_keys_when_the_setting_changes(scene):
     cluster = Cluster(scene, 3, cluster__scrub_interval="1s", **PATIENT).start_all().calm(90)
     for i in range(3):
@@ -210,7 +211,7 @@ def test_one_group_keeps_its_keys_when_the_setting_changes(scene):
         assert is_error(wire.ask("SWAPDB", 0, 5), "database 5 is unsharded")
 
 
-@lasting(240)
+@pytest.mark.timeout(240)
 def test_a_split_keeps_transactions_and_unsharded_databases(scene):
     cluster = Cluster(scene, 3, cluster__exec_by_group="true", **UNSHARDED_5, **PATIENT).start_all().calm(90)
     wire, worker, unsharded = in_db(cluster.nodes[0], 0), in_db(cluster.nodes[1], 0), in_db(cluster.nodes[2], 5)

@@ -5,9 +5,10 @@ Each round must have exactly one owner, even while nodes are killed and paused.
 import itertools
 import threading
 
+import pytest
+
 from kit.cluster import Cluster
 from kit.durable import ask_all
-from kit.runner import lasting, long
 from kit.until import until
 from kit.wire import Closed, Refused
 
@@ -63,7 +64,7 @@ def test_one_owner(scene):
     rounds(scene, 6, 2, 50)
 
 
-@long
-@lasting(900)
+@pytest.mark.long
+@pytest.mark.timeout(900)
 def test_one_owner_10000_times(scene):
     rounds(scene, 20, 10, 500)

@@ -1,16 +1,8 @@
 """This suite tests that a default cluster, which has one Raft group, behaves like a single server on every node."""
 import hashlib
 
-from kit.cluster import Cluster
+from kit.cluster import three
 from kit.durable import ask_all
-
-
-def three(scene, **options):
-    """Returns a cluster and a connection to each node, the leader's first. Long timeouts prevent spurious elections."""
-    cluster = Cluster(scene, cluster__election_timeout="2s", cluster__wait="15s", **options).start_all().calm()
-    leader, = cluster.status(0)["leaders"]
-    order = sorted(range(3), key=lambda i: cluster.name(i) != leader)
-    return cluster, [cluster.nodes[i].wire(limit_s=60) for i in order]
 
 
 def test_large_values(scene):

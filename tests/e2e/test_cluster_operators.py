@@ -3,11 +3,12 @@ import json
 import os
 import re
 
+import pytest
+
 from kit.cluster import Cluster, status
-from kit.runner import lasting
+from kit.loomctl import ctl, rows
 from kit.until import until
 from kit.wire import command
-from suites.loomctl import ctl, rows
 
 
 def picture(node):
@@ -19,7 +20,7 @@ def picture(node):
     return found
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_loomctl_cluster(scene):
     cluster = Cluster(scene, 4, cluster__election_timeout="2s", cluster__groups=16)
     for i in range(3):

@@ -1,16 +1,16 @@
 """This suite tests clusters that have more nodes than replicas, so that no node holds all keys."""
 import json
 
+import pytest
+
 from kit.cluster import Cluster
 from kit.durable import ask_all
-from kit.runner import lasting
+from kit.kinds import PATIENT
+from kit.redis_cli import cli
+from kit.tier import on_disk, value
 from kit.until import until
-from suites.cli_tools import cli
-from suites.storage import on_disk, value
 
 MIB = 1 << 20
-PATIENT = {"persistence__sync": "never", "cluster__election_timeout": "2s", "cluster__wait": "15s",
-           "server__threads": 1}
 
 
 def info_number(node, name):
@@ -28,7 +28,7 @@ def holders(cluster, group):
     return [i for i in range(len(cluster.nodes)) if cluster.name(i) in cluster.status(0)["voters"][group]]
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_memory_limit_and_readiness(scene):
     cluster = Cluster(scene, 5, cluster__expect=5, cluster__groups=16, storage__max_memory=2 * MIB, **PATIENT)
     cluster.start_all().calm(90)
@@ -55,7 +55,7 @@ def test_memory_limit_and_readiness(scene):
     until(lambda: survivors[0].http("/readyz")[0] == 503, "the last node to be unready")
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_bigkeys_at_any_node(scene):
     cluster = Cluster(scene, 3, cluster__groups=2, cluster__replicas=1, **PATIENT).start_all().calm(90)
     assert any(i not in holders(cluster, 0) + holders(cluster, 1) for i in range(3))
@@ -68,7 +68,7 @@ def test_bigkeys_at_any_node(scene):
             assert "Sampled 101 keys" in said and "biggest" in said, said
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_the_smallest_backend_counts(scene):
     """One node's backend is smaller than the others. It leads nothing, so the other nodes must evict for it."""
     cluster = Cluster(scene, 4, cluster__expect=4, cluster__groups=4, **PATIENT)
@@ -86,7 +86,7 @@ def test_the_smallest_backend_counts(scene):
         assert wire.ask("DBSIZE") > 2000
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_cold_keys_make_way_for_a_smaller_backend(scene):
     """The small node returns after the writes. The leader must evict more keys than it has in memory."""
     cluster = Cluster(scene, 3, cluster__groups=1, **PATIENT)

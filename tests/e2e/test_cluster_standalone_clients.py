@@ -4,7 +4,7 @@ import time
 
 from kit.cluster import Cluster, status
 from kit.until import until
-from kit.wire import Closed, Refused, command
+from kit.wire import Refused, command
 
 N_KEYS = 120
 

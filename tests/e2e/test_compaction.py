@@ -2,9 +2,10 @@
 
 A sanitizer has its own allocator and shadow memory, so in those builds only the arenas are measured.
 """
+import pytest
+
 from kit import where
 from kit.kinds import durable, in_memory, on
-from kit.runner import long
 from kit.until import until
 from kit.wire import command
 
@@ -49,8 +50,9 @@ def test_drifting_sizes(scene):
     drift(scene.node, [("SET", "v" * 900), ("HSET", *FIELDS), ("SET", "v" * 20000), ("SET", "v" * 3000)])
 
 
-@on(in_memory, durable, mark=long)
-def drifting_small_and_large_sizes(_, start):
+@pytest.mark.long
+@on(in_memory, durable)
+def test_drifting_small_and_large_sizes(start):
     drift(start, [("SET", "v" * 100), ("SET", "v" * 300000), ("RPUSH", *["v" * 3000] * 8), ("SET", "v" * 400)])
 
 

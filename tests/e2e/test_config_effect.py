@@ -1,9 +1,10 @@
 """This suite tests that a setting is never accepted, shown and then ignored."""
 import signal
 
+import pytest
+
 from kit.cluster import Cluster
 from kit.durable import Durable
-from kit.runner import lasting
 from kit.until import until
 
 
@@ -17,7 +18,7 @@ def changed(node, name, value):
         return wire.ask("CONFIG", "SET", name, value)
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_replicas(scene):
     cluster = Cluster(scene, 1, cluster__expect=1)
     node = cluster.start(0, cluster__replicas=1)

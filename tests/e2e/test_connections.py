@@ -1,14 +1,14 @@
 """This suite tests what a connection sees after its own commands, and what remains of it after it has gone."""
 import os
-import signal
 import socket
 import struct
 
+import pytest
+
+from kit.audit_log import lines
 from kit.cluster import Cluster
-from kit.runner import needs_wal
 from kit.until import until
 from kit.wire import command
-from suites.audit import lines
 
 LIBRARY = "#!lua name=library\nredis.register_function('f', function() return 1 end)"
 
@@ -54,14 +54,14 @@ def test_the_address_survives_a_reset(scene):
         assert wire.ask("PING") == "PONG"
         address = "%s:%d" % wire.socket.getsockname()
         # The node is stopped, so that it finds both the command and the reset when it continues.
-        node.process.send_signal(signal.SIGSTOP)
+        node.pause()
         try:
             os.waitid(os.P_PID, node.process.pid, os.WSTOPPED)
             wire.send(command("FLUSHALL"))
             wire.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             wire.close()
         finally:
-            node.process.send_signal(signal.SIGCONT)
+            node.resume()
 
     def flushes():
         return [line for line in lines(directory) if "flushall" in line["what"].lower()]
@@ -69,7 +69,7 @@ def test_the_address_survives_a_reset(scene):
     assert {line["from"] for line in flushes()} == {address}
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_a_connection_sees_its_own_metadata_writes(scene):
     cluster = Cluster(scene, cluster__groups=4, cluster__election_timeout="2s", cluster__wait="15s")
     for node in cluster.start_all().calm().nodes:

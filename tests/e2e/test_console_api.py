@@ -4,11 +4,12 @@ import signal
 import subprocess
 import types
 
+import pytest
+
 from kit import where
 from kit.cluster import Cluster
 from kit.console import API, Console, escaped, run
 from kit.durable import Durable, ask_all
-from kit.runner import lasting, needs_wal
 from kit.scene import free_port
 from kit.until import until
 from kit.wire import Closed
@@ -77,14 +78,14 @@ def test_browser_in_memory(scene):
     check_browser(Console(node))
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_browser_with_a_wal(scene):
     node = Durable(scene).start()
     fill(node)
     check_browser(Console(node))
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_cluster(scene):
     cluster = Cluster(scene, cluster__groups=4).start_all()
     cluster.calm()
@@ -198,8 +199,8 @@ def test_the_console_can_be_disabled(scene):
     assert scene.node(plugins__disable="console").http("/ui/chart.js")[0] == 404
 
 
-@needs_wal
-@lasting(400)
+@pytest.mark.needs_wal
+@pytest.mark.timeout(400)
 def test_demo(scene):
     ports, health_ports = [scene.port_with_peer() for _ in range(3)], [free_port() for _ in range(3)]
     out = scene.directory / "demo.out"

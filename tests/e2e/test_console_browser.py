@@ -1,13 +1,16 @@
 """These tests use the web console in headless Chromium, against real nodes."""
 import json
 
+import pytest
+
 from kit import browser as browsers
 from kit.browser import ENTER, ESCAPE, PHONE, TAB
 from kit.cluster import Cluster
-from kit.runner import lasting, long, needs_wal
+from kit.loomctl import tool
 from kit.traffic import CLIENT_NAME, HOTTEST, Traffic
 from kit.until import until
-from suites.membership import tool
+
+pytestmark = pytest.mark.xdist_group("browser")
 
 # Each page has an element and a text that it shows only when its data has arrived.
 PAGES = {
@@ -64,8 +67,8 @@ def swap_the_policy(browser, nodes):
     assert [setting(node, "eviction.policy") for node in nodes] == ["volatile-sieve"] * len(nodes)
 
 
-@needs_wal
-@lasting(240)
+@pytest.mark.needs_wal
+@pytest.mark.timeout(240)
 def test_cluster_under_load(scene):
     """Every page shows its data, the button swaps the policy, and a killed node turns red and comes back."""
     browser = browsers.shared(scene)
@@ -95,9 +98,9 @@ def test_cluster_under_load(scene):
     browser.check("status of 502")  # A busy node can confirm the swap too late. The click then repeats it.
 
 
-@long
-@needs_wal
-@lasting(240)
+@pytest.mark.long
+@pytest.mark.needs_wal
+@pytest.mark.timeout(240)
 def test_zones_readers_and_a_split(scene):
     """The split stays in progress, because the only voter of one group is paused."""
     browser = browsers.shared(scene)
@@ -123,7 +126,7 @@ def test_zones_readers_and_a_split(scene):
     browser.check()
 
 
-@lasting(240)
+@pytest.mark.timeout(240)
 def test_advice(scene):
     """A loop over 600 keys in a cache of 500 always misses with LRU, so the advisor recommends another policy."""
     browser = browsers.shared(scene)
@@ -148,7 +151,7 @@ def test_advice(scene):
     browser.check()
 
 
-@lasting(240)
+@pytest.mark.timeout(240)
 def test_keyboard(scene):
     """The keyboard alone logs in and changes a setting. A refresh keeps the focus and the typed text."""
     browser = browsers.shared(scene)
@@ -202,7 +205,7 @@ def test_keyboard(scene):
     browser.check("status of 401", "status of 400")
 
 
-@lasting(240)
+@pytest.mark.timeout(240)
 def test_hostile_data_is_only_text(scene):
     """Markup in names, values and arguments is shown as it is. No element is created, and nothing runs or loads."""
     markup = "\"'><img/src=//evil.example/x/onerror=window.hacked=1><script>window.hacked=1</script><hostile>"
@@ -244,7 +247,7 @@ def test_hostile_data_is_only_text(scene):
     browser.check()
 
 
-@lasting(240)
+@pytest.mark.timeout(240)
 def test_key_browser_pages(scene):
     browser = browsers.shared(scene)
     node = scene.node()
@@ -265,7 +268,7 @@ def test_key_browser_pages(scene):
     browser.check()
 
 
-@lasting(240)
+@pytest.mark.timeout(240)
 def test_restricted_users(scene):
     """The pages explain why they are empty, both in figures-only mode and for a user with few permissions."""
     browser = browsers.shared(scene)
@@ -297,7 +300,7 @@ def test_restricted_users(scene):
     browser.check("status of 403")
 
 
-@lasting(240)
+@pytest.mark.timeout(240)
 def test_hidden_tab_and_unreachable_node(scene):
     browser = browsers.shared(scene)
     node = scene.node()

@@ -5,16 +5,17 @@ import select
 import socket
 import ssl
 
+import pytest
+
+from kit import audit_log
 from kit.cluster import Cluster
 from kit.console import API, Console, escaped, run
 from kit.durable import ask_all
 from kit.network import Network
 from kit.pki import Authority
-from kit.runner import needs_wal
 from kit.scene import free_port
 from kit.until import until
 from kit.wire import command
-from suites import audit
 
 FIGURES = "overview", "doctor", "policies", "plugins"
 SENSITIVE = [("GET", "keys", {}), ("GET", "key", {"key": "k"}), ("GET", "top", {}), ("GET", "slowlog", {}),
@@ -137,7 +138,7 @@ def test_long_keys_and_many_patterns(scene):
     assert {name[0]: key["type"] for name, key in keys.items()} == dict.fromkeys("02468", "string")
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_users_of_a_cluster(scene):
     cluster = Cluster(scene, server__slowlog_threshold="0us").start_all()
     cluster.calm()
@@ -151,7 +152,7 @@ def test_logins_are_throttled_and_changes_are_audited(scene):
     node = scene.node(audit__dir=directory, acl__login_delay="10s")
     run(node, ("ACL", "SETUSER", "ann", "on", ">hush", "~*", "+@all"), ("CONFIG", "SET", "requirepass", "hush"))
     Console(node, source="127.0.0.7").login("ann", "hush").post("policy", name="lru")
-    (line,) = until(lambda: [one for one in audit.lines(directory) if "plugin|swap" in one["what"]], "the record")
+    (line,) = until(lambda: [one for one in audit_log.lines(directory) if "plugin|swap" in one["what"]], "the record")
     assert line["user"] == "ann" and line["from"].startswith("127.0.0.7:"), line
 
     # The failures count for the address of each HTTP peer.
@@ -160,10 +161,10 @@ def test_logins_are_throttled_and_changes_are_audited(scene):
     assert n_login_waits(node) == 0
     with contextlib.ExitStack() as stack:
         guess_until_delayed(stack, node)
-    assert "hush" not in json.dumps(audit.lines(directory)) + node.log()
+    assert "hush" not in json.dumps(audit_log.lines(directory)) + node.log()
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_a_swap_changes_every_node(scene):
     """Each node audits the swap under the user's name. The error names the nodes that refuse or cannot be reached."""
     cluster = Cluster(scene, eviction__policy="lru")
@@ -194,7 +195,7 @@ def test_a_swap_changes_every_node(scene):
     assert policies() == ["volatile-arc"] * 3
     for directory in directories:
         line = until(lambda directory=directory: [
-            one for one in audit.lines(directory)
+            one for one in audit_log.lines(directory)
             if one["what"] == "plugin|swap eviction volatile-arc cluster, through node-1"], "the record")[0]
         assert line["user"] == "ann" and line["from"].startswith("127.0.0.7:"), line
 
@@ -247,9 +248,9 @@ def test_anonymous_peers_reach_only_the_audit_files_of_the_unauthenticated(scene
         console.call("GET", name)
     assert console.error("GET", "plugins") == "forbidden" and console.error("POST", "login") == "figures_only"
     assert console.error("POST", "login", user="ann", password="guess") == "wrong_password"
-    audit.wait_for(directory, "unauthenticated", "login denied")
+    audit_log.wait_for(directory, "unauthenticated", "login denied")
     node.stop()
-    assert "127.0.0.7:" not in json.dumps(audit.lines(directory, "changes") + audit.lines(directory, "clients"))
+    assert "127.0.0.7:" not in json.dumps(audit_log.lines(directory, "changes") + audit_log.lines(directory, "clients"))
 
 
 def test_an_open_node_shows_only_figures_to_another_machine(scene):

@@ -8,10 +8,11 @@ snapshots continuously, so that both kinds of file change all the time. LOOMCACH
 import os
 import random
 
+import pytest
+
 from kit import where
 from kit.durable import Durable
 from kit.oracle import Tally, Violation
-from kit.runner import lasting, long
 from kit.until import until
 from kit.writer import Saver, Writer, check_all
 
@@ -88,13 +89,13 @@ def crash(scene, n_cycles, **options):
         raise type(error)(f"{error} (LOOMCACHE_CRASH_SEED={seed})") from error
 
 
-@lasting(240)
+@pytest.mark.timeout(240)
 def test_kill(scene):
     crash(scene, wanted(60))
 
 
-@long
-@lasting(LONG_S)
+@pytest.mark.long
+@pytest.mark.timeout(LONG_S)
 def test_kill_long(scene):
     crash(scene, wanted(LONG_CYCLES))
 

@@ -1,10 +1,10 @@
 """This suite runs the developer commands that CONTRIBUTING.md describes."""
 import subprocess
 
+import pytest
 import redis
 
 from kit import where
-from kit.runner import needs_wal
 from kit.until import until
 
 
@@ -15,7 +15,7 @@ def answer(port, *words):
         return None
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_a_cluster_of_three_under_a_tool(scene):
     ports = [scene.port_with_peer() for _ in range(3)]
     tool = f"sh -c 'touch {scene.directory}/{{node}}.wrapped; exec \"$@\"' sh"

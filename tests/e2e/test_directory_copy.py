@@ -13,9 +13,10 @@ import os
 import subprocess
 import threading
 
+import pytest
+
 from kit import where
 from kit.durable import Durable, picture
-from kit.runner import lasting, long
 from kit.until import until
 from kit.wire import Closed, Wire, command
 from kit.writer import Saver
@@ -187,13 +188,13 @@ def wanted(n_copies):
     return int(given) if given else n_copies // 4 if where.sanitized() else n_copies
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_tar(scene):
     copies(scene, wanted(N_COPIES))
 
 
-@long
-@lasting(1200)
+@pytest.mark.long
+@pytest.mark.timeout(1200)
 def test_tar_long(scene):
     copies(scene, wanted(LONG_COPIES))
 

@@ -5,6 +5,7 @@ import signal
 import subprocess
 import threading
 
+import pytest
 import yaml
 
 from kit import where
@@ -12,7 +13,6 @@ from kit.api_server import ApiServer, ScriptedApiServer, endpoint, endpoint_slic
 from kit.cluster import Clients, Cluster, as_map
 from kit.network import Network
 from kit.pki import Authority, replace
-from kit.runner import long
 from kit.until import until
 
 LONG_NAME = "machine-" + "x" * 80
@@ -108,7 +108,7 @@ def stateful_set(replicas):
                                   "spec": {"containers": [{"name": "cache", "image": "loomcache"}]}}}}
 
 
-@long
+@pytest.mark.long
 def test_a_new_pod_forms_no_cluster_before_it_has_the_list_of_pods(scene):
     api = ScriptedApiServer(scene)
     api.slices, api.token = [endpoint_slice("a", 1, endpoint("node-1", "127.0.0.1"))], "second"
@@ -131,7 +131,7 @@ def scripted_cluster(scene, n, **options):
     return api, cluster
 
 
-@long
+@pytest.mark.long
 def test_scaling_down_with_a_slow_api_server(scene):
     api, cluster = scripted_cluster(scene, 4)
     api.stateful_set = lambda: threading.Event().wait(3) or stateful_set(2)  # The nodes ask every 2 s.
@@ -142,7 +142,7 @@ def test_scaling_down_with_a_slow_api_server(scene):
     until(lambda: sorted(locations(cluster)) == ["node-1", "node-2"], "the killed node to be removed", 60)
 
 
-@long
+@pytest.mark.long
 def test_the_deletion_of_the_stateful_set_ends_a_departure(scene):
     api, cluster = scripted_cluster(scene, 2)
     cluster.kill(0)
@@ -175,7 +175,7 @@ def real_cluster(scene, n, **options):
     return api, cluster, publish
 
 
-@long
+@pytest.mark.long
 def test_a_cluster_with_a_real_api_server(scene):
     api, cluster, publish = real_cluster(scene, 3, watch_timeout="2s")
     first, *_ = [cluster.start(i) for i in range(3)]
@@ -217,7 +217,7 @@ def test_a_cluster_with_a_real_api_server(scene):
     clients.check()
 
 
-@long
+@pytest.mark.long
 def test_a_pod_leaves_only_if_the_stateful_set_has_shrunk(scene):
     api, cluster, _ = real_cluster(scene, 4)
     api.grant({"apiGroups": ["discovery.k8s.io"], "resources": ["endpointslices"], "verbs": ["list", "watch"]},

@@ -4,12 +4,13 @@ The tests mount a small file system, which needs root.
 """
 import os
 
+import pytest
+
 from kit.durable import Durable, ask_all, save
-from kit.runner import lasting
+from kit.loomctl import ctl
 from kit.small_disk import DISK_MIB, MIB, SmallDisk
 from kit.until import until
 from kit.wire import Refused
-from suites.loomctl import ctl
 
 RESERVE_MIB = 8
 
@@ -156,7 +157,7 @@ def test_old_snapshots_make_room(scene):
         filler.check(wire)
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_full_by_its_own_log(scene):
     """The WAL alone can fill the disk, because overwritten values stay in it until the next snapshot."""
     _, durable = small(scene)

@@ -4,14 +4,15 @@ import json
 import os
 import select
 
+import pytest
+
 from kit.cluster import Cluster, lead, status
 from kit.durable import Durable
+from kit.loomctl import ctl
 from kit.preload import preloaded
-from kit.runner import lasting, long
 from kit.small_disk import SmallDisk
 from kit.until import until
 from kit.wire import command
-from suites.loomctl import ctl
 
 
 @contextlib.contextmanager
@@ -178,7 +179,7 @@ def stallable_cluster(scene, **options):
     return cluster.ready().calm(), switches
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_idle_leader_hands_over(scene):
     cluster, switches = stallable_cluster(scene)
     name = cluster.status(0)["leaders"][0]
@@ -199,7 +200,7 @@ def test_idle_leader_hands_over(scene):
     cluster.stop_all()
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_writes_outlast_the_handover(scene):
     cluster, switches = stallable_cluster(scene, persistence__stall_timeout="2s")
     lead(cluster, 0)
@@ -228,18 +229,18 @@ def stall_a_majority(scene, stalled):
     cluster.stop_all()
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_both_followers_stall(scene):
     stall_a_majority(scene, (1, 2))
 
 
-@long
-@lasting(120)
+@pytest.mark.long
+@pytest.mark.timeout(120)
 def test_all_members_stall(scene):
     stall_a_majority(scene, (0, 1, 2))
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_two_of_three_disks_fill(scene):
     disk, cluster = SmallDisk(scene), Cluster(scene, persistence__reserve="8MiB")
     for i in range(3):

@@ -8,8 +8,9 @@ import csv
 import gzip
 from collections import OrderedDict, deque
 
+import pytest
+
 from kit import where
-from kit.runner import Skip, lasting, long
 from kit.wire import command
 
 POLICIES = {"lru": "LRU", "fifo": "FIFO", "sieve": "SIEVE", "s3fifo": "S3-FIFO"}
@@ -17,10 +18,10 @@ POLICIES = {"lru": "LRU", "fifo": "FIFO", "sieve": "SIEVE", "s3fifo": "S3-FIFO"}
 
 def keys_of(trace, limit=None):
     if "thread" in where.sanitized():
-        raise Skip("one client replays a trace: minutes under the thread sanitizer, and nothing to race with")
+        pytest.skip("one client replays a trace: minutes under the thread sanitizer, and nothing to race with")
     path = where.traces() / f"{trace}.csv.gz"
     if not path.exists():
-        raise Skip(f"the trace {path} is absent: set LOOMCACHE_TRACES to the folder of traces")
+        pytest.skip(f"the trace {path} is absent: set LOOMCACHE_TRACES to the folder of traces")
     with gzip.open(path, "rt") as lines:
         keys = [line.split(",", 1)[0] for _, line in zip(range(limit or 1 << 60), lines)]
     assert len(keys) == limit or not limit and len(keys) > 50_000
@@ -95,28 +96,28 @@ def compare(scene, trace, fraction, policies=tuple(POLICIES)):
     assert not wrong, "; ".join(wrong)
 
 
-@lasting(150)
+@pytest.mark.timeout(150)
 def test_web07_1_percent(scene):
     compare(scene, "web07", "0.01", ("lru", "s3fifo"))
 
 
-@lasting(150)
+@pytest.mark.timeout(150)
 def test_web07_10_percent(scene):
     compare(scene, "web07", "0.1", ("fifo", "sieve"))
 
 
-@long
+@pytest.mark.long
 def test_web07_all(scene):
     for fraction in ("0.01", "0.1"):
         compare(scene, "web07", fraction)
 
 
-@long
+@pytest.mark.long
 def test_corda_1_percent(scene):
     compare(scene, "corda", "0.01")
 
 
-@long
+@pytest.mark.long
 def test_corda_10_percent(scene):
     compare(scene, "corda", "0.1")
 
@@ -245,17 +246,17 @@ def test_models_agree_with_the_table(scene):
                 assert abs(got - ratios[policy]) < 0.0005, (trace, size, policy, got, ratios[policy])
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_oltp_beginning(scene):
     against_models(scene, 1869, keys_of("oltp", 20_000), ("lru", "s3fifo"))
 
 
-@long
+@pytest.mark.long
 def test_oltp_300000_small(scene):
     against_models(scene, 1869, keys_of("oltp", 300_000))
 
 
-@long
+@pytest.mark.long
 def test_oltp_300000_large(scene):
     against_models(scene, 18_688, keys_of("oltp", 300_000))
 

@@ -12,9 +12,10 @@ import ssl
 import subprocess
 import threading
 
+import pytest
+
 from kit import programs, where
 from kit.pki import Authority
-from kit.runner import long
 from kit.scene import free_port
 from kit.until import until
 
@@ -143,7 +144,7 @@ print(sum(len(getattr(metric, metric.WhichOneof("data")).data_points) for metric
 """
 
 
-@long
+@pytest.mark.long
 def test_a_request_follows_the_schema_and_has_every_series(scene):
     python, certificate = programs.of_group("python", "services"), Authority(scene).issue("receiver")
     url, requests = recorder(scene, certificate, [200, b"{}"])
@@ -182,7 +183,7 @@ def start_collector(scene, port):
     return process, shown
 
 
-@long
+@pytest.mark.long
 def test_a_real_collector_receives_the_metrics_after_each_outage(scene):
     port = free_port()
     node = exporting_node(scene, f"http://127.0.0.1:{port}/v1/metrics", interval="500ms",

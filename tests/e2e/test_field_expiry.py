@@ -1,8 +1,9 @@
 """This suite tests that hash fields expire in the background, on every kind of node."""
+import pytest
+
 from kit import kinds
 from kit.cluster import Cluster
 from kit.durable import Durable
-from kit.runner import lasting
 from kit.until import until
 from kit.wire import command
 
@@ -29,8 +30,9 @@ def pause_expiry(wire, paused):
     assert wire.ask("DEBUG", "SET-ACTIVE-EXPIRE", int(not paused)) == "OK"
 
 
-@kinds.on(kinds.in_memory, kinds.durable, follower, mark=lasting(120))
-def clients_are_notified(scene, start):
+@pytest.mark.timeout(120)
+@kinds.on(kinds.in_memory, kinds.durable, follower)
+def test_clients_are_notified(scene, start):
     node = start(server__keyspace_events="Eghx", server__threads=2)
     wire, listener = node.wire(), node.wire()
     listener.ask("SUBSCRIBE", *(f"__keyevent@0__:{event}" for event in ("hexpired", "del", "expired")))
@@ -59,8 +61,9 @@ def clients_are_notified(scene, start):
     assert info(wire, "stats")["expired_keys"] == "0"
 
 
-@kinds.on(kinds.in_memory, kinds.durable_in_groups, follower, mark=lasting(120))
-def memory_is_returned(scene, start):
+@pytest.mark.timeout(120)
+@kinds.on(kinds.in_memory, kinds.durable_in_groups, follower)
+def test_memory_is_returned(scene, start):
     wire = start(server__threads=2).wire()
     keys = [f"small:{i}" for i in range(1000)]
     wire.send(b"".join(command("HSET", key, "name", "x") + command("HSETEX", key, "PX", 1, *fields(2)) for key in keys))
@@ -71,7 +74,7 @@ def memory_is_returned(scene, start):
 
 
 @kinds.on(kinds.in_memory, kinds.durable)
-def volatile_policies_keep_the_hash(scene, start):
+def test_volatile_policies_keep_the_hash(scene, start):
     wire = start().wire()
     assert wire.ask("HSETEX", "hash", "EX", 900, *fields(1)) == 1 and wire.ask("SET", "string", 1, "EX", 900) == "OK"
     assert info(wire, "keyspace")["db0"].startswith("keys=2,expires=1,")

@@ -3,9 +3,10 @@ import os
 import subprocess
 import threading
 
+import pytest
+
 from kit import where
-from kit.cluster import Cluster, Clients
-from kit.runner import lasting, long
+from kit.cluster import Clients, Cluster
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -91,7 +92,7 @@ def test_requests_that_a_split_would_break(scene):
     cluster.stop_all()
 
 
-@long
+@pytest.mark.long
 def test_a_split_waits_for_an_election(scene):
     """Each node is killed in turn, so the membership group loses its leader right before one request."""
     cluster = Cluster(scene, cluster__election_timeout="1s").start_all()
@@ -102,7 +103,7 @@ def test_a_split_waits_for_an_election(scene):
     cluster.ready().stop_all()
 
 
-@long
+@pytest.mark.long
 def test_the_snapshot_after_a_split_is_repeated(scene):
     """FLUSHDB aborts that snapshot. Until another one is complete, a node that must reload a group stops."""
     cluster = Cluster(scene, 1, cluster__expect=1, snapshot__rate="1MiB").start_all()
@@ -120,7 +121,7 @@ def test_the_snapshot_after_a_split_is_repeated(scene):
     cluster.stop_all()
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_split_under_load(scene):
     """One member misses two splits, and another is killed after the next. All nodes then restart."""
     cluster = Cluster(scene, 4, cluster__election_timeout="1s")
@@ -194,8 +195,8 @@ def check_no_error(clients):
     assert clients.n_refused == clients.n_unknown == 0, (clients.n_refused, clients.n_unknown)
 
 
-@long
-@lasting(600)
+@pytest.mark.long
+@pytest.mark.timeout(600)
 def test_three_nine_three(scene):
     """A default cluster grows to nine nodes, holds 2.5 times the keys, and shrinks again. No client sees an error."""
     cluster = Cluster(scene, 9, storage__max_memory="32MiB", eviction__policy="none")

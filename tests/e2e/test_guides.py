@@ -1,13 +1,16 @@
 """Runs the commands that the documentation shows against an installed copy of the build.
 
-Each page with a console block is one test: docs/guides/tls.md is guides.guides_tls.
+Each page with a console block is one test.
 """
 import os
 import re
 import subprocess
 
+import pytest
+
 from kit import transcript, where
-from kit.runner import lasting, needs_wal
+
+pytestmark = pytest.mark.slow
 
 
 def install(scene):
@@ -26,23 +29,19 @@ def user_environment(scene):
             "CMAKE_PREFIX_PATH": str(prefix), "PKG_CONFIG_PATH": str(next(prefix.rglob("loomcache.pc")).parent)}
 
 
-def page_test(page):
-    @needs_wal
-    @lasting(300)
-    def test(scene):
-        environment = user_environment(scene)
-        if page.parent == where.SOURCE:  # The README's commands are typed in the source directory.
-            (scene.directory / "work/config").symlink_to(where.SOURCE / "config")
-        transcript.run_page(page, scene.directory, environment)
-    return test
+def pages_with_commands():
+    pages = [where.SOURCE / "README.md", *sorted(where.SOURCE.glob("docs/**/*.md"))]
+    return [page for page in pages if "\n```console\n" in page.read_text()]
 
 
-for _page in [where.SOURCE / "README.md", *sorted(where.SOURCE.glob("docs/**/*.md"))]:
-    if "\n```console\n" in _page.read_text():
-        _name = str(_page.relative_to(where.SOURCE).with_suffix("")).removeprefix("docs/")
-        _test = page_test(_page)
-        _test.__qualname__ = "test_" + re.sub(r"\W", "_", _name).lower()  # The runner pickles tests by name.
-        globals()[_test.__qualname__] = _test
+@pytest.mark.needs_wal
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("page", pages_with_commands(), ids=lambda page: str(page.relative_to(where.SOURCE)))
+def test_page(scene, page):
+    environment = user_environment(scene)
+    if page.parent == where.SOURCE:  # The README's commands are typed in the source directory.
+        (scene.directory / "work/config").symlink_to(where.SOURCE / "config")
+    transcript.run_page(page, scene.directory, environment)
 
 
 def test_the_installed_documentation_has_no_dead_links(scene):
@@ -55,8 +54,8 @@ def test_the_installed_documentation_has_no_dead_links(scene):
     assert not dead, dead
 
 
-@needs_wal
-@lasting(600)
+@pytest.mark.needs_wal
+@pytest.mark.timeout(600)
 def test_the_commands_that_each_skeleton_prints(scene):
     cli = "redis-cli -p 7654"
     proofs = {"eviction": f"{cli} --raw config get eviction.policy\n...\nmine",

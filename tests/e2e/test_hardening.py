@@ -10,13 +10,14 @@ import socket
 import stat
 import subprocess
 
+import pytest
+
 from kit import where
 from kit.cluster import Cluster
-from kit.runner import Skip
+from kit.loomctl import ctl
+from kit.plugins import fixture
 from kit.until import until
 from kit.wire import Wire
-from suites.loomctl import ctl
-from suites.plugins_misbehaving import fixture
 
 STRANGER = 54321  # No user or group has this id.
 
@@ -30,7 +31,7 @@ def refusal(scene, code=2, **options):
 def test_the_compilers_protections(scene):
     del scene
     if where.sanitized():
-        raise Skip("a sanitizer has checks of its own in their place")
+        pytest.skip("a sanitizer has checks of its own in their place")
     programs = [where.build() / name for name in ("loomcache", "loomctl", "loomcache-check")]
     done = subprocess.run([where.SOURCE / "scripts" / "check-hardening", *programs,
                            *(where.build() / "plugins").glob("*.so")], capture_output=True, text=True, check=False)

@@ -8,12 +8,13 @@ import struct
 import subprocess
 import termios
 
+import pytest
+
 from kit import where
 from kit.cluster import NOT_DONE, Cluster
-from kit.runner import long, needs_wal
+from kit.loomctl import ctl, rows
 from kit.until import until
 from kit.wire import Refused, command
-from suites.loomctl import ctl, rows
 
 HOSTILE = b"\x1b[2J\"<b>\\\xff\x00:x"
 HOSTILE_SHOWN = "\\x1b[2J\"<b>\\x5c\\xff\\x00:x"
@@ -112,7 +113,7 @@ def test_hotkeys_in_memory(scene):
     check_collection(node)
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_hotkeys_with_a_wal(scene):
     check_collection(with_wal(scene))
 
@@ -166,7 +167,7 @@ def test_sketches_in_memory(scene):
     check_sketches(scene.node(**SLOW_DECAY))
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_sketches_with_a_wal(scene):
     check_sketches(with_wal(scene, **SLOW_DECAY))
 
@@ -188,7 +189,7 @@ def test_old_accesses_are_forgotten_and_large_stores_take_several_steps(scene):
             assert "expected" in wire.ask("LOOM.TOP", *words)
 
 
-@long
+@pytest.mark.long
 def test_the_scan_runs_without_requests(scene):
     """A report alone scans too few keys to complete a pass, so this one must have run in the background."""
     def is_scanned_after(seconds):
@@ -297,7 +298,7 @@ def check_cluster_collection(wires):
           "the refusal in a transaction")
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_a_cluster_counts_everything_once(scene):
     cluster = Cluster(scene, cluster__groups=4, persistence__sync="never", **SLOW_DECAY).start_all()
     wires = [Patient(node) for node in cluster.nodes]

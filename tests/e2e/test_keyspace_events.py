@@ -1,10 +1,11 @@
 """This suite tests that keyspace notifications match Valkey's, and are delivered once on every node of a cluster."""
 import importlib
 
+import pytest
 from compare_redis import TYPES, as_bytes, show
+
 from kit import kinds, valkey
 from kit.cluster import Cluster
-from kit.runner import lasting, long
 from kit.until import until
 from kit.wire import Wire, command
 
@@ -45,12 +46,12 @@ def as_valkey(scene, n):
             assert ours == theirs, f"{[show(as_bytes(words)) for words in each]}: {ours}, but Valkey says {theirs}"
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_as_valkey(scene):
     as_valkey(scene, 600)
 
 
-@long
+@pytest.mark.long
 def test_as_valkey_at_length(scene):
     as_valkey(scene, 20_000)
 
@@ -69,7 +70,7 @@ def test_the_setting(scene):
 
 
 @kinds.on(kinds.in_memory, kinds.durable)
-def what_no_command_names(scene, start):
+def test_what_no_command_names(scene, start):
     node = start(server__keyspace_events="E$xemnh", server__threads=2)
     wire, listener = node.wire(), listen(node.wire())
     for words in (("GET", "absent"), ("TTL", "absent"), ("HSETEX", "h", "EX", 99, "FIELDS", 1, "f", 1), ("INCR", "n"),
@@ -88,7 +89,7 @@ def has_setting(node, letters):
         return wire.ask("CONFIG", "GET", "notify-keyspace-events")[1] == letters
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_once_at_every_node(scene):
     """Every node delivers each notification once, including the fourth node, which has no replica."""
     cluster = Cluster(scene, n=4, server__threads=1, cluster__wait="15s", cluster__election_timeout="2s")

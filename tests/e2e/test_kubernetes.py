@@ -2,20 +2,15 @@
 
 Clients write throughout. No acknowledged write may be lost, and no pod may become unready unless it was terminated.
 """
-import os
 import re
 
+import pytest
+
 from kit import where
-from kit.kubernetes import Kubernetes, Writers
-from kit.runner import lasting, long, needs_wal
+from kit.kubernetes import Kubernetes, Writers, subnet
 from kit.until import until
 
 FIRST = ("loomcache-0", "loomcache-1", "loomcache-2")
-
-
-def subnet(first):
-    """Returns one of 100 subnets, so that concurrent runs on one machine rarely collide."""
-    return f"10.213.{first + os.getpid() % 100}"
 
 
 def update(kubernetes):
@@ -60,19 +55,19 @@ def operate(scene, first, quick):
     kubernetes.finish()
 
 
-@lasting(300)
-@needs_wal
+@pytest.mark.timeout(300)
+@pytest.mark.needs_wal
 def test_update_drain_and_scale_while_clients_write(scene):
     operate(scene, 30, quick=True)
 
 
-@long
+@pytest.mark.long
 def test_the_same_with_the_waits_as_they_are(scene):
     operate(scene, 30, quick=False)
 
 
-@lasting(200)
-@needs_wal
+@pytest.mark.timeout(200)
+@pytest.mark.needs_wal
 def test_a_crash_a_lost_disk_and_one_that_was_removed(scene):
     """The environment lists only three nodes, but a fourth node can still join."""
     kubernetes = Kubernetes(scene, "env", subnet(131))
@@ -119,7 +114,7 @@ def plain_manifests():
              "spec": {"clusterIP": "None", "selector": labels, "ports": [{"port": 7654, "name": "cache"}]}}]
 
 
-@long
+@pytest.mark.long
 def test_a_plain_statefulset_is_one_persistent_cluster(scene):
     def answers(pod, want, *words):
         with kubernetes.wire(pod) as wire:

@@ -8,13 +8,12 @@ import itertools
 import os
 import subprocess
 
+import pytest
 import redis
 
-from kit import programs, where
+from kit import node_js, programs, where
 from kit.cluster import Cluster, kill_the_leader
-from kit.runner import Skip, lasting, long
 from kit.until import until
-from suites import node_clients
 
 FOLDER = where.E2E / "libraries"
 N_JOBS = 3000
@@ -50,32 +49,32 @@ def test_redis_py(scene):
     assert r.fcall("n", 1, "list") == 2
 
 
-@lasting(300)
+@pytest.mark.timeout(300)
 def test_ioredis_and_node_redis(scene):
-    node = node_clients.packages()
-    for package in ["ioredis-5", "redis-5"] + ["ioredis", "redis"] * (node_clients.node_major(node) >= 20):
-        says_done(node, node_clients.FOLDER / "types.mjs", package, scene.node().port)
+    node = node_js.packages()
+    for package in ["ioredis-5", "redis-5"] + ["ioredis", "redis"] * (node_js.node_major(node) >= 20):
+        says_done(node, node_js.FOLDER / "types.mjs", package, scene.node().port)
 
 
-@long
+@pytest.mark.long
 def test_phpredis(scene):
     says_done(program("php"), FOLDER / "types.php", scene.node().port)
 
 
-@long
-@lasting(300)
+@pytest.mark.long
+@pytest.mark.timeout(300)
 def test_go_redis(scene):
     debian = {"GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "GOCACHE": str(scene.directory / "go"),
               "CGO_ENABLED": "0"}
     says_done(program("go"), "run", FOLDER / "types.go", scene.node().port, env=os.environ | debian)
 
 
-@long
-@lasting(300)
+@pytest.mark.long
+@pytest.mark.timeout(300)
 def test_jedis(scene):
     jars = where.SOURCE / "build" / "tools" / "jedis"
     if not jars.exists():
-        raise Skip("Jedis is not installed. Install micromamba, then run: scripts/setup libraries")
+        pytest.skip("Jedis is not installed. Install micromamba, then run: scripts/setup libraries")
     says_done(program("java"), "-cp", f"{jars}/*", FOLDER / "Types.java", scene.node().port)
 
 
@@ -112,9 +111,9 @@ def running(words, **how):
 
 
 def work_through_a_failover(scene, library):
-    node = node_clients.packages(FOLDER)
-    if node_clients.node_major(node) < 20:
-        raise Skip(f"{library} wants Node.js 20")
+    node = node_js.packages(FOLDER)
+    if node_js.node_major(node) < 20:
+        pytest.skip(f"{library} wants Node.js 20")
     cluster = three_nodes(scene)
     with running([node, FOLDER / "work.mjs", library, N_JOBS, *(each.port for each in cluster.nodes)],
                  stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
@@ -126,18 +125,18 @@ def work_through_a_failover(scene, library):
     end(cluster.ready())
 
 
-@long
-@lasting(400)
+@pytest.mark.long
+@pytest.mark.timeout(400)
 def test_bullmq(scene):
     work_through_a_failover(scene, "bullmq")
 
 
-@long
-@lasting(400)
+@pytest.mark.long
+@pytest.mark.timeout(400)
 def test_bullmq_at_surviving_nodes(scene):
-    node = node_clients.packages(FOLDER)
-    if node_clients.node_major(node) < 20:
-        raise Skip("bullmq wants Node.js 20")
+    node = node_js.packages(FOLDER)
+    if node_js.node_major(node) < 20:
+        pytest.skip("bullmq wants Node.js 20")
     cluster = Cluster(scene, cluster__wait="20s").start_all()
     with running([node, FOLDER / "work.mjs", "bullmq_once", 200, *(each.port for each in cluster.nodes[:2])],
                  stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
@@ -153,26 +152,26 @@ def test_bullmq_at_surviving_nodes(scene):
     end(cluster)
 
 
-@long
-@lasting(400)
+@pytest.mark.long
+@pytest.mark.timeout(400)
 def test_socket_io(scene):
     work_through_a_failover(scene, "socketio")
 
 
-@long
-@lasting(400)
+@pytest.mark.long
+@pytest.mark.timeout(400)
 def test_redlock(scene):
     work_through_a_failover(scene, "redlock")
 
 
-@long
-@lasting(400)
+@pytest.mark.long
+@pytest.mark.timeout(400)
 def test_rate_limiter(scene):
     work_through_a_failover(scene, "limiter")
 
 
-@long
-@lasting(400)
+@pytest.mark.long
+@pytest.mark.timeout(400)
 def test_sidekiq(scene):
     """Sidekiq fetches a job with BRPOP and loses it if the reply is lost. Each thread may lose at most one job."""
     cluster, n_threads, jobs = three_nodes(scene), 4, FOLDER / "jobs.rb"

@@ -1,34 +1,12 @@
 """This suite tests loomctl against real nodes, and the health probe that is built into loomcache."""
 import json
-import os
 import socket
 import subprocess
 import time
 
 from kit import where
+from kit.loomctl import SECRET, ctl, rows
 from kit.scene import free_port
-
-SECRET = "correct-horse-battery"
-
-
-def ctl(node, *args, code=0, env=None):
-    """Runs loomctl and returns (standard output, standard error)."""
-    port = node if isinstance(node, int) else node.port
-    kept = {k: v for k, v in os.environ.items() if not k.startswith("LOOMC")}
-    done = subprocess.run([str(where.build() / "loomctl"), "-p", str(port), *map(str, args)],
-                          env={**kept, **(env or {})}, stdin=subprocess.DEVNULL, timeout=240 if where.sanitized()
-                          else 30,
-                          capture_output=True, check=False)
-    out, err = done.stdout.decode(), done.stderr.decode()
-    assert done.returncode == code, f"loomctl {args}: exit code {done.returncode}: {out}{err}"
-    assert SECRET not in out + err, f"the password is printed: {out}{err}"
-    assert code == 0 or (err.startswith("loomctl: ") and err.count("\n") == 1), err
-    return out, err
-
-
-def rows(node, *args, **how):
-    """Runs loomctl --json and returns the parsed values, one per line of output."""
-    return [json.loads(line) for line in ctl(node, "--json", *args, **how)[0].splitlines()]
 
 
 def test_ctl_status(scene):

@@ -3,7 +3,7 @@ import hashlib
 
 from kit.cluster import Cluster, status
 from kit.durable import ask_all, picture
-from suites.loomctl import SECRET, ctl, rows
+from kit.loomctl import SECRET, ctl, rows
 
 DAY_S = 86400
 

@@ -5,25 +5,19 @@ import json
 import shutil
 import signal
 import socket
-import subprocess
 import threading
 
-from kit import valkey, where
+from kit import valkey
 from kit.cluster import Cluster
 from kit.durable import ask_all
+from kit.loomctl import ctl, rows
+from kit.transfer import FAR_MS, do, follow, start
 from kit.until import until
 from kit.wire import Refused, Wire, command
-from suites.loomctl import ctl, rows
 
-FAR_MS = 4102444800000
 LIBRARY = "#!lua name=library\nredis.register_function('f', function() return 1 end)"
 READ = {"string": ("GET",), "list": ("LRANGE", 0, -1), "set": ("SMEMBERS",), "hash": ("HGETALL",),
         "zset": ("ZRANGE", 0, -1, "WITHSCORES"), "stream": ("XRANGE", "-", "+")}
-
-
-def do(wire, *commands):
-    refusals = [reply for reply in ask_all(wire, commands) if isinstance(reply, Refused)]
-    assert not refusals, refusals[:3]
 
 
 def fill(wire):
@@ -77,23 +71,6 @@ def filled_valkey(scene):
 def saved(scene, wire):
     do(wire, ("SAVE",))
     return shutil.move(scene.directory / "dump.rdb", scene.directory / "saved.rdb")
-
-
-def start(scene, port, *args):
-    """Starts loomctl in the background. Returns the process and the file that receives its standard error."""
-    said = scene.directory / "loomctl.log"
-    with open(said, "wb") as errors:
-        process = subprocess.Popen([where.build() / "loomctl", "--json", "-p", str(port), *map(str, args)],
-                                   stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors)
-    scene.cleanups += [process.communicate, process.kill]
-    return process, said
-
-
-def follow(scene, target_port, source_port, *more):
-    process, said = start(scene, target_port, "import", "--from", f"127.0.0.1:{source_port}", *more)
-    until(lambda: "following" in said.read_text() or process.poll() is not None, "the first copy")
-    assert process.poll() is None, said.read_text()
-    return process, said
 
 
 def test_in_and_out_of_a_node(scene):

@@ -2,13 +2,14 @@
 import re
 import signal
 
+import pytest
+
 from kit import valkey
 from kit.cluster import Cluster
-from kit.runner import needs_wal
+from kit.loomctl import ctl, rows
+from kit.transfer import do, follow
 from kit.until import until
 from kit.wire import Wire
-from suites.loomctl import ctl, rows
-from suites.loomctl_import_export import do, follow
 
 N_KEYS = 2000
 
@@ -45,7 +46,7 @@ def test_evictions_fail_an_import_from_a_server(scene):
         assert evicted_in(ctl(small, "import", "--from", f"127.0.0.1:{port}", "--yes", code=1)[1]) > 0
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_evictions_are_counted_in_every_group(scene):
     cluster = Cluster(scene, cluster__groups=4, cluster__replicas=1, cluster__wait="15s", storage__max_items=300)
     node = cluster.start_all().ready().calm().nodes[0]

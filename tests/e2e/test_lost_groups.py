@@ -3,13 +3,14 @@ import json
 import re
 import shutil
 
+import pytest
+
 from kit.cluster import Cluster
 from kit.durable import ask_all, save
-from kit.runner import lasting, long
+from kit.loomctl import run, tool
+from kit.unreplicated import LIBRARY, holder, sharded
 from kit.until import until
 from kit.wire import Refused
-from suites.backup_sharded import LIBRARY, holder, sharded
-from suites.membership import run, tool
 
 KEYS = [f"key{i}" for i in range(200)]
 RESTART = ("cluster", "restart-lost", "--unsafe", "--yes")
@@ -31,7 +32,7 @@ def fill(node):
     write(node, "old")
 
 
-def settle(cluster):
+def wait_for_deleted_replicas(cluster):
     """Waits until the nodes have deleted the replicas that moved away, because such a copy prevents a restart."""
     def count(i):
         with cluster.nodes[i].wire(limit_s=60) as wire:
@@ -51,11 +52,11 @@ def restart(cluster, i):
     return until(attempt, "the groups to restart", 120)
 
 
-@lasting(300)
+@pytest.mark.timeout(300)
 def test_an_emptied_node_and_the_return_of_its_disk(scene):
     cluster = sharded(scene, cluster__election_timeout="500ms")
     fill(cluster.nodes[0])
-    settle(cluster)
+    wait_for_deleted_replicas(cluster)
     kept = holder(cluster, 0)
     lost, other = (kept + 1) % 3, (kept + 2) % 3
     groups = [i for i in range(8) if holder(cluster, i) == lost]
@@ -90,14 +91,14 @@ def test_an_emptied_node_and_the_return_of_its_disk(scene):
     cluster.stop_all()
 
 
-@long
-@lasting(300)
+@pytest.mark.long
+@pytest.mark.timeout(300)
 def test_every_node_in_turn(scene):
     """The oldest member and group 0 can be lost too, and a group can be lost again after its restart."""
     cluster = sharded(scene, cluster__election_timeout="500ms")
     for lost in (0, 1, 2, 0):
         write(cluster.nodes[0], "old")
-        settle(cluster)
+        wait_for_deleted_replicas(cluster)
         cluster.kill(lost)
         shutil.rmtree(cluster.directory_of(lost))
         cluster.start(lost)
@@ -107,8 +108,8 @@ def test_every_node_in_turn(scene):
     cluster.stop_all()
 
 
-@long
-@lasting(300)
+@pytest.mark.long
+@pytest.mark.timeout(300)
 def test_a_surviving_replica_is_not_discarded(scene):
     cluster = Cluster(scene, 5, cluster__groups=16, cluster__replicas=2, cluster__election_timeout="500ms")
     cluster.start_all().calm(60).kill(4)
@@ -117,8 +118,8 @@ def test_a_surviving_replica_is_not_discarded(scene):
     cluster.stop_all()
 
 
-@long
-@lasting(300)
+@pytest.mark.long
+@pytest.mark.timeout(300)
 def test_after_a_split(scene):
     cluster = sharded(scene, cluster__groups=2, cluster__election_timeout="500ms")
 
@@ -129,7 +130,7 @@ def test_after_a_split(scene):
     until(has_split, "eight groups", 120)
     for lost in (1, 0):
         write(cluster.ready().calm(60).nodes[0], "old")
-        settle(cluster)
+        wait_for_deleted_replicas(cluster)
         cluster.kill(lost)
         shutil.rmtree(cluster.directory_of(lost))
         cluster.start(lost)
@@ -140,13 +141,13 @@ def test_after_a_split(scene):
     cluster.stop_all()
 
 
-@long
-@lasting(300)
+@pytest.mark.long
+@pytest.mark.timeout(300)
 def test_the_group_with_the_acl_users(scene):
     cluster = sharded(scene, cluster__election_timeout="500ms", users__default="on nopass ~* &* +@all")
     with cluster.nodes[0].wire(limit_s=60) as wire:
         assert wire.ask("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all") == "OK"
-    settle(cluster)
+    wait_for_deleted_replicas(cluster)
     lost = holder(cluster, 0)
     cluster.kill(lost)
     shutil.rmtree(cluster.directory_of(lost))

@@ -9,10 +9,12 @@ import os
 import random
 import re
 
+import pytest
 from compare_redis import TYPES
+
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
-from kit.runner import lasting, long
+from kit.transfer import CRC
 from kit.until import until
 from kit.wire import command
 
@@ -32,15 +34,6 @@ def as_bytes(word):
 
 def as_dict(flat):
     return dict(zip(flat[::2], flat[1::2]))
-
-
-def crc_of_byte(crc):
-    for _ in range(8):
-        crc = crc >> 1 ^ (0x95ac9329ac4bc9b5 if crc & 1 else 0)
-    return crc
-
-
-CRC = [crc_of_byte(byte) for byte in range(256)]
 
 
 def damaged(rng, dumped):
@@ -204,36 +197,36 @@ def clustered(scene, n, groups):
     assert not any(node.metrics()["loomcache_check_divergences_total"] for node in cluster.nodes)
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_volatile(scene):
     in_memory(scene, 3000)
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_durable(scene):
     durable(scene, 3000, 2)
 
 
-@long
+@pytest.mark.long
 def test_volatile_for_long(scene):
     in_memory(scene, 30000)
 
 
-@long
+@pytest.mark.long
 def test_durable_for_long(scene):
     durable(scene, 10000, 6)
 
 
-@long
+@pytest.mark.long
 def test_durable_in_groups(scene):
     durable(scene, 5000, 4, 4)
 
 
-@long
+@pytest.mark.long
 def test_one_group(scene):
     clustered(scene, 10000, 1)
 
 
-@long
+@pytest.mark.long
 def test_several_groups(scene):
     clustered(scene, 10000, 4)

@@ -4,8 +4,9 @@ import re
 import shlex
 import subprocess
 
+import pytest
+
 from kit import where
-from kit.runner import needs_wal
 
 MAN = where.SOURCE / "docs" / "man"
 
@@ -20,7 +21,7 @@ def words_of(page):
     return (MAN / page).read_text().replace("\\-", "-").replace("\\(aq", "'").replace("\\&", "")
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_pages_are_what_the_programs_say(scene):
     done = subprocess.run([where.SOURCE / "scripts" / "man-pages", where.build(), scene.directory],
                           capture_output=True, text=True, check=False, timeout=120)
@@ -30,7 +31,7 @@ def test_pages_are_what_the_programs_say(scene):
         assert same, f"docs/man/{page} is out of date: run scripts/man-pages build/dev"
 
 
-def test_every_option_has_its_place(_scene):
+def test_every_option_has_its_place():
     page = words_of("loomcache.ini.5")
     parts = dict(re.findall(r"^\.SH \[(.+?)\]$(.*?)(?=^\.SH )", page, re.M | re.S))
     options = [json.loads(line) for line in said("loomcache", "--describe", "--json").splitlines()]
@@ -42,7 +43,7 @@ def test_every_option_has_its_place(_scene):
         assert row["environment"] in part, row
 
 
-def test_every_flag_and_command_has_its_place(_scene):
+def test_every_flag_and_command_has_its_place():
     for program in ("loomcache", "loomctl"):
         page = words_of(f"{program}.1")
         usage = said(program, "--help")

@@ -2,57 +2,19 @@
 
 Names, ports and selectors must be consistent, and the node must accept the configuration.
 """
-import json
 import re
 import shutil
-import subprocess
 
 import yaml
 
 from kit import where
 from kit.kustomize import hash_of, render
+from kit.manifests import DEPLOY, KUBERNETES, accepted, compare, container, environment, of_kind, one
 
-DEPLOY = where.SOURCE / "deploy"
-KUBERNETES = DEPLOY / "kubernetes"
 OVERLAYS = ("env", "dns")
 
 
-def of_kind(all_, kind):
-    return [one for one in all_ if one["kind"] == kind]
-
-
-def one(all_, kind, name=None):
-    found = [x for x in of_kind(all_, kind) if name in (None, x["metadata"]["name"])]
-    assert len(found) == 1, f"{len(found)} of {kind} {name or ''}"
-    return found[0]
-
-
-def container(all_):
-    containers = one(all_, "StatefulSet")["spec"]["template"]["spec"]["containers"]
-    assert len(containers) == 1
-    return containers[0]
-
-
-def environment(all_):
-    return {x["name"]: x for x in container(all_)["env"]}
-
-
-def accepted(scene, ini, variables):
-    """Asserts that --check-config accepts the configuration, together with the image's environment variables."""
-    path = scene.file("loomcache.ini", ini)
-    image = re.search(r"^ENV ((?:.*\\\n)*.*)$", (where.SOURCE / "Dockerfile").read_text(), re.M)[1]
-    image = dict(word.split("=", 1) for word in image.replace("\\\n", " ").split())
-    done = subprocess.run([where.program(), "--check-config", path], capture_output=True, text=True,
-                          env={"PATH": "/usr/bin:/bin", **image, **variables}, timeout=60,
-                          check=False)
-    assert done.returncode == 0, done.stderr
-    expected = ("no password", "secret is empty")  # components/password sets both values.
-    warnings = [line for line in done.stderr.splitlines()
-                if not any(words in line for words in expected)]
-    assert not warnings, warnings
-
-
-def test_every_file_is_yaml(_scene):
+def test_every_file_is_yaml():
     files = [*KUBERNETES.rglob("*.yaml"), where.SOURCE / "compose.yaml", DEPLOY / "prometheus.yml"]
     assert len(files) > 8
     for path in files:
@@ -65,16 +27,7 @@ def test_every_file_is_yaml(_scene):
             assert (directory.parent / name).exists(), f"{directory} names {name}"
 
 
-def compare(directory):
-    """Checks that render() produces the same objects as kubectl, if kubectl is installed."""
-    if shutil.which("kubectl"):
-        said = subprocess.run(["kubectl", "kustomize", directory], capture_output=True, text=True,
-                              timeout=60, check=True).stdout
-        ours, theirs = render(directory), [x for x in yaml.safe_load_all(said) if x]
-        assert len(theirs) == len(ours) and all(x in ours for x in theirs), directory
-
-
-def test_rendered_as_kubectl_does(_scene):
+def test_rendered_as_kubectl_does():
     """The expected hashes come from kustomize's own examples."""
     assert hash_of({"one": ""}) == "9g67k2htb6"
     assert hash_of({"two": "2", "one": "", "three": "3"}) == "f5h7t85m9b"
@@ -82,7 +35,7 @@ def test_rendered_as_kubectl_does(_scene):
         compare(KUBERNETES / "overlays" / overlay)
 
 
-def test_the_overlays_differ_in_one_value(_scene):
+def test_the_overlays_differ_in_one_value():
     """Switching the discovery method requires changing only one line."""
     env, dns = (render(KUBERNETES / "overlays" / overlay) for overlay in ("env", "dns"))
     variable = environment(env)["LOOMCACHE_DISCOVERY_PLUGIN"]
@@ -91,7 +44,7 @@ def test_the_overlays_differ_in_one_value(_scene):
     assert env == dns
 
 
-def test_selectors_find_the_pods(_scene):
+def test_selectors_find_the_pods():
     for overlay in OVERLAYS:
         all_ = render(KUBERNETES / "overlays" / overlay)
         pod = one(all_, "StatefulSet")["spec"]["template"]
@@ -106,7 +59,7 @@ def test_selectors_find_the_pods(_scene):
             assert selector.items() <= labels, (overlay, selector)
 
 
-def test_ports_have_one_name_and_number(_scene):
+def test_ports_have_one_name_and_number():
     for overlay in OVERLAYS:
         all_ = render(KUBERNETES / "overlays" / overlay)
         ports = {port["name"]: port["containerPort"] for port in container(all_)["ports"]}
@@ -124,7 +77,7 @@ def test_ports_have_one_name_and_number(_scene):
         assert numbers == set(ports.values()), numbers
 
 
-def test_volumes_and_names_meet(_scene):
+def test_volumes_and_names_meet():
     for overlay in OVERLAYS:
         all_ = render(KUBERNETES / "overlays" / overlay)
         spec = one(all_, "StatefulSet")["spec"]
@@ -144,7 +97,7 @@ def test_volumes_and_names_meet(_scene):
         assert all("namespace" not in x["metadata"] for x in all_), "a namespace is named"
 
 
-def test_nodes_know_their_names(_scene):
+def test_nodes_know_their_names():
     for overlay in OVERLAYS:
         all_ = render(KUBERNETES / "overlays" / overlay)
         spec, variables = one(all_, "StatefulSet")["spec"], environment(all_)
@@ -163,7 +116,7 @@ def test_nodes_know_their_names(_scene):
         assert variables["LOOMCACHE_DISCOVERY_DNS_NAME"]["value"] == service
 
 
-def test_a_pod_may_do_little_and_lives_without_a_quorum(_scene):
+def test_a_pod_may_do_little_and_lives_without_a_quorum():
     for overlay in OVERLAYS:
         all_ = render(KUBERNETES / "overlays" / overlay)
         spec = one(all_, "StatefulSet")["spec"]

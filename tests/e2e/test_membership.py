@@ -1,29 +1,14 @@
 """This suite tests which data survives and which nodes may join after a cluster is lost, restored or enlarged."""
-import os
 import shutil
-import subprocess
 
-from kit import where
+import pytest
+
 from kit.cluster import Cluster
-from kit.runner import lasting
+from kit.loomctl import run, tool
 from kit.until import until
 from kit.wire import Refused
 
 KEYS = 200
-
-
-def run(*args, port=None):
-    kept = {k: v for k, v in os.environ.items() if not k.startswith("LOOMC")}
-    at = [] if port is None else ["-p", str(port)]
-    return subprocess.run([str(where.build() / "loomctl"), *at, *map(str, args)], env=kept, text=True,
-                          stdin=subprocess.DEVNULL, timeout=50, capture_output=True, check=False)
-
-
-def tool(*args, port=None, code=0):
-    """Runs loomctl and returns its standard output and standard error together."""
-    done = run(*args, port=port)
-    assert done.returncode == code, f"loomctl {args}: exit code {done.returncode}: {done.stdout}{done.stderr}"
-    return done.stdout + done.stderr
 
 
 def fill(node, first=0, n=KEYS):
@@ -69,7 +54,7 @@ def recovers(port):
     return done.stdout if done.returncode == 0 else None
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_the_last_survivor_goes_on(scene):
     cluster = Cluster(scene).start_all()
     fill(cluster.nodes[0])
@@ -117,7 +102,7 @@ def restored(scene, file, name):
     new.stop_all()
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_a_backup_of_a_member_founds_a_new_cluster(scene):
     cluster = Cluster(scene).start_all()
     until(lambda: settled(cluster.nodes[0]), "all groups to be on all nodes", 60)
@@ -133,7 +118,7 @@ def test_a_backup_of_a_member_founds_a_new_cluster(scene):
     single.stop()
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_a_backup_of_a_single_node_founds_a_cluster(scene):
     single = scene.node(server__persistence_enabled="true", persistence__dir=scene.directory / "single")
     fill(single)
@@ -143,7 +128,7 @@ def test_a_backup_of_a_single_node_founds_a_cluster(scene):
     restored(scene, file, "new")
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_a_single_node_grows_into_a_cluster(scene):
     directory = scene.directory / "node-1"
     single = scene.node(server__persistence_enabled="true", persistence__dir=directory, node__id="node-1")
@@ -179,7 +164,7 @@ def backup_said(wire):
     return None if not isinstance(said, Refused) and b"pending" in said else said
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_no_backup_without_the_groups_that_have_moved_away(scene):
     """A backup fails if the node held all groups at its start but no longer does when the snapshot is taken."""
     cluster = Cluster(scene, 5, cluster__groups=16)

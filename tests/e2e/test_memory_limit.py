@@ -2,8 +2,9 @@
 """
 import time
 
-from kit.kinds import clustered, durable, durable_in_groups, on, in_memory
-from kit.runner import long
+import pytest
+
+from kit.kinds import clustered, durable, durable_in_groups, in_memory, on
 from kit.until import until
 from kit.wire import command
 
@@ -34,7 +35,7 @@ def fill(wire):
 
 
 @on(in_memory, durable, durable_in_groups, clustered)
-def large_values_are_kept_or_refused(_, start):
+def test_large_values_are_kept_or_refused(start):
     """This test uses the lfu policy, for which a new entry is the preferred victim."""
     part = b"x" * (MIB - 100)
     with start(storage__max_memory=LIMIT, eviction__policy="lfu").wire() as wire:
@@ -79,7 +80,7 @@ def change_nothing(wire):
 
 
 @on(in_memory, durable, clustered)
-def what_changes_nothing_evicts_nothing(_, start):
+def test_what_changes_nothing_evicts_nothing(start):
     with start(storage__max_memory=LIMIT, eviction__policy="lru").wire() as wire:
         fill(wire)
         wire.ask("SET", "k", "v")
@@ -90,7 +91,7 @@ def what_changes_nothing_evicts_nothing(_, start):
 
 
 @on(in_memory, durable)
-def what_changes_nothing_is_not_refused(_, start):
+def test_what_changes_nothing_is_not_refused(start):
     with start(storage__max_memory=LIMIT, eviction__policy="none").wire() as wire:
         wire.ask("SET", "k", "v")
         write(wire, 4500, "v" * 1000)
@@ -100,7 +101,7 @@ def what_changes_nothing_is_not_refused(_, start):
 
 
 @on(in_memory, durable, durable_in_groups, clustered)
-def debts_are_paid_while_idle(_, start):
+def test_debts_are_paid_while_idle(start):
     """An idle node catches up on expiry and eviction. A fixed amount per tick would take minutes at this interval."""
     with start(storage__expire_interval="500ms").wire() as wire:
         write(wire, 30_000, "v")
@@ -110,8 +111,9 @@ def debts_are_paid_while_idle(_, start):
         until(lambda: wire.ask("DBSIZE") <= 1000, "keys to be evicted")
 
 
-@on(in_memory, durable, clustered, mark=long)
-def expiry_keeps_up(_, start):
+@pytest.mark.long
+@on(in_memory, durable, clustered)
+def test_expiry_keeps_up(start):
     """At 50,000 expiring keys per second, the node never holds more than two seconds' worth."""
     with start(persistence__segment_size="64MiB").wire() as wire:
         for second in range(20):

@@ -4,7 +4,7 @@ import socket
 from kit import valkey
 from kit.cluster import Cluster
 from kit.durable import ask_all
-from kit.kinds import durable, on, in_memory
+from kit.kinds import durable, in_memory, on
 from kit.wire import Wire, command
 
 FILLED = [("SET", "string", "x" * 100000, "EX", 1000), ("HSET", "hash", "f", "v"), ("RPUSH", "list", *range(500)),
@@ -21,7 +21,7 @@ def follower(scene, **options):
 
 
 @on(in_memory, durable, follower)
-def to_valkey(scene, start):
+def test_to_valkey(scene, start):
     node, port = start(), valkey.start(scene)
     with node.wire(limit_s=60) as here, Wire(port) as there:
         def migrate(key, *options):

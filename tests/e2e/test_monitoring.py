@@ -6,21 +6,17 @@ node on the loopback interface.
 import json
 import re
 import subprocess
-import urllib.parse
-import urllib.request
 
+import pytest
 import yaml
 
-from kit import programs, where
+from kit import programs
+from kit.alerting import DEPLOY, NEEDS_TLS, RULES, Prometheus, at
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
-from kit.runner import lasting
-from kit.scene import free_port
 from kit.until import until
 from kit.wire import command
 
-DEPLOY = where.SOURCE / "deploy"
-RULES = DEPLOY / "prometheus" / "rules.yml"
 RULES_TEST = DEPLOY / "prometheus" / "rules.test.yml"
 DASHBOARD = DEPLOY / "grafana" / "loomcache.json"
 
@@ -41,8 +37,6 @@ NEEDS_A_CLUSTER = {
     "loomcache_snapshot_transfers_total",
     "loomcache_uncertain_total",
 }
-# suites/tls.py tests these metrics.
-NEEDS_TLS = {"loomcache_tls_expiry_timestamp_seconds", "loomcache_tls_files_refused"}
 
 
 def promtool(*words):
@@ -73,12 +67,12 @@ def names(query):
     return set(re.findall(r"\b(?:loomcache|process)_\w+", query))
 
 
-def test_alerts_are_sound(_scene):
+def test_alerts_are_sound():
     promtool("check", "rules", str(RULES))
     promtool("check", "config", str(DEPLOY / "prometheus.yml"))
 
 
-def test_alerts_fire_and_stay_silent(_scene):
+def test_alerts_fire_and_stay_silent():
     files = RULES_TEST, RULES_TEST.with_name("rules.daily.test.yml")
     promtool("test", "rules", *map(str, files))
     tested = "".join(file.read_text() for file in files)
@@ -86,7 +80,7 @@ def test_alerts_fire_and_stay_silent(_scene):
     assert not missing, f"no test in {RULES_TEST.name} for {missing}"
 
 
-def test_dashboard_is_whole(_scene):
+def test_dashboard_is_whole():
     dashboard = json.loads(DASHBOARD.read_text())
     ids = [panel["id"] for panel in dashboard["panels"]]
     assert len(ids) == len(set(ids)), "two panels have one id"
@@ -100,51 +94,6 @@ def test_dashboard_is_whole(_scene):
         assert panel["type"] == "row" or panel["targets"], panel["title"]
 
 
-class Prometheus:
-    def __init__(self, scene, *targets, **job):
-        self.port = free_port()
-        self.errors = scene.directory / "prometheus.log"
-        config = {"global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
-                  "rule_files": [str(RULES)],
-                  "scrape_configs": [{"job_name": "loomcache", **job,
-                                      "static_configs": [{"targets": list(targets)}]}]}
-        scene.file("prometheus.yml", yaml.safe_dump(config))
-        with open(self.errors, "wb") as log:
-            self.process = subprocess.Popen(
-                [programs.required("prometheus"), f"--config.file={scene.directory}/prometheus.yml",
-                 f"--storage.tsdb.path={scene.directory}/tsdb",
-                 f"--web.listen-address=127.0.0.1:{self.port}"],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=scene.directory)
-        scene.cleanups.append(self.end)
-        until(lambda: self.get("/-/ready") is not None, "Prometheus to be ready", 30)
-
-    def end(self):
-        self.process.kill()
-        self.process.wait(10)
-
-    def get(self, path):
-        assert self.process.poll() is None, self.errors.read_text()[-1000:]
-        try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{self.port}{path}", timeout=10) as said:
-                return said.read()
-        except urllib.error.HTTPError as error:
-            return None if error.code == 503 else error.read()
-        except OSError:
-            return None
-
-    def ask(self, path, **words):
-        said = json.loads(self.get(f"/api/v1/{path}?{urllib.parse.urlencode(words)}"))
-        assert said["status"] == "success", (words, said.get("error"))
-        return said["data"]
-
-    def query(self, query):
-        return self.ask("query", query=query)["result"]
-
-
-def at(node):
-    return f"127.0.0.1:{node.metrics_port}"
-
-
 def work(node):
     """Generates some activity for every panel of the dashboard."""
     with node.wire() as wire:
@@ -153,7 +102,7 @@ def work(node):
         ask_all(wire, [("INCR", "k1"), ("NOSUCH",), ("GET",)])
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_every_question_has_an_answer(scene):
     durable = Durable(scene, storage__max_items=200, storage__partitions=4, source_DOT_s__plugin="http",
                       source_DOT_s__prefix="s:", source_DOT_s__url="http://127.0.0.1:1/{id}")
@@ -204,7 +153,7 @@ def forward_in_vain(cluster):
         wire.close()
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_a_cluster_answers_the_rest(scene):
     # Slow heartbeats give forward_in_vain() more time before the paused node is suspected.
     cluster = Cluster(scene, cluster__election_timeout="2s", cluster__heartbeat="500ms", cluster__groups=16).start_all()

@@ -4,29 +4,18 @@ The previous major versions are tested too, because the Node.js of Debian 12 is 
 """
 import subprocess
 
-from kit import programs, where
-from kit.runner import Skip, lasting
+import pytest
 
-FOLDER = where.E2E / "node"
+from kit.node_js import FOLDER, node_major, packages
+
 PASSWORD = "a password"
-
-
-def packages(directory=FOLDER):
-    """Returns the path of Node.js, or skips the test if the packages are not installed."""
-    return programs.node_with_packages(directory)
-
-
-def node_major(node):
-    """Returns the major version of Node.js. The current clients need version 20."""
-    version = subprocess.run([node, "--version"], capture_output=True, text=True, check=True).stdout
-    return int(version.strip().lstrip("v").split(".")[0])
 
 
 def run_program(scene, name, package, minimum=0):
     node = packages()
     if node_major(node) < minimum:
-        raise Skip(f"{package} wants Node.js {minimum}, this is {node_major(node)}; the major before "
-                   "it is tested")
+        pytest.skip(f"{package} wants Node.js {minimum}, this is {node_major(node)}; the major before "
+                    "it is tested")
     open_server, locked = scene.node(), scene.node(server__requirepass=PASSWORD)
     done = subprocess.run(
         [node, FOLDER / name, package, str(open_server.port), str(locked.port), PASSWORD],
@@ -37,21 +26,21 @@ def run_program(scene, name, package, minimum=0):
     assert lines and lines[-1] == f"ran {len(lines) - 1}", f"the program ended early: {lines[-3:]}"
 
 
-@lasting(300)
+@pytest.mark.timeout(300)
 def test_node_redis(scene):
     run_program(scene, "node_redis.mjs", "redis", 20)
 
 
-@lasting(300)
+@pytest.mark.timeout(300)
 def test_node_redis_5(scene):
     run_program(scene, "node_redis.mjs", "redis-5")
 
 
-@lasting(300)
+@pytest.mark.timeout(300)
 def test_ioredis(scene):
     run_program(scene, "ioredis.mjs", "ioredis", 20)
 
 
-@lasting(300)
+@pytest.mark.timeout(300)
 def test_ioredis_5(scene):
     run_program(scene, "ioredis.mjs", "ioredis-5")

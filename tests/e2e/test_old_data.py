@@ -5,18 +5,16 @@ The fixtures are tests/fixtures/all-types-*. Every data type, script, function l
 import pathlib
 import subprocess
 
+import pytest
+
 from kit import where
 from kit.cluster import Cluster
 from kit.contents import ask, contents
 from kit.durable import Durable
-from kit.runner import lasting, needs_wal
+from kit.refusal import EXIT_CONFIG, REFUSAL, TIMEOUTS, assert_message, assert_refused, fingerprint
 from kit.wire import Refused
-from suites.plugins_data import EXIT_CONFIG, assert_message, assert_refused, fingerprint
 
-# The long timeouts prevent a busy machine from causing an election or a refused command.
-TIMEOUTS = {"cluster__election_timeout": "2s", "cluster__wait": "15s"}
 WITH_COMMANDS = where.SOURCE / "tests" / "fixtures" / "all-types-1"  # Its WALs hold commands, not effects.
-REFUSAL = ("the WAL holds commands of an earlier release", "SHUTDOWN SAVE", "Nothing was changed")
 
 
 def fixtures():
@@ -57,7 +55,7 @@ def compare(node, file, n_databases):
     assert "quarantine" not in node.log(), node.log()
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_node_directory(scene):
     """The old snapshot and WAL load, and so does a new snapshot of them."""
     for fixture in loadable_directories():
@@ -71,7 +69,7 @@ def test_node_directory(scene):
         durable.stop()
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_a_node_with_logged_commands_is_refused(scene):
     durable = Durable(scene, directory=unpack(scene, WITH_COMMANDS / "node.tar.gz"))
     assert_refused(durable, *REFUSAL)
@@ -79,7 +77,7 @@ def test_a_node_with_logged_commands_is_refused(scene):
     assert "(commands of an earlier release)" in run(where.build() / "loomctl", "wal", "show", durable.directory)
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_a_member_with_logged_commands_is_refused(scene):
     cluster = Cluster(scene, directory=unpack(scene, WITH_COMMANDS / "cluster.tar.gz"))
     before = fingerprint(cluster.directory)
@@ -88,7 +86,7 @@ def test_a_member_with_logged_commands_is_refused(scene):
     assert fingerprint(cluster.directory) == before
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_node_backup(scene):
     for fixture in fixtures():
         durable = Durable(scene, directory=scene.directory / fixture.name)
@@ -97,8 +95,8 @@ def test_node_backup(scene):
         durable.stop()
 
 
-@needs_wal
-@lasting(120)
+@pytest.mark.needs_wal
+@pytest.mark.timeout(120)
 def test_cluster_directories(scene):
     """In all-types-2, the third member lags. It must get a snapshot, and not the commands that it has missed."""
     for fixture in loadable_directories():
@@ -108,8 +106,8 @@ def test_cluster_directories(scene):
         cluster.stop_all()
 
 
-@needs_wal
-@lasting(120)
+@pytest.mark.needs_wal
+@pytest.mark.timeout(120)
 def test_cluster_backup(scene):
     """The first node starts from the backup, and two empty nodes join it."""
     for fixture in fixtures():
@@ -125,7 +123,7 @@ def test_cluster_backup(scene):
         cluster.stop_all()
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_without_the_cluster_plugin(scene):
     """The backups of a node and of a cluster load although the cluster plugin is not mapped."""
     for fixture in fixtures():
@@ -138,7 +136,7 @@ def test_without_the_cluster_plugin(scene):
             durable.stop()
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_configuration_files(scene):
     for fixture in fixtures():
         files = sorted(fixture.glob("config/*.ini"))

@@ -11,8 +11,8 @@ from kit.cluster import Cluster
 from kit.durable import Durable, picture
 from kit.keyspace_dump import lines_of, pictures
 from kit.preload import preloaded
+from kit.refusal import assert_refused
 from kit.wire import Refused
-from suites.plugins_data import assert_refused
 
 FIXTURES = where.SOURCE / "tests" / "fixtures"
 WITH_COMMANDS = ("log-1", "log-2", "cluster-1")

@@ -4,9 +4,10 @@ import os
 import socket
 import time
 
+import pytest
+
 from kit import where
 from kit.durable import Durable
-from kit.runner import lasting
 from kit.until import until
 from kit.wire import Closed, Refused, Wire, command
 
@@ -117,7 +118,7 @@ def test_out_of_descriptors(scene):
     run_out_of_descriptors(node, lambda wires: [healthy(wire) for wire in wires])
 
 
-@lasting(60)
+@pytest.mark.timeout(60)
 def test_out_of_descriptors_with_a_log(scene):
     """Writes may have to wait when the WAL needs a new file and no descriptor is free, but the node keeps running."""
     durable = Durable(scene, prefix=("prlimit", "--nofile=64:64"), snapshot__entries=0)
@@ -181,7 +182,7 @@ def test_inline_limit(scene):
         log_tails(wire, "Protocol error: too big inline request")
 
 
-@lasting(90)
+@pytest.mark.timeout(90)
 def test_slow_reader(scene):
     node = scene.node(server__output_buffer_max="4MiB", server__threads=1, storage__inline_max="1KiB")
     with node.wire() as other, node.wire(receive_bytes=4096) as slow:

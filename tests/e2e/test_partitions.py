@@ -5,9 +5,10 @@ Every node has clients, including the isolated node, which must not return stale
 import os
 import random
 
-from kit.cluster import Cluster, Clients
+import pytest
+
+from kit.cluster import Clients, Cluster
 from kit.network import Network
-from kit.runner import lasting, long
 from kit.until import until
 
 ENOUGH = 100  # Number of client operations between two fault events.
@@ -66,7 +67,7 @@ def test_leader_cut_off(scene):
     cluster.stop_all()
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_follower_cut_off(scene):
     """Isolating and reconnecting a node that leads no group does not cause an election."""
     network, cluster = start(scene, cluster__election_timeout="2s")
@@ -172,7 +173,7 @@ class Storm:
         self.cluster.ready()
 
 
-@long
+@pytest.mark.long
 def test_storm(scene):
     """After any sequence of faults the cluster recovers, and the history is linearizable."""
     seed = int(os.environ.get("LOOMCACHE_TEST_SEED", "0")) or random.randrange(1, 1 << 30)

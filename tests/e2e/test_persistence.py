@@ -9,12 +9,13 @@ import signal
 import subprocess
 import time
 
+import pytest
+
+from kit.loomctl import ctl
 from kit.preload import held_replay
-from kit.runner import Skip
+from kit.shutdown_log import check_phases, said
 from kit.until import until
 from kit.wire import Closed, Refused, command
-from suites.loomctl import ctl
-from suites.shutdown import check_phases, said
 
 DISK_METRICS = (
     "loomcache_wal_bytes_total", "loomcache_wal_fsync_seconds_count",
@@ -370,7 +371,7 @@ def in_small_disk(scene):
     done = subprocess.run(["unshare", "-rm", "mount", "-t", "tmpfs", "x", str(disk)], timeout=20,
                           capture_output=True, text=True, check=False)
     if done.returncode != 0:
-        raise Skip(f"no file system of its own for a test here: {done.stderr.strip()}")
+        pytest.skip(f"no file system of its own for a test here: {done.stderr.strip()}")
     script = f'mount -t tmpfs -o size=24m x {disk} && head -c 8M /dev/zero >{disk}/ballast && exec "$@"'
     node = durable(scene, prefix=("unshare", "-rm", "sh", "-c", script, "sh"),
                    persistence__dir=disk / "data", persistence__segment_size="1MiB",

@@ -1,6 +1,8 @@
 """This suite tests that expiry and eviction survive a restart: WAL replay yields the same keys at any later time."""
 import time
 
+import pytest
+
 from kit import where
 from kit.durable import Durable, ask_all, picture
 from kit.until import until
@@ -127,17 +129,11 @@ def eviction(scene, policy, **limits):
     durable.stop()
 
 
-def define_eviction_test(policy):
-    def test(scene):
-        """Eviction survives a restart. Reads influence it and are not logged, but the victims are."""
-        eviction(scene, policy, storage__max_items=1000)
-    test.__qualname__ = f"test_eviction_with_{policy}"  # Worker processes find the test by this name.
-    globals()[test.__qualname__] = test
-
-
-for plugin in sorted(where.SOURCE.glob("plugins/eviction_*")):
-    if plugin.name != "eviction_none":
-        define_eviction_test(plugin.name.removeprefix("eviction_"))
+@pytest.mark.parametrize("policy", sorted(
+    {plugin.name.removeprefix("eviction_") for plugin in where.SOURCE.glob("plugins/eviction_*")} - {"none"}))
+def test_eviction_with(scene, policy):
+    """Eviction survives a restart. Reads influence it and are not logged, but the victims are."""
+    eviction(scene, policy, storage__max_items=1000)
 
 
 def test_eviction_by_memory(scene):

@@ -7,21 +7,12 @@ import signal
 import subprocess
 import threading
 
+import pytest
+
 from kit import where
-from kit.runner import lasting
+from kit.loomctl import outputs
 from kit.until import until
 from kit.wire import Refused, command
-
-
-def tool(*args, code=0, port=None, **how):
-    """Runs loomctl and returns (standard output, standard error)."""
-    kept = {k: v for k, v in os.environ.items() if not k.startswith("LOOMC")}
-    host = [] if port is None else ["-p", str(port)]
-    done = subprocess.run([str(where.build() / "loomctl"), *host, *map(str, args)], env=kept,
-                          stdin=subprocess.DEVNULL, timeout=50, capture_output=True, check=False, **how)
-    out, err = done.stdout.decode(), done.stderr.decode()
-    assert done.returncode == code, f"loomctl {args}: exit code {done.returncode}: {out}{err}"
-    return out, err
 
 
 def keeper(scene, name="data", **options):
@@ -67,7 +58,7 @@ def check_restored(node, before, writers):
         assert wire.ask("GET", f"{writer.name}-{a + 1}") is None, "a key without its counter"
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_backup_live(scene):
     """Each of several backups taken under write load starts on its own and contains a point-in-time state."""
     node = keeper(scene)
@@ -78,13 +69,13 @@ def test_backup_live(scene):
     for i in range(3):
         before = [writer.acknowledged for writer in writers]
         file, directory = scene.directory / f"{i}.loom", scene.directory / f"restored{i}"
-        out, err = tool("backup", file, "--json", port=node.port)
+        out, err = outputs("backup", file, "--json", port=node.port)
         said = json.loads(out)
         assert said["bytes"] == file.stat().st_size and said["members"] >= 2 and err == "", (said, err)
-        assert "a backup of" in tool("wal", "verify", file)[0]
-        restored = json.loads(tool("restore", file, directory, "--json")[0])
+        assert "a backup of" in outputs("wal", "verify", file)[0]
+        restored = json.loads(outputs("restore", file, directory, "--json")[0])
         assert restored["items"] >= sum(before) + 8, (restored, before)
-        tool("wal", "verify", directory)
+        outputs("wal", "verify", directory)
         assert not (directory / "restore.part").exists() and not (directory / "lock").exists()
         copy = keeper(scene, f"restored{i}")
         check_restored(copy, before, writers)
@@ -102,13 +93,13 @@ def test_backup_live(scene):
 def test_backup_refused(scene):
     node = keeper(scene)
     file = scene.file("there.loom", "precious")
-    assert "exists" in tool("backup", file, code=1, port=node.port)[1]
+    assert "exists" in outputs("backup", file, code=1, port=node.port)[1]
     assert file.read_text() == "precious"
-    assert "Another loomctl" in tool("backup", scene.file("x.part", "").with_suffix(""), code=1,
+    assert "Another loomctl" in outputs("backup", scene.file("x.part", "").with_suffix(""), code=1,
                                     port=node.port)[1]
-    assert "No such file" in tool("backup", scene.directory / "no/where.loom", code=1, port=node.port)[1]
+    assert "No such file" in outputs("backup", scene.directory / "no/where.loom", code=1, port=node.port)[1]
     in_memory = scene.node()
-    _, said = tool("backup", scene.directory / "v.loom", code=1, port=in_memory.port)
+    _, said = outputs("backup", scene.directory / "v.loom", code=1, port=in_memory.port)
     assert "persistence is off" in said, said
     assert not list(scene.directory.glob("v.loom*"))
 
@@ -166,26 +157,26 @@ def test_restore_refused(scene):
     node = keeper(scene)
     node.wire().ask("SET", "k", "v" * 1000)
     good = scene.directory / "good.loom"
-    tool("backup", good, port=node.port)
+    outputs("backup", good, port=node.port)
     data = good.read_bytes()
     full = scene.directory / "full"
     full.mkdir()
     (full / "precious").write_text("data")
-    assert "not empty" in tool("restore", good, full, code=1)[1]
+    assert "not empty" in outputs("restore", good, full, code=1)[1]
     assert [path.name for path in full.iterdir()] == ["precious"]
     step = max(1, len(data) // 40)
     for at in range(0, len(data), step):
         bad = scene.file("bad.loom", data[:at] + bytes([data[at] ^ 0x10]) + data[at + 1:])
-        assert "bad.loom" in tool("wal", "verify", bad, code=1)[1], at
-        tool("restore", bad, scene.directory / "to", code=1)
+        assert "bad.loom" in outputs("wal", "verify", bad, code=1)[1], at
+        outputs("restore", bad, scene.directory / "to", code=1)
         assert not (scene.directory / "to").exists(), f"something is left, offset {at}"
     for n in (0, 1, len(data) // 2, len(data) - 1):
-        tool("restore", scene.file("bad.loom", data[:n]), scene.directory / "to", code=1)
-    tool("restore", scene.file("bad.loom", data + b"\0"), scene.directory / "to", code=1)
+        outputs("restore", scene.file("bad.loom", data[:n]), scene.directory / "to", code=1)
+    outputs("restore", scene.file("bad.loom", data + b"\0"), scene.directory / "to", code=1)
     assert not (scene.directory / "to").exists()
     (scene.directory / "to" / "lost+found").mkdir(parents=True)
-    tool("restore", scene.directory / "bad.loom", scene.directory / "to", code=1)
-    tool("restore", good, scene.directory / "to")
+    outputs("restore", scene.directory / "bad.loom", scene.directory / "to", code=1)
+    outputs("restore", good, scene.directory / "to")
     copy = keeper(scene, "to")
     assert copy.wire().ask("GET", "k") == b"v" * 1000
 
@@ -204,28 +195,28 @@ def test_wal_verify_repair(scene):
     wire, directory = node.wire(), scene.directory / "data"
     for i in range(1500):  # Sequential writes appear in the WAL in this order.
         assert wire.ask("SET", f"k{i}", os.urandom(2000)) == "OK"
-    _, said = tool("wal", "repair", directory, "--truncate-at", "1:4096", "--yes", code=1)
+    _, said = outputs("wal", "repair", directory, "--truncate-at", "1:4096", "--yes", code=1)
     assert str(node.process.pid) in said, said
     node.stop()
-    out, _ = tool("wal", "verify", directory)
+    out, _ = outputs("wal", "verify", directory)
     segments = sorted(directory.glob("*.dat"))
     assert len(segments) > 2 and all(path.name in out for path in segments), out
     kept = scene.directory / "kept"
     shutil.copytree(directory, kept)
     flip(segments[1], segments[1].stat().st_size // 2)
-    out, err = tool("wal", "verify", directory, code=1)
+    out, err = outputs("wal", "verify", directory, code=1)
     printed = [line for line in (out + err).splitlines() if "loomctl wal repair" in line]
     assert printed and segments[1].name in printed[0], out + err
     refused = keeper(scene, wait=False, snapshot__entries=0)
     assert refused.ended() != 0 and segments[1].name in refused.log(), refused.log()
     assert f"wal repair {directory} --truncate-at" in printed[0], printed
     place = printed[0].split("--truncate-at")[1].split()[0].strip("'\"`.,;")
-    _, said = tool("wal", "repair", directory, "--truncate-at", place, code=1)
+    _, said = outputs("wal", "repair", directory, "--truncate-at", place, code=1)
     assert "--yes" in said, said
-    out, _ = tool("wal", "repair", directory, "--truncate-at", place, "--yes")
+    out, _ = outputs("wal", "repair", directory, "--truncate-at", place, "--yes")
     lost = int(re.search(r"will be lost: (\d+) readable frames", out)[1])
     assert (directory / "quarantine").exists(), out
-    tool("wal", "verify", directory)
+    outputs("wal", "verify", directory)
     repaired = keeper(scene, snapshot__entries=0).wire()
     there = [repaired.ask("EXISTS", f"k{i}") for i in range(1500)]
     n = sum(there)
@@ -238,18 +229,19 @@ def test_wal_show(scene):
     wire = node.wire()
     for i in range(300):
         wire.ask("SET", f"secret-key-{i}", "secret-value")
-    out, _ = tool("wal", "show", scene.directory / "data")
+    out, _ = outputs("wal", "show", scene.directory / "data")
     assert len(out.splitlines()) == 101 and "secret" not in out and "SET" in out.upper(), out
-    rows = [json.loads(line) for line in tool("wal", "show", scene.directory / "data", "--json", "--limit", 5000)[0]
+    rows = [json.loads(line) for line in outputs("wal", "show", scene.directory / "data", "--json", "--limit", 5000)[0]
             .splitlines()]
     entries = [row for row in rows if row["kind"] == "entry"]
     assert len(entries) >= 300, len(entries)
     group = entries[-1]["group"]
     mine = [json.loads(line) for line in
-            tool("wal", "show", scene.directory / "data", "--json", "--limit", 5000, "--group", group)[0].splitlines()]
+            outputs("wal", "show", scene.directory / "data", "--json", "--limit", 5000,
+                    "--group", group)[0].splitlines()]
     assert mine and all(row["group"] == group for row in mine) and len(mine) < len(rows)
     middle = rows[len(rows) // 2]["position"]
-    rest = tool("wal", "show", scene.directory / "data", "--json", "--limit", 1, "--from", middle)[0]
+    rest = outputs("wal", "show", scene.directory / "data", "--json", "--limit", 1, "--from", middle)[0]
     assert json.loads(rest)["position"] == middle, rest
 
 

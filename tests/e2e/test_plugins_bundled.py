@@ -7,14 +7,14 @@ import shutil
 import signal
 import subprocess
 
+import pytest
 from compare_redis import TYPES, Comparison
+
 from kit import valkey, where
-from kit.runner import lasting
-from suites.acl_recorded_permissions import pairs, text
+from kit.command_table import pairs, text
+from kit.plugins import INTERNAL_PLUGINS
 
 COMMAND_PLUGINS = sorted(path.name.removeprefix("command_") for path in (where.SOURCE / "plugins").glob("command_*"))
-INTERNAL_PLUGINS = sorted(path.parent.name for path in (where.SOURCE / "plugins").glob("*/CMakeLists.txt")
-                          if "loom_internal_plugin" in path.read_text())
 REQUIRED = ["acl", "admin", "keyspace"]
 NEEDED_BY = {"wal": "cluster", "scripting": "lua"}
 OPTIONAL = [name for name in COMMAND_PLUGINS + INTERNAL_PLUGINS if name not in REQUIRED]
@@ -82,7 +82,7 @@ def test_strings_only(scene):
     assert not re.findall(r"\S*(?:lua|libssl|/wal\.so|/cluster\.so)\S*", mapped(node))
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_each_can_be_disabled(scene):
     """The commands that remain are called with arbitrary arguments: none may rely on the disabled plugin."""
     harmful = ("shutdown", "debug", "quit", "monitor", "subscribe", "psubscribe", "ssubscribe", "multi", "hello",
@@ -115,7 +115,7 @@ def test_wrong_names_are_refused(scene):
                 f"Disable {name} too") in refused(needed)
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_settings_of_a_disabled_plugin_are_refused(scene):
     """The settings are taken from the plugins' own tables, so this also checks SETTINGS in their CMakeLists.txt."""
     def settings(disabled):
@@ -226,7 +226,7 @@ def test_files_may_be_replaced_under_a_running_node(scene):
     assert not re.search("WARN|ERROR", node.log()), node.log()
 
 
-@lasting(300)
+@pytest.mark.timeout(300)
 def test_command_plugins_load_as_third_party(scene):
     """As third-party plugins, all their tables and calls are validated. Alone and together, they must match Valkey."""
     peer = valkey.start(scene)

@@ -4,9 +4,10 @@ import os
 import pathlib
 import subprocess
 
+import pytest
+
 from kit import where
-from kit.runner import Skip, lasting
-from suites.plugins_misbehaving import fixture
+from kit.plugins import fixture
 
 OTHER_PROCESS = "a replica in another process holds different values"
 
@@ -25,8 +26,8 @@ def expect(name, verdicts, *words):
         list(pool.map(run, verdicts))
 
 
-@lasting(300)
-def test_commands(_):
+@pytest.mark.timeout(300)
+def test_commands():
     expect("faulty_commands", {
         "none": None, "pid": OTHER_PROCESS, "minute": OTHER_PROCESS,
         "seeded_read": "a different reply in another process",
@@ -37,14 +38,14 @@ def test_commands(_):
         "restore_bounds": "SIGSEGV after restore()", "restore_early": "restore() changed the key"})
 
 
-def test_a_hash_that_is_seeded_by_an_address(_):
+def test_a_hash_that_is_seeded_by_an_address():
     if where.sanitized() or len({subprocess.check_output(["cat", "/proc/self/maps"]) for _ in range(2)}) == 1:
-        raise Skip("addresses may be the same in every process")
+        pytest.skip("addresses may be the same in every process")
     expect("faulty_commands", {"address": OTHER_PROCESS})
 
 
-@lasting(300)
-def test_discovery(_):
+@pytest.mark.timeout(300)
+def test_discovery():
     expect("faulty_node_wide", {
         "none": None, "thread": "thread leak", "file": "file descriptor leak", "blocks": "blocked the control thread",
         "timer": "SIGABRT in a timer", "watch": "SIGABRT in a watch", "post": "SIGABRT in a posted call",
@@ -53,21 +54,21 @@ def test_discovery(_):
     }, "--only", "discovery.faulty")
 
 
-def test_exporters(_):
+def test_exporters():
     expect("faulty_node_wide", {"none": None, "timer": "SIGABRT in a timer", "page": "SIGABRT in a page",
                                 "old_sample": "SIGSEGV in a page", "status": "expected an HTTP status code"},
            "--only", "exporter.faulty")
 
 
-def test_a_hang_gets_a_verdict(_):
+def test_a_hang_gets_a_verdict():
     expect("faulty_node_wide", {"constructor_hangs": "loads: timed out", "hangs_without_signals": "timed out"},
            "--timeout", "1", "--only", "discovery.faulty")
     expect("faulty_commands", {"command_hangs": "timed out"}, "--timeout", "1")
     expect("faulty_source", {"load_hangs": "timed out"}, "--timeout", "1")
 
 
-@lasting(300)
-def test_sources(_):
+@pytest.mark.timeout(300)
+def test_sources():
     expect("faulty_source", {
         "store": None,  # Without --write, store() is never called.
         "overrun": "but timeout_ms was", "shared": "different results in concurrent batches",
@@ -82,7 +83,7 @@ def test_sources(_):
     }, "--write")
 
 
-def test_a_source_that_leaks_from_malloc(_):
+def test_a_source_that_leaks_from_malloc():
     if where.sanitized() or b"mallctl" not in pathlib.Path(where.build(), "loomcache-check").read_bytes():
-        raise Skip("only jemalloc counts the allocations")
+        pytest.skip("only jemalloc counts the allocations")
     expect("faulty_source", {"malloc": "bytes from malloc() are still allocated"})

@@ -1,22 +1,8 @@
 """This suite tests a plugin's commands and data type with persistence, in a cluster, and across a plugin upgrade."""
 from kit import where
 from kit.cluster import Cluster, lead
+from kit.plugins import answer, stack, wal_bytes
 from kit.until import until
-from kit.wire import Refused
-
-
-def stack(build="stack"):
-    return {"plugins__load": where.build() / "tests" / "fixtures" / f"{build}.so", "plugins__commands": "stack"}
-
-
-def answer(node, *words):
-    """Repeats a command until the reply is not an error, and returns that reply."""
-    with node.wire() as wire:
-        return until(lambda: not isinstance(said := wire.ask(*words), Refused) and [said], f"{words} to work")[0]
-
-
-def wal_bytes(node):
-    return node.metrics()["loomcache_wal_bytes_total"]
 
 
 def test_a_log_is_read_as_it_was_meant(scene):

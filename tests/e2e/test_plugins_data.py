@@ -2,18 +2,18 @@
 
 A data directory that does not need the disabled plugin must load normally.
 """
-import hashlib
+
+import pytest
 
 from kit import where
 from kit.cluster import Cluster, lead
 from kit.durable import Durable, ask_all
-from kit.runner import lasting
+from kit.loomctl import outputs
+from kit.refusal import EXIT_CONFIG, EXIT_START, assert_message, assert_refused, fingerprint
+from kit.tier import BACKENDS, on_disk
 from kit.until import until
 from kit.wire import Refused
-from suites.persistence_tools import tool
-from suites.storage import BACKENDS, on_disk
 
-EXIT_START, EXIT_CONFIG = 1, 2
 NO_SCRIPTS = "lua,scripting"
 NO_HASHES = f"hashes,{NO_SCRIPTS}"
 ONLY_STRINGS = f"bitmaps,bloom,hyperloglog,lists,sets,sorted_sets,streams,sort,pubsub,migrate,cluster,{NO_HASHES}"
@@ -21,28 +21,6 @@ REPLACED_HASHES = {"plugins__commands": "hashes", "plugins__load": where.build()
 HASHES = "plugin hashes (command_hashes.so)"
 SCRIPTING = "plugin scripting (scripting.so)"
 LIBRARY = "#!lua name=library\nredis.register_function('one', function() return 1 end)"
-
-
-def fingerprint(directory, ignored=()):
-    """Returns {path: (size, modification time, content hash)} for a directory and everything in it."""
-    return {path: (path.stat().st_size, path.stat().st_mtime_ns,
-                   hashlib.sha256(path.read_bytes()).digest() if path.is_file() else None)
-            for path in (directory, *directory.rglob("*")) if path.name not in ignored}
-
-
-def assert_message(node, code, words):
-    assert node.ended() == code, node.log()
-    node.check_log()
-    messages = [line for line in node.log().splitlines() if line.startswith("loomcache: ")]
-    assert len(messages) == 1, node.log()
-    for word in words:
-        assert str(word) in messages[0], f"{word!r} is not in: {messages[0]}"
-
-
-def assert_refused(life, *words, **options):
-    before = fingerprint(life.directory)
-    assert_message(life.start(wait=False, **options), EXIT_CONFIG, (life.directory, *words))
-    assert fingerprint(life.directory) == before
 
 
 def run(life, commands, **options):
@@ -79,7 +57,7 @@ def hash_writes(scene):
             "restore-once": [("LOOM.ONCE", "token", *restore)]}
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_a_log_with_a_disabled_type(scene):
     for name, commands in hash_writes(scene).items():
         life = written(scene, name, commands)
@@ -117,7 +95,7 @@ def test_the_older_snapshot_counts_when_the_newest_is_damaged(scene):
     assert_refused(life, HASHES, plugins__disable=NO_HASHES)
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_scripts_and_functions(scene):
     for i, command in enumerate((("EVAL", "return redis.call('SET', 's', 1)", 0), ("SCRIPT", "LOAD", "return 1"),
                                  ("FUNCTION", "LOAD", LIBRARY))):
@@ -146,8 +124,8 @@ def test_a_directory_that_no_longer_needs_the_plugin(scene):
 def test_a_durable_cache_of_strings_and_its_backup(scene):
     life = written(scene, "data", [("SET", "s", 1), ("SAVE",), ("MULTI",), ("INCR", "s"), ("EXEC",),
                                    ("LOOM.ONCE", "token", "INCR", "s")], plugins__disable=ONLY_STRINGS)
-    tool("backup", scene.directory / "backup", port=life.start().port)
-    tool("restore", scene.directory / "backup", scene.directory / "restored")
+    outputs("backup", scene.directory / "backup", port=life.start().port)
+    outputs("restore", scene.directory / "backup", scene.directory / "restored")
     restored = Durable(scene, scene.directory / "restored", plugins__disable=ONLY_STRINGS)
     assert run(restored, [("INCR", "s")]) == [4]
     assert run(restored, [("GET", "s")]) == [b"4"]
@@ -155,8 +133,8 @@ def test_a_durable_cache_of_strings_and_its_backup(scene):
 
 def test_a_backup_with_a_disabled_type(scene):
     life = written(scene, "data", [("HSET", "h", "f", "v")])
-    tool("backup", scene.directory / "backup", port=life.start().port)
-    tool("restore", scene.directory / "backup", scene.directory / "restored")
+    outputs("backup", scene.directory / "backup", port=life.start().port)
+    outputs("restore", scene.directory / "backup", scene.directory / "restored")
     restored = Durable(scene, scene.directory / "restored")
     assert_refused(restored, HASHES, plugins__disable=NO_HASHES)
     assert run(restored, [("HGET", "h", "f")]) == [b"v"]
@@ -218,7 +196,7 @@ def test_a_cluster_member_needs_every_data_type(scene):
     assert_invalid(life, "[cluster] enabled", "plugin tracking (tracking.so)", plugins__disable="tracking")
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_a_member_follows_commands_that_it_lacks(scene):
     cluster, fewer = Cluster(scene, cluster__groups=1), f"bitmaps,hyperloglog,sort,migrate,{NO_SCRIPTS}"
     cluster.start(0)
@@ -239,7 +217,7 @@ def test_a_member_follows_commands_that_it_lacks(scene):
     cluster.stop_all()
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_the_directory_and_the_backup_of_a_cluster_member(scene):
     for groups in (1, 2):
         cluster = Cluster(scene, n=1, directory=scene.directory / f"groups-{groups}", cluster__expect=1,
@@ -249,18 +227,18 @@ def test_the_directory_and_the_backup_of_a_cluster_member(scene):
         node = cluster.start_all().nodes[0]
         with node.wire() as wire:
             assert ask_all(wire, [("SET", "s", 1), ("HSET", "h", "f", "v")]) == ["OK", 1]
-        tool("backup", cluster.directory / "backup", port=node.port)
+        outputs("backup", cluster.directory / "backup", port=node.port)
         node.stop()
         assert_refused(Durable(scene, cluster.directory_of(0)), "plugin cluster (cluster.so)",
                        "Remove cluster from [plugins] disable", plugins__disable="cluster")
-        tool("restore", cluster.directory / "backup", cluster.directory / "restored")
+        outputs("restore", cluster.directory / "backup", cluster.directory / "restored")
         restored = Durable(scene, cluster.directory / "restored")
         assert_refused(restored, HASHES, plugins__disable=NO_HASHES)
         for _ in range(2):
             assert run(restored, [("HGET", "h", "f")], plugins__disable=f"cluster,{NO_SCRIPTS}") == [b"v"]
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_a_warm_start_with_a_disabled_type(scene):
     for backend in BACKENDS:
         directory = scene.directory / backend

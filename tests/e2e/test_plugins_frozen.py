@@ -4,12 +4,12 @@ import re
 import shutil
 import subprocess
 
-from kit import where
-from kit.runner import lasting, long
-from kit.scene import free_port
-from suites.storage import fill, on_disk, present
+import pytest
 
-FIXTURES = where.build() / "tests" / "fixtures"
+from kit import where
+from kit.plugins import FIXTURES, scales, scales_metric
+from kit.scene import free_port
+from kit.tier import fill, on_disk, present
 
 
 def serve_with(scene, release):
@@ -65,15 +65,6 @@ def declare_with(scene, release):
         assert allows("%W~* +@all", "PROBE.COUNT", "n", "s") and not allows("%R~* +@all", "PROBE.COUNT", "n", "s")
 
 
-def scales(release):
-    """Returns the options of a node whose eviction policy sums the sizes of its entries."""
-    return {"plugins__load": FIXTURES / f"{release}_scales.so", "eviction__policy": "scales"}
-
-
-def scales_metric(node, name):
-    return sum(value for key, value in node.metrics().items() if key.startswith(f"loomcache_plugin_scales_{name}"))
-
-
 def weigh_with(scene, release):
     node = scene.node(**scales(release))
     with node.wire() as wire:
@@ -107,8 +98,8 @@ def test_with_structs_that_have_grown(scene):
     expire_with(scene, "v1.4_grown")
 
 
-@long
-@lasting(1800)
+@pytest.mark.long
+@pytest.mark.timeout(1800)
 def test_on_a_host_whose_structs_have_grown(scene):
     """The node is rebuilt with three more fields at the end of every extensible public struct."""
     source, build, own = scene.directory / "source", scene.directory / "source" / "build", where.build()

@@ -4,25 +4,17 @@ import re
 import signal
 import subprocess
 
+import pytest
+
 from kit import where
-from kit.runner import Skip
+from kit.plugins import INTERNAL_PLUGINS, fill, fixture
 from kit.until import until
 from kit.wire import Closed, command
-from suites.plugins_bundled import INTERNAL_PLUGINS
-
-
-def fixture(name):
-    return where.build() / "tests" / "fixtures" / f"{name}.so"
 
 
 def wrong_node(scene, how, **options):
     return scene.node(plugins__load=f"{fixture('wrong')}, {fixture('dawdling')}", eviction__policy="wrong",
                       eviction_DOT_wrong__how=how, storage__max_items=10, storage__partitions=1, **options)
-
-
-def fill(wire, n):
-    wire.send(b"".join(command("SET", i, "v") for i in range(n)))
-    return [wire.reply() for _ in range(n)]
 
 
 def check(*words):
@@ -33,7 +25,7 @@ def check(*words):
 
 def without_sanitizer():
     if where.sanitized():
-        raise Skip("a sanitizer takes the signals for itself")
+        pytest.skip("a sanitizer takes the signals for itself")
 
 
 def test_a_crash_names_plugin_and_function(scene):
@@ -103,7 +95,7 @@ def test_nonsense_and_nothing_do_not_stop_the_node(scene):
 
 def test_a_leak_is_named(scene):
     if where.sanitized():
-        raise Skip("a sanitizer ends the node for it")
+        pytest.skip("a sanitizer ends the node for it")
     node = wrong_node(scene, "leak")
     with node.wire() as wire:
         assert wire.ask("PLUGIN", "SWAP", "eviction", "lru") == "OK"
@@ -163,7 +155,7 @@ def test_commands_that_break_the_rules_get_one_error(scene):
             assert why in wire.ask(f"WRONG.{name}", "k") and wire.ask("GET", "k") == b"v", name
 
 
-def test_the_checker_finds_what_is_wrong_with_a_backend(_):
+def test_the_checker_finds_what_is_wrong_with_a_backend():
     for how, why in (("fine", "us per get"), ("short", "differs from the one given to put()"),
                      ("zero", "the invalid location 0"),
                      ("twice", "which is already in use"), ("tight", "must include the backend's overhead"),
@@ -176,7 +168,7 @@ def test_the_checker_finds_what_is_wrong_with_a_backend(_):
         assert code == (how != "fine") and why in said, said
 
 
-def test_the_checker_finds_what_is_wrong_and_passes_what_ships(_):
+def test_the_checker_finds_what_is_wrong_and_passes_what_ships():
     for only, why in (("command.rude", "violated the plugin API"),
                       ("exporter.wrong", "options that check() accepted")):
         code, said = check("--steps", "2000", "--only", only, fixture("wrong"))
@@ -189,14 +181,14 @@ def test_the_checker_finds_what_is_wrong_and_passes_what_ships(_):
             assert code == 0 and "not ok" not in said, said
 
 
-def test_the_checker_demands_determinism_only_of_repeated_commands(_):
+def test_the_checker_demands_determinism_only_of_repeated_commands():
     code, said = check("--steps", "2000", "--only", "command.differ", fixture("wrong"))
     assert code == 0 and "not ok" not in said, said
     code, said = check("--steps", "2000", fixture("stack_counter"))
     assert code == 1 and "hold different values" in said, said
 
 
-def test_the_checker_tests_edits_and_their_inverses(_):
+def test_the_checker_tests_edits_and_their_inverses():
     for name, why in (("stack_no_undo", "a rollback did not restore"), ("stack_no_redo", "hold different values")):
         code, said = check("--steps", "2000", fixture(name))
         assert code == 1 and why in said, said
@@ -204,7 +196,7 @@ def test_the_checker_tests_edits_and_their_inverses(_):
     assert code == 0 and "not ok" not in said, said
 
 
-def test_the_checker_tests_compaction_and_expiring_elements(_):
+def test_the_checker_tests_compaction_and_expiring_elements():
     for name, why in (("stack_compact", "two replicas hold different values"),
                       ("stack_expiry", "removed the wrong number of elements")):
         code, said = check("--quick", fixture(name))

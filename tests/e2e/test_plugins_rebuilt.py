@@ -2,12 +2,13 @@
 import signal
 import subprocess
 
+import pytest
+
 from kit import where
-from kit.runner import lasting, needs_wal
+from kit.plugins import fill, fixture
 from kit.scene import free_port
 from kit.until import until
 from kit.wire import Refused
-from suites.plugins_misbehaving import fill, fixture
 
 KINDS = {"eviction": "eviction.policy", "discovery": "discovery.plugin", "exporter": "exporter.plugins"}
 
@@ -45,8 +46,8 @@ class Author:
             assert self.node.http("/", self.port)[1] == f"build-{build}"
 
 
-@needs_wal
-@lasting(300)
+@pytest.mark.needs_wal
+@pytest.mark.timeout(300)
 def test_every_way_loads_the_new_build_of_every_kind(scene):
     author = Author(scene, storage__max_items=50)
     for build, in_place, words in (("2", True, lambda kind: ("PLUGIN", "SWAP", kind, "mine")),
@@ -71,8 +72,8 @@ def test_every_way_loads_the_new_build_of_every_kind(scene):
     assert page.count('loomcache_plugin_slow_total{kind="eviction",plugin="mine"}') == 1
 
 
-@needs_wal
-@lasting(300)
+@pytest.mark.needs_wal
+@pytest.mark.timeout(300)
 def test_a_faulty_build_leaves_the_old_one(scene):
     author = Author(scene)
     author.build("C", option="option_b")
@@ -97,7 +98,7 @@ def test_a_faulty_build_leaves_the_old_one(scene):
         author.runs(kind, "2")
 
 
-@lasting(300)
+@pytest.mark.timeout(300)
 def test_options_and_databases_follow_the_build(scene):
     author = Author(scene, storage__max_memory="64MiB", database_DOT_1__max_memory="8MiB",
                     database_DOT_1__policy="mine", advisor__enabled="false")

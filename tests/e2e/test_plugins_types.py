@@ -3,11 +3,10 @@ import itertools
 
 from kit import where
 from kit.durable import Durable, ask_all
-from suites.loomctl_import_export import FAR_MS, do
-from suites.malformed_commands import CRC
-from suites.membership import tool
-from suites.plugins_commands import stack
-from suites.plugins_data import on_disk
+from kit.loomctl import tool
+from kit.plugins import stack
+from kit.tier import on_disk
+from kit.transfer import CRC, FAR_MS, do
 
 TYPES = [f"t{i}" for i in range(15)]
 MANY = {"plugins__load": where.build() / "tests" / "fixtures" / "many_types.so", "plugins__commands": ",".join(TYPES)}

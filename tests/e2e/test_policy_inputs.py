@@ -1,13 +1,12 @@
 """This suite tests that an eviction policy is notified of every change of size, and of the reads on every node."""
 import random
 
-from kit.cluster import Cluster
+from kit.cluster import Cluster, three
 from kit.durable import Durable, ask_all
+from kit.plugins import scales, scales_metric
+from kit.tier import fill, on_disk, present
 from kit.until import until
 from kit.wire import Wire
-from suites.cluster_one_group import three
-from suites.plugins_frozen import scales, scales_metric
-from suites.storage import fill, on_disk, present
 
 # ---- sizes -----------------------------------------------------------------------------------------------------------
 

@@ -6,14 +6,15 @@ import json
 import signal
 import threading
 
+import pytest
+
 from kit.cluster import Cluster, lead
 from kit.durable import Durable, ask_all
-from kit.runner import lasting
+from kit.kinds import PATIENT
+from kit.loomctl import ctl
+from kit.tier import BACKENDS, on_disk
 from kit.until import until
 from kit.wire import Refused, command
-from suites.cluster_sharded import PATIENT
-from suites.loomctl import ctl
-from suites.storage import BACKENDS, on_disk
 
 MIB = 1 << 20
 QUEUE, CACHE = 1, 2
@@ -169,7 +170,7 @@ def test_commands_across_databases(scene):
     check_commands_across_databases(scene.node(**SPACIOUS))
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_with_a_wal(scene):
     life = Durable(scene, **SPACIOUS, persistence__sync="never")
     jobs = check_commands_across_databases(life.start())
@@ -188,7 +189,7 @@ def test_with_a_wal(scene):
     assert n_present(queue, jobs) == len(jobs) and is_oom(queue.ask("SET", "one more", VALUE))
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_with_a_storage_backend(scene):
     """Only the databases without a section use the backend. The others count fully after a warm start too."""
     life = Durable(scene, **{**on_disk(scene.directory / "values", BACKENDS[0]), **SECTIONS},
@@ -316,7 +317,7 @@ def test_a_queue_survives_changes_of_the_node_and_its_section_together(scene):
     assert info(queue)["evicted_keys"] == "0"
 
 
-@lasting(240)
+@pytest.mark.timeout(240)
 def test_a_leader_without_the_section_keeps_the_queue(scene):
     cluster = Cluster(scene, 3, cluster__groups=1, storage__max_memory=2 * MIB, eviction__policy="lru", **PATIENT)
     leader = cluster.start(0)
@@ -334,7 +335,7 @@ def test_a_leader_without_the_section_keeps_the_queue(scene):
     leader.wait_log("eviction is no longer suspended: database 1")
 
 
-@lasting(240)
+@pytest.mark.timeout(240)
 def test_on_a_sharded_cluster(scene):
     cluster = Cluster(scene, 4, cluster__expect=4, cluster__groups=4, **SECTIONS, **PATIENT).start_all().calm(90)
     jobs = check_queue_beside_cache(cluster.nodes[0])

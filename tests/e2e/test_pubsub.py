@@ -3,12 +3,12 @@ import resource
 import socket
 import threading
 
+import pytest
 import redis
 
 from kit.cluster import Cluster
 from kit.durable import Durable
 from kit.network import Network
-from kit.runner import Skip, long
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -124,11 +124,11 @@ def test_a_slow_subscriber_is_closed_and_an_idle_one_is_not(scene):
         assert "too long" in wire.ask("SUBSCRIBE", "x" * 65_536) and "too long" in wire.ask("PUBLISH", "x" * 65_536, "")
 
 
-@long
+@pytest.mark.long
 def test_ten_thousand_subscribers_and_a_hundred_thousand_patterns(scene):
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     if most < 11_000:
-        raise Skip(f"a process may have only {most} files here")
+        pytest.skip(f"a process may have only {most} files here")
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     node = scene.node(server__max_clients=10_500)
     wire, patterns, crowd = node.wire(), node.wire(), []

@@ -2,24 +2,12 @@
 import threading
 import time
 
+import pytest
 import redis
 
 from kit import where
-from kit.runner import lasting, long
+from kit.redis_client import client, raises
 from kit.until import until
-
-
-def client(node, **how):
-    return redis.Redis(host="127.0.0.1", port=node.port, socket_timeout=30, **how)
-
-
-def raises(words, call, *args, **how):
-    try:
-        call(*args, **how)
-    except redis.RedisError as error:
-        assert words in str(error), f"expected '{words}' in '{error}'"
-        return error
-    raise AssertionError(f"expected an error with '{words}'")
 
 
 def test_strings(scene):
@@ -144,7 +132,7 @@ def test_watch_retry(scene):
     assert r.get("n") == b"changed"
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_large_values(scene):
     r = client(scene.node())
     pattern = bytes(range(256)) * 4096
@@ -156,7 +144,7 @@ def test_large_values(scene):
     raises("", r.execute_command, "SETRANGE", "far", 512 << 20, "x")
 
 
-@long
+@pytest.mark.long
 def test_largest_value(scene):
     r = client(scene.node(storage__max_memory="2GiB"))
     value = b"0123456789abcdef" * (32 << 20)

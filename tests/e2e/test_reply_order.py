@@ -13,10 +13,11 @@ import socket
 import struct
 import threading
 
+import pytest
+
 from kit import where
 from kit.durable import Durable
 from kit.keyspace_dump import pictures
-from kit.runner import lasting, long
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -262,27 +263,27 @@ def several_at_a_time(scene, n):
             compare(seed, script, list(nodes), streams[i::N_CLIENTS])
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_one_client(scene):
     one_after_the_other(scene, N_PIPELINES)
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_several_clients(scene):
     several_at_a_time(scene, N_PIPELINES)
 
 
-@long
+@pytest.mark.long
 def test_one_client_long(scene):
     one_after_the_other(scene, LONG_PIPELINES)
 
 
-@long
+@pytest.mark.long
 def test_several_clients_long(scene):
     several_at_a_time(scene, LONG_PIPELINES)
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_deep_pipeline(scene):
     """A pipeline exceeds the limits on in-flight commands and bytes. The node resumes reading when it can."""
     nodes = open_nodes(scene)
@@ -371,7 +372,7 @@ def settled(wire):
     return found[-1]
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_clients_vanish(scene):
     """Clients disconnect with commands in flight. The node keeps running, and has the same data after a restart."""
     n = seeds(N_PIPELINES * 4)[-1]

@@ -1,8 +1,9 @@
 """This suite tests commands that are in flight while their Raft group is split."""
 import threading
 
+import pytest
+
 from kit.cluster import Cluster
-from kit.runner import lasting
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -69,7 +70,7 @@ class Rounds(threading.Thread):
         assert self.problem is None, self.problem
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_commands_in_flight(scene):
     """Pipelines, multi-key commands, SCAN and uploads get exact replies, and a blocked client is served."""
     cluster = Cluster(scene, cluster__election_timeout="2s", cluster__wait="30s").start_all()

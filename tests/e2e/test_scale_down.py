@@ -6,9 +6,10 @@ import contextlib
 import shutil
 import signal
 
+import pytest
+
 from kit import where
 from kit.cluster import Clients, Cluster, status
-from kit.runner import lasting, long
 from kit.until import until
 from kit.wire import Closed, command
 
@@ -92,7 +93,7 @@ def first_nodes(cluster, n):
     return type("FirstNodes", (), {"nodes": cluster.nodes[:n]})
 
 
-@lasting(240)
+@pytest.mark.timeout(240)
 def test_two_nodes_leave_at_once_and_return_with_their_old_data(scene):
     cluster = Scaled(scene, 5, cluster__groups=2)
     cluster.fill()
@@ -110,7 +111,7 @@ def test_two_nodes_leave_at_once_and_return_with_their_old_data(scene):
     cluster.check_keys(4)
 
 
-@long
+@pytest.mark.long
 def test_a_restart_and_a_scale_of_zero_keep_the_replicas(scene):
     cluster = Scaled(scene, 4)
     cluster.fill()
@@ -128,7 +129,7 @@ def test_a_restart_and_a_scale_of_zero_keep_the_replicas(scene):
     cluster.check_keys()
 
 
-@long
+@pytest.mark.long
 def test_three_to_five_to_one_and_back_with_snapshots(scene):
     cluster = Scaled(scene, 3, cluster__groups=8, snapshot__entries=1000)
     cluster.fill()
@@ -145,7 +146,7 @@ def test_three_to_five_to_one_and_back_with_snapshots(scene):
     assert clients.n_refused == 0
 
 
-@long
+@pytest.mark.long
 def test_the_others_remove_a_node_that_was_killed(scene):
     cluster = Scaled(scene, 4, cluster__groups=4)
     cluster.fill()
@@ -157,7 +158,7 @@ def test_the_others_remove_a_node_that_was_killed(scene):
     cluster.check_keys(3)
 
 
-@long
+@pytest.mark.long
 def test_killing_a_majority_loses_no_data(scene):
     cluster = Scaled(scene, 3)
     cluster.fill()
@@ -171,7 +172,7 @@ def test_killing_a_majority_loses_no_data(scene):
     cluster.check_keys()
 
 
-@long
+@pytest.mark.long
 def test_nodes_stay_members_if_the_remaining_node_is_down(scene):
     cluster = Scaled(scene, 3, cluster__leave_timeout="3s")
     cluster.kill(0)
@@ -183,7 +184,7 @@ def test_nodes_stay_members_if_the_remaining_node_is_down(scene):
     cluster.check_keys()
 
 
-@long
+@pytest.mark.long
 def test_an_empty_and_an_old_data_directory_rejoin(scene):
     cluster = Scaled(scene, 3)
     cluster.terminate(2)
@@ -200,7 +201,7 @@ def test_an_empty_and_an_old_data_directory_rejoin(scene):
         cluster.check_keys(2)
 
 
-@long
+@pytest.mark.long
 def test_a_node_that_was_removed_before_it_recorded_its_cluster_rejoins(scene):
     cluster = Scaled(scene, 3)
     cluster.fill()
@@ -215,7 +216,7 @@ def test_a_node_that_was_removed_before_it_recorded_its_cluster_rejoins(scene):
     cluster.check_keys(3)
 
 
-@long
+@pytest.mark.long
 def test_a_scale_down_is_undone_while_the_nodes_leave(scene):
     cluster = Scaled(scene, 5, cluster__groups=8)
     cluster.fill()
@@ -234,7 +235,7 @@ def test_a_scale_down_is_undone_while_the_nodes_leave(scene):
     cluster.check_keys()
 
 
-@long
+@pytest.mark.long
 def test_added_nodes_do_not_form_a_cluster_without_the_first(scene):
     cluster = Scaled(scene, 1)
     cluster.fill()
@@ -247,7 +248,7 @@ def test_added_nodes_do_not_form_a_cluster_without_the_first(scene):
     cluster.check_keys(2)
 
 
-@long
+@pytest.mark.long
 def test_cache_mode_keeps_serving_from_five_nodes_to_one(scene):
     cluster = Scaled(scene, 5, **CACHE)
     for count in (2, 1):
@@ -262,7 +263,7 @@ def test_cache_mode_keeps_serving_from_five_nodes_to_one(scene):
     cluster.fill()
 
 
-@long
+@pytest.mark.long
 def test_the_first_nodes_survive_a_scale_down_that_discovery_does_not_report(scene):
     cluster = Scaled(scene, 3, cluster__leave_timeout=0)
     cluster.fill()
@@ -274,7 +275,7 @@ def test_the_first_nodes_survive_a_scale_down_that_discovery_does_not_report(sce
         cluster.remove(i)
 
 
-@long
+@pytest.mark.long
 def test_five_nodes_on_three_machines_survive_the_loss_of_one(scene):
     def doctor():
         return b"\n".join(cluster.pipeline([("LOOM.CLUSTER", "DOCTOR")])[0]).decode()
@@ -311,6 +312,6 @@ def test_addresses_are_learned_from_peers(scene):
     find_each_other(scene)
 
 
-@long
+@pytest.mark.long
 def test_addresses_are_learned_in_cache_mode(scene):
     find_each_other(scene, **CACHE)

@@ -5,9 +5,10 @@ import re
 import shutil
 import subprocess
 
+import pytest
+
 from kit import where
-from kit.cluster import Cluster, Clients
-from kit.runner import lasting, long
+from kit.cluster import Clients, Cluster
 from kit.small_disk import MIB, SmallDisk
 from kit.until import until
 
@@ -66,7 +67,7 @@ def resized(cluster, n, clients):
     clients.wait(ENOUGH)
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_three_five_three(scene):
     cluster = Cluster(scene, 5, log__level="debug", cluster__groups=GROUPS, cluster__election_timeout="1s")
     for i in range(3):
@@ -170,7 +171,7 @@ def resident_mib(node):
         return int(next(line for line in file if line.startswith("VmRSS")).split()[1]) // 1024
 
 
-@long
+@pytest.mark.long
 def test_disk_full_for_long(scene):
     """The writes of the other nodes do not accumulate in the memory of the node whose disk is full."""
     disk, cluster = with_small_disk(scene, 400)

@@ -1,12 +1,12 @@
 """This suite tests that scripts, transactions and slow commands are interrupted and rolled back, and that scripts get
 true replies. Most tests run the same checks in memory, with a WAL, and through a follower."""
 import os
-import signal
 import time
+
+import pytest
 
 from kit.cluster import Cluster
 from kit.durable import Durable
-from kit.runner import long
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -212,11 +212,11 @@ def test_a_command_that_is_read_together_with_a_script_is_answered(scene):
     node = scene.node(server__threads=1, server__script_busy_after="1ms")
     runner, other = node.wire(), node.wire()
     assert runner.ask("PING") == other.ask("PING") == "PONG"
-    node.process.send_signal(signal.SIGSTOP)
+    node.pause()
     os.waitid(os.P_PID, node.process.pid, os.WSTOPPED)
     runner.send(command("EVAL", "while true do end", 0))
     other.send(command("PING"))
-    node.process.send_signal(signal.SIGCONT)
+    node.resume()
     assert other.reply().split()[0] in ("BUSY", "PONG")
     until(lambda: other.ask("SCRIPT", "KILL") == "OK", "the kill")
     assert "killed by user" in runner.reply() and other.ask("PING") == "PONG"
@@ -236,7 +236,7 @@ def test_a_script_without_undo_is_not_repeated_and_its_node_gives_up(scene):
     leader.kill()
 
 
-@long
+@pytest.mark.long
 def test_a_slow_script_causes_no_election_and_no_error(scene):
     """The script runs for longer than cluster.wait and the timeout for forwarded commands."""
     cluster, nodes = start_cluster(scene, server__command_timeout="15s", server__script_busy_after="0")

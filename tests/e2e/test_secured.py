@@ -8,18 +8,17 @@ import shutil
 import ssl
 import subprocess
 
+import pytest
 import yaml
 
-from kit import kustomize, where
+from kit import kustomize, manifests, where
 from kit.cluster import Cluster
-from kit.kubernetes import PORT, Kubernetes
+from kit.kubernetes import FIRST, PORT, Kubernetes, subnet
 from kit.pki import Authority
-from kit.runner import lasting, long
 from kit.scene import free_port
+from kit.tls_client import is_served, run
 from kit.until import until
 from kit.wire import Wire
-from suites import kubernetes as kubernetes_suite, manifests
-from suites.tls import is_served, run
 
 SECURED = where.SOURCE / "deploy" / "secured"
 
@@ -77,7 +76,7 @@ def test_compose_with_one_node(scene):
           "a record")
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_compose_with_a_cluster(scene):
     for node in compose_up(scene, "compose.cluster.yaml"):
         assert node.metrics()['loomcache_tls_handshakes_total{port="peers"}'] >= 2
@@ -120,7 +119,7 @@ def test_the_parts_of_the_overlay_meet(scene):
     manifests.accepted(scene, (manifests.KUBERNETES / "base" / "loomcache.ini").read_text(), variables)
 
 
-@long
+@pytest.mark.long
 def test_the_overlay_runs_grows_and_takes_a_renewed_certificate(scene):
     all_, ca = overlay(), Authority(scene)
     manifests.environment(all_)["LOOMCACHE_DISCOVERY_PLUGIN"]["value"] = "dns"  # The emulator has no API server.
@@ -129,11 +128,11 @@ def test_the_overlay_runs_grows_and_takes_a_renewed_certificate(scene):
     for name, data in (("loomcache-tls", {path.name: path.read_text() for path in first.directory.iterdir()}),
                        ("loomcache-password", {"password": "for clients", "cluster": "for nodes"})):
         all_.append({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": data})
-    kubernetes = Kubernetes(scene, all_, kubernetes_suite.subnet(131))
+    kubernetes = Kubernetes(scene, all_, subnet(131))
     kubernetes.ready()
     kubernetes.ask("scale", "4")
     kubernetes.ready()
-    kubernetes.settled(*kubernetes_suite.FIRST, "loomcache-3")
+    kubernetes.settled(*FIRST, "loomcache-3")
 
     def is_renewed(pod, address):
         with Wire(PORT, host=address, tls=ca.client(), name=f"{pod}.loomcache-headless") as wire:

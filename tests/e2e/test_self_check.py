@@ -3,9 +3,9 @@ import os
 import re
 
 from kit.cluster import Clients, Cluster
+from kit.loomctl import ctl
 from kit.until import until
 from kit.wire import Refused
-from suites.loomctl import ctl
 
 VALUE = b"a value that nobody touches"
 DIVERGENT = 'loomcache_check_divergent_groups{state="%s"}'

@@ -4,9 +4,10 @@ import re
 import socket
 import subprocess
 
+import pytest
+
 from kit import where
 from kit.durable import Durable
-from kit.runner import needs_wal
 from kit.until import until
 
 UNIT = where.SOURCE / "deploy" / "systemd" / "loomcache.service.in"
@@ -66,7 +67,7 @@ def test_a_manager_that_is_gone_is_no_reason_to_end(scene):
     assert node.listens()
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_the_unit_is_installed_with_its_paths(scene):
     for prefix, etc in (("/usr", "/etc"), ("/opt/loom", "/opt/loom/etc")):
         out = scene.directory / prefix.strip("/").replace("/", "-")
@@ -81,7 +82,7 @@ def test_the_unit_is_installed_with_its_paths(scene):
         assert (out / prefix[1:] / "share/man/man5/loomcache.ini.5").exists()
 
 
-def test_the_unit_closes_doors(_scene):
+def test_the_unit_closes_doors():
     unit = dict(re.findall(r"^(\w+)=(.*)$", UNIT.read_text(), re.M))
     assert unit["Type"] == "notify" and unit["DynamicUser"] == "yes"
     for door in ("NoNewPrivileges", "ProtectHome", "PrivateTmp", "PrivateDevices", "ProtectClock",
@@ -93,7 +94,7 @@ def test_the_unit_closes_doors(_scene):
     assert int(unit["TimeoutStopSec"].rstrip("s")) >= 60
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_the_package_has_what_a_service_needs(scene):
     """This test only inspects the package's contents. tests/docker/run installs it."""
     done = subprocess.run(["cpack", "--config", "CPackConfig.cmake", "-B", scene.directory],

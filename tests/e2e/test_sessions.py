@@ -2,15 +2,14 @@
 import re
 import subprocess
 
+import pytest
 from redis.sentinel import Sentinel
 
-from kit import kinds
+from kit import kinds, node_js
 from kit.cluster import Cluster
 from kit.durable import Durable
-from kit.runner import lasting, needs_wal
 from kit.until import until
 from kit.wire import command
-from suites import node_clients
 
 
 def named(node, name):
@@ -20,7 +19,7 @@ def named(node, name):
 
 
 @kinds.on(kinds.in_memory, kinds.durable)
-def pause(scene, start):
+def test_pause(scene, start):
     node = start()
     admin, writer, queuer = node.wire(), named(node, "writer"), node.wire()
     assert [queuer.ask(*words) for words in (["MULTI"], ["INCR", "m"])] == ["OK", "QUEUED"]
@@ -82,7 +81,7 @@ def test_waitaof_syncs(scene):
     assert [wire.reply() for _ in range(4)] == ["OK", [0, 0], [1, 0], 0]
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_wait_counts_replicas(scene):
     cluster = Cluster(scene, server__threads=1, persistence__sync="never", cluster__groups=2, cluster__wait="15s")
     wire = cluster.start_all().calm().nodes[0].wire()
@@ -100,13 +99,13 @@ def test_wait_counts_replicas(scene):
 
 
 def by_ioredis(ports):
-    done = subprocess.run([node_clients.packages(), "sentinel.mjs", *map(str, ports)], cwd=node_clients.FOLDER,
+    done = subprocess.run([node_js.packages(), "sentinel.mjs", *map(str, ports)], cwd=node_js.FOLDER,
                           capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-@lasting(300)
-@needs_wal
+@pytest.mark.timeout(300)
+@pytest.mark.needs_wal
 def test_sentinel_on_one_node(scene):
     node = scene.node()
     sentinel = Sentinel([("127.0.0.1", node.port)], socket_timeout=20)
@@ -117,7 +116,7 @@ def test_sentinel_on_one_node(scene):
     by_ioredis([node.port])
 
 
-@lasting(300)
+@pytest.mark.timeout(300)
 def test_sentinel_follows_the_leader(scene):
     cluster = Cluster(scene, server__threads=1, cluster__election_timeout="1s", cluster__wait="15s").start_all().calm()
     sentinel = Sentinel([("localhost", port) for port in cluster.ports], min_other_sentinels=2, socket_timeout=20)

@@ -1,37 +1,20 @@
 """This suite tests the eight shutdown phases: their order, log lines and time limits, and outstanding replies."""
 import contextlib
 import os
-import re
 import signal
 import threading
 import time
 
+import pytest
+
 from kit import where
 from kit.durable import Durable
 from kit.preload import preloaded
-from kit.runner import needs_wal
+from kit.shutdown_log import check_phases, said
 from kit.until import until
 from kit.wire import Closed, command
 
-PHASES = ("stop accepting", "drain in-flight requests", "transfer leadership",
-          "flush pending log entries", "close client connections", "stop Raft replication",
-          "close peer connections", "final cleanup")
-OF_THE_CORE = (1, 2, 5, 8)  # Only these phases exist without the wal and cluster plugins.
 ASK_S = 0.09  # This is slightly less than the time that a stopping node allows for one more request.
-LINE = re.compile(r"shutdown (\d)/([48]) ([^:]+): (\d+) ms(?:, (.*))?$")
-
-
-def said(node):
-    """Returns (number, total, name, ms, outcome) for each shutdown phase in the log."""
-    found = [LINE.search(line) for line in node.log().splitlines() if "shutdown " in line]
-    return [(int(m[1]), int(m[2]), m[3], int(m[4]), m[5] or "") for m in found if m]
-
-
-def check_phases(node):
-    """Checks the order of the logged phases, and returns {phase number from 1 to 8: (ms, outcome)}."""
-    lines, numbers = said(node), range(1, 9) if where.has_wal() else OF_THE_CORE
-    assert [line[:3] for line in lines] == [(i, len(numbers), PHASES[n - 1]) for i, n in enumerate(numbers, 1)], lines
-    return {n: line[3:] for n, line in zip(numbers, lines)}
 
 
 def owe(wire, bytes_=16 << 20):
@@ -216,7 +199,7 @@ def on_one_processor(node):
         os.sched_setaffinity(0, allowed)
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_a_slow_write_ends_its_connection_with_the_reply(scene):
     """A write that outlasts the time for one more request is answered together with the end of the stream."""
     switch = scene.directory / "hang"

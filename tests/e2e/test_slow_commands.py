@@ -3,8 +3,9 @@ import concurrent.futures
 import threading
 import time
 
+import pytest
+
 from kit.cluster import Cluster, lead
-from kit.runner import long
 from kit.until import until
 from kit.wire import Wire, command
 
@@ -100,7 +101,7 @@ def test_a_leader_that_loses_a_flush_reloads_its_data(scene):
     cluster.stop_all()
 
 
-@long
+@pytest.mark.long
 def test_a_union_of_a_million_members(scene):
     cluster = start(scene)
     with connect(cluster, 0) as wire:
@@ -112,14 +113,14 @@ def test_a_union_of_a_million_members(scene):
     run_beside_others(cluster, work)
 
 
-@long
+@pytest.mark.long
 def test_the_highest_bit(scene):
     def work(wire):
         assert wire.ask("SETBIT", "bits", 4294967295, 1) == 0
     run_beside_others(start(scene, storage__max_memory="2GiB"), work)
 
 
-@long
+@pytest.mark.long
 def test_a_pipeline_of_600_large_values(scene):
     def work(wire):
         for i in range(600):

@@ -7,9 +7,10 @@ import ssl
 import threading
 import urllib.parse
 
+import pytest
+
 from kit import source_plugin, where
 from kit.pki import Authority
-from kit.runner import needs_wal
 from kit.source_plugin import configuration_error, load_error, rejected_ids, write
 from kit.until import until
 
@@ -126,7 +127,7 @@ def test_a_silent_server_does_not_hold_a_thread(scene):
     until(lambda: wire.ask("GET", "r:a") == b"/rows/a", "the only thread to load another key")
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_writes_and_deletions(scene):
     def respond(request):
         """Replies to the first request for an id such as 503 with that status."""

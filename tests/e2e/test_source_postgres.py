@@ -6,12 +6,12 @@ import shutil
 import socket
 import subprocess
 
+import pytest
 import yaml
 
 from kit import source_plugin, where
 from kit.pki import Authority
 from kit.postgres import Postgres
-from kit.runner import long, needs_wal
 from kit.source_plugin import configuration_error, load_error, rejected_ids, write
 from kit.until import until
 
@@ -49,7 +49,7 @@ def test_an_id_addresses_only_its_own_row(scene):
     assert wire.ask("GET", "r:z") == b"last"
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_bytea_keeps_every_byte(scene):
     database = with_table(scene, "bytea", "blob")
     rows = {"a": b"\\x41", "a\0": b"", "\\x61": bytes(range(256)) * 2000}
@@ -58,7 +58,7 @@ def test_bytea_keeps_every_byte(scene):
     assert connect(scene, database).ask("MGET", *(f"r:{name}" for name in rows)) == list(rows.values())
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_rows_share_a_commit_and_are_rejected_individually(scene):
     database = with_table(scene, value_type="text CHECK (value <> 'bad') UNIQUE DEFERRABLE INITIALLY DEFERRED")
     wire, stored, rejected = connect(scene, database, **WRITES), {}, set()
@@ -76,7 +76,7 @@ def test_rows_share_a_commit_and_are_rejected_individually(scene):
         assert n_commits <= 4 or not is_shared, n_commits
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_other_errors_are_retried(scene):
     database = with_table(scene)
     database.sql("""CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS
@@ -93,7 +93,7 @@ def test_other_errors_are_retried(scene):
     assert not rejected_ids(wire) and "from the trigger" not in scene.nodes[0].log()
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_a_locked_row_or_a_slow_batch_does_not_stop_the_writes(scene):
     database = with_table(scene)
     # A batch that has timed out may still run later, so it must not overwrite newer rows.
@@ -147,7 +147,7 @@ def test_connecting_does_not_hold_a_thread(scene):
         scene.nodes[0].stop()
 
 
-@long
+@pytest.mark.long
 def test_the_server_ends_an_abandoned_statement(scene):
     database = with_table(scene)
     wire, holder = connect(scene, database, timeout="1s"), database.connect()
@@ -180,7 +180,7 @@ def test_tls_a_password_and_invalid_statements(scene):
         assert "hunter" not in f"{error} {wire.ask('CONFIG', 'GET', '*')} {scene.nodes[-1].log()}"
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_invalid_options(scene):
     for options, expected in (({"connection": "password=a hunter2"}, "expected a connection string"),
                               ({"connection": "postgresql://cache:a@hunter2@db/app"}, "percent-encode"),
@@ -206,7 +206,7 @@ def run_example_command(node, database, line, expected):
             assert line in ("docker compose up -d --wait", "docker compose down -v"), line
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_the_example(scene):
     services = yaml.safe_load((EXAMPLE / "compose.yaml").read_text())["services"]
     mounts = {volume.split(":")[1]: EXAMPLE / volume.split(":")[0]

@@ -1,9 +1,11 @@
 """This suite tests read-through with a real PostgreSQL, on every kind of node."""
 import subprocess
 
+import pytest
+
 from kit import kinds, where
-from kit.runner import lasting, long
-from kit.source_table import Table, cache_mode, clustered, durable, in_memory, loads_ended, sharded, total
+from kit.settle import settle
+from kit.source_table import Table, cache_mode, clustered, durable, in_memory, sharded, total
 from kit.until import until
 from kit.wire import Refused, command
 
@@ -24,7 +26,7 @@ def commands_see_the_rows(table, nodes):
             continue
         table.put(n=41)
         assert pipeline(wire, "DEL t:n", line.format("t:n"))[1] == expected, line
-    loads_ended(nodes)
+    settle(*nodes)
     before = table.n_loads()
     assert pipeline(wire, "SET t:a 1", "DEL t:a", "TTL t:a", "EXPIRE t:a 9", "GET a") == ["OK", 1, -2, 0, None]
     assert table.n_loads() == before
@@ -44,7 +46,7 @@ def order_is_kept(table, nodes):
                     "GET t:p") == [b"1", None, b"2", "OK", "OK", 4, b"4", "PONG", b"7"]
     wire.send(command("CLIENT", "REPLY", "SKIP") + command("INCR", "t:s"))
     assert wire.ask("GET", "t:s") == b"5"
-    loads_ended(nodes)  # WATCH would share a load that found the key before DEL.
+    settle(*nodes)  # WATCH would share a load that found the key before DEL.
     assert pipeline(wire, "DEL t:p", "WATCH t:p", "GET t:p", "MULTI", "INCR t:p", "EXEC")[-1] == [2]
     assert pipeline(wire, "DEL t:p", "MULTI", "INCR t:p", "DEL t:p", "GET t:p", "EXEC", "GET t:p")[-2:] == [
         [2, 1, None], b"1"]
@@ -171,7 +173,9 @@ def an_outage_is_an_error(table, nodes):
     until(lambda: pipeline(wire, "GET t:down", "GET s:stale") == [b"d", b"2"], "loads to work again")
 
 
-def reads(scene, start):
+@pytest.mark.timeout(180)
+@kinds.on(in_memory, durable, clustered, long=[sharded, cache_mode])
+def test_reads(scene, start):
     """All checks share the servers, because starting them takes most of the time."""
     table = Table(scene)
     nodes = start(**table.section(), **table.section("r", ttl="1h", refresh_after="200ms"),
@@ -181,16 +185,12 @@ def reads(scene, start):
                   a_removal_ends_with_its_script, a_copied_value_keeps_its_age, a_miss_is_tracked_on_request,
                   values_are_refreshed_ahead, an_outage_is_an_error):
         check(table, nodes)
-        loads_ended(nodes)
+        settle(*nodes)
     nodes[0].stop()
 
 
-kinds.on(in_memory, durable, clustered, mark=lasting(120))(reads)
-kinds.on(sharded, cache_mode, mark=lambda test: long(lasting(180)(test)))(reads)
-
-
-@long
-@lasting(180)
+@pytest.mark.long
+@pytest.mark.timeout(180)
 def test_pipelines_and_divided_transactions_on_a_follower(scene):
     table = Table(scene, **{str(i): i for i in range(8)})
     nodes = clustered(scene, cluster__groups=4, cluster__exec_by_group="true", **table.section())

@@ -1,25 +1,27 @@
 """This suite tests that pending writes survive the operations that move data between nodes and Raft groups."""
+import pytest
+
 from kit.cluster import Cluster, lead
 from kit.contents import ask
 from kit.durable import Durable
-from kit.runner import lasting, long
-from kit.source_table import STEADY, Table, drained, total
+from kit.loomctl import outputs
+from kit.settle import settle
+from kit.source_table import STEADY, Table, total
 from kit.until import until
-from suites.persistence_tools import tool
 
 
-@long
-@lasting(180)
+@pytest.mark.long
+@pytest.mark.timeout(180)
 def test_a_backlog_survives_a_restore_new_members_and_a_split(scene):
     table, rows = Table(scene), {str(i): str(i) * 300 for i in range(200)}
     section, file = table.section(write="behind"), scene.directory / "backup"
     table.stop()
     node = Durable(scene, cluster__groups=2, **section).start()
     ask(node.wire(), "MSET", *(word for name, value in rows.items() for word in (f"t:{name}", value)))
-    tool("backup", file, port=node.port)
+    outputs("backup", file, port=node.port)
     node.kill()
     cluster = Cluster(scene, **STEADY, **section)
-    tool("restore", file, cluster.directory_of(0))
+    outputs("restore", file, cluster.directory_of(0))
     cluster.start(0)
     cluster.ready().kill(0)
     wire = cluster.start_all().calm(60).nodes[1].wire(limit_s=60)
@@ -29,5 +31,5 @@ def test_a_backlog_survives_a_restore_new_members_and_a_split(scene):
     cluster.kill(0)
     until(lambda: total(cluster.nodes, "source_t_backlog_keys") == 2 * len(rows), "both nodes to have the backlog")
     table.start()
-    drained(cluster.nodes)
+    settle(*cluster.nodes)
     assert table.rows() == rows

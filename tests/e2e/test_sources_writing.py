@@ -2,11 +2,13 @@
 import random
 import threading
 
+import pytest
+
 from kit import kinds
 from kit.cluster import NOT_DONE, Cluster, as_map
 from kit.durable import Durable
-from kit.runner import lasting, long
-from kit.source_table import STEADY, Table, clustered, drained, durable, sharded, total
+from kit.settle import settle
+from kit.source_table import STEADY, Table, clustered, durable, sharded, total
 from kit.until import until
 from kit.wire import Closed, Refused
 
@@ -26,7 +28,7 @@ def every_write_is_stored(table, nodes):
         "INCR t:m", "EXEC", "SET t:kept x NX", "EXPIRE t:kept 100", "SET t:short v PX 1")
     assert wire.ask("HSET", "t:h", "f", "v").startswith("WRONGTYPE") and wire.ask("EXISTS", "t:h") == 0
     assert "value_max" in wire.ask("SETRANGE", "t:a", 1 << 20, "x") and wire.ask("GET", "t:a") == b"1x"
-    drained(nodes)
+    settle(*nodes)
     assert table.rows() == {"a": "1x", "b": "2y", "n": "42", "kept": "k", "{c}1": "c", "{c}2": "c", "{c}3": "r",
                             "s": "s", "m": "2", "short": "v"}
     assert sorted(table.sql("SELECT id FROM items WHERE version = 0")) == [("kept",), ("{c}1",)]
@@ -47,7 +49,7 @@ def write_through_waits(table, nodes):
     assert wire.ask("SET", "d:w", "bad").startswith("IOERR source d has rejected the write")
     assert wire.ask("GET", "d:w") == b"29"
     run(wire, "MSET t:x bad t:y good")
-    drained(nodes)
+    settle(*nodes)
     letters = [as_map(fields) for _, fields in wire.ask("XRANGE", "loom:dead-letter", "-", "+")]
     assert [(letter["key"], letter["value"]) for letter in letters] == [("d:w", "bad"), ("t:x", "bad")]
     assert "check constraint" in letters[0]["error"] and wire.ask("MGET", "t:x", "t:y") == [None, b"good"]
@@ -68,13 +70,15 @@ def an_outage_loses_nothing(table, nodes):
     run(wire, *(f"SET plain{i} {'x' * 20000}" for i in range(800)), "FLUSHDB", "DEL t:often")
     assert total(nodes, "evicted_keys") > 0 and wire.ask("MGET", "t:often", "t:f0") == [b"99", b"x" * 1000]
     table.start()
-    drained(nodes), drained(nodes, "q")
+    settle(*nodes)
     rows = table.rows()
     assert (rows["late"], rows["often"], sum(name[0] == "f" for name in rows)) == ("l", "99", n)
     assert total(nodes, "source_t_stored_rows") == before + n + 1 and total(nodes, "source_t_backlog_bytes") == 0
 
 
-def writes(scene, start):
+@pytest.mark.timeout(180)
+@kinds.on(durable, clustered, long=[sharded])
+def test_writes(scene, start):
     table = Table(scene)
     nodes = start(storage__max_memory="8MiB", eviction__policy="fifo",
                   **table.section(write="behind", backlog_max="100KiB"),
@@ -83,10 +87,6 @@ def writes(scene, start):
     for check in (every_write_is_stored, only_an_enabled_del_deletes, write_through_waits, an_outage_loses_nothing):
         check(table, nodes)
     nodes[0].stop()
-
-
-kinds.on(durable, clustered, mark=lasting(120))(writes)
-kinds.on(sharded, mark=lambda test: long(lasting(180)(test)))(writes)
 
 
 def test_pending_writes_survive_a_restart(scene):
@@ -108,11 +108,11 @@ def test_pending_writes_survive_a_restart(scene):
     for words in (("RESTORE", name, 0, dump, "REPLACE"), ("PEXPIRE", name, 1)):
         assert "has not reached its source" in wire.ask(*words)
     table.start()
-    drained([node])
+    settle(node)
     assert table.rows() == {"saved": "1", "logged": "x" * (5 << 20)}
 
 
-@long
+@pytest.mark.long
 def test_different_sections_are_reported(scene):
     table, cluster = Table(scene), Cluster(scene, **STEADY)
     nodes = [cluster.start(0, **table.section()), cluster.start(1), cluster.start(2)]
@@ -198,7 +198,7 @@ def survive(scene, n_rounds, **options):
         owner.join()
     cluster.kill(int(until(lambda: cluster.status(0)["leaders"][0], "a leader")[-1]) - 1)
     table.start()
-    drained(cluster.nodes), drained(cluster.nodes, "d")
+    settle(*cluster.nodes)
     rows = table.rows()
     for owner in owners:
         assert owner.problem is None, owner.problem
@@ -206,12 +206,12 @@ def survive(scene, n_rounds, **options):
     cluster.stop_all()
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_the_database_equals_the_acknowledged_writes(scene):
     survive(scene, 2)
 
 
-@long
-@lasting(900)
+@pytest.mark.long
+@pytest.mark.timeout(900)
 def test_many_failures_in_a_sharded_cluster(scene):
     survive(scene, 24, cluster__groups=4)

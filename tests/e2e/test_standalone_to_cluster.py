@@ -2,13 +2,14 @@
 
 A standalone node logs all writes in group 0, so every other group reaches the new members only as a snapshot.
 """
+import pytest
+
 from kit.cluster import Cluster, lead
 from kit.contents import ask, contents
 from kit.durable import Durable
-from kit.runner import lasting, needs_wal
+from kit.loomctl import outputs
+from kit.refusal import TIMEOUTS
 from kit.until import until
-from suites.old_data import TIMEOUTS
-from suites.persistence_tools import tool
 
 GROUPS, TAGS = 4, range(16)
 
@@ -51,23 +52,23 @@ def grow(cluster, expected):
     cluster.stop_all()
 
 
-@needs_wal
-@lasting(180)
+@pytest.mark.needs_wal
+@pytest.mark.timeout(180)
 def test_the_directory_with_an_outdated_snapshot(scene):
     cluster = Cluster(scene, **TIMEOUTS)
     standalone = Durable(scene, cluster.directory_of(0), node__id="node-1", cluster__groups=GROUPS)
     grow(cluster, write_after_snapshot(standalone))
 
 
-@needs_wal
-@lasting(180)
+@pytest.mark.needs_wal
+@pytest.mark.timeout(180)
 def test_a_restored_backup_that_has_served_as_a_standalone_node(scene):
     cluster, file = Cluster(scene, **TIMEOUTS), scene.directory / "backup"
     source = Durable(scene, cluster__groups=GROUPS)
     write_after_snapshot(source)
-    tool("backup", file, port=source.start().port)
+    outputs("backup", file, port=source.start().port)
     source.kill()
-    tool("restore", file, cluster.directory_of(0))
+    outputs("restore", file, cluster.directory_of(0))
     restored = Durable(scene, cluster.directory_of(0), node__id="node-1")
     with restored.start().wire() as wire:
         write(wire, "restored")

@@ -3,63 +3,19 @@
 The plugin tests/abi/fixtures/moody.c is the backend that fails on demand.
 """
 import contextlib
-import hashlib
 import random
-import re
 
+import pytest
 from compare_redis import TYPES, Comparison
-from kit import valkey, where
+
+from kit import valkey
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
-from kit.runner import lasting
+from kit.loomctl import ctl
 from kit.small_disk import MIB, SmallDisk
+from kit.tier import BACKENDS, MEMORY, Moody, fill, info, on_disk, present, value
 from kit.until import until
 from kit.wire import Refused, command
-from suites.loomctl import ctl
-
-MEMORY = 4 * MIB
-BACKENDS = sorted(path.stem.removeprefix("storage_") for path in (where.build() / "plugins").glob("storage_*.so"))
-
-
-def on_disk(directory, backend="file", **more):
-    return {"storage__backend": backend, f"storage_DOT_{backend}__dir": directory, "storage__max_memory": MEMORY,
-            "storage__max_stored": "256MiB", **more}
-
-
-class Moody:
-    def __init__(self, scene, **more):
-        self.link = scene.directory / "mood"
-        self.options = {"plugins__load": where.build() / "tests" / "fixtures" / "moody.so", "storage__backend": "moody",
-                        "storage_DOT_moody__mood": self.link, "storage__max_memory": MEMORY, "eviction__policy": "fifo",
-                        **more}
-        scene.cleanups.append(self.calm)
-
-    def become(self, mood):
-        self.calm()
-        self.link.symlink_to(mood)
-
-    def calm(self):
-        self.link.unlink(missing_ok=True)
-
-
-def value(i, size=4000):
-    return hashlib.shake_128(b"%d" % i).digest(size)
-
-
-def fill(wire, keys, size=4000):
-    assert set(ask_all(wire, [("SET", i, value(i, size)) for i in keys])) == {"OK"}
-
-
-def present(wire, keys, size=4000):
-    """Returns the keys that exist, and asserts that each has the expected value."""
-    found = dict(zip(keys, ask_all(wire, [("GET", i) for i in keys])))
-    for i, said in found.items():
-        assert said is None or said == value(i, size), f"{i}: {said[:100]}"
-    return [i for i, said in found.items() if said is not None]
-
-
-def info(wire, field):
-    return int(re.search(rf"^{field}:(\d+)", wire.ask("INFO", "all").decode(), re.MULTILINE)[1])
 
 
 def warnings(node):
@@ -79,7 +35,7 @@ def holds_ten_times(scene, backend, policy):
     node.stop()
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_ten_times_its_memory(scene):
     for backend, policy in zip(BACKENDS * 2, ("s3fifo", "none")):
         holds_ten_times(scene, backend, policy)
@@ -103,7 +59,7 @@ def test_only_readers_touch_the_disk(scene):
         assert wire.ask("GET", 3) == value(3) and 0 < wire.ask("TTL", 3) <= 99
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_every_type_as_valkey(scene):
     """A list fills the memory, so that every other value moves to the storage backend as soon as possible."""
     node, peer = scene.node(**Moody(scene, eviction__policy="none", storage__max_memory=0).options), valkey.start(scene)
@@ -299,13 +255,13 @@ def warm_start(scene, backend):
         assert len(present(wire, range(10))) == 10
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_warm_start(scene):
     for backend in BACKENDS:
         warm_start(scene, backend)
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_under_a_log(scene):
     """The node recovers from a snapshot and from a WAL that are each larger than its memory."""
     life = Durable(scene, persistence__sync="never", **on_disk(scene.directory / "values", BACKENDS[-1]))
@@ -320,7 +276,7 @@ def test_under_a_log(scene):
         assert len(present(wire, range(8000))) == 8000
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_members_fetch_before_an_edit(scene):
     """The leader fetches the values of forwarded writes, and a follower fetches the values that an entry edits."""
     cluster = Cluster(scene, persistence__sync="never", cluster__election_timeout="2s", eviction__policy="fifo")
@@ -338,7 +294,7 @@ def test_members_fetch_before_an_edit(scene):
             assert info(wire, "storage_locked_reads") < info(wire, "storage_reads") / 2
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_cluster(scene):
     """Each member keeps different values in memory, and one keeps all. One member is installed from a snapshot."""
     cluster = Cluster(scene, persistence__sync="never", persistence__retain=0, cluster__election_timeout="2s",

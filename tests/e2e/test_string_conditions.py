@@ -1,9 +1,10 @@
 """This suite tests DELEX, DIGEST and the comparisons of SET on other types and across a restart."""
+import pytest
+
 from kit.durable import Durable
-from kit.runner import needs_wal
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_conditions_are_replayed(scene):
     options = Durable(scene).options
     node = scene.node(**options)

@@ -14,45 +14,25 @@ import ssl
 import subprocess
 import time
 
+import pytest
 import redis
 
-from kit import where
+from kit import alerting, node_js, where
 from kit.durable import Durable
 from kit.pki import Authority, Certificate, replace
-from kit.runner import lasting, long
 from kit.scene import free_port
+from kit.tls_client import client_hello, is_served, run
 from kit.until import until
-from kit.wire import Closed, Refused, Wire, command
-from suites import monitoring, node_clients
+from kit.wire import Refused, Wire, command
 
 VERSIONS = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
 CLIENTS_REFUSED = 'loomcache_tls_refused_total{port="clients"}'
-
-
-def run(*words, given=b"", **how):
-    done = subprocess.run(list(map(str, words)), input=given, capture_output=True, timeout=60, check=False, **how)
-    return done.returncode, (done.stdout + done.stderr).decode(errors="replace")
-
-
-def is_served(node, tls, **how):
-    try:
-        with node.wire(tls=tls, **how) as wire:
-            return wire.ask("PING") == "PONG"
-    except (ssl.SSLError, ConnectionError, Closed):
-        return False
 
 
 def shown(node):
     """Returns the serial number of the certificate that a new connection receives."""
     with node.wire() as wire:
         return int(wire.socket.getpeercert()["serialNumber"], 16)
-
-
-def client_hello(context):
-    out = ssl.MemoryBIO()
-    with contextlib.suppress(ssl.SSLWantReadError):
-        context.wrap_bio(ssl.MemoryBIO(), out, server_hostname="localhost").do_handshake()
-    return out.read()
 
 
 # --- clients ---
@@ -82,11 +62,11 @@ def test_redis_py(scene):
     assert pipeline.execute() == list(range(1, 2001))
 
 
-@lasting(300)
+@pytest.mark.timeout(300)
 def test_node_redis(scene):
     ca = Authority(scene)
     node, own = ca.node(tls__auth_clients="yes"), ca.issue("app", uses=["client"])
-    code, said = run(node_clients.packages(), "tls.mjs", "redis-5", node.port, own.directory, cwd=node_clients.FOLDER)
+    code, said = run(node_js.packages(), "tls.mjs", "redis-5", node.port, own.directory, cwd=node_js.FOLDER)
     assert code == 0 and said.endswith("ran 2\n"), said
 
 
@@ -414,7 +394,7 @@ def test_expiry_is_a_metric_and_a_warning(scene):
 
 # --- health and metrics ---
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_the_health_check_on_a_client_port_with_tls(scene):
     own, port = Authority(scene).issue(), free_port()
     common = "--set=plugins.disable=monitoring", f"--set=tls.cert_file={own.crt}", f"--set=tls.key_file={own.key}"
@@ -429,7 +409,7 @@ def test_prometheus_and_the_health_check_by_https(scene):
     ca = Authority(scene)
     own = ca.issue()
     node = ca.node(own, tls__http="on", tls__auth_clients="yes")
-    prometheus = monitoring.Prometheus(scene, monitoring.at(node), scheme="https", tls_config={"ca_file": str(ca.ca)})
+    prometheus = alerting.Prometheus(scene, alerting.at(node), scheme="https", tls_config={"ca_file": str(ca.ca)})
     assert json.loads(node.http("/health")[1]) and node.http("/none")[0] == 404
     with contextlib.closing(socket.create_connection(("127.0.0.1", node.health_port), 20)) as plain:
         plain.sendall(b"GET /livez HTTP/1.1\r\n\r\n")
@@ -441,7 +421,7 @@ def test_prometheus_and_the_health_check_by_https(scene):
     assert run(*check, "--set=tls.http=on", *files) == (0, "")
     until(lambda: prometheus.query("loomcache_tls_expiry_timestamp_seconds"), "a scrape", 60)
     known = set(prometheus.ask("label/__name__/values"))
-    assert monitoring.NEEDS_TLS <= known, monitoring.NEEDS_TLS - known
+    assert alerting.NEEDS_TLS <= known, alerting.NEEDS_TLS - known
     with node.wire(tls=ca.client(own)) as wire:
         assert wire.ask("CONFIG", "SET", "tls.http", "optional") == "OK"
     assert node.http("/livez")[0] == 200 and run(*check)[0] == 0
@@ -511,7 +491,7 @@ def test_strangers_are_bounded(scene):
         outsider.close()
 
 
-@long
+@pytest.mark.long
 def test_ten_thousand_strangers_are_gone_in_time(scene):
     node, outsiders = flood(scene, 9900, 2)
     outsiders.append(socket.create_connection(("127.0.0.1", node.port), 20))  # This connection sends nothing.

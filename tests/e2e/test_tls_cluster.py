@@ -4,9 +4,10 @@ import re
 import socket
 import ssl
 
+import pytest
+
 from kit.cluster import Clients, Cluster, status
 from kit.pki import Authority, Certificate, replace
-from kit.runner import lasting
 from kit.scene import PEER_OFFSET
 from kit.until import until
 from kit.wire import Refused
@@ -22,7 +23,7 @@ def has_met(node, name):
     return f"peer connected: {name} (" in node.log()
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_only_an_enrolled_node_with_its_own_certificate_is_let_in(scene):
     ca = Authority(scene)
     cluster = Cluster(scene, 3, cluster__expect=2, cluster__replicas=1, cluster__groups=2, cluster__secret="secret",
@@ -67,7 +68,7 @@ def test_only_an_enrolled_node_with_its_own_certificate_is_let_in(scene):
         cluster.kill(i)
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_a_running_cluster_moves_to_tls(scene):
     """The documented procedure enables TLS node by node, without a restart, while clients write."""
     ca = Authority(scene)

@@ -3,11 +3,12 @@ import select
 import threading
 import time
 
+import pytest
+
 from kit import kinds
 from kit.cluster import Cluster, status
 from kit.network import Network
 from kit.preload import preloaded
-from kit.runner import lasting, long
 from kit.until import until
 from kit.wire import Closed, Refused, command
 
@@ -84,7 +85,7 @@ def modes(node, writer):
 
 
 @kinds.on(kinds.in_memory, kinds.durable)
-def all_modes(scene, start):
+def test_all_modes(scene, start):
     node = start()
     modes(node, node.wire())
 
@@ -183,7 +184,7 @@ class History:
 
 
 @kinds.on(kinds.in_memory, kinds.durable)
-def a_history(scene, start):
+def test_a_history(scene, start):
     node = start(server__threads=3, tracking__lease="30s")
     with History([node] * 2, [node] * 2) as history:
         history.goes_on(600)
@@ -195,7 +196,7 @@ def leader_of(cluster):
     return names.index(until(lambda: next(iter({cluster.status(0)["leaders"][0]} & set(names)), None), "a leader"))
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_through_any_node(scene):
     cluster = Cluster(scene, tracking__lease="30s", **STEADY).start_all().calm()
     leader = leader_of(cluster)
@@ -215,7 +216,7 @@ def cache_a_key(reader):
     until(is_cached, "the node to have a lease")
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_the_lease_ends_as_soon_as_another_leader_is_known(scene):
     """The node sends its reads to the new leader at once, although that leader may not know of its readers."""
     cluster = Cluster(scene, tracking__lease="8s", **STEADY).start_all().calm()
@@ -230,7 +231,7 @@ def test_the_lease_ends_as_soon_as_another_leader_is_known(scene):
     cluster.stop_all()
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_a_leader_that_steps_down_has_no_lease_from_itself(scene):
     """Otherwise one follower could renew its lease after a partition, without the new leader."""
     cluster = Cluster(scene, tracking__lease="60s", **STEADY).start_all().calm()
@@ -243,7 +244,7 @@ def test_a_leader_that_steps_down_has_no_lease_from_itself(scene):
     cluster.kill(leader)
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_the_first_reader_does_not_miss_an_uncommitted_write(scene):
     """A write that ran while the cluster had no reader sends no invalidation when it commits."""
     hang = scene.directory / "sync hangs"
@@ -290,11 +291,11 @@ def troubled(scene, n_nodes, n_rounds):
     cluster.stop_all()
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_a_pause_a_partition_and_a_failover(scene):
     troubled(scene, 3, 1)
 
 
-@long
+@pytest.mark.long
 def test_with_nodes_that_have_no_replica(scene):
     troubled(scene, 5, 5)

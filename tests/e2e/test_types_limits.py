@@ -7,7 +7,7 @@ import struct
 from kit import where
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
-from kit.kinds import clustered, durable, durable_in_groups, on, in_memory
+from kit.kinds import clustered, durable, durable_in_groups, in_memory, on
 from kit.until import until
 from kit.wire import Refused
 
@@ -45,7 +45,7 @@ def fill_beyond_the_limit(wire, name, evicts):
 
 
 @on(in_memory, durable)
-def each_type_under_each_policy(scene, start):
+def test_each_type_under_each_policy(scene, start):
     policies = sorted(path.stem.partition("_")[2] for path in (where.build() / "plugins").glob("eviction_*.so"))
     assert "none" in policies and len(policies) >= 5, policies
     for policy in policies:
@@ -75,7 +75,7 @@ def inflating_list(n_elements):
 
 
 @on(in_memory, durable, clustered)
-def nothing_is_built_beyond_the_limit(scene, start):
+def test_nothing_is_built_beyond_the_limit(scene, start):
     with start(storage__max_memory=LIMIT).wire(limit_s=60) as wire:
         wire.ask("SET", "bystander", "x" * 100000)
         assert wire.ask("RESTORE", "small", 0, inflating_list(2)) == "OK" and wire.ask("LLEN", "small") == 2
@@ -90,7 +90,7 @@ def nothing_is_built_beyond_the_limit(scene, start):
 
 
 @on(in_memory, durable, durable_in_groups, clustered)
-def what_is_filled_and_multiplied_at_once_is_bounded(scene, start):
+def test_what_is_filled_and_multiplied_at_once_is_bounded(scene, start):
     """A dry run cannot estimate the memory of these commands, because their source is still empty."""
     members = [f"{k:01000}" for k in range(300)]
     node = start(storage__max_memory=LIMIT)
@@ -121,7 +121,7 @@ def test_replay_builds_what_was_built_whatever_the_limit_is_now(scene):
 
 
 @on(in_memory, durable)
-def without_eviction_the_limits_hold(scene, start):
+def test_without_eviction_the_limits_hold(scene, start):
     with start(eviction__policy="none", storage__max_memory=LIMIT, storage__max_items=6,
                storage__partitions=1).wire(limit_s=60) as wire:
         for i in range(0, 1500, 100):

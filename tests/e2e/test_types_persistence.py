@@ -5,9 +5,11 @@ member that receives a snapshot instead of the Raft log.
 """
 import random
 
+import pytest
+
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
-from kit.runner import lasting
+from kit.settle import settle
 from kit.until import until
 from kit.wire import Refused
 
@@ -41,7 +43,7 @@ def digest(node):
         return wire.ask("DEBUG", "DIGEST")
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_over_a_crash(scene):
     durable, rng = Durable(scene, snapshot__entries=0), random.Random(1)
     node = durable.start()
@@ -51,7 +53,7 @@ def test_over_a_crash(scene):
             with node.wire() as wire:
                 until(lambda: not isinstance(wire.ask("BGSAVE"), Refused), "a snapshot to begin")
                 change(node, rng, 2000)
-                until(lambda: b"rdb_bgsave_in_progress:0" in wire.ask("INFO", "persistence"), "its end")
+                settle(wire)
                 assert b"rdb_last_bgsave_status:ok" in wire.ask("INFO", "persistence")
         before = digest(node)
         node = durable.restart()
@@ -60,7 +62,7 @@ def test_over_a_crash(scene):
         assert [wire.ask("OBJECT", "ENCODING", key) for key in ("h0", "z0")] == [b"hashtable", b"skiplist"]
 
 
-@lasting(300)
+@pytest.mark.timeout(300)
 def test_on_a_member_that_lags(scene):
     cluster = Cluster(scene, cluster__scrub_interval="1s", cluster__wait="15s", cluster__election_timeout="1s")
     rng = random.Random(2)

@@ -11,13 +11,14 @@ import ssl
 import struct
 import time
 
+import pytest
+
 from kit import where
 from kit.cluster import Cluster
 from kit.pki import Authority
-from kit.runner import Skip, long
+from kit.tls_client import client_hello
 from kit.until import until
 from kit.wire import Closed, Wire, command
-from suites.tls import client_hello
 
 
 def crowd(scene, port, n, sent):
@@ -79,7 +80,7 @@ def test_a_probe_gets_past_slow_connections(scene):
     slowest_probe_s(scene, 1)
 
 
-@long
+@pytest.mark.long
 def test_a_probe_is_answered_within_100_ms(scene):
     slowest_s = slowest_probe_s(scene, 5)
     assert slowest_s < 0.1, slowest_s
@@ -163,7 +164,7 @@ def besiege(scene, n, n_rounds):
     """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard < 1.3 * n + 1000:
-        raise Skip(f"the limit on open files is {hard}")
+        pytest.skip(f"the limit on open files is {hard}")
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     scene.cleanups.append(lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard)))
     tls = Authority(scene).issue().options()
@@ -206,7 +207,7 @@ def test_a_mob_keeps_no_client_out(scene):
     besiege(scene, 300, 4)
 
 
-@long
+@pytest.mark.long
 def test_ten_thousand_keep_no_client_waiting(scene):
     took_s = besiege(scene, 10_000, 12)
     assert took_s[len(took_s) // 2] < .05 and took_s[len(took_s) * 99 // 100] < 1, "also on a busy machine"

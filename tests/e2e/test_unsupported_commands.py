@@ -2,9 +2,10 @@
 import re
 import subprocess
 
+import pytest
 from compare_redis import Client, text_of
+
 from kit import valkey, where
-from kit.runner import needs_wal
 
 
 def known_and_listed():
@@ -25,7 +26,7 @@ def test_what_is_listed_is_unknown(scene):
     assert not known & listed, f"take {sorted(known & listed)} off the list in plugins/admin/introspect_docs.c"
 
 
-@needs_wal
+@pytest.mark.needs_wal
 def test_what_is_unknown_is_listed(scene):
     known, listed = known_and_listed()
     peer = Client(valkey.start(scene), 2)

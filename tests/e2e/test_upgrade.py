@@ -3,17 +3,19 @@ import os
 import pathlib
 import subprocess
 
+import pytest
+
 from kit import where
 from kit.cluster import Clients, Cluster, kill_the_leader, lead
 from kit.durable import Durable, ask_all
-from kit.runner import Skip, lasting, long
+from kit.loomctl import tool
+from kit.placement import READER, doctor, is_spread
+from kit.plugins import answer
+from kit.refusal import REFUSAL, TIMEOUTS, assert_refused
+from kit.survivors import Survivors, pipeline
 from kit.until import until
-from suites.failover import Survivors, pipeline
-from suites.membership import tool
-from suites.old_data import REFUSAL, TIMEOUTS
-from suites.plugins_commands import answer
-from suites.plugins_data import assert_refused
-from suites.zones import READER, doctor, is_spread
+
+pytestmark = pytest.mark.upgrade
 
 PREVIOUS_RELEASE = where.SOURCE / "tests" / "fixtures" / "previous-release"
 LAST_WITH_COMMANDS = "560a489755c1b87c0575286657acd8c79b5011d5"  # The last release that replicated commands.
@@ -36,8 +38,8 @@ def program_of(commit):
     if "LOOMCACHE_PREVIOUS" in os.environ and commit == previous_commit():
         return pathlib.Path(os.environ["LOOMCACHE_PREVIOUS"])
     if subprocess.run(["git", "cat-file", "-e", commit], cwd=where.SOURCE, capture_output=True, check=False).returncode:
-        raise Skip(f"this checkout lacks commit {commit}: fetch the whole history, or name the previous release's "
-                   "program in LOOMCACHE_PREVIOUS")
+        pytest.skip(f"this checkout lacks commit {commit}: fetch the whole history, or name the previous release's "
+                    "program in LOOMCACHE_PREVIOUS")
     # Each commit needs its own directory, because the build globs for sources.
     source = where.work() / f"previous-{commit[:12]}"
     source.mkdir(exist_ok=True)
@@ -58,8 +60,7 @@ def write_expiring_fields(cluster):
         assert wire.ask("HSETEX", "kept", "PX", 1, "FIELDS", 1, "c", "v" * 50000) == 1
 
 
-@long
-@lasting(900)
+@pytest.mark.timeout(900)
 def test_node_by_node(scene):
     previous, cluster = previous_program(), Cluster(scene)
     for i in range(3):
@@ -102,8 +103,7 @@ def test_node_by_node(scene):
     cluster.stop_all()
 
 
-@long
-@lasting(900)
+@pytest.mark.timeout(900)
 def test_reads_and_expiry_beside_the_previous_release(scene):
     """Each release leads in turn, while the other one serves reads and receives the reports of this release."""
     cluster = Cluster(scene, cluster__election_timeout="2s", cluster__wait="15s", cluster__scrub_interval="1s",
@@ -128,8 +128,7 @@ def test_reads_and_expiry_beside_the_previous_release(scene):
     cluster.stop_all()
 
 
-@long
-@lasting(900)
+@pytest.mark.timeout(900)
 def test_zones_and_readers_wait_for_the_last_node(scene):
     previous, cluster = previous_program(), Cluster(scene, 6, cluster__expect=5, cluster__groups=8, cluster__wait="30s")
     for i in range(5):
@@ -158,8 +157,7 @@ def test_zones_and_readers_wait_for_the_last_node(scene):
     cluster.stop_all()
 
 
-@long
-@lasting(900)
+@pytest.mark.timeout(900)
 def test_bloom_filters_wait_for_the_last_node(scene):
     with scene.node().wire() as wire:
         assert wire.ask("BF.ADD", "k", "a") == 1
@@ -198,8 +196,7 @@ def write_and_save(nodes):
         node.stop()
 
 
-@long
-@lasting(900)
+@pytest.mark.timeout(900)
 def test_a_node_that_logged_commands(scene):
     old, durable = program_of(LAST_WITH_COMMANDS), Durable(scene, cluster__groups=2)
     assert durable.start(program=old).wire().ask("SET", "s", 1) == "OK"
@@ -210,8 +207,7 @@ def test_a_node_that_logged_commands(scene):
         assert wire.ask("GET", "s") == wire.ask("HGET", "kept", "a") == b"1"
 
 
-@long
-@lasting(900)
+@pytest.mark.timeout(900)
 def test_a_cluster_that_replicated_commands(scene):
     old, cluster = program_of(LAST_WITH_COMMANDS), Cluster(scene, cluster__groups=2, **TIMEOUTS)
     for i in range(3):

@@ -8,25 +8,13 @@ import redis
 
 from kit import where
 from kit.durable import Durable
+from kit.login import NO_KEY, WRONG, info, login
 from kit.until import until
 from kit.wire import Refused, command
-
-NO_KEY = "NOPERM No permissions to access a key"
-WRONG = "WRONGPASS invalid username-password pair or user is disabled."
 
 
 def setuser(wire, name, rules):
     assert (said := wire.ask("ACL", "SETUSER", name, *rules.split())) == "OK", said
-
-
-def login(node, name, password="x"):
-    wire = node.wire()
-    assert (said := wire.ask("AUTH", name, password)) == "OK", said
-    return wire
-
-
-def info(wire, name):
-    return int(wire.ask("INFO", "everything").decode().split(f"\n{name}:")[1].split()[0])
 
 
 def both_kinds(scene):

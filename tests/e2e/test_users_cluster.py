@@ -2,15 +2,16 @@
 import contextlib
 import re
 
+import pytest
+
 from kit.cluster import Cluster, status
 from kit.durable import Durable
+from kit.login import NO_KEY, WRONG, info, login
+from kit.loomctl import run, tool
 from kit.network import Network
 from kit.pki import Authority
-from kit.runner import lasting
 from kit.until import until
 from kit.wire import Closed, command
-from suites.membership import run, tool
-from suites.users import NO_KEY, WRONG, info, login
 
 ROOT = {"users__root": "on >x ~* &* +@all"}
 NOT_NOW = ("TRYAGAIN", "CLUSTERDOWN", "UNCERTAIN", "LOADING")
@@ -32,7 +33,7 @@ def enter(node, name):
     return wire
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_in_force_everywhere_and_kept(scene):
     """With four nodes and three replicas, one node has no replica of the first group, which stores the users."""
     cluster = Cluster(scene, 4, cluster__groups=2, **ROOT)
@@ -77,7 +78,7 @@ def test_in_force_everywhere_and_kept(scene):
         assert "quarantine" not in node.log()
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_a_node_that_is_cut_off_or_stands_still(scene):
     network = Network(scene, 3)
     cluster = Cluster(scene, network=network, cluster__wait="500ms", cluster__max_staleness="60s", **ROOT).start_all()
@@ -112,7 +113,7 @@ def test_a_node_that_is_cut_off_or_stands_still(scene):
     assert still.is_closed()
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_a_failover_is_waited_for_and_a_subscriber_is_not_left_behind(scene):
     network = Network(scene, 3)
     cluster = Cluster(scene, network=network, cluster__wait="20s", **ROOT).start_all()
@@ -141,7 +142,7 @@ def test_a_failover_is_waited_for_and_a_subscriber_is_not_left_behind(scene):
     assert listener.is_closed()
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_through_a_backup_and_the_loss_of_a_majority(scene):
     single = Durable(scene, **ROOT).start()
     setuser(login(single, "root"), "app", "on >x +ping")
@@ -168,7 +169,7 @@ def test_through_a_backup_and_the_loss_of_a_majority(scene):
     setuser(login(cluster.nodes[0], "root"), "app", "off")
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_a_certificate_logs_in_once_a_new_member_knows_its_user(scene):
     ca = Authority(scene)
     cluster = Cluster(scene, 4, server__requirepass="x", **ROOT)

@@ -1,11 +1,12 @@
 """This suite tests that random commands for every data type get the same replies as from Valkey (compare_redis.py)."""
 import random
 
+import pytest
 from compare_redis import TYPES, Comparison
+
 from kit import valkey
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
-from kit.runner import lasting, long
 from kit.until import until
 from kit.wire import Wire
 
@@ -47,17 +48,17 @@ def clustered(scene, n, seed):
             until(lambda: len({digest(node) for node in cluster.nodes}) == 1, f"equal replicas of {name}")
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_volatile(scene):
     in_memory(scene, 1000, 0)
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_durable(scene):
     durable(scene, 500, 10)
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_clustered(scene):
     clustered(scene, 500, 20)
 
@@ -65,20 +66,20 @@ def test_clustered(scene):
 # The long test runs each of the nine generators, with 2.7 million commands in total.
 
 
-@long
-@lasting(1800)
+@pytest.mark.long
+@pytest.mark.timeout(1800)
 def test_volatile_at_length(scene):
     in_memory(scene, 80_000, random.randrange(10**6))
 
 
-@long
-@lasting(1800)
+@pytest.mark.long
+@pytest.mark.timeout(1800)
 def test_durable_at_length(scene):
     durable(scene, 80_000, random.randrange(10**6))
 
 
-@long
-@lasting(1800)
+@pytest.mark.long
+@pytest.mark.timeout(1800)
 def test_clustered_at_length(scene):
     clustered(scene, 60_000, random.randrange(10**6))
 

@@ -3,14 +3,15 @@ import contextlib
 import os
 import subprocess
 
+import pytest
+
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
+from kit.loomctl import ctl
 from kit.preload import preloaded
-from kit.runner import lasting, long
 from kit.small_disk import MIB, SmallDisk
 from kit.until import until
 from kit.wire import Refused
-from suites.loomctl import ctl
 
 N_KEYS = 40
 VALUES = [os.urandom(50000) for _ in range(N_KEYS)]  # Equal values in one log entry would compress away.
@@ -57,7 +58,7 @@ def test_slow_snapshots(scene):
     assert rounds_of(durable.restart()) == [39] * N_KEYS
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_hanging_snapshot(scene):
     """Writes do not wait forever for a snapshot, and the WAL shrinks again when snapshots continue."""
     switch = scene.file("hang", "")
@@ -85,14 +86,14 @@ def small_volume(scene, mib, n_rounds):
         return wire.ask("CONFIG", "GET", "persistence.segment_size")[1]
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_small_volume(scene):
     """With default settings, 10 MB of data never fill a volume of 128 MiB."""
     assert small_volume(scene, 128, 25) in (b"2MiB", b"4MiB")
 
 
-@long
-@lasting(600)
+@pytest.mark.long
+@pytest.mark.timeout(600)
 def test_volume_of_1_gib(scene):
     small_volume(scene, 1024, 300)
 
@@ -106,7 +107,7 @@ def prepared_first(durable):
     return names if idle and prepared else None
 
 
-@lasting(120)
+@pytest.mark.timeout(120)
 def test_slow_tar(scene):
     """Several times the bound is written while tar runs. Each copy restores, whichever file it reads first."""
     durable = Durable(scene, **SMALL)
@@ -132,7 +133,7 @@ def test_slow_tar(scene):
     assert rounds_of(durable.start()) == [n - 1] * N_KEYS
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_cluster_with_idle_groups(scene):
     """One of four groups gets all writes. No member keeps its WAL for the idle groups or for a member that is down."""
     cluster = Cluster(scene, cluster__groups=4, cluster__election_timeout="2s", **SMALL).start_all().calm(60)
@@ -148,7 +149,7 @@ def test_cluster_with_idle_groups(scene):
     assert rounds_of(cluster.nodes[2], "{a}") == [39] * N_KEYS
 
 
-@lasting(180)
+@pytest.mark.timeout(180)
 def test_group_without_quorum(scene):
     """An entry that its group cannot commit does not keep the WAL of the other groups, and survives a restart."""
     cluster = Cluster(scene, cluster__groups=16, cluster__replicas=2, cluster__election_timeout="2s", **SMALL)

@@ -7,46 +7,20 @@ import statistics
 import threading
 import time
 
-from kit.cluster import Clients, Cluster, as_map, status
+import pytest
+
+from kit.cluster import Clients, Cluster, as_map
 from kit.durable import ask_all
-from kit.runner import lasting, long
+from kit.loomctl import run, tool
+from kit.placement import READER, ask, doctor, is_spread, view
 from kit.until import until
 from kit.wire import Refused
-from suites.membership import run, tool
-
-READER = {"node__role": "reader"}
-
-
-def ask(cluster, i, *words):
-    with cluster.nodes[i].wire(limit_s=30) as wire:
-        return wire.ask(*words)
-
-
-def view(cluster, i=0):
-    with cluster.nodes[i].wire(limit_s=30) as wire:
-        said = status(wire)
-        flat = wire.ask("LOOM.CLUSTER", "STATUS")
-    return {**said, "registry": as_map(flat[flat.index(b"registry") + 1][0])}
-
-
-def doctor(cluster, i=0):
-    return "\n".join(line.decode() for line in ask(cluster, i, "LOOM.CLUSTER", "DOCTOR"))
 
 
 def start_in_zones(cluster):
     for i in range(len(cluster.nodes)):
         cluster.start(i, node__zone="abc"[i % 3])
     return cluster.ready(120).calm(120)
-
-
-def zone_of(name):
-    return "abc"[(int(name.removeprefix("node-")) - 1) % 3]
-
-
-def is_spread(cluster):
-    said = view(cluster)
-    groups = [*said["groups"], said["registry"]]
-    return all(sorted(map(zone_of, group["voters"])) == ["a", "b", "c"] for group in groups)
 
 
 def test_losing_a_zone_costs_the_other_clients_no_error(scene):
@@ -67,8 +41,8 @@ def test_losing_a_zone_costs_the_other_clients_no_error(scene):
     assert clients.n_refused == clients.n_unknown == 0
 
 
-@long
-@lasting(300)
+@pytest.mark.long
+@pytest.mark.timeout(300)
 def test_a_zone_falls_silent_with_default_timeouts(scene):
     """A paused process closes no connection, like a zone that has lost its network. The groups come from a split."""
     cluster = start_in_zones(Cluster(scene, 6, cluster__expect=6, cluster__groups=4))
@@ -154,8 +128,8 @@ def test_one_voter_and_two_readers_form_a_cluster(scene):
     until(lambda: "role not applied: node-3" in doctor(cluster), "the last voter to be reported")
 
 
-@long
-@lasting(180)
+@pytest.mark.long
+@pytest.mark.timeout(180)
 def test_a_small_reader_evicts_no_keys(scene):
     """The voters hold more than the reader can, which is the rule in a sharded cluster of equal nodes."""
     cluster = Cluster(scene, cluster__expect=2, cluster__groups=4, cluster__replicas=1, cluster__wait="30s",
@@ -175,8 +149,8 @@ def test_a_small_reader_evicts_no_keys(scene):
     assert ask(cluster, 2, "DBSIZE") == 2200
 
 
-@long
-@lasting(300)
+@pytest.mark.long
+@pytest.mark.timeout(300)
 def test_a_reader_saves_the_groups_of_a_lost_voter(scene):
     cluster = Cluster(scene, 5, cluster__expect=5, cluster__groups=4, cluster__replicas=1, cluster__wait="30s")
     for i in range(5):
@@ -238,8 +212,8 @@ def test_replicas_change_on_a_running_cluster(scene):
     assert ask(cluster, 3, "CONFIG", "GET", "cluster.replicas")[1] == b"4"
 
 
-@long
-@lasting(300)
+@pytest.mark.long
+@pytest.mark.timeout(300)
 def test_readonly_sees_a_write_within_5_ms(scene):
     """A busy machine adds delays, so the measurement is repeated. Waiting for heartbeats would give about 50 ms."""
     cluster = Cluster(scene, 4)
@@ -271,8 +245,8 @@ def cpu_seconds(cluster):
     return sum(int(each[11]) + int(each[12]) for each in fields) / os.sysconf("SC_CLK_TCK")
 
 
-@long
-@lasting(900)
+@pytest.mark.long
+@pytest.mark.timeout(900)
 def test_32_nodes(scene):
     """Grows a cluster from 24 to 32 processes, measures it, and takes a zone away."""
     cluster = Cluster(scene, 32, cluster__expect=24, cluster__groups=64, storage__partitions=64, server__threads=1,

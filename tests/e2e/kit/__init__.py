@@ -1,1 +1,1 @@
-"""This package provides the suites' shared helpers: servers, raw connections, polling and the test runner."""
+"""This package provides the suites' shared helpers: servers, raw connections and polling."""

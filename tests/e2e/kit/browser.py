@@ -10,7 +10,9 @@ import os
 import shutil
 import tempfile
 
-from kit import programs, runner
+import pytest
+
+from kit import programs
 from kit.scene import free_port
 from kit.until import until
 
@@ -36,8 +38,8 @@ class Browser:
         try:
             from selenium import webdriver
             from selenium.webdriver.chrome.service import Service
-        except ImportError as error:
-            raise runner.Skip("python3-selenium is not installed. Run: scripts/setup test") from error
+        except ImportError:
+            pytest.skip("python3-selenium is not installed. Run: scripts/setup ci")
         self.home = tempfile.mkdtemp(prefix="loomcache-browser-")
         self.origin = None
         options = webdriver.ChromeOptions()
@@ -165,7 +167,7 @@ class Browser:
         assert not foreign, foreign
 
 
-def _close_shared():
+def close_shared():
     global _shared
     browser, _shared = _shared, None
     if browser is not None:
@@ -177,7 +179,7 @@ def _release_shared():
         _shared.reset()
     except Exception:  # pylint: disable=broad-except
         with contextlib.suppress(Exception):  # The next test starts a new browser.
-            _close_shared()
+            close_shared()
 
 
 def shared(scene):
@@ -185,7 +187,6 @@ def shared(scene):
     global _shared
     if _shared is None:
         _shared = Browser()
-        runner.at_suite_end(_close_shared)
     scene.cleanups.append(_release_shared)
     _shared.reset()
     _shared.emulate()

@@ -2,7 +2,8 @@
 import os
 import pathlib
 
-from kit.runner import Skip
+import pytest
+
 from kit.until import until
 
 ROOT = pathlib.Path("/sys/fs/cgroup")
@@ -39,7 +40,7 @@ def _limited(scene, controller, name, v1, v2):
             if "sw" not in file or (parent / file).exists():  # The kernel may not account for swap.
                 (parent / file).write_text(str(value))
     except OSError as error:
-        raise Skip(f"cannot create a cgroup with a {controller} limit in {own}: {error}. Run as root") from None
+        pytest.skip(f"cannot create a cgroup with a {controller} limit in {own}: {error}. Run as root")
     return parent / "node" / "cgroup.procs"
 
 
@@ -57,6 +58,6 @@ def with_memory(scene, n_bytes, name="memory"):
 def with_one_cpu(scene):
     """Returns a command prefix that runs a program with a CPU quota of a little less than one processor."""
     if len(os.sched_getaffinity(0)) < 2:
-        raise Skip("a CPU quota of one processor has no effect on a machine with one processor")
+        pytest.skip("a CPU quota of one processor has no effect on a machine with one processor")
     return _entering(_limited(scene, "cpu", "cpu", {"cpu.cfs_period_us": 100000, "cpu.cfs_quota_us": 90000},
                               {"cpu.max": "90000 100000"}))

@@ -1,9 +1,7 @@
 """This module runs a cluster of local nodes, and clients whose history is checked for linearizability."""
 import contextlib
 import itertools
-import os
 import random
-import signal
 import subprocess
 import threading
 import time
@@ -129,13 +127,10 @@ class Cluster:
         self.nodes[i] = None
 
     def pause(self, i):
-        """Stops node i and waits for that, because its other threads run on until one has received the signal."""
-        process = self.nodes[i].process
-        process.send_signal(signal.SIGSTOP)
-        os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        self.nodes[i].pause()
 
     def resume(self, i):
-        self.nodes[i].process.send_signal(signal.SIGCONT)
+        self.nodes[i].resume()
 
     def stop_all(self):
         for i, node in enumerate(self.nodes):
@@ -287,3 +282,11 @@ class Clients:
         done = subprocess.run([checker], input="\n".join(self.lines), capture_output=True, text=True,
                               timeout=120, check=False)
         assert done.returncode == 0, done.stdout[-4000:] + done.stderr
+
+
+def three(scene, **options):
+    """Returns a cluster and a connection to each node, the leader's first. Long timeouts prevent spurious elections."""
+    cluster = Cluster(scene, cluster__election_timeout="2s", cluster__wait="15s", **options).start_all().calm()
+    leader, = cluster.status(0)["leaders"]
+    order = sorted(range(3), key=lambda i: cluster.name(i) != leader)
+    return cluster, [cluster.nodes[i].wire(limit_s=60) for i in order]

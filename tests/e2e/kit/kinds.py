@@ -1,6 +1,11 @@
 """This module runs one test on several kinds of node: in-memory, persistent or clustered."""
+import pytest
+
 from kit.cluster import Cluster
 from kit.durable import Durable
+
+PATIENT = {"persistence__sync": "never", "cluster__election_timeout": "2s", "cluster__wait": "15s",
+           "server__threads": 1}
 
 
 def in_memory(scene, **options):
@@ -17,21 +22,16 @@ def durable_in_groups(scene, **options):
 
 def clustered(scene, **options):
     """Starts three nodes and returns the leader, because the leader enforces the limits."""
-    # The long timeouts prevent a busy machine from causing an election or a refused command.
-    options = {"cluster__election_timeout": "2s", "cluster__wait": "15s", **options}
     cluster = Cluster(scene, **options).start_all().calm()
     leader = cluster.status(0)["leaders"][0]
     return next(node for i, node in enumerate(cluster.nodes) if cluster.name(i) == leader)
 
 
-def on(*kinds, mark=lambda test: test):
-    """Returns a decorator that turns check(scene, start) into one test per kind, named test_CHECK_KIND."""
-    def define(check):
-        for kind in kinds:
-            def test(scene, kind=kind):
-                check(scene, lambda **options: kind(scene, **options))
-            name = f"test_{check.__name__}_{kind.__name__}"
-            # Worker processes find the test by these names.
-            test.__module__, test.__qualname__ = check.__module__, name
-            check.__globals__[name] = mark(test)
-    return define
+def on(*kinds, slow=(), long=()):
+    """Returns a decorator that runs a test once for each kind, which the fixture `start` starts.
+
+    The kinds in `slow` and `long` run in those stages.
+    """
+    cases = [pytest.param(kind, id=kind.__name__, marks=marks)
+             for some, marks in ((kinds, ()), (slow, pytest.mark.slow), (long, pytest.mark.long)) for kind in some]
+    return pytest.mark.parametrize("start", cases, indirect=True)

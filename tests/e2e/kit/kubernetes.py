@@ -11,11 +11,11 @@ import sys
 import threading
 import time
 
+import pytest
 import yaml
 
 from kit import kustomize, where
 from kit.node import check_log
-from kit.runner import Skip
 from kit.statefulset import sts
 from kit.until import until
 from kit.wire import Closed, Refused, Wire
@@ -44,7 +44,7 @@ class Kubernetes:
 
     def __init__(self, scene, overlay, subnet, quick=True):
         if os.geteuid() != 0:
-            raise Skip("network namespaces need root")
+            pytest.skip("network namespaces need root")
         missing = [x for x in ("ip", "unshare", "setpriv") if not shutil.which(x)]
         assert not missing, f"{missing} are not installed: packages iproute2 and util-linux"
         self.scene, self.state = scene, scene.directory / "state"
@@ -277,3 +277,8 @@ def has_all(kubernetes, pod, names, at_once=500):
 
 def answered(reply):
     return None if isinstance(reply, Refused) else reply
+
+
+def subnet(first):
+    """Returns one of 100 subnets, so that concurrent runs on one machine rarely collide."""
+    return f"10.213.{first + os.getpid() % 100}"

@@ -11,7 +11,7 @@ import os
 import subprocess
 import threading
 
-from kit.runner import Skip
+import pytest
 
 CLONE_NEWNET = 0x40000000
 NOBODY = "02:00:00:00:00:ff"
@@ -79,8 +79,8 @@ class Network:
             self.hub = self.all.pop()
             self.connect()
         except (OSError, AssertionError) as error:
-            raise Skip(f"no network namespaces can be made here (root and iproute2 are needed): "
-                       f"{error}") from error
+            pytest.skip(f"no network namespaces can be made here (root and iproute2 are needed): "
+                        f"{error}")
 
     def connect(self):
         self.hub.ip("link add bridge type bridge", "link set bridge up",

@@ -4,6 +4,7 @@ import os
 import signal
 import socket
 import subprocess
+import threading
 import urllib.error
 import urllib.request
 
@@ -47,6 +48,7 @@ class Node:
         self.out_path = scene.directory / f"out.{Node.n_started}"
         self.err_path = scene.directory / f"err.{Node.n_started}"
         self.code = None
+        self.is_paused, self.pause_lock = False, threading.Lock()  # kit/stalls.py must not resume a paused node.
         self.tls = self.https = None  # The SSL contexts that wire() and http() use.
         self.place = contextlib.nullcontext()  # The node's network namespace, if it has its own.
         with open(self.out_path, "wb") as out, open(self.err_path, "wb") as err:
@@ -83,6 +85,17 @@ class Node:
         if self.process.poll() is None:
             self.process.kill()
             self.process.wait(10)
+
+    def pause(self):
+        """Stops the node and waits for that, because its other threads run on until one has received the signal."""
+        with self.pause_lock:
+            self.is_paused = True
+        self.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+
+    def resume(self):
+        self.process.send_signal(signal.SIGCONT)
+        self.is_paused = False
 
     def check_log(self):
         check_log(self.log())

@@ -7,7 +7,7 @@ key is known before it is sent. After a crash, these rules must hold:
 - If a step is applied, all earlier steps on its keys are applied too.
 
 Any other state raises Violation: a lost write, a deleted key that reappears, a torn value or a partial transaction. The
-module does not use a server. suites/oracle.py tests that it detects these errors.
+module does not use a server. test_oracle.py tests that it detects these errors.
 """
 import re
 import zlib

@@ -1,7 +1,7 @@
 """This module creates certificate authorities (CAs), valid and invalid certificates, revocation lists and TLS nodes."""
 import datetime
-import itertools
 import ipaddress
+import itertools
 import ssl
 
 from cryptography import x509

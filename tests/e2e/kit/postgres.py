@@ -1,6 +1,7 @@
 """This module runs a real PostgreSQL server for one test."""
 import contextlib
 import fcntl
+import importlib
 import os
 import pathlib
 import shutil
@@ -8,9 +9,7 @@ import signal
 import subprocess
 import tempfile
 
-import psycopg2
-
-from kit import where
+from kit import programs, where
 from kit.scene import free_port
 from kit.until import until
 
@@ -29,13 +28,15 @@ def _installation():
         versions = [path.parents[1].name for path in root.glob("usr/lib/postgresql/*/bin/postgres")]
         if versions:
             return root, max(versions, key=float)
-    raise AssertionError("PostgreSQL is missing: run scripts/setup test")
+    raise AssertionError("PostgreSQL is missing: run scripts/setup ci")
 
 
 class Postgres:
     """Postgres is a running server with an empty database. Keyword arguments are settings of the server."""
 
     def __init__(self, scene, **settings):
+        programs.not_in_quick_tests("PostgreSQL")
+        self._driver = importlib.import_module("psycopg2")  # make test does not install it.
         # The server's account cannot enter the directory of the scene.
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="loomcache-postgres-"))
         self.data = self.directory / "data"
@@ -83,7 +84,7 @@ class Postgres:
 
         def session():
             assert self.process.poll() is None, f"PostgreSQL has ended: {self.log()[-1000:]}"
-            with contextlib.suppress(psycopg2.OperationalError):
+            with contextlib.suppress(self._driver.OperationalError):
                 return self.connect()
         self._session = until(session, "PostgreSQL to accept connections", limit_s=60)
 
@@ -113,7 +114,7 @@ class Postgres:
 
     def connect(self):
         """Returns a new psycopg2 connection in autocommit mode."""
-        session = psycopg2.connect(self.conninfo, connect_timeout=30)
+        session = self._driver.connect(self.conninfo, connect_timeout=30)
         session.autocommit = True
         return session
 

@@ -1,17 +1,18 @@
 """This module provides Scene, the fixture that owns the servers and files of one test and removes them afterward."""
 import errno
 import functools
+import os
 import pathlib
 import random
 import shutil
 import socket
 import tempfile
 
+from kit import profile, where
 from kit.node import Node
 
-
 PORTS = 10_000  # Size of the port range that tests use.
-SHARES = 8  # Number of disjoint subsets of that range, and so of test processes that can run in parallel.
+SHARES = 24  # Number of disjoint subsets of that range, and so of test processes that can run in parallel.
 _given = set()
 _random = random.Random()  # This is separate from the global generator, which a suite may seed.
 
@@ -78,8 +79,14 @@ def free_port():
 PEER_OFFSET = 10_000  # A node's peer port is its client port plus this offset.
 
 
+def _configuration_text(args, env):
+    lines = [pathlib.Path(arg).read_text(errors="replace") if os.path.isfile(arg) else arg for arg in map(str, args)]
+    return "\n".join(lines + [f"{name}={value}" for name, value in env.items()])
+
+
 class Scene:
-    def __init__(self):
+    def __init__(self, timers=None):
+        self.timers = timers or {}  # See kit/profile.py.
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="loomcache-e2e-"))
         self.nodes = []
         self.cleanups = []  # These functions are called in reverse order when the test ends.
@@ -88,8 +95,9 @@ class Scene:
         """Starts a server on free ports. A setting is passed as section__key=value, such as storage__max_items=5."""
         for section in ("server", "health", "exporter.prometheus"):
             options.setdefault(section.replace(".", "_DOT_") + "__port", free_port())
-        options.setdefault("server__threads", 2)
-        node = Node(self, args, options)
+        options.setdefault("server__threads", 8 if "thread" in where.sanitized() else 2)
+        timers = profile.options_for(self.timers, options, _configuration_text(args, options.get("env") or {}))
+        node = Node(self, args, {**timers, **options})
         self.nodes.append(node)
         if wait:
             node.wait_ready()
@@ -134,8 +142,11 @@ class Scene:
 
     def log_tails(self):
         """Returns the last log lines of the most recent servers, for a failure report."""
-        said = ""
-        for node in self.nodes[-3:]:
-            lines = node.log().splitlines()[-4:]
-            said += "".join(f"\n       | {line[:300]}" for line in lines)
-        return said
+        return "\n".join(f"{node.err_path.name}: {line[:300]}"
+                         for node in self.nodes[-3:] for line in node.log().splitlines()[-4:])
+
+    def save_logs(self, directory):
+        shutil.rmtree(directory, ignore_errors=True)
+        directory.mkdir(parents=True)
+        for node in self.nodes:
+            shutil.copy(node.err_path, directory)

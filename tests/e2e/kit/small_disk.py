@@ -5,7 +5,7 @@ It is ext4 in a file, or a size-limited tmpfs if the machine has no loop devices
 import os
 import subprocess
 
-from kit.runner import Skip
+import pytest
 
 MIB = 1 << 20
 DISK_MIB = 48
@@ -31,7 +31,7 @@ class SmallDisk:
                 done = quietly("mount", "-t", "tmpfs", "-o", f"size={mib}m", "tmpfs", self.at)
             said = done.stderr.strip()
         if not os.path.ismount(self.at):
-            raise Skip(f"no small file system can be mounted here: {said}")
+            pytest.skip(f"no small file system can be mounted here: {said}")
         scene.cleanups.append(lambda: quietly("umount", "-l", self.at))
         self.ballast = self.at / "ballast"
 

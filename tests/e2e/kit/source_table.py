@@ -89,12 +89,3 @@ def total(nodes, field):
         with node.wire() as wire:
             return int(wire.ask("INFO", "everything").decode().split(f"\n{field}:")[1].split()[0])
     return sum(of(node) for node in nodes if node is not None)
-
-
-def loads_ended(nodes):
-    """Waits for the background loads that pipelines and scripts start, which can outlast their replies."""
-    until(lambda: total(nodes, "source_t_loading_keys") == 0, "the background loads to end")
-
-
-def drained(nodes, name="t"):
-    until(lambda: total(nodes, f"source_{name}_backlog_keys") == 0, "the backlog to be empty", 60)

@@ -12,7 +12,7 @@ import select
 import subprocess
 import time
 
-from kit.runner import Skip
+import pytest
 
 FENCE = re.compile(r'^```(\w+)(?: title="([^"]+)")?\n(.*?)^```$', re.M | re.S)
 ESCAPE = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
@@ -72,7 +72,7 @@ def _normalized(output):
 class Shell:
     def __init__(self, directory, environment):
         if subprocess.run(NAMESPACES + ["true"], capture_output=True, check=False).returncode:
-            raise Skip("user namespaces are not available")
+            pytest.skip("user namespaces are not available")
         self.directory = directory
         self.terminal, child = pty.openpty()
         self.process = subprocess.Popen(NAMESPACES + ["bash"], cwd=directory / "work", env=environment, text=True,

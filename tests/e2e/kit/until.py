@@ -8,7 +8,10 @@ PAUSE_MAX_S = 0.05  # A long wait polls less often, to leave the processor to th
 
 
 def until(condition, what, limit_s=30):
-    """Calls condition() until it returns a true value, and returns that value. Fails after limit_s seconds."""
+    """Calls condition() until it returns a true value, and returns that value. Fails after limit_s seconds.
+
+    `what` names the condition in the failure. It is a string, or a function that returns one.
+    """
     if where.sanitized():
         limit_s *= 3
     began = time.monotonic()
@@ -18,5 +21,5 @@ def until(condition, what, limit_s=30):
             return said
         waited_s = time.monotonic() - began
         if waited_s > limit_s:
-            raise AssertionError(f"waited {limit_s} s in vain for {what}")
+            raise AssertionError(f"waited {limit_s} s in vain for {what() if callable(what) else what}")
         time.sleep(min(max(PAUSE_S, waited_s / 20), PAUSE_MAX_S))

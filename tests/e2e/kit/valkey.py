@@ -3,8 +3,9 @@ import os
 import socket
 import subprocess
 
-from kit import where
-from kit.runner import Skip
+import pytest
+
+from kit import programs, where
 from kit.scene import free_port
 from kit.until import until
 
@@ -14,9 +15,10 @@ def start(scene):
 
     valkey-check-rdb is the server binary under another name, and its package installs no service.
     """
+    programs.not_in_quick_tests("Valkey")
     program = os.environ.get("VALKEY_SERVER") or where.tool("valkey-server") or where.tool("valkey-check-rdb")
     if program is None:
-        raise Skip("no valkey-server or valkey-check-rdb: scripts/setup test")
+        pytest.skip("no valkey-server or valkey-check-rdb: scripts/setup ci")
     port, log = free_port(), scene.directory / "valkey.log"
     with open(log, "wb") as out:
         process = subprocess.Popen(["valkey-server", "--port", str(port), "--bind", "127.0.0.1", "--save", ""],

@@ -1,4 +1,5 @@
 """This module locates the directories and programs that the tests use."""
+import functools
 import os
 import pathlib
 import shutil
@@ -6,11 +7,12 @@ import shutil
 SOURCE = pathlib.Path(__file__).resolve().parents[3]
 E2E = SOURCE / "tests" / "e2e"
 _build = None
+_with_wal = True
 
 
-def set_build(path):
-    global _build
-    _build = path
+def set_build(path, with_wal=True):
+    global _build, _with_wal
+    _build, _with_wal = path, with_wal
 
 
 def build():
@@ -22,8 +24,8 @@ def program():
 
 
 def has_wal():
-    """Returns False if LOOMCACHE_TEST_WITHOUT_LOG is set. Every node then has the wal and cluster plugins disabled."""
-    return "LOOMCACHE_TEST_WITHOUT_LOG" not in os.environ
+    """Returns False with --without-wal. Every node then has the wal and cluster plugins disabled."""
+    return _with_wal
 
 
 def work():
@@ -46,10 +48,17 @@ def traces():
     return pathlib.Path(given) if given else SOURCE.parent / "shared" / "traces"
 
 
+@functools.cache
+def _cmake_variable(directory, name):
+    cache = directory / "CMakeCache.txt"
+    lines = cache.read_text().splitlines() if cache.exists() else []
+    return next((line.split("=", 1)[1] for line in lines if line.startswith(f"{name}:")), "")
+
+
 def sanitized():
     """Returns the sanitizers of the build, or an empty string. Sanitizers make the program several times slower."""
-    cache = _build / "CMakeCache.txt"
-    for line in cache.read_text().splitlines() if cache.exists() else []:
-        if line.startswith("LOOM_SANITIZE:"):
-            return line.split("=", 1)[1].replace("OFF", "")
-    return ""
+    return _cmake_variable(_build, "LOOM_SANITIZE").replace("OFF", "")
+
+
+def has_pause_points():
+    return _cmake_variable(_build, "BUILD_TESTING") == "ON"
