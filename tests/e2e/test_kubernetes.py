@@ -7,10 +7,9 @@ import re
 import pytest
 
 from kit import where
-from kit.kubernetes import Kubernetes, Writers, subnet
+from kit.kubernetes import FIRST, Kubernetes, Writers, subnet
 from kit.until import until
 
-FIRST = ("loomcache-0", "loomcache-1", "loomcache-2")
 
 
 def update(kubernetes):

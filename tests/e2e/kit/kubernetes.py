@@ -20,6 +20,7 @@ from kit.statefulset import sts
 from kit.until import until
 from kit.wire import Closed, Refused, Wire
 
+FIRST = ("loomcache-0", "loomcache-1", "loomcache-2")
 PORT = 7654
 PAUSE_MAX_S = 20  # Longest time that a client may go without a successful write, even on a busy machine.
 
