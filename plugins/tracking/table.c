@@ -159,8 +159,10 @@ static void subject_invalidate(struct tracking *t, struct subject *subject, cons
         bool is_own = reader->id == writer;
 
         next = LIST_NEXT(each, of_subject);
-        if (key != NULL && !(is_own && (reader->mode & MODE_NOLOOP)))
-            invalidation_add(t, reader, key, series, is_own);
+        /* The reader gets no invalidation, so it must keep tracking the key: a read that follows
+         * its write in a transaction or pipeline may have been recorded already. */
+        if (is_own && (reader->mode & MODE_NOLOOP)) continue;
+        if (key != NULL) invalidation_add(t, reader, key, series, is_own);
         if (!is_prefix) table_remove(t, each);
     }
 }

@@ -187,7 +187,7 @@ void table_remove(struct tracking *t, struct interest *interest);
 bool table_trim(struct tracking *t, uint32_t n);
 /* table_invalidate() queues an invalidation for every reader that tracks `key`, and stops tracking
  * that key. A NULL key invalidates all keys of all readers. `writer` is the id of the local client
- * that made the write, or 0. */
+ * that made the write, or 0. With NOLOOP, that client is skipped and keeps tracking the key. */
 void table_invalidate(struct tracking *t, const struct slice *key, uint64_t writer);
 
 /* ---- invalidations.c ------------------------------------------------------------------------- */

@@ -51,6 +51,16 @@ class Reader:
         return received
 
 
+def a_read_after_an_own_write_is_tracked(node, writer):
+    write, read = ("SET", "mine", 1), ("GET", "mine")
+    script = "redis.call('set', KEYS[1], 1) return redis.call('get', KEYS[1])"
+    reader = Reader(node, "NOLOOP")
+    for commands in [("MULTI",), write, read, ("EXEC",)], [write, read], [("EVAL", script, 1, "mine")]:
+        reader.wire.send(b"".join(command(*words) for words in commands))
+        assert [reader.reply() for _ in commands][-1] in (b"1", ["OK", b"1"]) and reader.news() == []
+        assert writer.ask("SET", "mine", 2) == "OK" and reader.news() == ["mine"], commands
+
+
 def modes(node, writer):
     plain, optin, optout = Reader(node), Reader(node, "OPTIN"), Reader(node, "OPTOUT", "NOLOOP")
     bcast = Reader(node, "BCAST", "PREFIX", "a", "PREFIX", "h")
@@ -71,6 +81,8 @@ def modes(node, writer):
     optout.ask("SET", "brief", 1, "PX", 100)
     if optout.ask("GET", "brief") is not None:
         until(lambda: "brief" in optout.news(), "the key that expires to be invalidated")
+
+    a_read_after_an_own_write_is_tracked(node, writer)
 
     receiver, redirected = node.wire(), node.wire()
     number = receiver.ask("CLIENT", "ID")
