@@ -10,6 +10,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/log.h"
+#include "core/base/pause_point.h"
 #include "core/server/conn.h"
 #include "core/server/listen.h"
 #include "core/server/module.h"
@@ -99,6 +100,7 @@ static bool clients_drained(struct shutdown *s, bool late)
     else if (late) shutdown_set_outcome(s, "clients still waiting: %u", n_clients);
     /* A thread that was busy has not read the commands that arrived in time. */
     if (n_clients > 0 && grace_ends(s)) loop_post_all(s->server, loop_drain, s);
+    PAUSE_POINT(s->grace_until_ms != 0 ? "pause-drain-during-grace" : "pause-drain-after-grace");
     return n_clients == 0;
 }
 

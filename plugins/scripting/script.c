@@ -5,6 +5,7 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
+#include "core/base/pause_point.h"
 #include "core/command/script_host.h"
 #include "plugins/common/reply_parse.h"
 #include "plugins/scripting/language.h"
@@ -115,6 +116,7 @@ static void script_log(struct loom_script *script, enum loom_log_level level, co
     if (level >= LOOM_LOG_WARN) LOG_WARN("script", "%s", line);
     else if (level == LOOM_LOG_INFO) LOG_INFO("script", "%s", line);
     else LOG_DEBUG("script", "%s", line);
+    PAUSE_POINT("pause-script-after-log");
 }
 
 /* script_memory_bytes() returns a quarter of the node's memory limit, within fixed bounds. */

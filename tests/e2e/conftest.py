@@ -6,6 +6,7 @@ import re
 import pytest
 
 from kit import browser, profile, programs, where
+from kit.pauses import Pauses
 from kit.scene import Scene
 from kit.stalls import stalls
 
@@ -27,6 +28,12 @@ def scene(request):
 def start(request, scene):
     """Starts the kind of node that kinds.on() has chosen."""
     return functools.partial(request.param, scene)
+
+
+@pytest.fixture
+def pauses(request, scene):
+    assert request.node.get_closest_marker("pause_points"), "the test needs the marker pause_points"
+    return Pauses(scene.directory)
 
 
 @pytest.fixture(autouse=True)

@@ -41,6 +41,12 @@ def test_the_compilers_protections(scene):
     assert done.returncode == 1 and "BIND_NOW" in done.stdout, "it can fail"
 
 
+def test_only_a_build_with_tests_has_pause_points():
+    for path in where.program(), where.build() / "loomctl", *where.build().glob("plugins/**/*.so"):
+        is_expected = where.has_pause_points() and path.stem in ("loomcache", "loomctl", "scripting")
+        assert bool(re.search(rb"LOOM_PAUSE_DIR|pause-[a-z]+-", path.read_bytes())) == is_expected, path
+
+
 def test_the_process_is_confined(scene):
     def thread_states(node):
         directory = f"/proc/{node.process.pid}/task"

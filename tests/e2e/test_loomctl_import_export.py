@@ -7,6 +7,8 @@ import signal
 import socket
 import threading
 
+import pytest
+
 from kit import valkey
 from kit.cluster import Cluster
 from kit.durable import ask_all
@@ -220,6 +222,7 @@ def pretend(scene, answer):
             while line := file.readline():
                 received.append([file.read(int(file.readline()[1:]) + 2)[:-2] for _ in range(int(line[1:]))])
                 client.sendall(answer(received[-1]) or b":0\r\n")
+        received.append([b"closed"])
     threading.Thread(target=serve, daemon=True).start()
     return listener.getsockname()[1], received
 
@@ -236,7 +239,11 @@ def test_a_key_that_scan_brings_twice_is_exported_once(scene):
     assert rows(node, "import", scene.directory / "out.rdb")[0]["keys"] == 2000
 
 
-def test_a_command_is_repeated_only_where_that_is_safe(scene):
+@pytest.mark.slow
+@pytest.mark.pause_points
+def test_a_command_is_repeated_only_where_that_is_safe(scene, pauses, monkeypatch):
+    for name, value in pauses.env.items():
+        monkeypatch.setenv(name, value)
     source_port = valkey.start(scene)
     with Wire(source_port) as source:
         do(source, ("CONFIG", "SET", "repl-diskless-sync-delay", 0))
@@ -248,9 +255,12 @@ def test_a_command_is_repeated_only_where_that_is_safe(scene):
             process, said = follow(scene, port, source_port)
             do(source, ("SET", "online", 1))
             until(lambda received=received: received[-1][0] == b"SET", "the first command")
-            do(source, ("INCR", "a"), ("INCR", "b"))  # The source reads both together and sends them in one write.
+            with pauses.at("pause-import-before-poll"):  # Both commands must get into one batch.
+                pauses.wait("pause-import-before-poll")
+                do(source, ("INCR", "a"), ("INCR", "b"))
+                do(source, ("PING",))  # The source writes to its replicas before it reads another command.
             if not words:
                 process.send_signal(signal.SIGINT)
             assert process.wait(30) == bool(words) and words in said.read_text(), said.read_text()
-            assert [w[1] for w in received if w[0] == b"INCR"][:n_sent] == [b"a", b"b", b"a", b"b"][:n_sent]
-            assert sum(w[0] == b"INCR" for w in received) <= n_sent
+            until(lambda received=received: received[-1] == [b"closed"], "the target to read all commands")
+            assert [w[1] for w in received if w[0] == b"INCR"] == [b"a", b"b", b"a", b"b"][:n_sent]

@@ -1,6 +1,7 @@
 """This suite tests that scripts, transactions and slow commands are interrupted and rolled back, and that scripts get
 true replies. Most tests run the same checks in memory, with a WAL, and through a follower."""
 import os
+import select
 import time
 
 import pytest
@@ -171,17 +172,21 @@ def test_through_a_follower(scene):
     cluster.stop_all()
 
 
-def test_counts_of_keys_do_not_show_a_running_script(scene):
-    node = scene.node(server__threads=2, server__transaction_max="1MiB", server__script_busy_after="60s")
-    runner, readers = node.wire(), [node.wire() for _ in range(4)]  # Some readers are on the other I/O thread.
+@pytest.mark.pause_points
+def test_counts_of_keys_do_not_show_a_running_script(scene, pauses):
+    node = scene.node(server__threads=2, server__transaction_max="1MiB", env=pauses.env)
+    runner = node.wire()
     assert runner.ask("SET", "old", "kept") == "OK"
-    for i, (words, expected) in enumerate(((["DBSIZE"], 1), (["KEYS", "*"], [b"old"]), (["RANDOMKEY"], b"old"))):
-        runner.send(command("EVAL", f"redis.call('del', 'old') redis.log(3, 'deleted {i}') for i = 1, 5e7 do end "
-                                    "redis.call('setrange', 'large', 2000000, 'x')", 0))
-        node.wait_log(f"deleted {i}")
-        for reader in readers:
+    reader = node.wire()
+    assert (b"io-thread=0" in runner.ask("CLIENT", "INFO")) != (b"io-thread=0" in reader.ask("CLIENT", "INFO"))
+    for words, expected in (["DBSIZE"], 1), (["KEYS", "*"], [b"old"]), (["RANDOMKEY"], b"old"):
+        with pauses.at("pause-script-after-log"):
+            runner.send(command("EVAL", "redis.call('del', 'old') redis.log(redis.LOG_DEBUG, '') "
+                                        "redis.call('setrange', 'large', 2000000, 'x')", 0))
+            pauses.wait("pause-script-after-log")
             reader.send(command(*words))
-        assert [reader.reply() for reader in readers] == [expected] * 4 and runner.reply().startswith(TOO_LARGE)
+            select.select([reader.socket], [], [], .2)  # Only a wrong reply can arrive in this time.
+        assert reader.reply() == expected and runner.reply().startswith(TOO_LARGE)
 
 
 def test_a_killed_script_does_not_end_its_transaction(scene):

@@ -14,8 +14,6 @@ from kit.shutdown_log import check_phases, said
 from kit.until import until
 from kit.wire import Closed, command
 
-ASK_S = 0.09  # This is slightly less than the time that a stopping node allows for one more request.
-
 
 def owe(wire, bytes_=16 << 20):
     """Requests a large reply and leaves it unread."""
@@ -114,13 +112,12 @@ def test_nothing_answered_is_lost(scene):
 
 
 def ask_through_a_stop(node):
-    """Returns how many of 64 clients had a request go unanswered, and the time from the signal until all finished."""
+    """Returns how many of 64 clients had a request go unanswered."""
     wires, rounds, in_vain = [node.wire() for _ in range(64)], 0, 0
     while wires:
         rounds += 1
         for i, wire in enumerate(wires):
             if rounds == 20 and i == 32:
-                told = time.monotonic()
                 node.process.send_signal(signal.SIGTERM)
             wire.send(command("INCR", "n"))
         for wire in wires:
@@ -133,21 +130,20 @@ def ask_through_a_stop(node):
         for wire in over:
             wire.close()
     assert rounds >= 20, node.log()
-    return in_vain, time.monotonic() - told
+    return in_vain
 
 
-def test_nobody_asks_in_vain(scene):
-    """A client that checks for a closed connection before each request gets every reply during a shutdown.
+@pytest.mark.pause_points
+def test_nobody_asks_in_vain(scene, pauses):
+    """A client that checks for a closed connection before each request gets every reply during the grace period.
 
     This includes requests that are in flight when the signal arrives.
     """
-    for _ in range(5):
-        node = scene.node(shutdown__drain="2s")
-        in_vain, took_s = ask_through_a_stop(node)
-        assert node.ended() == 0, node.log()
-        if in_vain == 0 or took_s < ASK_S:  # Otherwise the machine delayed the clients for too long.
-            break
-    assert in_vain == 0, f"{in_vain} of 64 clients, in {took_s:.3f} s"
+    node = scene.node(shutdown__drain="1min", env=pauses.env)
+    with pauses.at("pause-drain-during-grace"):
+        assert ask_through_a_stop(node) == 0
+        pauses.wait("pause-drain-during-grace")
+    assert node.ended() == 0, node.log()
     assert check_phases(node)[2][1] == "all replies were sent"
 
 
@@ -217,15 +213,17 @@ def test_a_slow_write_ends_its_connection_with_the_reply(scene):
     assert node.ended() == 0, node.log()
 
 
-def test_a_busy_thread_answers_the_commands_that_waited(scene):
-    """A command is answered even if a slow script occupies the thread for longer than the time for one more request."""
-    node = scene.node(shutdown__drain="30s", server__threads=1)
+@pytest.mark.pause_points
+def test_a_busy_thread_answers_the_commands_that_waited(scene, pauses):
+    """A command is answered even if a script occupies the thread for longer than the grace period."""
+    node = scene.node(shutdown__drain="30s", server__threads=1, env=pauses.env)
     with node.wire() as slow, node.wire() as other:
         assert slow.ask("PING") == other.ask("PING") == "PONG"
-        slow.send(command("EVAL", "for i = 1, 1e8 do end", 0))
-        node.process.send_signal(signal.SIGTERM)
-        node.wait_log("stop accepting")
-        other.send(command("PING"))
-        if not slow.is_over():  # Otherwise the machine delayed this test until the script had ended.
-            assert other.reply() == "PONG"
+        with pauses.at("pause-script-after-log"), pauses.at("pause-drain-after-grace"):
+            slow.send(command("EVAL", "redis.log(redis.LOG_DEBUG, '') return 1", 0))
+            pauses.wait("pause-script-after-log")
+            node.process.send_signal(signal.SIGTERM)
+            pauses.wait("pause-drain-after-grace")
+            other.send(command("PING"))
+        assert slow.reply() == 1 and other.reply() == "PONG"
     assert node.ended() == 0, node.log()

@@ -9,7 +9,7 @@ from kit.cluster import Cluster, lead
 from kit.until import until
 from kit.wire import Wire, command
 
-SPIN = "for i = 1, 1e6 do end return redis.call('incr', KEYS[1])"
+COUNT = "redis.log(redis.LOG_DEBUG, '') return redis.call('incr', KEYS[1])"
 FILL = "for i = ARGV[1] + 1, ARGV[1] + 10000 do redis.call('zadd', KEYS[1], i, 'player' .. i) end"
 
 
@@ -49,19 +49,17 @@ def run_beside_others(cluster, work):
     cluster.stop_all()
 
 
-def test_three_seconds_of_scripts_during_scrubs(scene):
-    def seconds_of(wire, n):
-        """Runs n scripts in a transaction, which holds its locks throughout."""
-        began = time.monotonic()
-        wire.send(command("MULTI") + command("EVAL", SPIN, 1, "counter") * n + command("EXEC"))
-        assert len([wire.reply() for _ in range(n + 2)][-1]) == n
-        return time.monotonic() - began
-
+@pytest.mark.slow
+@pytest.mark.pause_points
+def test_three_seconds_of_scripts_during_scrubs(scene, pauses):
     def work(wire):
-        n = 10
-        while (seconds := seconds_of(wire, n)) < 3:
-            n = min(10 * n, int(n * 3.5 / seconds))
-    run_beside_others(start(scene, cluster__scrub_interval="200ms", server__script_busy_after="100s"), work)
+        """Runs scripts in a transaction, which holds its locks for three election timeouts."""
+        with pauses.at("pause-script-after-log"):
+            wire.send(command("MULTI") + command("EVAL", COUNT, 1, "counter") * 2 + command("EXEC"))
+            pauses.wait("pause-script-after-log")
+            time.sleep(3)  # This is the duration of the script, and does not wait for anything.
+        assert [wire.reply() for _ in range(4)][-1] == [1, 2]
+    run_beside_others(start(scene, cluster__scrub_interval="200ms", env=pauses.env), work)
 
 
 def test_a_planned_transfer_waits_for_a_script(scene):

@@ -7,6 +7,7 @@
  * so WAIT on the source waits for the target. After Ctrl-C the import continues until the target
  * has all the writes that the source had at that moment. A lost connection, or a command that the
  * target refuses, ends the import with an error. An import cannot be resumed. */
+#include "core/base/pause_point.h"
 #include "tools/loomctl/commands.h"
 
 #include <errno.h>
@@ -142,6 +143,7 @@ static int await_source(void *arg, struct error *error)
         int rc = run_periodic(f, now_ns);
 
         if (rc != 0) return rc;
+        PAUSE_POINT("pause-import-before-poll");
         if (poll(&readable, 1, wait_ms) > 0) return 0;
         if (now_ns - began_ns > READ_TIMEOUT_NS)
             return error_set(error, LOOM_E_TIMEOUT,
