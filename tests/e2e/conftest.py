@@ -36,6 +36,12 @@ def pauses(request, scene):
     return Pauses(scene.directory)
 
 
+@pytest.fixture(params=[pytest.param(False, id="untimed"), pytest.param(True, id="timed", marks=pytest.mark.timing)])
+def is_timed(request):
+    """Runs a test in its own stage, and again in the stage `timing`. Only the second run may bound elapsed time."""
+    return request.param
+
+
 @pytest.fixture(autouse=True)
 def allowed_programs(stage, monkeypatch):
     monkeypatch.setattr(programs, "is_quick_test", stage == "quick")

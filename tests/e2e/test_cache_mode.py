@@ -311,7 +311,7 @@ def test_impossible_settings_are_refused(scene):
         node.wait_log("cluster.mode mismatch")
 
 
-@pytest.mark.long
+@pytest.mark.timing
 def test_a_lost_node_loses_only_its_share_and_writes_resume_within_5_s(scene):
     cluster = cache_cluster(scene).start_all()
     for lost in range(3):
@@ -398,7 +398,7 @@ def test_owner_fetches_before_a_forwarded_command(scene):
     while_stable(cluster, steps)
 
 
-@pytest.mark.long
+@pytest.mark.timing
 @pytest.mark.timeout(120)
 def test_write_backlog_does_not_delay_forwarded_reads(scene):
     """No fetch starts during a backlog. An owner that waited for one would sleep at least 5 ms for each command."""

@@ -4,29 +4,11 @@ import time
 from kit.cluster import Cluster
 from kit.durable import Durable
 from kit.kinds import clustered, durable, in_memory, on
-from kit.preload import preloaded
+from kit.preload import Clock
 from kit.source_table import Table
 from kit.until import until
 
 HOUR_S = 3600
-
-
-class Clock:
-    """A Clock controls the system time seen by the nodes that are started with its environment."""
-
-    def __init__(self, scene, ahead_s):
-        self.link = scene.directory / f"clock{ahead_s}"
-        self.set(ahead_s)
-        self.env = preloaded(clock_link=self.link)
-
-    def set(self, ahead_s):
-        self.ahead_s = ahead_s
-        new = self.link.with_suffix(".new")
-        new.symlink_to(str(ahead_s * 1000))
-        new.replace(self.link)
-
-    def now_s(self):
-        return int(time.time()) + self.ahead_s
 
 
 def has_1000_s(wire, key):

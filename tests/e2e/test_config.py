@@ -5,6 +5,8 @@ import runpy
 import signal
 import time
 
+import pytest
+
 from kit import where
 from kit.until import until
 from kit.wire import Refused
@@ -236,13 +238,8 @@ def test_log_json_and_file(scene):
         assert "level" in json.loads(line), line
 
 
+@pytest.mark.timing
 def test_starts_within_two_seconds(scene):
-    """The fastest of several starts counts, because an occasional slow start is caused by the machine."""
-    limit_s, took_s = 8 if where.sanitized() else 2, []
-    while not took_s or (min(took_s) >= limit_s and len(took_s) < 5):
-        began = time.monotonic()
-        node = scene.node()
-        with node.wire() as wire:
-            assert wire.ask("PING") == "PONG"
-        took_s.append(time.monotonic() - began)
-    assert min(took_s) < limit_s, f"the starts took {took_s} s"
+    began = time.monotonic()
+    assert scene.node().wire().ask("PING") == "PONG"
+    assert time.monotonic() - began < (8 if where.sanitized() else 2)

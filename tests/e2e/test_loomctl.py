@@ -155,7 +155,7 @@ def probe(scene, code, **options):
     sets = [word for name, value in options.items()
             for word in ("--set", f"{name.replace('__', '.')}={value}")]
     asked = scene.bare("--healthcheck", *sets)
-    assert asked.ended(10) == code, asked.log()
+    assert asked.ended() == code, asked.log()
     return asked.log()
 
 
@@ -171,7 +171,7 @@ def test_healthcheck_without_monitoring(scene):
         assert "timed out" in probe(scene, 1, **off, server__port=silent.getsockname()[1])
 
 
-def test_healthcheck(scene):
+def test_healthcheck(scene, is_timed):
     """This test covers loomcache --healthcheck, which is the health check of the Docker image."""
     node = scene.node()
     assert probe(scene, 0, health__port=node.health_port) == ""
@@ -183,4 +183,5 @@ def test_healthcheck(scene):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         began = time.monotonic()
         said = probe(scene, 1, health__port=silent.getsockname()[1])
-        assert "timed out" in said and 1.5 < time.monotonic() - began < 9, said
+        assert "timed out" in said and time.monotonic() - began > 1.5, said
+        assert not is_timed or time.monotonic() - began < 9

@@ -111,7 +111,7 @@ def test_debts_are_paid_while_idle(start):
         until(lambda: wire.ask("DBSIZE") <= 1000, "keys to be evicted")
 
 
-@pytest.mark.long
+@pytest.mark.timing
 @on(in_memory, durable, clustered)
 def test_expiry_keeps_up(start):
     """At 50,000 expiring keys per second, the node never holds more than two seconds' worth."""

@@ -183,7 +183,7 @@ def test_inline_limit(scene):
 
 
 @pytest.mark.timeout(90)
-def test_slow_reader(scene):
+def test_slow_reader(scene, is_timed):
     node = scene.node(server__output_buffer_max="4MiB", server__threads=1, storage__inline_max="1KiB")
     with node.wire() as other, node.wire(receive_bytes=4096) as slow:
         for size in (500_000, 900):  # The large value is borrowed from the store, and the small one is copied.
@@ -204,7 +204,7 @@ def test_slow_reader(scene):
                     pass
                 until(lambda: node.metrics()["loomcache_output_overruns_total"] == before + 1,
                       "the slow reader to be cut")
-                assert worst < 5, f"another client waited {worst:.2f} s"
+                assert not is_timed or worst < 5, f"another client waited {worst:.2f} s"
             healthy(other)
         until(lambda: node.metrics()["loomcache_connections"] <= 2, "the slow clients to be gone")
         assert node.metrics()["loomcache_rss_bytes"] < (900 if where.sanitized() else 120) * MIB
@@ -220,22 +220,20 @@ def test_fast_reader_is_not_cut(scene):
 
 
 def test_idle_timeout(scene):
-    node = scene.node(server__idle_timeout="1s")  # The test process may be descheduled for almost this long.
+    node = scene.node(server__idle_timeout="1s")
+    began = active = time.monotonic()
     with node.wire() as idle, node.wire() as busy:
-        began = time.monotonic()
-        assert idle.ask("PING") == "PONG"
-        idle.socket.settimeout(0.02)
-
-        def cut():
-            assert busy.ask("PING") == "PONG"
+        def keep_busy():
+            nonlocal active
+            now = time.monotonic()
             try:
-                return idle.socket.recv(1) == b""
-            except TimeoutError:
-                return False
-        until(cut, "the idle client to be closed")
-        took = time.monotonic() - began
-        assert took >= 0.99, f"closed after {took:.2f} s"
-        assert busy.ask("PING") == "PONG"
+                assert busy.ask("PING") == "PONG"
+                active = now
+            except (Closed, ConnectionError):  # This is correct only if the machine has stalled.
+                assert time.monotonic() - active >= 0.99, "an active client was closed"
+        until(lambda: keep_busy() or idle.is_over(), "the idle client to be closed")
+        assert idle.is_closed() and time.monotonic() - began >= 0.99
+        keep_busy()
     assert node.metrics()["loomcache_connections_idle_closed_total"] >= 1
 
 

@@ -12,7 +12,7 @@ import time
 import pytest
 
 from kit.loomctl import ctl
-from kit.preload import held_replay
+from kit.preload import held_replay, preloaded
 from kit.shutdown_log import check_phases, said
 from kit.until import until
 from kit.wire import Closed, Refused, command
@@ -53,11 +53,12 @@ def fill(wire, n, value=b"x" * 20):
 
 
 def test_how_long_a_snapshot_has_been_running(scene):
-    node = durable(scene, snapshot__entries=0, snapshot__rate="1MiB")
+    hang = scene.directory / "hang"
+    node = durable(scene, env=preloaded(snapshot_hangs=hang))
     names = "rdb_current_bgsave_time_sec", "aof_current_rewrite_time_sec"
     with node.wire() as wire:
-        for i in range(1000):
-            assert wire.ask("SET", f"k{i}", os.urandom(4000)) == "OK"
+        assert wire.ask("SET", "k", "v") == "OK"
+        hang.touch()
         assert all(info(wire)[name] == "-1" for name in names)
         began = time.monotonic()
         assert wire.ask("BGSAVE") == "Background saving started"
@@ -67,10 +68,11 @@ def test_how_long_a_snapshot_has_been_running(scene):
             assert all(0 <= each <= time.monotonic() - began + .1 for each in seconds), seconds
             return min(seconds) >= 1
         until(has_run_a_second, "a second of it")
+        hang.unlink()
         until(lambda: info(wire)["rdb_saves"] == "1", "the snapshot")
         said = info(wire)
         assert all(said[name] == "-1" for name in names)
-        assert 0 < float(said["snapshot_last_cut_usec"]) < 1e6, said
+        assert 0 < float(said["snapshot_last_cut_usec"]) < 1e6 * (time.monotonic() - began), said
 
 
 def test_commands(scene):
@@ -279,7 +281,7 @@ def test_recovery_is_visible(scene):
     assert node.http("/readyz")[0] == 200 and json.loads(node.http("/health")[1])["status"] == "ok"
 
 
-def test_stop_while_recovering(scene):
+def test_stop_while_recovering(scene, is_timed):
     """SIGTERM aborts recovery promptly, with all shutdown phases and exit code 0. No data is lost."""
     long_log(scene)
     node, health, resume = while_recovering(scene, lambda node: json.loads(node.http("/health")[1]))
@@ -288,7 +290,7 @@ def test_stop_while_recovering(scene):
     resume()
     began = time.monotonic()
     assert node.ended() == 0, node.log()
-    assert time.monotonic() - began < 10
+    assert not is_timed or time.monotonic() - began < 10
     lines = check_phases(node)
     assert health["percent"] < 75, f"it was nearly done, nothing is proven: {health}"
     assert "WAL replay complete" not in node.log() and "ready:" not in node.log(), "it was not given up"

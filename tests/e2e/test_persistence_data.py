@@ -5,6 +5,7 @@ import pytest
 
 from kit import where
 from kit.durable import Durable, ask_all, picture
+from kit.preload import Clock
 from kit.until import until
 from kit.wire import Refused
 
@@ -78,17 +79,20 @@ def test_expiry_in_the_past(scene):
 
 def test_replay_does_not_look_at_the_clock(scene):
     """During replay, a command sees a key as live or expired exactly as it did originally."""
-    durable = Durable(scene)
+    clock = Clock(scene, 0)
+    durable = Durable(scene, env=clock.env)
     with durable.start().wire() as wire:
-        until_ms = now_ms() + 2500
+        until_ms = now_ms() + 3_600_000
         alive = ask_all(wire, [
             ("SET", "lock", 1, "PXAT", until_ms), ("SET", "lock", 2, "NX"), ("SETNX", "lock", 3),
             ("SET", "n", 5, "PXAT", until_ms), ("INCR", "n"), ("COPY", "n", "kept"), ("PERSIST", "kept"),
             ("SET", "x", 1, "PXAT", until_ms), ("SET", "x", "yes", "XX"), ("RENAME", "x", "moved"),
             ("MSET", "p", 1, "q", 1), ("PEXPIREAT", "p", until_ms), ("MSETNX", "p", 2, "r", 2)])
-        assert now_ms() < until_ms, "too slow to be sure"
         assert alive == ["OK", None, 0, "OK", 6, 1, 1, "OK", "OK", "OK", "OK", 1, 0], alive
-        until(lambda: wire.ask("EXISTS", "lock", "n", "p") == 0 and now_ms() > until_ms, "the keys to expire")
+    durable.kill()
+    clock.set(7200)  # A running node would keep the remaining TTLs.
+    with durable.start().wire() as wire:
+        assert wire.ask("EXISTS", "lock", "n", "p") == 0
         dead = ask_all(wire, [("INCR", "n"), ("APPEND", "p", "new"), ("SET", "lock", "mine", "NX"),
                               ("DEL", "lock")])
         assert dead == [1, 3, "OK", 1], dead

@@ -22,9 +22,9 @@ def owe(wire, bytes_=16 << 20):
     assert wire.line() == b"$%d" % bytes_
 
 
-def test_eight_lines(scene):
+def test_eight_lines(scene, is_timed):
     for how in (signal.SIGTERM, signal.SIGINT):
-        node = scene.node()
+        node = scene.node(shutdown__drain="10min")
         with node.wire() as wire:
             assert wire.ask("PING") == "PONG"
             node.process.send_signal(how)
@@ -35,8 +35,8 @@ def test_eight_lines(scene):
         if where.has_wal():
             assert all(lines[n][1] == "this node is the only voter" for n in (3, 6, 7)), lines
             assert lines[4][1] == "skipped, persistence is off", lines
-        # The shortest time limit is 2 s. A busy machine may use part of that without any real wait.
-        assert all(ms < 1500 for ms, _ in lines.values()), f"nothing was owed, so nothing waits: {lines}"
+        if is_timed:  # The shortest time limit is 2 s.
+            assert all(ms < 1500 for ms, _ in lines.values()), f"nothing was owed, so nothing waits: {lines}"
 
 
 def test_command(scene):
@@ -55,7 +55,7 @@ def test_command(scene):
         assert wire.ask("PING") == "PONG"
 
 
-def test_drain_is_bounded(scene):
+def test_drain_is_bounded(scene, is_timed):
     """A client that does not read is disconnected shortly after shutdown.drain."""
     node = scene.node(shutdown__drain="300ms")
     with node.wire(receive_bytes=4096) as wire:
@@ -63,10 +63,11 @@ def test_drain_is_bounded(scene):
         began = time.monotonic()
         node.process.send_signal(signal.SIGTERM)
         assert node.ended() == 0, node.log()
-        assert time.monotonic() - began < 10
+        assert not is_timed or time.monotonic() - began < 10
         lines = check_phases(node)
-    assert 290 <= lines[2][0] < 3000 and lines[2][1] == "clients still waiting: 1", lines
-    assert lines[5][1] == "clients forcibly disconnected: 1" and lines[5][0] < 3000, lines
+    assert 290 <= lines[2][0] and lines[2][1] == "clients still waiting: 1", lines
+    assert lines[5][1] == "clients forcibly disconnected: 1", lines
+    assert not is_timed or max(lines[2][0], lines[5][0]) < 3000, lines
 
 
 def test_drain_ends_when_replies_are_out(scene):

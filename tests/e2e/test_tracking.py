@@ -78,9 +78,10 @@ def modes(node, writer):
     for reader, expected in (plain, ["own"]), (optout, []):
         reader.ask("GET", "own")
         assert reader.ask("SET", "own", 1) == "OK" and not reader.received and reader.news() == expected
-    optout.ask("SET", "brief", 1, "PX", 100)
-    if optout.ask("GET", "brief") is not None:
-        until(lambda: "brief" in optout.news(), "the key that expires to be invalidated")
+    for words in ("MULTI",), ("SET", "brief", 1, "PX", 100), ("GET", "brief"):
+        optout.ask(*words)
+    assert optout.ask("EXEC") == ["OK", b"1"]
+    until(lambda: "brief" in optout.news(), "the key that expires to be invalidated")
 
     a_read_after_an_own_write_is_tracked(node, writer)
 

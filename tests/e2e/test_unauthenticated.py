@@ -80,7 +80,7 @@ def test_a_probe_gets_past_slow_connections(scene):
     slowest_probe_s(scene, 1)
 
 
-@pytest.mark.long
+@pytest.mark.timing
 def test_a_probe_is_answered_within_100_ms(scene):
     slowest_s = slowest_probe_s(scene, 5)
     assert slowest_s < 0.1, slowest_s
@@ -207,7 +207,7 @@ def test_a_mob_keeps_no_client_out(scene):
     besiege(scene, 300, 4)
 
 
-@pytest.mark.long
+@pytest.mark.timing
 def test_ten_thousand_keep_no_client_waiting(scene):
     took_s = besiege(scene, 10_000, 12)
     assert took_s[len(took_s) // 2] < .05 and took_s[len(took_s) * 99 // 100] < 1, "also on a busy machine"

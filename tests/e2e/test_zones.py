@@ -212,15 +212,14 @@ def test_replicas_change_on_a_running_cluster(scene):
     assert ask(cluster, 3, "CONFIG", "GET", "cluster.replicas")[1] == b"4"
 
 
-@pytest.mark.long
+@pytest.mark.timing
 @pytest.mark.timeout(300)
 def test_readonly_sees_a_write_within_5_ms(scene):
-    """A busy machine adds delays, so the measurement is repeated. Waiting for heartbeats would give about 50 ms."""
+    """Waiting for heartbeats would give about 50 ms."""
     cluster = Cluster(scene, 4)
     for i in range(4):
         cluster.start(i, **(READER if i == 3 else {}))
     cluster.ready().calm()
-    values = itertools.count()
 
     def delay_ms(value):
         threading.Event().wait(.033)
@@ -230,13 +229,9 @@ def test_readonly_sees_a_write_within_5_ms(scene):
             assert time.monotonic() < began + 30
         return 1000 * (time.monotonic() - began)
 
-    def is_prompt():
-        delays = sorted(map(delay_ms, itertools.islice(values, 100)))
-        print(f"       median {statistics.median(delays):.2f} ms, 90th percentile {delays[89]:.2f} ms")
-        return statistics.median(delays) < 5
     with cluster.nodes[0].wire() as writer, cluster.nodes[3].wire() as reader:
         assert reader.ask("READONLY") == "OK"
-        until(is_prompt, "a median below 5 ms", 200)
+        assert statistics.median(map(delay_ms, range(100))) < 5
 
 
 def cpu_seconds(cluster):

@@ -1,5 +1,6 @@
 """This module injects system call failures and clock changes into a node, using native/preload.c."""
 import os
+import time
 
 from kit import where
 
@@ -24,3 +25,21 @@ def held_replay(scene):
     """
     switch = scene.file("replay hangs", "")
     return switch, {"env": preloaded(replay_hangs=switch), "persistence__stall_timeout": "60s"}
+
+
+class Clock:
+    """A Clock controls the system time seen by the nodes that are started with its environment."""
+
+    def __init__(self, scene, ahead_s):
+        self.link = scene.directory / f"clock{ahead_s}"
+        self.set(ahead_s)
+        self.env = preloaded(clock_link=self.link)
+
+    def set(self, ahead_s):
+        self.ahead_s = ahead_s
+        new = self.link.with_suffix(".new")
+        new.symlink_to(str(ahead_s * 1000))
+        new.replace(self.link)
+
+    def now_s(self):
+        return int(time.time()) + self.ahead_s
