@@ -145,20 +145,19 @@ def forwarded(cluster):
                if name.startswith("loomcache_forwards_total"))
 
 
-def transfer_all(cluster, to):
-    """Transfers the leadership of every Raft group to one node."""
+def transfer_all(cluster, leaders):
+    """Transfers each Raft group to the node that `leaders` names, and waits until every node knows that."""
     with cluster.nodes[0].wire() as wire:
-        for group in range(16):
-            reply = wire.ask("LOOM.CLUSTER", "TRANSFER", group, cluster.name(to))
-            assert reply == "OK", reply
+        for group, name in enumerate(leaders):
+            assert wire.ask("LOOM.CLUSTER", "TRANSFER", group, name) == "OK"
 
-        def leads_all():
+        def is_done():
             """Repeats the requests, because a leader abandons a transfer after one election timeout."""
-            others = [group["group"] for group in status(wire)["groups"] if group["leader"] != cluster.name(to)]
-            for group in others:
-                wire.ask("LOOM.CLUSTER", "TRANSFER", group, cluster.name(to))
-            return not others
-        until(leads_all, "the node to lead everything")
+            for group in status(wire)["groups"]:
+                if group["leader"] != leaders[group["group"]]:
+                    wire.ask("LOOM.CLUSTER", "TRANSFER", group["group"], leaders[group["group"]])
+            return all(cluster.status(i)["leaders"] == leaders for i in range(3))
+        until(is_done, "the transfers")
 
 
 class MapWatcher(threading.Thread):
@@ -226,8 +225,11 @@ def tour(scene, routing):
         assert [python.client.fcall("one", 1, f"py:{i}") for i in range(N_KEYS)] == [1] * N_KEYS
     follow_by_cli(cluster, routing)
     with MapWatcher(cluster) as watcher:
-        transfer_all(cluster, 1)
+        successors = {cluster.name(i): cluster.name((i + 1) % 3) for i in range(3)}
+        transfer_all(cluster, [successors[name] for name in cluster.status(0)["leaders"]])
         all_of_them("transferred", python.write_and_read)
+        transfer_all(cluster, [cluster.name(1)] * 16)
+        all_of_them("demoted", python.write_and_read)
         cluster.kill(1)
         all_of_them("killed", python.killed)
     assert watcher.bad is None and watcher.n_asked > 20, (watcher.bad, watcher.n_asked)

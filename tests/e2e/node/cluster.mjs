@@ -1,7 +1,7 @@
 // Usage: cluster.mjs PACKAGE ROUTING PORT ...
 // This program tests the cluster client of node-redis or ioredis against three nodes.
 //
-// The Python test writes one event per line to standard input: 'begin', 'transferred' or 'killed'. The program runs the
+// The Python test writes one event per line to standard input, such as 'begin' or 'killed'. The program runs the
 // checks for that event and prints one line for each. It then prints 'did EVENT' and waits for the next event.
 import assert from 'node:assert/strict';
 import readline from 'node:readline';
@@ -104,6 +104,12 @@ const checks = {
         }],
     ],
     transferred: [['nothing fails when leaders change', writeAndRead]],
+    demoted: [['goes on when two nodes lose all their slots', async () => {
+        // node-redis destroys its connection to such a node, with all commands in flight. It must therefore learn the
+        // new slot map while it has only one command.
+        if (connect === nodeRedis) for (const key of keys) await client.get(key);
+        await writeAndRead();
+    }]],
     killed: [['goes on without the lost node', async () => {
         // node-redis 5 waits forever for a dead node, so an application must create a new client. Its connect() hangs
         // too if the slot map that it receives predates the election.
