@@ -300,15 +300,6 @@ def test_stop_while_recovering(scene, is_timed):
         assert wire.ask("DBSIZE") == 1000
 
 
-def test_directory_in_use(scene):
-    first = durable(scene)
-    second = durable(scene, wait=False)
-    assert second.ended() == 1
-    assert "in use by process" in second.log() and str(first.process.pid) in second.log()
-    with first.wire() as wire:
-        assert wire.ask("SET", "k", "v") == "OK"
-
-
 def damage(path):
     body = bytearray(path.read_bytes())
     at = len(body.rstrip(b"\0")) // 2

@@ -112,29 +112,6 @@ def test_loading(scene):
         assert set(ask_all(wire, [("STRLEN", f"{i % 20}:{i}") for i in range(1000)])) == {300}
 
 
-def test_stop_while_loading(scene):
-    """SIGTERM aborts recovery, and the next recovery still succeeds."""
-    durable = Durable(scene, snapshot__entries=0)
-    n_keys = load_much(durable)
-    durable.kill()
-    switch, held = held_replay(scene)
-    node = durable.start(wait=False, **held)
-
-    def loads():
-        try:
-            with node.wire() as wire:
-                return isinstance(wire.ask("GET", "0:0"), Refused)
-        except (Closed, OSError):
-            return False
-    until(loads, "the recovery to begin")
-    node.process.terminate()
-    node.wait_log("shutdown 1/")
-    switch.unlink()
-    assert node.ended() == 0 and "WAL replay complete" not in node.log(), node.log()
-    with durable.start().wire() as wire:
-        assert wire.ask("DBSIZE") == n_keys
-
-
 def test_damage_in_the_middle(scene):
     """A flipped byte in a sealed segment stops startup, with the file and offset in the error. No data is modified."""
     durable = Durable(scene, cluster__groups=16, snapshot__entries=0)
@@ -447,7 +424,7 @@ def test_leftovers(scene):
 def test_second_process(scene):
     durable = Durable(scene)
     node = durable.start()
-    log = refuses(Durable(scene, directory=durable.directory), str(durable.directory))
+    log = refuses(Durable(scene, directory=durable.directory), str(durable.directory), "in use by process", code=1)
     assert str(node.process.pid) in log, f"it does not say who has the folder: {log}"
     with node.wire() as wire:
         assert wire.ask("SET", "k", "v") == "OK"

@@ -74,10 +74,13 @@ def test_drain_ends_when_replies_are_out(scene):
     """A large reply is delivered completely, and the node exits as soon as it has been read."""
     node = scene.node(shutdown__drain="1min")
     with node.wire(receive_bytes=8192) as wire:
-        owe(wire, 8 << 20)
+        value = os.urandom(8 << 20)
+        assert wire.ask("SET", "big", value) == "OK"
+        wire.send(command("GET", "big") + command("ECHO", "last"))
+        assert wire.line() == b"$%d" % len(value)
         node.process.send_signal(signal.SIGTERM)
         node.wait_log("shutdown 1/")
-        assert wire.file.read((8 << 20) + 2) == b"x" * (8 << 20) + b"\r\n"
+        assert wire.file.read(len(value) + 2) == value + b"\r\n" and wire.reply() == b"last"
         assert wire.is_closed()
     assert node.ended() == 0
     assert check_phases(node)[2][1] == "all replies were sent"
@@ -149,7 +152,7 @@ def test_nobody_asks_in_vain(scene, pauses):
 
 
 def test_second_signal_at_once(scene):
-    for first, second in ((signal.SIGTERM, signal.SIGINT), (signal.SIGINT, signal.SIGTERM)):
+    for first, second in ((signal.SIGTERM, signal.SIGINT), (signal.SIGINT, signal.SIGTERM), (signal.SIGTERM,) * 2):
         node = scene.node(shutdown__drain="10min")
         with node.wire(receive_bytes=4096) as wire:
             owe(wire)
@@ -157,7 +160,7 @@ def test_second_signal_at_once(scene):
             node.wait_log("shutdown 1/")
             node.process.send_signal(second)
             assert node.ended() == 130
-        assert [line[0] for line in said(node)] == [1], node.log()
+        assert [line[0] for line in said(node)] == [1] and "exiting immediately" in node.log(), node.log()
 
 
 def test_signal_after_the_command(scene):
@@ -178,6 +181,8 @@ def test_new_clients_are_refused(scene):
         node.wait_log("shutdown 1/")
         until(lambda: not node.listens(), "the client port to be closed")
         assert node.http("/readyz")[0] == 503 and node.http("/livez")[0] == 200
+        status, body = node.http("/health")
+        assert status == 503 and '"status":"stopping"' in body and "shutting down" in body
         assert node.metrics()["loomcache_connections"] == 1
     assert node.ended() == 0
     check_phases(node)

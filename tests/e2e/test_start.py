@@ -1,13 +1,11 @@
-"""This suite tests startup and shutdown: the message and exit code of each startup failure, and a clean exit."""
+"""This suite tests startup: the listeners, and the message and exit code of each failure."""
 import os
 import shutil
-import signal
 import socket
 
 from kit import where
 from kit.scene import free_port
-from kit.until import until
-from kit.wire import Wire, command
+from kit.wire import Wire
 
 QUIET = ("--set", "health.port=0", "--set", "exporter.prometheus.port=0")
 
@@ -120,69 +118,3 @@ def test_every_policy_starts(scene):
             assert wire.ask("SET", "k", "v") == "OK" and wire.ask("GET", "k") == b"v"
             assert policy.encode() in repr(wire.ask("PLUGIN", "LIST")).encode()
         node.stop()
-
-
-def test_stop_delivers_what_is_owed(scene):
-    """A reply that the client has not read yet is still delivered after SIGTERM, and the node exits cleanly."""
-    node = scene.node(shutdown__drain="20s")
-    value = os.urandom(1 << 20) * 8
-    with node.wire(receive_bytes=8192) as wire:
-        assert wire.ask("SET", "big", value) == "OK"
-        wire.send(command("GET", "big") + command("ECHO", "last"))
-        assert wire.line() == b"$%d" % len(value)
-        node.process.send_signal(signal.SIGTERM)
-        node.wait_log("stopping")
-        assert wire.file.read(len(value) + 2) == value + b"\r\n", "the reply was cut"
-        assert wire.reply() == b"last"
-        assert wire.is_closed()
-    assert node.ended() == 0, node.log()
-
-
-def test_stop_is_quick(scene):
-    node = scene.node(shutdown__drain="10min")
-    with node.wire() as wire:
-        assert wire.ask("PING") == "PONG"
-        node.process.send_signal(signal.SIGTERM)
-        assert node.ended() == 0, "a client that is owed nothing must not hold up the end"
-    other = scene.node()
-    other.process.send_signal(signal.SIGINT)
-    assert other.ended() == 0
-
-
-def test_shutdown_command(scene):
-    node = scene.node()
-    with node.wire() as wire:
-        wire.send(command("SHUTDOWN", "NOSAVE"))
-        assert wire.is_closed()
-    assert node.ended() == 0
-
-
-def test_second_signal(scene):
-    """After the first signal, the node waits for a client that does not read. A second signal ends it immediately."""
-    node = scene.node(shutdown__drain="10min")
-    with node.wire(receive_bytes=4096) as wire:
-        assert wire.ask("SET", "big", b"x" * (16 << 20)) == "OK"
-        wire.send(command("GET", "big"))
-        assert wire.line().startswith(b"$")
-        node.process.send_signal(signal.SIGTERM)
-        node.wait_log("stopping")
-        node.process.send_signal(signal.SIGTERM)
-        assert node.ended() == 130
-    assert "exiting immediately" in node.log()
-
-
-def test_status_while_stopping(scene):
-    node = scene.node(shutdown__drain="10min")
-    assert '"status":"ok"' in node.http("/health")[1] and node.http("/readyz")[0] == 200
-    with node.wire(receive_bytes=4096) as wire:
-        assert wire.ask("SET", "big", b"x" * (16 << 20)) == "OK"
-        wire.send(command("GET", "big"))
-        assert wire.line().startswith(b"$")
-        node.process.send_signal(signal.SIGTERM)
-        node.wait_log("stopping")
-        status, body = until(lambda: node.http("/readyz")[0] == 503 and node.http("/health"),
-                             "/readyz to say that the node is stopping")
-        assert status == 503 and '"status":"stopping"' in body and "shutting down" in body, body
-        assert node.http("/livez")[0] == 200
-        until(lambda: not node.listens(), "the client port to be closed")
-    assert node.ended() == 0
