@@ -109,10 +109,14 @@ bool rules_has_leader(struct sim *sim, struct node *node)
                                     clock_of(sim, node) < node->heard_ms + ELECTION_MS);
 }
 
-/* What leases rest on: a member that has just heard its leader elects no other, unless that leader asked for it. */
+/* A member takes no entries from the leader of an earlier term. Leases depend on the second rule: a member that has
+ * just received a message from its leader elects no other, unless that leader asked for it. */
 void rules_received(struct sim *sim, struct node *node, const struct raft_message *message, bool had_leader,
                     const struct raft_update *update)
 {
+    if (message->kind == RAFT_APPEND && message->term < update->term &&
+        (update->n_entries > 0 || (update->n_messages > 0 && update->messages[0].append_result.last_index != 0)))
+        engine_sim_wrong(sim, "node %d follows the leader of an earlier term", (int)node->id);
     if (message->kind == RAFT_APPEND && message->term == update->term) {
         node->heard_term = message->term;
         node->heard_ms = clock_of(sim, node);
