@@ -87,12 +87,19 @@ static void closing(struct replica_kit *kit)
     struct node *node = kit->setup.arg;
     struct cluster *c = &node->cluster;
 
-    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) member_close(cluster_group_at(c, i));
+    for (uint32_t i = 0; i < replica_ids_max(c->replica); i++) {
+        struct group *group = cluster_group_at(c, i);
+
+        member_close(group);
+        raft_close(group->raft);
+        group->raft = NULL;
+    }
     cluster_file_close(c);
     installs_close(c);
     checks_close(c);
     link_out_free(c->peers[0].out);
     reconciler_close(c);
+    message_in_free(&c->in);
     c->replica->cluster = NULL;
     c->replica->sequencer = &sequencer_standalone;
 }
