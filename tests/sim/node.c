@@ -18,9 +18,10 @@ static void on_fatal(void *arg, const struct error *error)
     struct sim_node *node = arg;
 
     if (node->sim->setup.verbose) fprintf(stderr, "%s: fatal: %s\n", node->name, error->text);
-    /* A node may stop only if its disk fails, or if it must reload a group right after a split. */
-    if (!disk_sim_dark(node->disk) && error->code != LOOM_E_IO && error->code != LOOM_E_NOSPACE &&
-        strstr(error->text, "no snapshot has been taken since its split") == NULL)
+    /* A node that is already being stopped may fail to flush its WAL to a full disk. */
+    if (node->broken && (error->code == LOOM_E_NOSPACE || error->code == LOOM_E_IO)) return;
+    /* A node may stop only if it loses power, or if it must reload a group right after a split. */
+    if (!disk_sim_dark(node->disk) && strstr(error->text, "no snapshot has been taken since its split") == NULL)
         sim_wrong(node->sim, "%s ended itself: %s", node->name, error->text);
     node->broken = true;
 }
