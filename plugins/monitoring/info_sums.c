@@ -50,9 +50,11 @@ void info_errors(const struct server *server, struct error_stats *ret)
         const struct error_stats *one = &server->loops[i]->executor.errors;
 
         for (uint32_t k = 0; k < __atomic_load_n(&one->n, __ATOMIC_ACQUIRE); k++) {
-            const char *code = one->all[k].code;
+            char code[sizeof one->all[k].code];
             uint64_t n = METRIC_READ(one->all[k].count);
 
+            /* Without the copy, GCC 14 wrongly warns that strlen() reads beyond one->n. */
+            memcpy(code, one->all[k].code, sizeof code);
             if (n > 0) error_stats_add(ret, slice_of_text(code), n);
         }
     }
