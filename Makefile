@@ -79,21 +79,22 @@ test-long: | setup-test
 	@scripts/test-long $(PART)
 
 ## test-docker  Test the image, compose.yaml and the Debian package. Needs Docker or root.
-test-docker: | setup-test setup-docker
+##              STAGE=slow selects the tests that CI runs.
+test-docker: | setup-docker
 	@scripts/build dev lincheck
-	@tests/docker/run $(ARGS) || [ $$? = 77 ]
+	@scripts/run-tests dev --only pytest --stage slow,long -n0 tests/docker $(SELECTION)
 
-## test-chart  Lint the Helm chart, and validate its output in every mode. Needs no cluster.
-test-chart: | setup-test
+## test-chart  Check the Helm chart in every mode, and the GitHub workflow. Needs no cluster.
+test-chart:
 	@scripts/setup helm
-	@scripts/build dev
-	@tests/kubernetes/check-chart build/dev
+	@scripts/build dev server
+	@scripts/run-tests dev --only pytest --stage slow -n0 tests/kubernetes tests/ci $(SELECTION)
 
 ## test-kubernetes  Run the chart on a real Kubernetes on this machine. Needs root and cgroup v1.
-test-kubernetes: | setup-test
+test-kubernetes:
 	@scripts/setup kubernetes
 	@scripts/build dev
-	@tests/kubernetes/run build/dev $(ARGS)
+	@scripts/run-tests dev --only pytest --stage long -n0 tests/kubernetes $(SELECTION)
 
 ## test-instructions  Compare the instructions per command with the recorded baseline.
 test-instructions: | setup-build

@@ -79,7 +79,8 @@ networks:
     # The name is fixed, because docs/guides/docker.md uses it in commands.
     name: loomcache_default
 
+# The names are fixed, because the backup commands in docs/guides/backup-restore.md use them.
 volumes:
-  wal1:
-  wal2:
-  wal3:
+  wal1: {name: loomcache-wal-1}
+  wal2: {name: loomcache-wal-2}
+  wal3: {name: loomcache-wal-3}

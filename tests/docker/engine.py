@@ -39,7 +39,7 @@ class Engine:
 
     def __init__(self):
         self.process = self.directory = self.log = None
-        self.is_own = not _quiet("docker", "version")
+        self.is_own = not (find_tool("docker") and _quiet("docker", "version"))
         if self.is_own:
             try:
                 self._start()
@@ -118,12 +118,11 @@ def find_tool(name):
 
 
 def compose():
-    """Returns (command, environment) for Compose: the installed client's plugin, or else Debian's docker-compose."""
-    if _quiet("docker", "compose", "version"):
-        return ["docker", "compose"], dict(os.environ)
-    assert find_tool("docker-compose"), "docker-compose is not installed. Run: scripts/setup docker"
-    modules = TOOLS / "usr/lib/python3/dist-packages"
-    return ["docker-compose"], {**os.environ, "PYTHONPATH": str(modules)}
+    """Returns (command, environment) for Compose: docker-compose, or else the plugin of the installed client."""
+    if find_tool("docker-compose"):
+        return "docker-compose", {**os.environ, "PYTHONPATH": str(TOOLS / "usr/lib/python3/dist-packages")}
+    assert _quiet("docker", "compose", "version"), "Compose is not installed. Run: scripts/setup docker"
+    return "docker compose", dict(os.environ)
 
 
 def base_image(suite):

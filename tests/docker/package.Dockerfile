@@ -1,5 +1,5 @@
-# A Debian on which the package has been installed and purged without systemd, and which has systemd
-# now: for tests/docker/run, which gives it the package as its context.
+# This image installs and purges the package without systemd, and then installs systemd.
+# test_debian_package.py provides the package as the build context.
 ARG DEBIAN=debian:trixie-slim
 FROM ${DEBIAN}
 COPY loomcache.deb /

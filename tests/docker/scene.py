@@ -1,12 +1,13 @@
-"""This module provides the fixture of the image tests: it runs Docker commands, documented commands and a node."""
+"""This module runs Docker commands, documented commands and a node for the tests of the image."""
 import json
 import pathlib
 import re
 import socket
 import subprocess
-import tempfile
 import urllib.error
 import urllib.request
+
+import pytest
 
 from guide import commands
 from kit.until import until
@@ -14,12 +15,12 @@ from kit.wire import Wire
 
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
 ABOVE_BASE_MAX = 32_000_000  # This includes 8 MB for OpenSSL, which is copied if the base image has an older version.
+TIMEOUT = pytest.mark.timeout(3600)  # A test may build two images. Each command and wait has its own limit.
 WAL = "/var/lib/loomcache/wal"
-# These are the names that the guide uses. The tests touch no other containers (see claim()).
+# These are the names that the guide uses. The tests touch no other containers (see assert_names_are_free()).
 COMPOSED = ["loomcache-node1", "loomcache-node2", "loomcache-node3"]
 CONTAINERS = ["loomcache-node", "loomcache-restored", "loomcache-systemd", *COMPOSED]
-PROJECT = "loomtest"  # Compose names its volumes after the project.
-VOLUMES = ["loomcache-wal", "loomcache-wal-restored", *(f"{PROJECT}_wal{i}" for i in (1, 2, 3))]
+VOLUMES = ["loomcache-wal", "loomcache-wal-restored", "loomcache-wal-1", "loomcache-wal-2", "loomcache-wal-3"]
 CLOSED = ["--user", "7654:7654", "--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges"]
 
 
@@ -31,12 +32,11 @@ def docker(*words, ok=True, limit_s=60):
 
 
 def is_free(port):
-    with socket.socket() as probe:
-        try:
-            probe.bind(("0.0.0.0", port))
-            return True
-        except OSError:
-            return False
+    try:
+        socket.create_server(("0.0.0.0", port)).close()  # Like Docker, this ignores connections in TIME_WAIT.
+        return True
+    except OSError:
+        return False
 
 
 class Ports:
@@ -55,7 +55,7 @@ class Ports:
 
     def in_words(self, text):
         """Returns a command line or a Compose file with its published ports and addresses remapped."""
-        return re.sub(r'(-p |localhost:|")(\d+)(?=[:/ ]|$)',
+        return re.sub(r'(-p |localhost:|(?<!user: )")(\d+)(?=[:/ ]|$)',
                       lambda m: f"{m[1]}{self.at.get(int(m[2]), m[2])}", text, flags=re.M)
 
     def published(self):
@@ -101,28 +101,37 @@ def shell(command, directory=SOURCE, limit_s=1200):
     return said.returncode, said.stdout
 
 
+def output(command, directory=SOURCE, env=None):
+    """Runs a command of a guide that must succeed, and returns its standard output."""
+    done = subprocess.run(["sh", "-c", PORTS.in_words(command)], cwd=directory, env=env, text=True, check=False,
+                          stdin=subprocess.DEVNULL, capture_output=True, timeout=180)
+    assert done.returncode == 0, f"{command}: {done.stdout[-3000:]} {done.stderr[-3000:]}"
+    return done.stdout
+
+
+def quick_start_command(begin):
+    """Returns the only command of the quick start that starts with `begin`."""
+    found = [c for c in commands("docker.md", "Run a single node") if c.startswith(begin)]
+    assert len(found) == 1, f"the guide has {len(found)} commands that begin with '{begin}'"
+    return found[0]
+
+
+def exists(kind, name):
+    return docker(kind, "inspect", name, ok=False).returncode == 0
+
+
+def assert_names_are_free():
+    """Checks that the tests' names are not in use, because the engine may be shared with other users."""
+    taken = [name for name in CONTAINERS if exists("container", name)]
+    taken += [name for name in VOLUMES if exists("volume", name)]
+    assert not taken, f"these names are in use, and the tests would delete them: {', '.join(taken)}. Remove them first."
+
+
 class Scene:
-    """A Scene holds the state that the tests share: the images, the guide's node, and the objects to clean up."""
+    """A Scene builds images, starts a node, and removes the containers and volumes of a test."""
 
     def __init__(self, engine):
         self.engine = engine
-        self.guide = commands("docker.md", "Run a single node")
-        self.place = tempfile.TemporaryDirectory(prefix="loom-docker-test.")
-        self.directory = pathlib.Path(self.place.name)
-
-    def __enter__(self):
-        self.claim()
-        return self
-
-    def __exit__(self, *_):
-        self.clean()
-        self.place.cleanup()
-
-    def step(self, begin):
-        """Returns the only command of the guide that starts with `begin`."""
-        found = [c for c in self.guide if c.startswith(begin)]
-        assert len(found) == 1, f"the guide has {len(found)} commands that begin with '{begin}'"
-        return found[0]
 
     def build(self, command, limit_s=1800):
         options = " ".join(["docker build", *self.engine.build_options])
@@ -139,24 +148,13 @@ class Scene:
         ready()
 
     def quick_start(self):
-        code, words = shell(self.step("docker run"))
-        assert code == 0, words
+        output(quick_start_command("docker run"))
         ready()
 
-    def clean(self):
+    @staticmethod
+    def clean():
         for name in CONTAINERS:
             docker("rm", "-fv", name, ok=False)
         for name in VOLUMES:
             docker("volume", "rm", "-f", name)
         docker("network", "rm", "loomcache_default", ok=False)  # A failed Compose test can leave this network.
-
-    @staticmethod
-    def claim():
-        """Checks that the tests' names are not in use, because the engine may be shared with other users."""
-        taken = [name for name in CONTAINERS
-                 if docker("container", "inspect", name, ok=False).returncode == 0]
-        taken += [name for name in VOLUMES
-                  if docker("volume", "inspect", name, ok=False).returncode == 0]
-        if taken:
-            raise AssertionError(f"this engine has {', '.join(taken)} already: these tests would "
-                                 "use the names, and delete them; remove or rename yours first")

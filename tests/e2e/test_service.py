@@ -96,7 +96,7 @@ def test_the_unit_closes_doors():
 
 @pytest.mark.needs_wal
 def test_the_package_has_what_a_service_needs(scene):
-    """This test only inspects the package's contents. tests/docker/run installs it."""
+    """This test only inspects the package's contents. make test-docker installs it."""
     done = subprocess.run(["cpack", "--config", "CPackConfig.cmake", "-B", scene.directory],
                           cwd=where.build(), capture_output=True, text=True, check=False, timeout=300)
     assert done.returncode == 0, done.stdout[-2000:] + done.stderr[-2000:]

@@ -7,7 +7,7 @@ import platform
 import shutil
 import subprocess
 
-from suite import output
+from programs import output
 import engine
 from kit import where
 

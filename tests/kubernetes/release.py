@@ -6,7 +6,7 @@ import json
 import threading
 import time
 
-from suite import CHART, attempt, output
+from programs import CHART, attempt, output
 from kit.until import until
 from kit.wire import Closed, Refused, Wire
 
@@ -164,6 +164,6 @@ class Writer(threading.Thread):
         self.advance()
         pause_s, errors = self.pause_s, dict(self.errors)
         self.release.has_all(self.acknowledged.copy())
-        print(f"       all {len(self.acknowledged)} writes are there; longest pause {pause_s:.1f} s; errors {errors}")
+        print(f"all {len(self.acknowledged)} writes are there; longest pause {pause_s:.1f} s; errors {errors}")
         assert pause_s < pause_max_s, f"no write was acknowledged for {pause_s:.1f} s"
         assert not is_planned or not any(map(str.isupper, errors)), f"error replies: {errors}"

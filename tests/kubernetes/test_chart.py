@@ -1,21 +1,15 @@
-#!/usr/bin/python3 -B
-"""Usage: check-chart BUILD_DIR
-
-This script checks the Helm chart without a cluster. For each mode, it lints the chart, validates the objects against
-their schemas, and lets the node check the configuration that a pod would get. It ends with "N passed, N failed".
-"""
+"""These tests check the Helm chart without a cluster."""
 import json
-import os
-import pathlib
 import re
 import shutil
-import sys
-import tempfile
 
+import pytest
 import yaml
 
-from suite import CHART, HERE, SOURCE, attempt, output, run_all, tests_of
+from programs import CHART, HERE, SOURCE, attempt, output
+from kit import where
 
+pytestmark = pytest.mark.slow
 S3 = {"bucket": "backups", "endpoint": "http://s3:9000", "region": "eu", "existingSecret": "s3"}
 MONITORED = {"serviceMonitor": {"enabled": True}, "prometheusRule": {"enabled": True}, "dashboard": {"enabled": True}}
 MODES = {
@@ -44,6 +38,11 @@ REFUSED = {
     "persistance.size=1": "persistance",
     "auth.acl.enabled=true,auth.acl.users[0].username=default": "username", "backup.keep=0": "keep",
 }
+
+
+@pytest.fixture(autouse=True)
+def no_cluster(monkeypatch):
+    monkeypatch.setenv("KUBECONFIG", "/dev/null")  # Helm must not contact the user's cluster.
 
 
 def render(values, chart=CHART, release="shop"):
@@ -76,25 +75,27 @@ def check_configuration(objects, directory):
         value = one.get("value", "$(LOOMCACHE_NODE_ID)").replace("$(LOOMCACHE_NODE_ID)", "shop-loomcache-0")
         value = value.replace("/etc/loomcache-tls", str(directory))
         variables[one["name"]] = re.sub("^/etc/loomcache-.*", str(directory / "secret"), value)
-    done = attempt(BUILD / "loomcache", "--check-config", directory / "node.ini", env=variables)
+    done = attempt(where.program(), "--check-config", directory / "node.ini", env=variables)
     warnings = [line for line in done.stderr.splitlines() if "no password" not in line]
     assert done.returncode == 0 and not warnings, done.stderr
 
 
-def check_mode(values, directory):
-    (directory / "values.json").write_text(json.dumps(values))
-    output("helm", "lint", "--strict", CHART, "-f", directory / "values.json")
+@pytest.mark.parametrize("values", MODES.values(), ids=list(MODES))
+def test_mode(values, tmp_path):
+    """The chart passes lint, its objects match their schemas, and the node accepts the configuration of a pod."""
+    (tmp_path / "values.json").write_text(json.dumps(values))
+    output("helm", "lint", "--strict", CHART, "-f", tmp_path / "values.json")
     objects = render(values)
     done = validate(objects)
     assert done.returncode == 0, done.stdout + done.stderr
-    check_configuration(objects, directory)
+    check_configuration(objects, tmp_path)
 
 
-def test_generated_files_are_current(_directory):
+def test_generated_files_are_current():
     output(SOURCE / "scripts/generate-chart", "--check")
 
 
-def test_the_validator_finds_mistakes(_directory):
+def test_the_validator_finds_mistakes():
     objects = render(MODES["all_options"])
     objects["Certificate", "shop-loomcache-tls"]["spec"]["dnsName"] = "misspelled"
     pod_of(objects)["spec"]["terminationGracePeriodSeconds"] = "long"
@@ -102,13 +103,13 @@ def test_the_validator_finds_mistakes(_directory):
     assert "unknown field /spec/dnsName" in problems and "terminationGracePeriodSeconds" in problems, problems
 
 
-def test_invalid_values_are_refused(_directory):
+def test_invalid_values_are_refused():
     for values, message in REFUSED.items():
         done = attempt("helm", "template", CHART, "--set", values)
         assert done.returncode != 0 and message in done.stderr, (values, done.stderr)
 
 
-def test_a_setting_restarts_the_pods_but_scaling_does_not(_directory):
+def test_a_setting_restarts_the_pods_but_scaling_does_not():
     pod = pod_of(render({}))
     assert pod == pod_of(render({"replicaCount": 5}))
     assert pod_of(render({"architecture": "cache"})) == pod_of(render({"architecture": "cache", "replicaCount": 9}))
@@ -116,54 +117,40 @@ def test_a_setting_restarts_the_pods_but_scaling_does_not(_directory):
     assert pod != pod_of(render({"auth": {"password": "new"}}))
 
 
-def test_alerts_select_only_their_release(directory):
+def test_alerts_select_only_their_release(tmp_path):
     rules = render(MODES["all_options"])["PrometheusRule", "shop-loomcache"]["spec"]
-    (directory / "rules.yml").write_text(yaml.safe_dump(rules))
-    output("promtool", "check", "rules", directory / "rules.yml")
+    (tmp_path / "rules.yml").write_text(yaml.safe_dump(rules))
+    output("promtool", "check", "rules", tmp_path / "rules.yml")
     for rule in (rule for group in rules["groups"] for rule in group["rules"]):
         selectors = re.findall(r"\b(?:up|loomcache_\w+)\b(\{[^,}]*)?", rule["expr"])
         assert set(selectors) == {'{job="loomcache/prod/shop-loomcache"'}, rule
 
 
-def test_a_missing_or_old_backup_fires_an_alert(directory):
+def test_a_missing_or_old_backup_fires_an_alert(tmp_path):
     groups = render(MODES["all_options"])["PrometheusRule", "shop-loomcache"]["spec"]["groups"]
     rules = [rule for group in groups for rule in group["rules"] if "Backup" in rule.get("alert", "")]
-    (directory / "rules.yml").write_text(yaml.safe_dump({"groups": [{"name": "backups", "rules": rules}]}))
+    (tmp_path / "rules.yml").write_text(yaml.safe_dump({"groups": [{"name": "backups", "rules": rules}]}))
     series = 'loomcache_backup_last_success_timestamp_seconds{job="loomcache/prod/shop-loomcache"}'
     cases = {"0x28": ["LoomcacheBackupMissing"], "60x2 0x26": ["LoomcacheBackupOld"], "0x20 72000x8": []}
     tests = [{"interval": "1h", "input_series": [{"series": series, "values": values}], "promql_expr_test": [{
         "expr": 'count by (alertname) (ALERTS{alertstate="firing"})', "eval_time": "28h",
         "exp_samples": [{"labels": f'{{alertname="{alert}"}}', "value": 1} for alert in alerts]}]}
         for values, alerts in cases.items()]
-    (directory / "test.yml").write_text(yaml.safe_dump(
+    (tmp_path / "test.yml").write_text(yaml.safe_dump(
         {"rule_files": ["rules.yml"], "evaluation_interval": "1h", "tests": tests}))
-    output("promtool", "test", "rules", directory / "test.yml")
+    output("promtool", "test", "rules", tmp_path / "test.yml")
 
 
-def test_as_a_subchart_twice(directory):
-    shutil.copytree(CHART, directory / "charts/loomcache")
-    (directory / "Chart.yaml").write_text(yaml.safe_dump({
+def test_as_a_subchart_twice(tmp_path):
+    shutil.copytree(CHART, tmp_path / "charts/loomcache")
+    (tmp_path / "Chart.yaml").write_text(yaml.safe_dump({
         "apiVersion": "v2", "name": "shop", "version": "1.0.0",
         "dependencies": [{"name": "loomcache", "version": "*", "alias": alias, "condition": f"{alias}.enabled"}
                          for alias in ("redis", "pages")]}))
     values = {"global": {"imageRegistry": "registry.example"}, "redis": {"enabled": True},
               "pages": {"architecture": "cache"}}
-    sets = [one["spec"] for (kind, _), one in render(values, directory, "x" * 53).items() if kind == "StatefulSet"]
+    sets = [one["spec"] for (kind, _), one in render(values, tmp_path, "x" * 53).items() if kind == "StatefulSet"]
     assert len(sets) == 2 and sets[0]["selector"] != sets[1]["selector"]
     for spec in sets:
         assert len(spec["serviceName"]) < 64
         assert spec["template"]["spec"]["containers"][0]["image"] == "registry.example/loomcache:1.0"
-
-
-def in_directory(_name, test):
-    with tempfile.TemporaryDirectory() as directory:
-        test(pathlib.Path(directory))
-
-
-if __name__ == "__main__":
-    if len(sys.argv) != 2:
-        sys.exit(__doc__)
-    BUILD = pathlib.Path(sys.argv[1]).resolve()
-    os.environ["KUBECONFIG"] = "/dev/null"  # Helm must not contact the user's cluster.
-    modes = {f"mode_{name}": lambda directory, v=values: check_mode(v, directory) for name, values in MODES.items()}
-    sys.exit(run_all({**modes, **tests_of(globals())}, in_directory))

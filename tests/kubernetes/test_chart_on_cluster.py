@@ -1,24 +1,23 @@
 """These tests run on a real Kubernetes, each in its own namespace. A Writer detects lost writes."""
-import contextlib
 import http.server
 import os
-import pathlib
 import re
 import shutil
 import ssl
-import tempfile
 import textwrap
 import threading
 import time
 
+import pytest
 import yaml
 
-from suite import CHART, HERE, MACHINE, SOURCE, output
+from programs import CHART, HERE, MACHINE, SOURCE, output
 import guide
-from release import LIMIT_S, Release, Writer, slowly
+from release import LIMIT_S, Release, slowly
 from kit import where
 from kit.wire import Refused
 
+pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 GUIDE = "kubernetes.md"
 APPLICATION = """\
 apiVersion: v1
@@ -35,25 +34,9 @@ spec:
 """
 
 
-class Scene(contextlib.ExitStack):
-    """A Scene is the namespace of one test. close() stops the test's clients."""
-
-    def __init__(self, namespace):
-        super().__init__()
-        self.namespace, self.release = namespace, Release(namespace)
-
-    def directory(self):
-        return pathlib.Path(self.enter_context(tempfile.TemporaryDirectory()))
-
-    def writer(self, release=None):
-        writer = Writer(release or self.release)
-        self.callback(writer.stopped.set)
-        return writer
-
-
 def follow(heading, cwd=SOURCE):
     """Runs the commands of one section of the guide exactly as they are written, and returns their output."""
-    print(f"       {time.strftime('%T')} {heading}", flush=True)
+    print(f"{time.strftime('%T')} {heading}", flush=True)
     return "".join(output("bash", "-c", command, cwd=cwd) for command in guide.commands(GUIDE, heading))
 
 
@@ -211,7 +194,7 @@ def test_as_a_subchart_in_place_of_redis(scene):
 
 
 def test_metrics_are_pushed_to_a_service(scene):
-    """The exporter must work with the image's libraries and the cluster's DNS. exporter_otlp.py checks the format."""
+    """The exporter must work with the image's libraries and the cluster's DNS."""
     release, bodies = scene.release, []
 
     class Receiver(http.server.BaseHTTPRequestHandler):

@@ -3,10 +3,13 @@ import subprocess
 import sys
 import tempfile
 
+import pytest
+
 from guide import commands
-from scene import PORTS, SOURCE, ask, docker, ready, shell
+from scene import PORTS, SOURCE, TIMEOUT, ask, docker, output, ready, shell
 from kit.until import until
 
+pytestmark = [TIMEOUT, pytest.mark.long]
 WRITER = """
 import itertools, sys
 sys.path.insert(0, sys.argv[1])
@@ -38,10 +41,9 @@ def test_backup_by_tar_and_back(scene):
         assert code in (0, 1), words  # tar exits with 1 for "file changed as we read it".
         docker("rm", "-fv", "loomcache-node")
         for command in restore:
-            code, words = shell(command, directory)
-            assert code == 0, words
+            output(command, directory)
     ready()
     assert all(ask("EXISTS", f"before:{i}") == 1 for i in range(500))
     n = next(i for i in range(10 ** 6) if ask("EXISTS", f"during:{i}") == 0)
     assert ask("DBSIZE") == 500 + n, (ask("DBSIZE"), n)
-    print(f"       {n} keys written while tar ran are in the copy, in order")
+    print(f"{n} keys written while tar ran are in the copy, in order")

@@ -1,11 +1,16 @@
 """These tests build the Debian package, then install, run, upgrade, remove and purge it."""
 import tempfile
 
-from scene import docker
+import pytest
+
+from scene import TIMEOUT, docker
 from kit.until import until
 
+pytestmark = [TIMEOUT, pytest.mark.long]
 
-def test_the_package(scene):
+
+@pytest.fixture
+def package(scene):
     """Runs make package, then installs, removes and purges the package without systemd (package.Dockerfile)."""
     scene.build("docker build --target build -t loomcache-build .")
     with tempfile.TemporaryDirectory() as directory:
@@ -16,7 +21,7 @@ def test_the_package(scene):
         scene.build(f"docker build -t loomcache-systemd -f tests/docker/package.Dockerfile {directory}")
 
 
-def test_the_package_under_systemd(scene):
+def test_the_package_under_systemd(package):
     """The service starts on installation, signals READY=1, reloads, restarts on upgrade, and stops."""
     docker("run", "-d", "--name", "loomcache-systemd", "--cap-add", "SYS_ADMIN", "--security-opt",
            "seccomp=unconfined", "--cgroupns=private", "--tmpfs", "/run", "--tmpfs", "/tmp",
