@@ -5,6 +5,8 @@ refuses must also be refused when it is executed.
 """
 import random
 
+import pytest
+
 from kit import valkey, where
 from kit.command_table import SHAPES, ask_all, calls_of
 from kit.wire import Refused, Wire
@@ -37,6 +39,7 @@ def both(scene):
     return scene.node().wire(), theirs, theirs.ask("ACL", "SETUSER", "probe", "alldbs") == "OK"
 
 
+@pytest.mark.slow
 def test_every_command_category_and_user(scene):
     ours, theirs, has_databases = both(scene)
     own, other = rows(ours), rows(theirs)
@@ -85,6 +88,7 @@ def test_what_a_dry_run_refuses_is_refused(scene):
         assert refused
 
 
+@pytest.mark.slow
 def test_rules_are_written_back_as_valkey_does(scene):
     ours, theirs, has_databases = both(scene)
     words = """on off nopass resetpass >a >b reset ~* ~a %R~a %W~a %RW~b %x~ allkeys resetkeys &* &c resetchannels

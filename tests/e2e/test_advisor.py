@@ -9,6 +9,8 @@ import signal
 import struct
 import subprocess
 
+import pytest
+
 from kit import where
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
@@ -163,6 +165,7 @@ def test_another_policy_is_simulated_only_if_it_is_listed_and_passes_its_check(s
 # ---- auto ------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_auto_swaps_logs_why_and_keeps_the_interval(scene):
     node = scene.node(**SMALL)
     wire = node.wire()
@@ -269,6 +272,7 @@ def started(scene, **options):
     return cluster, [node.wire(limit_s=60) for node in cluster.nodes]
 
 
+@pytest.mark.slow
 def test_a_cluster_counts_readonly_reads_and_its_followers_adopt_the_choice(scene):
     cluster, wires = started(scene, cluster__groups=1)
     follower = 1 if cluster.status(0)["leaders"][0] == cluster.name(0) else 0
@@ -281,6 +285,8 @@ def test_a_cluster_counts_readonly_reads_and_its_followers_adopt_the_choice(scen
     read_until(lambda: all(info(wire, "eviction_policy") != "lru" for wire in wires), "swaps", reader, wires[0])
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_a_cluster_combines_the_groups_of_all_leaders(scene):
     cluster, wires = started(scene, cluster__groups=4)
 

@@ -12,7 +12,7 @@ from kit import where
 from kit.cluster import Cluster, as_map
 from kit.durable import ask_all
 from kit.loomctl import run, tool
-from kit.unreplicated import LIBRARY, PATIENT, holder, sharded
+from kit.unreplicated import LIBRARY, NO_SYNC, holder, sharded
 from kit.until import until
 
 KEYS = 300
@@ -47,6 +47,8 @@ def check_backup(scene, file):
     check_standalone(scene, f"{file}.restored")
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 @pytest.mark.timeout(180)
 def test_restore_with_other_numbers_of_groups(scene):
     old, file = sharded(scene), scene.directory / "backup"
@@ -61,7 +63,7 @@ def test_restore_with_other_numbers_of_groups(scene):
     tool("restore", file, scene.directory / "single", "--groups", 1)
     check_standalone(scene, scene.directory / "single")
     new = Cluster(scene, 2, directory=scene.directory / "new", cluster__groups=16, cluster__replicas=1,
-                  database_DOT_5__sharded="false", **PATIENT)
+                  database_DOT_5__sharded="false", **NO_SYNC)
     new.directory.mkdir()
     tool("restore", file, new.directory_of(0), "--groups", 16)
     new.start(0, cluster__groups=2)
@@ -75,18 +77,20 @@ def test_restore_with_other_numbers_of_groups(scene):
     new.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 @pytest.mark.timeout(240)
 def test_a_backup_that_no_node_can_hold(scene):
     """The steps are those of the guide. The new cluster has the same settings as the old one."""
     small, file, scratch = {"storage__max_memory": "16MiB"}, scene.directory / "backup", scene.directory / "scratch"
-    source = scene.node(server__persistence_enabled="true", persistence__dir=scratch, cluster__groups=4, **PATIENT)
+    source = scene.node(server__persistence_enabled="true", persistence__dir=scratch, cluster__groups=4, **NO_SYNC)
     fill(source)
     with source.wire(limit_s=60) as wire:
         for i in range(10):
             assert set(ask_all(wire, [("SET", f"big{i}:{k}", os.urandom(10000)) for k in range(180)])) == {"OK"}
     tool("backup", file, port=source.port)
     source.stop()
-    new = Cluster(scene, 2, cluster__replicas=1, **small, **PATIENT)
+    new = Cluster(scene, 2, cluster__replicas=1, **small, **NO_SYNC)
     for part in ("0/2", "3/2", "2", "1/1025"):
         assert "expected K/N" in tool("restore", file, new.directory_of(0), "--part", part, code=2)
     tool("restore", file, new.directory_of(0))
@@ -149,6 +153,7 @@ def test_closed_and_stalled_pipes(scene):
     assert done.returncode == 1 and b"standard output: cannot write" in done.stderr, done.stderr
 
 
+@pytest.mark.elections
 @pytest.mark.long
 @pytest.mark.timeout(180)
 def test_missing_slots_fail_the_backup(scene):
@@ -164,11 +169,12 @@ def test_missing_slots_fail_the_backup(scene):
     cluster.stop_all()
 
 
+@pytest.mark.elections
 @pytest.mark.long
 @pytest.mark.timeout(300)
 def test_while_replicas_move(scene):
     """Every backup that succeeds is complete, and a node does not offer a group that it has not caught up in."""
-    cluster = Cluster(scene, 5, cluster__groups=16, cluster__replicas=1, **PATIENT)
+    cluster = Cluster(scene, 5, cluster__groups=16, cluster__replicas=1, **NO_SYNC)
     for i in range(3):
         cluster.start(i)
     fill(cluster.ready().calm(60).nodes[0])
@@ -188,6 +194,8 @@ def test_while_replicas_move(scene):
         check_backup(scene, file)
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 @pytest.mark.timeout(300)
 def test_during_and_after_splits(scene):
     cluster = sharded(scene, cluster__groups=2, cluster__replicas=2)
@@ -208,6 +216,7 @@ def test_during_and_after_splits(scene):
         check_backup(scene, file)
 
 
+@pytest.mark.elections
 @pytest.mark.long
 @pytest.mark.timeout(300)
 def test_a_source_dies(scene):
@@ -228,6 +237,7 @@ def is_writing_keys(directory):
     return False
 
 
+@pytest.mark.slow
 def test_flushdb_does_not_fail_a_backup(scene):
     cluster, file = sharded(scene, 1, cluster__expect=1, snapshot__rate="1MiB"), scene.directory / "backup"
     node = cluster.nodes[0]

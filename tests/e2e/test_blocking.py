@@ -12,7 +12,6 @@ from kit.wire import Refused, command
 
 # On a busy machine, serving blocked clients can take longer than the default.
 PATIENT = {"server__blocked_priority_max": "30s"}
-CALM = {"cluster__election_timeout": "1s", "cluster__wait": "15s", **PATIENT}
 
 
 def n_blocked(node, field="blocked_clients"):
@@ -139,7 +138,8 @@ def everything(node, pusher):
         check(node, pusher)
 
 
-@on(in_memory, durable, clustered)
+@pytest.mark.elections("2s")
+@on(in_memory, durable, slow=[clustered])
 def test_waits(scene, start):
     node = start(server__threads=2, **PATIENT)
     with node.wire() as pusher:
@@ -161,8 +161,9 @@ def test_a_wait_is_not_idleness(scene):
         assert int(said["age"]) - int(said["idle"]) >= 2, said
 
 
+@pytest.mark.slow
 def test_at_a_node_without_the_data(scene):
-    cluster = Cluster(scene, n=4, cluster__expect=4, **CALM).start_all().calm()
+    cluster = Cluster(scene, n=4, cluster__expect=4, **PATIENT).start_all().calm()
     voters = cluster.status(0)["voters"][0]
     outside = next(i for i in range(4) if cluster.name(i) not in voters)
     with cluster.nodes[(outside + 1) % 4].wire() as pusher:
@@ -171,9 +172,11 @@ def test_at_a_node_without_the_data(scene):
         assert wire.reply() == [b"q", b"x"]
 
 
+@pytest.mark.slow
+@pytest.mark.elections("1s")
 @pytest.mark.timeout(180)
 def test_at_a_follower_through_a_failover(scene):
-    cluster = Cluster(scene, **CALM).start_all().calm()
+    cluster = Cluster(scene, **PATIENT).start_all().calm()
     leader = next(i for i in range(3) if cluster.name(i) == cluster.status(0)["leaders"][0])
     here, there = cluster.nodes[(leader + 1) % 3], cluster.nodes[(leader + 2) % 3]
     with there.wire() as pusher:
@@ -185,9 +188,10 @@ def test_at_a_follower_through_a_failover(scene):
     assert [wire.reply() for wire in waiting] == [[b"jobs", b"a"], [b"jobs", b"b"]]
 
 
+@pytest.mark.elections("1s")
 @pytest.mark.timeout(180)
 def test_one_order_over_all_nodes(scene):
-    cluster = Cluster(scene, server__blocked_priority_grace="30s", **CALM).start_all().calm()
+    cluster = Cluster(scene, server__blocked_priority_grace="30s", **PATIENT).start_all().calm()
     leader = next(i for i in range(3) if cluster.name(i) == cluster.status(0)["leaders"][0])
     # A client of the leader would be the fastest.
     first, second, third = (cluster.nodes[(leader + i) % 3] for i in (1, 2, 0))
@@ -210,10 +214,11 @@ def test_one_order_over_all_nodes(scene):
         assert waiting[-1].reply() == [b"q", b"x"]
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_each_job_is_done_once(scene):
     """No wake-up is lost, although workers on three nodes connect and disconnect between jobs."""
-    cluster, done, n_jobs = Cluster(scene, **CALM).start_all().calm(), [], 600
+    cluster, done, n_jobs = Cluster(scene, **PATIENT).start_all().calm(), [], 600
 
     def work(node):
         with node.wire(limit_s=60) as wire:

@@ -2,6 +2,8 @@
 import hashlib
 import random
 
+import pytest
+
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all, save
 from kit.loomctl import tool
@@ -169,9 +171,9 @@ def test_a_node_that_does_not_evict(scene):
         assert "OOM" in wire.ask("BF.RESERVE", "c", 0.01, 1000000) and wire.ask("DBSIZE") == 2
 
 
+@pytest.mark.slow
 def test_through_every_node_of_a_cluster(scene):
-    cluster = Cluster(scene, storage__max_memory="8MiB", cluster__groups=1, cluster__election_timeout="10s",
-                      cluster__wait="15s").start_all().calm()
+    cluster = Cluster(scene, storage__max_memory="8MiB", cluster__groups=1).start_all().calm()
     for i, node in enumerate(cluster.nodes):
         answer(node, "BF.MADD", "seen", *range(300 * i, 300 * i + 300))
     assert answer(node, "ACL", "SETUSER", "app", "+@bloom") == "OK"

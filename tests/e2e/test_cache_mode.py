@@ -22,7 +22,7 @@ LIBRARY = "#!lua name=lib\nredis.register_function('name', function(keys) return
 
 def cache_cluster(scene, n=3, **options):
     return Cluster(scene, n, **{"cluster__mode": "cache", "server__persistence_enabled": None, "persistence__dir": None,
-                                "persistence__segment_size": None, "cluster__enabled": None, "cluster__wait": "30s",
+                                "persistence__segment_size": None, "cluster__enabled": None,
                                 **options})
 
 
@@ -101,6 +101,8 @@ def use_commands(a, b):
     assert a.ask("WAIT", 0, 0) == 0
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_any_node_accepts_any_command(scene):
     cluster = cache_cluster(scene, cluster__secret="shared", database_DOT_1__sharded="false").start_all()
     first, second, third = cluster.nodes
@@ -147,6 +149,8 @@ def test_any_node_accepts_any_command(scene):
     cluster.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_nodes_come_and_go_and_no_older_value_returns(scene):
     cluster = cache_cluster(scene, 4, cluster__cache_lease="800ms")
     for i in range(3):
@@ -175,6 +179,8 @@ def test_nodes_come_and_go_and_no_older_value_returns(scene):
           "every group to have the library")
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_the_doctor_reports_a_listed_node_that_was_dropped(scene):
     """The first three nodes expect three voters, so the fourth replaces a dead one."""
     cluster = cache_cluster(scene, 4, cluster__cache_lease="800ms")
@@ -202,6 +208,7 @@ def srv_names(cluster, n):
     return ", ".join(f"{cluster.name(i)}.cache.example=127.0.0.1:{cluster.ports[i]}" for i in range(n))
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_three_nodes_with_dns_names_survive_the_loss_of_one(scene):
     cluster = cache_cluster(scene)
@@ -213,6 +220,7 @@ def test_three_nodes_with_dns_names_survive_the_loss_of_one(scene):
     fill(cluster.nodes[0], "new")
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_the_doctor_reports_dead_nodes_that_are_listed_by_address(scene):
     cluster = cache_cluster(scene, 4, server__bind="127.0.0.1")
@@ -252,6 +260,8 @@ def use_libraries(cluster):
     assert "already exists" in pipeline(cluster.nodes[0], other_code)[1]
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_users_libraries_and_scripts_outlive_their_owner(scene):
     cluster = cache_cluster(scene, cluster__cache_lease="800ms").start_all()
     while_stable(cluster, lambda: use_libraries(cluster))
@@ -311,6 +321,7 @@ def test_impossible_settings_are_refused(scene):
         node.wait_log("cluster.mode mismatch")
 
 
+@pytest.mark.elections
 @pytest.mark.timing
 def test_a_lost_node_loses_only_its_share_and_writes_resume_within_5_s(scene):
     cluster = cache_cluster(scene).start_all()
@@ -327,6 +338,7 @@ def test_a_lost_node_loses_only_its_share_and_writes_resume_within_5_s(scene):
         cluster.start(lost)
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_a_node_that_is_cut_off_returns_no_older_value(scene):
     network = Network(scene, 3)
@@ -352,6 +364,7 @@ def test_a_node_that_is_cut_off_returns_no_older_value(scene):
         assert "old" not in str(pipeline(node, reads))
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_a_restarted_node_does_not_load_its_saved_keys(scene):
     cluster = cache_cluster(scene, 1, cluster__expect=1, cluster__cache_lease="800ms", storage__save_within="60s",
@@ -366,6 +379,7 @@ def test_a_restarted_node_does_not_load_its_saved_keys(scene):
     assert set(values(node)) == {None}
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_the_console_shows_the_owners(scene):
     browser = browsers.shared(scene)

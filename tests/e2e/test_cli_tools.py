@@ -6,6 +6,8 @@ import pytest
 from kit.redis_cli import cli, run
 from kit.wire import command
 
+pytestmark = pytest.mark.slow
+
 BENCHMARKED = "ping,set,get,incr,mset"
 OURS = [("GETRANGE", "k:__rand_int__", "0", "5"), ("EXPIRE", "k:__rand_int__", "100"),
         ("APPEND", "a:__rand_int__", "x"), ("SETBIT", "b", "7", "1")]

@@ -59,6 +59,7 @@ def in_256_mib(scene, name="memory"):
     return cgroup.with_memory(scene, 256 * MIB, name)
 
 
+@pytest.mark.slow
 def test_deep_pipelines_work_in_a_cluster(scene):
     cluster = Cluster(scene, storage__max_memory="32MiB", persistence__sync="never")
     cluster.start_all()
@@ -78,6 +79,7 @@ def test_logged_value_is_charged_once(scene):
         assert wire.ask("SET", "k", b"v" * (24 * MIB)) == "OK" and len(wire.ask("GET", "k")) == 24 * MIB
 
 
+@pytest.mark.slow
 def test_large_logged_writes_fit_in_the_container(scene):
     node = wal_node(scene, prefix=in_256_mib(scene))
     with contextlib.ExitStack() as stack:
@@ -132,6 +134,7 @@ def test_every_kind_of_memory_counts(scene):
     until(lambda: info(node, "mem_clients_charged") == 0, "all charges to be returned")
 
 
+@pytest.mark.slow
 def test_client_that_never_reads_is_evicted(scene):
     node = scene.node(storage__max_memory="32MiB")
     with node.wire() as wire:
@@ -160,6 +163,7 @@ def test_soft_limit(scene):
         node.wait_log("output buffer soft limit exceeded")
 
 
+@pytest.mark.slow
 def test_defaults_follow_the_container(scene):
     memory = cgroup.with_memory(scene, (1024 if where.sanitized() else 256) * MIB)
     node = scene.node(prefix=memory)
@@ -171,6 +175,7 @@ def test_defaults_follow_the_container(scene):
     assert "memory limit does not fit in the container" in scene.node(prefix=memory, storage__max_memory="1GiB").log()
 
 
+@pytest.mark.slow
 def test_threads_follow_the_cpu_quota(scene):
     node = scene.node(prefix=cgroup.with_one_cpu(scene), server__threads=None)
     assert ", 1 I/O threads" in node.log() and "container CPU quota" in node.log()
@@ -181,6 +186,7 @@ def assert_survives(node):
     assert info(node, "evicted_clients") > 0
 
 
+@pytest.mark.slow
 def test_survives_in_256_mib(scene):
     assert_survives(scene.node(prefix=in_256_mib(scene)))
 
@@ -190,6 +196,7 @@ def test_survives_in_256_mib_with_a_wal(scene):
     assert_survives(wal_node(scene, prefix=in_256_mib(scene)))
 
 
+@pytest.mark.defaults("snapshot.entries")
 @pytest.mark.long
 def test_survives_in_256_mib_through_a_follower(scene):
     cluster = Cluster(scene, persistence__sync="never")

@@ -1,6 +1,8 @@
 """This suite tests that Unix timestamps follow a change of the system clock, while times to live do not."""
 import time
 
+import pytest
+
 from kit.cluster import Cluster
 from kit.durable import Durable
 from kit.kinds import clustered, durable, in_memory, on
@@ -45,6 +47,7 @@ def test_unix_times_follow(scene, start):
             assert has_1000_s(wire, "relative")
 
 
+@pytest.mark.slow
 def test_a_command_that_waits_is_converted_once(scene):
     clock = Clock(scene, -HOUR_S)
     wire = durable(scene, env=clock.env, **Table(scene, k="v").section()).wire()
@@ -67,8 +70,9 @@ def test_a_restart_changes_no_time(scene):
         assert wire.ask("HEXPIRETIME", "h", "FIELDS", 1, "f") == [at]
 
 
+@pytest.mark.elections
 def test_nodes_whose_clocks_differ_agree(scene):
-    cluster, aheads_s = Cluster(scene, cluster__wait="15s"), (-HOUR_S, 0, HOUR_S)
+    cluster, aheads_s = Cluster(scene), (-HOUR_S, 0, HOUR_S)
     envs = [Clock(scene, ahead_s).env for ahead_s in aheads_s]
     for i, env in enumerate(envs):
         cluster.start(i, env=env)

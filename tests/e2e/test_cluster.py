@@ -3,6 +3,8 @@ import hashlib
 import re
 import subprocess
 
+import pytest
+
 from kit import where
 from kit.cluster import Clients, Cluster, as_map
 from kit.durable import ask_all
@@ -12,9 +14,10 @@ from kit.wire import Refused
 ENOUGH = 150  # Number of client operations between two fault events.
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 def test_any_node_serves_every_key(scene):
-    # The long timeout prevents a busy machine from causing elections during this test.
-    cluster = Cluster(scene, cluster__election_timeout="2s", cluster__groups=16).start_all()
+    cluster = Cluster(scene, cluster__groups=16).start_all()
     wires = [node.wire(limit_s=30) for node in cluster.nodes]
     for i in range(60):
         assert wires[i % 3].ask("SET", f"key{i}", f"value{i}") == "OK"
@@ -39,6 +42,7 @@ def test_any_node_serves_every_key(scene):
     cluster.stop_all()
 
 
+@pytest.mark.elections
 def test_the_groups_of_the_first_start_stay(scene):
     """The number of Raft groups persists without the setting, on a restarted node and on an empty node that joins."""
     cluster = Cluster(scene, 2, cluster__expect=1)
@@ -54,6 +58,7 @@ def test_the_groups_of_the_first_start_stay(scene):
     cluster.stop_all()
 
 
+@pytest.mark.elections
 def test_kill_and_return(scene):
     cluster = Cluster(scene).start_all()
     with Clients(cluster) as clients:
@@ -68,6 +73,8 @@ def test_kill_and_return(scene):
     cluster.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_a_paused_leader_serves_nothing_stale(scene):
     cluster = Cluster(scene).start_all()
     with Clients(cluster) as clients:
@@ -82,9 +89,11 @@ def test_a_paused_leader_serves_nothing_stale(scene):
     cluster.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.elections("1s")
 def test_rolling_restart(scene):
     """No request fails: a stopping node transfers its leadership, and replies before it closes connections."""
-    cluster = Cluster(scene, cluster__election_timeout="1s", shutdown__drain="2s").start_all().calm()
+    cluster = Cluster(scene, shutdown__drain="2s").start_all().calm()
     with Clients(cluster, n=12, limit_s=30, moves=.1) as clients:
         for i in range(3):
             clients.wait(ENOUGH)
@@ -97,6 +106,8 @@ def test_rolling_restart(scene):
     cluster.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_all_at_once_with_new_addresses(scene):
     cluster = Cluster(scene).start_all()
     with Clients(cluster) as clients:
@@ -120,9 +131,11 @@ def spoil_before_snapshot(directory):
         file.write(b"spoilt for a try")
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_a_member_with_damage_before_its_snapshot(scene):
     """The member starts, and can still supply the data of its damaged WAL range to a node that lacks it."""
-    cluster = Cluster(scene, snapshot__entries=0, cluster__groups=16).start_all()
+    cluster = Cluster(scene, cluster__groups=16).start_all()
     expected = {}
 
     def fill(name):
@@ -159,6 +172,8 @@ def test_a_member_with_damage_before_its_snapshot(scene):
     cluster.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_no_majority_no_answer(scene):
     cluster = Cluster(scene, cluster__wait="1s").start_all()
     with cluster.nodes[2].wire(limit_s=30) as wire:

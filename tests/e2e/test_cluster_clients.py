@@ -20,6 +20,8 @@ from kit.programs import required
 from kit.until import until
 from kit.wire import Closed, Refused
 
+pytestmark = pytest.mark.slow
+
 N_KEYS = 30  # redis-py reloads the whole slot map for every tenth moved slot.
 logging.getLogger("redis").addHandler(logging.NullHandler())
 
@@ -198,8 +200,7 @@ class MapWatcher(threading.Thread):
 def tour(scene, routing):
     node = packages()
     names = ["redis-5", "ioredis-5"] + (["redis", "ioredis"] if node_major(node) >= 20 else [])
-    # The long timeout prevents a busy machine from causing elections during this test.
-    cluster = Cluster(scene, cluster__routing=routing, cluster__election_timeout="1s", cluster__groups=16)
+    cluster = Cluster(scene, cluster__routing=routing, cluster__groups=16)
     cluster.start_all().calm()
     programs = [Program(scene, node, name, routing, cluster.ports) for name in names]
     python = Python(cluster.nodes[0].port)
@@ -236,11 +237,13 @@ def tour(scene, routing):
     cluster.stop_all()
 
 
+@pytest.mark.elections("1s")
 @pytest.mark.timeout(300)
 def test_forward(scene):
     tour(scene, "forward")
 
 
+@pytest.mark.elections("1s")
 @pytest.mark.timeout(300)
 def test_redirect(scene):
     tour(scene, "redirect")
@@ -249,7 +252,7 @@ def test_redirect(scene):
 @pytest.mark.timeout(120)
 def test_subscribers_are_counted_once(scene):
     node = packages()
-    cluster = Cluster(scene, cluster__election_timeout="2s", cluster__groups=4).start_all().calm()
+    cluster = Cluster(scene, cluster__groups=4).start_all().calm()
     wires = [each.wire() for each in cluster.nodes]
     subscriber = cluster.nodes[1].wire()
     assert subscriber.ask("SUBSCRIBE", "news")[2] == 1

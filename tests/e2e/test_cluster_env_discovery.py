@@ -1,6 +1,8 @@
 """This suite tests nodes configured with only their name and LOOMCACHE_NODES, like the pods of a plain StatefulSet."""
 import json
 
+import pytest
+
 from kit.cluster import Cluster
 from kit.until import until
 
@@ -25,6 +27,7 @@ def answers(node, want, *words):
         until(lambda: wire.ask(*words) == want, f"{words} to answer {want}", 60)
 
 
+@pytest.mark.slow
 def test_they_form_one_persistent_cluster(scene):
     cluster = Cluster(scene)
     start_in_order(scene, cluster)

@@ -12,6 +12,8 @@ from kit.durable import ask_all
 from kit.until import until
 from kit.wire import Closed, Refused
 
+pytestmark = pytest.mark.elections
+
 
 def contend(cluster, client, won, over):
     """Competes for the lock, whose value is the round number. The client that increments it owns that round."""
@@ -60,10 +62,12 @@ def rounds(scene, n_clients, n_faults, n_between):
     cluster.stop_all()
 
 
+@pytest.mark.slow
 def test_one_owner(scene):
     rounds(scene, 6, 2, 50)
 
 
+@pytest.mark.defaults("snapshot.entries")
 @pytest.mark.long
 @pytest.mark.timeout(900)
 def test_one_owner_10000_times(scene):

@@ -1,10 +1,15 @@
 """This suite tests that a default cluster, which has one Raft group, behaves like a single server on every node."""
 import hashlib
 
+import pytest
+
 from kit.cluster import three
 from kit.durable import ask_all
 
+pytestmark = pytest.mark.elections("2s")
 
+
+@pytest.mark.slow
 def test_large_values(scene):
     cluster, wires = three(scene)
     for i, wire in enumerate(wires[:2]):
@@ -25,6 +30,7 @@ def test_large_values(scene):
     cluster.stop_all()
 
 
+@pytest.mark.slow
 def test_a_large_part_is_written_behind_a_small_value(scene):
     cluster, wires = three(scene)
     part = hashlib.shake_128(b"part").digest(3_000_000)
@@ -47,6 +53,7 @@ def test_what_is_read_at_a_follower_is_not_evicted(scene):
     cluster.stop_all()
 
 
+@pytest.mark.slow
 def test_a_large_value_meets_the_limit(scene):
     cluster, (_, follower, _) = three(scene, eviction__policy="none", storage__max_memory="8MiB")
     value = b"v" * 5_000_000
@@ -58,6 +65,7 @@ def test_a_large_value_meets_the_limit(scene):
     cluster.stop_all()
 
 
+@pytest.mark.slow
 def test_any_slots_and_databases_at_any_node(scene):
     cluster, wires = three(scene)
     steps = [("FLUSHALL", "OK"), ("SELECT 7", "OK"), ("MSETNX a 1 b 2", 1), ("RENAME a c", "OK"),

@@ -10,6 +10,8 @@ from kit.loomctl import ctl, rows
 from kit.until import until
 from kit.wire import command
 
+pytestmark = pytest.mark.slow
+
 
 def picture(node):
     """Returns {node name: marks} from loomctl's group table: '#' is leader, 'o' is follower, '.' is no replica."""
@@ -20,9 +22,10 @@ def picture(node):
     return found
 
 
+@pytest.mark.elections("2s")
 @pytest.mark.timeout(180)
 def test_loomctl_cluster(scene):
-    cluster = Cluster(scene, 4, cluster__election_timeout="2s", cluster__groups=16)
+    cluster = Cluster(scene, 4, cluster__groups=16)
     for i in range(3):
         cluster.start(i)
     cluster.ready().calm()
@@ -181,8 +184,9 @@ def lines_of(wire, *words):
     return dict(line.split(":", 1) for line in text.split("\r\n") if ":" in line)
 
 
+@pytest.mark.elections("1s")
 def test_metrics_of_a_cluster(scene):
-    cluster = Cluster(scene, cluster__election_timeout="1s", cluster__wait="10s", cluster__groups=16).start_all().calm()
+    cluster = Cluster(scene, cluster__groups=16).start_all().calm()
     wires = [node.wire(limit_s=30) for node in cluster.nodes]
     agree(cluster, wires)
     forwards_are_counted(cluster, wires[0])

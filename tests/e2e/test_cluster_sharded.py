@@ -5,10 +5,12 @@ import pytest
 
 from kit.cluster import Cluster
 from kit.durable import ask_all
-from kit.kinds import PATIENT
+from kit.kinds import SHARDED
 from kit.redis_cli import cli
 from kit.tier import on_disk, value
 from kit.until import until
+
+pytestmark = pytest.mark.slow
 
 MIB = 1 << 20
 
@@ -28,9 +30,10 @@ def holders(cluster, group):
     return [i for i in range(len(cluster.nodes)) if cluster.name(i) in cluster.status(0)["voters"][group]]
 
 
+@pytest.mark.elections("2s")
 @pytest.mark.timeout(180)
 def test_memory_limit_and_readiness(scene):
-    cluster = Cluster(scene, 5, cluster__expect=5, cluster__groups=16, storage__max_memory=2 * MIB, **PATIENT)
+    cluster = Cluster(scene, 5, cluster__expect=5, cluster__groups=16, storage__max_memory=2 * MIB, **SHARDED)
     cluster.start_all().calm(90)
     with cluster.nodes[0].wire(limit_s=30) as wire:
         write(wire, "old", 6000, 1000)
@@ -57,7 +60,7 @@ def test_memory_limit_and_readiness(scene):
 
 @pytest.mark.timeout(180)
 def test_bigkeys_at_any_node(scene):
-    cluster = Cluster(scene, 3, cluster__groups=2, cluster__replicas=1, **PATIENT).start_all().calm(90)
+    cluster = Cluster(scene, 3, cluster__groups=2, cluster__replicas=1, **SHARDED).start_all().calm(90)
     assert any(i not in holders(cluster, 0) + holders(cluster, 1) for i in range(3))
     with cluster.nodes[0].wire(limit_s=30) as wire:
         write(wire, "key", 100, 10)
@@ -71,7 +74,7 @@ def test_bigkeys_at_any_node(scene):
 @pytest.mark.timeout(180)
 def test_the_smallest_backend_counts(scene):
     """One node's backend is smaller than the others. It leads nothing, so the other nodes must evict for it."""
-    cluster = Cluster(scene, 4, cluster__expect=4, cluster__groups=4, **PATIENT)
+    cluster = Cluster(scene, 4, cluster__expect=4, cluster__groups=4, **SHARDED)
     for i in range(4):
         cluster.start(i, **on_disk(scene.directory / f"values-{i}", storage__max_stored="64MiB" if i else "8MiB"))
     small = cluster.ready().calm(90).nodes[0]
@@ -86,10 +89,11 @@ def test_the_smallest_backend_counts(scene):
         assert wire.ask("DBSIZE") > 2000
 
 
+@pytest.mark.elections("2s")
 @pytest.mark.timeout(180)
 def test_cold_keys_make_way_for_a_smaller_backend(scene):
     """The small node returns after the writes. The leader must evict more keys than it has in memory."""
-    cluster = Cluster(scene, 3, cluster__groups=1, **PATIENT)
+    cluster = Cluster(scene, 3, cluster__groups=1, **SHARDED)
     options = [on_disk(scene.directory / f"values-{i}", storage__max_stored="64MiB" if i else "8MiB") for i in range(3)]
     for i in range(3):
         cluster.start(i, **options[i])

@@ -2,15 +2,19 @@
 import json
 import time
 
+import pytest
+
 from kit.cluster import Cluster, status
 from kit.until import until
 from kit.wire import Refused, command
+
+pytestmark = [pytest.mark.elections("1s"), pytest.mark.slow]
 
 N_KEYS = 120
 
 
 def test_any_node_answers_for_all_groups(scene):
-    cluster = Cluster(scene, 5, cluster__expect=5, cluster__election_timeout="1s", cluster__groups=16)
+    cluster = Cluster(scene, 5, cluster__expect=5, cluster__groups=16)
     cluster.start_all().calm()
     wires = [node.wire() for node in cluster.nodes]
     placed_alike(cluster, wires)
@@ -112,7 +116,7 @@ def test_followers_answer_readonly_clients(scene):
     """A follower serves reads from its own data, even with its peers stopped, but only within the staleness limit."""
     stale_s = 2
     cluster = Cluster(scene, cluster__max_staleness=f"{stale_s}s", cluster__wait="1s",
-                      cluster__election_timeout="1s", cluster__groups=16)
+                      cluster__groups=16)
     cluster.start_all().calm()
     wire, other = cluster.nodes[0].wire(), cluster.nodes[1].wire()
     key = led_by(wire, "node-2")

@@ -1,7 +1,11 @@
 """This suite compares COMMAND INFO, COMMAND GETKEYS and the order of INFO's fields with a real Valkey server."""
+import pytest
+
 from kit import valkey
 from kit.command_table import SHAPES, ask_all, calls_of
 from kit.wire import Wire
+
+pytestmark = pytest.mark.slow
 
 # LoomCache follows Valkey 9.1. These flags were added after Valkey 8.0.
 ADDED_SINCE_8 = {

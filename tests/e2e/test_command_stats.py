@@ -1,6 +1,8 @@
 """This suite tests that a node counts each command of its own clients exactly once, whichever node executed it."""
 import re
 
+import pytest
+
 from kit.cluster import Cluster
 from kit.until import until
 from kit.wire import command
@@ -68,9 +70,10 @@ def test_on_one_node(scene):
             until(lambda wire=wire: b" cmd=NULL " in wire.ask("CLIENT", "LIST"), "the silent client")
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 def test_at_each_node_of_a_cluster(scene):
-    cluster = Cluster(scene, server__threads=1, cluster__groups=2, cluster__election_timeout="2s",
-                      cluster__wait="15s").start_all().calm()
+    cluster = Cluster(scene, server__threads=1, cluster__groups=2).start_all().calm()
     wires = [node.wire() for node in cluster.nodes]
     for wire in wires:
         check(wire, [other for other in wires if other is not wire])

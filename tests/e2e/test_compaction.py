@@ -46,6 +46,7 @@ def drift(start, phases):
         assert node.metrics()["loomcache_compaction_moves_total"] > 0
 
 
+@pytest.mark.slow
 def test_drifting_sizes(scene):
     drift(scene.node, [("SET", "v" * 900), ("HSET", *FIELDS), ("SET", "v" * 20000), ("SET", "v" * 3000)])
 
@@ -68,21 +69,25 @@ def delete_most(scene, n_keys, name, *rest, **options):
         assert [wire.ask("DUMP", key) for key in kept] == dumps
 
 
+@pytest.mark.slow
 def test_mass_deletion_of_strings(scene):
     """The eviction policy was built against ABI 1.0."""
     delete_most(scene, 100000, "SET", "v" * 900, eviction__policy="random_c",
                 plugins__load=where.build() / "tests" / "fixtures" / "v1.0_random.so")
 
 
+@pytest.mark.slow
 def test_mass_deletion_of_large_values(scene):
     """These values are small enough to share the allocator's pages."""
     delete_most(scene, 60000, "SET", "v" * 1600, storage__inline_max="1KiB")
 
 
+@pytest.mark.slow
 def test_mass_deletion_of_collections(scene):
     delete_most(scene, 15000, "HSET", *FIELDS)
 
 
+@pytest.mark.slow
 def test_timers_of_expiring_fields_move_too(scene):
     """A timer holds a copy of its key, so with long keys the timers need as much memory as the entries."""
     node = scene.node()
@@ -103,6 +108,7 @@ def test_huge_pages_are_off_and_the_allocator_accepts_its_settings(scene):
     assert "<jemalloc>" not in node.log()
 
 
+@pytest.mark.slow
 def test_one_large_collection_shrinks(scene):
     node = scene.node()
     value = "v" * 1700

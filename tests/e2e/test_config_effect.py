@@ -18,6 +18,7 @@ def changed(node, name, value):
         return wire.ask("CONFIG", "SET", name, value)
 
 
+@pytest.mark.elections
 @pytest.mark.timeout(120)
 def test_replicas(scene):
     cluster = Cluster(scene, 1, cluster__expect=1)

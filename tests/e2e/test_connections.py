@@ -71,7 +71,7 @@ def test_the_address_survives_a_reset(scene):
 
 @pytest.mark.needs_wal
 def test_a_connection_sees_its_own_metadata_writes(scene):
-    cluster = Cluster(scene, cluster__groups=4, cluster__election_timeout="2s", cluster__wait="15s")
+    cluster = Cluster(scene, cluster__groups=4)
     for node in cluster.start_all().calm().nodes:
         with node.wire() as wire:
             until(lambda: wire.ask("DELEX", "k") == 0, "the newest protocol to be active")

@@ -85,6 +85,7 @@ def test_browser_with_a_wal(scene):
     check_browser(Console(node))
 
 
+@pytest.mark.elections
 @pytest.mark.needs_wal
 def test_cluster(scene):
     cluster = Cluster(scene, cluster__groups=4).start_all()
@@ -199,6 +200,7 @@ def test_the_console_can_be_disabled(scene):
     assert scene.node(plugins__disable="console").http("/ui/chart.js")[0] == 404
 
 
+@pytest.mark.slow
 @pytest.mark.needs_wal
 @pytest.mark.timeout(400)
 def test_demo(scene):

@@ -10,7 +10,7 @@ from kit.loomctl import tool
 from kit.traffic import CLIENT_NAME, HOTTEST, Traffic
 from kit.until import until
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = [pytest.mark.xdist_group("browser"), pytest.mark.slow]
 
 # Each page has an element and a text that it shows only when its data has arrived.
 PAGES = {
@@ -67,6 +67,7 @@ def swap_the_policy(browser, nodes):
     assert [setting(node, "eviction.policy") for node in nodes] == ["volatile-sieve"] * len(nodes)
 
 
+@pytest.mark.elections
 @pytest.mark.needs_wal
 @pytest.mark.timeout(240)
 def test_cluster_under_load(scene):
@@ -98,6 +99,7 @@ def test_cluster_under_load(scene):
     browser.check("status of 502")  # A busy node can confirm the swap too late. The click then repeats it.
 
 
+@pytest.mark.elections
 @pytest.mark.long
 @pytest.mark.needs_wal
 @pytest.mark.timeout(240)

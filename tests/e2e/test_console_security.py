@@ -164,6 +164,8 @@ def test_logins_are_throttled_and_changes_are_audited(scene):
     assert "hush" not in json.dumps(audit_log.lines(directory)) + node.log()
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 @pytest.mark.needs_wal
 def test_a_swap_changes_every_node(scene):
     """Each node audits the swap under the user's name. The error names the nodes that refuse or cannot be reached."""
@@ -253,6 +255,7 @@ def test_anonymous_peers_reach_only_the_audit_files_of_the_unauthenticated(scene
     assert "127.0.0.7:" not in json.dumps(audit_log.lines(directory, "changes") + audit_log.lines(directory, "clients"))
 
 
+@pytest.mark.slow
 def test_an_open_node_shows_only_figures_to_another_machine(scene):
     network = Network(scene, 2)
     with network.all[0]:

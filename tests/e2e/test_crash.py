@@ -89,6 +89,7 @@ def crash(scene, n_cycles, **options):
         raise type(error)(f"{error} (LOOMCACHE_CRASH_SEED={seed})") from error
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(240)
 def test_kill(scene):
     crash(scene, wanted(60))

@@ -15,6 +15,7 @@ def answer(port, *words):
         return None
 
 
+@pytest.mark.slow
 @pytest.mark.needs_wal
 def test_a_cluster_of_three_under_a_tool(scene):
     ports = [scene.port_with_peer() for _ in range(3)]

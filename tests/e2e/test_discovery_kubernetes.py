@@ -32,6 +32,8 @@ def test_it_passes_the_conformance_checks(scene):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_a_watch_survives_every_kind_of_end(scene):
     api = ScriptedApiServer(scene)
     own = endpoint_slice("a", 1, endpoint("node-1", "127.0.0.1", zone="east", nodeName=LONG_NAME))
@@ -78,6 +80,7 @@ def test_a_watch_survives_every_kind_of_end(scene):
     until(lambda: locations(cluster)["node-1"] == ("east", "configured"), "only the machine to change")
 
 
+@pytest.mark.elections
 def test_mistakes_are_explained(scene):
     api = ScriptedApiServer(scene)
     for options, words in (({"token_file": "/missing"}, "Set automountServiceAccountToken: true"),
@@ -131,6 +134,7 @@ def scripted_cluster(scene, n, **options):
     return api, cluster
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_scaling_down_with_a_slow_api_server(scene):
     api, cluster = scripted_cluster(scene, 4)
@@ -142,6 +146,7 @@ def test_scaling_down_with_a_slow_api_server(scene):
     until(lambda: sorted(locations(cluster)) == ["node-1", "node-2"], "the killed node to be removed", 60)
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_the_deletion_of_the_stateful_set_ends_a_departure(scene):
     api, cluster = scripted_cluster(scene, 2)
@@ -175,6 +180,7 @@ def real_cluster(scene, n, **options):
     return api, cluster, publish
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_a_cluster_with_a_real_api_server(scene):
     api, cluster, publish = real_cluster(scene, 3, watch_timeout="2s")
@@ -217,6 +223,7 @@ def test_a_cluster_with_a_real_api_server(scene):
     clients.check()
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_a_pod_leaves_only_if_the_stateful_set_has_shrunk(scene):
     api, cluster, _ = real_cluster(scene, 4)

@@ -73,7 +73,7 @@ def prepared(durable):
 def test_while_nobody_writes(scene):
     """If syncing the files of a snapshot fails, the snapshot fails but the node keeps running."""
     trigger = scene.directory / "fails"
-    durable = Durable(scene, env=preloaded(sync_fails=trigger), snapshot__entries=0)
+    durable = Durable(scene, env=preloaded(sync_fails=trigger))
     with durable.start().wire() as wire:
         until(lambda: prepared(durable), "the next segment")
         assert wire.ask("SET", "k", "v") == "OK"
@@ -88,7 +88,7 @@ def test_while_nobody_writes(scene):
 def test_no_descriptor_for_the_log(scene):
     """Writes are refused before the WAL needs a new file, and resume automatically. No data is lost."""
     trigger, kept = scene.directory / "fails", {}
-    durable = Durable(scene, env=preloaded(open_fails=trigger), snapshot__entries=0)
+    durable = Durable(scene, env=preloaded(open_fails=trigger))
     with durable.start().wire() as wire:
         trigger.write_text("")
         for i in range(200):  # Each value has 64 KiB, and a segment has 1 MiB.

@@ -12,6 +12,8 @@ from kit.small_disk import DISK_MIB, MIB, SmallDisk
 from kit.until import until
 from kit.wire import Refused
 
+pytestmark = pytest.mark.slow
+
 RESERVE_MIB = 8
 
 
@@ -48,7 +50,7 @@ class Filler:
 
 def small(scene, **options):
     disk = SmallDisk(scene)
-    options = {"persistence__retain": 0, "snapshot__entries": 0, **options}
+    options = {"persistence__retain": 0, **options}
     durable = Durable(scene, directory=disk.at / "data", persistence__reserve=f"{RESERVE_MIB}MiB", **options)
     return disk, durable
 

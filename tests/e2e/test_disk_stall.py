@@ -14,6 +14,8 @@ from kit.small_disk import SmallDisk
 from kit.until import until
 from kit.wire import command
 
+pytestmark = pytest.mark.defaults("persistence.stall_timeout", "cluster.wait")
+
 
 @contextlib.contextmanager
 def hanging(*switches):
@@ -108,14 +110,17 @@ def test_inspections_wait_for_the_commit(scene):
         assert replies[5][replies[5].index(b"keys.count") + 1] == 2
 
 
+@pytest.mark.slow
 def test_sync_hangs(scene):
     stall_one_node(scene, "always", "sync_hangs")
 
 
+@pytest.mark.slow
 def test_write_hangs(scene):
     stall_one_node(scene, "interval", "write_hangs")
 
 
+@pytest.mark.slow
 def test_internal_and_blocking_writes(scene):
     """An ACL update and a blocking command reach the WAL by paths of their own."""
     switch = scene.directory / "hang"
@@ -162,6 +167,7 @@ def test_sync_hangs_in_recovery(scene):
     stall_recovery(scene, "sync_hangs")
 
 
+@pytest.mark.slow
 def test_idle_disk_fills(scene):
     disk = SmallDisk(scene)
     node = Durable(scene, directory=disk.at / "data", persistence__reserve="8MiB").start()
@@ -179,6 +185,8 @@ def stallable_cluster(scene, **options):
     return cluster.ready().calm(), switches
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 @pytest.mark.timeout(120)
 def test_idle_leader_hands_over(scene):
     cluster, switches = stallable_cluster(scene)
@@ -200,6 +208,8 @@ def test_idle_leader_hands_over(scene):
     cluster.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 @pytest.mark.timeout(120)
 def test_writes_outlast_the_handover(scene):
     cluster, switches = stallable_cluster(scene, persistence__stall_timeout="2s")
@@ -229,17 +239,22 @@ def stall_a_majority(scene, stalled):
     cluster.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 @pytest.mark.timeout(120)
 def test_both_followers_stall(scene):
     stall_a_majority(scene, (1, 2))
 
 
+@pytest.mark.elections
 @pytest.mark.long
 @pytest.mark.timeout(120)
 def test_all_members_stall(scene):
     stall_a_majority(scene, (0, 1, 2))
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 @pytest.mark.timeout(120)
 def test_two_of_three_disks_fill(scene):
     disk, cluster = SmallDisk(scene), Cluster(scene, persistence__reserve="8MiB")
@@ -279,6 +294,7 @@ def test_log_output_stalls(scene):
         node.stop()
 
 
+@pytest.mark.slow
 def test_audit_and_config_files_stall(scene):
     switch, file = scene.directory / "hang", scene.directory / "loomcache.ini"
     file.touch()

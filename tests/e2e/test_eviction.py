@@ -96,11 +96,13 @@ def compare(scene, trace, fraction, policies=tuple(POLICIES)):
     assert not wrong, "; ".join(wrong)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(150)
 def test_web07_1_percent(scene):
     compare(scene, "web07", "0.01", ("lru", "s3fifo"))
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(150)
 def test_web07_10_percent(scene):
     compare(scene, "web07", "0.1", ("fifo", "sieve"))
@@ -234,6 +236,7 @@ def against_models(scene, size, keys, policies=tuple(MODELS)):
     assert not wrong, "; ".join(wrong)
 
 
+@pytest.mark.slow
 def test_models_agree_with_the_table(scene):
     """The models must match REFERENCE.csv, so that they can replace it where it has no row."""
     del scene
@@ -246,6 +249,7 @@ def test_models_agree_with_the_table(scene):
                 assert abs(got - ratios[policy]) < 0.0005, (trace, size, policy, got, ratios[policy])
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_oltp_beginning(scene):
     against_models(scene, 1869, keys_of("oltp", 20_000), ("lru", "s3fifo"))
@@ -261,6 +265,7 @@ def test_oltp_300000_large(scene):
     against_models(scene, 18_688, keys_of("oltp", 300_000))
 
 
+@pytest.mark.slow
 def test_every_policy_holds_the_limit(scene):
     """Every policy enforces the limit with any number of partitions, and reads return the values written."""
     for file in sorted((where.build() / "plugins").glob("eviction_*.so")):

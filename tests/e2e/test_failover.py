@@ -11,7 +11,7 @@ from kit.cluster import Cluster, kill_the_leader
 from kit.survivors import Survivors, ask_well, pipeline
 from kit.until import until
 
-PATIENT = {"cluster__wait": "20s"}  # On a busy machine, an election may take longer than the default.
+pytestmark = [pytest.mark.elections, pytest.mark.slow]
 
 
 class Locks:
@@ -51,7 +51,7 @@ class Locks:
 
 
 def history(scene, n_operations, n_kills):
-    cluster, n_kept = Cluster(scene, **PATIENT).start_all(), 0
+    cluster, n_kept = Cluster(scene).start_all(), 0
     locks = Locks()
     with Survivors(cluster, [pipeline] * 6 + [locks.hold, locks.watch, locks.watch]) as clients:
         for kills in itertools.count(1):
@@ -68,6 +68,7 @@ def test_history(scene):
     history(scene, 2000, 2)
 
 
+@pytest.mark.defaults("snapshot.entries")
 @pytest.mark.long
 @pytest.mark.timeout(900)
 def test_history_of_100000(scene):
@@ -75,7 +76,7 @@ def test_history_of_100000(scene):
 
 
 def queues(scene, n_kills):
-    cluster, taken, n_given = Cluster(scene, **PATIENT).start_all(), collections.defaultdict(list), 0
+    cluster, taken, n_given = Cluster(scene).start_all(), collections.defaultdict(list), 0
     listener = cluster.nodes[1].wire(limit_s=60)
     cluster.nodes[0].wire().ask("XGROUP", "CREATE", "stream", "workers", "$", "MKSTREAM")
     listener.ask("SUBSCRIBE", "news")
@@ -127,6 +128,7 @@ def test_queues(scene):
     queues(scene, 2)
 
 
+@pytest.mark.defaults("snapshot.entries")
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_queues_through_20_failovers(scene):

@@ -9,7 +9,7 @@ from kit.wire import command
 
 
 def follower(scene, **options):
-    cluster = Cluster(scene, cluster__election_timeout="2s", cluster__wait="15s", **options).start_all().calm()
+    cluster = Cluster(scene, **options).start_all().calm()
     leader = cluster.status(0)["leaders"][0]
     return next(node for i, node in enumerate(cluster.nodes) if cluster.name(i) != leader)
 

@@ -65,6 +65,7 @@ class Counters(threading.Thread):
         assert self.problem is None, self.problem
 
 
+@pytest.mark.elections
 def test_requests_that_a_split_would_break(scene):
     """loomctl reports such requests from every node, and changes nothing without a confirmation."""
     cluster = Cluster(scene).start_all()
@@ -92,10 +93,11 @@ def test_requests_that_a_split_would_break(scene):
     cluster.stop_all()
 
 
+@pytest.mark.elections("1s")
 @pytest.mark.long
 def test_a_split_waits_for_an_election(scene):
     """Each node is killed in turn, so the membership group loses its leader right before one request."""
-    cluster = Cluster(scene, cluster__election_timeout="1s").start_all()
+    cluster = Cluster(scene).start_all()
     for i in range(3):
         cluster.ready().calm(90).kill(i)
         assert f"The cluster has {2 << i} groups" in split(cluster.nodes[i - 1], 2 << i, "--yes")
@@ -103,6 +105,7 @@ def test_a_split_waits_for_an_election(scene):
     cluster.ready().stop_all()
 
 
+@pytest.mark.defaults("snapshot.entries")
 @pytest.mark.long
 def test_the_snapshot_after_a_split_is_repeated(scene):
     """FLUSHDB aborts that snapshot. Until another one is complete, a node that must reload a group stops."""
@@ -121,10 +124,13 @@ def test_the_snapshot_after_a_split_is_repeated(scene):
     cluster.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.defaults("snapshot.entries")
+@pytest.mark.elections("1s")
 @pytest.mark.timeout(180)
 def test_split_under_load(scene):
     """One member misses two splits, and another is killed after the next. All nodes then restart."""
-    cluster = Cluster(scene, 4, cluster__election_timeout="1s")
+    cluster = Cluster(scene, 4)
     for i in range(3):
         cluster.start(i)
     cluster.ready()
@@ -195,6 +201,8 @@ def check_no_error(clients):
     assert clients.n_refused == clients.n_unknown == 0, (clients.n_refused, clients.n_unknown)
 
 
+@pytest.mark.defaults("snapshot.entries")
+@pytest.mark.elections
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_three_nine_three(scene):

@@ -28,6 +28,7 @@ def refusal(scene, code=2, **options):
     return node.log()
 
 
+@pytest.mark.slow
 def test_the_compilers_protections(scene):
     del scene
     if where.sanitized():
@@ -164,6 +165,7 @@ def test_a_stranger_has_its_time(scene):
         assert silent.is_closed() and known.ask("PING") == "PONG"
 
 
+@pytest.mark.slow
 def test_a_stranger_cannot_have_one_node_answer_for_another(scene):
     """An attacker connects to two nodes that have never met and relays their handshakes. This must fail."""
     apart = [Cluster(scene, 1, scene.directory / name, cluster__secret="hush", node__id=name) for name in "ab"]
@@ -180,6 +182,7 @@ def test_a_stranger_cannot_have_one_node_answer_for_another(scene):
     assert len(received) == 2 and not any("peer connected" in node.log() for node in nodes)
 
 
+@pytest.mark.elections
 def test_an_open_address_is_refused(scene):
     assert "without a password" in refusal(scene, server__bind="*")
     cluster = Cluster(scene, 1, cluster__expect=1, cluster__replicas=1, cluster__bind="*", server__requirepass="secret")

@@ -3,6 +3,8 @@ import json
 import socket
 import subprocess
 
+import pytest
+
 from kit import programs
 from kit.until import until
 from kit.wire import command
@@ -28,6 +30,7 @@ def test_health_reasons(scene):
     until(lambda: json.loads(node.http("/health")[1])["reasons"] == [], "the reason to go away")
 
 
+@pytest.mark.slow
 def test_page_is_clean(scene):
     node = scene.node()
     with node.wire() as wire:

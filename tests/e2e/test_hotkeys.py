@@ -269,35 +269,35 @@ class Patient:
         return until(is_answered, f"{words[0]} to be accepted")[0]
 
 
-def check_cluster_collection(wires):
+@pytest.mark.needs_wal
+def test_a_collection_covers_all_nodes(scene):
+    cluster = Cluster(scene, cluster__groups=4, persistence__sync="never").start_all().calm()
+    wires = [node.wire() for node in cluster.nodes]
     slot = wires[0].ask("CLUSTER", "KEYSLOT", "a")
 
     def of_all_nodes(is_active):
         result = wires[2].ask("HOTKEYS", "GET") and collected(wires[2])
         return result and "missing-nodes" not in result and result["tracking-active"] == is_active and result
 
-    def is_counted_once():
-        """A node that answers late, or a repeated command, changes the result, so the caller tries again."""
-        wires[0].ask("HOTKEYS", "STOP")
-        if wires[0].ask("HOTKEYS", "START", "METRICS", 1, "NET", "SLOTS", 3, slot, 2, 1) != "OK" or not of_all_nodes(1):
-            return False
-        assert "already in progress" in wires[1].ask("HOTKEYS", "START", "METRICS", 1, "CPU")
-        assert "stop tracking first" in wires[2].ask("HOTKEYS", "RESET")
-        assert [wire.ask("SET", key, 1) for wire in wires for key in "ab"] == ["OK"] * 6
-        assert wires[1].ask("HOTKEYS", "STOP") == "OK"
-        result = until(lambda: of_all_nodes(0), "all nodes to stop")
-        assert result["selected-slots"] == [[1, 2], [slot]]
-        return (result["by-net-bytes"], result["net-bytes-all-commands-selected-slots"],
-                result["net-bytes-all-commands-all-slots"]) == ([b"a", 96], 96, 192)
-
     for words, error in SLOT_ERRORS.items():
         assert wires[0].ask("HOTKEYS", "START", "METRICS", 1, "NET", "SLOTS", *words.split()) == f"ERR {error}"
-    until(is_counted_once, "the sum of three nodes")
-    until(lambda: wires[0].ask("HOTKEYS", "RESET") == "OK" and wires[1].ask("HOTKEYS", "GET") is None, "the reset")
-    until(lambda: "outside MULTI" in str(ask_all(wires[0], [("MULTI",), ("HOTKEYS", "GET"), ("EXEC",)])[2]),
-          "the refusal in a transaction")
+    assert wires[0].ask("HOTKEYS", "START", "METRICS", 1, "NET", "SLOTS", 3, slot, 2, 1) == "OK"
+    until(lambda: of_all_nodes(1), "all nodes to start")
+    assert "already in progress" in wires[1].ask("HOTKEYS", "START", "METRICS", 1, "CPU")
+    assert "stop tracking first" in wires[2].ask("HOTKEYS", "RESET")
+    assert [wire.ask("SET", key, 1) for wire in wires for key in "ab"] == ["OK"] * 6
+    assert wires[1].ask("HOTKEYS", "STOP") == "OK"
+    result = until(lambda: of_all_nodes(0), "all nodes to stop")
+    assert result["selected-slots"] == [[1, 2], [slot]]
+    assert (result["by-net-bytes"], result["net-bytes-all-commands-selected-slots"],
+            result["net-bytes-all-commands-all-slots"]) == ([b"a", 96], 96, 192)
+    assert wires[0].ask("HOTKEYS", "RESET") == "OK"
+    until(lambda: wires[1].ask("HOTKEYS", "GET") is None, "the reset")
+    assert "outside MULTI" in ask_all(wires[0], [("MULTI",), ("HOTKEYS", "GET"), ("EXEC",)])[2][0]
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 @pytest.mark.needs_wal
 def test_a_cluster_counts_everything_once(scene):
     cluster = Cluster(scene, cluster__groups=4, persistence__sync="never", **SLOW_DECAY).start_all()
@@ -307,7 +307,6 @@ def test_a_cluster_counts_everything_once(scene):
         report = top(wire, *words)
         return (report["total"]["keys"] == 102 and report["total"]["coverage"] == 1 and
                 sum(not node["answered"] for node in report["nodes"]) == n_missing and report)
-    check_cluster_collection(wires)
     for key in "a", "b", *(f"user:{i}" for i in range(100)):
         assert wires[0].ask("SET", key, "v") == "OK"
     for wire in wires:

@@ -46,6 +46,7 @@ def as_valkey(scene, n):
             assert ours == theirs, f"{[show(as_bytes(words)) for words in each]}: {ours}, but Valkey says {theirs}"
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_as_valkey(scene):
     as_valkey(scene, 600)
@@ -89,10 +90,12 @@ def has_setting(node, letters):
         return wire.ask("CONFIG", "GET", "notify-keyspace-events")[1] == letters
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 @pytest.mark.timeout(120)
 def test_once_at_every_node(scene):
     """Every node delivers each notification once, including the fourth node, which has no replica."""
-    cluster = Cluster(scene, n=4, server__threads=1, cluster__wait="15s", cluster__election_timeout="2s")
+    cluster = Cluster(scene, n=4, server__threads=1)
     nodes = cluster.start_all().calm().nodes
     until(lambda: len(cluster.status(0)["voters"][0]) == 3 and not cluster.status(0)["progress"], "three voters")
     assert nodes[1].wire().ask("CONFIG", "SET", "notify-keyspace-events", "EAm") == "OK"

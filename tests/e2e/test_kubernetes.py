@@ -10,6 +10,7 @@ from kit import where
 from kit.kubernetes import FIRST, Kubernetes, Writers, subnet
 from kit.until import until
 
+pytestmark = pytest.mark.slow
 
 
 def update(kubernetes):

@@ -15,6 +15,8 @@ from kit import node_js, programs, where
 from kit.cluster import Cluster, kill_the_leader
 from kit.until import until
 
+pytestmark = pytest.mark.slow
+
 FOLDER = where.E2E / "libraries"
 N_JOBS = 3000
 
@@ -81,8 +83,7 @@ def test_jedis(scene):
 # ---- across a leader failure ----
 
 def three_nodes(scene):
-    cluster = Cluster(scene, server__threads=1, eviction__policy="none", cluster__election_timeout="1s",
-                      cluster__wait="15s").start_all().calm()
+    cluster = Cluster(scene, server__threads=1, eviction__policy="none").start_all().calm()
     for node in cluster.nodes:
         until(lambda node=node: "not found" in node.wire().ask("FCALL", "none", 0), "the node to take scripts")
     return cluster
@@ -125,19 +126,21 @@ def work_through_a_failover(scene, library):
     end(cluster.ready())
 
 
+@pytest.mark.elections("1s")
 @pytest.mark.long
 @pytest.mark.timeout(400)
 def test_bullmq(scene):
     work_through_a_failover(scene, "bullmq")
 
 
+@pytest.mark.elections
 @pytest.mark.long
 @pytest.mark.timeout(400)
 def test_bullmq_at_surviving_nodes(scene):
     node = node_js.packages(FOLDER)
     if node_js.node_major(node) < 20:
         pytest.skip("bullmq wants Node.js 20")
-    cluster = Cluster(scene, cluster__wait="20s").start_all()
+    cluster = Cluster(scene).start_all()
     with running([node, FOLDER / "work.mjs", "bullmq_once", 200, *(each.port for each in cluster.nodes[:2])],
                  stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
         def resume():
@@ -152,24 +155,28 @@ def test_bullmq_at_surviving_nodes(scene):
     end(cluster)
 
 
+@pytest.mark.elections("1s")
 @pytest.mark.long
 @pytest.mark.timeout(400)
 def test_socket_io(scene):
     work_through_a_failover(scene, "socketio")
 
 
+@pytest.mark.elections("1s")
 @pytest.mark.long
 @pytest.mark.timeout(400)
 def test_redlock(scene):
     work_through_a_failover(scene, "redlock")
 
 
+@pytest.mark.elections("1s")
 @pytest.mark.long
 @pytest.mark.timeout(400)
 def test_rate_limiter(scene):
     work_through_a_failover(scene, "limiter")
 
 
+@pytest.mark.elections("1s")
 @pytest.mark.long
 @pytest.mark.timeout(400)
 def test_sidekiq(scene):

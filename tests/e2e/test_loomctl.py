@@ -4,6 +4,8 @@ import socket
 import subprocess
 import time
 
+import pytest
+
 from kit import where
 from kit.loomctl import SECRET, ctl, rows
 from kit.scene import free_port
@@ -171,6 +173,7 @@ def test_healthcheck_without_monitoring(scene):
         assert "timed out" in probe(scene, 1, **off, server__port=silent.getsockname()[1])
 
 
+@pytest.mark.slow
 def test_healthcheck(scene, is_timed):
     """This test covers loomcache --healthcheck, which is the health check of the Docker image."""
     node = scene.node()

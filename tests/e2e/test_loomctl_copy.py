@@ -1,6 +1,8 @@
 """This suite tests loomctl copy, which copies every key of one node or cluster to another."""
 import hashlib
 
+import pytest
+
 from kit.cluster import Cluster, status
 from kit.durable import ask_all, picture
 from kit.loomctl import SECRET, ctl, rows
@@ -20,10 +22,11 @@ def check_same(source, target):
         assert got[key][0] == value and abs(got[key][1] - expires_ms) < 60000, key
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 def test_sixteen_groups_become_one(scene):
-    # The long timeout prevents spurious elections. A SCAN that spans an election returns some keys twice.
-    old = Cluster(scene, cluster__groups=16, cluster__election_timeout="2s", cluster__wait="15s")
-    new = Cluster(scene, 1, directory=scene.directory / "new", cluster__expect=1, cluster__wait="15s")
+    old = Cluster(scene, cluster__groups=16)
+    new = Cluster(scene, 1, directory=scene.directory / "new", cluster__expect=1)
     new.directory.mkdir()
     new.start(0)
     source = old.start_all().calm().nodes[0].wire(limit_s=30)
@@ -61,9 +64,10 @@ def test_what_cannot_be_copied_is_said(scene):
     assert "redirects" in ctl(scene.node(cluster__routing="redirect"), "copy", "127.0.0.1", old.port, code=1)[1]
 
 
+@pytest.mark.elections("2s")
 def test_the_sizes_of_keys_are_asked_in_a_pipeline(scene):
     """loomctl copy sends MEMORY USAGE for every key, so it must not cost a quorum round trip each."""
-    cluster = Cluster(scene, cluster__lease="false", cluster__election_timeout="2s", cluster__wait="15s")
+    cluster = Cluster(scene, cluster__lease="false")
     cluster.start_all().calm()
     leader = cluster.nodes[int(cluster.status(0)["leaders"][0].removeprefix("node-")) - 1]
     with leader.wire(limit_s=30) as wire:

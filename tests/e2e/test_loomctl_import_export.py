@@ -75,6 +75,7 @@ def saved(scene, wire):
     return shutil.move(scene.directory / "dump.rdb", scene.directory / "saved.rdb")
 
 
+@pytest.mark.slow
 def test_in_and_out_of_a_node(scene):
     source, node = filled_valkey(scene)[1], scene.node()
     file, target = saved(scene, source), node.wire()
@@ -89,6 +90,8 @@ def test_in_and_out_of_a_node(scene):
         check_same(source, loaded)
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_into_a_cluster_without_a_leader_and_out(scene):
     source = filled_valkey(scene)[1]
     cluster = Cluster(scene, cluster__wait="100ms").start_all().ready()
@@ -99,7 +102,7 @@ def test_into_a_cluster_without_a_leader_and_out(scene):
     before = refusals(target)
     process, said = start(scene, cluster.ports[0], "import", file)
     until(lambda: refusals(target) > before or process.poll() is not None, "a refusal")
-    cluster.start(1, cluster__wait="15s")
+    cluster.start(1)
     assert process.wait(60) == 0, said.read_text()
     n_keys = check_same(source, cluster.nodes[1].wire())
     assert rows(cluster.nodes[1], "export", scene.directory / "out.rdb")[0]["keys"] == n_keys
@@ -109,6 +112,7 @@ def refusals(wire):
     return int(wire.ask("INFO", "stats").split(b"total_error_replies:")[1].split()[0])
 
 
+@pytest.mark.slow
 def test_a_bad_file_changes_nothing(scene):
     source, node = filled_valkey(scene)[1], scene.node()
     good, bad = saved(scene, source).read_bytes(), scene.directory / "bad.rdb"
@@ -124,6 +128,7 @@ def test_a_bad_file_changes_nothing(scene):
     assert "HOST:PORT" in ctl(node, "import", "--from", "somewhere", code=2)[1]
 
 
+@pytest.mark.slow
 def test_what_cannot_be_held_is_named(scene):
     source, node = filled_valkey(scene)[1], scene.node()
     do(source, ("FUNCTION", "LOAD", LIBRARY), ("SET", "long" * 20000, 1))
@@ -185,15 +190,19 @@ def follow_and_switch(scene, node, diskless):
     check_same(source, node.wire())
 
 
+@pytest.mark.slow
 def test_a_node_follows(scene):
     follow_and_switch(scene, scene.node(), "no")
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 def test_a_cluster_follows(scene):
-    cluster = Cluster(scene, cluster__election_timeout="2s", cluster__wait="15s").start_all().calm()
+    cluster = Cluster(scene).start_all().calm()
     follow_and_switch(scene, cluster.nodes[1], "yes")
 
 
+@pytest.mark.slow
 def test_following_ends_with_a_reason(scene):
     (port, source), node = filled_valkey(scene), scene.node()
     process, said = follow(scene, node.port, port)

@@ -35,6 +35,7 @@ def test_evictions_fail_an_import_and_a_copy(scene):
         do(wire, ("FLUSHALL",))
 
 
+@pytest.mark.slow
 def test_evictions_fail_an_import_from_a_server(scene):
     port, small = valkey.start(scene), scene.node(storage__max_items=500)
     with Wire(port) as source:
@@ -48,7 +49,7 @@ def test_evictions_fail_an_import_from_a_server(scene):
 
 @pytest.mark.needs_wal
 def test_evictions_are_counted_in_every_group(scene):
-    cluster = Cluster(scene, cluster__groups=4, cluster__replicas=1, cluster__wait="15s", storage__max_items=300)
+    cluster = Cluster(scene, cluster__groups=4, cluster__replicas=1, storage__max_items=300)
     node = cluster.start_all().ready().calm().nodes[0]
     wire = node.wire()
     until(lambda: wire.ask("LOOM.EVICTED") == 0, "the newest protocol to be active")

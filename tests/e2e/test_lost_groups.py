@@ -12,6 +12,8 @@ from kit.unreplicated import LIBRARY, holder, sharded
 from kit.until import until
 from kit.wire import Refused
 
+pytestmark = pytest.mark.elections("500ms")
+
 KEYS = [f"key{i}" for i in range(200)]
 RESTART = ("cluster", "restart-lost", "--unsafe", "--yes")
 
@@ -52,9 +54,10 @@ def restart(cluster, i):
     return until(attempt, "the groups to restart", 120)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_an_emptied_node_and_the_return_of_its_disk(scene):
-    cluster = sharded(scene, cluster__election_timeout="500ms")
+    cluster = sharded(scene)
     fill(cluster.nodes[0])
     wait_for_deleted_replicas(cluster)
     kept = holder(cluster, 0)
@@ -95,7 +98,7 @@ def test_an_emptied_node_and_the_return_of_its_disk(scene):
 @pytest.mark.timeout(300)
 def test_every_node_in_turn(scene):
     """The oldest member and group 0 can be lost too, and a group can be lost again after its restart."""
-    cluster = sharded(scene, cluster__election_timeout="500ms")
+    cluster = sharded(scene)
     for lost in (0, 1, 2, 0):
         write(cluster.nodes[0], "old")
         wait_for_deleted_replicas(cluster)
@@ -111,7 +114,7 @@ def test_every_node_in_turn(scene):
 @pytest.mark.long
 @pytest.mark.timeout(300)
 def test_a_surviving_replica_is_not_discarded(scene):
-    cluster = Cluster(scene, 5, cluster__groups=16, cluster__replicas=2, cluster__election_timeout="500ms")
+    cluster = Cluster(scene, 5, cluster__groups=16, cluster__replicas=2)
     cluster.start_all().calm(60).kill(4)
     tool("cluster", "remove", "node-5", port=cluster.ports[0])
     until(lambda: "still has its data" in tool(*RESTART, port=cluster.ports[0], code=1), "a refusal", 120)
@@ -121,7 +124,7 @@ def test_a_surviving_replica_is_not_discarded(scene):
 @pytest.mark.long
 @pytest.mark.timeout(300)
 def test_after_a_split(scene):
-    cluster = sharded(scene, cluster__groups=2, cluster__election_timeout="500ms")
+    cluster = sharded(scene, cluster__groups=2)
 
     def has_split():
         with cluster.nodes[0].wire(limit_s=60) as wire:
@@ -144,7 +147,7 @@ def test_after_a_split(scene):
 @pytest.mark.long
 @pytest.mark.timeout(300)
 def test_the_group_with_the_acl_users(scene):
-    cluster = sharded(scene, cluster__election_timeout="500ms", users__default="on nopass ~* &* +@all")
+    cluster = sharded(scene, users__default="on nopass ~* &* +@all")
     with cluster.nodes[0].wire(limit_s=60) as wire:
         assert wire.ask("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all") == "OK"
     wait_for_deleted_replicas(cluster)

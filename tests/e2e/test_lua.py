@@ -2,6 +2,8 @@
 import os
 import pathlib
 
+import pytest
+
 from kit.until import until
 from kit.wire import command
 
@@ -29,6 +31,7 @@ def cpu_s(node):
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
+@pytest.mark.slow
 def test_slow_code_stops_within_a_second_of_cpu_time(scene):
     node = scene.node(server__threads=1, server__script_busy_after="1ms")
     runner, other = node.wire(), node.wire()

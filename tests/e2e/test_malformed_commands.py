@@ -18,6 +18,8 @@ from kit.transfer import CRC
 from kit.until import until
 from kit.wire import command
 
+pytestmark = pytest.mark.slow
+
 ODD = ("", "0", "1", "2", "3", "-1", "-2", "200", "1000", "0.5", "nan", "inf", "-inf", "(1", "[a", "-", "+", "*", "$",
        ">", "0-0", "1-1", "streams", "store", "count", "limit", "left", "g", "m1", str(2**63 - 1), str(-2**63),
        "x" * 5000)
@@ -177,7 +179,7 @@ def in_memory(scene, n):
 
 
 def durable(scene, n, lives, groups=1):
-    life = Durable(scene, persistence__sync="never", storage__max_memory="4MiB", snapshot__entries=0,
+    life = Durable(scene, persistence__sync="never", storage__max_memory="4MiB",
                    cluster__groups=groups)
     node = life.start()
     for seed in range(lives):
@@ -190,7 +192,7 @@ def durable(scene, n, lives, groups=1):
 
 
 def clustered(scene, n, groups):
-    cluster = Cluster(scene, persistence__sync="never", cluster__election_timeout="3s", cluster__wait="15s",
+    cluster = Cluster(scene, persistence__sync="never",
                       cluster__groups=groups, cluster__scrub_interval="1s", storage__max_memory="8MiB")
     mangle(cluster.start_all().calm().nodes, n, 20 + groups, True)
     until(lambda: len({digest(node) for node in cluster.nodes}) == 1, "equal data", 60)

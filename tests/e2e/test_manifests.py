@@ -5,6 +5,7 @@ Names, ports and selectors must be consistent, and the node must accept the conf
 import re
 import shutil
 
+import pytest
 import yaml
 
 from kit import where
@@ -27,6 +28,7 @@ def test_every_file_is_yaml():
             assert (directory.parent / name).exists(), f"{directory} names {name}"
 
 
+@pytest.mark.slow
 def test_rendered_as_kubectl_does():
     """The expected hashes come from kustomize's own examples."""
     assert hash_of({"one": ""}) == "9g67k2htb6"
@@ -138,6 +140,7 @@ def test_a_pod_may_do_little_and_lives_without_a_quorum():
         assert one(all_, "PodDisruptionBudget")["spec"]["maxUnavailable"] == 1
 
 
+@pytest.mark.slow
 def test_components_fit(scene):
     for name in ("password", "servicemonitor"):
         directory = scene.directory / name

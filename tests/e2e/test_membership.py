@@ -8,6 +8,8 @@ from kit.loomctl import run, tool
 from kit.until import until
 from kit.wire import Refused
 
+pytestmark = [pytest.mark.elections, pytest.mark.slow]
+
 KEYS = 200
 
 

@@ -34,7 +34,7 @@ def fill(wire):
     within_limit(wire)
 
 
-@on(in_memory, durable, durable_in_groups, clustered)
+@on(in_memory, durable, durable_in_groups, slow=[clustered])
 def test_large_values_are_kept_or_refused(start):
     """This test uses the lfu policy, for which a new entry is the preferred victim."""
     part = b"x" * (MIB - 100)
@@ -100,7 +100,7 @@ def test_what_changes_nothing_is_not_refused(start):
         assert wire.reply() == 1 and wire.reply().startswith("OOM"), "it does change something, behind the DEL"
 
 
-@on(in_memory, durable, durable_in_groups, clustered)
+@on(in_memory, durable, durable_in_groups, slow=[clustered])
 def test_debts_are_paid_while_idle(start):
     """An idle node catches up on expiry and eviction. A fixed amount per tick would take minutes at this interval."""
     with start(storage__expire_interval="500ms").wire() as wire:

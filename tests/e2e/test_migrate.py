@@ -1,6 +1,8 @@
 """This suite tests MIGRATE to Valkey and to another node, from in-memory nodes, persistent nodes and followers."""
 import socket
 
+import pytest
+
 from kit import valkey
 from kit.cluster import Cluster
 from kit.durable import ask_all
@@ -15,11 +17,12 @@ KEYS = [words[1] for words in FILLED]
 
 
 def follower(scene, **options):
-    cluster = Cluster(scene, cluster__election_timeout="2s", cluster__wait="15s", **options).start_all().calm()
+    cluster = Cluster(scene, **options).start_all().calm()
     leader = cluster.status(0)["leaders"][0]
     return next(node for i, node in enumerate(cluster.nodes) if cluster.name(i) != leader)
 
 
+@pytest.mark.slow
 @on(in_memory, durable, follower)
 def test_to_valkey(scene, start):
     node, port = start(), valkey.start(scene)

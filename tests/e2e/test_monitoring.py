@@ -67,11 +67,13 @@ def names(query):
     return set(re.findall(r"\b(?:loomcache|process)_\w+", query))
 
 
+@pytest.mark.slow
 def test_alerts_are_sound():
     promtool("check", "rules", str(RULES))
     promtool("check", "config", str(DEPLOY / "prometheus.yml"))
 
 
+@pytest.mark.slow
 def test_alerts_fire_and_stay_silent():
     files = RULES_TEST, RULES_TEST.with_name("rules.daily.test.yml")
     promtool("test", "rules", *map(str, files))
@@ -102,6 +104,7 @@ def work(node):
         ask_all(wire, [("INCR", "k1"), ("NOSUCH",), ("GET",)])
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_every_question_has_an_answer(scene):
     durable = Durable(scene, storage__max_items=200, storage__partitions=4, source_DOT_s__plugin="http",
@@ -153,10 +156,12 @@ def forward_in_vain(cluster):
         wire.close()
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 @pytest.mark.timeout(180)
 def test_a_cluster_answers_the_rest(scene):
     # Slow heartbeats give forward_in_vain() more time before the paused node is suspected.
-    cluster = Cluster(scene, cluster__election_timeout="2s", cluster__heartbeat="500ms", cluster__groups=16).start_all()
+    cluster = Cluster(scene, cluster__heartbeat="500ms", cluster__groups=16).start_all()
     prometheus = Prometheus(scene, *map(at, cluster.nodes))
     until(lambda: prometheus.query("count(loomcache_cluster_quorum == 1) == 3"),
           "three nodes to see every leader", 90)

@@ -8,6 +8,8 @@ import pytest
 
 from kit.node_js import FOLDER, node_major, packages
 
+pytestmark = pytest.mark.slow
+
 PASSWORD = "a password"
 
 

@@ -11,7 +11,7 @@ from kit import where
 from kit.cluster import Cluster
 from kit.contents import ask, contents
 from kit.durable import Durable
-from kit.refusal import EXIT_CONFIG, REFUSAL, TIMEOUTS, assert_message, assert_refused, fingerprint
+from kit.refusal import EXIT_CONFIG, REFUSAL, assert_message, assert_refused, fingerprint
 from kit.wire import Refused
 
 WITH_COMMANDS = where.SOURCE / "tests" / "fixtures" / "all-types-1"  # Its WALs hold commands, not effects.
@@ -95,23 +95,27 @@ def test_node_backup(scene):
         durable.stop()
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 @pytest.mark.needs_wal
 @pytest.mark.timeout(120)
 def test_cluster_directories(scene):
     """In all-types-2, the third member lags. It must get a snapshot, and not the commands that it has missed."""
     for fixture in loadable_directories():
-        cluster = Cluster(scene, directory=unpack(scene, fixture / "cluster.tar.gz"), **TIMEOUTS)
+        cluster = Cluster(scene, directory=unpack(scene, fixture / "cluster.tar.gz"))
         for node in cluster.start_all().calm().nodes:
             compare(node, fixture / "cluster.expected", 1)
         cluster.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 @pytest.mark.needs_wal
 @pytest.mark.timeout(120)
 def test_cluster_backup(scene):
     """The first node starts from the backup, and two empty nodes join it."""
     for fixture in fixtures():
-        cluster = Cluster(scene, directory=scene.directory / fixture.name, **TIMEOUTS)
+        cluster = Cluster(scene, directory=scene.directory / fixture.name)
         cluster.directory.mkdir()
         run(where.build() / "loomctl", "restore", fixture / "cluster.loom", cluster.directory_of(0))
         cluster.start(0)
@@ -123,6 +127,7 @@ def test_cluster_backup(scene):
         cluster.stop_all()
 
 
+@pytest.mark.slow
 @pytest.mark.needs_wal
 def test_without_the_cluster_plugin(scene):
     """The backups of a node and of a cluster load although the cluster plugin is not mapped."""

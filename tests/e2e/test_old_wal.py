@@ -6,6 +6,8 @@ WITH_COMMANDS are refused, because their WAL holds commands instead of effects.
 import json
 import subprocess
 
+import pytest
+
 from kit import where
 from kit.cluster import Cluster
 from kit.durable import Durable, picture
@@ -137,6 +139,7 @@ def test_once(scene):
         durable.stop()
 
 
+@pytest.mark.elections
 def test_clusters(scene):
     """All members of a cluster fixture restart as one cluster, at different addresses."""
     for name in loadable("cluster-*"):

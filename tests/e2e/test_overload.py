@@ -121,7 +121,7 @@ def test_out_of_descriptors(scene):
 @pytest.mark.timeout(60)
 def test_out_of_descriptors_with_a_log(scene):
     """Writes may have to wait when the WAL needs a new file and no descriptor is free, but the node keeps running."""
-    durable = Durable(scene, prefix=("prlimit", "--nofile=64:64"), snapshot__entries=0)
+    durable = Durable(scene, prefix=("prlimit", "--nofile=64:64"))
     node, kept = durable.start(), {}
 
     def write(wires):
@@ -237,6 +237,7 @@ def test_idle_timeout(scene):
     assert node.metrics()["loomcache_connections_idle_closed_total"] >= 1
 
 
+@pytest.mark.slow
 def test_half_open_http(scene):
     """An incomplete request on the health port gets status 408 and is closed. Other requests are served meanwhile."""
     node = scene.node()

@@ -11,6 +11,8 @@ from kit.cluster import Clients, Cluster
 from kit.network import Network
 from kit.until import until
 
+pytestmark = pytest.mark.slow
+
 ENOUGH = 100  # Number of client operations between two fault events.
 GROUPS = 16
 LEADERLESS_S = 15  # No Raft group may be without a leader for longer, even on a busy machine.
@@ -50,6 +52,7 @@ def lead_everything(cluster, i):
               f"{cluster.name(i)} to lead every group", 30)
 
 
+@pytest.mark.elections
 def test_leader_cut_off(scene):
     """If the leader of all groups is isolated, the others elect new leaders, and the old one serves no requests."""
     network, cluster = start(scene)
@@ -67,10 +70,11 @@ def test_leader_cut_off(scene):
     cluster.stop_all()
 
 
+@pytest.mark.elections("2s")
 @pytest.mark.timeout(120)
 def test_follower_cut_off(scene):
     """Isolating and reconnecting a node that leads no group does not cause an election."""
-    network, cluster = start(scene, cluster__election_timeout="2s")
+    network, cluster = start(scene)
     cluster.calm()
     with Clients(cluster) as clients:
         lead_everything(cluster, 0)
@@ -86,6 +90,7 @@ def test_follower_cut_off(scene):
     cluster.stop_all()
 
 
+@pytest.mark.elections
 def test_one_direction(scene):
     """The test drops a leader's outgoing packets, then its incoming packets, then packets between just two nodes."""
     network, cluster = start(scene)
@@ -104,6 +109,7 @@ def test_one_direction(scene):
     cluster.stop_all()
 
 
+@pytest.mark.elections
 def test_flapping_link(scene):
     network, cluster = start(scene)
     with Clients(cluster) as clients:
@@ -173,6 +179,7 @@ class Storm:
         self.cluster.ready()
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_storm(scene):
     """After any sequence of faults the cluster recovers, and the history is linearizable."""

@@ -77,7 +77,7 @@ def test_how_long_a_snapshot_has_been_running(scene):
 
 def test_commands(scene):
     began = int(time.time())
-    node = durable(scene, snapshot__entries=0)
+    node = durable(scene)
     with node.wire() as wire, node.wire() as other:
         assert began <= wire.ask("LASTSAVE") <= time.time(), "none yet: when the node started"
         assert info(wire)["rdb_saves"] == "0" and info(wire)["rdb_last_bgsave_time_sec"] == "-1"
@@ -168,6 +168,7 @@ def test_info_inside_exec_does_not_wait_for_config_set(scene):
             assert b"wal_sync:always" in [reader.reply() for _ in transaction][-1][-1]
 
 
+@pytest.mark.defaults("snapshot.entries")
 def test_live_settings(scene):
     node = durable(scene)
     with node.wire() as wire:
@@ -230,7 +231,7 @@ def fill_noise(wire, megabytes):
 
 def long_log(scene):
     """Creates a data directory with 1000 keys, whose WAL is long enough for held_replay()."""
-    node = durable(scene, persistence__sync="never", snapshot__entries=0)
+    node = durable(scene, persistence__sync="never")
     with node.wire() as wire:
         fill_noise(wire, 8)
         assert wire.ask("FLUSHALL") == "OK"
@@ -250,7 +251,7 @@ def is_loading(node):
 def while_recovering(scene, look):
     """Returns a node, the result of look(node) during its recovery, and a function that lets the recovery continue."""
     switch, held = held_replay(scene)
-    node = durable(scene, wait=False, snapshot__entries=0, **held)
+    node = durable(scene, wait=False, **held)
     until(lambda: is_loading(node) is not None, "the port to answer")
     seen = look(node)
     assert is_loading(node), "the WAL is too short to hold the recovery"
@@ -309,7 +310,7 @@ def damage(path):
 
 def test_damage_stops_the_start(scene):
     """Corruption stops startup with exit code 1 and one message that names the file and offset. No file changes."""
-    node = durable(scene, snapshot__entries=0, persistence__segment_size="1MiB")
+    node = durable(scene, persistence__segment_size="1MiB")
     with node.wire() as wire:
         fill_noise(wire, 4)
     node.stop()
@@ -367,11 +368,11 @@ def in_small_disk(scene):
         pytest.skip(f"no file system of its own for a test here: {done.stderr.strip()}")
     script = f'mount -t tmpfs -o size=24m x {disk} && head -c 8M /dev/zero >{disk}/ballast && exec "$@"'
     node = durable(scene, prefix=("unshare", "-rm", "sh", "-c", script, "sh"),
-                   persistence__dir=disk / "data", persistence__segment_size="1MiB",
-                   snapshot__entries=0)
+                   persistence__dir=disk / "data", persistence__segment_size="1MiB")
     return node, pathlib.Path(f"/proc/{node.process.pid}/root{disk}")
 
 
+@pytest.mark.slow
 def test_full_disk(scene):
     """On a full disk, writes fail with an error message and reads are served. Writes resume once space is freed."""
     node, disk = in_small_disk(scene)

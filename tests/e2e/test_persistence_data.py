@@ -140,6 +140,7 @@ def test_eviction_with(scene, policy):
     eviction(scene, policy, storage__max_items=1000)
 
 
+@pytest.mark.slow
 def test_eviction_by_memory(scene):
     eviction(scene, "s3fifo", storage__max_memory="2MiB", storage__partitions=4)
 

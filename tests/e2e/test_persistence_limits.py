@@ -3,6 +3,8 @@
 import socket
 import threading
 
+import pytest
+
 from kit.durable import Durable
 from kit.until import until
 from kit.wire import Refused, command
@@ -20,6 +22,7 @@ def raw(node, sent):
         return said
 
 
+@pytest.mark.slow
 def test_large_transaction(scene):
     """Recovery can read every transaction that a client may queue, because large arguments do not grow in the WAL."""
     durable = Durable(scene, persistence__segment_size="64MiB")
@@ -33,6 +36,7 @@ def test_large_transaction(scene):
         assert [wire.ask("STRLEN", f"{{k}}{i}") for i in range(3)] == [30 * MIB] * 3
 
 
+@pytest.mark.slow
 def test_wide_command(scene):
     """A command with a very large number of arguments, within server.args_max, survives a restart."""
     durable = Durable(scene, persistence__segment_size="64MiB", server__args_max=4000000)

@@ -153,6 +153,7 @@ def test_backup_protocol(scene):
     until(lambda: not isinstance(wires[4].ask("LOOM.BACKUP", "BEGIN"), Refused), "a place to become free")
 
 
+@pytest.mark.slow
 def test_restore_refused(scene):
     node = keeper(scene)
     node.wire().ask("SET", "k", "v" * 1000)
@@ -189,9 +190,10 @@ def flip(path, at):
         file.write(bytes([byte ^ 0x40]))
 
 
+@pytest.mark.slow
 def test_wal_verify_repair(scene):
     """A flipped bit in the WAL is detected and prevents startup. The suggested command truncates the WAL there."""
-    node = keeper(scene, snapshot__entries=0)
+    node = keeper(scene)
     wire, directory = node.wire(), scene.directory / "data"
     for i in range(1500):  # Sequential writes appear in the WAL in this order.
         assert wire.ask("SET", f"k{i}", os.urandom(2000)) == "OK"
@@ -207,7 +209,7 @@ def test_wal_verify_repair(scene):
     out, err = outputs("wal", "verify", directory, code=1)
     printed = [line for line in (out + err).splitlines() if "loomctl wal repair" in line]
     assert printed and segments[1].name in printed[0], out + err
-    refused = keeper(scene, wait=False, snapshot__entries=0)
+    refused = keeper(scene, wait=False)
     assert refused.ended() != 0 and segments[1].name in refused.log(), refused.log()
     assert f"wal repair {directory} --truncate-at" in printed[0], printed
     place = printed[0].split("--truncate-at")[1].split()[0].strip("'\"`.,;")
@@ -217,7 +219,7 @@ def test_wal_verify_repair(scene):
     lost = int(re.search(r"will be lost: (\d+) readable frames", out)[1])
     assert (directory / "quarantine").exists(), out
     outputs("wal", "verify", directory)
-    repaired = keeper(scene, snapshot__entries=0).wire()
+    repaired = keeper(scene).wire()
     there = [repaired.ask("EXISTS", f"k{i}") for i in range(1500)]
     n = sum(there)
     assert 400 < n < 1200 and there == [1] * n + [0] * (1500 - n), "not a prefix of what was written"
@@ -225,7 +227,7 @@ def test_wal_verify_repair(scene):
 
 
 def test_wal_show(scene):
-    node = keeper(scene, cluster__groups=16, snapshot__entries=0)
+    node = keeper(scene, cluster__groups=16)
     wire = node.wire()
     for i in range(300):
         wire.ask("SET", f"secret-key-{i}", "secret-value")
@@ -262,7 +264,7 @@ def test_backup_client_gone(scene):
 
 def test_backup_interrupted(scene):
     """After Ctrl-C or the loss of the node, loomctl backup prints an error and leaves no file behind."""
-    node = keeper(scene, snapshot__rate="1MiB", snapshot__entries=0, storage__partitions=1, cluster__groups=1)
+    node = keeper(scene, snapshot__rate="1MiB", storage__partitions=1, cluster__groups=1)
     wire = node.wire()
     wire.send(b"".join(command("SET", f"k{i}", os.urandom(100_000)) for i in range(100)))
     assert [wire.reply() for _ in range(100)] == ["OK"] * 100

@@ -82,6 +82,7 @@ def test_strings_only(scene):
     assert not re.findall(r"\S*(?:lua|libssl|/wal\.so|/cluster\.so)\S*", mapped(node))
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_each_can_be_disabled(scene):
     """The commands that remain are called with arbitrary arguments: none may rely on the disabled plugin."""
@@ -115,6 +116,7 @@ def test_wrong_names_are_refused(scene):
                 f"Disable {name} too") in refused(needed)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_settings_of_a_disabled_plugin_are_refused(scene):
     """The settings are taken from the plugins' own tables, so this also checks SETTINGS in their CMakeLists.txt."""
@@ -226,6 +228,7 @@ def test_files_may_be_replaced_under_a_running_node(scene):
     assert not re.search("WARN|ERROR", node.log()), node.log()
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_command_plugins_load_as_third_party(scene):
     """As third-party plugins, all their tables and calls are validated. Alone and together, they must match Valkey."""

@@ -44,6 +44,7 @@ def test_a_hash_that_is_seeded_by_an_address():
     expect("faulty_commands", {"address": OTHER_PROCESS})
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_discovery():
     expect("faulty_node_wide", {
@@ -60,6 +61,7 @@ def test_exporters():
            "--only", "exporter.faulty")
 
 
+@pytest.mark.slow
 def test_a_hang_gets_a_verdict():
     expect("faulty_node_wide", {"constructor_hangs": "loads: timed out", "hangs_without_signals": "timed out"},
            "--timeout", "1", "--only", "discovery.faulty")
@@ -67,6 +69,7 @@ def test_a_hang_gets_a_verdict():
     expect("faulty_source", {"load_hangs": "timed out"}, "--timeout", "1")
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_sources():
     expect("faulty_source", {

@@ -1,4 +1,6 @@
 """This suite tests a plugin's commands and data type with persistence, in a cluster, and across a plugin upgrade."""
+import pytest
+
 from kit import where
 from kit.cluster import Cluster, lead
 from kit.plugins import answer, stack, wal_bytes
@@ -23,6 +25,8 @@ def test_a_log_is_read_as_it_was_meant(scene):
         assert wire.ask("STACK.ALL", "s") == [2, 1] and wire.ask("STACK.ALL", "t") == [8, 3, 2, 1]
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_a_rolling_upgrade_adds_a_plugin_and_then_an_epoch(scene):
     cluster = Cluster(scene).start_all()
     script = "return redis.call('set', 'seen', type(redis.pcall('stack.depth', 's')))"
@@ -71,6 +75,8 @@ def test_a_large_object_is_logged_by_its_commands_or_edits(scene):
             assert len(numbers) == 1100 and wire.ask("STACK.ALL", "s") == numbers
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_replicas_follow_small_and_large_objects_and_a_newer_type_version(scene):
     cluster = Cluster(scene, **stack()).start_all()
     for newer in range(4):
@@ -98,6 +104,7 @@ def test_a_log_with_a_newer_type_version_of_the_same_epoch_is_read(scene):
     assert answer(scene.node(**durable, **stack()), "STACK.ALL", "s") == [1]
 
 
+@pytest.mark.elections
 def test_a_command_on_small_values_need_not_be_deterministic(scene):
     cluster = Cluster(scene, **stack("stack_counter")).start_all()
     for i in range(6):
@@ -112,6 +119,8 @@ def test_a_command_on_small_values_need_not_be_deterministic(scene):
     cluster.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_a_node_without_a_common_epoch_is_refused(scene):
     cluster = Cluster(scene, **stack("stack_2")).start_all()
     for node in cluster.nodes:

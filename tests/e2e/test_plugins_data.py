@@ -57,6 +57,7 @@ def hash_writes(scene):
             "restore-once": [("LOOM.ONCE", "token", *restore)]}
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_a_log_with_a_disabled_type(scene):
     for name, commands in hash_writes(scene).items():
@@ -95,6 +96,7 @@ def test_the_older_snapshot_counts_when_the_newest_is_damaged(scene):
     assert_refused(life, HASHES, plugins__disable=NO_HASHES)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_scripts_and_functions(scene):
     for i, command in enumerate((("EVAL", "return redis.call('SET', 's', 1)", 0), ("SCRIPT", "LOAD", "return 1"),
@@ -196,6 +198,8 @@ def test_a_cluster_member_needs_every_data_type(scene):
     assert_invalid(life, "[cluster] enabled", "plugin tracking (tracking.so)", plugins__disable="tracking")
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 @pytest.mark.timeout(120)
 def test_a_member_follows_commands_that_it_lacks(scene):
     cluster, fewer = Cluster(scene, cluster__groups=1), f"bitmaps,hyperloglog,sort,migrate,{NO_SCRIPTS}"
@@ -217,6 +221,8 @@ def test_a_member_follows_commands_that_it_lacks(scene):
     cluster.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 @pytest.mark.timeout(120)
 def test_the_directory_and_the_backup_of_a_cluster_member(scene):
     for groups in (1, 2):

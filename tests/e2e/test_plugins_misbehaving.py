@@ -39,6 +39,7 @@ def test_a_crash_names_plugin_and_function(scene):
         assert said in node.log(), node.log()
 
 
+@pytest.mark.slow
 def test_an_endless_loop_fails_the_probes_and_ends_the_node(scene):
     without_sanitizer()
     node = wrong_node(scene, "loop", plugins__watchdog="2500ms")
@@ -114,6 +115,7 @@ def test_a_refused_newcomer_serves_its_transaction(scene):
         assert wire.ask("INCR", "new") == 1 and wire.ask("GET", "new") == b"1"
 
 
+@pytest.mark.slow
 def test_a_swap_to_what_fails_its_trial_leaves_the_old_one(scene):
     without_sanitizer()
     node = scene.node(plugins__load=fixture("wrong"), storage__max_items=100)
@@ -155,6 +157,7 @@ def test_commands_that_break_the_rules_get_one_error(scene):
             assert why in wire.ask(f"WRONG.{name}", "k") and wire.ask("GET", "k") == b"v", name
 
 
+@pytest.mark.slow
 def test_the_checker_finds_what_is_wrong_with_a_backend():
     for how, why in (("fine", "us per get"), ("short", "differs from the one given to put()"),
                      ("zero", "the invalid location 0"),
@@ -168,6 +171,7 @@ def test_the_checker_finds_what_is_wrong_with_a_backend():
         assert code == (how != "fine") and why in said, said
 
 
+@pytest.mark.slow
 def test_the_checker_finds_what_is_wrong_and_passes_what_ships():
     for only, why in (("command.rude", "violated the plugin API"),
                       ("exporter.wrong", "options that check() accepted")):

@@ -2,6 +2,8 @@
 
 Both must respect resource limits and ACL permissions, and produce the same result on every replica.
 """
+import pytest
+
 from kit import where
 from kit.cluster import Cluster
 from kit.until import until
@@ -54,6 +56,8 @@ def test_a_recovery_restores_their_effects(scene):
         holds(wire)
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_a_language_is_there_when_all_members_have_it(scene):
     cluster = Cluster(scene).start_all()
     for i in range(3):

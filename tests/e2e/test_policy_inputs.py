@@ -1,6 +1,8 @@
 """This suite tests that an eviction policy is notified of every change of size, and of the reads on every node."""
 import random
 
+import pytest
+
 from kit.cluster import Cluster, three
 from kit.durable import Durable, ask_all
 from kit.plugins import scales, scales_metric
@@ -99,6 +101,8 @@ def miss_ratio(reader, writer, trace, name, pacer):
     return n_misses / n_reads
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 def test_the_miss_ratio_is_that_of_one_node(scene):
     """Without reports, the loop misses always. Each route has new nodes, because the policy's window adapts."""
     def ratios_of(reader, writer, pacer):
@@ -118,6 +122,7 @@ def test_the_miss_ratio_is_that_of_one_node(scene):
         cluster.stop_all()
 
 
+@pytest.mark.elections("2s")
 def test_readonly_hits_keep_a_key(scene):
     cluster, (leader, stale, _) = three(scene, eviction__policy="lru", storage__max_items=100, storage__partitions=1)
     assert ask_all(leader, [("SELECT", 3), ("HSET", "hot", "f", 1), ("SET", "peeked", 1)]) == ["OK", 1, "OK"]
@@ -130,8 +135,10 @@ def test_readonly_hits_keep_a_key(scene):
     cluster.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 def test_each_miss_reaches_the_leader_of_its_group_once(scene):
-    cluster = Cluster(scene, cluster__groups=4, cluster__election_timeout="2s", cluster__wait="15s", **scales("v1.4"))
+    cluster = Cluster(scene, cluster__groups=4, **scales("v1.4"))
     nodes = cluster.start_all().calm().nodes
     leaders = cluster.status(0)["leaders"]
     slots = ask_all(nodes[0].wire(), [("CLUSTER", "KEYSLOT", i) for i in range(20)])

@@ -1,6 +1,8 @@
 """This suite tests replacing plugins and changing their options at run time, and Redis' eviction policy names."""
 import subprocess
 
+import pytest
+
 from kit import where
 from kit.cluster import Cluster, as_map
 from kit.until import until
@@ -133,6 +135,8 @@ def swap_all(cluster, *words):
                           capture_output=True, text=True, timeout=300, check=False)
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_a_cluster_node_after_node(scene):
     cluster = Cluster(scene, storage__max_items=500, plugins__load=where.build() / "tests" / "fixtures" / "wrong.so",
                       eviction_DOT_wrong__how="nonsense").start_all()

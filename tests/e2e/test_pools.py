@@ -10,7 +10,7 @@ import pytest
 
 from kit.cluster import Cluster, lead
 from kit.durable import Durable, ask_all
-from kit.kinds import PATIENT
+from kit.kinds import SHARDED
 from kit.loomctl import ctl
 from kit.tier import BACKENDS, on_disk
 from kit.until import until
@@ -319,7 +319,7 @@ def test_a_queue_survives_changes_of_the_node_and_its_section_together(scene):
 
 @pytest.mark.timeout(240)
 def test_a_leader_without_the_section_keeps_the_queue(scene):
-    cluster = Cluster(scene, 3, cluster__groups=1, storage__max_memory=2 * MIB, eviction__policy="lru", **PATIENT)
+    cluster = Cluster(scene, 3, cluster__groups=1, storage__max_memory=2 * MIB, eviction__policy="lru", **SHARDED)
     leader = cluster.start(0)
     others = [cluster.start(i, database_DOT_1__max_memory=MIB, database_DOT_1__policy="none") for i in (1, 2)]
     cluster.ready().calm(90)
@@ -335,9 +335,11 @@ def test_a_leader_without_the_section_keeps_the_queue(scene):
     leader.wait_log("eviction is no longer suspended: database 1")
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 @pytest.mark.timeout(240)
 def test_on_a_sharded_cluster(scene):
-    cluster = Cluster(scene, 4, cluster__expect=4, cluster__groups=4, **SECTIONS, **PATIENT).start_all().calm(90)
+    cluster = Cluster(scene, 4, cluster__expect=4, cluster__groups=4, **SECTIONS, **SHARDED).start_all().calm(90)
     jobs = check_queue_beside_cache(cluster.nodes[0])
 
     def are_within_limits():

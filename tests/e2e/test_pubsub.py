@@ -198,6 +198,8 @@ def all_count(wires, **counts):
         until(lambda wire=wire: wire.ask("PUBSUB", "NUMSUB", *counts) == want, f"the counts to be {counts}")
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_subscribers_are_counted_at_all_nodes(scene):
     cluster = Cluster(scene, server__threads=1).start_all()
     wires, listeners = listening(cluster, range(3))
@@ -222,8 +224,10 @@ def test_subscribers_are_counted_at_all_nodes(scene):
     cluster.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_a_cluster_with_a_killed_leader(scene):
-    cluster = Cluster(scene, server__threads=1, cluster__wait="15s").start_all().calm()
+    cluster = Cluster(scene, server__threads=1).start_all().calm()
     wires, listeners = listening(cluster, range(3))
     in_order(listeners, wires, 200)
     readers = [node.wire() for node in cluster.nodes]
@@ -246,6 +250,8 @@ def test_a_cluster_with_a_killed_leader(scene):
     cluster.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_each_side_of_a_partition_hears_itself(scene):
     network = Network(scene, 3)
     cluster = Cluster(scene, network=network, server__threads=1).start_all()

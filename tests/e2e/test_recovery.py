@@ -76,7 +76,7 @@ def load_much(durable):
 
 def test_loading(scene):
     """During recovery, clients get LOADING, /readyz returns 503, and /health reports the progress."""
-    durable = Durable(scene, snapshot__entries=0)
+    durable = Durable(scene)
     n_keys = load_much(durable)
     durable.kill()
     switch, held = held_replay(scene)
@@ -114,7 +114,7 @@ def test_loading(scene):
 
 def test_damage_in_the_middle(scene):
     """A flipped byte in a sealed segment stops startup, with the file and offset in the error. No data is modified."""
-    durable = Durable(scene, cluster__groups=16, snapshot__entries=0)
+    durable = Durable(scene, cluster__groups=16)
     with durable.start().wire() as wire:
         expected = fill(wire, 8000)
     durable.kill()
@@ -139,7 +139,7 @@ def test_damage_before_the_snapshot(scene):
     `wal verify` does not advise truncation. A startup that needs the older snapshot fails, until a new snapshot is
     taken.
     """
-    durable = Durable(scene, snapshot__entries=0)
+    durable = Durable(scene)
     with durable.start().wire() as wire:
         expected = fill(wire, 500, name="a")
         assert wire.ask("SAVE") == "OK"
@@ -176,7 +176,7 @@ def test_damage_before_the_snapshot(scene):
 
 
 def test_missing_segment(scene):
-    durable = Durable(scene, snapshot__entries=0)
+    durable = Durable(scene)
     with durable.start().wire() as wire:
         expected = fill(wire, 8000)
     durable.kill()
@@ -191,7 +191,7 @@ def test_missing_segment(scene):
 
 def test_repair(scene):
     """The truncation that the error message proposes keeps all earlier writes and removes all later writes."""
-    durable = Durable(scene, snapshot__entries=0)
+    durable = Durable(scene)
     with durable.start().wire() as wire:
         expected = fill(wire, 8000)
     durable.kill()
@@ -217,7 +217,7 @@ def test_repair(scene):
 
 def torn(scene, tear):
     """Writes 100 single keys, then an MSET as the last frame. tear() then damages the end of the WAL."""
-    durable = Durable(scene, cluster__groups=16, snapshot__entries=0)
+    durable = Durable(scene, cluster__groups=16)
     with durable.start().wire() as wire:
         for i in range(100):
             assert wire.ask("SET", "k", i) == "OK"
@@ -261,7 +261,7 @@ def snapshots(durable):
 
 
 def with_two_snapshots(scene):
-    durable = Durable(scene, snapshot__entries=0)
+    durable = Durable(scene)
     with durable.start().wire() as wire:
         expected = fill(wire, 3000, name="a")
         assert wire.ask("SAVE") == "OK"
@@ -359,7 +359,7 @@ def test_copied_in_two_passes(scene):
 
     The remedy that both print restores the state of the snapshot.
     """
-    durable = Durable(scene, snapshot__entries=0)
+    durable = Durable(scene)
     with durable.start().wire() as wire:
         expected = fill(wire, 2000, name="a")
         copy = Durable(scene, directory=scene.directory / "copy")

@@ -263,26 +263,31 @@ def several_at_a_time(scene, n):
             compare(seed, script, list(nodes), streams[i::N_CLIENTS])
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_one_client(scene):
     one_after_the_other(scene, N_PIPELINES)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_several_clients(scene):
     several_at_a_time(scene, N_PIPELINES)
 
 
+@pytest.mark.defaults("snapshot.entries")
 @pytest.mark.long
 def test_one_client_long(scene):
     one_after_the_other(scene, LONG_PIPELINES)
 
 
+@pytest.mark.defaults("snapshot.entries")
 @pytest.mark.long
 def test_several_clients_long(scene):
     several_at_a_time(scene, LONG_PIPELINES)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_deep_pipeline(scene):
     """A pipeline exceeds the limits on in-flight commands and bytes. The node resumes reading when it can."""
@@ -372,6 +377,7 @@ def settled(wire):
     return found[-1]
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_clients_vanish(scene):
     """Clients disconnect with commands in flight. The node keeps running, and has the same data after a restart."""

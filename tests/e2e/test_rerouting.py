@@ -70,10 +70,13 @@ class Rounds(threading.Thread):
         assert self.problem is None, self.problem
 
 
+@pytest.mark.slow
+@pytest.mark.defaults("snapshot.entries")
+@pytest.mark.elections("2s")
 @pytest.mark.timeout(180)
 def test_commands_in_flight(scene):
     """Pipelines, multi-key commands, SCAN and uploads get exact replies, and a blocked client is served."""
-    cluster = Cluster(scene, cluster__election_timeout="2s", cluster__wait="30s").start_all()
+    cluster = Cluster(scene).start_all()
     with cluster.nodes[0].wire(limit_s=60) as wire, cluster.nodes[1].wire(limit_s=60) as blocked:
         assert wire.ask("MSET", *(word for key in KEYS for word in (key, 1))) == "OK"
         blocked.send(command("BLPOP", "a", 0))  # The slot of this key moves to a new group.

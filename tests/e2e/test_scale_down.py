@@ -41,7 +41,7 @@ class Scaled(Filled):
         super().__init__(scene, 5, **{
             "plugins__load": where.build() / "tests" / "fixtures" / "scaled.so", "discovery__plugin": "scaled",
             "discovery_DOT_static__nodes": None, "discovery_DOT_scaled__file": self.file, "cluster__expect": count,
-            "cluster__auto_rejoin": "true", "cluster__wait": "30s", **options})
+            "cluster__auto_rejoin": "true", **options})
         self.grow(count)
 
     def declare(self, count, n_listed=5):
@@ -93,6 +93,8 @@ def first_nodes(cluster, n):
     return type("FirstNodes", (), {"nodes": cluster.nodes[:n]})
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 @pytest.mark.timeout(240)
 def test_two_nodes_leave_at_once_and_return_with_their_old_data(scene):
     cluster = Scaled(scene, 5, cluster__groups=2)
@@ -111,6 +113,7 @@ def test_two_nodes_leave_at_once_and_return_with_their_old_data(scene):
     cluster.check_keys(4)
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_a_restart_and_a_scale_of_zero_keep_the_replicas(scene):
     cluster = Scaled(scene, 4)
@@ -129,6 +132,7 @@ def test_a_restart_and_a_scale_of_zero_keep_the_replicas(scene):
     cluster.check_keys()
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_three_to_five_to_one_and_back_with_snapshots(scene):
     cluster = Scaled(scene, 3, cluster__groups=8, snapshot__entries=1000)
@@ -146,6 +150,7 @@ def test_three_to_five_to_one_and_back_with_snapshots(scene):
     assert clients.n_refused == 0
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_the_others_remove_a_node_that_was_killed(scene):
     cluster = Scaled(scene, 4, cluster__groups=4)
@@ -158,6 +163,7 @@ def test_the_others_remove_a_node_that_was_killed(scene):
     cluster.check_keys(3)
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_killing_a_majority_loses_no_data(scene):
     cluster = Scaled(scene, 3)
@@ -172,6 +178,7 @@ def test_killing_a_majority_loses_no_data(scene):
     cluster.check_keys()
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_nodes_stay_members_if_the_remaining_node_is_down(scene):
     cluster = Scaled(scene, 3, cluster__leave_timeout="3s")
@@ -184,6 +191,7 @@ def test_nodes_stay_members_if_the_remaining_node_is_down(scene):
     cluster.check_keys()
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_an_empty_and_an_old_data_directory_rejoin(scene):
     cluster = Scaled(scene, 3)
@@ -201,6 +209,7 @@ def test_an_empty_and_an_old_data_directory_rejoin(scene):
         cluster.check_keys(2)
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_a_node_that_was_removed_before_it_recorded_its_cluster_rejoins(scene):
     cluster = Scaled(scene, 3)
@@ -216,6 +225,7 @@ def test_a_node_that_was_removed_before_it_recorded_its_cluster_rejoins(scene):
     cluster.check_keys(3)
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_a_scale_down_is_undone_while_the_nodes_leave(scene):
     cluster = Scaled(scene, 5, cluster__groups=8)
@@ -235,6 +245,7 @@ def test_a_scale_down_is_undone_while_the_nodes_leave(scene):
     cluster.check_keys()
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_added_nodes_do_not_form_a_cluster_without_the_first(scene):
     cluster = Scaled(scene, 1)
@@ -248,6 +259,7 @@ def test_added_nodes_do_not_form_a_cluster_without_the_first(scene):
     cluster.check_keys(2)
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_cache_mode_keeps_serving_from_five_nodes_to_one(scene):
     cluster = Scaled(scene, 5, **CACHE)
@@ -263,6 +275,7 @@ def test_cache_mode_keeps_serving_from_five_nodes_to_one(scene):
     cluster.fill()
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_the_first_nodes_survive_a_scale_down_that_discovery_does_not_report(scene):
     cluster = Scaled(scene, 3, cluster__leave_timeout=0)
@@ -275,6 +288,7 @@ def test_the_first_nodes_survive_a_scale_down_that_discovery_does_not_report(sce
         cluster.remove(i)
 
 
+@pytest.mark.elections
 @pytest.mark.long
 def test_five_nodes_on_three_machines_survive_the_loss_of_one(scene):
     def doctor():

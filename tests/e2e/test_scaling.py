@@ -12,6 +12,8 @@ from kit.cluster import Clients, Cluster
 from kit.small_disk import MIB, SmallDisk
 from kit.until import until
 
+pytestmark = pytest.mark.slow
+
 ENOUGH = 100  # Number of client operations between two fault events.
 GROUPS = 16
 
@@ -67,9 +69,10 @@ def resized(cluster, n, clients):
     clients.wait(ENOUGH)
 
 
+@pytest.mark.elections("1s")
 @pytest.mark.timeout(180)
 def test_three_five_three(scene):
-    cluster = Cluster(scene, 5, log__level="debug", cluster__groups=GROUPS, cluster__election_timeout="1s")
+    cluster = Cluster(scene, 5, log__level="debug", cluster__groups=GROUPS)
     for i in range(3):
         cluster.start(i)
     cluster.ready()
@@ -87,6 +90,7 @@ def test_three_five_three(scene):
     cluster.stop_all()
 
 
+@pytest.mark.elections
 def test_wiped_disk(scene):
     """A node with a wiped disk rejoins as a new member. After another node is lost, the remaining two have all data."""
     cluster = Cluster(scene, cluster__groups=GROUPS).start_all()
@@ -107,6 +111,7 @@ def test_wiped_disk(scene):
     cluster.stop_all()
 
 
+@pytest.mark.elections
 def test_removed_while_down(scene):
     """A removed node that restarts with its old disk learns of its removal. After that, no node keeps logging it."""
     cluster = Cluster(scene, 4, cluster__groups=GROUPS).start_all()
@@ -144,6 +149,8 @@ def write_much(cluster, n):
                   "a value to be written")
 
 
+@pytest.mark.defaults("snapshot.entries")
+@pytest.mark.elections
 def test_disk_full_on_one_node(scene):
     """Other nodes take over the groups of a node with a full disk. It works normally again once space is freed."""
     disk, cluster = with_small_disk(scene, 48)
@@ -171,6 +178,8 @@ def resident_mib(node):
         return int(next(line for line in file if line.startswith("VmRSS")).split()[1]) // 1024
 
 
+@pytest.mark.defaults("snapshot.entries")
+@pytest.mark.elections
 @pytest.mark.long
 def test_disk_full_for_long(scene):
     """The writes of the other nodes do not accumulate in the memory of the node whose disk is full."""

@@ -1,8 +1,12 @@
 """This suite tests the guarantee of SCAN while another client makes the hash tables grow and shrink."""
 import threading
 
+import pytest
+
 from kit import where
 from kit.wire import command
+
+pytestmark = pytest.mark.slow
 
 STABLE = 20_000
 CHURN = 100_000

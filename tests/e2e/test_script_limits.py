@@ -28,7 +28,7 @@ def leader_first(cluster):
 
 def start_cluster(scene, **options):
     """Returns the cluster, and its nodes with the leader first."""
-    cluster = Cluster(scene, server__threads=2, cluster__election_timeout="2s", **options).start_all()
+    cluster = Cluster(scene, server__threads=2, **options).start_all()
     return cluster, leader_first(cluster)
 
 
@@ -154,16 +154,20 @@ def check_all(nodes):
         check(nodes)
 
 
+@pytest.mark.slow
 def test_in_memory(scene):
     check_all([scene.node(server__threads=1)])
 
 
+@pytest.mark.slow
 def test_with_a_wal(scene):
     durable = Durable(scene, server__threads=1)
     check_all([durable.start()])
     assert is_unchanged(durable.restart().wire())
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 def test_through_a_follower(scene):
     cluster, nodes = start_cluster(scene)
     for check in CHECKS:  # On a slow machine, a command that times out can cost its node the leadership.
@@ -227,8 +231,10 @@ def test_a_command_that_is_read_together_with_a_script_is_answered(scene):
     assert "killed by user" in runner.reply() and other.ask("PING") == "PONG"
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 def test_a_script_without_undo_is_not_repeated_and_its_node_gives_up(scene):
-    cluster, (leader, origin, third) = start_cluster(scene, server__command_timeout="500ms", cluster__wait="30s")
+    cluster, (leader, origin, third) = start_cluster(scene, server__command_timeout="500ms")
     runner, other = origin.wire(limit_s=60), third.wire(limit_s=60)
     assert runner.ask("SET", "k", "kept") == "OK"
     runner.send(command("EVAL", "redis.call('flushall') redis.log(3, 'has flushed') while true do end", 0))
@@ -241,6 +247,7 @@ def test_a_script_without_undo_is_not_repeated_and_its_node_gives_up(scene):
     leader.kill()
 
 
+@pytest.mark.elections("2s")
 @pytest.mark.long
 def test_a_slow_script_causes_no_election_and_no_error(scene):
     """The script runs for longer than cluster.wait and the timeout for forwarded commands."""
@@ -257,6 +264,8 @@ def test_a_slow_script_causes_no_election_and_no_error(scene):
     cluster.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 def test_a_script_that_outlasts_the_lease_of_the_users_can_be_killed(scene):
     cluster, nodes = start_cluster(scene, server__script_busy_after="4s", cluster__wait="500ms")
     runner = nodes[1].wire()

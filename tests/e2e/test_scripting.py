@@ -4,6 +4,7 @@ import itertools
 import select
 import threading
 
+import pytest
 import redis
 
 from kit.cluster import Cluster
@@ -139,8 +140,10 @@ def takes_scripts(node):
     return wire
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 def test_replicas_agree_and_go_on_without_their_leader(scene):
-    cluster = Cluster(scene, server__threads=1, cluster__election_timeout="2s", cluster__wait="15s").start_all().calm()
+    cluster = Cluster(scene, server__threads=1).start_all().calm()
     wires, written = [takes_scripts(node) for node in cluster.nodes], {}
     listeners = [node.wire() for node in cluster.nodes]
     for listener in listeners:
@@ -190,9 +193,10 @@ def check_commands_for_all_keys(wire):
         assert wire.ask("SET", key, value) == "OK" and "more than one Raft group" in call(key, "SWAPDB", 0, 1)
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 def test_a_script_stays_in_its_group(scene):
-    cluster = Cluster(scene, server__threads=1, cluster__groups=2, cluster__election_timeout="2s",
-                      cluster__wait="15s").start_all().calm()
+    cluster = Cluster(scene, server__threads=1, cluster__groups=2).start_all().calm()
     bump, read = "return redis.call('incr', ARGV[1])", "return redis.call('get', ARGV[1])"
     for i, node in enumerate(cluster.nodes):  # Key b is in the first group, and a and d are in the second.
         wire = takes_scripts(node)

@@ -20,6 +20,8 @@ from kit.tls_client import is_served, run
 from kit.until import until
 from kit.wire import Wire
 
+pytestmark = pytest.mark.slow
+
 SECURED = where.SOURCE / "deploy" / "secured"
 
 

@@ -2,10 +2,14 @@
 import os
 import re
 
+import pytest
+
 from kit.cluster import Clients, Cluster
 from kit.loomctl import ctl
 from kit.until import until
 from kit.wire import Refused
+
+pytestmark = [pytest.mark.elections("1s"), pytest.mark.slow]
 
 VALUE = b"a value that nobody touches"
 DIVERGENT = 'loomcache_check_divergent_groups{state="%s"}'
@@ -13,8 +17,7 @@ DIVERGENT = 'loomcache_check_divergent_groups{state="%s"}'
 
 def start(scene, scrub_interval):
     """Starts three nodes, each with a different storage configuration."""
-    cluster = Cluster(scene, cluster__scrub_interval=scrub_interval, cluster__election_timeout="1s",
-                      cluster__wait="15s")
+    cluster = Cluster(scene, cluster__scrub_interval=scrub_interval)
     cluster.start(0)
     cluster.start(1, storage__compress="lz4", eviction__policy="lru")
     cluster.start(2, storage__partitions=4)

@@ -67,6 +67,7 @@ def test_a_manager_that_is_gone_is_no_reason_to_end(scene):
     assert node.listens()
 
 
+@pytest.mark.slow
 @pytest.mark.needs_wal
 def test_the_unit_is_installed_with_its_paths(scene):
     for prefix, etc in (("/usr", "/etc"), ("/opt/loom", "/opt/loom/etc")):
@@ -94,6 +95,7 @@ def test_the_unit_closes_doors():
     assert int(unit["TimeoutStopSec"].rstrip("s")) >= 60
 
 
+@pytest.mark.slow
 @pytest.mark.needs_wal
 def test_the_package_has_what_a_service_needs(scene):
     """This test only inspects the package's contents. make test-docker installs it."""

@@ -81,9 +81,11 @@ def test_waitaof_syncs(scene):
     assert [wire.reply() for _ in range(4)] == ["OK", [0, 0], [1, 0], 0]
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 @pytest.mark.timeout(120)
 def test_wait_counts_replicas(scene):
-    cluster = Cluster(scene, server__threads=1, persistence__sync="never", cluster__groups=2, cluster__wait="15s")
+    cluster = Cluster(scene, server__threads=1, persistence__sync="never", cluster__groups=2)
     wire = cluster.start_all().calm().nodes[0].wire()
     until(lambda: wire.ask("SET", "k", 1) == "OK", "a leader")
     assert wire.ask("WAIT", 1, 0) == 1 and wire.ask("WAITAOF", 0, 0, 0) == [0, 0]
@@ -104,6 +106,7 @@ def by_ioredis(ports):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.needs_wal
 def test_sentinel_on_one_node(scene):
@@ -116,9 +119,11 @@ def test_sentinel_on_one_node(scene):
     by_ioredis([node.port])
 
 
+@pytest.mark.slow
+@pytest.mark.elections("1s")
 @pytest.mark.timeout(300)
 def test_sentinel_follows_the_leader(scene):
-    cluster = Cluster(scene, server__threads=1, cluster__election_timeout="1s", cluster__wait="15s").start_all().calm()
+    cluster = Cluster(scene, server__threads=1).start_all().calm()
     sentinel = Sentinel([("localhost", port) for port in cluster.ports], min_other_sentinels=2, socket_timeout=20)
     leader = cluster.ports.index(sentinel.discover_master("mymaster")[1])
     assert cluster.name(leader) == cluster.status(0)["leaders"][0]

@@ -205,7 +205,7 @@ def on_one_processor(node):
 def test_a_slow_write_ends_its_connection_with_the_reply(scene):
     """A write that outlasts the time for one more request is answered together with the end of the stream."""
     switch = scene.directory / "hang"
-    node = Durable(scene, shutdown__drain="30s", persistence__stall_timeout="60s", server__threads=1,
+    node = Durable(scene, shutdown__drain="30s", server__threads=1,
                    env=preloaded(sync_hangs=switch)).start()
     with node.wire() as idle, node.wire() as writer:
         assert idle.ask("PING") == writer.ask("PING") == "PONG"

@@ -9,12 +9,14 @@ from kit.cluster import Cluster, lead
 from kit.until import until
 from kit.wire import Wire, command
 
+pytestmark = [pytest.mark.elections("1s"), pytest.mark.slow]
+
 COUNT = "redis.log(redis.LOG_DEBUG, '') return redis.call('incr', KEYS[1])"
 FILL = "for i = ARGV[1] + 1, ARGV[1] + 10000 do redis.call('zadd', KEYS[1], i, 'player' .. i) end"
 
 
 def start(scene, **options):
-    cluster = Cluster(scene, cluster__election_timeout="1s", cluster__wait="60s", **options)
+    cluster = Cluster(scene, cluster__wait="60s", **options)
     cluster.start_all()
     cluster.ready().calm()
     lead(cluster, 0)
@@ -49,7 +51,6 @@ def run_beside_others(cluster, work):
     cluster.stop_all()
 
 
-@pytest.mark.slow
 @pytest.mark.pause_points
 def test_three_seconds_of_scripts_during_scrubs(scene, pauses):
     def work(wire):

@@ -37,6 +37,7 @@ def await_rows(database, rows):
     until(lambda: dict(database.sql("SELECT id, value FROM items")) == rows, "the rows to be stored")
 
 
+@pytest.mark.slow
 def test_an_id_addresses_only_its_own_row(scene):
     database = with_table(scene)
     database.sql(r"INSERT INTO items VALUES ('a', 'one'), ('', ''), ('null', NULL), ('''ü\', '\xü'), ('z', 'last')")
@@ -49,6 +50,7 @@ def test_an_id_addresses_only_its_own_row(scene):
     assert wire.ask("GET", "r:z") == b"last"
 
 
+@pytest.mark.slow
 @pytest.mark.needs_wal
 def test_bytea_keeps_every_byte(scene):
     database = with_table(scene, "bytea", "blob")
@@ -58,6 +60,7 @@ def test_bytea_keeps_every_byte(scene):
     assert connect(scene, database).ask("MGET", *(f"r:{name}" for name in rows)) == list(rows.values())
 
 
+@pytest.mark.slow
 @pytest.mark.needs_wal
 def test_rows_share_a_commit_and_are_rejected_individually(scene):
     database = with_table(scene, value_type="text CHECK (value <> 'bad') UNIQUE DEFERRABLE INITIALLY DEFERRED")
@@ -76,6 +79,7 @@ def test_rows_share_a_commit_and_are_rejected_individually(scene):
         assert n_commits <= 4 or not is_shared, n_commits
 
 
+@pytest.mark.slow
 @pytest.mark.needs_wal
 def test_other_errors_are_retried(scene):
     database = with_table(scene)
@@ -93,6 +97,7 @@ def test_other_errors_are_retried(scene):
     assert not rejected_ids(wire) and "from the trigger" not in scene.nodes[0].log()
 
 
+@pytest.mark.slow
 @pytest.mark.needs_wal
 def test_a_locked_row_or_a_slow_batch_does_not_stop_the_writes(scene):
     database = with_table(scene)
@@ -111,6 +116,7 @@ def test_a_locked_row_or_a_slow_batch_does_not_stop_the_writes(scene):
     await_rows(database, {"locked": "fast"} | rows)
 
 
+@pytest.mark.slow
 def test_an_unusable_session_is_replaced_without_an_error(scene):
     database = with_table(scene, "integer")
     database.sql("INSERT INTO items SELECT i, i FROM generate_series(1, 9) i")
@@ -127,6 +133,7 @@ def test_an_unusable_session_is_replaced_without_an_error(scene):
     until(lambda: wire.ask("GET", "r:5000000000") == b"wide", "the new type of the id")
 
 
+@pytest.mark.slow
 def test_a_paused_server_does_not_hold_a_thread(scene):
     """The host has its own timeout for clients, so only the move to the second server proves that the call returns."""
     first, second = with_table(scene), with_table(scene)
@@ -157,6 +164,7 @@ def test_the_server_ends_an_abandoned_statement(scene):
     until(lambda: not database.sql(f"SELECT {SESSIONS} AND state = 'active'"), "the statement to end")
 
 
+@pytest.mark.slow
 def test_tls_a_password_and_invalid_statements(scene):
     database, certificate = Postgres(scene), Authority(scene).issue()
     database.sql("CREATE ROLE cache LOGIN PASSWORD 'hunter2'")
@@ -206,6 +214,7 @@ def run_example_command(node, database, line, expected):
             assert line in ("docker compose up -d --wait", "docker compose down -v"), line
 
 
+@pytest.mark.slow
 @pytest.mark.needs_wal
 def test_the_example(scene):
     services = yaml.safe_load((EXAMPLE / "compose.yaml").read_text())["services"]

@@ -173,6 +173,8 @@ def an_outage_is_an_error(table, nodes):
     until(lambda: pipeline(wire, "GET t:down", "GET s:stale") == [b"d", b"2"], "loads to work again")
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 @pytest.mark.timeout(180)
 @kinds.on(in_memory, durable, clustered, long=[sharded, cache_mode])
 def test_reads(scene, start):
@@ -205,6 +207,7 @@ def test_pipelines_and_divided_transactions_on_a_follower(scene):
     assert total(nodes, "source_t_load_calls") < before + 150
 
 
+@pytest.mark.slow
 def test_a_full_cache_still_answers(scene):
     table = Table(scene, **{str(i): "x" * 20000 for i in range(400)})
     node = scene.node(storage__max_memory="4MiB", **table.section())
@@ -215,6 +218,7 @@ def test_a_full_cache_still_answers(scene):
     assert set(wire.ask("MGET", *(f"t:absent{i}" for i in range(100)))) == {None}
 
 
+@pytest.mark.slow
 def test_large_rows_are_loaded_at_most_twice(scene):
     table = Table(scene)
     table.sql("INSERT INTO items SELECT i, repeat('x', 1000000) FROM generate_series(0, 29) i")
@@ -223,6 +227,7 @@ def test_large_rows_are_loaded_at_most_twice(scene):
     assert table.n_loads() <= 60
 
 
+@pytest.mark.slow
 def test_the_breaker_reflects_the_database(scene):
     table = Table(scene, good="g")
     table.sql("CREATE FUNCTION faulty(id text) RETURNS text LANGUAGE plpgsql AS "
@@ -235,6 +240,7 @@ def test_the_breaker_reflects_the_database(scene):
     assert total([node], "source_t_breaker_open") == 1
 
 
+@pytest.mark.slow
 def test_a_load_times_out(scene):
     table = Table(scene, k="v")
     node = scene.node(**table.section(timeout="200ms"))

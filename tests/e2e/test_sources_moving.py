@@ -6,10 +6,11 @@ from kit.contents import ask
 from kit.durable import Durable
 from kit.loomctl import outputs
 from kit.settle import settle
-from kit.source_table import STEADY, Table, total
+from kit.source_table import Table, total
 from kit.until import until
 
 
+@pytest.mark.elections("2s")
 @pytest.mark.long
 @pytest.mark.timeout(180)
 def test_a_backlog_survives_a_restore_new_members_and_a_split(scene):
@@ -20,7 +21,7 @@ def test_a_backlog_survives_a_restore_new_members_and_a_split(scene):
     ask(node.wire(), "MSET", *(word for name, value in rows.items() for word in (f"t:{name}", value)))
     outputs("backup", file, port=node.port)
     node.kill()
-    cluster = Cluster(scene, **STEADY, **section)
+    cluster = Cluster(scene, persistence__sync="never", **section)
     outputs("restore", file, cluster.directory_of(0))
     cluster.start(0)
     cluster.ready().kill(0)

@@ -8,9 +8,11 @@ from kit import kinds
 from kit.cluster import NOT_DONE, Cluster, as_map
 from kit.durable import Durable
 from kit.settle import settle
-from kit.source_table import STEADY, Table, clustered, durable, sharded, total
+from kit.source_table import Table, clustered, durable, sharded, total
 from kit.until import until
 from kit.wire import Closed, Refused
+
+pytestmark = pytest.mark.slow
 
 
 def run(wire, *lines):
@@ -114,7 +116,7 @@ def test_pending_writes_survive_a_restart(scene):
 
 @pytest.mark.long
 def test_different_sections_are_reported(scene):
-    table, cluster = Table(scene), Cluster(scene, **STEADY)
+    table, cluster = Table(scene), Cluster(scene, persistence__sync="never")
     nodes = [cluster.start(0, **table.section()), cluster.start(1), cluster.start(2)]
     for node in nodes:
         node.wait_log("source sections differ")
@@ -167,7 +169,7 @@ class Owner(threading.Thread):
 
 def survive(scene, n_rounds, **options):
     table, rng = Table(scene), random.Random(n_rounds)
-    cluster = Cluster(scene, cluster__election_timeout="500ms", **options,
+    cluster = Cluster(scene, **options,
                       **table.section(write="behind", delete_rows="true", timeout="500ms"),
                       **table.section("d", write="through", delete_rows="true", timeout="500ms")).start_all()
     owners = [Owner(cluster, prefix, i) for i, prefix in enumerate(("t:", "t:", "t:", "d:"))]
@@ -206,11 +208,13 @@ def survive(scene, n_rounds, **options):
     cluster.stop_all()
 
 
+@pytest.mark.elections("500ms")
 @pytest.mark.timeout(180)
 def test_the_database_equals_the_acknowledged_writes(scene):
     survive(scene, 2)
 
 
+@pytest.mark.elections("500ms")
 @pytest.mark.long
 @pytest.mark.timeout(900)
 def test_many_failures_in_a_sharded_cluster(scene):

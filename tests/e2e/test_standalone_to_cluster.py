@@ -8,8 +8,9 @@ from kit.cluster import Cluster, lead
 from kit.contents import ask, contents
 from kit.durable import Durable
 from kit.loomctl import outputs
-from kit.refusal import TIMEOUTS
 from kit.until import until
+
+pytestmark = [pytest.mark.elections("2s"), pytest.mark.slow]
 
 GROUPS, TAGS = 4, range(16)
 
@@ -55,15 +56,16 @@ def grow(cluster, expected):
 @pytest.mark.needs_wal
 @pytest.mark.timeout(180)
 def test_the_directory_with_an_outdated_snapshot(scene):
-    cluster = Cluster(scene, **TIMEOUTS)
+    cluster = Cluster(scene)
     standalone = Durable(scene, cluster.directory_of(0), node__id="node-1", cluster__groups=GROUPS)
     grow(cluster, write_after_snapshot(standalone))
 
 
+@pytest.mark.elections("2s")
 @pytest.mark.needs_wal
 @pytest.mark.timeout(180)
 def test_a_restored_backup_that_has_served_as_a_standalone_node(scene):
-    cluster, file = Cluster(scene, **TIMEOUTS), scene.directory / "backup"
+    cluster, file = Cluster(scene), scene.directory / "backup"
     source = Durable(scene, cluster__groups=GROUPS)
     write_after_snapshot(source)
     outputs("backup", file, port=source.start().port)

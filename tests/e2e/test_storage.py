@@ -35,6 +35,7 @@ def holds_ten_times(scene, backend, policy):
     node.stop()
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_ten_times_its_memory(scene):
     for backend, policy in zip(BACKENDS * 2, ("s3fifo", "none")):
@@ -59,6 +60,7 @@ def test_only_readers_touch_the_disk(scene):
         assert wire.ask("GET", 3) == value(3) and 0 < wire.ask("TTL", 3) <= 99
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_every_type_as_valkey(scene):
     """A list fills the memory, so that every other value moves to the storage backend as soon as possible."""
@@ -96,6 +98,7 @@ def test_full_backend_drops_the_oldest(scene):
         assert len(present(wire, range(9000))) > 2000
 
 
+@pytest.mark.slow
 def test_full_backend_refuses_without_eviction(scene):
     with scene.node(**Moody(scene, storage__max_stored="8MiB", eviction__policy="none").options).wire() as wire:
         said = ask_all(wire, [("SET", i, value(i)) for i in range(4000)])
@@ -107,6 +110,7 @@ def test_full_backend_refuses_without_eviction(scene):
         until(lambda: wire.ask("SET", "more", value(0)) == "OK", "room")
 
 
+@pytest.mark.slow
 def test_full_disk(scene):
     disk = SmallDisk(scene)
     disk.fill(leave=12 * MIB)
@@ -118,6 +122,7 @@ def test_full_disk(scene):
         assert len(present(wire, range(8000))) > 1000
 
 
+@pytest.mark.slow
 def test_writes_that_fail_or_hang(scene):
     moody = Moody(scene, storage__timeout="200ms")
     node = scene.node(**moody.options)
@@ -255,12 +260,14 @@ def warm_start(scene, backend):
         assert len(present(wire, range(10))) == 10
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_warm_start(scene):
     for backend in BACKENDS:
         warm_start(scene, backend)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_under_a_log(scene):
     """The node recovers from a snapshot and from a WAL that are each larger than its memory."""
@@ -276,10 +283,11 @@ def test_under_a_log(scene):
         assert len(present(wire, range(8000))) == 8000
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_members_fetch_before_an_edit(scene):
     """The leader fetches the values of forwarded writes, and a follower fetches the values that an entry edits."""
-    cluster = Cluster(scene, persistence__sync="never", cluster__election_timeout="2s", eviction__policy="fifo")
+    cluster = Cluster(scene, persistence__sync="never", eviction__policy="fifo")
     for i in range(3):
         cluster.start(i, **on_disk(scene.directory / f"values-{i}"))
     cluster.ready().calm()
@@ -294,11 +302,13 @@ def test_members_fetch_before_an_edit(scene):
             assert info(wire, "storage_locked_reads") < info(wire, "storage_reads") / 2
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 @pytest.mark.timeout(180)
 def test_cluster(scene):
     """Each member keeps different values in memory, and one keeps all. One member is installed from a snapshot."""
-    cluster = Cluster(scene, persistence__sync="never", persistence__retain=0, cluster__election_timeout="2s",
-                      cluster__wait="15s", eviction__policy="none")
+    cluster = Cluster(scene, persistence__sync="never", persistence__retain=0,
+                      eviction__policy="none")
     own = [on_disk(scene.directory / "values-0"), on_disk(scene.directory / "values-1", BACKENDS[-1]), {}]
     for i in range(3):
         cluster.start(i, **own[i])

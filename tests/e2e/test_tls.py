@@ -37,6 +37,7 @@ def shown(node):
 
 # --- clients ---
 
+@pytest.mark.slow
 def test_openssl_and_redis_cli(scene):
     ca = Authority(scene)
     node, own = ca.node(tls__auth_clients="yes"), ca.issue("app", uses=["client"])
@@ -62,6 +63,7 @@ def test_redis_py(scene):
     assert pipeline.execute() == list(range(1, 2001))
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_node_redis(scene):
     ca = Authority(scene)
@@ -308,6 +310,7 @@ def test_a_certificate_is_the_login(scene):
                 assert wire.ask("PING").startswith(answer), switch
 
 
+@pytest.mark.slow
 def test_no_downgrade(scene):
     ca = Authority(scene)
     node = ca.node(ca.issue(rsa_bits=2048))
@@ -405,6 +408,7 @@ def test_the_health_check_on_a_client_port_with_tls(scene):
         node.stop()
 
 
+@pytest.mark.slow
 def test_prometheus_and_the_health_check_by_https(scene):
     ca = Authority(scene)
     own = ca.issue()
@@ -427,6 +431,7 @@ def test_prometheus_and_the_health_check_by_https(scene):
     assert node.http("/livez")[0] == 200 and run(*check)[0] == 0
 
 
+@pytest.mark.slow
 def test_one_command_to_try_it(scene):
     port, directory = free_port(), scene.directory / "tls"
     node = scene.node(directory, program=where.program(), prefix=[where.SOURCE / "scripts" / "run-tls"],

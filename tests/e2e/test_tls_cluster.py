@@ -23,6 +23,8 @@ def has_met(node, name):
     return f"peer connected: {name} (" in node.log()
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 @pytest.mark.timeout(120)
 def test_only_an_enrolled_node_with_its_own_certificate_is_let_in(scene):
     ca = Authority(scene)
@@ -93,6 +95,7 @@ def test_a_running_cluster_moves_to_tls(scene):
             assert len(status(wire)["nodes"]) == 3
 
 
+@pytest.mark.elections
 def test_optional_links_with_a_node_that_has_none(scene):
     """The node with TLS initiates the connection, because the other node does not have its address."""
     cluster = Cluster(scene, 2, cluster__expect=1, cluster__replicas=1, cluster__groups=1, server__threads=1)

@@ -12,7 +12,7 @@ from kit.preload import preloaded
 from kit.until import until
 from kit.wire import Closed, Refused, command
 
-STEADY = {"server__threads": 2, "cluster__wait": "15s", "cluster__election_timeout": "2s", "persistence__sync": "never"}
+STEADY = {"server__threads": 2, "persistence__sync": "never"}
 
 
 def fact(wire, name):
@@ -128,7 +128,7 @@ def comes_before_the_ok(reader, writer, n):
 
 
 def test_the_invalidation_is_there_before_the_ok(scene):
-    node = scene.node(tracking__lease="30s")
+    node = scene.node()
     reader, writer = Reader(node), node.wire()
     assert (b"io-thread=0" in reader.ask("CLIENT", "INFO")) != (b"io-thread=0" in writer.ask("CLIENT", "INFO"))
     comes_before_the_ok(reader, writer, 200)
@@ -198,7 +198,7 @@ class History:
 
 @kinds.on(kinds.in_memory, kinds.durable)
 def test_a_history(scene, start):
-    node = start(server__threads=3, tracking__lease="30s")
+    node = start(server__threads=3)
     with History([node] * 2, [node] * 2) as history:
         history.goes_on(600)
     assert fact(node.wire(), "tracking_wait_timeouts") == 0, "replies have waited for each other"
@@ -209,9 +209,11 @@ def leader_of(cluster):
     return names.index(until(lambda: next(iter({cluster.status(0)["leaders"][0]} & set(names)), None), "a leader"))
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 @pytest.mark.timeout(120)
 def test_through_any_node(scene):
-    cluster = Cluster(scene, tracking__lease="30s", **STEADY).start_all().calm()
+    cluster = Cluster(scene, **STEADY).start_all().calm()
     leader = leader_of(cluster)
     nodes = cluster.nodes[leader:] + cluster.nodes[:leader]
     modes(nodes[1], nodes[2].wire())
@@ -229,6 +231,8 @@ def cache_a_key(reader):
     until(is_cached, "the node to have a lease")
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 @pytest.mark.timeout(120)
 def test_the_lease_ends_as_soon_as_another_leader_is_known(scene):
     """The node sends its reads to the new leader at once, although that leader may not know of its readers."""
@@ -244,6 +248,8 @@ def test_the_lease_ends_as_soon_as_another_leader_is_known(scene):
     cluster.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.elections("2s")
 @pytest.mark.timeout(120)
 def test_a_leader_that_steps_down_has_no_lease_from_itself(scene):
     """Otherwise one follower could renew its lease after a partition, without the new leader."""
@@ -261,8 +267,7 @@ def test_a_leader_that_steps_down_has_no_lease_from_itself(scene):
 def test_the_first_reader_does_not_miss_an_uncommitted_write(scene):
     """A write that ran while the cluster had no reader sends no invalidation when it commits."""
     hang = scene.directory / "sync hangs"
-    options = {**STEADY, "persistence__sync": "always", "persistence__stall_timeout": "60s", "tracking__lease": "30s",
-               "cluster__election_timeout": "10s"}
+    options = {**STEADY, "persistence__sync": "always"}
     cluster = Cluster(scene, env=preloaded(sync_hangs=hang), **options).start_all().calm()
     leader = leader_of(cluster)
     writer, observer = cluster.nodes[leader].wire(), cluster.nodes[leader].wire()
@@ -282,7 +287,7 @@ def test_the_first_reader_does_not_miss_an_uncommitted_write(scene):
 
 def troubled(scene, n_nodes, n_rounds):
     network = Network(scene, n_nodes)
-    options = {**STEADY, "server__threads": 1, "cluster__election_timeout": "500ms", "cluster__wait": "500ms"}
+    options = {**STEADY, "server__threads": 1, "cluster__wait": "500ms"}
     cluster = Cluster(scene, n=n_nodes, network=network, **options).start_all().calm()
     with History(cluster.nodes, cluster.nodes) as history:
         for _ in range(n_rounds):
@@ -304,11 +309,14 @@ def troubled(scene, n_nodes, n_rounds):
     cluster.stop_all()
 
 
+@pytest.mark.slow
+@pytest.mark.elections("500ms")
 @pytest.mark.timeout(180)
 def test_a_pause_a_partition_and_a_failover(scene):
     troubled(scene, 3, 1)
 
 
+@pytest.mark.elections("500ms")
 @pytest.mark.long
 def test_with_nodes_that_have_no_replica(scene):
     troubled(scene, 5, 5)

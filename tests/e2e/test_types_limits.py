@@ -4,6 +4,8 @@ It uses each eviction policy, and commands that store far more data than their a
 """
 import struct
 
+import pytest
+
 from kit import where
 from kit.cluster import Cluster
 from kit.durable import Durable, ask_all
@@ -44,6 +46,7 @@ def fill_beyond_the_limit(wire, name, evicts):
     wire.ask("FLUSHALL")
 
 
+@pytest.mark.slow
 @on(in_memory, durable)
 def test_each_type_under_each_policy(scene, start):
     policies = sorted(path.stem.partition("_")[2] for path in (where.build() / "plugins").glob("eviction_*.so"))
@@ -89,6 +92,8 @@ def test_nothing_is_built_beyond_the_limit(scene, start):
         assert wire.ask("EXISTS", "bystander") == 1 and info(wire, "evicted_keys") == 0
 
 
+@pytest.mark.slow
+@pytest.mark.defaults("snapshot.entries")
 @on(in_memory, durable, durable_in_groups, clustered)
 def test_what_is_filled_and_multiplied_at_once_is_bounded(scene, start):
     """A dry run cannot estimate the memory of these commands, because their source is still empty."""
@@ -108,6 +113,7 @@ def test_what_is_filled_and_multiplied_at_once_is_bounded(scene, start):
             assert not is_oom(wire.ask(*build("again")))
 
 
+@pytest.mark.slow
 def test_replay_builds_what_was_built_whatever_the_limit_is_now(scene):
     node = Durable(scene, storage__max_memory=LIMIT)
     with node.start().wire(limit_s=60) as wire:
@@ -136,6 +142,7 @@ def test_without_eviction_the_limits_hold(scene, start):
         assert wire.ask("DBSIZE") == 6
 
 
+@pytest.mark.elections
 def test_what_is_forwarded_is_measured_too(scene):
     cluster = Cluster(scene, storage__max_memory=LIMIT).start_all().calm()
     with cluster.nodes[0].wire() as wire:

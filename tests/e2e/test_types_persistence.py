@@ -45,7 +45,7 @@ def digest(node):
 
 @pytest.mark.timeout(180)
 def test_over_a_crash(scene):
-    durable, rng = Durable(scene, snapshot__entries=0), random.Random(1)
+    durable, rng = Durable(scene), random.Random(1)
     node = durable.start()
     for snapshot in (False, True, True):
         change(node, rng, 4000)
@@ -62,9 +62,11 @@ def test_over_a_crash(scene):
         assert [wire.ask("OBJECT", "ENCODING", key) for key in ("h0", "z0")] == [b"hashtable", b"skiplist"]
 
 
+@pytest.mark.slow
+@pytest.mark.elections("1s")
 @pytest.mark.timeout(300)
 def test_on_a_member_that_lags(scene):
-    cluster = Cluster(scene, cluster__scrub_interval="1s", cluster__wait="15s", cluster__election_timeout="1s")
+    cluster = Cluster(scene, cluster__scrub_interval="1s")
     rng = random.Random(2)
     cluster.start_all().calm()
     away = next(i for i in range(3) if cluster.name(i) != cluster.status(0)["leaders"][0])

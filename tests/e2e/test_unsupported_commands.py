@@ -26,6 +26,7 @@ def test_what_is_listed_is_unknown(scene):
     assert not known & listed, f"take {sorted(known & listed)} off the list in plugins/admin/introspect_docs.c"
 
 
+@pytest.mark.slow
 @pytest.mark.needs_wal
 def test_what_is_unknown_is_listed(scene):
     known, listed = known_and_listed()

@@ -11,11 +11,11 @@ from kit.durable import Durable, ask_all
 from kit.loomctl import tool
 from kit.placement import READER, doctor, is_spread
 from kit.plugins import answer
-from kit.refusal import REFUSAL, TIMEOUTS, assert_refused
+from kit.refusal import REFUSAL, assert_refused
 from kit.survivors import Survivors, pipeline
 from kit.until import until
 
-pytestmark = pytest.mark.upgrade
+pytestmark = [pytest.mark.upgrade, pytest.mark.elections("2s")]
 
 PREVIOUS_RELEASE = where.SOURCE / "tests" / "fixtures" / "previous-release"
 LAST_WITH_COMMANDS = "560a489755c1b87c0575286657acd8c79b5011d5"  # The last release that replicated commands.
@@ -106,7 +106,7 @@ def test_node_by_node(scene):
 @pytest.mark.timeout(900)
 def test_reads_and_expiry_beside_the_previous_release(scene):
     """Each release leads in turn, while the other one serves reads and receives the reports of this release."""
-    cluster = Cluster(scene, cluster__election_timeout="2s", cluster__wait="15s", cluster__scrub_interval="1s",
+    cluster = Cluster(scene, cluster__scrub_interval="1s",
                       storage__max_items=2000)
     for i, program in enumerate((previous_program(), where.program(), where.program())):
         cluster.start(i, program=program)
@@ -130,7 +130,7 @@ def test_reads_and_expiry_beside_the_previous_release(scene):
 
 @pytest.mark.timeout(900)
 def test_zones_and_readers_wait_for_the_last_node(scene):
-    previous, cluster = previous_program(), Cluster(scene, 6, cluster__expect=5, cluster__groups=8, cluster__wait="30s")
+    previous, cluster = previous_program(), Cluster(scene, 6, cluster__expect=5, cluster__groups=8)
     for i in range(5):
         cluster.start(i, program=previous)
     cluster.ready().calm(60)
@@ -209,7 +209,7 @@ def test_a_node_that_logged_commands(scene):
 
 @pytest.mark.timeout(900)
 def test_a_cluster_that_replicated_commands(scene):
-    old, cluster = program_of(LAST_WITH_COMMANDS), Cluster(scene, cluster__groups=2, **TIMEOUTS)
+    old, cluster = program_of(LAST_WITH_COMMANDS), Cluster(scene, cluster__groups=2)
     for i in range(3):
         cluster.start(i, program=old)
     write_and_save(cluster.ready().calm().nodes)

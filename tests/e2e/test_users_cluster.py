@@ -13,6 +13,8 @@ from kit.pki import Authority
 from kit.until import until
 from kit.wire import Closed, command
 
+pytestmark = pytest.mark.elections
+
 ROOT = {"users__root": "on >x ~* &* +@all"}
 NOT_NOW = ("TRYAGAIN", "CLUSTERDOWN", "UNCERTAIN", "LOADING")
 UNSURE = "CLUSTERDOWN cannot confirm the ACL users"
@@ -33,6 +35,8 @@ def enter(node, name):
     return wire
 
 
+@pytest.mark.slow
+@pytest.mark.defaults("cluster.wait")
 @pytest.mark.timeout(120)
 def test_in_force_everywhere_and_kept(scene):
     """With four nodes and three replicas, one node has no replica of the first group, which stores the users."""
@@ -78,10 +82,11 @@ def test_in_force_everywhere_and_kept(scene):
         assert "quarantine" not in node.log()
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_a_node_that_is_cut_off_or_stands_still(scene):
     network = Network(scene, 3)
-    cluster = Cluster(scene, network=network, cluster__wait="500ms", cluster__max_staleness="60s", **ROOT).start_all()
+    cluster = Cluster(scene, network=network, cluster__wait="500ms", **ROOT).start_all()
     roots = [login(node, "root") for node in cluster.nodes]
     assert answered(roots[0], "SET", "k", 1) == "OK"
     network.cut(2)  # This node would never fetch the users, so the first change must wait for it.
@@ -113,10 +118,11 @@ def test_a_node_that_is_cut_off_or_stands_still(scene):
     assert still.is_closed()
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_a_failover_is_waited_for_and_a_subscriber_is_not_left_behind(scene):
     network = Network(scene, 3)
-    cluster = Cluster(scene, network=network, cluster__wait="20s", **ROOT).start_all()
+    cluster = Cluster(scene, network=network, **ROOT).start_all()
     roots = [login(node, "root") for node in cluster.nodes]
     setuser(roots[0], "app", "on >x ~* &* +@all")
     old = int(until(lambda: cluster.status(0)["leaders"][0], "a leader")[-1]) - 1
@@ -142,6 +148,7 @@ def test_a_failover_is_waited_for_and_a_subscriber_is_not_left_behind(scene):
     assert listener.is_closed()
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_through_a_backup_and_the_loss_of_a_majority(scene):
     single = Durable(scene, **ROOT).start()
@@ -169,6 +176,7 @@ def test_through_a_backup_and_the_loss_of_a_majority(scene):
     setuser(login(cluster.nodes[0], "root"), "app", "off")
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_a_certificate_logs_in_once_a_new_member_knows_its_user(scene):
     ca = Authority(scene)

@@ -10,6 +10,8 @@ from kit.durable import Durable, ask_all
 from kit.until import until
 from kit.wire import Wire
 
+pytestmark = pytest.mark.slow
+
 
 def in_memory(scene, n, seed):
     node, peer = scene.node(), valkey.start(scene)
@@ -35,7 +37,7 @@ def durable(scene, n, seed):
 
 def clustered(scene, n, seed):
     """Compares a follower, which forwards commands, with Valkey, and checks that all three nodes have the same data."""
-    cluster = Cluster(scene, persistence__sync="never", cluster__election_timeout="2s", cluster__wait="15s")
+    cluster = Cluster(scene, persistence__sync="never")
     leader, peer = cluster.start_all().calm().status(0)["leaders"][0], valkey.start(scene)
     follower = next(node for i, node in enumerate(cluster.nodes) if cluster.name(i) != leader)
 
@@ -53,6 +55,7 @@ def test_volatile(scene):
     in_memory(scene, 1000, 0)
 
 
+@pytest.mark.defaults("snapshot.entries")
 @pytest.mark.timeout(180)
 def test_durable(scene):
     durable(scene, 500, 10)

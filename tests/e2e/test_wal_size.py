@@ -13,6 +13,8 @@ from kit.small_disk import MIB, SmallDisk
 from kit.until import until
 from kit.wire import Refused
 
+pytestmark = [pytest.mark.defaults("snapshot.entries"), pytest.mark.slow]
+
 N_KEYS = 40
 VALUES = [os.urandom(50000) for _ in range(N_KEYS)]  # Equal values in one log entry would compress away.
 DATA_BYTES = sum(map(len, VALUES))
@@ -133,10 +135,11 @@ def test_slow_tar(scene):
     assert rounds_of(durable.start()) == [n - 1] * N_KEYS
 
 
+@pytest.mark.elections("2s")
 @pytest.mark.timeout(180)
 def test_cluster_with_idle_groups(scene):
     """One of four groups gets all writes. No member keeps its WAL for the idle groups or for a member that is down."""
-    cluster = Cluster(scene, cluster__groups=4, cluster__election_timeout="2s", **SMALL).start_all().calm(60)
+    cluster = Cluster(scene, cluster__groups=4, **SMALL).start_all().calm(60)
     directories = [cluster.directory_of(i) for i in range(3)]
     with cluster.nodes[0].wire(limit_s=60) as wire:
         assert set(ask_all(wire, [("SET", f"idle{k}", "1") for k in range(40)])) == {"OK"}
@@ -149,10 +152,11 @@ def test_cluster_with_idle_groups(scene):
     assert rounds_of(cluster.nodes[2], "{a}") == [39] * N_KEYS
 
 
+@pytest.mark.elections("2s")
 @pytest.mark.timeout(180)
 def test_group_without_quorum(scene):
     """An entry that its group cannot commit does not keep the WAL of the other groups, and survives a restart."""
-    cluster = Cluster(scene, cluster__groups=16, cluster__replicas=2, cluster__election_timeout="2s", **SMALL)
+    cluster = Cluster(scene, cluster__groups=16, cluster__replicas=2, **SMALL)
     said = cluster.start_all().calm(60).status(0)
     with cluster.nodes[0].wire(limit_s=60) as wire, cluster.nodes[0].wire(limit_s=60) as waiting:
         tags = {wire.ask("CLUSTER", "KEYSLOT", k) * 16 // 16384: f"{{{k}}}" for k in range(200)}

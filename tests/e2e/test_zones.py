@@ -23,8 +23,10 @@ def start_in_zones(cluster):
     return cluster.ready(120).calm(120)
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_losing_a_zone_costs_the_other_clients_no_error(scene):
-    cluster = start_in_zones(Cluster(scene, 5, cluster__expect=5, cluster__groups=8, cluster__wait="30s"))
+    cluster = start_in_zones(Cluster(scene, 5, cluster__expect=5, cluster__groups=8))
     until(lambda: is_spread(cluster), "every group to have one voter in each zone")
     assert as_map(ask(cluster, 1, "HELLO"))["availability_zone"] == "b"
     assert b"availability_zone:b\r\n" in ask(cluster, 1, "INFO", "server")
@@ -41,6 +43,7 @@ def test_losing_a_zone_costs_the_other_clients_no_error(scene):
     assert clients.n_refused == clients.n_unknown == 0
 
 
+@pytest.mark.elections
 @pytest.mark.long
 @pytest.mark.timeout(300)
 def test_a_zone_falls_silent_with_default_timeouts(scene):
@@ -75,8 +78,10 @@ def test_two_zones_get_a_warning_and_machines_are_used(scene):
     until(lambda: "two zones" in cluster.nodes[0].log(), "the warning in the log")
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_a_reader_serves_reads_and_never_votes(scene):
-    cluster = Cluster(scene, 4, cluster__wait="30s")
+    cluster = Cluster(scene, 4)
     cluster.start(0, **READER)  # It has the smallest name, but must not bootstrap the cluster.
     for i in (1, 2, 3):
         cluster.start(i)
@@ -115,8 +120,9 @@ def test_a_reader_serves_reads_and_never_votes(scene):
     assert ask(cluster, 0, "SET", "key", "without the reader") == "OK"
 
 
+@pytest.mark.elections
 def test_one_voter_and_two_readers_form_a_cluster(scene):
-    cluster = Cluster(scene, cluster__wait="30s")
+    cluster = Cluster(scene)
     cluster.start(0, **READER)
     cluster.start(1, **READER).wait_log("ready:")
     assert "every connected node has node.role = reader" in doctor(cluster, 1)
@@ -132,7 +138,7 @@ def test_one_voter_and_two_readers_form_a_cluster(scene):
 @pytest.mark.timeout(180)
 def test_a_small_reader_evicts_no_keys(scene):
     """The voters hold more than the reader can, which is the rule in a sharded cluster of equal nodes."""
-    cluster = Cluster(scene, cluster__expect=2, cluster__groups=4, cluster__replicas=1, cluster__wait="30s",
+    cluster = Cluster(scene, cluster__expect=2, cluster__groups=4, cluster__replicas=1,
                       storage__max_memory="16MiB", persistence__sync="never")
     cluster.start(0)
     cluster.start(1)
@@ -149,10 +155,11 @@ def test_a_small_reader_evicts_no_keys(scene):
     assert ask(cluster, 2, "DBSIZE") == 2200
 
 
+@pytest.mark.elections
 @pytest.mark.long
 @pytest.mark.timeout(300)
 def test_a_reader_saves_the_groups_of_a_lost_voter(scene):
-    cluster = Cluster(scene, 5, cluster__expect=5, cluster__groups=4, cluster__replicas=1, cluster__wait="30s")
+    cluster = Cluster(scene, 5, cluster__expect=5, cluster__groups=4, cluster__replicas=1)
     for i in range(5):
         cluster.start(i, **(READER if i >= 3 else {}))
     keys = [f"key{i}" for i in range(50)]
@@ -193,8 +200,10 @@ def set_replicas(cluster, n):
     until(is_done, f"{n} voters in each group", 90)
 
 
+@pytest.mark.slow
+@pytest.mark.elections
 def test_replicas_change_on_a_running_cluster(scene):
-    cluster = Cluster(scene, 4, cluster__expect=4, cluster__groups=2, cluster__replicas=3, cluster__wait="30s")
+    cluster = Cluster(scene, 4, cluster__expect=4, cluster__groups=2, cluster__replicas=3)
     cluster.start_all().calm()
     refusal = ask(cluster, 0, "LOOM.CLUSTER", "REPLICAS", 5)
     assert isinstance(refusal, Refused) and "Add nodes first" in refusal
@@ -240,12 +249,13 @@ def cpu_seconds(cluster):
     return sum(int(each[11]) + int(each[12]) for each in fields) / os.sysconf("SC_CLK_TCK")
 
 
+@pytest.mark.elections("2s")
 @pytest.mark.long
 @pytest.mark.timeout(900)
 def test_32_nodes(scene):
     """Grows a cluster from 24 to 32 processes, measures it, and takes a zone away."""
     cluster = Cluster(scene, 32, cluster__expect=24, cluster__groups=64, storage__partitions=64, server__threads=1,
-                      cluster__election_timeout="2s", cluster__wait="60s")
+                      cluster__wait="60s")
     for i in range(24):
         cluster.start(i, node__zone="abc"[i % 3])
     cluster.ready(300).calm(300)

@@ -4,6 +4,7 @@ import pathlib
 
 import pytest
 
+from kit import programs
 from kit.until import until
 
 ROOT = pathlib.Path("/sys/fs/cgroup")
@@ -30,6 +31,7 @@ def _remove(directory):
 
 def _limited(scene, controller, name, v1, v2):
     """Creates a cgroup with these files, and returns the process list of a child without limits of its own."""
+    programs.not_in_quick_tests("root")
     own, is_v2 = _own(controller)
     parent = own / f"{scene.directory.name}-{name}"
     try:

@@ -285,8 +285,8 @@ class Clients:
 
 
 def three(scene, **options):
-    """Returns a cluster and a connection to each node, the leader's first. Long timeouts prevent spurious elections."""
-    cluster = Cluster(scene, cluster__election_timeout="2s", cluster__wait="15s", **options).start_all().calm()
+    """Returns a cluster and a connection to each node, the leader's first."""
+    cluster = Cluster(scene, **options).start_all().calm()
     leader, = cluster.status(0)["leaders"]
     order = sorted(range(3), key=lambda i: cluster.name(i) != leader)
     return cluster, [cluster.nodes[i].wire(limit_s=60) for i in order]

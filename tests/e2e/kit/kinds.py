@@ -4,8 +4,7 @@ import pytest
 from kit.cluster import Cluster
 from kit.durable import Durable
 
-PATIENT = {"persistence__sync": "never", "cluster__election_timeout": "2s", "cluster__wait": "15s",
-           "server__threads": 1}
+SHARDED = {"persistence__sync": "never", "server__threads": 1}
 
 
 def in_memory(scene, **options):

@@ -13,6 +13,8 @@ import threading
 
 import pytest
 
+from kit import programs
+
 CLONE_NEWNET = 0x40000000
 NOBODY = "02:00:00:00:00:ff"
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -71,6 +73,7 @@ class Network:
     """A Network has namespaces for n nodes. host(i) is the address at which the other nodes reach node i."""
 
     def __init__(self, scene, n):
+        programs.not_in_quick_tests("root")
         self.n, self.all = n, []
         scene.cleanups.append(self.close)
         try:

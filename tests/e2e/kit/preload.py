@@ -24,7 +24,7 @@ def held_replay(scene):
     It waits after the first MiB of a segment, so the WAL must be longer than that after compression.
     """
     switch = scene.file("replay hangs", "")
-    return switch, {"env": preloaded(replay_hangs=switch), "persistence__stall_timeout": "60s"}
+    return switch, {"env": preloaded(replay_hangs=switch)}
 
 
 class Clock:

@@ -10,7 +10,7 @@ TIMERS = {
     "persistence.stall_timeout": "60s",
     "snapshot.entries": 0,
     "cluster.election_timeout": "10s",
-    "cluster.wait": "15s",
+    "cluster.wait": "30s",
     "cluster.max_staleness": "60s",
     "tracking.lease": "30s",
 }
@@ -31,10 +31,10 @@ def options_for(timers, options, other_text):
     def has(pattern):
         return re.search(pattern, text, re.IGNORECASE)
 
-    is_durable = has(r"persistence_enabled *= *true")
+    is_durable = has(r"persistence_enabled *= *true") and not has(r"disable *=.*wal")
     is_clustered = has(r"cluster_+(enabled=true|mode=cache)")
     applies = {"server": not has(r"disable *=.*scripting"), "storage": has(r"backend *= *(?!memory)\S"),
-               "persistence": is_durable, "snapshot": is_durable and not has("snapshot__"), "cluster": is_clustered,
+               "persistence": is_durable, "snapshot": is_durable, "cluster": is_clustered,
                "tracking": is_clustered and not has(r"disable *=.*tracking")}
     result = {}
     for setting, value in timers.items():

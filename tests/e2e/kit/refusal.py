@@ -1,8 +1,6 @@
 """This module checks that a node refuses to start, and leaves its data untouched."""
 import hashlib
 
-# The long timeouts prevent a busy machine from causing an election or a refused command.
-TIMEOUTS = {"cluster__election_timeout": "2s", "cluster__wait": "15s"}
 REFUSAL = ("the WAL holds commands of an earlier release", "SHUTDOWN SAVE", "Nothing was changed")
 EXIT_START, EXIT_CONFIG = 1, 2
 

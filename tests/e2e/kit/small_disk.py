@@ -7,6 +7,8 @@ import subprocess
 
 import pytest
 
+from kit import programs
+
 MIB = 1 << 20
 DISK_MIB = 48
 
@@ -19,6 +21,7 @@ class SmallDisk:
     """A SmallDisk has `mib` MiB and is unmounted after the test. fill() uses up space, and clear() frees it."""
 
     def __init__(self, scene, mib=DISK_MIB):
+        programs.not_in_quick_tests("root")
         self.at = scene.directory / "disk"
         self.at.mkdir()
         image, said = scene.directory / "image", "mounting needs root"

@@ -19,7 +19,6 @@ BEGIN
 END $$"""
 UPSERT = ("INSERT INTO items VALUES ($1, {}, {}) ON CONFLICT (id) DO UPDATE "
           "SET value = excluded.value, version = excluded.version WHERE items.version < excluded.version")
-STEADY = {"cluster__election_timeout": "2s", "cluster__wait": "15s", "persistence__sync": "never"}
 
 
 class Table(Postgres):
@@ -66,9 +65,7 @@ def durable(scene, **options):
 
 
 def clustered(scene, **options):
-    """No node fails in these tests, so the timeouts are long enough that a stalled leader keeps its role."""
-    options = {"cluster__election_timeout": "10s", "tracking__lease": "30s", **options}
-    cluster = Cluster(scene, **{**STEADY, **options}).start_all().calm()
+    cluster = Cluster(scene, **{"persistence__sync": "never", **options}).start_all().calm()
     leader = cluster.status(0)["leaders"][0]
     return [cluster.nodes[i] for i in sorted(range(len(cluster.nodes)), key=lambda i: cluster.name(i) == leader)]
 
@@ -80,7 +77,7 @@ def sharded(scene, **options):
 
 def cache_mode(scene, **options):
     return Cluster(scene, cluster__mode="cache", server__persistence_enabled=None, persistence__dir=None,
-                   persistence__segment_size=None, cluster__wait="15s", **options).start_all().nodes
+                   persistence__segment_size=None, **options).start_all().nodes
 
 
 def total(nodes, field):

@@ -2,11 +2,11 @@
 from kit.cluster import Cluster
 
 LIBRARY = "#!lua name=kept\nredis.register_function('fetch', function(keys) return redis.call('GET', keys[1]) end)"
-PATIENT = {"cluster__wait": "30s", "persistence__sync": "never"}
+NO_SYNC = {"persistence__sync": "never"}
 
 
 def sharded(scene, n=3, **options):
-    cluster = Cluster(scene, n, **{"cluster__groups": 8, "cluster__replicas": 1, **PATIENT, **options})
+    cluster = Cluster(scene, n, **{"cluster__groups": 8, "cluster__replicas": 1, **NO_SYNC, **options})
     return cluster.start_all().calm(60)
 
 
