@@ -151,3 +151,16 @@ def test_what_is_forwarded_is_measured_too(scene):
         with node.wire() as wire:
             assert is_oom(wire.ask("SORT", "names", "BY", "nosort", "GET", "bi*", "STORE", "sorted"))
     cluster.stop_all()
+
+
+@pytest.mark.parametrize("large", (10, 9000))
+def test_a_mass_removal_refunds_exactly_what_was_charged(scene, large):
+    """Whole subtrees are refunded at once. A refund that was too large made the size negative."""
+    wire, sizes = scene.node().wire(), []
+    elements = ["x" * (10 if i % 100 else large) for i in range(30_000)]
+    for _ in range(4):
+        n = wire.ask("RPUSH", "list", *elements) - 1
+        replies = ask_all(wire, [("MULTI",), ("LPOP", "list", n), ("EXEC",)])[-1]
+        assert not is_oom(replies) and len(replies[0]) == n
+        sizes.append(wire.ask("MEMORY", "USAGE", "list"))
+    assert all(0 < size < 8192 for size in sizes), sizes

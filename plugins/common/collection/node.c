@@ -1,8 +1,6 @@
 /* This file allocates, shares and releases the tree nodes that node.h describes. */
 #include "plugins/common/collection/node.h"
 
-#define EXTERNAL_ROUNDED_BYTES 8192u
-
 static void *alloc_charged(const struct owner *owner, size_t bytes)
 {
     void *at = owner->heap->alloc(owner->heap, bytes);
@@ -17,10 +15,12 @@ static void free_charged(const struct owner *owner, void *at, size_t bytes)
     owner->heap->free(owner->heap, at, bytes);
 }
 
+/* `bytes` may be the sum of many allocations, each of which fills a size class. The host would round
+ * that sum up to a size class too, so it is passed as powers of two, which need no rounding. */
 static void disown(const struct owner *owner, size_t bytes)
 {
     owner->root->bytes -= bytes;
-    owner->heap->disown(owner->heap, bytes);
+    for (; bytes != 0; bytes &= bytes - 1) owner->heap->disown(owner->heap, bytes & -bytes);
 }
 
 static void retain(atomic_uint *references)
@@ -41,12 +41,11 @@ static bool drop_reference(atomic_uint *references)
 
 /* ---- external elements ---------------------------------------------------------------------- */
 
-/* A small external element is rounded up to the allocator's size class, so that its value can grow
- * in place. */
+/* An external element is rounded up to the allocator's size class, so that its value can grow in
+ * place, and so that its charge equals its size. */
 size_t external_bytes_for(size_t bytes)
 {
     bytes += sizeof(struct external_element);
-    if (bytes > EXTERNAL_ROUNDED_BYTES) return bytes;
     return sizeof(struct node) + leaf_capacity_for((uint32_t)(bytes - sizeof(struct node)));
 }
 
