@@ -80,7 +80,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [scenarios, timing, tsan, asan, simulator-1, simulator-2, other-simulators, mutations,
+        part: [scenarios, sweeps, timing, tsan, asan, simulator-1, simulator-2, other-simulators, mutations,
                fuzzers, docker]
     uses: ./.github/workflows/run.yml
     with:

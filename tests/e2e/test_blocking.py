@@ -10,6 +10,8 @@ from kit.kinds import clustered, durable, in_memory, on
 from kit.until import until
 from kit.wire import Refused, command
 
+pytestmark = pytest.mark.races
+
 # On a busy machine, serving blocked clients can take longer than the default.
 PATIENT = {"server__blocked_priority_max": "30s"}
 

@@ -11,6 +11,8 @@ from kit.durable import ask_all
 from kit.until import until
 from kit.wire import Refused
 
+pytestmark = pytest.mark.races
+
 ENOUGH = 150  # Number of client operations between two fault events.
 
 

@@ -6,7 +6,7 @@ import pytest
 from kit.cluster import three
 from kit.durable import ask_all
 
-pytestmark = pytest.mark.elections("2s")
+pytestmark = [pytest.mark.elections("2s"), pytest.mark.races]
 
 
 @pytest.mark.slow

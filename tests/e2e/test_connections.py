@@ -10,6 +10,8 @@ from kit.cluster import Cluster
 from kit.until import until
 from kit.wire import command
 
+pytestmark = pytest.mark.races
+
 LIBRARY = "#!lua name=library\nredis.register_function('f', function() return 1 end)"
 
 

@@ -9,6 +9,8 @@ from kit.cluster import Cluster
 from kit.until import until
 from kit.wire import Wire, command
 
+pytestmark = pytest.mark.races
+
 
 def listen(wire, pattern="__keyevent@*"):
     assert wire.ask("PSUBSCRIBE", pattern)[0] == b"psubscribe"

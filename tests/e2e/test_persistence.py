@@ -17,6 +17,8 @@ from kit.shutdown_log import check_phases, said
 from kit.until import until
 from kit.wire import Closed, Refused, command
 
+pytestmark = pytest.mark.races
+
 DISK_METRICS = (
     "loomcache_wal_bytes_total", "loomcache_wal_fsync_seconds_count",
     "loomcache_wal_fsync_seconds_sum", "loomcache_wal_batch_entries_count",

@@ -8,6 +8,8 @@ from kit.cluster import Cluster, as_map
 from kit.until import until
 from kit.wire import Refused, command
 
+pytestmark = pytest.mark.races
+
 
 def info(wire, name):
     return wire.ask("INFO", "everything").decode().split(f"\n{name}:")[1].split()[0]

@@ -12,6 +12,8 @@ from kit.network import Network
 from kit.until import until
 from kit.wire import Refused, command
 
+pytestmark = pytest.mark.races
+
 
 def subscribed(node, *channels, **how):
     wire = node.wire(**how)

@@ -21,6 +21,8 @@ from kit.keyspace_dump import pictures
 from kit.until import until
 from kit.wire import Refused, command
 
+pytestmark = pytest.mark.races
+
 N_PIPELINES, LONG_PIPELINES, N_CLIENTS = 150, 3000, 4
 FAR = 4_000_000_000_000
 BIG = 1 << 20

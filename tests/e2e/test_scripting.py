@@ -12,6 +12,8 @@ from kit.durable import Durable
 from kit.until import until
 from kit.wire import Refused, command
 
+pytestmark = pytest.mark.races
+
 # This script stores every value that could differ between two runs, under a key that it has not declared.
 CHANCY = """
 local t, seen = {}, {math.random(1e9), tostring({}), collectgarbage('count'), os.clock(), redis.call('time')[2]}

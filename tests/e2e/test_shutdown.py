@@ -14,6 +14,8 @@ from kit.shutdown_log import check_phases, said
 from kit.until import until
 from kit.wire import Closed, command
 
+pytestmark = pytest.mark.races
+
 
 def owe(wire, bytes_=16 << 20):
     """Requests a large reply and leaves it unread."""

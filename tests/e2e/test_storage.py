@@ -17,6 +17,8 @@ from kit.tier import BACKENDS, MEMORY, Moody, fill, info, on_disk, present, valu
 from kit.until import until
 from kit.wire import Refused, command
 
+pytestmark = pytest.mark.races
+
 
 def warnings(node):
     return str(node.http("/health")[1])

@@ -12,6 +12,8 @@ from kit.preload import preloaded
 from kit.until import until
 from kit.wire import Closed, Refused, command
 
+pytestmark = pytest.mark.races
+
 STEADY = {"server__threads": 2, "persistence__sync": "never"}
 
 
