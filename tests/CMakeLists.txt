@@ -166,8 +166,9 @@ endforeach()
 
 loom_criterion(abi abi)
 
-# The longest entries start first, so that none of them runs alone at the end.
-set_tests_properties(unit_cluster unit_store unit_wal_files unit_wal_replica PROPERTIES COST 1000)
+# The largest entries start first, so that none of them runs alone at the end. Only make test-long runs them under ASan.
+set_tests_properties(unit_cluster unit_store unit_wal_files unit_wal_replica PROPERTIES
+    COST 1000 LABELS "unit;quick;large")
 
 if(LOOM_SANITIZE MATCHES thread) # The remaining programs have one thread, or are static checks.
     return()

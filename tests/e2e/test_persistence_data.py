@@ -133,6 +133,7 @@ def eviction(scene, policy, **limits):
     durable.stop()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("policy", sorted(
     {plugin.name.removeprefix("eviction_") for plugin in where.SOURCE.glob("plugins/eviction_*")} - {"none"}))
 def test_eviction_with(scene, policy):

@@ -39,7 +39,9 @@ def test_commands():
 
 
 def test_a_hash_that_is_seeded_by_an_address():
-    if where.sanitized() or len({subprocess.check_output(["cat", "/proc/self/maps"]) for _ in range(2)}) == 1:
+    if where.sanitized():
+        pytest.skip("a sanitizer has its heap at a fixed address")
+    if len({subprocess.check_output(["cat", "/proc/self/maps"]) for _ in range(2)}) == 1:
         pytest.skip("addresses may be the same in every process")
     expect("faulty_commands", {"address": OTHER_PROCESS})
 

@@ -15,8 +15,8 @@ static void free_charged(const struct owner *owner, void *at, size_t bytes)
     owner->heap->free(owner->heap, at, bytes);
 }
 
-/* `bytes` may be the sum of many allocations, each of which fills a size class. The host would round
- * that sum up to a size class too, so it is passed as powers of two, which need no rounding. */
+/* `bytes` may be the sum of many allocations that each fill a size class. The host would round that
+ * sum up to a size class too, so it is passed as powers of two, which need no rounding. */
 static void disown(const struct owner *owner, size_t bytes)
 {
     owner->root->bytes -= bytes;
