@@ -164,3 +164,10 @@ def test_a_mass_removal_refunds_exactly_what_was_charged(scene, large):
         assert not is_oom(replies) and len(replies[0]) == n
         sizes.append(wire.ask("MEMORY", "USAGE", "list"))
     assert all(0 < size < 8192 for size in sizes), sizes
+
+
+def test_a_shared_node_is_refunded_exactly(scene):
+    wire = scene.node().wire()
+    assert wire.ask("RPUSH", "list", *["x" * 10] * 600) == 600
+    cycle = [("COPY", "list", "copy", "REPLACE"), ("LSET", "list", 0, "y" * 10), ("MEMORY", "USAGE", "list")]
+    assert len(set(ask_all(wire, cycle * 10)[2::3])) == 1

@@ -1,6 +1,11 @@
 /* This file allocates, shares and releases the tree nodes that node.h describes. */
 #include "plugins/common/collection/node.h"
 
+static size_t size_class_of(size_t bytes)
+{
+    return sizeof(struct node) + leaf_capacity_for((uint32_t)(bytes - sizeof(struct node)));
+}
+
 static void *alloc_charged(const struct owner *owner, size_t bytes)
 {
     void *at = owner->heap->alloc(owner->heap, bytes);
@@ -45,8 +50,7 @@ static bool drop_reference(atomic_uint *references)
  * place, and so that its charge equals its size. */
 size_t external_bytes_for(size_t bytes)
 {
-    bytes += sizeof(struct external_element);
-    return sizeof(struct node) + leaf_capacity_for((uint32_t)(bytes - sizeof(struct node)));
+    return size_class_of(sizeof(struct external_element) + bytes);
 }
 
 static size_t external_bytes(const struct external_element *external)
@@ -134,8 +138,8 @@ struct inner *inner_new(const struct owner *owner, uint8_t height, uint32_t bran
     uint32_t capacity = 7;
 
     while (capacity < branches) capacity = 2 * capacity + 1;
-    struct inner *inner =
-        (struct inner *)node_new(owner, height, sizeof *inner + capacity * sizeof(struct branch));
+    size_t bytes = size_class_of(sizeof(struct inner) + capacity * sizeof(struct branch));
+    struct inner *inner = (struct inner *)node_new(owner, height, bytes);
 
     if (inner != NULL) inner->leaves_bytes = 0;
     return inner;
