@@ -250,7 +250,7 @@ static int scan_wal_entries(struct scan *scan, struct error *error)
     struct wal_settings settings = {.disk = disk_real(), .dir = scan->dir};
     const struct wal_recovery reading = {.from = scan->position, .each = scan_frame, .arg = scan};
     struct wal_report report = {0};
-    struct recovered recovered;
+    struct recovered recovered = {0};
     int rc = read_node_uuid(&settings, error);
 
     if (rc == 0) rc = recover_read(&settings, &reading, &recovered, &report, error);

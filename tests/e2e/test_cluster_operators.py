@@ -6,6 +6,7 @@ import re
 import pytest
 
 from kit.cluster import Cluster, status
+from kit.durable import save
 from kit.loomctl import ctl, rows
 from kit.until import until
 from kit.wire import command
@@ -22,6 +23,7 @@ def picture(node):
     return found
 
 
+@pytest.mark.defaults("snapshot.entries")
 @pytest.mark.elections("2s")
 @pytest.mark.timeout(180)
 def test_loomctl_cluster(scene):
@@ -111,8 +113,7 @@ def outgrow_the_log(nodes, wire):
     assert wire.ask("DEL", "big") == 1
     for node in nodes:
         with node.wire(limit_s=60) as own:
-            # SAVE is refused while the automatic snapshot that these writes have caused is in progress.
-            until(lambda own=own: own.ask("SAVE") == "OK", "a snapshot")
+            assert save(own) == "OK"
 
 
 def add(cluster):

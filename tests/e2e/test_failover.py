@@ -11,7 +11,7 @@ from kit.cluster import Cluster, kill_the_leader
 from kit.survivors import Survivors, ask_well, pipeline
 from kit.until import until
 
-pytestmark = [pytest.mark.elections, pytest.mark.slow]
+pytestmark = [pytest.mark.elections, pytest.mark.slow, pytest.mark.defaults("snapshot.entries")]
 
 
 class Locks:
@@ -68,7 +68,6 @@ def test_history(scene):
     history(scene, 2000, 2)
 
 
-@pytest.mark.defaults("snapshot.entries")
 @pytest.mark.long
 @pytest.mark.timeout(900)
 def test_history_of_100000(scene):
@@ -128,7 +127,6 @@ def test_queues(scene):
     queues(scene, 2)
 
 
-@pytest.mark.defaults("snapshot.entries")
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_queues_through_20_failovers(scene):

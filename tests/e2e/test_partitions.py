@@ -11,7 +11,7 @@ from kit.cluster import Clients, Cluster
 from kit.network import Network
 from kit.until import until
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.defaults("snapshot.entries")]
 
 ENOUGH = 100  # Number of client operations between two fault events.
 GROUPS = 16

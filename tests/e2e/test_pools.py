@@ -180,7 +180,7 @@ def test_with_a_wal(scene):
         assert pool(queue, QUEUE)["keys"] == len(jobs) and 0 < pool(queue, CACHE)["keys"] <= n_cached
         flood(life.node, "restarted")
         assert n_present(queue, jobs) == len(jobs) and len(write(queue, "refused", 100)) < 50
-        until(lambda: queue.ask("SAVE") == "OK", "a snapshot")  # An automatic one may be in progress.
+        assert queue.ask("SAVE") == "OK"
         jobs += [key for key in (f"refused{i}" for i in range(100)) if key not in jobs and queue.ask("EXISTS", key)]
 
     # A limit that is lower than the data refuses writes, and loses nothing.

@@ -247,6 +247,7 @@ def test_a_script_without_undo_is_not_repeated_and_its_node_gives_up(scene):
     leader.kill()
 
 
+@pytest.mark.defaults("cluster.wait")
 @pytest.mark.elections("2s")
 @pytest.mark.long
 def test_a_slow_script_causes_no_election_and_no_error(scene):

@@ -10,7 +10,7 @@ from kit.durable import Durable, ask_all
 from kit.until import until
 from kit.wire import Wire
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.defaults("snapshot.entries")]
 
 
 def in_memory(scene, n, seed):
@@ -55,7 +55,6 @@ def test_volatile(scene):
     in_memory(scene, 1000, 0)
 
 
-@pytest.mark.defaults("snapshot.entries")
 @pytest.mark.timeout(180)
 def test_durable(scene):
     durable(scene, 500, 10)
