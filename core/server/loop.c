@@ -123,16 +123,15 @@ static void on_tick(uv_timer_t *timer)
     struct loop *loop = timer->data;
     struct server *server = loop->server;
 
-    if (__atomic_load_n(&server->n_loops, __ATOMIC_ACQUIRE) <= loop->index)
-        return; /* The control thread has not yet included this loop in n_loops. */
+    /* During startup, the control thread still sets up the state that a tick reads. */
+    if (!__atomic_load_n(&server->is_attached, __ATOMIC_ACQUIRE)) return;
     if (loop->index == 0) timekeeping_tick(server);
     on_housekeeping(timer);
     sweep_idle(loop);
     if (loop->index == 0) conn_memory_tick(server);
     on_reclaim(&loop->reclaim);
     resume_connections(loop);
-    if (loop->index == 0 && __atomic_load_n(&server->is_attached, __ATOMIC_ACQUIRE))
-        MODULES_NOTIFY(tick, server, uv_timer_get_repeat(timer));
+    if (loop->index == 0) MODULES_NOTIFY(tick, server, uv_timer_get_repeat(timer));
 }
 
 void loop_set_tick(struct loop *loop, void *arg)
