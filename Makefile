@@ -11,7 +11,8 @@ $(error PGO=$(PGO): expected on or off)
 endif
 RELEASE := $(if $(filter on,$(PGO)),build/pgo,build/release)
 SELECTION = $(if $(T),--name '$(T)') $(if $(STAGE),--stage $(STAGE)) $(ARGS)
-TEST_PACKAGES = $(if $(filter-out quick,$(STAGE)),ci,test)
+LATER_STAGES = $(strip $(foreach stage,slow long timing upgrade,$(findstring $(stage),$(STAGE))))
+TEST_PACKAGES = $(if $(LATER_STAGES),ci,test)
 
 .PHONY: build run test test-asan test-tsan test-long test-docker bench fuzz lint install clean \
         run-tls test-instructions bench-policies cluster demo debug format help package \
@@ -61,6 +62,7 @@ test-asan test-tsan: test-%: | setup-$(TEST_PACKAGES)
 
 ## test-stress  Run the end-to-end tests T=NAME 20 times, while their nodes are stopped at random.
 test-stress: | setup-$(TEST_PACKAGES)
+	$(if $(T),,$(error name the tests, as in: make test-stress T=cluster.kill_and_return))
 	@scripts/build dev e2e
 	@scripts/run-tests dev --only pytest --stall --repeat 20 $(SELECTION)
 

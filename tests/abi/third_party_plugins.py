@@ -1,4 +1,4 @@
-"""Usage: strangers.py DIRECTORY
+"""Usage: third_party_plugins.py DIRECTORY
 
 This script is the last step of examples/check. It tests that the installed loomcache runs with the third-party plugins
 that were built in DIRECTORY, one of each kind.

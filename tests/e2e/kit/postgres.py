@@ -1,13 +1,14 @@
 """This module runs a real PostgreSQL server for one test."""
 import contextlib
 import fcntl
-import importlib
 import os
 import pathlib
 import shutil
 import signal
 import subprocess
 import tempfile
+
+import pytest
 
 from kit import programs, where
 from kit.scene import free_port
@@ -28,7 +29,7 @@ def _installation():
         versions = [path.parents[1].name for path in root.glob("usr/lib/postgresql/*/bin/postgres")]
         if versions:
             return root, max(versions, key=float)
-    raise AssertionError("PostgreSQL is missing: run scripts/setup ci")
+    return pytest.skip("PostgreSQL is not installed. Run: scripts/setup ci")
 
 
 class Postgres:
@@ -36,7 +37,7 @@ class Postgres:
 
     def __init__(self, scene, **settings):
         programs.not_in_quick_tests("PostgreSQL")
-        self._driver = importlib.import_module("psycopg2")  # make test does not install it.
+        self._driver = pytest.importorskip("psycopg2", reason="psycopg2 is not installed. Run: scripts/setup ci")
         # The server's account cannot enter the directory of the scene.
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="loomcache-postgres-"))
         self.data = self.directory / "data"
