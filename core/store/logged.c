@@ -16,7 +16,7 @@
 #define TAG_BITS 16
 #define TAG_ANY 0u /* The slot stands for several keys, and matches every key. */
 
-/* The I/O threads already run their housekeeping while a node starts. */
+/* A split changes the log while other threads use the partition. */
 static void set_log(struct partition *p, struct store_log *log)
 {
     pthread_mutex_lock(&p->lock);

@@ -29,7 +29,9 @@ struct feed {
 
 static bool is_led(const struct partition *p)
 {
-    return p->log == NULL || METRIC_READ(p->log->is_writable);
+    const struct store_log *log = METRIC_READ(p->log); /* A split replaces it. */
+
+    return log == NULL || METRIC_READ(log->is_writable);
 }
 
 struct advisor_scope advisor_scope_of(const struct store *store)
