@@ -24,6 +24,9 @@ if(LOOM_COVERAGE)
     target_sources(loomcache-check PRIVATE tools/coverage_exit.c)
     target_link_options(loomcache-check PRIVATE LINKER:--wrap=_exit)
 endif()
+if(LOOM_SANITIZE MATCHES thread)
+    target_sources(loomcache PRIVATE tools/tsan_close.c)
+endif()
 
 include(e2e.cmake)
 if(NOT BUILD_TESTING AND NOT LOOM_FUZZ)
@@ -80,7 +83,6 @@ endif()
 
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS sanitizers.env)
 file(STRINGS sanitizers.env test_environment REGEX "^[A-Z]")
-string(REPLACE "@SOURCE@" ${PROJECT_SOURCE_DIR} test_environment "${test_environment}")
 list(APPEND test_environment LOOM_BUILD_DIR=${PROJECT_BINARY_DIR} LOOM_SOURCE_DIR=${PROJECT_SOURCE_DIR})
 
 # TSan needs address ranges that are unavailable under strong address space randomization, so it is turned off.
@@ -119,7 +121,7 @@ add_library(loom_unit OBJECT unit/no_certificates.c unit/runner_leaks.c)
 target_link_libraries(loom_unit PRIVATE loom_flags PkgConfig::CRITERION)
 target_link_options(loom_unit INTERFACE LINKER:--export-dynamic-symbol=mbedtls_x509_crt_parse_file)
 if(LOOM_SANITIZE MATCHES thread)
-    target_sources(loom_unit PRIVATE unit/tsan_arena.c)
+    target_sources(loom_unit PRIVATE unit/tsan_arena.c tools/tsan_close.c)
 endif()
 
 # loom_criterion(NAME DIRECTORY) builds one test program from the .c files in and below DIRECTORY.

@@ -28,7 +28,7 @@ def pytest_configure(config):
             raise pytest.UsageError(f"unknown stage '{stage}': expected {', '.join(LIMITS_S)}")
     for line in (where.SOURCE / "tests/sanitizers.env").read_text().splitlines():
         if not line.startswith("#"):
-            os.environ.setdefault(*line.replace("@SOURCE@", str(where.SOURCE)).split("=", 1))
+            os.environ.setdefault(*line.split("=", 1))
 
 
 @pytest.fixture(autouse=True)

@@ -70,17 +70,3 @@ int storage_errno_to_code(int number)
     if (number == ENOSPC || number == EDQUOT) return LOOM_E_NOSPACE;
     return number == ENOMEM ? LOOM_E_NOMEM : LOOM_E_IO;
 }
-
-/* ThreadSanitizer intercepts neither openat() nor libuv's close(). It would mistake the new
- * descriptor for the socket that had the same number before, so its builds use open(). */
-int storage_dir_open_file(int dir_fd, const char *name, int flags)
-{
-#ifdef __SANITIZE_THREAD__
-    char path[128];
-
-    snprintf(path, sizeof path, "/proc/self/fd/%d/%s", dir_fd, name);
-    return open(path, flags, 0600);
-#else
-    return openat(dir_fd, name, flags, 0600);
-#endif
-}

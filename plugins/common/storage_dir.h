@@ -19,8 +19,6 @@ int storage_dir_check(const struct loom_host *host, const char *dir);
  * plugin's init() callback. It returns a descriptor that holds the lock until it is closed, or a
  * negative LOOM_E_* code after calling host->fail(). */
 int storage_dir_open(const struct loom_host *host, const char *dir);
-/* storage_dir_open_file() works like openat(). A new file gets mode 0600. */
-int storage_dir_open_file(int dir_fd, const char *name, int flags);
 
 /* storage_errno_to_code() converts an errno value to the LOOM_E_* result of a struct loom_io. */
 int storage_errno_to_code(int number);

@@ -36,8 +36,8 @@ int disk_damaged(const struct value_log *log, const char *name, const char *how)
 
 int disk_open(const struct value_log *log, const char *name, int flags)
 {
-    int fd = storage_dir_open_file(log->dir_fd, name,
-                                   flags | O_CLOEXEC | O_NOFOLLOW | (flags & O_CREAT ? O_EXCL : 0));
+    int fd = openat(log->dir_fd, name,
+                    flags | O_CLOEXEC | O_NOFOLLOW | (flags & O_CREAT ? O_EXCL : 0), 0600);
 
     if (fd < 0) return value_log_disk_failed(log, "open", name);
     return fd;

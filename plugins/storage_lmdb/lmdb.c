@@ -378,7 +378,7 @@ static int sync_all(void *self)
         return failed(lmdb, "sync", rc);
     }
     lmdb->is_clean = true;
-    fd = storage_dir_open_file(lmdb->dir_fd, CLEAN, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW);
+    fd = openat(lmdb->dir_fd, CLEAN, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
     if (fd < 0 || close(fd) != 0 || fsync(lmdb->dir_fd) != 0) return failed(lmdb, "sync", errno);
     return 0;
 }
