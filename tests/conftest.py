@@ -17,6 +17,7 @@ def pytest_addoption(parser):
     add("--build", default=where.SOURCE / "build/dev", type=pathlib.Path, help="the build directory to test")
     add("--stage", default="quick", help=f"the stages to run, separated by commas: {', '.join(LIMITS_S)}")
     add("--repeat", default=1, type=int, help="run each test this many times; every run must pass")
+    add("--shard", default="1/1", metavar="K/N", help="run every N-th selected test, beginning with the K-th")
     add("--stall", action="store_true", help="stop the nodes at random, for up to a second")
     add("--without-wal", action="store_true", help="disable the wal and cluster plugins in every node")
 
@@ -58,8 +59,10 @@ def is_selected(item):
 
 
 def pytest_collection_modifyitems(config, items):
-    config.hook.pytest_deselected(items=[item for item in items if not is_selected(item)])
-    items[:] = filter(is_selected, items)
+    first, step = map(int, config.option.shard.split("/"))
+    selected = list(filter(is_selected, items))[first - 1::step]
+    config.hook.pytest_deselected(items=list(set(items) - set(selected)))
+    items[:] = selected
     slowdown = 8 if "thread" in where.sanitized() else 4 if where.sanitized() or config.option.stall else 1
     for item in items:
         own = item.get_closest_marker("timeout")

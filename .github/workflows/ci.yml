@@ -80,8 +80,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [scenarios, sweeps, timing, tsan-unit, tsan-e2e, asan, simulator-1, simulator-2,
-               other-simulators, mutations, fuzzers, docker]
+        part: [scenarios, sweeps, timing, tsan-unit, tsan-e2e-1, tsan-e2e-2, asan, simulator-1,
+               simulator-2, other-simulators, mutations, fuzzers, docker]
     uses: ./.github/workflows/run.yml
     with:
       name: long-${{ matrix.part }}

@@ -194,7 +194,6 @@ def test_metrics_of_a_cluster(scene):
     a_silent_peer_shows(cluster, wires[0])
     cluster.ready().calm()
     agree(cluster, wires)
-    lost_forwards_open_the_breaker(cluster, wires[0])
     cluster.stop_all()
 
 
@@ -242,16 +241,18 @@ def forwards_are_counted(cluster, wire):
     assert now - before == n_away > 10, (before, now, n_away)
 
 
-def lost_forwards_open_the_breaker(cluster, wire):
-    """Checks that reads in flight to a killed node are retried on other nodes."""
-    node = cluster.nodes[0]
+def test_lost_forwards_open_the_breaker(scene):
+    """Reads in flight to a killed node are retried on other nodes."""
+    cluster = Cluster(scene, cluster__groups=16).start_all().calm()
+    node, wire = cluster.nodes[0], cluster.nodes[0].wire(limit_s=60)
     assert wire.ask("MSET", *(f"{word}{i}" for i in range(100) for word in "kv")) == "OK"
     cluster.pause(2)
-    for wave in range(2):  # Each wave sends one message per group that node-3 leads.
+    wire.send(b"".join(command("GET", f"k{i}") for i in range(100)))
+    writers = [node.wire() for _ in range(3)]
+    for writer in writers:  # Each sends one message per group. Reads would not do, because a follower may serve them.
         before = total(node, "loomcache_forwards_total")
-        wire.send(b"".join(command("GET", f"k{i}") for i in range(wave * 50, wave * 50 + 50)))
-        until(lambda before=before: total(node, "loomcache_forwards_total") > before + 10,
-              "them to be on their way")
+        writer.send(b"".join(command("SET", f"other{i}", i) for i in range(50)))
+        until(lambda: total(node, "loomcache_forwards_total") > before + 10, "the writes to be on their way")
     cluster.kill(2)
     until(lambda: node.metrics()['loomcache_circuit_breaker_state{peer="node-3"}'] == 1,
           "the breaker to open")
