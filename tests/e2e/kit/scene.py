@@ -1,6 +1,7 @@
 """This module provides Scene, the fixture that owns the servers and files of one test and removes them afterward."""
 import errno
 import functools
+import itertools
 import os
 import pathlib
 import random
@@ -13,7 +14,6 @@ from kit.node import Node
 
 PORTS = 10_000  # Size of the port range that tests use.
 SHARES = 24  # Number of disjoint subsets of that range, and so of test processes that can run in parallel.
-_given = set()
 _random = random.Random()  # This is separate from the global generator, which a suite may seed.
 
 
@@ -60,20 +60,21 @@ def _share():
     return _random.randrange(SHARES)
 
 
-def free_port():
-    """Returns a TCP port that is free on both loopback addresses. The caller should bind it soon.
+@functools.cache
+def _own_ports():
+    ports = range(_first_port() + _share(), min(_first_port() + PORTS, 65536), SHARES)
+    return itertools.cycle(_random.sample(ports, len(ports)))
 
-    Consecutive calls return different ports, so the three ports of a node are distinct.
+
+def free_port():
+    """Returns a TCP port that is free on both loopback addresses.
+
+    A port is returned again only after all other ports of this process, so a node that starts late still finds its own.
     """
-    first = _first_port()
-    for i in range(2 * PORTS):
-        if i == PORTS:  # A long run has used every port. The ports of its first tests are free again.
-            _given.clear()
-        port = _random.randrange(first + _share(), min(first + PORTS, 65536), SHARES)
-        if port not in _given and _is_free(port):
-            _given.add(port)
+    for port in itertools.islice(_own_ports(), PORTS // SHARES):
+        if _is_free(port):
             return port
-    raise AssertionError(f"no free port from {first} on")
+    raise AssertionError(f"no free port from {_first_port()} on")
 
 
 PEER_OFFSET = 10_000  # A node's peer port is its client port plus this offset.
@@ -108,8 +109,7 @@ class Scene:
         """Returns a free client port whose corresponding peer port is also free, and reserves both."""
         while True:
             port = free_port() - PEER_OFFSET
-            if port >= 1024 and port not in _given and _is_free(port):
-                _given.add(port)
+            if port >= 1024 and _is_free(port):
                 return port
 
     def bare(self, *args, **how):
