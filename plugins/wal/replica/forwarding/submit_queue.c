@@ -123,7 +123,7 @@ static bool must_reroute(const struct submit_queue *queue)
     const struct replica *r = queue->replica;
 
     return (queue->routes.n_closed > 0 || queue->routes.version != METRIC_READ(r->map.version)) &&
-           r->sequencer->reroute != NULL && METRIC_READ(r->phase) == REPLICA_READY;
+           r->sequencer->reroute != NULL && replica_ready(r);
 }
 
 static void deliver_one(struct submit_queue *queue, struct request *request)
@@ -213,7 +213,8 @@ void submit_queue_flush_all(struct submit_queue *queue, uint64_t now_ms)
     if (collects) wakeups_send();
     queue->mixed = false;
     /* Fast writers would reach the bound of the WAL before the next tick. */
-    if (wal_position(r->log) >= METRIC_READ(r->limits.snapshot_at)) snapshotter_start_if_due(r);
+    if (replica_ready(r) && wal_position(r->log) >= METRIC_READ(r->limits.snapshot_at))
+        snapshotter_start_if_due(r);
     submit_queue_deliver(queue);
 }
 
