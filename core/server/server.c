@@ -77,6 +77,7 @@ int server_apply_limits(struct server *server, struct error *error)
  * group: one for a snapshot that is being written, and one for reading the WAL on behalf of another
  * member. */
 #define FILES_OWN 256
+#define FILES_PER_THREAD 6 /* An event loop of libuv has up to this many descriptors. */
 
 /* clients_max() returns the number of clients to allow. That is `wanted`, or fewer if the node
  * would otherwise run out of descriptors for its own files. It first raises the limit on open files
@@ -85,7 +86,9 @@ static uint32_t clients_max(const struct server *server, uint32_t wanted, uint64
 {
     /* The data directory may have more Raft groups than cluster.groups, but never more groups than
      * partitions. */
-    rlim_t own = FILES_OWN + 2 * server->config->storage.partitions, files = wanted + own;
+    rlim_t own = FILES_OWN + 2 * server->config->storage.partitions +
+                 FILES_PER_THREAD * config_threads(server->config);
+    rlim_t files = wanted + own;
     struct rlimit limit;
 
     *ret_files = 0;

@@ -12,6 +12,7 @@ from kit.until import until
 from kit.wire import Closed, Refused, Wire, command
 
 MIB = 1 << 20
+FEW_DESCRIPTORS = {"prefix": ("prlimit", "--nofile=64:64"), "server__threads": 2}  # Each thread needs several.
 
 
 def healthy(wire):
@@ -51,7 +52,7 @@ def test_max_clients(scene):
 
 def test_fewer_descriptors_than_clients(scene):
     """The client limit is lowered to reserve descriptors for the node itself, and the log explains this."""
-    node = scene.node(prefix=("prlimit", "--nofile=64:64"))
+    node = scene.node(**FEW_DESCRIPTORS)
     assert "the limit on open files is 64, which allows 32 clients instead of 10000" in node.log(), node.log()
     wires = [node.wire() for _ in range(32)]
     for wire in wires:
@@ -63,6 +64,13 @@ def test_fewer_descriptors_than_clients(scene):
     assert wire.ask("CONFIG", "GET", "maxclients") == [b"maxclients", b"32"]
     assert wire.ask("CONFIG", "SET", "maxclients", 10) == "OK"
     assert b"maxclients:10" in wire.ask("INFO", "clients")
+
+
+def test_many_threads_leave_descriptors_for_files(scene):
+    node = scene.node(prefix=("prlimit", "--nofile=2000:2000"), server__threads=64)
+    with node.wire() as wire:
+        n_clients = int(wire.ask("CONFIG", "GET", "maxclients")[1])
+    assert 2000 - n_clients - len(os.listdir(f"/proc/{node.process.pid}/fd")) > 200
 
 
 def takes_all_descriptors(node):
@@ -114,14 +122,14 @@ def run_out_of_descriptors(node, write):
 
 
 def test_out_of_descriptors(scene):
-    node = scene.node(prefix=("prlimit", "--nofile=64:64"))
+    node = scene.node(**FEW_DESCRIPTORS)
     run_out_of_descriptors(node, lambda wires: [healthy(wire) for wire in wires])
 
 
 @pytest.mark.timeout(60)
 def test_out_of_descriptors_with_a_log(scene):
     """Writes may have to wait when the WAL needs a new file and no descriptor is free, but the node keeps running."""
-    durable = Durable(scene, prefix=("prlimit", "--nofile=64:64"))
+    durable = Durable(scene, **FEW_DESCRIPTORS)
     node, kept = durable.start(), {}
 
     def write(wires):
