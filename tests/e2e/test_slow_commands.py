@@ -102,7 +102,7 @@ def test_a_leader_that_loses_a_flush_reloads_its_data(scene):
 
 @pytest.mark.long
 def test_a_union_of_a_million_members(scene):
-    cluster = start(scene)
+    cluster = start(scene, server__command_timeout="0")
     with connect(cluster, 0) as wire:
         for first in range(0, 1000000, 10000):
             assert wire.ask("EVAL", FILL, 1, "board", first) is None

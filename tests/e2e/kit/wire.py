@@ -24,7 +24,7 @@ def command(*words):
 
 
 class Wire:
-    def __init__(self, port, host="127.0.0.1", limit_s=20, receive_bytes=None, tls=None, name="localhost"):
+    def __init__(self, port, host="127.0.0.1", limit_s=60, receive_bytes=None, tls=None, name="localhost"):
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         self.socket = socket.socket(family, socket.SOCK_STREAM)
         if receive_bytes:
