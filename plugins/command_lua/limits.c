@@ -12,7 +12,7 @@
 #else
 #define IDLE_HOOK_MASK 0
 #endif
-#define IDLE_HOOK_COUNT 1000
+#define IDLE_HOOK_COUNT 100
 
 /* ---- limits ---------------------------------------------------------------------------------- */
 
