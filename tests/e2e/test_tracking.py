@@ -9,6 +9,7 @@ from kit import kinds
 from kit.cluster import Cluster, status
 from kit.network import Network
 from kit.preload import preloaded
+from kit.settle import settle
 from kit.until import until
 from kit.wire import Closed, Refused, command
 
@@ -212,14 +213,14 @@ def leader_of(cluster):
 
 
 @pytest.mark.slow
-@pytest.mark.elections("2s")
 @pytest.mark.timeout(120)
 def test_through_any_node(scene):
     cluster = Cluster(scene, **STEADY).start_all().calm()
     leader = leader_of(cluster)
     nodes = cluster.nodes[leader:] + cluster.nodes[:leader]
-    modes(nodes[1], nodes[2].wire())
-    modes(nodes[0], nodes[1].wire())
+    for reader, writer in (1, 2), (0, 1):
+        modes(nodes[reader], nodes[writer].wire())
+        settle(*nodes)  # A follower that applies the FLUSHALL later would invalidate the next reader's keys.
     comes_before_the_ok(Reader(nodes[1]), nodes[2].wire(), 100)
     with History(nodes, nodes) as history:
         history.goes_on(300)
