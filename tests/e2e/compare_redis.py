@@ -15,7 +15,6 @@ import re
 import socket
 import sys
 
-sys.dont_write_bytecode = True
 
 TYPES = sorted(path.stem for path in (pathlib.Path(__file__).parent / "generators").glob("[a-z]*.py"))
 BATCH = 100
