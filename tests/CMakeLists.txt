@@ -169,8 +169,8 @@ endforeach()
 loom_criterion(abi abi)
 
 # The largest entries start first, so that none of them runs alone at the end. Only make test-long runs them under ASan.
-set_tests_properties(unit_cluster unit_store unit_wal_files unit_wal_replica PROPERTIES
-    COST 1000 LABELS "unit;quick;large")
+set(large unit_cluster unit_store unit_wal_files unit_wal_replica)
+set_tests_properties(${large} PROPERTIES COST 1000 LABELS "unit;quick;large")
 
 if(LOOM_SANITIZE MATCHES thread) # The remaining programs have one thread, or are static checks.
     return()
@@ -237,3 +237,9 @@ loom_test(mutation_table_cache "static;quick" 60 ${here}/mutation/cache --table)
 loom_test(mutation_table_effects "static;quick" 60 ${here}/mutation/effects --table)
 loom_test(docs quick 60 ${here}/arch/docs ${PROJECT_BINARY_DIR})
 loom_test(examples slow 300 ${PROJECT_SOURCE_DIR}/examples/check ${PROJECT_BINARY_DIR})
+
+# This target builds what the entries without the label `large` need.
+get_directory_property(targets BUILDSYSTEM_TARGETS)
+list(REMOVE_ITEM targets ${large})
+add_custom_target(without_large)
+add_dependencies(without_large ${targets})

@@ -15,7 +15,6 @@ import re
 import socket
 import sys
 
-
 TYPES = sorted(path.stem for path in (pathlib.Path(__file__).parent / "generators").glob("[a-z]*.py"))
 BATCH = 100
 BATCHES_BETWEEN_DUMPS = 5
