@@ -84,6 +84,7 @@ def describe_all(wire):
     return [line for info in sorted(wire.ask("COMMAND"), key=lambda entry: entry[0]) for line in describe(wire, info)]
 
 
+@pytest.mark.needs_wal
 @pytest.mark.slow
 @pytest.mark.timeout(120)
 def test_every_command_is_as_recorded(scene):

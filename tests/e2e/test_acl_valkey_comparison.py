@@ -88,6 +88,7 @@ def test_what_a_dry_run_refuses_is_refused(scene):
         assert refused
 
 
+@pytest.mark.needs_wal
 @pytest.mark.slow
 def test_rules_are_written_back_as_valkey_does(scene):
     ours, theirs, has_databases = both(scene)

@@ -14,6 +14,8 @@ from kit import valkey, where
 from kit.command_table import pairs, text
 from kit.plugins import INTERNAL_PLUGINS
 
+pytestmark = pytest.mark.needs_wal  # These tests choose the disabled plugins themselves.
+
 COMMAND_PLUGINS = sorted(path.name.removeprefix("command_") for path in (where.SOURCE / "plugins").glob("command_*"))
 REQUIRED = ["acl", "admin", "keyspace"]
 NEEDED_BY = {"wal": "cluster", "scripting": "lua"}

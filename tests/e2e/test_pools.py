@@ -204,6 +204,7 @@ def test_with_a_storage_backend(scene):
     assert set(ask_all(queue, [("GET", key) for key in jobs])) == {VALUE.encode()}
 
 
+@pytest.mark.needs_wal
 def test_invalid_sections_are_refused_with_file_and_line(scene):
     for text, expected in (
             (FILE.format(node=4, queue=3, policy="none"),

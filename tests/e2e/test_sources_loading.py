@@ -173,6 +173,7 @@ def an_outage_is_an_error(table, nodes):
     until(lambda: pipeline(wire, "GET t:down", "GET s:stale") == [b"d", b"2"], "loads to work again")
 
 
+@pytest.mark.needs_wal
 @pytest.mark.slow
 @pytest.mark.elections
 @pytest.mark.timeout(180)
