@@ -154,7 +154,7 @@ def check_all(nodes):
         check(nodes)
 
 
-@pytest.mark.needs_wal
+@pytest.mark.needs_wal  # LASTSAVE is a command of the wal plugin.
 @pytest.mark.slow
 def test_in_memory(scene):
     check_all([scene.node(server__threads=1)])
