@@ -2,35 +2,26 @@
 #include "connector.h"
 
 #include <pthread.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 struct pg_connector {
+    pthread_t thread;
     pthread_mutex_t lock;
-    pthread_cond_t released;
-    int n_owners; /* The worker and the thread. The last of them frees the connector. */
+    pthread_cond_t ended;
+    bool has_ended;
     PGconn *conn;
     char conninfo[];
 };
 
 static void free_connector(struct pg_connector *connector)
 {
-    PQfinish(connector->conn);
     explicit_bzero(connector->conninfo, strlen(connector->conninfo));
-    pthread_cond_destroy(&connector->released);
+    pthread_cond_destroy(&connector->ended);
     pthread_mutex_destroy(&connector->lock);
     free(connector);
-}
-
-void pg_connector_release(struct pg_connector *connector)
-{
-    if (connector == NULL) return;
-    pthread_mutex_lock(&connector->lock);
-    bool is_last = --connector->n_owners == 0;
-
-    pthread_cond_signal(&connector->released);
-    pthread_mutex_unlock(&connector->lock);
-    if (is_last) free_connector(connector);
 }
 
 static void *run_connector(void *arg)
@@ -53,7 +44,10 @@ static void *run_connector(void *arg)
         values[i] = settings[i][1];
     }
     connector->conn = PQconnectdbParams(keys, values, true);
-    pg_connector_release(connector);
+    pthread_mutex_lock(&connector->lock);
+    connector->has_ended = true;
+    pthread_cond_signal(&connector->ended);
+    pthread_mutex_unlock(&connector->lock);
     return NULL;
 }
 
@@ -61,18 +55,15 @@ struct pg_connector *pg_connector_start(const char *conninfo)
 {
     size_t bytes = strlen(conninfo) + 1;
     struct pg_connector *connector = calloc(1, sizeof *connector + bytes);
-    pthread_t thread;
 
     if (connector == NULL) return NULL;
     pthread_mutex_init(&connector->lock, NULL);
-    pthread_cond_init(&connector->released, NULL);
-    connector->n_owners = 2;
+    pthread_cond_init(&connector->ended, NULL);
     memcpy(connector->conninfo, conninfo, bytes);
-    if (pthread_create(&thread, NULL, run_connector, connector) != 0) {
+    if (pthread_create(&connector->thread, NULL, run_connector, connector) != 0) {
         free_connector(connector);
         return NULL;
     }
-    pthread_detach(thread);
     return connector;
 }
 
@@ -83,14 +74,34 @@ bool pg_connector_wait(struct pg_connector *connector, uint64_t deadline_ms, PGc
     int rc = 0;
 
     pthread_mutex_lock(&connector->lock);
-    while (connector->n_owners > 1 && rc == 0)
-        rc = pthread_cond_clockwait(&connector->released, &connector->lock, CLOCK_MONOTONIC, &end);
-    bool has_ended = connector->n_owners == 1;
+    while (!connector->has_ended && rc == 0)
+        rc = pthread_cond_clockwait(&connector->ended, &connector->lock, CLOCK_MONOTONIC, &end);
+    bool has_ended = connector->has_ended;
 
     pthread_mutex_unlock(&connector->lock);
     if (!has_ended) return false;
+    pthread_join(connector->thread, NULL);
     *ret = connector->conn;
-    connector->conn = NULL;
     free_connector(connector);
     return true;
+}
+
+static void exit_without_destructors(int status, void *unused)
+{
+    (void)unused;
+    fflush(NULL);
+    _exit(status);
+}
+
+void pg_connector_abandon(struct pg_connector *connector)
+{
+    PGconn *conn;
+
+    if (connector == NULL) return;
+    if (pg_connector_wait(connector, 0, &conn)) {
+        PQfinish(conn);
+        return;
+    }
+    pthread_detach(connector->thread);
+    on_exit(exit_without_destructors, NULL); /* The handler that is registered last runs first. */
 }

@@ -19,7 +19,9 @@ struct pg_connector *pg_connector_start(const char *conninfo);
  * connection. */
 bool pg_connector_wait(struct pg_connector *connector, uint64_t deadline_ms, PGconn **ret);
 
-/* pg_connector_release() abandons the attempt without waiting for it. It accepts NULL. */
-void pg_connector_release(struct pg_connector *connector);
+/* pg_connector_abandon() gives up the attempt at shutdown, without waiting for it. It accepts NULL.
+ * libpq cannot interrupt an attempt. If this one is still running, the process will therefore exit
+ * without the destructors of OpenSSL and Kerberos, which would free what the thread is using. */
+void pg_connector_abandon(struct pg_connector *connector);
 
 #endif

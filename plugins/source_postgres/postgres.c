@@ -75,7 +75,7 @@ static void close_pg_worker(void *self, void *worker)
 
     (void)self;
     pg_disconnect(connection);
-    pg_connector_release(connection->connector);
+    pg_connector_abandon(connection->connector);
 }
 
 static const struct loom_option options[] = {
