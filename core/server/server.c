@@ -78,6 +78,7 @@ int server_apply_limits(struct server *server, struct error *error)
  * member. */
 #define FILES_OWN 256
 #define FILES_PER_THREAD 6 /* Each I/O thread opens four descriptors. Two are spare. */
+#define FILES_OWN_MIN 20   /* With a low limit, the reserve shrinks, but not below this number. */
 
 /* clients_max() returns the number of clients to allow. That is `wanted`, or fewer if the node
  * would otherwise run out of descriptors for its own files. It first raises the limit on open files
@@ -86,8 +87,8 @@ static uint32_t clients_max(const struct server *server, uint32_t wanted, uint64
 {
     /* The data directory may have more Raft groups than cluster.groups, but never more groups than
      * partitions. */
-    rlim_t own = FILES_OWN + 2 * server->config->storage.partitions +
-                 FILES_PER_THREAD * config_threads(server->config);
+    rlim_t for_threads = FILES_PER_THREAD * config_threads(server->config);
+    rlim_t own = FILES_OWN + 2 * server->config->storage.partitions + for_threads;
     rlim_t files = wanted + own;
     struct rlimit limit;
 
@@ -101,15 +102,22 @@ static uint32_t clients_max(const struct server *server, uint32_t wanted, uint64
     *ret_files = limit.rlim_cur;
     if (limit.rlim_cur >= files) return wanted;
     if (own > limit.rlim_cur / 2) own = limit.rlim_cur / 2;
+    if (own < FILES_OWN_MIN + for_threads) own = FILES_OWN_MIN + for_threads;
+    if (own >= limit.rlim_cur) return 0;
     return limit.rlim_cur - own < wanted ? (uint32_t)(limit.rlim_cur - own) : wanted;
 }
 
-static void open_clients_max(struct server *server)
+static int open_clients_max(struct server *server, struct error *error)
 {
     uint32_t wanted = server->config->server.max_clients;
     uint64_t files;
     uint32_t most = clients_max(server, wanted, &files);
 
+    if (most == 0)
+        return error_set(error, LOOM_E_LIMIT,
+                         "cannot accept any client: the limit on open files is only %" PRIu64
+                         ". Raise the limit (ulimit -n), or lower server.threads",
+                         files);
     METRIC_SET(server->limits.max_clients, most);
     if (most < wanted) config_correct(server->config, "server.max_clients", most, NULL);
     if (most < wanted)
@@ -117,6 +125,7 @@ static void open_clients_max(struct server *server)
                  "cannot allow server.max_clients connections: the limit on open files is %" PRIu64
                  ", which allows %u clients instead of %u. Raise the limit (ulimit -n)",
                  files, most, wanted);
+    return 0;
 }
 
 int server_apply_max_clients(struct server *server, struct error *error)
@@ -234,12 +243,12 @@ int server_open(struct server *server, struct config *config, struct error *erro
     clock_steady_init(&server->clocks[0], server->started_ms, uv_hrtime() / 1000000, 0);
     generate_run_id(server);
     server_apply_limits(server, NULL);
-    open_clients_max(server);
     rc = uv_loop_init(&server->uv);
     if (rc != 0)
         return error_set(error, LOOM_E_IO, "cannot create the event loop of the control thread: %s",
                          uv_strerror(rc));
     rc = server_register_commands(error);
+    if (rc == 0) rc = open_clients_max(server, error);
     if (rc == 0) rc = plugins_open(server, error);
     if (rc == 0) rc = open_store(server, error);
     if (rc == 0) rc = modules_create(server, error);

@@ -73,6 +73,15 @@ def test_many_threads_leave_descriptors_for_files(scene):
     assert 2000 - n_clients - len(os.listdir(f"/proc/{node.process.pid}/fd")) > 200
 
 
+def test_few_descriptors_and_many_threads(scene):
+    node = scene.node(prefix=("prlimit", "--nofile=80:80"), server__threads=8)
+    assert "which allows 12 clients" in node.log()
+    for wire in [node.wire() for _ in range(12)]:
+        healthy(wire)
+    node = scene.node(prefix=("prlimit", "--nofile=64:64"), server__threads=8, wait=False)
+    assert node.ended() == 1 and "cannot accept any client" in node.log()
+
+
 def takes_all_descriptors(node):
     """Exhausts the node's file descriptors, until a client gets an error that reports this.
 
