@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from kit.cluster import Cluster, status
+from kit.cluster import Cluster, lead, status
 from kit.durable import save
 from kit.loomctl import ctl, rows
 from kit.until import until
@@ -241,25 +241,36 @@ def forwards_are_counted(cluster, wire):
     assert now - before == n_away > 10, (before, now, n_away)
 
 
-def test_lost_forwards_open_the_breaker(scene):
-    """Reads in flight to a killed node are retried on other nodes."""
+@pytest.mark.elections
+def test_reads_in_flight_to_a_killed_node_are_retried(scene):
     cluster = Cluster(scene, cluster__groups=16).start_all().calm()
-    node, wire = cluster.nodes[0], cluster.nodes[0].wire(limit_s=60)
+    wire = cluster.nodes[0].wire()
     assert wire.ask("MSET", *(f"{word}{i}" for i in range(100) for word in "kv")) == "OK"
     cluster.pause(2)
     wire.send(b"".join(command("GET", f"k{i}") for i in range(100)))
-    writers = [node.wire() for _ in range(3)]
-    for writer in writers:  # Each sends one message per group. Reads would not do, because a follower may serve them.
-        before = total(node, "loomcache_forwards_total")
-        writer.send(b"".join(command("SET", f"other{i}", i) for i in range(50)))
-        until(lambda: total(node, "loomcache_forwards_total") > before + 10, "the writes to be on their way")
+    until(lambda: b"cmd=get" in cluster.nodes[0].wire().ask("CLIENT", "LIST"), "the reads to be on their way")
     cluster.kill(2)
-    until(lambda: node.metrics()['loomcache_circuit_breaker_state{peer="node-3"}'] == 1,
-          "the breaker to open")
+    assert [wire.reply() for _ in range(100)] == [b"v%d" % i for i in range(100)]
+
+
+@pytest.mark.pause_points
+def test_lost_forwards_open_the_breaker(scene, pauses):
+    """A script holds the leader. After SIGSTOP it would be suspected, and the writes recalled before they are lost."""
+    cluster = Cluster(scene, env=pauses.env).start_all().calm()
+    lead(cluster, 2)
+    node, script = cluster.nodes[0], cluster.nodes[2].wire()
+    writers = [node.wire() for _ in range(10)]
+    with pauses.at("pause-script-after-log"):
+        script.send(command("EVAL", "redis.call('SET', KEYS[1], 1) redis.log(redis.LOG_DEBUG, '')", 1, "k"))
+        pauses.wait("pause-script-after-log")
+        for writer in writers:
+            before = total(node, "loomcache_forwards_total")
+            writer.send(command("SET", "k", 2))
+            until(lambda: total(node, "loomcache_forwards_total") > before, "the write to be on its way")
+        cluster.kill(2)
+    until(lambda: node.metrics()['loomcache_circuit_breaker_state{peer="node-3"}'] == 1, "the breaker to open")
     report = ctl(node, "cluster", "doctor", code=1)[0]
     assert "warn  circuit breaker open: commands are temporarily not forwarded to node-3" in report, report
-    replies = [wire.reply() for _ in range(100)]
-    assert replies == [b"v%d" % i for i in range(100)], replies
 
 
 def a_silent_peer_shows(cluster, wire):

@@ -23,11 +23,12 @@ def pipelined(wire, commands):
 
 def churn(node, stop, rounds, errors):
     """Repeatedly inserts and deletes 100,000 keys, which makes the tables grow by a factor of six."""
+    commands = [command("SET", f"churn:{i}", "x") for i in range(CHURN)]
+    commands += [command("DEL", f"churn:{i}") for i in range(CHURN)]
     try:
         with node.wire() as wire:
             while not stop.is_set():
-                pipelined(wire, [command("SET", f"churn:{i}", "x") for i in range(CHURN)])
-                pipelined(wire, [command("DEL", f"churn:{i}") for i in range(CHURN)])
+                pipelined(wire, commands)
                 rounds.append(1)
     except Exception as error:  # pylint: disable=broad-except
         errors.append(error)

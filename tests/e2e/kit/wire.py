@@ -99,6 +99,7 @@ class Wire:
 
     def is_closed(self):
         """Discards all input. Returns True if the server closes the connection before the socket times out."""
+        self.socket.settimeout(min(self.socket.gettimeout(), 20))  # Later, an unrelated timeout might close it.
         try:
             while self.file.read(1 << 16):
                 pass
