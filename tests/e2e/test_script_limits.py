@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from kit import where
 from kit.cluster import Cluster
 from kit.durable import Durable
 from kit.until import until
@@ -16,7 +17,6 @@ redis.call('publish', 'news', 'undone') """
 ENDLESS = WRITES + "while true do end"
 SPINS = "redis.log(redis.LOG_WARNING, 'spinning ' .. %s) " + ENDLESS
 GROWS = WRITES + "for i = 1, 1e9 do redis.call('set', 'new' .. i, string.rep('x', 1000)) end"
-SLOW_BITOP = ("BITOP", "XOR", "out", *["wide"] * 100_000)
 LIBRARY = "#!lua name=l\nredis.register_function('spin', function() " + SPINS % "'FUNCTION'" + " end)"
 TIMED_OUT, TOO_LARGE = "ERR command timed out", "OOM the command was rolled back"
 
@@ -48,9 +48,12 @@ def is_unchanged(wire):
 
 
 def check_rollbacks(nodes):
+    # A command finds its keys before it can be interrupted, and a leader exits if that takes three seconds.
+    n = 5000 if "thread" in where.sanitized() else 50_000
+    slow_bitop = ("BITOP", "XOR", "out", *["wide"] * 2 * n)
     wire, listener = nodes[-1].wire(), nodes[-1].wire()
     assert listener.ask("SUBSCRIBE", "news") and wire.ask("MSET", "n", 1, "old", "kept") == "OK"
-    assert wire.ask("RPUSH", "list", "a") == 1 and wire.ask("SETRANGE", "wide", 4_000_000, "x")
+    assert wire.ask("RPUSH", "list", "a") == 1 and wire.ask("SETRANGE", "wide", 80 * n, "x")
     configure(nodes, "server.transaction_max", "1MiB")
     assert wire.ask("EVAL", GROWS, 0).startswith(TOO_LARGE) and is_unchanged(wire)
     for last in ("SETRANGE", "new1", 2_000_000, "x"), ("EVAL", GROWS, 0):
@@ -60,12 +63,12 @@ def check_rollbacks(nodes):
     assert "script aborted" in wire.ask("EVAL", WRITES + "string.rep('x', 3e8)", 0) and is_unchanged(wire)
     assert wire.ask("SADD", "set", *range(5000)) == wire.ask("ZUNIONSTORE", "zset", 1, "set") == 5000
     configure(nodes, "server.command_timeout", "50ms")
-    for words in (("EVAL", ENDLESS, 0), ("EVAL_RO", "while true do end", 0), SLOW_BITOP,
-                  ("SUNIONSTORE", "out", *["set"] * 50_000), ("ZINTERSTORE", "out", 50_000, *["zset"] * 50_000),
+    for words in (("EVAL", ENDLESS, 0), ("EVAL_RO", "while true do end", 0), slow_bitop,
+                  ("SUNIONSTORE", "out", *["set"] * n), ("ZINTERSTORE", "out", n, *["zset"] * n),
                   ("SORT", "set", *["GET", "k*"] * 20_000, "STORE", "out")):
         said = wire.ask(*words)
         assert str(said).startswith(TIMED_OUT) and is_unchanged(wire), (words[0], said)
-    assert transaction(wire, ("INCR", "n"), SLOW_BITOP).startswith(TIMED_OUT) and is_unchanged(wire)
+    assert transaction(wire, ("INCR", "n"), slow_bitop).startswith(TIMED_OUT) and is_unchanged(wire)
     nodes[0].wait_log(f"command exceeded server.command_timeout: bitop of client {wire.ask('CLIENT', 'ID')} ")
     configure(nodes, "server.command_timeout", "30s")
     assert "oops" in wire.ask("EVAL", "redis.call('incr', 'm') redis.call('publish', 'news', 'sent') error('oops')", 0)
