@@ -4,11 +4,11 @@
 # directory.
 #
 #   loom_command_plugin(ORDER n [NEEDS ...] [LIBS ...])
-#       plugins/command_<name> uses only the public ABI. Its plugin.c has the entry function.
+#       plugins/command/<name> uses only the public ABI. Its plugin.c has the entry function.
 #   loom_internal_plugin(ORDER n ABOUT "description" [REQUIRED] [LOGGED] [HOT] [NEEDS ...]
 #                        [SETTINGS ...] [LIBS ...])
-#       plugins/<name> defines `const struct module <name>_module`. It may use the symbols in
-#       core/exports.txt and in the exports.txt of each plugin that it NEEDS.
+#       plugins/internal/<name> defines `const struct module <name>_module`. It may use the symbols
+#       in core/exports.txt and in the exports.txt of each plugin that it NEEDS.
 #
 #   ORDER     Plugins load and start in ascending order, and stop in reverse.
 #   NEEDS     The listed plugins cannot be disabled while this plugin is enabled.
@@ -22,7 +22,7 @@
 #   SETTINGS  These settings are refused while the plugin is disabled: "section", "section.key",
 #             or "section.key=value" for a key of the core that must then have this value.
 #
-# Each plugin is also a static library, loom_<directory>, for the tools and the unit tests.
+# Each plugin is also a static library, loom_<plugin>, for the tools and the unit tests.
 set(generated ${PROJECT_BINARY_DIR}/generated)
 
 # loom_read_exports(FILE VARIABLE) sets VARIABLE to the symbols in an export list. The file need not
@@ -68,7 +68,7 @@ endfunction()
 file(GLOB_RECURSE id_inputs CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR}
      core/*.c core/*.h core/exports.txt include/*.h plugins/*.h plugins/exports.txt)
 list(FILTER id_inputs EXCLUDE
-     REGEX "^plugins/(command|discovery|eviction|exporter|source|storage)_")
+     REGEX "^plugins/(command|discovery|eviction|exporter|source|storage)/")
 string(TOUPPER "${CMAKE_BUILD_TYPE}" build_type)
 loom_write_each(${generated}/build_id.inputs "${PROJECT_VERSION} ${CMAKE_C_COMPILER_ID} \
 ${CMAKE_C_FLAGS_${build_type}} ${LOOM_SANITIZE} ${LOOM_JEMALLOC}\n" "\\1\n" "" ${id_inputs})
@@ -98,16 +98,16 @@ function(loom_plugin_library target)
     endif()
 endfunction()
 
-function(loom_bundled_plugin directory entry)
+function(loom_bundled_plugin plugin entry)
     file(GLOB_RECURSE sources CONFIGURE_DEPENDS *.c)
     list(REMOVE_ITEM sources ${entry})
-    loom_plugin_library(loom_${directory} ${sources})
-    target_link_libraries(loom_${directory} PUBLIC ${arg_LIBS} loom_libraries)
+    loom_plugin_library(loom_${plugin} ${sources})
+    target_link_libraries(loom_${plugin} PUBLIC ${arg_LIBS} loom_libraries)
 
-    add_library(${directory} SHARED ${entry} $<TARGET_OBJECTS:loom_stamp>)
-    target_link_libraries(${directory} PRIVATE
-        $<LINK_LIBRARY:WHOLE_ARCHIVE,loom_${directory}> loom_common loom_hardening)
-    set_target_properties(${directory} PROPERTIES
+    add_library(${plugin} SHARED ${entry} $<TARGET_OBJECTS:loom_stamp>)
+    target_link_libraries(${plugin} PRIVATE
+        $<LINK_LIBRARY:WHOLE_ARCHIVE,loom_${plugin}> loom_common loom_hardening)
+    set_target_properties(${plugin} PROPERTIES
         PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/plugins
         INTERPROCEDURAL_OPTIMIZATION ${LOOM_LTO_USED}
         BUILD_WITH_INSTALL_RPATH ON) # A change at installation would break the checksum.
@@ -116,32 +116,33 @@ function(loom_bundled_plugin directory entry)
     loom_read_exports(${CMAKE_CURRENT_SOURCE_DIR}/exports.txt exports)
     loom_write_each(${map} "{\nglobal:\n" "\\1<semicolon>\n" "local: *<semicolon>\n}<semicolon>\n"
                     loom_plugin_entry ${exports})
-    set_property(TARGET ${directory} APPEND PROPERTY LINK_DEPENDS ${map})
-    target_link_options(${directory} PRIVATE LINKER:--version-script=${map},-Bsymbolic,--as-needed)
+    set_property(TARGET ${plugin} APPEND PROPERTY LINK_DEPENDS ${map})
+    target_link_options(${plugin} PRIVATE LINKER:--version-script=${map},-Bsymbolic,--as-needed)
     # A symbol that is in no export list then fails at link time, not in dlopen().
     if(NOT LOOM_SANITIZE)
-        target_link_options(${directory} PRIVATE LINKER:-z,defs)
+        target_link_options(${plugin} PRIVATE LINKER:-z,defs)
     endif()
-    add_custom_command(TARGET ${directory} POST_BUILD
-                       COMMAND loomcache-stamp $<TARGET_FILE:${directory}>)
-    install(TARGETS ${directory} LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR}/loomcache/plugins)
+    add_custom_command(TARGET ${plugin} POST_BUILD
+                       COMMAND loomcache-stamp $<TARGET_FILE:${plugin}>)
+    install(TARGETS ${plugin} LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR}/loomcache/plugins)
 
-    string(REGEX REPLACE "^command_" "" name ${directory})
+    string(REGEX REPLACE "^command_" "" name ${plugin})
     list(JOIN flags " | " flags)
     list(JOIN arg_NEEDS ", " needs)
     list(JOIN arg_SETTINGS ", " settings)
-    set_target_properties(${directory} PROPERTIES LOOM_MANIFEST_ENTRY
-        "\"${name}\", \"${directory}.so\", ${flags}, \"${needs}\", \"${settings}\"")
-    set_property(GLOBAL APPEND PROPERTY LOOM_BUNDLED "${arg_ORDER} ${directory}")
+    set_target_properties(${plugin} PROPERTIES LOOM_MANIFEST_ENTRY
+        "\"${name}\", \"${plugin}.so\", ${flags}, \"${needs}\", \"${settings}\"")
+    set_property(GLOBAL APPEND PROPERTY LOOM_BUNDLED "${arg_ORDER} ${plugin}")
 endfunction()
 
 function(loom_command_plugin)
     cmake_parse_arguments(PARSE_ARGV 0 arg "" "ORDER" "NEEDS;LIBS")
-    cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME directory)
+    cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME name)
+    set(plugin command_${name})
     set(flags BUNDLED_COMMANDS BUNDLED_LOGGED)
-    loom_bundled_plugin(${directory} ${CMAKE_CURRENT_SOURCE_DIR}/plugin.c)
-    set_target_properties(loom_${directory} PROPERTIES C_VISIBILITY_PRESET hidden)
-    target_link_libraries(${directory} PRIVATE loom_common_base)
+    loom_bundled_plugin(${plugin} ${CMAKE_CURRENT_SOURCE_DIR}/plugin.c)
+    set_target_properties(loom_${plugin} PROPERTIES C_VISIBILITY_PRESET hidden)
+    target_link_libraries(${plugin} PRIVATE loom_common_base)
 endfunction()
 
 function(loom_internal_plugin)
@@ -168,28 +169,28 @@ function(loom_internal_plugin)
 endfunction()
 
 # --- the manifest --------------------------------------------------------------------------------
-# loom_bundled_directories(VARIABLE) sets VARIABLE to all bundled plugins, sorted by ORDER.
-function(loom_bundled_directories variable)
-    get_property(directories GLOBAL PROPERTY LOOM_BUNDLED)
-    list(SORT directories COMPARE NATURAL)
-    list(TRANSFORM directories REPLACE "^[0-9]+ " "")
-    set(${variable} ${directories} PARENT_SCOPE)
+# loom_bundled_plugins(VARIABLE) sets VARIABLE to all bundled plugins, sorted by ORDER.
+function(loom_bundled_plugins variable)
+    get_property(plugins GLOBAL PROPERTY LOOM_BUNDLED)
+    list(SORT plugins COMPARE NATURAL)
+    list(TRANSFORM plugins REPLACE "^[0-9]+ " "")
+    set(${variable} ${plugins} PARENT_SCOPE)
 endfunction()
 
-# loom_manifest(TARGET [LINKED DIRECTORY...]) builds a static library with bundled_manifest[]. Call
+# loom_manifest(TARGET [LINKED PLUGIN...]) builds a static library with bundled_manifest[]. Call
 # it after all plugins have been declared. A program that links the library contains the LINKED
 # internal plugins statically.
 function(loom_manifest target)
     cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "LINKED")
-    loom_bundled_directories(directories)
+    loom_bundled_plugins(plugins)
     set(declarations "")
     set(entries "")
-    foreach(directory IN LISTS directories)
-        get_target_property(entry ${directory} LOOM_MANIFEST_ENTRY)
+    foreach(plugin IN LISTS plugins)
+        get_target_property(entry ${plugin} LOOM_MANIFEST_ENTRY)
         set(linked NULL)
-        if(directory IN_LIST arg_LINKED)
-            string(APPEND declarations "extern const struct module ${directory}_module;\n")
-            set(linked &${directory}_module)
+        if(plugin IN_LIST arg_LINKED)
+            string(APPEND declarations "extern const struct module ${plugin}_module;\n")
+            set(linked &${plugin}_module)
         endif()
         string(APPEND entries "    {${entry}, ${linked}},\n")
     endforeach()

@@ -1,6 +1,8 @@
 # Tests are discovered automatically, so adding one needs no change here. The last column is the ctest name.
 #   unit/core/<name>/*.c        One Criterion program per directory.                        unit_<name>
-#   unit/plugins/<name>/*.c     The same, and also for unit/tools/<name>/*.c.               unit_<name>
+#   unit/plugins/<kind>/        The same, and also for unit/tools/<name>/.                  unit_<kind>
+#   unit/plugins/command/<x>/   The same.                                                   unit_command_<x>
+#   unit/plugins/internal/<x>/  The same.                                                   unit_<x>
 #   abi/*.c                     One Criterion program.                                      abi
 #   abi/fixtures/<name>.c       Test plugins, built as <build>/tests/fixtures/<name>.so.
 #   abi/v1.x/<name>.c           Built as <build>/tests/fixtures/v1.x{,_grown}_<name>.so.
@@ -127,10 +129,11 @@ endif()
 # loom_criterion(NAME DIRECTORY) builds one test program from the .c files in and below DIRECTORY.
 function(loom_criterion name directory)
     file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${directory}/*.c)
+    list(FILTER sources EXCLUDE REGEX "/${directory}/files/")
     list(FILTER sources EXCLUDE REGEX "/abi/(fixtures|v1[.][0-9]+)/")
     list(REMOVE_ITEM sources ${server_kit})
     add_executable(${name} ${sources})
-    cmake_path(GET directory FILENAME subject)
+    string(REPLACE unit_ "" subject ${name})
     if(subject IN_LIST command_plugins)
         target_link_libraries(${name} PRIVATE loom_${subject})
     endif()
@@ -151,17 +154,18 @@ function(loom_criterion name directory)
 endfunction()
 
 file(GLOB server_kit CONFIGURE_DEPENDS unit/core/server/*_kit.c unit/core/command/*_kit.c
-     unit/core/command/fixture.c unit/plugins/wal/replica/replica_kit.c)
+     unit/core/command/fixture.c unit/plugins/internal/wal/replica_kit.c)
 add_library(loom_server_kit STATIC ${server_kit})
 target_link_libraries(loom_server_kit PUBLIC loom_kit PkgConfig::CRITERION)
 target_compile_options(loom_server_kit PRIVATE -O0 $<$<C_COMPILER_ID:GNU>:-Wno-format-truncation>)
 
 file(GLOB directories CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}
-     unit/kit unit/core/* unit/plugins/* unit/plugins/wal/* unit/tools/*)
-list(REMOVE_ITEM directories unit/plugins/wal) # Each of its two large subdirectories is a separate program.
+     unit/kit unit/examples unit/core/* unit/plugins/* unit/plugins/command/* unit/plugins/internal/* unit/tools/*)
+list(REMOVE_ITEM directories unit/plugins/command unit/plugins/internal)
+list(APPEND directories unit/plugins/internal/wal/files) # It is large enough for a program of its own.
 list(REMOVE_ITEM directories ${single_threaded})
 foreach(directory IN LISTS directories)
-    string(REGEX REPLACE "^unit/(core|plugins|tools)/" "unit/" name ${directory})
+    string(REGEX REPLACE "^unit/(core|plugins/internal|plugins|tools)/" "unit/" name ${directory})
     string(REPLACE / _ name ${name})
     loom_criterion(${name} ${directory})
 endforeach()
@@ -169,7 +173,7 @@ endforeach()
 loom_criterion(abi abi)
 
 # The largest entries start first, so that none of them runs alone at the end. Only make test-long runs them under ASan.
-set(large unit_cluster unit_store unit_wal_files unit_wal_replica)
+set(large unit_cluster unit_store unit_wal_files unit_wal)
 set_tests_properties(${large} PROPERTIES COST 1000 LABELS "unit;quick;large")
 
 if(LOOM_SANITIZE MATCHES thread) # The remaining programs have one thread, or are static checks.
@@ -198,7 +202,7 @@ if(LOOM_UNITY)
     foreach(function IN LISTS wrapped)
         execute_process(COMMAND grep -rlE --include=*.c "^([a-z].*[ *])?${function}[(]" core plugins
             WORKING_DIRECTORY ${PROJECT_SOURCE_DIR} OUTPUT_VARIABLE source OUTPUT_STRIP_TRAILING_WHITESPACE)
-        if(NOT source MATCHES "^(plugins/)?([a-z_]+)/[^\n]*$")
+        if(NOT source MATCHES "^(plugins/internal/)?([a-z_]+)/[^\n]*$")
             message(FATAL_ERROR "cannot find the one file that defines ${function}(), which the simulator wraps")
         endif()
         set_source_files_properties(${PROJECT_SOURCE_DIR}/${source} TARGET_DIRECTORY loom_${CMAKE_MATCH_2}

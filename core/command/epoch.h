@@ -4,9 +4,10 @@
  * A set is either LoomCache's own commands or the commands of one third-party plugin. A build
  * increases the epoch of a set when it adds a command or changes a command's behavior. The nodes of
  * a cluster may support different epochs. The active epoch is the newest that all members support
- * (plugins/cluster/replica/membership/agreement.c). A node refuses a command until its epoch is
+ * (plugins/internal/cluster/membership/agreement.c). A node refuses a command until its epoch is
  * active, because the leader might lack it. Replicas repeat some commands of third-party plugins,
- * so each log entry records the active epochs of those plugins (plugins/wal/log_entry.h).
+ * so each log entry records the active epochs of those plugins
+ * (plugins/internal/wal/records/log_entry.h).
  *
  * Thread: sets are added before threads start. The other functions may be called on any thread. */
 #ifndef CORE_COMMAND_EPOCH_H

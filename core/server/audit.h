@@ -4,10 +4,10 @@
  *     audit_report(server, &(struct audit_event){AUDIT_LOGIN, AUDIT_DENIED, session, .user = name},
  *                  "wrong password");
  *
- * Each event is counted, written to the diagnostic log and passed to the modules. plugins/audit
- * stores it in the audit log. That plugin reports administrative commands before they run. A
- * command's own function therefore reports only its result, and only if the result adds
- * information.
+ * Each event is counted, written to the diagnostic log and passed to the modules.
+ * plugins/internal/audit stores it in the audit log. That plugin reports administrative commands
+ * before they run. A command's own function therefore reports only its result, and only if the
+ * result adds information.
  *
  * Never pass a secret, or client input that may contain one (a rule of ACL SETUSER, an argument of
  * a refused command). Any other bytes are safe, because they are escaped and truncated.

@@ -1,8 +1,9 @@
 /* This header declares authentication and authorization: which user a connection is logged in as,
  * and whether that user may run a command.
  *
- * The users belong to a module (plugins/acl), which installs its functions in server->logins.
- * server_password_required() in server.h decides whether a new connection must log in.
+ * The users belong to a module (plugins/internal/acl), which installs its functions in
+ * server->logins. server_password_required() in server.h decides whether a new connection must log
+ * in.
  *
  * Thread: the connection's loop, unless marked otherwise. */
 #ifndef CORE_SERVER_LOGIN_H

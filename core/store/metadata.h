@@ -4,7 +4,7 @@
  *   EVAL      [least recently used] ... [newest]   at most METADATA_EVALS_MAX; evicted first
  *   LOAD      [least recently used] ... [newest]   with EVAL, at most METADATA_BYTES_MAX
  *   LIBRARY   library, its functions, library      another METADATA_BYTES_MAX; never evicted
- *   USERS     one text, written and read by plugins/acl; in the first Raft group only
+ *   USERS     one text, written and read by plugins/internal/acl; in the first Raft group only
  *
  * An in-memory store has one instance. With a Raft log, each Raft group has its own, and its
  * content and order depend only on that log. Snapshots contain the metadata, and replicas compare

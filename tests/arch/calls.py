@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Usage: calls.py BUILD_DIR
 
-This test checks that the files of plugins/*/replica call only into their own layer or a lower one.
+This test checks that the replication code of the plugins wal and cluster calls only into its own layer or a lower one.
 
 It reads the symbol tables of the compiled objects. A dependency is a pair of files in which the first uses a function
 or variable that the second defines. It points upward if the second file comes later in LAYERS. UPWARD lists the known
@@ -15,35 +15,31 @@ import shlex
 import subprocess
 import sys
 
-PLUGINS = pathlib.Path(__file__).resolve().parents[2] / "plugins"
-ROOTS = PLUGINS / "wal/replica", PLUGINS / "cluster/replica"
+PLUGINS = pathlib.Path(__file__).resolve().parents[2] / "plugins/internal"
 
 LAYERS = [  # Each entry is (directory, files). Both the entries and the files are ordered from the lowest layer up.
-    ("raft", "raft_config boot valid engine_log engine_state engine_replication engine_election "
-             "engine_membership engine"),
-    ("codec", "message"),
-    ("placement", "ring level plan members_codec members"),
-    ("state", "group_map dedup dedup_command stage replies node request wakeups delivery request_execute prefetch "
-              "apply"),
-    ("transport", "link link_in detector breaker peer_check peer"),
-    ("group", "cache membership_table group worker share write_batch housekeeping forward_sessions member_post "
-              "reads member_ready read_report follower member_reload member_write split_data split "
-              "member_apply "
-              "member_advance member"),
-    ("check", "check_voters check_evidence check_quarantine check_vote check_scrub check_report check"),
-    ("snapshot", "pins retry bound capture prune retention snapshotter install_frame install_send install_receive "
-                 "install_load install trailing"),
-    ("forwarding", "gather forward slow_command route batch pop_in_order "
-                   "upload submit_call scatter_classify scatter reach divide "
-                   "reroute forward_in submit_queue"),
-    ("recovery", "set_aside"),
-    ("membership", "agreement unsharded cluster_file view scale addresses rejoin targets cluster_time log_loss "
-                   "level_report table_changes join bootstrap gossip hello "
-                   "barrier membership_change log_ends lost_groups force_new_cluster reconciler admin"),
-    ("recovery", "unusable_snapshots regroup identity history recover"),
-    ("sequencer", "standalone replicated"),
-    (".", "replica cluster"),
+    ("wal/state", "group_map dedup dedup_command stage replies node request wakeups delivery request_execute prefetch "
+                  "apply"),
+    ("wal/write", "group worker share write_batch housekeeping batch"),
+    ("wal/snapshot", "pins retry bound capture prune retention snapshotter"),
+    ("wal/write", "submit_queue"),
+    ("wal/recovery", "set_aside unusable_snapshots regroup identity recover"),
+    ("wal", "standalone replica"),
+    ("cluster/raft", "boot valid engine_log engine_state engine_replication engine_election engine_membership engine"),
+    ("cluster/placement", "ring level plan members_codec members"),
+    ("cluster/transport", "message link link_in detector breaker peer_check peer"),
+    ("cluster/group", "entry_cache membership_table forward_sessions member_post reads member_ready read_report "
+                      "follower member_reload member_write split_data split member_apply member_advance member"),
+    ("cluster/check", "check_voters check_evidence check_quarantine check_vote check_scrub check_report check"),
+    ("cluster/snapshot", "install_frame install_send install_receive install_load install trailing"),
+    ("cluster/forwarding", "gather forward slow_command route pop_in_order upload submit_call scatter_classify scatter "
+                           "reach divide reroute forward_in"),
+    ("cluster/membership", "agreement unsharded cluster_file view scale addresses rejoin targets cluster_time log_loss "
+                           "level_report table_changes join bootstrap gossip hello barrier membership_change log_ends "
+                           "lost_groups force_new_cluster reconciler admin"),
+    ("cluster/node", "history replicated cluster"),
 ]
+ORDER = [PLUGINS / directory / f"{name}.c" for directory, names in LAYERS for name in names.split()]
 UPWARD = {  # This maps each caller to its callees.
     "members_codec": "members",
     "group": "write_batch",
@@ -56,17 +52,16 @@ UPWARD = {  # This maps each caller to its callees.
     "member_advance": "check",
     "member": "check",
     "check_report": "install_send",
-    "join": "identity",
 }
 
 
 def objects_of(build):
-    """Returns {source file: object file} for ROOTS. The source is relative to its root."""
-    objects = {}
+    """Returns {source file: object file} for the files and the subdirectories in LAYERS."""
+    objects, subdirectories = {}, {PLUGINS / directory for directory, _ in LAYERS if "/" in directory}
     for entry in json.loads((build / "compile_commands.json").read_text()):
         source, words = pathlib.Path(entry["file"]).resolve(), shlex.split(entry["command"])
-        for root in filter(source.is_relative_to, ROOTS):
-            objects[source.relative_to(root)] = pathlib.Path(entry["directory"], words[words.index("-o") + 1])
+        if source in ORDER or source.parent in subdirectories:
+            objects[source] = pathlib.Path(entry["directory"], words[words.index("-o") + 1])
     return objects
 
 
@@ -89,11 +84,10 @@ def arrows_of(objects):
 
 def main(build):
     objects = objects_of(build)
-    order = [pathlib.Path(room, f"{name}.c") for room, names in LAYERS for name in names.split()]
-    failed = [f"{path}: LAYERS and the build must both have it" for path in sorted(set(order) ^ set(objects))]
+    failed = [f"{path}: LAYERS and the build must both have it" for path in sorted(set(ORDER) ^ set(objects))]
     arrows = {}
     if not failed:
-        height = {path.stem: i for i, path in enumerate(order)}
+        height = {path.stem: i for i, path in enumerate(ORDER)}
         arrows = arrows_of(objects)
         upward = {(a, b) for a, b in arrows if height[b] > height[a]}
         listed = {(a, b) for a, callees in UPWARD.items() for b in callees.split()}

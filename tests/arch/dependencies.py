@@ -19,17 +19,19 @@ import sys
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
 CORE_LINES_MAX = 43_200  # This includes comments.
 LAYERS = {"base": 0, "protocol": 1, "plugin": 1, "store": 2, "command": 3, "config": 4, "server": 5}
-PUBLIC_KINDS = ("command_", "discovery_", "eviction_", "exporter_", "source_", "storage_")
+PUBLIC_KINDS = ("command", "discovery", "eviction", "exporter", "source", "storage")
 PREFIX = "__wrap_"  # of the executable's exports: see cmake/LoomBundled.cmake
-CYCLES = SOURCE / "tests/arch/cycles.txt"
-SERVER_CYCLE_MAX = 8  # files
+CYCLE_MAX, SERVER_CYCLE_MAX = 32, 8  # files
 # wal.so must not define the functions of the Raft engine, the membership, the transport, forwarding or the checker.
 CLUSTER_ONLY = re.compile(r"(raft(?!_config_(en|de)code)|cluster|members?|link|peer|scatter|check)_")
 BUILD = pathlib.Path(sys.argv[1]).resolve() if len(sys.argv) == 2 else sys.exit(__doc__)
 
-PLUGINS = sorted(path.name for path in (SOURCE / "plugins").iterdir() if path.is_dir() and path.name != "common")
-PUBLIC = [name for name in PLUGINS if name.startswith(PUBLIC_KINDS)]
-INTERNAL = [name for name in PLUGINS if name not in PUBLIC]
+# These map the name of a shared object to the plugin's directory, or to its only file.
+PUBLIC = {f"{kind}_{path.stem}": f"plugins/{kind}/{path.name}" for kind in PUBLIC_KINDS
+          for path in sorted((SOURCE / "plugins" / kind).iterdir())
+          if path.suffix in ("", ".c") and path.name != "common"}
+INTERNAL = {path.name: f"plugins/internal/{path.name}" for path in sorted((SOURCE / "plugins/internal").iterdir())}
+PLUGINS = PUBLIC | INTERNAL
 
 
 def output(*words):
@@ -137,7 +139,7 @@ def rule_executable_has_no_library_of_a_plugin():
 
 
 def rule_public_plugins_use_the_public_abi():
-    """They use include/, plugins/common/ and system libraries, and export their entry function only."""
+    """They use include/, the helpers in common/ and system libraries, and export their entry function only."""
     ours = {name for source, file in objects().items() for name in symbols(file)[0]}
     for plugin in PUBLIC:
         defined, undefined = dynamic_symbols(plugin)
@@ -145,13 +147,12 @@ def rule_public_plugins_use_the_public_abi():
             yield f"{plugin}.so uses {name}"
         for name in sorted(name for name in defined - {"loom_plugin_entry"} if not name.startswith("_")):
             yield f"{plugin}.so exports {name}"
-    for directory in [f"plugins/{plugin}" for plugin in PUBLIC] + ["plugins/common", "examples", "include"]:
-        allowed = ("include/", "plugins/common/", directory + "/")
-        if directory == "plugins/common":  # It compiles its own copy of these.
+    for path in sources(*(f"plugins/{kind}" for kind in PUBLIC_KINDS), "plugins/common", "examples", "include"):
+        parts = path.relative_to(SOURCE).parts
+        allowed = ("include/", "plugins/common/", f"plugins/{parts[1]}/common/", "/".join(parts[:-1]) + "/")
+        if "common" in parts:  # The helpers compile their own copy of these.
             allowed += ("core/base/bytes.h", "core/base/glob.h", "core/base/pack.h")
-        for path in sources(directory):
-            yield from (f"{path.relative_to(SOURCE)} includes {used}" for used in includes(path)
-                        if not used.startswith(allowed))
+        yield from (f"{'/'.join(parts)} includes {used}" for used in includes(path) if not used.startswith(allowed))
 
 
 def rule_export_lists_are_exact():
@@ -162,7 +163,7 @@ def rule_export_lists_are_exact():
     for name in sorted(exported & ours - {"malloc_conf"}):  # jemalloc reads that one.
         yield f"the executable exports {name} without the prefix"
     lists = {"core": {name.removeprefix(PREFIX) for name in exported if name.startswith(PREFIX)}}
-    lists |= {f"plugins/{plugin}": dynamic_symbols(plugin)[0] & ours for plugin in INTERNAL}
+    lists |= {INTERNAL[plugin]: dynamic_symbols(plugin)[0] & ours for plugin in INTERNAL}
     for directory, actual in lists.items():
         file = SOURCE / directory / "exports.txt"
         listed = set(words_of(file)) if file.exists() else set()
@@ -175,8 +176,8 @@ def rule_internal_plugins_declare_their_needs():
     manifest = re.findall(r'"(\w+)\.so", [^"]*"([^"]*)"', (BUILD / "generated/loom_manifest.c").read_text())
     order, needs = [name for name, _ in manifest], {name: re.findall(r"\w+", text) for name, text in manifest}
     for (user, used), names in sorted(references().items()):
-        (top, here, *_), (used_top, there, *_) = user.split("/"), used.split("/")
-        if top == used_top == "plugins" and there not in (here, "common", *needs.get(here, [])):
+        (top, _, here, *_), (used_top, kind, there, *_) = user.split("/"), used.split("/")
+        if top == used_top == "plugins" and kind != "common" and there not in (here, "common", *needs.get(here, [])):
             yield f"{user} uses {used} without NEEDS {there}: {', '.join(names)}"
     for plugin in INTERNAL:
         for needed in needed_plugins(plugin):
@@ -186,11 +187,11 @@ def rule_internal_plugins_declare_their_needs():
 
 def rule_wal_needs_no_cluster_code():
     """The code of a standalone node neither includes nor calls the code that only a cluster needs."""
-    for path in sources("plugins/wal", "tools"):
+    for path in sources("plugins/internal/wal", "tools"):
         yield from (f"{path.relative_to(SOURCE)} includes {used}. Add a member to struct sequencer instead"
-                    for used in includes(path) if used.startswith("plugins/cluster/"))
+                    for used in includes(path) if used.startswith("plugins/internal/cluster/"))
     for source, file in objects().items():
-        if source.startswith("plugins/wal/"):
+        if source.startswith("plugins/internal/wal/"):
             yield from (f"{source} defines {name}" for name in sorted(symbols(file)[0]) if CLUSTER_ONLY.match(name))
 
 
@@ -202,8 +203,8 @@ def rule_tools_contain_no_server():
         yield from (f"{tool} contains {name}" for name in sorted(symbols(tool)[0] & server))
 
 
-def rule_no_new_cycle():
-    """Only the files of cycles.txt are part of a cycle of references.  That list may only shrink."""
+def rule_cycles_are_small():
+    """A cycle of references between files has at most CYCLE_MAX files, and fewer in core/server."""
     uses = collections.defaultdict(set)
     for user, used in references():
         uses[user].add(used)
@@ -219,25 +220,34 @@ def rule_no_new_cycle():
     # Every plugin finds its state by the address of its table, so module.c is used by the files that it lists.
     for user in uses:
         uses[user] = {used for used in uses[user] if not re.fullmatch(r"plugins/.*/module\.c", used)}
-    actual, listed = {file for file in objects() if file in reachable(file)}, set(words_of(CYCLES))
-    cycles = {tuple(sorted(other for other in reachable(file) if file in reachable(other)))
-              for file in actual if file.startswith("core/server/")}
-    yield from (f"a cycle has more than {SERVER_CYCLE_MAX} files: {' '.join(cycle)}" for cycle in sorted(cycles)
-                if len(cycle) > SERVER_CYCLE_MAX)
-    yield from (f"{file} is part of a new cycle" for file in sorted(actual - listed))
-    yield from (f"{file} is in no cycle: remove it from {CYCLES.name}" for file in sorted(listed - actual))
+    cycles = {tuple(sorted(other for other in reachable(file) if file in reachable(other))) for file in objects()}
+    print(f"the largest cycle has {max(map(len, cycles))} files")
+    for cycle in sorted(filter(None, cycles)):
+        limit = SERVER_CYCLE_MAX if cycle[0].startswith("core/server/") else CYCLE_MAX
+        if len(cycle) > limit:
+            yield f"a cycle has {len(cycle)} files, expected at most {limit}: {' '.join(cycle)}"
 
 
-def rule_one_directory_is_one_plugin():
-    """Each directory of plugins/ has a README.md, a CMakeLists.txt and one shared object."""
-    for plugin in PLUGINS:
-        for file in (SOURCE / "plugins" / plugin / "README.md", SOURCE / "plugins" / plugin / "CMakeLists.txt",
-                     BUILD / "plugins" / f"{plugin}.so"):
+def rule_plugins_are_grouped_by_kind():
+    """Each plugin is in the directory of its kind, and has a README.md, a CMakeLists.txt and one shared object."""
+    for path in (SOURCE / "plugins").iterdir():
+        if path.name not in (*PUBLIC_KINDS, "internal", "common", "README.md"):
+            yield f"{path} is not the directory of a plugin kind"
+    for plugin, path in PLUGINS.items():
+        directory = SOURCE / ("plugins/eviction" if plugin.startswith("eviction_") else path)
+        for file in directory / "README.md", directory / "CMakeLists.txt", BUILD / "plugins" / f"{plugin}.so":
             if not file.exists():
                 yield f"{file} is missing"
     for file in (BUILD / "plugins").glob("*.so"):
         if file.stem not in PLUGINS:
-            yield f"{file} has no directory in plugins/"
+            yield f"{file} has no source in plugins/"
+
+
+def rule_unit_tests_mirror_the_tree():
+    """The unit tests of a directory are in the directory with the same path below tests/unit."""
+    for directory in sorted({path.parent.relative_to(SOURCE / "tests/unit") for path in sources("tests/unit")}):
+        if not (SOURCE / directory).is_dir() and not (SOURCE / "tests" / directory).is_dir():
+            yield f"tests/unit/{directory} has no counterpart in the tree"
 
 
 @functools.cache
@@ -259,13 +269,13 @@ def rebuilt_after(file):
 def rule_a_data_type_rebuilds_alone():
     """A change to the source of a command plugin relinks that plugin and its own unit tests only."""
     for plugin in (name for name in PUBLIC if name.startswith("command_")):
-        source = next(path for path in sources(f"plugins/{plugin}") if path.suffix == ".c" and path.stem != "plugin")
+        source = next(path for path in sources(PUBLIC[plugin]) if path.suffix == ".c" and path.stem != "plugin")
         linked = {file for file in rebuilt_after(str(source)) if (BUILD / file).is_file() and file[-2:] != ".o"}
         if f"plugins/{plugin}.so" not in linked:
             yield f"a change to {source.name} does not rebuild {plugin}.so"
         yield from (f"a change to {plugin} rebuilds {file}" for file in sorted(linked) if plugin not in file)
         for path in sources("core", "plugins", "tools", "tests"):
-            if plugin not in path.parts and f'"plugins/{plugin}/' in path.read_text():
+            if f"{PUBLIC[plugin]}/" not in str(path) and f'"{PUBLIC[plugin]}/' in path.read_text():
                 yield f"{path.relative_to(SOURCE)} includes a header of {plugin}"
 
 

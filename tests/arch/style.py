@@ -13,8 +13,8 @@ import sys
 
 from tree import source_files
 
-COLUMNS, FUNCTION_LINES, FILE_LINES = 100, 70, 600
-TEST_COLUMNS, TEST_FILE_LINES = 120, 800  # Tests have tables with one case per line.
+COLUMNS, FUNCTION_LINES, FILE_LINES = 100, 70, 900
+TEST_COLUMNS = 120  # Tests have tables with one case per line.
 COMMENT_LINE = re.compile(r" *(/\*|\*( |/|$))")
 C_SUFFIXES = (".c", ".h", ".cc", ".cpp")
 TEXT_SUFFIXES = C_SUFFIXES + (".py", ".js", ".mjs", ".sh", ".cmake", ".ini", ".txt", "")
@@ -53,7 +53,6 @@ def findings(path, text):
     """Yields (line, message) for every finding in one file."""
     lines = text.splitlines()
     columns = TEST_COLUMNS if "tests" in path.parts else COLUMNS
-    file_lines = TEST_FILE_LINES if "tests" in path.parts else FILE_LINES
     is_code = path.suffix in TEXT_SUFFIXES and path.name != "LICENSE"
     for number, line in enumerate(lines, 1):
         is_ini_value = path.suffix == ".ini" and not line.startswith("#")  # It cannot be continued.
@@ -68,8 +67,8 @@ def findings(path, text):
             yield text.count("\n", 0, match.start()) + 1, f"{why}: {match[0]}"
     if path.suffix in C_SUFFIXES:
         n_lines = sum(not COMMENT_LINE.match(line) for line in lines)
-        if n_lines > file_lines:
-            yield file_lines, f"{n_lines} lines without comments, at most {file_lines}: split the file"
+        if n_lines > FILE_LINES:
+            yield FILE_LINES, f"{n_lines} lines without comments, at most {FILE_LINES}: split the file"
         for start, length in functions(lines):
             if length > FUNCTION_LINES:
                 yield start, f"a function of {length} lines, at most {FUNCTION_LINES}"

@@ -46,6 +46,7 @@ def findings():
     directories = collections.defaultdict(list)
     for name in source_files("core/*.c", "plugins/*.c", "tools/*.c"):
         directories[name.rpartition("/")[0]].append(Source(name))
+    del directories["plugins/eviction"]  # Each of its files is a plugin.
     for sources in directories.values():
         for one, other in itertools.permutations(sources, 2):
             for variable in one.variables & other.variables:

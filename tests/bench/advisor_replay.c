@@ -20,7 +20,7 @@
 #include <string.h>
 
 #include "core/store/policy.h"
-#include "plugins/advisor/advisor.h"
+#include "plugins/internal/advisor/advisor.h"
 
 #define START_MS 1700000000000ul
 #define TICK_MS 100u

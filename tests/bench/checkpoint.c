@@ -13,7 +13,7 @@
 #include "core/base/clock.h"
 #include "core/plugin/registry.h"
 #include "core/store/checkpoint.h"
-#include "plugins/wal/checkpoint_load.h"
+#include "plugins/internal/wal/records/checkpoint_load.h"
 
 static void die(const char *what)
 {

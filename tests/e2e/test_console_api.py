@@ -64,7 +64,7 @@ def test_files(scene):
     assert status == 200 and headers["Content-Type"].startswith("text/javascript")
     assert b"Chart.js v" in body[:200], "the build found no Chart.js: run scripts/setup"
     assert console.request("HEAD", "/ui/chart.js")[2] == b""
-    for path in (where.SOURCE / "plugins/console/ui").glob("*.*"):
+    for path in (where.SOURCE / "plugins/internal/console/ui").glob("*.*"):
         if path.suffix != ".md":
             assert console.request("GET", f"/ui/{path.name}".removesuffix("index.html"))[2] == path.read_bytes(), path
     for path in "/ui/../../etc/passwd", "/ui/%2e%2e/chart.js", "/uix", "/ui/api/v2/session", API + "nothing":

@@ -135,7 +135,7 @@ def eviction(scene, policy, **limits):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("policy", sorted(
-    {plugin.name.removeprefix("eviction_") for plugin in where.SOURCE.glob("plugins/eviction_*")} - {"none"}))
+    {plugin.stem.removeprefix("eviction_") for plugin in where.build().glob("plugins/eviction_*.so")} - {"none"}))
 def test_eviction_with(scene, policy):
     """Eviction survives a restart. Reads influence it and are not logged, but the victims are."""
     eviction(scene, policy, storage__max_items=1000)

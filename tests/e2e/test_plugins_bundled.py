@@ -16,7 +16,7 @@ from kit.plugins import INTERNAL_PLUGINS
 
 pytestmark = pytest.mark.needs_wal  # These tests choose the disabled plugins themselves.
 
-COMMAND_PLUGINS = sorted(path.name.removeprefix("command_") for path in (where.SOURCE / "plugins").glob("command_*"))
+COMMAND_PLUGINS = sorted(path.parent.name for path in where.SOURCE.glob("plugins/command/*/CMakeLists.txt"))
 REQUIRED = ["acl", "admin", "keyspace"]
 NEEDED_BY = {"wal": "cluster", "scripting": "lua"}
 OPTIONAL = [name for name in COMMAND_PLUGINS + INTERNAL_PLUGINS if name not in REQUIRED]

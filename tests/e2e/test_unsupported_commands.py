@@ -23,7 +23,7 @@ def known_and_listed():
 def test_what_is_listed_is_unknown(scene):
     del scene
     known, listed = known_and_listed()
-    assert not known & listed, f"take {sorted(known & listed)} off the list in plugins/admin/introspect_docs.c"
+    assert not known & listed, f"take {sorted(known & listed)} off the list in plugins/internal/admin/introspect_docs.c"
 
 
 @pytest.mark.slow
@@ -34,4 +34,4 @@ def test_what_is_unknown_is_listed(scene):
     scene.cleanups.append(peer.close)
     theirs = {text_of(name).decode() for name in peer.ask("COMMAND", "LIST")[1]}
     neither = sorted(name for name in theirs - known - listed if name.split("|")[0] not in listed)
-    assert "get" in theirs and not neither, f"add {neither} to the list in plugins/admin/introspect_docs.c"
+    assert "get" in theirs and not neither, f"add {neither} to the list in plugins/internal/admin/introspect_docs.c"

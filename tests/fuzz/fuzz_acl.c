@@ -7,7 +7,7 @@
 #include "core/base/glob.h"
 #include "core/plugin/ini.h"
 #include "core/server/run.h"
-#include "plugins/acl/users.h"
+#include "plugins/internal/acl/users.h"
 
 #define INPUT_MAX 4096u
 #define ARGS_MAX 32u

@@ -3,8 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "plugins/audit/chain.h"
-#include "plugins/audit/entry.h"
+#include "plugins/internal/audit/chain.h"
+#include "plugins/internal/audit/entry.h"
 
 #define LINES 3
 

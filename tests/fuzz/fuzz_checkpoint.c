@@ -9,7 +9,7 @@
 #include "core/plugin/registry.h"
 #include "core/store/checkpoint.h"
 #include "core/store/policy.h"
-#include "plugins/wal/checkpoint_load.h"
+#include "plugins/internal/wal/records/checkpoint_load.h"
 
 #define INPUT_MAX (64u << 10)
 

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "core/base/error.h"
-#include "plugins/common/collection/rdb_value.h"
+#include "plugins/command/common/rdb_value.h"
 #include "tests/kit/collection_kit.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

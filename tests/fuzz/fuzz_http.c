@@ -8,10 +8,10 @@
 #include "core/base/random.h"
 #include "core/protocol/http.h"
 #include "core/protocol/inline.h"
-#include "plugins/console/emit.h"
-#include "plugins/console/form.h"
-#include "plugins/console/origin.h"
-#include "plugins/console/token.h"
+#include "plugins/internal/console/emit.h"
+#include "plugins/internal/console/form.h"
+#include "plugins/internal/console/origin.h"
+#include "plugins/internal/console/token.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -15,7 +15,7 @@
 #include "core/base/crc32c.h"
 #include "core/base/mem.h"
 #include "core/base/random.h"
-#include "plugins/cluster/replica/transport/link.h"
+#include "plugins/internal/cluster/transport/link.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

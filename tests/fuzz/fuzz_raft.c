@@ -12,7 +12,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "plugins/cluster/replica/raft/raft.h"
+#include "plugins/internal/cluster/raft/raft.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -1,6 +1,6 @@
-/* This fuzz target tests the parser of forwarded commands (plugins/wal/forward_record.h). Any input must be read to its
- * end, or produce an error message. Every argument must lie inside the input. */
-#include "plugins/wal/forward_record.h"
+/* This fuzz target tests the parser of forwarded commands (plugins/internal/wal/records/forward_record.h). Any input
+ * must be read to its end, or produce an error message. Every argument must lie inside the input. */
+#include "plugins/internal/wal/records/forward_record.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

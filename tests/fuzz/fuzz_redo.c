@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "core/plugin/registry.h"
-#include "plugins/wal/log_entry.h"
+#include "plugins/internal/wal/records/log_entry.h"
 #include "tests/kit/effects_kit.h"
 
 #define INPUT_MAX (8u << 10)

@@ -8,7 +8,7 @@
 
 #include "core/base/crc32c.h"
 #include "core/base/mem.h"
-#include "plugins/wal/files/snapshot_private.h"
+#include "plugins/internal/wal/files/snapshot_private.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -13,7 +13,7 @@
 #include <sys/mman.h>
 
 #include "core/base/random.h"
-#include "plugins/tls/session.h"
+#include "plugins/internal/tls/session.h"
 
 #define OUTPUT_MAX_BYTES 16384
 #define TEXT_BYTES 20000

@@ -15,9 +15,9 @@
 #include "core/plugin/registry.h"
 #include "core/store/checkpoint.h"
 #include "plugins/common/rdb.h"
-#include "plugins/keyspace/keyspace.h"
-#include "plugins/scripting/script.h"
-#include "plugins/wal/checkpoint_load.h"
+#include "plugins/internal/keyspace/keyspace.h"
+#include "plugins/internal/scripting/script.h"
+#include "plugins/internal/wal/records/checkpoint_load.h"
 #include "tests/kit/commands_kit.h"
 #include "tests/kit/effects_kit.h"
 

@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "core/base/crc32c.h"
-#include "plugins/wal/files/segment.h"
+#include "plugins/internal/wal/files/segment.h"
 #include "tests/kit/disk_sim.h"
 
 #define INPUT_MAX (32u << 10)

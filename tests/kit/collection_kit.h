@@ -1,9 +1,9 @@
-/* This header provides a fake command plugin API with one key, for testing plugins/common/collection without the core.
+/* This header provides a fake command plugin API with one key, for testing plugins/command/common without the core.
  * It aborts if the accounting of a heap is wrong. A struct fake_object may move to another thread. */
 #ifndef TESTS_KIT_COLLECTION_KIT_H
 #define TESTS_KIT_COLLECTION_KIT_H
 
-#include "plugins/common/collection/collection.h"
+#include "plugins/command/common/collection.h"
 
 extern const struct loom_type fake_type;
 /* If this is k, the k-th following allocation on this thread fails. 0 disables the failure. */

@@ -12,7 +12,7 @@
 #ifndef TESTS_KIT_RAFT_SIM_H
 #define TESTS_KIT_RAFT_SIM_H
 
-#include "plugins/cluster/replica/raft/raft.h"
+#include "plugins/internal/cluster/raft/raft.h"
 
 struct raft_sim_result {
     char wrong[300]; /* Description of the violation, or "". */

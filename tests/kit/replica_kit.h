@@ -16,8 +16,8 @@
 
 #include <pthread.h>
 
-#include "plugins/wal/replica/forwarding/submit_queue.h"
-#include "plugins/wal/replica/replica.h"
+#include "plugins/internal/wal/replica.h"
+#include "plugins/internal/wal/write/submit_queue.h"
 #include "tests/kit/disk_sim.h"
 
 #define REPLICA_KIT_NOW_MS UINT64_C(1700000000000)

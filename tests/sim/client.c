@@ -12,8 +12,8 @@
 #include <string.h>
 
 #include "core/protocol/inline.h"
-#include "plugins/wal/replica/forwarding/submit_queue.h"
-#include "plugins/wal/replica/group/group.h"
+#include "plugins/internal/wal/write/group.h"
+#include "plugins/internal/wal/write/submit_queue.h"
 #include "tests/sim/sim_private.h"
 
 #define THINK_US 20000

@@ -8,8 +8,8 @@
 #include <strings.h>
 
 #include "core/protocol/inline.h"
-#include "plugins/acl/acl.h"
-#include "plugins/wal/replica/forwarding/submit_queue.h"
+#include "plugins/internal/acl/acl.h"
+#include "plugins/internal/wal/write/submit_queue.h"
 #include "tests/sim/sim_private.h"
 
 #define THINK_US 60000

@@ -2,7 +2,7 @@
  * and restarted empty. Losses stay within the cluster's fault tolerance. A disk is lost only if every group has a
  * leader and three voters, none of which is a previously lost disk. A majority therefore always has every acknowledged
  * write. Every replacement must complete once the faults stop. */
-#include "plugins/cluster/replica/membership/reconciler.h"
+#include "plugins/internal/cluster/membership/reconciler.h"
 #include "tests/sim/sim_private.h"
 
 #define LOOK_US 250000

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "core/base/clock.h"
-#include "plugins/wal/replica/forwarding/submit_queue.h"
+#include "plugins/internal/wal/write/submit_queue.h"
 #include "tests/sim/sim_private.h"
 
 #define TAKE_BYTES (1u << 20)

@@ -4,9 +4,9 @@
 #include <sys/stat.h>
 
 #include "core/base/clock.h"
-#include "plugins/cluster/replica/check/check.h"
-#include "plugins/wal/replica/forwarding/submit_queue.h"
-#include "plugins/wal/replica/state/delivery.h"
+#include "plugins/internal/cluster/check/check.h"
+#include "plugins/internal/wal/state/delivery.h"
+#include "plugins/internal/wal/write/submit_queue.h"
 #include "tests/kit/scratch.h"
 #include "tests/kit/store_kit.h"
 #include "tests/sim/sim_private.h"

@@ -13,7 +13,7 @@
 
 #include "core/command/unit.h"
 #include "core/protocol/inline.h"
-#include "plugins/wal/replica/forwarding/submit_queue.h"
+#include "plugins/internal/wal/write/submit_queue.h"
 #include "tests/sim/sim_private.h"
 
 #define TTL_MAX_MS 40

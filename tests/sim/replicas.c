@@ -7,8 +7,8 @@
 
 #include "core/store/object.h"
 #include "core/store/types.h"
-#include "plugins/cluster/replica/group/member.h"
-#include "plugins/wal/replica/group/group.h"
+#include "plugins/internal/cluster/group/member.h"
+#include "plugins/internal/wal/write/group.h"
 #include "tests/sim/sim_private.h"
 
 #define REMEMBERED 4096u /* Number of positions that are remembered for each group. */

@@ -8,8 +8,8 @@
 
 #include "core/base/clock.h"
 #include "core/base/log.h"
-#include "plugins/cluster/replica/group/member.h"
-#include "plugins/wal/replica/forwarding/submit_queue.h"
+#include "plugins/internal/cluster/group/member.h"
+#include "plugins/internal/wal/write/submit_queue.h"
 #include "tests/kit/scratch.h"
 #include "tests/sim/sim_private.h"
 

@@ -1,8 +1,8 @@
 /* This file doubles the groups of a simulated cluster, and checks the rules of splits after every turn of a node.
- * plugins/wal/replica/README.md lists the rules. It also partitions members off at the moments that matter, which
+ * plugins/internal/wal/REPLICATION.md lists the rules. It also partitions members off at the moments that matter, which
  * random faults would rarely hit. */
-#include "plugins/cluster/replica/group/split.h"
-#include "plugins/cluster/replica/snapshot/install_private.h"
+#include "plugins/internal/cluster/group/split.h"
+#include "plugins/internal/cluster/snapshot/install_private.h"
 #include "tests/sim/sim_private.h"
 
 #define ASK_US 100000

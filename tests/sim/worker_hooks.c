@@ -5,12 +5,12 @@
  * go on meanwhile. At most one thread of the whole cluster is paused at a time. */
 #include "core/base/mem.h"
 #include "core/store/observer.h"
-#include "plugins/cluster/replica/group/split.h"
-#include "plugins/wal/log_entry.h"
-#include "plugins/wal/replica/snapshot/capture.h"
-#include "plugins/wal/replica/snapshot/snapshotter.h"
-#include "plugins/wal/replica/state/apply.h"
-#include "plugins/wal/replica/state/request_execute.h"
+#include "plugins/internal/cluster/group/split.h"
+#include "plugins/internal/wal/records/log_entry.h"
+#include "plugins/internal/wal/snapshot/capture.h"
+#include "plugins/internal/wal/snapshot/snapshotter.h"
+#include "plugins/internal/wal/state/apply.h"
+#include "plugins/internal/wal/state/request_execute.h"
 #include "tests/sim/sim_private.h"
 
 #define SHORT_PAUSE_US 20000

@@ -2,7 +2,7 @@
  * replica must never vote. At the end a whole zone loses power, and every group must elect a leader without it. */
 #include <stdio.h>
 
-#include "plugins/cluster/replica/membership/reconciler.h"
+#include "plugins/internal/cluster/membership/reconciler.h"
 #include "tests/sim/sim_private.h"
 
 #define ELECTION_US 5000000

@@ -7,9 +7,9 @@
 #include <stdlib.h>
 
 #include "core/base/log.h"
-#include "plugins/keyspace/keyspace.h"
-#include "plugins/scripting/script.h"
-#include "plugins/scripting/scripting.h"
+#include "plugins/internal/keyspace/keyspace.h"
+#include "plugins/internal/scripting/script.h"
+#include "plugins/internal/scripting/scripting.h"
 #include "tests/kit/commands_kit.h"
 #include "tests/sim_cache/sim_cache.h"
 

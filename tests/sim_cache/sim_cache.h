@@ -4,7 +4,7 @@
 #define TESTS_SIM_CACHE_SIM_CACHE_H
 
 #include "core/base/random.h"
-#include "plugins/cluster/cache/cache_private.h"
+#include "plugins/internal/cluster/cache/cache_private.h"
 
 #define N_NODES 7u
 #define N_GROUPS 8u

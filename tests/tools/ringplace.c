@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "plugins/cluster/replica/placement/ring.h"
+#include "plugins/internal/cluster/placement/ring.h"
 
 int main(int argc, char **argv)
 {

@@ -19,9 +19,9 @@
 #include "core/store/object.h"
 #include "core/store/store_private.h"
 #include "core/store/types.h"
-#include "plugins/keyspace/keyspace.h"
-#include "plugins/scripting/script.h"
-#include "plugins/wal/redo.h"
+#include "plugins/internal/keyspace/keyspace.h"
+#include "plugins/internal/scripting/script.h"
+#include "plugins/internal/wal/records/redo.h"
 
 #define REPLY_BYTES_MAX (1u << 20)
 #define DIFFERENT "two replicas hold different values"

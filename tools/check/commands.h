@@ -5,7 +5,7 @@
 
 #include "core/command/execute.h"
 #include "core/store/logged.h"
-#include "plugins/wal/redo.h"
+#include "plugins/internal/wal/records/redo.h"
 #include "tools/check/conformance.h"
 
 #define ARGUMENTS_MAX 12u

@@ -6,10 +6,10 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "plugins/advisor/estimates.h"
-#include "plugins/advisor/feed.h"
-#include "plugins/advisor/simulation.h"
-#include "plugins/advisor/trace_block.h"
+#include "plugins/internal/advisor/estimates.h"
+#include "plugins/internal/advisor/feed.h"
+#include "plugins/internal/advisor/simulation.h"
+#include "plugins/internal/advisor/trace_block.h"
 
 #define HALVINGS_MAX 40u
 

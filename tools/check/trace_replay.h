@@ -3,7 +3,7 @@
 #ifndef TOOLS_CHECK_TRACE_REPLAY_H
 #define TOOLS_CHECK_TRACE_REPLAY_H
 
-#include "plugins/advisor/candidates.h"
+#include "plugins/internal/advisor/candidates.h"
 
 /* trace_replay() adds the bundled policies to the list, and prints the miss ratio of each policy at
  * 1/4 to 4 times the limit. It fails if the trace is invalid or has no reads, or if a policy of the

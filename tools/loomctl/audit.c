@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "core/base/secret.h"
-#include "plugins/audit/chain.h"
+#include "plugins/internal/audit/chain.h"
 #include "tools/loomctl/print.h"
 
 #define KEY_BYTES 516 /* Enough for audit.key and a line ending. */

@@ -3,7 +3,7 @@
 #define TOOLS_LOOMCTL_BACKUP_CHECK_H
 
 #include "core/base/error.h"
-#include "plugins/wal/files/snapshot.h"
+#include "plugins/internal/wal/files/snapshot.h"
 
 /* backup_check() verifies the archive in the regular file fd, and shows its progress. It checks the
  * archive's CRCs, that the archive holds exactly one snapshot, and every block of that snapshot. On

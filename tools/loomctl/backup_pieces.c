@@ -6,7 +6,7 @@
 #include "core/base/hash.h"
 #include "core/base/mem.h"
 #include "core/base/text.h"
-#include "plugins/wal/files/snapshot_private.h"
+#include "plugins/internal/wal/files/snapshot_private.h"
 #include "tools/loomctl/progress_bar.h"
 
 #define SLOTS_MIN (HASH_SLOTS / BACKUP_PIECES_MAX) /* The width of the narrowest group. */

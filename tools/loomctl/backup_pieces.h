@@ -4,7 +4,7 @@
  * The pieces of a cluster become one snapshot like that of a standalone node: its groups are
  * numbered in slot order, and it has no membership group. During a split, the narrowest piece
  * decides the number of groups, and empty files follow each wider piece. The restored node moves
- * every key to its group (plugins/wal/replica/recovery/regroup.h).
+ * every key to its group (plugins/internal/wal/recovery/regroup.h).
  *
  * Thread: loomctl's only thread. */
 #ifndef TOOLS_LOOMCTL_BACKUP_PIECES_H

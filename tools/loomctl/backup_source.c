@@ -6,7 +6,7 @@
 
 #include "core/base/clock.h"
 #include "core/base/text.h"
-#include "plugins/wal/files/snapshot_private.h"
+#include "plugins/internal/wal/files/snapshot_private.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/progress_bar.h"
 

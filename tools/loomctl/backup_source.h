@@ -1,13 +1,13 @@
 /* A backup source is a node from which `loomctl backup` reads a pinned snapshot with LOOM.BACKUP
- * (plugins/wal/cmd_backup.h). A cluster may need several sources, because no member has to hold all
- * groups.
+ * (plugins/internal/wal/cmd_backup.h). A cluster may need several sources, because no member has to
+ * hold all groups.
  *
  * Thread: loomctl's only thread.
  * Errors: every error sets a message. An error of one source also sets its is_failed. */
 #ifndef TOOLS_LOOMCTL_BACKUP_SOURCE_H
 #define TOOLS_LOOMCTL_BACKUP_SOURCE_H
 
-#include "plugins/wal/files/snapshot.h"
+#include "plugins/internal/wal/files/snapshot.h"
 #include "tools/loomctl/args.h"
 
 #define BACKUP_PIECES_MAX 256u /* The highest number of groups, and therefore of sources. */

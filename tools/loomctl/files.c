@@ -13,9 +13,9 @@
 
 #include "core/base/bytes.h"
 #include "core/base/mem.h"
-#include "plugins/wal/files/recover.h"
-#include "plugins/wal/files/segment.h"
-#include "plugins/wal/files/snapshot.h"
+#include "plugins/internal/wal/files/recover.h"
+#include "plugins/internal/wal/files/segment.h"
+#include "plugins/internal/wal/files/snapshot.h"
 #include "tools/loomctl/backup_check.h"
 #include "tools/loomctl/print.h"
 #include "tools/loomctl/progress_bar.h"

@@ -8,7 +8,7 @@
 #include <string.h>
 #include <sys/time.h>
 
-#include "plugins/tls/relay.h"
+#include "plugins/internal/tls/relay.h"
 
 static struct timeval timeval_of(int ms)
 {

@@ -1,5 +1,5 @@
 /* This file implements `loomctl cluster restart-lost`, which restarts without keys the Raft groups
- * whose replicas are all lost (plugins/cluster/replica/membership/lost_groups.c). */
+ * whose replicas are all lost (plugins/internal/cluster/membership/lost_groups.c). */
 #include "tools/loomctl/commands.h"
 
 #include <stdio.h>

@@ -9,8 +9,8 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "plugins/wal/files/segment.h"
-#include "plugins/wal/files/snapshot.h"
+#include "plugins/internal/wal/files/segment.h"
+#include "plugins/internal/wal/files/snapshot.h"
 #include "tools/loomctl/files.h"
 #include "tools/loomctl/print.h"
 #include "tools/loomctl/progress_bar.h"

@@ -14,7 +14,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "plugins/wal/replica/recovery/regroup.h"
+#include "plugins/internal/wal/recovery/regroup.h"
 #include "tools/loomctl/archive.h"
 #include "tools/loomctl/backup_check.h"
 #include "tools/loomctl/commands.h"

@@ -2,9 +2,9 @@
 #include "tools/loomctl/scan.h"
 
 #include "core/base/mem.h"
-#include "plugins/wal/files/reader.h"
-#include "plugins/wal/log_entry.h"
-#include "plugins/wal/replica/raft/raft_config.h"
+#include "plugins/internal/wal/files/reader.h"
+#include "plugins/internal/wal/records/log_entry.h"
+#include "plugins/internal/wal/records/raft_config.h"
 
 /* A scan may begin inside a payload, and the membership group has another format. A header with a
  * later time, which is in the year 2527, is therefore not a header. */

@@ -3,7 +3,7 @@
 #ifndef TOOLS_LOOMCTL_SCAN_H
 #define TOOLS_LOOMCTL_SCAN_H
 
-#include "plugins/wal/files/wal.h"
+#include "plugins/internal/wal/files/wal.h"
 
 struct scan_frame {
     struct wal_frame frame; /* The payload is valid until each() returns. */

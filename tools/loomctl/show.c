@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "plugins/wal/log_entry.h"
-#include "plugins/wal/replica/raft/raft_config.h"
+#include "plugins/internal/wal/records/log_entry.h"
+#include "plugins/internal/wal/records/raft_config.h"
 #include "tools/loomctl/files.h"
 #include "tools/loomctl/print.h"
 #include "tools/loomctl/scan.h"

@@ -1,6 +1,6 @@
 /* This file implements `loomctl trace`. Each node records the Raft groups that it leads. In every
  * round, this program collects one block from each node, and merges them by time into one block of
- * the file (plugins/advisor/trace_block.h). */
+ * the file (plugins/internal/advisor/trace_block.h). */
 #include <errno.h>
 #include <inttypes.h>
 #include <unistd.h>
@@ -8,7 +8,7 @@
 #include "core/base/clock.h"
 #include "core/base/disk.h"
 #include "core/command/broadcast.h"
-#include "plugins/advisor/trace_block.h"
+#include "plugins/internal/advisor/trace_block.h"
 #include "tools/loomctl/commands.h"
 #include "tools/loomctl/interrupt.h"
 #include "tools/loomctl/part_file.h"

@@ -3,8 +3,7 @@ from kit import where
 from kit.until import until
 from kit.wire import Refused, command
 
-INTERNAL_PLUGINS = sorted(path.parent.name for path in (where.SOURCE / "plugins").glob("*/CMakeLists.txt")
-                          if "loom_internal_plugin" in path.read_text())
+INTERNAL_PLUGINS = sorted(path.parent.name for path in where.SOURCE.glob("plugins/internal/*/CMakeLists.txt"))
 FIXTURES = where.build() / "tests" / "fixtures"
 
 

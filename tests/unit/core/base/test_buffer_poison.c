@@ -6,7 +6,7 @@
 #include "core/base/buffer_poison.h"
 #include "core/protocol/reply.h"
 #include "core/protocol/scratch.h"
-#include "plugins/wal/forward_record.h"
+#include "plugins/internal/wal/records/forward_record.h"
 
 static bool poisoned(const char *at) { return (unsigned char)*at == BUFFER_POISON; }
 

@@ -8,7 +8,7 @@
 
 #include "core/base/mem.h"
 #include "core/command/command_api.h"
-#include "plugins/common/collection/collection.h"
+#include "plugins/command/common/collection.h"
 #include "plugins/common/rdb.h"
 
 const char *type_say(struct fixture *f, const char *format, ...)

@@ -9,9 +9,9 @@
 #include "core/command/command_api.h"
 #include "core/protocol/inline.h"
 #include "core/store/types.h"
-#include "plugins/admin/introspect.h"
-#include "plugins/keyspace/keyspace.h"
-#include "plugins/scripting/script.h"
+#include "plugins/internal/admin/introspect.h"
+#include "plugins/internal/keyspace/keyspace.h"
+#include "plugins/internal/scripting/script.h"
 #include "tests/kit/commands_kit.h"
 
 void fixture_register(void)

@@ -12,7 +12,7 @@
 #include "core/store/digest.h"
 #include "core/store/types.h"
 #include "core/store/waiter.h"
-#include "plugins/wal/checkpoint_load.h"
+#include "plugins/internal/wal/records/checkpoint_load.h"
 #include "tests/unit/core/command/fixture.h"
 
 #define PACKED_MAX 4

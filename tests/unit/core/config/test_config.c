@@ -8,9 +8,9 @@
 
 #include "core/base/mem.h"
 #include "core/config/config.h"
-#include "plugins/cluster/options.h"
-#include "plugins/monitoring/options.h"
-#include "plugins/wal/options.h"
+#include "plugins/internal/cluster/options.h"
+#include "plugins/internal/monitoring/options.h"
+#include "plugins/internal/wal/options.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/core/server/config_kit.h"
 

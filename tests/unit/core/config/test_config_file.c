@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "core/plugin/ini.h"
-#include "plugins/cluster/options.h"
+#include "plugins/internal/cluster/options.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/core/server/config_kit.h"
 

@@ -9,8 +9,8 @@
 #include <unistd.h>
 
 #include "core/base/mem.h"
-#include "plugins/monitoring/options.h"
-#include "plugins/wal/options.h"
+#include "plugins/internal/monitoring/options.h"
+#include "plugins/internal/wal/options.h"
 #include "tests/kit/scratch.h"
 #include "tests/unit/core/server/config_kit.h"
 

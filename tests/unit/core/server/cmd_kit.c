@@ -12,7 +12,7 @@
 #include "core/server/login.h"
 #include "core/server/module.h"
 #include "core/server/run.h"
-#include "plugins/monitoring/monitoring.h"
+#include "plugins/internal/monitoring/monitoring.h"
 #include "tests/kit/scratch.h"
 
 extern const struct module acl_module;

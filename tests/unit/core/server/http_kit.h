@@ -3,7 +3,7 @@
 #ifndef TESTS_UNIT_CORE_SERVER_HTTP_KIT_H
 #define TESTS_UNIT_CORE_SERVER_HTTP_KIT_H
 
-#include "plugins/monitoring/httpd.h"
+#include "plugins/internal/monitoring/httpd.h"
 
 #define HTTP_KIT_TIMEOUT_MS 30000
 

@@ -4,7 +4,7 @@
 
 #include <criterion/criterion.h>
 
-#include "plugins/scripting/scripting.h"
+#include "plugins/internal/scripting/scripting.h"
 #include "tests/unit/core/server/cmd_kit.h"
 
 extern struct cmd_kit kit;

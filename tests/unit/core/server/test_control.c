@@ -13,9 +13,9 @@
 #include "core/base/mem.h"
 #include "core/server/host_services.h"
 #include "core/server/process.h"
-#include "plugins/cluster/clustering.h"
-#include "plugins/monitoring/health.h"
-#include "plugins/monitoring/monitoring.h"
+#include "plugins/internal/cluster/clustering.h"
+#include "plugins/internal/monitoring/health.h"
+#include "plugins/internal/monitoring/monitoring.h"
 #include "tests/unit/core/server/http_kit.h"
 #include "tests/unit/core/server/server_kit.h"
 

@@ -8,7 +8,7 @@
 
 #include "core/base/hash.h"
 #include "core/store/compact.h"
-#include "plugins/wal/checkpoint_load.h"
+#include "plugins/internal/wal/records/checkpoint_load.h"
 
 #define BUFFER_BYTES (400u << 10)
 

@@ -7,7 +7,7 @@
 #include "checkpoint_kit.h"
 #include "core/base/mem.h"
 #include "core/store/checkpoint_record.h"
-#include "plugins/wal/checkpoint_load.h"
+#include "plugins/internal/wal/records/checkpoint_load.h"
 
 static struct store *empty(void)
 {

@@ -1,7 +1,7 @@
 /* This file tests the parts of S3-FIFO that other tests do not reach: the ghost queue, memory usage and byte limits. */
 #include "policies.h"
 
-#include "plugins/common/ghost.c"
+#include "plugins/eviction/common/ghost.c"
 
 /* --- the ghost against an array ------------------------------------------------------------- */
 

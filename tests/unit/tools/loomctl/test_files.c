@@ -7,10 +7,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "plugins/cluster/replica/raft/raft.h"
-#include "plugins/wal/files/segment.h"
-#include "plugins/wal/files/snapshot.h"
-#include "plugins/wal/log_entry.h"
+#include "plugins/internal/cluster/raft/raft.h"
+#include "plugins/internal/wal/files/segment.h"
+#include "plugins/internal/wal/files/snapshot.h"
+#include "plugins/internal/wal/records/log_entry.h"
 #include "tests/kit/scratch.h"
 #include "tools/loomctl/files.h"
 

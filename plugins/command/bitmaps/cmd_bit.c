@@ -1,0 +1,243 @@
+/* This file implements SETBIT, GETBIT, BITCOUNT, BITPOS and BITOP, which treat a string as an array
+ * of bits. It also has the plugin's command table. BITFIELD is in cmd_field.c, and the low-level
+ * bit operations are in bits.c. */
+#include <string.h>
+
+#include "plugins/command/bitmaps/bitmaps.h"
+#include "plugins/command/bitmaps/bits.h"
+#include "plugins/command/common/argument.h"
+
+int bitmap_offset(struct loom_call *call, uint32_t arg, unsigned n_bits, uint64_t *ret)
+{
+    struct loom_span text = call->argv[arg];
+    int64_t offset, unit = 1;
+
+    /* "#3" is the offset of field 3 in an array of fields of this width. */
+    if (n_bits != 0 && text.bytes != 0 && text.at[0] == '#') {
+        text = span_of(text.at + 1, text.bytes - 1);
+        unit = n_bits;
+    }
+    if (!span_to_int(text, &offset) || __builtin_mul_overflow(offset, unit, &offset) ||
+        offset < 0 || (uint64_t)offset / 8 >= LOOM_STRING_MAX_BYTES)
+        return loom_reply_error(call, "ERR bit offset is not an integer or out of range");
+    *ret = (uint64_t)offset;
+    return 0;
+}
+
+static void run_setbit(struct loom_call *call)
+{
+    int64_t bit;
+    uint64_t offset;
+    struct loom_found found;
+    char *at;
+
+    if (bitmap_offset(call, 2, 0, &offset) != 0) return;
+    if (!span_to_int(call->argv[3], &bit) || (bit != 0 && bit != 1)) {
+        loom_reply_error(call, "ERR bit is not an integer or out of range");
+        return;
+    }
+    if (loom_find_string(call, 0, LOOM_AS_WRITE, &found) == LOOM_HOLDS_OTHER) return;
+    bool grows = offset / 8 >= found.bytes;
+    uint64_t bytes = grows ? offset / 8 + 1 : found.bytes;
+
+    if (loom_edit_range(call, 0, bytes, offset / 8, 1, &at) != 0) return;
+    int64_t old = (int64_t)bits_read(at, bytes, offset, 1);
+
+    loom_reply_int(call, old);
+    bits_write(at, offset, 1, (uint64_t)bit);
+    if (grows || old != bit) loom_notify(call, 0, LOOM_EVENT_STRING, "setbit");
+}
+
+static void run_getbit(struct loom_call *call)
+{
+    struct loom_span value;
+    uint64_t offset;
+
+    if (bitmap_offset(call, 2, 0, &offset) != 0) return;
+    if (loom_read(call, 0, LOOM_AS_READ, &value) != 0) return;
+    loom_reply_int(call, (int64_t)bits_read(value.at, value.bytes, offset, 1));
+}
+
+/* ---- ranges --------------------------------------------------------------------------------- */
+
+struct range_args {
+    int64_t start, end;
+    bool in_bits;
+    bool open; /* True if the command has no end argument. */
+};
+
+/* range_parse() parses "[start [end [BYTE | BIT]]]", starting at argument i. */
+static int range_parse(struct loom_call *call, uint32_t i, struct range_args *ret)
+{
+    *ret = (struct range_args){.start = 0, .end = -1, .open = call->argc <= i + 1};
+    if (call->argc > i + 3) return argument_syntax_error(call);
+    if (call->argc > i && argument_int(call, i, &ret->start) != 0) return LOOM_E_INVALID;
+    if (!ret->open && argument_int(call, i + 1, &ret->end) != 0) return LOOM_E_INVALID;
+    if (call->argc <= i + 2) return 0;
+    ret->in_bits = span_is(call->argv[i + 2], "bit");
+    return ret->in_bits || span_is(call->argv[i + 2], "byte") ? 0 : argument_syntax_error(call);
+}
+
+/* range_bits() converts the range to its first and last bit position in a value of `bytes` bytes.
+ * It returns false if the range is empty. */
+static bool range_bits(const struct range_args *range, uint64_t bytes, uint64_t *ret_first,
+                       uint64_t *ret_last)
+{
+    int64_t start = range->start, end = range->end;
+
+    if (!argument_positions(&start, &end, (int64_t)(range->in_bits ? bytes * 8 : bytes)))
+        return false;
+    *ret_first = range->in_bits ? (uint64_t)start : (uint64_t)start * 8;
+    *ret_last = range->in_bits ? (uint64_t)end : (uint64_t)end * 8 + 7;
+    return true;
+}
+
+static void run_bitcount(struct loom_call *call)
+{
+    struct loom_span value;
+    struct range_args range;
+    uint64_t first, last, n = 0;
+
+    if (call->argc == 3) { /* A start requires an end. */
+        argument_syntax_error(call);
+        return;
+    }
+    if (range_parse(call, 2, &range) != 0) return;
+    if (loom_read(call, 0, LOOM_AS_READ, &value) != 0) return;
+    if (!argument_reversed(range.start, range.end) &&
+        range_bits(&range, value.bytes, &first, &last))
+        n = bits_count(value.at, first, last);
+    loom_reply_int(call, (int64_t)n);
+}
+
+static void run_bitpos(struct loom_call *call)
+{
+    struct loom_span value;
+    struct range_args range;
+    uint64_t first, last;
+    int64_t bit, at = -1;
+
+    if (argument_int(call, 2, &bit) != 0) return;
+    if (bit != 0 && bit != 1) {
+        loom_reply_error(call, "ERR The bit argument must be 1 or 0.");
+        return;
+    }
+    if (range_parse(call, 3, &range) != 0) return;
+    if (loom_read(call, 0, LOOM_AS_READ, &value) != 0) return;
+    if (value.at == NULL) {
+        at = bit ? -1 : 0; /* A missing key counts as an endless string of zero bits. */
+    } else if (range_bits(&range, value.bytes, &first, &last)) {
+        at = bits_find(value.at, first, last, bit != 0);
+        /* If the range has no end, the value counts as padded with zero bits. */
+        if (at < 0 && bit == 0 && range.open) at = (int64_t)(last + 1);
+    }
+    loom_reply_int(call, at);
+}
+
+/* ---- BITOP ---------------------------------------------------------------------------------- */
+
+/* longest_source() stores the length of the longest source in *ret. The sources are keys 1 and up,
+ * and each lookup counts as a read access. It returns false after a -WRONGTYPE reply. */
+static bool longest_source(struct loom_call *call, uint64_t *ret)
+{
+    struct loom_found found;
+
+    *ret = 0;
+    for (uint32_t i = 1; i < call->n_keys; i++) {
+        if (loom_find_string(call, i, LOOM_AS_READ, &found) == LOOM_HOLDS_OTHER) return false;
+        if (found.bytes > *ret) *ret = found.bytes;
+    }
+    return true;
+}
+
+/* combine() is the loom_build() callback that computes the result of BITOP. Missing sources, and
+ * sources that are shorter than the result, are padded with zeros. */
+static int combine(struct loom_call *call, char *into, uint64_t bytes, void *arg)
+{
+    enum bits_operation operation = *(enum bits_operation *)arg;
+
+    for (uint32_t i = 1; i < call->n_keys; i++) {
+        if (i > 2 && loom_interrupted(call)) return LOOM_E_CANCELLED;
+        struct loom_span value;
+        int rc = loom_read(call, i, LOOM_AS_PEEK, &value);
+
+        if (rc != 0) return rc;
+        if (i == 1 && operation != BITS_NOT) {
+            if (value.bytes != 0) memcpy(into, value.at, value.bytes);
+            memset(into + value.bytes, 0, bytes - value.bytes);
+        } else {
+            bits_combine(operation, into, value.at, value.bytes);
+            if (operation == BITS_AND) memset(into + value.bytes, 0, bytes - value.bytes);
+        }
+    }
+    return 0;
+}
+
+static void run_bitop(struct loom_call *call)
+{
+    int which = span_which(call->argv[1], (const char *[]){"and", "or", "xor", "not", NULL});
+    enum bits_operation operation = (enum bits_operation)which;
+    uint64_t bytes;
+
+    if (which < 0) {
+        argument_syntax_error(call);
+        return;
+    }
+    if (operation == BITS_NOT && call->n_keys != 2) {
+        loom_reply_error(call, "ERR BITOP NOT must be called with a single source key.");
+        return;
+    }
+    /* Check the memory quota with 0 bytes first, so that a command that it refuses does not count
+     * as an access to the sources. */
+    if (loom_allow(call, 0) != 0 || !longest_source(call, &bytes) || loom_allow(call, bytes) != 0)
+        return;
+    if (bytes == 0) {
+        loom_remove(call, 0);
+    } else {
+        if (loom_build(call, 0, bytes, 0, combine, &operation) != 0) return;
+        loom_notify(call, 0, LOOM_EVENT_STRING, "set");
+    }
+    loom_reply_int(call, (int64_t)bytes);
+}
+
+#define READS LOOM_CMD_STRINGS
+#define EXPANDS (LOOM_CMD_STRINGS | LOOM_CMD_GROWS | LOOM_CMD_EXPANDS)
+#define FAST LOOM_CMD_FAST
+
+/* clang-format off */
+#define READ {LOOM_KEY(LOOM_KEY_READ, 1)}
+#define UPDATE {LOOM_KEY(LOOM_KEY_UPDATE, 1)}
+
+static const struct loom_command definitions[] = {
+    {"bitcount", run_bitcount, -2, READS, READ, "2.6.0", "key [start end [BYTE | BIT]]",
+     "Counts the bits that are set to 1 in a string, or in a range of it.", LOOM_ACL_DEFAULT},
+    {"bitfield", bitmap_field, -2, EXPANDS, UPDATE, "3.2.0",
+     "key [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] <SET encoding offset value | "
+     "INCRBY encoding offset increment> [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] "
+     "<SET encoding offset value | INCRBY encoding offset increment> ...]]",
+     "Reads, sets and increments integer fields of 1 to 64 bits at any bit offset of a string.",
+     LOOM_USES(LOOM_USE_READ), .acl.read_write_options = "set incrby"},
+    {"bitfield_ro", bitmap_field_ro, -2, READS | FAST, READ, "6.0.0",
+     "key [GET encoding offset [GET encoding offset ...]]",
+     "Reads integer fields of 1 to 64 bits at any bit offset of a string.", LOOM_ACL_DEFAULT},
+    {"bitop", run_bitop, -4, EXPANDS,
+     {LOOM_KEY(LOOM_KEY_OVERWRITE, 2), LOOM_KEYS(LOOM_KEY_READ, 3, -1)}, "2.6.0",
+     "<AND | OR | XOR | NOT> destkey key [key ...]",
+     "Combines strings with a bitwise AND, OR, XOR or NOT, and stores the result.",
+     LOOM_ACL_DEFAULT},
+    {"bitpos", run_bitpos, -3, READS, READ, "2.8.7", "key bit [start [end [BYTE | BIT]]]",
+     "Returns the position of the first 0 or 1 bit in a string, or in a range of it.",
+     LOOM_ACL_DEFAULT},
+    {"getbit", run_getbit, 3, READS | FAST, READ, "2.2.0", "key offset",
+     "Returns one bit of a string; bits past its end are 0.", LOOM_ACL_DEFAULT},
+    {"setbit", run_setbit, 4, EXPANDS | FAST, UPDATE, "2.2.0", "key offset value",
+     "Sets one bit of a string, growing the string if needed, and returns the previous bit.",
+     .acl.categories = LOOM_CATEGORY_SLOW},
+    {0},
+};
+/* clang-format on */
+
+static const struct loom_command *const tables[] = {definitions, NULL};
+
+const struct loom_command_ops bitmaps_commands = {
+    .struct_size = sizeof bitmaps_commands, LOOM_COMMANDS(tables), .group = "bitmap"};

@@ -1,0 +1,200 @@
+/* This file implements the commands that read a hash. */
+#include <stdlib.h>
+
+#include "plugins/command/common/scan.h"
+#include "plugins/command/hashes/hashes.h"
+
+enum parts { NAMES = 1, VALUES = 2, BOTH = 3 };
+
+static void reply_parts(struct loom_call *call, const struct element *element, enum parts parts)
+{
+    if (parts & NAMES) loom_reply_bulk(call, element->name.at, element->name.bytes);
+    if (parts & VALUES) loom_reply_bulk(call, element->value.at, element->value.bytes);
+}
+
+static void run_hget(struct loom_call *call)
+{
+    struct hash hash;
+    struct field field;
+
+    if (hashes_open(&hash, call) != 0) return;
+    field_find(&hash, call->argv[2], &field);
+    field_reply(call, &field);
+}
+
+static void run_hmget(struct loom_call *call)
+{
+    struct hash hash;
+    struct field field;
+
+    if (hashes_open(&hash, call) != 0) return;
+    loom_reply_array(call, call->argc - 2);
+    for (uint32_t i = 2; i < call->argc && !loom_reply_full(call); i++) {
+        field_find(&hash, call->argv[i], &field);
+        field_reply(call, &field);
+    }
+}
+
+static void run_hexists(struct loom_call *call)
+{
+    struct hash hash;
+    struct field field;
+
+    if (hashes_open(&hash, call) == 0)
+        loom_reply_int(call, field_find(&hash, call->argv[2], &field));
+}
+
+static void run_hstrlen(struct loom_call *call)
+{
+    struct hash hash;
+    struct field field;
+
+    if (hashes_open(&hash, call) != 0) return;
+    loom_reply_int(
+        call, field_find(&hash, call->argv[2], &field) ? (int64_t)field.at.element.value.bytes : 0);
+}
+
+static void run_hlen(struct loom_call *call)
+{
+    struct hash hash;
+
+    if (hashes_open(&hash, call) == 0) loom_reply_int(call, (int64_t)hashes_count(&hash));
+}
+
+static void reply_all(struct loom_call *call, enum parts parts)
+{
+    struct hash hash;
+    struct cursor at;
+
+    if (hashes_open(&hash, call) != 0) return;
+    bool small = collection_is_packed(&hash.all), some_expired = hashes_expired(&hash) > 0;
+    if (parts == BOTH) loom_reply_map(call, hashes_count(&hash));
+    else loom_reply_array(call, hashes_count(&hash));
+    for (collection_seek(&hash.all, HASH_VALUES, 0, &at);
+         at.valid && (small || !loom_reply_full(call)); cursor_next(&at))
+        if (!some_expired || !hashes_is_expired(&hash.all, &at.element))
+            reply_parts(call, &at.element, parts);
+}
+
+static void run_hgetall(struct loom_call *call) { reply_all(call, BOTH); }
+static void run_hkeys(struct loom_call *call) { reply_all(call, NAMES); }
+static void run_hvals(struct loom_call *call) { reply_all(call, VALUES); }
+
+/* The ranks in HASH_VALUES of the expired fields that are still stored, in ascending order. */
+struct gaps {
+    uint64_t *ranks, n;
+};
+
+static int find_gaps(struct hash *hash, struct gaps *ret)
+{
+    struct cursor queued, at;
+
+    *ret = (struct gaps){NULL, hashes_expired(hash)};
+    if (ret->n == 0) return 0;
+    ret->ranks = loom_scratch(hash->all.call, ret->n * sizeof *ret->ranks);
+    if (ret->ranks == NULL) return LOOM_E_NOMEM;
+    collection_seek(&hash->all, HASH_QUEUE, 0, &queued);
+    for (uint64_t i = 0; i < ret->n; i++, cursor_next(&queued)) {
+        struct loom_span name = queued.element.name;
+
+        collection_find(&hash->all, HASH_VALUES, collection_hash(name), name, &at);
+        ret->ranks[i] = at.rank;
+    }
+    qsort(ret->ranks, ret->n, sizeof *ret->ranks, collection_compare_ranks);
+    return 0;
+}
+
+/* reply_ranked() replies with the field at `rank`, counting only the fields that have not
+ * expired. */
+static void reply_ranked(struct hash *hash, const struct gaps *gaps, uint64_t rank,
+                         enum parts parts)
+{
+    uint64_t low = 0, high = gaps->n;
+    struct cursor at;
+
+    while (low < high) {
+        uint64_t middle = low + (high - low) / 2;
+
+        if (gaps->ranks[middle] - middle <= rank) low = middle + 1;
+        else high = middle;
+    }
+    if (collection_seek(&hash->all, HASH_VALUES, rank + low, &at))
+        reply_parts(hash->all.call, &at.element, parts);
+}
+
+/* reply_random() replies with `count` random fields. With a negative count, a field may be returned
+ * more than once. */
+static void reply_random(struct hash *hash, const struct gaps *gaps, int64_t count,
+                         enum parts parts)
+{
+    struct loom_call *call = hash->all.call;
+    uint64_t size = hashes_count(hash);
+    const uint64_t *ranks;
+    int64_t n = collection_random_ranks(call, count, size, &ranks);
+
+    if (n < 0) return;
+    loom_reply_array(call, (uint64_t)(parts == BOTH && !call->resp3 ? 2 * n : n));
+    for (int64_t i = 0; i < n && !loom_reply_full(call); i++) {
+        if (parts == BOTH && call->resp3) loom_reply_array(call, 2);
+        reply_ranked(hash, gaps, ranks ? ranks[i] : loom_random(call) % size, parts);
+    }
+}
+
+static void run_hrandfield(struct loom_call *call)
+{
+    struct hash hash;
+    struct gaps gaps;
+    int64_t count = 0;
+
+    if ((call->argc > 2 && argument_random_count(call, "withvalues", &count) != 0) ||
+        hashes_open(&hash, call) != 0 || find_gaps(&hash, &gaps) != 0)
+        return;
+    uint64_t size = hashes_count(&hash);
+    if (call->argc > 2) reply_random(&hash, &gaps, count, call->argc == 4 ? BOTH : NAMES);
+    else if (size > 0) reply_ranked(&hash, &gaps, loom_random(call) % size, NAMES);
+    else loom_reply_null(call);
+}
+
+static void reply_scanned(struct loom_call *call, const struct element *element, bool packed)
+{
+    (void)packed;
+    reply_parts(call, element, VALUES);
+}
+
+static void run_hscan(struct loom_call *call)
+{
+    static const struct scan_shape shape = {.type = &hashes_type,
+                                            .without_values = "novalues",
+                                            .reply_value = reply_scanned,
+                                            .should_skip = hashes_is_expired};
+
+    scan_run(call, &shape);
+}
+
+/* clang-format off */
+const struct loom_command hashes_read_defs[] = {
+    {"hget", run_hget, 3, LOOM_CMD_FAST, READS, "2.0.0", "key field",
+     "Returns the value that a hash holds for one field.", LOOM_ACL_DEFAULT},
+    {"hmget", run_hmget, -3, LOOM_CMD_FAST, READS, "2.0.0", "key field [field ...]",
+     "Returns the values that a hash holds for the given fields.", LOOM_ACL_DEFAULT},
+    {"hexists", run_hexists, 3, LOOM_CMD_FAST, READS, "2.0.0", "key field",
+     "Tests whether a hash contains a field.", LOOM_USES(LOOM_USE_METADATA)},
+    {"hstrlen", run_hstrlen, 3, LOOM_CMD_FAST, READS, "3.2.0", "key field",
+     "Returns the length in bytes of the value of a hash field.", LOOM_USES(LOOM_USE_METADATA)},
+    {"hlen", run_hlen, 2, LOOM_CMD_FAST, READS, "2.0.0", "key",
+     "Counts the fields of a hash.", LOOM_USES(LOOM_USE_METADATA)},
+    {"hgetall", run_hgetall, 2, 0, READS, "2.0.0", "key",
+     "Returns every field of a hash together with its value.", LOOM_ACL_DEFAULT},
+    {"hkeys", run_hkeys, 2, 0, READS, "2.0.0", "key", "Returns the name of every field of a hash.",
+     LOOM_ACL_DEFAULT},
+    {"hvals", run_hvals, 2, 0, READS, "2.0.0", "key", "Returns the value of every field of a hash.",
+     LOOM_ACL_DEFAULT},
+    {"hrandfield", run_hrandfield, -2, 0, READS, "6.2.0", "key [count [WITHVALUES]]",
+     "Returns randomly chosen fields of a hash.", LOOM_ACL_DEFAULT},
+    {"hscan", run_hscan, -3, 0, READS, "2.8.0",
+     "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
+     "Returns the next batch of fields of a hash, and a cursor to continue from.",
+     LOOM_ACL_DEFAULT},
+    {0},
+};
+/* clang-format on */

@@ -1,0 +1,181 @@
+/* This file implements the commands that modify a hash. */
+#include <math.h>
+
+#include "plugins/command/hashes/hashes.h"
+
+static int set_and_commit(struct hash *hash, struct field *field, struct loom_span value,
+                          const char *event)
+{
+    return hashes_commit_as(hash, field_set(hash, field, &value, LOOM_KEEP_TTL), event);
+}
+
+/* set_pairs() sets the field-value pairs of HSET or HMSET. It returns the number of new fields, or
+ * a negative LOOM_E_* code. */
+static int64_t set_pairs(struct loom_call *call)
+{
+    struct hash hash;
+    struct field field;
+    int64_t added = 0;
+
+    if (call->argc % 2 != 0) return argument_count_error(call);
+    int rc = hashes_open_to_write(&hash, call);
+    for (uint32_t i = 2; i < call->argc && rc == 0; i += 2) {
+        added += !field_find(&hash, call->argv[i], &field);
+        rc = field_set(&hash, &field, &call->argv[i + 1], 0);
+    }
+    rc = hashes_commit_as(&hash, rc, "hset");
+    return rc != 0 ? rc : added;
+}
+
+static void run_hset(struct loom_call *call)
+{
+    int64_t added = set_pairs(call);
+
+    if (added >= 0) loom_reply_int(call, added);
+}
+
+static void run_hmset(struct loom_call *call)
+{
+    if (set_pairs(call) >= 0) loom_reply_ok(call);
+}
+
+static void run_hsetnx(struct loom_call *call)
+{
+    struct hash hash;
+    struct field field;
+
+    if (hashes_open_to_write(&hash, call) != 0) return;
+    if (field_find(&hash, call->argv[2], &field)) loom_reply_int(call, 0);
+    else if (set_and_commit(&hash, &field, call->argv[3], "hset") == 0) loom_reply_int(call, 1);
+}
+
+static void run_hincrby(struct loom_call *call)
+{
+    char digits[SPAN_DIGITS_BYTES];
+    struct hash hash;
+    struct field field;
+    int64_t by, value = 0;
+
+    if (argument_int(call, 3, &by) != 0 || hashes_open_to_write(&hash, call) != 0) return;
+    if (field_find(&hash, call->argv[2], &field) && !span_to_int(field.at.element.value, &value))
+        loom_reply_error(call, "ERR hash value is not an integer");
+    else if (__builtin_add_overflow(value, by, &value))
+        loom_reply_error(call, "ERR increment or decrement would overflow");
+    else if (set_and_commit(&hash, &field, span_from_int(digits, value), call->name) == 0)
+        loom_reply_int(call, value);
+}
+
+static int add_float(struct loom_call *call, const struct field *field, long double *sum)
+{
+    long double value = 0;
+
+    if (field->exists && !span_to_long_double(field->at.element.value, &value))
+        return loom_reply_error(call, "ERR hash value is not a float");
+    *sum += value;
+    return isfinite(*sum) ? 0
+                          : loom_reply_error(call, "ERR increment would produce NaN or Infinity");
+}
+
+static void run_hincrbyfloat(struct loom_call *call)
+{
+    char digits[SPAN_LONG_DOUBLE_BYTES];
+    struct hash hash;
+    struct field field;
+    long double sum;
+
+    if (!span_to_long_double(call->argv[3], &sum)) {
+        loom_reply_error(call, "ERR value is not a valid float");
+        return;
+    }
+    if (isinf(sum)) {
+        loom_reply_error(call, "ERR value is NaN or Infinity");
+        return;
+    }
+    if (hashes_open_to_write(&hash, call) != 0) return;
+    field_find(&hash, call->argv[2], &field);
+    if (add_float(call, &field, &sum) != 0) return;
+    struct loom_span text = span_from_long_double(digits, sum);
+    if (set_and_commit(&hash, &field, text, call->name) == 0)
+        loom_reply_bulk(call, text.at, text.bytes);
+}
+
+static void run_hdel(struct loom_call *call)
+{
+    struct hash hash;
+    struct field field;
+    int64_t removed = 0;
+    int rc = hashes_open_to_write(&hash, call);
+
+    for (uint32_t i = 2; i < call->argc && rc == 0; i++) {
+        if (!field_find(&hash, call->argv[i], &field)) continue;
+        rc = field_remove(&hash, &field);
+        removed++;
+    }
+    if (hashes_commit_as(&hash, rc, "hdel") == 0) loom_reply_int(call, removed);
+}
+
+static int parse_fields(struct loom_call *call)
+{
+    int64_t n;
+
+    if (!span_is(call->argv[2], "fields")) return argument_syntax_error(call);
+    if (argument_int(call, 3, &n) != 0) return LOOM_E_INVALID;
+    return n == call->argc - 4 ? 0 : loom_reply_error(call, FIELDS_MISCOUNTED);
+}
+
+/* An error reply would replace the values and lose them, so the first loop ensures that every
+ * removal will succeed before any field is removed. */
+uint64_t fields_take(struct hash *hash, uint32_t first, const char *event)
+{
+    struct loom_call *call = hash->all.call;
+    uint64_t n_removed = 0;
+    struct field field;
+    int rc = 0;
+
+    for (uint32_t i = first; i < call->argc && !collection_is_packed(&hash->all); i++)
+        if (field_find(hash, call->argv[i], &field) && field_prepare_removal(hash, &field) != 0)
+            return 0;
+    loom_reply_array(call, call->argc - first);
+    for (uint32_t i = first; i < call->argc && rc == 0; i++) {
+        field_find(hash, call->argv[i], &field);
+        field_reply(call, &field);
+        if (field.exists) rc = field_remove(hash, &field);
+        n_removed += field.exists && rc == 0;
+    }
+    hashes_commit_as(hash, rc, event);
+    return n_removed;
+}
+
+static void run_hgetdel(struct loom_call *call)
+{
+    struct hash hash;
+
+    if (parse_fields(call) == 0 && hashes_open_to_write(&hash, call) == 0)
+        fields_take(&hash, 4, "hdel");
+}
+
+#define SETS (LOOM_CMD_FAST | LOOM_CMD_GROWS)
+
+/* clang-format off */
+const struct loom_command hashes_write_defs[] = {
+    {"hset", run_hset, -4, SETS, UPDATES, "2.0.0", "key field value [field value ...]",
+     "Sets fields of a hash, and returns the number of fields that are new.",
+     LOOM_USES(LOOM_USE_WRITE)},
+    {"hmset", run_hmset, -4, SETS, UPDATES, "2.0.0", "key field value [field value ...]",
+     "Sets fields of a hash, and replies with OK.", LOOM_USES(LOOM_USE_WRITE)},
+    {"hsetnx", run_hsetnx, 4, SETS, UPDATES, "2.0.0", "key field value",
+     "Sets a field of a hash unless the field already exists.", LOOM_USES(LOOM_USE_WRITE)},
+    {"hincrby", run_hincrby, 4, SETS, UPDATES, "2.0.0", "key field increment",
+     "Adds an integer to the value of a hash field; a missing field counts as 0.",
+     LOOM_ACL_DEFAULT},
+    {"hincrbyfloat", run_hincrbyfloat, 4, SETS, UPDATES, "2.6.0", "key field increment",
+     "Adds a floating-point number to the value of a hash field; a missing field counts as 0.",
+     LOOM_ACL_DEFAULT},
+    {"hdel", run_hdel, -3, LOOM_CMD_FAST, UPDATES, "2.0.0", "key field [field ...]",
+     "Removes fields from a hash.", LOOM_USES(LOOM_USE_WRITE)},
+    {"hgetdel", run_hgetdel, -5, LOOM_CMD_FAST, UPDATES, "8.0.0",
+     "key FIELDS numfields field [field ...]",
+     "Removes fields from a hash and returns their values.", LOOM_ACL_DEFAULT},
+    {0},
+};
+/* clang-format on */

@@ -1,0 +1,205 @@
+/* This file converts between RESP replies and Lua values. See convert.h. */
+#include "plugins/command/lua/convert.h"
+
+#include <stdlib.h>
+
+#include "plugins/command/lua/library.h"
+
+#define KIND_BYTES 4u /* Length of the format prefix of a verbatim string, such as "txt:". */
+
+/* ---- from a reply ---------------------------------------------------------------------------- */
+
+void convert_wrap(lua_State *lua, const char *name)
+{
+    lua_createtable(lua, 0, 1);
+    lua_insert(lua, -2);
+    lua_setfield(lua, -2, name);
+}
+
+static void convert_push(lua_State *lua, struct loom_span text, const char *wrapper)
+{
+    lua_pushlstring(lua, text.at, text.bytes);
+    if (wrapper != NULL) convert_wrap(lua, wrapper);
+}
+
+static void convert_from_many(lua_State *lua, struct loom_span *reply, enum loom_reply kind, int n)
+{
+    luaL_checkstack(lua, 8, "a reply is nested too deeply");
+    lua_createtable(lua, kind == LOOM_ARRAY ? n : 0, 0);
+    for (int i = 1; i <= n; i++) {
+        convert_from_reply(lua, reply);
+        if (kind == LOOM_MAP) convert_from_reply(lua, reply);
+        if (kind == LOOM_SET) lua_pushboolean(lua, true);
+        if (kind == LOOM_ARRAY) lua_rawseti(lua, -2, i);
+        else lua_rawset(lua, -3);
+    }
+    if (kind != LOOM_ARRAY) convert_wrap(lua, kind == LOOM_MAP ? "map" : "set");
+}
+
+static void convert_from_verbatim(lua_State *lua, struct loom_span text)
+{
+    convert_push(lua, span_of(text.at + KIND_BYTES, text.bytes - KIND_BYTES), "string");
+    convert_push(lua, span_of(text.at, KIND_BYTES - 1), NULL);
+    lua_setfield(lua, -2, "format");
+    convert_wrap(lua, "verbatim_string");
+}
+
+void convert_from_reply(lua_State *lua, struct loom_span *reply)
+{
+    struct engine *engine = engine_of(lua);
+    struct loom_element e;
+
+    engine_check(engine);
+    engine->run.script->take(reply, &e);
+    switch (e.kind) {
+    case LOOM_INT: lua_pushnumber(lua, (double)e.n); break;
+    case LOOM_BULK: convert_push(lua, e.text, NULL); break;
+    case LOOM_VERBATIM: convert_from_verbatim(lua, e.text); break;
+    case LOOM_STATUS: convert_push(lua, e.text, "ok"); break;
+    case LOOM_SIMPLE_ERROR: convert_push(lua, e.text, "err"); break;
+    case LOOM_BIG_NUMBER: convert_push(lua, e.text, "big_number"); break;
+    case LOOM_BOOL: lua_pushboolean(lua, e.n != 0); break;
+    case LOOM_NULL:
+        if (e.n < 0) lua_pushboolean(lua, false);
+        else lua_pushnil(lua);
+        break;
+    case LOOM_DIGITS:
+        lua_pushnumber(lua, strtod(e.text.at, NULL)); /* The CR after the text ends the number. */
+        convert_wrap(lua, "double");
+        break;
+    default: convert_from_many(lua, reply, e.kind, (int)e.n);
+    }
+}
+
+/* ---- to a reply ------------------------------------------------------------------------------ */
+
+bool convert_field(lua_State *lua, const char *name, int type)
+{
+    if (!lua_istable(lua, -1)) return false;
+    lua_pushstring(lua, name);
+    lua_rawget(lua, -2);
+    if (lua_type(lua, -1) == type) return true;
+    lua_pop(lua, 1);
+    return false;
+}
+
+void convert_line(lua_State *lua, enum loom_reply kind)
+{
+    const struct loom_span text = library_string(lua, -1);
+    struct engine *e = engine_text_begin(lua);
+    char *line = engine_text_extend(e, text.bytes);
+
+    for (size_t i = 0; i < text.bytes; i++)
+        line[i] = text.at[i] == '\r' || text.at[i] == '\n' ? ' ' : text.at[i];
+    e->run.call->host->reply_bytes(e->run.call, kind, line, text.bytes);
+    lua_pop(lua, 1);
+}
+
+static void convert_value(lua_State *lua, struct loom_call *call, int depth);
+
+/* convert_members() pops a table, and replies with its keys as a set or with its keys and values as
+ * a map. */
+static void convert_members(lua_State *lua, struct loom_call *call, int depth, bool is_map)
+{
+    uint64_t n = 0;
+
+    for (lua_pushnil(lua); lua_next(lua, -2); lua_pop(lua, 1)) n++;
+    if (is_map) loom_reply_map(call, n);
+    else loom_reply_set(call, n);
+    for (lua_pushnil(lua); lua_next(lua, -2);) {
+        lua_pushvalue(lua, -2);
+        convert_value(lua, call, depth);
+        if (is_map) convert_value(lua, call, depth);
+        else lua_pop(lua, 1);
+    }
+    lua_pop(lua, 1);
+}
+
+static bool convert_verbatim(lua_State *lua, struct loom_call *call)
+{
+    int top = lua_gettop(lua);
+    char kind[KIND_BYTES];
+    bool is = convert_field(lua, "verbatim_string", LUA_TTABLE) &&
+              convert_field(lua, "format", LUA_TSTRING);
+
+    if (is) {
+        snprintf(kind, sizeof kind, "%-3.3s", lua_tostring(lua, -1));
+        lua_pop(lua, 1);
+        is = convert_field(lua, "string", LUA_TSTRING);
+    }
+    if (is) {
+        const struct loom_span text = library_string(lua, -1);
+        char *all = engine_text_extend(engine_text_begin(lua), KIND_BYTES + text.bytes);
+
+        memcpy(all, kind, KIND_BYTES - 1);
+        all[KIND_BYTES - 1] = ':';
+        memcpy(all + KIND_BYTES, text.at, text.bytes);
+        call->host->reply_bytes(call, LOOM_VERBATIM, all, KIND_BYTES + text.bytes);
+    }
+    lua_settop(lua, top);
+    return is;
+}
+
+/* convert_array() replies with the elements of the table on top of the stack, up to the first
+ * nil. */
+static void convert_array(lua_State *lua, struct loom_call *call, int depth)
+{
+    int n = 0;
+
+    for (; lua_rawgeti(lua, -1, n + 1), !lua_isnil(lua, -1); lua_pop(lua, 1)) n++;
+    lua_pop(lua, 1);
+    loom_reply_array(call, (uint64_t)n);
+    for (int i = 1; i <= n; i++) {
+        lua_rawgeti(lua, -1, i);
+        convert_value(lua, call, depth);
+    }
+}
+
+static void convert_table(lua_State *lua, struct loom_call *call, int depth)
+{
+    if (depth > ENGINE_DEPTH_MAX || !lua_checkstack(lua, 8)) {
+        static const char error[] = "ERR reached lua stack limit";
+
+        call->host->reply_bytes(call, LOOM_SIMPLE_ERROR, error, sizeof error - 1);
+    } else if (convert_field(lua, "err", LUA_TSTRING)) {
+        convert_line(lua, LOOM_SIMPLE_ERROR);
+    } else if (convert_field(lua, "ok", LUA_TSTRING)) {
+        convert_line(lua, LOOM_STATUS);
+    } else if (convert_field(lua, "double", LUA_TNUMBER)) {
+        loom_reply_double(call, lua_tonumber(lua, -1));
+        lua_pop(lua, 1);
+    } else if (convert_field(lua, "big_number", LUA_TSTRING)) {
+        convert_line(lua, LOOM_BIG_NUMBER);
+    } else if (convert_field(lua, "map", LUA_TTABLE)) {
+        convert_members(lua, call, depth, true);
+    } else if (convert_field(lua, "set", LUA_TTABLE)) {
+        convert_members(lua, call, depth, false);
+    } else if (!convert_verbatim(lua, call)) {
+        convert_array(lua, call, depth);
+    }
+}
+
+static void convert_value(lua_State *lua, struct loom_call *call, int depth)
+{
+    struct engine *e = engine_of(lua);
+    struct loom_span text;
+
+    engine_check(e);
+    switch (loom_reply_full(call) ? LUA_TNONE : lua_type(lua, -1)) {
+    case LUA_TSTRING:
+        text = library_string(lua, -1);
+        loom_reply_bulk(call, text.at, text.bytes);
+        break;
+    case LUA_TNUMBER: loom_reply_int(call, library_integer(lua_tonumber(lua, -1))); break;
+    case LUA_TBOOLEAN:
+        if (e->run.resp3) loom_reply_bool(call, lua_toboolean(lua, -1));
+        else if (lua_toboolean(lua, -1)) loom_reply_int(call, 1);
+        else loom_reply_null(call);
+        break;
+    case LUA_TTABLE: convert_table(lua, call, depth + 1); break;
+    default: loom_reply_null(call);
+    }
+    lua_pop(lua, 1);
+}
+
+void convert_to_reply(lua_State *lua) { convert_value(lua, engine_of(lua)->run.call, 0); }

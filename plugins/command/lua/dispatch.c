@@ -1,0 +1,98 @@
+/* This file implements redis.call(). It converts the Lua stack to a command's arguments, runs the
+ * command, and converts the reply to a Lua value. */
+#include <stdlib.h>
+
+#include "plugins/command/lua/convert.h"
+#include "plugins/command/lua/library.h"
+
+/* The host is also polled after this many commands. The ticker misses the time in which commands
+ * wait for a disk, and a simulation needs polls that do not depend on a real clock. */
+#define POLL_COMMANDS 64u
+
+/* dispatch_push_digits() pushes the text of a number argument. The text is an integer if possible,
+ * and otherwise the shortest form (from 15 digits on) that parses back to the same number. */
+static void dispatch_push_digits(lua_State *lua, double x)
+{
+    char text[32];
+
+    if (x != x) {
+        lua_pushliteral(lua, "nan");
+    } else if (fabs(x) < 0x1p62 && x == (double)(int64_t)x) {
+        const struct loom_span digits = span_from_int(text, (int64_t)x);
+
+        lua_pushlstring(lua, digits.at, digits.bytes);
+    } else {
+        for (int n_digits = 15; n_digits <= 17; n_digits++) {
+            snprintf(text, sizeof text, "%.*g", n_digits, x);
+            if (strtod(text, NULL) == x) break;
+        }
+        lua_pushstring(lua, text);
+    }
+}
+
+/* dispatch_parse() fills e->argv with pointers to the values on the stack, which must stay there.
+ * It returns NULL on success. Otherwise it returns an error message and sets *ret_argc to 0. */
+static const char *dispatch_parse(lua_State *lua, struct engine *e, uint32_t *ret_argc)
+{
+    const int n = lua_gettop(lua);
+
+    *ret_argc = 0;
+    if (n > LOOM_SCRIPT_ARGS) return "Too many arguments for a command from script";
+    for (int i = 1; i <= n; i++) {
+        if (lua_type(lua, i) == LUA_TNUMBER) {
+            dispatch_push_digits(lua, lua_tonumber(lua, i));
+            lua_replace(lua, i);
+        }
+        e->argv[i - 1].at = lua_tolstring(lua, i, &e->argv[i - 1].bytes);
+        if (e->argv[i - 1].at == NULL) return "Command arguments must be strings or integers";
+    }
+    *ret_argc = (uint32_t)n;
+    return NULL;
+}
+
+bool dispatch_would_allow(lua_State *lua)
+{
+    struct engine *e = engine_of(lua);
+    uint32_t argc;
+
+    if (!e->run.script->is_restricted) return true;
+    dispatch_parse(lua, e, &argc);
+    int rc = e->run.script->may_run(e->run.script, argc, e->argv);
+
+    if (rc < 0) engine_abort(e, ENGINE_CANCELLED);
+    return rc;
+}
+
+/* dispatch_push_refusal() pushes the error for a refused command, with Redis' text. An ACL denial
+ * of a SORT pattern gets no "ACL failure" prefix, because in Redis SORT itself reports it. */
+static void dispatch_push_refusal(lua_State *lua, const char *reason, bool is_denied)
+{
+    if (is_denied)
+        reason = lua_pushfstring(
+            lua, "%s%s", strstr(reason, " of SORT ") ? "" : "ACL failure in script: ", reason);
+    lua_pushfstring(lua, "ERR %s", reason);
+    convert_wrap(lua, "err");
+}
+
+bool dispatch_command(lua_State *lua)
+{
+    struct engine *e = engine_of(lua);
+    struct loom_span reply;
+    uint32_t argc;
+
+    if (++e->run.n_commands % POLL_COMMANDS == 0) engine_poll(e);
+    const char *error = dispatch_parse(lua, e, &argc);
+    /* Call run() even if parsing failed, so that the host counts the failed call. */
+    int rc = e->run.script->run(e->run.script, argc, e->argv, e->run.resp3, &reply);
+
+    if (rc == LOOM_E_CANCELLED) engine_abort(e, ENGINE_CANCELLED);
+    if (rc != 0) {
+        dispatch_push_refusal(lua, error != NULL ? error : reply.at, rc == LOOM_E_DENIED);
+        return false;
+    }
+    const bool good = *reply.at != LOOM_SIMPLE_ERROR;
+
+    lua_settop(lua, 0);
+    convert_from_reply(lua, &reply);
+    return good;
+}

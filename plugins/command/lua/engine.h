@@ -1,0 +1,131 @@
+/* The engine runs Lua scripts on LuaJIT's interpreter. The compiler to machine code is never turned
+ * on.
+ *
+ * An engine has one Lua state, which holds the libraries and the compiled scripts. Scripts share
+ * the state but cannot change it (see sandbox.c). A run that must stop is aborted with a longjmp()
+ * that pcall cannot catch, and its state is discarded. C code that runs under the engine must
+ * therefore own no resources: it may use only Lua's memory and the engine's buffers.
+ *
+ * The host decides whether a script must stop, and a running script must poll it. The ticker
+ * (ticker.h) marks a poll as due and sets a Lua hook, which polls and removes itself. A hook cannot
+ * interrupt C code, so every loop in C that may take long calls engine_check().
+ *
+ * Thread: any. There is one engine for each thread that runs scripts. */
+#ifndef PLUGINS_COMMAND_LUA_ENGINE_H
+#define PLUGINS_COMMAND_LUA_ENGINE_H
+
+#include <lauxlib.h>
+#include <lua.h>
+#include <pthread.h>
+#include <setjmp.h>
+#include <signal.h>
+#include <string.h>
+
+#include <loomcache/script.h>
+
+#include "plugins/command/common/argument.h"
+
+#define ENGINE_DEPTH_MAX 1000 /* Maximum nesting depth of tables that C code traverses. */
+
+#define ENGINE_SLOTS 1024u /* Size of the hash table of compiled scripts. */
+
+/* The Lua stack slots that the main coroutine keeps between runs. */
+enum { ENGINE_GLOBALS = 1, ENGINE_LOADING_GLOBALS, ENGINE_COMPILED, ENGINE_HANDLER };
+
+enum engine_end {
+    /* The host cancelled the script and has already sent the error reply. */
+    ENGINE_CANCELLED = 1,
+    ENGINE_OUT_OF_HEAP,
+    ENGINE_NOMEM,
+    ENGINE_LOAD_TIMEOUT,
+    ENGINE_FFI_LITERAL
+};
+
+/* The state of one run that lives outside the Lua heap. It is zeroed before each run. */
+struct run {
+    struct loom_call *call;
+    struct loom_script *script; /* Same as call->script. */
+    const struct loom_source *source;
+    const char *stack;   /* The position of the C stack at the start. */
+    size_t memory_bytes; /* The limit of the heap's growth. */
+    uint32_t n_commands;
+    bool has_begun;
+    bool is_spoiled; /* True if the state must be discarded after this run. */
+    /* is_loading is true while the top-level code of a function library runs. */
+    bool only_compiles, is_loading;
+    bool resp3;          /* True if the commands that the script calls reply in RESP3. */
+    enum engine_end end; /* The reason for an abort. */
+    int error_line;      /* Line of an uncaught error, or 0 if unknown. */
+    char error_source[LUA_IDSIZE];
+    struct json_settings {
+        int encode_depth, decode_depth, precision, sparse_ratio, sparse_safe;
+        int sparse_convert, encode_invalid, decode_invalid, keep_buffer;
+        bool is_set;
+    } json;
+};
+
+struct engine {
+    struct engine *next;      /* Next engine in the idle list. */
+    pthread_t thread;         /* The thread that used this engine last. */
+    struct loom_heap *memory; /* Allocator for this struct. */
+    struct heap *heap;
+    lua_State *lua; /* The main coroutine, or NULL if the next run must create a state. */
+    jmp_buf exit;
+    struct run run;
+    /* These members are shared with the ticker's signal handler, which leaves the hook alone unless
+     * may_hook is true. is_due and n_ticks are accessed atomically. */
+    volatile sig_atomic_t may_hook;
+    bool is_due;
+    uint32_t n_ticks;
+    struct text {
+        char *at;
+        size_t bytes, capacity;
+    } text; /* Buffer in the heap, in which C code builds a string. */
+    /* The function of slot i is element i + 1 of the Lua table ENGINE_COMPILED. */
+    struct compiled {
+        uint64_t hash;
+        struct loom_span code; /* A copy in the heap. code.at is NULL in an empty slot. */
+    } compiled[ENGINE_SLOTS];
+    uint32_t n_compiled;
+    size_t code_bytes; /* Total length of the code in `compiled`. */
+    struct loom_span argv[LOOM_SCRIPT_ARGS];
+};
+
+/* engine_allocate() is the lua_Alloc of a state, and aborts the run if the heap is full.
+ * engine_on_tick() is the ticker's callback. The `arg` of both is the engine. engine_unhook()
+ * removes the hook that a tick has set. */
+void *engine_allocate(void *arg, void *at, size_t old_bytes, size_t bytes);
+void engine_on_tick(void *arg);
+void engine_unhook(struct engine *e);
+
+/* ---- for the libraries ----------------------------------------------------------------------- */
+
+static inline struct engine *engine_of(lua_State *lua)
+{
+    void *engine;
+
+    lua_getallocf(lua, &engine);
+    return engine;
+}
+/* engine_abort() ends the run immediately with a longjmp(). */
+_Noreturn void engine_abort(struct engine *e, enum engine_end reason);
+/* engine_poll() asks the host whether the script may continue, and aborts the run if not. */
+void engine_poll(struct engine *e);
+/* engine_check() polls if a poll is due. It costs one load otherwise. */
+static inline void engine_check(struct engine *e)
+{
+    if (__builtin_expect(__atomic_load_n(&e->is_due, __ATOMIC_RELAXED), 0)) engine_poll(e);
+}
+/* engine_check_stack() raises a Lua error if the C stack is deep. LuaJIT has no such limit, so
+ * every C function that may call Lua code must call it first. */
+void engine_check_stack(lua_State *lua);
+
+/* These functions build a string in the engine's text buffer. There is only one buffer, so no Lua
+ * code may run between engine_text_begin() and engine_text_push(). */
+struct engine *engine_text_begin(lua_State *lua);
+void engine_text_add(struct engine *e, const void *at, size_t bytes);
+/* engine_text_extend() appends `bytes` uninitialized bytes, and returns their address. */
+char *engine_text_extend(struct engine *e, size_t bytes);
+void engine_text_push(lua_State *lua);
+
+#endif

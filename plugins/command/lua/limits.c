@@ -1,0 +1,120 @@
+/* This file enforces the limits of a run, and implements the engine's text buffer. See engine.h. */
+#include "plugins/command/lua/engine.h"
+#include "plugins/command/lua/heap.h"
+#include "plugins/command/lua/ticker.h"
+
+#define LOAD_MS_MAX 500 /* CPU time that FUNCTION LOAD allows for a library's top-level code. */
+#define STACK_BYTES_MAX (1u << 20)
+
+/* ThreadSanitizer delivers a signal only in instrumented code, so a hook must always be set. */
+#ifdef __SANITIZE_THREAD__
+#define IDLE_HOOK_MASK LUA_MASKCOUNT
+#else
+#define IDLE_HOOK_MASK 0
+#endif
+#define IDLE_HOOK_COUNT 100
+
+/* ---- limits ---------------------------------------------------------------------------------- */
+
+void engine_abort(struct engine *e, enum engine_end reason)
+{
+    e->run.end = reason;
+    longjmp(e->exit, 1);
+}
+
+static void engine_on_hook(lua_State *lua, lua_Debug *where)
+{
+    (void)where;
+    engine_check(engine_of(lua));
+}
+
+/* LuaJIT permits lua_sethook() in a signal handler. The hook also covers calls, because table.sort
+ * may call a C function without running any instruction. */
+void engine_on_tick(void *arg)
+{
+    struct engine *e = arg;
+
+    __atomic_fetch_add(&e->n_ticks, 1, __ATOMIC_RELAXED);
+    if (!e->may_hook) return;
+    __atomic_store_n(&e->is_due, true, __ATOMIC_RELAXED);
+    lua_sethook(e->lua, engine_on_hook, LUA_MASKCOUNT | LUA_MASKCALL, 1);
+}
+
+void engine_unhook(struct engine *e)
+{
+    e->may_hook = false;
+    lua_sethook(e->lua, engine_on_hook, IDLE_HOOK_MASK, IDLE_HOOK_COUNT);
+    __atomic_store_n(&e->is_due, false, __ATOMIC_RELAXED);
+    __atomic_signal_fence(__ATOMIC_SEQ_CST);
+    e->may_hook = true;
+}
+
+void engine_poll(struct engine *e)
+{
+    const struct run *run = &e->run;
+
+    engine_unhook(e);
+    if (run->script->go_on(run->script) != 0) engine_abort(e, ENGINE_CANCELLED);
+    if (run->is_loading && run->only_compiles &&
+        __atomic_load_n(&e->n_ticks, __ATOMIC_RELAXED) >= LOAD_MS_MAX / TICKER_MS)
+        engine_abort(e, ENGINE_LOAD_TIMEOUT);
+}
+
+void engine_check_stack(lua_State *lua)
+{
+    const uintptr_t here = (uintptr_t)__builtin_frame_address(0);
+
+    if (here + STACK_BYTES_MAX < (uintptr_t)engine_of(lua)->run.stack)
+        luaL_error(lua, "C stack overflow");
+}
+
+/* engine_allocate() also polls, which interrupts the garbage collector and those functions of
+ * LuaJIT that build a long string. */
+void *engine_allocate(void *arg, void *at, size_t old_bytes, size_t bytes)
+{
+    struct engine *e = arg;
+
+    engine_check(e);
+    void *to = heap_resize(e->heap, at, old_bytes, bytes);
+
+    if (to == NULL && bytes > 0) engine_abort(e, ENGINE_OUT_OF_HEAP);
+    return to;
+}
+
+/* ---- text buffer ----------------------------------------------------------------------------- */
+
+struct engine *engine_text_begin(lua_State *lua)
+{
+    struct engine *e = engine_of(lua);
+
+    e->text.bytes = 0;
+    return e;
+}
+
+char *engine_text_extend(struct engine *e, size_t bytes)
+{
+    const size_t used = e->text.bytes;
+
+    if (bytes > HEAP_BYTES - used) engine_abort(e, ENGINE_OUT_OF_HEAP);
+    if (used + bytes >= e->text.capacity) {
+        const size_t capacity = used + bytes + used / 2 + 1024;
+
+        e->text.at = engine_allocate(e, e->text.at, e->text.capacity, capacity);
+        e->text.capacity = capacity;
+    }
+    e->text.bytes += bytes;
+    return e->text.at + used;
+}
+
+void engine_text_add(struct engine *e, const void *at, size_t bytes)
+{
+    engine_check(e);
+    if (bytes > 0) memcpy(engine_text_extend(e, bytes), at, bytes);
+}
+
+void engine_text_push(lua_State *lua)
+{
+    const struct text *text = &engine_of(lua)->text;
+
+    lua_pushlstring(lua, text->bytes > 0 ? text->at : "", text->bytes);
+}

@@ -1,0 +1,222 @@
+/* This file implements the commands that add, remove, test and pick the members of a set. */
+#include "plugins/command/common/scan.h"
+#include "plugins/command/sets/sets.h"
+
+static void run_sadd(struct loom_call *call)
+{
+    struct collection set;
+    int64_t added = 0;
+
+    if (set_open(&set, call, 0) != 0) return;
+    for (uint32_t i = 2; i < call->argc; i++) {
+        int rc = set_add(&set, call->argv[i]);
+
+        if (rc < 0) return;
+        added += rc;
+    }
+    if (collection_commit_as(&set, LOOM_EVENT_SET, "sadd") == 0) loom_reply_int(call, added);
+}
+
+static void run_srem(struct loom_call *call)
+{
+    struct collection set;
+    struct cursor at;
+    int64_t removed = 0;
+
+    if (set_open(&set, call, 0) != 0) return;
+    for (uint32_t i = 2; i < call->argc; i++) {
+        if (!set_find(&set, call->argv[i], &at)) continue;
+        if (cursor_remove(&at, 1) != 0) return;
+        removed++;
+    }
+    if (collection_commit_as(&set, LOOM_EVENT_SET, "srem") == 0) loom_reply_int(call, removed);
+}
+
+/* SMOVE adds the member to the destination before removing it from the source, so that a failure
+ * cannot lose it. */
+static void run_smove(struct loom_call *call)
+{
+    struct loom_span member = call->argv[3];
+    struct collection source, destination;
+    struct cursor at;
+
+    /* Without a source set, the destination's type is not checked. */
+    if (!loom_has(call, 0, &set_type)) {
+        if (set_open(&source, call, 0) == 0) loom_reply_int(call, 0);
+        return;
+    }
+    if (set_open(&source, call, 0) != 0 || set_open(&destination, call, 1) != 0) return;
+    bool found = set_find(&source, member, &at);
+    loom_reply_int(call, found);
+    if (!found || span_equal(call->argv[1], call->argv[2])) return;
+    int added = set_add(&destination, member);
+    if (added < 0 || collection_commit(&destination) != 0) return;
+    if (cursor_remove(&at, 1) == 0 && collection_commit_as(&source, LOOM_EVENT_SET, "srem") == 0) {
+        if (added) loom_notify(call, 1, LOOM_EVENT_SET, "sadd");
+        return;
+    }
+    if (added && set_find(&destination, member, &at) && cursor_remove(&at, 1) == 0)
+        collection_commit(&destination);
+}
+
+static void run_scard(struct loom_call *call)
+{
+    struct collection set;
+
+    if (set_open(&set, call, 0) == 0) loom_reply_int(call, (int64_t)set_size(&set));
+}
+
+static void run_sismember(struct loom_call *call)
+{
+    struct collection set;
+    struct cursor at;
+
+    if (set_open(&set, call, 0) == 0) loom_reply_int(call, set_find(&set, call->argv[2], &at));
+}
+
+static void run_smismember(struct loom_call *call)
+{
+    struct collection set;
+    struct cursor at;
+
+    if (set_open(&set, call, 0) != 0) return;
+    loom_reply_array(call, call->argc - 2);
+    for (uint32_t i = 2; i < call->argc; i++)
+        loom_reply_int(call, set_find(&set, call->argv[i], &at));
+}
+
+static void run_smembers(struct loom_call *call)
+{
+    struct collection set;
+
+    if (set_open(&set, call, 0) == 0) set_reply(&set, true);
+}
+
+static void run_sscan(struct loom_call *call)
+{
+    static const struct scan_shape shape = {.type = &set_type, .number_sequence = SET_NUMBERS};
+
+    scan_run(call, &shape);
+}
+
+/* ---- random members ------------------------------------------------------------------------- */
+
+static void reply_rank(struct collection *set, uint64_t rank, struct member *ret)
+{
+    member_seek(set, rank, ret);
+    loom_reply_bulk(set->call, ret->text.at, ret->text.bytes);
+}
+
+/* reply_any() replies with one random member. If the set is empty, it replies with null and returns
+ * false. */
+static bool reply_any(struct collection *set, struct member *ret)
+{
+    uint64_t size = set_size(set);
+
+    if (size == 0) loom_reply_null(set->call);
+    else reply_rank(set, loom_random(set->call) % size, ret);
+    return size > 0;
+}
+
+/* open_counted() parses the arguments "key [count]" and opens the set. `error` is the reply text
+ * for a count below `least`, as in argument_range(). */
+static int open_counted(struct collection *set, struct loom_call *call, int64_t least,
+                        const char *error, int64_t *ret_count)
+{
+    *ret_count = 0;
+    if (call->argc > 3) argument_syntax_error(call);
+    else if (call->argc == 2 || argument_range(call, 2, least, INT64_MAX, error, ret_count) == 0)
+        return set_open(set, call, 0);
+    return LOOM_E_INVALID;
+}
+
+/* With a negative count, SRANDMEMBER may return a member more than once. */
+static void run_srandmember(struct loom_call *call)
+{
+    const uint64_t *ranks = NULL;
+    struct collection set;
+    struct member member;
+    int64_t count;
+
+    if (open_counted(&set, call, -INT64_MAX, NULL, &count) != 0) return;
+    if (call->argc == 2) {
+        reply_any(&set, &member);
+        return;
+    }
+    uint64_t size = set_size(&set);
+    int64_t n = collection_random_ranks(call, count, size, &ranks);
+    if (n < 0) return;
+    loom_reply_array(call, (uint64_t)n);
+    for (int64_t i = 0; i < n && !loom_reply_full(call); i++)
+        reply_rank(&set, ranks ? ranks[i] : loom_random(call) % size, &member);
+}
+
+/* pop_some() removes and returns n random members. An error reply would replace the members and
+ * lose them, so it first ensures that every removal will succeed. */
+static void pop_some(struct collection *set, uint64_t n)
+{
+    const uint64_t *ranks = collection_sample(set->call, n, set_size(set));
+    struct member member;
+
+    if (ranks == NULL) return;
+    loom_reply_set(set->call, n);
+    for (uint64_t i = 0; i < n; i++) {
+        reply_rank(set, ranks[i], &member);
+        if (cursor_prepare_removal(&member.at) != 0) return;
+    }
+    while (n-- > 0)
+        if (member_seek(set, ranks[n], &member) && cursor_remove(&member.at, 1) != 0) return;
+    collection_commit_as(set, LOOM_EVENT_SET, "spop");
+}
+
+static void run_spop(struct loom_call *call)
+{
+    struct collection set;
+    struct member member;
+    int64_t count;
+
+    if (open_counted(&set, call, 0, "value is out of range, must be positive", &count) != 0) return;
+    if (call->argc == 2) {
+        if (reply_any(&set, &member) && cursor_remove(&member.at, 1) == 0)
+            collection_commit_as(&set, LOOM_EVENT_SET, "spop");
+    } else if (count == 0) {
+        loom_reply_set(call, 0);
+    } else if ((uint64_t)count < set_size(&set)) {
+        pop_some(&set, (uint64_t)count);
+    } else {
+        set_reply(&set, false);
+        if (loom_remove(call, 0)) loom_notify(call, 0, LOOM_EVENT_SET, "spop");
+    }
+}
+
+/* clang-format off */
+const struct loom_command set_member_defs[] = {
+    {"sadd", run_sadd, -3, LOOM_CMD_FAST | LOOM_CMD_GROWS, UPDATES, "1.0.0",
+     "key member [member ...]",
+     "Adds members to a set, and returns the number of members that are new.",
+     LOOM_USES(LOOM_USE_WRITE)},
+    {"srem", run_srem, -3, LOOM_CMD_FAST, UPDATES, "1.0.0", "key member [member ...]",
+     "Removes members from a set.", LOOM_USES(LOOM_USE_WRITE)},
+    {"smove", run_smove, 4, LOOM_CMD_FAST | LOOM_CMD_GROWS,
+     {LOOM_KEY(LOOM_KEY_UPDATE, 1), LOOM_KEY(LOOM_KEY_UPDATE, 2)}, "1.0.0",
+     "source destination member",
+     "Removes a member from the source set and adds it to the destination set.",
+     LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)},
+    {"spop", run_spop, -2, LOOM_CMD_FAST, UPDATES, "1.0.0", "key [count]",
+     "Removes and returns randomly chosen members of a set.", LOOM_ACL_DEFAULT},
+    {"scard", run_scard, 2, LOOM_CMD_FAST, READS, "1.0.0", "key",
+     "Counts the members of a set.", LOOM_USES(LOOM_USE_METADATA)},
+    {"sismember", run_sismember, 3, LOOM_CMD_FAST, READS, "1.0.0", "key member",
+     "Tests whether a set contains a member.", LOOM_USES(LOOM_USE_METADATA)},
+    {"smismember", run_smismember, -3, LOOM_CMD_FAST, READS, "6.2.0", "key member [member ...]",
+     "Tests, for each given member, whether a set contains it.", LOOM_ACL_DEFAULT},
+    {"smembers", run_smembers, 2, 0, READS, "1.0.0", "key", "Returns every member of a set.",
+     LOOM_ACL_DEFAULT},
+    {"srandmember", run_srandmember, -2, 0, READS, "1.0.0", "key [count]",
+     "Returns randomly chosen members of a set without removing them.", LOOM_ACL_DEFAULT},
+    {"sscan", run_sscan, -3, 0, READS, "2.8.0", "key cursor [MATCH pattern] [COUNT count]",
+     "Returns the next batch of members of a set, and a cursor to continue from.",
+     LOOM_ACL_DEFAULT},
+    {0},
+};
+/* clang-format on */

@@ -1,0 +1,216 @@
+/* This file implements the commands that work on individual members of a sorted set: adding,
+ * removing, scores, ranks, random members and ZSCAN. */
+#include "plugins/command/common/scan.h"
+#include "plugins/command/sorted_sets/sorted_set.h"
+
+/* ---- ZADD, ZINCRBY, ZREM -------------------------------------------------------------------- */
+
+static int check_add_options(struct loom_call *call, unsigned options, uint32_t n_words)
+{
+    unsigned exclusive = options & (PUT_NX | PUT_GT | PUT_LT);
+    if (n_words % 2 || !n_words) return argument_syntax_error(call);
+    if (options & PUT_NX && options & PUT_XX)
+        return loom_reply_error(call, "ERR XX and NX options at the same time are not compatible");
+    if (exclusive & (exclusive - 1))
+        return loom_reply_error(
+            call, "ERR GT, LT, and/or NX options at the same time are not compatible");
+    if (options & PUT_INCR && n_words > 2)
+        return loom_reply_error(call, "ERR INCR option supports a single increment-element pair");
+    return 0;
+}
+
+static void add_members(struct loom_call *call, unsigned options)
+{
+    bool count_changes = false;
+    uint32_t first = 2;
+    for (; first < call->argc; first++) {
+        struct loom_span word = call->argv[first];
+        if (word.bytes && word.at[0] <= '9') break;
+        if (span_is(word, "nx")) options |= PUT_NX;
+        else if (span_is(word, "xx")) options |= PUT_XX;
+        else if (span_is(word, "gt")) options |= PUT_GT;
+        else if (span_is(word, "lt")) options |= PUT_LT;
+        else if (span_is(word, "incr")) options |= PUT_INCR;
+        else if (span_is(word, "ch")) count_changes = true;
+        else break;
+    }
+    if (check_add_options(call, options, call->argc - first)) return;
+
+    uint32_t n = (call->argc - first) / 2;
+    double few[16], *scores = n <= 16 ? few : loom_scratch(call, n * sizeof *scores);
+    if (!scores) return;
+    for (uint32_t i = 0; i < n; i++)
+        if (argument_double(call, first + 2 * i, &scores[i])) return;
+
+    struct collection set;
+    struct member member = {0};
+    int outcome = PUT_REFUSED;
+    int64_t counted = 0;
+    if (sorted_set_open(&set, call, 0)) return;
+    for (uint32_t i = 0; i < n; i++) {
+        member = (struct member){call->argv[first + 2 * i + 1], scores[i]};
+        if ((outcome = sorted_set_put(&set, &member, options)) < 0) return;
+        counted += outcome == PUT_ADDED || (count_changes && outcome == PUT_UPDATED);
+    }
+    if (collection_commit_as(&set, LOOM_EVENT_SORTED_SET, options & PUT_INCR ? "zincr" : "zadd"))
+        return;
+    if (!(options & PUT_INCR)) loom_reply_int(call, counted);
+    else if (outcome == PUT_REFUSED) loom_reply_null(call);
+    else score_reply(call, member.score);
+}
+
+static void run_zadd(struct loom_call *call) { add_members(call, 0); }
+static void run_zincrby(struct loom_call *call) { add_members(call, PUT_INCR); }
+
+static void run_zrem(struct loom_call *call)
+{
+    struct collection set;
+    int64_t removed = 0;
+    if (sorted_set_open(&set, call, 0)) return;
+    for (uint32_t arg = 2; arg < call->argc; arg++) {
+        int rc = sorted_set_remove(&set, call->argv[arg]);
+        if (rc < 0) return;
+        removed += rc;
+    }
+    if (!collection_commit_as(&set, LOOM_EVENT_SORTED_SET, "zrem")) loom_reply_int(call, removed);
+}
+
+/* ---- ZCARD, ZSCORE, ZRANK ------------------------------------------------------------------- */
+
+static void run_zcard(struct loom_call *call)
+{
+    struct collection set;
+    if (!sorted_set_open(&set, call, 0)) loom_reply_int(call, (int64_t)sorted_set_count(&set));
+}
+
+static void reply_scores(struct loom_call *call, bool as_array)
+{
+    struct collection set;
+    if (sorted_set_open(&set, call, 0)) return;
+    if (as_array) loom_reply_array(call, call->argc - 2);
+    for (uint32_t arg = 2; arg < call->argc; arg++) {
+        double score;
+        if (sorted_set_score(&set, call->argv[arg], &score)) score_reply(call, score);
+        else loom_reply_null(call);
+    }
+}
+
+static void run_zscore(struct loom_call *call) { reply_scores(call, false); }
+static void run_zmscore(struct loom_call *call) { reply_scores(call, true); }
+
+static void reply_rank(struct loom_call *call, bool reverse)
+{
+    struct member member = {.name = call->argv[2]};
+    struct collection set;
+    bool with_score = call->argc == 4;
+    uint64_t rank;
+    if (call->argc > 4) {
+        argument_count_error(call);
+        return;
+    }
+    if (with_score && !span_is(call->argv[3], "withscore")) {
+        argument_syntax_error(call);
+        return;
+    }
+    if (sorted_set_open(&set, call, 0)) return;
+    if (!sorted_set_score(&set, member.name, &member.score) ||
+        !sorted_set_rank(&set, member, &rank)) {
+        if (with_score) loom_reply_null_array(call);
+        else loom_reply_null(call);
+        return;
+    }
+    if (with_score) loom_reply_array(call, 2);
+    loom_reply_int(call, (int64_t)(reverse ? sorted_set_count(&set) - 1 - rank : rank));
+    if (with_score) score_reply(call, member.score);
+}
+
+static void run_zrank(struct loom_call *call) { reply_rank(call, false); }
+static void run_zrevrank(struct loom_call *call) { reply_rank(call, true); }
+
+/* ---- ZRANDMEMBER ---------------------------------------------------------------------------- */
+
+static void reply_at_rank(struct collection *set, uint64_t rank, enum member_form form)
+{
+    struct cursor at;
+    collection_seek(set, SORTED_SET_BY_SCORE, rank, &at);
+    member_reply(set->call, member_at(&at), form);
+}
+
+static void run_zrandmember(struct loom_call *call)
+{
+    enum member_form form = member_form_of(call, call->argc == 4);
+    struct collection set;
+    int64_t n = 1;
+    if ((call->argc > 2 && argument_random_count(call, "withscores", &n)) ||
+        sorted_set_open(&set, call, 0))
+        return;
+    uint64_t count = sorted_set_count(&set);
+    if (call->argc == 2) {
+        if (count) reply_at_rank(&set, loom_random(call) % count, form);
+        else loom_reply_null(call);
+        return;
+    }
+    const uint64_t *ranks = NULL;
+    if ((n = collection_random_ranks(call, n, count, &ranks)) < 0) return;
+    member_reply_begin(call, (uint64_t)n, form);
+    for (int64_t i = 0; i < n && !loom_reply_full(call); i++)
+        reply_at_rank(&set, ranks ? ranks[i] : loom_random(call) % count, form);
+}
+
+/* ---- ZSCAN ---------------------------------------------------------------------------------- */
+
+static void reply_scanned_score(struct loom_call *call, const struct element *element, bool packed)
+{
+    char text[SCORE_TEXT_BYTES];
+    struct loom_span score = score_to_text(
+        text, sorted_set_score_at(element, packed ? SORTED_SET_BY_SCORE : SORTED_SET_BY_NAME));
+    /* ZSCAN returns a score as a bulk string, even in RESP3. */
+    loom_reply_bulk(call, score.at, score.bytes);
+}
+
+static void run_zscan(struct loom_call *call)
+{
+    static const struct scan_shape shape = {.type = &sorted_sets_type,
+                                            .packed_sequence = SORTED_SET_BY_SCORE,
+                                            .tree_sequence = SORTED_SET_BY_NAME,
+                                            .without_values = "noscores",
+                                            .reply_value = reply_scanned_score,
+                                            .tree_name = sorted_set_name_at};
+    scan_run(call, &shape);
+}
+
+/* clang-format off */
+const struct loom_command sorted_set_member_commands[] = {
+    {"zadd", run_zadd, -4, LOOM_CMD_FAST | LOOM_CMD_GROWS, UPDATES, "1.2.0",
+     "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]",
+     "Adds members to a sorted set, or changes their scores.", LOOM_USES(LOOM_USE_WRITE)},
+    {"zincrby", run_zincrby, 4, LOOM_CMD_FAST | LOOM_CMD_GROWS, UPDATES, "1.2.0",
+     "key increment member", "Adds a number to the score of a member of a sorted set.",
+     LOOM_ACL_DEFAULT},
+    {"zrem", run_zrem, -3, LOOM_CMD_FAST, UPDATES, "1.2.0",
+     "key member [member ...]", "Removes members from a sorted set.", LOOM_USES(LOOM_USE_WRITE)},
+    {"zcard", run_zcard, 2, LOOM_CMD_FAST, READS, "1.2.0",
+     "key", "Counts the members of a sorted set.", LOOM_USES(LOOM_USE_METADATA)},
+    {"zscore", run_zscore, 3, LOOM_CMD_FAST, READS, "1.2.0",
+     "key member", "Returns the score that a sorted set holds for one member.", LOOM_ACL_DEFAULT},
+    {"zmscore", run_zmscore, -3, LOOM_CMD_FAST, READS, "6.2.0",
+     "key member [member ...]", "Returns the scores that a sorted set holds for the given members.",
+     LOOM_ACL_DEFAULT},
+    {"zrank", run_zrank, -3, LOOM_CMD_FAST, READS, "2.0.0",
+     "key member [WITHSCORE]",
+     "Returns the rank of a member of a sorted set, counted from the lowest score.",
+     LOOM_ACL_DEFAULT},
+    {"zrevrank", run_zrevrank, -3, LOOM_CMD_FAST, READS, "2.0.0",
+     "key member [WITHSCORE]",
+     "Returns the rank of a member of a sorted set, counted from the highest score.",
+     LOOM_ACL_DEFAULT},
+    {"zrandmember", run_zrandmember, -2, 0, READS, "6.2.0",
+     "key [count [WITHSCORES]]", "Returns randomly chosen members of a sorted set.",
+     LOOM_ACL_DEFAULT},
+    {"zscan", run_zscan, -3, 0, READS, "2.8.0",
+     "key cursor [MATCH pattern] [COUNT count] [NOSCORES]",
+     "Returns the next batch of members of a sorted set, and a cursor to continue from.",
+     LOOM_ACL_DEFAULT},
+    {0},
+};
+/* clang-format on */

@@ -1,0 +1,226 @@
+/* This file implements the commands that work on a range of members. A range of scores or names is
+ * first converted to a range of ranks, so counting and LIMIT take O(log n) time. */
+#include "plugins/command/sorted_sets/sorted_set.h"
+
+#include <math.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum range_kind { RANGE_UNSPECIFIED, RANGE_RANKS, RANGE_SCORES, RANGE_NAMES };
+enum direction { DIRECTION_UNSPECIFIED, DIRECTION_UP, DIRECTION_DOWN };
+
+struct bound {
+    int64_t rank;
+    double score;
+    struct loom_span name;
+    int infinite; /* For a BYLEX bound: -1 for "-", 1 for "+", and otherwise 0. */
+    bool excluded;
+};
+
+struct range {
+    enum range_kind kind;
+    enum direction direction;
+    struct bound min, max;
+    int64_t offset, limit; /* The LIMIT option. A negative limit means no limit. */
+    bool with_scores;
+};
+
+/* parse_score_bound() is more lenient than the parser for scores: an empty string is 0, and a
+ * number that overflows is infinite. */
+static bool parse_score_bound(struct loom_span text, struct bound *ret)
+{
+    char copy[128], *end;
+    ret->excluded = text.bytes && text.at[0] == '(';
+    if (ret->excluded) text = span_of(text.at + 1, text.bytes - 1);
+    if (span_to_double(text, &ret->score)) return true;
+    if (text.bytes >= sizeof copy || (text.bytes && text.at[0] == ' ')) return false;
+    if (text.bytes) memcpy(copy, text.at, text.bytes);
+    copy[text.bytes] = 0;
+    ret->score = strtod(copy, &end);
+    return !*end && !isnan(ret->score);
+}
+
+static bool parse_name_bound(struct loom_span text, struct bound *ret)
+{
+    if (!text.bytes) return false;
+    ret->name = span_of(text.at + 1, text.bytes - 1);
+    ret->excluded = text.at[0] == '(';
+    ret->infinite = text.bytes > 1 ? 0 : (text.at[0] == '+') - (text.at[0] == '-');
+    return ret->infinite || ret->excluded || text.at[0] == '[';
+}
+
+static int parse_bounds(struct loom_call *call, uint32_t arg, struct range *range)
+{
+    bool down = range->direction == DIRECTION_DOWN;
+    struct loom_span min = call->argv[arg + down], max = call->argv[arg + !down];
+    if (range->kind == RANGE_SCORES) {
+        if (parse_score_bound(min, &range->min) && parse_score_bound(max, &range->max)) return 0;
+        return loom_reply_error(call, "ERR min or max is not a float");
+    }
+    if (range->kind == RANGE_NAMES) {
+        if (parse_name_bound(min, &range->min) && parse_name_bound(max, &range->max)) return 0;
+        return loom_reply_error(call, "ERR min or max not valid string range item");
+    }
+    if (argument_int(call, arg, &range->min.rank)) return LOOM_E_INVALID;
+    return argument_int(call, arg + 1, &range->max.rank);
+}
+
+/* parse_range() parses the two bounds that start at argument arg, and the options after them. */
+static int parse_range(struct loom_call *call, uint32_t arg, bool stores, struct range *range)
+{
+    range->limit = -1;
+    for (uint32_t i = arg + 2; i < call->argc; i++) {
+        struct loom_span word = call->argv[i];
+        if (!stores && span_is(word, "withscores")) {
+            range->with_scores = true;
+        } else if (span_is(word, "limit") && i + 2 < call->argc) {
+            if (argument_int(call, i + 1, &range->offset) ||
+                argument_int(call, i + 2, &range->limit))
+                return LOOM_E_INVALID;
+            i += 2;
+        } else if (!range->direction && span_is(word, "rev")) {
+            range->direction = DIRECTION_DOWN;
+        } else if (!range->kind && span_is(word, "byscore")) {
+            range->kind = RANGE_SCORES;
+        } else if (!range->kind && span_is(word, "bylex")) {
+            range->kind = RANGE_NAMES;
+        } else {
+            return argument_syntax_error(call);
+        }
+    }
+    if (!range->kind) range->kind = RANGE_RANKS;
+    if (range->limit != -1 && range->kind == RANGE_RANKS)
+        return loom_reply_error(call, "ERR syntax error, LIMIT is only supported in combination "
+                                      "with either BYSCORE or BYLEX");
+    if (range->with_scores && range->kind == RANGE_NAMES)
+        return loom_reply_error(
+            call, "ERR syntax error, WITHSCORES not supported in combination with BYLEX");
+    return parse_bounds(call, arg, range);
+}
+
+static uint64_t count_below(struct collection *set, enum range_kind kind, const struct bound *bound,
+                            bool or_equal)
+{
+    if (kind == RANGE_SCORES) return sorted_set_below(set, bound->score, or_equal);
+    if (bound->infinite) return bound->infinite < 0 ? 0 : sorted_set_count(set);
+    return sorted_set_below_name(set, bound->name, or_equal);
+}
+
+/* resolve_range() returns the number of members in the range, and stores their lowest rank in
+ * *ret_first. */
+static uint64_t resolve_range(struct collection *set, const struct range *range,
+                              uint64_t *ret_first)
+{
+    bool down = range->direction == DIRECTION_DOWN;
+    *ret_first = 0;
+    if (range->kind == RANGE_RANKS) {
+        uint64_t count = sorted_set_count(set);
+        uint64_t n = argument_ranks(range->min.rank, range->max.rank, count, ret_first);
+        if (down) *ret_first = count - *ret_first - n;
+        return n;
+    }
+    uint64_t first = count_below(set, range->kind, &range->min, range->min.excluded);
+    uint64_t end = count_below(set, range->kind, &range->max, !range->max.excluded);
+    /* A negative offset becomes huge and selects nothing. */
+    uint64_t offset = (uint64_t)range->offset;
+    if (end <= first || offset >= end - first) return 0;
+    uint64_t n = end - first - offset;
+    if (n > (uint64_t)range->limit) n = (uint64_t)range->limit;
+    *ret_first = down ? end - offset - n : first + offset;
+    return n;
+}
+
+static void reply_range(struct loom_call *call, enum range_kind kind, enum direction direction)
+{
+    struct range range = {.kind = kind, .direction = direction};
+    struct collection set;
+    uint64_t first;
+    if (parse_range(call, 2, false, &range) || sorted_set_open(&set, call, 0)) return;
+    uint64_t n = resolve_range(&set, &range, &first);
+    sorted_set_reply(&set, first, n, range.direction == DIRECTION_DOWN,
+                     member_form_of(call, range.with_scores));
+}
+
+static void run_zrangestore(struct loom_call *call)
+{
+    struct range range = {0};
+    struct collection set;
+    struct cursor at;
+    uint64_t first;
+    if (parse_range(call, 3, true, &range) || sorted_set_open(&set, call, 1)) return;
+    uint64_t n = resolve_range(&set, &range, &first);
+    struct member *members = loom_scratch(call, (n + 1) * sizeof *members);
+    if (!members) return;
+    collection_seek(&set, SORTED_SET_BY_SCORE, first, &at);
+    for (uint64_t i = 0; i < n; i++, cursor_next(&at)) members[i] = member_at(&at);
+    sorted_set_store(call, 0, members, n, call->name);
+}
+
+static void count_range(struct loom_call *call, enum range_kind kind, bool removes)
+{
+    struct range range = {.kind = kind, .limit = -1};
+    struct collection set;
+    uint64_t first;
+    if (parse_bounds(call, 2, &range) || sorted_set_open(&set, call, 0)) return;
+    uint64_t n = resolve_range(&set, &range, &first);
+    if (!removes || !sorted_set_cut(&set, 0, first, n, call->name))
+        loom_reply_int(call, (int64_t)n);
+}
+
+/* clang-format off */
+static void run_zrange(struct loom_call *c)
+{
+    reply_range(c, RANGE_UNSPECIFIED, DIRECTION_UNSPECIFIED);
+}
+static void run_zrevrange(struct loom_call *c) { reply_range(c, RANGE_RANKS, DIRECTION_DOWN); }
+static void run_byscore(struct loom_call *c) { reply_range(c, RANGE_SCORES, DIRECTION_UP); }
+static void run_revbyscore(struct loom_call *c) { reply_range(c, RANGE_SCORES, DIRECTION_DOWN); }
+static void run_bylex(struct loom_call *c) { reply_range(c, RANGE_NAMES, DIRECTION_UP); }
+static void run_revbylex(struct loom_call *c) { reply_range(c, RANGE_NAMES, DIRECTION_DOWN); }
+static void run_zcount(struct loom_call *c) { count_range(c, RANGE_SCORES, false); }
+static void run_zlexcount(struct loom_call *c) { count_range(c, RANGE_NAMES, false); }
+static void run_rembyrank(struct loom_call *c) { count_range(c, RANGE_RANKS, true); }
+static void run_rembyscore(struct loom_call *c) { count_range(c, RANGE_SCORES, true); }
+static void run_rembylex(struct loom_call *c) { count_range(c, RANGE_NAMES, true); }
+
+const struct loom_command sorted_set_range_commands[] = {
+    {"zrange", run_zrange, -4, 0, READS, "1.2.0",
+     "key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
+     "Returns the members of a sorted set in a range of ranks, scores or names.", LOOM_ACL_DEFAULT},
+    {"zrangestore", run_zrangestore, -5, LOOM_CMD_GROWS,
+     {LOOM_KEY(LOOM_KEY_OVERWRITE, 1), LOOM_KEY(LOOM_KEY_READ, 2)}, "6.2.0",
+     "destination source start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]",
+     "Copies a range of members of a sorted set to the destination key.", LOOM_ACL_DEFAULT},
+    {"zrevrange", run_zrevrange, -4, 0, READS, "1.2.0",
+     "key start stop [WITHSCORES]",
+     "Returns the members in a range of ranks, starting with the highest score.", LOOM_ACL_DEFAULT},
+    {"zrangebyscore", run_byscore, -4, 0, READS, "1.0.5",
+     "key min max [WITHSCORES] [LIMIT offset count]",
+     "Returns the members in a range of scores, starting with the lowest score.", LOOM_ACL_DEFAULT},
+    {"zrevrangebyscore", run_revbyscore, -4, 0, READS, "2.2.0",
+     "key max min [WITHSCORES] [LIMIT offset count]",
+     "Returns the members in a range of scores, starting with the highest score.",
+     LOOM_ACL_DEFAULT},
+    {"zrangebylex", run_bylex, -4, 0, READS, "2.8.9",
+     "key min max [LIMIT offset count]",
+     "Returns the members in a lexicographic range, in ascending order.", LOOM_ACL_DEFAULT},
+    {"zrevrangebylex", run_revbylex, -4, 0, READS, "2.8.9",
+     "key max min [LIMIT offset count]",
+     "Returns the members in a lexicographic range, in descending order.", LOOM_ACL_DEFAULT},
+    {"zcount", run_zcount, 4, LOOM_CMD_FAST, READS, "2.0.0",
+     "key min max", "Counts the members of a sorted set in a range of scores.", LOOM_ACL_DEFAULT},
+    {"zlexcount", run_zlexcount, 4, LOOM_CMD_FAST, READS, "2.8.9",
+     "key min max", "Counts the members of a sorted set in a lexicographic range.",
+     LOOM_ACL_DEFAULT},
+    {"zremrangebyrank", run_rembyrank, 4, 0, UPDATES, "2.0.0",
+     "key start stop", "Removes the members in a range of ranks from a sorted set.",
+     LOOM_USES(LOOM_USE_WRITE)},
+    {"zremrangebyscore", run_rembyscore, 4, 0, UPDATES, "1.2.0",
+     "key min max", "Removes the members in a range of scores from a sorted set.",
+     LOOM_USES(LOOM_USE_WRITE)},
+    {"zremrangebylex", run_rembylex, 4, 0, UPDATES, "2.8.9",
+     "key min max", "Removes the members in a lexicographic range from a sorted set.",
+     LOOM_USES(LOOM_USE_WRITE)},
+    {0},
+};
+/* clang-format on */

@@ -1,0 +1,162 @@
+/* This file decodes and encodes the chunks of a stream. chunk.h describes the format. */
+#include "plugins/command/streams/chunk.h"
+
+#include <string.h>
+
+/* ---- reading -------------------------------------------------------------------------------- */
+
+static inline uint64_t take_number(struct loom_span *rest)
+{
+    uint64_t number = 0;
+    for (unsigned shift = 0; rest->bytes && shift < 64; shift += 7) {
+        uint8_t byte = (uint8_t)*rest->at++;
+        rest->bytes--;
+        number |= (uint64_t)(byte & 127) << shift;
+        if (byte < 128) break;
+    }
+    return number;
+}
+
+static inline struct loom_span take_bytes(struct loom_span *rest, uint64_t bytes)
+{
+    struct loom_span taken = {rest->at, bytes < rest->bytes ? bytes : rest->bytes};
+    *rest = span_of(rest->at + taken.bytes, rest->bytes - taken.bytes);
+    return taken;
+}
+
+struct loom_span chunk_next_name(struct loom_span *rest)
+{
+    return take_bytes(rest, take_number(rest));
+}
+
+void chunk_read(const struct element *element, struct chunk *ret)
+{
+    struct loom_span rest = element->value;
+    if (rest.bytes < CHUNK_COUNTS_BYTES) rest = span_of("\0\0", CHUNK_COUNTS_BYTES);
+    ret->id = stream_id_from_raw(element->name);
+    ret->whole = rest;
+    ret->live = (uint8_t)rest.at[CHUNK_LIVE_AT];
+    ret->added = (uint8_t)rest.at[CHUNK_ADDED_AT];
+    take_bytes(&rest, CHUNK_COUNTS_BYTES);
+    ret->names = take_bytes(&rest, take_number(&rest));
+    ret->n_names = take_number(&ret->names);
+    if (ret->n_names > ret->names.bytes) ret->n_names = ret->names.bytes;
+    ret->entries = rest;
+}
+
+bool chunk_next(const struct chunk *chunk, struct loom_span *rest, struct entry *ret)
+{
+    struct loom_span from = *rest;
+    if (!from.bytes) return false;
+    uint64_t head = take_number(&from), ms = take_number(&from), seq = take_number(&from);
+    ret->id = (struct stream_id){chunk->id.ms + ms, ms ? seq : chunk->id.seq + seq};
+    ret->own_names = head & 1;
+    ret->body = take_bytes(&from, head >> 1);
+    ret->whole = span_of(rest->at, rest->bytes - from.bytes);
+    *rest = from;
+    return true;
+}
+
+__attribute__((flatten)) bool chunk_next_from(const struct chunk *chunk, struct loom_span *rest,
+                                              struct stream_id id, struct entry *ret)
+{
+    /* Work on local copies, which can stay in registers while entries are skipped. */
+    struct loom_span from = *rest;
+    struct entry entry;
+    do {
+        if (!chunk_next(chunk, &from, &entry)) return false;
+    } while (stream_id_compare(entry.id, id) < 0);
+    *rest = from;
+    *ret = entry;
+    return true;
+}
+
+bool chunk_has_names(const struct chunk *chunk, struct words words)
+{
+    struct loom_span rest = chunk->names;
+    if (chunk->n_names != words.n / 2) return false;
+    for (size_t i = 0; i < words.n; i += 2)
+        if (!span_equal(chunk_next_name(&rest), words.at[i])) return false;
+    return true;
+}
+
+void fields_begin(struct fields *fields, const struct chunk *chunk, const struct entry *entry)
+{
+    *fields = (struct fields){chunk->n_names, entry->own_names, chunk->names, entry->body};
+    if (!entry->own_names) return;
+    fields->left = take_number(&fields->body);
+    if (fields->left > fields->body.bytes) fields->left = fields->body.bytes;
+}
+
+bool fields_next(struct fields *fields, struct loom_span *ret_name, struct loom_span *ret_value)
+{
+    if (!fields->left) return false;
+    *ret_name = chunk_next_name(fields->own_names ? &fields->body : &fields->names);
+    *ret_value =
+        --fields->left ? take_bytes(&fields->body, take_number(&fields->body)) : fields->body;
+    return true;
+}
+
+void entry_reply(struct loom_call *call, const struct chunk *chunk, const struct entry *entry)
+{
+    struct fields fields;
+    struct loom_span name, value;
+    fields_begin(&fields, chunk, entry);
+    loom_reply_array(call, 2);
+    stream_id_reply(call, entry->id);
+    loom_reply_array(call, 2 * fields.left);
+    while (fields_next(&fields, &name, &value)) {
+        loom_reply_bulk(call, name.at, name.bytes);
+        loom_reply_bulk(call, value.at, value.bytes);
+    }
+}
+
+/* ---- writing -------------------------------------------------------------------------------- */
+
+/* Each put_*() function writes at offset `at`, unless `to` is NULL, and returns the offset after
+ * its output. */
+static size_t put_number(char *to, size_t at, uint64_t number)
+{
+    for (; number > 127; number >>= 7, at++)
+        if (to) to[at] = (char)(number | 128);
+    if (to) to[at] = (char)number;
+    return at + 1;
+}
+
+static size_t put_word(char *to, size_t at, struct loom_span word, bool with_length)
+{
+    if (with_length) at = put_number(to, at, word.bytes);
+    if (to && word.bytes) memcpy(to + at, word.at, word.bytes);
+    return at + word.bytes;
+}
+
+static size_t put_names(char *to, size_t at, struct words words)
+{
+    at = put_number(to, at, words.n / 2);
+    for (size_t i = 0; i < words.n; i += 2) at = put_word(to, at, words.at[i], true);
+    return at;
+}
+
+static size_t put_body(char *to, size_t at, struct words words, bool own_names)
+{
+    if (own_names) at = put_number(to, at, words.n / 2);
+    for (size_t i = own_names ? 0 : 1; i < words.n; i += own_names ? 1 : 2)
+        at = put_word(to, at, words.at[i], i + 1 < words.n);
+    return at;
+}
+
+size_t chunk_write_head(char *to, struct words words)
+{
+    if (to) memset(to, 0, CHUNK_COUNTS_BYTES);
+    return put_names(to, put_number(to, CHUNK_COUNTS_BYTES, put_names(NULL, 0, words)), words);
+}
+
+size_t chunk_write_entry(char *to, struct stream_id chunk_id, struct stream_id id,
+                         struct words words, bool own_names)
+{
+    size_t body_bytes = put_body(NULL, 0, words, own_names);
+    size_t at = put_number(to, 0, body_bytes * 2 + own_names);
+    at = put_number(to, at, id.ms - chunk_id.ms);
+    at = put_number(to, at, id.ms == chunk_id.ms ? id.seq - chunk_id.seq : id.seq);
+    return to ? put_body(to, at, words, own_names) : at + body_bytes;
+}

@@ -1,0 +1,343 @@
+/* This file appends, finds, deletes and trims the entries of a stream, which are stored in
+ * chunks. */
+#include "plugins/command/streams/stream.h"
+
+#include <string.h>
+
+#include "plugins/command/streams/node_size.h"
+
+/* ---- the header ----------------------------------------------------------------------------- */
+
+void stream_record_read(struct loom_span value, void *ret, size_t bytes)
+{
+    if (value.bytes < bytes) memset(ret, 0, bytes);
+    if (value.bytes) memcpy(ret, value.at, value.bytes < bytes ? value.bytes : bytes);
+}
+
+int stream_record_write(struct stream *s, unsigned sequence, struct element element)
+{
+    struct cursor at;
+    return collection_find(&s->data, sequence, element.order, element.name, &at)
+               ? cursor_set_value(&at, element.value)
+               : cursor_insert(&at, &element);
+}
+
+static void stream_init(struct stream *s, struct loom_call *call)
+{
+    struct cursor at;
+    s->call = call;
+    s->buffer = NULL;
+    s->buffer_bytes = 0;
+    s->exists = collection_seek(&s->data, STREAM_RECORDS, 0, &at);
+    stream_record_read(s->exists ? at.element.value : span_of("", 0), &s->header, sizeof s->header);
+}
+
+int stream_open(struct stream *s, struct loom_call *call, uint32_t key)
+{
+    int rc = collection_open(&s->data, call, key, &streams_type);
+    if (!rc) stream_init(s, call);
+    return rc;
+}
+
+uint64_t stream_count_elements(const void *object, struct loom_span packed)
+{
+    struct stream s;
+
+    collection_of_value(&s.data, object, packed);
+    stream_init(&s, NULL);
+    return s.header.length;
+}
+
+void stream_new(struct stream *s, struct loom_call *call)
+{
+    collection_new(&s->data, call, &streams_type);
+    stream_init(s, call);
+}
+
+int stream_save(struct stream *s)
+{
+    s->exists = true;
+    return stream_record_write(
+        s, STREAM_RECORDS,
+        (struct element){0, span_of("", 0), span_of(&s->header, sizeof s->header)});
+}
+
+/* ---- walking -------------------------------------------------------------------------------- */
+
+/* seek_chunk() positions *ret at the chunk that would contain the ID, or at the first chunk if the
+ * ID is lower than all chunks. */
+static bool seek_chunk(struct stream *s, struct stream_id id, struct cursor *ret)
+{
+    char raw[ID_RAW_BYTES];
+    if (!collection_find(&s->data, STREAM_CHUNKS, id.ms, stream_id_to_raw(raw, id), ret) &&
+        ret->rank)
+        cursor_previous(ret);
+    return ret->valid;
+}
+
+static void enter_chunk(struct walk *walk)
+{
+    walk->n_entry_starts = 0;
+    walk->rest = span_of("", 0);
+    if (!walk->cursor.valid) return;
+    chunk_read(&walk->cursor.element, &walk->chunk);
+    walk->rest = walk->chunk.entries;
+    while (walk->reverse && walk->n_entry_starts < CHUNK_ENTRIES &&
+           chunk_next(&walk->chunk, &walk->rest, &walk->entry) &&
+           stream_id_compare(walk->entry.id, walk->end) <= 0)
+        walk->entry_starts[walk->n_entry_starts++] = walk->entry.whole.at;
+}
+
+void stream_walk_begin(struct walk *walk, struct stream *s, struct stream_id start,
+                       struct stream_id end, bool reverse)
+{
+    walk->start = start;
+    walk->end = end;
+    walk->reverse = reverse;
+    seek_chunk(s, reverse ? end : start, &walk->cursor);
+    enter_chunk(walk);
+}
+
+static bool walk_back(struct walk *walk)
+{
+    while (!walk->n_entry_starts) {
+        if (!walk->cursor.valid || !cursor_previous(&walk->cursor)) return false;
+        enter_chunk(walk);
+    }
+    const char *at = walk->entry_starts[--walk->n_entry_starts];
+    walk->rest = span_of(at, (size_t)(walk->chunk.entries.at + walk->chunk.entries.bytes - at));
+    chunk_next(&walk->chunk, &walk->rest, &walk->entry);
+    return stream_id_compare(walk->entry.id, walk->start) >= 0;
+}
+
+bool stream_walk_next(struct walk *walk)
+{
+    if (walk->reverse) return walk_back(walk);
+    while (walk->cursor.valid) {
+        if (chunk_next_from(&walk->chunk, &walk->rest, walk->start, &walk->entry))
+            return stream_id_compare(walk->entry.id, walk->end) <= 0;
+        cursor_next(&walk->cursor);
+        enter_chunk(walk);
+    }
+    return false;
+}
+
+bool stream_find(struct stream *s, struct stream_id id, struct walk *ret)
+{
+    stream_walk_begin(ret, s, id, id, false);
+    return stream_walk_next(ret);
+}
+
+struct stream_id stream_edge(struct stream *s, bool last)
+{
+    struct walk walk;
+    stream_walk_begin(&walk, s, ID_ZERO, ID_MAX, last);
+    return stream_walk_next(&walk) ? walk.entry.id : ID_ZERO;
+}
+
+void stream_walk_reply(struct loom_call *call, struct walk *walk, uint64_t max_count)
+{
+    size_t deferred = loom_reply_later(call);
+    uint64_t n = 0;
+    for (; (!max_count || n < max_count) && stream_walk_next(walk) && !loom_reply_full(call); n++)
+        entry_reply(call, &walk->chunk, &walk->entry);
+    loom_reply_end(call, deferred, LOOM_ARRAY, n);
+}
+
+/* ---- changing ------------------------------------------------------------------------------- */
+
+/* buffer_of() returns a scratch buffer of at least `bytes` bytes, which is reused for all chunks
+ * that a command rewrites. It returns NULL after an error reply. */
+static char *buffer_of(struct stream *s, size_t bytes)
+{
+    if (bytes > s->buffer_bytes) {
+        s->buffer_bytes = bytes > 2 * s->buffer_bytes ? bytes : 2 * s->buffer_bytes;
+        if (!(s->buffer = loom_scratch(s->call, s->buffer_bytes))) s->buffer_bytes = 0;
+    }
+    return s->buffer;
+}
+
+static int begin_chunk(struct stream *s, struct stream_id id, struct words words)
+{
+    size_t head_bytes = chunk_write_head(NULL, words);
+    size_t bytes = head_bytes + chunk_write_entry(NULL, id, id, words, false);
+    char raw[ID_RAW_BYTES], *to = buffer_of(s, bytes);
+    if (!to) return LOOM_E_NOMEM;
+    chunk_write_head(to, words);
+    chunk_write_entry(to + head_bytes, id, id, words, false);
+    to[CHUNK_LIVE_AT] = to[CHUNK_ADDED_AT] = 1;
+    return collection_append(
+        &s->data, STREAM_CHUNKS,
+        &(struct element){id.ms, stream_id_to_raw(raw, id), span_of(to, bytes)});
+}
+
+/* choose_chunk() returns true if the entry belongs in the last chunk, and false if it begins a new
+ * chunk. It updates header.node_bytes for either case. */
+static bool choose_chunk(struct stream *s, struct stream_id id, struct words words,
+                         bool *ret_own_names)
+{
+    uint64_t n_chunks = collection_count(&s->data, STREAM_CHUNKS), *bytes = &s->header.node_bytes;
+    struct cursor at;
+    struct chunk chunk = {0};
+    if (n_chunks) {
+        collection_seek(&s->data, STREAM_CHUNKS, n_chunks - 1, &at);
+        chunk_read(&at.element, &chunk);
+        if (!*bytes) *bytes = node_size_of_chunk(&chunk);
+    }
+    bool fits = n_chunks && chunk.added < CHUNK_ENTRIES && !node_is_full(*bytes, words);
+    *ret_own_names = fits && !chunk_has_names(&chunk, words);
+    if (!fits) *bytes = node_size_of_head(words);
+    *bytes += node_size_of_entry(fits ? chunk.id : id, id, words, *ret_own_names);
+    return fits;
+}
+
+static int extend_chunk(struct stream *s, struct stream_id id, struct words words, bool own_names)
+{
+    struct cursor at;
+    struct chunk chunk;
+    collection_seek(&s->data, STREAM_CHUNKS, collection_count(&s->data, STREAM_CHUNKS) - 1, &at);
+    chunk_read(&at.element, &chunk);
+    size_t bytes = chunk_write_entry(NULL, chunk.id, id, words, own_names);
+    char entry[CHUNK_NODE_BYTES], counts[CHUNK_COUNTS_BYTES];
+    /* Only an entry with very many fields can be this much larger than its words. */
+    if (bytes > sizeof entry) return begin_chunk(s, id, words);
+    chunk_write_entry(entry, chunk.id, id, words, own_names);
+    counts[CHUNK_LIVE_AT] = (char)(chunk.live + 1);
+    counts[CHUNK_ADDED_AT] = (char)(chunk.added + 1);
+    /* If a corrupt chunk is too short for its counts, chunk.whole points to a substitute and cannot
+     * be extended in place. */
+    int rc = chunk.whole.at == at.element.value.at
+                 ? cursor_extend_value(&at, span_of(counts, sizeof counts), span_of(entry, bytes))
+                 : 0;
+    if (rc) return rc < 0 ? rc : 0;
+    char *to = buffer_of(s, chunk.whole.bytes + bytes);
+    if (!to) return LOOM_E_NOMEM;
+    /* Decode the chunk again, because its leaf may have been copied. */
+    chunk_read(&at.element, &chunk);
+    memcpy(to, chunk.whole.at, chunk.whole.bytes);
+    memcpy(to, counts, sizeof counts);
+    memcpy(to + chunk.whole.bytes, entry, bytes);
+    return cursor_set_value(&at, span_of(to, chunk.whole.bytes + bytes));
+}
+
+/* undo_header_on_error() restores the old header if rc is an error, and returns rc. Callers save
+ * the new header before they change the entries, so that restoring the old header needs no
+ * memory. */
+static int undo_header_on_error(struct stream *s, const struct stream_header *old, int rc)
+{
+    if (!rc) return 0;
+    s->header = *old;
+    stream_save(s);
+    return rc;
+}
+
+int stream_append(struct stream *s, struct stream_id id, struct words words)
+{
+    struct stream_header old = s->header;
+    s->header.length++;
+    s->header.added++;
+    s->header.last = id;
+    bool own_names, fits = choose_chunk(s, id, words, &own_names);
+    int rc = stream_save(s);
+    if (rc) return rc;
+    rc = fits ? extend_chunk(s, id, words, own_names) : begin_chunk(s, id, words);
+    return undo_header_on_error(s, &old, rc);
+}
+
+/* cut_entries() removes n entries, which occupy `bytes` bytes at `offset`, from the chunk at this
+ * rank. */
+static int cut_entries(struct stream *s, uint64_t rank, size_t offset, size_t bytes, unsigned n)
+{
+    struct cursor at;
+    struct chunk chunk;
+    collection_seek(&s->data, STREAM_CHUNKS, rank, &at);
+    chunk_read(&at.element, &chunk);
+    if (bytes == chunk.entries.bytes) return cursor_remove(&at, 1);
+    char *to = buffer_of(s, chunk.whole.bytes - bytes);
+    if (!to) return LOOM_E_NOMEM;
+    memcpy(to, chunk.whole.at, offset);
+    memcpy(to + offset, chunk.whole.at + offset + bytes, chunk.whole.bytes - offset - bytes);
+    to[CHUNK_LIVE_AT] = (char)(chunk.live - n);
+    return cursor_set_value(&at, span_of(to, chunk.whole.bytes - bytes));
+}
+
+int stream_delete(struct stream *s, struct stream_id id)
+{
+    struct stream_header old = s->header;
+    struct walk walk;
+    if (!stream_find(s, id, &walk)) return 0;
+    size_t offset = (size_t)(walk.entry.whole.at - walk.chunk.whole.at);
+    s->header.length--;
+    if (stream_id_compare(id, old.max_deleted) > 0) s->header.max_deleted = id;
+    if (walk.chunk.live == 1 && walk.cursor.rank + 1 == collection_count(&s->data, STREAM_CHUNKS))
+        s->header.node_bytes = 0;
+    int rc = stream_save(s);
+    if (rc) return rc;
+    rc = cut_entries(s, walk.cursor.rank, offset, walk.entry.whole.bytes, 1);
+    return undo_header_on_error(s, &old, rc) ? rc : 1;
+}
+
+/* count_unwanted() returns how many leading entries of a chunk the trim would remove, and stores
+ * their size in *ret_bytes. */
+static unsigned count_unwanted(const struct chunk *chunk, const struct trim *trim, uint64_t length,
+                               size_t *ret_bytes)
+{
+    struct loom_span rest = chunk->entries;
+    struct entry entry;
+    uint64_t excess = length > (uint64_t)trim->max_length ? length - (uint64_t)trim->max_length : 0;
+    unsigned n = 0;
+    *ret_bytes = 0;
+    if (trim->by == TRIM_MAXLEN && excess >= chunk->live) {
+        *ret_bytes = rest.bytes;
+        return chunk->live;
+    }
+    if (trim->by == TRIM_MAXLEN && trim->approximate) return 0;
+    for (; chunk_next(chunk, &rest, &entry); n++) {
+        if (trim->by == TRIM_MAXLEN ? n == excess : stream_id_compare(entry.id, trim->min_id) >= 0)
+            break;
+        *ret_bytes += entry.whole.bytes;
+    }
+    return n;
+}
+
+static int remove_chunks(struct stream *s, uint64_t n_chunks, uint64_t n_entries)
+{
+    struct stream_header old = s->header;
+    struct cursor at;
+    s->header.length -= n_entries;
+    int rc = stream_save(s);
+    if (rc) return rc;
+    collection_seek(&s->data, STREAM_CHUNKS, 0, &at);
+    return undo_header_on_error(s, &old, cursor_remove(&at, n_chunks));
+}
+
+int64_t stream_trim(struct stream *s, const struct trim *trim)
+{
+    uint64_t removed = 0, n_chunks = 0;
+    unsigned n = 0; /* Number of entries to remove from the first chunk that is kept. */
+    size_t offset = 0, bytes = 0;
+    struct cursor at;
+    int rc;
+    if (trim->by == TRIM_NONE) return 0;
+    for (collection_seek(&s->data, STREAM_CHUNKS, 0, &at); at.valid; cursor_next(&at)) {
+        struct chunk chunk;
+        chunk_read(&at.element, &chunk);
+        if (trim->limit && removed + chunk.live > (uint64_t)trim->limit) break;
+        unsigned unwanted = count_unwanted(&chunk, trim, s->header.length - removed, &bytes);
+        if (bytes < chunk.entries.bytes) {
+            n = trim->approximate ? 0 : unwanted;
+            offset = chunk.whole.bytes - chunk.entries.bytes;
+            break;
+        }
+        removed += unwanted;
+        n_chunks++;
+    }
+    if (n_chunks && (rc = remove_chunks(s, n_chunks, removed))) return rc;
+    if (!n) return (int64_t)removed;
+    struct stream_header old = s->header;
+    s->header.length -= n;
+    if ((rc = stream_save(s)) ||
+        (rc = undo_header_on_error(s, &old, cut_entries(s, 0, offset, bytes, n))))
+        return rc;
+    return (int64_t)(removed + n);
+}

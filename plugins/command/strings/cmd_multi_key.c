@@ -1,0 +1,77 @@
+/* This file implements MGET, MSET, MSETNX and MSETEX. The partitions of all their keys are locked
+ * together, so each command is atomic. */
+#include "plugins/command/common/argument.h"
+#include "plugins/command/strings/set_options.h"
+#include "plugins/command/strings/strings.h"
+
+void string_mget(struct loom_call *call)
+{
+    loom_reply_array(call, call->n_keys);
+    for (uint32_t i = 0; i < call->n_keys; i++) {
+        if (loom_find(call, i, LOOM_AS_READ, NULL) != LOOM_HOLDS_STRING) loom_reply_null(call);
+        else loom_reply_string(call, i, LOOM_AS_PEEK);
+    }
+}
+
+/* put_pairs() stores argument first + 2 * i under key i, and returns the number of keys stored. The
+ * memory limit refuses either all of the values or none. Only a failed allocation can stop the
+ * function partway. */
+static uint32_t put_pairs(struct loom_call *call, uint32_t first, uint64_t expires_ms)
+{
+    uint32_t i = 0;
+
+    while (i < call->n_keys && string_put(call, i, first + 2 * i, expires_ms) == 0) i++;
+    return i;
+}
+
+/* are_all() returns true if all keys exist (`present` is true), or if all keys are missing
+ * (`present` is false). */
+static bool are_all(struct loom_call *call, bool present)
+{
+    for (uint32_t i = 0; i < call->n_keys; i++)
+        if ((loom_find(call, i, LOOM_AS_PEEK, NULL) != LOOM_HOLDS_NOTHING) != present) return false;
+    return true;
+}
+
+void string_mset(struct loom_call *call)
+{
+    if (call->argc % 2 == 0) argument_count_error(call);
+    else if (put_pairs(call, 2, 0) == call->n_keys) loom_reply_ok(call);
+}
+
+void string_msetnx(struct loom_call *call)
+{
+    if (call->argc % 2 == 0) {
+        argument_count_error(call);
+        return;
+    }
+    if (!are_all(call, false)) {
+        loom_reply_int(call, 0);
+        return;
+    }
+    uint32_t n_put = put_pairs(call, 2, 0);
+
+    if (n_put == call->n_keys) loom_reply_int(call, 1);
+    else /* Undo the partial write. None of these keys existed before. */
+        for (uint32_t i = 0; i < n_put; i++) loom_remove(call, i);
+}
+
+void string_msetex(struct loom_call *call)
+{
+    const uint32_t allowed = SET_OPTION_TIME | SET_OPTION_KEEPTTL | SET_OPTION_NX | SET_OPTION_XX;
+    struct set_options parsed;
+    uint64_t expires_ms;
+    int64_t n;
+
+    if (argument_range(call, 1, 1, INT32_MAX, "invalid numkeys value or out of range", &n) != 0)
+        return;
+    if (call->n_keys == 0) {
+        argument_syntax_error(call);
+        return;
+    }
+    if (set_options_parse(call, 2 + 2 * call->n_keys, allowed, &parsed) != 0) return;
+    if (set_options_expiry(call, &parsed, &expires_ms) != 0) return;
+    if ((parsed.options & SET_OPTION_IF) && !are_all(call, parsed.options & SET_OPTION_XX))
+        loom_reply_int(call, 0);
+    else if (put_pairs(call, 3, expires_ms) == call->n_keys) loom_reply_int(call, 1);
+}

@@ -1,9 +1,0 @@
-pkg_check_modules(CURL IMPORTED_TARGET libcurl>=7.87)
-pkg_check_modules(JANSSON IMPORTED_TARGET jansson>=2.10)
-if(NOT CURL_FOUND OR NOT JANSSON_FOUND)
-    message(WARNING "discovery_kubernetes is skipped: it needs libcurl and Jansson (scripts/setup)")
-    return()
-endif()
-loomcache_add_plugin(discovery_kubernetes
-    kubernetes.c api.c endpoints.c slice_watch.c statefulset.c ../common/http_client.c
-    LIBS PkgConfig::CURL PkgConfig::JANSSON Threads::Threads)

@@ -1,0 +1,68 @@
+/* This plugin implements GDSF, greedy dual size frequency (Cherkasova, HP Labs 1998). It evicts the
+ * entry with the fewest uses per byte, so one large entry is evicted before many small entries.
+ * Each victim's priority becomes the base of all later priorities, which makes old popularity fade.
+ * word.mark.stamp counts an entry's uses. */
+#include "common/heap.h"
+
+#define SCALE 1e6
+
+struct gdsf {
+    struct heap heap;
+    double base_priority;
+};
+
+static double priority_of(const struct gdsf *g, const loom_entry *e)
+{
+    return g->base_priority +
+           e->word.mark.stamp * SCALE / (double)g->heap.env->charged(g->heap.host, e);
+}
+
+static void restored(void *self, loom_entry *e) { heap_add(self, e, priority_of(self, e)); }
+
+static void inserted(void *self, loom_entry *e, uint64_t hash)
+{
+    (void)hash;
+    e->word.mark.stamp = 1;
+    restored(self, e);
+}
+
+static void accessed(void *self, loom_entry *e, uint64_t hash)
+{
+    (void)hash;
+    if (e->word.mark.stamp < UINT32_MAX) e->word.mark.stamp++;
+    heap_update(self, e, priority_of(self, e));
+}
+
+/* heap_update() ignores a claimed entry. restored() computes its priority from its new size. */
+static void reweighed(void *self, loom_entry *e, uint64_t before)
+{
+    (void)before;
+    heap_update(self, e, priority_of(self, e));
+}
+
+static loom_entry *evict(void *self, struct loom_room *room)
+{
+    (void)room;
+    return heap_pop(self, &((struct gdsf *)self)->base_priority);
+}
+
+static const struct loom_eviction_ops ops = {
+    .struct_size = sizeof ops,
+    .instance_size = sizeof(struct gdsf),
+    .touch = {.kind = LOOM_TOUCH_CALL},
+    .init = heap_init,
+    .fini = heap_cleared,
+    .inserted = inserted,
+    .removed = heap_removed,
+    .evict = evict,
+    .restored = restored,
+    .accessed = accessed,
+    .moved = heap_moved,
+    .cleared = heap_cleared,
+    .verify = heap_verify,
+    .reweighed = reweighed,
+};
+
+LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
+            LOOM_OFFER_EVICTION("gdsf", "evicts the entry with the fewest uses per byte first",
+                                &ops))

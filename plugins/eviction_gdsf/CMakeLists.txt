@@ -1,1 +1,0 @@
-loomcache_add_plugin(eviction_gdsf gdsf.c ../common/heap.c)

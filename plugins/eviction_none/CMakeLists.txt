@@ -1,1 +1,0 @@
-loomcache_add_plugin(eviction_none none.c)

@@ -1,1 +1,0 @@
-loomcache_add_plugin(eviction_twoq twoq.c ../common/ghost.c)

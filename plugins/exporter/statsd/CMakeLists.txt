@@ -1,0 +1,2 @@
+loomcache_add_plugin(exporter_statsd
+    statsd.c lines.c ../common/series.c ../../common/resolver.c LIBS cares m)

@@ -1,2 +1,0 @@
-loomcache_add_plugin(exporter_statsd
-    statsd.c lines.c ../common/series.c ../common/resolver.c LIBS cares m)

@@ -1,0 +1,243 @@
+/* This file derives the ACL categories and key permissions of a command from its definition. */
+#include "plugins/internal/acl/category.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/base/metric.h"
+
+#define BIT(name) LOOM_CATEGORY_##name
+#define COUNT(table) (sizeof(table) / sizeof *(table))
+
+static const char *const names[CATEGORIES_BUILT_IN] = {
+    "keyspace", "read",   "write",       "set",       "sortedset",  "list",        "hash",
+    "string",   "bitmap", "hyperloglog", "geo",       "stream",     "pubsub",      "admin",
+    "fast",     "slow",   "blocking",    "dangerous", "connection", "transaction", "scripting"};
+
+static const char *declared_category(const struct command *def)
+{
+    return def->api_ops != NULL && LOOM_HAS(def->api_ops, category) ? def->api_ops->category : NULL;
+}
+
+static size_t category_position(const char *const *all, size_t n, struct slice name)
+{
+    size_t i = 0;
+
+    while (i < n && !slice_is(name, all[i])) i++;
+    return i;
+}
+
+/* list_categories() stores the names of all categories in ret, and returns their number. */
+static size_t list_categories(const char *ret[CATEGORIES])
+{
+    const char *previous = NULL;
+    size_t n = CATEGORIES_BUILT_IN;
+
+    memcpy(ret, names, sizeof names);
+    for (size_t i = 0; i < command_count() && n < CATEGORIES; i++) {
+        const char *name = declared_category(command_at(i));
+
+        if (name != NULL && name != previous && category_position(ret, n, slice_of_text(name)) == n)
+            ret[n++] = name;
+        previous = name;
+    }
+    return n;
+}
+
+const char *category_name(enum category category)
+{
+    const char *all[CATEGORIES];
+
+    if (category < CATEGORIES_BUILT_IN) return names[category];
+    return category < list_categories(all) ? all[category] : NULL;
+}
+
+enum category category_find(struct slice name)
+{
+    const char *all[CATEGORIES];
+    size_t i = category_position(names, CATEGORIES_BUILT_IN, name);
+
+    if (i < CATEGORIES_BUILT_IN) return (enum category)i;
+    size_t n = list_categories(all);
+
+    i = category_position(all, n, name);
+    return i < n ? (enum category)i : CATEGORIES;
+}
+
+/* ---- categories ------------------------------------------------------------------------------ */
+
+static uint32_t bits_of_group(const struct command *def)
+{
+    static const struct {
+        const char *group;
+        uint32_t bit;
+    } groups[] = {{"generic", BIT(KEYSPACE)},
+                  {"string", BIT(STRING)},
+                  {"bitmap", BIT(BITMAP)},
+                  {"hash", BIT(HASH)},
+                  {"list", BIT(LIST)},
+                  {"set", BIT(SET)},
+                  {"sorted-set", BIT(SORTEDSET)},
+                  {"sorted_set", BIT(SORTEDSET)},
+                  {"stream", BIT(STREAM)},
+                  {"geo", BIT(GEO)},
+                  {"hyperloglog", BIT(HYPERLOGLOG)},
+                  {"pubsub", BIT(PUBSUB)},
+                  {"scripting", BIT(SCRIPTING)},
+                  {"connection", BIT(CONNECTION)},
+                  {"transactions", BIT(TRANSACTION)}};
+
+    for (size_t i = 0; i < COUNT(groups); i++)
+        if (strcmp(def->group, groups[i].group) == 0) return groups[i].bit;
+    if (declared_category(def) != NULL) return 0;
+    return def->flags & (COMMAND_READ | COMMAND_WRITE) ? BIT(KEYSPACE) : 0;
+}
+
+static uint32_t bits_of_definition(const struct command *def)
+{
+    uint32_t bits = bits_of_group(def) | (def->flags & COMMAND_FAST ? BIT(FAST) : BIT(SLOW));
+
+    if (def->flags & COMMAND_READ) bits |= BIT(READ);
+    if (def->flags & COMMAND_WRITE) bits |= BIT(WRITE);
+    if (def->flags & COMMAND_ADMIN) bits |= BIT(ADMIN) | BIT(DANGEROUS);
+    if (def->flags & COMMAND_BLOCKS) bits |= BIT(BLOCKING);
+    if (def->api_def != NULL && (def->flags & COMMAND_SCRIPT)) bits |= BIT(SCRIPTING);
+    if (def->children != NULL) bits = BIT(SLOW); /* Each subcommand has its own categories. */
+    if (def->acl.categories & (BIT(FAST) | BIT(SLOW))) bits &= ~(uint32_t)(BIT(FAST) | BIT(SLOW));
+    return (bits | def->acl.categories) & ~def->excluded_categories;
+}
+
+uint64_t category_bits(const struct command *def)
+{
+    /* Cached results. Zero means not computed yet, because every command is in @fast or @slow. */
+    static uint64_t cache[COMMANDS_MAX];
+    size_t i = command_index(def);
+    bool is_cacheable = command_at(i) == def;
+    uint64_t bits = is_cacheable ? METRIC_READ(cache[i]) : 0;
+
+    if (bits != 0) return bits;
+    const char *declared = declared_category(def);
+
+    bits = bits_of_definition(def);
+    if (declared != NULL && def->children == NULL)
+        bits |= 1ull << category_find(slice_of_text(declared));
+    if (is_cacheable) METRIC_SET(cache[i], bits);
+    return bits;
+}
+
+/* ---- keys ------------------------------------------------------------------------------------ */
+
+bool category_has_read_write_option(const struct command *def, uint32_t argc,
+                                    const struct slice *argv)
+{
+    uint32_t first_option = (uint32_t)abs(def->arity);
+
+    for (const char *at = def->acl.read_write_options; at != NULL && *at != '\0';) {
+        struct slice option = slice_of(at, strcspn(at, " "));
+
+        for (uint32_t i = first_option; option.bytes > 0 && i < argc; i++)
+            if (slice_compare_nocase(option, argv[i]) == 0) return true;
+        at += option.bytes + strspn(at + option.bytes, " ");
+    }
+    return false;
+}
+
+/* key_needs() returns the permissions that the command's key number i needs. `access` is the access
+ * mode of the key group that contains the key. */
+static unsigned key_needs(const struct command *def, uint32_t i, uint8_t access)
+{
+    switch ((enum loom_key_use)(i == 0 ? def->acl.first_key : def->acl.other_keys)) {
+    case LOOM_USE_METADATA: return 0;
+    case LOOM_USE_READ: return KEY_READ;
+    case LOOM_USE_WRITE: return KEY_WRITE;
+    case LOOM_USE_READ_WRITE: return KEY_BOTH;
+    case LOOM_USE_DEFAULT: break;
+    }
+    return access == LOOM_KEY_READ ? KEY_READ : access == LOOM_KEY_UPDATE ? KEY_BOTH : KEY_WRITE;
+}
+
+/* sort_next_option() returns the index of the SORT option after argv[i]. It skips option values as
+ * SORT does, because a pattern may itself be the word "store". */
+static uint32_t sort_next_option(const struct slice *argv, uint32_t i)
+{
+    if (slice_is(argv[i], "limit")) return i + 3;
+    return i + 1 +
+           (slice_is(argv[i], "by") || slice_is(argv[i], "get") || slice_is(argv[i], "store"));
+}
+
+uint32_t category_key_pattern(const struct command *def, uint32_t argc, const struct slice *argv)
+{
+    if (def->shape != SHAPE_KEY_PATTERNS) return 0;
+    for (uint32_t i = 2; i + 1 < argc; i = sort_next_option(argv, i))
+        if (slice_is(argv[i], "get") || (slice_is(argv[i], "by") && argv[i + 1].bytes > 0 &&
+                                         memchr(argv[i + 1].at, '*', argv[i + 1].bytes) != NULL))
+            return i;
+    return 0;
+}
+
+uint32_t category_stored_key(uint32_t argc, const struct slice *argv)
+{
+    uint32_t found = 0;
+
+    for (uint32_t i = 2; i + 1 < argc; i = sort_next_option(argv, i))
+        if (slice_is(argv[i], "store")) found = i + 1;
+    return found;
+}
+
+uint32_t category_keys_option(uint32_t argc, const struct slice *argv)
+{
+    for (uint32_t i = 6; i < argc; i++) {
+        if (slice_is(argv[i], "keys")) return i + 1;
+        i += slice_is(argv[i], "auth") ? 1 : slice_is(argv[i], "auth2") ? 2 : 0;
+    }
+    return 0;
+}
+
+/* migrated_key() returns the index of the first key of a MIGRATE command. */
+static uint32_t migrated_key(uint32_t argc, const struct slice *argv)
+{
+    uint32_t first = category_keys_option(argc, argv);
+
+    return first != 0 && argv[3].bytes == 0 ? first : 3;
+}
+
+uint32_t category_refused_key(const struct command *def, uint32_t argc, const struct slice *argv,
+                              bool (*allows)(const void *arg, struct slice key, unsigned needs),
+                              const void *arg)
+{
+    const struct loom_keys *groups = def->api_def != NULL ? def->api_def->keys : def->key_groups;
+    /* Always use the key groups of a plugin API command: a single range of keys may combine several
+     * access modes. */
+    struct command by_groups = *def;
+    struct key_positions positions;
+
+    if (def->shape == SHAPE_KEYS_OPTION) {
+        uint32_t first = migrated_key(argc, argv);
+
+        for (uint32_t i = first; i < (first == 3 ? 4 : argc); i++)
+            if (!allows(arg, argv[i], KEY_BOTH)) return i;
+        return 0;
+    }
+    if (def->shape == SHAPE_KEY_PATTERNS) {
+        if (!allows(arg, argv[1], KEY_READ)) return 1;
+        for (uint32_t i = 2; i + 1 < argc; i = sort_next_option(argv, i))
+            if (slice_is(argv[i], "store") && !allows(arg, argv[i + 1], KEY_WRITE)) return i + 1;
+        return 0;
+    }
+    bool needs_both = category_has_read_write_option(def, argc, argv);
+
+    by_groups.key_groups = groups;
+    command_key_positions(&by_groups, argc, argv, &positions);
+    for (uint32_t run = 0, i = 0; run < LOOM_KEY_GROUPS; run++) {
+        uint8_t plain = def->flags & COMMAND_WRITE ? LOOM_KEY_UPDATE : LOOM_KEY_READ;
+        uint8_t access = groups != NULL ? groups[run].access : plain;
+
+        for (uint32_t k = 0; k < positions.runs[run].n; k++, i++) {
+            uint32_t at = positions.runs[run].first + k * positions.step;
+
+            if (!allows(arg, argv[at], needs_both ? KEY_BOTH : key_needs(def, i, access)))
+                return at;
+        }
+    }
+    return 0;
+}

@@ -1,0 +1,292 @@
+/* This file checks whether a user's permissions allow a command. */
+#include "plugins/internal/acl/permissions.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/glob.h"
+#include "core/base/metric.h"
+
+enum { RESULT_UNKNOWN, RESULT_ALLOWED, RESULT_REFUSED };
+
+/* The command that is being authorized. */
+struct access_query {
+    const struct command *def;
+    uint32_t argc;
+    const struct slice *argv;
+    uint8_t db;
+};
+
+static bool refuse_argument(const struct access_query *query, enum refusal_kind kind,
+                            uint32_t argument, struct refusal *ret)
+{
+    struct slice name = slice_of(query->def->name, strlen(query->def->name));
+
+    *ret = (struct refusal){kind, argument, kind == REFUSED_COMMAND ? name : query->argv[argument]};
+    return false;
+}
+
+/* ---- commands -------------------------------------------------------------------------------- */
+
+static bool selector_allows_command(struct selector *s, const struct access_query *query)
+{
+    size_t index = command_index(query->def);
+    bool is_cacheable = command_at(index) == query->def, allows = s->all_commands;
+    uint8_t result = is_cacheable ? METRIC_READ(s->command_cache[index]) : RESULT_UNKNOWN;
+
+    if (result != RESULT_UNKNOWN) return result == RESULT_ALLOWED;
+    const char *name = command_at(index)->name;
+    uint64_t categories = category_bits(query->def);
+    size_t bytes = strlen(name);
+
+    for (uint32_t i = 0; i < s->rules.n; i++) {
+        const struct permissions_rule *rule = &s->rules.all[i];
+        struct slice text = rule->text;
+
+        if (rule->category != CATEGORIES) {
+            if (categories >> rule->category & 1) allows = rule->allows;
+        } else if (slice_is(text, name)) {
+            allows = rule->allows;
+        } else if (text.bytes > bytes && text.at[bytes] == '|' &&
+                   slice_is(slice_of(text.at, bytes), name)) {
+            struct slice first = slice_of(text.at + bytes + 1, text.bytes - bytes - 1);
+
+            is_cacheable = false;
+            if (query->argc > 1 && slice_compare_nocase(first, query->argv[1]) == 0)
+                allows = rule->allows;
+        }
+    }
+    if (is_cacheable) METRIC_SET(s->command_cache[index], allows ? RESULT_ALLOWED : RESULT_REFUSED);
+    return allows;
+}
+
+/* ---- databases ------------------------------------------------------------------------------- */
+
+/* selector_allows_db() checks the database number in the given argument. An invalid number passes,
+ * so that the command itself reports the error. */
+static bool selector_allows_db(const struct selector *s, const struct access_query *query,
+                               uint32_t argument, struct refusal *ret)
+{
+    int64_t db;
+
+    if (!bytes_to_i64(query->argv[argument], &db) || db < 0 || db >= STORE_DBS ||
+        (s->dbs >> db & 1))
+        return true;
+    return refuse_argument(query, REFUSED_DATABASE, argument, ret);
+}
+
+static bool selector_allows_dbs(const struct selector *s, const struct access_query *query,
+                                struct refusal *ret)
+{
+    const uint32_t data_categories =
+        LOOM_CATEGORY_KEYSPACE | LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE;
+
+    if (s->dbs == PERMISSIONS_ALL_DBS) return true;
+    switch (query->def->shape) {
+    case SHAPE_CHOOSES_DB: return selector_allows_db(s, query, 1, ret);
+    case SHAPE_TWO_DBS:
+        return selector_allows_db(s, query, 1, ret) && selector_allows_db(s, query, 2, ret);
+    case SHAPE_ALL_DBS: return refuse_argument(query, REFUSED_DATABASE, 0, ret);
+    case SHAPE_TARGET_DB:
+        if (!selector_allows_db(s, query, 2, ret)) return false;
+        break;
+    case SHAPE_DB_OPTION:
+        for (uint32_t i = 3; i + 1 < query->argc; i++)
+            if (slice_is(query->argv[i], "db") && !selector_allows_db(s, query, i + 1, ret))
+                return false;
+        break;
+    default:
+        if (query->def->first_key == 0 && !(category_bits(query->def) & data_categories))
+            return true;
+    }
+    return (s->dbs >> query->db & 1) || refuse_argument(query, REFUSED_DATABASE, 0, ret);
+}
+
+/* ---- keys and channels ----------------------------------------------------------------------- */
+
+static bool selector_allows_key(const void *selector, struct slice key, unsigned needs)
+{
+    const struct permissions_list *keys = &((const struct selector *)selector)->keys;
+
+    for (uint32_t i = 0; i < keys->n; i++)
+        if ((keys->all[i].needs & needs) == needs && glob_match_once(keys->all[i].text, key))
+            return true;
+    return false;
+}
+
+static bool selector_reads_all(const struct selector *s)
+{
+    for (uint32_t i = 0; i < s->keys.n; i++)
+        if ((s->keys.all[i].needs & KEY_READ) && slice_is(s->keys.all[i].text, "*")) return true;
+    return false;
+}
+
+static bool selector_allows_keys(const struct selector *s, const struct access_query *query,
+                                 struct refusal *ret)
+{
+    if (s->all_keys) return true;
+    uint32_t at =
+        category_refused_key(query->def, query->argc, query->argv, selector_allows_key, s);
+
+    if (at != 0) return refuse_argument(query, REFUSED_KEY, at, ret);
+    at = category_key_pattern(query->def, query->argc, query->argv);
+    return at == 0 || selector_reads_all(s) || refuse_argument(query, REFUSED_PATTERN, at, ret);
+}
+
+static bool selector_allows_channel(const struct selector *s, struct slice name, bool is_pattern)
+{
+    for (uint32_t i = 0; i < s->channels.n; i++) {
+        struct slice allowed = s->channels.all[i].text;
+
+        if (is_pattern ? slice_equal(allowed, name) : glob_match_once(allowed, name)) return true;
+    }
+    return s->all_channels;
+}
+
+static bool selector_allows_channels(const struct selector *s, const struct access_query *query,
+                                     struct refusal *ret)
+{
+    enum command_shape shape = query->def->shape;
+    bool all = shape == SHAPE_CHANNELS || shape == SHAPE_CHANNEL_PATTERNS;
+    uint32_t end = all ? query->argc : shape == SHAPE_CHANNEL ? 2 : 0;
+
+    for (uint32_t i = 1; i < end; i++)
+        if (!selector_allows_channel(s, query->argv[i], shape == SHAPE_CHANNEL_PATTERNS))
+            return refuse_argument(query, REFUSED_CHANNEL, i, ret);
+    return true;
+}
+
+/* ---- complete checks ------------------------------------------------------------------------- */
+
+static bool selector_allows(struct selector *s, const struct access_query *query,
+                            struct refusal *ret)
+{
+    if (!selector_allows_dbs(s, query, ret)) return false;
+    if (!selector_allows_command(s, query)) return refuse_argument(query, REFUSED_COMMAND, 0, ret);
+    if (query->def->shape != SHAPE_WRAPPER)
+        return selector_allows_keys(s, query, ret) && selector_allows_channels(s, query, ret);
+    const struct access_query wrapped = {command_resolve(query->argc - 2, query->argv + 2),
+                                         query->argc - 2, query->argv + 2, query->db};
+
+    /* An unknown wrapped command or a nested LOOM.ONCE is never executed, so it needs no check. */
+    return wrapped.def == NULL || wrapped.def == query->def || selector_allows(s, &wrapped, ret);
+}
+
+bool permissions_allow(const struct permissions *permissions, const struct command *def,
+                       uint32_t argc, const struct slice *argv, uint8_t db, struct refusal *ret)
+{
+    struct access_query query = {def, argc, argv, db};
+    struct refusal refusal;
+
+    if (def->flags & COMMAND_NO_AUTH) return true;
+    if (def->authorized_as != NULL)
+        query.def = command_find(slice_of(def->authorized_as, strlen(def->authorized_as)));
+    for (uint32_t i = 0; i < permissions->n_selectors; i++) {
+        if (selector_allows(&permissions->selectors[i], &query, &refusal)) return true;
+        if (i == 0 || refusal.kind > ret->kind ||
+            (refusal.kind == ret->kind && refusal.argument > ret->argument))
+            *ret = refusal;
+    }
+    return false;
+}
+
+bool permissions_allow_channel(const struct permissions *permissions, struct slice name,
+                               bool is_pattern)
+{
+    for (uint32_t i = 0; i < permissions->n_selectors; i++)
+        if (selector_allows_channel(&permissions->selectors[i], name, is_pattern)) return true;
+    return false;
+}
+
+/* ends_with_star() returns true only if the last token of a pattern is a star. A pattern with an
+ * escape or a character class qualifies only if the star cannot be a part of it. */
+static bool ends_with_star(struct slice pattern)
+{
+    bool is_in_class = false, is_star = false;
+
+    for (size_t i = 0; i < pattern.bytes; i++) {
+        char c = pattern.at[i];
+
+        is_star = c == '*' && !is_in_class;
+        if (c == '\\' || (c == '-' && is_in_class)) i++;
+        else if (c == '[' || c == ']') is_in_class = c == '[';
+    }
+    return is_star;
+}
+
+/* A rule such as +get|NAME allows one key, so it does not count for a prefix. */
+static bool selector_allows_a_reader(struct selector *s, struct slice name, bool is_prefix)
+{
+    static const char *const readers[] = {"get",      "mget",   "getrange", "hget",
+                                          "hgetall",  "hscan",  "lrange",   "sscan",
+                                          "smembers", "zrange", "xrange",   "dump"};
+
+    for (size_t i = 0; i < sizeof readers / sizeof *readers; i++) {
+        const struct slice argv[] = {slice_of_text(readers[i]), name};
+        const struct access_query query = {command_find(argv[0]), is_prefix ? 1 : 2, argv, 0};
+
+        if (query.def != NULL && selector_allows_command(s, &query)) return true;
+    }
+    return false;
+}
+
+bool permissions_allow_reading(const struct permissions *permissions, uint8_t db, struct slice name,
+                               bool is_prefix)
+{
+    for (uint32_t i = 0; i < permissions->n_selectors; i++) {
+        struct selector *s = &permissions->selectors[i];
+
+        if (!(s->dbs >> db & 1) || !selector_allows_a_reader(s, name, is_prefix)) continue;
+        if (s->all_keys || selector_reads_all(s)) return true;
+        for (uint32_t k = 0; k < s->keys.n; k++) {
+            const struct permissions_rule *rule = &s->keys.all[k];
+
+            if ((rule->needs & KEY_READ) && (!is_prefix || ends_with_star(rule->text)) &&
+                glob_match_once(rule->text, name))
+                return true;
+        }
+    }
+    return false;
+}
+
+bool permissions_allow_all(const struct permissions *permissions)
+{
+    for (uint32_t i = 0; i < permissions->n_selectors; i++) {
+        const struct selector *s = &permissions->selectors[i];
+        bool all =
+            s->all_commands && s->all_keys && s->all_channels && s->dbs == PERMISSIONS_ALL_DBS;
+
+        for (uint32_t k = 0; all && k < s->rules.n; k++) all = s->rules.all[k].allows;
+        if (all) return true;
+    }
+    return false;
+}
+
+const char *refusal_text(const struct refusal *refusal, const struct permissions *permissions,
+                         bool is_verbose, char ret[REFUSAL_TEXT_BYTES])
+{
+    static const char *const forms[][3] = {
+        [REFUSED_DATABASE] = {"access database ", "", "database"},
+        [REFUSED_COMMAND] = {"run the '", "' command", NULL},
+        [REFUSED_KEY] = {"access the '", "' key", "a key"},
+        [REFUSED_CHANNEL] = {"access the '", "' channel", "a channel"}};
+    const char *const *form = forms[refusal->kind];
+    struct slice user = permissions->name, object = refusal->object;
+
+    if (refusal->kind == REFUSED_PATTERN)
+        snprintf(ret, REFUSAL_TEXT_BYTES,
+                 "%s option of SORT denied due to insufficient ACL permissions.",
+                 slice_is(object, "by") ? "BY" : "GET");
+    else if (!is_verbose && form[2] != NULL)
+        snprintf(ret, REFUSAL_TEXT_BYTES, "No permissions to access %s", form[2]);
+    else
+        snprintf(ret, REFUSAL_TEXT_BYTES, "User %.*s has no permissions to %s%.*s%s",
+                 CMD_SHOWN(user, 128), form[0], CMD_SHOWN(object, 256), form[1]);
+    return ret;
+}
+
+bool permissions_are_forwarded(const struct command *def)
+{
+    return (def->flags & COMMAND_SCRIPT) && def->first_key > 0 &&
+           (category_bits(def) & LOOM_CATEGORY_SCRIPTING);
+}

@@ -1,0 +1,327 @@
+/* This file implements the table of users that are active on this node. */
+#include "plugins/internal/acl/user_table.h"
+
+#include <string.h>
+
+#include "core/server/audit.h"
+
+/* user_table_lookup() returns a borrowed user, or NULL. The caller must hold `lock` or
+ * edit_lock. */
+static struct user *user_table_lookup(struct user_table *table, struct slice name,
+                                      bool *ret_is_local)
+{
+    struct user *user = users_find(&table->local, name);
+
+    if (ret_is_local != NULL) *ret_is_local = user != NULL;
+    if (user == NULL) user = users_find(user_table_shared(table), name);
+    if (!slice_equal(name, USER_DEFAULT)) return user;
+    /* The replicated default user may have been made passwordless on a node, or at a time, where
+     * that was safe. An exposed node uses its built-in default user instead. */
+    return user == NULL || (table->is_exposed && user_is_open(user)) ? table->builtin : user;
+}
+
+/* check_watch() requires `lock` to be held. */
+static void check_watch(struct user_table *table, struct user_watch *watch)
+{
+    if (!user_continues_login(user_table_lookup(table, user_name(watch->user), NULL), watch->user))
+        METRIC_SET(watch->is_revoked, true);
+}
+
+void user_table_watch(struct user_table *table, struct user_watch *watch, struct user *user)
+{
+    *watch = (struct user_watch){.user = user_hold(user)};
+    pthread_mutex_lock(&table->lock);
+    LIST_INSERT_HEAD(&table->watches, watch, link);
+    check_watch(table, watch);
+    pthread_mutex_unlock(&table->lock);
+}
+
+void user_table_unwatch(struct user_table *table, struct user_watch *watch)
+{
+    pthread_mutex_lock(&table->lock);
+    LIST_REMOVE(watch, link);
+    pthread_mutex_unlock(&table->lock);
+    user_drop(watch->user);
+    watch->user = NULL;
+}
+
+/* user_table_publish() announces that users were replaced, by incrementing the generation. It
+ * releases `lock`, which the caller must hold. */
+static void directory_publish(struct user_table *table)
+{
+    for (struct user_watch *at = LIST_FIRST(&table->watches); at != NULL; at = LIST_NEXT(at, link))
+        check_watch(table, at);
+    __atomic_store_n(&table->server->password_required,
+                     !user_is_open(user_table_lookup(table, USER_DEFAULT, NULL)), __ATOMIC_RELEASE);
+    __atomic_fetch_add(&table->generation, 1, __ATOMIC_RELEASE);
+    pthread_mutex_unlock(&table->lock);
+}
+
+static void users_swap(struct users *a, struct users *b)
+{
+    struct users previous = *a;
+
+    *a = *b;
+    *b = previous;
+}
+
+struct user *user_table_find(struct user_table *table, struct slice name, bool *ret_is_local)
+{
+    pthread_mutex_lock(&table->lock);
+    struct user *user = user_hold(user_table_lookup(table, name, ret_is_local));
+
+    pthread_mutex_unlock(&table->lock);
+    return user;
+}
+
+int user_table_list(struct user_table *table, struct users *ret)
+{
+    pthread_mutex_lock(&table->lock);
+    int rc = users_put(ret, table->builtin);
+
+    if (rc == 0) rc = users_put_all(ret, user_table_shared(table));
+    if (rc == 0) rc = users_put_all(ret, &table->local);
+    pthread_mutex_unlock(&table->lock);
+    return rc;
+}
+
+bool user_table_default_is_restricted(struct user_table *table)
+{
+    pthread_mutex_lock(&table->lock);
+    const struct user *user = users_find(&table->replicated, USER_DEFAULT);
+    bool is_closed = user != NULL && !user_is_open(user);
+
+    pthread_mutex_unlock(&table->lock);
+    return is_closed;
+}
+
+unsigned user_table_options(const struct user_table *table)
+{
+    return METRIC_READ(table->all_channels) ? PERMISSIONS_ALL_CHANNELS : 0;
+}
+
+int user_table_check_open(const struct user_table *table, const struct user *user,
+                          struct error *error)
+{
+    if (!table->is_exposed || user == NULL || !user_is_open(user)) return 0;
+    return error_set(
+        error, LOOM_E_CONFIG,
+        "insecure default user refused: other machines could connect without a password. Give the "
+        "default user a password, disable it, or set server.allow_open = true");
+}
+
+int user_table_set_replicated(struct user_table *table, const struct slice *text)
+{
+    struct users replicated = {0};
+    int rc = text != NULL ? users_read(*text, user_table_shared(table), &replicated) : 0;
+
+    if (rc == 0) {
+        pthread_mutex_lock(&table->lock);
+        users_swap(&table->replicated, &replicated);
+        table->has_replicated = text != NULL;
+        directory_publish(table);
+    }
+    users_free(&replicated);
+    return rc;
+}
+
+/* ---- server.requirepass ---------------------------------------------------------------------- */
+
+/* with_password() creates a copy of `old` that has server.requirepass as its only password. If old
+ * is NULL, it creates a default user with all permissions. */
+static int with_password(const struct user_table *table, const struct user *old, struct user **ret,
+                         struct error *error)
+{
+    const char *password = table->server->config->server.requirepass;
+    const size_t prefix_bytes = strlen(LOGIN_HASH_PREFIX);
+    char word[OPTION_TEXT_MAX + 1] = "nopass";
+
+    if (strncmp(password, LOGIN_HASH_PREFIX, prefix_bytes) == 0 &&
+        strlen(password) == prefix_bytes + LOGIN_HASH_BYTES)
+        snprintf(word, sizeof word, "#%s", password + prefix_bytes);
+    else if (*password != '\0') snprintf(word, sizeof word, ">%s", password);
+    const struct slice words[] = {
+        slice_of_text("resetpass"),
+        slice_of_text(word),
+        slice_of_text(*password == '\0' && table->is_exposed ? "off" : "on"),
+        slice_of_text("~*"),
+        slice_of_text("&*"),
+        slice_of_text("+@all")};
+    const struct user_rules rules = {USER_DEFAULT, words, old != NULL ? 2 : 6, .is_quiet = true};
+    int rc = user_apply_rules(old, &rules, ret, error);
+
+    explicit_bzero(word, sizeof word);
+    return rc;
+}
+
+int user_table_set_password(struct user_table *table, struct error *error)
+{
+    struct user *builtin = NULL, *changed = NULL, *previous;
+    int rc = 0;
+
+    pthread_mutex_lock(&table->edit_lock);
+    struct user *shared = users_find(user_table_shared(table), USER_DEFAULT);
+
+    if (users_find(&table->local, USER_DEFAULT) != NULL)
+        rc = error_set(error, LOOM_E_CONFIG,
+                       "cannot set server.requirepass: the default user is defined in [users]. "
+                       "Change its password there");
+    else if (shared != NULL && table->has_replicated && table->server->wal != NULL)
+        rc = error_set(error, LOOM_E_CONFIG,
+                       "cannot set server.requirepass: the default user is managed by ACL "
+                       "commands. Use ACL SETUSER default");
+    if (rc == 0) rc = with_password(table, NULL, &builtin, error);
+    /* A NULL error means that CONFIG SET is being rolled back, so restore the previous
+     * passwords. */
+    if (error == NULL) changed = user_hold(table->replaced);
+    else if (rc == 0 && shared != NULL) rc = with_password(table, shared, &changed, error);
+    if (rc == 0) rc = user_table_check_open(table, changed, error);
+    user_drop(table->replaced);
+    table->replaced = rc == 0 ? user_hold(shared) : NULL;
+    if (rc == 0) {
+        pthread_mutex_lock(&table->lock);
+        if (changed != NULL && users_put(user_table_shared(table), changed) != 0)
+            rc = error_set(error, LOOM_E_NOMEM, "cannot set the password: out of memory");
+        previous = table->builtin;
+        table->builtin = builtin;
+        builtin = previous;
+        directory_publish(table);
+    }
+    pthread_mutex_unlock(&table->edit_lock);
+    user_drop(builtin);
+    user_drop(changed);
+    return rc;
+}
+
+/* ---- [users] --------------------------------------------------------------------------------- */
+
+static int declare_entry(const struct ini_entry *entry, unsigned options, struct user **ret,
+                         struct error *error)
+{
+    const struct user_rules rules = {slice_of_text(entry->key), .options = options,
+                                     .created_version = LOCAL_USER_VERSION, .is_quiet = true};
+
+    return user_declare(&rules, slice_of_text(entry->value), ret, error);
+}
+
+int user_table_check_entry(const struct ini_entry *entry, struct error *error)
+{
+    struct user *user = NULL;
+    int rc = declare_entry(entry, PERMISSIONS_ANY_NAME, &user, error);
+
+    user_drop(user);
+    return rc;
+}
+
+static int read_local_users(unsigned options, const struct ini *sources, struct users *ret,
+                            struct error *error)
+{
+    int rc = 0;
+
+    for (const struct ini_entry *at = sources->entries;
+         rc == 0 && at < sources->entries + sources->n; at++) {
+        struct user *user = NULL;
+
+        if (strcmp(at->section, "users") != 0 || ini_find(sources, "users", at->key) != at)
+            continue;
+        rc = declare_entry(at, options, &user, error);
+        if (rc == 0 && users_put(ret, user) != 0)
+            rc = error_set(error, LOOM_E_NOMEM, "cannot add the user: out of memory");
+        if (rc != 0) option_wrap(error, at->location, at->section, at->key, "***");
+        user_drop(user);
+    }
+    return rc;
+}
+
+int user_table_check_config(const struct config *config, struct error *error)
+{
+    struct users local = {0};
+    int rc = read_local_users(0, config_sources(config), &local, error);
+
+    users_free(&local);
+    return rc;
+}
+
+static bool is_same_user(const struct user *a, const struct user *b)
+{
+    return a->created_version == b->created_version && slice_equal(a->line, b->line);
+}
+
+/* audit_local_changes() records in the audit log how a reload (SIGHUP) has changed [users]. */
+static void audit_local_changes(const struct user_table *table, const struct users *old_users)
+{
+    const struct audit_event event = {AUDIT_USER, .outcome = AUDIT_DONE};
+
+    for (uint32_t i = 0; i < table->local.n; i++) {
+        struct slice name = user_name(table->local.all[i]);
+        struct user *previous = users_find(old_users, name);
+
+        if (previous == NULL || !is_same_user(previous, table->local.all[i]))
+            audit_report(table->server, &event, "[users] %.*s is %s", (int)name.bytes, name.at,
+                         previous == NULL ? "new" : "changed");
+    }
+    for (uint32_t i = 0; i < old_users->n; i++) {
+        struct slice name = user_name(old_users->all[i]);
+
+        if (users_find(&table->local, name) == NULL)
+            audit_report(table->server, &event, "[users] %.*s was removed", (int)name.bytes,
+                         name.at);
+    }
+}
+
+int user_table_set_local(struct user_table *table, const struct ini *sources, struct error *error)
+{
+    struct users local = {0};
+    int rc =
+        sources->n > 0 ? read_local_users(user_table_options(table), sources, &local, error) : 0;
+
+    pthread_mutex_lock(&table->edit_lock);
+    const struct user *user = users_find(&local, USER_DEFAULT);
+
+    /* Removing the local default user makes the shared default user active. */
+    if (user == NULL && users_find(&table->local, USER_DEFAULT) != NULL)
+        user = users_find(user_table_shared(table), USER_DEFAULT);
+    if (rc == 0) rc = user_table_check_open(table, user, error);
+    if (rc == 0) {
+        pthread_mutex_lock(&table->lock);
+        users_swap(&table->local, &local);
+        directory_publish(table);
+        /* Only reloads are audited, not the initial load. */
+        if (sources != config_sources(table->server->config)) audit_local_changes(table, &local);
+    }
+    pthread_mutex_unlock(&table->edit_lock);
+    users_free(&local);
+    return rc;
+}
+
+/* ---- startup and shutdown -------------------------------------------------------------------- */
+
+int user_table_open(struct user_table *table, struct server *server, struct error *error)
+{
+    const struct config *config = server->config;
+
+    table->server = server;
+    table->is_exposed = config_is_remote(config->server.bind) && !config->server.allow_open;
+    int rc = with_password(table, NULL, &table->builtin, error);
+
+    if (rc == 0) rc = user_table_set_local(table, config_sources(config), error);
+    if (rc != 0 || *table->path == '\0') return rc;
+    rc = users_load(&(struct users_file){table->path, user_table_options(table), &table->replicated,
+                                         .local = &table->local},
+                    &table->from_file, error);
+    if (rc == 0)
+        rc = user_table_check_open(table, users_find(&table->from_file, USER_DEFAULT), error);
+    pthread_mutex_lock(&table->lock);
+    directory_publish(table);
+    return rc;
+}
+
+void user_table_close(struct user_table *table)
+{
+    users_free(&table->local);
+    users_free(&table->from_file);
+    users_free(&table->replicated);
+    user_drop(table->builtin);
+    user_drop(table->replaced);
+    table->builtin = table->replaced = NULL;
+}

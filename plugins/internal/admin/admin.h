@@ -1,0 +1,52 @@
+/* This header holds the declarations that the files of the admin plugin share. */
+#ifndef PLUGINS_INTERNAL_ADMIN_ADMIN_H
+#define PLUGINS_INTERNAL_ADMIN_ADMIN_H
+
+#include "core/server/conn.h"
+#include "core/server/module.h"
+
+extern const struct command connection_commands[], server_commands[];
+extern const struct command client_subcommands[], config_subcommands[], debug_subcommands[],
+    plugin_subcommands[];
+
+extern const struct module admin_module;
+
+struct pause { /* The module's state for CLIENT PAUSE. The deadline is server->paused_until_ms. */
+    pthread_mutex_t lock;
+    bool all; /* True if reads are paused too. METRIC_READ() needs no lock. */
+};
+void client_pause(struct call *call);
+void client_unpause(struct call *call);
+/* These two functions are hooks of the module. pause_admits() returns false if the command must
+ * wait. */
+bool pause_admits(struct call *call, bool again);
+void pause_tick(struct server *server, uint64_t every_ms);
+
+/* This hook of the module runs this node's part of PLUGIN SWAP with CLUSTER. */
+void plugin_swap_surveyed(struct server *server, struct slice question, struct text *answer);
+
+/* ---- shared by CLIENT and HELLO -------------------------------------------------------------- */
+
+#define CLIENT_TEXT_MAX 1024u /* Maximum length of a client's name or its library's name. */
+#define CLIENT_LINE_BYTES (3 * CLIENT_TEXT_MAX + 1024) /* One line of CLIENT LIST. */
+
+/* client_text_check() returns true if text may appear in a line of CLIENT LIST. Otherwise it
+ * replies with an error that begins with label, such as "Client names". */
+bool client_text_check(struct call *call, const char *label, struct slice text);
+/* client_text_set() copies a checked text into a field of the session, such as session->name. An
+ * empty text clears the field. It takes the lock under which CLIENT LIST reads. If memory is
+ * exhausted, it replies with an error and returns false. */
+bool client_text_set(struct call *call, char **field, struct slice text);
+
+void client_list(struct call *call);
+void client_kill(struct call *call);
+
+/* kill_wait_begin() postpones a CLIENT KILL that has killed other connections, until their event
+ * loops have freed them or a second has passed. It returns false if the command must reply now, for
+ * example inside a transaction. Whenever the command runs, it first calls kill_wait_continue(),
+ * which stores the number of killed connections unless it returns KILL_WAIT_NONE. */
+enum kill_wait_state { KILL_WAIT_NONE, KILL_WAIT_POSTPONED, KILL_WAIT_OVER };
+bool kill_wait_begin(struct call *call, uint64_t n_killed);
+enum kill_wait_state kill_wait_continue(struct call *call, uint64_t *ret_n_killed);
+
+#endif

@@ -1,0 +1,186 @@
+/* This file implements CONFIG, which reads and changes settings on a running node.
+ *
+ * Inside MULTI, CONFIG runs before the other commands. EXEC holds partition locks, and a change of
+ * the memory limit takes them while it holds the configuration lock.
+ *
+ * In a database with its own limit, Redis' names maxmemory and maxmemory-policy stand for the
+ * settings of that database. */
+#include <ctype.h>
+#include <inttypes.h>
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "core/base/text.h"
+#include "core/config/config_table.h"
+#include "core/server/cmd_defs.h"
+#include "core/server/conn.h"
+#include "core/store/pool.h"
+#include "plugins/internal/admin/admin.h"
+
+/* ---- GET ------------------------------------------------------------------------------------- */
+
+struct config_matches {
+    struct reply *reply;
+    const struct pool *pool; /* The pool of the client's database. */
+    struct text names;       /* The names already in the reply, each NUL-terminated. */
+    uint64_t n;
+};
+
+static bool seen(const struct config_matches *matches, const char *name)
+{
+    const char *at = matches->names.at, *end = at + matches->names.used;
+
+    for (; at < end; at += strlen(at) + 1)
+        if (strcmp(at, name) == 0) return true;
+    return false;
+}
+
+static void get_one(void *arg, const char *name, const char *value)
+{
+    struct config_matches *matches = arg;
+    const struct pool *pool = matches->pool;
+    char own[POOL_POLICY_BYTES];
+
+    if (seen(matches, name)) return;
+    if (pool->index != POOL_SHARED && strcmp(name, "maxmemory") == 0) {
+        snprintf(own, sizeof own, "%" PRId64, METRIC_READ(pool->max_bytes));
+        value = own;
+    } else if (pool->index != POOL_SHARED && strcmp(name, "maxmemory-policy") == 0) {
+        value = config_policy_for_redis(pool_policy(pool, own));
+    }
+    text_add_bytes(&matches->names, name, strlen(name) + 1);
+    reply_text(matches->reply, name);
+    reply_text(matches->reply, value);
+    matches->n++;
+}
+
+static void run_get(struct call *call)
+{
+    struct config_matches matches = {.reply = call->reply,
+                                     .pool = store_pool(call->store, call->session->db)};
+    size_t before = call->reply->bytes;
+    size_t header_at = reply_later(call->reply);
+    int rc = 0;
+
+    for (uint32_t i = 2; rc == 0 && i < call->argc; i++)
+        rc = config_get(server_of(call)->config, call->argv[i], get_one, &matches);
+    if (rc != 0 || matches.names.failed) {
+        reply_rewind(call->reply, before);
+        call_failed(call, LOOM_E_NOMEM);
+    } else {
+        reply_map_at(call->reply, header_at, matches.n);
+    }
+    text_free(&matches.names);
+}
+
+/* ---- SET ------------------------------------------------------------------------------------- */
+
+static void reply_refused(struct call *call, struct slice name, int code, const struct error *error)
+{
+    if (code == LOOM_E_UNSUPPORTED)
+        call_error(call, "Unknown option or number of arguments for CONFIG SET - '%.*s'",
+                   CMD_SHOWN(name, 128));
+    else
+        call_error(call, "CONFIG SET failed (possibly related to argument '%.*s') - %s",
+                   CMD_SHOWN(name, 128), error->text);
+}
+
+struct own_setting {
+    char name[32], value[POOL_POLICY_BYTES];
+};
+
+/* translate_for_database() replaces a pair that has one of the two Redis names with the setting of
+ * database db. own[] holds the texts. */
+static void translate_for_database(struct config_pair *pair, uint8_t db, struct own_setting own[2])
+{
+    bool is_policy = slice_is(pair->name, "maxmemory-policy");
+    struct own_setting *to = &own[is_policy];
+    uint64_t bytes;
+
+    if (!is_policy && !slice_is(pair->name, "maxmemory")) return;
+    snprintf(to->name, sizeof to->name, "database.%u.%s", db, is_policy ? "policy" : "max_memory");
+    pair->name = slice_of_text(to->name);
+    if (pair->value.bytes >= sizeof to->value || memchr(pair->value.at, '\0', pair->value.bytes))
+        return;
+    for (size_t i = 0; i < pair->value.bytes; i++)
+        to->value[i] = (char)tolower((unsigned char)pair->value.at[i]);
+    to->value[pair->value.bytes] = '\0';
+    if (!is_policy && !config_redis_size(to->value, &bytes)) return;
+    if (!is_policy) snprintf(to->value, sizeof to->value, "%" PRIu64, bytes);
+    pair->value = slice_of_text(to->value);
+}
+
+static void run_set(struct call *call)
+{
+    size_t n = (call->argc - 2) / 2, at = 0;
+    struct config_pair *pairs;
+    struct own_setting own[2];
+    struct error error = {0};
+    int code;
+
+    if (call->argc % 2 != 0) {
+        call_syntax_error(call);
+        return;
+    }
+    pairs = mem_alloc(MEM_CONFIG, n * sizeof *pairs);
+    if (pairs == NULL) {
+        call_failed(call, LOOM_E_NOMEM);
+        return;
+    }
+    for (size_t i = 0; i < n; i++)
+        pairs[i] = (struct config_pair){call->argv[2 + 2 * i], call->argv[3 + 2 * i]};
+    for (size_t i = 0; i < n && store_pool(call->store, call->session->db)->index != POOL_SHARED;
+         i++)
+        translate_for_database(&pairs[i], call->session->db, own);
+    code = config_set(server_of(call)->config, pairs, n, &at, &error);
+    if (code == 0) reply_ok(call->reply);
+    else reply_refused(call, call->argv[2 + 2 * (at < n ? at : n - 1)], code, &error);
+    mem_free(MEM_CONFIG, pairs);
+}
+
+/* ---- REWRITE and RESETSTAT ------------------------------------------------------------------- */
+
+static void run_rewrite(struct call *call)
+{
+    struct error error = {0};
+    int code;
+
+    if (config_file(server_of(call)->config) == NULL) {
+        call_error(call, "The server is running without a config file");
+        return;
+    }
+    code = config_rewrite(server_of(call)->config, &error);
+    if (code == 0) reply_ok(call->reply);
+    else call_error(call, "Rewriting config file: %s", error.text);
+}
+
+static void run_resetstat(struct call *call)
+{
+    int rc = 0;
+
+    MODULES_EACH (module)
+        if (rc == 0 && module->reset_stats != NULL)
+            rc = module->reset_stats(server_of(call), conn_of(call->session)->loop);
+    if (rc == 0) reply_ok(call->reply);
+    else call_failed(call, rc);
+}
+
+#define SUBCOMMAND(name, run, arity, flags, syntax, ...)                                           \
+    CMD_DEF("config|" name, run, arity, COMMAND_ADMIN | COMMAND_LOADING | (flags), "server",       \
+            "2.0.0", syntax, __VA_ARGS__)
+
+const struct command config_subcommands[] = {
+    SUBCOMMAND("get", run_get, -3, COMMAND_UNLOCKED, "parameter [parameter ...]",
+               "Returns the settings that match glob patterns, by their LoomCache or Redis names."),
+    SUBCOMMAND("help", cmd_help, 2, 0, "", "Lists the subcommands.",
+               .excluded_categories = LOOM_CATEGORY_ADMIN | LOOM_CATEGORY_DANGEROUS),
+    SUBCOMMAND("resetstat", run_resetstat, 2, COMMAND_UNLOCKED, "",
+               "Resets the statistics that INFO shows."),
+    SUBCOMMAND("rewrite", run_rewrite, 2, COMMAND_UNLOCKED, "",
+               "Writes the changes made by CONFIG SET to the configuration file."),
+    SUBCOMMAND("set", run_set, -4, COMMAND_UNLOCKED | COMMAND_NO_SLOWLOG,
+               "parameter value [parameter value ...]", "Changes one or more settings atomically."),
+    CMD_END,
+};
+
+#undef SUBCOMMAND

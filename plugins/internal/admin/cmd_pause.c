@@ -1,0 +1,76 @@
+/* This file implements CLIENT PAUSE and CLIENT UNPAUSE. During a pause, new commands from this
+ * node's clients wait in order. Commands that have already started continue, including blocking
+ * commands. */
+#include "core/command/transaction.h"
+#include "core/server/cmd_defs.h"
+#include "core/server/conn_requests.h"
+#include "plugins/internal/admin/admin.h"
+
+#define WRITE_FLAGS (COMMAND_WRITE | COMMAND_PUBLISHES)
+
+static struct pause *pause_of(const struct server *server)
+{
+    return module_state(server, &admin_module);
+}
+
+/* pause_set() starts, extends or ends a pause. An active pause is never shortened or weakened
+ * unless force is set. If until_ms is 0, the pause ends when force is set or its deadline has
+ * passed. */
+static void pause_set(struct server *server, uint64_t until_ms, bool all, bool force)
+{
+    struct pause *pause = pause_of(server);
+
+    pthread_mutex_lock(&pause->lock);
+    uint64_t old_ms = METRIC_READ(server->paused_until_ms);
+
+    if (old_ms > clock_boot_ms() && !force) {
+        all |= pause->all;
+        if (until_ms < old_ms) until_ms = old_ms;
+    }
+    METRIC_SET(pause->all, all);
+    METRIC_SET(server->paused_until_ms, until_ms);
+    server_set_intercept(server, INTERCEPT_PAUSE, until_ms != 0);
+    pthread_mutex_unlock(&pause->lock);
+    if (until_ms == 0) requests_wake(server);
+}
+
+void pause_tick(struct server *server, uint64_t every_ms)
+{
+    (void)every_ms;
+    if (METRIC_READ(server->paused_until_ms) != 0) pause_set(server, 0, false, false);
+}
+
+bool pause_admits(struct call *call, bool again)
+{
+    const struct server *server = server_of(call);
+    uint64_t until_ms = METRIC_READ(server->paused_until_ms);
+    uint32_t flags = call->command->flags;
+
+    if (until_ms == 0 || again || clock_boot_ms() >= until_ms || METRIC_READ(server->stopping))
+        return true;
+    if (strcmp(call->command->name, "exec") == 0) flags = transaction_flags(call->session);
+    return !METRIC_READ(pause_of(server)->all) && !(flags & WRITE_FLAGS);
+}
+
+void client_pause(struct call *call)
+{
+    bool all = call->argc == 3 || slice_is(call->argv[3], "all");
+    int64_t ms;
+
+    if (call->argc > 4) {
+        call_error(call,
+                   "unknown subcommand or wrong number of arguments for '%.*s'. Try CLIENT HELP.",
+                   CMD_SHOWN(call->argv[1], 128));
+    } else if (!all && !slice_is(call->argv[3], "write")) {
+        call_error(call, "CLIENT PAUSE mode must be WRITE or ALL");
+    } else if (call_timeout(call, 2, &ms)) {
+        pause_set(server_of(call), clock_boot_ms() + (uint64_t)ms, all, false);
+        reply_ok(call->reply);
+    }
+}
+
+void client_unpause(struct call *call)
+{
+    pause_set(server_of(call), 0, false, true);
+    reply_ok(call->reply);
+}

@@ -1,0 +1,392 @@
+/* This file implements PLUGIN, which lists, describes, loads and swaps plugins.
+ *
+ * A plugin has either one instance or one per partition. The reported numbers are sums over its
+ * instances. */
+#include <ctype.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/pack.h"
+#include "core/config/config_table.h"
+#include "core/plugin/attribution.h"
+#include "core/plugin/builds.h"
+#include "core/plugin/bundled.h"
+#include "core/plugin/host.h"
+#include "core/plugin/options.h"
+#include "core/server/audit.h"
+#include "core/server/cmd_defs.h"
+#include "core/server/login.h"
+#include "core/server/survey.h"
+#include "plugins/internal/admin/admin.h"
+
+#define SWAP_OPTIONS_MAX 32u
+#define SWAP_FORMAT 1u
+
+/* ---- sums over the instances ----------------------------------------------------------------- */
+
+struct counted {
+    /* This is a copy, because the instance may be destroyed. */
+    char name[PLUGIN_COUNTER_NAME_MAX];
+    uint64_t value;
+};
+
+struct gathered {
+    const struct plugin *plugin;
+    uint32_t n_instances;
+    uint64_t bytes;
+    struct counted counters[PLUGIN_COUNTERS_MAX];
+    uint32_t n_counters;
+    uint64_t n_faults;
+};
+
+static void add_counter(struct gathered *g, const struct plugin_counter *counter)
+{
+    uint32_t i = 0;
+
+    while (i < g->n_counters && strcmp(g->counters[i].name, counter->name) != 0) i++;
+    if (i == PLUGIN_COUNTERS_MAX) return;
+    if (i == g->n_counters) {
+        snprintf(g->counters[i].name, sizeof g->counters[i].name, "%s", counter->name);
+        g->n_counters++;
+    }
+    g->counters[i].value += METRIC_READ(counter->value);
+}
+
+static void gather(void *arg, const struct plugin_instance *instance)
+{
+    struct gathered *g = arg;
+    int64_t bytes = METRIC_READ(instance->used_bytes);
+
+    /* loomctl takes an instance as proof that a swap has succeeded. */
+    if (instance->plugin != g->plugin || METRIC_READ(instance->is_starting)) return;
+    g->n_instances++;
+    g->n_faults += METRIC_READ(instance->n_faults);
+    if (bytes > 0) g->bytes += (uint64_t)bytes;
+    for (uint32_t i = 0; i < plugin_instance_counters(instance); i++)
+        add_counter(g, instance->counters[i]);
+}
+
+/* ---- replies --------------------------------------------------------------------------------- */
+
+#define IDENTITY 7
+static void reply_identity(struct reply *reply, const struct plugin *plugin)
+{
+    reply_pair_text(reply, "name", plugin->name);
+    reply_pair_text(reply, "kind", plugin_kind_name(plugin->kind));
+    reply_pair_text(reply, "version", plugin->version);
+    reply_pair_text(reply, "vendor", plugin->vendor);
+    reply_pair_text(reply, "license", plugin->license);
+    reply_pair_text(reply, "about", plugin->about);
+    reply_pair_text(reply, "file", plugin->file);
+}
+
+static void reply_options(struct reply *reply, const struct config *config,
+                          const struct plugin *plugin)
+{
+    /* The options of a source belong to its sections, so the plugin itself has no values. */
+    size_t n = plugin->kind != PLUGIN_SOURCE ? options_count(plugin->options) : 0;
+
+    reply_map(reply, n);
+    for (size_t i = 0; i < n; i++) {
+        const struct loom_option *option = &plugin->options[i];
+        const struct config_key *key = config_find_in(config, plugin->section, option->key);
+
+        reply_pair_text(reply, option->key, option_shown(option, key ? key->text : option->preset));
+    }
+}
+
+static void reply_plugin(struct reply *reply, const struct config *config,
+                         const struct plugin *plugin)
+{
+    struct gathered g = {.plugin = plugin};
+    bool is_outdated = registry_is_outdated(plugin);
+
+    plugin_instances_each(config->registry, gather, &g);
+    reply_map(reply, IDENTITY + 6u + is_outdated);
+    reply_identity(reply, plugin);
+    reply_pair_int(reply, "instances", g.n_instances);
+    reply_pair_int(reply, "memory-bytes", (int64_t)g.bytes);
+    reply_pair_int(reply, "faults", (int64_t)g.n_faults);
+    reply_pair_int(reply, "slow-calls", (int64_t)METRIC_READ(attribution_record(plugin)->n_slow));
+    reply_text(reply, "options");
+    reply_options(reply, config, plugin);
+    reply_text(reply, "counters");
+    reply_map(reply, g.n_counters);
+    for (uint32_t i = 0; i < g.n_counters; i++) {
+        reply_pair_int(reply, g.counters[i].name, (int64_t)g.counters[i].value);
+    }
+    if (is_outdated) reply_pair_int(reply, "file-changed", 1);
+}
+
+/* loaded_plugin_at() returns the i-th loaded plugin, or NULL after the last. The registry's plugins
+ * come before the bundled ones. */
+static const struct plugin *loaded_plugin_at(const struct config *config, size_t i)
+{
+    if (i < registry_count(config->registry)) return registry_at(config->registry, i);
+    i -= registry_count(config->registry);
+    BUNDLED_EACH (entry)
+        if (bundled_plugin(entry) != NULL && i-- == 0) return bundled_plugin(entry);
+    return NULL;
+}
+
+static void run_list(struct call *call)
+{
+    struct config *config = server_of(call)->config;
+    size_t n = 0;
+
+    config_lock(config);
+    while (loaded_plugin_at(config, n) != NULL) n++;
+    reply_array(call->reply, n);
+    for (size_t i = 0; i < n; i++) {
+        reply_map(call->reply, IDENTITY);
+        reply_identity(call->reply, loaded_plugin_at(config, i));
+    }
+    config_unlock(config);
+}
+
+/* A plugin can be named as "sieve" or as "eviction.sieve". */
+static bool is_named(const struct plugin *plugin, struct slice name)
+{
+    return slice_is(name, plugin->name) || slice_is(name, plugin->section);
+}
+
+static void run_plugin_info(struct call *call)
+{
+    struct config *config = server_of(call)->config;
+    const struct plugin *found = NULL;
+    struct slice name = call->argv[2];
+
+    config_lock(config);
+    for (size_t i = 0; (found = loaded_plugin_at(config, i)) != NULL; i++)
+        if (is_named(found, name)) break;
+    if (found != NULL) reply_plugin(call->reply, config, found);
+    else call_error(call, "No such plugin '%.*s'", CMD_SHOWN(name, 128));
+    config_unlock(config);
+}
+
+/* ---- loading and swapping -------------------------------------------------------------------- */
+
+/* take_word() accepts only a plain name, so that a client can load only the files that the operator
+ * put in plugins.path. */
+static bool take_word(struct call *call, uint32_t arg, char ret[OPTION_KEY_MAX * 2])
+{
+    struct slice word = call->argv[arg];
+
+    snprintf(ret, OPTION_KEY_MAX * 2, "%.*s", CMD_SHOWN(word, OPTION_KEY_MAX * 2 - 1));
+    if (strspn(ret, CONFIG_ID_LETTERS) == word.bytes) return true;
+    call_error(call,
+               "invalid name '%s': expected letters, digits, dots, dashes and underscores. A "
+               "plugin's file must be in a directory of plugins.path",
+               ret);
+    return false;
+}
+
+/* check_started() fails if the file has a plugin that does not run and cannot be swapped in. */
+static int check_started(const struct config *config, const char *file, struct error *error)
+{
+    static const char *const settings[PLUGIN_KINDS] = {[PLUGIN_STORAGE] = "[storage] backend",
+                                                       [PLUGIN_COMMAND] = "[plugins] commands",
+                                                       [PLUGIN_SOURCE] = "[source.NAME] plugin"};
+
+    for (size_t i = 0; i < registry_count(config->registry); i++) {
+        const struct plugin *plugin = registry_at(config->registry, i);
+        struct gathered g = {.plugin = plugin};
+
+        if (plugin_can_swap(plugin) || !registry_is_from(plugin, file)) continue;
+        plugin_instances_each(config->registry, gather, &g);
+        if (g.n_instances == 0)
+            return error_set(error, LOOM_E_UNSUPPORTED,
+                             "restart needed: the file is loaded, but %s %s cannot start at run "
+                             "time. Name it in %s and the file in [plugins] load, and restart the "
+                             "node",
+                             plugin_kind_noun(plugin->kind), plugin->name, settings[plugin->kind]);
+        if (registry_is_outdated(plugin))
+            return error_set(error, LOOM_E_UNSUPPORTED,
+                             "restart needed: %s %s cannot be replaced at run time, so its "
+                             "previous build is still in use",
+                             plugin_kind_noun(plugin->kind), plugin->name);
+    }
+    return 0;
+}
+
+static void run_plugin_load(struct call *call)
+{
+    struct config *config = server_of(call)->config;
+    char file[OPTION_KEY_MAX * 2];
+    struct error error;
+
+    if (!take_word(call, 2, file)) return;
+    config_lock(config);
+    int rc = config_load_file(config, file, &error);
+
+    if (rc == 0) rc = check_started(config, file, &error);
+    config_unlock(config);
+    if (rc == 0) reply_ok(call->reply);
+    else call_error(call, "%s", error.text);
+}
+
+/* swap_plugin() sets the plugin's options and the setting that selects it in one atomic CONFIG
+ * SET. `options` has n_words words, which are alternately a key and a value. */
+static int swap_plugin(struct config *config, enum plugin_kind kind, const char *name,
+                       const struct slice *options, uint32_t n_words, struct error *error)
+{
+    static const char *const choosers[PLUGIN_KINDS] = {[PLUGIN_EVICTION] = "eviction.policy",
+                                                       [PLUGIN_DISCOVERY] = "discovery.plugin",
+                                                       [PLUGIN_EXPORTER] = "exporter.plugins"};
+    struct config_pair pairs[SWAP_OPTIONS_MAX + 1];
+    char keys[SWAP_OPTIONS_MAX][CONFIG_NAME_MAX];
+    const struct plugin *plugin = NULL;
+    size_t n = 0, at;
+
+    if (choosers[kind] == NULL)
+        return error_set(
+            error, LOOM_E_UNSUPPORTED,
+            "the %s cannot be swapped at run time: set it in the configuration file and restart",
+            plugin_kind_noun(kind));
+    config_lock(config);
+    int rc = config_load_plugin(
+        config, kind, kind == PLUGIN_EVICTION ? config_policy_plugin(name) : name, &plugin, error);
+
+    config_unlock(config);
+    for (uint32_t i = 0; rc == 0 && i < n_words; i += 2, n++) {
+        snprintf(keys[n], sizeof keys[n], "%s.%.*s", plugin->section,
+                 CMD_SHOWN(options[i], OPTION_KEY_MAX));
+        pairs[n] = (struct config_pair){slice_of_text(keys[n]), options[i + 1]};
+    }
+    pairs[n++] = (struct config_pair){slice_of_text(choosers[kind]), slice_of_text(name)};
+    if (rc == 0 && (rc = config_set(config, pairs, n, &at, error)) != 0 && at + 1 < n)
+        error_wrap(error, "%s", keys[at]);
+    return rc;
+}
+
+/* With CLUSTER, a swap that has succeeded on this node is repeated on the others by a survey:
+ *
+ *   question   u8 SWAP_FORMAT | policy | this node's name | the client's address | the user's name
+ *   answer     empty after a success, or else the reason for the failure
+ *
+ * Only the client's node checks the ACL, as it does for a forwarded command. */
+static int swap_for_peer(struct server *server, struct slice question, struct error *error)
+{
+    char name[OPTION_KEY_MAX * 2], origin[256], from[64];
+    struct unpack u = unpack_of(question);
+    uint8_t format = unpack_u8(&u);
+
+    unpack_text(&u, name, sizeof name);
+    unpack_text(&u, origin, sizeof origin);
+    unpack_text(&u, from, sizeof from);
+    if (u.bad || format != SWAP_FORMAT || name[strspn(name, CONFIG_ID_LETTERS)] != '\0')
+        return error_set(error, LOOM_E_UNSUPPORTED, "unsupported");
+    bool is_own = strcmp(origin, server->config->node.id) == 0;
+    bool is_denied = !is_own && server->config->server.admin_socket_only;
+    struct audit_event event = {AUDIT_PLUGIN, is_denied ? AUDIT_DENIED : AUDIT_ACCEPTED,
+                                .user = unpack_rest(&u), .from = from};
+
+    if (is_own) event.outcome = AUDIT_DONE;
+    if (!audit_report(server, &event, "plugin|swap eviction %s cluster, through %s", name, origin))
+        return error_set(error, LOOM_E_IO, AUDIT_REFUSAL);
+    if (is_denied) return error_set(error, LOOM_E_UNSUPPORTED, "server.admin_socket_only is set");
+    int rc = is_own ? 0 : swap_plugin(server->config, PLUGIN_EVICTION, name, NULL, 0, error);
+
+    event.outcome = AUDIT_FAILED;
+    if (rc != 0) audit_report(server, &event, "plugin|swap: ERR");
+    return rc;
+}
+
+void plugin_swap_surveyed(struct server *server, struct slice question, struct text *answer)
+{
+    struct error error;
+
+    if (swap_for_peer(server, question, &error) != 0) text_add(answer, "%s", error.text);
+}
+
+static void finish_cluster_swap(struct call *call, const struct survey *survey)
+{
+    struct text failed = {0};
+    size_t n_failed = 0;
+
+    for (size_t i = 0; i < survey->n_answers; i++) {
+        const struct survey_answer *answer = &survey->answers[i];
+        struct slice why = answer->failure != NULL ? slice_of_text(answer->failure) : answer->bytes;
+
+        if (why.bytes == 0) continue;
+        /* An error reply is cut after 512 bytes, so long reasons must not displace later names. */
+        text_add(&failed, "%s%s (%.*s)", n_failed++ > 0 ? ", " : "", answer->node,
+                 CMD_SHOWN(why, 12 + 360 / survey->n_answers));
+    }
+    if (n_failed == 0) reply_ok(call->reply);
+    else
+        call_error(call,
+                   "swap incomplete: %zu of %zu nodes have confirmed the new policy. Repeat the "
+                   "swap when the others are ready: %.*s",
+                   survey->n_answers - n_failed, survey->n_answers,
+                   CMD_SHOWN(text_bytes(&failed), 512));
+    text_free(&failed);
+}
+
+static void swap_on_other_nodes(struct call *call, const char *name)
+{
+    struct conn *conn = conn_of(call->session);
+    const char *user = login_name(conn);
+    char question[1024], from[64];
+    struct pack p = pack_into(question, sizeof question);
+
+    conn_peer(conn, from, sizeof from);
+    pack_u8(&p, SWAP_FORMAT);
+    pack_text(&p, name);
+    pack_text(&p, server_of(call)->config->node.id);
+    pack_text(&p, from);
+    pack_bytes(&p, user, strnlen(user, 256));
+    survey_run(call, &admin_module, packed(&p), false, finish_cluster_swap);
+}
+
+static void run_plugin_swap(struct call *call)
+{
+    char kind_name[OPTION_KEY_MAX * 2], name[OPTION_KEY_MAX * 2];
+    enum plugin_kind kind;
+    struct error error;
+
+    if (!take_word(call, 2, kind_name) || !take_word(call, 3, name)) return;
+    for (char *c = kind_name; *c != '\0'; c++) *c = (char)tolower((unsigned char)*c);
+    bool is_for_cluster =
+        call->argc == 5 && slice_is(call->argv[4], "cluster") && strcmp(kind_name, "eviction") == 0;
+    uint32_t n_words = is_for_cluster ? 0 : call->argc - 4;
+
+    if (!plugin_kind_of(kind_name, &kind) || n_words % 2 != 0 || n_words > 2 * SWAP_OPTIONS_MAX) {
+        call_error(call,
+                   "invalid arguments for PLUGIN SWAP: expected eviction, discovery or exporter, a "
+                   "plugin name, and up to %u options with their values. Only an eviction policy "
+                   "without options accepts CLUSTER",
+                   SWAP_OPTIONS_MAX);
+        return;
+    }
+    struct server *server = server_of(call);
+
+    if (swap_plugin(server->config, kind, name, call->argv + 4, n_words, &error) != 0)
+        call_error(call, "%s", error.text);
+    else if (is_for_cluster && server->cluster != NULL) swap_on_other_nodes(call, name);
+    else reply_ok(call->reply);
+}
+
+/* These commands are not allowed in MULTI, because the configuration lock must be taken before
+ * partition locks. */
+#define SUBCOMMAND(name, run, arity, flags, syntax, summary)                                       \
+    CMD_DEF("plugin|" name, run, arity,                                                            \
+            COMMAND_ADMIN | COMMAND_LOADING | COMMAND_NO_MULTI | (flags), "server", "1.0.0",       \
+            syntax, summary)
+
+const struct command plugin_subcommands[] = {
+    SUBCOMMAND("help", cmd_help, 2, 0, "", "Lists the subcommands."),
+    SUBCOMMAND("info", run_plugin_info, 3, 0, "name",
+               "Returns a plugin's options, memory use and counters. The name is sieve or "
+               "eviction.sieve, for example."),
+    SUBCOMMAND("list", run_list, 2, 0, "", "Lists the loaded plugins."),
+    SUBCOMMAND("load", run_plugin_load, 3, 0, "file",
+               "Loads a shared object from plugins.path, so that its plugins can be selected."),
+    SUBCOMMAND("swap", run_plugin_swap, -4, COMMAND_NO_SLOWLOG,
+               "kind name [CLUSTER | option value [option value ...]]",
+               "Replaces this node's eviction policy, discovery plugin or exporter. CLUSTER "
+               "replaces the eviction policy of every node."),
+    CMD_END,
+};
+
+#undef SUBCOMMAND

@@ -1,0 +1,16 @@
+/* This file registers the admin plugin's commands and hooks with the server. */
+#include "plugins/internal/admin/admin.h"
+#include "plugins/internal/admin/healthcheck.h"
+#include "plugins/internal/admin/introspect.h"
+
+const struct module admin_module = {
+    .name = "admin",
+    .commands = (const struct command *const[]){connection_commands, server_commands,
+                                                introspect_commands, NULL},
+    .state_bytes = sizeof(struct pause),
+    .tick = pause_tick,
+    .command_arrived = pause_admits,
+    .surveyed = plugin_swap_surveyed,
+    .document_commands = command_document,
+    .healthcheck = healthcheck_run,
+};

@@ -1,0 +1,340 @@
+/* This file connects the advisor to a node: its thread, its settings and its policy swaps (see
+ * worker.h). */
+#include "plugins/internal/advisor/worker.h"
+
+#include <string.h>
+
+#include "core/base/log.h"
+#include "core/server/plugins.h"
+#include "core/store/policy.h"
+#include "core/store/tier.h"
+#include "plugins/internal/advisor/options.h"
+
+static const struct plugin *policy_in_use(const struct server *server)
+{
+    return __atomic_load_n(&server->config->eviction_plugin, __ATOMIC_ACQUIRE);
+}
+
+static bool is_auto(const struct advisor_worker *w)
+{
+    return METRIC_READ(w->server->config->is_policy_auto);
+}
+
+/* state_of_node() returns ADVISOR_COLLECTING if the node should simulate, and otherwise the reason
+ * why it should not. A simulation that has started continues when the cache is emptied. */
+static enum advisor_state state_of_node(const struct advisor_worker *w,
+                                        const struct advisor_scope *scope)
+{
+    const struct loom_eviction_ops *ops = policy_in_use(w->server)->ops;
+
+    if (!METRIC_READ(advisor_config(w->server->config)->is_enabled)) return ADVISOR_DISABLED;
+    if (store_has_tier(w->server->store)) return ADVISOR_TIERED;
+    if (scope->max_bytes == 0 && scope->max_items == 0) return ADVISOR_NO_LIMIT;
+    if (ops->evict == NULL) return ADVISOR_NO_EVICTION;
+    if (scope->led_share == 0) return ADVISOR_FOLLOWING;
+    return METRIC_READ(w->is_simulating) || advisor_scope_fill(scope) >= ADVISOR_START_FILL
+               ? ADVISOR_COLLECTING
+               : ADVISOR_FILLING;
+}
+
+/* describe_node() brings the worker's estimates up to date. They become invalid if the policy or a
+ * limit has changed since they were computed. */
+static void describe_node(const struct advisor_worker *w, struct estimates *e)
+{
+    const struct config *config = w->server->config;
+    const struct advisor_scope scope = advisor_scope_of(w->server->store);
+    const char *policy = policy_in_use(w->server)->name;
+    enum advisor_state state = state_of_node(w, &scope);
+
+    if (state != ADVISOR_COLLECTING || e->max_bytes != scope.max_bytes ||
+        e->max_items != scope.max_items)
+        *e = (struct estimates){.state = state, .last_swap = e->last_swap};
+    if (e->state != ADVISOR_READY) e->state = state;
+    if (strcmp(e->policy, policy) != 0) {
+        e->has_curve = false;
+        for (uint32_t i = 0; i < e->n_policies; i++)
+            if (strcmp(e->policies[i].name, policy) == 0)
+                e->current_ratio = e->policies[i].miss_ratio;
+    }
+    snprintf(e->node, sizeof e->node, "%s", config->node.id);
+    snprintf(e->policy, sizeof e->policy, "%s", policy);
+    e->is_auto = is_auto(w);
+    e->only_expiring = METRIC_READ(config->only_expiring);
+    e->max_bytes = scope.max_bytes;
+    e->max_items = scope.max_items;
+    e->reserved_bytes = scope.reserved_bytes;
+    e->fill = advisor_scope_fill(&scope);
+    e->is_bound_by_items =
+        scope.max_items != 0 && (double)scope.n_items / (double)scope.max_items >= e->fill;
+}
+
+struct estimates *advisor_worker_estimates(struct advisor_worker *w, bool local, size_t *ret_n)
+{
+    if (w->server == NULL || w->server->store == NULL) return NULL;
+    struct estimates *all = board_copy(&w->board, local, clock_boot_ms(), ret_n);
+
+    if (all != NULL) describe_node(w, &all[0]);
+    return all;
+}
+
+static void wake_worker(void *arg)
+{
+    struct advisor_worker *w = arg;
+
+    pthread_mutex_lock(&w->lock);
+    w->has_work = true;
+    pthread_cond_signal(&w->woken);
+    pthread_mutex_unlock(&w->lock);
+}
+
+void advisor_worker_reset(struct advisor_worker *w)
+{
+    pthread_mutex_lock(&w->lock);
+    w->must_reset = true;
+    pthread_mutex_unlock(&w->lock);
+    wake_worker(w);
+}
+
+/* ---- the thread ------------------------------------------------------------------------------ */
+
+static void end_simulation(struct advisor_worker *w)
+{
+    advisor_free(w->advisor);
+    w->advisor = NULL;
+    candidates_close(&w->candidates);
+    METRIC_SET(w->is_simulating, false);
+    METRIC_SET(w->memory_bytes, 0);
+}
+
+/* prepare_simulation() starts the simulation, or restarts it if its policies have changed. It
+ * returns the CPU budget. */
+static uint32_t prepare_simulation(struct advisor_worker *w)
+{
+    struct config *config = w->server->config;
+    struct error error = {.text = "out of memory"};
+
+    config_lock(config);
+    uint64_t digest = advisor_candidates_digest(config);
+    uint32_t cpu_percent = advisor_config(config)->cpu_percent;
+
+    if (w->advisor != NULL &&
+        (digest != w->candidates_digest || config->only_expiring != w->only_expiring)) {
+        config_unlock(config);
+        end_simulation(w);
+        config_lock(config);
+        digest = advisor_candidates_digest(config);
+    }
+    w->candidates_digest = digest;
+    w->only_expiring = config->only_expiring;
+    int rc = w->advisor == NULL ? advisor_load_candidates(config, &w->candidates, &error) : 0;
+
+    config_unlock(config);
+    if (w->advisor == NULL && rc == 0)
+        w->advisor =
+            advisor_new(w->server->store, &w->candidates, w->only_expiring, wake_worker, w);
+    if (w->advisor == NULL) {
+        LOG_WARN("advisor", "cannot start the simulation: out of memory");
+        end_simulation(w);
+    }
+    METRIC_SET(w->is_simulating, w->advisor != NULL);
+    return cpu_percent;
+}
+
+static bool may_swap(const struct advisor_worker *w, const struct auto_swap *swap)
+{
+    const struct config *config = w->server->config;
+    uint32_t interval_ms = advisor_config(config)->swap_interval_ms;
+
+    return config_policy_is_auto(config) && !METRIC_READ(w->server->stopping) &&
+           strcmp(config->eviction_plugin->name, swap->from) == 0 &&
+           advisor_allows(config, swap->to) && store_swap_left(w->server->store) == 0 &&
+           (w->swapped_ms == 0 || clock_boot_ms() - w->swapped_ms >= interval_ms);
+}
+
+static void log_swap(const struct auto_swap *swap)
+{
+    if (swap->from_ratio > 0)
+        LOG_INFO("advisor",
+                 "auto changed the eviction policy: in the simulation of the recent reads, %s "
+                 "missed %.1f %% and %s missed %.1f %%",
+                 swap->to, 100 * swap->to_ratio, swap->from, 100 * swap->from_ratio);
+    else
+        LOG_INFO("advisor",
+                 "auto changed the eviction policy: this node leads no Raft group, and the busiest "
+                 "leader has chosen %s instead of %s",
+                 swap->to, swap->from);
+}
+
+/* wait_for_scripts() returns once each partition has been unlocked. A swap must not wait for a long
+ * script with the configuration locked, because the node could then not even handle a signal. */
+static void wait_for_scripts(struct store *store)
+{
+    for (uint32_t i = 0; i < store_n_partitions(store); i++) {
+        stall_lock(&store_partition(store, i)->lock);
+        partition_unlock(store_partition(store, i));
+    }
+}
+
+static void swap_if_allowed(struct advisor_worker *w, struct auto_swap *swap)
+{
+    struct config *config = w->server->config;
+    const struct plugin *plugin;
+    struct error error;
+
+    wait_for_scripts(w->server->store);
+    config_lock(config);
+    if (!may_swap(w, swap)) {
+        config_unlock(config);
+        return;
+    }
+    int rc = config_load_plugin(config, PLUGIN_EVICTION, swap->to, &plugin, &error);
+
+    if (rc == 0) rc = plugins_swap_policy(w->server, plugin, config->only_expiring, &error);
+    config_unlock(config);
+    w->swapped_ms = clock_boot_ms();
+    if (rc != 0) {
+        LOG_WARN("advisor", "auto cannot change the eviction policy to %s: %s", swap->to,
+                 error.text);
+        return;
+    }
+    log_swap(swap);
+    swap->time_ms = clock_unix_ms();
+    w->last_swap = *swap;
+    METRIC_ADD(w->n_swaps, 1);
+}
+
+/* follows_leader() returns true if a node without a simulation should adopt a leader's policy, so
+ * that it has a good one after a failover. */
+static bool follows_leader(struct advisor_worker *w, enum advisor_state state,
+                           struct auto_swap *ret)
+{
+    if (state != ADVISOR_FOLLOWING || !is_auto(w)) return false;
+    snprintf(ret->from, sizeof ret->from, "%s", policy_in_use(w->server)->name);
+    return board_leader_choice(&w->board, clock_boot_ms(), ret->from, ret->to);
+}
+
+static void simulate_events(struct advisor_worker *w, bool must_reset, struct estimates *ret)
+{
+    uint32_t cpu_percent = prepare_simulation(w);
+    const struct advisor_input input = {advisor_scope_of(w->server->store),
+                                        policy_in_use(w->server)->name, cpu_percent, is_auto(w),
+                                        clock_boot_ms()};
+
+    if (w->advisor == NULL || state_of_node(w, &input.scope) != ADVISOR_COLLECTING) return;
+    const struct advisor_costs costs = advisor_step(w->advisor, &input);
+
+    if (must_reset) advisor_reset(w->advisor);
+    advisor_estimate(w->advisor, ret);
+    snprintf(ret->policy, sizeof ret->policy, "%s", input.policy);
+    ret->max_bytes = input.scope.max_bytes;
+    ret->max_items = input.scope.max_items;
+    METRIC_ADD(w->n_events, costs.n_events);
+    METRIC_ADD(w->n_dropped, costs.n_dropped);
+    METRIC_SET(w->memory_bytes, costs.memory_bytes);
+}
+
+static void work_once(struct advisor_worker *w, bool must_reset)
+{
+    const struct advisor_scope scope = advisor_scope_of(w->server->store);
+    enum advisor_state state = state_of_node(w, &scope);
+    struct estimates estimates = {0};
+    struct auto_swap swap = {0};
+
+    if (state == ADVISOR_COLLECTING) simulate_events(w, must_reset, &estimates);
+    else end_simulation(w);
+    if (w->advisor != NULL ? is_auto(w) && advisor_choose(w->advisor, &swap)
+                           : follows_leader(w, state, &swap))
+        swap_if_allowed(w, &swap);
+    estimates.last_swap = w->last_swap;
+    board_set_own(&w->board, &estimates);
+    METRIC_SET(w->cpu_ns, clock_thread_ns());
+}
+
+static void *advisor_thread(void *arg)
+{
+    struct advisor_worker *w = arg;
+
+    pthread_setname_np(pthread_self(), "advisor");
+    pthread_mutex_lock(&w->lock);
+    while (!w->must_stop) {
+        if (!w->has_work) {
+            pthread_cond_wait(&w->woken, &w->lock);
+            continue;
+        }
+        bool must_reset = w->must_reset;
+
+        w->has_work = w->must_reset = false;
+        pthread_mutex_unlock(&w->lock);
+        work_once(w, must_reset);
+        pthread_mutex_lock(&w->lock);
+    }
+    pthread_mutex_unlock(&w->lock);
+    end_simulation(w);
+    return NULL;
+}
+
+void advisor_worker_stop(struct advisor_worker *w)
+{
+    if (!w->has_thread) return;
+    pthread_mutex_lock(&w->lock);
+    w->must_stop = true;
+    pthread_cond_signal(&w->woken);
+    pthread_mutex_unlock(&w->lock);
+    pthread_join(w->thread, NULL);
+    w->has_thread = false;
+}
+
+/* ---- the tick -------------------------------------------------------------------------------- */
+
+/* activity_of() returns a number that changes with the traffic, the policy and the limits. */
+static uint64_t activity_of(const struct server *server, const struct advisor_scope *scope)
+{
+    uint64_t sum = (uintptr_t)policy_in_use(server) + scope->max_bytes + scope->max_items;
+
+    for (uint32_t i = 0; i < store_n_partitions(server->store); i++) {
+        const struct partition *p = store_partition(server->store, i);
+
+        sum += METRIC_READ(p->stats.hits) + METRIC_READ(p->stats.misses) +
+               METRIC_READ(p->stats.inserts) + METRIC_READ(p->stats.overwrites) +
+               METRIC_READ(p->sampling.n_reported_hits) +
+               METRIC_READ(p->sampling.n_reported_misses);
+    }
+    return sum;
+}
+
+static void send_estimates(struct advisor_worker *w)
+{
+    char message[ESTIMATES_PACKED_BYTES];
+    struct pack p = pack_into(message, sizeof message);
+    struct estimates own;
+
+    board_get_own(&w->board, &own);
+    describe_node(w, &own);
+    estimates_pack(&p, &own);
+    w->server->broadcast->to_all(w->server->cluster, BROADCAST_ESTIMATES,
+                                 (struct slice[]){packed(&p)}, 1);
+}
+
+void advisor_worker_tick(struct advisor_worker *w)
+{
+    const struct advisor_scope scope = advisor_scope_of(w->server->store);
+    enum advisor_state state = state_of_node(w, &scope);
+    bool is_simulating = METRIC_READ(w->is_simulating);
+    bool has_work = is_simulating != (state == ADVISOR_COLLECTING) ||
+                    follows_leader(w, state, &(struct auto_swap){0});
+
+    if (is_simulating) {
+        uint64_t activity = activity_of(w->server, &scope), now_ms = clock_boot_ms();
+
+        has_work |= activity != w->activity;
+        w->activity = activity;
+        if (w->server->cluster != NULL && now_ms - w->sent_ms >= BOARD_SEND_MS) {
+            w->sent_ms = now_ms;
+            send_estimates(w);
+        }
+    }
+    if (!has_work) return;
+    wake_worker(w);
+    /* After a failure, the next tick tries again. */
+    if (!w->has_thread) w->has_thread = pthread_create(&w->thread, NULL, advisor_thread, w) == 0;
+}

@@ -1,0 +1,51 @@
+/* The worker runs a node's advisor on a thread of its own, and makes the swaps of
+ * eviction.policy = auto.
+ *
+ * The thread starts when there is first something to simulate, and has no timer. The node's tick
+ * wakes it if the store has had traffic or the state has changed. A backlog of events wakes it too.
+ *
+ * The thread takes the configuration's lock and then the partitions' locks, like a setter. */
+#ifndef PLUGINS_INTERNAL_ADVISOR_WORKER_H
+#define PLUGINS_INTERNAL_ADVISOR_WORKER_H
+
+#include "core/server/server.h"
+#include "plugins/internal/advisor/advisor.h"
+#include "plugins/internal/advisor/board.h"
+
+struct advisor_worker { /* A zeroed struct is a worker that has not started. */
+    struct server *server;
+    struct board board;
+
+    pthread_mutex_t lock; /* A leaf lock that protects the next three flags. */
+    pthread_cond_t woken;
+    bool has_work, must_reset, must_stop;
+
+    /* The tick owns these members. */
+    pthread_t thread;
+    bool has_thread;
+    uint64_t activity, sent_ms;
+
+    /* The thread writes these relaxed atomics. */
+    bool is_simulating;
+    uint64_t cpu_ns, n_events, n_dropped, memory_bytes, n_swaps;
+
+    /* The thread owns these members. */
+    struct candidates candidates;
+    struct advisor *advisor;
+    uint64_t candidates_digest, swapped_ms;
+    bool only_expiring;
+    struct auto_swap last_swap;
+};
+
+/* advisor_worker_tick() wakes or starts the thread if necessary, and sends the estimates to the
+ * other nodes. [first I/O thread] */
+void advisor_worker_tick(struct advisor_worker *w);
+/* advisor_worker_stop() ends the thread, after the last tick. [control] */
+void advisor_worker_stop(struct advisor_worker *w);
+/* advisor_worker_reset() makes the advisor forget its counts. [any-thread] */
+void advisor_worker_reset(struct advisor_worker *w);
+/* advisor_worker_estimates() is board_copy() with the present state of this node. It also returns
+ * NULL on a server that has not started. [any-thread] */
+struct estimates *advisor_worker_estimates(struct advisor_worker *w, bool local, size_t *ret_n);
+
+#endif

@@ -1,0 +1,209 @@
+/* This file formats and parses the lines and file names of the audit log. */
+#include "plugins/internal/audit/chain.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <openssl/hmac.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "core/base/mem.h"
+
+#define TIME_BYTES 24u
+#define SEQ_DIGITS 16
+/* Length of each of the last two JSON members of a line. */
+#define MEMBER_BYTES (sizeof ",\"prev\":\"\"" - 1 + CHAIN_DIGEST_BYTES)
+
+const char *chain_name(enum chain chain)
+{
+    static const char *const names[CHAINS] = {"changes", "clients", "unauthenticated"};
+
+    return names[chain];
+}
+
+/* former_name() returns the chain's name in older audit logs, or NULL if it was never renamed. */
+static const char *former_name(enum chain chain)
+{
+    return chain == CHAIN_UNAUTHENTICATED ? "strangers" : NULL;
+}
+
+bool chain_take_name(struct slice *rest, enum chain chain)
+{
+    const char *former = former_name(chain);
+
+    return slice_take(rest, chain_name(chain)) || (former != NULL && slice_take(rest, former));
+}
+
+static bool compute_digest(const char *key, struct slice text, char ret[CHAIN_DIGEST_BYTES + 1])
+{
+    const uint8_t *bytes = (const uint8_t *)text.at;
+    uint8_t sum[CHAIN_DIGEST_BYTES / 2];
+
+    if (*key != '\0' ? !HMAC(EVP_sha256(), key, (int)strlen(key), bytes, text.bytes, sum, NULL)
+                     : !EVP_Digest(bytes, text.bytes, sum, NULL, EVP_sha256(), NULL))
+        return false;
+    bytes_to_hex(ret, sum, sizeof sum);
+    ret[CHAIN_DIGEST_BYTES] = '\0';
+    return true;
+}
+
+size_t chain_append(enum chain chain, const char *key, struct chain_head *head, uint64_t unix_ms,
+                    struct slice body, char *at)
+{
+    struct chain_head next = {head->seq + 1, head->first != 0 ? head->first : head->seq + 1, ""};
+    time_t seconds = (time_t)(unix_ms / 1000);
+    char timestamp[32] = "", prev[CHAIN_DIGEST_BYTES + 1] = "";
+    struct tm parts;
+
+    LOOM_ASSERT(body.bytes <= CHAIN_BODY_BYTES);
+    if (gmtime_r(&seconds, &parts) != NULL) strftime(timestamp, sizeof timestamp, "%FT%T", &parts);
+    if (*head->digest != '\0') memcpy(prev, head->digest, CHAIN_DIGEST_BYTES);
+    else memset(prev, '0', CHAIN_DIGEST_BYTES);
+    size_t n = (size_t)snprintf(at, CHAIN_LINE_BYTES,
+                                "{\"time\":\"%19.19s.%03uZ\",\"chain\":\"%s\",\"seq\":%" PRIu64
+                                ",\"first\":%" PRIu64 ",%.*s,\"prev\":\"%s\"",
+                                timestamp, (unsigned)(unix_ms % 1000), chain_name(chain), next.seq,
+                                next.first, (int)body.bytes, body.at, prev);
+
+    if (!compute_digest(key, slice_of(at, n), next.digest)) return 0;
+    *head = next;
+    return n + (size_t)snprintf(at + n, CHAIN_LINE_BYTES - n, ",\"%s\":\"%s\"}\n",
+                                *key != '\0' ? "hmac" : "hash", next.digest);
+}
+
+/* ---- parsing a line -------------------------------------------------------------------------- */
+
+static bool take_bytes(struct slice *rest, size_t n)
+{
+    if (rest->bytes < n) return false;
+    *rest = slice_of(rest->at + n, rest->bytes - n);
+    return true;
+}
+
+static bool take_seq(struct slice *rest, uint64_t *ret)
+{
+    size_t n = 0;
+
+    while (n < rest->bytes && rest->at[n] >= '0' && rest->at[n] <= '9') n++;
+    return n <= SEQ_DIGITS && bytes_to_u64(slice_of(rest->at, n), ret) && *ret != 0 &&
+           take_bytes(rest, n);
+}
+
+static bool take_digest(struct slice *rest, const char *before, char ret[CHAIN_DIGEST_BYTES + 1])
+{
+    if (!slice_take(rest, before) || rest->bytes < CHAIN_DIGEST_BYTES) return false;
+    memcpy(ret, rest->at, CHAIN_DIGEST_BYTES);
+    ret[CHAIN_DIGEST_BYTES] = '\0';
+    return take_bytes(rest, CHAIN_DIGEST_BYTES) && slice_take(rest, "\"");
+}
+
+int chain_parse(enum chain chain, const char *key, struct slice line, struct chain_head *ret,
+                char ret_prev[CHAIN_DIGEST_BYTES + 1], struct error *error)
+{
+    char expected[CHAIN_DIGEST_BYTES + 1];
+    struct chain_head head = {0};
+    struct slice rest = line;
+    bool is_line = slice_take(&rest, "{\"time\":\"") && take_bytes(&rest, TIME_BYTES) &&
+                   slice_take(&rest, "\",\"chain\":\"") && chain_take_name(&rest, chain) &&
+                   slice_take(&rest, "\",\"seq\":") && take_seq(&rest, &head.seq) &&
+                   slice_take(&rest, ",\"first\":") && take_seq(&rest, &head.first) &&
+                   rest.bytes > 2 * MEMBER_BYTES &&
+                   take_bytes(&rest, rest.bytes - 2 * MEMBER_BYTES - 1) &&
+                   take_digest(&rest, ",\"prev\":\"", ret_prev);
+    struct slice hashed = slice_of(line.at, line.bytes - rest.bytes);
+    bool is_keyed = is_line && memcmp(rest.at, ",\"hmac", 6) == 0;
+
+    if (!is_line || !take_digest(&rest, is_keyed ? ",\"hmac\":\"" : ",\"hash\":\"", head.digest) ||
+        !slice_take(&rest, "}"))
+        return error_set(error, LOOM_E_CORRUPT,
+                         "invalid audit log line: it does not have the format of chain %s",
+                         chain_name(chain));
+    if (is_keyed && *key == '\0')
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "cannot verify audit log line: it is signed with audit.key, but no key was given");
+    if (!is_keyed && *key != '\0')
+        return error_set(error, LOOM_E_CORRUPT,
+                         "audit log line is not signed: a key was given, but the line has only a "
+                         "plain hash, which anyone can forge");
+    if (!compute_digest(key, hashed, expected))
+        return error_set(error, LOOM_E_NOMEM, "cannot compute SHA-256");
+    if (memcmp(expected, head.digest, CHAIN_DIGEST_BYTES) != 0)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "audit log digest mismatch: the line was modified%s",
+                         is_keyed ? ", or the key is wrong" : "");
+    *ret = head;
+    return 0;
+}
+
+char *chain_anchor(enum chain chain, const struct chain_head *head, char ret[CHAIN_ANCHOR_BYTES])
+{
+    snprintf(ret, CHAIN_ANCHOR_BYTES, "%s:%" PRIu64 ":%s", chain_name(chain), head->seq,
+             head->digest);
+    return ret;
+}
+
+/* ---- files ----------------------------------------------------------------------------------- */
+
+static char *format_path(const char *dir, const char *name, uint64_t seq, char ret[PATH_MAX])
+{
+    snprintf(ret, PATH_MAX, "%.4000s/%s-%0*" PRIu64 ".jsonl", dir, name, SEQ_DIGITS, seq);
+    return ret;
+}
+
+char *chain_path(const char *dir, enum chain chain, uint64_t seq, char ret[PATH_MAX])
+{
+    const char *former = former_name(chain);
+
+    if (former != NULL && access(format_path(dir, former, seq, ret), F_OK) == 0) return ret;
+    return format_path(dir, chain_name(chain), seq, ret);
+}
+
+static int compare_seqs(const void *a, const void *b)
+{
+    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+
+    return (x > y) - (x < y);
+}
+
+/* seq_of_file() returns the first seq encoded in a file name, or 0 if the file does not belong to
+ * this chain. */
+static uint64_t seq_of_file(enum chain chain, const char *name)
+{
+    struct slice rest = slice_of_text(name);
+
+    if (!chain_take_name(&rest, chain) || !slice_take(&rest, "-") ||
+        strspn(rest.at, "0123456789") != SEQ_DIGITS || strcmp(rest.at + SEQ_DIGITS, ".jsonl") != 0)
+        return 0;
+    return strtoull(rest.at, NULL, 10);
+}
+
+int chain_list(const char *dir, enum chain chain, uint64_t **ret, size_t *ret_n,
+               struct error *error)
+{
+    struct dirent **entries = NULL;
+    /* cppcheck-suppress nullPointer ; glibc leaves the list unsorted if compar is NULL. */
+    int n = scandir(dir, &entries, NULL, NULL);
+
+    if (n < 0)
+        return error_set(error, LOOM_E_IO, "cannot read audit log directory %.300s: %s", dir,
+                         strerror(errno));
+    uint64_t *all = mem_alloc(MEM_OTHER, ((size_t)n + 1) * sizeof *all);
+
+    *ret_n = 0;
+    for (int i = 0; i < n; i++) {
+        uint64_t seq = seq_of_file(chain, entries[i]->d_name);
+
+        if (all != NULL && seq != 0) all[(*ret_n)++] = seq;
+        free(entries[i]);
+    }
+    free(entries);
+    if (all != NULL) qsort(all, *ret_n, sizeof *all, compare_seqs);
+    *ret = all;
+    return all != NULL
+               ? 0
+               : error_set(error, LOOM_E_NOMEM, "cannot list audit log files: out of memory");
+}

@@ -1,0 +1,246 @@
+/* This file opens and closes cache mode, runs its timers and dispatches the frames of peers. */
+#include "core/base/mem.h"
+#include "core/base/random.h"
+#include "plugins/internal/cluster/cache/cache_private.h"
+#include "plugins/internal/cluster/membership/addresses.h"
+
+#define TICK_MS 100u
+/* A node that leaves gives up after this many leases without a majority. */
+#define LEAVE_LEASES 4u
+/* A peer has one batch in flight for each group and thread, unless it keeps reconnecting. */
+#define INBOX_BYTES_MAX (1024ull << 20)
+
+int cache_mode_open(struct store *store, const char *name, struct cache_mode **ret,
+                    struct error *error)
+{
+    struct cache_mode *cache = mem_zalloc(MEM_OTHER, sizeof *cache);
+    uint32_t n = store_n_partitions(store);
+    const struct replica_settings settings = {.node_id = name, .n_groups = n};
+
+    if (cache != NULL) cache->leases = mem_zalloc(MEM_OTHER, (n + 1) * sizeof *cache->leases);
+    if (cache == NULL || cache->leases == NULL) {
+        mem_free(MEM_OTHER, cache);
+        return error_set(error, LOOM_E_NOMEM, "cannot open cache mode: out of memory");
+    }
+    cache->n_groups = n;
+    cache->metadata.needed_version = UINT64_MAX;
+    pthread_mutex_init(&cache->lock, NULL);
+    pthread_mutex_init(&cache->metadata.lock, NULL);
+    strcpy(cache->problem, "this node has not started yet");
+    int rc = replica_open_in_memory(&settings, store, &cache->replica, error);
+
+    if (rc != 0) {
+        cache_mode_close(cache);
+        return rc;
+    }
+    *ret = cache;
+    return 0;
+}
+
+int cache_attach(struct cache_mode *cache, const struct cluster_settings *settings,
+                 struct cluster **ret, struct error *error)
+{
+    struct cache_node *self = &cache->nodes[CACHE_SELF];
+    int rc = cluster_open(cache->replica, settings, &cache->cluster, error);
+
+    if (rc != 0) return rc;
+    cache->sequencer = sequencer_cache;
+    cache->sequencer.part_done = sequencer_replicated.part_done;
+    cache->replica->sequencer = &cache->sequencer;
+    cache->cluster->cache = cache;
+    cache->cluster->view_ops = &cache_view_ops;
+    cache->lease_ms = settings->cache_lease_ms;
+    self->id = cache->replica->self;
+    while (self->process == 0) random_entropy(&self->process, sizeof self->process);
+    random_entropy(&cache->last_series, sizeof cache->last_series);
+    cache->last_series >>= 1;
+    *ret = cache->cluster;
+    return 0;
+}
+
+void cache_mode_close(struct cache_mode *cache)
+{
+    if (cache == NULL) return;
+    cluster_close(cache->cluster);
+    replica_close(cache->replica);
+    for (uint32_t i = 0; i < REPLICA_QUEUES_MAX; i++) mem_free(MEM_OTHER, cache->queues[i]);
+    loom_blob_drop(cache->metadata.encoded);
+    pthread_mutex_destroy(&cache->metadata.lock);
+    pthread_mutex_destroy(&cache->lock);
+    mem_free(MEM_OTHER, cache->leases);
+    mem_free(MEM_OTHER, cache);
+}
+
+/* ---- timers ---------------------------------------------------------------------------------- */
+
+void cache_start(struct cluster *c, struct submit_queue *unused, uint64_t now_ms)
+{
+    struct cache_mode *cache = cache_of(c);
+
+    (void)unused;
+    cache->started_ms = cache->ran_ms = cache->majority_ms = now_ms;
+    METRIC_SET(c->now_ms, now_ms);
+    __atomic_store_n(&c->started, true, __ATOMIC_RELEASE);
+    cluster_wake(c);
+}
+
+/* update_leases() asks for the groups that the table assigns to this node, and forgets the routes
+ * to owners whose leases must have expired. */
+static void update_leases(struct cache_mode *cache, uint64_t now_ms)
+{
+    const struct cache_node *self = &cache->nodes[CACHE_SELF];
+
+    for (uint32_t i = 0; i < cache->n_groups; i++)
+        cache_want(cache, i, cache->table.owners[i] == self->id && !(self->flags & CACHE_STOPPING));
+    for (uint32_t i = 0; i <= cache->n_groups; i++) {
+        uint32_t node = cache->routes[i].node;
+
+        if (cache->routes[i].generation == 0) continue;
+        if (node == CACHE_SELF ? now_ms < cache->leases[i].until_ms
+                               : cache_node_has(cache, node, 0, now_ms))
+            continue;
+        cache_set_route(cache, i, node, 0);
+        if (node == CACHE_SELF) cache_announce_soon(cache);
+    }
+}
+
+static void run_cache_timers(struct cache_mode *cache, uint64_t now_ms)
+{
+    if (now_ms > cache->ran_ms + cache->lease_ms / 2) cache->resumed_ms = now_ms;
+    cache->ran_ms = now_ms;
+    cache->next_tick_ms = now_ms + TICK_MS;
+    addresses_tick(cache->cluster, now_ms);
+    cache_update_eligibility(cache, now_ms);
+    cache_compare_metadata(cache, now_ms);
+    cache_coordinate(cache, now_ms);
+    update_leases(cache, now_ms);
+    if (now_ms >= cache->next_heartbeat_ms) cache_send_heartbeat(cache, now_ms);
+}
+
+static bool any_queue_retries(const struct cache_mode *cache)
+{
+    for (uint32_t i = 0; i < cache->replica->n_queues; i++)
+        if (METRIC_READ(cache->queues[i]->needs_retry)) return true;
+    return false;
+}
+
+uint64_t cache_run_once(struct cluster *c, uint64_t now_ms)
+{
+    struct cache_mode *cache = cache_of(c);
+    uint64_t version = METRIC_READ(cache->metadata.version);
+
+    METRIC_SET(c->now_ms, now_ms);
+    if (version != cache->announced_metadata) cache_announce_soon(cache);
+    cache->announced_metadata = version;
+    if (now_ms >= cache->next_tick_ms ||
+        (now_ms >= cache->next_heartbeat_ms && now_ms > cache->ran_ms))
+        run_cache_timers(cache, now_ms);
+    bool retries = any_queue_retries(cache) || METRIC_READ(cache->needs_clearing);
+    uint64_t next_ms = cache->next_tick_ms;
+
+    if (__atomic_exchange_n(&c->fenced, false, __ATOMIC_SEQ_CST) ||
+        (retries && now_ms >= cache->next_retry_ms)) {
+        cache->next_retry_ms = now_ms + CACHE_RETRY_MS;
+        cache_wake_queues(cache);
+    }
+    if (retries && cache->next_retry_ms < next_ms) next_ms = cache->next_retry_ms;
+    if (cache->next_heartbeat_ms < next_ms) next_ms = cache->next_heartbeat_ms;
+    return next_ms > now_ms ? next_ms : now_ms + 1;
+}
+
+uint32_t cache_release_all(struct cluster *c, uint64_t now_ms)
+{
+    struct cache_mode *cache = cache_of(c);
+
+    cache->nodes[CACHE_SELF].flags |= CACHE_STOPPING;
+    cache_announce_soon(cache);
+    run_cache_timers(cache, now_ms);
+    /* A node that is scaled away keeps granting leases until the others no longer need its vote. */
+    return cache->nodes[CACHE_SELF].is_voter && cluster_is_scaled_away(c) &&
+           now_ms < cache->majority_ms + LEAVE_LEASES * cache->lease_ms;
+}
+
+/* ---- frames ---------------------------------------------------------------------------------- */
+
+void cache_link_down(struct cluster *c, uint32_t peer, uint64_t now_ms)
+{
+    cluster_link_down(c, peer, now_ms);
+    METRIC_SET(cache_of(c)->nodes[peer].must_reconnect, false);
+    cache_wake_queues(cache_of(c));
+}
+
+/* pass_to_queue() copies a message of commands or replies to the inbox of an I/O thread. */
+static int pass_to_queue(struct cache_queue *q, const struct cache_message *head,
+                         struct slice payload, struct error *error)
+{
+    struct cache_message *message = mem_alloc(MEM_BUFFER, sizeof *message + payload.bytes);
+
+    if (message == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot accept forwarded commands: out of memory");
+    *message = *head;
+    message->bytes = payload.bytes;
+    memcpy(message->at, payload.at, payload.bytes);
+    pthread_mutex_lock(&q->queue->inbox_lock);
+    bool is_open = q->queue->open, is_full = is_open && q->inbox_bytes > INBOX_BYTES_MAX;
+
+    if (is_open && !is_full) {
+        *q->inbox_end = message;
+        q->inbox_end = &message->next;
+        q->inbox_bytes += payload.bytes;
+        message = NULL;
+    }
+    pthread_mutex_unlock(&q->queue->inbox_lock);
+    mem_free(MEM_BUFFER, message);
+    submit_queue_wake_worker(q->queue);
+    if (!is_full) return 0;
+    return error_set(error, LOOM_E_LIMIT,
+                     "cannot accept forwarded commands: an I/O thread has a backlog of 1 GiB");
+}
+
+static bool receive_gossip(struct cache_mode *cache, struct peer *peer, struct unpack *u,
+                           uint64_t now_ms)
+{
+    switch (unpack_u8(u)) {
+    case CACHE_HEARTBEAT: return cache_receive_heartbeat(cache, peer, u, now_ms);
+    case CACHE_GRANTS: return cache_receive_grants(cache, peer, u, now_ms);
+    case CACHE_GET_TABLE:
+        if (cache->table.n_voters > 0) cache_send_table(cache, peer);
+        return true;
+    case CACHE_TABLE: return cache_receive_table(cache, u);
+    case CACHE_GET_METADATA: cache_send_metadata(cache, peer); return true;
+    case CACHE_METADATA: return cache_receive_metadata(cache, u);
+    default: return !u->bad;
+    }
+}
+
+int cache_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t channel,
+                struct slice payload, uint64_t now_ms, struct error *error)
+{
+    struct cache_mode *cache = cache_of(c);
+    struct peer *peer = &c->peers[index];
+    struct unpack u = unpack_of(payload);
+    uint32_t n_queues = cache->replica->n_queues;
+    uint32_t thread =
+        (uint32_t)channel - (kind == LINK_REPLY ? LINK_CHANNEL_REPLY : LINK_CHANNEL_FORWARD);
+    const struct cache_message head = {
+        .peer = index, .kind = kind, .channel = channel, .epoch = peer->epoch};
+
+    /* The proof of cluster.secret is the only frame that is valid in this state. */
+    if (!peer_is_linked(peer))
+        return cluster_frame(c, index, kind, channel, payload, now_ms, error);
+    if (METRIC_READ(cache->nodes[index].must_reconnect))
+        return error_set(error, LOOM_E_IO,
+                         "forwarded commands were lost: a message was invalid, or did not fit into "
+                         "memory or the send queue");
+    if (kind == LINK_BOOTSTRAP && addresses_receive(c, peer, u)) return 0;
+    if (kind == LINK_BROADCAST) return cluster_receive_broadcast(c, channel, payload, error);
+    if (kind == LINK_FORWARD && thread < REPLICA_QUEUES_MAX)
+        return pass_to_queue(cache->queues[(index + thread) % n_queues], &head, payload, error);
+    if (kind == LINK_REPLY && thread < n_queues)
+        return pass_to_queue(cache->queues[thread], &head, payload, error);
+    if (kind == LINK_GOSSIP && receive_gossip(cache, peer, &u, now_ms)) return 0;
+    return error_set(error, LOOM_E_INVALID,
+                     "invalid peer frame: kind %u on channel %u is malformed or not used in cache "
+                     "mode",
+                     kind, channel);
+}

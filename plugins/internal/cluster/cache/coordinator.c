@@ -1,0 +1,320 @@
+/* This file elects the coordinator, and lets it choose the voters and the owner of each group.
+ *
+ * The voters change by one node at a time, so that the majorities of two successive sets intersect.
+ * The next change waits until a majority has the current set in the coordinator's own term, and
+ * then until the leases of the previous set have expired. This is the rule for membership changes
+ * of Raft without a log (Schultz et al., "Design and Analysis of a Logless Dynamic Reconfiguration
+ * Protocol", 2021), extended by the wait for the leases. */
+#include <stdio.h>
+
+#include "core/base/log.h"
+#include "core/base/random.h"
+#include "plugins/internal/cluster/cache/cache_private.h"
+#include "plugins/internal/cluster/membership/scale.h"
+
+/* A new cluster waits this many leases for cluster.expect nodes before it starts with fewer. */
+#define BOOTSTRAP_LEASES 2u
+/* Voters that discovery no longer lists are given up after this many leases without a majority. */
+#define REPLACE_LEASES 4u
+
+/* ---- members and voters ---------------------------------------------------------------------- */
+
+static void describe_member_node(const struct cache_mode *cache, uint32_t node,
+                                 struct cache_member *ret)
+{
+    const struct cluster *c = cache->cluster;
+    const struct peer *peer = node != CACHE_SELF ? &c->peers[node] : NULL;
+
+    *ret = (struct cache_member){.id = cache->nodes[node].id, .is_voter = ret->is_voter};
+    snprintf(ret->name, sizeof ret->name, "%s", peer ? peer->name : c->replica->node_id);
+    snprintf(ret->host, sizeof ret->host, "%s", peer ? peer->host : c->settings.host);
+    ret->peer_port = peer ? peer->peer_port : c->settings.peer_port;
+    ret->client_port = peer ? peer->client_port : c->settings.client_port;
+}
+
+/* member_has() is cache_node_has() for a member of the table. */
+static bool member_has(const struct cache_mode *cache, const struct cache_member *member,
+                       uint8_t flags, uint64_t now_ms)
+{
+    for (uint32_t i = 0; i < CACHE_NODES; i++)
+        if (cache->nodes[i].id == member->id && cache_node_has(cache, i, flags, now_ms))
+            return true;
+    return false;
+}
+
+/* list_members() makes the members of the draft its voters and the nodes that are alive. */
+static void list_members(struct cache_mode *cache, uint64_t now_ms)
+{
+    struct cache_table *draft = &cache->draft;
+
+    for (uint32_t i = draft->n_members; i-- > 0;)
+        if (!draft->members[i].is_voter && !member_has(cache, &draft->members[i], 0, now_ms))
+            draft->members[i] = draft->members[--draft->n_members];
+    for (uint32_t i = 0; i < CACHE_NODES; i++) {
+        if (!cache_node_has(cache, i, 0, now_ms)) continue;
+        struct cache_member *member = cache_table_find(draft, cache->nodes[i].id);
+
+        if (member == NULL && draft->n_members == CLUSTER_NODES_MAX) continue;
+        if (member == NULL) (member = &draft->members[draft->n_members++])->is_voter = false;
+        describe_member_node(cache, i, member);
+    }
+}
+
+static bool is_fit(const struct cache_mode *cache, const struct cache_member *member,
+                   uint64_t now_ms)
+{
+    return member_has(cache, member, CACHE_ELIGIBLE, now_ms) &&
+           !member_has(cache, member, CACHE_STOPPING, now_ms);
+}
+
+static void set_voter(struct cache_table *draft, struct cache_member *member, bool is_voter)
+{
+    member->is_voter = is_voter;
+    draft->n_voters = is_voter ? draft->n_voters + 1 : draft->n_voters - 1;
+    random_entropy(&draft->voters_id, sizeof draft->voters_id);
+}
+
+/* keeps_majority() returns true if most voters are still alive after one that is alive has left. */
+static bool keeps_majority(const struct cache_mode *cache, uint64_t now_ms)
+{
+    const struct cache_table *draft = &cache->draft;
+    uint32_t n_alive = 0;
+
+    for (uint32_t i = 0; i < draft->n_members; i++)
+        n_alive += draft->members[i].is_voter && member_has(cache, &draft->members[i], 0, now_ms);
+    return 2 * n_alive > draft->n_voters + 1;
+}
+
+/* is_dispensable() returns true for a voter that is lost or leaves. A lost voter stays as long as
+ * the cluster expects it to return. */
+static bool is_dispensable(const struct cache_mode *cache, const struct cache_member *voter,
+                           uint64_t now_ms)
+{
+    if (!member_has(cache, voter, 0, now_ms)) return cache->draft.n_voters > cache->n_expected;
+    return member_has(cache, voter, CACHE_STOPPING, now_ms) &&
+           scale_excludes(&cache->scale, voter->name) && keeps_majority(cache, now_ms);
+}
+
+/* change_one_voter() removes a voter, or else adds a node. */
+static void change_one_voter(struct cache_mode *cache, uint64_t now_ms)
+{
+    struct cache_table *draft = &cache->draft;
+    struct cache_member *end = draft->members + draft->n_members;
+
+    for (struct cache_member *m = draft->members; m < end; m++) {
+        if (!m->is_voter || !is_dispensable(cache, m, now_ms)) continue;
+        set_voter(draft, m, false);
+        return;
+    }
+    for (struct cache_member *m = draft->members; m < end; m++) {
+        if (m->is_voter || !is_fit(cache, m, now_ms)) continue;
+        set_voter(draft, m, true);
+        return;
+    }
+}
+
+/* begin_cluster() makes the draft the first table of a cluster. All eligible nodes vote. */
+static void begin_cluster(struct cache_mode *cache, uint64_t now_ms)
+{
+    struct cache_table *draft = &cache->draft;
+
+    memset(draft, 0, sizeof *draft);
+    random_entropy(draft->cluster_id, sizeof draft->cluster_id);
+    list_members(cache, now_ms);
+    for (struct cache_member *m = draft->members; m < draft->members + draft->n_members; m++)
+        if (member_has(cache, m, CACHE_ELIGIBLE, now_ms)) set_voter(draft, m, true);
+}
+
+/* ---- owners ---------------------------------------------------------------------------------- */
+
+struct share {
+    uint64_t id;
+    uint32_t n_owned, quota;
+};
+
+static struct share *share_of(struct share *shares, uint32_t n, uint64_t id)
+{
+    for (uint32_t i = 0; i < n; i++)
+        if (shares[i].id == id) return &shares[i];
+    return NULL;
+}
+
+/* assign_groups() spreads the groups evenly. A group that moves loses its keys, so a node gives up
+ * only the groups above its quota, and the larger quotas go to the nodes that own the most. */
+static void assign_groups(struct cache_mode *cache, uint64_t now_ms)
+{
+    struct cache_table *draft = &cache->draft;
+    struct share shares[CLUSTER_NODES_MAX], *share;
+    uint32_t n = 0, n_groups = cache->n_groups;
+
+    for (uint32_t i = 0; i < draft->n_members; i++)
+        if (is_fit(cache, &draft->members[i], now_ms))
+            shares[n++] = (struct share){.id = draft->members[i].id};
+    if (n == 0) return;
+    for (uint32_t g = 0; g < n_groups; g++)
+        if ((share = share_of(shares, n, draft->owners[g])) != NULL) share->n_owned++;
+    for (uint32_t i = 0; i < n; i++) {
+        uint32_t rank = 0;
+
+        for (uint32_t k = 0; k < n; k++) rank += shares[k].n_owned + (k < i) > shares[i].n_owned;
+        shares[i].quota = n_groups / n + (rank < n_groups % n);
+    }
+    for (uint32_t g = n_groups; g-- > 0;) {
+        share = share_of(shares, n, draft->owners[g]);
+        if (share != NULL && share->n_owned <= share->quota) continue;
+        if (share != NULL) share->n_owned--;
+        draft->owners[g] = 0;
+    }
+    share = shares;
+    for (uint32_t g = 0; g < n_groups; g++) {
+        if (draft->owners[g] != 0) continue;
+        while (share->n_owned == share->quota) share++;
+        draft->owners[g] = share->id;
+        share->n_owned++;
+    }
+}
+
+/* ---- the table ------------------------------------------------------------------------------- */
+
+static bool members_are_equal(const struct cache_member *a, const struct cache_member *b)
+{
+    return a->id == b->id && a->peer_port == b->peer_port && a->client_port == b->client_port &&
+           strcmp(a->host, b->host) == 0;
+}
+
+static void commit_draft(struct cache_mode *cache)
+{
+    struct cache_table *draft = &cache->draft;
+    const struct cache_table *table = &cache->table;
+    bool is_new_term = table->version.term != cache->term;
+    bool has_new_voters = is_new_term || draft->voters_id != table->voters_id;
+    bool differs = has_new_voters || draft->n_members != table->n_members ||
+                   memcmp(draft->owners, table->owners, sizeof table->owners) != 0;
+
+    for (uint32_t i = 0; !differs && i < table->n_members; i++)
+        differs = !members_are_equal(&draft->members[i], &table->members[i]);
+    if (!differs) return;
+    draft->version = (struct cache_version){cache->term, table->version.serial + 1};
+    if (has_new_voters) draft->voters_version = draft->version;
+    cache_adopt_draft(cache);
+}
+
+static void update_table(struct cache_mode *cache, uint64_t now_ms)
+{
+    if (cache->table.n_voters == 0) {
+        if (cache_count_nodes(cache, CACHE_ELIGIBLE, now_ms) < cache->n_expected &&
+            now_ms < cache->campaign_ms + BOOTSTRAP_LEASES * cache->lease_ms)
+            return;
+        begin_cluster(cache, now_ms);
+    } else {
+        /* After a pause of this node, the other nodes only seem to be silent. */
+        if (now_ms < cache->resumed_ms + cache->lease_ms / 2) return;
+        cache->draft = cache->table;
+        list_members(cache, now_ms);
+        if (cache->table.version.term == cache->term && cache->confirmed_ms != 0 &&
+            now_ms >= cache->confirmed_ms + cache_grant_ms(cache))
+            change_one_voter(cache, now_ms);
+    }
+    assign_groups(cache, now_ms);
+    if (cache->draft.n_voters > 0) commit_draft(cache);
+}
+
+/* ---- the election ---------------------------------------------------------------------------- */
+
+/* A term starts at the time, so that it usually exceeds the terms from before a restart too. */
+static void choose_term(struct cache_mode *cache)
+{
+    uint64_t term = cache->newest_generations[cache->n_groups], unix_ms = clock_unix_ms();
+
+    if (term < cache->table.version.term) term = cache->table.version.term;
+    if (term < cache->term) term = cache->term;
+    cache->term = unix_ms > term ? unix_ms : term + 1;
+}
+
+/* voters_are_replaced() returns true if most voters are lost and discovery confirms that: it once
+ * listed as many nodes as there are voters, it has changed, and all nodes that it lists now are
+ * here. This happens when most pods are deleted at once, or return under new names. One more
+ * voter is allowed, because a new node is added before its lost predecessor is removed. That voter
+ * alone is never a majority. */
+static bool voters_are_replaced(const struct cache_mode *cache, uint64_t now_ms)
+{
+    uint64_t wait_ms = (uint64_t)REPLACE_LEASES * cache->lease_ms;
+
+    return now_ms >= cache->majority_ms + wait_ms && cache->discovery_changed_ms != 0 &&
+           cache->discovery_changed_ms + wait_ms >= cache->majority_ms &&
+           cache->n_discovered_max + 1 >= cache->table.n_voters &&
+           cache_count_nodes(cache, CACHE_ELIGIBLE, now_ms) >= cache->n_discovered;
+}
+
+/* choose_unique_term() chooses a term whose remainder is this node's rank by id. Several nodes may
+ * replace the voters at once without an election, and neither would adopt a table that has the
+ * version of its own. */
+static void choose_unique_term(struct cache_mode *cache, uint64_t now_ms)
+{
+    choose_term(cache);
+    cache->term += CACHE_NODES - cache->term % CACHE_NODES;
+    for (uint32_t i = 0; i < CACHE_SELF; i++)
+        cache->term +=
+            cache->nodes[i].id < cache->replica->self && cache_node_has(cache, i, 0, now_ms);
+}
+
+static void replace_voters(struct cache_mode *cache, uint64_t now_ms)
+{
+    LOG_WARN("cluster",
+             "voters replaced: most of the %u voters are lost and discovery no longer lists them. "
+             "The remaining nodes start a new, empty cluster",
+             cache->table.n_voters);
+    choose_unique_term(cache, now_ms);
+    begin_cluster(cache, now_ms);
+    assign_groups(cache, now_ms);
+    commit_draft(cache);
+    cache->majority_ms = now_ms;
+}
+
+/* campaign() asks for the vacant lease. Nodes ask in the order of their ids, so that they seldom
+ * divide the grants among them. */
+static void campaign(struct cache_mode *cache, uint64_t now_ms)
+{
+    uint64_t delay_ms = 0;
+
+    if (cache->routes[cache->n_groups].generation != 0 && cache->vacant_ms < now_ms)
+        cache->vacant_ms = now_ms + 1;
+    for (uint32_t i = 0; i < CACHE_SELF; i++)
+        if (cache->nodes[i].id < cache->replica->self &&
+            cache_node_has(cache, i, CACHE_ELIGIBLE, now_ms) &&
+            !cache_node_has(cache, i, CACHE_STOPPING, now_ms))
+            delay_ms += cache->lease_ms / 2;
+    if (cache->routes[cache->n_groups].generation != 0 || now_ms < cache->vacant_ms + delay_ms)
+        return;
+    choose_term(cache);
+    cache->campaign_ms = now_ms;
+    cache_want(cache, cache->n_groups, true);
+}
+
+void cache_coordinate(struct cache_mode *cache, uint64_t now_ms)
+{
+    const struct cache_lease *lease = &cache->leases[cache->n_groups];
+    uint8_t flags = cache->nodes[CACHE_SELF].flags;
+    bool may_ask = (flags & CACHE_ELIGIBLE) && !(flags & CACHE_STOPPING);
+    bool holds = now_ms < lease->until_ms;
+
+    if (may_ask && holds && cache->term >= cache->table.version.term) {
+        update_table(cache, now_ms);
+        cache->vacant_ms = now_ms;
+    } else if (!may_ask || lease->generation != 0) {
+        cache_want(cache, cache->n_groups, false);
+        cache->vacant_ms = now_ms;
+    } else if (voters_are_replaced(cache, now_ms)) {
+        cache_want(cache, cache->n_groups, false);
+        replace_voters(cache, now_ms);
+    } else if (!lease->is_wanted) {
+        campaign(cache, now_ms);
+    } else if (now_ms >= cache->campaign_ms + cache->lease_ms / 2 ||
+               cache->newest_generations[cache->n_groups] > cache->term) {
+        uint16_t draw;
+
+        random_entropy(&draw, sizeof draw);
+        cache_want(cache, cache->n_groups, false);
+        cache->vacant_ms = now_ms + draw % (cache->lease_ms / 4);
+    }
+}

@@ -1,0 +1,175 @@
+/* This file sends and receives heartbeats, and the grants that answer them. Both are LINK_GOSSIP
+ * messages, after a byte with their type:
+ *
+ *   HEARTBEAT  u64 process | u64 sequence | u64 time | u64 term | u64 version of the metadata |
+ *              version of the table | version of the voters | u8 flags |
+ *              u16 n | n x (u16 wanted lease | u64 generation, or 0 if it is not held)
+ *   GRANTS     u64 process | u64 sequence | u64 time | u64 highest granted term |
+ *              u16 n | n x (u16 granted lease | u64 series)
+ *   version    u64 term | u64 serial
+ *
+ * Later releases may add fields at the end. */
+#include "plugins/internal/cluster/cache/cache_private.h"
+
+#define MESSAGE_BYTES (96u + 10u * CACHE_LEASES_MAX)
+#define HEARTBEATS_PER_LEASE 8u
+#define INTERVAL_MAX_MS 250u
+#define INTERVAL_ASKING_MS 40u /* This interval applies while a wanted lease is not held. */
+/* A node asks again for a newer table or for newer metadata after these times. */
+#define TABLE_REQUEST_MS 20u
+#define METADATA_REQUEST_MS 250u
+
+#define HEARTBEAT_FIELD(name, bytes) {offsetof(struct cache_heartbeat, name), bytes}
+static const struct pack_field heartbeat_fields[] = {HEARTBEAT_FIELD(process, 8),
+                                                     HEARTBEAT_FIELD(sequence, 8),
+                                                     HEARTBEAT_FIELD(sent_ms, 8),
+                                                     HEARTBEAT_FIELD(term, 8),
+                                                     HEARTBEAT_FIELD(metadata_version, 8),
+                                                     HEARTBEAT_FIELD(version, 16),
+                                                     HEARTBEAT_FIELD(voters_version, 16),
+                                                     HEARTBEAT_FIELD(flags, 1),
+                                                     {0}};
+#define GRANTS_FIELD(name) {offsetof(struct cache_grants, name), 8}
+static const struct pack_field grants_fields[] = {
+    GRANTS_FIELD(process), GRANTS_FIELD(sequence), GRANTS_FIELD(sent_ms), GRANTS_FIELD(term), {0}};
+
+/* pack_leases() writes the numbers of the leases in `wants`. If that is NULL, it writes the numbers
+ * that are not 0. It returns their count. */
+static uint16_t pack_leases(const struct cache_mode *cache, struct pack *p, const bool *wants,
+                            const uint64_t *numbers)
+{
+    char *count = p->at;
+    uint16_t n = 0;
+
+    pack_u16(p, 0);
+    for (uint32_t i = 0; i <= cache->n_groups; i++) {
+        if (wants != NULL ? !wants[i] : numbers[i] == 0) continue;
+        pack_u16(p, (uint16_t)i);
+        pack_u64(p, numbers[i]);
+        n++;
+    }
+    le_put(count, n, 2);
+    return n;
+}
+
+static bool unpack_leases(const struct cache_mode *cache, struct unpack *u, bool *wants,
+                          uint64_t *numbers)
+{
+    for (uint32_t n = unpack_u16(u); n > 0 && !u->bad; n--) {
+        uint32_t i = unpack_u16(u);
+
+        if (i > cache->n_groups) return false;
+        if (wants != NULL) wants[i] = true;
+        numbers[i] = unpack_u64(u);
+    }
+    return !u->bad;
+}
+
+void cache_send_heartbeat(struct cache_mode *cache, uint64_t now_ms)
+{
+    const struct cache_node *self = &cache->nodes[CACHE_SELF];
+    struct cache_heartbeat h = {.process = self->process,
+                                .sequence = ++cache->sequence,
+                                .sent_ms = now_ms,
+                                .term = cache->term,
+                                .metadata_version = cache->announced_metadata,
+                                .version = cache->table.version,
+                                .voters_version = cache->table.voters_version,
+                                .flags = self->flags};
+    uint64_t interval_ms = cache->lease_ms / HEARTBEATS_PER_LEASE;
+    struct cache_grants grants;
+    char at[MESSAGE_BYTES];
+    struct pack p = pack_into(at, sizeof at);
+
+    if (interval_ms > INTERVAL_MAX_MS) interval_ms = INTERVAL_MAX_MS;
+    for (uint32_t i = 0; i <= cache->n_groups; i++) {
+        const struct cache_lease *lease = &cache->leases[i];
+
+        h.wants[i] = lease->is_wanted;
+        if (now_ms < lease->until_ms) h.generations[i] = lease->generation;
+        else if (lease->is_wanted && cache->problem[0] == '\0' && interval_ms > INTERVAL_ASKING_MS)
+            interval_ms = INTERVAL_ASKING_MS;
+    }
+    cache->next_heartbeat_ms = now_ms + interval_ms;
+    pack_u8(&p, CACHE_HEARTBEAT);
+    pack_fields(&p, heartbeat_fields, &h);
+    pack_leases(cache, &p, h.wants, h.generations);
+    peers_send_control_all(cache->cluster, LINK_GOSSIP, packed(&p));
+    cache_grant(cache, &h, now_ms, &grants);
+    cache_count_grants(cache, CACHE_SELF, &grants, now_ms);
+}
+
+/* record_sender() updates the state of a peer. The grants of its previous process no longer count,
+ * because another node may have had its index. */
+static void record_sender(struct cache_mode *cache, const struct peer *peer,
+                          const struct cache_heartbeat *h, uint64_t now_ms)
+{
+    struct cache_node *node = &cache->nodes[peer->index];
+
+    if (node->process != h->process) {
+        for (uint32_t i = 0; i <= cache->n_groups; i++)
+            cache->leases[i].votes[peer->index] = (struct cache_vote){0};
+        cache_announce_soon(cache);
+    }
+    const struct cache_member *member = cache_table_find(&cache->table, peer->id);
+
+    if (node->flags != h->flags || node->metadata_version != h->metadata_version)
+        cache->next_tick_ms = 0;
+    node->metadata_version = h->metadata_version;
+    node->id = peer->id;
+    node->process = h->process;
+    node->flags = h->flags;
+    METRIC_SET(cache->cluster->peers[peer->index].stopping, (h->flags & CACHE_STOPPING) != 0);
+    node->is_voter = member != NULL && member->is_voter;
+    METRIC_SET(node->received_ms, now_ms);
+    for (uint32_t i = 0; i <= cache->n_groups; i++)
+        cache_set_route(cache, i, peer->index, h->generations[i]);
+}
+
+static void request_newer(struct peer *peer, uint8_t type, uint64_t *next_ms, uint64_t now_ms,
+                          uint64_t interval_ms)
+{
+    if (now_ms < *next_ms) return;
+    *next_ms = now_ms + interval_ms;
+    peer_send_control(peer, LINK_GOSSIP, slice_of(&type, 1));
+}
+
+bool cache_receive_heartbeat(struct cache_mode *cache, struct peer *peer, struct unpack *u,
+                             uint64_t now_ms)
+{
+    struct cache_heartbeat h = {0};
+    struct cache_grants grants;
+    char at[MESSAGE_BYTES];
+    struct pack p = pack_into(at, sizeof at);
+
+    unpack_fields(u, heartbeat_fields, &h);
+    if (!unpack_leases(cache, u, h.wants, h.generations) || h.process == 0) return false;
+    record_sender(cache, peer, &h, now_ms);
+    if (cache_version_is_newer(h.version, cache->table.version))
+        request_newer(peer, CACHE_GET_TABLE, &cache->next_table_request_ms, now_ms,
+                      TABLE_REQUEST_MS);
+    if (h.metadata_version > METRIC_READ(cache->metadata.version)) {
+        cache_await_metadata(cache, h.metadata_version);
+        request_newer(peer, CACHE_GET_METADATA, &cache->next_metadata_request_ms, now_ms,
+                      METADATA_REQUEST_MS);
+    }
+    cache_grant(cache, &h, now_ms, &grants);
+    pack_u8(&p, CACHE_GRANTS);
+    pack_fields(&p, grants_fields, &grants);
+    if (pack_leases(cache, &p, NULL, grants.series) > 0 || h.wants[cache->n_groups])
+        peer_send_control(peer, LINK_GOSSIP, packed(&p));
+    return true;
+}
+
+bool cache_receive_grants(struct cache_mode *cache, struct peer *peer, struct unpack *u,
+                          uint64_t now_ms)
+{
+    struct cache_grants grants = {0};
+
+    unpack_fields(u, grants_fields, &grants);
+    if (!unpack_leases(cache, u, NULL, grants.series)) return false;
+    /* Until its first heartbeat, the peer's index may describe another node. */
+    if (cache->nodes[peer->index].id == peer->id && grants.sent_ms <= now_ms)
+        cache_count_grants(cache, peer->index, &grants, now_ms);
+    return true;
+}

@@ -1,0 +1,208 @@
+/* This file opens, closes and drives the consistency check, and records the checksums of applied
+ * entries. */
+#include "plugins/internal/cluster/check/check_private.h"
+
+#include "core/base/mem.h"
+
+/* The size of the checksum rings limits how far members may lag and still compare every entry. The
+ * first value is the total for all groups, and the second is the minimum for each group. */
+#define RING_ENTRIES 32768u
+#define RING_ENTRIES_MIN 512u
+
+/* check_of() returns the check state of a group, or NULL for the membership group. */
+static struct check *check_of(const struct group *group)
+{
+    const struct replica *r = group->replica;
+
+    return group->index != replica_membership_id(r) ? &r->cluster->checks->groups[group->index]
+                                                    : NULL;
+}
+
+/* ---- checksums ------------------------------------------------------------------------------- */
+
+void check_applied(struct group *group, uint64_t index, uint32_t mismatches)
+{
+    const struct cached_entry *entry = cache_at(&group->member->cache, index);
+    struct check *check = check_of(group);
+
+    if (check == NULL || check->state == CHECK_QUARANTINED) return;
+    check_sum_add(check->all, &check->sums, index, mismatches);
+    if (entry->type == RAFT_BARRIER && entry->bytes > 0) scrub_begin(check, index);
+}
+
+/* ---- opening and closing --------------------------------------------------------------------- */
+
+int checks_open(struct cluster *c, struct error *error)
+{
+    uint32_t n = c->replica->map.n_initial, n_ids = replica_ids_max(c->replica);
+    struct checks *all = mem_zalloc(MEM_OTHER, sizeof *all + n_ids * sizeof all->groups[0]);
+
+    if (all == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
+    c->checks = all;
+    all->c = c;
+    all->ring_entries = RING_ENTRIES / n > RING_ENTRIES_MIN ? RING_ENTRIES / n : RING_ENTRIES_MIN;
+    all->n_ranges = DIGEST_RANGES / n;
+    pthread_mutex_init(&all->lock, NULL);
+    all->report = mem_alloc(MEM_OTHER, check_report_bytes_max(all));
+    bool good = all->report != NULL;
+
+    for (uint32_t i = 0; good && i < n_ids; i++) {
+        struct check *check = &all->groups[i];
+        struct group *group = cluster_group_at(c, i);
+
+        check->all = all;
+        check->group = group;
+        check->scrub.began_ms = clock_boot_ms();
+        good = check_sums_open(all, &check->sums);
+    }
+    if (!good) return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
+    return evidence_load(all, error);
+}
+
+void checks_close(struct cluster *c)
+{
+    struct checks *all = c->checks;
+
+    if (all == NULL) return;
+    for (uint32_t i = 0; i < replica_ids_max(c->replica); i++) {
+        check_sums_close(&all->groups[i].sums);
+        for (uint32_t k = 0; k < CLUSTER_NODES_MAX; k++)
+            check_voter_drop(&all->groups[i].voters[k]);
+    }
+    pthread_mutex_destroy(&all->lock);
+    mem_free(MEM_OTHER, all->report);
+    mem_free(MEM_OTHER, all);
+    c->checks = NULL;
+}
+
+/* ---- periodic work --------------------------------------------------------------------------- */
+
+static void check_group(struct check *check, uint64_t now_ms)
+{
+    struct group *group = check->group;
+    struct error error;
+    uint64_t transfer_target = 0;
+
+    stall_lock(&group->lock);
+    if (group->member != NULL && group->raft != NULL) {
+        check_votes_count(check, now_ms);
+        transfer_target = quarantine_poll(check);
+        scrub_propose_if_due(check, now_ms);
+    }
+    pthread_mutex_unlock(&group->lock);
+    if (transfer_target == 0) return;
+    int rc = member_transfer(check->all->c->queue, group, transfer_target, now_ms, &error);
+
+    if (rc != 0 && rc != LOOM_E_BUSY && rc != LOOM_E_STATE) replica_broken(group->replica, &error);
+}
+
+uint64_t checks_poll(struct cluster *c, uint64_t now_ms)
+{
+    struct checks *all = c->checks;
+
+    if (now_ms >= all->next_check_ms) {
+        all->next_check_ms = now_ms + c->settings.heartbeat_ms;
+        DATA_GROUPS_EACH (i, c->replica) check_group(&all->groups[i], now_ms);
+    }
+    evidence_save(all, now_ms);
+    /* The cluster thread runs at least once per heartbeat interval, so the next regular check needs
+     * no timer. */
+    return scrubs_step(all, now_ms);
+}
+
+/* ---- queries and notifications --------------------------------------------------------------- */
+
+bool check_is_quarantined(const struct group *group)
+{
+    const struct check *check = check_of(group);
+
+    return check != NULL && METRIC_READ(check->state) == CHECK_QUARANTINED;
+}
+
+bool check_awaits_snapshot(const struct group *group)
+{
+    const struct check *check = check_of(group);
+
+    return check != NULL && check->source != 0;
+}
+
+bool check_may_send_snapshot(const struct group *group, const struct peer *to)
+{
+    const struct check *check = check_of(group);
+
+    if (check == NULL || check->state == CHECK_CONSISTENT) return true;
+    return check->state == CHECK_DISPUTED && check->voters[to->index] != NULL &&
+           check->voters[to->index]->forced;
+}
+
+bool check_is_consistent(const struct group *group)
+{
+    const struct voters *voters = &group->member->voters;
+    struct check *check = check_of(group);
+
+    for (uint32_t i = 0; check != NULL && i < voters->n_others; i++) {
+        const struct check_voter *voter = check_voter_of(check, voters->others[i]);
+
+        if (voter != NULL && voter->state != CHECK_CONSISTENT) return false;
+    }
+    return check == NULL || check->state == CHECK_CONSISTENT;
+}
+
+bool check_may_lead(const struct group *group, uint64_t id)
+{
+    struct check *check = check_of(group);
+    const struct check_voter *voter = check != NULL ? check_voter_of(check, id) : NULL;
+
+    return voter == NULL || (voter->state != CHECK_QUARANTINED && !voter->is_reloading);
+}
+
+void check_replaced(struct group *group)
+{
+    struct check *check = check_of(group);
+
+    if (check == NULL) return;
+    quarantine_forget_sums(check);
+    if (check->state == CHECK_CONSISTENT) return;
+    if (group->applied > 0) __atomic_fetch_add(&check->all->n_reinstalls, 1, __ATOMIC_RELAXED);
+    quarantine_set_state(check, CHECK_CONSISTENT, 0,
+                         group->applied > 0
+                             ? "the data was reinstalled from another member's snapshot"
+                             : "the group has moved to other nodes");
+    /* A scrub confirms the new copy and ends any dispute among the other members. */
+    check->scrub.asked = true;
+}
+
+void check_split(struct group *parent, struct group *child, bool has_keys)
+{
+    struct check *from = check_of(parent), *to = check_of(child);
+
+    /* A scan cannot be abandoned. Both halves finish it, and discard the digest. */
+    if (from->scrub.index != 0) {
+        from->scrub.obsolete = to->scrub.obsolete = true;
+        from->scrub.asked = to->scrub.asked = has_keys;
+        to->scrub.index = from->scrub.index;
+        __atomic_store_n(&to->scrub.step_ms, clock_boot_ms() + 1, __ATOMIC_RELEASE);
+    }
+    to->scrub.began_ms = from->scrub.began_ms;
+    if (!has_keys || from->state == CHECK_CONSISTENT) return;
+    METRIC_SET(to->state, from->state);
+    to->differs_index = from->differs_index;
+    to->scrub.asked = true;
+    evidence_add(to, "inherits the state of group %u, from which it was split", parent->index);
+}
+
+void check_view(struct cluster *c, struct check_view *ret)
+{
+    const struct checks *all = c->checks;
+
+    *ret = (struct check_view){.n_compared = METRIC_READ(all->n_compared),
+                               .n_scrubs = METRIC_READ(all->n_scrubs),
+                               .n_divergences = METRIC_READ(all->n_divergences),
+                               .n_reinstalls = METRIC_READ(all->n_reinstalls)};
+    DATA_GROUPS_EACH (i, c->replica) {
+        ret->states[i] = (uint8_t)METRIC_READ(all->groups[i].state);
+        ret->n_quarantined += ret->states[i] == CHECK_QUARANTINED;
+        ret->n_disputed += ret->states[i] == CHECK_DISPUTED;
+    }
+}

@@ -1,0 +1,118 @@
+/* This header is shared by the files of the cluster module.
+ *
+ * Discovery returns the address at which clients reach a node, such as node-1=host:7654. The node's
+ * peer port is assumed to be 10000 higher (CLUSTER_PORT_OFFSET). A node with a different
+ * cluster.port announces that port in its handshake, and the members store it. Such a node must
+ * therefore open the first connection itself.
+ *
+ * The host name that a node announces is the first of these that applies:
+ * 1. The value of cluster.host.
+ * 2. The host that discovery lists for its node.id.
+ * 3. "localhost", if the node listens only on the loopback interface.
+ * 4. The host name of the machine.
+ *
+ * Thread: [control]. */
+#ifndef PLUGINS_INTERNAL_CLUSTER_CLUSTERING_H
+#define PLUGINS_INTERNAL_CLUSTER_CLUSTERING_H
+
+#include "core/server/cmd_defs.h"
+#include "core/server/host_services.h"
+#include "core/server/module.h"
+#include "core/server/server.h"
+#include "core/server/wal_ops.h"
+#include "plugins/internal/cluster/bus/bus.h"
+#include "plugins/internal/cluster/commands/copies.h"
+#include "plugins/internal/cluster/commands/topology.h"
+#include "plugins/internal/cluster/peers.h"
+#include "plugins/internal/cluster/scaling.h"
+#include "plugins/internal/cluster/surveys.h"
+
+/* One running instance of a discovery plugin. */
+struct discovery {
+    struct host_services services;
+    struct loom_discovery_sink sink; /* The plugin borrows this until its fini() is called. */
+    bool is_new;    /* True until the plugin has delivered its first list of peers. */
+    bool has_scale; /* True once the plugin has reported a scale. */
+};
+
+struct clustering {           /* The state of the cluster module. */
+    uint32_t shown_replicas;  /* The value last given to cluster.replicas (atomic). */
+    struct bus *bus;          /* The cluster bus, or NULL on a standalone node. */
+    struct cache_mode *cache; /* NULL except in cache mode. */
+    struct wal_ops cache_ops;
+    /* The old and the new plugin run side by side during a swap. */
+    struct discovery discoveries[2];
+    /* The instance that supplies the peers, or NULL if none has started. */
+    struct discovery *active;
+    struct peers peers;
+    /* Hash of the warnings logged for the last list of peers, used to suppress repeats. */
+    uint64_t warnings_hash;
+    bool shows_discovered_zone; /* True once discovery has replaced the value of node.zone. */
+    struct scaling scaling;
+    struct copies copies;
+    struct surveys surveys;
+    bool has_suggested_redirect; /* Atomic. */
+    bool has_sentinel_clients;   /* True once a client has sent a SENTINEL command. Atomic. */
+    /* Id of the last announced Sentinel master. Only the first I/O thread uses it. */
+    uint64_t master_id;
+    char master_address[CLUSTER_NAME_BYTES + 8];
+};
+
+extern const struct module cluster_module;
+extern const struct broadcast_ops clustering_broadcast;
+extern const struct statistics_source cluster_statistics[];
+extern const struct command command_defs_cluster[], command_defs_sentinel[], command_defs_wait[];
+
+static inline struct clustering *clustering_of(const struct server *server)
+{
+    return module_state(server, &cluster_module);
+}
+
+/* cache_make_queue_ops() fills in the functions that take the place of the WAL in cache mode. */
+void cache_make_queue_ops(struct wal_ops *ret);
+/* is_replicated() returns true in a cluster that is not in cache mode. */
+static inline bool is_replicated(const struct server *server)
+{
+    return server->cluster != NULL && server->replica != NULL;
+}
+
+/* discovery_open() starts the discovery plugin, if one is configured. The peers that it finds are
+ * passed to the cluster bus. */
+int discovery_open(struct server *server, struct error *error);
+/* discovery_swap() applies a change of the discovery plugin or its settings. It starts a second
+ * instance, which takes over when it delivers its first list of peers. */
+void discovery_swap(struct server *server);
+void discovery_close(struct server *server);
+
+/* sentinel_tick() publishes +switch-master to this node's subscribers when the leader of the first
+ * group changes. */
+void sentinel_tick(struct server *server, uint64_t every_ms);
+
+/* ---- shared by CLUSTER, LOOM.CLUSTER and SENTINEL -------------------------------------------- */
+
+extern const struct command loom_cluster_subcommands[];
+
+/* These functions implement LOOM.CLUSTER CROSSSLOT, and answer its survey on each node. */
+void cross_slot_run(struct call *call);
+void cross_slot_surveyed(struct server *server, struct slice question, struct text *answer);
+
+/* require_cluster() returns true in a cluster. On a standalone node it replies with an error and
+ * returns false. */
+bool require_cluster(struct call *call);
+/* require_replication() is require_cluster() for a command that cache mode does not have. */
+bool require_replication(struct call *call);
+/* topology_for_call() returns a new topology, which the caller frees. On a standalone node, or if
+ * memory is exhausted, it replies with an error and returns NULL. */
+struct topology *topology_for_call(struct call *call);
+/* reply_topology() replies with the topology as formatted by `form`, or with an error as in
+ * topology_for_call(). */
+void reply_topology(struct call *call, void (*form)(const struct topology *t, struct reply *reply));
+
+/* reply_outcome() replies +OK if rc is 0, and otherwise with the error. */
+void reply_outcome(struct call *call, int rc, const struct error *error);
+void cmd_cluster_replicas(struct call *call);
+void cmd_cluster_groups(struct call *call);
+void cmd_cluster_check(struct call *call);
+void cmd_cluster_doctor(struct call *call);
+
+#endif

@@ -1,0 +1,256 @@
+/* This file implements LOOM.CLUSTER DOCTOR and CHECK, which diagnose the cluster. */
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "plugins/internal/cluster/check/check.h"
+#include "plugins/internal/cluster/clustering.h"
+#include "plugins/internal/cluster/commands/doctor_zones.h"
+#include "plugins/internal/cluster/membership/membership.h"
+
+#define LAG_MANY 10000u
+
+/* A reply under construction that consists of lines beginning with ok, note, warn or bad. */
+struct findings {
+    struct reply *reply;
+    uint64_t n;
+};
+
+static void report(struct findings *f, const char *format, ...) LOOM_PRINTF(2, 3);
+static void report(struct findings *f, const char *format, ...)
+{
+    char line[512];
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(line, sizeof line, format, args);
+    va_end(args);
+    reply_text(f->reply, line);
+    f->n++;
+}
+
+static void diagnose_disks(struct findings *f, const struct cluster_node *node)
+{
+    if (node->disk_fault == DISK_FAULT_FULL)
+        report(f,
+               "bad disk full: %s has no space for its WAL, so it cannot lead or store writes. "
+               "Free some space in its persistence.dir",
+               node->name);
+    if (node->disk_fault == DISK_FAULT_STALLED)
+        report(f,
+               "bad disk stalled: the disk of %s does not respond, so the node cannot lead or "
+               "store writes. Check the device and the kernel's log",
+               node->name);
+    if (node->file_faults & FILE_FAULT_STORAGE)
+        report(f,
+               "bad storage backend failing: the backend of %s is full, failing or not "
+               "responding. Check its disk",
+               node->name);
+    if (node->file_faults & FILE_FAULT_AUDIT)
+        report(f, "bad audit log failing: %s cannot write to audit.dir. Check that disk",
+               node->name);
+    if (node->file_faults & FILE_FAULT_LOG)
+        report(f,
+               "bad server log failing: %s cannot write its log. Check the disk of "
+               "log.file, or the reader of its standard error",
+               node->name);
+}
+
+static void diagnose_nodes(struct findings *f, const struct topology *t)
+{
+    for (size_t i = 0; i < t->n_nodes; i++) {
+        const struct cluster_node *node = &t->nodes[i];
+
+        if (!node_is_reachable(node))
+            report(f,
+                   "bad node unreachable: %s (%s:%u). Check that it is running and that its peer "
+                   "port is open",
+                   node->name, node->host, node->peer_port);
+        else if (node->phi >= SUSPECT_PHI)
+            report(f, "warn node suspected: %s has been silent for longer than usual (phi %.1f)",
+                   node->name, node->phi);
+        diagnose_disks(f, node);
+        if (node->lag >= LAG_MANY)
+            report(f,
+                   "warn replication lag: %s is %" PRIu64
+                   " entries behind. Check its disk and its network connection",
+                   node->name, node->lag);
+        if (node->breaker == 1)
+            report(f,
+                   "warn circuit breaker open: commands are temporarily not forwarded to %s, "
+                   "because too many have failed",
+                   node->name);
+    }
+}
+
+/* A cache cluster drops a dead member once another node has replaced it as a voter. */
+static void diagnose_dropped_nodes(struct findings *f, const struct topology *t,
+                                   struct cluster *cluster)
+{
+    struct cluster_target lost;
+    size_t n_known = t->n_nodes, n_listed = targets_n_discovered(cluster);
+
+    for (size_t cursor = 0; cluster_next_lost_target(cluster, &cursor, &lost);) {
+        if (topology_named(t, lost.name) != NULL) continue;
+        n_known++;
+        report(f,
+               "bad node unreachable: %s (%s:%u) is no longer a member, but discovery lists it. "
+               "Start it, or take it out of the lists",
+               lost.name, lost.host, lost.port);
+    }
+    /* An address that was never connected may belong to a running node, so it is not named. */
+    if (n_listed > n_known)
+        report(f,
+               "warn nodes missing: discovery lists %zu nodes, but only %zu are known. The others "
+               "count toward the majority. Start them, or take them out of the lists",
+               n_listed, n_known);
+}
+
+/* The number of groups that have one kind of problem, and the first such group. */
+struct group_problem {
+    uint32_t n, first;
+};
+
+static void count_problem(struct group_problem *problem, uint32_t group)
+{
+    if (problem->n++ == 0) problem->first = group;
+}
+
+static void diagnose_groups(struct findings *f, const struct topology *t)
+{
+    struct group_problem no_leader = {0}, bare_majority = {0}, two_voters = {0};
+
+    for (uint32_t k = 0; k < t->n_groups; k++) {
+        const struct cluster_group *g = &t->groups[k];
+        uint32_t up = 0;
+
+        for (uint32_t i = 0; i < g->n_voters && i < g->n_members; i++)
+            up += node_is_reachable(topology_node(t, g->members[i]));
+        const struct cluster_node *leader = topology_leader(t, k);
+
+        if (!node_is_reachable(leader) || (g->n_voters > 0 && up <= g->n_voters / 2))
+            count_problem(&no_leader, g->group);
+        if (g->n_voters > 1 && up == g->n_voters / 2 + 1 && up < g->n_voters)
+            count_problem(&bare_majority, g->group);
+        if (g->n_voters == 2) count_problem(&two_voters, g->group);
+    }
+    if (no_leader.n > 0)
+        report(f,
+               "bad groups unavailable: %u groups have no reachable leader or majority (the first "
+               "is group %u), so their keys cannot be accessed",
+               no_leader.n, no_leader.first);
+    if (no_leader.n > 0 && t->view.formed && !t->view.is_cache)
+        report(f, "note if every replica of a group is permanently lost, restore a backup, or "
+                  "restart the group without keys: loomctl cluster restart-lost --unsafe. Do "
+                  "neither if a node can return with its data");
+    if (bare_majority.n > 0)
+        report(f,
+               "warn no fault tolerance: %u groups (the first is group %u) have only a bare "
+               "majority reachable. One more failure makes them unavailable",
+               bare_majority.n, bare_majority.first);
+    if (two_voters.n > 0)
+        report(f,
+               "warn no fault tolerance: %u groups (the first is group %u) have two voters, and "
+               "become unavailable if either fails",
+               two_voters.n, two_voters.first);
+}
+
+static void diagnose_balance(struct findings *f, const struct topology *t)
+{
+    uint32_t least = UINT32_MAX, most = 0, n_nodes = 0;
+
+    for (size_t i = 0; i < t->n_nodes; i++) {
+        uint32_t n = topology_leads(t, &t->nodes[i]);
+
+        if (t->nodes[i].leaving || t->nodes[i].joining || t->nodes[i].labels.is_reader ||
+            !node_is_reachable(&t->nodes[i]))
+            continue;
+        n_nodes++;
+        if (n < least) least = n;
+        if (n > most) most = n;
+    }
+    if (n_nodes > 1 && most - least > 2 + t->n_groups / n_nodes / 2)
+        report(f,
+               "warn leaders unbalanced: nodes lead between %u and %u groups each. Run loomctl "
+               "cluster rebalance",
+               least, most);
+}
+
+static void diagnose_replicas(struct findings *f, const struct check_view *view)
+{
+    for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) {
+        if (view->states[i] == CHECK_QUARANTINED)
+            report(f,
+                   "bad replica quarantined: this node's copy of group %u differs from the "
+                   "majority. It serves no requests until it is reinstalled, which needs a "
+                   "reachable majority with identical data",
+                   i);
+        if (view->states[i] == CHECK_DISPUTED)
+            report(
+                f,
+                "bad replicas diverged: the members of group %u differ and no majority agrees. No "
+                "copy is overwritten automatically. Choose one with loomctl cluster reinstall",
+                i);
+    }
+}
+
+void cmd_cluster_check(struct call *call)
+{
+    struct findings f = {.reply = call->reply};
+    char line[CHECK_EVIDENCE_BYTES];
+    struct check_view view;
+
+    if (!require_replication(call)) return;
+    size_t header = reply_later(call->reply);
+
+    check_view(server_of(call)->cluster, &view);
+    diagnose_replicas(&f, &view);
+    if (f.n == 0)
+        report(&f,
+               "ok no divergence detected on this node: %" PRIu64 " entry checksums and %" PRIu64
+               " scrubs have matched since startup",
+               view.n_compared, view.n_scrubs);
+    for (uint32_t i = 0; check_evidence(server_of(call)->cluster, i, line); i++)
+        report(&f, "note %s", line);
+    reply_array_at(call->reply, header, f.n);
+}
+
+void cmd_cluster_doctor(struct call *call)
+{
+    struct topology *t = topology_for_call(call);
+    struct findings f = {.reply = call->reply};
+    struct check_view checks;
+    char difference[CLUSTER_DIFFERENCE_BYTES];
+
+    if (t == NULL) return;
+    size_t header = reply_later(call->reply);
+
+    if (!t->view.formed || (t->view.is_cache && !t->view.ready)) report(&f, "bad %s", t->view.why);
+    diagnose_nodes(&f, t);
+    if (t->view.is_cache) diagnose_dropped_nodes(&f, t, server_of(call)->cluster);
+    diagnose_groups(&f, t);
+    if (!t->view.is_cache) {
+        f.n += doctor_zones(t, call->reply);
+        f.n += doctor_readers(t, call->reply);
+        diagnose_balance(&f, t);
+    }
+    if (cluster_pool_difference(server_of(call)->cluster, difference) > 0)
+        report(&f, "bad " CLUSTER_DIFFERENCE_FORMAT, difference);
+    check_view(server_of(call)->cluster, &checks);
+    diagnose_replicas(&f, &checks);
+    if (checks.n_divergences > 0)
+        report(&f, "warn divergence detected: this node's data has differed from other members "
+                   "since startup. Run loomctl cluster check for details");
+    if (t->view.uncertain > 0)
+        report(&f,
+               "warn uncertain results: %" PRIu64
+               " commands got an UNCERTAIN error since startup, because the leader was lost while "
+               "they were in progress",
+               t->view.uncertain);
+    if (f.n == 0)
+        report(&f, "ok %zu nodes, %u %s with a leader; no problems found", t->n_nodes, t->n_groups,
+               t->n_groups == 1 ? "group" : "groups, each");
+    reply_array_at(call->reply, header, f.n);
+    topology_free(t);
+}

@@ -1,0 +1,231 @@
+/* This file implements SENTINEL for clients that are configured for Redis Sentinel.
+ *
+ * Every node acts as a sentinel for one master, named by cluster.sentinel_name. The master is the
+ * leader of the first group, or the node itself if it is standalone. Its replicas are the nodes
+ * that ROLE reports as its replicas. A client that stays connected to a former master pays only an
+ * extra network hop, because that node forwards its commands. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "core/server/conn.h"
+#include "plugins/internal/cluster/clustering.h"
+#include "plugins/internal/cluster/options.h"
+
+/* The data from which one SENTINEL command is answered. */
+struct sentinel_view {
+    struct reply *reply;
+    const char *name;
+    const struct topology *t;
+    struct topology *own; /* The topology that this view owns, or NULL on a standalone node. */
+    const struct cluster_node *master; /* NULL if the cluster has not formed. */
+    struct cluster_node itself;        /* Description of a standalone node. */
+};
+
+static const char *sentinel_name(const struct server *server)
+{
+    return cluster_config(server->config)->sentinel_name;
+}
+
+/* describe_self() describes a standalone node. Its address is the local address of the client's
+ * connection, unless cluster.host is set. */
+static void describe_self(const struct call *call, struct cluster_node *ret)
+{
+    const struct server *server = server_of(call);
+    const char *host = cluster_config(server->config)->host;
+    char local[64];
+
+    conn_local(conn_of(call->session), local, sizeof local);
+    char *colon = strrchr(local, ':');
+
+    ret->self = true;
+    ret->client_port = (uint16_t)strtoul(colon + 1, NULL, 10);
+    colon[local[0] == '[' ? -1 : 0] = '\0';
+    snprintf(ret->host, sizeof ret->host, "%s", *host != '\0' ? host : local + (local[0] == '['));
+    memcpy(ret->id_text, server->run_id, sizeof ret->id_text);
+}
+
+/* reply_with_view() builds the view and calls `form` to write the reply. If argument 2 is present,
+ * it must be the name of the master. */
+static void reply_with_view(struct call *call, void (*form)(const struct sentinel_view *v))
+{
+    struct server *server = server_of(call);
+    struct sentinel_view v = {call->reply, sentinel_name(server), .t = &topology_empty};
+
+    METRIC_SET(clustering_of(server)->has_sentinel_clients, true);
+    if (server->cluster == NULL) {
+        describe_self(call, &v.itself);
+        v.master = &v.itself;
+    } else {
+        if ((v.t = v.own = topology_for_call(call)) == NULL) return;
+        v.master = topology_node(v.t, v.t->serving[0]);
+    }
+    if (v.master != NULL && (call->argc < 3 || slice_equal_text(call->argv[2], v.name))) form(&v);
+    else if (call->argc < 3) reply_array(call->reply, 0);
+    else if (slice_is(call->argv[1], "get-master-addr-by-name") ||
+             slice_is(call->argv[1], "get-primary-addr-by-name"))
+        reply_null_array(call->reply);
+    else call_error(call, "No such master with that name");
+    topology_free(v.own);
+}
+
+/* ---- Sentinel reply formats: every value is a string ----------------------------------------- */
+
+static void reply_number(struct reply *reply, const char *name, uint64_t value)
+{
+    reply_text(reply, name);
+    reply_bulk_int(reply, (int64_t)value);
+}
+
+/* reply_instance() starts a map with the five fields common to all instances. The caller adds
+ * `n_more` fields. */
+static void reply_instance(struct reply *reply, const struct cluster_node *node, const char *name,
+                           const char *role, uint32_t n_more)
+{
+    char flags[40];
+
+    snprintf(flags, sizeof flags, node_is_reachable(node) ? "%s" : "s_down,%s,disconnected", role);
+    reply_map(reply, 5 + n_more);
+    reply_pair_text(reply, "name", name);
+    reply_pair_text(reply, "ip", node->host);
+    reply_number(reply, "port", node->client_port);
+    reply_pair_text(reply, "runid", node->id_text);
+    reply_pair_text(reply, "flags", flags);
+}
+
+static uint64_t view_quorum(const struct sentinel_view *v)
+{
+    return v->own != NULL ? v->t->groups[0].n_voters / 2 + 1 : 1;
+}
+
+static void form_master(const struct sentinel_view *v)
+{
+    uint64_t n_replicas = 0;
+
+    for (size_t i = 0; i < v->t->n_nodes; i++)
+        n_replicas += topology_follows(v->t, &v->t->nodes[i], v->master);
+    reply_instance(v->reply, v->master, v->name, "master", 5);
+    reply_pair_text(v->reply, "role-reported", "master");
+    reply_number(v->reply, "config-epoch", v->t->groups[0].term);
+    reply_number(v->reply, "num-slaves", n_replicas);
+    reply_number(v->reply, "num-other-sentinels", v->t->n_nodes > 0 ? v->t->n_nodes - 1 : 0);
+    reply_number(v->reply, "quorum", view_quorum(v));
+}
+
+static void form_masters(const struct sentinel_view *v)
+{
+    reply_array(v->reply, 1);
+    form_master(v);
+}
+
+static void form_address(const struct sentinel_view *v)
+{
+    reply_array(v->reply, 2);
+    reply_text(v->reply, v->master->host);
+    reply_bulk_int(v->reply, v->master->client_port);
+}
+
+static void form_replicas(const struct sentinel_view *v)
+{
+    size_t header = reply_later(v->reply), n = 0;
+    char name[CLUSTER_NAME_BYTES + 8];
+
+    for (const struct cluster_node *node = v->t->nodes; node < v->t->nodes + v->t->n_nodes;
+         node++) {
+        if (!topology_follows(v->t, node, v->master)) continue;
+        snprintf(name, sizeof name, "%s:%u", node->host, node->client_port);
+        reply_instance(v->reply, node, name, "slave", 5);
+        reply_pair_text(v->reply, "role-reported", "slave");
+        reply_pair_text(v->reply, "master-link-status", node_is_reachable(node) ? "ok" : "err");
+        reply_pair_text(v->reply, "master-host", v->master->host);
+        reply_number(v->reply, "master-port", v->master->client_port);
+        reply_number(v->reply, "slave-priority", 100);
+        n++;
+    }
+    reply_array_at(v->reply, header, n);
+}
+
+static void form_sentinels(const struct sentinel_view *v)
+{
+    size_t header = reply_later(v->reply), n = 0;
+
+    for (const struct cluster_node *node = v->t->nodes; node < v->t->nodes + v->t->n_nodes;
+         node++) {
+        if (node->self) continue;
+        reply_instance(v->reply, node, node->id_text, "sentinel", 0);
+        n++;
+    }
+    reply_array_at(v->reply, header, n);
+}
+
+static void form_quorum(const struct sentinel_view *v)
+{
+    if (v->own == NULL || v->t->view.quorum)
+        reply_simple(v->reply, "OK Quorum and failover authorization can be reached");
+    else reply_error(v->reply, "NOQUORUM %s", v->t->view.why);
+}
+
+static void run_master(struct call *call) { reply_with_view(call, form_master); }
+static void run_masters(struct call *call) { reply_with_view(call, form_masters); }
+static void run_master_address(struct call *call) { reply_with_view(call, form_address); }
+static void run_sentinel_replicas(struct call *call) { reply_with_view(call, form_replicas); }
+static void run_sentinels(struct call *call) { reply_with_view(call, form_sentinels); }
+static void run_ckquorum(struct call *call) { reply_with_view(call, form_quorum); }
+
+/* ---- +switch-master -------------------------------------------------------------------------- */
+
+void sentinel_tick(struct server *server, uint64_t every_ms)
+{
+    struct clustering *own = clustering_of(server);
+    char address[sizeof own->master_address], text[3 * sizeof address];
+
+    (void)every_ms;
+    if (server->cluster == NULL || !METRIC_READ(server->serving) ||
+        cluster_leader(server->cluster, 0) == own->master_id)
+        return;
+    struct topology *t = topology_new(server->cluster);
+    const struct cluster_node *leader = t != NULL ? topology_leader(t, 0) : NULL;
+
+    if (node_is_reachable(leader) && leader->id != own->master_id) {
+        snprintf(address, sizeof address, "%s %u", leader->host, leader->client_port);
+        snprintf(text, sizeof text, "%s %s %s", sentinel_name(server), own->master_address,
+                 address);
+        if (own->master_id != 0 && METRIC_READ(own->has_sentinel_clients))
+            MODULES_NOTIFY(announced, server, "+switch-master", text);
+        own->master_id = leader->id;
+        memcpy(own->master_address, address, sizeof address);
+    }
+    topology_free(t);
+}
+
+#define SUBCOMMAND(name, run, arity, syntax, summary)                                              \
+    CMD_DEF("sentinel|" name, run, arity, COMMAND_LOADING, "sentinel", "2.8.4", syntax, summary)
+
+static const struct command sentinel_subcommands[] = {
+    SUBCOMMAND("ckquorum", run_ckquorum, 3, "master-name",
+               "Returns OK if every group has a leader."),
+    SUBCOMMAND("get-master-addr-by-name", run_master_address, 3, "master-name",
+               "Returns the host and port of the first group's leader."),
+    SUBCOMMAND("get-primary-addr-by-name", run_master_address, 3, "master-name",
+               "An alias of SENTINEL GET-MASTER-ADDR-BY-NAME."),
+    SUBCOMMAND("help", cmd_help, 2, "", "Lists the subcommands."),
+    SUBCOMMAND("master", run_master, 3, "master-name",
+               "Describes the master, which is the first group's leader."),
+    SUBCOMMAND("masters", run_masters, 2, "", "Lists the masters, of which there is only one."),
+    SUBCOMMAND("primaries", run_masters, 2, "", "An alias of SENTINEL MASTERS."),
+    SUBCOMMAND("primary", run_master, 3, "master-name", "An alias of SENTINEL MASTER."),
+    SUBCOMMAND("replicas", run_sentinel_replicas, 3, "master-name",
+               "Describes the replicas of the master."),
+    SUBCOMMAND("sentinels", run_sentinels, 3, "master-name",
+               "Describes all other nodes, which act as sentinels."),
+    SUBCOMMAND("slaves", run_sentinel_replicas, 3, "master-name", "An alias of SENTINEL REPLICAS."),
+    CMD_END,
+};
+
+const struct command command_defs_sentinel[] = {
+    CMD_CONTAINER(
+        "sentinel", sentinel_subcommands, "sentinel", "2.8.4",
+        "A container for Redis Sentinel commands. The master is named by cluster.sentinel_name."),
+    CMD_END,
+};
+
+#undef SUBCOMMAND

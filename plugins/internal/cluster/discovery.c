@@ -1,0 +1,216 @@
+/* This file runs the discovery plugin and selects which of the discovered peers the cluster bus
+ * connects to. */
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/hash.h"
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/config/config_builds.h"
+#include "core/plugin/slow.h"
+#include "core/server/plugins.h"
+#include "plugins/internal/cluster/clustering.h"
+#include "plugins/internal/cluster/options.h"
+#include "plugins/internal/cluster/transport/peer_check.h"
+
+_Static_assert(PEERS_MAX <= PEER_CHECK_MAX, "every discovered peer must be validated");
+
+struct discovery_check {
+    struct peer_check_input peers[PEERS_MAX];
+    const struct loom_peer *found[PEERS_MAX];
+    struct peer_check_result results[PEERS_MAX];
+    struct cluster_target targets[PEERS_MAX];
+};
+
+/* choose_targets() validates the discovered peers, stores the usable peers in v->targets and
+ * returns their number. It logs the problems with the others, unless they are the same as for the
+ * previous list. */
+static size_t choose_targets(struct clustering *c, struct discovery_check *v, const char *self)
+{
+    size_t n = 0, n_targets = 0;
+
+    for (size_t i = 0; i < c->peers.n; i++) {
+        const struct loom_peer *peer = &c->peers.all[i];
+
+        v->found[n] = peer;
+        if (strlen(peer->name) < CLUSTER_NAME_BYTES && strlen(peer->host) < CLUSTER_NAME_BYTES)
+            v->peers[n++] = (struct peer_check_input){peer->name, peer->host, peer->port};
+    }
+    peer_check_all(v->peers, n, self, v->results);
+    uint64_t hash = c->peers.n - n;
+
+    for (size_t i = 0; i < n; i++)
+        hash = hash_key(v->results[i].text, strlen(v->results[i].text), 0, hash);
+    bool warn = hash != c->warnings_hash;
+
+    c->warnings_hash = hash;
+    for (size_t i = 0; i < n; i++) {
+        const struct loom_peer *peer = v->found[i];
+
+        if (warn && *v->results[i].text) LOG_WARN("cluster", "discovery: %s", v->results[i].text);
+        /* This node is passed on for its zone and machine. The cluster never connects to itself. */
+        if (!peer_check_is_usable(v->results[i].status) && v->results[i].status != PEER_CHECK_SELF)
+            continue;
+        if (peer->cluster_port != 0 || peer->port <= UINT16_MAX - CLUSTER_PORT_OFFSET) {
+            struct cluster_target *target = &v->targets[n_targets++];
+
+            snprintf(target->name, sizeof target->name, "%s", peer->name);
+            snprintf(target->host, sizeof target->host, "%s", peer->host);
+            snprintf(target->zone, sizeof target->zone, "%s", peer->zone);
+            snprintf(target->machine, sizeof target->machine, "%s", peer->machine);
+            target->port = peer->cluster_port != 0 ? peer->cluster_port
+                                                   : (uint16_t)(peer->port + CLUSTER_PORT_OFFSET);
+        } else if (warn) {
+            LOG_WARN("cluster",
+                     "discovery: cannot derive the peer port of '%s': its client port %u plus %u "
+                     "exceeds 65535. The node is ignored until it connects to this node",
+                     peer->name, peer->port, CLUSTER_PORT_OFFSET);
+        }
+    }
+    if (warn && n < c->peers.n)
+        LOG_WARN("cluster",
+                 "discovery: %zu invalid peers ignored: their name or host is longer than %u bytes",
+                 c->peers.n - n, CLUSTER_NAME_BYTES - 1);
+    return n_targets;
+}
+
+static int update_bus_targets(struct clustering *c, const char *self)
+{
+    struct discovery_check *v = mem_zalloc(MEM_OTHER, sizeof *v);
+    int rc = v ? bus_discovered(c->bus, v->targets, choose_targets(c, v, self)) : LOOM_E_NOMEM;
+
+    mem_free(MEM_OTHER, v);
+    return rc;
+}
+
+/* show_zone() makes HELLO, INFO and CONFIG GET report the zone in which discovery lists this node,
+ * unless node.zone is set. */
+static void show_zone(struct server *server)
+{
+    struct clustering *c = clustering_of(server);
+    const char *shown = cluster_config(server->config)->zone;
+
+    if (*shown != '\0' && !c->shows_discovered_zone) return;
+    for (const struct loom_peer *peer = c->peers.all; peer < c->peers.all + c->peers.n; peer++) {
+        if (strcmp(peer->name, server->config->node.id) != 0) continue;
+        if (strcmp(peer->zone, shown) == 0) return;
+        c->shows_discovered_zone = true;
+        LOG_INFO("discovery", "zone discovered: this node is in zone '%s'", peer->zone);
+        config_correct_text(server->config, "node.zone", peer->zone, NULL);
+        return;
+    }
+}
+
+static void on_peers_found(void *to, const struct loom_peer *all, size_t n)
+{
+    struct discovery *from = to;
+    struct server *server = from->services.server;
+    struct clustering *c = clustering_of(server);
+
+    if (from != c->active && !from->is_new) return;
+    if (from->is_new && c->active != NULL) METRIC_SET(server->plugins_changed, true);
+    if (from->is_new && !from->has_scale) scaling_forget(server);
+    /* The old instance is closed later by discovery_swap(), not from within this callback. */
+    from->is_new = false;
+    c->active = from;
+    int rc = peers_set(&c->peers, all, n);
+
+    if (rc == 0 && c->bus != NULL) show_zone(server);
+    if (rc == 0 && c->bus != NULL) rc = update_bus_targets(c, server->config->node.id);
+    if (rc != 0)
+        LOG_WARN(
+            "discovery",
+            "cannot store %zu discovered peers: out of memory. The previous list is still in use",
+            n);
+}
+
+static void on_scaled(void *to, const struct loom_scale *scale)
+{
+    struct discovery *from = to;
+
+    if (from != clustering_of(from->services.server)->active && !from->is_new) return;
+    from->has_scale = true;
+    scaling_report(from->services.server, scale);
+}
+
+static void on_discovery_failed(void *to, int code, const char *message)
+{
+    (void)to;
+    LOG_WARN("discovery", "discovery failed: %s. The previous list of peers is still in use",
+             message && *message ? message : error_name(code));
+}
+
+static const struct plugin *plugin_of(const struct discovery *d)
+{
+    return d->services.instance != NULL ? d->services.instance->plugin : NULL;
+}
+
+static int start_discovery(struct server *server, struct discovery *d, const struct plugin *plugin,
+                           struct error *error)
+{
+    const struct loom_discovery_ops *ops = plugin->ops;
+    struct discovery *before = clustering_of(server)->active;
+    int rc = host_services_open(&d->services, server, plugin, error);
+
+    if (rc != 0) return rc;
+    d->sink = (struct loom_discovery_sink){sizeof d->sink, on_peers_found, on_discovery_failed, d,
+                                           on_scaled};
+    d->has_scale = false;
+    d->is_new = true;
+    SLOW_CALL(rc = ops->init(d->services.instance->self, &d->services.instance->host, &d->sink));
+    if (rc == 0) {
+        host_services_started(&d->services);
+        return 0;
+    }
+    clustering_of(server)->active = before;
+    return host_services_failed(&d->services, rc, error);
+}
+
+int discovery_open(struct server *server, struct error *error)
+{
+    const struct plugin *plugin = server->config->discovery_plugin;
+    struct clustering *c = clustering_of(server);
+    int rc = plugin != NULL ? start_discovery(server, &c->discoveries[0], plugin, error) : 0;
+
+    if (plugin != NULL && rc == 0) c->active = &c->discoveries[0];
+    return rc;
+}
+
+void discovery_swap(struct server *server)
+{
+    struct clustering *c = clustering_of(server);
+    struct discovery *old = c->active;
+    struct error error;
+
+    if (old == NULL) return;
+    struct discovery *other = &c->discoveries[old == &c->discoveries[0]];
+
+    config_lock(server->config);
+    const struct plugin *wanted = server->config->discovery_plugin;
+
+    config_unlock(server->config);
+    old->is_new = false;
+    host_services_update(&old->services);
+    if (plugin_of(other) == wanted && other->is_new && !host_services_is_stale(&other->services)) {
+        host_services_update(&other->services);
+        return;
+    }
+    host_services_close(&other->services);
+    if (plugin_of(old) == wanted && !host_services_is_stale(&old->services)) return;
+    if (start_discovery(server, other, wanted, &error) == 0) return;
+    config_restore_build(server->config, plugin_of(old));
+    /* Accept the current settings as applied, or the swap would be retried forever. */
+    old->services.digest = host_services_digest(&old->services);
+    plugins_revert_setting(server, "discovery.plugin", plugin_of(old)->name, &error);
+}
+
+void discovery_close(struct server *server)
+{
+    struct clustering *c = clustering_of(server);
+
+    scaling_close(server);
+    host_services_close(&c->discoveries[1].services);
+    host_services_close(&c->discoveries[0].services);
+    c->active = NULL;
+    cluster_peers_free(&c->peers);
+}

@@ -1,0 +1,172 @@
+/* This file determines the groups that a command touches (scatter.h). */
+#include <string.h>
+
+#include "plugins/internal/cluster/forwarding/pop_in_order.h"
+#include "plugins/internal/cluster/forwarding/scatter.h"
+
+/* ---- commands that can be split -------------------------------------------------------------- */
+
+const struct split *scatter_split_of(const struct command *command)
+{
+    static const struct split splits[] = {
+        {"mget", BY_KEYS, GATHER_VALUES},           {"mset", BY_KEYS, GATHER_OK},
+        {"del", BY_KEYS, GATHER_NUMBERS},           {"unlink", BY_KEYS, GATHER_NUMBERS},
+        {"exists", BY_KEYS, GATHER_NUMBERS},        {"touch", BY_KEYS, GATHER_NUMBERS},
+        {"dbsize", BY_GROUPS, GATHER_NUMBERS},      {"loom.evicted", BY_GROUPS, GATHER_NUMBERS},
+        {"keys", BY_GROUPS, GATHER_LISTS},          {"flushall", BY_GROUPS, GATHER_OK},
+        {"flushdb", BY_GROUPS, GATHER_OK},          {"randomkey", BY_GROUPS, GATHER_ANY},
+        {"scan", BY_CURSOR, GATHER_SAME},           {"script|load", BY_ALL_GROUPS, GATHER_SAME},
+        {"script|flush", BY_ALL_GROUPS, GATHER_OK}, {"script|exists", BY_ALL_GROUPS, GATHER_EVERY},
+        {"function|load", BY_GROUPS, GATHER_SAME},  {"function|delete", BY_GROUPS, GATHER_OK},
+        {"function|flush", BY_GROUPS, GATHER_OK},   {"function|restore", BY_GROUPS, GATHER_OK}};
+
+    for (size_t i = 0; i < sizeof splits / sizeof splits[0]; i++)
+        if (strcmp(splits[i].name, command->name) == 0) return &splits[i];
+    return NULL;
+}
+
+/* ---- classifying commands -------------------------------------------------------------------- */
+
+/* A spread describes how a command's keys are distributed over the groups. */
+struct spread {
+    uint32_t n_keys, step;
+    uint16_t first_slot;
+    bool slots, groups; /* True if the keys are in more than one. */
+};
+
+/* spread_of() examines a command's keys. It returns false if the command has no keys or they are
+ * invalid. */
+static bool spread_of(const struct submit_queue *queue, const struct call *call, struct spread *ret)
+{
+    struct replica *r = queue->replica;
+    const struct command *c = call->command;
+    struct key_positions keys;
+
+    command_key_positions(c, call->argc, call->argv, &keys);
+    *ret = (struct spread){.n_keys = keys.n, .step = keys.step};
+    if (keys.n == 0 || !scatter_has_whole_steps(c, call->argc, &keys)) return false;
+    for (uint32_t i = 0; i < ret->n_keys; i++) {
+        struct slice name = call->argv[key_positions_at(&keys, i)];
+        uint16_t slot = store_slot(r->store, name, call->session->db);
+
+        if (name.bytes > STORE_KEY_MAX) return false;
+        if (i == 0) ret->first_slot = slot;
+        if (slot == ret->first_slot) continue;
+        ret->slots = true;
+        ret->groups |=
+            queue_group_of_slot(queue, slot) != queue_group_of_slot(queue, ret->first_slot);
+    }
+    return true;
+}
+
+bool scatter_stays_in_db(const struct replica *r, const struct command *command, uint8_t db)
+{
+    if (!(store_unsharded(r->store) >> db & 1)) return false;
+    if (command->flags & COMMAND_SCRIPT) return command->first_key != 0;
+    return command->first_key == 0 && command->shape != SHAPE_ALL_DBS &&
+           command->shape != SHAPE_TWO_DBS && scatter_split_of(command) != NULL;
+}
+
+bool scatter_cursor_slot(struct slice text, uint16_t *ret)
+{
+    uint64_t cursor;
+
+    if (!bytes_to_u64(text, &cursor) || cursor >> CURSOR_BITS != 0) return false;
+    *ret = (uint16_t)((cursor >> CURSOR_RANGE_SHIFT & (CURSOR_RANGES - 1)) *
+                      (HASH_SLOTS / CURSOR_RANGES));
+    return true;
+}
+
+static enum scatter_where classify_keyless(const struct submit_queue *queue,
+                                           const struct call *call, const struct split *split,
+                                           const char **ret_error)
+{
+    uint16_t slot;
+
+    /* A command that only reads scripts or functions can run in any group. */
+    if ((call->command->flags & COMMAND_SCRIPT) && (split == NULL || queue->routes.n_groups == 1))
+        return SCATTER_ONE;
+    /* SWAPDB is the only command that reaches this branch. */
+    if (split == NULL && (call->command->flags & COMMAND_ALL_KEYS)) {
+        if (queue->routes.n_groups == 1) return SCATTER_ONE;
+        *ret_error = "ERR SWAPDB is not supported in a cluster with more than one Raft group";
+        return SCATTER_REFUSED;
+    }
+    if (split == NULL || split->by == BY_KEYS) return SCATTER_NOWHERE;
+    if (split->by == BY_CURSOR && !scatter_cursor_slot(call->argv[1], &slot))
+        return SCATTER_NOWHERE;
+    return SCATTER_SEVERAL;
+}
+
+enum scatter_where scatter_classify(const struct submit_queue *queue, const struct call *call,
+                                    bool strict, uint32_t *ret_group, const char **ret_error)
+{
+    struct replica *r = queue->replica;
+    const struct split *split;
+    struct spread spread;
+
+    *ret_group = 0;
+    bool has_keys = call->command->first_key != 0 && spread_of(queue, call, &spread);
+
+    /* SWAPDB uses all slots and cannot be divided, so a split would break it. */
+    if (call->command->shape == SHAPE_TWO_DBS)
+        store_note_cross_slot(r->store, call->session->db, call->command->name, call->now_ms);
+    /* A cluster-aware client adds up the replies of all nodes, so only a script may ignore that. */
+    if (!has_keys && (!strict || (call->command->flags & COMMAND_SCRIPT)) &&
+        scatter_stays_in_db(r, call->command, call->session->db)) {
+        *ret_group = queue_group_of_slot(queue, STORE_UNSHARDED_SLOT(call->session->db));
+        return SCATTER_ONE;
+    }
+    if (call->command->first_key == 0)
+        return classify_keyless(queue, call, scatter_split_of(call->command), ret_error);
+    /* A script without keys runs in the first group. */
+    if (!has_keys) return call->command->flags & COMMAND_SCRIPT ? SCATTER_ONE : SCATTER_NOWHERE;
+    *ret_group = queue_group_of_slot(queue, spread.first_slot);
+    if (!spread.slots) return SCATTER_ONE;
+    split = scatter_split_of(call->command);
+    if (split == NULL)
+        store_note_cross_slot(r->store, call->session->db, call->command->name, call->now_ms);
+    if (split == NULL && pop_is_divisible(call->command))
+        __atomic_fetch_add(&store_cross_slot(r->store, call->session->db)->n_divisible, 1,
+                           __ATOMIC_RELAXED);
+    if (!spread.groups) return SCATTER_ONE;
+    if ((split == NULL && !pop_may_divide(r, call->command)) || strict) {
+        *ret_error = SCATTER_CROSSSLOT;
+        return SCATTER_REFUSED;
+    }
+    return SCATTER_SEVERAL;
+}
+
+static bool covers_slot(const struct request *request, uint16_t slot)
+{
+    const struct partition *p = store_partition_of_slot(request->queue->replica->store, slot);
+
+    return p->index - request->first_partition < request->n_partitions;
+}
+
+enum scatter_where scatter_classify_again(const struct request *request, const struct call *call,
+                                          uint32_t *ret_group, const char **ret_error)
+{
+    const struct submit_queue *queue = request->queue;
+    const struct split *split = scatter_split_of(call->command);
+    uint16_t slot = STORE_UNSHARDED_SLOT(request->db);
+    struct spread spread;
+
+    if (request->hashed) {
+        slot = request->key.slot;
+    } else if (call->command->first_key != 0 && spread_of(queue, call, &spread)) {
+        if (spread.groups)
+            return split != NULL || pop_may_divide(queue->replica, call->command) ? SCATTER_SEVERAL
+                                                                                  : SCATTER_REFUSED;
+        slot = spread.first_slot;
+    } else if (!scatter_stays_in_db(queue->replica, call->command, request->db) ||
+               !covers_slot(request, slot)) {
+        if (call->command->first_key != 0) return SCATTER_ONE;
+        if (split == NULL || split->by != BY_CURSOR)
+            return classify_keyless(queue, call, split, ret_error);
+        if (!scatter_cursor_slot(call->argv[1], &slot) || !covers_slot(request, slot))
+            return SCATTER_ONE;
+    }
+    *ret_group = queue_group_of_slot(queue, slot);
+    return SCATTER_ONE;
+}

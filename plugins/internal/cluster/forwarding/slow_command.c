@@ -1,0 +1,192 @@
+/* This file watches the commands that this node executes as a leader (see slow_command.h).
+ *
+ * A BROADCAST_SLOW message is:
+ *   u64 leader | u16 group | u64 node of the slow command's client, or 0 | u64 its sequence number
+ * The sequence number is 0 for a read that has none. */
+#include "plugins/internal/cluster/forwarding/slow_command.h"
+
+#include <inttypes.h>
+
+#include "core/base/log.h"
+#include "core/base/pack.h"
+#include "core/command/unit.h"
+#include "plugins/internal/cluster/forwarding/forward.h"
+#include "plugins/internal/wal/write/group.h"
+
+#define POLL_MS 50u
+#define HANDOVER_AFTER_MS 1000u
+/* A longer gap between two polls means that the process was suspended. The rest is not counted. */
+#define GAP_MAX_MS 1000u
+
+const char *slow_command_refusal(const struct group *group)
+{
+    const struct slow_watch_state *watch = &group->member->sessions.watch;
+    uint32_t after_ms = METRIC_READ(unit_limits.busy_after_ms);
+
+    if (after_ms == 0 || watch->command_ms < after_ms ||
+        watch->n_steps != METRIC_READ(group->worker.n_steps))
+        return NULL;
+    const char *error =
+        unit_busy_error(store_partition(group->replica->store, group->first_partition));
+
+    return error != NULL ? error : unit_busy_text(UNIT_COMMAND);
+}
+
+uint64_t slow_command_ms(const struct cluster *c)
+{
+    uint64_t first_ms = METRIC_READ(c->slow_first_ms), last_ms = METRIC_READ(c->slow_last_ms);
+
+    if (last_ms < first_ms || last_ms == 0 || clock_boot_ms() > last_ms + GAP_MAX_MS) return 0;
+    return FORWARD_SLOW_MS + last_ms - first_ms;
+}
+
+static void note_slow(struct cluster *c, uint64_t now_ms)
+{
+    if (now_ms > c->slow_last_ms + GAP_MAX_MS) METRIC_SET(c->slow_first_ms, now_ms);
+    METRIC_SET(c->slow_last_ms, now_ms);
+}
+
+/* extend_deadlines() is for a slow leader. It covers all groups of that node, because they share
+ * its threads. */
+static void extend_deadlines(struct cluster *c, uint64_t leader, uint64_t now_ms)
+{
+    DATA_GROUPS_EACH (i, c->replica) {
+        struct group *group = cluster_group_at(c, i);
+
+        if (group->member == NULL) continue;
+        struct forward_sessions *all = &group->member->sessions;
+
+        pthread_mutex_lock(&group->lock);
+        if (all->target.id == leader) all->slow_ms = now_ms;
+        if (i == 0 && (all->target.id == leader || leader == c->replica->self))
+            note_slow(c, now_ms);
+        pthread_mutex_unlock(&group->lock);
+    }
+}
+
+int slow_command_receive(void *cluster, struct slice message)
+{
+    struct cluster *c = cluster;
+    struct unpack u = unpack_of(message);
+    uint64_t leader = unpack_u64(&u), index = unpack_u16(&u), node = unpack_u64(&u);
+    uint64_t number = unpack_u64(&u);
+
+    if (u.bad || !cluster_may_have_data_group(c, index)) return LOOM_E_INVALID;
+    struct group *group = cluster_group_at(c, (uint32_t)index);
+
+    extend_deadlines(c, leader, clock_boot_ms());
+    if (node != c->replica->self || group->member == NULL) return 0;
+    pthread_mutex_lock(&group->lock);
+    if (group->member->sessions.target.id == leader) forward_mark_slow(group, number);
+    pthread_mutex_unlock(&group->lock);
+    return 0;
+}
+
+static void announce_slow(struct cluster *c, const struct group *group,
+                          const struct slow_watch_state *watch)
+{
+    const struct worker *worker = &group->worker;
+    char at[8 + 2 + 8 + 8];
+    struct pack p = pack_into(at, sizeof at);
+    uint64_t node = __atomic_load_n(&worker->origin_node, __ATOMIC_ACQUIRE);
+    uint64_t number = __atomic_load_n(&worker->origin_number, __ATOMIC_ACQUIRE);
+    bool is_slow =
+        watch->command_ms >= FORWARD_SLOW_MS && watch->n_steps == METRIC_READ(worker->n_steps);
+
+    pack_u64(&p, c->replica->self);
+    pack_u16(&p, group->index);
+    pack_u64(&p, is_slow ? node : 0);
+    pack_u64(&p, number);
+    cluster_broadcast(c, BROADCAST_SLOW, (struct slice[]){packed(&p)}, 1);
+}
+
+/* is_slow_batch_unresolved() returns true if a batch that was slow still waits for its commit, or
+ * to be applied after an undo. That can take as long again, or forever with faulty disks. */
+static bool is_slow_batch_unresolved(const struct group *group)
+{
+    const struct slow_watch_state *watch = &group->member->sessions.watch;
+    const struct write_batch *oldest = group->head;
+
+    return watch->batch_ms >= FORWARD_SLOW_MS && oldest != NULL && !oldest->is_abandoned &&
+           oldest->effects.number <= watch->batch &&
+           !METRIC_READ(group->replica->majority_at_fault);
+}
+
+static void watch_batch(struct group *group, uint64_t gap_ms)
+{
+    struct slow_watch_state *watch = &group->member->sessions.watch;
+
+    watch->has_batch = group->open != NULL || (member_unproposed(group) != NULL &&
+                                               !METRIC_READ(group->replica->majority_at_fault));
+    if ((watch->has_batch && watch->batch == group->last_batch) ||
+        is_slow_batch_unresolved(group)) {
+        watch->batch_ms += gap_ms;
+    } else {
+        watch->batch = group->last_batch;
+        watch->batch_ms = 0;
+    }
+}
+
+/* watch_worker() updates the times, and returns a member that could take the group over, or 0. The
+ * members take turns, in case one of them cannot. */
+static uint64_t watch_worker(struct group *group, uint64_t now_ms)
+{
+    struct slow_watch_state *watch = &group->member->sessions.watch;
+    const struct voters *voters = &group->member->voters;
+    uint64_t n_steps = METRIC_READ(group->worker.n_steps);
+    uint64_t gap_ms =
+        now_ms - watch->polled_ms < GAP_MAX_MS ? now_ms - watch->polled_ms : GAP_MAX_MS;
+
+    watch_batch(group, gap_ms);
+    watch->command_ms = watch->n_steps == n_steps && n_steps % 2 ? watch->command_ms + gap_ms : 0;
+    watch->n_steps = n_steps;
+    watch->polled_ms = now_ms;
+    if (watch->command_ms == 0 || voters->n_others == 0 || !member_leads(group)) return 0;
+    uint64_t id = voters->others[watch->command_ms / HANDOVER_AFTER_MS % voters->n_others];
+
+    return peer_reachable(peer_of_id(cluster_of(group), id)) ? id : 0;
+}
+
+static void give_up_group(struct cluster *c, struct group *group, uint64_t successor, uint64_t ms,
+                          uint64_t now_ms)
+{
+    uint64_t timeout_ms = METRIC_READ(unit_limits.timeout_ms);
+    struct error error;
+
+    if (timeout_ms == 0 || ms < timeout_ms + HANDOVER_AFTER_MS) return;
+    if (ms >= 2 * timeout_ms && ms >= timeout_ms + 3 * HANDOVER_AFTER_MS) {
+        error_set(&error, LOOM_E_STATE,
+                  "command does not return: %s has run in group %u for %" PRIu64
+                  " ms, at least twice server.command_timeout. Restart the node",
+                  METRIC_READ(group->worker.command_name), group->index, ms);
+        unit_exit_stuck(error.text);
+    }
+    if (successor == 0) return;
+    int rc = member_transfer(c->queue, group, successor, now_ms, &error);
+
+    if (rc == 0)
+        LOG_WARN("cluster",
+                 "command does not return: %s has run for %" PRIu64 " ms. Handing over group %u",
+                 METRIC_READ(group->worker.command_name), ms, group->index);
+}
+
+uint64_t slow_command_poll(struct cluster *c, struct group *group, uint64_t now_ms)
+{
+    const struct slow_watch_state *watch = &group->member->sessions.watch;
+
+    if (METRIC_READ(group->worker.n_steps) == watch->n_steps && watch->n_steps % 2 == 0 &&
+        watch->batch_ms == 0 && !watch->has_batch)
+        return UINT64_MAX;
+    if (now_ms < watch->polled_ms + POLL_MS) return watch->polled_ms + POLL_MS;
+    pthread_mutex_lock(&group->lock);
+    uint64_t successor = watch_worker(group, now_ms);
+    bool leads = member_leads(group);
+
+    pthread_mutex_unlock(&group->lock);
+    if (leads && watch->batch_ms >= FORWARD_SLOW_MS) {
+        extend_deadlines(c, c->replica->self, now_ms);
+        announce_slow(c, group, watch);
+    }
+    give_up_group(c, group, successor, watch->command_ms, now_ms);
+    return now_ms + POLL_MS;
+}

@@ -1,0 +1,225 @@
+/* This file sends the large values of a command through the log in chunks. */
+#include "plugins/internal/cluster/forwarding/upload.h"
+
+#include "core/base/mem.h"
+#include "core/base/random.h"
+#include "core/command/transaction.h"
+#include "plugins/internal/cluster/node/cluster_private.h"
+#include "plugins/internal/wal/write/batch.h"
+
+#define CHUNK_BYTES (512u << 10)
+/* Minimum size of an upload, in chunks. Smaller uploads are not worth the round trips. */
+#define LARGE_CHUNKS 4u
+/* Maximum number of values in a chunk. Values too small for this stay in their command. */
+#define VALUES_PER_CHUNK 1024u
+
+struct upload {
+    struct request *request;
+    struct staged_cursor sent; /* Position after the chunk in flight. */
+};
+
+size_t upload_chunk_bytes(const struct cluster *c)
+{
+    return c->settings.chunk_bytes != 0 ? c->settings.chunk_bytes : CHUNK_BYTES;
+}
+
+bool upload_is_large(const struct cluster *c, uint64_t bytes)
+{
+    /* Cache mode has no log, and its links divide large messages themselves. */
+    return bytes >= LARGE_CHUNKS * upload_chunk_bytes(c) && !cluster_is_cache(c) &&
+           bootstrap_state(c) == BOOTSTRAP_FORMED;
+}
+
+/* ---- the values of a request ----------------------------------------------------------------- */
+
+/* A request's arguments are walked twice: first to list the large values, then to remove them. The
+ * request therefore stays unchanged if the listing fails. */
+struct value_walk {
+    struct staged *list; /* List to fill in the first pass, or NULL in the second pass. */
+    size_t above_bytes;
+    uint32_t argument;
+    bool failed;
+};
+
+static void walk_command(struct value_walk *walk, const struct command *command, uint32_t argc,
+                         struct slice *argv, struct loom_blob **blobs)
+{
+    for (uint32_t i = 0; i < argc; i++, walk->argument++) {
+        const struct staged_value value = {walk->argument, argv[i], blobs ? blobs[i] : NULL};
+
+        if (argv[i].bytes <= walk->above_bytes || !stage_takes(command, argc, i)) continue;
+        if (walk->list != NULL) {
+            walk->failed |= staged_add(walk->list, &value) != 0;
+            walk->list->bytes += argv[i].bytes;
+            continue;
+        }
+        argv[i] = slice_of("", 0);
+        loom_blob_drop(value.blob);
+        if (blobs != NULL) blobs[i] = NULL;
+    }
+}
+
+static bool walk_values(const struct cluster *c, struct request *request, struct staged *list)
+{
+    struct value_walk walk = {.list = list,
+                              .above_bytes = upload_chunk_bytes(c) / VALUES_PER_CHUNK};
+
+    if (request->transaction == NULL)
+        walk_command(&walk, request->command, request->argc, request->argv, request->blobs);
+    else
+        for (struct queued *q = stage_next_write(request->transaction->first); q != NULL;
+             q = stage_next_write(q->next))
+            walk_command(&walk, q->command, q->argc, q->argv, q->blobs);
+    return !walk.failed;
+}
+
+/* ---- chunks ---------------------------------------------------------------------------------- */
+
+/* end_upload() frees the upload and returns its request, which the caller then owns. */
+static struct request *end_upload(struct upload *upload)
+{
+    struct request *request = upload->request;
+
+    mem_free(MEM_CONN, upload);
+    return request;
+}
+
+/* refuse_upload() fails the command without executing it. Chunks that are already staged expire
+ * later. */
+static void refuse_upload(struct submit_queue *queue, struct upload *upload, const char *error)
+{
+    submit_queue_count(queue, upload->request);
+    request_fail(queue, end_upload(upload), error);
+}
+
+static void upload_chunk(struct submit_queue *queue, struct upload *upload)
+{
+    const struct request *request = upload->request;
+    size_t capacity = STAGE_HEADS_BYTES + upload_chunk_bytes(queue->replica->cluster);
+    struct request *chunk = request_new_chunk(queue, slice_of(NULL, capacity));
+
+    if (chunk == NULL) {
+        refuse_upload(queue, upload, REQUEST_NO_MEMORY);
+        return;
+    }
+    chunk->chunk_bytes =
+        (uint32_t)staged_chunk(request->uploaded, &upload->sent, (char *)(chunk + 1), capacity);
+    chunk->origin = REQUEST_OF_UPLOAD;
+    chunk->forget = upload_forget;
+    chunk->owner = upload;
+    /* The client id orders the chunk, like a write, after that client's earlier reads. */
+    chunk->client = request->client;
+    request_set_route(chunk, request->group, request->depth);
+    submit_queue_continue(queue, chunk, request->group);
+}
+
+/* ---- starting and continuing an upload ------------------------------------------------------- */
+
+bool upload_begin(struct submit_queue *queue, const struct call *call, struct request *request,
+                  uint32_t group)
+{
+    const struct cluster *c = queue->replica->cluster;
+    struct upload *upload;
+
+    if (c == NULL || !request->logged || !upload_is_large(c, request->bytes)) return false;
+    upload = mem_alloc(MEM_CONN, sizeof *upload);
+    struct staged *values = mem_zalloc(MEM_OTHER, sizeof *values);
+    uint64_t max_bytes = store_max_memory(queue->replica->store);
+
+    if (upload == NULL || values == NULL || !walk_values(c, request, values) ||
+        !upload_is_large(c, values->bytes)) {
+        mem_free(MEM_CONN, upload);
+        staged_free_all(values);
+        return false;
+    }
+    *upload = (struct upload){.request = request};
+    request->uploaded = values;
+    if (request->n_partitions == 0) request_route(request, group);
+    walk_values(c, request, NULL);
+    while (values->id == 0) random_entropy(&values->id, sizeof values->id);
+    values->end = (struct staged_cursor){.value = values->n, .offset = values->bytes};
+    request->upload = values->id;
+    call->session->in_steps = true;
+    queue->now_ms = call->now_ms;
+    /* The leader would refuse the command too, but only after every member had staged all of its
+     * values. */
+    if (max_bytes != 0 && values->bytes > max_bytes)
+        refuse_upload(queue, upload, REQUEST_OVER_LIMIT);
+    else upload_chunk(queue, upload);
+    return true;
+}
+
+void upload_done(struct submit_queue *queue, struct request *chunk)
+{
+    struct upload *upload = chunk->owner;
+    uint32_t group = upload->request->group;
+    bool staged = request_reply_starts_with(chunk, "+OK"),
+         lost = request_reply_starts_with(chunk, "-UNCERTAIN");
+
+    reply_begin(&queue->reply, upload->request->proto, 0);
+    request_reply(chunk, &queue->reply);
+    chunk->origin = REQUEST_OF_CLIENT;
+    request_free(chunk);
+    if (lost) {
+        refuse_upload(queue, upload,
+                      "TRYAGAIN the leader was lost while a large value was being sent; "
+                      "the command was not executed");
+    } else if (!staged) { /* The chunk's error becomes the command's reply. */
+        request_keep_reply(upload->request, &queue->reply);
+        submit_queue_count(queue, upload->request);
+        request_deliver(queue, end_upload(upload));
+    } else if (upload->sent.offset < upload->request->uploaded->bytes) {
+        upload_chunk(queue, upload);
+    } else {
+        submit_queue_continue(queue, end_upload(upload), group);
+    }
+}
+
+/* restore_command() puts the values back that belong to one command, whose first argument has the
+ * number `first`. It returns the next value. */
+static const struct staged_value *restore_command(const struct staged *values,
+                                                  const struct staged_value *value, uint32_t first,
+                                                  uint32_t argc, struct slice *argv,
+                                                  struct loom_blob **blobs)
+{
+    for (; value < values->values + values->n && value->argument - first < argc; value++) {
+        uint32_t i = value->argument - first;
+
+        argv[i] = value->bytes;
+        if (blobs == NULL) continue;
+        loom_blob_drop(blobs[i]); /* An abandoned execution on this node may have filled it. */
+        blobs[i] = value->blob != NULL ? loom_blob_hold(value->blob) : NULL;
+    }
+    return value;
+}
+
+struct request *upload_cancel(struct request *request)
+{
+    if (request->origin == REQUEST_OF_UPLOAD) {
+        struct request *chunk = request;
+
+        request = end_upload(chunk->owner);
+        chunk->origin = REQUEST_OF_CLIENT;
+        request_free(chunk);
+    }
+    struct staged *values = request->uploaded;
+
+    if (values == NULL) return request;
+    const struct staged_value *value = values->values;
+    uint32_t first = 0;
+
+    if (request->transaction == NULL)
+        restore_command(values, value, 0, request->argc, request->argv, request->blobs);
+    else
+        for (struct queued *q = stage_next_write(request->transaction->first); q != NULL;
+             q = stage_next_write(q->next)) {
+            value = restore_command(values, value, first, q->argc, q->argv, q->blobs);
+            first += q->argc;
+        }
+    staged_free_all(values);
+    request->uploaded = NULL;
+    request->upload = 0;
+    return request;
+}
+
+void upload_forget(struct request *chunk) { request_free(end_upload(chunk->owner)); }

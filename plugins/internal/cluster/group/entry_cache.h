@@ -1,0 +1,66 @@
+/* The entry cache gives access to the Raft log of one group. It holds the payloads of the newest
+ * entries in memory, and the WAL positions of older entries.
+ *
+ *   index:   first ............ kept_from ............ last
+ *            |  WAL position   |  payload in memory   |
+ *
+ * The engine may need any entry from raft_first_index() on, so each of these entries has a slot of
+ * 40 bytes. Payloads stay in memory up to a size limit. Older payloads are read back from the WAL.
+ *
+ * Thread: The caller holds the group's lock. */
+#ifndef PLUGINS_INTERNAL_CLUSTER_GROUP_ENTRY_CACHE_H
+#define PLUGINS_INTERNAL_CLUSTER_GROUP_ENTRY_CACHE_H
+
+#include "plugins/internal/wal/files/wal.h"
+
+struct cached_entry {
+    uint64_t term;
+    uint64_t position; /* WAL position of the entry's frame. */
+    char *payload;     /* NULL if the payload is empty or only on disk. */
+    uint32_t bytes;
+    /* Distance in bytes from the start of the frame's atomic batch to the frame. */
+    uint32_t batch_offset;
+    uint8_t type;
+};
+
+struct cache {
+    struct cached_entry *ring; /* Ring buffer. Its capacity is a power of two. */
+    uint64_t capacity;
+    uint64_t first, last; /* Range of cached indexes. The cache is empty if last == first - 1. */
+    uint64_t kept_from;   /* Payloads from this index on are in memory. */
+    uint64_t bytes, bytes_max;
+    struct wal_cursor reading; /* Buffer with the frame that was last read back from the WAL. */
+};
+
+void cache_init(struct cache *cache, uint64_t bytes_max);
+void cache_free(struct cache *cache);
+/* cache_reset() empties the cache. The next entry gets index last + 1. */
+void cache_reset(struct cache *cache, uint64_t last);
+/* cache_append() adds the entry with index last + 1 and copies its payload. If payload.at is NULL,
+ * the payload is only on disk. position is the WAL position of the entry's frame. batch_position is
+ * the start of the atomic batch that contains the frame, and recovery can begin only there. The
+ * function returns LOOM_E_NOMEM if memory is exhausted. */
+int cache_append(struct cache *cache, uint64_t term, uint8_t type, struct slice payload,
+                 uint64_t position, uint64_t batch_position);
+/* cache_truncate() removes the entries from index `from` on. */
+void cache_truncate(struct cache *cache, uint64_t from);
+/* cache_release() removes the entries before index `before`. */
+void cache_release(struct cache *cache, uint64_t before);
+/* cache_trim() frees the oldest payloads while the cache exceeds bytes_max. It never frees the
+ * payloads from index `keep` on. */
+void cache_trim(struct cache *cache, uint64_t keep);
+static inline bool cache_has(const struct cache *cache, uint64_t index)
+{
+    return index >= cache->first && index <= cache->last;
+}
+static inline struct cached_entry *cache_at(const struct cache *cache, uint64_t index)
+{
+    return &cache->ring[index & (cache->capacity - 1)];
+}
+/* cache_payload() returns an entry's payload from memory or from the WAL. The payload is valid
+ * until the next call on this cache. On failure the function returns a LOOM_E_* code and sets
+ * error. */
+int cache_payload(struct cache *cache, struct wal *log, uint16_t group, uint64_t index,
+                  struct slice *ret, struct error *error);
+
+#endif

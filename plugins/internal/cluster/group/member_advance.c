@@ -1,0 +1,143 @@
+/* This file advances one group on this node. It reports durable entries to the Raft engine, applies
+ * committed entries and publishes the state that other threads read. */
+#include <inttypes.h>
+
+#include "core/store/waiter.h"
+#include "plugins/internal/cluster/check/check.h"
+#include "plugins/internal/cluster/group/member.h"
+#include "plugins/internal/wal/write/group.h"
+#include "plugins/internal/wal/write/worker.h"
+
+#define HINT_EVERY 1024u /* Number of entries between two WAL_COMMIT frames. */
+/* A follower applies its committed entries after this time, or once there are this many. */
+#define APPLY_DELAY_MS 4u
+#define APPLY_DELAY_ENTRIES 64u
+
+/* ---- durable --------------------------------------------------------------------------------- */
+
+static void report_durable(struct group *group)
+{
+    const struct cache *cache = &group->member->cache;
+    uint64_t durable = wal_stored_position(group->replica->log);
+    uint64_t reported = raft_persisted_index(group->raft), index = reported;
+    struct raft_update update;
+    struct error error;
+
+    while (index < group->last_index &&
+           (!cache_has(cache, index + 1) || cache_at(cache, index + 1)->position < durable))
+        index++;
+    if (raft_installing(group->raft) || index <= reported) return;
+    if (raft_persisted(group->raft, index, clock_boot_ms(), &update, &error) != 0)
+        replica_broken(group->replica, &error);
+    else member_handle_ready(group, &update);
+}
+
+/* ---- state that other threads read ----------------------------------------------------------- */
+
+static void write_hint(struct group *group)
+{
+    struct member *m = group->member;
+    struct wal_frame frame = {.kind = WAL_COMMIT, .group = group->index, .index = group->commit};
+
+    if (group->commit < m->hinted + HINT_EVERY) return;
+    wal_append_deferred(group->replica->log, &frame, 1);
+    m->hinted = group->commit;
+}
+
+bool member_is_drained(const struct group *group)
+{
+    if (group->open != NULL) return group->open->is_abandoned;
+    return group->head == NULL || group->head->is_abandoned;
+}
+
+/* may_apply_later() returns true if no client waits for the committed entries. The leader announces
+ * its commit index only if clients are blocked or read stale data. */
+static bool may_apply_later(const struct group *group)
+{
+    const struct member *m = group->member;
+
+    return raft_state(group->raft) == RAFT_FOLLOWER && group->head == NULL && m->follower.n == 0 &&
+           m->follower.announced_index <= group->applied &&
+           group->commit - group->applied < APPLY_DELAY_ENTRIES &&
+           !waiters_expected(group->replica->store);
+}
+
+/* entries_are_due() returns true if a worker should be woken for the committed entries. Waking a
+ * thread costs more than applying a small entry, so a follower collects several entries first. */
+static bool entries_are_due(struct group *group)
+{
+    struct member *m = group->member;
+    bool has_entries = member_has_entries(group);
+
+    if (!has_entries || !may_apply_later(group)) {
+        METRIC_SET(m->apply_due_ms, 0);
+        return has_entries;
+    }
+    uint64_t now_ms = METRIC_READ(cluster_of(group)->now_ms);
+
+    if (m->apply_due_ms == 0) METRIC_SET(m->apply_due_ms, now_ms + APPLY_DELAY_MS);
+    return now_ms >= m->apply_due_ms;
+}
+
+static bool needs_worker(struct group *group)
+{
+    const struct member *m = group->member;
+
+    if (entries_are_due(group) || follower_is_ready(group)) return true;
+    if (m->jobs != 0 || group->garbage != NULL) return true;
+    if (!member_leads(group) || member_is_yielding(group)) return false;
+    bool has_work =
+        member_unproposed(group) != NULL || m->wanted_barrier.term != 0 ||
+        ((m->sessions.n_waiting > 0 || group->housekeeping_us != 0) && member_may_execute(group));
+
+    return (has_work && clock_boot_ms() >= m->sessions.retry_ms) ||
+           (group->head != NULL && group->head->is_abandoned && group->applied >= m->barrier_index);
+}
+
+static void member_publish(struct group *group)
+{
+    struct member *m = group->member;
+    bool ready = raft_ready(group->raft), leads;
+
+    if (ready && m->ready_applied == 0) m->ready_applied = group->commit;
+    leads = ready && !raft_transferring(group->raft) && !member_installing(m) &&
+            group->applied >= m->ready_applied && !check_is_quarantined(group);
+    if (leads != m->leads) {
+        METRIC_SET(group->log.is_writable, leads);
+        METRIC_SET(m->leads, leads);
+        __atomic_store_n(&cluster_of(group)->gossip_soon, 1, __ATOMIC_RELEASE);
+        cluster_wake(cluster_of(group));
+        if (leads) reads_ask_again(group);
+    }
+    if (m->staleness.commit <= group->applied && m->staleness.commit > 0)
+        METRIC_SET(m->staleness.fresh_ms, m->staleness.sent_ms);
+    bool has_work = needs_worker(group);
+    bool waiting = has_work || m->outbox.held != NULL || member_unproposed(group) != NULL ||
+                   raft_persisted_index(group->raft) < group->last_index || m->handover.id != 0;
+
+    __atomic_store_n(&group->waiting, waiting || group->applied < group->commit, __ATOMIC_RELEASE);
+    if (has_work) worker_wake(group);
+    if (m->handover.id != 0 && member_is_drained(group)) cluster_wake(cluster_of(group));
+}
+
+void member_advance(struct submit_queue *queue, struct group *group)
+{
+    struct member *m = group->member;
+
+    report_durable(group);
+    member_send_held(group);
+    /* A quarantined member's replies may be wrong, so its requests go to another member. */
+    if (check_is_quarantined(group)) member_recall(group);
+    if (queue != NULL) {
+        follower_commit(group);
+        member_pass_committed(queue, group);
+        reads_run(queue, group);
+        follower_announce_commit(group);
+    }
+    if (!raft_ready(group->raft)) member_recall(group);
+    write_hint(group);
+    /* The worker may be reading the payload of an entry that is not applied yet. */
+    cache_trim(&m->cache,
+               (member_is_paused(group) && !m->is_applying ? group->commit : group->applied) + 1);
+    member_publish(group);
+}

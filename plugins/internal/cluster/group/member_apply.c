@@ -1,0 +1,273 @@
+/* This file applies the committed entries of a group (see member.h).
+ *
+ * The store already holds the changes of this node's own batches, so they are only released.
+ * Entries that change no data need no work either, and any thread passes them. Only the group's
+ * worker applies the other entries. */
+#include "plugins/internal/cluster/group/member.h"
+
+#include <inttypes.h>
+#include <sched.h>
+
+#include "core/base/mem.h"
+#include "core/base/stall.h"
+#include "core/store/observer.h"
+#include "plugins/internal/cluster/check/check.h"
+#include "plugins/internal/cluster/group/membership_table.h"
+#include "plugins/internal/cluster/group/split.h"
+#include "plugins/internal/wal/state/apply.h"
+#include "plugins/internal/wal/write/group.h"
+
+#define STEP_ENTRIES_MAX 64u /* Maximum number of entries in one step of the worker. */
+
+bool member_is_paused(const struct group *group)
+{
+    return member_installing(group->member) || (group->member->jobs & JOB_CLEAR) ||
+           (check_awaits_snapshot(group) && group->applied >= group->member->split.needed_index);
+}
+
+static const struct cached_entry *next_committed(const struct group *group)
+{
+    const struct cache *cache = &group->member->cache;
+
+    if (group->applied >= group->commit || member_is_paused(group)) return NULL;
+    return cache_has(cache, group->applied + 1) ? cache_at(cache, group->applied + 1) : NULL;
+}
+
+/* applied_through() records that all entries up to `index` are applied. */
+static void applied_through(struct group *group, uint64_t index, uint32_t mismatches)
+{
+    for (uint64_t i = group->applied + 1; i <= index; i++) {
+        check_applied(group, i, i == index ? mismatches : 0);
+        group->applied_term = cache_at(&group->member->cache, i)->term;
+        group_applied(group, i);
+    }
+}
+
+/* batch_is_next() returns true if the oldest batch is committed and is next in the log. */
+static bool batch_is_next(const struct group *group)
+{
+    const struct write_batch *batch = group->head;
+
+    return batch != NULL && batch->first_index == group->applied + 1 && batch->index != 0 &&
+           batch->index <= group->commit &&
+           cache_at(&group->member->cache, batch->index)->term == batch->term;
+}
+
+static void release_oldest(struct submit_queue *queue, struct group *group)
+{
+    reads_release_through(queue, group, group->head->effects.number);
+    group_release_batch(queue, group);
+}
+
+/* ---- any thread ------------------------------------------------------------------------------ */
+
+static bool apply_membership(struct group *group)
+{
+    struct slice payload;
+    struct error error;
+    uint64_t index = group->applied + 1;
+
+    if (cache_payload(&group->member->cache, group->replica->log, group->index, index, &payload,
+                      &error) == 0 &&
+        membership_table_apply(cluster_of(group), index, payload, &error) == 0)
+        return true;
+    replica_broken(group->replica, &error);
+    return false;
+}
+
+/* has_doubtful_batch() returns true if a batch may have to be undone before the next entry. A
+ * leader that has just been deposed has not abandoned its batches yet. */
+static bool has_doubtful_batch(const struct group *group)
+{
+    const struct write_batch *oldest = group->head != NULL ? group->head : group->open;
+
+    return oldest != NULL && (oldest->is_abandoned || !raft_ready(group->raft));
+}
+
+void member_pass_committed(struct submit_queue *queue, struct group *group)
+{
+    for (const struct cached_entry *next; (next = next_committed(group)) != NULL;) {
+        bool is_empty =
+            next->type == RAFT_CONFIG || (next->type == RAFT_BARRIER && next->bytes == 0);
+
+        if (batch_is_next(group) && !group->head->is_undone) {
+            applied_through(group, group->head->index, 0);
+            release_oldest(queue, group);
+        } else if (group->member->is_membership_group) {
+            if (next->type == RAFT_COMMAND && !apply_membership(group)) return;
+            applied_through(group, group->applied + 1, 0);
+        } else if (is_empty && !group->member->is_applying && !has_doubtful_batch(group)) {
+            applied_through(group, group->applied + 1, 0);
+        } else {
+            return;
+        }
+    }
+}
+
+/* end_after() returns the last index of the committed payload that follows index `after`, or 0 if
+ * it is incomplete. It sets *ret_has_payload to false if the entries up to that index must be
+ * skipped instead. That is the case for the parts of a batch that its leader never finished. */
+static uint64_t end_after(const struct group *group, uint64_t after, bool *ret_has_payload)
+{
+    const struct cached_entry *first = cache_at(&group->member->cache, after + 1);
+
+    *ret_has_payload = first->type == RAFT_COMMAND;
+    if (first->type != RAFT_PART) return after + 1;
+    for (uint64_t i = after + 2; i <= group->commit; i++) {
+        const struct cached_entry *entry = cache_at(&group->member->cache, i);
+
+        if (entry->term != first->term || entry->type == RAFT_BARRIER) return i - 1;
+        if (entry->type == RAFT_COMMAND) return *ret_has_payload = true, i;
+    }
+    return 0;
+}
+
+static uint64_t next_end(const struct group *group, bool *ret_has_payload)
+{
+    return next_committed(group) != NULL ? end_after(group, group->applied, ret_has_payload) : 0;
+}
+
+bool member_has_entries(const struct group *group)
+{
+    return !group->member->is_membership_group && next_end(group, &(bool){false}) != 0;
+}
+
+/* ---- the worker ------------------------------------------------------------------------------ */
+
+/* take_payload() returns the payload in the entries from `first` to `end`. It stays valid without
+ * the group's lock. *ret_copy is the allocation to free, or NULL. */
+static int take_payload(struct group *group, uint64_t first, uint64_t end, struct slice *ret,
+                        char **ret_copy, struct error *error)
+{
+    struct cache *cache = &group->member->cache;
+    bool is_pinned =
+        first > group->applied; /* The cache may free an applied payload at any time. */
+    size_t bytes = 0;
+    int rc = 0;
+
+    *ret = slice_of(cache_at(cache, end)->payload, cache_at(cache, end)->bytes);
+    if (first == end && ret->at != NULL && is_pinned) return 0;
+    for (uint64_t i = first; i <= end; i++) bytes += cache_at(cache, i)->bytes;
+    if ((*ret_copy = mem_alloc(MEM_BUFFER, bytes + 1)) == NULL)
+        return error_set(error, LOOM_E_NOMEM, "out of memory while applying a log entry");
+    *ret = slice_of(*ret_copy, 0);
+    for (uint64_t i = first; rc == 0 && i <= end; i++) {
+        bool is_stable = is_pinned && cache_at(cache, i)->payload != NULL;
+        struct slice part;
+
+        if (cache_at(cache, i)->type == RAFT_CONFIG) continue;
+        rc = cache_payload(cache, group->replica->log, group->index, i, &part, error);
+        if (rc != 0 || part.bytes == 0) continue;
+        if (!is_stable) memcpy(*ret_copy + ret->bytes, part.at, part.bytes);
+        pthread_mutex_unlock(&group->lock);
+        if (is_stable) memcpy(*ret_copy + ret->bytes, part.at, part.bytes);
+        else if (i < end) sched_yield(); /* The cluster thread may be waiting for the lock. */
+        ret->bytes += part.bytes;
+        stall_lock(&group->lock);
+        cache_trim(cache, i + 1); /* A large payload must not be in memory twice. */
+    }
+    return rc;
+}
+
+/* apply_entries() applies the payload in the entries from `first` to `end`. If is_repeated is true,
+ * this node has executed or applied it before, so its messages and notes are left out. */
+static int apply_entries(struct group *group, uint64_t first, uint64_t end, bool is_repeated,
+                         struct applied *ret, struct error *error)
+{
+    struct applier *applier = group->member->applier;
+    struct slice payload;
+    char *copy = NULL;
+    int rc = take_payload(group, first, end, &payload, &copy, error);
+
+    pthread_mutex_unlock(&group->lock);
+    applier_set_group(applier, group, true);
+    store_writer.is_muted = is_repeated;
+    if (rc == 0) rc = applier_run(applier, payload, ret, error);
+    store_writer.is_muted = false;
+    stall_lock(&group->lock);
+    if (rc == 0 && !is_repeated) apply_notes(group, ret->notes, true);
+    if (copy == NULL) return rc;
+    pthread_mutex_unlock(&group->lock);
+    mem_free(MEM_BUFFER, copy);
+    stall_lock(&group->lock);
+    return rc;
+}
+
+int member_apply_again(struct group *group, uint64_t *index, struct error *error)
+{
+    int rc = 0;
+
+    for (uint32_t n = 0; rc == 0 && n < STEP_ENTRIES_MAX && *index < group->applied; n++) {
+        struct applied applied;
+        bool has_payload;
+        uint64_t end = end_after(group, *index, &has_payload);
+
+        LOOM_ASSERT(end > *index && end <= group->applied);
+        if (has_payload) rc = apply_entries(group, *index + 1, end, true, &applied, error);
+        *index = end;
+    }
+    return rc;
+}
+
+/* apply_payload() applies the payload that ends at index `end`. If it belongs to an undone batch of
+ * this node, the batch has the messages and the notes. */
+static int apply_payload(struct submit_queue *queue, struct group *group, uint64_t end,
+                         struct error *error)
+{
+    bool is_own = batch_is_next(group);
+    struct applied applied;
+    int rc = apply_entries(group, group->applied + 1, end, is_own, &applied, error);
+
+    if (rc != 0) return rc;
+    applied_through(group, end, applied.mismatches);
+    if (is_own) release_oldest(queue, group);
+    else __atomic_fetch_add(&group->replica->applied, applied.n_records, __ATOMIC_RELAXED);
+    return 0;
+}
+
+/* drop_lost_batches() drops the undone batches that the log will never contain. */
+static void drop_lost_batches(struct group *group)
+{
+    for (const struct write_batch *batch;
+         (batch = group->head) != NULL && batch->is_abandoned && batch->is_undone &&
+         (batch->index <= group->applied || batch->term < group->applied_term);)
+        group_drop_batch(group);
+}
+
+static int apply_next(struct submit_queue *queue, struct group *group, uint64_t end,
+                      bool has_payload, struct error *error)
+{
+    int rc = 0;
+
+    if (group_undo_batches(group) != 0) {
+        member_begin_reload(group);
+        return 0;
+    }
+    if (has_payload) rc = apply_payload(queue, group, end, error);
+    else if ((rc = split_apply(group, end, error)) == 0) applied_through(group, end, 0);
+    drop_lost_batches(group);
+    return rc;
+}
+
+bool member_apply(struct submit_queue *queue, struct group *group)
+{
+    struct member *m = group->member;
+    struct error error;
+    uint32_t n = 0;
+    bool has_payload;
+
+    for (uint64_t end; n < STEP_ENTRIES_MAX && (end = next_end(group, &has_payload)) != 0; n++) {
+        m->is_applying = true;
+        int rc = apply_next(queue, group, end, has_payload, &error);
+
+        m->is_applying = false;
+        if (rc != 0) {
+            error_wrap(&error, "cannot apply Raft log entry: group %u, entry %" PRIu64,
+                       group->index, end);
+            replica_broken(group->replica, &error);
+            return false;
+        }
+        member_pass_committed(queue, group);
+    }
+    return n > 0;
+}

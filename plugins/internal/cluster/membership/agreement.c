@@ -1,0 +1,201 @@
+/* This file negotiates the peer protocol version and the epoch of each command plugin among the
+ * nodes. An epoch is a version of a plugin's set of commands (core/command/epoch.h). Each hello
+ * message contains this list of plugins:
+ *
+ *   u8 n | n x (name | u8 oldest epoch | u8 newest epoch | u8 active epoch | u32 CRC of options |
+ *               for each supported epoch: u32 digest of the command definitions and types)
+ *
+ * A plugin's epoch becomes active once every member has reported that it supports it. It is then
+ * recorded in the file `cluster`. Before that, a member may lack the plugin. Afterwards, a node
+ * that lacks it is refused. */
+#include "plugins/internal/cluster/membership/membership.h"
+
+void agreement_offer(const struct cluster *c, struct pack *p)
+{
+    struct epochs active = epochs_load(&c->replica->epochs);
+    const struct epoch_set *set;
+    uint32_t end = EPOCH_OWN_SET + 1;
+
+    while (epoch_set_at(end) != NULL) end++;
+    pack_u8(p, (uint8_t)(end - 1));
+    for (uint32_t i = EPOCH_OWN_SET + 1; (set = epoch_set_at(i)) != NULL; i++) {
+        pack_text(p, set->name);
+        pack_u8(p, set->oldest);
+        pack_u8(p, set->newest);
+        pack_u8(p, active.of[i]);
+        pack_u32(p, set->options_digest);
+        for (uint32_t epoch = set->oldest; epoch <= set->newest; epoch++)
+            pack_u32(p, set->digests[epoch - set->oldest]);
+    }
+}
+
+static bool unpack_set(struct unpack *u, char name[EPOCH_NAME_BYTES], struct epoch_set *ret,
+                       uint8_t *ret_active)
+{
+    unpack_text(u, name, EPOCH_NAME_BYTES);
+    ret->name = name;
+    ret->oldest = unpack_u8(u);
+    ret->newest = unpack_u8(u);
+    *ret_active = unpack_u8(u);
+    ret->options_digest = unpack_u32(u);
+    if (ret->oldest == 0 || ret->newest < ret->oldest ||
+        (uint32_t)(ret->newest - ret->oldest) >= EPOCH_SPAN_MAX)
+        return false;
+    for (uint32_t i = 0; i <= (uint32_t)(ret->newest - ret->oldest); i++)
+        ret->digests[i] = unpack_u32(u);
+    return !u->bad;
+}
+
+void agreement_skip(struct unpack *u)
+{
+    struct epoch_set set;
+    char name[EPOCH_NAME_BYTES];
+    uint8_t active;
+
+    for (uint32_t n = unpack_u8(u); n > 0 && !u->bad; n--)
+        if (!unpack_set(u, name, &set, &active)) u->bad = true;
+}
+
+/* check_set() checks that the two nodes have compatible versions of a plugin. `active` is the
+ * higher of the active epochs that they report. */
+static int check_set(const char *peer_name, const struct epoch_set *local,
+                     const struct epoch_set *remote, uint8_t active, struct error *error)
+{
+    uint8_t least = local->oldest > remote->oldest ? local->oldest : remote->oldest;
+    uint8_t newest = local->newest < remote->newest ? local->newest : remote->newest;
+
+    if (least > newest || (active != 0 && (active < least || active > newest)))
+        return error_set(error, LOOM_E_INVALID,
+                         "incompatible command plugin: peer '%s' supports epochs %u to %u of "
+                         "plugin %s, this node supports %u to %u, and epoch %u is active. Upgrade "
+                         "the plugin one release at a time",
+                         peer_name, remote->oldest, remote->newest, local->name, local->oldest,
+                         local->newest, active);
+    for (uint32_t epoch = least; epoch <= newest; epoch++)
+        if (local->digests[epoch - local->oldest] != remote->digests[epoch - remote->oldest])
+            return error_set(
+                error, LOOM_E_INVALID,
+                "command plugin mismatch: peer '%s' defines different commands or types in epoch "
+                "%u of plugin %s. A build that changes them must declare a new epoch",
+                peer_name, epoch, local->name);
+    if (local->options_digest != remote->options_digest)
+        return error_set(error, LOOM_E_INVALID,
+                         "plugin settings mismatch: peer '%s' has different values in "
+                         "[command.%s]. The settings that loomcache --describe marks as "
+                         "cluster-wide must be the same on all nodes",
+                         peer_name, local->name);
+    return 0;
+}
+
+int agreement_receive(const struct cluster *c, const char *peer_name, struct slice offer,
+                      struct peer_epochs *ret, struct error *error)
+{
+    struct epochs active = epochs_load(&c->replica->epochs);
+    struct unpack u = unpack_of(offer);
+    struct epoch_set remote;
+    char name[EPOCH_NAME_BYTES];
+    uint8_t remote_active;
+
+    *ret = (struct peer_epochs){0};
+    for (uint32_t n = unpack_u8(&u); n > 0; n--) {
+        if (!unpack_set(&u, name, &remote, &remote_active))
+            return error_set(error, LOOM_E_INVALID,
+                             "invalid hello message: the plugin list from peer '%s' is malformed",
+                             peer_name);
+        int i = epoch_set_find(slice_of(name, strlen(name)));
+
+        if (i < 0 && remote_active != 0)
+            return error_set(error, LOOM_E_INVALID,
+                             "missing command plugin: the cluster of peer '%s' uses plugin %s, "
+                             "which this node has not loaded. Add it to [plugins] commands",
+                             peer_name, name);
+        if (i < 0) continue;
+        if (check_set(peer_name, epoch_set_at((uint32_t)i), &remote,
+                      remote_active > active.of[i] ? remote_active : active.of[i], error) != 0)
+            return LOOM_E_INVALID;
+        ret->newest.of[i] = remote.newest;
+        ret->in_force.of[i] = remote_active;
+    }
+    return agreement_check(c, peer_name, ret, error);
+}
+
+int agreement_check(const struct cluster *c, const char *peer_name, const struct peer_epochs *peer,
+                    struct error *error)
+{
+    struct epochs active = epochs_load(&c->replica->epochs);
+
+    for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++)
+        if (peer->newest.of[i] < active.of[i])
+            return error_set(
+                error, LOOM_E_INVALID,
+                "missing command plugin on peer: '%s' lacks epoch %u of plugin %s, which the "
+                "cluster uses. Add the plugin to [plugins] commands on that node",
+                peer_name, active.of[i], epoch_set_at(i)->name);
+    return 0;
+}
+
+static void lower_epochs(struct agreement *a, uint32_t protocol, const struct epochs *epochs)
+{
+    if (protocol < a->protocol) a->protocol = protocol;
+    for (uint32_t i = 0; i < EPOCH_SETS_MAX; i++)
+        if (epochs->of[i] < a->epochs.of[i]) a->epochs.of[i] = epochs->of[i];
+}
+
+static void raise_epochs(struct agreement *a, uint32_t protocol, const struct epochs *epochs)
+{
+    if (protocol > a->protocol) a->protocol = protocol;
+    for (uint32_t i = 0; i < EPOCH_SETS_MAX; i++)
+        if (epochs->of[i] > a->epochs.of[i]) a->epochs.of[i] = epochs->of[i];
+}
+
+/* lower_to_member() limits *a to the versions that member `id` supports. A disconnected member
+ * could return with any release, so the oldest protocol is assumed for it. */
+static void lower_to_member(struct cluster *c, uint64_t id, struct agreement *a)
+{
+    const struct peer *peer = peer_of_id(c, id);
+
+    if (id == c->replica->self) return;
+    if (peer_is_linked(peer) && peer->members_epoch <= c->members->epoch)
+        lower_epochs(a, peer->version, &peer->epochs.newest);
+    else lower_epochs(a, PROTOCOL_OLDEST, &(struct epochs){{0}});
+}
+
+struct agreement agreement_now(struct cluster *c, const uint8_t id[16])
+{
+    struct agreement a = {PROTOCOL_NEWEST, *epochs_newest()};
+    struct epochs active = epochs_load(&c->replica->epochs);
+
+    pthread_mutex_lock(&c->lock);
+    if (c->members->epoch == 0) lower_to_member(c, 0, &a); /* The members are not known yet. */
+    for (uint32_t i = 0; i < c->members->n; i++) lower_to_member(c, c->members->all[i].id, &a);
+    pthread_mutex_unlock(&c->lock);
+    raise_epochs(&a, METRIC_READ(c->protocol), &active);
+    for (uint32_t i = 0; i < c->n_peers; i++) {
+        const struct peer *peer = &c->peers[i];
+
+        if (peer_is_linked(peer) && memcmp(peer->cluster_id, id, 16) == 0)
+            raise_epochs(&a, peer->protocol, &peer->epochs.in_force);
+    }
+    a.epochs.of[EPOCH_OWN_SET] = (uint8_t)(a.protocol - 1);
+    return a;
+}
+
+uint32_t agreement_of_voters(struct cluster *c)
+{
+    uint32_t protocol = PROTOCOL_NEWEST;
+
+    for (const struct peer *peer = c->peers; peer < c->peers + c->n_peers; peer++)
+        if (peer_is_linked(peer) && peer->version < protocol) protocol = peer->version;
+    return protocol;
+}
+
+uint32_t agreement_of_peers(struct cluster *c, const uint8_t id[16])
+{
+    uint32_t protocol = METRIC_READ(c->protocol);
+
+    for (const struct peer *peer = c->peers; peer < c->peers + c->n_peers; peer++)
+        if (peer_is_linked(peer) && memcmp(peer->cluster_id, id, 16) == 0 &&
+            peer->protocol > protocol)
+            protocol = peer->protocol;
+    return protocol;
+}

@@ -1,0 +1,330 @@
+/* This file reads and writes the file `cluster` (cluster_file.h), and activates the protocol
+ * version and plugin epochs that it records. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "core/base/crc32c.h"
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/base/random.h"
+#include "plugins/internal/cluster/membership/membership.h"
+
+#define RETRY_MS 5000u /* Delay before another attempt after a failed write. */
+#define FILE_NAME "cluster"
+#define FILE_BYTES 32768u /* Maximum file size. Earlier releases listed up to 64 members. */
+
+static const char *const state_names[] = {"nothing", "accepted", "formed",
+                                          "joined",  "started",  "alone"};
+
+/* ---- the file: as text ----------------------------------------------------------------------- */
+
+static size_t write_text(const struct cluster *c, const struct cluster_file *file, char *at,
+                         size_t capacity)
+{
+    const struct cluster_settings *s = &c->settings;
+    char id[ID_TEXT_BYTES], uuid[ID_TEXT_BYTES];
+    size_t n =
+        (size_t)snprintf(at, capacity, "loomcache cluster 1\nstate %s\n", state_names[file->state]);
+
+    id_text(file->id, id);
+    id_text(c->replica->uuid, uuid);
+    if (file->state != CLUSTER_FILE_NOTHING)
+        n += (size_t)snprintf(at + n, capacity - n,
+                              "id %s\ngroups %u\nreplicas %u\n"
+                              "member %016" PRIx64 " %s %u %u %.127s %.127s\n",
+                              id, file->n_groups, file->replicas, c->replica->self, uuid,
+                              s->peer_port, s->client_port, s->host, c->replica->node_id);
+    if (file->has_changed_replicas) n += (size_t)snprintf(at + n, capacity - n, "resized\n");
+    if (file->protocol != 0)
+        n += (size_t)snprintf(at + n, capacity - n, "protocol %u\n", file->protocol);
+    for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++)
+        if (file->epochs.of[i] != 0)
+            n += (size_t)snprintf(at + n, capacity - n, "commands %s %u\n", epoch_set_at(i)->name,
+                                  file->epochs.of[i]);
+    if (file->single_until > 0)
+        n += (size_t)snprintf(at + n, capacity - n, "single %" PRIu64 "\n", file->single_until);
+    for (uint32_t i = group_set_next(&file->forced, 0); i < REPLICA_IDS_MAX;
+         i = group_set_next(&file->forced, i + 1))
+        n += (size_t)snprintf(at + n, capacity - n, "lone %u\n", i);
+    n += (size_t)snprintf(at + n, capacity - n, "crc %08x\n", crc32c(0, at, n));
+    LOOM_ASSERT(n < capacity); /* Every field has a bounded length, so the text always fits. */
+    return n;
+}
+
+/* parse_epoch() parses a "commands" line. It ignores a plugin or epoch that this node does not
+ * support. Peers that still use that epoch then refuse this node. This is how a plugin is removed
+ * from a cluster: all nodes are restarted without it. */
+static bool parse_epoch(const char *line, struct cluster_file *ret)
+{
+    char name[EPOCH_NAME_BYTES];
+    unsigned epoch;
+
+    if (sscanf(line, "commands %47s %u", name, &epoch) != 2) return false;
+    int i = epoch_set_find(slice_of(name, strlen(name)));
+
+    if (i >= 0 && epoch >= epoch_set_at((uint32_t)i)->oldest &&
+        epoch <= epoch_set_at((uint32_t)i)->newest)
+        ret->epochs.of[i] = (uint8_t)epoch;
+    return true;
+}
+
+static bool parse_line(const char *line, struct cluster_file *ret, uint32_t *n_members)
+{
+    char text[33] = {0};
+    uint32_t group;
+
+    if (sscanf(line, "state %32s", text) == 1) {
+        for (int i = CLUSTER_FILE_NOTHING; i <= CLUSTER_FILE_DETACHED; i++)
+            if (strcmp(text, state_names[i]) == 0) {
+                ret->state = (enum cluster_file_state)i;
+                return true;
+            }
+        return false;
+    }
+    if (sscanf(line, "groups %u", &ret->n_groups) == 1) return true;
+    if (sscanf(line, "replicas %u", &ret->replicas) == 1) return true;
+    if (strcmp(line, "resized") == 0) return ret->has_changed_replicas = true;
+    if (sscanf(line, "protocol %u", &ret->protocol) == 1) return ret->protocol <= PROTOCOL_NEWEST;
+    if (strncmp(line, "commands ", 9) == 0) return parse_epoch(line, ret);
+    if (sscanf(line, "single %" SCNu64, &ret->single_until) == 1) return true;
+    if (sscanf(line, "lone %u", &group) == 1) {
+        if (group < REPLICA_IDS_MAX) group_set_add(&ret->forced, group);
+        return group < REPLICA_IDS_MAX;
+    }
+    if (sscanf(line, "id %32s", text) == 1) return id_parse(text, ret->id);
+    if (strncmp(line, "member ", 7) == 0) return ++*n_members > 0;
+    return strncmp(line, "refused ", 8) == 0; /* Earlier releases wrote this line. */
+}
+
+static int cluster_file_parse(const char *dir, char *text, struct cluster_file *ret,
+                              struct error *error)
+{
+    char *crc_line = strstr(text, "\ncrc "), *line, *next;
+    unsigned crc = 0;
+    uint32_t n_members = 0;
+
+    if (crc_line != NULL) sscanf(crc_line, "\ncrc %8x", &crc);
+    if (crc_line == NULL || crc != crc32c(0, text, (size_t)(crc_line + 1 - text)))
+        return error_set(
+            error, LOOM_E_CORRUPT,
+            "corrupt cluster file %s/cluster: offset 0: CRC mismatch. Restore the file from a copy "
+            "of this data directory, or empty the directory to rejoin as a new node",
+            dir);
+    crc_line[1] = '\0';
+    line = strchr(text, '\n');
+    if (line == NULL || strncmp(text, "loomcache cluster 1\n", 20) != 0)
+        return error_set(
+            error, LOOM_E_CORRUPT,
+            "invalid cluster file %s/cluster: offset 0: unknown header or format version", dir);
+    for (line++; *line != '\0'; line = next) {
+        next = strchr(line, '\n') + 1; /* Every line ends with a newline. */
+        next[-1] = '\0';
+        if (!parse_line(line, ret, &n_members))
+            return error_set(
+                error, LOOM_E_CORRUPT,
+                "invalid cluster file %s/cluster: offset %td: unknown or malformed line: %.60s",
+                dir, line - text, line);
+    }
+    /* An earlier release bootstrapped this cluster on several nodes. The group leaders will
+     * replicate any missing data to this node. */
+    if (ret->state == CLUSTER_FILE_FORMED && n_members > 1) ret->state = CLUSTER_FILE_STARTED;
+    return 0;
+}
+
+/* ---- the file: on disk ----------------------------------------------------------------------- */
+
+static int cluster_file_read(const struct replica *r, struct cluster_file *ret, struct error *error)
+{
+    char *text = mem_zalloc(MEM_OTHER, FILE_BYTES + 1);
+    ssize_t bytes = disk_read_file(r->disk, r->dir, FILE_NAME, text, FILE_BYTES);
+    int rc = bytes >= 0 ? cluster_file_parse(r->dir, text, ret, error) : 0;
+
+    mem_free(MEM_OTHER, text);
+    if (bytes < 0 && bytes != -ENOENT)
+        return error_set(error, LOOM_E_IO, "cannot read cluster file %s/cluster: %s", r->dir,
+                         strerror((int)-bytes));
+    if (rc == 0 && ret->state != CLUSTER_FILE_NOTHING && ret->n_groups != r->map.n_initial)
+        return error_set(
+            error, LOOM_E_CORRUPT,
+            "inconsistent data directory %s: the file 'cluster' has %u groups, but the file 'node' "
+            "has %u. The two files come from different data directories",
+            r->dir, ret->n_groups, r->map.n_initial);
+    return rc;
+}
+
+static bool replicas_differ(const struct cluster *c)
+{
+    const struct cluster_file *file = c->identity_file;
+
+    return file->state != CLUSTER_FILE_NOTHING && file->replicas != 0 &&
+           file->replicas != c->settings.replicas;
+}
+
+int cluster_file_open(struct cluster *c, struct error *error)
+{
+    int rc;
+
+    for (const char *at = c->replica->node_id; *at != '\0'; at++)
+        if ((unsigned char)*at <= ' ' || *at == 0x7f)
+            return error_set(error, LOOM_E_CONFIG,
+                             "invalid node.id '%s': the name of a cluster node must not contain "
+                             "spaces or control characters",
+                             c->replica->node_id);
+    c->identity_file = mem_zalloc(MEM_OTHER, sizeof *c->identity_file);
+    if (c->identity_file == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot load the cluster file: out of memory");
+    rc = cluster_file_read(c->replica, c->identity_file, error);
+    if (rc == 0 && c->settings.requires_replicas && replicas_differ(c) &&
+        !c->identity_file->has_changed_replicas)
+        return error_set(error, LOOM_E_CONFIG,
+                         "cannot change cluster.replicas: the cluster in %s was created with %u "
+                         "replicas, but %u are configured. Set it to %u, or remove the setting. "
+                         "To change the number, run loomctl cluster replicas N. If that was done "
+                         "while this node was down, start it once without the setting",
+                         c->replica->dir, c->identity_file->replicas, c->settings.replicas,
+                         c->identity_file->replicas);
+    if (rc == 0) cluster_file_publish(c);
+    return rc;
+}
+
+void cluster_file_close(struct cluster *c) { mem_free(MEM_OTHER, c->identity_file); }
+
+/* cluster_file_write() replaces the file and returns true on success. If the write fails and a
+ * restart could find either version, the node shuts down, because the state that it reports to
+ * peers might be wrong. */
+static bool cluster_file_write(struct cluster *c, const struct cluster_file *file)
+{
+    struct replica *r = c->replica;
+    char *text = mem_alloc(MEM_OTHER, FILE_BYTES);
+    struct error error;
+    bool uncertain = false;
+    int rc = text != NULL ? disk_replace(r->disk, r->dir, FILE_NAME, text,
+                                         write_text(c, file, text, FILE_BYTES), &uncertain)
+                          : -ENOMEM;
+
+    mem_free(MEM_OTHER, text);
+    if (rc == 0) return true;
+    error_set(&error, LOOM_E_IO, "cannot write cluster file %s/cluster: %s", r->dir, strerror(-rc));
+    if (uncertain) replica_broken(r, &error);
+    else LOG_ERROR("cluster", "%s", error.text);
+    return false;
+}
+
+/* ---- the state in memory --------------------------------------------------------------------- */
+
+void cluster_file_publish(struct cluster *c)
+{
+    static const uint8_t none[16];
+    const struct cluster_file *file = c->identity_file;
+    bool has_id = file->state != CLUSTER_FILE_NOTHING && file->state != CLUSTER_FILE_DETACHED;
+    bool open = file->state == CLUSTER_FILE_STARTED;
+    const uint8_t *id = has_id ? file->id : none;
+
+    if (replicas_differ(c)) {
+        LOG_INFO("cluster", "cluster.replicas adopted from the cluster: %u instead of %u",
+                 file->replicas, c->settings.replicas);
+        METRIC_SET(c->settings.replicas, file->replicas);
+    }
+    /* Once this node is a member, other threads read c->id without a lock, so an unchanged id must
+     * not be rewritten. */
+    if (memcmp(c->id, id, 16) != 0) memcpy(c->id, id, 16);
+    METRIC_SET(c->pristine, file->state == CLUSTER_FILE_NOTHING && c->wal_examined);
+    /* A file with an unsupported version remains after all members were upgraded at once. */
+    __atomic_store_n(&c->protocol,
+                     file->protocol > PROTOCOL_OLDEST ? file->protocol : PROTOCOL_OLDEST,
+                     __ATOMIC_RELEASE);
+    epochs_raise(&c->replica->epochs, EPOCH_OWN_SET, (uint8_t)(c->protocol - 1));
+    for (uint32_t i = EPOCH_OWN_SET + 1; i < EPOCH_SETS_MAX; i++)
+        epochs_raise(&c->replica->epochs, i, file->epochs.of[i]);
+    __atomic_store_n(&c->belongs, open || file->state == CLUSTER_FILE_JOINED, __ATOMIC_RELEASE);
+    __atomic_store_n(&c->formed,
+                     open     ? BOOTSTRAP_FORMED
+                     : has_id ? BOOTSTRAP_ACCEPTED
+                              : BOOTSTRAP_NONE,
+                     __ATOMIC_RELEASE);
+    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+}
+
+struct cluster_file cluster_file_with_new_id(const struct cluster *c)
+{
+    struct cluster_file next = *c->identity_file;
+
+    random_entropy(next.id, sizeof next.id);
+    next.n_groups = c->replica->map.n_initial;
+    if (next.state == CLUSTER_FILE_NOTHING) next.replicas = c->settings.replicas;
+    return next;
+}
+
+bool cluster_file_update(struct cluster *c, enum cluster_file_state state,
+                         const struct cluster_file *next)
+{
+    struct cluster_file file = next != NULL ? *next : *c->identity_file;
+
+    file.state = state;
+    /* The first placement needs the zones, and thus the protocol. The bootstrap node may choose it
+     * once it has its votes, because all expected nodes are then connected. */
+    if (state == CLUSTER_FILE_FORMED && c->identity_file->state == CLUSTER_FILE_ACCEPTED)
+        file.protocol = agreement_of_voters(c);
+    if (state == CLUSTER_FILE_JOINED) file.protocol = agreement_of_peers(c, file.id);
+    /* The epochs of plugins are activated only now. Earlier, the bootstrap node would decide for
+     * nodes that have not joined yet. */
+    if (state == CLUSTER_FILE_STARTED) {
+        struct agreement agreed = agreement_now(c, file.id);
+
+        file.protocol = agreed.protocol;
+        file.epochs = agreed.epochs;
+    }
+    if (!cluster_file_write(c, &file)) return false;
+    *c->identity_file = file;
+    cluster_file_publish(c);
+    return true;
+}
+
+void cluster_file_adopt_replicas(struct cluster *c, uint64_t now_ms)
+{
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->next_protocol_ms) return;
+    pthread_mutex_lock(&c->lock);
+    uint32_t replicas = memcmp(c->members->cluster, c->id, 16) == 0 ? c->members->replicas : 0;
+    pthread_mutex_unlock(&c->lock);
+    if (replicas == 0 || replicas == c->identity_file->replicas) return;
+    struct cluster_file next = *c->identity_file;
+
+    next.replicas = replicas;
+    next.has_changed_replicas = true;
+    if (!cluster_file_update(c, CLUSTER_FILE_STARTED, &next))
+        c->next_protocol_ms = now_ms + RETRY_MS;
+}
+
+/* is_settled() returns true if the versions in `best` are already in the file. */
+static bool is_settled(const struct cluster *c, const struct agreement *best)
+{
+    return c->identity_file->protocol >= best->protocol &&
+           memcmp(&c->identity_file->epochs.of[1], &best->epochs.of[1], EPOCH_SETS_MAX - 1) == 0;
+}
+
+void protocol_tick(struct cluster *c, uint64_t now_ms)
+{
+    const struct agreement before = {c->identity_file->protocol, c->identity_file->epochs};
+    struct agreement agreed = {PROTOCOL_NEWEST, *epochs_newest()};
+
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED || now_ms < c->next_protocol_ms ||
+        is_settled(c, &agreed))
+        return;
+    agreed = agreement_now(c, c->id);
+    if (is_settled(c, &agreed)) return;
+    if (!cluster_file_update(c, CLUSTER_FILE_STARTED, NULL)) {
+        c->next_protocol_ms = now_ms + RETRY_MS;
+        return;
+    }
+    if (c->protocol != before.protocol)
+        LOG_INFO("cluster",
+                 "peer protocol upgraded: all members support version %u. Nodes with older "
+                 "releases can no longer connect",
+                 c->protocol);
+    for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++)
+        if (c->identity_file->epochs.of[i] != before.epochs.of[i])
+            LOG_INFO("cluster",
+                     "command plugin epoch activated: all members support epoch %u of plugin %s",
+                     c->identity_file->epochs.of[i], epoch_set_at(i)->name);
+}

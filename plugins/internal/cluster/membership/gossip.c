@@ -1,0 +1,261 @@
+/* This file implements gossip: each node periodically reports its own state and the groups that it
+ * leads.
+ *
+ *   LINK_GOSSIP  u8 flags | u16 active protocol version | u8 enum bootstrap_state |
+ *                cluster id[16] | u64 membership epoch |
+ *                u16 n | n x (u16 group | u64 term)    the groups that it leads and can serve
+ *                | u16 bytes | tagged fields (fields.h)   only with flag 4
+ *   flags:       1 the node is stopping or drained, 2 its data directory is empty, 4 the message
+ *                has tagged fields. They are sent to every peer that supports protocol 8.
+ *
+ * After a split, the field GOSSIP_FIELD_DEPTHS has the sender's routes:
+ *
+ *   u8 the depth that all groups have reached | (u16 group | u8 depth) for each deeper group
+ *
+ * The message continues with the checksums of the groups that both nodes hold (check_report.c).
+ *
+ * While a disk of the node has a fault, each gossip message is preceded by the following message.
+ * Gossip without it means that the node has no fault.
+ *
+ *   LINK_RECONCILE  u8 RECONCILE_DISKS | u8 enum disk_fault | u8 bits of enum file_fault
+ *
+ * Gossip is sent to all peers at every heartbeat, and immediately after a change. It is used for
+ * forwarding and for status output. Raft does not depend on it. */
+#include <inttypes.h>
+
+#include "plugins/internal/cluster/check/check.h"
+#include "plugins/internal/cluster/membership/reconciler.h"
+#include "plugins/internal/cluster/transport/fields.h"
+
+/* A removed node stays connected this long, so that it learns of its removal. */
+#define REMOVED_GRACE_MS 3000u
+#define FLAG_STOPPING 1u
+#define GOSSIP_EMPTY 2u
+#define FLAG_FIELDS 4u
+#define GOSSIP_BYTES (64 + CLUSTER_GROUPS_MAX * 10)
+#define FIELDS_BYTES 4096u
+
+/* update_leaders() records the peer as the leader of the `n` groups listed in `u`. For any other
+ * group that was recorded as led by this peer, the leader becomes unknown. */
+static void update_leaders(struct cluster *c, const struct peer *peer, struct unpack *u, uint32_t n)
+{
+    bool leads[CLUSTER_GROUPS_MAX] = {false};
+
+    for (uint32_t i = 0; i < n; i++) {
+        uint32_t group = unpack_u16(u);
+        uint64_t term = unpack_u64(u);
+
+        if (u->bad || group >= replica_ids_max(c->replica)) return;
+        leads[group] = true;
+        leader_update(c, group, term, peer->id);
+    }
+    pthread_mutex_lock(&c->lock);
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++)
+        if (c->leaders[i].id == peer->id && !leads[i]) leader_set(c, i, c->leaders[i].term, 0);
+    pthread_mutex_unlock(&c->lock);
+}
+
+static size_t write_gossip(struct cluster *c, char *at, size_t capacity)
+{
+    struct pack p = pack_into(at, capacity);
+    bool leaves = METRIC_READ(c->stopping) || reconciler_drained(c);
+    uint32_t flags = (leaves ? FLAG_STOPPING : 0) | (METRIC_READ(c->pristine) ? GOSSIP_EMPTY : 0);
+    char *n_at;
+    uint16_t n = 0;
+
+    pack_u8(&p, (uint8_t)flags);
+    pack_u16(&p, (uint16_t)c->protocol);
+    pack_u8(&p, (uint8_t)bootstrap_state(c));
+    pack_bytes(&p, c->id, 16);
+    pack_u64(&p, membership_table_epoch(c));
+    n_at = p.at;
+    pack_u16(&p, 0);
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
+        const struct member *m = cluster_group_at(c, i)->member;
+
+        if (m == NULL || !METRIC_READ(m->leads)) continue;
+        pack_u16(&p, (uint16_t)i);
+        pack_u64(&p, METRIC_READ(m->election.term));
+        n++;
+    }
+    le_put(n_at, n, 2);
+    return packed(&p).bytes;
+}
+
+static void write_depths(struct group_map *map, struct pack *fields)
+{
+    struct group_route routes[STORE_PARTITIONS_MAX];
+    char at[1 + 3 * STORE_PARTITIONS_MAX];
+    struct pack p = pack_into(at, sizeof at);
+    uint32_t min_depth = METRIC_READ(map->min_depth);
+
+    if (group_map_copy_routes(map, routes) == 0) return;
+    pack_u8(&p, (uint8_t)min_depth);
+    for (uint32_t i = 0; i < map->n_partitions; i++) {
+        if (routes[i].depth <= min_depth || (i > 0 && routes[i].id == routes[i - 1].id)) continue;
+        pack_u16(&p, routes[i].id);
+        pack_u8(&p, routes[i].depth);
+    }
+    field_put(fields, GOSSIP_FIELD_DEPTHS, packed(&p));
+}
+
+/* learn_depths() ignores depths for which this node has too few partitions. The peers refuse such a
+ * node. */
+static void learn_depths(struct group_map *map, struct slice field)
+{
+    struct unpack u = unpack_of(field);
+    uint32_t min_depth = unpack_u8(&u);
+
+    if (min_depth > METRIC_READ(map->min_depth) && group_map_is_valid(map, 0, min_depth))
+        for (uint32_t i = 0; i < map->n_initial << min_depth; i++)
+            group_map_learn(map, group_map_id(map, i), min_depth);
+    while (unpack_left(&u) >= 3) {
+        uint32_t id = unpack_u16(&u), depth = unpack_u8(&u);
+
+        if (group_map_is_valid(map, id, depth)) group_map_learn(map, id, depth);
+    }
+}
+
+/* write_fields() writes the tagged fields with their length, and returns the number of bytes. */
+static size_t write_fields(struct cluster *c, char at[FIELDS_BYTES])
+{
+    struct pack p = pack_into(at + 2, FIELDS_BYTES - 2);
+
+    write_depths(&c->replica->map, &p);
+    LOOM_ASSERT(!p.full);
+    le_put(at, packed(&p).bytes, 2);
+    return 2 + packed(&p).bytes;
+}
+
+void gossip_send(struct cluster *c, uint64_t now_ms)
+{
+    char at[GOSSIP_BYTES], fields[FIELDS_BYTES];
+    struct slice parts[3];
+
+    if (!__atomic_exchange_n(&c->gossip_soon, 0, __ATOMIC_ACQ_REL) && now_ms < c->next_gossip_ms)
+        return;
+    c->next_gossip_ms = now_ms + c->settings.heartbeat_ms;
+    parts[0] = slice_of(at, write_gossip(c, at, sizeof at));
+    size_t fields_bytes = write_fields(c, fields);
+    const char disks[] = {RECONCILE_DISKS, (char)replica_disk_fault(c->replica),
+                          (char)METRIC_READ(c->file_faults)};
+
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
+        if (disks[1] != 0 || disks[2] != 0)
+            peer_send_control(&c->peers[i], LINK_RECONCILE, slice_of(disks, sizeof disks));
+        bool has_fields = fields_bytes > 2 && c->peers[i].version >= PROTOCOL_8;
+
+        at[0] = (char)(((unsigned)at[0] & ~FLAG_FIELDS) | (has_fields ? FLAG_FIELDS : 0));
+        parts[1] = slice_of(fields, has_fields ? fields_bytes : 0);
+        parts[2] = check_report(c, &c->peers[i], now_ms);
+        peer_send(&c->peers[i], LINK_GOSSIP, LINK_CHANNEL_CONTROL, parts, 3);
+    }
+}
+
+void gossip_receive_disks(struct peer *peer, struct unpack *u)
+{
+    uint8_t disk_fault = unpack_u8(u), file_faults = unpack_u8(u);
+
+    if (u->bad || disk_fault > DISK_FAULT_STALLED) return;
+    METRIC_SET(peer->disk_fault, disk_fault);
+    METRIC_SET(peer->file_faults, file_faults);
+    peer->has_reported_disks = true;
+}
+
+/* expire_disk_report() clears the faults of a peer whose gossip came without a report. */
+static void expire_disk_report(struct peer *peer)
+{
+    if (!peer->has_reported_disks) {
+        METRIC_SET(peer->disk_fault, DISK_FAULT_NONE);
+        METRIC_SET(peer->file_faults, 0);
+    }
+    peer->has_reported_disks = false;
+}
+
+/* check_belongs() returns an error if the connection must be closed. Since the handshake, either
+ * node may have joined a cluster or been removed. A removed peer is first sent the membership
+ * table, so that it learns of its removal even if it was down at the time. */
+static int check_belongs(struct cluster *c, struct peer *peer, uint64_t now_ms, struct error *error)
+{
+    enum member_state state;
+    uint64_t epoch;
+
+    if (!cluster_belongs(c)) return 0;
+    if (peer->version < c->protocol)
+        return error_set(error, LOOM_E_INVALID,
+                         "incompatible peer protocol: '%s' supports version %u, but the cluster "
+                         "requires %u. Upgrade that node",
+                         peer->name, peer->version, c->protocol);
+    if (agreement_check(c, peer->name, &peer->epochs, error) != 0) return LOOM_E_INVALID;
+    if (peer->bootstrap == BOOTSTRAP_FORMED && !peer_is_ours(c, peer))
+        return error_set(error, LOOM_E_INVALID,
+                         "cluster id mismatch: peer '%s' has joined another cluster", peer->name);
+    pthread_mutex_lock(&c->lock);
+    state = members_state(c->members, peer->id);
+    epoch = c->members->epoch;
+    /* A node that asks to join gets the reason in the reply to its request. */
+    int rc = state != MEMBER_UNKNOWN ? join_check_partitions(c, peer, error) : 0;
+    pthread_mutex_unlock(&c->lock);
+    if (rc != 0) return rc;
+    METRIC_SET(peer->removed, state == MEMBER_REMOVED);
+    if (peer_is_ours(c, peer) && peer->members_epoch < epoch)
+        membership_table_send(c, peer, now_ms);
+    if (state == MEMBER_REMOVED && now_ms - peer->linked_ms >= REMOVED_GRACE_MS &&
+        (peer->members_epoch >= epoch || now_ms - peer->linked_ms >= 3 * REMOVED_GRACE_MS))
+        return error_set(error, LOOM_E_INVALID,
+                         "peer refused: '%s' (id %016" PRIx64 ") was removed from the cluster",
+                         peer->name, peer->id);
+    return 0;
+}
+
+int gossip_receive(struct cluster *c, struct peer *peer, struct slice payload, uint64_t now_ms,
+                   struct error *error)
+{
+    struct unpack u = unpack_of(payload);
+    uint8_t flags = unpack_u8(&u);
+    uint16_t protocol = unpack_u16(&u);
+    uint8_t bootstrap = unpack_u8(&u), id[16];
+    uint64_t epoch;
+    uint32_t n;
+
+    unpack_bytes(&u, id, 16);
+    epoch = unpack_u64(&u);
+    n = unpack_u16(&u);
+    struct unpack leaders = unpack_of(unpack_slice(&u, n * 10));
+    struct slice fields = unpack_slice(&u, flags & FLAG_FIELDS ? unpack_u16(&u) : 0);
+
+    if (u.bad || bootstrap > BOOTSTRAP_FORMED || n > CLUSTER_GROUPS_MAX)
+        return error_set(error, LOOM_E_INVALID, "invalid gossip message from peer (%zu bytes)",
+                         payload.bytes);
+    /* The peer's newer membership table may include this node, so retry the join now. */
+    if (epoch > peer->members_epoch) c->next_join_ms = 0;
+    pthread_mutex_lock(&c->lock);
+    detector_heartbeat(&peer->detector, now_ms);
+    peer->bootstrap = bootstrap;
+    memcpy(peer->cluster_id, id, 16);
+    peer->members_epoch = epoch;
+    peer->protocol = protocol < peer->version ? protocol : peer->version;
+    METRIC_SET(peer->stopping, (flags & FLAG_STOPPING) != 0);
+    METRIC_SET(peer->pristine, (flags & GOSSIP_EMPTY) != 0);
+    pthread_mutex_unlock(&c->lock);
+    expire_disk_report(peer);
+    bootstrap_vote_seen(c, peer);
+    if (cluster_belongs(c) && peer_is_ours(c, peer) && !peer->removed) {
+        learn_depths(&c->replica->map, field_value(fields, GOSSIP_FIELD_DEPTHS));
+        update_leaders(c, peer, &leaders, n);
+        if (check_report_receive(c, peer, &u, error) != 0) return LOOM_E_INVALID;
+    }
+    return check_belongs(c, peer, now_ms, error);
+}
+
+void reconciler_send(struct peer *peer, enum reconciler_kind kind, uint32_t group,
+                     const uint64_t *numbers, size_t n)
+{
+    char at[3 + 3 * 8];
+    struct pack p = pack_into(at, sizeof at);
+
+    pack_u8(&p, (uint8_t)kind);
+    pack_u16(&p, (uint16_t)group);
+    for (size_t i = 0; i < n; i++) pack_u64(&p, numbers[i]);
+    peer_send_control(peer, LINK_RECONCILE, packed(&p));
+}

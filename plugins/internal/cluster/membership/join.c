@@ -1,0 +1,230 @@
+/* This file lets an empty node join an existing cluster.
+ *
+ *   LINK_JOIN  u64 id | uuid[16] | u16 peer port | u16 client port | host | name
+ *              (the same values as in the hello message; earlier releases read them from here)
+ *
+ * The node sends join requests to the members repeatedly. A member that receives one proposes
+ * adding the node to the membership table. If a member with the same name has lost its disk, the
+ * node replaces that member instead. Members send their membership table to the joining node. Once
+ * the node finds itself in the table, it records the cluster in its data directory. */
+
+#include <inttypes.h>
+
+#include "core/base/log.h"
+#include "plugins/internal/cluster/membership/reconciler.h"
+#include "plugins/internal/wal/recovery/identity.h"
+
+#define JOIN_RETRY_MS 500u
+#define REASON_BYTES 400u
+
+/* ---- sending requests ------------------------------------------------------------------------ */
+
+void join_pack(const struct cluster *c, struct pack *p)
+{
+    pack_u64(p, c->replica->self);
+    pack_bytes(p, c->replica->uuid, 16);
+    pack_u16(p, c->settings.peer_port);
+    pack_u16(p, c->settings.client_port);
+    pack_text(p, c->settings.host);
+    pack_text(p, c->replica->node_id);
+}
+
+/* adopt_group_count() handles an empty data directory that was created for a different number of
+ * groups than the cluster has. It rewrites the node's identity file and restarts the process. */
+static void adopt_group_count(struct cluster *c, const struct peer *peer)
+{
+    struct replica *r = c->replica;
+    uint32_t n_local = r->map.n_initial;
+    struct error error;
+
+    if (peer->n_groups > store_n_partitions(r->store)) {
+        LOG_ERROR("cluster",
+                  "cannot join the cluster of '%s': it has %u groups, but storage.partitions is "
+                  "only %u on this node. Set it to at least the number of groups",
+                  peer->name, peer->n_groups, store_n_partitions(r->store));
+        return;
+    }
+    /* Withdraw the vote first, because it records the old number of groups. */
+    if (!c->pristine && !cluster_file_update(c, CLUSTER_FILE_NOTHING, NULL)) return;
+    if (identity_write(r, peer->n_groups, &error) == 0) {
+        LOG_INFO("cluster",
+                 "restarting this empty node to adopt the cluster's number of groups (%u)",
+                 peer->n_groups);
+        if (c->settings.restart != NULL) c->settings.restart();
+        error_set(&error, LOOM_E_CONFIG,
+                  "restart required: the cluster has %u groups, but the empty data directory was "
+                  "created for %u. The directory has been converted. Start the node again",
+                  peer->n_groups, n_local);
+    }
+    replica_broken(r, &error);
+}
+
+/* is_join_target() returns true if the peer is in the cluster that this node voted for, or in an
+ * open cluster. Joining an open cluster is safe even after a vote for another. The open cluster
+ * formed without our vote, and the other cluster cannot open sooner because this node has left
+ * it. */
+static bool is_join_target(const struct cluster *c, const struct peer *peer)
+{
+    if (!peer_is_linked(peer)) return false;
+    if (peer_is_ours(c, peer)) return peer->members_epoch > 0;
+    return peer->bootstrap == BOOTSTRAP_FORMED && !cluster_belongs(c);
+}
+
+/* choose_member() returns a peer for the next join request, and rotates through the candidates. It
+ * returns NULL if no peer is in a cluster, or if the peers are in different clusters. */
+static struct peer *choose_member(struct cluster *c, uint64_t attempt)
+{
+    struct peer *members[CLUSTER_NODES_MAX];
+    uint32_t n = cluster_n_peers(c), n_members = 0;
+
+    for (uint32_t i = 0; i < n; i++)
+        if (is_join_target(c, &c->peers[i])) members[n_members++] = &c->peers[i];
+    for (uint32_t i = 1; i < n_members; i++)
+        if (memcmp(members[i]->cluster_id, members[0]->cluster_id, 16) != 0) {
+            LOG_ERROR("cluster",
+                      "cannot join a cluster: peers '%s' and '%s' are in different clusters",
+                      members[0]->name, members[i]->name);
+            return NULL;
+        }
+    return n_members > 0 ? members[attempt % n_members] : NULL;
+}
+
+/* replicas_match() returns false, and logs the reason, if joining the peer's cluster would override
+ * this node's cluster.replicas. */
+static bool replicas_match(const struct cluster *c, const struct peer *peer)
+{
+    if (!c->settings.requires_replicas || cluster_belongs(c) ||
+        peer->replicas == c->settings.replicas)
+        return true;
+    LOG_ERROR("cluster",
+              "cannot join the cluster of '%s': it has %u replicas, but cluster.replicas is %u on "
+              "this node. Set it to %u, or remove the setting",
+              peer->name, peer->replicas, c->settings.replicas, peer->replicas);
+    return false;
+}
+
+/* role_is_supported() keeps a read replica out of a cluster that would make it a voter. */
+static bool role_is_supported(const struct cluster *c, const struct peer *peer)
+{
+    if (!c->settings.labels.is_reader || peer->protocol >= PROTOCOL_8) return true;
+    if (peer->bootstrap == BOOTSTRAP_FORMED)
+        LOG_ERROR("cluster",
+                  "cannot join the cluster of '%s': node.role = reader needs peer protocol 8, but "
+                  "the cluster uses %u. Upgrade all its nodes first",
+                  peer->name, peer->protocol);
+    return false;
+}
+
+void join_tick(struct cluster *c, uint64_t now_ms)
+{
+    struct peer *peer = choose_member(c, now_ms / JOIN_RETRY_MS);
+    const struct members *m = c->members;
+    char at[2 * 256 + 32];
+    struct pack p = pack_into(at, sizeof at);
+
+    if (peer == NULL) return;
+    struct cluster_file next = {.n_groups = peer->n_groups};
+
+    memcpy(next.id, peer->cluster_id, 16);
+    pthread_mutex_lock(&c->lock);
+    bool known = memcmp(m->cluster, next.id, 16) == 0 &&
+                 members_state(m, c->replica->self) != MEMBER_UNKNOWN;
+    next.replicas = m->replicas;
+    pthread_mutex_unlock(&c->lock);
+    if (!cluster_belongs(c) && next.n_groups != c->replica->map.n_initial) {
+        adopt_group_count(c, peer);
+    } else if (!known && now_ms >= c->next_join_ms) {
+        c->next_join_ms = now_ms + JOIN_RETRY_MS;
+        if (!replicas_match(c, peer) || !role_is_supported(c, peer)) return;
+        join_pack(c, &p);
+        peer_send_control(peer, LINK_JOIN, packed(&p));
+    } else if (known && !cluster_belongs(c) &&
+               cluster_file_update(c,
+                                   peer->bootstrap == BOOTSTRAP_FORMED ? CLUSTER_FILE_STARTED
+                                                                       : CLUSTER_FILE_JOINED,
+                                   &next)) {
+        LOG_INFO("cluster", "joined the cluster through peer '%s'", peer->name);
+    }
+}
+
+void join_refused(struct cluster *c, const struct peer *peer, struct slice reason)
+{
+    if (cluster_belongs(c)) return;
+    LOG_ERROR("cluster", "join request refused by '%s': %.*s", peer->name,
+              (int)(reason.bytes < REASON_BYTES ? reason.bytes : REASON_BYTES), reason.at);
+}
+
+/* ---- handling requests ----------------------------------------------------------------------- */
+
+static void send_refusal(struct peer *peer, const struct error *error)
+{
+    const uint8_t kind = BOOTSTRAP_MSG_JOIN_REFUSED;
+    const struct slice parts[] = {slice_of(&kind, 1), slice_of(error->text, strlen(error->text))};
+
+    peer_send(peer, LINK_BOOTSTRAP, LINK_CHANNEL_CONTROL, parts, 2);
+}
+
+int join_check_partitions(const struct cluster *c, const struct peer *peer, struct error *error)
+{
+    uint32_t n = members_wished_groups(c->members);
+
+    if (peer->n_partitions == 0 || peer->n_partitions >= n) return 0;
+    return error_set(error, LOOM_E_INVALID,
+                     "too few partitions on '%s': the cluster has %u groups, but "
+                     "storage.partitions is %u on that node. Set it to at least the "
+                     "number of groups",
+                     peer->name, n, peer->n_partitions);
+}
+
+/* join_decide() decides on a join request. It returns 0 if the command in *ret should be proposed,
+ * 1 if the table already lists the peer as a member or as removed, or a negative error code if the
+ * request is refused. The caller holds c->lock. */
+static int join_decide(struct cluster *c, const struct peer *peer, struct members_command *ret,
+                       struct error *error)
+{
+    const struct members_node *named = members_named(c->members, peer->name);
+    const struct peer *holder;
+
+    if (members_state(c->members, peer->id) != MEMBER_UNKNOWN) return 1;
+    if (join_check_partitions(c, peer, error) != 0) return LOOM_E_INVALID;
+    *ret = membership_table_command(c, MEMBERS_ADD, peer);
+    if (members_check_role(c->members, named != NULL ? named->id : peer->id, &peer->labels, error))
+        return LOOM_E_STATE;
+    /* The table would refuse the command too, but the peer would never learn why. */
+    if (c->members->n == MEMBERS_MAX)
+        return error_set(error, LOOM_E_LIMIT,
+                         "cannot add node '%s': the cluster already has the maximum of %d members. "
+                         "Remove one first, even if this node replaces it",
+                         peer->name, MEMBERS_MAX);
+    if (c->members->n >= MEMBERS_MAX_BEFORE_8 && !protocol_is_active(c, PROTOCOL_8))
+        return error_set(error, LOOM_E_LIMIT,
+                         "cannot add node '%s': the previous release allows only %d members. "
+                         "Upgrade all nodes first",
+                         peer->name, MEMBERS_MAX_BEFORE_8);
+    if (named == NULL) return 0;
+    holder = peer_of_id(c, named->id);
+    if (named->id == c->replica->self || (peer_is_linked(holder) && named->state != MEMBER_LEAVING))
+        return error_set(error, LOOM_E_STATE,
+                         "duplicate node name '%s': it is used by the connected member %016" PRIx64
+                         " and by the joining node %016" PRIx64
+                         ". Change node.id on the joining node",
+                         peer->name, named->id, peer->id);
+    ret->kind = MEMBERS_REPLACE;
+    ret->old = named->id;
+    return 0;
+}
+
+void join_receive(struct cluster *c, struct peer *peer, uint64_t now_ms)
+{
+    struct members_command command;
+    struct error why;
+    int rc;
+
+    if (!cluster_belongs(c) || membership_table_epoch(c) == 0) return; /* The peer will retry. */
+    pthread_mutex_lock(&c->lock);
+    rc = join_decide(c, peer, &command, &why);
+    pthread_mutex_unlock(&c->lock);
+    if (rc == 1) membership_table_send(c, peer, now_ms);
+    else if (rc != 0 || membership_table_propose(c, &command, &why) == LOOM_E_INVALID)
+        send_refusal(peer, &why);
+}

@@ -1,0 +1,634 @@
+/* This file computes, sends and combines the level reports (see level_report.h). */
+#include "plugins/internal/cluster/membership/level_report.h"
+#include "core/base/log.h"
+#include "core/store/pool.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "core/base/mem.h"
+#include "core/store/tier.h"
+#include "plugins/internal/cluster/membership/reconciler.h"
+#include "plugins/internal/cluster/placement/level.h"
+#include "plugins/internal/wal/write/housekeeping.h"
+#include "plugins/internal/wal/write/share.h"
+
+#define FLAG_HAS_TIER 1u
+#define LEVELS_BYTES 24u
+#define POOL_VERSION 1u
+/* A node's policy none protects a database for this long after its last report, which covers a
+ * restart of that node. */
+#define KEPT_MS 60000u
+#define REPORT_BYTES_MAX (28u + POOL_POLICY_BYTES + REPLICA_GROUPS_MAX * LEVELS_BYTES)
+/* A report is sent early when the usage has changed by 1/8 of its distance from the limit, and by
+ * at least 1/1024 of the limit. */
+#define DISTANCE_PARTS 8
+#define LIMIT_PARTS 1024
+/* Reports must not expire between two heartbeats, however far apart these are. */
+#define INTERVAL_MAX_MS (RECONCILE_FRESH_MS / 5u)
+/* Reports are at least 2 ms apart, and 1 ms more for every 16 groups. */
+#define PAUSE_MS(n_groups) (2u + (n_groups) / 16u)
+
+_Static_assert(REPLICA_GROUPS_MAX <= LEVEL_GROUPS_MAX, "level_compute() must accept all groups");
+
+struct level_report {
+    uint64_t id;      /* Id of the node, or 0 if there is no report. */
+    uint64_t time_ms; /* Time at which the report was computed or received. */
+    bool has_tier;
+    int64_t max_bytes, max_items;
+    uint32_t n_groups;     /* A report from before a split lacks the new groups. */
+    struct levels *groups; /* Indexed by the ordinal of a group (group_map.h). */
+    uint32_t pools;        /* The mask of the node's pools. */
+    /* The name of the policy of a database's own pool. It is empty if the pool follows the node's
+     * policy and evicts any key. */
+    char policy[POOL_POLICY_BYTES];
+};
+
+/* These are the reports of all nodes about one pool. */
+struct pool_reports {
+    const struct pool *pool;
+    struct level_report own, peers[CLUSTER_NODES_MAX];
+    int64_t used_bytes, used_items; /* The node's usage when `own` was computed. */
+    bool changed;                   /* True if a report has arrived since the shares were set. */
+    uint64_t combined_ms;           /* Time at which the shares were set. */
+    /* This node's levels from the last time that each group had a leader. */
+    struct levels when_led[REPLICA_GROUPS_MAX];
+    struct levels all[]; /* Storage for the `groups` of all reports. */
+};
+
+struct level_reports {
+    struct pool_reports *of[STORE_POOLS]; /* NULL until this node first uses the pool. */
+    /* The number of nodes whose pools differ from this node's, and a description of the first. The
+     * lock protects changes, and reads by other threads. */
+    pthread_mutex_t lock;
+    uint32_t n_differing;
+    char difference[CLUSTER_DIFFERENCE_BYTES];
+    /* For each peer, the mask of the pools that have the policy none, as of time_ms. */
+    struct {
+        uint32_t pools;
+        uint64_t time_ms;
+    } lossless[CLUSTER_NODES_MAX];
+    uint32_t kept_dbs; /* The databases that this node keeps only because of a peer's policy. */
+};
+
+static const struct levels no_levels = {LEVEL_NONE, LEVEL_NONE, LEVEL_NONE};
+
+/* reports_of() returns the reports about a pool, or NULL if memory ran out. */
+static struct pool_reports *reports_of(struct cluster *c, uint32_t pool)
+{
+    size_t n = c->replica->map.n_partitions;
+    struct pool_reports *s = c->level_reports->of[pool];
+
+    if (s != NULL) return s;
+    s = mem_zalloc(MEM_OTHER, sizeof *s + (CLUSTER_NODES_MAX + 1) * n * sizeof s->all[0]);
+    if (s == NULL) return NULL;
+    s->pool = store_pool_at(c->replica->store, pool);
+    s->own.groups = s->all;
+    for (size_t i = 0; i < CLUSTER_NODES_MAX; i++) s->peers[i].groups = s->all + (i + 1) * n;
+    return c->level_reports->of[pool] = s;
+}
+
+int level_reports_open(struct cluster *c, struct error *error)
+{
+    c->level_reports = mem_zalloc(MEM_OTHER, sizeof *c->level_reports);
+    if (c->level_reports != NULL) pthread_mutex_init(&c->level_reports->lock, NULL);
+    if (c->level_reports != NULL && reports_of(c, POOL_SHARED) != NULL) return 0;
+    return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
+}
+
+void level_reports_close(struct cluster *c)
+{
+    if (c->level_reports == NULL) return;
+    for (uint32_t i = 0; i < STORE_POOLS; i++) mem_free(MEM_OTHER, c->level_reports->of[i]);
+    pthread_mutex_destroy(&c->level_reports->lock);
+    mem_free(MEM_OTHER, c->level_reports);
+}
+
+static const struct pool_part *part_in(const struct pool *pool, uint32_t partition)
+{
+    return store_partition(pool->store, partition)->parts[pool->index];
+}
+
+/* ---- this node's levels ---------------------------------------------------------------------- */
+
+/* scaled() returns size * part / whole, for 0 <= part <= whole. */
+static int64_t scaled(int64_t size, int64_t part, int64_t whole)
+{
+    return part == whole ? size : (int64_t)((double)size * (double)part / (double)whole);
+}
+
+/* measure_group() assumes that keys with and without a TTL have the same average size. An error in
+ * this estimate shrinks as keys are evicted.
+ *
+ * A group is measured by the slots that are routed to it. This node may not have applied a split
+ * yet, and would otherwise give the child no capacity for the keys that it already has. */
+static void measure_group(const struct group_route *routes, uint32_t id, const struct pool *pool,
+                          struct level_load *ret_bytes, struct level_load *ret_items)
+{
+    *ret_bytes = *ret_items = (struct level_load){0};
+    for (uint32_t i = 0; i < store_n_partitions(pool->store); i++) {
+        if (routes[i].id != id) continue;
+        const struct pool_part *p = part_in(pool, i);
+        int64_t bytes = METRIC_READ(p->bytes.used), items = METRIC_READ(p->items.used);
+        int64_t n_expiring = (int64_t)METRIC_READ(p->n_expiring), n_fixed = items;
+
+        if (METRIC_READ(p->evicts) == EVICTS_ALL) n_fixed = 0;
+        if (METRIC_READ(p->evicts) == EVICTS_EXPIRING)
+            n_fixed = n_expiring < items ? items - n_expiring : 0;
+        ret_bytes->used += bytes;
+        ret_bytes->fixed += scaled(bytes, n_fixed, items);
+        ret_items->used += items;
+        ret_items->fixed += n_fixed;
+    }
+}
+
+/* compute_fitting() sets the fitting_items of this node's report. With a storage backend, they make
+ * the groups give up the tier's surplus. Otherwise they restate the levels in bytes. Evicting cold
+ * keys frees little memory, so a node that has a backend restates them only to refuse writes. */
+static void compute_fitting(const struct cluster *c, const struct pool_reports *s,
+                            const struct level_load *bytes, const struct level_load *items)
+{
+    int64_t used_items = s->used_items;
+    const struct store *store = c->replica->store;
+    const struct level_report *own = &s->own;
+    bool evicts_cold = own->has_tier && pool_evicts(s->pool);
+    int64_t surplus = evicts_cold ? tier_surplus_items(store) : 0, levels[REPLICA_GROUPS_MAX];
+    int64_t limit = surplus < used_items ? used_items - surplus : 1;
+
+    level_compute(items, own->n_groups, surplus > 0 ? limit : 0, levels);
+    for (uint32_t i = 0; i < own->n_groups; i++) {
+        struct levels *group = &own->groups[i];
+
+        group->fitting_items = levels[i];
+        if (!evicts_cold && group->bytes < bytes[i].used)
+            group->fitting_items = scaled(items[i].used, group->bytes, bytes[i].used);
+    }
+}
+
+/* A group without a leader cannot be cut, so the other groups must not grow at its expense. Only
+ * the part within its last level counts, so that they are not emptied for it either. */
+static void freeze_load(struct level_load *load, int64_t level)
+{
+    if (level > load->used) level = load->used;
+    if (level > load->fixed) load->fixed = level;
+}
+
+static bool limits_changed(const struct pool_reports *s)
+{
+    return METRIC_READ(s->pool->max_bytes) != s->own.max_bytes ||
+           METRIC_READ(s->pool->max_items) != s->own.max_items ||
+           store_pools(s->pool->store) != s->own.pools;
+}
+
+static int64_t memory_limit_of(const struct level_report *report)
+{
+    return report->has_tier ? 0 : report->max_bytes;
+}
+
+static void compute_own(struct cluster *c, struct pool_reports *s, uint64_t now_ms)
+{
+    struct level_report *own = &s->own;
+    const struct store *store = c->replica->store;
+    struct level_load bytes[REPLICA_GROUPS_MAX], items[REPLICA_GROUPS_MAX];
+    int64_t levels[REPLICA_GROUPS_MAX];
+    uint32_t n = own->n_groups = replica_n_groups(c->replica);
+    bool frozen[REPLICA_GROUPS_MAX], has_new_limits = limits_changed(s);
+    struct group_route routes[STORE_PARTITIONS_MAX];
+
+    group_map_copy_routes(&c->replica->map, routes);
+    own->time_ms = now_ms;
+    own->has_tier = store_has_tier(store) && s->pool->index == POOL_SHARED;
+    own->pools = store_pools(store);
+    own->max_bytes = METRIC_READ(s->pool->max_bytes);
+    own->max_items = METRIC_READ(s->pool->max_items);
+    pool_policy(s->pool, own->policy);
+    if (METRIC_READ(s->pool->follows_node) &&
+        METRIC_READ(part_in(s->pool, 0)->evicts) == EVICTS_ALL)
+        *own->policy = '\0';
+    if (s->pool->index == POOL_SHARED) METRIC_SET(c->memory_limit, memory_limit_of(own));
+    s->used_bytes = s->used_items = 0;
+    for (uint32_t i = 0; i < n; i++) {
+        uint32_t id = group_map_id(&c->replica->map, i);
+
+        measure_group(routes, id, s->pool, &bytes[i], &items[i]);
+        s->used_bytes += bytes[i].used;
+        s->used_items += items[i].used;
+        frozen[i] = !has_new_limits && !cluster_is_led(c, id);
+        if (!frozen[i]) continue;
+        freeze_load(&bytes[i], s->when_led[i].bytes);
+        freeze_load(&items[i], s->when_led[i].items);
+    }
+    level_compute(bytes, n, pool_uses_tier(s->pool) ? 0 : own->max_bytes, levels);
+    for (uint32_t i = 0; i < n; i++) own->groups[i].bytes = levels[i];
+    level_compute(items, n, own->max_items, levels);
+    for (uint32_t i = 0; i < n; i++) own->groups[i].items = levels[i];
+    compute_fitting(c, s, bytes, items);
+    for (uint32_t i = 0; i < n; i++) {
+        uint32_t id = group_map_id(&c->replica->map, i);
+
+        /* The keys of a group that this node has not heard of still count for its parent. */
+        if (routes[cluster_group_at(c, id)->first_partition].id != id) own->groups[i] = no_levels;
+        else if (!frozen[i]) s->when_led[i] = own->groups[i];
+    }
+}
+
+static bool has_moved(int64_t was, int64_t is, int64_t limit)
+{
+    int64_t change = llabs(is - was);
+
+    return limit != 0 && change > limit / LIMIT_PARTS &&
+           change > llabs(limit - was) / DISTANCE_PARTS;
+}
+
+/* own_is_outdated() returns true if the next report should not wait for the heartbeat. */
+static bool own_is_outdated(const struct cluster *c, const struct pool_reports *s)
+{
+    if (limits_changed(s) || s->own.n_groups != replica_n_groups(c->replica)) return true;
+    /* The level of a single group is the limit, whatever its size. */
+    if (replica_n_groups(c->replica) == 1) return false;
+    struct pool_usage usage = pool_usage(s->pool, 0, store_n_partitions(c->replica->store));
+
+    return has_moved(s->used_bytes, usage.bytes, pool_uses_tier(s->pool) ? 0 : s->own.max_bytes) ||
+           has_moved(s->used_items, usage.items, s->own.max_items);
+}
+
+/* ---- the message ----------------------------------------------------------------------------- */
+
+static void send_own(struct cluster *c, const struct pool_reports *s)
+{
+    const struct level_report *own = &s->own;
+    char at[REPORT_BYTES_MAX];
+    struct pack p = pack_into(at, sizeof at);
+
+    if (own->pools == 1u << POOL_SHARED && s->pool->index == POOL_SHARED) {
+        pack_u8(&p, RECONCILE_LEVELS);
+    } else {
+        pack_u8(&p, RECONCILE_POOL_LEVELS);
+        pack_u8(&p, POOL_VERSION);
+        pack_u8(&p, (uint8_t)s->pool->index);
+        pack_u32(&p, own->pools);
+        pack_u8(&p, (uint8_t)strlen(own->policy));
+        for (size_t i = 0; own->policy[i] != '\0'; i++) pack_u8(&p, (uint8_t)own->policy[i]);
+    }
+    pack_u8(&p, own->has_tier ? FLAG_HAS_TIER : 0);
+    pack_u64(&p, (uint64_t)own->max_bytes);
+    pack_u64(&p, (uint64_t)own->max_items);
+    pack_u16(&p, (uint16_t)own->n_groups);
+    for (uint32_t i = 0; i < own->n_groups; i++) {
+        pack_u64(&p, (uint64_t)own->groups[i].bytes);
+        pack_u64(&p, (uint64_t)own->groups[i].items);
+        pack_u64(&p, (uint64_t)own->groups[i].fitting_items);
+    }
+    peers_send_control_all(c, LINK_RECONCILE, packed(&p));
+}
+
+static int64_t unpack_level(struct unpack *u)
+{
+    uint64_t level = unpack_u64(u);
+
+    return level < LEVEL_NONE ? (int64_t)level : LEVEL_NONE;
+}
+
+/* keep_lossless() stops this node from evicting a database that has the policy none on a peer. */
+static void keep_lossless(struct cluster *c, uint64_t now_ms)
+{
+    struct level_reports *all = c->level_reports;
+    struct store *store = c->replica->store;
+    uint32_t pools = 0, dbs = 0;
+
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        if (now_ms <= all->lossless[i].time_ms + KEPT_MS) pools |= all->lossless[i].pools;
+    POOLS_EACH (db, pools >> 1)
+        if (METRIC_READ(part_in(store_pool(store, (uint8_t)db), 0)->evicts) != EVICTS_NOTHING)
+            dbs |= 1u << db;
+    if (dbs == all->kept_dbs) return;
+    store_keep_dbs(store, dbs);
+    POOLS_EACH (db, dbs & ~all->kept_dbs)
+        LOG_WARN("cluster", "eviction suspended: database %u has the policy none on another node",
+                 db);
+    POOLS_EACH (db, all->kept_dbs & ~dbs)
+        LOG_INFO("cluster",
+                 "eviction is no longer suspended: database %u follows this node's settings", db);
+    all->kept_dbs = dbs;
+}
+
+static void note_lossless(struct cluster *c, const struct peer *peer, uint32_t pool,
+                          const struct level_report *head)
+{
+    uint32_t *pools = &c->level_reports->lossless[peer->index].pools;
+
+    *pools &= head->pools & ~(1u << pool);
+    if (pool != POOL_SHARED && strcmp(head->policy, "none") == 0) *pools |= 1u << pool;
+    c->level_reports->lossless[peer->index].time_ms = head->time_ms;
+    keep_lossless(c, head->time_ms);
+}
+
+/* receive_levels() reads the part that both kinds of report have. head has the other fields. */
+static void receive_levels(struct cluster *c, struct pool_reports *s, const struct peer *peer,
+                           struct level_report *head, struct unpack *u)
+{
+    struct level_report *report = &s->peers[peer->index];
+
+    head->id = peer->id;
+    head->groups = report->groups;
+    head->has_tier = unpack_u8(u) & FLAG_HAS_TIER;
+    head->max_bytes = unpack_level(u);
+    head->max_items = unpack_level(u);
+    uint32_t n = head->n_groups = unpack_u16(u);
+
+    if (u->bad || n > c->replica->map.n_partitions || unpack_left(u) < n * LEVELS_BYTES) return;
+    *report = *head;
+    if (s->pool->index == POOL_SHARED)
+        METRIC_SET(c->peers[peer->index].memory_limit, memory_limit_of(head));
+    for (uint32_t i = 0; i < n; i++) {
+        report->groups[i].bytes = unpack_level(u);
+        report->groups[i].items = unpack_level(u);
+        report->groups[i].fitting_items = unpack_level(u);
+    }
+    s->changed = true;
+}
+
+void level_report_receive(struct cluster *c, const struct peer *peer, struct unpack *u,
+                          uint64_t now_ms)
+{
+    struct level_report head = {.time_ms = now_ms, .pools = 1u << POOL_SHARED};
+
+    note_lossless(c, peer, POOL_SHARED, &head);
+    receive_levels(c, c->level_reports->of[POOL_SHARED], peer, &head, u);
+}
+
+void level_report_receive_pool(struct cluster *c, const struct peer *peer, struct unpack *u,
+                               uint64_t now_ms)
+{
+    uint32_t version = unpack_u8(u), pool = unpack_u8(u);
+    struct level_report head = {.time_ms = now_ms, .pools = unpack_u32(u)};
+    uint32_t n = unpack_u8(u);
+
+    if (version != POOL_VERSION || pool >= STORE_POOLS || head.pools >> STORE_POOLS != 0 ||
+        !(head.pools & 1u << POOL_SHARED) || n >= sizeof head.policy)
+        return;
+    for (uint32_t i = 0; i < n; i++) {
+        uint8_t byte = unpack_u8(u);
+
+        head.policy[i] = byte > ' ' && byte <= '~' ? (char)byte : '?';
+    }
+    if (u->bad) return;
+    note_lossless(c, peer, pool, &head);
+    if (c->level_reports->of[pool] != NULL)
+        receive_levels(c, c->level_reports->of[pool], peer, &head, u);
+}
+
+/* fresh_report() returns a reachable peer's recent report about a pool, or NULL. */
+static const struct level_report *fresh_report(const struct pool_reports *s,
+                                               const struct peer *peer, uint64_t now_ms)
+{
+    const struct level_report *report = peer_reachable(peer) ? &s->peers[peer->index] : NULL;
+
+    return report != NULL && report->id == peer->id &&
+                   now_ms <= report->time_ms + RECONCILE_FRESH_MS
+               ? report
+               : NULL;
+}
+
+/* ---- nodes with different pools -------------------------------------------------------------- */
+
+/* describe_pool() describes a node's settings of one database. report is NULL if it has none. */
+static const char *describe_pool(const struct level_report *report, char *ret, size_t bytes)
+{
+    if (report == NULL) return "no limit of its own";
+    snprintf(ret, bytes, "max_memory %" PRId64 " and %s%s", report->max_bytes,
+             *report->policy != '\0' ? "policy " : "the node's policy", report->policy);
+    return ret;
+}
+
+/* find_difference() returns true if a peer's pools differ from this node's, and describes the
+ * first difference. */
+static bool find_difference(const struct level_reports *all, const struct peer *peer,
+                            uint64_t now_ms, char ret[CLUSTER_DIFFERENCE_BYTES])
+{
+    const struct level_report *shared = fresh_report(all->of[POOL_SHARED], peer, now_ms);
+    uint32_t here = all->of[POOL_SHARED]->own.pools;
+    char texts[2][POOL_POLICY_BYTES + 48];
+
+    POOLS_EACH (i, shared != NULL ? (here | shared->pools) & ~(1u << POOL_SHARED) : 0) {
+        bool is_here = here >> i & 1, is_there = shared->pools >> i & 1;
+
+        if (is_here && (all->of[i] == NULL || all->of[i]->own.time_ms == 0)) continue;
+        const struct level_report *own = is_here ? &all->of[i]->own : NULL;
+        const struct level_report *other =
+            is_here && is_there ? fresh_report(all->of[i], peer, now_ms) : NULL;
+
+        if (is_here && is_there &&
+            (other == NULL ||
+             (other->max_bytes == own->max_bytes && strcmp(other->policy, own->policy) == 0)))
+            continue;
+        snprintf(ret, CLUSTER_DIFFERENCE_BYTES,
+                 "database %u has %s on this node, but %s on node %.64s", i - 1,
+                 describe_pool(own, texts[0], sizeof texts[0]),
+                 is_here ? describe_pool(other, texts[1], sizeof texts[1]) : "one", peer->name);
+        return true;
+    }
+    return false;
+}
+
+static void compare_pools(struct cluster *c, uint64_t now_ms)
+{
+    struct level_reports *all = c->level_reports;
+    char first[CLUSTER_DIFFERENCE_BYTES] = "", later[CLUSTER_DIFFERENCE_BYTES] = "";
+    uint32_t n = 0;
+
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        n += find_difference(all, &c->peers[i], now_ms, n == 0 ? first : later);
+    if (n == all->n_differing && strcmp(first, all->difference) == 0) return;
+    if (n == 0)
+        LOG_INFO("cluster", "database limits agree: no reachable node differs from this one");
+    else if (strcmp(first, all->difference) != 0)
+        LOG_WARN("cluster", CLUSTER_DIFFERENCE_FORMAT, first);
+    pthread_mutex_lock(&all->lock);
+    all->n_differing = n;
+    memcpy(all->difference, first, sizeof first);
+    pthread_mutex_unlock(&all->lock);
+}
+
+uint32_t cluster_pool_difference(struct cluster *c, char ret[CLUSTER_DIFFERENCE_BYTES])
+{
+    struct level_reports *all = c->level_reports;
+
+    pthread_mutex_lock(&all->lock);
+    uint32_t n = all->n_differing;
+
+    memcpy(ret, all->difference, CLUSTER_DIFFERENCE_BYTES);
+    pthread_mutex_unlock(&all->lock);
+    return n;
+}
+
+/* ---- shares ---------------------------------------------------------------------------------- */
+
+static void lower_to(int64_t *level, int64_t other)
+{
+    if (other < *level) *level = other;
+}
+
+static bool is_at_least(int64_t limit, int64_t own) { return own != 0 && limit >= own; }
+
+/* apply_report() lowers a group's share to a member's levels. Sizes in bytes are comparable only
+ * between nodes without a storage backend. If this node holds all groups, a member with at least
+ * the same limit cannot be fuller. This node's own figures are then more recent. */
+static void apply_report(const struct level_report *own, const struct level_report *report,
+                         uint32_t ordinal, bool holds_all, struct levels *share)
+{
+    if (ordinal >= report->n_groups) return;
+    const struct levels *levels = &report->groups[ordinal];
+
+    if (own->has_tier || report->has_tier) lower_to(&share->fitting_items, levels->fitting_items);
+    else if (!holds_all || !is_at_least(report->max_bytes, own->max_bytes))
+        lower_to(&share->bytes, levels->bytes);
+    if (!holds_all || !is_at_least(report->max_items, own->max_items))
+        lower_to(&share->items, levels->items);
+}
+
+/* own_levels() returns the levels that this node imposes on a group. It imposes none if the group
+ * is the only one or if the policy never evicts. The store's own check is exact in these cases. */
+static struct levels own_levels(const struct pool_reports *s, uint32_t ordinal)
+{
+    const struct level_report *own = &s->own;
+    struct levels levels = own->groups[ordinal];
+
+    if (own->n_groups == 1 || ordinal >= own->n_groups ||
+        METRIC_READ(part_in(s->pool, 0)->evicts) == EVICTS_NOTHING)
+        return no_levels;
+    if (!own->has_tier) levels.fitting_items = LEVEL_NONE;
+    return levels;
+}
+
+static void update_share(struct cluster *c, const struct pool_reports *s, struct group *group,
+                         bool holds_all, uint64_t now_ms)
+{
+    bool is_shared = s->pool->index == POOL_SHARED;
+    uint32_t ordinal = group_map_ordinal(&c->replica->map, group->index);
+    struct levels levels = own_levels(s, ordinal);
+    struct raft_config config = {0};
+
+    stall_lock(&group->lock);
+    if (group->raft != NULL) raft_config_latest(group->raft, &config);
+    for (uint32_t i = 0; i < config.n; i++) {
+        const struct level_report *report =
+            fresh_report(s, peer_of_id(c, config.members[i].id), now_ms);
+
+        if (report != NULL && (!is_shared || report->pools == s->own.pools))
+            apply_report(&s->own, report, ordinal, holds_all, &levels);
+    }
+    group->share.of[s->pool->index].levels = levels;
+    group->share.limited &= s->own.pools & ~s->pool->bit;
+    if (memcmp(&levels, &no_levels, sizeof levels) != 0) group->share.limited |= s->pool->bit;
+    if (is_shared) group->share.pools = s->own.pools;
+    group->share.is_one_of_many = replica_n_groups(c->replica) > 1;
+    bool trims = member_leads(group) && share_needs_trim(group);
+
+    pthread_mutex_unlock(&group->lock);
+    if (trims) housekeeping_trim(c->queue, group, c->queue->now_ms);
+}
+
+static bool holds_group(const struct group *group)
+{
+    return group->member != NULL && METRIC_READ(group->member->voters.belongs);
+}
+
+/* estimate_bytes() estimates the size of all keys of a pool from the sparsest group that this
+ * node leads. The others may be denser only because of a hash tag or an unsharded database. */
+static double estimate_bytes(struct cluster *c, const struct pool *pool)
+{
+    double least = -1;
+
+    DATA_GROUPS_EACH (i, c->replica) {
+        struct group *group = cluster_group_at(c, i);
+
+        if (group->member == NULL || !member_leads(group)) continue;
+        stall_lock(&group->lock);
+        uint32_t first = group->first_partition, n = group->n_partitions;
+
+        pthread_mutex_unlock(&group->lock);
+        double density = n > 0 ? (double)pool_usage(pool, first, n).bytes / n : -1;
+
+        if (least < 0 || (density >= 0 && density < least)) least = density;
+    }
+    return least * c->replica->map.n_partitions;
+}
+
+enum plan_fit level_report_fit(struct cluster *c, const struct peer *peer, uint64_t now_ms)
+{
+    if (fresh_report(c->level_reports->of[POOL_SHARED], peer, now_ms) == NULL)
+        return PLAN_FIT_UNKNOWN;
+    POOLS_EACH (i, store_pools(c->replica->store)) {
+        const struct pool_reports *s = c->level_reports->of[i];
+        const struct level_report *report = s != NULL ? fresh_report(s, peer, now_ms) : NULL;
+
+        if (report != NULL && memory_limit_of(report) != 0 &&
+            estimate_bytes(c, s->pool) > CLUSTER_READER_MARGIN * (double)report->max_bytes)
+            return PLAN_FIT_TOO_SMALL;
+    }
+    return PLAN_FIT_ENOUGH;
+}
+
+/* keeps_group() also asks the ring, because a node may learn only seconds later that it was removed
+ * from a group. Its copy does not grow during that time. */
+static bool keeps_group(struct cluster *c, uint32_t group)
+{
+    const uint64_t *ids;
+    uint32_t n = reconciler_placement(c, group, &ids);
+
+    for (uint32_t i = 0; i < n; i++)
+        if (ids[i] == c->replica->self) return holds_group(cluster_group_at(c, group));
+    return false;
+}
+
+static void update_shares(struct cluster *c, struct pool_reports *s, uint64_t now_ms)
+{
+    bool holds_all = true;
+
+    DATA_GROUPS_EACH (i, c->replica)
+        if (replica_n_groups(c->replica) > 1 && cluster_has_group(c, i))
+            holds_all &= keeps_group(c, i);
+    DATA_GROUPS_EACH (i, c->replica)
+        if (holds_group(cluster_group_at(c, i)))
+            update_share(c, s, cluster_group_at(c, i), holds_all, now_ms);
+    s->changed = false;
+    s->combined_ms = now_ms;
+}
+
+/* tick_pool() does the work that is due for one pool, and returns the time of the next. */
+static uint64_t tick_pool(struct cluster *c, struct pool_reports *s, uint64_t heartbeat_ms,
+                          uint64_t now_ms)
+{
+    uint64_t pause_ms = PAUSE_MS(replica_n_groups(c->replica));
+    uint64_t due_ms = s->own.time_ms + (own_is_outdated(c, s) ? pause_ms : heartbeat_ms);
+
+    if (now_ms >= due_ms || s->own.time_ms == 0) {
+        compute_own(c, s, now_ms);
+        send_own(c, s);
+        s->changed = true;
+        due_ms = now_ms + heartbeat_ms;
+    }
+    if (s->changed && now_ms >= s->combined_ms + pause_ms) update_shares(c, s, now_ms);
+    return s->changed && s->combined_ms + pause_ms < due_ms ? s->combined_ms + pause_ms : due_ms;
+}
+
+uint64_t level_reports_tick(struct cluster *c, uint64_t now_ms)
+{
+    uint64_t heartbeat_ms = c->settings.heartbeat_ms;
+
+    if (heartbeat_ms > INTERVAL_MAX_MS) heartbeat_ms = INTERVAL_MAX_MS;
+    uint64_t next_ms = now_ms + heartbeat_ms;
+
+    keep_lossless(c, now_ms);
+    if (!cluster_belongs(c)) return next_ms;
+    POOLS_EACH (i, store_pools(c->replica->store)) {
+        struct pool_reports *s = reports_of(c, i);
+        uint64_t due_ms = s != NULL ? tick_pool(c, s, heartbeat_ms, now_ms) : next_ms;
+
+        if (due_ms < next_ms) next_ms = due_ms;
+    }
+    if (c->level_reports->of[POOL_SHARED]->combined_ms == now_ms) compare_pools(c, now_ms);
+    return next_ms;
+}

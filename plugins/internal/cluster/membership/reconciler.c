@@ -1,0 +1,314 @@
+/* This file runs the reconciler (reconciler.h). It collects the status reports for all groups and
+ * sends reports for the groups that this node leads.
+ *
+ * Every action is retried, whether the Raft engine refused a step, a message was lost or a leader
+ * failed. All decisions follow from the membership table and the Raft configurations of the groups,
+ * so a new leader continues where its predecessor stopped. */
+#include "plugins/internal/cluster/membership/reconciler.h"
+
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "plugins/internal/cluster/membership/level_report.h"
+#include "plugins/internal/cluster/membership/scale.h"
+
+#define TICK_INTERVAL_MS 200u
+#define REPORT_EVERY_MS 1000u
+#define REMOVED_EVERY_MS 10000u
+#define STRANDED_EVERY_MS 10000u
+#define HOLD_MS 600000u
+#define REPORT_BYTES (16 + CLUSTER_GROUPS_MAX * (22 + 8 * RECONCILE_MEMBERS_MAX))
+
+int reconciler_open(struct cluster *c, struct error *error)
+{
+    struct reconciler *s = c->reconciler = mem_zalloc(MEM_OTHER, sizeof *s);
+
+    if (s == NULL)
+        return error_set(error, LOOM_E_NOMEM,
+                         "cannot allocate the membership table: out of memory");
+    c->members = &s->newest;
+    c->applied_members = &s->applied;
+    membership_table_read(c);
+    c->is_unconfirmed = c->members->replicas == 1 && c->members->n > 1;
+    membership_table_changed(c);
+    return 0;
+}
+
+void reconciler_close(struct cluster *c) { mem_free(MEM_OTHER, c->reconciler); }
+
+/* ---- placement ------------------------------------------------------------------------------- */
+
+/* warn_of_two_zones() logs a warning if the voting nodes are in exactly two zones. The caller holds
+ * c->lock. */
+static void warn_of_two_zones(const struct cluster *c)
+{
+    const char *zones[3];
+    uint32_t n = 0;
+
+    for (const struct members_node *at = c->members->all; at < c->members->all + c->members->n;
+         at++) {
+        bool is_new =
+            at->labels.zone[0] != '\0' && !at->labels.is_reader && at->state != MEMBER_LEAVING;
+
+        for (uint32_t i = 0; i < n; i++) is_new &= strcmp(zones[i], at->labels.zone) != 0;
+        if (is_new && n < 3) zones[n++] = at->labels.zone;
+    }
+    if (n == 2 && c->members->n >= c->settings.expect)
+        LOG_WARN("cluster", "two zones: " CLUSTER_TWO_ZONES);
+}
+
+/* place_groups() recomputes the hash ring if the membership table has changed. */
+static void place_groups(struct cluster *c)
+{
+    struct reconciler *s = c->reconciler;
+
+    pthread_mutex_lock(&c->lock);
+    if (s->placed_epoch != c->members->epoch) {
+        bool placed = c->members->n_groups == c->replica->map.n_initial &&
+                      members_ring(c->members, &s->ring, NULL) == 0;
+
+        s->placed_epoch = placed ? c->members->epoch : 0;
+        s->next_report_ms = 0;
+        s->n_readers = members_readers(c->members, s->readers);
+        s->n_placed = c->members->n;
+        for (uint32_t i = 0; i < s->n_placed; i++) s->placed_ids[i] = c->members->all[i].id;
+        members_domains(c->members, s->domains);
+        if (placed) warn_of_two_zones(c);
+    }
+    pthread_mutex_unlock(&c->lock);
+}
+
+/* is_fresh() returns true if the placement can be acted on: no connected peer has a newer
+ * membership table, and all nodes expected for the bootstrap have joined. */
+static bool is_fresh(struct cluster *c)
+{
+    for (const struct peer *peer = c->peers; peer < c->peers + cluster_n_peers(c); peer++)
+        if (peer_is_linked(peer) && peer_is_ours(c, peer) &&
+            peer->members_epoch > c->reconciler->placed_epoch)
+            return false;
+    return c->reconciler->placed_epoch > 0 && bootstrap_has_all(c);
+}
+
+/* ---- periodic work --------------------------------------------------------------------------- */
+
+static void receive_report(struct cluster *c, struct unpack *u, uint64_t now_ms)
+{
+    uint64_t epoch = unpack_u64(u);
+    uint32_t n = unpack_u16(u);
+    struct unpack plans = *u;
+
+    /* Skip the group records to find the plans, which follow them. */
+    for (uint32_t i = 0; i < n; i++) {
+        unpack_slice(&plans, 11);
+        unpack_slice(&plans, 8u * unpack_u8(&plans));
+    }
+    pthread_mutex_lock(&c->lock);
+    for (; n > 0 && !u->bad; n--) {
+        struct report report = {.received_ms = now_ms, .epoch = epoch};
+        uint32_t group = unpack_u16(u), step = unpack_u8(&plans);
+
+        report.term = unpack_u64(u);
+        report.done = unpack_u8(u) != 0;
+        report.n = unpack_u8(u);
+        if (report.n > RECONCILE_MEMBERS_MAX || group >= replica_ids_max(c->replica)) break;
+        for (uint32_t i = 0; i < report.n; i++) report.ids[i] = unpack_u64(u);
+        report.plan = (struct plan){step < PLAN_STEPS ? step : PLAN_DONE, unpack_u64(&plans)};
+        report.n_voters = unpack_u8(&plans);
+        if (!u->bad && report.term >= c->reconciler->reports[group].term)
+            c->reconciler->reports[group] = report;
+    }
+    pthread_mutex_unlock(&c->lock);
+}
+
+static void pack_report(const struct cluster *c, struct pack *p)
+{
+    const struct membership_change *changes = c->reconciler->changes;
+    uint16_t n = 0;
+
+    for (uint32_t i = 0; i < replica_ids_max(c->replica); i++) n += changes[i].report.n > 0;
+    pack_u8(p, RECONCILE_REPORT);
+    pack_u64(p, c->reconciler->placed_epoch);
+    pack_u16(p, n);
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
+        const struct report *report = &changes[i].report;
+
+        if (report->n == 0) continue;
+        pack_u16(p, (uint16_t)i);
+        pack_u64(p, report->term);
+        pack_u8(p, report->done);
+        pack_u8(p, (uint8_t)report->n);
+        for (uint32_t k = 0; k < report->n; k++) pack_u64(p, report->ids[k]);
+    }
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
+        if (changes[i].report.n == 0) continue;
+        pack_u8(p, (uint8_t)changes[i].report.plan.step);
+        pack_u64(p, changes[i].report.plan.id);
+        pack_u8(p, (uint8_t)changes[i].report.n_voters);
+    }
+}
+
+static void send_report(struct cluster *c, uint64_t now_ms)
+{
+    char *at = mem_alloc(MEM_BUFFER, REPORT_BYTES);
+
+    if (at == NULL) return;
+    struct pack p = pack_into(at, REPORT_BYTES);
+
+    pack_report(c, &p);
+    receive_report(c, &(struct unpack){at + 1, p.at, false}, now_ms);
+    peers_send_control_all(c, LINK_RECONCILE, packed(&p));
+    mem_free(MEM_BUFFER, at);
+    c->reconciler->next_report_ms = now_ms + REPORT_EVERY_MS;
+}
+
+/* check_file() discards the membership table that was loaded at startup if it belongs to another
+ * cluster. That can happen if files were copied. */
+static void check_file(struct cluster *c)
+{
+    c->reconciler->checked = true;
+    pthread_mutex_lock(&c->lock);
+    if (memcmp(c->members->cluster, c->id, 16) != 0 && c->members->epoch > 0)
+        *c->members = *c->applied_members;
+    membership_table_changed(c);
+    pthread_mutex_unlock(&c->lock);
+}
+
+/* log_if_removed() periodically logs that this node was removed from the cluster, so that an
+ * operator can see why it serves no clients. */
+static void log_if_removed(struct cluster *c, uint64_t now_ms)
+{
+    if (now_ms < c->reconciler->next_removed_ms || !cluster_is_removed(c)) return;
+    if (c->reconciler->is_departing) return;
+    c->reconciler->next_removed_ms = now_ms + REMOVED_EVERY_MS;
+    LOG_ERROR("cluster", "cannot use data directory %s: %s", c->replica->dir, CLUSTER_REMOVED);
+}
+
+/* rejoin_if_removed() undoes a removal that began before this process started. A later removal is
+ * an operator's decision, and stands unless the scale says that this node is meant to run. */
+static void rejoin_if_removed(struct cluster *c)
+{
+    struct reconciler *s = c->reconciler;
+
+    pthread_mutex_lock(&c->lock);
+    s->was_active |= members_state(c->members, c->replica->self) == MEMBER_ACTIVE &&
+                     report_is_current(c, &s->reports[replica_membership_id(c->replica)]);
+    bool is_wanted = !s->was_active || scale_includes(&c->scale, c->replica->node_id);
+    pthread_mutex_unlock(&c->lock);
+    if (is_wanted && cluster_is_removed(c))
+        rejoin_as_new(c, "this node was removed from the cluster");
+}
+
+/* log_if_stranded() explains the outage after a scale-down that did not wait for the groups. */
+static void log_if_stranded(struct cluster *c, uint64_t now_ms)
+{
+    uint64_t since_ms = METRIC_READ(c->force.leaderless_ms);
+
+    if (since_ms == 0 || now_ms < since_ms + RECONCILE_FRESH_MS ||
+        now_ms < c->reconciler->next_stranded_ms)
+        return;
+    pthread_mutex_lock(&c->lock);
+    for (const struct members_node *at = c->members->all; at < c->members->all + c->members->n;
+         at++) {
+        if (node_is_present(c, at->id) || !scale_excludes(&c->scale, at->name)) continue;
+        c->reconciler->next_stranded_ms = now_ms + STRANDED_EVERY_MS;
+        LOG_ERROR("cluster",
+                  "scale-down incomplete: a Raft group has no leader, and '%s' stopped before its "
+                  "groups had moved. Keep its volume, and scale up again",
+                  at->name);
+    }
+    pthread_mutex_unlock(&c->lock);
+}
+
+void reconciler_tick(struct cluster *c, uint64_t now_ms)
+{
+    struct reconciler *s = c->reconciler;
+
+    if (!cluster_belongs(c)) return;
+    if (!s->checked) check_file(c);
+    membership_table_tick(c, now_ms);
+    if (now_ms < s->next_ms) return;
+    s->next_ms = now_ms + (bootstrap_state(c) == BOOTSTRAP_FORMED ? TICK_INTERVAL_MS
+                                                                  : RECONCILE_BOOTSTRAP_TICK_MS);
+    place_groups(c);
+    bool fresh = is_fresh(c);
+
+    if (membership_tick(c, fresh, now_ms) || now_ms >= s->next_report_ms) send_report(c, now_ms);
+    if (fresh) membership_query_stale(c, now_ms);
+    membership_table_save(c, now_ms);
+    cluster_file_adopt_replicas(c, now_ms);
+    rejoin_if_removed(c);
+    log_if_removed(c, now_ms);
+    log_if_stranded(c, now_ms);
+}
+
+/* ---- incoming messages ----------------------------------------------------------------------- */
+
+int reconciler_receive_members(struct cluster *c, struct peer *peer, struct slice payload,
+                               struct error *error)
+{
+    struct members *m = &c->reconciler->incoming;
+    const uint8_t *cluster_id = cluster_belongs(c) ? c->id : peer->cluster_id;
+
+    if (peer->bootstrap == BOOTSTRAP_NONE) return 0;
+    if (members_decode(payload, m, error) != 0) {
+        error->code = LOOM_E_INVALID;
+        return LOOM_E_INVALID;
+    }
+    if (memcmp(m->cluster, cluster_id, 16) != 0) return 0;
+    pthread_mutex_lock(&c->lock);
+    if (m->epoch > c->members->epoch || memcmp(m->cluster, c->members->cluster, 16) != 0) {
+        *c->members = *m;
+        membership_table_changed(c);
+    }
+    pthread_mutex_unlock(&c->lock);
+    return 0;
+}
+
+static void set_drained(struct cluster *c, bool on)
+{
+    if (METRIC_READ(c->reconciler->drained) != on)
+        LOG_INFO("cluster",
+                 on ? "draining: transferring leadership of all Raft groups to other nodes"
+                    : "drain ended: this node may lead Raft groups again");
+    METRIC_SET(c->reconciler->drained, on);
+    __atomic_store_n(&c->gossip_soon, 1, __ATOMIC_RELEASE);
+}
+
+void reconciler_receive(struct cluster *c, struct peer *peer, struct unpack *u, uint64_t now_ms)
+{
+    uint8_t kind = unpack_u8(u);
+    struct members_command command;
+    uint32_t group;
+
+    switch (kind) {
+    /* A proposal is never forwarded again, because two nodes may each regard the other as the
+     * leader. */
+    case RECONCILE_PROPOSE:
+        if (leader_of(c, replica_membership_id(c->replica)) == c->replica->self &&
+            members_command_decode(unpack_rest(u), &command, NULL) == 0)
+            membership_table_propose(c, &command, NULL);
+        return;
+    case RECONCILE_REPORT: receive_report(c, u, now_ms); return;
+    case RECONCILE_LEVELS: level_report_receive(c, peer, u, now_ms); return;
+    case RECONCILE_POOL_LEVELS: level_report_receive_pool(c, peer, u, now_ms); return;
+    case RECONCILE_DRAIN: set_drained(c, unpack_u8(u) != 0); return;
+    case RECONCILE_DISKS: gossip_receive_disks(peer, u); return;
+    case RECONCILE_REBALANCE: METRIC_SET(c->reconciler->rebalance, 1); return;
+    case RECONCILE_LOG_ENDS: force_receive_log_ends(c, peer, u, now_ms); return;
+    default: break;
+    }
+    group = unpack_u16(u);
+    if (u->bad || group >= replica_n_ids(c->replica)) return;
+    switch (kind) {
+    case RECONCILE_BARRIER: barrier_receive_request(c, peer, group, unpack_u64(u)); break;
+    case RECONCILE_BARRIER_REPLY: barrier_receive_reply(c, group, u); break;
+    case RECONCILE_QUERY_MEMBER: membership_receive_query(c, peer, group, unpack_u64(u)); break;
+    case RECONCILE_NOT_MEMBER: membership_receive_not_member(c, group, u, now_ms); break;
+    case RECONCILE_TRANSFER:
+        METRIC_SET(c->reconciler->changes[group].requested_leader, unpack_u64(u));
+        break;
+    case RECONCILE_HOLD:
+        METRIC_SET(c->reconciler->changes[group].hold_until_ms, now_ms + HOLD_MS);
+        break;
+    default: break; /* Ignore message kinds of later versions. */
+    }
+}

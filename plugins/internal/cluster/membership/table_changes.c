@@ -1,0 +1,378 @@
+/* This file proposes changes to the membership table (membership_table.h) on the leader of the
+ * membership group. It also maintains the file `members`, from which a restarted node learns which
+ * nodes to connect to.
+ *
+ *   LINK_MEMBERS  the membership table, as members_encode() writes it */
+#include "plugins/internal/cluster/membership/reconciler.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "core/base/clock.h"
+#include "core/base/crc32c.h"
+#include "core/base/disk.h"
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "plugins/internal/cluster/membership/scale.h"
+
+#define TABLE_FILE "members"
+#define FILE_MAGIC "LMEM"
+#define TABLE_FILE_BYTES (MEMBERS_BYTES_MAX + 8)
+#define SAVE_EVERY_MS 1000u
+/* Minimum interval for sending the table to one peer. It does not apply during bootstrap. */
+#define MEMBERS_EVERY_MS 1000u
+#define PROPOSE_EVERY_MS 20u
+/* Pause after a proposal that changed nothing, so that retries do not fill the Raft log. */
+#define REFUSED_PAUSE_MS 1000u
+
+static struct group *membership_group(const struct cluster *c)
+{
+    return cluster_group_at(c, replica_membership_id(c->replica));
+}
+
+/* ---- the file -------------------------------------------------------------------------------- */
+
+void membership_table_read(struct cluster *c)
+{
+    char *at = mem_alloc(MEM_BUFFER, TABLE_FILE_BYTES);
+    ssize_t bytes =
+        disk_read_file(c->replica->disk, c->replica->dir, TABLE_FILE, at, TABLE_FILE_BYTES);
+    struct error error;
+    uint32_t crc;
+
+    if (bytes > 8) {
+        memcpy(&crc, at + 4, sizeof crc);
+        if (memcmp(at, FILE_MAGIC, 4) != 0 || crc != crc32c(0, at + 8, (size_t)bytes - 8) ||
+            members_decode(slice_of(at + 8, (size_t)bytes - 8), c->members, &error) != 0)
+            LOG_WARN("cluster",
+                     "corrupt membership file %s/" TABLE_FILE
+                     ": the members will be fetched from peers",
+                     c->replica->dir);
+        c->reconciler->saved_epoch = c->members->epoch;
+    }
+    mem_free(MEM_BUFFER, at);
+}
+
+/* notify_members_changed() passes a description of the members to the members_changed callback,
+ * split over several calls if it is long. The caller holds c->lock. */
+static void notify_members_changed(const struct cluster *c)
+{
+    static const char *const states[] = {"unknown", "joining", "active", "leaving", "removed"};
+    const struct members *m = c->members;
+    char description[400];
+    int n = 0;
+
+    for (uint32_t i = 0; i < m->n; i++) {
+        if (n == 0) n = sprintf(description, "%u members in epoch %" PRIu64, m->n, m->epoch);
+        n += sprintf(description + n, "; %.64s (%016" PRIx64 ") at %.100s %s", m->all[i].name,
+                     m->all[i].id, m->all[i].peer, states[m->all[i].state]);
+        if (n < (int)sizeof description / 2 - 8 && i + 1 < m->n) continue;
+        c->settings.members_changed(c->settings.owner, description);
+        n = 0;
+    }
+}
+
+/* membership_table_save() is best effort. If the file is lost, the table is obtained from peers or
+ * from the Raft log. */
+void membership_table_save(struct cluster *c, uint64_t now_ms)
+{
+    struct reconciler *s = c->reconciler;
+    uint64_t epoch = membership_table_epoch(c);
+    uint32_t crc;
+    size_t n;
+    char *at;
+    int rc;
+
+    if (epoch == s->saved_epoch || now_ms < s->next_save_ms ||
+        METRIC_READ(c->replica->disk_stalled))
+        return;
+    if (bootstrap_state(c) == BOOTSTRAP_FORMED) s->next_save_ms = now_ms + SAVE_EVERY_MS;
+    at = mem_alloc(MEM_BUFFER, TABLE_FILE_BYTES);
+    if (at == NULL) return;
+    pthread_mutex_lock(&c->lock);
+    n = members_encode(c->members, at + 8, MEMBERS_BYTES_MAX);
+    if (c->settings.members_changed != NULL) notify_members_changed(c);
+    pthread_mutex_unlock(&c->lock);
+    crc = crc32c(0, at + 8, n);
+    memcpy(at, FILE_MAGIC, 4);
+    memcpy(at + 4, &crc, sizeof crc);
+    rc = n > 0 ? disk_replace(c->replica->disk, c->replica->dir, TABLE_FILE, at, n + 8, NULL) : 0;
+    if (rc == 0) s->saved_epoch = epoch;
+    else
+        LOG_WARN("cluster", "cannot write membership file %s/%s: %s", c->replica->dir, TABLE_FILE,
+                 strerror(-rc));
+    mem_free(MEM_BUFFER, at);
+}
+
+void membership_table_send(struct cluster *c, struct peer *peer, uint64_t now_ms)
+{
+    char *at;
+    struct slice part;
+
+    if (peer->members_sent_ms != 0 && now_ms - peer->members_sent_ms < MEMBERS_EVERY_MS &&
+        peer->bootstrap != BOOTSTRAP_ACCEPTED)
+        return;
+    at = mem_alloc(MEM_BUFFER, MEMBERS_BYTES_MAX);
+    if (at == NULL) return;
+    peer->members_sent_ms = now_ms;
+    pthread_mutex_lock(&c->lock);
+    part = slice_of(at, members_encode(c->members, at, MEMBERS_BYTES_MAX));
+    pthread_mutex_unlock(&c->lock);
+    peer_send_control(peer, LINK_MEMBERS, part);
+    mem_free(MEM_BUFFER, at);
+}
+
+/* ---- proposing ------------------------------------------------------------------------------- */
+
+struct members_command membership_table_command(const struct cluster *c, enum members_kind kind,
+                                                const struct peer *peer)
+{
+    const struct cluster_settings *s = &c->settings;
+    const char *host = peer != NULL ? peer->host : s->host;
+    uint16_t client_port = peer != NULL ? peer->client_port : s->client_port;
+    struct members_command command = {.kind = kind,
+                                      .id = peer != NULL ? peer->id : c->replica->self,
+                                      .n_groups = c->identity_file->n_groups,
+                                      .replicas = c->identity_file->replicas,
+                                      .at_ms = clock_unix_ms()};
+
+    if (protocol_is_active(c, PROTOCOL_8)) command.labels = targets_labels(c, peer, NULL);
+    memcpy(command.cluster, c->identity_file->id, 16);
+    memcpy(command.uuid, peer != NULL ? peer->uuid : c->replica->uuid, 16);
+    snprintf(command.name, sizeof command.name, "%s",
+             peer != NULL ? peer->name : c->replica->node_id);
+    peer_address(host, peer != NULL ? peer->peer_port : s->peer_port, command.peer,
+                 sizeof command.peer);
+    if (client_port != 0) peer_address(host, client_port, command.client, sizeof command.client);
+    return command;
+}
+
+/* propose_here() appends the command to the log of the membership group. It returns LOOM_E_STATE if
+ * this node is not the leader. */
+static int propose_here(struct cluster *c, struct slice command)
+{
+    struct group *group = membership_group(c);
+    int rc = LOOM_E_STATE;
+
+    stall_lock(&group->lock);
+    if (group->member != NULL && member_leads(group)) {
+        rc = member_submit(group, RAFT_COMMAND, command);
+        /* The next event-loop iteration processes the new entry. */
+        __atomic_store_n(&group->waiting, 1, __ATOMIC_RELEASE);
+    }
+    pthread_mutex_unlock(&group->lock);
+    if (rc == 0) cluster_wake(c);
+    return rc;
+}
+
+/* may_propose() returns true if the leader should accept this command from a peer or an operator
+ * now. The caller holds c->lock. */
+static bool may_propose(struct cluster *c, const struct members_command *command)
+{
+    const struct members *m = c->applied_members;
+    const struct peer *old = command->kind == MEMBERS_REPLACE ? peer_of_id(c, command->old) : NULL;
+
+    if (m->epoch == 0 || command->kind == MEMBERS_BOOTSTRAP || command->kind == MEMBERS_DETACH)
+        return false;
+    if (command->kind != MEMBERS_REPLACE) return true;
+    return command->old != c->replica->self &&
+           (!peer_is_linked(old) || members_state(m, command->old) == MEMBER_LEAVING);
+}
+
+int membership_table_propose(struct cluster *c, const struct members_command *command,
+                             struct error *error)
+{
+    char at[1 + MEMBERS_COMMAND_BYTES] = {RECONCILE_PROPOSE};
+    uint64_t leader = leader_of(c, replica_membership_id(c->replica));
+    int n = members_command_encode(command, at + 1, error);
+    bool sent;
+
+    if (n < 0) return n;
+    if (leader == c->replica->self) {
+        pthread_mutex_lock(&c->lock);
+        bool may = may_propose(c, command);
+        pthread_mutex_unlock(&c->lock);
+        sent = may && propose_here(c, slice_of(at + 1, (size_t)n)) == 0;
+    } else {
+        sent =
+            peer_send_control(peer_of_id(c, leader), LINK_RECONCILE, slice_of(at, 1 + (size_t)n));
+    }
+    if (sent) return 0;
+    return error_set(error, LOOM_E_STATE,
+                     "cannot change the membership: the membership group has no reachable leader. "
+                     "Try again, or use another node");
+}
+
+bool membership_table_leave(struct cluster *c, uint64_t now_ms)
+{
+    const struct members_command command = {.kind = MEMBERS_LEAVE, .id = c->replica->self};
+
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED || !cluster_is_scaled_away(c)) return false;
+    pthread_mutex_lock(&c->lock);
+    enum member_state state = members_state(c->members, command.id);
+    bool has_successor = members_n_voting(c->members, command.id) > 0;
+    pthread_mutex_unlock(&c->lock);
+    if (state == MEMBER_UNKNOWN || state == MEMBER_REMOVED) return false;
+    c->reconciler->is_departing = true;
+    if (state != MEMBER_LEAVING && has_successor && now_ms >= c->reconciler->next_leave_ms) {
+        c->reconciler->next_leave_ms = now_ms + REFUSED_PAUSE_MS;
+        membership_table_propose(c, &command, &(struct error){0});
+    }
+    return true;
+}
+
+/* ---- on the leader --------------------------------------------------------------------------- */
+
+/* missed_since_ms() returns the time since which this leader knows the node to be unreachable. */
+static uint64_t missed_since_ms(struct cluster *c, const struct members_node *node)
+{
+    const struct peer *peer = peer_of_id(c, node->id);
+    uint64_t since_ms = c->reconciler->watched_ms;
+
+    return peer != NULL && peer->down_ms > since_ms ? peer->down_ms : since_ms;
+}
+
+/* was_scaled_away() returns true if an unreachable node will not return. An older scale could
+ * precede the scale-up that added the node. */
+static bool was_scaled_away(struct cluster *c, const struct members_node *node)
+{
+    if (node->state == MEMBER_LEAVING || !scale_excludes(&c->scale, node->name) ||
+        c->scale.asked_ms <= missed_since_ms(c, node) ||
+        members_n_voting(c->applied_members, node->id) == 0)
+        return false;
+    LOG_INFO("cluster",
+             "node scaled away: '%s' has stopped without leaving. Its groups are being moved to "
+             "other nodes",
+             node->name);
+    return true;
+}
+
+/* should_replace() returns true if the node has been disconnected from this node for longer than
+ * cluster.replace_after, and enough other nodes are connected to take its groups. Only one node is
+ * replaced at a time. */
+static bool should_replace(struct cluster *c, const struct members_node *node, uint64_t now_ms)
+{
+    const struct members *m = c->applied_members;
+    uint64_t since_ms = missed_since_ms(c, node), after_ms = c->settings.replace_after_ms;
+    uint32_t n_present = 0;
+
+    if (after_ms == 0 || now_ms < since_ms + after_ms) return false;
+    for (uint32_t i = 0; i < m->n; i++) {
+        if (m->all[i].state == MEMBER_LEAVING) return false;
+        n_present += !m->all[i].labels.is_reader && node_is_present(c, m->all[i].id);
+    }
+    if (n_present < m->replicas && !node->labels.is_reader) return false;
+    LOG_WARN("cluster",
+             "node timed out: '%s' has been unreachable for %" PRIu64
+             " s. Its groups are being moved to other nodes",
+             node->name, (now_ms - since_ms) / 1000);
+    return true;
+}
+
+/* is_drained() returns true if node `id` is no longer a member of any group. This requires a recent
+ * report from every leader, based on the membership table in which the node is LEAVING. */
+static bool is_drained(const struct cluster *c, uint64_t id)
+{
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
+        const struct report *report = &c->reconciler->reports[i];
+
+        if (!cluster_has_group(c, i)) continue;
+        if (!report_is_current(c, report) || report_has_member(report, id)) return false;
+    }
+    return true;
+}
+
+/* find_due_placement() is find_due() for the labels and the version of the ring. The labels come
+ * first, so that groups move only once after an upgrade. */
+static bool find_due_placement(struct cluster *c, struct members_command *ret)
+{
+    const struct members *m = c->applied_members;
+
+    if (!protocol_is_active(c, PROTOCOL_8)) return false;
+    for (const struct members_node *node = m->all; node < m->all + m->n; node++) {
+        const struct node_labels labels = targets_labels(c, peer_of_id(c, node->id), &node->labels);
+
+        if (!node_is_present(c, node->id) || node_labels_equal(&labels, &node->labels) ||
+            members_check_role(m, node->id, &labels, NULL) != 0)
+            continue;
+        *ret = (struct members_command){.kind = MEMBERS_LABELS, .id = node->id, .labels = labels};
+        return true;
+    }
+    *ret = (struct members_command){
+        .kind = MEMBERS_SET, .setting = MEMBERS_RING_VERSION, .value = RING_EVEN};
+    return m->settings[MEMBERS_RING_VERSION] < RING_EVEN;
+}
+
+/* find_due() stores the next required membership command in *ret. It returns false if the table is
+ * up to date. The caller holds c->lock. */
+static bool find_due(struct cluster *c, uint64_t now_ms, struct members_command *ret)
+{
+    const struct members *m = c->applied_members;
+
+    if (m->epoch == 0) {
+        *ret = membership_table_command(c, MEMBERS_DETACH, NULL);
+        snprintf(ret->text, sizeof ret->text, "'%s' bootstrapped the cluster", ret->name);
+        return true;
+    }
+    if (find_due_placement(c, ret)) return true;
+    /* A forced new cluster may have an older table than its groups. */
+    if (replica_n_groups(c->replica) > members_wished_groups(m) && c->protocol >= PROTOCOL_8) {
+        *ret = (struct members_command){.kind = MEMBERS_SET,
+                                        .setting = MEMBERS_WISHED_GROUPS,
+                                        .value = replica_n_groups(c->replica)};
+        return true;
+    }
+    for (const struct members_node *node = m->all; node < m->all + m->n; node++) {
+        bool present = node_is_present(c, node->id);
+
+        if (present) *ret = membership_table_command(c, MEMBERS_ADDRESS, peer_of_id(c, node->id));
+        ret->id = node->id;
+        if (node->state == MEMBER_LEAVING && is_drained(c, node->id)) ret->kind = MEMBERS_REMOVE;
+        else if (!present && (was_scaled_away(c, node) || should_replace(c, node, now_ms)))
+            ret->kind = MEMBERS_LEAVE;
+        else if (present && node->state == MEMBER_JOINING) ret->kind = MEMBERS_ACTIVATE;
+        else if (!present || (!strcmp(ret->peer, node->peer) && !strcmp(ret->client, node->client)))
+            continue;
+        return true;
+    }
+    return false;
+}
+
+/* is_quiet() returns true if this node leads the membership group and has applied all of its
+ * entries. */
+static bool is_quiet(struct group *group)
+{
+    bool quiet;
+
+    stall_lock(&group->lock);
+    quiet = group->member != NULL && member_leads(group) && group->applied == group->last_index;
+    pthread_mutex_unlock(&group->lock);
+    return quiet;
+}
+
+void membership_table_tick(struct cluster *c, uint64_t now_ms)
+{
+    struct reconciler *s = c->reconciler;
+    struct group *group = membership_group(c);
+    struct members_command command;
+    char bytes[MEMBERS_COMMAND_BYTES];
+    struct error error;
+
+    if (group->member == NULL || !member_leads(group)) s->watched_ms = now_ms;
+    if (now_ms < s->next_proposal_ms || !is_quiet(group)) return;
+    pthread_mutex_lock(&c->lock);
+    bool same = s->proposed_epoch == c->applied_members->epoch, refused = s->proposed && same;
+
+    if (s->watched_n_joined != c->applied_members->n_joined) s->watched_ms = now_ms;
+    s->watched_n_joined = c->applied_members->n_joined;
+    s->next_proposal_ms = now_ms + (refused ? REFUSED_PAUSE_MS : PROPOSE_EVERY_MS);
+    s->proposed = false;
+    s->proposed_epoch = c->applied_members->epoch;
+    bool due = !refused && find_due(c, now_ms, &command);
+    pthread_mutex_unlock(&c->lock);
+    if (!due) return;
+    int n = members_command_encode(&command, bytes, &error);
+
+    if (n > 0) s->proposed = propose_here(c, slice_of(bytes, (size_t)n)) == 0;
+    else LOG_WARN("cluster", "%s", error.text);
+}

@@ -1,0 +1,278 @@
+/* This file defines the cluster module and its startup and shutdown steps. */
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "core/base/log.h"
+#include "core/server/audit.h"
+#include "core/server/process.h"
+#include "plugins/internal/cluster/cache/cache.h"
+#include "plugins/internal/cluster/clustering.h"
+#include "plugins/internal/cluster/options.h"
+#include "plugins/internal/wal/options.h"
+
+#define CLOSE_PEERS_MS 3000
+/* A silent connection is closed after this many election timeouts. By then new leaders have been
+ * elected. */
+#define SILENT_ELECTIONS 5u
+/* Minimum for that timeout, because a busy machine can be silent for this long. */
+#define SILENT_MIN_MS 1000u
+
+_Static_assert(CLUSTER_PORT_OFFSET == 10000,
+               "options.c and the configuration files document this offset as 10000");
+
+/* ---- the announced host name ----------------------------------------------------------------- */
+
+/* discovered_host() returns the host that discovery lists for node `id`, or NULL if there is
+ * none. */
+static const char *discovered_host(const struct peers *peers, const char *id)
+{
+    size_t n = strlen(id);
+
+    for (size_t i = 0; i < peers->n; i++)
+        if (strcmp(peers->all[i].name, id) == 0) return peers->all[i].host;
+    /* A numeric id such as "10" must not match the address 10.0.0.1. */
+    if (strspn(id, "0123456789.") == n) return NULL;
+    /* A pod named cache-0 is listed as cache-0.service, and only that name resolves on other
+     * nodes. */
+    for (size_t i = 0; i < peers->n; i++) {
+        const char *host = peers->all[i].host;
+
+        if (strncmp(host, id, n) == 0 && (host[n] == '\0' || host[n] == '.')) return host;
+    }
+    return NULL;
+}
+
+static void own_host(struct server *server, char *ret, size_t capacity)
+{
+    const struct config *config = server->config;
+    const char *host = cluster_config(config)->host;
+
+    if (*host == '\0') host = discovered_host(&clustering_of(server)->peers, config->node.id);
+    if (host != NULL) snprintf(ret, capacity, "%s", host);
+    else if (!config_is_remote(config_cluster_bind(config))) snprintf(ret, capacity, "localhost");
+    else if (gethostname(ret, capacity) != 0 || ret[0] == '\0')
+        snprintf(ret, capacity, "%s", config->node.id);
+    ret[capacity - 1] = '\0';
+}
+
+/* ---- opening --------------------------------------------------------------------------------- */
+
+/* check_open_peers() refuses to start if other machines could join without authentication. An
+ * existing member only gets a warning, so that a rolling upgrade remains possible. */
+static int check_open_peers(const struct config *config, struct error *error)
+{
+    char path[PATH_MAX];
+
+    snprintf(path, sizeof path, "%s/cluster", wal_config(config)->persistence.dir);
+    if (!config_cluster_is_open(config) || config->server.allow_open ||
+        (config->server.persistence_enabled && access(path, F_OK) == 0))
+        return 0;
+    return error_set(
+        error, LOOM_E_CONFIG,
+        "refused to start with an unprotected peer port: other machines could join this cluster on "
+        "port %u, and then read and write without a password. Set [cluster] secret or [tls] peers "
+        "= on, or set [server] allow_open = true if the network is trusted",
+        config_cluster_port(config));
+}
+
+static int open_cache_mode(struct server *server, struct bus_settings *bus, struct error *error)
+{
+    struct clustering *own = clustering_of(server);
+    uint32_t lease_ms = cluster_config(server->config)->cache_lease_ms;
+
+    cache_make_queue_ops(&own->cache_ops);
+    server->wal = &own->cache_ops;
+    bus->calls = &bus_calls_cache;
+    /* Commands wait for a silent owner until its connection closes. */
+    bus->silence_ms = lease_ms > SILENT_MIN_MS ? lease_ms : SILENT_MIN_MS;
+    return cache_mode_open(server->store, server->config->node.id, &own->cache, error);
+}
+
+static int clustering_open(struct server *server, struct error *error)
+{
+    const struct config *config = server->config;
+    struct bus_settings settings = {.server = server, .calls = &bus_calls_cluster};
+
+    if (!cluster_config(config)->enabled) return 0;
+    if (check_open_peers(config, error) != 0) return error->code;
+    server->routes_reads = true;
+    server->broadcast = &clustering_broadcast;
+    settings.tls = server->tls;
+    settings.certificates = server->certificates;
+    settings.bind = config_cluster_bind(config);
+    settings.has_secret = *cluster_config(config)->secret != '\0';
+    settings.port = (uint16_t)config_cluster_port(config);
+    settings.silence_ms = SILENT_ELECTIONS * cluster_config(config)->election_timeout_ms;
+    if (settings.silence_ms < SILENT_MIN_MS) settings.silence_ms = SILENT_MIN_MS;
+    if (config_is_cache(config) && open_cache_mode(server, &settings, error) != 0)
+        return error->code;
+    return bus_open(&settings, &clustering_of(server)->bus, error);
+}
+
+static void report_members(void *server, const char *description)
+{
+    audit_report(server, &(struct audit_event){AUDIT_MEMBER, .outcome = AUDIT_DONE}, "%s",
+                 description);
+}
+
+/* show_replicas() makes CONFIG GET show the cluster's number of replicas, which a node adopts if
+ * it has not been given one. */
+static void show_replicas(struct server *server)
+{
+    uint32_t n = is_replicated(server) ? cluster_replicas(server->cluster) : 0;
+
+    if (n == 0 ||
+        __atomic_exchange_n(&clustering_of(server)->shown_replicas, n, __ATOMIC_RELAXED) == n)
+        return;
+    config_correct(server->config, "cluster.replicas", n, NULL);
+}
+
+static int clustering_join(struct server *server, struct error *error)
+{
+    const struct config *config = server->config;
+    const struct cluster_config *own = cluster_config(config);
+    struct bus *bus = clustering_of(server)->bus;
+    char host[CLUSTER_NAME_BYTES];
+    struct cluster_settings settings = {
+        .host = host,
+        .client_port = (uint16_t)config_client_port(config),
+        .expect = own->expect,
+        .replicas = own->replicas,
+        .requires_replicas = config_find(config, "cluster.replicas")->origin != CONFIG_FROM_DEFAULT,
+        .election_ms = own->election_timeout_ms,
+        .heartbeat_ms = own->heartbeat_ms,
+        .wait_ms = own->wait_ms,
+        .max_staleness_ms = own->max_staleness_ms,
+        .replace_after_ms = own->replace_after_ms,
+        .scrub_interval_ms = own->scrub_interval_ms,
+        .transfer_rate_bytes = own->transfer_rate_bytes,
+        .cache_lease_ms = config_is_cache(config) ? own->cache_lease_ms : 0,
+        .lease = own->lease,
+        .redirect = own->routing == CONFIG_ROUTING_REDIRECT,
+        .exec_by_group = own->exec_by_group,
+        .auto_rejoin = own->auto_rejoin,
+        .restart = process_restart,
+        .secret = *own->secret != '\0' ? own->secret : NULL,
+        .wake = bus_wake,
+        .arg = bus,
+        .members_changed = report_members,
+        .owner = server};
+
+    snprintf(settings.labels.zone, MEMBERS_LABEL_BYTES, "%s", own->zone);
+    snprintf(settings.labels.machine, MEMBERS_LABEL_BYTES, "%s", own->machine);
+    settings.labels.is_reader = own->role == CONFIG_ROLE_READER;
+    const struct loom_discovery_ops *discovery =
+        config->discovery_plugin != NULL ? config->discovery_plugin->ops : NULL;
+
+    settings.discovers_labels = discovery != NULL && (discovery->hints & LOOM_HINT_LOCATIONS);
+    /* Start discovery first, because it may supply this node's host name. */
+    int rc = discovery_open(server, error);
+
+    if (rc != 0 || bus == NULL) return rc;
+    own_host(server, host, sizeof host);
+    settings.peer_port = bus_port(bus);
+    if (config_is_cache(config))
+        rc = cache_attach(clustering_of(server)->cache, &settings, &server->cluster, error);
+    else rc = cluster_open(server->replica, &settings, &server->cluster, error);
+    if (rc == 0) show_replicas(server);
+    if (rc == 0) scaling_publish(server);
+    if (rc == 0) rc = bus_attach(bus, server->cluster, error);
+    if (rc == 0)
+        LOG_INFO("cluster", "cluster address: node %s at %s, peer port %u, client port %u",
+                 config->node.id, host, settings.peer_port, settings.client_port);
+    return rc;
+}
+
+static void clustering_tick(struct server *server, uint64_t every_ms)
+{
+    show_replicas(server);
+    sentinel_tick(server, every_ms);
+}
+
+static int clustering_start(struct server *server, struct error *error)
+{
+    struct bus *bus = clustering_of(server)->bus;
+
+    if (bus == NULL) return 0;
+    if (is_replicated(server))
+        cluster_listen(server->cluster, BROADCAST_WAIT, copies_receive, server);
+    surveys_start(server);
+    return bus_start(bus, error);
+}
+
+/* ---- stopping -------------------------------------------------------------------------------- */
+
+static void clustering_cancel(struct server *server)
+{
+    if (server->cluster != NULL) cluster_forbid_rejoin(server->cluster);
+}
+
+static uint32_t close_peers(struct shutdown *s)
+{
+    struct bus *bus = clustering_of(s->server)->bus;
+
+    if (bus == NULL) {
+        shutdown_set_outcome(s, "this node is the only voter");
+        return 0;
+    }
+    shutdown_set_outcome(s, "peer connections: %u", METRIC_READ(bus_stats(bus)->n_links));
+    bus_stop(bus);
+    return CLOSE_PEERS_MS;
+}
+
+static bool peers_are_closed(struct shutdown *s, bool late)
+{
+    struct bus *bus = clustering_of(s->server)->bus;
+
+    if (bus == NULL || bus_ended(bus)) return true;
+    if (late) shutdown_set_outcome(s, "timed out waiting for the cluster bus thread to exit");
+    s->phase_failed = late;
+    return false;
+}
+
+/* Leadership is transferred before the shutdown phases of the WAL, and peer connections are closed
+ * after them. */
+static const struct shutdown_phase cluster_phases[] = {
+    {SHUTDOWN_DRAIN + 10, "transfer leadership", scaling_begin_stop, scaling_may_stop},
+    {SHUTDOWN_CLOSE_CLIENTS + 20, "close peer connections", close_peers, peers_are_closed},
+    {0},
+};
+
+static void clustering_halt(struct server *server)
+{
+    struct bus *bus = clustering_of(server)->bus;
+
+    if (bus == NULL) return;
+    bus_stop(bus);
+    while (!bus_ended(bus)) uv_sleep(1);
+}
+
+static void clustering_close(struct server *server)
+{
+    if (is_replicated(server)) cluster_close(server->cluster);
+    cache_mode_close(clustering_of(server)->cache);
+    server->cluster = NULL;
+    bus_close(clustering_of(server)->bus);
+}
+
+const struct module cluster_module = {
+    .name = "cluster",
+    .options = &cluster_options,
+    .state_bytes = sizeof(struct clustering),
+    .commands = (const struct command *const[]){command_defs_cluster, command_defs_sentinel,
+                                                command_defs_wait, NULL},
+    .statistics = cluster_statistics,
+    .phases = cluster_phases,
+    .tick = clustering_tick,
+    .start = {[MODULE_OPEN] = clustering_open,
+              [MODULE_ATTACH] = clustering_join,
+              [MODULE_SERVE] = clustering_start},
+    .surveyed = cross_slot_surveyed,
+    .plugins_changed = discovery_swap,
+    .stop = {[MODULE_CANCEL] = clustering_cancel,
+             [MODULE_DETACH] = discovery_close,
+             [MODULE_HALT] = clustering_halt,
+             [MODULE_CLOSE] = clustering_close},
+};

@@ -1,0 +1,438 @@
+/* This file opens and closes the cluster, runs its timers and dispatches the frames that peers
+ * send. */
+#include "plugins/internal/cluster/membership/reconciler.h"
+
+#include <inttypes.h>
+#include <unistd.h>
+
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/base/random.h"
+#include "plugins/internal/cluster/check/check.h"
+#include "plugins/internal/cluster/forwarding/forward.h"
+#include "plugins/internal/cluster/forwarding/route.h"
+#include "plugins/internal/cluster/forwarding/slow_command.h"
+#include "plugins/internal/cluster/group/read_report.h"
+#include "plugins/internal/cluster/group/split.h"
+#include "plugins/internal/cluster/membership/addresses.h"
+#include "plugins/internal/cluster/membership/level_report.h"
+#include "plugins/internal/cluster/snapshot/install.h"
+
+/* Limit on WAL bytes that are buffered in memory but not yet durable. */
+#define WAL_BUFFERED_MAX_BYTES (16u << 20)
+
+/* ---- opening and closing --------------------------------------------------------------------- */
+
+int cluster_open(struct replica *replica, const struct cluster_settings *settings,
+                 struct cluster **ret, struct error *error)
+{
+    struct cluster *c = mem_zalloc(MEM_OTHER, sizeof *c);
+    int rc = 0;
+
+    if (c == NULL) return error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
+    c->replica = replica;
+    pthread_mutex_init(&c->lock, NULL);
+    replica->cluster = c;
+    replica->sequencer = &sequencer_replicated;
+    while (c->forward_session_id == 0)
+        random_entropy(&c->forward_session_id, sizeof c->forward_session_id);
+    /* The active epochs are read from the data directory later. */
+    replica->epochs = (struct epochs){{0}};
+    peers_open_all(c);
+    bool has_secret = settings->secret != NULL && settings->secret[0] != '\0';
+
+    c->settings = *settings;
+    c->settings.host = c->host = mem_strdup(MEM_OTHER, settings->host);
+    c->settings.secret = c->secret = has_secret ? mem_strdup(MEM_OTHER, settings->secret) : NULL;
+    if (c->host == NULL || (has_secret && c->secret == NULL))
+        rc = error_set(error, LOOM_E_NOMEM, "cannot open the cluster: out of memory");
+    if (rc == 0 && !cluster_is_cache(c)) rc = replica_attach_logs(replica, error);
+    if (rc == 0) rc = rounds_open(c, error);
+    if (rc == 0) rc = reconciler_open(c, error);
+    if (rc == 0) rc = level_reports_open(c, error);
+    if (rc == 0) rc = checks_open(c, error);
+    if (rc == 0) rc = read_report_open(c, error);
+    if (rc == 0) rc = installs_open(c, error);
+    /* Releases before protocol 8 do not have cache mode, and must refuse this node. */
+    if (cluster_is_cache(c)) c->protocol = PROTOCOL_8;
+    else if (rc == 0) rc = cluster_file_open(c, error);
+    if (rc != 0) {
+        cluster_close(c);
+        return rc;
+    }
+    *ret = c;
+    return 0;
+}
+
+void cluster_close(struct cluster *c)
+{
+    if (c == NULL) return;
+    for (uint32_t i = 0; i < replica_ids_max(c->replica) && c->replica->groups != NULL; i++) {
+        forward_drop(cluster_group_at(c, i));
+        member_close(cluster_group_at(c, i));
+        raft_close(cluster_group_at(c, i)->raft);
+        cluster_group_at(c, i)->raft = NULL;
+    }
+    cluster_file_close(c);
+    installs_close(c);
+    read_report_close(c);
+    checks_close(c);
+    level_reports_close(c);
+    reconciler_close(c);
+    forward_close(c);
+    peers_close_all(c);
+    rounds_close(c);
+    message_in_free(&c->in);
+    pthread_mutex_destroy(&c->lock);
+    mem_free(MEM_OTHER, c->host);
+    mem_free(MEM_OTHER, c->secret);
+    c->replica->cluster = NULL;
+    c->replica->sequencer = &sequencer_standalone;
+    mem_free(MEM_OTHER, c);
+}
+
+void cluster_start(struct cluster *c, struct submit_queue *queue, uint64_t now_ms)
+{
+    c->queue = queue;
+    METRIC_SET(queue->wake_always, true);
+    METRIC_SET(queue->is_worker, false);
+    METRIC_SET(c->now_ms, now_ms);
+    __atomic_store_n(&c->started, true, __ATOMIC_RELEASE);
+    cluster_wake(c);
+}
+
+/* ---- the event-loop iteration ---------------------------------------------------------------- */
+
+static uint64_t earlier_ms(uint64_t a, uint64_t b) { return a < b ? a : b; }
+
+static uint64_t poll_groups(struct cluster *c, uint64_t now_ms)
+{
+    uint64_t next_ms = now_ms + c->settings.heartbeat_ms;
+
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++) {
+        struct group *group = cluster_group_at(c, i);
+        struct member *m = group->member;
+
+        if (m == NULL) continue;
+        bool busy = __atomic_load_n(&group->waiting, __ATOMIC_ACQUIRE);
+
+        if (now_ms >= METRIC_READ(m->election.deadline_ms) || busy)
+            member_tick(c->queue, group, now_ms);
+        if (METRIC_READ(m->follower.n) > 0) follower_poll(c, group, now_ms);
+        next_ms = earlier_ms(next_ms, slow_command_poll(c, group, now_ms));
+        next_ms = earlier_ms(next_ms, route_poll(c, group, now_ms));
+        next_ms = earlier_ms(next_ms, METRIC_READ(m->election.deadline_ms));
+        uint64_t apply_due_ms = METRIC_READ(m->apply_due_ms);
+
+        if (apply_due_ms > now_ms) next_ms = earlier_ms(next_ms, apply_due_ms);
+    }
+    return next_ms;
+}
+
+/* run_timers() does the work that is driven by time rather than by commands. It returns the time at
+ * which more work is due. */
+static uint64_t run_timers(struct cluster *c, uint64_t now_ms)
+{
+    uint64_t next_ms;
+
+    peers_update_suspicion(c, now_ms);
+    peers_count_disk_faults(c);
+    bootstrap_tick(c, now_ms);
+    addresses_tick(c, now_ms);
+    protocol_tick(c, now_ms);
+    unsharded_update(c);
+    force_tick(c, now_ms);
+    reconciler_tick(c, now_ms);
+    barrier_tick(c, now_ms);
+    next_ms = installs_tick(c, now_ms);
+    next_ms = earlier_ms(next_ms, split_poll(c, now_ms));
+    next_ms = earlier_ms(next_ms, checks_poll(c, now_ms));
+    next_ms = earlier_ms(next_ms, level_reports_tick(c, now_ms));
+    next_ms = earlier_ms(next_ms, read_report_poll(c, now_ms));
+    if (bootstrap_state(c) == BOOTSTRAP_ACCEPTED)
+        next_ms = earlier_ms(next_ms, now_ms + RECONCILE_BOOTSTRAP_TICK_MS);
+    forward_send_replies(c);
+    gossip_send(c, now_ms);
+    return next_ms;
+}
+
+uint64_t cluster_run_once(struct cluster *c, uint64_t now_ms)
+{
+    uint64_t next_ms;
+
+    if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return now_ms + 100;
+    METRIC_SET(c->now_ms, now_ms);
+    next_ms = earlier_ms(poll_groups(c, now_ms), reads_poll(c, now_ms));
+    /* Under load the loop iterates many times per millisecond. The timers run at most once per
+     * millisecond. */
+    next_ms = earlier_ms(next_ms, now_ms == c->timers_ran_ms ? now_ms + 1 : run_timers(c, now_ms));
+    c->timers_ran_ms = now_ms;
+    if (__atomic_exchange_n(&c->fenced, false, __ATOMIC_SEQ_CST)) forward_send_replies(c);
+    submit_queue_flush_all(c->queue, c->queue->now_ms);
+    /* Pending replies, such as the next chunks of a large reply, are sent in the next iteration. */
+    if (c->pending_replies != NULL) next_ms = now_ms + 1;
+    /* Entries received from leaders must become durable even if this node has no requests of its
+     * own. */
+    if (wal_position(c->replica->log) != wal_durable_position(c->replica->log))
+        wal_write_soon(c->replica->log);
+    return next_ms > now_ms ? next_ms : now_ms + 1;
+}
+
+bool cluster_holds_group_lock(const struct cluster *c)
+{
+#ifdef __GLIBC__
+    static _Thread_local pid_t self;
+
+    if (self == 0) self = gettid();
+    for (uint32_t i = 0; i < replica_n_ids(c->replica); i++)
+        if (METRIC_READ(c->replica->groups[i].lock.__data.__owner) == self) return true;
+#endif
+    return false;
+}
+
+void cluster_done(void *arg, struct request *request)
+{
+    struct cluster *c = arg;
+
+    if (request->origin == REQUEST_OF_PEER) forward_done(c, request);
+    else request_free(request); /* No client waits for the reply. */
+}
+
+/* ---- broadcasts ------------------------------------------------------------------------------ */
+
+void cluster_listen(struct cluster *c, enum broadcast_topic topic,
+                    int (*receive)(void *arg, struct slice payload), void *arg)
+{
+    c->listeners[topic] = (struct broadcast_listener){receive, arg};
+}
+
+/* One script can produce any number of MONITOR lines. They may fill only a part of the queue, so
+ * that they do not displace published messages, invalidations and forwarded commands. */
+static bool may_queue(const struct peer *peer, enum broadcast_topic topic)
+{
+    return topic == BROADCAST_MONITOR ? !link_out_half_full(peer->out) : !link_out_full(peer->out);
+}
+
+bool cluster_send(struct cluster *c, uint64_t id, enum broadcast_topic topic,
+                  const struct slice *parts, size_t n_parts)
+{
+    struct peer *peer = peer_of_id(c, id);
+    bool sent =
+        cluster_is_formed(c) && peer_is_linked(peer) && may_queue(peer, topic) &&
+        peer_send(peer, LINK_BROADCAST, (uint16_t)(LINK_CHANNEL_BROADCAST + topic), parts, n_parts);
+
+    if (sent) cluster_wake(c);
+    return sent;
+}
+
+static bool is_member(const struct group *group, uint64_t id)
+{
+    if (group->member == NULL) return false; /* In cache mode, only the owner has the data. */
+    const struct voters *voters = &group->member->voters;
+    struct raft_config config;
+
+    for (uint32_t i = 0; i < voters->n_others; i++)
+        if (voters->others[i] == id) return true;
+    raft_config_latest(group->raft, &config);
+    for (uint32_t i = 0; i < config.n; i++)
+        if (config.members[i].id == id) return true;
+    return false;
+}
+
+void cluster_relay(struct cluster *c, const struct partition *p, enum broadcast_topic topic,
+                   const struct slice *parts, size_t n_parts)
+{
+    if (!cluster_leads(c, p)) return;
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++) {
+        const struct peer *peer = &c->peers[i];
+        uint64_t id = METRIC_READ(peer->id);
+
+        if (peer_is_present(peer) && !is_member(group_of_partition(c->replica, p->index), id))
+            cluster_send(c, id, topic, parts, n_parts);
+    }
+}
+
+bool cluster_is_formed(const struct cluster *c) { return bootstrap_state(c) == BOOTSTRAP_FORMED; }
+
+uint64_t cluster_self(const struct cluster *c) { return c->replica->self; }
+
+uint64_t cluster_leader(struct cluster *c, uint32_t group) { return leader_of(c, group); }
+
+bool cluster_leads(struct cluster *c, const struct partition *p)
+{
+    return leader_of(c, group_of_partition(c->replica, p->index)->index) == c->replica->self;
+}
+
+uint64_t cluster_leaders_version(const struct cluster *c)
+{
+    return __atomic_load_n(&c->leaders_version, __ATOMIC_SEQ_CST);
+}
+
+void cluster_fence_cleared(struct cluster *c)
+{
+    if (__atomic_load_n(&c->fenced, __ATOMIC_SEQ_CST)) cluster_wake(c);
+}
+
+const char *cluster_broadcast_refusal(struct cluster *c)
+{
+    if (bootstrap_state(c) != BOOTSTRAP_FORMED) return "CLUSTERDOWN the cluster has not formed yet";
+    if (cluster_is_removed(c)) return "CLUSTERDOWN " CLUSTER_REMOVED;
+    for (uint32_t i = 0; i < cluster_n_peers(c); i++)
+        if (peer_reachable(&c->peers[i]) && link_out_full(c->peers[i].out))
+            return "TRYAGAIN cannot broadcast: the output queue to another node is full";
+    return NULL;
+}
+
+int cluster_receive_broadcast(struct cluster *c, uint16_t channel, struct slice payload,
+                              struct error *error)
+{
+    uint32_t topic = (uint32_t)channel - LINK_CHANNEL_BROADCAST;
+    int rc = 0;
+
+    if (topic == BROADCAST_SLOW) rc = slow_command_receive(c, payload);
+    else if (topic < BROADCAST_TOPICS && c->listeners[topic].receive != NULL)
+        rc = c->listeners[topic].receive(c->listeners[topic].arg, payload);
+    return rc != 0 ? error_set(error, rc, "invalid broadcast message for topic %u", topic) : 0;
+}
+
+/* ---- links and their frames ------------------------------------------------------------------ */
+
+void cluster_link_up(struct cluster *c, uint32_t i, uint64_t now_ms)
+{
+    struct peer *peer = &c->peers[i];
+
+    if (peer->link != PEER_DOWN) cluster_link_down(c, i, now_ms);
+    link_out_open(peer->out);
+    peer->connected_ms = now_ms;
+    __atomic_fetch_add(&peer->epoch, 1, __ATOMIC_RELAXED);
+    peer_set_link(peer, PEER_AUTHENTICATING);
+    if (c->settings.secret != NULL) {
+        hello_prove(c, peer);
+        cluster_wake(c);
+    } else {
+        hello_accept(c, peer, now_ms);
+    }
+}
+
+void cluster_link_down(struct cluster *c, uint32_t i, uint64_t now_ms)
+{
+    struct peer *peer = &c->peers[i];
+    bool was_linked = peer_is_linked(peer);
+
+    if (peer->link == PEER_DOWN) return;
+    peer_set_link(peer, PEER_DOWN);
+    peer->down_ms = now_ms;
+    link_out_close(peer->out);
+    if (!was_linked && peer->outbound && bootstrap_state(c) != BOOTSTRAP_FORMED)
+        LOG_INFO("cluster",
+                 "peer authentication failed: '%s' did not respond to this node's proof. If this "
+                 "repeats, check that both nodes have the same cluster.secret",
+                 peer->name);
+    if (!was_linked) return;
+    LOG_INFO("cluster", "peer disconnected: '%s' (id %016" PRIx64 ")", peer->name, peer->id);
+    install_peer_lost(c, peer);
+    cluster_wake(c);
+}
+
+/* wal_is_backed_up() returns true if the WAL cannot take more entries from leaders. This is the
+ * case when the disk is full and the reserved space is used up, or when too much unwritten data is
+ * buffered in memory. The caller then drops messages that carry entries, and the leader resends
+ * them. Messages without entries are shorter and are always processed. */
+static bool wal_is_backed_up(struct cluster *c)
+{
+    const struct wal *log = c->replica->log;
+    uint64_t position = wal_position(log);
+
+    if (wal_accepts(log)) {
+        c->full_at = 0;
+        return METRIC_READ(c->replica->disk_stalled) &&
+               position - wal_durable_position(log) > WAL_BUFFERED_MAX_BYTES;
+    }
+    if (c->full_at == 0) c->full_at = position;
+    return position - c->full_at > c->replica->settings.segment_bytes / 4 ||
+           position - wal_durable_position(log) > WAL_BUFFERED_MAX_BYTES;
+}
+
+static int on_raft_frame(struct cluster *c, struct peer *peer, uint16_t channel,
+                         struct slice payload, uint64_t now_ms, struct error *error)
+{
+    uint32_t group = (uint32_t)channel - LINK_CHANNEL_GROUP;
+
+    if (channel < LINK_CHANNEL_GROUP || group >= replica_ids_max(c->replica))
+        return error_set(
+            error, LOOM_E_INVALID,
+            "invalid Raft message: group %u does not exist (the highest possible id is %u)", group,
+            replica_ids_max(c->replica) - 1);
+    if (cluster_group_at(c, group)->member == NULL) return 0; /* The group has not started yet. */
+    if (!split_admits(cluster_group_at(c, group))) return 0;
+    if (wal_is_backed_up(c) && payload.bytes > MESSAGE_HEAD_MAX) return 0;
+    /* The leader also resends the entries that must wait for a snapshot on this node. */
+    if (payload.bytes > MESSAGE_HEAD_MAX && group != replica_membership_id(c->replica) &&
+        wal_position(c->replica->log) > METRIC_READ(c->replica->limits.entries_until))
+        return 0;
+    return member_receive(c->queue, cluster_group_at(c, group), peer, payload, now_ms, error);
+}
+
+/* accepts_group_frame() returns true if a group-related frame from this peer may be processed.
+ * Frames from a node of another cluster are ignored.
+ *
+ * Such frames are also ignored if either side has been removed from the cluster. Two nodes that
+ * were removed while they were down could otherwise form a majority of a group's old configuration.
+ * Commands that a removed node forwards are still executed until it learns of its removal. */
+static bool accepts_group_frame(const struct cluster *c, const struct peer *peer, uint8_t kind)
+{
+    if (!cluster_belongs(c) || (peer->bootstrap != BOOTSTRAP_NONE && !peer_is_ours(c, peer)))
+        return false;
+    if (kind == LINK_REPLY) return true;
+    return !cluster_is_removed(c) && (!peer->removed || kind == LINK_FORWARD);
+}
+
+static int bootstrap_frame(struct cluster *c, struct peer *peer, struct unpack u,
+                           struct error *error)
+{
+    if (addresses_receive(c, peer, u)) return 0;
+    switch (unpack_u8(&u)) {
+    case BOOTSTRAP_MSG_RELEASE_VOTE: bootstrap_receive_release(c, peer, unpack_rest(&u)); return 0;
+    case BOOTSTRAP_MSG_LOG_STATE: return log_loss_receive_state(c, peer, &u, error);
+    case BOOTSTRAP_MSG_LOG_LOST: return log_loss_receive_report(c, peer, &u, error);
+    case BOOTSTRAP_MSG_JOIN_REFUSED: join_refused(c, peer, unpack_rest(&u)); return 0;
+    default: return 0; /* Subtypes from later protocol versions are ignored. */
+    }
+}
+
+int cluster_frame(struct cluster *c, uint32_t index, uint8_t kind, uint16_t channel,
+                  struct slice payload, uint64_t now_ms, struct error *error)
+{
+    struct peer *peer = &c->peers[index];
+    struct unpack u = unpack_of(payload);
+    bool proof = kind == LINK_BOOTSTRAP && payload.bytes > 0 && *payload.at == BOOTSTRAP_MSG_PROOF;
+
+    LOOM_ASSERT(index < c->n_peers);
+    if (!(proof ? peer_admits(peer, kind) : peer_is_linked(peer)))
+        return error_set(
+            error, LOOM_E_INVALID,
+            "peer not authenticated: '%s' sent a frame before proving that it has cluster.secret",
+            peer->name);
+    if (proof) return hello_receive_proof(c, peer, payload, now_ms, error);
+    if (!__atomic_load_n(&c->started, __ATOMIC_ACQUIRE)) return 0;
+    switch (kind) {
+    case LINK_GOSSIP: return gossip_receive(c, peer, payload, now_ms, error);
+    case LINK_BOOTSTRAP: return bootstrap_frame(c, peer, u, error);
+    case LINK_JOIN: join_receive(c, peer, now_ms); return 0;
+    case LINK_MEMBERS: return reconciler_receive_members(c, peer, payload, error);
+    default: break;
+    }
+    if (!accepts_group_frame(c, peer, kind)) return 0;
+    switch (kind) {
+    case LINK_RAFT: return on_raft_frame(c, peer, channel, payload, now_ms, error);
+    case LINK_ECHO: return reads_receive(c, peer, payload, now_ms, error);
+    case LINK_READ: return follower_receive(c, peer, payload, error);
+    case LINK_FORWARD: return forward_receive(c, peer, channel, payload, error);
+    case LINK_REPLY: return forward_replied(c, peer, payload, now_ms, error);
+    case LINK_TIME: return cluster_time_receive(c, payload, now_ms, error);
+    case LINK_BROADCAST: return cluster_receive_broadcast(c, channel, payload, error);
+    case LINK_RECONCILE: reconciler_receive(c, peer, &u, now_ms); return 0;
+    case LINK_SNAPSHOT: return install_receive_message(c, peer, payload, now_ms, error);
+    default: return error_set(error, LOOM_E_INVALID, "invalid peer frame: unknown kind %u", kind);
+    }
+}

@@ -1,0 +1,356 @@
+/* This file defines and validates the [cluster] settings, and derives defaults from
+ * LOOMCACHE_NODES. */
+#include "plugins/internal/cluster/options.h"
+
+#include <string.h>
+#include <strings.h>
+
+#include "core/plugin/bundled.h"
+#include "core/server/server.h"
+#include "plugins/internal/cluster/node/cluster.h"
+#include "plugins/internal/tls/api.h"
+#include "plugins/internal/wal/options.h"
+
+#define NODES "LOOMCACHE_NODES"
+
+uint32_t config_cluster_port(const struct config *config)
+{
+    uint32_t port = config_client_port(config) + CLUSTER_PORT_OFFSET;
+
+    if (cluster_config(config)->port != 0) return cluster_config(config)->port;
+    return config_client_port(config) != 0 && port <= 65535 ? port : 0;
+}
+
+const char *config_cluster_bind(const struct config *config)
+{
+    return *cluster_config(config)->bind != '\0' ? cluster_config(config)->bind
+                                                 : config->server.bind;
+}
+
+/* imply_cache_mode() changes the defaults that do not suit cache mode. Each partition is a group
+ * there, and more groups spread the keys more evenly. */
+static int imply_cache_mode(struct config *config, struct error *error)
+{
+    static const char *const implied[][2] = {{"cluster.enabled", "true"},
+                                             {"server.persistence_enabled", "false"},
+                                             {"cluster.replicas", "1"},
+                                             {"cluster.exec_by_group", "true"},
+                                             {"storage.partitions", "64"}};
+    const struct ini_entry *mode = ini_find(config_sources(config), "cluster", "mode");
+    int rc = 0;
+
+    if (mode == NULL || strcasecmp(mode->value, "cache") != 0) return 0;
+    for (size_t i = 0; i < sizeof implied / sizeof *implied && rc == 0; i++)
+        rc = config_imply(config, implied[i][0], implied[i][1], "[cluster] mode = cache", error);
+    return rc;
+}
+
+/* imply_cluster() enables cluster mode if LOOMCACHE_NODES is set, because a list of nodes means one
+ * cluster rather than separate caches. The entries are only counted here. The discovery plugin
+ * parses and validates them. */
+static int imply_cluster(struct config *config, char *const *environment, struct error *error)
+{
+    struct cluster_config *own = config_values(config, &cluster_options);
+    char expect[16] = "";
+    const char *const implied[][2] = {{"cluster.enabled", "true"},
+                                      {"cluster.expect", expect},
+                                      {"server.persistence_enabled", "true"},
+                                      {"discovery.plugin", "env"}};
+    int rc = 0;
+
+    for (; *environment != NULL && own->n_listed == 0; environment++) {
+        if (strncmp(*environment, NODES "=", strlen(NODES "=")) != 0) continue;
+        for (const char *c = *environment + strlen(NODES "="); *c != '\0'; c += strcspn(c, ",")) {
+            c += strspn(c, ", \t\r\n");
+            if (*c != '\0') own->n_listed++;
+        }
+    }
+    snprintf(expect, sizeof expect, "%u", own->n_listed);
+    for (size_t i = 0; i < sizeof implied / sizeof *implied && own->n_listed > 0 && rc == 0; i++)
+        rc = config_imply(config, implied[i][0], implied[i][1], "environment " NODES, error);
+    return rc != 0 ? rc : imply_cache_mode(config, error);
+}
+
+/* is_optional_on_member() returns true for the bundled plugins that only provide commands. A leader
+ * that lacks one answers with an error. The others provide a data type, which every member must
+ * store, or they notify the clients of other nodes, who would not notice that the leader lacks
+ * them. */
+static bool is_optional_on_member(const char *name)
+{
+    static const char *const names[] = {"bitmaps",   "hotkeys", "hyperloglog",
+                                        "lua",       "migrate", "monitoring",
+                                        "scripting", "sort",    "strings"};
+
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+        if (strcmp(name, names[i]) == 0) return true;
+    return false;
+}
+
+static int check_logged_plugins(struct error *error)
+{
+    BUNDLED_EACH (entry)
+        if ((entry->flags & BUNDLED_LOGGED) && bundled_is_left_out(entry) &&
+            !is_optional_on_member(entry->name))
+            return error_set(error, LOOM_E_CONFIG,
+                             "invalid configuration: [cluster] enabled = true needs the bundled "
+                             "plugin %s (%s), because every member must store all data types and "
+                             "deliver all notifications. "
+                             "Remove %s from [plugins] disable and from [plugins] commands",
+                             entry->name, entry->file, entry->name);
+    return 0;
+}
+
+/* check_cache_mode() refuses the settings that expect a key to stay. */
+static int check_cache_mode(const struct config *config, struct error *error)
+{
+    const char *conflict = NULL;
+
+    if (config->server.persistence_enabled)
+        conflict = "[server] persistence_enabled = true, because it keeps keys in memory only";
+    else if (strcmp(config_find(config, "eviction.policy")->text, "none") == 0)
+        conflict = "[eviction] policy = none, because any key may be lost at any time";
+    else if (cluster_config(config)->role == CONFIG_ROLE_READER)
+        conflict = "[node] role = reader, because it has no replicas";
+    else if (cluster_config(config)->replicas != 1)
+        conflict = "more than one of [cluster] replicas, because it keeps one copy of each key";
+    if (conflict == NULL) return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "invalid configuration: [cluster] mode = cache cannot be used with %s. Remove "
+                     "that setting, or set mode = replicated",
+                     conflict);
+}
+
+static int check_cluster(const struct config *config, struct error *error)
+{
+    const struct cluster_config *own = cluster_config(config);
+    const struct config_key *health = config_find(config, "health.port");
+    uint32_t port = config_cluster_port(config);
+
+    if (!own->enabled && own->n_listed > 0) {
+        error_set(error, LOOM_E_CONFIG,
+                  "invalid configuration: " NODES " lists cluster members, but cluster mode "
+                  "is disabled. Enable the cluster, or unset the variable");
+        return config_wrap_error(config, "cluster.enabled", LOOM_E_CONFIG, error);
+    }
+    if (!own->enabled) return 0;
+    if (config_is_cache(config) && check_cache_mode(config, error) != 0) return LOOM_E_CONFIG;
+    if (!config->server.persistence_enabled && !config_is_cache(config))
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "invalid configuration: [cluster] enabled = true needs [server] persistence_enabled = "
+            "true. Without persistence, a node would lose acknowledged writes when it restarts. "
+            "For a cache without disks, set [cluster] mode = cache");
+    if (check_logged_plugins(error) != 0) return LOOM_E_CONFIG;
+    if (own->heartbeat_ms > own->election_timeout_ms / 2)
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid configuration: [cluster] heartbeat = %s is more than half of "
+                         "election_timeout = %s, so one late heartbeat would start an election",
+                         config_find(config, "cluster.heartbeat")->text,
+                         config_find(config, "cluster.election_timeout")->text);
+    if (port == 0)
+        return error_set(error, LOOM_E_CONFIG,
+                         "invalid configuration: the default peer port, [server] port = %u plus "
+                         "10000, is not a valid port. Set [cluster] port",
+                         config->server.port);
+    if (port == config_second_port(config))
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "port conflict: [cluster] port and [tls] port are both %u. Change one of them", port);
+    if (port == config->server.port || (health != NULL && port == health->value.as.integer))
+        return error_set(
+            error, LOOM_E_CONFIG,
+            "port conflict: [cluster] port and [%s] port are both %u. Change one of them",
+            port == config->server.port ? "server" : "health", port);
+    return 0;
+}
+
+bool config_cluster_is_open(const struct config *config)
+{
+    return *cluster_config(config)->secret == '\0' &&
+           tls_configured_mode(config, "tls.peers") != TLS_ON &&
+           config_is_remote(config_cluster_bind(config));
+}
+
+/* warn_cluster() warns about settings that are valid but probably unintended. */
+static void warn_cluster(struct config *config)
+{
+    const struct cluster_config *own = cluster_config(config);
+
+    if (!own->enabled) return;
+    if (own->replicas % 2 == 0 && !config_is_cache(config))
+        config_warn(config,
+                    "[cluster] replicas = %u is even, so a group cannot tolerate more failures "
+                    "than with %u replicas",
+                    own->replicas, own->replicas - 1);
+    if (own->expect < own->replicas && !config_is_cache(config))
+        config_warn(config,
+                    "[cluster] expect = %u is less than replicas = %u: each group starts with only "
+                    "%u replicas and gets more as nodes join",
+                    own->expect, own->replicas, own->expect);
+    if (own->expect % 2 == 0)
+        config_warn(config,
+                    "[cluster] expect = %u is even, so the new cluster cannot tolerate more "
+                    "failures than with %u nodes",
+                    own->expect, own->expect - 1);
+    if (config_cluster_is_open(config))
+        config_warn(config,
+                    "unprotected peer port: [cluster] secret is empty and bind = %.100s. Anyone "
+                    "who can reach port %u can join the cluster, and read and write without a "
+                    "password. Set a secret unless the network is trusted",
+                    config_cluster_bind(config), config_cluster_port(config));
+}
+
+static bool is_only_for_raft(const char *name)
+{
+    static const char *const names[] = {"cluster.lease", "cluster.max_staleness",
+                                        "cluster.replace_after", "cluster.scrub_interval",
+                                        "cluster.transfer_rate"};
+
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+        if (strcmp(names[i], name) == 0) return true;
+    return false;
+}
+
+static const char *cluster_why_unused(const struct config *config, const struct config_key *key)
+{
+    if (strcmp(key->name, "cluster.cache_lease") == 0 && !config_is_cache(config))
+        return "[cluster] mode is not cache";
+    if (is_only_for_raft(key->name) && config_is_cache(config)) return "[cluster] mode is cache";
+    if (cluster_config(config)->enabled || strcmp(key->name, "cluster.sentinel_name") == 0 ||
+        strcmp(key->name, "node.zone") == 0)
+        return NULL;
+    return "[cluster] enabled is false";
+}
+
+static int verify_bind_or_none(const struct option_value *value, struct error *error)
+{
+    return *value->as.text == '\0' ? 0 : config_verify_bind(value, error);
+}
+
+static int verify_host(const struct option_value *value, struct error *error)
+{
+    if (value->as.text[strspn(value->as.text, CONFIG_ID_LETTERS ":")] == '\0') return 0;
+    return error_set(error, LOOM_E_CONFIG, "expected one host name or IP address, without a port");
+}
+
+static int apply_exec_by_group(struct server *server, struct error *error)
+{
+    (void)error;
+    if (server->cluster != NULL)
+        cluster_set_exec_by_group(server->cluster, cluster_config(server->config)->exec_by_group);
+    return 0;
+}
+
+static int verify_label(const struct option_value *value, struct error *error)
+{
+    if (value->as.text[strspn(value->as.text, CONFIG_ID_LETTERS)] == '\0') return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "expected only letters, digits, dots, dashes and underscores");
+}
+
+#define ACCEPTS_LABEL "up to 63 letters, digits, dots, dashes and underscores"
+static const char *const role_choices[] = {"voter", "reader", NULL};
+static const char *const mode_choices[] = {"replicated", "cache", NULL};
+static const char *const routing_choices[] = {"forward", "redirect", NULL};
+
+#define CONFIG_VALUES struct cluster_config
+/* clang-format off */
+static const struct config_def definitions[] = {
+    CONFIG_DEF("node", "zone", STR, zone, "", 0, 63,
+        "The availability zone of this node. With three or more zones, the voters of each Raft "
+        "group are spread over them. HELLO and INFO report it as availability_zone. If it is "
+        "empty, the discovery plugin may supply it.",
+        .verify = verify_label, .accepts = ACCEPTS_LABEL),
+    CONFIG_DEF("node", "machine", STR, machine, "", 0, 63,
+        "The machine on which this node runs. With fewer than three zones, the voters of each "
+        "Raft group are spread over the machines. If it is empty, the discovery plugin may "
+        "supply it.",
+        .verify = verify_label, .accepts = ACCEPTS_LABEL),
+    CONFIG_DEF("node", "role", CHOICE, role, "voter", 0, 0,
+        "In a cluster, a reader is a read replica: it holds a copy of all keys and serves reads, "
+        "but never votes or leads.",
+        .option.choices = role_choices),
+
+    CONFIG_DEF("cluster", "enabled", BOOL, enabled, "false", 0, 0,
+        "Runs this node as a member of a cluster. This requires [server] persistence_enabled, "
+        "except in cache mode.",
+        .redis = "cluster-enabled", .get = config_get_plain),
+    CONFIG_DEF("cluster", "mode", CHOICE, mode, "replicated", 0, 0,
+        "replicated keeps every write on the disks of several nodes. cache keeps one copy of each "
+        "key in memory, and loses the keys of a node that fails. Use the same value on every node.",
+        .option.choices = mode_choices),
+    CONFIG_DEF("cluster", "cache_lease", MS, cache_lease_ms, "1500ms", 400, 10 * MINUTE_MS,
+        "In cache mode, a node serves its keys for this long without contact to a majority. "
+        "Other nodes take over after 1.25 times this long. Use the same value on every node."),
+    CONFIG_DEF("cluster", "expect", U32, expect, "3", 1, 128,
+        "This many nodes must be connected to each other before a new cluster is bootstrapped."),
+    CONFIG_DEF("cluster", "replicas", U32, replicas, "3", 1, 7,
+        "Each Raft group is replicated on this many nodes. Use an odd number. After the cluster "
+        "has formed, change it with loomctl cluster replicas.",
+        .is_permanent = true),
+    CONFIG_DEF("cluster", "port", U32, port, "0", 0, 65535,
+        "Other nodes connect to this TCP port. 0 means [server] port plus 10000, which is the "
+        "port that other nodes try by default."),
+    CONFIG_DEF("cluster", "bind", STR, bind, "", 0, 1024,
+        "The peer port listens on these addresses, written as in [server] bind. Empty means the "
+        "same addresses as [server] bind.",
+        .verify = verify_bind_or_none, .accepts = "empty, or addresses as in [server] bind"),
+    CONFIG_DEF("cluster", "host", STR, host, "", 0, 127,
+        "Other nodes reach this node at this host name or address. Empty means the host that "
+        "discovery lists for node.id, or else the host name of the machine.",
+        .verify = verify_host, .accepts = "a host name or an IP address"),
+    CONFIG_DEF("cluster", "routing", CHOICE, routing, "forward", 0, 0,
+        "Selects how a command for a key on another node is handled: forward sends it to that "
+        "node, and redirect replies with MOVED.",
+        .option.choices = routing_choices),
+    CONFIG_DEF("cluster", "exec_by_group", BOOL, exec_by_group, "false", 0, 0,
+        "Divides a transaction or a blocking pop whose keys are in several Raft groups among these "
+        "groups, instead of refusing it with CROSSSLOT. It is then atomic only within each group. "
+        "The default is true in cache mode.",
+        .apply = apply_exec_by_group),
+    CONFIG_DEF("cluster", "election_timeout", MS, election_timeout_ms, "300ms", 50, MINUTE_MS,
+        "A follower starts an election after this long without a message from its leader. Use "
+        "the same value on every node."),
+    CONFIG_DEF("cluster", "heartbeat", MS, heartbeat_ms, "100ms", 10, MINUTE_MS,
+        "A leader sends heartbeats at this interval. It must be at most half of election_timeout."),
+    CONFIG_DEF("cluster", "wait", MS, wait_ms, "3s", 0, 10 * MINUTE_MS,
+        "A command waits this long for a leader before it fails with CLUSTERDOWN. 0 means that "
+        "it does not wait."),
+    CONFIG_DEF("cluster", "max_staleness", MS, max_staleness_ms, "10s", 0, DAY_MS,
+        "After READONLY, a follower serves reads only if its data is at most this old."),
+    CONFIG_DEF("cluster", "replace_after", MS, replace_after_ms, "0", 0, 30 * DAY_MS,
+        "A member that is unreachable for this long is removed, and its groups move to other "
+        "nodes. 0 disables this."),
+    CONFIG_DEF("cluster", "leave_timeout", MS, leave_timeout_ms, "4min", 0, DAY_MS,
+        "If discovery reports that a stopping node has been scaled away, the node waits this long "
+        "for its groups to move to other nodes. 0 disables the removal of such nodes."),
+    CONFIG_DEF("cluster", "auto_rejoin", BOOL, auto_rejoin, "false", 0, 0,
+        "If a starting node learns that it was removed, or that its data directory is an old copy, "
+        "it sets its data aside and joins as a new node."),
+    CONFIG_DEF("cluster", "scrub_interval", MS, scrub_interval_ms, "10min", 0, 30 * DAY_MS,
+        "The members compare all their data (a scrub) once in this interval. 0 means only on "
+        "request."),
+    CONFIG_DEF("cluster", "transfer_rate", SIZE, transfer_rate_bytes, "64MiB", 0, 1024 * TIB_BYTES,
+        "Snapshots are sent to other nodes at no more than this many bytes per second. 0 means "
+        "no limit.",
+        .verify = wal_verify_rate, .accepts = WAL_ACCEPTS_RATE),
+    CONFIG_DEF("cluster", "lease", BOOL, lease, "false", 0, 0,
+        "Lets a leader serve reads without contacting a majority. This is safe only if the "
+        "clocks of all nodes run at the same rate."),
+    CONFIG_DEF("cluster", "sentinel_name", STR, sentinel_name, "mymaster", 1, 127,
+        "Clients that are configured for Redis Sentinel use this master name. It also applies "
+        "to a standalone node."),
+    CONFIG_DEF("cluster", "secret", STR, secret, "", 0, 512,
+        "Nodes must prove that they have this shared secret before they can connect. Empty "
+        "means that any node can join. Use secret_file to read it from a file.",
+        .secret = true),
+    {0},
+};
+/* clang-format on */
+
+const struct config_table cluster_options = {.defs = definitions,
+                                             .values_bytes = sizeof(struct cluster_config),
+                                             .prepare = imply_cluster,
+                                             .check = check_cluster,
+                                             .warn = warn_cluster,
+                                             .why_unused = cluster_why_unused};

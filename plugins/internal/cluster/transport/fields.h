@@ -1,0 +1,87 @@
+/* Tagged fields extend the hello and gossip messages without changing their fixed parts.
+ *
+ *   fields   any number of: u8 tag | u16 bytes | value
+ *
+ * A receiver looks up the tags that it knows, and uses a default for a tag that is absent. A node
+ * with protocol 7 sends no fields. Tags are never reused.
+ *
+ * Thread: [any-thread]. The functions have no state, and results are borrowed from `fields`.
+ * Cost: A lookup scans the fields. */
+#ifndef PLUGINS_INTERNAL_CLUSTER_TRANSPORT_FIELDS_H
+#define PLUGINS_INTERNAL_CLUSTER_TRANSPORT_FIELDS_H
+
+#include "core/base/pack.h"
+
+enum hello_field {
+    HELLO_FIELD_PARTITIONS = 1, /* Number: storage.partitions. */
+    HELLO_FIELD_ZONE,           /* Text: node.zone. */
+    HELLO_FIELD_MACHINE,        /* Text: node.machine. */
+    HELLO_FIELD_READER,         /* Number: 1 if node.role is reader. */
+    HELLO_FIELD_UNSHARDED,      /* Number: the mask of the unsharded databases. */
+    HELLO_FIELD_MODE,           /* Number: cluster.cache_lease, only in cache mode. */
+};
+
+enum gossip_field {
+    GOSSIP_FIELD_DEPTHS = 1, /* The splits that the sender knows of (gossip.c). */
+};
+
+/* field_put() appends a field of at most UINT16_MAX bytes. */
+static inline void field_put(struct pack *p, uint8_t tag, struct slice value)
+{
+    if (value.bytes > UINT16_MAX) p->full = true;
+    pack_u8(p, tag);
+    pack_u16(p, (uint16_t)value.bytes);
+    pack_bytes(p, value.at, value.bytes);
+}
+
+static inline void field_put_number(struct pack *p, uint8_t tag, uint64_t value)
+{
+    pack_u8(p, tag);
+    pack_u16(p, 8);
+    pack_u64(p, value);
+}
+
+static inline void field_put_text(struct pack *p, uint8_t tag, const char *text)
+{
+    field_put(p, tag, slice_of(text, strlen(text)));
+}
+
+/* field_value() returns the value of the first field with this tag. It returns an empty slice if
+ * there is none before the end of the fields or before a truncated field. */
+static inline struct slice field_value(struct slice fields, uint8_t tag)
+{
+    struct unpack u = unpack_of(fields);
+
+    while (unpack_left(&u) > 0) {
+        uint8_t found = unpack_u8(&u);
+        struct slice value = unpack_slice(&u, unpack_u16(&u));
+
+        if (u.bad) break;
+        if (found == tag) return value;
+    }
+    return slice_of("", 0);
+}
+
+/* field_text() copies a text, which is empty if the field is absent. It returns false unless the
+ * text fits and consists of printable ASCII without spaces. */
+static inline bool field_text(struct slice fields, uint8_t tag, char *ret, size_t capacity)
+{
+    struct slice value = field_value(fields, tag);
+
+    if (value.bytes >= capacity) return false;
+    for (size_t i = 0; i < value.bytes; i++)
+        if ((unsigned char)value.at[i] <= ' ' || (unsigned char)value.at[i] >= 0x7f) return false;
+    memcpy(ret, value.at, value.bytes);
+    ret[value.bytes] = '\0';
+    return true;
+}
+
+/* field_number() returns the value that field_put_number() wrote, or `absent`. */
+static inline uint64_t field_number(struct slice fields, uint8_t tag, uint64_t absent)
+{
+    struct slice value = field_value(fields, tag);
+
+    return value.bytes == 8 ? le_get(value.at, 8) : absent;
+}
+
+#endif

@@ -1,0 +1,159 @@
+/* This file implements the endpoints for the slow log and the clients.
+ *
+ * Any argument of a slow command may be a key or a value, and libraries put key names into client
+ * names. An entry of the slow log does not record its database either. Only a user that may read
+ * every key therefore gets these texts. */
+#include <arpa/inet.h>
+
+#include "plugins/internal/console/console.h"
+
+#define SLOWLOG_ENTRIES "128"
+#define CLIENTS_SHOWN_MAX 1000
+
+/* ---- slow log -------------------------------------------------------------------------------- */
+
+static void emit_slow_command(struct text *out, struct slice *replies, bool shows_all)
+{
+    resp_token_take(replies);
+    emit_raw(out, NULL, "{");
+    emit_reply(out, "id", replies);
+    emit_reply(out, "time", replies);
+    emit_reply(out, "duration_us", replies);
+    emit_raw(out, "args", "[");
+    for (uint64_t i = 0, n = resp_token_take(replies).n_elements; i < n; i++) {
+        struct slice argument = resp_token_take(replies).text;
+
+        if (i == 0 || shows_all) emit_bytes(out, NULL, argument);
+    }
+    emit_close(out, "]");
+    emit_bool(out, "hidden", !shows_all);
+    emit_reply(out, "client", replies);
+    struct slice name = resp_token_take(replies).text;
+
+    emit_bytes(out, "name", shows_all ? name : WORD(""));
+    emit_close(out, "}");
+}
+
+static void emit_slowlog(struct console_request *request)
+{
+    struct resp_token list;
+
+    if (!console_take_reply(request, &list) || !console_refresh_user(request)) return;
+    bool shows_all = console_may_read_all(request);
+
+    emit_raw(&request->out, NULL, "{\"entries\":[");
+    for (uint64_t i = 0; i < list.n_elements; i++)
+        emit_slow_command(&request->out, &request->replies, shows_all);
+    emit_close(&request->out, "]}");
+}
+
+void console_get_slowlog(struct console_request *request)
+{
+    ASK(request, WORD("SLOWLOG"), WORD("GET"), WORD(SLOWLOG_ENTRIES));
+    console_then(request, emit_slowlog);
+}
+
+/* ---- clients --------------------------------------------------------------------------------- */
+
+static struct slice take_until(struct slice *rest, char mark)
+{
+    const char *found = memchr(rest->at, mark, rest->bytes);
+    struct slice part = slice_of(rest->at, found ? (size_t)(found - rest->at) : rest->bytes);
+    size_t n = part.bytes + (found != NULL);
+
+    *rest = slice_of(rest->at + n, rest->bytes - n);
+    return part;
+}
+
+static void emit_client(struct text *out, struct slice line, bool shows_all)
+{
+    static const struct {
+        const char *name;
+        enum { FIELD_NUMBER, FIELD_TEXT, FIELD_CHOSEN_BY_CLIENT } kind;
+    } fields[] = {{"id", FIELD_NUMBER},
+                  {"addr", FIELD_TEXT},
+                  {"name", FIELD_CHOSEN_BY_CLIENT},
+                  {"age", FIELD_NUMBER},
+                  {"idle", FIELD_NUMBER},
+                  {"flags", FIELD_TEXT},
+                  {"db", FIELD_NUMBER},
+                  {"tot-mem", FIELD_NUMBER},
+                  {"cmd", FIELD_TEXT},
+                  {"user", FIELD_TEXT},
+                  {"resp", FIELD_NUMBER},
+                  {"lib-name", FIELD_CHOSEN_BY_CLIENT},
+                  {"lib-ver", FIELD_CHOSEN_BY_CLIENT}};
+
+    emit_raw(out, NULL, "{");
+    while (line.bytes > 0) {
+        struct slice value = take_until(&line, ' '), name = take_until(&value, '=');
+
+        for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+            if (!slice_equal_text(name, fields[i].name)) continue;
+            if (fields[i].kind == FIELD_CHOSEN_BY_CLIENT && !shows_all) value.bytes = 0;
+            if (fields[i].kind == FIELD_NUMBER) emit_integer(out, fields[i].name, value);
+            else emit_element(out, fields[i].name, value);
+        }
+    }
+    emit_close(out, "}");
+}
+
+/* is_own_connection() recognizes the connection that runs CLIENT LIST for this request. Any client
+ * can choose the library name, so the address and the port must be those of the request too. */
+static bool is_own_connection(const struct console_request *request, struct slice line)
+{
+    const struct sockaddr *peer = (const struct sockaddr *)&request->exchange->peer;
+    static const char library[] = " lib-name=console ";
+    char host[INET6_ADDRSTRLEN] = "?", address[sizeof host + 16];
+
+    if (memmem(line.at, line.bytes, library, sizeof library - 1) == NULL) return false;
+    uv_ip_name(peer, host, sizeof host);
+    /* The port has the same offset in sockaddr_in6. */
+    snprintf(address, sizeof address,
+             peer->sa_family == AF_INET6 ? " addr=[%s]:%u " : " addr=%s:%u ", host,
+             ntohs(((const struct sockaddr_in *)peer)->sin_port));
+    return memmem(line.at, line.bytes, address, strlen(address)) != NULL;
+}
+
+static void emit_clients(struct console_request *request)
+{
+    struct resp_token list;
+    uint64_t n = 0;
+
+    if (!console_take_reply(request, &list) || !console_refresh_user(request)) return;
+    bool shows_all = console_may_read_all(request);
+
+    emit_raw(&request->out, NULL, "{\"clients\":[");
+    while (list.text.bytes > 0) {
+        struct slice line = take_until(&list.text, '\n');
+
+        if (is_own_connection(request, line)) continue;
+        if (n++ < CLIENTS_SHOWN_MAX) emit_client(&request->out, line, shows_all);
+    }
+    emit_close(&request->out, "]");
+    emit_u64(&request->out, "total", n);
+    emit_close(&request->out, "}");
+}
+
+void console_get_clients(struct console_request *request)
+{
+    ASK(request, WORD("CLIENT"), WORD("LIST"));
+    console_then(request, emit_clients);
+}
+
+static void emit_killed(struct console_request *request)
+{
+    if (!console_check_reply(request)) return;
+    emit_raw(&request->out, NULL, "{\"ok\":true");
+    emit_reply(&request->out, "killed", &request->replies);
+    emit_close(&request->out, "}");
+}
+
+void console_post_kill(struct console_request *request)
+{
+    struct slice id;
+
+    if (!console_required(request, "id", &id)) return;
+    ASK(request, WORD("CLIENT"), WORD("KILL"), WORD("ID"), id);
+    console_then(request, emit_killed);
+}

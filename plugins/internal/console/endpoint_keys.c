@@ -1,0 +1,413 @@
+/* This file implements the key browser: a page of keys, and a page of one key's value. */
+#include "plugins/internal/console/console.h"
+
+#define COUNT_PRESET 50
+#define COUNT_MAX 200
+/* A request calls SCAN repeatedly while its page is not full, with a growing COUNT while nothing
+ * is found. */
+#define SCAN_ROUNDS_MAX 16
+#define SCAN_COUNT_MAX 400
+#define STRING_PAGE_BYTES 16384
+#define STREAM_FIELDS_MAX 64 /* The maximum number of fields shown for one entry of a stream. */
+#define NUMBER_BYTES 24
+
+/* ---- both endpoints -------------------------------------------------------------------------- */
+
+static struct slice number_word(char digits[NUMBER_BYTES], uint64_t value)
+{
+    return slice_of(digits, bytes_from_u64(digits, value));
+}
+
+static void keep_cursor(struct console_request *request, struct slice cursor)
+{
+    snprintf(request->browser.cursor, sizeof request->browser.cursor, "%.*s", (int)cursor.bytes,
+             cursor.at);
+}
+
+static bool read_cursor(struct console_request *request)
+{
+    struct slice cursor = form_get(&request->form, "cursor", "0");
+
+    keep_cursor(request, cursor);
+    if (cursor.bytes > 0 && strspn(request->browser.cursor, "0123456789-") == cursor.bytes)
+        return true;
+    console_fail(request, 400, "bad_request",
+                 "invalid parameter cursor: expected 0, or the cursor of the previous page");
+    return false;
+}
+
+/* begin_browsing() reads the common parameters, and selects the database. */
+static bool begin_browsing(struct console_request *request)
+{
+    uint64_t db = 0, count = COUNT_PRESET;
+    char digits[NUMBER_BYTES];
+
+    if (!console_number(request, "db", 0, request->server->config->server.databases - 1, &db) ||
+        !console_number(request, "count", 1, COUNT_MAX, &count) || !read_cursor(request))
+        return false;
+    request->browser.db = (uint8_t)db;
+    request->browser.count = request->browser.scan_count = (uint32_t)count;
+    if (db != 0) ASK(request, WORD("SELECT"), number_word(digits, db));
+    return true;
+}
+
+static bool take_selection(struct console_request *request)
+{
+    return request->browser.db == 0 || console_take_reply(request, &(struct resp_token){0});
+}
+
+/* The details are the optional properties of a key. */
+enum { DETAIL_TYPE, DETAIL_TTL, DETAIL_BYTES, DETAILS };
+
+/* detail_command() returns the number of words, or 0 if the user may not run the command. */
+static uint32_t detail_command(const struct console_request *request, int detail, struct slice key,
+                               struct slice argv[3])
+{
+    static const char *const names[DETAILS] = {"TYPE", "PTTL", "MEMORY"};
+    uint32_t argc = 0;
+
+    argv[argc++] = WORD(names[detail]);
+    if (detail == DETAIL_BYTES) argv[argc++] = WORD("USAGE");
+    argv[argc++] = key;
+    return console_may_run(request, argc, argv) ? argc : 0;
+}
+
+static void ask_for_details(struct console_request *request, int first, struct slice key)
+{
+    struct slice argv[3];
+
+    for (int detail = first; detail < DETAILS; detail++) {
+        uint32_t argc = detail_command(request, detail, key, argv);
+
+        if (argc > 0) console_ask(request, argc, argv);
+    }
+}
+
+/* take_optional_reply() fails the request only if the node cannot serve the command now. Null in
+ * the response then always means that the command was not allowed or does not apply. */
+static struct resp_token take_optional_reply(struct console_request *request)
+{
+    struct resp_token token = resp_token_take(&request->replies);
+    struct slice text = token.text;
+
+    if (token.type == '-' && !slice_take(&text, "ERR ") && !slice_take(&text, "NOPERM ") &&
+        !slice_take(&text, "WRONGTYPE "))
+        console_fail(request, 503, "unavailable", "%.*s", (int)text.bytes, text.at);
+    return token;
+}
+
+/* emit_details() reads the replies of ask_for_details(). The user must not have been refreshed
+ * between the two calls. */
+static void emit_details(struct console_request *request, int first, struct slice key)
+{
+    static const char *const names[DETAILS] = {"type", "ttl_ms", "bytes"};
+    struct slice argv[3];
+
+    for (int detail = first; detail < DETAILS; detail++) {
+        struct resp_token token = {0};
+
+        if (detail_command(request, detail, key, argv) > 0) token = take_optional_reply(request);
+        if (request->status != 0) return;
+        if (token.type == '+') emit_text(&request->out, names[detail], token.text);
+        else if (token.type == ':') emit_integer(&request->out, names[detail], token.text);
+        else emit_raw(&request->out, names[detail], "null");
+    }
+}
+
+/* ---- a page of keys -------------------------------------------------------------------------- */
+
+/* The loops over keys yield, because checking a long key against many patterns is slow. */
+
+static void emit_unread_keys(struct console_request *request)
+{
+    struct text *out = &request->out;
+
+    while (request->browser.unread.bytes > 0) {
+        struct slice key = resp_token_take(&request->browser.unread).text;
+
+        emit_raw(out, NULL, "{");
+        emit_element(out, "key", key);
+        emit_details(request, DETAIL_TYPE, key);
+        if (request->status != 0) return;
+        emit_close(out, "}");
+        if (console_yield(request, emit_unread_keys)) return;
+    }
+    emit_close(out, "]}");
+}
+
+static void emit_keys(struct console_request *request)
+{
+    emit_raw(&request->out, NULL, "{");
+    emit_text(&request->out, "cursor", WORD(request->browser.cursor));
+    emit_raw(&request->out, "keys", "[");
+    request->browser.unread = text_bytes(&request->browser.shown);
+    emit_unread_keys(request);
+}
+
+/* ask_about_found_keys() filters the keys once more, because the permissions may have changed
+ * between two rounds. */
+static void ask_about_found_keys(struct console_request *request)
+{
+    struct slice *unread = &request->browser.unread;
+
+    while (unread->bytes > 0) {
+        const char *start = unread->at;
+        struct slice key = resp_token_take(unread).text;
+
+        if (console_may_read(request, key)) {
+            text_add_bytes(&request->browser.shown, start, (size_t)(unread->at - start));
+            ask_for_details(request, DETAIL_TYPE, key);
+        }
+        if (console_yield(request, ask_about_found_keys)) return;
+    }
+    request->out.failed |= request->browser.found.failed || request->browser.shown.failed;
+    if (request->n_commands > 0) console_then(request, emit_keys);
+    else emit_keys(request);
+}
+
+static console_step on_scanned;
+
+static void ask_for_scan(struct console_request *request)
+{
+    struct slice match = form_get(&request->form, "match", "");
+    struct slice type = form_get(&request->form, "type", "");
+    char digits[NUMBER_BYTES];
+    const struct slice argv[] = {WORD("SCAN"),  WORD(request->browser.cursor),
+                                 WORD("COUNT"), number_word(digits, request->browser.scan_count),
+                                 WORD("MATCH"), match.bytes > 0 ? match : WORD("*"),
+                                 WORD("TYPE"),  type};
+
+    console_ask(request, type.bytes > 0 ? 8 : 6, argv);
+    console_then(request, on_scanned);
+}
+
+/* filter_scanned_keys() reads the keys of SCAN, which are the rest of the replies. */
+static void filter_scanned_keys(struct console_request *request)
+{
+    struct slice *replies = &request->replies;
+
+    while (replies->bytes > 0) {
+        const char *start = replies->at;
+
+        if (console_may_read(request, resp_token_take(replies).text)) {
+            text_add_bytes(&request->browser.found, start, (size_t)(replies->at - start));
+            request->browser.n_keys++;
+        }
+        if (console_yield(request, filter_scanned_keys)) return;
+    }
+    if (request->browser.n_keys == request->browser.n_before_round &&
+        request->browser.scan_count * 2 <= SCAN_COUNT_MAX)
+        request->browser.scan_count *= 2;
+    request->browser.unread = text_bytes(&request->browser.found);
+    if (strcmp(request->browser.cursor, "0") == 0 || request->browser.n_rounds == SCAN_ROUNDS_MAX ||
+        request->browser.n_keys >= request->browser.count ||
+        request->browser.found.used >= COUNT_MAX * EMIT_ELEMENT_BYTES)
+        ask_about_found_keys(request);
+    else ask_for_scan(request);
+}
+
+static void on_scanned(struct console_request *request)
+{
+    if ((request->browser.n_rounds++ == 0 && !take_selection(request)) ||
+        !console_take_reply(request, &(struct resp_token){0}) || !console_refresh_user(request))
+        return;
+    keep_cursor(request, resp_token_take(&request->replies).text);
+    resp_token_take(&request->replies);
+    request->browser.n_before_round = request->browser.n_keys;
+    filter_scanned_keys(request);
+}
+
+void console_get_keys(struct console_request *request)
+{
+    form_unescape(&request->form, "match");
+    if (begin_browsing(request)) ask_for_scan(request);
+}
+
+/* ---- the items of each type ------------------------------------------------------------------ */
+
+/* An item function removes one item from the replies and writes its members. */
+
+static void emit_value_item(struct console_request *request)
+{
+    emit_element(&request->out, "value", resp_token_take(&request->replies).text);
+}
+
+static void emit_list_item(struct console_request *request)
+{
+    emit_u64(&request->out, "index", request->browser.offset);
+    emit_value_item(request);
+}
+
+static void emit_field_item(struct console_request *request)
+{
+    emit_element(&request->out, "field", resp_token_take(&request->replies).text);
+    emit_value_item(request);
+}
+
+static void emit_scored_item(struct console_request *request)
+{
+    resp_token_take(&request->replies);
+    emit_value_item(request);
+    emit_text(&request->out, "score", resp_token_take(&request->replies).text);
+}
+
+static void emit_stream_item(struct console_request *request)
+{
+    resp_token_take(&request->replies);
+    struct slice id = resp_token_take(&request->replies).text;
+    uint64_t n = resp_token_take(&request->replies).n_elements / 2;
+    uint64_t n_shown = n < STREAM_FIELDS_MAX ? n : STREAM_FIELDS_MAX;
+
+    keep_cursor(request, id);
+    emit_text(&request->out, "id", id);
+    if (n > n_shown) emit_u64(&request->out, "length", n);
+    emit_raw(&request->out, "fields", "[");
+    for (uint64_t i = 0; i < n_shown; i++) {
+        emit_raw(&request->out, NULL, "{");
+        emit_field_item(request);
+        emit_close(&request->out, "}");
+    }
+    emit_close(&request->out, "]");
+    resp_token_skip(&request->replies, 2 * (n - n_shown));
+}
+
+enum browser_paging { PAGING_BYTES, PAGING_RANK, PAGING_SCAN, PAGING_ID };
+
+static const struct browser_type {
+    const char *name, *length_command, *page_command;
+    enum browser_paging paging;
+    console_step *emit_item;
+    uint32_t n_values; /* The number of RESP values per item. */
+    const char *option;
+} browser_types[] = {
+    {"string", "STRLEN", "GETRANGE", PAGING_BYTES, NULL, 1, NULL},
+    {"list", "LLEN", "LRANGE", PAGING_RANK, emit_list_item, 1, NULL},
+    {"zset", "ZCARD", "ZRANGE", PAGING_RANK, emit_scored_item, 1, "WITHSCORES"},
+    {"set", "SCARD", "SSCAN", PAGING_SCAN, emit_value_item, 1, NULL},
+    {"hash", "HLEN", "HSCAN", PAGING_SCAN, emit_field_item, 2, NULL},
+    {"stream", "XLEN", "XRANGE", PAGING_ID, emit_stream_item, 1, NULL},
+    {0},
+};
+
+/* ---- a page of one value --------------------------------------------------------------------- */
+
+/* A page that is addressed by position requests one more item or byte than it shows. That reveals
+ * whether another page follows. */
+static void ask_for_page(struct console_request *request, struct slice key)
+{
+    const struct browser_type *type = request->browser.type;
+    const char *cursor = request->browser.cursor;
+    uint64_t count = type->paging == PAGING_BYTES ? STRING_PAGE_BYTES : request->browser.count;
+    char first[sizeof request->browser.cursor + 1] = "-", last[NUMBER_BYTES];
+
+    if (type->paging == PAGING_SCAN) {
+        ASK(request, WORD(type->page_command), key, WORD(cursor), WORD("COUNT"),
+            number_word(last, count));
+    } else if (type->paging == PAGING_ID) {
+        if (strcmp(cursor, "0") != 0) snprintf(first, sizeof first, "(%s", cursor);
+        ASK(request, WORD(type->page_command), key, WORD(first), WORD("+"), WORD("COUNT"),
+            number_word(last, count + 1));
+    } else if (console_number(request, "cursor", 0, INT64_MAX / 2, &request->browser.offset)) {
+        const struct slice argv[] = {WORD(type->page_command), key, WORD(cursor),
+                                     number_word(last, request->browser.offset + count),
+                                     WORD(type->option != NULL ? type->option : "")};
+
+        console_ask(request, type->option != NULL ? 5 : 4, argv);
+    }
+}
+
+/* emit_page_items() returns true if another page follows. */
+static bool emit_page_items(struct console_request *request, struct resp_token page)
+{
+    const struct browser_type *type = request->browser.type;
+    struct text *out = &request->out;
+
+    if (type->paging == PAGING_BYTES) {
+        size_t bytes = page.text.bytes < STRING_PAGE_BYTES ? page.text.bytes : STRING_PAGE_BYTES;
+
+        emit_raw(out, NULL, "{");
+        emit_bytes(out, "value", slice_of(page.text.at, bytes));
+        emit_close(out, "}");
+        request->browser.offset += bytes;
+        return bytes < page.text.bytes;
+    }
+    if (type->paging == PAGING_SCAN) {
+        keep_cursor(request, resp_token_take(&request->replies).text);
+        page = resp_token_take(&request->replies);
+    }
+    uint64_t n = page.n_elements / type->n_values;
+    uint64_t n_shown =
+        type->paging == PAGING_SCAN || n < request->browser.count ? n : request->browser.count;
+
+    for (uint64_t i = 0; i < n_shown && out->used <= CONSOLE_RESPONSE_BYTES; i++) {
+        emit_raw(out, NULL, "{");
+        type->emit_item(request);
+        emit_close(out, "}");
+        request->browser.offset++;
+    }
+    return type->paging == PAGING_SCAN || n > n_shown;
+}
+
+static void emit_value(struct console_request *request)
+{
+    const struct browser_type *type = request->browser.type;
+    struct slice key = form_get(&request->form, "key", ""), cursor = WORD("0");
+    struct resp_token length = {.text = WORD("")}, page;
+    char digits[NUMBER_BYTES];
+
+    emit_details(request, DETAIL_TTL, key);
+    if (type->name != NULL && MAY_RUN(request, WORD(type->length_command), key))
+        length = take_optional_reply(request);
+    if (request->status != 0 || (type->name != NULL && !console_take_reply(request, &page))) return;
+    emit_integer(&request->out, "length", length.text);
+    emit_raw(&request->out, "items", "[");
+    if (type->name != NULL && emit_page_items(request, page))
+        cursor = type->paging <= PAGING_RANK ? number_word(digits, request->browser.offset)
+                                             : WORD(request->browser.cursor);
+    emit_close(&request->out, "]");
+    emit_text(&request->out, "cursor", cursor);
+    emit_close(&request->out, "}");
+}
+
+static void on_type_known(struct console_request *request)
+{
+    const struct browser_type *type = browser_types;
+    struct slice key = form_get(&request->form, "key", "");
+    struct resp_token name;
+
+    if (!take_selection(request) || !console_take_reply(request, &name) ||
+        !console_refresh_user(request))
+        return;
+    /* TYPE is also allowed for a key that the user may only write. */
+    if (!console_may_read(request, key)) {
+        console_fail(request, 403, "forbidden", "NOPERM No permissions to read the key");
+        return;
+    }
+    if (slice_equal_text(name.text, "none")) {
+        console_fail(request, 404, "not_found",
+                     "no such key in database %u: it may have expired or been evicted",
+                     request->browser.db);
+        return;
+    }
+    while (type->name != NULL && !slice_equal_text(name.text, type->name)) type++;
+    request->browser.type = type;
+    emit_raw(&request->out, NULL, "{");
+    emit_bytes(&request->out, "key", key);
+    emit_text(&request->out, "type", name.text);
+    ask_for_details(request, DETAIL_TTL, key);
+    if (type->name != NULL && MAY_RUN(request, WORD(type->length_command), key))
+        ASK(request, WORD(type->length_command), key);
+    if (type->name != NULL) ask_for_page(request, key);
+    if (request->n_commands > 0) console_then(request, emit_value);
+    else if (request->status == 0) emit_value(request);
+}
+
+void console_get_key(struct console_request *request)
+{
+    struct slice key;
+
+    form_unescape(&request->form, "key");
+    if (!console_required(request, "key", &key) || !begin_browsing(request)) return;
+    ASK(request, WORD("TYPE"), key);
+    console_then(request, on_type_known);
+}

@@ -1,0 +1,241 @@
+/* This file implements the endpoints for eviction policies, plugins and settings. */
+#include <dirent.h>
+#include <limits.h>
+#include <stdlib.h>
+
+#include "core/server/config_core.h"
+#include "core/server/module.h"
+#include "plugins/internal/console/console.h"
+
+#define POLICIES_MAX 256
+
+/* ---- policies -------------------------------------------------------------------------------- */
+
+static void add_policy_files(struct text *policies, const char *directory, uint32_t *n_found)
+{
+    struct dirent **files = NULL;
+    int n = scandir(directory, &files, NULL, alphasort);
+
+    for (int i = 0; i < n; i++) {
+        struct slice name = WORD(files[i]->d_name);
+
+        if (slice_take(&name, "eviction_") && name.bytes > 3 &&
+            strcmp(name.at + name.bytes - 3, ".so") == 0 && (*n_found)++ < POLICIES_MAX) {
+            text_add_bytes(policies, name.at, name.bytes - 3);
+            text_add_bytes(policies, "", 1);
+        }
+        free(files[i]);
+    }
+    free(files);
+}
+
+void console_find_policies(struct console *console)
+{
+    char directory[PATH_MAX];
+    uint32_t n_found = 0;
+
+    for (const char *at = console->server->config->plugins.path; *at != '\0'; at += *at == ':') {
+        size_t n = strcspn(at, ":");
+
+        snprintf(directory, sizeof directory, "%.*s", (int)n, at);
+        add_policy_files(&console->policies, directory, &n_found);
+        at += n;
+    }
+}
+
+static int compare_policies(const void *a, const void *b)
+{
+    return slice_compare_nocase(*(const struct slice *)a, *(const struct slice *)b);
+}
+
+/* take_loaded_policy() removes one map of PLUGIN LIST. It returns the plugin's name if the plugin
+ * is an eviction policy, and otherwise an empty slice. */
+static struct slice take_loaded_policy(struct slice *replies)
+{
+    struct slice name = WORD("");
+    bool is_policy = false;
+
+    for (uint64_t n = resp_token_take(replies).n_elements; n >= 2; n -= 2) {
+        struct slice field = resp_token_take(replies).text, value = resp_token_take(replies).text;
+
+        if (slice_equal_text(field, "name")) name = value;
+        if (slice_equal_text(field, "kind")) is_policy = slice_equal_text(value, "eviction");
+    }
+    return is_policy ? name : WORD("");
+}
+
+static void emit_policies(struct console_request *request)
+{
+    const struct text *files = &request->console->policies;
+    struct slice names[2 * POLICIES_MAX + 1];
+    char current[CONFIG_POLICY_BYTES];
+    struct resp_token list;
+    size_t n = 0;
+
+    if (!console_take_reply(request, &list)) return;
+    for (size_t at = 0; !files->failed && at < files->used; at += names[n++].bytes + 1)
+        names[n] = WORD(files->at + at);
+    if (command_find(WORD("loom.advisor")) != NULL) names[n++] = WORD("auto");
+    for (uint64_t i = 0; i < list.n_elements && n < sizeof names / sizeof *names; i++) {
+        names[n] = take_loaded_policy(&request->replies);
+        n += names[n].bytes > 0;
+    }
+    qsort(names, n, sizeof *names, compare_policies);
+    emit_raw(&request->out, NULL, "{");
+    emit_text(&request->out, "current", WORD(config_policy(request->server->config, current)));
+    emit_raw(&request->out, "policies", "[");
+    for (size_t i = 0; i < n; i++)
+        if (i == 0 || !slice_equal(names[i], names[i - 1]))
+            emit_text(&request->out, NULL, names[i]);
+    emit_close(&request->out, "]}");
+}
+
+void console_get_policies(struct console_request *request)
+{
+    ASK(request, WORD("PLUGIN"), WORD("LIST"));
+    console_then(request, emit_policies);
+}
+
+void console_post_policy(struct console_request *request)
+{
+    struct slice name;
+
+    if (!console_required(request, "name", &name)) return;
+    ASK(request, WORD("PLUGIN"), WORD("SWAP"), WORD("eviction"), name, WORD("CLUSTER"));
+    console_then(request, console_confirm);
+}
+
+/* ---- plugins --------------------------------------------------------------------------------- */
+
+/* emit_listed_plugin() copies one map of PLUGIN LIST. The directory of the file is the setting
+ * plugins.path, so it is not among the figures. */
+static void emit_listed_plugin(struct console_request *request)
+{
+    struct slice *replies = &request->replies;
+    struct text *out = &request->out;
+
+    emit_raw(out, NULL, "{");
+    for (uint64_t n = resp_token_take(replies).n_elements; n >= 2; n -= 2) {
+        struct slice field = resp_token_take(replies).text;
+
+        emit_text(out, NULL, field);
+        emit_close(out, ":");
+        if (request->access == CONSOLE_FULL || !slice_equal_text(field, "file")) {
+            emit_reply(out, NULL, replies);
+            continue;
+        }
+        struct slice path = resp_token_take(replies).text;
+        size_t start = path.bytes;
+
+        while (start > 0 && path.at[start - 1] != '/') start--;
+        emit_text(out, NULL, slice_of(path.at + start, path.bytes - start));
+    }
+    emit_close(out, "}");
+}
+
+static void emit_plugins(struct console_request *request)
+{
+    struct resp_token list;
+
+    if (!console_take_reply(request, &list)) return;
+    emit_raw(&request->out, NULL, "{\"plugins\":[");
+    for (uint64_t i = 0; i < list.n_elements; i++) emit_listed_plugin(request);
+    emit_close(&request->out, "]}");
+}
+
+void console_get_plugins(struct console_request *request)
+{
+    ASK(request, WORD("PLUGIN"), WORD("LIST"));
+    console_then(request, emit_plugins);
+}
+
+static void emit_plugin(struct console_request *request)
+{
+    if (console_check_reply(request)) emit_reply(&request->out, NULL, &request->replies);
+}
+
+void console_get_plugin(struct console_request *request)
+{
+    struct slice name;
+
+    if (!console_required(request, "name", &name)) return;
+    ASK(request, WORD("PLUGIN"), WORD("INFO"), name);
+    console_then(request, emit_plugin);
+}
+
+/* ---- settings -------------------------------------------------------------------------------- */
+
+static const struct config_def *find_in_table(const struct config_table *table, struct slice name)
+{
+    if (table == NULL) return NULL;
+    for (const struct config_def *def = table->defs; def->section != NULL; def++) {
+        struct slice rest = name;
+
+        if (slice_take(&rest, def->section) && slice_take(&rest, ".") &&
+            slice_equal_text(rest, def->option.key))
+            return def;
+    }
+    return NULL;
+}
+
+/* find_setting() returns NULL for an option of a public plugin. It searches the constant tables,
+ * because config_find() needs the lock of the configuration. */
+static const struct config_def *find_setting(struct slice name)
+{
+    const struct config_def *def = find_in_table(&config_core_table, name);
+
+    MODULES_EACH (module)
+        if (def == NULL) def = find_in_table(module->options, name);
+    return def;
+}
+
+static void emit_setting(struct text *out, struct slice name, struct slice value)
+{
+    static const struct config_def plugin_option = {.option = {.preset = "", .help = ""}};
+    const struct config_def *found = find_setting(name), *def = found ? found : &plugin_option;
+
+    emit_raw(out, NULL, "{");
+    emit_text(out, "name", name);
+    /* CONFIG GET hides every secret except server.requirepass. */
+    if (def->secret) emit_raw(out, "value", "null");
+    else emit_text(out, "value", value);
+    emit_text(out, "default", WORD(def->option.preset != NULL ? def->option.preset : ""));
+    emit_text(out, "help", WORD(def->option.help));
+    emit_bool(out, "live", found == NULL || def->apply != NULL);
+    emit_bool(out, "secret", def->secret);
+    emit_raw(out, "choices", def->option.choices != NULL ? "[" : "null");
+    for (const char *const *choice = def->option.choices; choice && *choice != NULL; choice++)
+        emit_text(out, NULL, WORD(*choice));
+    emit_close(out, def->option.choices != NULL ? "]}" : "}");
+}
+
+static void emit_settings(struct console_request *request)
+{
+    struct resp_token map;
+
+    if (!console_take_reply(request, &map)) return;
+    emit_raw(&request->out, NULL, "{\"settings\":[");
+    for (uint64_t i = 0; i < map.n_elements; i += 2) {
+        struct slice name = resp_token_take(&request->replies).text;
+
+        emit_setting(&request->out, name, resp_token_take(&request->replies).text);
+    }
+    emit_close(&request->out, "]}");
+}
+
+void console_get_settings(struct console_request *request)
+{
+    /* The pattern omits the Redis names, which have no dot. */
+    ASK(request, WORD("CONFIG"), WORD("GET"), WORD("*.*"));
+    console_then(request, emit_settings);
+}
+
+void console_post_setting(struct console_request *request)
+{
+    struct slice name, value;
+
+    if (!console_required(request, "name", &name) || !console_required(request, "value", &value))
+        return;
+    ASK(request, WORD("CONFIG"), WORD("SET"), name, value);
+    console_then(request, console_confirm);
+}

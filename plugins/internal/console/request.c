@@ -1,0 +1,105 @@
+/* This file has the functions with which an endpoint reads its parameters, runs commands and
+ * reports errors (see console.h). */
+#include <inttypes.h>
+
+#include "plugins/internal/console/console.h"
+
+#define MESSAGE_BYTES 1024
+
+void console_ask(struct console_request *request, uint32_t argc, const struct slice *argv)
+{
+    text_add(&request->commands, "*%u\r\n", argc);
+    for (uint32_t i = 0; i < argc; i++) {
+        text_add(&request->commands, "$%zu\r\n", argv[i].bytes);
+        text_add_bytes(&request->commands, argv[i].at, argv[i].bytes);
+        text_add_bytes(&request->commands, "\r\n", 2);
+    }
+    request->n_commands++;
+}
+
+bool console_yield(struct console_request *request, console_step *next)
+{
+    request->has_yielded = clock_monotonic_ns() - request->step_began_ns >= CONSOLE_STEP_NS;
+    if (request->has_yielded) console_then(request, next);
+    return request->has_yielded;
+}
+
+void console_fail(struct console_request *request, int status, const char *code, const char *format,
+                  ...)
+{
+    struct text *out = &request->out;
+    char message[MESSAGE_BYTES];
+    va_list args;
+
+    if (request->status != 0) return;
+    va_start(args, format);
+    vsnprintf(message, sizeof message, format, args);
+    va_end(args);
+    request->status = status;
+    text_free(out);
+    emit_raw(out, NULL, "{");
+    emit_raw(out, "error", "{");
+    emit_text(out, "code", WORD(code));
+    emit_text(out, "message", WORD(message));
+    emit_close(out, "}}");
+}
+
+bool console_check_reply(struct console_request *request)
+{
+    /* The first entry with a matching prefix applies. */
+    static const struct {
+        const char *prefix;
+        int status;
+        const char *code;
+    } errors[] = {{"NOAUTH ", 401, "login_required"},
+                  {"WRONGPASS ", 401, "wrong_password"},
+                  {"NOPERM ", 403, "forbidden"},
+                  {"TRYAGAIN login", 429, "throttled"},
+                  {"ERR swap incomplete", 502, "incomplete"},
+                  {"ERR ", 400, "refused"},
+                  {"WRONGTYPE ", 400, "refused"},
+                  {"", 503, "unavailable"}};
+    struct slice rest = request->replies;
+    struct resp_token token = resp_token_take(&rest);
+    size_t i = 0;
+
+    if (token.type != '-') return true;
+    for (rest = token.text; !slice_take(&rest, errors[i].prefix);) i++;
+    console_fail(request, errors[i].status, errors[i].code, "%.*s", (int)token.text.bytes,
+                 token.text.at);
+    return false;
+}
+
+bool console_take_reply(struct console_request *request, struct resp_token *ret)
+{
+    bool is_valid = console_check_reply(request);
+
+    *ret = resp_token_take(&request->replies);
+    return is_valid;
+}
+
+void console_confirm(struct console_request *request)
+{
+    if (console_check_reply(request)) emit_raw(&request->out, NULL, "{\"ok\":true}");
+}
+
+bool console_required(struct console_request *request, const char *name, struct slice *ret)
+{
+    *ret = form_get(&request->form, name, NULL);
+    if (ret->at == NULL)
+        console_fail(request, 400, "bad_request", "missing parameter: %s is required", name);
+    return ret->at != NULL;
+}
+
+bool console_number(struct console_request *request, const char *name, uint64_t min, uint64_t max,
+                    uint64_t *value)
+{
+    struct slice text = form_get(&request->form, name, "");
+
+    if (text.bytes == 0 || (bytes_to_u64(text, value) && *value >= min && *value <= max))
+        return true;
+    console_fail(request, 400, "bad_request",
+                 "invalid parameter %s: expected a whole number from %" PRIu64 " to %" PRIu64, name,
+                 min, max);
+    return false;
+}

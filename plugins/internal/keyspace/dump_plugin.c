@@ -1,0 +1,171 @@
+/* This file implements DUMP and RESTORE for the data types that have no dump().
+ *
+ * The value is framed like a value of a Redis module, so that any RDB reader can find its end.
+ * After RDB_PLUGIN_HEAD, it consists of tagged strings:
+ *
+ *   | name of the type | metadata | packed value, or each chunk of encode() ... | TAG_END |
+ *
+ * The metadata are the type's version (1 byte), 1 for an object or 0 for a packed value (1 byte),
+ * and the time from loom_end_at() (8 bytes, little endian). */
+#include "core/base/mem.h"
+#include "core/base/pack.h"
+#include "core/command/call.h"
+#include "core/command/command_api.h"
+#include "core/store/dry_run.h"
+#include "core/store/types.h"
+#include "plugins/common/rdb.h"
+#include "plugins/internal/keyspace/keyspace.h"
+
+#define METADATA_BYTES 10u
+enum { TAG_END = 0, TAG_STRING = 5 };
+
+/* ---- DUMP ----------------------------------------------------------------------------------- */
+
+static void put_tagged_string(struct loom_writer *to, const char *at, size_t bytes)
+{
+    char head[RDB_HEAD_MAX] = {TAG_STRING};
+
+    to->write(to, head, 1 + rdb_put_length(head + 1, bytes));
+    to->write(to, at, bytes);
+}
+
+static int dump_chunks(const struct object *object, struct loom_writer *to)
+{
+    struct object_buffer chunk = OBJECT_BUFFER;
+    uint64_t cursor = 0;
+
+    do {
+        chunk.bytes = 0;
+        object->type->encode(object->data, &cursor, &chunk.writer);
+        put_tagged_string(to, chunk.at, chunk.bytes);
+    } while (cursor != 0 && !chunk.failed);
+    mem_free(MEM_BUFFER, chunk.at);
+    return chunk.failed ? LOOM_E_NOMEM : 0;
+}
+
+int dump_plugin_value(struct call *call, const struct loom_type *type, struct loom_writer *to)
+{
+    loom_entry *e = partition_find(&call->keys[0], STORE_PEEK);
+    const struct object *object = loom_entry_type(e) == LOOM_TYPE_OBJECT ? object_of(e) : NULL;
+    char metadata[METADATA_BYTES] = {(char)type->version, object != NULL};
+    struct value_view view;
+    int rc;
+
+    if (object == NULL && type->check == NULL) {
+        call_error(call,
+                   "cannot dump a value of type %s: RESTORE could not validate it. "
+                   "Add check() to the type",
+                   type->name);
+        return LOOM_E_UNSUPPORTED;
+    }
+    le_put(metadata + 2, object != NULL ? object->ends_ms : 0, 8);
+    to->write(to, RDB_PLUGIN_HEAD, RDB_PLUGIN_HEAD_BYTES - 1);
+    put_tagged_string(to, type->name, strlen(type->name));
+    put_tagged_string(to, metadata, sizeof metadata);
+    if (object != NULL) {
+        rc = dump_chunks(object, to);
+    } else if ((rc = value_read(call->keys[0].partition, e, &view)) == 0) {
+        put_tagged_string(to, view.at, view.bytes);
+        value_release(&view);
+    }
+    to->write(to, &(char){TAG_END}, 1);
+    if (rc != 0) call_failed(call, rc);
+    return rc;
+}
+
+/* ---- RESTORE -------------------------------------------------------------------------------- */
+
+static bool take_tagged_string(struct slice *rest, struct slice *ret)
+{
+    struct rdb_string string;
+
+    if (rest->bytes == 0 || rest->at[0] != TAG_STRING) return false;
+    *rest = slice_of(rest->at + 1, rest->bytes - 1);
+    if (rdb_take(rest, STORE_VALUE_MAX, &string) != 0 || string.packed ||
+        string.stored.at == string.digits)
+        return false;
+    *ret = string.stored;
+    return true;
+}
+
+static bool is_end_tag(struct slice rest) { return rest.bytes == 1 && rest.at[0] == TAG_END; }
+
+static int restore_packed_value(struct loom_call *c, const struct loom_type *type,
+                                struct slice rest)
+{
+    struct slice value;
+
+    if (!take_tagged_string(&rest, &value) || !is_end_tag(rest) || type->check == NULL ||
+        !types_accept_packed(type, value))
+        return LOOM_E_CORRUPT;
+    int rc = loom_reserve(c, 0, value.bytes);
+
+    return rc != 0 ? rc : loom_write(c, 0, type, ((struct loom_span){value.at, value.bytes}), 0);
+}
+
+/* An object may be far larger than its encoding, so a dry run decodes it too. */
+static int restore_chunks(struct command_api_call *api, const struct loom_type *type,
+                          struct slice rest, uint64_t ends_ms)
+{
+    struct loom_call *c = &api->public;
+    struct loom_object object;
+    struct slice chunk;
+
+    if (type->object_size == 0 || ends_ms > INT64_MAX) return LOOM_E_CORRUPT;
+    api->build_max_bytes = dry_run_value_max(&api->call->keys[0]);
+    int rc = loom_create(c, type, &object);
+
+    if (rc != 0) return rc;
+    do {
+        if (!take_tagged_string(&rest, &chunk)) return LOOM_E_CORRUPT;
+        rc = type->decode(object.at, object.heap, (struct loom_span){chunk.at, chunk.bytes});
+    } while (rc == 0 && !is_end_tag(rest));
+    if (rc == LOOM_E_NOMEM) return loom_reply_nomem(c);
+    if (rc == 0) rc = loom_reserve(c, 0, api->held_objects->heap_bytes);
+    if (rc == 0) rc = loom_adopt(c, 0, object, 0);
+    return rc == 0 && ends_ms != 0 ? loom_end_at(c, 0, ends_ms) : rc;
+}
+
+/* is_type_active() returns true if every member has a command of the type, and so has the type. */
+static bool is_type_active(const struct call *call, const struct loom_type *type)
+{
+    for (size_t i = command_count(); i-- > 0;)
+        if (command_at(i)->type == type &&
+            command_is_active(command_at(i), command_api_epochs(call)))
+            return true;
+    return false;
+}
+
+int restore_plugin_value(struct call *call, struct slice rdb)
+{
+    const size_t first_tag = RDB_PLUGIN_HEAD_BYTES - 1;
+    struct slice rest = slice_of(rdb.at + first_tag, rdb.bytes - first_tag), name, metadata;
+    struct command_api_call api;
+
+    if (!take_tagged_string(&rest, &name) || !take_tagged_string(&rest, &metadata) ||
+        metadata.bytes != METADATA_BYTES) {
+        call_error(call, "Bad data format");
+        return LOOM_E_CORRUPT;
+    }
+    const struct loom_type *type = types_find(name);
+    unsigned version = (uint8_t)metadata.at[0];
+
+    if (type == NULL || type->dump != NULL || version > type->version) {
+        call_error(call,
+                   "Bad data format: no loaded plugin reads version %u of the type '%.*s'. "
+                   "Load the plugin that wrote the value",
+                   version, CMD_SHOWN(name, TYPES_NAME_MAX));
+        return LOOM_E_UNSUPPORTED;
+    }
+    if (!is_type_active(call, type)) {
+        reply_error(call->reply, COMMAND_TOO_NEW);
+        return LOOM_E_STATE;
+    }
+    command_api_call_begin(&api, call, command_api_set_of_type(type));
+    int rc = metadata.at[1] != 0 ? restore_chunks(&api, type, rest, le_get(metadata.at + 2, 8))
+                                 : restore_packed_value(&api.public, type, rest);
+
+    command_api_call_end(&api);
+    if (rc != 0 && !api.failed) call_error(call, "Bad data format");
+    return rc;
+}

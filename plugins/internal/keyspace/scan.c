@@ -1,0 +1,430 @@
+/* This file implements SCAN, KEYS, RANDOMKEY and DBSIZE.
+ *
+ * These commands lock one partition at a time, so the node keeps serving while they run. A SCAN
+ * cursor combines a partition with the cursor of that partition's index. It is below 2^53, so a
+ * double can hold it:
+ *
+ *   | partition, 8 bits | index cursor, 40 bits |
+ *
+ * A key that exists during the whole scan stays in one partition, and the scan leaves a partition
+ * only after its index is finished. The index visits such a key at least once even if it is
+ * resized, so the whole scan does too.
+ *
+ * In a cluster, one call scans one Raft group on the group's leader. The next call may reach
+ * another node, whose index differs:
+ *
+ *   | mark, 5 bits | position, 8 bits | mark, 20 bits | upper 20 bits of the index cursor |
+ *
+ * The position counts in 1/256 of the slots, so it does not depend on the node's number of
+ * partitions. The mark identifies the store. A store with another mark restarts the partition, so
+ * keys may be returned twice but none is missed. Two stores have the same mark with a probability
+ * of 2^-25. */
+#include "core/base/glob.h"
+#include "core/command/command.h"
+#include "core/command/session.h"
+#include "core/command/unit.h"
+#include "core/store/types.h"
+#include "plugins/internal/keyspace/keyspace.h"
+
+#define CURSOR_BITS 40
+#define CURSOR_MASK ((UINT64_C(1) << CURSOR_BITS) - 1)
+#define POSITION_BITS 8
+#define POSITION_MASK ((1u << POSITION_BITS) - 1)
+#define MARK_SHIFT (CURSOR_BITS + POSITION_BITS)
+/* A call ends only at an index cursor that is a multiple of INDEX_STEP, which leaves space for the
+ * mark. Every cursor of an index with up to 2^20 buckets is such a multiple. */
+#define INDEX_BITS 20
+#define INDEX_MASK ((UINT64_C(1) << INDEX_BITS) - 1)
+#define INDEX_STEP (UINT64_C(1) << (32 - INDEX_BITS))
+#define MARK_MASK (UINT64_C(31) << MARK_SHIFT | (CURSOR_MASK & ~INDEX_MASK))
+
+/* These limits apply to one SCAN regardless of COUNT, because the thread also serves other
+ * clients. */
+#define SCAN_KEYS_MAX 16384u
+/* Empty buckets are cheap, so a small database is scanned in one call. */
+#define SCAN_STEPS_MIN 4096u
+#define SCAN_STEPS_PER_KEY 10u /* A sparse index needs more steps than it has keys. */
+#define SCAN_STEPS_MAX 65536u
+#define SCAN_OUTPUT_BYTES (1u << 20)
+
+#define POLL_STEPS 64u /* KEYS polls for a timeout after this many buckets. */
+#define RANDOM_DRAWS 8u
+#define SEARCH_STEPS_PER_LOCK 256u
+
+/* SWAPDB holds all partition locks, so the result is stable while the caller holds any one of
+ * them. */
+static uint8_t physical_db(const struct call *call)
+{
+    return store_db(call->store, call->session->db);
+}
+
+static struct slice key_of(const loom_entry *e)
+{
+    return slice_of(loom_entry_key(e), e->key_bytes);
+}
+
+/* items_in() returns the number of keys that a partition has in the selected database. Without a
+ * log, only the lock hides the changes of a running script, which may still be rolled back. */
+static uint64_t items_in(const struct call *call, struct partition *p)
+{
+    if (METRIC_READ(p->log) == NULL) call_lock(call, p);
+    uint64_t n = METRIC_READ(p->db_items[physical_db(call)]);
+
+    if (METRIC_READ(p->log) == NULL) call_unlock(call, p);
+    return n;
+}
+
+/* ---- SCAN ----------------------------------------------------------------------------------- */
+
+struct scan {
+    /* The first members come from the command's arguments. */
+    uint64_t cursor; /* The index cursor within the partition. */
+    uint32_t partition;
+    uint32_t count;
+    struct slice type; /* type.at is NULL to match any type. */
+    struct slice pattern;
+    /* The remaining members are the state of the scan. */
+    struct glob *glob;
+    uint8_t db;
+    uint32_t n_visited, n_steps;
+    uint64_t n_found;
+    struct reply *keys; /* The buffer for the matching keys. */
+};
+
+/* positions_per_partition() returns the number of cursor positions that one partition covers. It is
+ * 1 outside a cluster. */
+static uint32_t positions_per_partition(const struct call *call)
+{
+    return call->n_partitions != 0 ? STORE_PARTITIONS_MAX / store_n_partitions(call->store) : 1;
+}
+
+/* mark_of() returns the store's mark in the bits that it has in a cursor. The mark is the hash of a
+ * fixed key in a fixed physical database, so it depends only on the store's hash seed. */
+static uint64_t mark_of(const struct call *call)
+{
+    struct store_key key;
+
+    store_key_make(call->store, slice_of("mark", 4), store_db_logical(call->store, 0), &key);
+    return key.key.hash & MARK_MASK;
+}
+
+/* parse_cursor() decodes the client's cursor, and returns false if it is invalid. */
+static bool parse_cursor(const struct call *call, struct scan *scan)
+{
+    uint64_t cursor;
+
+    if (!bytes_to_u64(call->argv[1], &cursor)) return false;
+    if (call->n_partitions == 0) {
+        scan->cursor = cursor & CURSOR_MASK;
+        scan->partition = (uint32_t)(cursor >> CURSOR_BITS);
+        return cursor >> CURSOR_BITS < store_n_partitions(call->store);
+    }
+    uint32_t position = cursor >> CURSOR_BITS & POSITION_MASK,
+             width = positions_per_partition(call);
+
+    scan->partition = position / width;
+    if (cursor >> MARK_SHIFT > 31) return false;
+    bool is_in_group = scan->partition >= call_first(call) && scan->partition < call_end(call);
+
+    if (!is_in_group) scan->partition = call_first(call);
+    if (is_in_group && position % width == 0 && (cursor & MARK_MASK) == mark_of(call))
+        scan->cursor = (cursor & INDEX_MASK) * INDEX_STEP;
+    return true;
+}
+
+static bool has_whole_db(const struct call *call)
+{
+    uint8_t db = call->session->db;
+    uint32_t i = store_partition_of_slot(call->store, STORE_UNSHARDED_SLOT(db))->index;
+
+    return (store_unsharded(call->store) >> db & 1) && i >= call_first(call) && i < call_end(call);
+}
+
+/* cursor_of() encodes the cursor for the client. It returns 0 when the scan is complete. The scan
+ * of a script or of an unsharded database is complete at the end of its Raft group. */
+static uint64_t cursor_of(const struct call *call, const struct scan *scan)
+{
+    uint64_t position = (uint64_t)(scan->partition * positions_per_partition(call)) << CURSOR_BITS;
+
+    if (scan->partition >= (call->is_from_script || has_whole_db(call)
+                                ? call_end(call)
+                                : store_n_partitions(call->store)))
+        return 0;
+    if (call->n_partitions == 0 || scan->cursor == 0) return position | scan->cursor;
+    return position | mark_of(call) | scan->cursor / INDEX_STEP;
+}
+
+static bool parse_scan(struct call *call, struct scan *scan)
+{
+    int64_t count;
+
+    if (!parse_cursor(call, scan)) return call_error(call, "invalid cursor");
+    for (uint32_t i = 2; i < call->argc; i += 2) {
+        struct slice name = call->argv[i];
+        bool has_value = i + 1 < call->argc;
+
+        if (has_value && slice_is(name, "count")) {
+            if (!call_i64(call, i + 1, &count)) return false;
+            if (count < 1) return call_syntax_error(call);
+            scan->count = count < SCAN_KEYS_MAX ? (uint32_t)count : SCAN_KEYS_MAX;
+        } else if (has_value && slice_is(name, "match")) {
+            scan->pattern = call->argv[i + 1];
+        } else if (has_value && slice_is(name, "type")) {
+            scan->type = call->argv[i + 1];
+        } else {
+            return call_syntax_error(call);
+        }
+    }
+    return true;
+}
+
+static void scan_each(void *arg, loom_entry *e)
+{
+    struct scan *scan = arg;
+
+    scan->n_visited++;
+    if (loom_entry_db(e) != scan->db) return;
+    if (scan->type.at != NULL && !slice_is(scan->type, value_type_name(e))) return;
+    if (!glob_match(scan->glob, key_of(e))) return;
+    reply_bulk(scan->keys, loom_entry_key(e), e->key_bytes);
+    scan->n_found++;
+}
+
+static bool scan_enough(const struct scan *scan)
+{
+    uint32_t max_steps = scan->count * SCAN_STEPS_PER_KEY;
+
+    if (max_steps < SCAN_STEPS_MIN) max_steps = SCAN_STEPS_MIN;
+    if (max_steps > SCAN_STEPS_MAX) max_steps = SCAN_STEPS_MAX;
+    return scan->n_visited >= scan->count || scan->n_steps >= max_steps ||
+           reply_waiting(scan->keys) >= SCAN_OUTPUT_BYTES || scan->keys->failed;
+}
+
+/* scan_partition() continues the scan in one partition. It returns the next index cursor, or 0 when
+ * the partition is finished. */
+static uint64_t scan_partition(struct call *call, struct scan *scan, struct partition *p,
+                               uint64_t cursor)
+{
+    /* An empty partition cannot hold a key that exists during the whole scan. */
+    if (cursor == 0 && items_in(call, p) == 0) return 0;
+    call_lock(call, p);
+    scan->db = physical_db(call);
+    do {
+        cursor = partition_scan(p, cursor, scan_each, scan);
+        scan->n_steps++;
+    } while (cursor != 0 && (!scan_enough(scan) || cursor % INDEX_STEP != 0));
+    call_unlock(call, p);
+    LOOM_ASSERT(cursor <= CURSOR_MASK);
+    return cursor;
+}
+
+static void walk(struct call *call, struct scan *scan)
+{
+    do {
+        struct partition *p = store_partition(call->store, scan->partition);
+
+        scan->cursor = scan_partition(call, scan, p, scan->cursor);
+        if (scan->cursor == 0) scan->partition++;
+    } while (scan->partition < call_end(call) && !scan_enough(scan));
+}
+
+static void run_scan(struct call *call)
+{
+    struct reply keys = {0};
+    struct scan scan = {.count = 10, .pattern = {"*", 1}, .keys = &keys};
+    char digits[20];
+
+    if (!parse_scan(call, &scan)) return;
+    reply_begin(&keys, call->reply->proto, 0);
+    scan.glob = glob_compile(scan.pattern, STORE_KEY_MAX, false);
+    if (scan.glob != NULL) walk(call, &scan);
+    if (scan.glob == NULL || keys.failed) {
+        call_failed(call, LOOM_E_NOMEM);
+    } else {
+        reply_array(call->reply, 2);
+        reply_bulk(call->reply, digits, bytes_from_u64(digits, cursor_of(call, &scan)));
+        reply_array(call->reply, scan.n_found);
+        if (scan.n_found > 0) reply_raw(call->reply, keys.at + keys.start, reply_waiting(&keys));
+    }
+    reply_free(&keys);
+    glob_free(scan.glob);
+}
+
+/* ---- KEYS ----------------------------------------------------------------------------------- */
+
+/* run_keys() lists each partition without releasing its lock, so no key appears twice. */
+static void run_keys(struct call *call)
+{
+    struct scan scan = {.keys = call->reply,
+                        .glob = glob_compile(call->argv[1], STORE_KEY_MAX, false)};
+
+    if (scan.glob == NULL) {
+        call_failed(call, LOOM_E_NOMEM);
+        return;
+    }
+    size_t reply_start = call->reply->bytes, header_at = reply_later(call->reply);
+    uint32_t n_steps = 0;
+    struct unit unit;
+
+    unit_begin(&unit, call, UNIT_COMMAND, false);
+    for (uint32_t i = call_first(call); i < call_end(call) && !unit_current->stop; i++) {
+        struct partition *p = store_partition(call->store, i);
+        uint64_t cursor = 0;
+
+        if (items_in(call, p) == 0) continue;
+        /* The reply has exceeded its limit, and the connection will be closed. */
+        if (call->reply->failed) break;
+        call_lock(call, p);
+        scan.db = physical_db(call);
+        do cursor = partition_scan(p, cursor, scan_each, &scan);
+        while (cursor != 0 && !call->reply->failed &&
+               (++n_steps % POLL_STEPS != 0 || !unit_poll()));
+        call_unlock(call, p);
+    }
+    reply_array_at(call->reply, header_at, scan.n_found);
+    unit_end(&unit, reply_start);
+    glob_free(scan.glob);
+}
+
+/* ---- RANDOMKEY ------------------------------------------------------------------------------ */
+
+static uint64_t draw_below(const struct call *call, uint64_t n)
+{
+    struct partition *p = store_partition(call->store, call_first(call));
+
+    call_lock(call, p);
+    n = random_below(&p->random, n);
+    call_unlock(call, p);
+    return n;
+}
+
+/* items_of() returns the number of keys in the selected database. */
+static uint64_t items_of(const struct call *call)
+{
+    uint64_t n = 0;
+
+    for (uint32_t i = call_first(call); i < call_end(call); i++)
+        n += items_in(call, store_partition(call->store, i));
+    return n;
+}
+
+/* draw_partition() picks a random partition, weighted by its number of keys. It returns NULL if all
+ * are empty. */
+static struct partition *draw_partition(const struct call *call, uint8_t db)
+{
+    uint64_t n = items_of(call), skip;
+    struct partition *some = NULL;
+
+    if (n == 0) return NULL;
+    skip = draw_below(call, n);
+    for (uint32_t i = call_first(call); i < call_end(call); i++) {
+        struct partition *p = store_partition(call->store, i);
+        uint64_t has = METRIC_READ(p->db_items[db]);
+
+        if (has == 0) continue;
+        if (skip < has) return p;
+        skip -= has;
+        some = p; /* This is the fallback if the counts shrink concurrently. */
+    }
+    return some;
+}
+
+static bool reply_drawn(struct call *call, struct partition *p)
+{
+    loom_entry *e;
+
+    call_lock(call, p);
+    e = partition_random(p, physical_db(call));
+    if (e != NULL) reply_bulk(call->reply, loom_entry_key(e), e->key_bytes);
+    call_unlock(call, p);
+    return e != NULL;
+}
+
+struct search {
+    uint8_t db;
+    loom_entry *found;
+};
+
+static void search_each(void *arg, loom_entry *e)
+{
+    struct search *search = arg;
+
+    if (loom_entry_db(e) == search->db) search->found = e;
+}
+
+/* reply_searched() scans a whole partition for a key, and releases the lock between steps. It is
+ * the fallback when the database's keys are rare or mostly expired. */
+static bool reply_searched(struct call *call, struct partition *p)
+{
+    struct search search = {0};
+    uint64_t cursor = 0;
+
+    if (items_in(call, p) == 0) return false;
+    do {
+        call_lock(call, p);
+        search.db = physical_db(call);
+        for (uint32_t i = 0; i < SEARCH_STEPS_PER_LOCK && search.found == NULL; i++) {
+            cursor = partition_scan(p, cursor, search_each, &search);
+            if (cursor == 0) break;
+        }
+        if (search.found != NULL)
+            reply_bulk(call->reply, loom_entry_key(search.found), search.found->key_bytes);
+        call_unlock(call, p);
+    } while (search.found == NULL && cursor != 0 && items_in(call, p) != 0);
+    return search.found != NULL;
+}
+
+static void run_randomkey(struct call *call)
+{
+    uint32_t n = call_end(call) - call_first(call), from;
+
+    for (uint32_t i = 0; i < RANDOM_DRAWS; i++) {
+        struct partition *p = draw_partition(call, physical_db(call));
+
+        if (p == NULL) break;
+        if (reply_drawn(call, p)) return;
+    }
+    from = (uint32_t)draw_below(call, n);
+    for (uint32_t i = 0; i < n; i++) {
+        uint32_t at = call_first(call) + (from + i) % n;
+
+        if (reply_searched(call, store_partition(call->store, at))) return;
+    }
+    reply_null(call->reply);
+}
+
+/* ---- DBSIZE --------------------------------------------------------------------------------- */
+
+/* As in Redis, the count includes expired keys that have not been removed yet. */
+static void run_dbsize(struct call *call) { reply_int(call->reply, (int64_t)items_of(call)); }
+
+/* A cluster runs LOOM.EVICTED in each Raft group and adds up the replies, as it does for DBSIZE. */
+static void run_evicted(struct call *call)
+{
+    uint64_t n = 0;
+
+    for (uint32_t i = call_first(call); i < call_end(call); i++)
+        n += METRIC_READ(store_partition(call->store, i)->stats.evictions);
+    reply_int(call->reply, (int64_t)n);
+}
+
+/* ---- the table ------------------------------------------------------------------------------ */
+
+const struct command keyspace_scan_commands[] = {
+    CMD_DEF("scan", run_scan, -2, COMMAND_READ | COMMAND_OWN_LOCKS, "generic", "2.8.0",
+            "cursor [MATCH pattern] [COUNT count] [TYPE type]",
+            "Iterates over the keys incrementally, without blocking the node."),
+    CMD_DEF("keys", run_keys, 2, COMMAND_READ | COMMAND_OWN_LOCKS, "generic", "1.0.0", "pattern",
+            "Returns all keys that match a pattern. Prefer SCAN on a large database.",
+            .acl.categories = LOOM_CATEGORY_DANGEROUS),
+    CMD_DEF("randomkey", run_randomkey, 1, COMMAND_READ | COMMAND_OWN_LOCKS, "generic", "1.0.0", "",
+            "Returns a random key."),
+    CMD_DEF("dbsize", run_dbsize, 1, COMMAND_READ | COMMAND_FAST | COMMAND_OWN_LOCKS, "server",
+            "1.0.0", "", "Returns the number of keys in the selected database."),
+    CMD_DEF("loom.evicted", run_evicted, 1,
+            COMMAND_READ | COMMAND_FAST | COMMAND_OWN_LOCKS | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
+            "server", "1.0.0", "",
+            "Returns the number of evicted keys like INFO, but for all Raft groups of a cluster.",
+            .epoch = 5),
+    {.name = NULL},
+};

@@ -1,0 +1,111 @@
+/* This file renders /health, /livez and /readyz (see health.h). */
+#include "plugins/internal/monitoring/health.h"
+#include "core/server/watchdog.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "core/base/json.h"
+#include "core/server/module.h"
+
+/* The maximum length of the node's name and of each reason, before JSON escaping. */
+#define STRING_MAX_BYTES 255
+/* The space reserved for the body apart from the node's name and the reported problems. */
+#define FIXED_BYTES 160
+
+static struct slice shortened(const char *text)
+{
+    return slice_of(text, strnlen(text, STRING_MAX_BYTES));
+}
+
+struct health {
+    /* This member must be first, because note_problem() casts it to struct health. */
+    struct statistics_reader reader;
+    struct json reasons; /* The reasons as JSON strings, each preceded by a comma. */
+    enum health_problem worst;
+    bool is_stuck;
+};
+
+static void note_problem(struct statistics_reader *reader, enum health_problem problem,
+                         const char *message)
+{
+    struct health *health = (struct health *)reader;
+
+    if (problem > health->worst) health->worst = problem;
+    json_string(&health->reasons, ",", shortened(message));
+}
+
+static void add_state(struct json *body, const struct health *health, bool serving, bool stopping)
+{
+    const struct server *server = health->reader.server;
+    bool recovering = !stopping && !serving && health->reader.loaded_percent >= 0;
+    const char *status = "ok", *reason = "", *reasons = health->reasons.buffer;
+
+    if (health->is_stuck) {
+        status = "stuck";
+    } else if (stopping) {
+        status = "stopping";
+        reason = "\"the node is shutting down\"";
+    } else if (recovering) {
+        status = "recovering";
+    } else if (!serving) {
+        status = "starting";
+        reason = "\"the node is starting\"";
+    } else if (health->worst == PROBLEM_DISK_STALLED) {
+        status = "disk_stalled";
+    } else if (health->worst == PROBLEM_DISK_FULL) {
+        status = "disk_full";
+    } else if (health->worst >= PROBLEM_WAITING) {
+        status = "waiting";
+    }
+    if (*reason == '\0' && *reasons == ',') reasons++;
+    json_raw(body, "{\"status\":\"%s\",", status);
+    if (recovering) json_raw(body, "\"percent\":%d,", health->reader.loaded_percent);
+    json_string(body, "\"node\":", shortened(server->config->node.id));
+    json_raw(body, ",\"version\":\"%s\",\"uptime_seconds\":%" PRIu64, LOOM_VERSION,
+             server_uptime_ms(server) / 1000);
+    json_raw(body, ",\"reasons\":[%s%s]}\n", reason, reasons);
+}
+
+int health_render(struct server *server, struct slice path, const struct loom_sink *out)
+{
+    struct health health = {.reader = {server, .problem = note_problem, .loaded_percent = -1}};
+    bool serving = __atomic_load_n(&server->serving, __ATOMIC_ACQUIRE);
+    bool stopping = METRIC_READ(server->stopping), serves = serving && !stopping;
+    char body_buffer[HEALTH_BODY_BYTES], reasons_buffer[HEALTH_BODY_BYTES];
+    struct json body = json_to_buffer(body_buffer, sizeof body_buffer, JSON_UTF8);
+    size_t node_bytes = json_string_bytes(shortened(server->config->node.id), JSON_UTF8);
+    int status = 404, rc;
+
+    char where[ATTRIBUTION_TEXT_BYTES];
+
+    /* Reasons that do not fit in the body are omitted, so that the body stays valid JSON. */
+    health.reasons =
+        json_to_buffer(reasons_buffer, HEALTH_BODY_BYTES - FIXED_BYTES - node_bytes, JSON_UTF8);
+    health.is_stuck = watchdog_is_stuck(where);
+    /* The other sources are then skipped, because they may need a lock that the stuck thread
+     * holds. */
+    if (health.is_stuck)
+        statistics_problem(&health.reader, PROBLEM_REMOVED,
+                           "plugin call is stuck: %s has not returned", where);
+    /* /livez asks no source either, so that it waits for no lock. */
+    bool asks_sources = !health.is_stuck && !slice_equal_text(path, "/livez");
+
+    MODULES_EACH (module)
+        for (const struct statistics_source *s = module->statistics; s != NULL && s->report != NULL;
+             s++)
+            if (s->health && asks_sources) s->report(&health.reader);
+    bool recovers = !stopping && health.reader.loaded_percent >= 0;
+
+    if (slice_equal_text(path, "/livez")) status = health.is_stuck ? 503 : 200;
+    else if (slice_equal_text(path, "/health"))
+        status = (serves || recovers) && health.worst < PROBLEM_REMOVED ? 200 : 503;
+    else if (slice_equal_text(path, "/readyz"))
+        status = serves && health.worst < PROBLEM_WAITING ? 200 : 503;
+    if (status != 404) add_state(&body, &health, serving, stopping);
+    else
+        json_raw(&body,
+                 "{\"status\":\"not found\",\"paths\":[\"/health\",\"/livez\",\"/readyz\"]}\n");
+    rc = out->write(out->to, body.buffer, body.used_bytes);
+    return rc == 0 ? status : rc;
+}

@@ -1,0 +1,252 @@
+/* This file sums the counters of the I/O threads, measures memory usage and computes rates for INFO
+ * (see info.h). */
+#include <pthread.h>
+#include <string.h>
+
+#include "core/base/clock.h"
+#include "core/base/mem.h"
+#include "core/command/stats.h"
+#include "core/server/process.h"
+#include "plugins/internal/monitoring/monitoring.h"
+
+#define SAMPLE_EVERY_NS 100000000ull
+/* Rates are measured over at least this period, if the samples go back that far. */
+#define WINDOW_NS 1000000000ull
+
+/* ---- loops and commands ---------------------------------------------------------------------- */
+
+static uint32_t loops_of(const struct server *server)
+{
+    return __atomic_load_n(&server->n_loops, __ATOMIC_ACQUIRE);
+}
+
+struct info_totals info_totals(const struct server *server)
+{
+    struct info_totals sum = {0};
+
+    for (uint32_t i = 0; i < loops_of(server); i++) {
+        const struct loop *loop = server->loops[i];
+        uint64_t step_ns = METRIC_READ(loop->stats.eventloop_max_ns);
+
+        sum.commands += METRIC_READ(loop->stats.commands);
+        sum.errors += METRIC_READ(loop->executor.n_errors);
+        sum.bytes_in += METRIC_READ(loop->stats.bytes_in);
+        sum.bytes_out += METRIC_READ(loop->stats.bytes_out);
+        sum.protocol_errors += METRIC_READ(loop->stats.protocol_errors);
+        sum.output_overruns += METRIC_READ(loop->stats.output_overruns);
+        sum.evicted_clients += METRIC_READ(loop->stats.evicted_clients);
+        sum.idle_closed += METRIC_READ(loop->stats.idle_closed);
+        sum.n_blocked += METRIC_READ(loop->stats.n_blocked);
+        sum.query_buffer_bytes += METRIC_READ(loop->stats.query_buffer_bytes);
+        if (step_ns > sum.eventloop_max_ns) sum.eventloop_max_ns = step_ns;
+    }
+    return sum;
+}
+
+void info_errors(const struct server *server, struct error_stats *ret)
+{
+    memset(ret, 0, sizeof *ret);
+    for (uint32_t i = 0; i < loops_of(server); i++) {
+        const struct error_stats *one = &server->loops[i]->executor.errors;
+
+        for (uint32_t k = 0; k < __atomic_load_n(&one->n, __ATOMIC_ACQUIRE); k++) {
+            char code[sizeof one->all[k].code];
+            uint64_t n = METRIC_READ(one->all[k].count);
+
+            /* Without the copy, GCC 14 wrongly warns that strlen() reads beyond one->n. */
+            memcpy(code, one->all[k].code, sizeof code);
+            if (n > 0) error_stats_add(ret, slice_of_text(code), n);
+        }
+    }
+}
+
+void info_command(const struct server *server, size_t index, struct command_stats *ret,
+                  struct histogram *ret_latency)
+{
+    struct command_stats sum = {0};
+
+    for (uint32_t i = 0; i < loops_of(server); i++) {
+        struct command_stats *one = &server->loops[i]->executor.stats[index];
+        struct histogram *latency = __atomic_load_n(&one->latency, __ATOMIC_ACQUIRE);
+
+        sum.calls += METRIC_READ(one->calls);
+        sum.rejected += METRIC_READ(one->rejected);
+        sum.failed += METRIC_READ(one->failed);
+        sum.ns += METRIC_READ(one->ns);
+        if (ret_latency != NULL && latency != NULL) histogram_merge(ret_latency, latency);
+    }
+    *ret = sum;
+}
+
+/* ---- memory ---------------------------------------------------------------------------------- */
+
+/* info_rss_bytes() returns the cached resident set size. Two threads may refresh it concurrently,
+ * which is harmless. */
+static uint64_t info_rss_bytes(struct info_history *history)
+{
+    uint64_t now_ns = clock_monotonic_ns();
+
+    if (now_ns - METRIC_READ(history->rss_read_ns) >= SAMPLE_EVERY_NS) {
+        METRIC_SET(history->rss_bytes, process_rss_bytes());
+        METRIC_SET(history->rss_read_ns, now_ns);
+    }
+    return METRIC_READ(history->rss_bytes);
+}
+
+struct info_memory info_memory(const struct server *server)
+{
+    struct info_history *history = &monitoring_of(server)->history;
+    struct info_memory m = {.rss = info_rss_bytes(history)};
+
+    if (server->store == NULL) return m;
+    for (uint32_t i = 0; i < store_n_partitions(server->store); i++) {
+        const struct arena *arena = &store_partition(server->store, i)->arena;
+
+        m.arena_used += METRIC_READ(arena->used_bytes);
+        m.arena_spans += METRIC_READ(arena->span_bytes);
+    }
+    for (int i = 0; i < MEM_PURPOSES; i++) m.used += mem_used((enum mem_purpose)i);
+    m.used += m.arena_used;
+    m.dataset = store_used_bytes(server->store);
+    /* The counters were read at different moments while other threads changed them, so make them
+     * consistent. */
+    if (m.dataset > m.used) m.dataset = m.used;
+    if (m.arena_spans < m.arena_used) m.arena_spans = m.arena_used;
+    m.active = m.used - m.arena_used + m.arena_spans;
+    m.clients = mem_used(MEM_CONN) + mem_used(MEM_BUFFER);
+    pthread_mutex_lock(&history->lock);
+    if (history->startup == 0) history->startup = m.used;
+    if (m.used > history->peak) history->peak = m.used;
+    m.startup = history->startup;
+    m.peak = history->peak;
+    pthread_mutex_unlock(&history->lock);
+    return m;
+}
+
+/* ---- rates ----------------------------------------------------------------------------------- */
+
+static struct info_sample sample_now(const struct server *server)
+{
+    struct info_totals totals = info_totals(server);
+
+    return (struct info_sample){clock_monotonic_ns(), totals.commands, totals.bytes_in,
+                                totals.bytes_out};
+}
+
+uint32_t info_hz(const struct server *server)
+{
+    uint64_t ms = METRIC_READ(monitoring_of(server)->history.tick_ms);
+
+    return ms == 0 ? 0 : ms < 1000 ? (uint32_t)(1000 / ms) : 1;
+}
+
+void info_tick(struct server *server, uint64_t every_ms)
+{
+    struct info_history *history = &monitoring_of(server)->history;
+    struct info_sample now = sample_now(server);
+
+    METRIC_SET(history->tick_ms, every_ms);
+    pthread_mutex_lock(&history->lock);
+    const struct info_sample *last =
+        &history->samples[(history->next + INFO_SAMPLES - 1) % INFO_SAMPLES];
+    bool due = history->n == 0 || now.at_ns - last->at_ns >= SAMPLE_EVERY_NS;
+
+    if (due) {
+        history->samples[history->next] = now;
+        history->next = (history->next + 1) % INFO_SAMPLES;
+        if (history->n < INFO_SAMPLES) history->n++;
+    }
+    pthread_mutex_unlock(&history->lock);
+    if (due) info_memory(server); /* This call updates the memory peak. */
+}
+
+static uint64_t rate(uint64_t before, uint64_t now, uint64_t ns)
+{
+    if (now <= before || ns == 0) return 0;
+    return (uint64_t)((double)(now - before) * 1e9 / (double)ns);
+}
+
+/* The rates are measured from the newest sample that is at least WINDOW_NS old, or else from the
+ * oldest sample. */
+struct info_rates info_rates(const struct server *server)
+{
+    struct info_history *history = &monitoring_of(server)->history;
+
+    pthread_mutex_lock(&history->lock);
+    struct info_sample now = sample_now(server), before = now;
+
+    for (uint32_t i = 1; i <= history->n && now.at_ns - before.at_ns < WINDOW_NS; i++)
+        before = history->samples[(history->next + INFO_SAMPLES - i) % INFO_SAMPLES];
+    pthread_mutex_unlock(&history->lock);
+    uint64_t ns = now.at_ns - before.at_ns;
+
+    return (struct info_rates){rate(before.commands, now.commands, ns),
+                               rate(before.bytes_in, now.bytes_in, ns),
+                               rate(before.bytes_out, now.bytes_out, ns)};
+}
+
+/* ---- resetting the counters ------------------------------------------------------------------ */
+
+void info_connections(const struct server *server, uint64_t *ret_received, uint64_t *ret_rejected)
+{
+    struct info_history *history = &monitoring_of(server)->history;
+
+    pthread_mutex_lock(&history->lock);
+    *ret_received = METRIC_READ(server->stats.connections_received) - history->received_before;
+    *ret_rejected = METRIC_READ(server->stats.connections_rejected) - history->rejected_before;
+    pthread_mutex_unlock(&history->lock);
+}
+
+static void reset_histogram(struct histogram *histogram)
+{
+    METRIC_SET(histogram->count, 0);
+    METRIC_SET(histogram->sum, 0);
+    METRIC_SET(histogram->max, 0);
+    for (size_t i = 0; i < HISTOGRAM_BUCKETS; i++) METRIC_SET(histogram->buckets[i], 0);
+}
+
+/* reset_loop() must run on the loop's own thread, because its counters have a single writer. */
+static void reset_loop(struct loop *loop, void *arg)
+{
+    (void)arg;
+    METRIC_SET(loop->stats.commands, 0);
+    METRIC_SET(loop->stats.bytes_in, 0);
+    METRIC_SET(loop->stats.bytes_out, 0);
+    METRIC_SET(loop->stats.protocol_errors, 0);
+    METRIC_SET(loop->stats.output_overruns, 0);
+    METRIC_SET(loop->stats.idle_closed, 0);
+    METRIC_SET(loop->stats.eventloop_max_ns, 0);
+    METRIC_SET(loop->executor.n_errors, 0);
+    for (uint32_t i = 0; i < ERROR_STATS_MAX; i++)
+        METRIC_SET(loop->executor.errors.all[i].count, 0);
+    for (size_t i = 0; i < command_count(); i++) {
+        struct command_stats *stats = &loop->executor.stats[i];
+
+        METRIC_SET(stats->calls, 0);
+        METRIC_SET(stats->rejected, 0);
+        METRIC_SET(stats->failed, 0);
+        METRIC_SET(stats->ns, 0);
+        if (stats->latency != NULL) reset_histogram(stats->latency);
+    }
+}
+
+int info_reset(struct server *server, struct loop *own)
+{
+    struct info_history *history = &monitoring_of(server)->history;
+    int rc = 0;
+
+    store_reset_stats(server->store);
+    for (uint32_t i = 0; i < loops_of(server); i++) {
+        struct loop *loop = server->loops[i];
+
+        if (loop == own) reset_loop(loop, NULL);
+        else if (loop_post(loop, reset_loop, NULL) != 0) rc = LOOM_E_NOMEM;
+    }
+    pthread_mutex_lock(&history->lock);
+    history->n = history->next = 0;
+    history->peak = 0;
+    history->received_before = METRIC_READ(server->stats.connections_received);
+    history->rejected_before = METRIC_READ(server->stats.connections_rejected);
+    pthread_mutex_unlock(&history->lock);
+    return rc;
+}

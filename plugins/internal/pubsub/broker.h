@@ -1,0 +1,139 @@
+/* The broker stores this node's pub/sub subscriptions and delivers messages to them.
+ *
+ *   prefix --< pattern --+
+ *              channel --+--< subscription >-- subscriber -- connection
+ *        shard channel --+                         outbox
+ *
+ * A topic is any of the four items on the left. It exists while it has a subscription on any node
+ * or, for a prefix, while it has a pattern. A subscriber exists from its connection's first
+ * subscription until RESET or disconnection.
+ *
+ * Thread: any, with broker->lock held, unless a comment states otherwise. The lock may be taken
+ * while partitions are locked. Only a loop's post_lock and the lock of a peer link are taken while
+ * it is held. A zeroed broker is empty. */
+#ifndef PLUGINS_INTERNAL_PUBSUB_BROKER_H
+#define PLUGINS_INTERNAL_PUBSUB_BROKER_H
+
+#include <sys/queue.h>
+
+#include "core/base/index.h"
+#include "core/server/conn.h"
+
+#define BROKER_NAME_MAX 65535u
+#define BROKER_PREFIX_MAX 128u
+#define SUBSCRIBER_BYTES_MAX (256u << 20) /* Memory limit for the subscriptions of one client. */
+
+/* The first three values match enum session_subscription. */
+enum topic_kind { TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARD, TOPIC_PREFIX, TOPIC_KINDS };
+
+LIST_HEAD(subscription_list, subscription);
+LIST_HEAD(topic_list, topic);
+LIST_HEAD(subscriber_list, subscriber);
+
+struct topic {
+    struct index_node node; /* Must be the first member. */
+    LIST_ENTRY(topic) of_kind, of_prefix;
+    struct subscription_list subscriptions;
+    struct topic_list patterns; /* For a prefix, the patterns that begin with it. */
+    struct topic *prefix;       /* For a pattern, its literal prefix. */
+    struct glob *glob;          /* For a pattern, its compiled form. */
+    uint64_t n_remote; /* Number of subscriptions on other nodes; see subscriber_counts.h. */
+    uint32_t n_subscriptions, bytes;
+    enum topic_kind kind;
+    /* True once an ioredis Cluster has subscribed on this node, or on another node. */
+    bool has_ioredis_cluster, has_remote_ioredis_cluster;
+    char name[];
+};
+
+struct subscription {
+    struct index_node node; /* Must be the first member. */
+    LIST_ENTRY(subscription) of_topic, of_subscriber;
+    struct topic *topic;
+    struct subscriber *subscriber;
+};
+
+/* Write access to a subscriber's socket. OWNED: only its own I/O thread may write. BORROWABLE:
+ * another thread may borrow the socket. BORROWED: another thread is writing to it. See outbox.h. */
+enum socket_access { SOCKET_OWNED, SOCKET_BORROWABLE, SOCKET_BORROWED };
+
+struct subscriber {
+    struct conn *conn;
+    struct subscription_list subscriptions[SESSION_SUBSCRIPTIONS];
+    size_t bytes; /* Memory used by the subscriptions, limited by SUBSCRIBER_BYTES_MAX. */
+    /* Complete push messages that wait to be sent. If this buffer fails, the client is closed. */
+    struct reply outbox;
+    size_t outbox_charge; /* The part of the outbox that the client is charged for. */
+    /* Entry in the mailbox of its I/O thread while is_ready is true. */
+    LIST_ENTRY(subscriber) ready;
+    /* Entry in broker->monitors while session.monitors is true. */
+    LIST_ENTRY(subscriber) of_monitors;
+    /* Output that a borrowing thread could not write, or NULL. It is sent before any other
+     * output. */
+    struct reply *unsent;
+    uint8_t socket_access; /* An enum socket_access. */
+    bool is_ready;
+};
+
+/* The subscribers of one I/O thread that have messages in their outbox. */
+struct mailbox {
+    struct subscriber_list ready, sending;
+    bool posted; /* True if a callback that sends the messages is posted to the thread. */
+};
+
+struct broker {
+    pthread_mutex_t lock;
+    struct index topics, subscriptions;
+    struct topic_list all[TOPIC_KINDS];
+    uint32_t n_prefixes[BROKER_PREFIX_MAX + 1]; /* Number of prefixes of each length. */
+    struct subscriber_list monitors;
+    /* True during a publish by a thread that will call outbox_dispatch() later, so that no thread
+     * needs to be woken now. */
+    bool wakes_later;
+    bool counts_locally; /* True if all clients are cluster-aware (cluster.routing = redirect). */
+    uint64_t seed;
+    /* Position of an incremental iteration over one of all[]. It advances if its topic is freed. */
+    struct topic *cursor;
+    /* Called after a topic's n_subscriptions has changed by `by`. */
+    void (*counted)(void *arg, const struct topic *topic, int by);
+    void *counted_arg;
+    struct mailbox mailboxes[SERVER_LOOPS_MAX];
+    /* The following members may be read with METRIC_READ() without the lock. */
+    uint64_t buffer_max_bytes;
+    uint64_t n_topics[TOPIC_KINDS], n_clients, n_monitors, n_delivered, n_disconnected;
+    /* Atomic. Number of messages dropped because a peer link was congested or memory was
+     * exhausted. */
+    uint64_t n_dropped;
+};
+
+/* broker_of() returns the server's broker. It does not need the lock. */
+struct broker *broker_of(const struct server *server);
+
+static inline struct slice topic_name(const struct topic *topic)
+{
+    return slice_of(topic->name, topic->bytes);
+}
+struct topic *broker_find(const struct broker *b, enum topic_kind kind, struct slice name);
+/* broker_topic() finds or creates a topic, and returns NULL if memory is exhausted. broker_trim()
+ * frees a topic if it is unused, and accepts NULL. */
+struct topic *broker_topic(struct broker *b, enum topic_kind kind, struct slice name);
+void broker_trim(struct broker *b, struct topic *topic);
+
+/* broker_subscribe() adds a subscription unless it already exists. It and broker_unsubscribe()
+ * update the session's subscription counts.
+ * Errors: LOOM_E_NOMEM or LOOM_E_LIMIT, in which case nothing has changed.
+ * Thread: the subscriber's I/O thread. */
+int broker_subscribe(struct broker *b, struct subscriber *s, enum topic_kind kind,
+                     struct slice name);
+void broker_unsubscribe(struct broker *b, struct subscriber *s, enum topic_kind kind,
+                        struct slice name);
+
+/* broker_publish() writes a message to the outboxes of the matching subscribers on this node.
+ * `kind` is TOPIC_CHANNEL or TOPIC_SHARD. `current_loop` is the calling I/O thread if that thread
+ * can send the messages before it sleeps, and NULL otherwise. The function takes the lock itself.
+ * Returns: the number of receivers on all nodes. */
+uint64_t broker_publish(struct broker *b, struct loop *current_loop, enum topic_kind kind,
+                        struct slice channel, struct slice text);
+/* broker_count_receivers() returns what broker_publish() would return, but sends nothing. */
+uint64_t broker_count_receivers(struct broker *b, enum topic_kind kind, struct slice channel);
+
+#endif

@@ -1,0 +1,237 @@
+/* This file implements keyspace notifications and synchronizes their setting across the cluster. */
+#include "plugins/internal/pubsub/keyspace.h"
+
+#include <stdio.h>
+
+#include "core/base/mem.h"
+#include "core/base/pack.h"
+#include "plugins/internal/pubsub/broker.h"
+
+#define BROADCAST_INTERVAL_MS 1000u
+#define CHANNEL_HEAD_BYTES 24u /* Space for the longest channel prefix, "__keyspace@15__:". */
+
+enum { KEYSPACE_SETTING = 1, KEYSPACE_APPLIED, KEYSPACE_MISSED };
+enum { ON_KEYSPACE = 1 << 16, ON_KEYEVENT = 1 << 17 };
+#define CLASSES_ALL (0xff | EVENT_EXPIRED | EVENT_EVICTED)
+
+/* ---- the setting ----------------------------------------------------------------------------- */
+
+/* The event class letters, in the order in which Redis prints them. */
+static const struct {
+    char letter;
+    uint32_t flags;
+} letters_of[] = {{'A', CLASSES_ALL},           {'g', LOOM_EVENT_GENERIC}, {'$', LOOM_EVENT_STRING},
+                  {'l', LOOM_EVENT_LIST},       {'s', LOOM_EVENT_SET},     {'h', LOOM_EVENT_HASH},
+                  {'z', LOOM_EVENT_SORTED_SET}, {'x', EVENT_EXPIRED},      {'e', EVENT_EVICTED},
+                  {'t', LOOM_EVENT_STREAM},     {'d', LOOM_EVENT_MODULE},  {'n', EVENT_NEW},
+                  {'K', ON_KEYSPACE},           {'E', ON_KEYEVENT},        {'m', EVENT_MISS}};
+#define N_LETTERS (sizeof letters_of / sizeof *letters_of)
+
+static uint32_t flags_parse(const char *letters)
+{
+    uint32_t flags = 0;
+
+    for (size_t i = 0; i < N_LETTERS; i++)
+        if (strchr(letters, letters_of[i].letter) != NULL) flags |= letters_of[i].flags;
+    return flags;
+}
+
+/* flags_format() writes the letters for `flags` to `ret`, which must hold N_LETTERS + 1 bytes. */
+static void flags_format(uint32_t flags, char *ret)
+{
+    for (size_t i = 0; i < N_LETTERS; i++) {
+        if ((flags & letters_of[i].flags) != letters_of[i].flags) continue;
+        *ret++ = letters_of[i].letter;
+        flags &= ~letters_of[i].flags;
+    }
+    *ret = '\0';
+}
+
+static bool are_letters(const char *text) { return text[strspn(text, KEYSPACE_LETTERS)] == '\0'; }
+
+int keyspace_verify(const struct option_value *value, struct error *error)
+{
+    if (are_letters(value->as.text)) return 0;
+    return error_set(error, LOOM_E_CONFIG, "expected only letters from " KEYSPACE_LETTERS);
+}
+
+void keyspace_get(const struct config *config, const struct config_key *key, char *ret)
+{
+    (void)config;
+    flags_format(flags_parse(key->text), ret);
+}
+
+int keyspace_set(const char *value, struct config_translation *ret, struct error *error)
+{
+    if (!are_letters(value))
+        return error_set(error, LOOM_E_CONFIG,
+                         "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
+    flags_format(flags_parse(value), ret->text);
+    return 0;
+}
+
+static void update_store_events(struct server *server)
+{
+    const struct keyspace *k = keyspace_of(server);
+    uint32_t flags = METRIC_READ(k->flags);
+
+    if (METRIC_READ(k->is_live))
+        store_enable_events(server->store, flags & (ON_KEYSPACE | ON_KEYEVENT) ? flags : 0);
+}
+
+/* ---- one setting for a cluster: the newest wins ---------------------------------------------- */
+
+/* True while this thread applies a setting received from another node. */
+static _Thread_local bool adopting;
+
+static void broadcast_setting(struct server *server)
+{
+    struct keyspace *k = keyspace_of(server);
+    char at[16];
+    struct pack p = pack_into(at, sizeof at);
+
+    pack_u8(&p, KEYSPACE_SETTING);
+    /* Read the timestamp first, so that the flags are at least as new. */
+    pack_u64(&p, __atomic_load_n(&k->timestamp_us, __ATOMIC_ACQUIRE));
+    pack_u32(&p, METRIC_READ(k->flags));
+    server->broadcast->to_all(server->cluster, BROADCAST_EVENTS, (struct slice[]){packed(&p)}, 1);
+    METRIC_SET(k->sent_ms, clock_boot_ms());
+}
+
+void keyspace_apply(struct server *server, const char *letters)
+{
+    struct keyspace *k = keyspace_of(server);
+    uint64_t now_us = clock_unix_us(), timestamp_us = METRIC_READ(k->timestamp_us);
+
+    METRIC_SET(k->flags, flags_parse(letters));
+    update_store_events(server);
+    if (adopting || server->cluster == NULL) return;
+    __atomic_store_n(&k->timestamp_us, now_us > timestamp_us ? now_us : timestamp_us + 1,
+                     __ATOMIC_RELEASE);
+    broadcast_setting(server);
+}
+
+void keyspace_tick(struct server *server)
+{
+    const struct keyspace *k = keyspace_of(server);
+
+    if (METRIC_READ(k->timestamp_us) != 0 &&
+        clock_boot_ms() >= METRIC_READ(k->sent_ms) + BROADCAST_INTERVAL_MS)
+        broadcast_setting(server);
+}
+
+static void receive_setting(struct server *server, uint64_t timestamp_us, uint32_t flags)
+{
+    static const char name[] = "server.keyspace_events";
+    struct keyspace *k = keyspace_of(server);
+    uint64_t local_us = METRIC_READ(k->timestamp_us);
+    char letters[N_LETTERS + 1];
+    struct error error = {0};
+    size_t at;
+
+    if (timestamp_us < local_us || (timestamp_us == local_us && flags <= METRIC_READ(k->flags)))
+        return;
+    flags_format(flags, letters);
+    const struct config_pair pair = {slice_of(name, sizeof name - 1),
+                                     slice_of(letters, strlen(letters))};
+
+    adopting = true;
+    /* If this fails, the sender's next broadcast causes another attempt. */
+    if (config_set(server->config, &pair, 1, &at, &error) == 0)
+        __atomic_store_n(&k->timestamp_us, timestamp_us, __ATOMIC_RELEASE);
+    adopting = false;
+}
+
+/* ---- events ---------------------------------------------------------------------------------- */
+
+static void publish_on(struct broker *b, const char *kind, uint8_t db, struct slice tail,
+                       struct slice text)
+{
+    char small[256], *at = small;
+
+    if (tail.bytes > sizeof small - CHANNEL_HEAD_BYTES)
+        at = mem_alloc(MEM_BUFFER, CHANNEL_HEAD_BYTES + tail.bytes);
+    if (at == NULL) {
+        __atomic_fetch_add(&b->n_dropped, 1, __ATOMIC_RELAXED);
+        return;
+    }
+    size_t n = (size_t)(stpcpy(at, kind) - at);
+
+    if (db >= 10) at[n++] = '1';
+    at[n++] = (char)('0' + db % 10);
+    n = (size_t)(stpcpy(at + n, "__:") - at);
+    memcpy(at + n, tail.at, tail.bytes);
+    broker_publish(b, NULL, TOPIC_CHANNEL, slice_of(at, n + tail.bytes), text);
+    if (at != small) mem_free(MEM_BUFFER, at);
+}
+
+static void event_publish(struct server *server, uint8_t db, struct slice name, struct slice key)
+{
+    struct broker *b = broker_of(server);
+    uint32_t flags = METRIC_READ(keyspace_of(server)->flags);
+
+    if (METRIC_READ(b->n_clients) == 0) return;
+    if (flags & ON_KEYSPACE) publish_on(b, "__keyspace@", db, key, name);
+    if (flags & ON_KEYEVENT) publish_on(b, "__keyevent@", db, name, key);
+}
+
+static void on_event(void *arg, const struct key_event *event)
+{
+    struct server *server = arg;
+    bool is_miss = event->event_class == EVENT_MISS;
+    const struct slice name = slice_of(event->name, strnlen(event->name, UINT8_MAX));
+    const uint8_t head[] = {is_miss ? KEYSPACE_MISSED : KEYSPACE_APPLIED, event->db,
+                            (uint8_t)name.bytes};
+    const struct slice parts[] = {slice_of(head, sizeof head), name, event->key};
+
+    /* Only the node that replies to the client publishes a key miss, and it sends it to all
+     * nodes. */
+    if (is_miss && store_writer.replays) return;
+    event_publish(server, event->db, name, event->key);
+    if (server->cluster == NULL) return;
+    if (is_miss) server->broadcast->to_all(server->cluster, BROADCAST_EVENTS, parts, 3);
+    else server->broadcast->relay(server->cluster, event->partition, BROADCAST_EVENTS, parts, 3);
+}
+
+static int keyspace_receive(void *arg, struct slice payload)
+{
+    struct server *server = arg;
+    struct unpack u = unpack_of(payload);
+    uint8_t type = unpack_u8(&u);
+
+    if (type == KEYSPACE_SETTING) {
+        uint64_t timestamp_us = unpack_u64(&u);
+        uint32_t flags = unpack_u32(&u);
+
+        if (!u.bad) receive_setting(server, timestamp_us, flags);
+    } else if (type == KEYSPACE_APPLIED || type == KEYSPACE_MISSED) {
+        uint8_t db = unpack_u8(&u);
+        const struct slice name = unpack_slice(&u, unpack_u8(&u)), key = unpack_rest(&u);
+
+        if (u.bad || db >= STORE_DBS || key.bytes > STORE_KEY_MAX) return LOOM_E_INVALID;
+        event_publish(server, db, name, key);
+    }
+    return u.bad ? LOOM_E_INVALID : 0;
+}
+
+void keyspace_attach(struct server *server, const char *letters)
+{
+    struct observers *observers = store_observers(server->store);
+
+    observers->event = on_event;
+    observers->event_arg = server;
+    METRIC_SET(keyspace_of(server)->flags, flags_parse(letters));
+    if (server->cluster != NULL)
+        server->broadcast->listen(server->cluster, BROADCAST_EVENTS, keyspace_receive, server);
+}
+
+int keyspace_serve(struct server *server, struct error *error)
+{
+    (void)error;
+    /* Take the lock, because CONFIG SET may run while the dataset is loading. */
+    config_lock(server->config);
+    METRIC_SET(keyspace_of(server)->is_live, true);
+    update_store_events(server);
+    config_unlock(server->config);
+    return 0;
+}

@@ -1,0 +1,267 @@
+/* This file delivers the messages in subscribers' outboxes to their sockets. */
+#include "plugins/internal/pubsub/outbox.h"
+
+#include <inttypes.h>
+#include <sched.h>
+#include <sys/socket.h>
+
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/server/conn_memory.h"
+#include "core/server/conn_requests.h"
+
+/* Maximum number of sockets borrowed from one thread. If more subscribers are ready, that thread is
+ * woken instead. */
+#define BORROWED_MAX 4u
+#define BORROWED_IOVECS 16
+/* An outbox up to this size is allowed even if the clients exceed their memory budget. */
+#define OUTBOX_SMALL_BYTES 4096u
+
+void outbox_discard(struct subscriber *s)
+{
+    if (s->is_ready) LIST_REMOVE(s, ready);
+    s->is_ready = false;
+    conn_memory_add(s->conn, s->outbox_charge, 0);
+    s->outbox_charge = 0;
+    reply_free(&s->outbox);
+    s->outbox = (struct reply){0};
+}
+
+void outbox_move(struct subscriber *s, struct reply *to)
+{
+    if (!s->is_ready || s->outbox.failed != REPLY_NO_FAILURE) return;
+    reply_move_rest(to, &s->outbox, 0);
+    outbox_discard(s);
+}
+
+static void outbox_disconnect(struct broker *b, struct conn *conn)
+{
+    if (METRIC_READ(conn->is_evicted)) {
+        conn_memory_evict(conn);
+        return;
+    }
+    METRIC_ADD(conn->loop->stats.output_overruns, 1);
+    LOG_WARN("pubsub",
+             "subscriber output limit exceeded: closing client %" PRIu64
+             ", because its pending messages exceed %" PRIu64
+             " bytes or the available memory. Make the client read faster, or raise "
+             "server.subscriber_buffer_max",
+             conn->session.id, METRIC_READ(b->buffer_max_bytes));
+    conn_close(conn, "the subscriber output limit was exceeded");
+}
+
+static void await_borrower(struct broker *b, const struct subscriber *s)
+{
+    /* The wait is short, because a borrower makes only one non-blocking write. */
+    while (METRIC_READ(s->socket_access) == SOCKET_BORROWED) {
+        pthread_mutex_unlock(&b->lock);
+        sched_yield();
+        pthread_mutex_lock(&b->lock);
+    }
+}
+
+void outbox_reclaim_socket(struct broker *b, struct subscriber *s, struct reply *to)
+{
+    if (__atomic_load_n(&s->socket_access, __ATOMIC_ACQUIRE) == SOCKET_OWNED) return;
+    pthread_mutex_lock(&b->lock);
+    await_borrower(b, s);
+    struct reply *unsent = s->unsent;
+
+    s->unsent = NULL;
+    METRIC_SET(s->socket_access, SOCKET_OWNED);
+    pthread_mutex_unlock(&b->lock);
+    if (unsent == NULL) return;
+    if (to != NULL) reply_move_rest(to, unsent, 0);
+    reply_free(unsent);
+    mem_free(MEM_BUFFER, unsent);
+}
+
+void outbox_reclaim(struct conn *conn)
+{
+    outbox_reclaim_socket(broker_of(conn->loop->server), conn->session.subscriber,
+                          &conn->loop->reply);
+}
+
+/* outbox_lend() allows other threads to write to the socket if the connection is idle. */
+static void outbox_lend(struct conn *conn)
+{
+    if (conn->closing == CONN_OPEN && conn->output == NULL && !conn_has_requests(conn))
+        __atomic_store_n(&conn->session.subscriber->socket_access, SOCKET_BORROWABLE,
+                         __ATOMIC_RELEASE);
+}
+
+/* outbox_send_next() sends the outbox of the next subscriber in `sending`, and returns false if
+ * none is left. It holds no lock while it writes to the socket. */
+static bool outbox_send_next(struct broker *b, struct mailbox *mailbox)
+{
+    pthread_mutex_lock(&b->lock);
+    struct subscriber *s = LIST_FIRST(&mailbox->sending);
+    struct reply pushes = {0};
+
+    if (s != NULL) {
+        /* Take the socket back, so that no borrower can send later messages before these. */
+        await_borrower(b, s);
+        if (s->unsent == NULL) METRIC_SET(s->socket_access, SOCKET_OWNED);
+        pushes = s->outbox;
+        s->outbox = (struct reply){0};
+        outbox_discard(s);
+        METRIC_ADD(b->n_disconnected, pushes.failed != REPLY_NO_FAILURE);
+    }
+    pthread_mutex_unlock(&b->lock);
+    if (s == NULL) return false;
+    /* Closing the connection frees s, so s must not be used below. */
+    struct conn *conn = s->conn;
+
+    if (pushes.failed != REPLY_NO_FAILURE) {
+        outbox_disconnect(b, conn);
+    } else if (conn->closing == CONN_OPEN && conn_begin_reply(conn)) {
+        reply_move_rest(&conn->loop->reply, &pushes, 0);
+        conn_send_reply(conn, false);
+        outbox_lend(conn);
+    }
+    reply_free(&pushes);
+    return true;
+}
+
+/* outbox_send_all() serves only the subscribers that are ready now, so that continuous publishing
+ * cannot monopolize the thread. */
+static void outbox_send_all(struct loop *loop, void *arg)
+{
+    struct broker *b = arg;
+    struct mailbox *mailbox = &b->mailboxes[loop->index];
+
+    /* Serve the queued commands first, because a subscribe confirmation may be waiting for the end
+     * of this event-loop iteration. */
+    conn_serve_reads(loop);
+    pthread_mutex_lock(&b->lock);
+    mailbox->posted = false;
+    for (struct subscriber *s = LIST_FIRST(&mailbox->ready), *next; s != NULL; s = next) {
+        next = LIST_NEXT(s, ready);
+        /* Skip a client with pending replies. Replies held back by the store's fence (observer.h)
+         * may contain confirmations and earlier messages. */
+        if (loop->queue == NULL && requests_are_pending(s->conn)) continue;
+        LIST_REMOVE(s, ready);
+        LIST_INSERT_HEAD(&mailbox->sending, s, ready);
+    }
+    pthread_mutex_unlock(&b->lock);
+    while (outbox_send_next(b, mailbox)) continue;
+}
+
+static void outbox_wake(struct broker *b, struct loop *loop)
+{
+    struct mailbox *mailbox = &b->mailboxes[loop->index];
+
+    if (!mailbox->posted && !LIST_EMPTY(&mailbox->ready))
+        mailbox->posted = loop_post(loop, outbox_send_all, b) == 0;
+}
+
+struct reply *outbox_open(struct broker *b, struct subscriber *s)
+{
+    struct conn *conn = s->conn;
+
+    if (!s->is_ready) {
+        uint64_t max = METRIC_READ(b->buffer_max_bytes), unsent = METRIC_READ(conn->output_bytes);
+
+        reply_begin(&s->outbox, 2, unsent < max ? max - unsent : 1);
+        LIST_INSERT_HEAD(&b->mailboxes[conn->loop->index].ready, s, ready);
+        s->is_ready = true;
+        if (!b->wakes_later) outbox_wake(b, conn->loop);
+    }
+    if (s->outbox.capacity != s->outbox_charge) {
+        /* The subscriber's thread closes a client whose outbox has failed. */
+        if (!conn_memory_add(conn, s->outbox_charge, s->outbox.capacity) &&
+            s->outbox.capacity > OUTBOX_SMALL_BYTES) {
+            METRIC_SET(conn->is_evicted, true);
+            s->outbox.failed = REPLY_OVER_LIMIT;
+            s->outbox.end = s->outbox.bytes;
+        }
+        s->outbox_charge = s->outbox.capacity;
+    }
+    s->outbox.proto = METRIC_READ(conn->session.proto);
+    return &s->outbox;
+}
+
+/* may_borrow() returns true if the mailbox has only a few ready subscribers and all their sockets
+ * can be borrowed. Tracking clients are excluded, because a message must not overtake an
+ * invalidation. TLS clients are excluded, because only the owning thread may use a TLS session. */
+static bool may_borrow(const struct mailbox *mailbox)
+{
+    const struct subscriber *s = NULL;
+    uint32_t n = 0;
+
+    LIST_FOREACH (s, &mailbox->ready, ready)
+        if (++n > BORROWED_MAX ||
+            __atomic_load_n(&s->socket_access, __ATOMIC_ACQUIRE) != SOCKET_BORROWABLE ||
+            s->unsent != NULL || s->outbox.failed != REPLY_NO_FAILURE ||
+            METRIC_READ(s->conn->tracker) != NULL || s->conn->filter != NULL)
+            return false;
+    return n > 0 && !mailbox->posted;
+}
+
+/* borrow_and_write() writes a subscriber's outbox directly to its socket. It releases the lock
+ * during the write, which is safe because the subscriber cannot be freed while its socket is
+ * borrowed. */
+static void borrow_and_write(struct broker *b, struct subscriber *s, struct loop *current_loop,
+                             struct reply *pushes)
+{
+    struct iovec iovecs[BORROWED_IOVECS];
+
+    *pushes = s->outbox;
+    s->outbox = (struct reply){0};
+    outbox_discard(s);
+    METRIC_SET(s->socket_access, SOCKET_BORROWED);
+    pthread_mutex_unlock(&b->lock);
+    const struct msghdr message = {.msg_iov = iovecs,
+                                   .msg_iovlen = reply_iovecs(pushes, 0, iovecs, BORROWED_IOVECS)};
+    ssize_t n = sendmsg(s->conn->fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL);
+
+    if (n > 0) {
+        METRIC_ADD(current_loop->stats.bytes_out, (uint64_t)n);
+        reply_cut(pushes, (size_t)n);
+    }
+    pthread_mutex_lock(&b->lock);
+    METRIC_SET(s->socket_access, SOCKET_BORROWABLE);
+    if (reply_waiting(pushes) > 0) {
+        /* Leave the rest to the owning thread. If the write failed, that thread gets the same
+         * error. */
+        s->unsent = pushes;
+        outbox_open(b, s);
+    } else {
+        reply_free(pushes);
+        mem_free(MEM_BUFFER, pushes);
+    }
+}
+
+void outbox_dispatch(struct loop *loop)
+{
+    struct server *server = loop->server;
+    struct broker *b = broker_of(server);
+    struct reply *pushes;
+
+    pthread_mutex_lock(&b->lock);
+    for (uint32_t i = 0; i < METRIC_READ(server->n_loops); i++) {
+        struct mailbox *mailbox = &b->mailboxes[i];
+
+        if (i == loop->index) continue;
+        for (uint32_t n = 0; n < BORROWED_MAX && may_borrow(mailbox); n++)
+            if ((pushes = mem_alloc(MEM_BUFFER, sizeof *pushes)) != NULL)
+                borrow_and_write(b, LIST_FIRST(&mailbox->ready), loop, pushes);
+        outbox_wake(b, server->loops[i]);
+    }
+    bool has_local =
+        !b->mailboxes[loop->index].posted && !LIST_EMPTY(&b->mailboxes[loop->index].ready);
+
+    pthread_mutex_unlock(&b->lock);
+    if (has_local) outbox_send_all(loop, b);
+}
+
+void outbox_tick(struct server *server, uint64_t every_ms)
+{
+    struct broker *b = broker_of(server);
+
+    (void)every_ms;
+    if (METRIC_READ(b->n_clients) == 0 && METRIC_READ(b->n_monitors) == 0) return;
+    pthread_mutex_lock(&b->lock);
+    for (uint32_t i = 0; i < METRIC_READ(server->n_loops); i++) outbox_wake(b, server->loops[i]);
+    pthread_mutex_unlock(&b->lock);
+}

@@ -1,0 +1,37 @@
+/* This header declares the command tables and hooks that module.c registers with the server. */
+#ifndef PLUGINS_INTERNAL_PUBSUB_PUBSUB_H
+#define PLUGINS_INTERNAL_PUBSUB_PUBSUB_H
+
+#include "plugins/internal/pubsub/broker.h"
+
+extern const struct command command_defs_subscribe[], command_defs_publish[],
+    command_defs_monitor[];
+
+/* These three functions are hooks of core/server/module.h and run on the connection's I/O thread.
+ * subscriber_flush() moves waiting messages into the loop's reply. subscriber_has_permissions()
+ * returns true if the client's user may still use all its subscriptions and MONITOR.
+ * subscriber_end() removes all subscriptions and frees the subscriber. */
+void subscriber_flush(struct conn *conn);
+bool subscriber_has_permissions(struct conn *conn);
+void subscriber_end(struct conn *conn);
+
+/* subscriber_get() returns the session's subscriber, and creates it if necessary. On failure it
+ * writes an error reply and returns NULL. */
+struct subscriber *subscriber_get(struct call *call);
+
+/* monitor_arrived() and monitor_nested() are the hooks that show a client's command and a script's
+ * command to all monitors. monitor_end() stops monitoring for a subscriber, and needs the broker's
+ * lock held. */
+bool monitor_arrived(struct call *call, bool is_retry);
+void monitor_nested(const struct call *call);
+/* monitor_receive() shows a line that another node has sent. [any-thread] */
+int monitor_receive(void *broker, struct slice line);
+void monitor_end(struct broker *b, struct subscriber *s);
+
+/* publish_receive() delivers a message from another node to the local subscribers. `arg` is the
+ * broker. The payload is: u8 topic_kind | u16 channel length | channel | text.
+ * Errors: LOOM_E_INVALID if the payload is malformed.
+ * Thread: the cluster thread. */
+int publish_receive(void *arg, struct slice payload);
+
+#endif

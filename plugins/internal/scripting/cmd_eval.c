@@ -1,0 +1,190 @@
+/* This file implements EVAL, EVALSHA, FCALL and their read-only forms.
+ *
+ * A SHA-1 or a function name is looked up where the command runs, in the script cache of its Raft
+ * group. The exception is a script that exists only in this node's local cache (local_scripts.h).
+ * Its SHA-1 is replaced by the script's text when the command arrives. */
+#include "core/command/normalize.h"
+#include "core/server/cmd_defs.h"
+#include "core/store/logged.h"
+#include "core/store/pool.h"
+#include "plugins/internal/scripting/functions.h"
+#include "plugins/internal/scripting/scripting.h"
+
+#define FIRST_KEY 3u
+
+static bool eval_is_write(const struct call *call) { return call->command->flags & COMMAND_WRITE; }
+
+/* ---- on arrival ------------------------------------------------------------------------------ */
+
+/* eval_remember() adds a script to the local cache if it will not enter the replicated script
+ * cache. The script runs even if it cannot be cached. */
+static int eval_remember(struct call *call, struct normalized *n)
+{
+    char sha[SHA_BYTES + 1];
+
+    (void)n;
+    if (server_of(call) == NULL || !store_logged(call->store)) return 0;
+    if (!eval_is_write(call))
+        local_scripts_add(local_scripts_of(server_of(call)), call->argv[1], METADATA_EVAL, sha);
+    return 0;
+}
+
+/* eval_resolve() rewrites EVALSHA as EVAL if the script is in the local cache. */
+static int eval_resolve(struct call *call, struct normalized *n)
+{
+    struct slice name = slice_of("eval_ro", eval_is_write(call) ? 4 : 7);
+
+    if (server_of(call) == NULL || !store_logged(call->store)) return 0;
+    n->payload =
+        local_scripts_find(local_scripts_of(server_of(call)), call->argv[1], eval_is_write(call));
+    if (n->payload == NULL) return 0;
+    int rc = normalize_replace(call, n, 0, name, NULL);
+
+    if (rc != 0) return rc;
+    return normalize_replace(call, n, 1, slice_of(loom_blob_at(n->payload), n->payload->bytes),
+                             n->payload);
+}
+
+/* ---- running --------------------------------------------------------------------------------- */
+
+static bool eval_count_keys(struct call *call, uint32_t *ret)
+{
+    int64_t n;
+
+    if (!call_i64(call, FIRST_KEY - 1, &n)) return false;
+    if (n < 0 || n > call->argc - FIRST_KEY)
+        return call_error(call, n < 0 ? "Number of keys can't be negative"
+                                      : "Number of keys can't be greater than number of args");
+    for (uint32_t i = FIRST_KEY; i < FIRST_KEY + n; i++)
+        if (call->argv[i].bytes > STORE_KEY_MAX)
+            return call_error(call, "key is too long: %zu bytes, the limit is %u",
+                              call->argv[i].bytes, STORE_KEY_MAX);
+    *ret = (uint32_t)n;
+    return true;
+}
+
+/* eval_may_cache() returns true if the call may modify the group's script cache. With a log, a
+ * read-only script may not, because its effects are not logged. */
+static bool eval_may_cache(const struct call *call)
+{
+    return !store_logged(call->store) || eval_is_write(call);
+}
+
+/* eval_start() runs the script. It returns false if the script was refused or did not compile. */
+static bool eval_start(struct call *call, struct script *script, uint32_t n_keys)
+{
+    struct loom_source *source = &script->source;
+    struct script_options *options = &script->options;
+    bool has_flags = source->code.at != source->text.at;
+    bool declares_writes = has_flags && !options->read_only;
+
+    source->keys = (const struct loom_span *)(const void *)(call->argv + FIRST_KEY);
+    source->n_keys = n_keys;
+    source->args = source->keys + n_keys;
+    source->n_args = call->argc - FIRST_KEY - n_keys;
+    options->read_only |= !eval_is_write(call);
+    if (declares_writes && !eval_is_write(call))
+        return call_error(call, "Can not execute a script with write flag using *_ro command.");
+    if (declares_writes && !options->allows_oom &&
+        pool_is_full(store_pool(call->store, call->session->db)))
+        return call_failed(call, LOOM_E_NOSPACE);
+    return language_run(script->language, call, source, *options);
+}
+
+/* A script that cannot be cached has still run. EVALSHA then returns NOSCRIPT. */
+static void eval_cache_script(struct call *call)
+{
+    char sha[SHA_BYTES + 1];
+
+    if (sha_of(call->argv[1], sha))
+        metadata_add(metadata_of(call), METADATA_EVAL, slice_of(sha, SHA_BYTES), call->argv[1]);
+}
+
+static void run_evalsha(struct call *call)
+{
+    struct script script;
+    uint32_t n_keys = 0;
+
+    if (!eval_count_keys(call, &n_keys)) return;
+    struct metadata_item *item = sha_find(metadata_of(call), call->argv[1]);
+
+    if (item == NULL) {
+        reply_error(call->reply, SCRIPT_UNKNOWN);
+        return;
+    }
+    if (eval_may_cache(call)) metadata_touch(metadata_of(call), item);
+    if (script_parse(call, item->body, item->hash, &script)) eval_start(call, &script, n_keys);
+}
+
+static void run_eval(struct call *call)
+{
+    struct script script;
+    uint32_t n_keys = 0;
+
+    if (!eval_count_keys(call, &n_keys) || !script_parse(call, call->argv[1], 0, &script)) return;
+    if (eval_start(call, &script, n_keys) && eval_may_cache(call)) eval_cache_script(call);
+}
+
+/* run_sha_or_text() dispatches on argv[0], because eval_resolve() rewrites the arguments but not
+ * the command definition. */
+static void run_sha_or_text(struct call *call)
+{
+    if (slice_is(call->argv[0], "eval") || slice_is(call->argv[0], "eval_ro")) run_eval(call);
+    else run_evalsha(call);
+}
+
+static void run_fcall(struct call *call)
+{
+    const struct metadata_item *function = functions_find(metadata_of(call), call->argv[1]);
+    struct script script;
+    struct slice library;
+    uint32_t n_keys = 0;
+
+    if (function == NULL) {
+        call_error(call, "Function not found");
+        return;
+    }
+    if (!bytes_to_i64(call->argv[FIRST_KEY - 1], &(int64_t){0})) {
+        call_error(call, "Bad number of keys provided");
+        return;
+    }
+    if (!eval_count_keys(call, &n_keys) ||
+        !script_parse_library(call, function->library->body, function->library->hash, &script,
+                              &library))
+        return;
+    const struct function_info info = functions_read(function);
+
+    script.source.function = (struct loom_span){function->name.at, function->name.bytes};
+    script.options.read_only = info.flags & LOOM_FUNCTION_NO_WRITES;
+    script.options.allows_oom = info.flags & LOOM_FUNCTION_ALLOW_OOM;
+    eval_start(call, &script, n_keys);
+}
+
+#define EVAL_COMMAND(name_, run_, access_, flags_, normalize_, since_, first_, ...)                \
+    CMD_DEF(                                                                                       \
+        name_, run_, -3, (flags_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT,         \
+        "scripting", since_, first_ " numkeys [key [key ...]] [arg [arg ...]]", __VA_ARGS__,       \
+        CMD_KEYS(1, -1, 1),                                                                        \
+        .key_groups = (const struct loom_keys[LOOM_KEY_GROUPS]){LOOM_KEYS_COUNTED(access_, 2)},    \
+        .normalize = normalize_, .excluded_categories = LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE)
+#define WRITES (COMMAND_WRITE | COMMAND_GROWS)
+#define EVAL (COMMAND_NORMALIZED)
+#define FCALL 0
+
+const struct command command_defs_eval[] = {
+    EVAL_COMMAND("eval", run_eval, LOOM_KEY_UPDATE, WRITES | EVAL, eval_remember, "2.6.0", "script",
+                 "Runs a Lua script atomically."),
+    EVAL_COMMAND("evalsha", run_sha_or_text, LOOM_KEY_UPDATE, WRITES | EVAL, eval_resolve, "2.6.0",
+                 "sha1", "Runs a cached Lua script, identified by its SHA-1."),
+    EVAL_COMMAND("eval_ro", run_eval, LOOM_KEY_READ, COMMAND_READ | EVAL, eval_remember, "7.0.0",
+                 "script", "Runs a read-only Lua script."),
+    EVAL_COMMAND("evalsha_ro", run_sha_or_text, LOOM_KEY_READ, COMMAND_READ | EVAL, eval_resolve,
+                 "7.0.0", "sha1", "Runs a cached read-only Lua script, identified by its SHA-1."),
+    EVAL_COMMAND("fcall", run_fcall, LOOM_KEY_UPDATE, WRITES | FCALL, NULL, "7.0.0", "function",
+                 "Runs a library function atomically."),
+    EVAL_COMMAND("fcall_ro", run_fcall, LOOM_KEY_READ, COMMAND_READ | FCALL, NULL, "7.0.0",
+                 "function", "Runs a function that has the flag no-writes."),
+    CMD_END,
+};
+
+#undef WRITES

@@ -1,0 +1,67 @@
+/* This file implements the node-local script cache and the SHA-1 lookup of scripts. */
+#include "plugins/internal/scripting/local_scripts.h"
+
+#include <openssl/sha.h>
+#include <string.h>
+
+#include "core/base/metric.h"
+
+bool sha_of(struct slice body, char ret[SHA_BYTES + 1])
+{
+    unsigned char digest[SHA_DIGEST_LENGTH];
+
+    if (SHA1((const unsigned char *)body.at, body.bytes, digest) == NULL) return false;
+    for (size_t i = 0; i < SHA_BYTES; i++)
+        ret[i] = "0123456789abcdef"[digest[i / 2] >> (i % 2 ? 0 : 4) & 15];
+    ret[SHA_BYTES] = '\0';
+    return true;
+}
+
+struct metadata_item *sha_find(const struct metadata *c, struct slice sha)
+{
+    char lower[SHA_BYTES];
+
+    if (sha.bytes != SHA_BYTES) return NULL;
+    struct metadata_item *script = metadata_find(c, METADATA_LOAD, sha);
+
+    if (script != NULL) return script;
+    for (size_t i = 0; i < sizeof lower; i++)
+        lower[i] = (char)(sha.at[i] >= 'A' && sha.at[i] <= 'F' ? sha.at[i] + 32 : sha.at[i]);
+    return metadata_find(c, METADATA_LOAD, slice_of(lower, sizeof lower));
+}
+
+int local_scripts_add(struct local_scripts *cache, struct slice body, enum metadata_kind kind,
+                      char ret_sha[SHA_BYTES + 1])
+{
+    if (!sha_of(body, ret_sha)) return LOOM_E_NOMEM;
+    pthread_mutex_lock(&cache->lock);
+    int rc = metadata_add(&cache->store, kind, slice_of(ret_sha, SHA_BYTES), body);
+
+    pthread_mutex_unlock(&cache->lock);
+    return rc;
+}
+
+struct loom_blob *local_scripts_find(struct local_scripts *cache, struct slice sha,
+                                     bool then_remove)
+{
+    struct loom_blob *body = NULL;
+
+    if (METRIC_READ(cache->store.script_bytes) == 0) return NULL;
+    pthread_mutex_lock(&cache->lock);
+    struct metadata_item *script = sha_find(&cache->store, sha);
+
+    if (script != NULL && (body = blob_new(script->body.bytes)) != NULL) {
+        memcpy(loom_blob_at(body), script->body.at, script->body.bytes);
+        if (then_remove) metadata_remove(&cache->store, script);
+        else metadata_touch(&cache->store, script);
+    }
+    pthread_mutex_unlock(&cache->lock);
+    return body;
+}
+
+void local_scripts_clear(struct local_scripts *cache)
+{
+    pthread_mutex_lock(&cache->lock);
+    metadata_clear(&cache->store);
+    pthread_mutex_unlock(&cache->lock);
+}

@@ -1,0 +1,233 @@
+/* This file starts and ends script runs, and provides the host functions
+ * of struct loom_script. */
+#include "plugins/internal/scripting/script.h"
+
+#include "core/base/clock.h"
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/base/pause_point.h"
+#include "core/command/script_host.h"
+#include "plugins/common/reply_parse.h"
+#include "plugins/internal/scripting/language.h"
+
+/* loom_spend() polls after this many steps, which is about one millisecond. */
+#define POLL_STEPS 250000
+#define ANNOUNCE_EVERY_MS 100u
+
+/* The time at which this thread last announced its script to other nodes, or 0 if it has not. */
+static _Thread_local uint64_t announced_ms;
+
+/* ---- polling --------------------------------------------------------------------------------- */
+
+int script_stop(struct script_run *run, enum unit_stop reason)
+{
+    if (run->has_ended) return LOOM_E_CANCELLED;
+    run->has_ended = true;
+    if (run->unit.stop == UNIT_RUNS) run->unit.stop = reason;
+    run->public.steps_due = INT64_MAX;
+    /* The script must see a failed call. unit_end() writes the real error. */
+    loom_reply_error(&run->api_call.public, "ERR script stopped");
+    return LOOM_E_CANCELLED;
+}
+
+static int script_continue(struct loom_script *script)
+{
+    enum unit_stop stop = unit_poll();
+
+    script->steps_left = LOOM_SCRIPT_STEPS;
+    return stop != UNIT_RUNS ? script_stop(script_run_of(script), stop) : 0;
+}
+
+/* There is no budget of steps that this function could reset. */
+static void script_count_from(struct loom_script *script, int64_t n_steps)
+{
+    (void)script, (void)n_steps;
+}
+
+static void script_roll_back(struct loom_script *script)
+{
+    const struct unit *unit = &script_run_of(script)->unit;
+
+    if (unit->has_savepoint) effects_roll_back(&unit->savepoint);
+}
+
+void script_announce(struct server *server)
+{
+    if (server->cluster == NULL || unit_current == NULL || unit_current->kind < UNIT_SCRIPT) return;
+    uint64_t now_ms = clock_boot_ms();
+
+    if (announced_ms != 0 && now_ms < announced_ms + ANNOUNCE_EVERY_MS) return;
+    announced_ms = now_ms;
+    busy_announce(server);
+}
+
+/* ---- random numbers -------------------------------------------------------------------------- */
+
+static uint64_t script_seed(struct loom_script *script)
+{
+    uint64_t now_ns = clock_monotonic_ns();
+
+    return hash_key(&now_ns, sizeof now_ns, 0, script_run_of(script)->buffers->n_runs);
+}
+
+static void script_reseed(struct loom_script *script, uint64_t seed)
+{
+    random_seed(&script_run_of(script)->api_call.random, seed);
+    script_run_of(script)->api_call.seeded = true;
+}
+
+/* ---- replies --------------------------------------------------------------------------------- */
+
+static void script_pass(struct loom_script *script, struct loom_span *reply)
+{
+    struct loom_call *call = &script_run_of(script)->api_call.public;
+    struct loom_element e;
+
+    for (int64_t n_left = 1; n_left > 0; n_left--) {
+        bool is_array = reply->bytes > 0 && *reply->at == LOOM_ARRAY;
+
+        reply_parse_next(reply, &e);
+        if (e.kind == LOOM_ARRAY || e.kind == LOOM_SET || e.kind == LOOM_MAP) {
+            call->host->reply_begin(call, e.kind, (uint64_t)e.n);
+            n_left += e.kind == LOOM_MAP ? 2 * e.n : e.n;
+        } else if (e.kind == LOOM_NULL) {
+            call->host->reply_null(call, is_array ? LOOM_ARRAY : LOOM_BULK);
+        } else if (e.kind == LOOM_INT) {
+            loom_reply_int(call, e.n);
+        } else if (e.kind == LOOM_BOOL) {
+            loom_reply_bool(call, e.n != 0);
+        } else {
+            call->host->reply_bytes(call, e.kind, e.text.at, e.text.bytes);
+        }
+    }
+}
+
+/* ---- other host functions -------------------------------------------------------------------- */
+
+static bool script_has_command(struct loom_script *script, struct loom_span command)
+{
+    return command_find_in(slice_of(command.at, command.bytes),
+                           script_run_of(script)->api_call.call->executor->epochs) != NULL;
+}
+
+static void script_log(struct loom_script *script, enum loom_log_level level, const char *line)
+{
+    if (script_run_of(script)->api_call.call->executor->owner == NULL) return;
+    if (level >= LOOM_LOG_WARN) LOG_WARN("script", "%s", line);
+    else if (level == LOOM_LOG_INFO) LOG_INFO("script", "%s", line);
+    else LOG_DEBUG("script", "%s", line);
+    PAUSE_POINT("pause-script-after-log");
+}
+
+/* script_memory_bytes() returns a quarter of the node's memory limit, within fixed bounds. */
+static uint64_t script_memory_bytes(const struct store *store)
+{
+    const uint64_t least = 16u << 20, most = 256u << 20, bytes = store_max_memory(store) / 4;
+
+    return bytes == 0 || bytes > most ? most : bytes < least ? least : bytes;
+}
+
+static void *script_alloc(struct loom_heap *heap, size_t bytes)
+{
+    (void)heap;
+    return mem_alloc(MEM_OTHER, bytes);
+}
+
+static void script_free(struct loom_heap *heap, void *at, size_t bytes)
+{
+    (void)heap, (void)bytes;
+    mem_free(MEM_OTHER, at);
+}
+
+/* ---- a run ----------------------------------------------------------------------------------- */
+
+bool script_begin(struct script_run *run, struct call *call, uint8_t set,
+                  struct script_options options)
+{
+    static struct loom_heap heap = {sizeof heap, script_alloc, script_free, NULL, NULL, NULL, NULL};
+    const struct session *client = call->session;
+    struct executor *x = call->executor;
+
+    if (x->script == NULL && (x->script = mem_zalloc(MEM_BUFFER, sizeof *x->script)) == NULL)
+        return call_failed(call, LOOM_E_NOMEM);
+    memset(run, 0, offsetof(struct script_run, refusal));
+    run->public = (struct loom_script){.struct_size = sizeof run->public,
+                                       .is_restricted = client->permissions != NULL,
+                                       .steps_left = LOOM_SCRIPT_STEPS,
+                                       .steps_due = LOOM_SCRIPT_STEPS - POLL_STEPS,
+                                       .heap = &heap,
+                                       .run = script_call,
+                                       .take = reply_parse_next,
+                                       .pass = script_pass,
+                                       .knows = script_has_command,
+                                       .may_run = script_may_call,
+                                       .go_on = script_continue,
+                                       .count_from = script_count_from,
+                                       .seed = script_reseed,
+                                       .log = script_log,
+                                       .roll_back = script_roll_back,
+                                       .memory_bytes = script_memory_bytes(call->store)};
+    command_api_call_begin(&run->api_call, call, set);
+    run->api_call.public.script = &run->public;
+    run->api_call.public.n_keys = 0;
+    run->n_nomem = x->n_nomem;
+    run->options = options;
+    run->buffers = x->script;
+    run->buffers->n_runs++;
+    run->session = (struct session){.db = client->db,
+                                    .permissions = client->permissions,
+                                    .authenticated = true,
+                                    .no_touch = client->no_touch};
+    stall_expect();
+    unit_begin(&run->unit, call, options.is_function ? UNIT_FUNCTION : UNIT_SCRIPT,
+               !options.read_only && !options.only_compiles);
+    return true;
+}
+
+void script_end(struct script_run *run)
+{
+    const struct call *call = run->api_call.call;
+    const size_t start = run->api_call.reply_start;
+    struct script_buffers *b = run->buffers;
+
+    command_api_call_end(&run->api_call);
+    if (call->executor->n_nomem != run->n_nomem) script_stop(run, UNIT_NOMEM);
+    if (unit_end(&run->unit, start) != UNIT_RUNS) run->api_call.failed = true;
+    if (call->reply->bytes == start || call->reply->at[start] != '-') script_count_error(run);
+    if (announced_ms != 0) busy_announce(server_of(call));
+    announced_ms = 0;
+    /* Resetting the replies releases their blobs and any large buffers. */
+    for (size_t i = 0; i < 2; i++) {
+        reply_begin(&b->replies[i].result, 2, 0);
+        if (b->replies[i].text.at != NULL) reply_begin(&b->replies[i].text, 2, 0);
+    }
+}
+
+static void script_buffers_free(struct script_buffers *buffers)
+{
+    for (size_t i = 0; i < 2; i++) {
+        reply_free(&buffers->replies[i].result);
+        reply_free(&buffers->replies[i].text);
+    }
+    mem_free(MEM_BUFFER, buffers);
+}
+
+static void script_run_command(struct call *call)
+{
+    const struct script_options options = {.read_only = !(call->command->flags & COMMAND_WRITE)};
+    struct script_run run;
+
+    if (!script_begin(&run, call, call->command->set, options)) return;
+    command_api_enter(&run.api_call);
+    script_end(&run);
+}
+
+void script_host_install(void)
+{
+    static const struct script_host host = {.register_language = language_register,
+                                            .run_command = script_run_command,
+                                            .random_seed = script_seed,
+                                            .free_buffers = script_buffers_free};
+
+    script_host = &host;
+}

@@ -1,0 +1,104 @@
+/* The script host implements the server's side of loomcache/script.h. A "run" is one execution of a
+ * script, or of a plugin command that calls other commands. Each run is a unit, which can be
+ * interrupted and rolled back (core/command/unit.h).
+ *
+ *   script.c       starts and ends a run, and seeds its random numbers
+ *   script_call.c  checks and executes the commands that a script calls
+ *   busy.h         kills slow scripts
+ *   language.h     registers the languages that run EVAL and FCALL
+ *
+ * Thread: the executor's thread, with all partitions of the call locked. */
+#ifndef PLUGINS_INTERNAL_SCRIPTING_SCRIPT_H
+#define PLUGINS_INTERNAL_SCRIPTING_SCRIPT_H
+
+#include <loomcache/script.h>
+
+#include "core/command/command_api.h"
+#include "core/command/unit.h"
+#include "core/store/metadata.h"
+#include "plugins/internal/acl/permissions.h"
+#include "plugins/internal/scripting/busy.h"
+
+/* The conditions under which a script runs. */
+struct script_options {
+    bool read_only, allows_oom;
+    bool is_function, only_compiles;
+};
+
+/* The buffers that an executor reuses for all scripts. They are allocated for its first script. */
+struct script_buffers {
+    /* Consecutive commands alternate between the two entries, because one command's reply may be an
+     * argument of the next. */
+    struct script_reply {
+        struct reply result, text; /* The command's reply, and a contiguous copy of it. */
+    } replies[2];
+    uint64_t n_runs;
+};
+
+struct script_run {
+    struct loom_script public; /* Must be the first member. */
+    struct command_api_call api_call;
+    struct script_options options;
+    struct script_buffers *buffers;
+    struct unit unit;
+    uint32_t written_pools; /* The mask of the pools (pool.h) that the script has written to. */
+    bool has_ended;
+    bool has_left_slots; /* True once the script has used a slot that it did not declare. */
+    uint16_t known_slot; /* 1 plus a slot that the script has declared, or 0. */
+    /* The start of the last nested command's error, or empty. It is not in the statistics yet,
+     * because it counts only once if the script returns it. */
+    char last_error[32];
+    uint32_t n_commands;
+    uint64_t time_us; /* The reply to TIME, or 0 until the script has asked. */
+    uint64_t n_nomem; /* The value of executor.n_nomem when the run began. */
+    struct session session;
+    /* Must be the last member, because script_begin() does not zero it. */
+    char refusal[REFUSAL_TEXT_BYTES];
+};
+
+/* script_host_install() registers this script host with the core (core/command/script_host.h). Call
+ * it during startup, before commands are registered. It needs no server, and a second call has no
+ * effect. */
+void script_host_install(void);
+
+/* script_begin() starts a run and prepares the plugin API call in `run` for the language's
+ * function. `set` is the command set (epoch.h) of the plugin that provides that function.
+ * Returns: false, after writing an error reply, if the script may not run. Otherwise the caller
+ * must call script_end(). */
+bool script_begin(struct script_run *run, struct call *call, uint8_t set,
+                  struct script_options options);
+void script_end(struct script_run *run);
+
+/* script_announce() tells the other nodes about the script that this thread is running, if there is
+ * one and if that is due. */
+void script_announce(struct server *server);
+
+/* metadata_of() returns the replicated metadata, which includes the script cache, of the first
+ * partition that the call has locked. */
+static inline struct metadata *metadata_of(const struct call *call)
+{
+    return store_partition(call->store, call_first(call))->metadata;
+}
+
+/* ---- shared by the files of the script host -------------------------------------------------- */
+
+static inline struct script_run *script_run_of(struct loom_script *script)
+{
+    return (struct script_run *)(void *)script;
+}
+static inline struct script_reply *script_reply_of(const struct script_run *run)
+{
+    return &run->buffers->replies[run->n_commands % 2];
+}
+/* script_stop() ends the run for `reason`, unless it has already ended. script_end() then rolls it
+ * back. The function returns LOOM_E_CANCELLED. */
+int script_stop(struct script_run *run, enum unit_stop reason);
+/* script_count_error() adds run->last_error to the statistics, and clears it. */
+void script_count_error(struct script_run *run);
+
+/* These functions implement the members `run` and `may_run` of struct loom_script. */
+int script_call(struct loom_script *script, uint32_t argc, const struct loom_span *argv, bool resp3,
+                struct loom_span *ret);
+int script_may_call(struct loom_script *script, uint32_t argc, const struct loom_span *argv);
+
+#endif

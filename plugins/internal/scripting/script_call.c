@@ -1,0 +1,350 @@
+/* This file checks and executes the commands that a script calls. */
+#include <stdio.h>
+
+#include "core/base/clock.h"
+#include "core/command/call.h"
+#include "core/command/pending_reply.h"
+#include "core/command/stats.h"
+#include "core/store/pool.h"
+#include "plugins/internal/acl/category.h"
+#include "plugins/internal/scripting/script.h"
+
+/* ---- may it run? ----------------------------------------------------------------------------- */
+
+static bool nested_is(const struct command *def, const char *name)
+{
+    return strcmp(def->name, name) == 0;
+}
+
+/* nested_is_wait() returns true for WAIT and WAITAOF. In a script they return 0 immediately,
+ * because a script cannot block and its writes have not been replicated yet. */
+static bool nested_is_wait(const struct command *def)
+{
+    return nested_is(def, "wait") || nested_is(def, "waitaof");
+}
+
+/* nested_is_callable() returns true if a script may call a command that accesses no keys. Such a
+ * command must need no connection, and must not wait for a thread that may need a partition. */
+static bool nested_is_callable(const struct call *call, const struct command *def)
+{
+    static const char *const anywhere[] = {"time", "select", "ping", "echo", "wait", "waitaof"};
+    static const char *const on_server[] = {
+        "asking", "cluster",    "command", "commandlog", "info",      "lastsave", "lolwut",
+        "memory", "pfselftest", "pubsub",  "readonly",   "readwrite", "slowlog"};
+    const struct slice parent = slice_of(def->name, strcspn(def->name, "|"));
+
+    if (def->run == cmd_help) return true;
+    for (size_t i = 0; i < sizeof anywhere / sizeof *anywhere; i++)
+        if (slice_is(parent, anywhere[i])) return true;
+    if (server_of(call) == NULL || (slice_is(parent, "cluster") && (def->flags & COMMAND_ADMIN)))
+        return false;
+    for (size_t i = 0; i < sizeof on_server / sizeof *on_server; i++)
+        if (slice_is(parent, on_server[i])) return true;
+    return false;
+}
+
+/* nested_refusal() returns an error message if the command may not run in this script, and NULL
+ * otherwise. */
+static const char *nested_refusal(const struct script_run *run, const struct command *def)
+{
+    const struct call *call = run->api_call.call;
+
+    if ((def->flags & (COMMAND_NO_SCRIPT | COMMAND_NO_MULTI | COMMAND_UNLOCKED)) ||
+        (!(def->flags & (COMMAND_READ | COMMAND_WRITE | COMMAND_PUBLISHES)) &&
+         !nested_is_callable(call, def)))
+        return "This command is not allowed from script";
+    if (run->options.read_only && (def->flags & (COMMAND_WRITE | COMMAND_PUBLISHES)))
+        return "Write commands are not allowed from read-only scripts.";
+    /* Other commands for all keys apply to the script's Raft group, as to a shard in Valkey. */
+    if (def->shape == SHAPE_TWO_DBS &&
+        call_end(call) - call_first(call) < store_n_partitions(call->store))
+        return "SWAPDB is not supported in a cluster with more than one Raft group";
+    return NULL;
+}
+
+/* nested_find() sets call->command and checks the number of arguments. It returns an error message,
+ * or NULL on success. */
+static const char *nested_find(struct call *call)
+{
+    if (call->argc == 0) return "Please specify at least one argument for this call";
+    if (call->argc > LOOM_SCRIPT_ARGS) return "Too many arguments for a command from script";
+    call->command = command_find_in(call->argv[0], call->executor->epochs);
+    if (call->command == NULL) return "Unknown command called from script";
+    if ((call->command->flags & COMMAND_SUBCOMMANDS) && call->argc > 1) {
+        const struct command *child = command_child(call->command, call->argv[1]);
+
+        if (child != NULL && command_is_active(child, call->executor->epochs))
+            call->command = child;
+    }
+    return command_takes(call->command, call->argc)
+               ? NULL
+               : "Wrong number of args calling command from script";
+}
+
+static bool nested_is_allowed(struct script_run *run, const struct call *call, struct refusal *ret)
+{
+    const struct permissions *permissions = run->session.permissions;
+
+    if (permissions == NULL) return true;
+    return permissions_allow(permissions, call->command, call->argc, call->argv, run->session.db,
+                             ret);
+}
+
+/* nested_authorize() checks the command against the ACL permissions of the script's caller. It
+ * returns an error message, or NULL if the command is allowed. */
+static const char *nested_authorize(struct script_run *run, const struct call *call)
+{
+    const struct execute_hooks *hooks = &call->executor->hooks;
+    struct refusal refusal;
+
+    if (nested_is_allowed(run, call, &refusal)) return NULL;
+    if (hooks->refused != NULL) hooks->refused(run->api_call.call, &refusal);
+    return refusal_text(&refusal, run->session.permissions, false, run->refusal);
+}
+
+static bool is_declared_slot(const struct call *script, uint16_t slot)
+{
+    struct key_positions positions;
+
+    command_key_positions(script->command, script->argc, script->argv, &positions);
+    for (uint32_t i = 0; i < positions.n; i++) {
+        struct slice name = script->argv[key_positions_at(&positions, i)];
+
+        if (store_slot(script->store, name, script->session->db) == slot) return true;
+    }
+    return false;
+}
+
+/* note_slot() counts a script once if it uses a slot that it did not declare, because that slot may
+ * be in another Raft group after a split. HASH_SLOTS stands for all slots of the database. */
+static void note_slot(struct script_run *run, uint16_t slot)
+{
+    const struct call *script = run->api_call.call;
+    uint8_t db = run->session.db;
+
+    if (script->n_partitions == 0 || run->has_left_slots || run->known_slot == slot + 1) return;
+    if ((store_unsharded(script->store) >> db & 1) ? db == script->session->db
+                                                   : is_declared_slot(script, slot)) {
+        run->known_slot = slot + 1;
+        return;
+    }
+    run->has_left_slots = true;
+    store_note_cross_slot(script->store, db, script->command->name, script->now_ms);
+}
+
+/* nested_make_keys() sets call->keys. The keys need not be declared, but they must be in the locked
+ * partitions. It returns an error message, or NULL on success. */
+static const char *nested_make_keys(struct script_run *run, struct call *call)
+{
+    struct executor *x = call->executor;
+    struct key_positions positions;
+
+    if (!command_key_positions(call->command, call->argc, call->argv, &positions) ||
+        positions.n > LOOM_SCRIPT_ARGS)
+        return "syntax error";
+    if (!executor_keys(x, positions.n)) return script_stop(run, UNIT_NOMEM), "out of memory";
+    if (positions.n == 0 && (call->command->flags & COMMAND_ROUTED)) note_slot(run, HASH_SLOTS);
+    if (positions.n > 0 && (store_mismatched(call->store) >> call->session->db & 1) &&
+        call_end(call) - call_first(call) < store_n_partitions(call->store))
+        return "Script attempted to access a database for which the nodes have different values of "
+               "the setting 'sharded'";
+    for (uint32_t i = 0; i < positions.n; i++) {
+        struct slice name = call->argv[key_positions_at(&positions, i)];
+
+        if (name.bytes > STORE_KEY_MAX) return "key is too long";
+        store_key_make(call->store, name, call->session->db, &x->keys[i]);
+        uint32_t partition = x->keys[i].partition->index;
+
+        note_slot(run, x->keys[i].slot);
+        if (partition < call_first(call) || partition >= call_end(call))
+            return "Script attempted to access a non local key: it is in another Raft group than "
+                   "the script's KEYS; give them the same {hash tag}";
+    }
+    call->keys = x->keys;
+    call->n_keys = positions.n;
+    return NULL;
+}
+
+/* ---- running it ------------------------------------------------------------------------------ */
+
+/* nested_prepare() sets (`on`) or restores the partitions' flags around a command. A script that
+ * has already written to a pool may exceed its limit, so that it is not stopped halfway and none of
+ * its keys is evicted while it runs. server.transaction_max limits it instead. */
+static void nested_prepare(const struct script_run *run, const struct call *call, bool on)
+{
+    for (uint32_t i = 0; i < call->n_keys; i++) {
+        struct partition *p = call->keys[i].partition;
+
+        p->borrows = !on ? 0 : run->options.allows_oom ? UINT32_MAX : run->written_pools;
+    }
+}
+
+static bool nested_is_full(const struct script_run *run, const struct call *call)
+{
+    const struct pool *pool = store_pool(call->store, call->session->db);
+
+    return !(run->written_pools & pool->bit) && pool_is_full(pool);
+}
+
+/* nested_answer() replies to commands that the host answers without executing them. It returns true
+ * if it has replied. As in Valkey, the time stands still during a script. */
+static bool nested_answer(struct script_run *run, struct call *call)
+{
+    const struct command *def = call->command;
+
+    if (call->n_keys == 0 && nested_is(def, "time")) {
+        if (run->time_us == 0) run->time_us = clock_unix_us();
+        reply_array(call->reply, 2);
+        reply_bulk_int(call->reply, (int64_t)(run->time_us / 1000000));
+        reply_bulk_int(call->reply, (int64_t)(run->time_us % 1000000));
+    } else if (call->n_keys == 0 && nested_is_wait(def)) {
+        const char *none = nested_is(def, "wait") ? ":0\r\n" : "*2\r\n:0\r\n:0\r\n";
+
+        reply_raw(call->reply, none, strlen(none));
+    } else if ((def->flags & COMMAND_GROWS) && !run->options.allows_oom &&
+               nested_is_full(run, call)) {
+        call_failed(call, LOOM_E_NOSPACE);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/* nested_run() runs the command, and stops the script if it has reached a limit. The reply may be
+ * as large as a reply to a client. */
+static void nested_run(struct script_run *run, struct call *call)
+{
+    const struct reply *result = call->reply;
+    struct executor *x = call->executor;
+
+    reply_begin(call->reply, call->session->proto, pending_reply_limit());
+    if (!nested_answer(run, call)) {
+        /* A forwarded script may be tracked or monitored although no local client is. */
+        if ((store_writer.tracks || store_writer.is_monitored) && x->hooks.nested != NULL &&
+            !METRIC_READ(x->intercept_mask))
+            x->hooks.nested(x->hooks.arg, call);
+        nested_prepare(run, call, true);
+        execute_locked(x, call);
+        nested_prepare(run, call, false);
+    }
+    enum unit_stop stop = unit_after_command(call->command);
+
+    if (stop == UNIT_RUNS && (result->failed || x->n_nomem != run->n_nomem)) stop = UNIT_NOMEM;
+    if (stop != UNIT_RUNS) script_stop(run, stop);
+    else if ((call->command->flags & COMMAND_WRITE) && *result->at != '-')
+        run->written_pools |= store_pool(call->store, call->session->db)->bit;
+}
+
+/* ---- its reply ------------------------------------------------------------------------------- */
+
+/* result_flatten() copies a reply that references blobs into one buffer. */
+static void result_flatten(const struct reply *result, struct reply *to)
+{
+    struct iovec iovecs[64];
+
+    reply_begin(to, 2, 0);
+    while (to->failed == REPLY_NO_FAILURE && to->bytes < reply_waiting(result)) {
+        size_t n = reply_iovecs(result, to->bytes, iovecs, 64);
+
+        for (size_t i = 0; i < n; i++) reply_raw(to, iovecs[i].iov_base, iovecs[i].iov_len);
+    }
+}
+
+/* nested_result() returns the command's reply as one contiguous buffer. */
+static int nested_result(struct script_run *run, const struct call *call, struct loom_span *ret)
+{
+    struct reply *text = &script_reply_of(run)->text;
+
+    if (run->has_ended) return LOOM_E_CANCELLED;
+    if (call->reply->n_blobs > 0) result_flatten(call->reply, text);
+    else text = call->reply;
+    *ret = (struct loom_span){text->at, text->bytes};
+    return text->failed == REPLY_NO_FAILURE ? 0 : script_stop(run, UNIT_NOMEM);
+}
+
+/* ---- for the script -------------------------------------------------------------------------- */
+
+static struct call nested_make(struct script_run *run, uint32_t argc, const struct loom_span *argv)
+{
+    const struct call *outer = run->api_call.call;
+
+    return (struct call){.executor = outer->executor,
+                         .store = outer->store,
+                         .session = &run->session,
+                         .reply = &script_reply_of(run)->result,
+                         .argc = argc,
+                         .argv = (const struct slice *)(const void *)argv,
+                         .now_ms = outer->now_ms,
+                         .first_partition = outer->first_partition,
+                         .n_partitions = outer->n_partitions,
+                         .locked = true,
+                         .is_from_script = true,
+                         .detached = true};
+}
+
+void script_count_error(struct script_run *run)
+{
+    if (run->last_error[0] == '\0') return;
+    stats_count_error(run->api_call.call->executor, NULL,
+                      slice_of(run->last_error, strlen(run->last_error)));
+    run->last_error[0] = '\0';
+}
+
+/* nested_count() updates the command statistics of the node that runs the script. result.at is NULL
+ * if the command was refused. */
+static void nested_count(struct script_run *run, const struct call *call, struct loom_span result)
+{
+    struct slice error = {0};
+
+    if (result.at == NULL) error = slice_of("ERR", 3);
+    else if (*result.at == '-') error = slice_of(result.at + 1, result.bytes - 1);
+    bool is_oom = error.bytes > 4 && memcmp(error.at, "OOM ", 4) == 0;
+
+    if (call->command != NULL)
+        stats_count_nested(call->executor, call->command, result.at != NULL && !is_oom,
+                           error.at != NULL);
+    script_count_error(run);
+    if (error.at != NULL)
+        snprintf(run->last_error, sizeof run->last_error, "%.*s",
+                 CMD_SHOWN(error, sizeof run->last_error - 1));
+}
+
+int script_may_call(struct loom_script *script, uint32_t argc, const struct loom_span *argv)
+{
+    struct script_run *run = script_run_of(script);
+    struct call call = nested_make(run, argc, argv);
+    /* A script may never call LOOM.ONCE. */
+    bool may = nested_find(&call) == NULL && call.command->shape != SHAPE_WRAPPER &&
+               nested_is_allowed(run, &call, &(struct refusal){0});
+
+    return run->has_ended ? LOOM_E_CANCELLED : may;
+}
+
+int script_call(struct loom_script *script, uint32_t argc, const struct loom_span *argv, bool resp3,
+                struct loom_span *ret)
+{
+    struct script_run *run = script_run_of(script);
+
+    run->n_commands++;
+    run->session.proto = resp3 ? 3 : 2;
+    if (run->has_ended) return LOOM_E_CANCELLED;
+    struct call call = nested_make(run, argc, argv);
+    const char *error =
+        run->options.only_compiles ? "No command runs while code is compiled" : nested_find(&call);
+
+    if (error == NULL) error = nested_refusal(run, call.command);
+    if (error == NULL) error = nested_authorize(run, &call);
+    if (error == NULL) error = nested_make_keys(run, &call);
+    if (error != NULL) script->go_on(script);
+    if (run->has_ended) return LOOM_E_CANCELLED;
+    if (error != NULL) {
+        nested_count(run, &call, (struct loom_span){0});
+        *ret = (struct loom_span){error, strlen(error)};
+        return error == run->refusal ? LOOM_E_DENIED : LOOM_E_INVALID;
+    }
+    nested_run(run, &call);
+    int rc = nested_result(run, &call, ret);
+
+    if (rc == 0) nested_count(run, &call, *ret);
+    return rc;
+}

@@ -1,0 +1,254 @@
+/* This file implements SORT and SORT_RO. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "core/command/session.h"
+#include "core/command/unit.h"
+#include "core/store/dry_run.h"
+#include "core/store/object.h"
+#include "core/store/pool.h"
+#include "plugins/command/common/rdb_value.h"
+#include "plugins/common/rdb.h"
+#include "plugins/internal/sort/sort.h"
+
+#define RDB_LIST 1
+#define TOO_LARGE "ERR SORT would need more than 512 MiB"
+#define NO_WEIGHT SIZE_MAX
+
+struct sort_item {
+    struct slice element;
+    double score;
+    /* For ALPHA with BY: the weight's offset in weights, or NO_WEIGHT, and its size. */
+    size_t weight_at, weight_bytes;
+};
+
+struct sort {
+    struct source source;
+    uint32_t by, store; /* Argument indexes of the BY pattern and the STORE key, or 0. */
+    uint32_t n_gets;
+    bool descending, alpha, unsorted;
+    int64_t offset, count;
+    struct sort_item *items;
+    struct object_buffer weights, payload;
+};
+
+/* ---- options --------------------------------------------------------------------------------- */
+
+/* sort_option_width() returns the number of arguments that the option at index i takes, including
+ * its name. It returns 0 for an invalid option. */
+static uint32_t sort_option_width(const struct call *call, uint32_t i)
+{
+    struct slice word = call->argv[i];
+    uint32_t width = 0;
+
+    if (slice_is(word, "asc") || slice_is(word, "desc") || slice_is(word, "alpha")) width = 1;
+    else if (slice_is(word, "by") || slice_is(word, "get")) width = 2;
+    else if (slice_is(word, "store") && (call->command->flags & COMMAND_WRITE)) width = 2;
+    else if (slice_is(word, "limit")) width = 3;
+    return width <= call->argc - i ? width : 0;
+}
+
+static bool sort_parse(struct call *call, struct sort *s)
+{
+    for (uint32_t i = 2, width; i < call->argc; i += width) {
+        struct slice word = call->argv[i];
+
+        width = sort_option_width(call, i);
+        if (width == 0) return call_syntax_error(call);
+        if (slice_is(word, "limit")) {
+            if (!call_i64(call, i + 1, &s->offset) || !call_i64(call, i + 2, &s->count))
+                return false;
+        } else if (slice_is(word, "by")) {
+            s->by = i + 1;
+            s->unsorted |= memchr(call->argv[s->by].at, '*', call->argv[s->by].bytes) == NULL;
+        } else if (slice_is(word, "get")) {
+            s->n_gets++;
+        } else if (slice_is(word, "store")) {
+            s->store = i + 1;
+        } else if (slice_is(word, "alpha")) {
+            s->alpha = true;
+        } else {
+            s->descending = slice_is(word, "desc");
+        }
+    }
+    return true;
+}
+
+/* ---- the order ------------------------------------------------------------------------------- */
+
+static bool sort_buffer_fits(struct sort *s, const struct object_buffer *buffer)
+{
+    struct call *call = s->source.call;
+    uint64_t max_bytes =
+        s->store == 0
+            ? 0
+            : (uint64_t)METRIC_READ(store_pool(call->store, call->session->db)->max_bytes);
+
+    if (buffer->failed) return source_fail(&s->source, NULL);
+    if (max_bytes != 0 && buffer->bytes > max_bytes) return call_failed(call, LOOM_E_NOSPACE);
+    return buffer->bytes <= STORE_VALUE_MAX || source_fail(&s->source, TOO_LARGE);
+}
+
+static bool sort_weigh(struct sort *s, struct sort_item *item)
+{
+    struct slice weight = item->element;
+
+    if (s->by != 0 &&
+        !source_lookup(&s->source, s->source.call->argv[s->by], item->element, &weight))
+        return false;
+    if (weight.at == NULL || (s->alpha && s->by == 0)) return true;
+    if (!s->alpha)
+        return span_to_double(span_of(weight.at, weight.bytes), &item->score) ||
+               source_fail(&s->source, "ERR One or more scores can't be converted into double");
+    item->weight_at = s->weights.bytes;
+    item->weight_bytes = weight.bytes;
+    if (weight.bytes > 0) object_buffer_write(&s->weights.writer, weight.at, weight.bytes);
+    /* The extra byte gives an empty weight a valid address. */
+    object_buffer_write(&s->weights.writer, "", 1);
+    return sort_buffer_fits(s, &s->weights);
+}
+
+/* Items compare equal only if their elements are equal, so every sorting algorithm gives the same
+ * reply. */
+static int sort_compare(const void *left, const void *right, void *weights)
+{
+    const struct sort_item *a = left, *b = right;
+    int order = (a->score > b->score) - (a->score < b->score);
+
+    if (order == 0) order = (a->weight_at != NO_WEIGHT) - (b->weight_at != NO_WEIGHT);
+    if (order == 0 && a->weight_at != NO_WEIGHT)
+        order = span_compare(span_of((char *)weights + a->weight_at, a->weight_bytes),
+                             span_of((char *)weights + b->weight_at, b->weight_bytes));
+    if (order != 0) return order;
+    return span_compare(span_of(a->element.at, a->element.bytes),
+                        span_of(b->element.at, b->element.bytes));
+}
+
+/* sort_arrange() sorts the items in ascending order. */
+static bool sort_arrange(struct sort *s)
+{
+    uint64_t n = s->source.n_elements;
+
+    if (n == 0) return true;
+    /* A set has no order to keep or reverse. It is sorted anyway if the result is stored or
+     * returned to a script, so that the result is deterministic. */
+    if (s->unsorted && s->source.kind == SOURCE_SET) {
+        s->unsorted = s->store == 0 && !s->source.call->is_from_script;
+        s->descending &= !s->unsorted;
+        s->alpha = true;
+        s->by = 0;
+    }
+    s->items = mem_alloc(MEM_BUFFER, n * sizeof *s->items);
+    if (s->items == NULL) return source_fail(&s->source, NULL);
+    for (uint64_t i = 0; i < n; i++) {
+        s->items[i] =
+            (struct sort_item){.element = source_next(&s->source), .weight_at = NO_WEIGHT};
+        if (!s->unsorted && !sort_weigh(s, &s->items[i])) return false;
+    }
+    if (!s->unsorted) qsort_r(s->items, n, sizeof *s->items, sort_compare, s->weights.at);
+    return true;
+}
+
+/* ---- the result ------------------------------------------------------------------------------ */
+
+static bool sort_put(struct sort *s, struct slice value)
+{
+    struct reply *reply = s->source.call->reply;
+
+    if (s->store != 0) {
+        rdb_write_string(&s->payload.writer, span_of(value.at, value.bytes));
+        return sort_buffer_fits(s, &s->payload);
+    }
+    if (value.at == NULL) reply_null(reply);
+    else reply_bulk(reply, value.at, value.bytes);
+    if (reply->bytes - s->source.reply_start > STORE_VALUE_MAX)
+        return source_fail(&s->source, TOO_LARGE);
+    return reply->failed == REPLY_NO_FAILURE;
+}
+
+static bool sort_put_item(struct sort *s, struct slice element)
+{
+    const struct call *call = s->source.call;
+    struct slice value;
+
+    if (s->n_gets == 0) return sort_put(s, element);
+    for (uint32_t i = 2; i < call->argc; i += sort_option_width(call, i))
+        if (slice_is(call->argv[i], "get") &&
+            !(source_lookup(&s->source, call->argv[i + 1], element, &value) && sort_put(s, value)))
+            return false;
+    return true;
+}
+
+static void sort_store(struct sort *s, uint64_t n_values)
+{
+    static const char tail[RDB_TAIL_BYTES];
+    struct call *call = s->source.call;
+
+    object_buffer_write(&s->payload.writer, tail, sizeof tail);
+    if (!sort_buffer_fits(s, &s->payload)) return;
+    size_t bytes = n_values > 0 ? rdb_seal(s->payload.at, s->payload.bytes - sizeof tail, 0) : 0;
+
+    if (source_restore(&s->source, call->argv[s->store], slice_of(s->payload.at, bytes)))
+        reply_int(call->reply, (int64_t)n_values);
+}
+
+static void sort_reply(struct sort *s)
+{
+    uint64_t n = s->source.n_elements, first = s->offset > 0 ? (uint64_t)s->offset : 0;
+    uint64_t count = first < n ? n - first : 0;
+
+    if (s->count >= 0 && (uint64_t)s->count < count) count = (uint64_t)s->count;
+    uint64_t n_values = count * (s->n_gets > 0 ? s->n_gets : 1);
+
+    if (s->store == 0) {
+        reply_array(s->source.call->reply, n_values);
+    } else {
+        rdb_write_byte(&s->payload.writer, RDB_LIST);
+        rdb_write_length(&s->payload.writer, n_values);
+    }
+    for (uint64_t i = first; i < first + count; i++)
+        if (!sort_put_item(s, s->items[s->descending ? n - 1 - i : i].element)) return;
+    if (s->store != 0 && unit_poll() == UNIT_RUNS) sort_store(s, n_values);
+}
+
+static void run_sort(struct call *call)
+{
+    struct sort s = {.count = -1, .weights = OBJECT_BUFFER, .payload = OBJECT_BUFFER};
+    const size_t reply_start = call->reply->bytes;
+    struct unit unit;
+
+    if (!sort_parse(call, &s)) return;
+    unit_begin(&unit, call, UNIT_COMMAND, false);
+    if (source_open(&s.source, call) && sort_arrange(&s)) sort_reply(&s);
+    unit_end(&unit, reply_start);
+    source_close(&s.source);
+    mem_free(MEM_BUFFER, s.items);
+    mem_free(MEM_BUFFER, s.weights.at);
+    mem_free(MEM_BUFFER, s.payload.at);
+}
+
+/* ---- the table ------------------------------------------------------------------------------- */
+
+#define LIKE_A_SCRIPT (COMMAND_SCRIPT | COMMAND_ALL_KEYS)
+#define SYNTAX "key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA]"
+
+static const struct loom_keys sort_keys[LOOM_KEY_GROUPS] = {
+    LOOM_KEY(LOOM_KEY_READ, 1),
+    {.access = LOOM_KEY_OVERWRITE, .first = 1, .last = 1, .search_from = 2, .after = "store"}};
+
+const struct command sort_commands[] = {
+    CMD_DEF("sort", run_sort, -2, COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS | LIKE_A_SCRIPT,
+            "generic", "1.0.0", SYNTAX " [STORE destination]",
+            "Sorts the elements of a list, set or sorted set, and returns or stores them.",
+            CMD_KEYS(1, -1, 1), .key_groups = sort_keys,
+            .acl.categories = LOOM_CATEGORY_DANGEROUS | LOOM_CATEGORY_LIST | LOOM_CATEGORY_SET |
+                              LOOM_CATEGORY_SORTEDSET,
+            .excluded_categories = LOOM_CATEGORY_KEYSPACE, .shape = SHAPE_KEY_PATTERNS),
+    CMD_DEF("sort_ro", run_sort, -2, COMMAND_READ | LIKE_A_SCRIPT, "generic", "7.0.0", SYNTAX,
+            "Returns the sorted elements of a list, set or sorted set.", CMD_KEYS(1, 1, 1),
+            .acl.categories = LOOM_CATEGORY_DANGEROUS | LOOM_CATEGORY_LIST | LOOM_CATEGORY_SET |
+                              LOOM_CATEGORY_SORTEDSET,
+            .excluded_categories = LOOM_CATEGORY_KEYSPACE, .shape = SHAPE_KEY_PATTERNS),
+    {0},
+};

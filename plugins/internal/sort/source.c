@@ -1,0 +1,182 @@
+/* This file implements the reading of SORT's input that sort.h describes. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "core/command/execute.h"
+#include "core/command/session.h"
+#include "core/store/logged.h"
+#include "core/store/types.h"
+#include "plugins/common/reply_parse.h"
+#include "plugins/internal/sort/sort.h"
+
+#define POLL_LOOKUPS 256u /* SORT polls for a timeout after this many patterns. */
+#define WORD(text) {text, sizeof text - 1}
+
+bool source_fail(struct source *s, const char *text)
+{
+    reply_rewind(s->call->reply, s->reply_start);
+    if (text == NULL) call_failed(s->call, LOOM_E_NOMEM);
+    else reply_error(s->call->reply, "%s", text);
+    return false;
+}
+
+/* source_key() resolves a key name, and fails unless the key is in a locked partition. */
+static bool source_key(struct source *s, struct slice name, struct store_key *ret)
+{
+    const struct call *call = s->call;
+
+    if (name.bytes > STORE_KEY_MAX) return source_fail(s, "ERR key is too long");
+    store_key_make(call->store, name, call->session->db, ret);
+    if (call->n_partitions != 0 && !s->has_left_slot &&
+        ret->slot != store_slot(call->store, call->argv[1], call->session->db)) {
+        s->has_left_slot = true;
+        store_note_cross_slot(call->store, call->session->db, call->command->name, call->now_ms);
+    }
+    if (ret->partition->index >= call_first(call) && ret->partition->index < call_end(call))
+        return true;
+    return source_fail(s, "ERR SORT cannot access a key in a different Raft group than the sorted "
+                          "key: give both keys the same {hash tag}");
+}
+
+static bool source_is(loom_entry *e, const char *type_name)
+{
+    const struct loom_type *type = value_type(e);
+
+    return type != NULL && strcmp(type->name, type_name) == 0;
+}
+
+/* source_run() runs a nested command on one key. The reply is contiguous, because the plugin API
+ * copies values into it. */
+static bool source_run(struct source *s, const struct store_key *key, uint32_t argc,
+                       const struct slice *argv, struct reply *to)
+{
+    struct call call = *s->call;
+    uint64_t n_nomem = call.executor->n_nomem;
+
+    call.command = command_find(argv[0]);
+    call.argc = argc;
+    call.argv = argv;
+    call.blobs = NULL;
+    call.keys = key;
+    call.n_keys = 1;
+    call.reply = to;
+    call.locked = call.detached = call.suppress_events = true;
+    reply_begin(to, 2, 0);
+    execute_locked(call.executor, &call);
+    if (to->failed != REPLY_NO_FAILURE || call.executor->n_nomem != n_nomem)
+        return source_fail(s, NULL);
+    if (to->at[0] != '-') return true;
+    to->at[to->bytes - 2] = '\0';
+    return source_fail(s, to->at + 1);
+}
+
+/* take_bulk() parses one RESP2 bulk string. For a null, the result's `at` is NULL. */
+static struct slice take_bulk(struct loom_span *rest)
+{
+    struct loom_element bulk;
+
+    reply_parse_next(rest, &bulk);
+    return bulk.kind == LOOM_NULL ? slice_of(NULL, 0) : slice_of(bulk.text.at, bulk.text.bytes);
+}
+
+bool source_open(struct source *s, struct call *call)
+{
+    static const struct {
+        const char *type;
+        struct slice command;
+        uint32_t argc;
+    } readers[] = {[SOURCE_LIST] = {"list", WORD("lrange"), 4},
+                   [SOURCE_SET] = {"set", WORD("smembers"), 2},
+                   [SOURCE_SORTED_SET] = {"zset", WORD("zrange"), 4}};
+    struct loom_element array;
+    struct store_key key;
+
+    *s = (struct source){.call = call, .reply_start = call->reply->bytes};
+    if (!source_key(s, call->argv[1], &key)) return false;
+    loom_entry *e = partition_find(&key, STORE_PEEK);
+
+    if (e == NULL) return true;
+    for (enum source_kind kind = SOURCE_LIST; kind <= SOURCE_SORTED_SET; kind++)
+        if (source_is(e, readers[kind].type)) s->kind = kind;
+    if (s->kind == SOURCE_NONE) return source_fail(s, CALL_WRONGTYPE);
+    const struct slice argv[] = {readers[s->kind].command, call->argv[1], WORD("0"), WORD("-1")};
+
+    if (!source_run(s, &key, readers[s->kind].argc, argv, &s->elements)) return false;
+    s->next = (struct loom_span){s->elements.at, s->elements.bytes};
+    reply_parse_next(&s->next, &array);
+    s->n_elements = (uint64_t)array.n;
+    return true;
+}
+
+void source_close(struct source *s)
+{
+    value_release(&s->view);
+    reply_free(&s->elements);
+    reply_free(&s->nested_reply);
+    mem_free(MEM_BUFFER, s->name);
+}
+
+struct slice source_next(struct source *s) { return take_bulk(&s->next); }
+
+/* source_read() reads a string value, or a hash field if field.at is not NULL. */
+static bool source_read(struct source *s, struct slice name, struct slice field, struct slice *ret)
+{
+    struct store_key key;
+
+    if (!source_key(s, name, &key)) return false;
+    loom_entry *e = partition_find(&key, field.at == NULL ? STORE_READ : STORE_PEEK);
+
+    if (e == NULL || !(field.at == NULL ? call_is_string(e) : source_is(e, "hash"))) return true;
+    if (field.at == NULL) {
+        int rc = value_read(key.partition, e, &s->view);
+
+        if (rc != 0) return source_fail(s, rc == LOOM_E_IO ? CALL_IOERR : NULL);
+        *ret = slice_of(s->view.bytes > 0 ? s->view.at : "", s->view.bytes);
+        return true;
+    }
+    if (!source_run(s, &key, 3, (struct slice[]){WORD("hget"), name, field}, &s->nested_reply))
+        return false;
+    *ret = take_bulk(&(struct loom_span){s->nested_reply.at, s->nested_reply.bytes});
+    return true;
+}
+
+bool source_lookup(struct source *s, struct slice pattern, struct slice element, struct slice *ret)
+{
+    const char *star = memchr(pattern.at, '*', pattern.bytes), *end = pattern.at + pattern.bytes;
+    struct slice field = {NULL, 0};
+
+    if (++s->n_lookups % POLL_LOOKUPS == 0 && unit_poll() != UNIT_RUNS) return false;
+    value_release(&s->view);
+    s->view = (struct value_view){0};
+    *ret = slice_is(pattern, "#") ? element : field;
+    if (star == NULL) return true;
+    const char *arrow = memmem(star, (size_t)(end - star), "->", 2);
+
+    if (arrow != NULL && arrow + 2 < end) {
+        field = slice_of(arrow + 2, (size_t)(end - arrow - 2));
+        end = arrow;
+    }
+    size_t before = (size_t)(star - pattern.at), after = (size_t)(end - star - 1);
+
+    if (before + element.bytes + after > STORE_KEY_MAX) return true;
+    if (s->name == NULL && (s->name = mem_alloc(MEM_BUFFER, STORE_KEY_MAX)) == NULL)
+        return source_fail(s, NULL);
+    memcpy(s->name, pattern.at, before);
+    memcpy(s->name + before, element.at, element.bytes);
+    memcpy(s->name + before + element.bytes, star + 1, after);
+    return source_read(s, slice_of(s->name, before + element.bytes + after), field, ret);
+}
+
+bool source_restore(struct source *s, struct slice key, struct slice payload)
+{
+    const struct slice restore[] = {WORD("restore"), key, WORD("0"), payload, WORD("replace")};
+    const struct slice del[] = {WORD("del"), key};
+    struct store_key made;
+
+    if (!source_key(s, key, &made)) return false;
+    if (payload.bytes == 0) return source_run(s, &made, 2, del, &s->nested_reply);
+    if (!source_run(s, &made, 5, restore, &s->nested_reply)) return false;
+    observer_event(&made, LOOM_EVENT_LIST, "sortstore");
+    return true;
+}

@@ -1,0 +1,87 @@
+/* This file creates and ends jobs (see job.h). */
+#include "plugins/internal/sources/job.h"
+
+#include "core/base/mem.h"
+
+static struct job *job_new(struct source *source, struct slice key, uint64_t since_ms)
+{
+    struct job *job = mem_alloc(MEM_OTHER, sizeof *job + key.bytes);
+
+    if (job == NULL) return NULL;
+    *job = (struct job){.source = source,
+                        .n_refs = 2,
+                        .since_ms = since_ms,
+                        .until_ms = clock_boot_ms() + 2 * job_load_limit_ms(source),
+                        .key = slice_of(memcpy(job + 1, key.at, key.bytes), key.bytes)};
+    return job;
+}
+
+struct job *job_join_load(struct source *source, struct slice key, uint64_t client)
+{
+    uint64_t hash = sources_hash(key);
+    struct job *job;
+
+    for (struct index_node *node = index_chain(&source->loads, hash); node; node = node->next) {
+        job = (struct job *)node;
+        if (!slice_equal(job->key, key)) continue;
+        job->n_refs++;
+        return job;
+    }
+    if (source->loads.n >= JOB_LOADS_MAX || (job = job_new(source, key, clock_boot_ms())) == NULL)
+        return NULL;
+    job->node.hash = hash;
+    if (index_add(&source->loads, &job->node) != 0) {
+        mem_free(MEM_OTHER, job);
+        return NULL;
+    }
+    job->is_load = true;
+    job->client = client;
+    TAILQ_INSERT_TAIL(&source->queued, job, link);
+    pthread_cond_signal(&source->has_loads);
+    return job;
+}
+
+/* Background loads leave most of the queue to the loads that clients wait for. */
+void job_start_background(struct source *source, struct slice key, uint64_t client)
+{
+    pthread_mutex_lock(&sources.lock);
+    struct job *job =
+        source->loads.n < JOB_LOADS_MAX / 4 ? job_join_load(source, key, client) : NULL;
+
+    if (job != NULL) job_release(job);
+    pthread_mutex_unlock(&sources.lock);
+}
+
+struct job *job_confirm(struct source *source, struct slice name, uint64_t since_ms)
+{
+    struct job *job = job_new(source, name, since_ms);
+
+    if (job == NULL) return NULL;
+    TAILQ_INSERT_TAIL(&source->confirmations, job, link);
+    pthread_cond_signal(&source->has_confirmations);
+    return job;
+}
+
+void job_finish(struct job *job, enum job_outcome outcome, const char *error)
+{
+    if (job->is_load) index_remove(&job->source->loads, &job->node);
+    job->outcome = outcome;
+    snprintf(job->error, sizeof job->error, "%s", error);
+    job_release(job);
+}
+
+void job_finish_all(struct job_queue *queue)
+{
+    for (struct job *job = TAILQ_FIRST(queue), *next; job != NULL; job = next) {
+        next = TAILQ_NEXT(job, link);
+        job_finish(job, JOB_FAILED, "");
+    }
+    TAILQ_INIT(queue);
+}
+
+void job_release(struct job *job)
+{
+    if (--job->n_refs > 0) return;
+    mem_free(MEM_BUFFER, job->value);
+    mem_free(MEM_OTHER, job);
+}

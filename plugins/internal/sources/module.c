@@ -1,0 +1,118 @@
+/* This file starts and stops the sources together with the node. */
+#include "core/base/log.h"
+#include "plugins/internal/sources/backlog.h"
+#include "plugins/internal/sources/job.h"
+#include "plugins/internal/sources/state.h"
+
+struct sources sources = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static int sources_check_config(const struct config *config, struct error *error)
+{
+    static const uint64_t now_ms = 0;
+    int rc = sources_configure((struct config *)(uintptr_t)config, &now_ms, error);
+
+    sources_free();
+    return rc;
+}
+
+static int sources_prepare(struct server *server, struct error *error)
+{
+    int rc = sources_configure(server->config, &server->plugin_now_ms, error);
+
+    if (rc != 0 || sources.n == 0) return rc;
+    sources.server = server;
+    sources.exec_by_group = config_find(server->config, "cluster.exec_by_group");
+    sources.seed = hash_key(server->run_id, sizeof server->run_id, 0, clock_monotonic_ns());
+    SOURCES_EACH (source) {
+        TAILQ_INIT(&source->queued);
+        TAILQ_INIT(&source->claimed);
+        TAILQ_INIT(&source->confirmations);
+        pthread_cond_init(&source->has_loads, NULL);
+        pthread_cond_init(&source->has_writes, NULL);
+        pthread_cond_init(&source->has_confirmations, NULL);
+        LOG_INFO(
+            "source", "source configured: %s serves the prefix '%s' in database %u with plugin %s",
+            source->name, source->settings.prefix, source->settings.db, source->settings.plugin);
+    }
+    state_init();
+    backlog_open(server->store);
+    guard_wrap_commands();
+    if (command_register(sources_commands) == 0) return 0;
+    return error_set(error, LOOM_E_LIMIT,
+                     "too many commands to add those of sources. Disable a command plugin");
+}
+
+static int sources_load(struct server *server, struct error *error)
+{
+    (void)error;
+    if (server->cluster != NULL)
+        server->broadcast->listen(server->cluster, BROADCAST_SOURCES, sources_compare, NULL);
+    if (sources.n != 0) server_set_intercept(server, INTERCEPT_SOURCE, true);
+    return 0;
+}
+
+static int sources_serve(struct server *server, struct error *error)
+{
+    (void)server;
+    SOURCES_EACH (source) {
+        bool ok = !source->env.stores || worker_spawn(source, writer_step);
+
+        if (!source->env.stores && METRIC_READ(source->backlog.bytes) != 0)
+            LOG_WARN("source", SOURCE_STRANDED, source->section);
+        if (source->settings.write == SOURCE_WRITE_THROUGH)
+            ok = ok && worker_spawn(source, confirmer_step);
+        for (uint32_t i = 0; ok && i < source->settings.n_threads; i++)
+            ok = worker_spawn(source, loader_step);
+        if (!ok)
+            return error_set(error, LOOM_E_NOMEM,
+                             "cannot start the threads of [%s]. Lower its setting threads",
+                             source->section);
+    }
+    return 0;
+}
+
+static void sources_detach(struct server *server)
+{
+    (void)server;
+    /* After this, no worker posts to an I/O thread, which is about to end. */
+    pthread_mutex_lock(&sources.lock);
+    METRIC_SET(sources.is_stopping, true);
+    pthread_mutex_unlock(&sources.lock);
+}
+
+static void sources_halt(struct server *server)
+{
+    (void)server;
+    workers_join();
+}
+
+static void sources_close(struct server *server)
+{
+    if (sources.server != NULL) backlog_close(server->store);
+    SOURCES_EACH (source) {
+        job_finish_all(&source->queued);
+        job_finish_all(&source->claimed);
+        job_finish_all(&source->confirmations);
+    }
+    sources_free();
+}
+
+const struct module sources_module = {
+    .name = "sources",
+    .options = &sources_options,
+    .statistics =
+        (const struct statistics_source[]){
+            {STATISTICS_LOOMCACHE, sources_statistics, .health = true}, {0}},
+    .start = {[MODULE_PREPARE] = sources_prepare,
+              [MODULE_LOAD] = sources_load,
+              [MODULE_SERVE] = sources_serve},
+    .stop = {[MODULE_DETACH] = sources_detach,
+             [MODULE_HALT] = sources_halt,
+             [MODULE_CLOSE] = sources_close},
+    .check_config = sources_check_config,
+    .tick = sources_announce,
+    .client_closed = sources_client_closed,
+    .command_arrived = sources_command_arrived,
+    .command_held = sources_command_held,
+    .reply_reviewed = sources_reply_reviewed,
+};

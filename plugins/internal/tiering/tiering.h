@@ -1,0 +1,23 @@
+/* This header declares the internal functions of the tiering plugin, which is active when
+ * storage.backend is not "memory". */
+#ifndef PLUGINS_INTERNAL_TIERING_TIERING_H
+#define PLUGINS_INTERNAL_TIERING_TIERING_H
+
+#include "core/server/module.h"
+
+/* These functions in waiting.c handle the module events command_arrived and command_held.
+ * waiting_arrived() returns true if the command may run now, and false if it must wait or was
+ * refused. waiting_held() starts to fetch the values of a pipelined command that cannot run yet. */
+bool waiting_arrived(struct call *call, bool again);
+void waiting_held(const struct call *call);
+/* waiting_before_sleep() starts the reads that these two functions have queued. */
+void waiting_before_sleep(struct loop *loop);
+
+/* tiering_check_types(), in type_check.c, is the types_changed hook of core/store/tier.h. It
+ * returns LOOM_E_CONFIG if a bundled data type is disabled or replaced. */
+int tiering_check_types(void *server, struct error *error);
+
+/* This function reports the backend's INFO fields, metrics and health problems. */
+void tiering_statistics(struct statistics_reader *f);
+
+#endif

@@ -1,0 +1,199 @@
+/* This file implements the tracking table, which records which client tracks which key or prefix.
+ * As in Redis, a key is identified by its name alone, regardless of the database. */
+#include "core/base/mem.h"
+#include "plugins/internal/tracking/tracking.h"
+
+/* ---- trackers -------------------------------------------------------------------------------- */
+
+static uint64_t tracker_hash(const struct tracking *t, uint64_t id)
+{
+    return hash_key(&id, sizeof id, 0, t->seed);
+}
+
+struct tracker *tracker_find(const struct tracking *t, uint64_t id)
+{
+    struct index_node *node = index_chain(&t->trackers, tracker_hash(t, id));
+
+    while (node != NULL && ((struct tracker *)node)->id != id) node = node->next;
+    return (struct tracker *)node;
+}
+
+struct tracker *tracker_get(struct tracking *t, struct conn *conn)
+{
+    struct tracker *tracker = conn->tracker;
+
+    if (tracker != NULL || (tracker = mem_zalloc(MEM_CONN, sizeof *tracker)) == NULL)
+        return tracker;
+    tracker->conn = conn;
+    tracker->id = conn->session.id;
+    tracker->node.hash = tracker_hash(t, tracker->id);
+    if (index_add(&t->trackers, &tracker->node) != 0) {
+        mem_free(MEM_CONN, tracker);
+        return NULL;
+    }
+    __atomic_store_n(&conn->tracker, tracker, __ATOMIC_RELEASE);
+    return tracker;
+}
+
+/* ---- subjects -------------------------------------------------------------------------------- */
+
+/* subject_bytes() returns the memory used by one subject, including its share of the hash index. */
+static uint64_t subject_bytes(size_t name_bytes)
+{
+    return mem_charge_of(sizeof(struct subject) + name_bytes) + 2 * sizeof(void *);
+}
+#define INTEREST_BYTES (mem_charge_of(sizeof(struct interest)) + 2 * sizeof(void *))
+
+static struct subject *subject_find(const struct tracking *t, struct slice name, bool is_prefix)
+{
+    uint64_t hash = hash_key(name.at, name.bytes, is_prefix, t->seed);
+
+    for (struct index_node *node = index_chain(&t->subjects, hash); node; node = node->next) {
+        struct subject *subject = (struct subject *)node;
+
+        if (node->hash == hash && subject->is_prefix == is_prefix &&
+            slice_equal(subject_name(subject), name))
+            return subject;
+    }
+    return NULL;
+}
+
+static void subject_count(struct tracking *t, const struct subject *subject, int by)
+{
+    METRIC_ADD(t->used_bytes, (uint64_t)by * subject_bytes(subject->bytes));
+    if (subject->is_prefix) {
+        METRIC_ADD(t->n_prefixes, (uint64_t)by);
+        t->n_of_length[subject->bytes] += (uint32_t)by;
+    } else {
+        METRIC_ADD(t->n_keys, (uint64_t)by);
+    }
+}
+
+static struct subject *subject_new(struct tracking *t, struct slice name, bool is_prefix)
+{
+    struct subject *subject = mem_zalloc(MEM_CONN, sizeof *subject + name.bytes);
+
+    if (subject == NULL) return NULL;
+    subject->node.hash = hash_key(name.at, name.bytes, is_prefix, t->seed);
+    subject->bytes = (uint16_t)name.bytes;
+    subject->is_prefix = is_prefix;
+    memcpy(subject->name, name.at, name.bytes);
+    if (index_add(&t->subjects, &subject->node) != 0) {
+        mem_free(MEM_CONN, subject);
+        return NULL;
+    }
+    /* The plugin's state starts zeroed, so the queue is initialized on first use. */
+    if (TAILQ_EMPTY(&t->keys)) TAILQ_INIT(&t->keys);
+    if (!is_prefix) TAILQ_INSERT_TAIL(&t->keys, subject, by_age);
+    subject_count(t, subject, 1);
+    return subject;
+}
+
+static void subject_trim(struct tracking *t, struct subject *subject)
+{
+    if (!LIST_EMPTY(&subject->interests)) return;
+    if (!subject->is_prefix) TAILQ_REMOVE(&t->keys, subject, by_age);
+    index_remove(&t->subjects, &subject->node);
+    subject_count(t, subject, -1);
+    mem_free(MEM_CONN, subject);
+}
+
+/* ---- interests ------------------------------------------------------------------------------- */
+
+static void interest_count(struct tracking *t, const struct interest *interest, int by)
+{
+    METRIC_ADD(t->used_bytes, (uint64_t)by * INTEREST_BYTES);
+    if (!interest->subject->is_prefix) METRIC_ADD(t->n_items, (uint64_t)by);
+}
+
+int table_add(struct tracking *t, struct tracker *reader, struct slice name, bool is_prefix)
+{
+    struct subject *subject = subject_find(t, name, is_prefix);
+
+    if (is_prefix && t->n_keys == 0 && t->used_bytes > t->max_bytes) return LOOM_E_LIMIT;
+    if (subject == NULL && (subject = subject_new(t, name, is_prefix)) == NULL) return LOOM_E_NOMEM;
+    uint64_t hash = subject->node.hash ^ reader->node.hash;
+
+    for (struct index_node *node = index_chain(&t->interests, hash); node; node = node->next) {
+        const struct interest *known = (struct interest *)node;
+
+        if (known->subject == subject && known->reader == reader) return 0;
+    }
+    struct interest *interest = mem_alloc(MEM_CONN, sizeof *interest);
+
+    if (interest != NULL)
+        *interest = (struct interest){.node.hash = hash, .subject = subject, .reader = reader};
+    if (interest == NULL || index_add(&t->interests, &interest->node) != 0) {
+        mem_free(MEM_CONN, interest);
+        subject_trim(t, subject);
+        return LOOM_E_NOMEM;
+    }
+    LIST_INSERT_HEAD(&subject->interests, interest, of_subject);
+    LIST_INSERT_HEAD(&reader->interests, interest, of_reader);
+    interest_count(t, interest, 1);
+    return 0;
+}
+
+void table_remove(struct tracking *t, struct interest *interest)
+{
+    LIST_REMOVE(interest, of_subject);
+    LIST_REMOVE(interest, of_reader);
+    index_remove(&t->interests, &interest->node);
+    interest_count(t, interest, -1);
+    subject_trim(t, interest->subject);
+    mem_free(MEM_CONN, interest);
+}
+
+/* ---- invalidating ---------------------------------------------------------------------------- */
+
+/* subject_invalidate() queues an invalidation of `key` for each reader of the subject, unless key
+ * is NULL. A key subject is then removed from the table, while a prefix stays. */
+static void subject_invalidate(struct tracking *t, struct subject *subject, const struct slice *key,
+                               uint64_t writer)
+{
+    bool is_prefix = subject->is_prefix;
+    uint32_t series = is_prefix ? (uint32_t)subject->node.hash | 1 : 0;
+
+    for (struct interest *each = LIST_FIRST(&subject->interests), *next; each; each = next) {
+        struct tracker *reader = each->reader;
+        bool is_own = reader->id == writer;
+
+        next = LIST_NEXT(each, of_subject);
+        /* The reader gets no invalidation, so it must keep tracking the key: a read that follows
+         * its write in a transaction or pipeline may have been recorded already. */
+        if (is_own && (reader->mode & MODE_NOLOOP)) continue;
+        if (key != NULL) invalidation_add(t, reader, key, series, is_own);
+        if (!is_prefix) table_remove(t, each);
+    }
+}
+
+bool table_trim(struct tracking *t, uint32_t n)
+{
+    for (; t->n_keys > 0; n--) {
+        if (t->used_bytes <= t->max_bytes && (t->max_keys == 0 || t->n_keys <= t->max_keys)) break;
+        if (n == 0) return true;
+        struct subject *oldest = TAILQ_FIRST(&t->keys);
+
+        subject_invalidate(t, oldest, (struct slice[]){subject_name(oldest)}, 0);
+    }
+    return false;
+}
+
+void table_invalidate(struct tracking *t, const struct slice *key, uint64_t writer)
+{
+    struct subject *subject;
+    struct tracker *reader;
+
+    if (key == NULL) {
+        LIST_FOREACH (reader, &t->readers, of_readers)
+            invalidation_add(t, reader, NULL, 0, reader->id == writer);
+        while (!TAILQ_EMPTY(&t->keys)) subject_invalidate(t, TAILQ_FIRST(&t->keys), NULL, 0);
+        return;
+    }
+    if (t->n_keys > 0 && (subject = subject_find(t, *key, false)) != NULL)
+        subject_invalidate(t, subject, key, writer);
+    for (size_t n = 0; t->n_prefixes > 0 && n <= key->bytes && n <= PREFIX_BYTES_MAX; n++)
+        if (t->n_of_length[n] > 0 &&
+            (subject = subject_find(t, slice_of(key->at, n), true)) != NULL)
+            subject_invalidate(t, subject, key, writer);
+}

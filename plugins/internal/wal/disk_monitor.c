@@ -1,0 +1,67 @@
+/* This file runs the timer that watches the disk of the data directory, and logs when the disk
+ * stalls and when it responds again. The timer itself never calls the disk. */
+#include "core/base/log.h"
+#include "plugins/internal/wal/state/sequencer.h"
+#include "plugins/internal/wal/wal_plugin.h"
+
+#define OBSERVE_MS 100
+/* The disk is probed this often. With the default of persistence.stall_timeout, a stall of an idle
+ * disk is reported after at most 4.5 s. */
+#define PROBE_MS 500
+
+/* share_file_faults() lets the other members know of faults outside the data directory. */
+static void share_file_faults(struct server *server)
+{
+    struct statistics_reader reader = {.server = server};
+
+    MODULES_EACH (module)
+        for (const struct statistics_source *s = module->statistics; s != NULL && s->report != NULL;
+             s++)
+            if (s->files) s->report(&reader);
+    replica_sequencer(server->replica)->set_file_faults(server->cluster, reader.file_faults);
+}
+
+static void on_observe(uv_timer_t *timer)
+{
+    struct server *server = timer->data;
+    struct disk_monitor *monitor = &wal_plugin_of(server)->disk_monitor;
+    uint32_t timeout_ms = wal_config(server->config)->persistence.stall_timeout_ms;
+    uint64_t now_ms = uv_now(&server->uv);
+    bool is_stalled = replica_watch_disk(server->replica, now_ms, timeout_ms);
+
+    if (now_ms >= monitor->next_probe_ms && !METRIC_READ(server->stopping)) {
+        monitor->next_probe_ms = now_ms + PROBE_MS;
+        replica_probe_disk(server->replica);
+        if (server->cluster != NULL) share_file_faults(server);
+    }
+    if (is_stalled == monitor->is_stalled) return;
+    monitor->is_stalled = is_stalled;
+    if (is_stalled) {
+        METRIC_ADD(monitor->n_stalls, 1);
+        LOG_ERROR("persistence",
+                  "disk stalled: an operation in %s has not returned for %u ms "
+                  "(persistence.stall_timeout). Nothing can be written there until it returns. "
+                  "Check the device and the kernel's log",
+                  wal_data_dir(server), timeout_ms);
+    } else {
+        LOG_INFO("persistence", "disk responds again: operations in %s complete",
+                 wal_data_dir(server));
+    }
+}
+
+void disk_monitor_start(struct server *server)
+{
+    uv_timer_t *timer = &wal_plugin_of(server)->disk_monitor.timer;
+
+    uv_timer_init(&server->uv, timer);
+    timer->data = server;
+    uv_timer_start(timer, on_observe, OBSERVE_MS, OBSERVE_MS);
+}
+
+void disk_monitor_stop(struct server *server)
+{
+    uv_timer_t *timer = &wal_plugin_of(server)->disk_monitor.timer;
+
+    if (timer->data != NULL) uv_close((uv_handle_t *)timer, NULL);
+    timer->data = NULL;
+}

@@ -1,0 +1,59 @@
+/* This file has the functions of log_entry.h that need neither a store nor plugins. loomctl links
+ * it. */
+#include "plugins/internal/wal/records/log_entry.h"
+
+bool log_entry_cut_notes(struct slice *rest)
+{
+    size_t bytes = rest->bytes - LOG_ENTRY_TAIL_BYTES;
+
+    if (rest->bytes < LOG_ENTRY_TAIL_BYTES ||
+        le_get(rest->at + bytes, LOG_ENTRY_TAIL_BYTES) > bytes)
+        return false;
+    rest->bytes = bytes - le_get(rest->at + bytes, LOG_ENTRY_TAIL_BYTES);
+    return true;
+}
+
+uint8_t log_entry_peek(struct slice payload, uint64_t *ret_timestamp_ms, struct slice *ret_rest)
+{
+    struct unpack u = unpack_of(payload);
+    uint8_t version = unpack_u8(&u);
+
+    *ret_timestamp_ms = unpack_u64(&u);
+    *ret_rest = slice_of("", 0);
+    if (version != LOG_ENTRY_VERSION) return u.bad ? 0 : version;
+    unpack_u8(&u);
+    for (uint8_t n = unpack_u8(&u); n > 0; n--) unpack_slice(&u, unpack_u8(&u) + 1u);
+    if (u.bad) return 0;
+    *ret_rest = unpack_rest(&u);
+    return version;
+}
+
+static bool take_bytes(const char **at, const char *end, struct slice *ret)
+{
+    uint64_t bytes;
+
+    if (!varint_take(at, end, &bytes) || bytes > (size_t)(end - *at)) return false;
+    *ret = slice_of(*at, bytes);
+    *at += bytes;
+    return true;
+}
+
+int log_entry_next(struct slice *rest, struct effect_record *record, bool *ret_is_same_key)
+{
+    struct slice key;
+
+    if (rest->bytes < 2) return rest->bytes == 0 ? 0 : LOOM_E_CORRUPT;
+    const char *at = rest->at + 2, *end = rest->at + rest->bytes;
+    uint8_t kind = (uint8_t)rest->at[0], db = (uint8_t)rest->at[1];
+    bool is_same_key = db == EFFECT_SAME_KEY && record->kind == EFFECT_PATCH;
+
+    if (!varint_take(&at, end, &record->number) || !take_bytes(&at, end, &key) ||
+        key.bytes > STORE_KEY_MAX || !take_bytes(&at, end, &record->body) ||
+        !(db < STORE_DBS || is_same_key || (db == EFFECT_ALL_DBS && kind == EFFECT_FLUSH)))
+        return LOOM_E_CORRUPT;
+    record->kind = kind;
+    if (!is_same_key) record->db = db, record->key = key;
+    if (ret_is_same_key != NULL) *ret_is_same_key = is_same_key;
+    *rest = slice_of(at, (size_t)(end - at));
+    return 1;
+}

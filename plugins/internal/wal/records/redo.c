@@ -1,0 +1,461 @@
+/* This file applies redo records to the store (see redo.h). */
+#include "plugins/internal/wal/records/redo.h"
+
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "core/command/call.h"
+#include "core/command/command_api.h"
+#include "core/command/session.h"
+#include "core/store/compact.h"
+#include "core/store/element_expiry.h"
+#include "core/store/logged.h"
+#include "core/store/metadata.h"
+#include "core/store/object.h"
+#include "core/store/store_private.h"
+#include "core/store/types.h"
+#include "core/store/waiter.h"
+
+#define SEED_BYTES 8u
+
+/* ---- locks ----------------------------------------------------------------------------------- */
+
+static bool spans(const struct redo *redo) { return redo->entry->flags & LOG_ENTRY_SPANS; }
+
+static bool covers(const struct redo *redo, const struct partition *p)
+{
+    return p->index - redo->first_partition < redo->n_partitions;
+}
+
+static bool is_locked(const struct redo *redo, const struct partition *p)
+{
+    return spans(redo) ? covers(redo, p) : p == redo->locked;
+}
+
+static void finish_object(struct redo *redo)
+{
+    if (redo->object != NULL) partition_settle(&redo->key, redo->object);
+    redo->object = NULL;
+}
+
+void redo_begin(struct redo *redo)
+{
+    for (uint32_t i = 0; spans(redo) && i < redo->n_partitions; i++)
+        partition_apply(store_partition(redo->store, redo->first_partition + i),
+                        redo->entry->timestamp_ms);
+}
+
+void redo_end(struct redo *redo)
+{
+    finish_object(redo);
+    if (redo->locked != NULL) partition_unlock(redo->locked);
+    for (uint32_t i = 0; spans(redo) && i < redo->n_partitions; i++)
+        partition_unlock(store_partition(redo->store, redo->first_partition + i));
+    store_finish_write(redo->store, redo->entry->timestamp_ms);
+}
+
+/* lock_key() makes redo->key the record's key, and locks its partition. */
+static bool lock_key(struct redo *redo, const struct effect_record *record)
+{
+    store_key_make(redo->store, record->key, record->db, &redo->key);
+    if (is_locked(redo, redo->key.partition)) return true;
+    if (!covers(redo, redo->key.partition)) return false;
+    if (redo->locked != NULL) partition_unlock(redo->locked);
+    partition_apply(redo->locked = redo->key.partition, redo->entry->timestamp_ms);
+    return true;
+}
+
+static int misplaced(struct redo *redo, uint8_t db)
+{
+    redo->misplaced_db = db;
+    return LOOM_E_CONFIG;
+}
+
+/* check_same_slots() fails for a record that needs a key to have one slot in two databases. */
+static int check_same_slots(struct redo *redo, uint8_t a, uint8_t b)
+{
+    uint32_t dbs = store_unsharded(redo->store) & (1u << a | 1u << b);
+
+    return a == b || dbs == 0 ? 0 : misplaced(redo, (uint8_t)__builtin_ctz(dbs));
+}
+
+int redo_mismatch(struct redo *redo, const struct effect_record *record)
+{
+    redo->mismatches += effect_check(record->key);
+    redo->mismatches += redo->mismatches == 0;
+    return 0;
+}
+
+/* ---- whole values ---------------------------------------------------------------------------- */
+
+static loom_entry *stored_entry(const struct store_key *key)
+{
+    return key_index_find(&key->partition->keys, &key->key);
+}
+
+static int put(struct redo *redo, const struct effect_record *record, struct store_put value)
+{
+    value.old = stored_entry(&redo->key);
+    value.expires_ms = record->number;
+    return value.value.bytes <= STORE_VALUE_MAX ? partition_put(&redo->key, &value, NULL)
+                                                : LOOM_E_CORRUPT;
+}
+
+/* A newer build of a third-party plugin writes the format of the entry's epoch, which this build
+ * supports. Its version is therefore accepted, so that the plugin can be upgraded node by node. */
+static int take_type(struct unpack *u, const struct loom_type **ret)
+{
+    struct slice name = unpack_slice(u, unpack_u8(u));
+    uint8_t version = unpack_u8(u);
+
+    if (u->bad) return LOOM_E_CORRUPT;
+    *ret = types_find(name);
+    if (*ret == NULL) return LOOM_E_UNSUPPORTED;
+    return version <= (*ret)->version || command_api_set_of_type(*ret) != EPOCH_OWN_SET
+               ? 0
+               : LOOM_E_UNSUPPORTED;
+}
+
+static int redo_packed(struct redo *redo, const struct effect_record *record)
+{
+    struct unpack u = unpack_of(record->body);
+    const struct loom_type *type;
+    int rc = take_type(&u, &type);
+
+    if (rc != 0) return rc;
+    if (!types_accept_packed(type, unpack_rest(&u))) return LOOM_E_CORRUPT;
+    return put(redo, record,
+               (struct store_put){.value = unpack_rest(&u), .kind = types_kind(type)});
+}
+
+static int redo_object(struct redo *redo, const struct effect_record *record)
+{
+    struct unpack u = unpack_of(record->body);
+    const struct loom_type *type;
+    int rc = take_type(&u, &type);
+
+    if (rc != 0 || type->decode == NULL) return rc != 0 ? rc : LOOM_E_CORRUPT;
+    struct object *object = object_new(type, redo->entry->timestamp_ms);
+
+    if (object == NULL) return LOOM_E_NOMEM;
+    object->ends_ms = unpack_u64(&u);
+    object->key_expires_ms = object->ends_ms != 0 ? record->number : 0;
+    do {
+        struct slice chunk = unpack_slice(&u, unpack_u32(&u));
+
+        rc = u.bad ? LOOM_E_CORRUPT
+                   : type->decode(object->data, &object->heap,
+                                  (struct loom_span){chunk.at, chunk.bytes});
+    } while (rc == 0 && unpack_left(&u) > 0);
+    object->charge = object->heap_bytes;
+    if (rc == 0)
+        rc = put(
+            redo, record,
+            (struct store_put){.value = {"", 0}, .blob = &object->blob, .kind = LOOM_TYPE_OBJECT});
+    loom_blob_drop(&object->blob);
+    return rc;
+}
+
+static int redo_link(struct redo *redo, const struct effect_record *record)
+{
+    struct slice body = record->body;
+    struct store_key from;
+    struct value_view view;
+
+    if (body.bytes == 0 || body.bytes > 1 + STORE_KEY_MAX || (uint8_t)body.at[0] >= STORE_DBS)
+        return LOOM_E_CORRUPT;
+    store_key_make(redo->store, slice_of(body.at + 1, body.bytes - 1), (uint8_t)body.at[0], &from);
+    if (check_same_slots(redo, record->db, (uint8_t)body.at[0]) != 0) return LOOM_E_CONFIG;
+    if (!covers(redo, from.partition)) return misplaced(redo, (uint8_t)body.at[0]);
+    if (!is_locked(redo, from.partition)) return LOOM_E_CORRUPT;
+    loom_entry *e = stored_entry(&from);
+
+    if (e == NULL || e == stored_entry(&redo->key)) return redo_mismatch(redo, record);
+    int rc = value_read(from.partition, e, &view);
+
+    if (rc != 0) return rc;
+    rc = put(
+        redo, record,
+        (struct store_put){.value = {view.at, view.bytes},
+                           .blob = view.blob,
+                           .kind = call_is_string(e) ? LOOM_TYPE_STRING : entry_type_number(e)});
+    value_release(&view);
+    return rc;
+}
+
+static int redo_named(struct redo *redo, const struct effect_record *record)
+{
+    const char *at = record->body.at;
+    uint64_t i;
+
+    if (!varint_take(&at, at + record->body.bytes, &i)) return LOOM_E_CORRUPT;
+    if (i >= redo->n_named) return redo_mismatch(redo, record);
+    struct loom_blob *blob = redo->named[i];
+
+    return put(redo, record,
+               (struct store_put){.value = {loom_blob_at(blob), blob->bytes}, .blob = blob});
+}
+
+static int redo_delete(struct redo *redo, const struct effect_record *record)
+{
+    struct partition *p = redo->key.partition;
+    loom_entry *e = stored_entry(&redo->key);
+
+    if (e == NULL) return 0;
+    if (record->number == EFFECT_EVICTED) partition_evict(p, e, redo->key.key.hash);
+    else if (record->number == EFFECT_EXPIRED) partition_remove_expired(p, e);
+    else partition_remove(&redo->key, e);
+    return 0;
+}
+
+/* ---- changes to values ----------------------------------------------------------------------- */
+
+static int redo_delta(struct redo *redo, const struct effect_record *record)
+{
+    loom_entry *e = stored_entry(&redo->key);
+    int rc = e != NULL ? partition_put_delta(&redo->key, e, record->body, record->number)
+                       : LOOM_E_CORRUPT;
+
+    return rc == LOOM_E_CORRUPT ? redo_mismatch(redo, record) : rc;
+}
+
+static int redo_splice(struct redo *redo, const struct effect_record *record)
+{
+    struct unpack u = unpack_of(record->body);
+    uint32_t check = unpack_u32(&u);
+    uint64_t bytes = record->number;
+    loom_entry *e = stored_entry(&redo->key);
+    char *at;
+
+    if (u.bad || bytes > STORE_VALUE_MAX || !effect_runs_apply(unpack_rest(&u), NULL, bytes))
+        return LOOM_E_CORRUPT;
+    if (e != NULL && !call_is_string(e)) return redo_mismatch(redo, record);
+    int rc = partition_edit(&redo->key, e, bytes, &at);
+
+    if (rc != 0) return rc;
+    effect_runs_apply(unpack_rest(&u), at, bytes);
+    if (bytes > EFFECT_SPLICE_CHECKED_BYTES) bytes = EFFECT_SPLICE_CHECKED_BYTES;
+    return effect_check(slice_of(at, bytes)) == check ? 0 : redo_mismatch(redo, record);
+}
+
+static int redo_patch_end(struct redo *redo, const struct effect_record *record)
+{
+    loom_entry *e = stored_entry(&redo->key);
+
+    if (record->body.bytes != EFFECT_CHECK_BYTES) return LOOM_E_CORRUPT;
+    partition_end_at(e, record->number);
+    if (object_due_ms(redo->object) != 0)
+        object_schedule(redo->key.partition, e, redo->key.key.hash);
+    if (object_check(redo->object) == le_get(record->body.at, EFFECT_CHECK_BYTES)) return 0;
+    return redo_mismatch(redo, record);
+}
+
+static int redo_patch(struct redo *redo, const struct effect_record *record)
+{
+    loom_entry *e = redo->object == NULL ? stored_entry(&redo->key) : NULL;
+    struct object *object = redo->object;
+
+    if (e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT &&
+        partition_change(&redo->key, &e, &object) != 0)
+        return LOOM_E_NOMEM;
+    if ((redo->object = object) == NULL) return redo_mismatch(redo, record);
+    if (record->kind == EFFECT_PATCH_END) return redo_patch_end(redo, record);
+    if (!LOOM_HAS(object->type, patch)) return redo_mismatch(redo, record);
+    int rc = object->type->patch(object->data, &object->heap,
+                                 (struct loom_span){record->body.at, record->body.bytes});
+
+    return rc == 0 || rc == LOOM_E_NOMEM ? rc : redo_mismatch(redo, record);
+}
+
+static int redo_waiter(struct redo *redo, const struct effect_record *record)
+{
+    struct unpack u = unpack_of(record->body);
+    struct waiter waiter = {.wait_id = record->number, .queue_id = unpack_u64(&u)};
+    uint64_t timeout_ms = unpack_u64(&u);
+
+    waiter.on_removal = unpack_u8(&u) != 0;
+    if (u.bad || waiter.queue_id == 0 || waiter.wait_id == 0) return LOOM_E_CORRUPT;
+    waiter.type = types_find(unpack_rest(&u));
+    waiters_expect(redo->store);
+    proxy_add(&waiter, &redo->key, timeout_ms);
+    return 0;
+}
+
+static int redo_keyed(struct redo *redo, const struct effect_record *record)
+{
+    loom_entry *e;
+
+    switch (record->kind) {
+    case EFFECT_STRING: return put(redo, record, (struct store_put){.value = record->body});
+    case EFFECT_PACKED: return redo_packed(redo, record);
+    case EFFECT_OBJECT: return redo_object(redo, record);
+    case EFFECT_DELTA: return redo_delta(redo, record);
+    case EFFECT_SPLICE: return redo_splice(redo, record);
+    case EFFECT_PATCH:
+    case EFFECT_PATCH_END: return redo_patch(redo, record);
+    case EFFECT_DELETE: return redo_delete(redo, record);
+    /* The key is missing if it holds a new object that a later record stores. */
+    case EFFECT_EXPIRY:
+        return (e = stored_entry(&redo->key)) != NULL
+                   ? partition_expire(&redo->key, e, record->number, NULL)
+                   : 0;
+    case EFFECT_LINK: return redo_link(redo, record);
+    case EFFECT_NAMED: return redo_named(redo, record);
+    case EFFECT_ELEMENTS_EXPIRED:
+        METRIC_ADD(redo->key.partition->stats.expired_elements, record->number);
+        return 0;
+    case EFFECT_WAITER_ADD: return redo_waiter(redo, record);
+    case EFFECT_WAITER_RETRY: proxy_clear_signal(&redo->key, record->number); return 0;
+    case EFFECT_WAITER_REMOVE: proxy_remove(&redo->key, record->number); return 0;
+    default: return LOOM_E_CORRUPT;
+    }
+}
+
+/* ---- databases and metadata ------------------------------------------------------------------ */
+
+static int redo_swap(struct redo *redo, const struct effect_record *record)
+{
+    if (!spans(redo) || redo->n_partitions != store_n_partitions(redo->store) ||
+        record->number >= STORE_DBS)
+        return LOOM_E_CORRUPT;
+    if (check_same_slots(redo, record->db, (uint8_t)record->number) != 0) return LOOM_E_CONFIG;
+    store_swap_dbs(redo->store, record->db, (uint8_t)record->number);
+    return 0;
+}
+
+static int redo_flush(struct redo *redo, const struct effect_record *record)
+{
+    uint64_t width = HASH_SLOTS / store_n_partitions(redo->store);
+    uint64_t first = (record->number >> 16) / width, n = (record->number & 0xffff) / width;
+
+    if (!spans(redo) || n == 0 || first < redo->first_partition ||
+        first + n > redo->first_partition + redo->n_partitions)
+        return LOOM_E_CORRUPT;
+    store_flush(redo->store, (uint32_t)first, (uint32_t)n,
+                record->db == EFFECT_ALL_DBS ? -1 : record->db);
+    return 0;
+}
+
+static int redo_metadata(struct redo *redo, const struct effect_record *record)
+{
+    const struct partition *p =
+        store_partition_of_slot(redo->store, (uint16_t)(record->number % HASH_SLOTS));
+
+    if (!spans(redo) || !covers(redo, p) || p->metadata == NULL) return LOOM_E_CORRUPT;
+    int rc = metadata_apply(p->metadata, record->body, record->kind == EFFECT_METADATA_ADD);
+
+    return rc == 0 || rc == LOOM_E_NOMEM ? rc : redo_mismatch(redo, record);
+}
+
+/* ---- third-party commands -------------------------------------------------------------------- */
+
+/* take_arguments() parses up to `capacity` arguments of an EFFECT_COMMAND. It returns the number of
+ * all arguments, or 0 if they are malformed. */
+static uint32_t take_arguments(struct slice body, struct slice *ret, uint32_t capacity)
+{
+    uint32_t argc = 0;
+    uint64_t bytes;
+
+    if (body.bytes < SEED_BYTES) return 0;
+    for (const char *at = body.at + SEED_BYTES, *end = body.at + body.bytes; at < end;
+         at += bytes, argc++) {
+        if (!varint_take(&at, end, &bytes) || bytes > (size_t)(end - at)) return 0;
+        if (argc < capacity) ret[argc] = slice_of(at, bytes);
+    }
+    return argc;
+}
+
+/* lock_call() hashes the keys of a call and makes sure that they are locked. */
+static int lock_call(struct redo *redo, struct call *call)
+{
+    struct key_positions positions;
+
+    if (!command_key_positions(call->command, call->argc, call->argv, &positions) ||
+        positions.n == 0)
+        return LOOM_E_CORRUPT;
+    if (!executor_keys(call->executor, positions.n)) return LOOM_E_NOMEM;
+    for (uint32_t i = 0; i < positions.n; i++) {
+        const struct effect_record key = {.db = call->session->db,
+                                          .key = call->argv[key_positions_at(&positions, i)]};
+
+        if (key.key.bytes > STORE_KEY_MAX || (i > 0 && !spans(redo))) return LOOM_E_CORRUPT;
+        if (!lock_key(redo, &key)) return misplaced(redo, key.db);
+        call->executor->keys[i] = redo->key;
+    }
+    call->keys = call->executor->keys;
+    call->n_keys = positions.n;
+    return 0;
+}
+
+static int repeat_call(struct redo *redo, struct call *call)
+{
+    uint64_t n_nomem = call->executor->n_nomem;
+
+    call->command = command_resolve(call->argc, call->argv);
+    if (call->command == NULL) return LOOM_E_UNSUPPORTED;
+    if (call->command->set == EPOCH_OWN_SET ||
+        (call->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT)) != COMMAND_WRITE)
+        return LOOM_E_CORRUPT;
+    int rc = lock_call(redo, call);
+
+    if (rc != 0) return rc;
+    for (uint32_t i = 0; i < call->n_keys; i++) call->keys[i].partition->now_ms = call->now_ms;
+    call->command->run(call);
+    return call->executor->n_nomem == n_nomem ? 0 : LOOM_E_NOMEM;
+}
+
+static int redo_command(struct redo *redo, const struct effect_record *record)
+{
+    uint32_t argc = take_arguments(record->body, NULL, 0);
+    struct slice *argv = argc != 0 ? mem_alloc(MEM_BUFFER, argc * sizeof *argv) : NULL;
+    struct session session = {.db = record->db, .proto = 2, .authenticated = true};
+    struct reply reply = {0};
+
+    if (argv == NULL) return argc == 0 ? LOOM_E_CORRUPT : LOOM_E_NOMEM;
+    take_arguments(record->body, argv, argc);
+    reply_begin(&reply, 2, 0);
+    int rc = repeat_call(redo, &(struct call){.executor = redo->executor,
+                                              .store = redo->store,
+                                              .session = &session,
+                                              .reply = &reply,
+                                              .argc = argc,
+                                              .argv = argv,
+                                              .now_ms = record->number,
+                                              .seed = le_get(record->body.at, SEED_BYTES),
+                                              .locked = true,
+                                              .detached = true});
+
+    reply_free(&reply);
+    mem_free(MEM_BUFFER, argv);
+    return rc;
+}
+
+/* ---- any record ------------------------------------------------------------------------------ */
+
+int redo_apply(struct redo *redo, const struct effect_record *record, bool is_same_key)
+{
+    if (is_same_key)
+        return record->kind == EFFECT_PATCH || record->kind == EFFECT_PATCH_END
+                   ? redo_patch(redo, record)
+                   : LOOM_E_CORRUPT;
+    finish_object(redo);
+    switch (record->kind) {
+    case EFFECT_SWAP: return redo_swap(redo, record);
+    case EFFECT_FLUSH: return redo_flush(redo, record);
+    case EFFECT_METADATA_ADD:
+    case EFFECT_METADATA_REMOVE: return redo_metadata(redo, record);
+    case EFFECT_COMMAND: return redo_command(redo, record);
+    default: return lock_key(redo, record) ? redo_keyed(redo, record) : misplaced(redo, record->db);
+    }
+}
+
+struct slice redo_needs(const struct effect_record *record)
+{
+    struct unpack u = unpack_of(record->body);
+    struct slice name = slice_of("", 0);
+
+    if (record->kind == EFFECT_COMMAND) take_arguments(record->body, &name, 1);
+    if (record->kind == EFFECT_PACKED || record->kind == EFFECT_OBJECT)
+        name = unpack_slice(&u, unpack_u8(&u));
+    return u.bad ? slice_of("", 0) : name;
+}

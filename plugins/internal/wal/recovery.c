@@ -1,0 +1,145 @@
+/* This file runs recovery on its own thread and logs its progress. Clients receive -LOADING in the
+ * meantime. */
+#include <inttypes.h>
+
+#include "core/base/log.h"
+#include "core/server/timekeeping.h"
+#include "core/store/tier.h"
+#include "plugins/internal/wal/wal_plugin.h"
+
+#define PROGRESS_MS 1000
+/* Recovery is stuck after this many reports without progress. One entry can take long to replay. */
+#define IDLE_REPORTS_MAX 300
+
+/* ---- progress -------------------------------------------------------------------------------- */
+
+const char *recovery_phase_name(enum replica_phase phase)
+{
+    switch (phase) {
+    case REPLICA_OPENING: return "opening";
+    case REPLICA_LOADING: return "loading a snapshot";
+    case REPLICA_REPLAYING: return "replaying the log";
+    case REPLICA_READY: return "ready";
+    case REPLICA_FAILED: return "failed";
+    case REPLICA_CLOSED: return "closed";
+    }
+    return "unknown";
+}
+
+static void on_progress(uv_timer_t *timer)
+{
+    struct recovery *r = timer->data;
+    struct replica_status status;
+    uint64_t now_ns = clock_monotonic_ns(), entries, ns = now_ns - r->seen_ns;
+
+    replica_status(r->server->replica, &status);
+    entries = status.replayed_entries - r->seen_entries;
+    r->seen_entries = status.replayed_entries;
+    r->seen_ns = now_ns;
+    bool is_idle =
+        entries == 0 && status.done_bytes == r->seen_bytes && status.disk_fault == DISK_FAULT_NONE;
+
+    METRIC_SET(r->n_idle_reports, is_idle ? r->n_idle_reports + 1 : 0);
+    r->seen_bytes = status.done_bytes;
+    LOG_INFO("persistence",
+             "recovery in progress: %s: %u %%, %" PRIu64 " of %" PRIu64 " MiB, %" PRIu64
+             " entries, %.0f entries/s",
+             recovery_phase_name(status.phase), status.percent, status.done_bytes >> 20,
+             status.all_bytes >> 20, status.replayed_entries,
+             ns == 0 ? 0.0 : (double)entries * 1e9 / (double)ns);
+}
+
+bool recovery_is_stuck(const struct server *server)
+{
+    return METRIC_READ(wal_plugin_of(server)->recovery.n_idle_reports) >= IDLE_REPORTS_MAX;
+}
+
+static void report_recovered(const struct recovery *r)
+{
+    const struct server *server = r->server;
+    struct replica_status status;
+    struct partition_stats stats;
+
+    replica_status(server->replica, &status);
+    store_stats(server->store, &stats);
+    LOG_INFO("persistence",
+             "recovery complete: %" PRIu64 " keys in %u Raft group%s, persistence.dir = %s",
+             stats.n_items, status.n_groups, status.n_groups == 1 ? "" : "s",
+             wal_config(server->config)->persistence.dir);
+    uint64_t used = store_used_bytes(server->store), limit = store_max_memory(server->store);
+
+    if (status.restored_ms != 0 && limit != 0 && used > limit && !store_has_tier(server->store))
+        LOG_WARN("persistence",
+                 "restored data exceed storage.max_memory: %" PRIu64 " of %" PRIu64
+                 " bytes are used, so keys are evicted or writes are refused. Restore the backup "
+                 "again with a higher limit, or in parts (loomctl restore --part)",
+                 used, limit);
+}
+
+/* ---- the recovery thread --------------------------------------------------------------------- */
+
+static void *recover(void *arg)
+{
+    struct recovery *r = arg;
+
+    r->rc = replica_recover(r->server->replica, &r->error);
+    uv_async_send(&r->ended);
+    return NULL;
+}
+
+static void on_ended(uv_async_t *ended)
+{
+    struct recovery *r = ended->data;
+    struct server *server = r->server;
+
+    if (!r->running) return;
+    pthread_join(r->thread, NULL);
+    r->running = false;
+    uv_timer_stop(&r->progress);
+    if (r->rc == 0) {
+        timekeeping_resume(server, wal_data_dir(server),
+                           replica_newest_timestamp_ms(server->replica));
+        report_recovered(r);
+    }
+    server_loaded(server, r->rc == 0 ? NULL : &r->error);
+}
+
+int recovery_begin(struct server *server, struct error *error)
+{
+    struct recovery *r = &wal_plugin_of(server)->recovery;
+    int rc;
+
+    if (server->replica == NULL) return 0;
+    rc = uv_async_init(&server->uv, &r->ended, on_ended);
+    if (rc != 0)
+        return error_set(error, LOOM_E_IO, "cannot start recovery: uv_async_init() failed: %s",
+                         uv_strerror(rc));
+    uv_timer_init(&server->uv, &r->progress);
+    r->ended.data = r->progress.data = r;
+    r->server = server;
+    r->seen_ns = clock_monotonic_ns();
+    if (pthread_create(&r->thread, NULL, recover, r) != 0)
+        return error_set(
+            error, LOOM_E_IO,
+            "cannot start the recovery thread: check the limit on threads (ulimit -u)");
+    r->running = true;
+    disk_monitor_start(server);
+    uv_timer_start(&r->progress, on_progress, PROGRESS_MS, PROGRESS_MS);
+    return 0;
+}
+
+void recovery_cancel(struct server *server)
+{
+    if (wal_plugin_of(server)->recovery.running) replica_cancel(server->replica);
+}
+
+void recovery_close(struct server *server)
+{
+    struct recovery *r = &wal_plugin_of(server)->recovery;
+
+    if (r->server == NULL) return;
+    recovery_cancel(server);
+    if (r->running) pthread_join(r->thread, NULL);
+    uv_close((uv_handle_t *)&r->ended, NULL);
+    uv_close((uv_handle_t *)&r->progress, NULL);
+}

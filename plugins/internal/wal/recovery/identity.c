@@ -1,0 +1,228 @@
+/* This file reads and creates the file `node`, which identifies the owner of the data directory.
+ * The file is written once and has these lines:
+ *
+ *   loomcache node 1
+ *   uuid 0123...            generated with the data directory and repeated in each WAL segment
+ *   groups 16
+ *   name loomcache-node-0
+ *   crc 89abcdef            the CRC32C of all previous lines, in hex */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/base/crc32c.h"
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/base/random.h"
+#include "plugins/internal/wal/files/segment.h"
+#include "plugins/internal/wal/recovery/identity.h"
+#include "plugins/internal/wal/recovery/regroup.h"
+#include "plugins/internal/wal/recovery/set_aside.h"
+#include "plugins/internal/wal/recovery/unusable_snapshots.h"
+
+#define FILE_NAME "node"
+#define FILE_BYTES 1024
+#define PATH_BYTES 4096
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+static int identity_parse(struct replica *r, const char *path, char *text, struct error *error)
+{
+    char uuid[33] = "", name[256] = "", *crc_line = strstr(text, "\ncrc ");
+    unsigned groups = 0, version = 0, crc = 0;
+
+    if (crc_line != NULL) sscanf(crc_line, "\ncrc %8x", &crc);
+    if (crc_line == NULL || crc != crc32c(0, text, (size_t)(crc_line + 1 - text)))
+        return error_set(error, LOOM_E_CORRUPT,
+                         "corrupt node file %s: offset 0: CRC mismatch. Restore the file from a "
+                         "copy of this data directory, or restore the directory from a backup",
+                         path);
+    if (sscanf(text, "loomcache node %u\nuuid %32s\ngroups %u\nname %255[^\n]", &version, uuid,
+               &groups, name) < 3 ||
+        version != 1 || !id_parse(uuid, r->uuid) || groups == 0 || groups > REPLICA_GROUPS_MAX ||
+        (groups & (groups - 1)) != 0)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "invalid node file %s: offset 0: unknown format or invalid values", path);
+    if (groups > store_n_partitions(r->store))
+        return error_set(error, LOOM_E_CONFIG,
+                         "too few partitions for %s: the data has %u groups, so storage.partitions "
+                         "must be at least that, but it is %u",
+                         path, groups, store_n_partitions(r->store));
+    /* One group is the default, so in that case the operator probably configured nothing. */
+    if (groups != r->map.n_initial)
+        LOG_AT(r->map.n_initial == 1 ? LOOM_LOG_INFO : LOOM_LOG_WARN, "replica",
+               "cluster.groups ignored: data directory %s has %u groups, not the configured %u. "
+               "The setting applies only to the first start",
+               r->dir, groups, r->map.n_initial);
+    if (strcmp(name, r->node_id) != 0)
+        LOG_WARN(
+            "replica",
+            "node name mismatch: data directory %s was written by node '%s', but node.id is '%s'",
+            r->dir, name, r->node_id);
+    r->map.n_initial = groups;
+    return 0;
+}
+
+uint32_t identity_peek_groups(struct disk *disk, const char *dir)
+{
+    char text[FILE_BYTES + 1] = "";
+    unsigned groups = 0;
+
+    if (disk_read_file(disk, dir, FILE_NAME, text, FILE_BYTES) > 0)
+        sscanf(text, "loomcache node 1\nuuid %*32s\ngroups %u", &groups);
+    return groups <= REPLICA_GROUPS_MAX ? groups : 0;
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+int identity_write(struct replica *r, uint32_t n_groups, struct error *error)
+{
+    char text[FILE_BYTES], uuid[ID_TEXT_BYTES];
+    int n, rc;
+
+    id_text(r->uuid, uuid);
+    n = snprintf(text, sizeof text, "loomcache node 1\nuuid %s\ngroups %u\nname %.255s\n", uuid,
+                 n_groups, r->node_id);
+    n += snprintf(text + n, sizeof text - (size_t)n, "crc %08x\n", crc32c(0, text, (size_t)n));
+    rc = disk_replace(r->disk, r->dir, FILE_NAME, text, (size_t)n, NULL);
+    if (rc == 0) return 0;
+    return error_set(error, LOOM_E_IO, "cannot write node file %s/%s: %s", r->dir, FILE_NAME,
+                     strerror(-rc));
+}
+
+/* ---- a data directory without a node file ---------------------------------------------------- */
+
+static int read_membership_table(void *arg, uint16_t group, struct slice records, uint64_t n,
+                                 struct error *error)
+{
+    (void)arg;
+    (void)group;
+    (void)error;
+    return snapshot_is_membership(records, n) ? 0 : LOOM_E_CORRUPT;
+}
+
+/* is_membership_group() returns true if the second group of a two-group snapshot is a cluster's
+ * membership group. If that group is empty, the configured number of groups decides. */
+static bool is_membership_group(const struct replica *r, const struct snapshot_found *found)
+{
+    const struct snapshot_file *file = snapshot_manifest_file(found, 1);
+
+    if (file == NULL || file->n_records == 0) return r->map.n_initial == 1;
+    return snapshot_load(r->disk, r->dir, found, 1, read_membership_table, NULL, NULL) == 0;
+}
+
+/* data_groups() returns the number of data groups in a snapshot. The snapshot of a cluster node has
+ * one more group, the membership group. */
+static uint32_t data_groups(const struct replica *r, const struct snapshot_found *found)
+{
+    uint32_t n = found->cut.n_groups;
+
+    return (n == 2 && is_membership_group(r, found)) || (n > 2 && (n & (n - 1)) != 0) ? n - 1 : n;
+}
+
+static int check_group_count(const struct replica *r, const struct snapshot_found *found,
+                             uint32_t n, struct error *error)
+{
+    if (n == 0 || n > REPLICA_GROUPS_MAX || (n & (n - 1)) != 0)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "invalid snapshot %s/%s: it has %u groups, but the number must be a power "
+                         "of two up to %u. Restore another backup",
+                         r->dir, found->name, n, REPLICA_GROUPS_MAX);
+    if (n > store_n_partitions(r->store))
+        return error_set(error, LOOM_E_CONFIG,
+                         "too few partitions for snapshot %s/%s: the data has %u groups, so "
+                         "storage.partitions must be at least %u, but it is %u. Raise it, or use "
+                         "loomctl restore --groups",
+                         r->dir, found->name, n, n, store_n_partitions(r->store));
+    return 0;
+}
+
+/* groups_of_snapshot() takes the number of groups from the newest snapshot. A data directory that
+ * was restored from a backup has snapshots but no node file yet. This check runs first, so that
+ * nothing is written to a directory from which the node cannot start. */
+static int groups_of_snapshot(struct replica *r, struct error *error)
+{
+    struct snapshot_found found[SNAPSHOT_FOUND_MAX];
+    struct error why = {0};
+    size_t n = 0;
+    int rc = snapshot_list(r->disk, r->dir, found, &n, unusable_snapshots_skip, &why, error);
+
+    if (rc != 0) return rc;
+    if (n == 0) return unusable_snapshots_check(r->disk, r->dir, &why, error);
+    uint32_t n_from = data_groups(r, &found[0]);
+    struct regroup_request request = {0};
+
+    if (n_from > 0) rc = regroup_requested(r, n_from, &request, error);
+    if (rc == 0) rc = check_group_count(r, &found[0], request.n_groups, error);
+    if (rc == 0) rc = regroup(r, found, n, n_from, &request, error);
+    if (rc == 0) r->map.n_initial = request.n_groups;
+    if (rc == 0) r->status.restored_ms = found[0].taken_ms;
+    for (size_t i = 0; i < n; i++) snapshot_found_free(&found[i]);
+    return rc;
+}
+
+/* check_no_wal() fails if the directory has WAL segments but no node file. The file must have been
+ * lost, and under a new identity the WAL would appear to belong to another node. */
+static int check_no_wal(const struct replica *r, struct error *error)
+{
+    uint64_t *numbers = NULL;
+    size_t n = 0;
+    int rc = segment_list(r->disk, r->dir, &numbers, &n, error);
+
+    mem_free(MEM_BUFFER, numbers);
+    if (rc != 0 || n == 0) return rc;
+    return error_set(error, LOOM_E_CORRUPT,
+                     "missing node file %s/" FILE_NAME ": it identifies the owner of the WAL. "
+                     "Restore it from a copy of this data directory, or restore a backup "
+                     "into an empty directory",
+                     r->dir);
+}
+
+/* warn_if_data_in_subdir() is a directory listing callback that warns if a subdirectory contains a
+ * node file. The operator may have meant persistence.dir to be that subdirectory, for example after
+ * unpacking a backup at the wrong level. Without the warning, nothing would explain the missing
+ * data. */
+static int warn_if_data_in_subdir(void *arg, const char *name)
+{
+    const struct replica *r = arg;
+    char path[PATH_BYTES];
+    int fd;
+
+    if (strcmp(name, SET_ASIDE_DIR) == 0) return 0;
+    if (snprintf(path, sizeof path, "%s/%s/" FILE_NAME, r->dir, name) >= (int)sizeof path) return 0;
+    fd = r->disk->ops->open(r->disk, path, DISK_READ);
+    if (fd < 0) return 0;
+    r->disk->ops->close(r->disk, fd);
+    LOG_WARN("replica",
+             "starting without data, but found a data directory at %s/%s. If this node should use "
+             "it, change persistence.dir (now %s)",
+             r->dir, name, r->dir);
+    return 0;
+}
+
+int identity_open(struct replica *r, struct error *error)
+{
+    char path[PATH_BYTES], text[FILE_BYTES + 1];
+    ssize_t bytes = disk_read_file(r->disk, r->dir, FILE_NAME, text, FILE_BYTES);
+    int rc;
+
+    snprintf(path, sizeof path, "%s/%s", r->dir, FILE_NAME);
+    if (bytes == -ENOENT) {
+        rc = check_no_wal(r, error);
+        if (rc == 0) rc = groups_of_snapshot(r, error);
+        if (rc == 0) random_entropy(r->uuid, sizeof r->uuid);
+        if (rc == 0) rc = identity_write(r, r->map.n_initial, error);
+        if (rc == 0) r->disk->ops->list(r->disk, r->dir, warn_if_data_in_subdir, r);
+    } else if (bytes < 0) {
+        rc = error_set(error, LOOM_E_IO, "cannot read node file %s: %s", path,
+                       strerror((int)-bytes));
+    } else {
+        text[bytes] = '\0';
+        rc = identity_parse(r, path, text, error);
+    }
+    if (rc != 0) return rc;
+    memcpy(&r->self, r->uuid, sizeof r->self);
+    /* Make the id non-zero, and positive even when it is printed as a signed number. */
+    r->self = (r->self >> 1) | 1;
+    return 0;
+}

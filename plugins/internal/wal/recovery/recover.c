@@ -1,0 +1,528 @@
+/* This file recovers a node at startup. It loads the newest valid snapshot and then replays the WAL
+ * after it.
+ *
+ * On a standalone node every entry in the WAL is committed, so entries are applied as they are
+ * read. The node raises its term and makes it durable before it leads again, because two different
+ * entries must never have the same index and term, even across a crash. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "core/base/clock.h"
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "plugins/internal/wal/records/checkpoint_load.h"
+#include "plugins/internal/wal/recovery/unusable_snapshots.h"
+#include "plugins/internal/wal/snapshot/snapshotter.h"
+#include "plugins/internal/wal/state/apply.h"
+#include "plugins/internal/wal/write/group.h"
+
+#define LOAD_THREADS_MAX 8
+
+/* The state of one group of a standalone node while the WAL is read. */
+struct past {
+    uint64_t index, term; /* Index and term of the last applied entry, or of the snapshot. */
+    uint64_t current_term;
+    uint64_t skip; /* The snapshot contains the entries up to this index. */
+    bool config;   /* True once the group has its initial Raft configuration. */
+};
+
+struct recovery {
+    struct replica *r;
+    struct past past[REPLICA_IDS_MAX];
+    /* A cluster node uses this instead of `past`. NULL on a standalone node. */
+    struct history *history;
+    struct applier *applier;
+    uint64_t position; /* WAL position at which the replay starts. */
+    uint64_t stamp_ms, sequence;
+    uint64_t used;            /* Sequence number of the loaded snapshot, or 0. */
+    struct error skip_reason; /* The reason why the first unusable snapshot was skipped. */
+    uint64_t started_ns;
+};
+
+static void set_progress(struct replica *r, enum replica_phase phase, uint64_t done, uint64_t all)
+{
+    pthread_mutex_lock(&r->status_lock);
+    r->status.done_bytes = done;
+    r->status.all_bytes = all;
+    if (all > 0 && phase == REPLICA_REPLAYING && r->status.snapshot_last_bytes == 0)
+        r->status.percent = (uint32_t)(done * 100 / all);
+    /* Loading the snapshot counts as the first 50 percent, and replaying the WAL as the second. */
+    else if (all > 0)
+        r->status.percent = (uint32_t)(done * 50 / all) + (phase == REPLICA_REPLAYING ? 50 : 0);
+    pthread_mutex_unlock(&r->status_lock);
+}
+
+static int check_cancelled(struct replica *r, struct error *error)
+{
+    if (!METRIC_READ(r->cancelled)) return 0;
+    return error_set(error, LOOM_E_CANCELLED, "recovery canceled: the node is shutting down");
+}
+
+/* ---- the snapshot ---------------------------------------------------------------------------- */
+
+struct load {
+    struct recovery *recovery;
+    const struct snapshot_found *found;
+    uint32_t next;      /* Index of the next group to load. Atomic. */
+    uint64_t bytes;     /* Total size of the loaded records. Atomic. */
+    int rc;             /* Code of the first error. Atomic. */
+    struct error error; /* Written only by the thread that set rc. */
+};
+
+static int load_section(void *arg, struct slice section, struct error *error)
+{
+    return group_load_section(arg, section, error);
+}
+
+static int load_block(void *arg, uint16_t group, struct slice records, uint64_t n,
+                      struct error *error)
+{
+    struct load *load = arg;
+    struct replica *r = load->recovery->r;
+    int rc = check_cancelled(r, error);
+
+    if (rc == 0 && group == replica_membership_id(r))
+        return r->cluster != NULL ? r->sequencer->section->load(r->cluster, records, error) : 0;
+    struct group *g = &r->groups[group];
+
+    /* A standalone node has no unsharded databases, but can load the snapshot of a cluster. */
+    if (rc == 0 && r->cluster == NULL)
+        rc = checkpoint_load(r->store, records, n, load_section, g, error);
+    else if (rc == 0)
+        rc = checkpoint_load_group(r->store, g->first_partition, g->n_partitions, records, n,
+                                   load_section, g, error);
+    if (rc == 0)
+        set_progress(r, REPLICA_LOADING,
+                     __atomic_add_fetch(&load->bytes, records.bytes, __ATOMIC_RELAXED),
+                     load->found->totals.raw_bytes);
+    return rc;
+}
+
+static void *load_groups(void *arg)
+{
+    struct load *load = arg;
+    struct replica *r = load->recovery->r;
+    struct error error = {0};
+
+    for (;;) {
+        uint32_t i = __atomic_fetch_add(&load->next, 1, __ATOMIC_RELAXED);
+        int rc;
+
+        if (i >= load->found->cut.n_groups || __atomic_load_n(&load->rc, __ATOMIC_ACQUIRE) != 0)
+            return NULL;
+        rc = snapshot_load(&r->watch.disk, r->dir, load->found, load->found->cut.groups[i].group,
+                           load_block, load, &error);
+        if (rc != 0 && __atomic_compare_exchange_n(&load->rc, &(int){0}, rc, false,
+                                                   __ATOMIC_ACQ_REL, __ATOMIC_ACQUIRE))
+            load->error = error;
+    }
+}
+
+static int load_snapshot(struct recovery *recovery, const struct snapshot_found *found,
+                         struct error *error)
+{
+    struct load load = {.recovery = recovery, .found = found};
+    pthread_t threads[LOAD_THREADS_MAX];
+    long n_cpus = sysconf(_SC_NPROCESSORS_ONLN);
+    uint32_t n = 0, n_threads = n_cpus < 1                  ? 1
+                                : n_cpus > LOAD_THREADS_MAX ? LOAD_THREADS_MAX
+                                                            : (uint32_t)n_cpus;
+
+    /* A simulation must be single-threaded. */
+    if (recovery->r->settings.inline_snapshots) n_threads = 1;
+    while (n + 1 < n_threads && pthread_create(&threads[n], NULL, load_groups, &load) == 0) n++;
+    load_groups(&load);
+    for (uint32_t i = 0; i < n; i++) pthread_join(threads[i], NULL);
+    if (load.rc != 0 && error != NULL) *error = load.error;
+    return load.rc;
+}
+
+/* is_from_other_node() returns true if another node took the snapshot. The data directory was then
+ * restored from a backup, and this node has taken no snapshot since. */
+static bool is_from_other_node(const struct replica *r, const struct snapshot_found *found)
+{
+    return memcmp(found->cut.node_uuid, r->uuid, sizeof r->uuid) != 0;
+}
+
+static int adopt_snapshot(struct recovery *recovery, const struct snapshot_found *found,
+                          struct error *error)
+{
+    struct replica *r = recovery->r;
+    int rc = 0;
+
+    for (uint32_t i = 0; i < found->cut.n_groups; i++) {
+        const struct snapshot_group *g = &found->cut.groups[i];
+        struct past *past = &recovery->past[g->group];
+
+        *past = (struct past){.index = g->index,
+                              .term = g->term,
+                              .current_term = g->current_term,
+                              .skip = g->index,
+                              .config = g->index > 0};
+        if (rc == 0 && recovery->history != NULL && (g->index > 0 || g->depth > 0))
+            rc = r->sequencer->history->begin(recovery->history, g, is_from_other_node(r, found),
+                                              error);
+    }
+    recovery->position = found->cut.position;
+    recovery->stamp_ms = found->cut.timestamp_ms;
+    pthread_mutex_lock(&r->status_lock);
+    r->status.snapshot_last_ms = found->taken_ms;
+    r->status.snapshot_last_bytes = found->totals.disk_bytes;
+    r->status.snapshot_last_records = found->totals.n_records;
+    r->status.snapshot_last_ok = true;
+    pthread_mutex_unlock(&r->status_lock);
+    return rc;
+}
+
+static int check_groups(const struct replica *r, const struct snapshot_found *found,
+                        struct error *error)
+{
+    uint32_t n = found->cut.n_groups;
+
+    /* The children of splits follow the membership group. replica_hold_groups() checks them. */
+    if (r->cluster != NULL && n > r->map.n_initial + 1) n = r->map.n_initial + 1;
+    /* A standalone node may start from a backup of a cluster member, but not from its data
+     * directory. */
+    bool has_membership =
+        (r->cluster != NULL || is_from_other_node(r, found)) && n == r->map.n_initial + 1;
+
+    /* The groups are in ascending order, so if the last one has the right number, all do. */
+    if ((n == r->map.n_initial || has_membership) && found->cut.groups[n - 1].group == n - 1)
+        return 0;
+    return error_set(
+        error, LOOM_E_CORRUPT,
+        "snapshot group count mismatch: %s/%s has %u groups, but this data directory has %u",
+        r->dir, found->name, n, r->map.n_initial);
+}
+
+/* try_snapshot() loads a snapshot and sets recovery->used. It also returns 0 if it skipped a
+ * corrupt or unreadable snapshot. */
+static int try_snapshot(struct recovery *recovery, const struct snapshot_found *found,
+                        struct error *error)
+{
+    struct replica *r = recovery->r;
+    struct error why = {0};
+    int rc = check_groups(r, found, &why);
+
+    bool has_splits = rc == 0 && r->cluster != NULL && found->cut.n_groups > r->map.n_initial + 1;
+
+    if (has_splits) rc = replica_hold_groups(r, &found->cut, &why);
+    if (rc == 0) rc = load_snapshot(recovery, found, &why);
+    if (rc == 0) {
+        rc = adopt_snapshot(recovery, found, error);
+        if (rc != 0) return rc;
+        recovery->used = found->cut.sequence;
+        LOG_INFO("replica", "snapshot loaded: %s, %" PRIu64 " records, %" PRIu64 " bytes",
+                 found->name, found->totals.n_records, found->totals.raw_bytes);
+        return 0;
+    }
+    if (rc != LOOM_E_CORRUPT && rc != LOOM_E_IO) return error_set(error, rc, "%s", why.text);
+    unusable_snapshots_skip(&recovery->skip_reason, why.text);
+    DATA_GROUPS_EACH (i, r) group_clear(&r->groups[i]);
+    return has_splits ? replica_hold_groups(r, NULL, error) : 0;
+}
+
+/* newest_snapshot() loads the newest snapshot that is intact. It is not an error to have none if
+ * the WAL is complete from its first entry. */
+static int newest_snapshot(struct recovery *recovery, struct error *error)
+{
+    struct replica *r = recovery->r;
+    struct snapshot_found found[SNAPSHOT_FOUND_MAX];
+    size_t n = 0;
+    int rc = snapshot_list(&r->watch.disk, r->dir, found, &n, unusable_snapshots_skip,
+                           &recovery->skip_reason, error);
+
+    for (size_t i = 0; rc == 0 && i < n && recovery->used == 0; i++) {
+        if (found[i].cut.sequence > recovery->sequence) recovery->sequence = found[i].cut.sequence;
+        rc = try_snapshot(recovery, &found[i], error);
+    }
+    for (size_t i = 0; i < n; i++) snapshot_found_free(&found[i]);
+    if (rc == 0 && recovery->used == 0)
+        rc = unusable_snapshots_check(&r->watch.disk, r->dir, &recovery->skip_reason, error);
+    return rc;
+}
+
+/* ---- the WAL --------------------------------------------------------------------------------- */
+
+static int replay_entry(struct recovery *recovery, const struct wal_frame *frame,
+                        struct error *error)
+{
+    struct past *past = &recovery->past[frame->group];
+    struct applied applied = {0};
+    int rc = 0;
+
+    if (frame->index <= past->skip) return 0;
+    if (frame->index > past->index + 1)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "corrupt WAL: entries are missing in group %u, where entry %" PRIu64
+                         " follows entry %" PRIu64,
+                         frame->group, frame->index, past->index);
+    if (frame->index <= past->index)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "cannot replay the WAL on a standalone node: group %u has entry %" PRIu64
+                         " twice, so a cluster node wrote this data directory",
+                         frame->group, frame->index);
+    applier_set_group(recovery->applier, &recovery->r->groups[frame->group], false);
+    if (frame->type == RAFT_COMMAND)
+        rc = applier_run(recovery->applier, frame->payload, &applied, error);
+    if (rc == 0 && applied.mismatches != 0)
+        rc = error_set(error, LOOM_E_CORRUPT,
+                       "corrupt WAL: a record does not match the value that it changes");
+    /* Each group has its own timestamps, so the last entry in the WAL does not always have the
+     * newest. */
+    if (applied.timestamp_ms > recovery->stamp_ms) recovery->stamp_ms = applied.timestamp_ms;
+    if (rc != 0)
+        return error_wrap(error, "cannot replay group %u, entry %" PRIu64, frame->group,
+                          frame->index);
+    if (frame->type == RAFT_CONFIG) past->config = true;
+    past->index = frame->index;
+    past->term = frame->term;
+    recovery->r->groups[frame->group].n_entries++;
+    METRIC_ADD(recovery->r->entries_since_snapshot, 1);
+    METRIC_ADD(recovery->r->replayed, applied.n_records);
+    return 0;
+}
+
+static int replay_frame(void *arg, const struct wal_frame *frame, uint64_t position, bool last,
+                        struct error *error)
+{
+    struct recovery *recovery = arg;
+    struct past *past = &recovery->past[frame->group];
+
+    (void)position;
+    if (frame->group >=
+        (recovery->history != NULL ? replica_ids_max(recovery->r) : recovery->r->map.n_initial))
+        return error_set(
+            error, LOOM_E_CORRUPT,
+            "invalid WAL frame: it belongs to group %u, but this data directory has %u groups",
+            frame->group, recovery->r->map.n_initial);
+    if (METRIC_READ(recovery->r->cancelled)) return check_cancelled(recovery->r, error);
+    if (recovery->history != NULL)
+        return recovery->r->sequencer->history->frame(recovery->history, frame, last,
+                                                      &recovery->stamp_ms, error);
+    switch (frame->kind) {
+    case WAL_ENTRY: return replay_entry(recovery, frame, error);
+    case WAL_META: past->current_term = frame->term; return 0;
+    case WAL_COMMIT: return 0;
+    default:
+        return error_set(error, LOOM_E_CORRUPT,
+                         "invalid WAL frame: a standalone node never writes frames of kind %u",
+                         frame->kind);
+    }
+}
+
+static void on_replayed(void *arg, uint64_t done, uint64_t all)
+{
+    set_progress(((struct recovery *)arg)->r, REPLICA_REPLAYING, done, all);
+}
+
+static void on_durable(void *arg, uint64_t position)
+{
+    struct replica *r = arg;
+    uint32_t n = __atomic_load_n(&r->n_queues, __ATOMIC_ACQUIRE);
+
+    (void)position;
+    for (uint32_t i = 0; i < n; i++) submit_queue_wake(r->queues[i]);
+}
+
+static void on_written(void *arg) { on_durable(arg, 0); }
+
+static void on_fatal(void *arg, const struct error *error) { replica_broken(arg, error); }
+
+static void on_space(void *arg, bool accepts, const struct error *why)
+{
+    struct replica *r = arg;
+
+    pthread_mutex_lock(&r->status_lock);
+    snprintf(r->status.refusal, sizeof r->status.refusal, "%.*s", (int)sizeof r->status.refusal - 1,
+             accepts || why == NULL ? "" : why->text);
+    pthread_mutex_unlock(&r->status_lock);
+    __atomic_store_n(&r->disk_space_changed, 1, __ATOMIC_RELEASE);
+    /* Replies may have been held back while the disk was full. */
+    if (accepts) on_durable(arg, 0);
+    if (accepts) LOG_INFO("replica", "disk space available again: writes are accepted");
+    else
+        LOG_ERROR("replica", "writes are refused: %s",
+                  why != NULL ? why->text : "the disk is full");
+}
+
+static int open_wal(struct recovery *recovery, struct error *error)
+{
+    struct replica *r = recovery->r;
+    const struct replica_settings *s = &r->settings;
+    struct wal_settings settings = {.disk = &r->watch.disk,
+                                    .dir = r->dir,
+                                    .inline_only = s->inline_wal,
+                                    .segment_bytes = s->segment_bytes,
+                                    .reserve_bytes = s->reserve_bytes,
+                                    .retain_ms = s->retain_ms,
+                                    .retain_bytes = s->retain_bytes,
+                                    .durable = on_durable,
+                                    .written = on_written,
+                                    .fatal = on_fatal,
+                                    .space = on_space,
+                                    .arg = r};
+    const struct wal_recovery from = {
+        .from = recovery->position, .each = replay_frame, .progress = on_replayed, .arg = recovery};
+    struct wal_report report = {0};
+
+    r->recovered_from = recovery->position;
+    memcpy(settings.node_uuid, r->uuid, sizeof settings.node_uuid);
+    pthread_mutex_lock(&r->status_lock);
+    settings.sync = s->sync;
+    settings.interval_ms = s->interval_ms;
+    pthread_mutex_unlock(&r->status_lock);
+    int rc = wal_open(&settings, &from, &r->log, &report, error);
+
+    if (rc != 0) return rc;
+    pthread_mutex_lock(&r->status_lock);
+    r->status.torn_bytes = report.torn_bytes;
+    r->status.quarantined = report.n_quarantined;
+    pthread_mutex_unlock(&r->status_lock);
+    if (report.covered.code != 0) LOG_WARN("replica", "%s", report.covered.text);
+    if (report.note[0] != '\0') LOG_WARN("replica", "%s", report.note);
+    return 0;
+}
+
+/* ---- the groups ------------------------------------------------------------------------------ */
+
+static int encode_config(struct replica *r, struct error *error)
+{
+    struct raft_config config = {.n = 1, .members = {{.id = r->self, .role = RAFT_VOTER}}};
+
+    snprintf(config.members[0].address, RAFT_ADDRESS_BYTES, "%s", r->node_id);
+    r->config_bytes = raft_config_encode(&config, r->config_payload, sizeof r->config_payload);
+    if (r->config_bytes == 0)
+        return error_set(error, LOOM_E_CONFIG, "invalid node.id: it exceeds the limit of %u bytes",
+                         RAFT_ADDRESS_BYTES - 1);
+    return 0;
+}
+
+/* start_groups() starts the groups of a standalone node with one atomic WAL batch. For each group
+ * it writes the initial Raft configuration if there is none yet, a new term, and a no-op entry in
+ * that term. */
+static int start_groups(struct recovery *recovery, struct error *error)
+{
+    struct replica *r = recovery->r;
+    struct wal_frame *frames = mem_zalloc(MEM_OTHER, 3 * r->map.n_initial * sizeof *frames);
+    size_t n = 0;
+
+    if (frames == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot start the Raft groups: out of memory");
+    for (uint16_t i = 0; i < r->map.n_initial; i++) {
+        struct past *past = &recovery->past[i];
+        struct group *group = &r->groups[i];
+        struct wal_frame entry = {.kind = WAL_ENTRY, .group = i};
+
+        if (!past->config) {
+            frames[n] = entry;
+            frames[n].type = RAFT_CONFIG;
+            frames[n].index = frames[n].term = past->index = past->term = 1;
+            frames[n++].payload = slice_of(r->config_payload, r->config_bytes);
+        }
+        entry.type = RAFT_BARRIER;
+        entry.term = 1 + (past->current_term > past->term ? past->current_term : past->term);
+        entry.index = past->index + 1;
+        frames[n++] =
+            (struct wal_frame){.kind = WAL_META, .group = i, .index = r->self, .term = entry.term};
+        frames[n++] = entry;
+        group->applied = group->commit = group->last_index = entry.index;
+        group->applied_term = entry.term;
+        group_timestamp(group, recovery->stamp_ms);
+        /* Saved replies can only come from a cluster's backup, and its nodes will never request
+         * them. */
+        replies_clear(&group->replies);
+    }
+    int rc = replica_write_durably(r, frames, n, error);
+
+    mem_free(MEM_OTHER, frames);
+    return rc;
+}
+
+/* ---- the whole recovery ---------------------------------------------------------------------- */
+
+/* quarantine_skipped() moves the skipped snapshots to the quarantine directory. Otherwise pruning
+ * would count them among the snapshots to keep, and would delete the valid snapshot instead. */
+static void quarantine_skipped(struct recovery *recovery)
+{
+    struct replica *r = recovery->r;
+    struct error error = {0};
+    uint32_t n = 0;
+
+    if (recovery->skip_reason.text[0] == '\0') return;
+    if (unusable_snapshots_quarantine(&r->watch.disk, r->dir, recovery->used, &n,
+                                      &recovery->sequence, &error) != 0)
+        LOG_WARN("replica",
+                 "cannot quarantine a corrupt snapshot in %s; move its files away manually: %s",
+                 r->dir, error.text);
+    if (n == 0) return;
+    pthread_mutex_lock(&r->status_lock);
+    r->status.quarantined += n;
+    pthread_mutex_unlock(&r->status_lock);
+    LOG_WARN("replica", "invalid snapshots quarantined: %u files were moved to %s/quarantine", n,
+             r->dir);
+}
+
+static void recovery_finished(struct recovery *recovery)
+{
+    struct replica *r = recovery->r;
+    uint64_t took_ms = (clock_monotonic_ns() - recovery->started_ns) / 1000000;
+
+    METRIC_SET(r->newest_timestamp_ms, recovery->stamp_ms);
+    r->sequence = recovery->sequence;
+    /* Replay borrows quota. Its unused part would make a store that is just full evict keys. */
+    store_set_limits(r->store, store_max_memory(r->store), store_max_items(r->store));
+    pthread_mutex_lock(&r->status_lock);
+    r->status.recovery_ms = took_ms;
+    r->status.percent = 100;
+    pthread_mutex_unlock(&r->status_lock);
+    LOG_INFO("replica",
+             "WAL replay complete: recovery took %" PRIu64 " ms and applied %" PRIu64 " commands",
+             took_ms, r->replayed);
+}
+
+int replica_recover(struct replica *r, struct error *error)
+{
+    struct recovery *recovery = mem_zalloc(MEM_OTHER, sizeof *recovery);
+    int rc;
+
+    if (recovery == NULL) return error_set(error, LOOM_E_NOMEM, "recovery failed: out of memory");
+    recovery->r = r;
+    recovery->started_ns = clock_monotonic_ns();
+    recovery->applier = applier_open(r->store, error);
+    rc = recovery->applier == NULL ? LOOM_E_NOMEM : encode_config(r, error);
+    if (rc == 0 && r->cluster != NULL) {
+        recovery->history = r->sequencer->history->open(r, recovery->applier, error);
+        if (recovery->history == NULL) rc = LOOM_E_NOMEM;
+    }
+    if (rc == 0) {
+        replica_set_phase(r, REPLICA_LOADING);
+        rc = newest_snapshot(recovery, error);
+    }
+    /* Delete files without a manifest only now, because until here they were evidence of a lost
+     * snapshot. */
+    if (rc == 0) {
+        snapshot_sweep(&r->watch.disk, r->dir);
+        replica_set_phase(r, REPLICA_REPLAYING);
+        rc = open_wal(recovery, error);
+    }
+    if (rc == 0)
+        rc = recovery->history != NULL
+                 ? r->sequencer->history->start(recovery->history, &recovery->stamp_ms, error)
+                 : start_groups(recovery, error);
+    /* Do this only now that all data of the skipped snapshots has been recovered. */
+    if (rc == 0) quarantine_skipped(recovery);
+    if (rc == 0) rc = snapshotter_open(r, error);
+    if (rc == 0) recovery_finished(recovery);
+    if (recovery->history != NULL) r->sequencer->history->close(recovery->history);
+    applier_close(recovery->applier);
+    mem_free(MEM_OTHER, recovery);
+    /* The sync settings may have changed while the WAL was being read. */
+    pthread_mutex_lock(&r->status_lock);
+    if (rc == 0) wal_set_sync(r->log, r->settings.sync, r->settings.interval_ms);
+    replica_set_phase(r, rc == 0 ? REPLICA_READY : REPLICA_FAILED);
+    pthread_mutex_unlock(&r->status_lock);
+    return rc;
+}

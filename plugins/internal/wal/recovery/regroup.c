@@ -1,0 +1,204 @@
+/* This file rewrites a restored snapshot for this node's groups (regroup.h). */
+#include "plugins/internal/wal/recovery/regroup.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+
+#include "core/base/crc32c.h"
+#include "core/base/log.h"
+#include "core/store/checkpoint_record.h"
+#include "core/store/pool.h"
+#include "core/store/tier.h"
+#include "plugins/internal/wal/state/node.h"
+
+struct regrouping {
+    const struct replica *r;
+    const char *name; /* Name of the manifest, for error messages. */
+    struct snapshot_writer *writer;
+    const struct regroup_request *request;
+    uint32_t n_to;
+    uint64_t bytes; /* A lower bound of the memory that the copied keys need. */
+    /* The new groups from `first` to `end` - 1 inherit the sections of the file being read. */
+    uint32_t first, end;
+};
+
+int regroup_requested(const struct replica *r, uint32_t n_from, struct regroup_request *ret,
+                      struct error *error)
+{
+    char text[96] = "";
+    ssize_t bytes = disk_read_file(r->disk, r->dir, REGROUP_FILE, text, sizeof text - 1);
+    unsigned n = 0;
+
+    *ret = (struct regroup_request){.n_groups = n_from, .part = 1, .n_parts = 1};
+    if (bytes == -ENOENT) return 0;
+    if (bytes < 0)
+        return error_set(error, LOOM_E_IO, "cannot read restore file %s/" REGROUP_FILE ": %s",
+                         r->dir, strerror((int)-bytes));
+    if (sscanf(text, REGROUP_FORMAT, &n, &ret->part, &ret->n_parts) != 3 ||
+        n > REPLICA_GROUPS_MAX || (n & (n - 1)) != 0 || ret->part == 0 || ret->part > ret->n_parts)
+        return error_set(error, LOOM_E_CORRUPT,
+                         "invalid restore file %s/" REGROUP_FILE ": expected a number of groups "
+                         "that is a power of two up to %u, and a part. Restore the backup again",
+                         r->dir, REPLICA_GROUPS_MAX);
+    if (n != 0) ret->n_groups = n;
+    return 0;
+}
+
+/* regroup_section() copies scripts, functions and LOOM.ONCE tokens to every inheriting group. ACL
+ * users belong to the first group. Uploads and saved replies are dropped, because they belong to
+ * nodes of the old cluster. */
+static int regroup_section(struct regrouping *g, struct slice record, struct slice section,
+                           struct error *error)
+{
+    char tag = section.bytes > 0 ? section.at[0] : '\0';
+    bool is_users = tag == METADATA_TAG && section.bytes > 1 && section.at[1] == METADATA_USERS;
+    int rc = 0;
+
+    if (tag == STAGE_TAG || tag == REPLIES_TAG) return 0;
+    for (uint32_t i = g->first; rc == 0 && i < g->end; i++)
+        if (!is_users || i == 0) rc = snapshot_add(g->writer, (uint16_t)i, record, 1, error);
+    return rc;
+}
+
+static int regroup_block(void *arg, uint16_t group, struct slice records, uint64_t n,
+                         struct error *error)
+{
+    struct regrouping *g = arg;
+    struct unpack u = unpack_of(records);
+    int rc = 0;
+
+    for (; rc == 0 && (n > 0 || unpack_left(&u) > 0); n--) {
+        const char *at = u.at;
+        bool is_section = unpack_left(&u) > 0 && (uint8_t)*at == CHECKPOINT_OTHER;
+        struct checkpoint_record record = {0};
+        struct slice section = {0};
+        struct store_key key;
+        const char *why = n == 0       ? "unexpected data after the last record"
+                          : is_section ? checkpoint_other_parse(&u, &section)
+                                       : checkpoint_record_parse(&u, &record);
+
+        if (why != NULL)
+            return error_set(error, LOOM_E_CORRUPT, "invalid snapshot record in %s, group %u: %s",
+                             g->name, group, why);
+        struct slice whole = slice_of(at, (size_t)(u.at - at));
+
+        if (is_section) {
+            rc = regroup_section(g, whole, section, error);
+            continue;
+        }
+        if (crc32c(0, record.key.at, record.key.bytes) % g->request->n_parts + 1 !=
+            g->request->part)
+            continue;
+        g->bytes += sizeof(loom_entry) + record.key.bytes + record.value.bytes;
+        store_key_make(g->r->store, record.key, record.db, &key);
+        rc =
+            snapshot_add(g->writer, (uint16_t)(key.slot / (HASH_SLOTS / g->n_to)), whole, 1, error);
+    }
+    return rc;
+}
+
+static bool has_records(const struct snapshot_found *found, uint32_t i)
+{
+    return snapshot_manifest_file(found, found->cut.groups[i].group)->n_records > 0;
+}
+
+/* regroup_files() reads all files. A new group inherits the sections of the old group that held its
+ * first slot. An empty file passes that role to its neighbor, because it may stand for a range that
+ * had not split yet, or that a partial backup lacks. */
+static int regroup_files(struct regrouping *g, const struct snapshot_found *found, uint32_t n_from,
+                         struct error *error)
+{
+    int rc = 0;
+
+    for (uint32_t i = 0, next; rc == 0 && i < n_from; i = next) {
+        for (next = i + 1; next < n_from && !has_records(found, next);) next++;
+        g->first = g->end;
+        if (has_records(found, i)) g->end = (next * g->n_to + n_from - 1) / n_from;
+        for (uint32_t k = i; rc == 0 && k < next; k++)
+            rc = snapshot_load(g->r->disk, g->r->dir, found, found->cut.groups[k].group,
+                               regroup_block, g, error);
+    }
+    return rc;
+}
+
+/* check_fit() fails if the node would evict restored keys at once. A sharded cluster holds more
+ * than one node can, so this would otherwise happen with the very settings of the old cluster. */
+static int check_fit(const struct regrouping *g, struct error *error)
+{
+    const struct store *store = g->r->store;
+    uint64_t limit = store_max_memory(store);
+
+    if (limit == 0 || g->bytes <= limit || store_has_tier(store) ||
+        METRIC_READ(store_partition(store, 0)->parts[POOL_SHARED]->evicts) == EVICTS_NOTHING)
+        return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "its keys need at least %" PRIu64 " MiB, but storage.max_memory is %" PRIu64
+                     " MiB, so keys would be evicted. Raise the limit, or restore the backup in "
+                     "parts, beginning with loomctl restore --part 1/%" PRIu64,
+                     (g->bytes >> 20) + 1, limit >> 20,
+                     2 * g->bytes * g->request->n_parts / limit + 1);
+}
+
+static int regroup_write(const struct replica *r, const struct snapshot_found *found,
+                         uint32_t n_from, const struct regroup_request *request,
+                         struct error *error)
+{
+    const uint32_t n_to = request->n_groups;
+    struct regrouping g = {.r = r, .name = found->name, .request = request, .n_to = n_to};
+    struct snapshot_group groups[REPLICA_GROUPS_MAX];
+    const struct snapshot_group *model = found->cut.groups;
+    struct snapshot_cut cut = {.sequence = found->cut.sequence + 1,
+                               .position = found->cut.position,
+                               .timestamp_ms = found->cut.timestamp_ms,
+                               .n_groups = n_to,
+                               .groups = groups};
+    struct snapshot_totals totals;
+
+    /* The logs start again from any valid position, since no member of the old cluster can join. */
+    while (model->index == 0 && model < found->cut.groups + n_from - 1) model++;
+    for (uint32_t i = 0; i < n_to; i++)
+        groups[i] = (struct snapshot_group){.group = (uint16_t)i,
+                                            .index = model->index,
+                                            .term = model->term,
+                                            .config_index = model->config_index,
+                                            .config = model->config,
+                                            .current_term = model->current_term};
+    memcpy(cut.node_uuid, found->cut.node_uuid, sizeof cut.node_uuid);
+    int rc = snapshot_begin(r->disk, r->dir, &cut, &g.writer, error);
+
+    if (rc != 0) return rc;
+    rc = regroup_files(&g, found, n_from, error);
+    if (rc == 0 && (n_from > 1 || request->n_parts > 1)) rc = check_fit(&g, error);
+    if (rc == 0) return snapshot_commit(g.writer, &totals, error);
+    snapshot_abort(g.writer);
+    return rc;
+}
+
+int regroup(const struct replica *r, const struct snapshot_found *found, size_t n_found,
+            uint32_t n_from, const struct regroup_request *request, struct error *error)
+{
+    char path[PATH_MAX];
+    int rc = 0;
+
+    if (n_from > 1 || request->n_groups > 1 || request->n_parts > 1) {
+        LOG_INFO("replica",
+                 "rewriting the restored snapshot: %" PRIu64 " records, from %u to %u groups",
+                 found->totals.n_records, n_from, request->n_groups);
+        rc = regroup_write(r, found, n_from, request, error);
+        if (rc == LOOM_E_CONFIG) return error_wrap(error, "backup too large for this node");
+        if (rc == LOOM_E_CORRUPT)
+            return error_wrap(error, "damaged data directory, restore a backup into an empty one");
+        if (rc != 0) return error_wrap(error, "cannot rewrite the restored snapshot");
+        for (size_t i = 0; rc == 0 && i < n_found; i++)
+            rc = snapshot_delete(r->disk, r->dir, &found[i]);
+    }
+    if (rc != 0)
+        return error_set(error, rc, "cannot delete the restored snapshot in %s: %s", r->dir,
+                         error_name(rc));
+    /* Only a directory without a node file is regrouped, so a request that stays has no effect. */
+    snprintf(path, sizeof path, "%s/" REGROUP_FILE, r->dir);
+    (void)r->disk->ops->unlink(r->disk, path);
+    return 0;
+}

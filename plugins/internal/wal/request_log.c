@@ -1,0 +1,65 @@
+/* This file implements struct wal_ops, the interface through which the server proposes
+ * commands, with the submit queues of plugins/internal/wal. */
+#include "core/server/conn_requests.h"
+#include "plugins/internal/wal/wal_plugin.h"
+#include "plugins/internal/wal/write/submit_queue.h"
+
+static void wake_loop(void *loop) { waker_wake(&((struct loop *)loop)->queue_waker); }
+
+static void on_request_done(void *loop, struct request *request)
+{
+    requests_done(loop, &request->head);
+}
+
+static struct submit_queue *queue_open(struct loop *loop, struct error *error)
+{
+    const struct submit_queue_hooks hooks = {
+        .wake = wake_loop, .done = on_request_done, .arg = loop};
+
+    return submit_queue_open(loop->server->replica, &loop->executor, &hooks, error);
+}
+
+static enum execute_action queue_propose(struct submit_queue *queue, struct call *call,
+                                         const struct store_key *key, struct pending_reply **ret)
+{
+    struct request *request = NULL;
+    enum execute_action way = submit_queue_propose(queue, call, key, &request);
+
+    *ret = (struct pending_reply *)request;
+    return way;
+}
+
+static void queue_run(struct submit_queue *queue, uint64_t now_ms)
+{
+    submit_queue_set_time(queue, now_ms);
+    submit_queue_run(queue);
+}
+
+static void head_conclude(struct pending_reply *head, struct session *session)
+{
+    request_conclude((struct request *)head, session);
+}
+
+static struct pending_reply *head_abandon(const struct pending_reply *head)
+{
+    return (struct pending_reply *)request_new_timeout((const struct request *)head);
+}
+
+static void head_free(struct pending_reply *head) { request_free((struct request *)head); }
+
+const struct wal_ops wal_request_log = {
+    .open = queue_open,
+    .stop_waking = submit_queue_mute,
+    .close = submit_queue_close,
+    .propose = queue_propose,
+    .inspect = inspection_run,
+    .flush = submit_queue_flush_all,
+    .run = queue_run,
+    .tick = submit_queue_tick,
+    .applies = submit_queue_applies,
+    .congested = submit_queue_congested,
+    .wait_limit_ms = submit_queue_wait_limit_ms,
+    .abandon = head_abandon,
+    .conclude = head_conclude,
+    .free = head_free,
+};

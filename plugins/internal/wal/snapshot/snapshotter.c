@@ -1,0 +1,576 @@
+/* This file takes snapshots in a background thread. A snapshot is one checkpoint of all groups, and
+ * it is written while the data continues to change. The steps are:
+ *
+ * 1. Briefly pause all groups, record their positions and call checkpoint_begin().
+ * 2. Visit the partitions in round-robin order with checkpoint_step() and snapshot_add().
+ * 3. Call wal_flush(), because the WAL must be durable up to the checkpoint before the snapshot may
+ *    be used.
+ * 4. Call snapshot_commit(), which reads the snapshot back and verifies it. Then release the WAL
+ *    before the previous snapshot, and delete all snapshots older than that one. */
+#include <inttypes.h>
+#include <time.h>
+
+#include "core/base/clock.h"
+#include "core/base/log.h"
+#include "core/base/mem.h"
+#include "core/base/sm.h"
+#include "plugins/internal/wal/snapshot/prune.h"
+#include "plugins/internal/wal/snapshot/snapshotter_private.h"
+
+#define STEP_BYTES (256u << 10)
+#define STEP_BUDGET_US 100
+#define YIELD_NS 50000
+#define LOADING_MS 20
+#define FLUSH_TIMEOUT_MS 60000
+
+static const struct sm_state states[] = {
+    [SNAPSHOT_IDLE] = {"idle", SM_TO(SNAPSHOT_WANTED)},
+    [SNAPSHOT_WANTED] = {"wanted", SM_TO(SNAPSHOT_RUNNING)},
+    [SNAPSHOT_RUNNING] = {"running", SM_TO(SNAPSHOT_IDLE) | SM_TO(SNAPSHOT_AGAIN)},
+    [SNAPSHOT_AGAIN] = {"again", SM_TO(SNAPSHOT_WANTED)},
+};
+
+/* ---- the checkpoint -------------------------------------------------------------------------- */
+
+static struct timespec after_ms(uint64_t ms)
+{
+    struct timespec until;
+
+    clock_gettime(CLOCK_MONOTONIC, &until);
+    until.tv_sec += (time_t)(ms / 1000);
+    until.tv_nsec += (long)(ms % 1000) * 1000000;
+    if (until.tv_nsec >= 1000000000) until.tv_sec++, until.tv_nsec -= 1000000000;
+    return until;
+}
+
+static int canceled_by_shutdown(struct error *error)
+{
+    return error_set(error, LOOM_E_CANCELLED, "snapshot canceled: the node is shutting down");
+}
+
+/* wait_ms() sleeps for `ms`, or until the snapshotter is stopped. */
+static void wait_ms(struct snapshotter *s, uint64_t ms)
+{
+    struct timespec until = after_ms(ms);
+
+    pthread_mutex_lock(&s->lock);
+    if (!s->stop) pthread_cond_timedwait(&s->changed, &s->lock, &until);
+    pthread_mutex_unlock(&s->lock);
+}
+
+/* publish_limits() updates the limits on the size of the WAL. The caller holds s->lock. */
+static void publish_limits(struct snapshotter *s)
+{
+    struct replica *r = s->r;
+    uint64_t now_ms = clock_boot_ms();
+    enum bound_mode mode = retry_due(&s->retry, now_ms) ? BOUND_IDLE : BOUND_DELAYED;
+
+    if (s->state != SNAPSHOT_IDLE) mode = BOUND_SNAPSHOT;
+    /* The pause is set after a failure, but not after a snapshot that FLUSHALL canceled. */
+    if (s->stop || METRIC_READ(r->snapshot_entries) == 0 || !wal_accepts(r->log) ||
+        (s->retry.pause_ms != 0 && mode != BOUND_IDLE))
+        mode = BOUND_OFF;
+    bound_publish(&s->bound, r, mode, now_ms);
+}
+
+/* ---- beginning ------------------------------------------------------------------------------- */
+
+/* snapshotter_begin() starts the checkpoint and writes the state of the groups other than their
+ * keys. It first waits while a snapshot from another node is being loaded, because the data is
+ * incomplete during that short time. */
+static int snapshotter_begin(struct capture *t, struct error *error)
+{
+    struct replica *r = t->r;
+    bool loading = false;
+    int rc;
+
+    /* An aborted checkpoint leaves marks in the store. Clear them in small steps. */
+    while (!checkpoint_tidy(r->store, STEP_BUDGET_US, clock_unix_ms()))
+        if (METRIC_READ(t->s->stop)) return canceled_by_shutdown(error);
+    while ((rc = capture_begin(t, &loading, error)) == 0 && loading) {
+        if (r->settings.inline_snapshots || METRIC_READ(t->s->stop))
+            return canceled_by_shutdown(error);
+        wait_ms(t->s, LOADING_MS);
+    }
+    if (rc != 0) return rc;
+    t->expected_bytes = store_used_bytes(r->store) + 1;
+    rc = snapshot_begin(r->disk, r->dir, &t->cut, &t->writer, error);
+    if (rc == 0) snapshot_set_reserve(t->writer, prune_leave_bytes(r));
+    if (rc == 0 && t->membership.n > 0)
+        rc = snapshot_add(t->writer, (uint16_t)replica_membership_id(r),
+                          slice_of(t->membership.at, t->membership.bytes), t->membership.n, error);
+    return rc == 0 ? capture_write_sections(t, error) : rc;
+}
+
+/* ---- writing the snapshot -------------------------------------------------------------------- */
+
+static void show_progress(struct capture *t)
+{
+    struct checkpoint_stats stats;
+
+    checkpoint_stats(t->r->store, &stats);
+    uint64_t percent = t->raw_bytes * 100 / t->expected_bytes;
+
+    pthread_mutex_lock(&t->r->status_lock);
+    t->r->status.snapshot_percent = percent > 99 ? 99 : (uint32_t)percent;
+    t->r->status.snapshot_lock_max_ns = stats.lock_max_ns;
+    t->r->status.snapshot_lock_max_cpu_ns = stats.lock_max_cpu_ns;
+    t->r->status.snapshot_cut_ns = t->held_ns;
+    t->r->status.snapshot_cut_cpu_ns = t->held_cpu_ns;
+    t->r->status.snapshot_memory_max_bytes = stats.preimage_bytes_max;
+    pthread_mutex_unlock(&t->r->status_lock);
+    pthread_mutex_lock(&t->s->lock);
+    t->s->bound.percent = percent > 99 ? 99 : (uint32_t)percent;
+    publish_limits(t->s);
+    pthread_mutex_unlock(&t->s->lock);
+}
+
+/* is_urgent() returns true if writes wait for this snapshot, or soon will: the checkpoint's buffer
+ * of old values (pre-images) is full, or the WAL is close to its bound. */
+static bool is_urgent(const struct replica *r)
+{
+    return checkpoint_full(r->store) || wal_position(r->log) >= METRIC_READ(r->limits.hurry_at);
+}
+
+/* yield_briefly() sleeps between steps. A thread that never sleeps is preempted in the middle of a
+ * step while it holds a lock, and the I/O threads then wait until it is scheduled again. A thread
+ * that sleeps between steps is rarely preempted. A low thread priority would make preemption more
+ * likely. */
+static void yield_briefly(struct capture *t)
+{
+    const struct timespec duration = {.tv_nsec = YIELD_NS};
+
+    if (!t->r->settings.inline_snapshots && !is_urgent(t->r)) nanosleep(&duration, NULL);
+}
+
+/* limit_rate() sleeps to keep the write rate below snapshot.rate. The limit is ignored if the
+ * snapshot is urgent, or if a group cannot finish installing a received snapshot until this
+ * snapshot is durable. */
+static void limit_rate(struct capture *t)
+{
+    const struct replica *r = t->r;
+    uint64_t rate = METRIC_READ(r->settings.snapshot_rate_bytes);
+
+    if (r->settings.inline_snapshots ||
+        (r->cluster != NULL && r->sequencer->section->installs_pending(r->cluster)))
+        return;
+    while (rate != 0 && !is_urgent(r) && !METRIC_READ(t->s->stop)) {
+        uint64_t took_ms = (clock_monotonic_ns() - t->started_ns) / 1000000;
+        uint64_t due_ms = snapshot_written(t->writer) * 1000 / rate;
+
+        if (due_ms <= took_ms) return;
+        wait_ms(t->s, due_ms - took_ms < 50 ? due_ms - took_ms : 50);
+    }
+}
+
+/* write_step() writes the next part of one partition. It returns 1 if more remains, 0 if the
+ * partition is complete, or a negative error code. */
+static int write_step(struct capture *t, uint32_t partition, struct error *error)
+{
+    struct replica *r = t->r;
+    uint16_t group = t->holders[partition];
+    /* A simulation must not depend on the speed of the machine. */
+    uint32_t budget_us = r->settings.inline_snapshots ? UINT32_MAX : STEP_BUDGET_US;
+    int more, rc = 0;
+
+    t->records.bytes = 0;
+    t->records.n = 0;
+    more =
+        checkpoint_step(r->store, partition, &t->records, STEP_BYTES, budget_us, clock_unix_ms());
+    if (more < 0)
+        return error_set(error, more, "snapshot aborted: %s",
+                         more == LOOM_E_CANCELLED
+                             ? "the data was cleared while it was being written"
+                             : error_name(more));
+    t->raw_bytes += t->records.bytes;
+    if (t->records.n > 0)
+        rc = snapshot_add(t->writer, group, slice_of(t->records.at, t->records.bytes), t->records.n,
+                          error);
+    return rc != 0 ? rc : more;
+}
+
+static int write_all(struct capture *t, struct error *error)
+{
+    uint32_t n = store_n_partitions(t->r->store), n_left = n;
+    bool done[STORE_PARTITIONS_MAX] = {false};
+
+    while (n_left > 0) {
+        for (uint32_t i = 0; i < n; i++) {
+            int rc = done[i] ? 1 : write_step(t, i, error);
+
+            if (rc < 0) return rc;
+            if (rc == 0) done[i] = true, n_left--;
+            yield_briefly(t);
+            limit_rate(t);
+            if (METRIC_READ(t->s->stop)) return canceled_by_shutdown(error);
+        }
+        show_progress(t);
+    }
+    return 0;
+}
+
+/* ---- committing the snapshot ----------------------------------------------------------------- */
+
+static void report_result(struct capture *t, const struct snapshot_totals *totals, int rc,
+                          const struct error *error)
+{
+    struct replica *r = t->r;
+    uint64_t took_ms = (clock_monotonic_ns() - t->started_ns) / 1000000;
+    struct replica_status *status = &r->status;
+
+    show_progress(t);
+    pthread_mutex_lock(&r->status_lock);
+    status->snapshot_running = false;
+    status->snapshot_last_ok = rc == 0;
+    if (rc == 0) {
+        status->snapshot_last_ms = clock_unix_ms();
+        status->snapshot_last_took_ms = took_ms;
+        status->snapshot_last_bytes = totals->disk_bytes;
+        status->snapshot_last_records = totals->n_records;
+        status->snapshots++;
+    } else {
+        status->snapshot_failures++;
+    }
+    pthread_mutex_unlock(&r->status_lock);
+    if (rc == 0)
+        LOG_INFO("replica",
+                 "snapshot complete: number %" PRIu64 ", %" PRIu64 " records, %" PRIu64
+                 " bytes in %" PRIu64 " ms",
+                 t->cut.sequence, totals->n_records, totals->disk_bytes, took_ms);
+    else if (rc == LOOM_E_CANCELLED) LOG_INFO("replica", "%s", error->text);
+    else LOG_ERROR("replica", "snapshot failed: %s", error->text);
+}
+
+/* wal_reached_checkpoint() waits until the WAL is durable up to the checkpoint, and returns false
+ * on timeout. A standalone node with persistence.sync = always applies only durable entries, so it
+ * skips the flush. The flush would also wait for later entries, which may themselves be waiting for
+ * the disk space that this snapshot frees. */
+static bool wal_reached_checkpoint(const struct capture *t)
+{
+    const struct replica *r = t->r;
+
+    if (r->cluster == NULL && METRIC_READ(r->sync) == WAL_SYNC_ALWAYS &&
+        wal_durable_position(r->log) >= t->cut.position)
+        return true;
+    return wal_flush(r->log, FLUSH_TIMEOUT_MS) == 0;
+}
+
+static int snapshotter_take(struct snapshotter *s, struct error *error)
+{
+    struct replica *r = s->r;
+    struct capture *t = &s->capture;
+    struct snapshot_totals totals = {0};
+    uint64_t applied = METRIC_READ(r->applied);
+    int rc;
+
+    *t = (struct capture){.r = r, .s = s, .started_ns = clock_monotonic_ns(), .expected_bytes = 1};
+    retention_prune(s); /* The new snapshot may need the disk space of old snapshots. */
+    rc = snapshotter_begin(t, error);
+    if (rc == 0) rc = write_all(t, error);
+    if (rc == 0 && !wal_reached_checkpoint(t))
+        rc = error_set(error, LOOM_E_TIMEOUT, "timed out waiting for the WAL to be synced to disk");
+    if (t->checkpoint_open) checkpoint_end(r->store);
+    if (rc == 0) rc = snapshot_commit(t->writer, &totals, error);
+    else if (t->writer != NULL) snapshot_abort(t->writer);
+    if (rc == 0) {
+        pthread_mutex_lock(&s->lock);
+        retention_poll(s); /* A copy that has begun by now may not have listed this snapshot. */
+        METRIC_SET(r->sequence, t->cut.sequence);
+        s->newest = t->cut.sequence;
+        pthread_mutex_unlock(&s->lock);
+        capture_notify_groups(t);
+        retention_prune(s);
+        pthread_mutex_lock(&s->lock);
+        s->wal_position_at_last = t->cut.position;
+        s->applied_at_last = applied;
+        s->bound.older = s->bound.newest;
+        s->bound.newest = s->bound.running;
+        pthread_mutex_unlock(&s->lock);
+    }
+    report_result(t, &totals, rc, error);
+    capture_free(t);
+    return rc;
+}
+
+/* ---- the thread ------------------------------------------------------------------------------ */
+
+/* resize_and_publish() also adapts the limits to the last snapshot and to the disk space. The
+ * caller holds s->lock. */
+static void resize_and_publish(struct snapshotter *s)
+{
+    struct replica *r = s->r;
+
+    pthread_mutex_lock(&r->status_lock);
+    uint64_t last_bytes = r->status.snapshot_last_bytes;
+
+    pthread_mutex_unlock(&r->status_lock);
+    if (s->state == SNAPSHOT_IDLE) bound_resize(r, last_bytes);
+    publish_limits(s);
+}
+
+/* take_requested() takes the requested snapshot. The caller holds s->lock, which is released while
+ * the snapshot is written. */
+static int take_requested(struct snapshotter *s)
+{
+    struct error error = {0};
+    int rc;
+
+    SM_MOVE(states, s->state, SNAPSHOT_RUNNING);
+    pthread_mutex_unlock(&s->lock);
+    rc = snapshotter_take(s, &error);
+    pthread_mutex_lock(&s->lock);
+    SM_MOVE(states, s->state, s->state == SNAPSHOT_AGAIN ? SNAPSHOT_WANTED : SNAPSHOT_IDLE);
+    /* After a success, discard any non-fatal error that was recorded on the way. */
+    s->result = rc != 0 ? error : (struct error){0};
+    /* The backoff keeps growing while the disk stays full, because another program may be filling
+     * it. */
+    if (rc == 0 && wal_accepts(s->r->log)) s->retry = (struct retry){0};
+    else if (rc == LOOM_E_CANCELLED) retry_cancelled(&s->retry, clock_boot_ms());
+    else retry_failed(&s->retry, clock_boot_ms());
+    s->bound.running = wal_position(s->r->log);
+    s->bound.percent = 0;
+    resize_and_publish(s);
+    pthread_cond_broadcast(&s->changed);
+    return rc;
+}
+
+static void *snapshotter_main(void *arg)
+{
+    struct snapshotter *s = arg;
+
+    pthread_setname_np(pthread_self(), "snapshot");
+    pthread_mutex_lock(&s->lock);
+    while (!s->stop) {
+        if (s->state == SNAPSHOT_WANTED) take_requested(s);
+        else pthread_cond_wait(&s->changed, &s->lock);
+    }
+    pthread_mutex_unlock(&s->lock);
+    return NULL;
+}
+
+bool replica_snapshot_step(struct replica *r)
+{
+    struct snapshotter *s = r->snapshotter;
+    bool taken = false;
+
+    if (s == NULL || (r->cluster != NULL && r->sequencer->section->installs_loading(r->cluster)))
+        return false;
+    LOOM_ASSERT(r->settings.inline_snapshots);
+    pthread_mutex_lock(&s->lock);
+    if (s->state == SNAPSHOT_WANTED && !s->stop) taken = take_requested(s) == 0;
+    pthread_mutex_unlock(&s->lock);
+    return taken;
+}
+
+int snapshotter_open(struct replica *r, struct error *error)
+{
+    struct snapshotter *s = mem_zalloc(MEM_OTHER, sizeof *s);
+    pthread_condattr_t monotonic;
+
+    if (s == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot start the snapshot thread: out of memory");
+    s->r = r;
+    pthread_mutex_init(&s->lock, NULL);
+    pthread_condattr_init(&monotonic);
+    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
+    pthread_cond_init(&s->changed, &monotonic);
+    pthread_condattr_destroy(&monotonic);
+    s->wal_position_at_last = wal_oldest(r->log);
+    s->bound.older = s->bound.newest = r->recovered_from;
+    s->spare = true;
+    retention_open(s);
+    /* A fast client would otherwise pass the bound before the first tick publishes it. */
+    resize_and_publish(s);
+    if (!r->settings.inline_snapshots &&
+        pthread_create(&s->thread, NULL, snapshotter_main, s) != 0) {
+        copy_watch_close(s->copies);
+        mem_free(MEM_OTHER, s);
+        return error_set(error, LOOM_E_IO, "cannot start the snapshot thread");
+    }
+    __atomic_store_n(&r->snapshotter, s, __ATOMIC_RELEASE);
+    return 0;
+}
+
+/* report_not_started() records a failure for a requested snapshot that shutdown prevented from
+ * starting. */
+static void report_not_started(struct replica *r)
+{
+    pthread_mutex_lock(&r->status_lock);
+    r->status.snapshot_running = r->status.snapshot_last_ok = false;
+    r->status.snapshot_failures++;
+    pthread_mutex_unlock(&r->status_lock);
+}
+
+void snapshotter_close(struct replica *r)
+{
+    struct snapshotter *s = r->snapshotter;
+
+    if (s == NULL) return;
+    pthread_mutex_lock(&s->lock);
+    METRIC_SET(s->stop, true);
+    METRIC_SET(r->limits.writes_until, UINT64_MAX);
+    pthread_cond_broadcast(&s->changed);
+    pthread_mutex_unlock(&s->lock);
+    if (!r->settings.inline_snapshots) pthread_join(s->thread, NULL);
+    /* The cluster thread keeps running for a while and may be about to use `s`, so it is freed
+     * later. */
+    r->snapshotter_ended = s;
+    __atomic_store_n(&r->snapshotter, NULL, __ATOMIC_RELEASE);
+    if (METRIC_READ(s->state) == SNAPSHOT_WANTED) report_not_started(r);
+}
+
+void snapshotter_free(struct replica *r)
+{
+    struct snapshotter *s = r->snapshotter_ended;
+
+    if (s == NULL) return;
+    copy_watch_close(s->copies);
+    pthread_cond_destroy(&s->changed);
+    pthread_mutex_destroy(&s->lock);
+    mem_free(MEM_OTHER, s);
+}
+
+/* ---- scheduling ------------------------------------------------------------------------------ */
+
+/* set_requested() requests a snapshot. The caller holds s->lock, and no snapshot is being written.
+ * The status shows the snapshot as running immediately. Otherwise the requesting client could
+ * mistake the time before it starts for its completion. */
+static void set_requested(struct snapshotter *s)
+{
+    struct replica *r = s->r;
+
+    SM_MOVE(states, s->state, s->state == SNAPSHOT_RUNNING ? SNAPSHOT_AGAIN : SNAPSHOT_WANTED);
+    if (s->state == SNAPSHOT_WANTED) {
+        s->bound.running = wal_position(r->log);
+        s->bound.percent = 0;
+    }
+    publish_limits(s);
+    pthread_mutex_lock(&r->status_lock);
+    r->status.snapshot_running = true;
+    r->snapshot_began_ms = clock_boot_ms();
+    r->status.snapshot_percent = 0;
+    pthread_mutex_unlock(&r->status_lock);
+    pthread_cond_broadcast(&s->changed);
+}
+
+/* snapshot_pays_off() returns true if replaying the WAL since the last checkpoint would cost more
+ * than writing all data again. Small commands occupy twice as many bytes in the WAL as in a
+ * snapshot, but do not take twice the time. The caller holds s->lock. */
+static bool snapshot_pays_off(struct snapshotter *s)
+{
+    struct replica *r = s->r;
+    uint64_t bytes = wal_position(r->log) - s->wal_position_at_last;
+    uint64_t n = METRIC_READ(r->applied) - s->applied_at_last;
+
+    pthread_mutex_lock(&r->status_lock);
+    uint64_t last_bytes = r->status.snapshot_last_bytes;
+    uint64_t last_records = r->status.snapshot_last_records;
+
+    pthread_mutex_unlock(&r->status_lock);
+    return bytes >= last_bytes && (n >= last_records || bytes / 2 >= last_bytes);
+}
+
+/* is_due() returns true if an automatic snapshot should start. The caller holds s->lock. */
+static bool is_due(struct snapshotter *s)
+{
+    struct replica *r = s->r;
+    uint64_t every = METRIC_READ(r->snapshot_entries), position = wal_position(r->log);
+
+    if (every == 0) return false;
+    /* On a full disk, take a snapshot only if that can free some space. */
+    if (!wal_accepts(r->log))
+        return s->spare || position - wal_oldest(r->log) > r->settings.segment_bytes;
+    if (position >= METRIC_READ(r->limits.snapshot_at)) return true;
+    DATA_GROUPS_EACH (i, r)
+        if (METRIC_READ(r->groups[i].n_entries) >= every) return snapshot_pays_off(s);
+    return false;
+}
+
+void snapshotter_start_if_due(struct replica *r)
+{
+    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+
+    if (s == NULL) return;
+    pthread_mutex_lock(&s->lock);
+    if (__atomic_exchange_n(&r->disk_space_changed, 0, __ATOMIC_ACQ_REL))
+        s->retry = (struct retry){0};
+    if (!s->stop) {
+        retention_poll(s);
+        resize_and_publish(s);
+        if (s->state == SNAPSHOT_IDLE && retry_due(&s->retry, clock_boot_ms()) && is_due(s))
+            set_requested(s);
+    }
+    pthread_mutex_unlock(&s->lock);
+}
+
+int replica_snapshot_start(struct replica *r, struct error *error)
+{
+    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+    bool busy;
+
+    if (s == NULL)
+        return error_set(error, LOOM_E_BUSY, "cannot start snapshot: the node is not ready yet");
+    pthread_mutex_lock(&s->lock);
+    /* Use the status, because SNAPSHOT_RUNNING lasts slightly longer. A client that has seen a
+     * snapshot complete must be able to request the next. */
+    pthread_mutex_lock(&r->status_lock);
+    busy = s->state == SNAPSHOT_WANTED || r->status.snapshot_running;
+    pthread_mutex_unlock(&r->status_lock);
+    if (!busy) {
+        /* Reset the backoff, because the operator may have freed disk space. */
+        s->retry = (struct retry){0};
+        set_requested(s);
+    }
+    pthread_mutex_unlock(&s->lock);
+    return busy ? error_set(error, LOOM_E_BUSY, "Background save already in progress") : 0;
+}
+
+bool snapshotter_request(struct replica *r)
+{
+    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+    bool begun = false;
+
+    if (s == NULL) return false;
+    pthread_mutex_lock(&s->lock);
+    if (s->state == SNAPSHOT_IDLE && !s->stop && retry_due(&s->retry, clock_boot_ms())) {
+        set_requested(s);
+        begun = true;
+    }
+    pthread_mutex_unlock(&s->lock);
+    return begun;
+}
+
+bool snapshotter_idle(struct replica *r)
+{
+    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+    bool idle;
+
+    if (s == NULL) return false;
+    pthread_mutex_lock(&s->lock);
+    idle = s->state == SNAPSHOT_IDLE;
+    pthread_mutex_unlock(&s->lock);
+    return idle;
+}
+
+int replica_snapshot_wait(struct replica *r, uint64_t timeout_ms, struct error *error)
+{
+    struct snapshotter *s = __atomic_load_n(&r->snapshotter, __ATOMIC_ACQUIRE);
+    struct timespec until;
+    int rc = 0;
+
+    if (s == NULL)
+        return error_set(error, LOOM_E_BUSY, "cannot wait for snapshot: the node is not ready yet");
+    if (r->settings.inline_snapshots) replica_snapshot_step(r);
+    until = after_ms(timeout_ms);
+    pthread_mutex_lock(&s->lock);
+    while (rc == 0 && !s->stop && s->state != SNAPSHOT_IDLE)
+        rc = pthread_cond_timedwait(&s->changed, &s->lock, &until);
+    if (rc != 0)
+        rc = error_set(error, LOOM_E_TIMEOUT, "timed out waiting for the snapshot to finish");
+    else if (s->result.code != 0) {
+        *error = s->result;
+        rc = error->code;
+    }
+    pthread_mutex_unlock(&s->lock);
+    return rc;
+}

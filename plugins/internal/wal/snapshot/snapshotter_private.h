@@ -1,0 +1,48 @@
+/* This header holds the state that snapshotter.c and retention.c share. */
+#ifndef PLUGINS_INTERNAL_WAL_SNAPSHOT_SNAPSHOTTER_PRIVATE_H
+#define PLUGINS_INTERNAL_WAL_SNAPSHOT_SNAPSHOTTER_PRIVATE_H
+
+#include "plugins/internal/wal/files/copy_watch.h"
+#include "plugins/internal/wal/snapshot/bound.h"
+#include "plugins/internal/wal/snapshot/capture.h"
+#include "plugins/internal/wal/snapshot/pins.h"
+#include "plugins/internal/wal/snapshot/retry.h"
+#include "plugins/internal/wal/snapshot/snapshotter.h"
+
+/* SNAPSHOT_AGAIN means that the next snapshot was requested just as the running one was
+ * finishing. */
+enum snapshotter_state { SNAPSHOT_IDLE, SNAPSHOT_WANTED, SNAPSHOT_RUNNING, SNAPSHOT_AGAIN };
+
+struct snapshotter {
+    struct replica *r;
+    pthread_t thread;
+    pthread_mutex_t lock;
+    pthread_cond_t changed;
+    /* SNAPSHOT_WANTED and SNAPSHOT_AGAIN imply status.snapshot_running. */
+    enum snapshotter_state state;
+    bool stop;              /* Read atomically. */
+    struct error result;    /* Result of the last snapshot. */
+    struct retry retry;     /* Backoff for automatic snapshots. */
+    struct capture capture; /* The snapshot in progress. Only the snapshot thread uses it. */
+    struct pins pins;
+    struct bound bound;
+    struct copy_watch *copies; /* NULL if copies of the directory are not detected. */
+    /* A copy in progress needs the snapshot with this sequence number and the one before it. The
+     * number is 0 if no copy needs a snapshot. */
+    uint64_t copied;
+    uint64_t newest; /* Sequence number of the newest snapshot taken since startup, or 0. */
+    uint64_t wal_position_at_last; /* WAL position of the last checkpoint. */
+    uint64_t applied_at_last;      /* Number of commands applied at the last checkpoint. */
+    bool spare; /* True if old snapshots may exist that are kept only while disk space allows. */
+};
+
+/* retention_open() starts to watch for copies of the data directory. A failure is only logged. */
+void retention_open(struct snapshotter *s);
+/* retention_poll() protects the files of a copy that has begun, and releases those of a copy that
+ * has ended. The caller holds s->lock. */
+void retention_poll(struct snapshotter *s);
+/* retention_prune() deletes the files that are no longer needed. Only the snapshot thread calls it,
+ * without s->lock. */
+void retention_prune(struct snapshotter *s);
+
+#endif

@@ -1,0 +1,227 @@
+/* This file applies log entries to a group (see apply.h). */
+#include "plugins/internal/wal/state/apply.h"
+
+#include <stdio.h>
+
+#include "core/base/buffer_poison.h"
+#include "core/base/mem.h"
+#include "core/store/observer.h"
+#include "plugins/internal/wal/records/checkpoint_load.h"
+#include "plugins/internal/wal/records/redo.h"
+#include "plugins/internal/wal/state/prefetch.h"
+
+struct applier {
+    struct executor executor;
+    struct group *group;
+    bool group_only;
+};
+
+struct applier *applier_open(struct store *store, struct error *error)
+{
+    struct applier *a = mem_zalloc(MEM_OTHER, sizeof *a);
+
+    if (a == NULL)
+        error_set(error, LOOM_E_NOMEM, "cannot prepare to apply log entries: out of memory");
+    if (a != NULL && executor_open(&a->executor, store, error) == 0) return a;
+    mem_free(MEM_OTHER, a);
+    return NULL;
+}
+
+void applier_close(struct applier *a)
+{
+    if (a != NULL) executor_close(&a->executor);
+    mem_free(MEM_OTHER, a);
+}
+
+void applier_set_group(struct applier *a, struct group *group, bool group_only)
+{
+    a->group = group;
+    a->group_only = group_only;
+}
+
+/* ---- records --------------------------------------------------------------------------------- */
+
+static int apply_token(const struct applier *a, const struct redo *redo,
+                       const struct effect_record *record)
+{
+    struct group *group = group_of_slot(a->group->replica, (uint16_t)(record->number % HASH_SLOTS));
+    struct slice known;
+
+    if (record->key.bytes == 0 || record->key.bytes > DEDUP_KEY_MAX ||
+        (a->group_only && group != a->group))
+        return LOOM_E_CORRUPT;
+    /* The leader may have dropped the token earlier than this node, and then accepted it again. */
+    if (dedup_find(&group->dedup, record->key, redo->entry->timestamp_ms, &known))
+        dedup_forget_through(&group->dedup, record->key);
+    if (dedup_reserve(&group->dedup) != 0) return LOOM_E_NOMEM;
+    dedup_add(&group->dedup, record->key,
+              record->body.bytes != 0 ? record->body : slice_of(NULL, 0));
+    return 0;
+}
+
+/* apply_upload() takes an upload from the stage, and names its values for the following records. */
+static int apply_upload(const struct applier *a, struct redo *redo, struct staged **upload,
+                        uint64_t id)
+{
+    staged_free_all(*upload);
+    *upload = stage_take(&a->group->stage, id);
+    return staged_name(*upload, &redo->named, &redo->n_named);
+}
+
+/* The leader also logs a misplaced chunk, which ends the upload on every member. */
+static int apply_chunk(const struct applier *a, const struct redo *redo, struct slice chunk)
+{
+    int rc = stage_apply(&a->group->stage, chunk, redo->entry->timestamp_ms);
+
+    return rc == LOOM_E_NOMEM ? rc : 0;
+}
+
+static int apply_records(const struct applier *a, struct redo *redo, struct slice *rest,
+                         struct effect_record *record, uint64_t *ret_n)
+{
+    struct staged *upload = NULL;
+    bool is_same_key;
+    int rc = 0;
+
+    redo_begin(redo);
+    while (rc == 0 && (rc = log_entry_next(rest, record, &is_same_key)) == 1) {
+        *ret_n += record->kind != EFFECT_PATCH;
+        if (record->kind == EFFECT_TOKEN) rc = apply_token(a, redo, record);
+        else if (record->kind == EFFECT_UPLOAD) rc = apply_upload(a, redo, &upload, record->number);
+        else if (record->kind != EFFECT_UPLOAD_CHUNK) rc = redo_apply(redo, record, is_same_key);
+        else rc = apply_chunk(a, redo, record->body);
+    }
+    redo_end(redo);
+    staged_free_all(upload);
+    return rc;
+}
+
+static int record_failed(int rc, const struct effect_record *record, size_t offset, size_t bytes,
+                         struct error *error)
+{
+    struct slice name = redo_needs(record);
+
+    if (rc == LOOM_E_NOMEM) return error_set(error, rc, "out of memory while applying a log entry");
+    if (rc == LOOM_E_UNSUPPORTED)
+        return error_set(
+            error, LOOM_E_CORRUPT,
+            "invalid log entry: it needs the data type or command '%.*s', which is not "
+            "loaded or is too old",
+            (int)(name.bytes < 64 ? name.bytes : 64), name.at);
+    return error_set(error, LOOM_E_CORRUPT,
+                     "corrupt log entry at byte %zu of %zu: invalid record of kind %u", offset,
+                     bytes, record->kind);
+}
+
+int applier_run(struct applier *a, struct slice payload, struct applied *ret, struct error *error)
+{
+    struct replica *r = a->group->replica;
+    struct effect_record record = {0};
+    struct log_entry entry;
+    int rc = log_entry_parse(payload, &entry, error);
+
+    if (rc != 0) return rc;
+    struct redo redo = {r->store, &a->executor, &entry,
+                        .first_partition = a->group_only ? a->group->first_partition : 0,
+                        .n_partitions =
+                            a->group_only ? a->group->n_partitions : store_n_partitions(r->store)};
+
+    /* If this node becomes the leader, it must not execute with older epochs than it has
+     * applied. */
+    for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++)
+        epochs_raise(&r->epochs, i, entry.epochs.of[i]);
+    /* An upload is kept for longer than at the leader, which decides whether it is still usable. */
+    if (entry.timestamp_ms > STAGE_IDLE_MS)
+        stage_expire(&a->group->stage, entry.timestamp_ms - STAGE_IDLE_MS);
+    *ret = (struct applied){.timestamp_ms = entry.timestamp_ms, .notes = entry.notes};
+    /* Readers must have the entry's time before they can see its changes. */
+    group_timestamp(a->group, entry.timestamp_ms);
+    if (store_has_tier(r->store)) prefetch_entry(r->store, &entry);
+    a->executor.epochs = &entry.epochs;
+    store_writer.replays = true;
+    rc = apply_records(a, &redo, &entry.records, &record, &ret->n_records);
+    store_writer.replays = false;
+    a->executor.epochs = NULL;
+    ret->mismatches = redo.mismatches;
+    if (rc == LOOM_E_CONFIG) return misplaced_error(r->store, redo.misplaced_db, error);
+    return rc == 0 ? 0
+                   : record_failed(rc, &record, (size_t)(entry.records.at - payload.at),
+                                   payload.bytes, error);
+}
+
+/* ---- notes ----------------------------------------------------------------------------------- */
+
+static void publish_event(const struct group *group, const struct effect_record *note)
+{
+    const struct store *store = group->replica->store;
+
+    if (note->body.bytes == 0 || note->body.at[note->body.bytes - 1] != '\0') return;
+    observer_deliver_event(&(struct key_event){store_partition(store, group->first_partition),
+                                               (uint32_t)note->number, note->body.at, note->key,
+                                               note->db});
+}
+
+void apply_notes(struct group *group, struct slice notes, bool with_events)
+{
+    struct record_number numbered = {0};
+    struct effect_record note = {0};
+
+    while (log_entry_next(&notes, &note, NULL) == 1) {
+        if (note.kind == EFFECT_EVENT && with_events) publish_event(group, &note);
+        if (note.kind == EFFECT_SESSION && note.body.bytes == 8)
+            numbered = (struct record_number){le_get(note.body.at, 8), .acknowledged = note.number};
+        if (note.kind != EFFECT_REPLY || numbered.session_id == 0) continue;
+        numbered.number = note.number;
+        replies_add(
+            &group->replies, &numbered,
+            &(struct reply){.at = (char *)(uintptr_t)note.body.at, .bytes = note.body.bytes});
+    }
+}
+
+/* ---- validating and describing entries ------------------------------------------------------- */
+
+int apply_check(struct slice payload, struct error *error)
+{
+    struct effect_record record = {0};
+    struct log_entry entry;
+    int rc = log_entry_parse(payload, &entry, error);
+
+    if (rc != 0) return rc;
+    while ((rc = log_entry_next(&entry.records, &record, NULL)) == 1)
+        if (record.kind < EFFECT_STRING || record.kind > EFFECT_ELEMENTS_EXPIRED) break;
+    return rc == 0 ? 0
+                   : record_failed(LOOM_E_CORRUPT, &record, (size_t)(entry.records.at - payload.at),
+                                   payload.bytes, error);
+}
+
+static const char *describe_kind(uint8_t kind)
+{
+    if (kind == EFFECT_DELETE) return "removal of";
+    if (kind == EFFECT_EXPIRY) return "expiry time of";
+    if (kind == EFFECT_DELTA || kind == EFFECT_SPLICE || kind == EFFECT_PATCH_END)
+        return "change to";
+    return kind <= EFFECT_NAMED && kind != EFFECT_PATCH ? "new value of" : NULL;
+}
+
+void apply_describe(struct slice payload, char *ret, size_t capacity)
+{
+    struct effect_record record = {0};
+    struct log_entry entry;
+    size_t n_more = 0, bytes = 0;
+    uint32_t seen = 0;
+
+    ret[0] = '\0';
+    if (log_entry_parse(payload, &entry, NULL) != 0) return;
+    while (bytes < capacity && log_entry_next(&entry.records, &record, NULL) == 1) {
+        if (describe_kind(record.kind) == NULL) continue;
+        if (seen >> record.kind & 1) n_more++;
+        else
+            bytes += (size_t)snprintf(ret + bytes, capacity - bytes, "%s%s %.*s",
+                                      bytes > 0 ? ", " : "", describe_kind(record.kind),
+                                      (int)(record.key.bytes < 48 ? record.key.bytes : 48),
+                                      record.key.at);
+        seen |= 1u << record.kind;
+    }
+    if (n_more > 0 && bytes < capacity)
+        snprintf(ret + bytes, capacity - bytes, " and %zu more", n_more);
+}

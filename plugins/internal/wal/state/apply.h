@@ -1,0 +1,39 @@
+/* An applier applies log entries to a group: to its keys (plugins/internal/wal/records/redo.h), and
+ * to the state that the group keeps besides them. Followers and recovery use it. */
+#ifndef PLUGINS_INTERNAL_WAL_STATE_APPLY_H
+#define PLUGINS_INTERNAL_WAL_STATE_APPLY_H
+
+#include "plugins/internal/wal/state/node.h"
+
+struct applier *applier_open(struct store *store, struct error *error);
+void applier_close(struct applier *applier);
+
+/* applier_set_group() selects the group to which the following entries belong. If group_only is
+ * true, as in a cluster, an entry may change only that group's partitions. */
+void applier_set_group(struct applier *applier, struct group *group, bool group_only);
+
+struct applied {
+    uint64_t timestamp_ms, n_records;
+    uint32_t mismatches; /* As in struct redo. It is 0 unless this replica has diverged. */
+    struct slice notes;  /* These are borrowed from the payload. */
+};
+
+/* applier_run() applies the records of one entry, but not its notes.
+ * Errors: LOOM_E_CORRUPT or LOOM_E_NOMEM. The entry may then be partly applied.
+ * Thread: the group's worker (group/worker.h) without the group's lock, or recovery. */
+int applier_run(struct applier *applier, struct slice payload, struct applied *ret,
+                struct error *error);
+
+/* apply_notes() keeps the replies in the notes of a committed entry. If with_events is true, it
+ * also publishes the keyspace events. The caller holds the group's lock or is recovering the
+ * group. */
+void apply_notes(struct group *group, struct slice notes, bool with_events);
+
+/* apply_check() checks the framing of a payload, and returns LOOM_E_CORRUPT if it is invalid. */
+int apply_check(struct slice payload, struct error *error);
+
+/* apply_describe() writes a summary of an entry for people. It lists the first record of each kind
+ * with its key. */
+void apply_describe(struct slice payload, char *ret, size_t capacity);
+
+#endif

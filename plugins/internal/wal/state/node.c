@@ -1,0 +1,244 @@
+/* This file implements the basic operations on the replica, its groups and group sets. */
+#include "plugins/internal/wal/state/node.h"
+
+#include <stdio.h>
+
+void replica_broken(struct replica *r, const struct error *error)
+{
+    pthread_mutex_lock(&r->status_lock);
+    snprintf(r->status.refusal, sizeof r->status.refusal, "%.*s", (int)sizeof r->status.refusal - 1,
+             error->text);
+    pthread_mutex_unlock(&r->status_lock);
+    __atomic_store_n(&r->stopping, 1, __ATOMIC_RELEASE);
+    r->settings.fatal(r->settings.arg, error);
+}
+
+void replica_set_phase(struct replica *r, enum replica_phase phase)
+{
+    __atomic_store_n(&r->phase, phase, __ATOMIC_RELEASE);
+}
+
+bool replica_ready(const struct replica *r)
+{
+    return __atomic_load_n(&r->phase, __ATOMIC_ACQUIRE) == REPLICA_READY;
+}
+
+enum disk_fault replica_disk_fault(const struct replica *r)
+{
+    if (METRIC_READ(r->disk_stalled)) return DISK_FAULT_STALLED;
+    return replica_ready(r) && !wal_accepts(r->log) ? DISK_FAULT_FULL : DISK_FAULT_NONE;
+}
+
+bool replica_is_blocked(const struct replica *r)
+{
+    if (r->cluster != NULL) return METRIC_READ(r->majority_at_fault);
+    return replica_disk_fault(r) != DISK_FAULT_NONE;
+}
+
+static __attribute__((noinline, cold)) const char *
+describe_refusal(struct replica *r, bool is_stalled, char *buffer, size_t bytes)
+{
+    if (METRIC_READ(r->stopping)) return "MISCONF writes are refused: this node is shutting down";
+    struct error why;
+
+    if (is_stalled) error_set(&why, LOOM_E_TIMEOUT, REPLICA_STALLED, r->dir);
+    else wal_refusal(r->log, &why);
+    snprintf(buffer, bytes,
+             "MISCONF cannot append to the WAL (%.*s). Writes are refused until this is resolved; "
+             "reads are still served",
+             (int)sizeof r->status.refusal - 1, why.text);
+    return buffer;
+}
+
+const char *replica_refusal(struct replica *r, char *buffer, size_t bytes)
+{
+    bool is_stalled = METRIC_READ(r->disk_stalled);
+
+    if (wal_accepts(r->log) && !is_stalled && !METRIC_READ(r->stopping)) return NULL;
+    return describe_refusal(r, is_stalled, buffer, bytes);
+}
+
+int replica_write_durably(struct replica *r, struct wal_frame *frames, size_t n,
+                          struct error *error)
+{
+    int rc = wal_append(r->log, frames, n) == 0 ? LOOM_E_IO : wal_flush(r->log, 60000);
+
+    return rc == 0 ? 0 : error_set(error, rc, "cannot write the first WAL record in %s", r->dir);
+}
+
+void id_text(const uint8_t id[16], char ret[ID_TEXT_BYTES])
+{
+    for (int i = 0; i < 16; i++) snprintf(ret + 2 * i, 3, "%02x", id[i]);
+}
+
+bool id_parse(const char *text, uint8_t ret[16])
+{
+    for (int i = 0; i < 16; i++) {
+        unsigned byte;
+
+        if (sscanf(text + 2 * i, "%2x", &byte) != 1) return false;
+        ret[i] = (uint8_t)byte;
+    }
+    return true;
+}
+
+/* ---- groups ---------------------------------------------------------------------------------- */
+
+int replica_attach_logs(struct replica *r, struct error *error)
+{
+    uint32_t n = r->cluster != NULL ? r->map.n_initial : 1, each = store_n_partitions(r->store) / n;
+
+    store_log_detach(&r->groups[0].log, r->store);
+    METRIC_SET(r->groups[0].log.is_writable, r->cluster == NULL);
+    for (uint32_t i = 0; i < n; i++)
+        if (store_log_attach(&r->groups[i].log, r->store, i * each, each) != 0)
+            return error_set(error, LOOM_E_NOMEM, "cannot open the WAL: out of memory");
+    return 0;
+}
+
+void group_hold(struct group *group, uint32_t depth)
+{
+    struct group_map *map = &group->replica->map;
+    const struct group_range range = group_map_range(map, group->index, depth);
+
+    group_map_learn(map, group->index, depth);
+    __atomic_store_n(&group->depth, depth, __ATOMIC_RELEASE);
+    __atomic_store_n(&group->n_partitions, range.n, __ATOMIC_RELEASE);
+    for (uint32_t i = range.first; i < range.first + range.n; i++)
+        __atomic_store_n(&map->holders[i], group->index, __ATOMIC_RELEASE);
+}
+
+int group_attach(struct group *group, uint32_t n, struct error *error)
+{
+    struct store *store = group->replica->store;
+
+    if (store_log_attach(&group->log, store, group->first_partition, n) != 0)
+        return error_set(error, LOOM_E_NOMEM, "cannot open group %u: out of memory", group->index);
+    for (uint32_t i = 0; i < n; i++) {
+        struct partition *p = store_partition(store, group->first_partition + i);
+
+        partition_apply(p, 0);
+        p->versions = &group->versions;
+        __atomic_store_n(&p->metadata, i == 0 ? &group->metadata : NULL, __ATOMIC_RELEASE);
+        partition_unlock(p);
+    }
+    return 0;
+}
+
+/* check_ranges() checks that the groups of a snapshot have each partition exactly once. */
+static int check_ranges(const struct replica *r, const struct snapshot_cut *cut,
+                        struct error *error)
+{
+    bool is_held[STORE_PARTITIONS_MAX] = {false};
+    uint32_t n_held = 0, n_distinct = 0;
+
+    for (const struct snapshot_group *g = cut->groups; g < cut->groups + cut->n_groups; g++) {
+        if (g->group == replica_membership_id(r)) continue;
+        if (r->map.n_initial << g->depth > r->map.n_partitions)
+            return error_set(error, LOOM_E_CONFIG,
+                             "storage.partitions is too small: it is %u, but the groups in %s have "
+                             "been split. Set it to at least %u",
+                             r->map.n_partitions, r->dir, r->map.n_initial << g->depth);
+        if (!group_map_is_valid(&r->map, g->group, g->depth))
+            return error_set(error, LOOM_E_CORRUPT,
+                             "invalid snapshot in %s: group %u cannot have depth %u", r->dir,
+                             g->group, g->depth);
+        const struct group_range range = group_map_range(&r->map, g->group, g->depth);
+
+        for (uint32_t i = range.first; i < range.first + range.n; i++, n_held++)
+            n_distinct += !is_held[i], is_held[i] = true;
+    }
+    if (n_held == r->map.n_partitions && n_distinct == n_held) return 0;
+    return error_set(error, LOOM_E_CORRUPT,
+                     "invalid snapshot in %s: its groups overlap or leave out some slots", r->dir);
+}
+
+int replica_hold_groups(struct replica *r, const struct snapshot_cut *cut, struct error *error)
+{
+    int rc = cut != NULL ? check_ranges(r, cut, error) : 0;
+
+    for (uint32_t i = 0; rc == 0 && i < replica_ids_max(r); i++) {
+        struct group *group = &r->groups[i];
+
+        store_log_detach(&group->log, r->store);
+        METRIC_SET(group->depth, 0);
+        METRIC_SET(group->n_partitions, 0);
+        memset(group->splits, 0, sizeof group->splits);
+        group->has_left = false;
+    }
+    for (uint32_t i = 0; rc == 0 && i < (cut != NULL ? cut->n_groups : r->map.n_initial); i++) {
+        const struct snapshot_group first = {.group = (uint16_t)i};
+        const struct snapshot_group *g = cut != NULL ? &cut->groups[i] : &first;
+        struct group *group = &r->groups[g->group];
+
+        if (g->group == replica_membership_id(r)) continue;
+        group_hold(group, g->depth);
+        memcpy(group->splits, g->splits, sizeof group->splits);
+        group->has_left = g->has_left;
+        rc = group_attach(group, group->n_partitions, error);
+    }
+    return rc;
+}
+
+int group_load_section(struct group *group, struct slice section, struct error *error)
+{
+    switch (section.bytes > 0 ? section.at[0] : 0) {
+    case STAGE_TAG: return stage_load(&group->stage, section, error);
+    case VERSIONS_TAG: return 0; /* Earlier releases replicated the versions of watched keys. */
+    case METADATA_TAG: return metadata_load_section(&group->metadata, section, error);
+    case REPLIES_TAG: return replies_load(&group->replies, section, error);
+    default: return dedup_load(&group->dedup, section, error);
+    }
+}
+
+void group_clear_worker_sections(struct group *group)
+{
+    /* A leader may be repaired within its term, and must not give out a version twice. */
+    uint64_t versions_clock = group->versions.clock;
+
+    dedup_clear(&group->dedup);
+    versions_clear(&group->versions);
+    group->versions.clock = versions_clock;
+    stage_clear(&group->stage);
+    metadata_clear(&group->metadata);
+}
+
+void group_clear_sections(struct group *group)
+{
+    group_clear_worker_sections(group);
+    replies_clear(&group->replies);
+}
+
+void group_clear_partition(struct group *group, uint32_t i)
+{
+    struct partition *p = store_partition(group->replica->store, group->first_partition + i);
+
+    partition_apply(p, 0); /* No key is looked up, so the time is irrelevant. */
+    partition_clear(p, -1);
+    partition_unlock(p);
+}
+
+void group_clear(struct group *group)
+{
+    for (uint32_t i = 0; i < group->n_partitions; i++) group_clear_partition(group, i);
+    group_clear_sections(group);
+}
+
+uint32_t group_set_count(const struct group_set *set)
+{
+    uint32_t n = 0;
+
+    for (size_t w = 0; w < GROUP_SET_WORDS; w++) n += (uint32_t)__builtin_popcountll(set->bits[w]);
+    return n;
+}
+
+uint32_t group_set_next(const struct group_set *set, uint32_t i)
+{
+    for (uint32_t w = i / 64; w < GROUP_SET_WORDS; w++) {
+        uint64_t bits = set->bits[w];
+
+        if (w == i / 64) bits &= ~0ull << (i % 64);
+        if (bits != 0) return w * 64 + (uint32_t)__builtin_ctzll(bits);
+    }
+    return REPLICA_IDS_MAX;
+}

@@ -1,0 +1,187 @@
+/* This file creates, encodes and frees requests. */
+#include "plugins/internal/wal/state/request.h"
+
+#include <string.h>
+
+#include "core/base/mem.h"
+#include "core/command/arguments.h"
+#include "core/command/transaction.h"
+#include "plugins/internal/acl/permissions.h"
+#include "plugins/internal/wal/records/forward_record.h"
+#include "plugins/internal/wal/records/transaction_log.h"
+#include "plugins/internal/wal/state/delivery.h"
+
+struct request *request_new(struct submit_queue *queue, const struct call *call,
+                            const struct store_key *key)
+{
+    struct arguments_size size = arguments_size(call);
+    size_t bytes = sizeof(struct request) + size.bytes;
+    struct request *request = mem_alloc(MEM_CONN, bytes);
+
+    if (request == NULL) return NULL;
+    memset(request, 0, sizeof *request);
+    request->queue = queue;
+    request->command = call->command;
+    request->argc = call->argc;
+    request->bytes = bytes + size.blob_bytes;
+    request->client = call->session->id;
+    request->client_wait_id = call->wait_id;
+    request->db = call->session->db;
+    request->proto = call->session->proto;
+    request->no_touch = call->session->no_touch;
+    request->tracks = call->session->tracks;
+    request->is_monitored =
+        call->executor != NULL && (METRIC_READ(call->executor->intercept_mask) & INTERCEPT_MONITOR);
+    request->silent = call->silent;
+    request->argv = (struct slice *)(void *)(request + 1);
+    request->blobs = arguments_copy(call, request->argv);
+    if (call->session->permissions != NULL && permissions_are_forwarded(call->command)) {
+        request->permissions = permissions_hold(call->session->permissions);
+        request->bytes += request->permissions->text.bytes;
+    }
+    if (key != NULL) {
+        request->key = *key;
+        request->key.key.at = request->argv[call->command->first_key].at;
+        request->hashed = true;
+    }
+    return request;
+}
+
+struct request *request_new_chunk(struct submit_queue *queue, struct slice chunk)
+{
+    struct request *request = mem_alloc(MEM_CONN, sizeof *request + chunk.bytes);
+
+    if (request == NULL) return NULL;
+    *request = (struct request){.queue = queue,
+                                .bytes = sizeof *request + chunk.bytes,
+                                .chunk_bytes = (uint32_t)chunk.bytes,
+                                .logged = true,
+                                .proto = 2};
+    if (chunk.at != NULL) memcpy(request + 1, chunk.at, chunk.bytes);
+    return request;
+}
+
+void request_set_transaction(struct request *request, struct transaction *transaction)
+{
+    request->transaction = transaction;
+    request->logged = true;
+    request->bytes += transaction_bytes(transaction);
+}
+
+void request_encode(const struct request *request, uint64_t acknowledged, struct record_buffer *to)
+{
+    bool numbered = request_is_numbered(request);
+
+    if (request->upload != 0) record_upload(to, request->upload);
+    if (numbered)
+        record_number(to, &(struct record_number){request->session_id, acknowledged,
+                                                  request->number, request->proto == 3});
+    if (request->permissions != NULL) record_permissions(to, request->permissions->text);
+    else if (request->client_wait_id != 0) record_wait_id(to, request->client_wait_id);
+    if (request->chunk_bytes != 0) record_chunk(to, request_chunk(request));
+    else if (request->transaction == NULL)
+        record_command(to, request->db, request->argc, request->argv);
+    else transaction_encode(request->transaction, to);
+}
+
+void request_keep_reply(struct request *request, struct reply *reply)
+{
+    static const char at_origin[] = "-" REQUEST_AT_ORIGIN "\r\n";
+    bool keeps_own = request->has_own_reply && reply->n_blobs == 0 &&
+                     slice_equal(slice_of(reply->at + reply->start, reply_waiting(reply)),
+                                 slice_of_text(at_origin));
+
+    request->has_own_reply = false;
+    if (keeps_own) return;
+    if (request->long_reply != NULL) pending_reply_clear(&request->head);
+    request->inline_reply_bytes = 0;
+    pending_reply_store_one(&request->head, reply);
+}
+
+struct request *request_new_completed(struct submit_queue *queue, struct reply *reply, bool silent)
+{
+    struct request *request = mem_zalloc(MEM_CONN, sizeof *request);
+
+    if (request == NULL) return NULL;
+    request->queue = queue;
+    request->bytes = sizeof *request;
+    request->silent = silent;
+    request->done = true;
+    request_keep_reply(request, reply);
+    return request;
+}
+
+struct request *request_new_timeout(const struct request *pending)
+{
+    uint32_t flags = pending->command != NULL ? pending->command->flags : COMMAND_WRITE;
+    bool is_read =
+        (flags & (COMMAND_READ | COMMAND_WATCHES)) && !(flags & (COMMAND_WRITE | COMMAND_BLOCKS));
+    struct reply reply = {0};
+
+    reply_begin(&reply, 2, 0);
+    reply_error(
+        &reply, "%s",
+        is_read ? "TRYAGAIN timed out waiting for a full or stalled disk: no result is available"
+                : "UNCERTAIN timed out waiting for a full or stalled disk: this command "
+                  "may or may not be executed");
+    struct request *error =
+        reply.failed ? NULL : request_new_completed(pending->queue, &reply, pending->silent);
+
+    reply_free(&reply);
+    if (error == NULL) return NULL;
+    error->concludes = pending->concludes;
+    error->command = pending->command;
+    error->db = pending->db;
+    return error;
+}
+
+void request_conclude(struct request *request, struct session *session)
+{
+    static const char ok[] = "+OK\r\n";
+    uint64_t version = VERSIONS_NEVER;
+
+    if (!request->concludes) return;
+    /* The error from request_new_timeout() has the command EXEC, but no transaction. */
+    if (request->transaction != NULL ||
+        (request->command != NULL && !(request->command->flags & COMMAND_WATCHES))) {
+        if (!request_reply_starts_with(request, "*") || request_reply_starts_with(request, "*-1"))
+            METRIC_SET(session->db, request->db);
+        return;
+    }
+    if (request->inline_reply_bytes > 3 && request_reply_starts_with(request, ":") &&
+        bytes_to_u64(slice_of(request->inline_reply + 1, request->inline_reply_bytes - 3u),
+                     &version)) {
+        memcpy(request->inline_reply, ok, sizeof ok);
+        request->inline_reply_bytes = sizeof ok - 1;
+    }
+    transaction_watch_complete(session, version);
+}
+
+void request_take_reply(struct request *request, struct reply *to)
+{
+    request_reply(request, to);
+    pending_reply_clear(&request->head);
+}
+
+void request_free(struct request *request)
+{
+    if (request->origin != REQUEST_OF_CLIENT) request->forget(request);
+    if (request->permissions != NULL) permissions_drop(request->permissions);
+    arguments_drop(request->argc, request->blobs);
+    if (request->uploaded != NULL) staged_free_all(request->uploaded);
+    if (request->transaction != NULL) transaction_destroy(request->transaction);
+    pending_reply_free(&request->head);
+}
+
+void request_free_all(struct request *list)
+{
+    while (list != NULL) request_free(request_pop(&list));
+}
+
+uint32_t request_count(const struct request *list)
+{
+    uint32_t n = 0;
+
+    for (; list != NULL; list = list->next) n++;
+    return n;
+}

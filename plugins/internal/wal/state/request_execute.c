@@ -1,0 +1,265 @@
+/* This file executes requests, including LOOM.ONCE and the chunks of uploads (see
+ * request_execute.h). */
+#include "plugins/internal/wal/state/request_execute.h"
+#include "core/command/transaction.h"
+
+#include <string.h>
+
+#include "core/store/observer.h"
+#include "plugins/internal/wal/records/execute_timer.h"
+#include "plugins/internal/wal/records/transaction_log.h"
+#include "plugins/internal/wal/state/delivery.h"
+
+/* ---- LOOM.ONCE ------------------------------------------------------------------------------- */
+
+static void dedup_reply(struct reply *reply, uint8_t proto, struct slice stored)
+{
+    reply_begin(reply, proto, reply->limit);
+    if (stored.at == NULL)
+        reply_error(reply, "DUPLICATE the command was already executed with this token, but its "
+                           "reply was too long to keep");
+    else if (slice_equal(stored, slice_of("$-1\r\n", 5))) reply_null(reply);
+    else reply_raw(reply, stored.at, stored.bytes);
+}
+
+static int undo_token(void *dedup, struct slice token)
+{
+    dedup_remove_newest(dedup, token);
+    return 0;
+}
+
+/* dedup_keep() stores and logs a token with its reply, which is in RESP2. */
+static void dedup_keep(struct request_dedup *dedup, uint16_t slot, struct slice token,
+                       const struct reply *reply)
+{
+    char stored[DEDUP_REPLY_MAX];
+    size_t bytes = reply_waiting(reply);
+
+    if (bytes > sizeof stored || reply->failed != REPLY_NO_FAILURE) bytes = 0;
+    reply_flatten(reply, 0, stored, bytes);
+    dedup_add(dedup, token, slice_of(bytes != 0 ? stored : NULL, bytes));
+    effects_on_undo(undo_token, dedup, token);
+    effects_add(effects_current,
+                &(struct effect_record){EFFECT_TOKEN, 0, slot, token, {stored, bytes}});
+}
+
+/* reserve_reply() allocates space for any reply that a token can keep. If that failed after the
+ * command had run, the token would have no reply, and a retry would be answered with DUPLICATE. */
+static bool reserve_reply(struct reply *reply)
+{
+    if (reply_reserve(reply, DEDUP_REPLY_MAX) != NULL) return true;
+    reply_begin(reply, reply->proto, reply->limit);
+    return false;
+}
+
+/* may_try_again() returns true if the write was refused, so that its token stays unused. */
+static bool may_try_again(const struct reply *reply)
+{
+    const struct slice text = slice_of(reply->at + reply->start, reply->bytes - reply->start);
+
+    return slice_begins(text, "-OOM ") || slice_begins(text, "-TRYAGAIN ");
+}
+
+/* execute_once() runs the command that a LOOM.ONCE wraps only if the token is new, and otherwise
+ * returns the stored reply. */
+static void execute_once(struct replica *r, struct call *call, struct store_key *key)
+{
+    struct request_dedup *dedup = &group_of_slot(r, key->slot)->dedup;
+    struct slice token = call->argv[1], stored;
+    uint8_t proto = call->session->proto;
+    struct call inner;
+    char why[200];
+
+    if (dedup_inner(call, &inner, why, sizeof why) != NULL) {
+        reply_error(call->reply, "%s", why);
+    } else if (dedup_find(dedup, token, call->now_ms, &stored)) {
+        dedup_reply(call->reply, proto, stored);
+    } else if (dedup_reserve(dedup) != 0 || !reserve_reply(call->reply)) {
+        call_failed(call, LOOM_E_NOMEM);
+    } else {
+        call->session->proto = 2;
+        reply_begin(call->reply, 2, call->reply->limit);
+        execute_detached(call->executor, &inner, key);
+        if (!may_try_again(call->reply)) dedup_keep(dedup, key->slot, token, call->reply);
+        call->session->proto = proto;
+        if (proto == 3 && reply_waiting(call->reply) == 5 &&
+            memcmp(call->reply->at + call->reply->start, "$-1\r\n", 5) == 0)
+            dedup_reply(call->reply, proto, slice_of("$-1\r\n", 5));
+    }
+}
+
+/* ---- uploaded values ------------------------------------------------------------------------- */
+
+/* stage_succeeded() returns true if rc, the result of a stage function, is 0. Otherwise it writes
+ * the error reply. */
+static bool stage_succeeded(struct call *call, int rc)
+{
+    if (rc == LOOM_E_NOMEM) call_failed(call, rc);
+    else if (rc != 0)
+        reply_error(call->reply, "TRYAGAIN %s",
+                    rc == LOOM_E_LIMIT ? "too many large values are being written at the same time"
+                                       : "the upload of a large value timed out");
+    return rc == 0;
+}
+
+/* A chunk needs no undo. It has no visible effect, and storing it again changes nothing. */
+static void execute_chunk(struct stage *stage, struct slice chunk, struct call *call)
+{
+    int rc = stage_put(stage, chunk, call->now_ms);
+
+    if (rc == 0 || rc == LOOM_E_INVALID)
+        effects_add(effects_current,
+                    &(struct effect_record){.kind = EFFECT_UPLOAD_CHUNK, .body = chunk});
+    if (stage_succeeded(call, rc)) reply_ok(call->reply);
+}
+
+/* ---- any request ----------------------------------------------------------------------------- */
+
+/* mismatched_db() returns a database in which the request uses keys although the nodes would put
+ * them into different groups, or -1. */
+static __attribute__((noinline, cold)) int mismatched_db(const struct store *store,
+                                                         const struct request *request)
+{
+    uint32_t dbs = request->command->first_key != 0 ? 1u << request->db : 0;
+
+    if (request->n_partitions == store_n_partitions(store)) return -1;
+    if (request->transaction != NULL)
+        for (const struct queued *q = request->transaction->first; q != NULL; q = q->next)
+            if (q->command->first_key != 0) dbs |= 1u << q->db;
+    dbs &= store_mismatched(store);
+    return dbs != 0 ? __builtin_ctz(dbs) : -1;
+}
+
+static void execute_command(struct replica *r, struct request *request, struct call *call)
+{
+    struct store_key *key = request->hashed ? &request->key : NULL;
+    uint64_t start_ns = execute_timer_start(call->executor, request->command);
+
+    int db = store_mismatched(r->store) != 0 ? mismatched_db(r->store, request) : -1;
+
+    if (db >= 0) reply_error(call->reply, REQUEST_MISMATCHED, db, db);
+    else if (request->transaction != NULL) transaction_execute(call, request->transaction);
+    else if (key != NULL && dedup_is_command(request->command)) execute_once(r, call, key);
+    else execute_detached(call->executor, call, key);
+    request->took_ns = execute_timer_ns(call->executor, request->command, start_ns);
+}
+
+static void execute_uploaded(struct replica *r, struct request *request, struct staged *upload,
+                             struct call *call)
+{
+    struct stage *stage = &group_of_partition(r, request->first_partition)->stage;
+    struct effects *fx = effects_current;
+    int rc = stage_fill(stage, upload, call, request->transaction);
+
+    effects_add(fx, &(struct effect_record){.kind = EFFECT_UPLOAD, .number = request->upload});
+    if (rc == 0) rc = staged_name(upload, &fx->named, &fx->n_named);
+    if (stage_succeeded(call, rc)) execute_command(r, request, call);
+    fx->n_named = 0;
+    stage_release(stage);
+}
+
+void request_execute(struct submit_queue *queue, struct request *request, struct staged *upload,
+                     uint64_t now_ms)
+{
+    struct replica *r = queue->replica;
+    struct session *session = &queue->session;
+    struct call call = {.command = request->command,
+                        .executor = queue->executor,
+                        .store = r->store,
+                        .session = session,
+                        .reply = &queue->reply,
+                        .argc = request->argc,
+                        .argv = request->argv,
+                        .blobs = request->blobs,
+                        .now_ms = now_ms,
+                        .first_partition = request->first_partition,
+                        .n_partitions = request->n_partitions,
+                        .wait_id = request->client_wait_id,
+                        .detached = true};
+    const struct store_writer outer = store_writer;
+
+    store_writer =
+        (struct store_writer){request->client, request->node, .answers = true,
+                              .tracks = request->tracks, .is_monitored = request->is_monitored};
+    session->db = request->db;
+    session->proto = request->proto;
+    session->no_touch = request->no_touch;
+    session->permissions = request->permissions;
+    pending_reply_begin(&queue->reply, request->proto);
+    if (request->chunk_bytes != 0)
+        execute_chunk(&group_of_partition(r, request->first_partition)->stage,
+                      request_chunk(request), &call);
+    else if (request->upload != 0) execute_uploaded(r, request, upload, &call);
+    else execute_command(r, request, &call);
+    session->permissions = NULL;
+    store_writer = outer;
+}
+
+bool request_each_key(const struct request *request,
+                      bool (*each)(const struct store_key *key, void *arg), void *arg)
+{
+    struct key_positions positions;
+    struct store_key key;
+
+    command_key_positions(request->command, request->argc, request->argv, &positions);
+    for (uint32_t i = 0; i < positions.n; i++) {
+        struct slice name = request->argv[key_positions_at(&positions, i)];
+
+        if (name.bytes > STORE_KEY_MAX) continue;
+        store_key_make(request->queue->replica->store, name, request->db, &key);
+        if (each(&key, arg)) return true;
+    }
+    return false;
+}
+
+static bool note_hazard(const struct store_key *key, void *arg)
+{
+    uint64_t *newest = arg, batch = hazard_of(key);
+
+    if (batch > *newest) *newest = batch;
+    return false;
+}
+
+uint64_t request_hazard(const struct request *request, const struct store_log *log)
+{
+    uint64_t newest = 0;
+
+    if (store_log_is_quiet(log)) return 0;
+    if (request->hashed) return hazard_of(&request->key);
+    if (request->transaction != NULL || !request_may_keep_read(request->command))
+        return METRIC_READ(log->marked);
+    request_each_key(request, note_hazard, &newest);
+    return newest;
+}
+
+static bool is_plain_client_read(const struct request *request)
+{
+    if (request->logged || request->once || request->is_suspect ||
+        request->origin != REQUEST_OF_CLIENT)
+        return false;
+    uint32_t flags = request->transaction != NULL ? transaction_flags_of(request->transaction)
+                                                  : request->command->flags;
+
+    return !(flags & (COMMAND_SCRIPT | COMMAND_PUBLISHES));
+}
+
+struct request *request_take_independent_reads(struct request **first, struct request **ret_last)
+{
+    struct request_list reads = {NULL, &reads.first};
+    bool is_behind[256] = {
+        false}; /* True once a client has a request that stays. Clients share slots. */
+    bool has_parts = false;
+
+    *ret_last = NULL;
+    for (struct request *t; (t = *first) != NULL;) {
+        if (is_plain_client_read(t) && !(t->follows && (has_parts || is_behind[t->client % 256]))) {
+            request_list_add(&reads, request_pop(first));
+            continue;
+        }
+        is_behind[t->client % 256] = true;
+        has_parts |= t->origin != REQUEST_OF_CLIENT;
+        *ret_last = t;
+        first = &t->next;
+    }
+    return reads.first;
+}

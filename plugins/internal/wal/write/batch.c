@@ -1,0 +1,125 @@
+/* This file creates requests and batches them by group. */
+#include "plugins/internal/wal/write/batch.h"
+
+#include "core/command/transaction.h"
+#include "plugins/internal/acl/permissions.h"
+#include "plugins/internal/wal/records/transaction_log.h"
+
+/* A batch is flushed when it exceeds this size. This limits the work done in one hold of the
+ * group's lock. */
+#define QUEUE_ENTRY_BYTES (4u << 20)
+/* This is the size limit of one command. The rest of the entry is reserved for the eviction records
+ * that the command causes. */
+#define QUEUE_COMMAND_MAX (WAL_PAYLOAD_MAX - (128u << 20))
+
+static const char too_large[] = "ERR the command exceeds the maximum size of a WAL entry (896 MiB)";
+
+enum execute_action submit_queue_refuse(struct submit_queue *queue, struct call *call,
+                                        const char *error, struct request **ret)
+{
+    reply_begin(&queue->reply, call->session->proto, 0);
+    reply_error(&queue->reply, "%s", error);
+    *ret = request_new_completed(queue, &queue->reply, call->silent);
+    if (*ret == NULL) call_failed(call, LOOM_E_NOMEM);
+    return EXECUTE_TAKEN;
+}
+
+struct request *submit_queue_request(struct submit_queue *queue, struct call *call,
+                                     const struct store_key *key, struct request **ret_refused)
+{
+    bool logged = call->command->flags & COMMAND_LOGGED;
+    struct request *request = request_new(queue, call, key);
+
+    *ret_refused = NULL;
+    if (request == NULL) {
+        submit_queue_refuse(queue, call, REQUEST_NO_MEMORY, ret_refused);
+        return NULL;
+    }
+    if (logged && request->bytes > QUEUE_COMMAND_MAX) {
+        request_free(request);
+        submit_queue_refuse(queue, call, too_large, ret_refused);
+        return NULL;
+    }
+    request->logged = logged;
+    request->follows = call->session->waiting != SESSION_CLEAR;
+    return request;
+}
+
+struct permissions *permissions_to_attach(const struct call *call)
+{
+    if (call->session->permissions == NULL) return NULL;
+    if (!call_is_exec(call))
+        return permissions_are_forwarded(call->command) ? call->session->permissions : NULL;
+    for (const struct queued *q = call->session->transaction->first; q != NULL; q = q->next)
+        if (permissions_are_forwarded(q->command)) return call->session->permissions;
+    return NULL;
+}
+
+struct request *submit_queue_exec(struct submit_queue *queue, struct call *call,
+                                  struct group_set *ret_groups)
+{
+    struct partition_set partitions;
+    uint8_t db = call->session->db;
+    bool was_off = call->session->reply_off;
+    /* The permissions are taken first, because an AUTH in the transaction may change them. */
+    struct permissions *permissions = permissions_hold(permissions_to_attach(call));
+    struct transaction *t = transaction_take(call, &partitions);
+
+    if (t == NULL) {
+        permissions_drop(permissions);
+        return NULL;
+    }
+    /* As in the executor, the reply mode is evaluated again, because the transaction may have
+     * contained CLIENT REPLY. */
+    call->silent = (call->silent && !was_off) || call->session->reply_off;
+    struct request *request = request_new(queue, call, NULL);
+
+    if (request == NULL) {
+        permissions_drop(permissions);
+        transaction_destroy(t);
+        call_failed(call, LOOM_E_NOMEM);
+        return NULL;
+    }
+    request_set_transaction(request, t);
+    request->permissions = permissions;
+    if (permissions != NULL) request->bytes += permissions->text.bytes;
+    *ret_groups = queue_groups_of(queue, &partitions);
+    if (group_set_next(ret_groups, 0) == REPLICA_IDS_MAX) group_set_add(ret_groups, 0);
+    request->follows = call->session->waiting != SESSION_CLEAR;
+    request->db = db;
+    /* If the transaction contains a SELECT, the database of later commands depends on whether the
+     * transaction runs. */
+    request->concludes = call->session->db != db;
+    if (request->concludes) call->session->waiting = SESSION_HELD;
+    return request;
+}
+
+void submit_queue_flush(struct submit_queue *queue, uint32_t i, uint64_t now_ms)
+{
+    struct request_list requests = queue->batches[i];
+
+    queue->batch_bytes[i] = 0;
+    group_set_remove(&queue->dirty, i);
+    if (requests.first == NULL) return;
+    queue->batches[i] = (struct request_list){NULL, &queue->batches[i].first};
+    queue->batch += 2;
+    if (queue->now_ms < now_ms) queue->now_ms = now_ms;
+    queue->replica->sequencer->submit(queue, &queue->replica->groups[i], &requests);
+}
+
+void submit_queue_add(struct submit_queue *queue, struct request *request, uint32_t group,
+                      uint64_t now_ms)
+{
+    request_list_add(&queue->batches[group], request);
+    queue->batch_bytes[group] += request->bytes;
+    group_set_add(&queue->dirty, group);
+    if (queue->batch_bytes[group] > QUEUE_ENTRY_BYTES) submit_queue_flush(queue, group, now_ms);
+}
+
+void submit_queue_continue(struct submit_queue *queue, struct request *request, uint32_t group)
+{
+    submit_queue_count(queue, request);
+    submit_queue_add(queue, request, group, queue->now_ms);
+    /* The batches of this event-loop iteration may already have been flushed. */
+    submit_queue_wake(queue);
+}

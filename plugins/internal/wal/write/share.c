@@ -1,0 +1,117 @@
+/* This file keeps a group within its share (see share.h). */
+#include "plugins/internal/wal/write/share.h"
+
+#include <stdlib.h>
+
+/* Maximum number of victims for one write. Housekeeping evicts the rest. */
+#define WRITE_VICTIMS_MAX 8192u
+
+/* A change of size is notable if it exceeds 1/64 of the share. */
+#define NOTABLE_PARTS 64
+
+struct amount {
+    int64_t bytes, items;
+};
+
+static struct pool *group_pool(const struct group *group, uint32_t index)
+{
+    return store_pool_at(group->replica->store, index);
+}
+
+static struct pool_usage group_usage(const struct group *group, uint32_t pool)
+{
+    return pool_usage(group_pool(group, pool), group->first_partition, group->n_partitions);
+}
+
+static uint32_t limited_pools(const struct group *group, const struct group_share *share)
+{
+    return share->limited != 0 ? share->limited & share_current_pools(group, share) : 0;
+}
+
+/* excess_over() returns the amount by which the group exceeds its share of a pool, which may be
+ * negative. */
+static struct amount excess_over(const struct group *group, const struct group_share *share,
+                                 uint32_t pool)
+{
+    const struct levels *max = &share->of[pool].levels;
+    struct pool_usage usage = group_usage(group, pool);
+
+    return (struct amount){usage.bytes - max->bytes,
+                           usage.items -
+                               (max->items < max->fitting_items ? max->items : max->fitting_items)};
+}
+
+bool share_needs_trim(const struct group *group)
+{
+    POOLS_EACH (i, limited_pools(group, &group->share)) {
+        if (!pool_evicts(group_pool(group, i))) continue;
+        struct amount excess = excess_over(group, &group->share, i);
+
+        if (excess.bytes > 0 || excess.items > 0) return true;
+    }
+    return false;
+}
+
+bool share_note_change(struct group *group)
+{
+    bool has_changed = false;
+
+    POOLS_EACH (i, limited_pools(group, &group->share)) {
+        struct pool_share *share = &group->share.of[i];
+        struct pool_usage usage = group_usage(group, i);
+
+        if (llabs(usage.bytes - share->noted_bytes) <= share->levels.bytes / NOTABLE_PARTS &&
+            llabs(usage.items - share->noted_items) <= share->levels.items / NOTABLE_PARTS)
+            continue;
+        share->noted_bytes = usage.bytes;
+        share->noted_items = usage.items;
+        has_changed = true;
+    }
+    return has_changed;
+}
+
+/* trim_pool() returns false if it ran out of victims. */
+static bool trim_pool(struct group *group, uint32_t index, uint64_t n_most)
+{
+    struct pool *pool = group_pool(group, index);
+    struct amount excess = excess_over(group, &group->open_share, index);
+
+    if (excess.bytes <= 0 && excess.items <= 0) return true;
+    return pool_evicts(pool) &&
+           pool_evict_from(pool, group->first_partition, group->n_partitions, excess.bytes,
+                           excess.items, n_most, group->open->start_ms);
+}
+
+void share_trim(struct group *group, uint64_t n_most)
+{
+    POOLS_EACH (i, limited_pools(group, &group->open_share)) trim_pool(group, i, n_most);
+}
+
+static uint32_t grown_pools(const struct group *group)
+{
+    const struct store *store = group->replica->store;
+    uint32_t pools = 0;
+
+    if (store_pools(store) == 1u << POOL_SHARED) return 1u << POOL_SHARED;
+    for (uint8_t db = 0; db < STORE_DBS; db++)
+        if (group->open->effects.grown_dbs >> store_db(store, db) & 1)
+            pools |= store_pool(store, db)->bit;
+    return pools;
+}
+
+bool share_enforce(struct group *group, uint64_t added_bytes)
+{
+    if (added_bytes == 0) return true;
+    uint32_t grown = grown_pools(group);
+
+    POOLS_EACH (i, grown & limited_pools(group, &group->open_share)) {
+        /* If several pools have grown, it is unknown how much each of them got. */
+        bool is_too_large =
+            grown == 1u << i && (int64_t)added_bytes > group->open_share.of[i].levels.bytes;
+
+        if (!is_too_large && trim_pool(group, i, WRITE_VICTIMS_MAX)) continue;
+        pool_refuse_write(group_pool(group, i));
+        return false;
+    }
+    return true;
+}

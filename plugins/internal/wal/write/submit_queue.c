@@ -1,0 +1,282 @@
+/* This file implements the submit queue, through which one I/O thread proposes its requests. */
+#include "plugins/internal/wal/write/submit_queue.h"
+
+#include "core/base/mem.h"
+#include "core/base/mutex.h"
+#include "core/base/stall.h"
+#include "core/command/transaction.h"
+#include "plugins/internal/wal/snapshot/snapshotter.h"
+#include "plugins/internal/wal/state/wakeups.h"
+#include "plugins/internal/wal/write/batch.h"
+#include "plugins/internal/wal/write/group.h"
+#include "plugins/internal/wal/write/housekeeping.h"
+#include "plugins/internal/wal/write/worker.h"
+
+/* Above these limits on the requests in flight, the queue reports congestion. */
+#define QUEUE_REQUESTS_MAX 65536u
+#define QUEUE_BYTES_MAX (128ull << 20)
+/* A client waits this long for its true reply after a disk fault has been detected. */
+#define FAULT_WAIT_MS 5000u
+
+/* ---- opening and closing --------------------------------------------------------------------- */
+
+static void list_clear(struct request_list *list)
+{
+    list->first = NULL;
+    list->last = &list->first;
+}
+
+struct submit_queue *submit_queue_open(struct replica *replica, struct executor *executor,
+                                       const struct submit_queue_hooks *hooks, struct error *error)
+{
+    struct submit_queue *queue = mem_zalloc(MEM_OTHER, sizeof *queue);
+
+    LOOM_ASSERT(replica->n_queues < REPLICA_QUEUES_MAX);
+    if (queue == NULL) {
+        error_set(error, LOOM_E_NOMEM,
+                  "cannot open the submit queue of an I/O thread: out of memory");
+        return NULL;
+    }
+    queue->replica = replica;
+    queue->executor = executor;
+    executor->epochs = &replica->epochs;
+    queue->hooks = *hooks;
+    session_init(&queue->session, 0);
+    queue->session.authenticated = true;
+    for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) list_clear(&queue->batches[i]);
+    list_clear(&queue->done);
+    list_clear(&queue->inbox);
+    list_clear(&queue->routes.held);
+    queue->routes.version = group_map_copy_routes(&replica->map, queue->routes.of);
+    queue_count_groups(queue);
+    mutex_init_adaptive(&queue->inbox_lock);
+    queue->open = queue->is_worker = true;
+    queue->batch = 1;
+    queue->index = replica->n_queues;
+    replica->queues[queue->index] = queue;
+    __atomic_store_n(&replica->n_queues, queue->index + 1, __ATOMIC_RELEASE);
+    return queue;
+}
+
+static void free_all(struct request_list *list)
+{
+    request_free_all(list->first);
+    list_clear(list);
+}
+
+void submit_queue_close(struct submit_queue *queue)
+{
+    if (queue == NULL) return;
+    for (uint32_t i = 0; i < REPLICA_IDS_MAX; i++) free_all(&queue->batches[i]);
+    free_all(&queue->done);
+    free_all(&queue->routes.held);
+    request_free_all(queue->routes.stale);
+    queue->routes.stale = NULL;
+    submit_queue_mute(queue);
+    reply_free(&queue->reply);
+}
+
+void submit_queue_mute(struct submit_queue *queue)
+{
+    pthread_mutex_lock(&queue->inbox_lock);
+    queue->open = false;
+    free_all(&queue->inbox);
+    pthread_mutex_unlock(&queue->inbox_lock);
+}
+
+void submit_queue_free(struct submit_queue *queue)
+{
+    pthread_mutex_destroy(&queue->inbox_lock);
+    mem_free(MEM_OTHER, queue);
+}
+
+/* ---- taking commands ------------------------------------------------------------------------- */
+
+/* exec_needs_recovery() returns true for a transaction that needs a worker before there is one. Its
+ * commands may be allowed during recovery because they otherwise run on the client's thread. */
+static bool exec_needs_recovery(const struct call *call)
+{
+    return call_is_exec(call) && METRIC_READ(call->executor->loading) &&
+           (transaction_flags(call->session) & (COMMAND_ROUTED | COMMAND_INSPECTS));
+}
+
+enum execute_action submit_queue_propose(struct submit_queue *queue, struct call *call,
+                                         const struct store_key *key, struct request **ret)
+{
+    struct call inner;
+    char why[400];
+
+    *ret = NULL;
+    if (call->session->waiting == SESSION_CLEAR) call->session->in_steps = false;
+    if (call->session->in_steps) return EXECUTE_HOLD;
+    if (dedup_is_command(call->command) && dedup_inner(call, &inner, why, sizeof why) != NULL)
+        return submit_queue_refuse(queue, call, why, ret);
+    if (exec_needs_recovery(call)) return submit_queue_refuse(queue, call, REQUEST_LOADING, ret);
+    return queue->replica->sequencer->propose(queue, call, key, ret);
+}
+
+/* ---- delivering ------------------------------------------------------------------------------ */
+
+/* Recovery also changes the routes when it replays a split, but owns the groups and the WAL. */
+static bool must_reroute(const struct submit_queue *queue)
+{
+    const struct replica *r = queue->replica;
+
+    return (queue->routes.n_closed > 0 || queue->routes.version != METRIC_READ(r->map.version)) &&
+           r->sequencer->reroute != NULL && replica_ready(r);
+}
+
+static void deliver_one(struct submit_queue *queue, struct request *request)
+{
+    if (request->is_out) queue->routes.n_out[request->group]--;
+    request->is_out = false;
+    if (request->is_stale && request->origin != REQUEST_OF_PEER) {
+        request->next = queue->routes.stale;
+        queue->routes.stale = request;
+        return;
+    }
+    request->done = true;
+    METRIC_SET(queue->n_in_flight, queue->n_in_flight - 1);
+    queue->bytes_in_flight -= request->bytes;
+    /* After a split, a part can itself consist of parts. */
+    while (request != NULL && request->origin != REQUEST_OF_CLIENT &&
+           request->origin != REQUEST_OF_PEER)
+        request = queue->replica->sequencer->part_done(queue, request);
+    if (request != NULL) queue->hooks.done(queue->hooks.arg, request);
+}
+
+/* This function makes the WAL store the appended entries, and passes finished requests to the
+ * done() hook. A WAL without threads writes at once, and fails while the disk is full. The requests
+ * then stay in the queue. The next tick, or newly freed space, triggers a retry. */
+void submit_queue_deliver(struct submit_queue *queue)
+{
+    struct replica *r = queue->replica;
+
+    if (replica_ready(r) && wal_write_soon(r->log) != 0) return;
+    do {
+        struct request *requests = queue->done.first;
+
+        list_clear(&queue->done);
+        while (requests != NULL) deliver_one(queue, request_pop(&requests));
+        if (must_reroute(queue)) r->sequencer->reroute(queue);
+    } while (queue->done.first != NULL);
+}
+
+/* ---- the event-loop iteration ---------------------------------------------------------------- */
+
+/* collects_wakeups() returns true if the queue's thread wakes the cluster thread once for all
+ * groups, and then starts collecting. */
+static bool collects_wakeups(const struct submit_queue *queue)
+{
+    const struct replica *r = queue->replica;
+
+    if (r->cluster == NULL || replica_n_groups(r) == 1 || !queue->is_worker) return false;
+    wakeups_collect(WAKEUP_CLUSTER_THREAD);
+    return true;
+}
+
+/* advance_all() releases the batches that have become durable, and does the work for which this
+ * thread was woken. */
+static void advance_all(struct submit_queue *queue)
+{
+    struct replica *r = queue->replica;
+
+    DATA_GROUPS_EACH (i, r) {
+        struct group *group = &r->groups[i];
+
+        if (!__atomic_load_n(&group->waiting, __ATOMIC_ACQUIRE) &&
+            !__atomic_load_n(&group->worker.woken_ms, __ATOMIC_ACQUIRE))
+            continue;
+        stall_lock(&group->lock);
+        worker_run(queue, group);
+        pthread_mutex_unlock(&group->lock);
+    }
+}
+
+void submit_queue_set_time(struct submit_queue *queue, uint64_t now_ms) { queue->now_ms = now_ms; }
+
+void submit_queue_flush_all(struct submit_queue *queue, uint64_t now_ms)
+{
+    struct replica *r = queue->replica;
+    uint32_t n = replica_n_ids(r), start = queue->next_share++ % n;
+
+    queue->now_ms = now_ms;
+    if (queue->n_in_flight == 0 && queue->done.first == NULL && !must_reroute(queue)) return;
+    bool collects = collects_wakeups(queue);
+
+    /* Submit queues begin at different groups, so that they seldom wait for each other. */
+    for (uint32_t k = 0; k < n; k++) {
+        uint32_t i = (start + k) % n;
+
+        if (group_set_has(&queue->dirty, i)) submit_queue_flush(queue, i, now_ms);
+    }
+    if (collects) wakeups_send();
+    queue->mixed = false;
+    /* Fast writers would reach the bound of the WAL before the next tick. */
+    if (replica_ready(r) && wal_position(r->log) >= METRIC_READ(r->limits.snapshot_at))
+        snapshotter_start_if_due(r);
+    submit_queue_deliver(queue);
+}
+
+void submit_queue_run(struct submit_queue *queue)
+{
+    bool collects = collects_wakeups(queue);
+
+    advance_all(queue);
+    if (collects) wakeups_send();
+    pthread_mutex_lock(&queue->inbox_lock);
+    struct request *inbox = queue->inbox.first;
+
+    list_clear(&queue->inbox);
+    pthread_mutex_unlock(&queue->inbox_lock);
+    while (inbox != NULL) request_list_add(&queue->done, request_pop(&inbox));
+    submit_queue_deliver(queue);
+}
+
+/* ---- housekeeping ---------------------------------------------------------------------------- */
+
+bool submit_queue_tick(struct submit_queue *queue, uint64_t now_ms, uint32_t budget_us)
+{
+    struct replica *r = queue->replica;
+    uint32_t n = METRIC_READ(r->n_queues),
+             n_mine = r->cluster != NULL ? (replica_n_groups(r) + n - 1) / n : 1;
+    bool has_more = false;
+
+    if (!replica_ready(r)) return false;
+    queue->now_ms = now_ms;
+    for (uint32_t i = queue->index; i < replica_n_groups(r); i += n) {
+        struct group *group = &r->groups[group_map_id(&r->map, i)];
+
+        if (r->sequencer->leads(group) && replica_disk_fault(r) == DISK_FAULT_NONE)
+            has_more |= housekeeping_request(queue, group, (budget_us + n_mine - 1) / n_mine);
+    }
+    submit_queue_deliver(queue);
+    if (queue->index == 0) snapshotter_start_if_due(r);
+    return has_more;
+}
+
+bool submit_queue_applies(const struct submit_queue *queue, const struct partition *p)
+{
+    return queue->replica->sequencer->applies(group_of_partition(queue->replica, p->index));
+}
+
+bool submit_queue_congested(const struct submit_queue *queue)
+{
+    const struct replica *r = queue->replica;
+
+    /* The congestion would last as long as the fault, and new writes are refused meanwhile. */
+    if (replica_is_blocked(r)) return false;
+    if (queue->n_in_flight > QUEUE_REQUESTS_MAX || queue->bytes_in_flight > QUEUE_BYTES_MAX)
+        return true;
+    if (METRIC_READ(r->disk_stalled)) return false;
+    /* In a cluster, the leader of each group makes writes wait for a snapshot (route.c). */
+    return checkpoint_full(r->store) ||
+           (r->cluster == NULL && replica_ready(r) && replica_writes_wait(r));
+}
+
+uint32_t submit_queue_wait_limit_ms(const struct submit_queue *queue)
+{
+    const struct replica *r = queue->replica;
+
+    return replica_disk_fault(r) != DISK_FAULT_NONE || replica_is_blocked(r) ? FAULT_WAIT_MS : 0;
+}

@@ -1,0 +1,74 @@
+/* This file decides which thread is a group's worker (see worker.h). */
+#include "plugins/internal/wal/write/worker.h"
+
+#include <time.h>
+
+#include "core/base/clock.h"
+#include "plugins/internal/wal/state/delivery.h"
+#include "plugins/internal/wal/state/sequencer.h"
+
+#define STEPS_MAX 8u /* After this many steps, the worker serves its own clients again. */
+/* If a thread does not respond to a wakeup within this time, the next thread is woken. */
+#define WAKE_AGAIN_MS 5u
+
+void worker_run(struct submit_queue *queue, struct group *group)
+{
+    const struct sequencer *sequencer = group->replica->sequencer;
+    struct worker *worker = &group->worker;
+    bool works = queue->is_worker && !worker->is_active && worker->n_waiting == 0, has_more = works;
+
+    if (works) {
+        worker->is_active = true;
+        worker->queue = queue->index;
+        METRIC_SET(worker->woken_ms, 0);
+    }
+    sequencer->advance(queue, group);
+    for (uint32_t n = 0; has_more && n < STEPS_MAX && worker->n_waiting == 0; n++)
+        if ((has_more = sequencer->work(queue, group))) sequencer->advance(queue, group);
+    if (!works) return;
+    if (has_more) worker_release(group);
+    else worker->is_active = false;
+    if (!has_more && worker->n_waiting > 0) pthread_cond_broadcast(&worker->is_free);
+}
+
+void worker_wake(struct group *group)
+{
+    struct replica *r = group->replica;
+    struct worker *worker = &group->worker;
+    uint32_t n = __atomic_load_n(&r->n_queues, __ATOMIC_ACQUIRE);
+
+    if (worker->is_active || worker->n_waiting > 0) return;
+    uint64_t now_ms = clock_boot_ms() + 1;
+
+    if (worker->woken_ms != 0 && now_ms < worker->woken_ms + WAKE_AGAIN_MS) return;
+    worker->queue += worker->woken_ms != 0;
+    __atomic_store_n(&worker->woken_ms, now_ms, __ATOMIC_RELEASE);
+    for (uint32_t i = 0; i < n; i++, worker->queue++)
+        if (submit_queue_wake_worker(r->queues[worker->queue % n])) return;
+}
+
+bool worker_acquire(struct group *group, uint32_t wait_ms)
+{
+    struct worker *worker = &group->worker;
+    struct timespec until;
+
+    clock_gettime(CLOCK_MONOTONIC, &until);
+    uint64_t ns = (uint64_t)until.tv_nsec + wait_ms * UINT64_C(1000000);
+
+    until = (struct timespec){until.tv_sec + (time_t)(ns / 1000000000), (long)(ns % 1000000000)};
+    worker->n_waiting++;
+    while (worker->is_active &&
+           pthread_cond_clockwait(&worker->is_free, &group->lock, CLOCK_MONOTONIC, &until) == 0)
+        continue;
+    worker->n_waiting--;
+    if (worker->is_active) return false;
+    return worker->is_active = true;
+}
+
+void worker_release(struct group *group)
+{
+    group->worker.is_active = false;
+    METRIC_SET(group->worker.woken_ms, 0);
+    if (group->worker.n_waiting > 0) pthread_cond_broadcast(&group->worker.is_free);
+    else worker_wake(group);
+}

@@ -1,0 +1,67 @@
+/* This file tests the staging area for uploads with duplicate, misplaced, corrupt and excess chunks. */
+#include <criterion/criterion.h>
+
+#include "core/base/mem.h"
+#include "plugins/internal/wal/state/stage.h"
+
+static struct stage stage;
+static char bytes[STAGE_HEADS_BYTES + 4];
+
+/* chunk_at - four of the eight bytes of a command's third argument. */
+static struct slice chunk_at(uint64_t id, uint64_t offset, uint64_t announced)
+{
+    struct staged_value value = {2, {"12345678", 8}, NULL};
+    const struct staged all = {.id = id, .bytes = announced, .end = {1, 0, 8}, .n = 1, .values = &value};
+    struct staged_cursor cursor = {0, offset, offset};
+
+    return slice_of(bytes, staged_chunk(&all, &cursor, bytes, sizeof bytes));
+}
+
+Test(stage, a_command_gets_all_of_its_blob_or_nothing)
+{
+    const struct command set = {.first_key = 1, .last_key = 1, .key_step = 1};
+    const struct slice argv[] = {{"set", 3}, {"key", 3}, {"", 0}};
+    struct call call = {.command = &set, .argc = 3, .argv = argv};
+
+    cr_assert_eq(stage_put(&stage, chunk_at(1, 0, 8), 0), 0);
+    struct staged *upload = stage_take(&stage, 1);
+
+    cr_assert_eq(stage_fill(&stage, upload, &call, NULL), LOOM_E_INVALID);
+    staged_free_all(upload);
+    cr_assert_eq(stage_put(&stage, chunk_at(1, 4, 8), 0), LOOM_E_INVALID);
+    for (uint64_t i = 0; i < 4; i++) cr_assert_eq(stage_put(&stage, chunk_at(1, i / 2 * 4, 8), 0), 0);
+    const struct loom_blob *blob = stage.first->values[0].blob;
+
+    cr_assert_eq(stage_fill(&stage, upload = stage_take(&stage, 1), &call, NULL), 0);
+    staged_free_all(upload);
+    cr_assert(slice_is(call.argv[2], "12345678") && call.blobs[2] == blob);
+    stage_release(&stage);
+    cr_assert_eq(mem_used(MEM_BLOB), 0);
+}
+
+Test(stage, it_is_bounded)
+{
+    cr_assert_eq(stage_put(&stage, chunk_at(1, 0, STAGE_BYTES_MAX - 7), 5), 0);
+    stage_expire(&stage, STAGE_IDLE_MS + 4);
+    cr_assert_eq(stage_put(&stage, chunk_at(2, 0, 8), 0), LOOM_E_LIMIT);
+    stage_expire(&stage, STAGE_IDLE_MS + 5);
+    for (uint64_t id = 0; id <= STAGE_UPLOADS_MAX; id++)
+        cr_assert_eq(stage_put(&stage, chunk_at(id, 0, 8), 0), id < STAGE_UPLOADS_MAX ? 0 : LOOM_E_LIMIT);
+    stage_clear(&stage);
+}
+
+Test(stage, no_length_is_believed)
+{
+    for (size_t bit = 0; bit < 8 * sizeof bytes; bit++) {
+        for (uint64_t offset = 0; offset < 8; offset += 4) {
+            struct slice chunk = chunk_at(1, offset, 8);
+
+            stage_put(&stage, slice_of(chunk.at, bit / 8), 0);
+            bytes[bit / 8] ^= (char)(1 << bit % 8);
+            stage_put(&stage, chunk, 0);
+            cr_assert(stage.first == NULL || stage.first->end.offset <= stage.first->bytes);
+        }
+        stage_clear(&stage);
+    }
+    cr_assert(stage.bytes == 0 && mem_used(MEM_BLOB) == 0);
+}
