@@ -1,6 +1,6 @@
 /* This header is the interface through which modules use the clustered mode of the replica.
  *
- *   cluster bus (plugins/internal/cluster)  <->  cluster: peers, frames  <->  groups, under their locks
+ *   cluster bus (bus/bus.h)  <->  cluster: peers, frames  <->  groups, under their locks
  *
  * The cluster code handles only bytes and time and never uses a socket. The simulator in tests/sim
  * can therefore run a dozen nodes in one thread through the same functions.
