@@ -25,7 +25,7 @@ LAYERS = [  # Each entry is (directory, files). Both the entries and the files a
     ("wal/write", "submit_queue"),
     ("wal/recovery", "set_aside unusable_snapshots regroup identity recover"),
     ("wal", "standalone replica"),
-    ("cluster/raft", "boot valid engine_log engine_state engine_replication engine_election engine_membership engine"),
+    ("cluster/raft", "valid engine_log engine_state engine_replication engine_election engine_membership engine"),
     ("cluster/placement", "ring level plan members_codec members"),
     ("cluster/transport", "message link link_in detector breaker peer_check peer"),
     ("cluster/group", "entry_cache membership_table forward_sessions member_post reads member_ready read_report "

@@ -116,6 +116,7 @@ def duplicate_functions(sources):
         for name, offset, _ in definitions:
             for other, _, is_static in definitions:
                 is_neighbor = name.startswith(PRODUCT) and name.rpartition("/")[0] == other.rpartition("/")[0]
+                is_neighbor &= name.rpartition("/")[0] != "plugins/eviction"  # Each of its files is a plugin.
                 if other != name and (is_neighbor or (not is_static and other.startswith(PRODUCT))):
                     yield name, offset, f"{function}() is also defined in {other}"
 

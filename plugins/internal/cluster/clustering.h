@@ -110,8 +110,6 @@ void reply_topology(struct call *call, void (*form)(const struct topology *t, st
 
 /* reply_outcome() replies +OK if rc is 0, and otherwise with the error. */
 void reply_outcome(struct call *call, int rc, const struct error *error);
-void cmd_cluster_replicas(struct call *call);
-void cmd_cluster_groups(struct call *call);
 void cmd_cluster_check(struct call *call);
 void cmd_cluster_doctor(struct call *call);
 

@@ -17,7 +17,7 @@
 /* Most bytes in one snapshot_add() call. A 1 GiB value fits. */
 #define SNAPSHOT_GATHERED_MAX (2ull << 30)
 
-/* ---- names: snapshot_name.c ------------------------------------------------------------------ */
+/* ---- names: snapshot_dir.c ------------------------------------------------------------------- */
 
 enum snapshot_name {
     SNAPSHOT_NAME_PART = 1, /* A group file that is being written. */
