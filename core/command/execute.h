@@ -67,7 +67,7 @@ struct execute_hooks {
      * executor.propose_reads is set. `key` is the key of a single-key command, and NULL
      * otherwise. */
     enum execute_action (*propose)(void *arg, struct call *call, const struct store_key *key);
-    void (*inspect)(void *arg, struct call *call); /* See wal_ops.inspect(). */
+    void (*inspect)(void *arg, struct call *call); /* See request_ops.inspect(). */
     /* hold() saves the command, which may not be validated yet, and executes it after the session's
      * pending requests have finished. */
     void (*hold)(void *arg, struct call *call);

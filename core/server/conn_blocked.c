@@ -70,7 +70,7 @@ static bool applies_key_writes(const struct blocked *b)
     const struct loop *loop = b->conn->loop;
 
     for (uint32_t i = 0; loop->queue != NULL && i < b->n_waiters; i++)
-        if (!loop->server->wal->applies(loop->queue, b->waiters[i].partition)) return false;
+        if (!loop->server->request_ops->applies(loop->queue, b->waiters[i].partition)) return false;
     return true;
 }
 

@@ -65,7 +65,7 @@ static enum execute_action on_propose(void *arg, struct call *call, const struct
     }
     if (call->command->flags & COMMAND_BLOCKS) call->wait_id = blocked_wait_id(t->conn);
     else if (waiters_expected(call->store)) priority_client_announce(t->conn, call, key);
-    action = loop->server->wal->propose(loop->queue, call, key, &request);
+    action = loop->server->request_ops->propose(loop->queue, call, key, &request);
     if (copy != NULL) review_begin(t, call, copy, request);
     if (request == NULL && t->first == NULL) throttle_drained(t);
     if (t->conn->priority != NULL) priority_client_proposed(t->conn, request);
@@ -167,7 +167,7 @@ static void count_request(struct loop *loop, struct pending_reply *request)
 
 static void release_request(const struct loop *loop, struct pending_reply *request)
 {
-    if (request->queue != NULL) loop->server->wal->free(request);
+    if (request->queue != NULL) loop->server->request_ops->free(request);
     else pending_reply_free(request);
 }
 
@@ -315,7 +315,7 @@ static bool send_completed(struct conn_requests *t, struct reply *reply)
         if (request->long_reply != NULL) t->reply_bytes -= reply_waiting(request->long_reply);
         throttle_answered(t, request);
         if (t->conn->priority != NULL) priority_client_answered(t->conn, request);
-        if (request->queue != NULL) loop->server->wal->conclude(request, &t->conn->session);
+        if (request->queue != NULL) loop->server->request_ops->conclude(request, &t->conn->session);
         if (!keeps_waiting(t->conn, request, reply)) pending_reply_append_to(request, reply);
         release_request(loop, request);
     }
@@ -405,7 +405,7 @@ static void process_ready(struct loop *loop)
 void requests_process(struct loop *loop)
 {
     for (int i = 0; i < ROUNDS_MAX; i++) {
-        if (loop->queue != NULL) loop->server->wal->flush(loop->queue, loop->now_ms);
+        if (loop->queue != NULL) loop->server->request_ops->flush(loop->queue, loop->now_ms);
         if (LIST_EMPTY(&loop->ready)) break;
         process_ready(loop);
     }
@@ -419,13 +419,13 @@ static void on_queue_wake(void *arg)
     struct loop *loop = arg;
 
     loop_time(loop);
-    loop->server->wal->run(loop->queue, loop->now_ms);
+    loop->server->request_ops->run(loop->queue, loop->now_ms);
     requests_process(loop);
 }
 
 bool requests_tick(struct loop *loop, uint32_t budget_us)
 {
-    bool behind = loop->server->wal->tick(loop->queue, loop->now_ms, budget_us);
+    bool behind = loop->server->request_ops->tick(loop->queue, loop->now_ms, budget_us);
 
     timeout_abandon_overdue(loop);
     requests_process(loop);
@@ -483,7 +483,7 @@ static struct pending_reply *propose_internal(struct loop *loop, uint8_t db, uin
                         .now_ms = loop->now_ms};
 
     reply_begin(&discarded, 2, 0);
-    loop->server->wal->propose(loop->queue, &call, NULL, &request);
+    loop->server->request_ops->propose(loop->queue, &call, NULL, &request);
     reply_free(&discarded);
     return request;
 }
@@ -543,16 +543,16 @@ int requests_open(struct loop *loop, struct error *error)
     loop->executor.hooks.nested = suspend_intercept_nested;
     loop->executor.hooks.review = review_immediate;
     loop->executor.hooks.yield = on_yield;
-    if (loop->server->wal == NULL) return 0;
+    if (loop->server->request_ops == NULL) return 0;
     int rc = waker_open(&loop->uv, &loop->queue_waker, on_queue_wake, loop, false);
 
     if (rc != 0)
         return error_set(error, LOOM_E_IO, "cannot create the wake-up handle of I/O thread %u: %s",
                          loop->index, uv_strerror(rc));
-    loop->queue = loop->server->wal->open(loop, error);
+    loop->queue = loop->server->request_ops->open(loop, error);
     if (loop->queue == NULL) return error->code;
     loop->executor.hooks.propose = on_propose;
-    loop->executor.hooks.inspect = loop->server->wal->inspect;
+    loop->executor.hooks.inspect = loop->server->request_ops->inspect;
     loop->executor.propose_reads = loop->server->routes_reads;
     return 0;
 }
@@ -560,12 +560,12 @@ int requests_open(struct loop *loop, struct error *error)
 void requests_close_handles(struct loop *loop)
 {
     if (loop->queue == NULL) return;
-    loop->server->wal->stop_waking(loop->queue);
+    loop->server->request_ops->stop_waking(loop->queue);
     waker_close(&loop->queue_waker);
 }
 
 void requests_close(struct loop *loop)
 {
-    if (loop->queue != NULL) loop->server->wal->close(loop->queue);
+    if (loop->queue != NULL) loop->server->request_ops->close(loop->queue);
     waker_free(&loop->queue_waker);
 }

@@ -13,7 +13,7 @@
 #define CORE_SERVER_CONN_REQUESTS_H
 
 #include "core/server/conn.h"
-#include "core/server/wal_ops.h"
+#include "core/server/request_ops.h"
 
 /* requests_open() installs the hooks in the loop's executor. On a node with a WAL, it also opens
  * the loop's submit queue. [init] */

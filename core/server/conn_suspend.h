@@ -108,7 +108,8 @@ void suspend_intercept_nested(void *arg, const struct call *call);
 /* suspend_release() clears the postponed state after a held command has been run or proposed. */
 void suspend_release(struct conn_requests *t);
 /* timeout_abandon_overdue() is called at every tick. If a connection's first request has waited for
- * wal_ops.wait_limit_ms(), its unfinished requests that depend on the WAL get an error reply. */
+ * request_ops.wait_limit_ms(), its unfinished requests that depend on the WAL get an error
+ * reply. */
 void timeout_abandon_overdue(struct loop *loop);
 
 #endif

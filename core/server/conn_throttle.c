@@ -202,7 +202,7 @@ static bool is_full(const struct conn_requests *t, uint32_t divisor)
     if (t->n > REQUESTS_MAX / divisor || t->bytes > REQUESTS_BYTES_MAX / divisor) return true;
     if (t->bytes > REQUESTS_SCARCE_BYTES_MAX / divisor && conn_memory_is_scarce(loop->server))
         return true;
-    return loop->queue != NULL && loop->server->wal->congested(loop->queue);
+    return loop->queue != NULL && loop->server->request_ops->congested(loop->queue);
 }
 
 void throttle_resume_paused(struct loop *loop)

@@ -9,7 +9,7 @@ static struct pending_reply *timeout_reply(const struct loop *loop,
 {
     struct reply reply = {0};
 
-    if (request->queue != NULL) return loop->server->wal->abandon(request);
+    if (request->queue != NULL) return loop->server->request_ops->abandon(request);
     reply_begin(&reply, 2, 0);
     reply_error(&reply, "UNCERTAIN timed out waiting for a full or stalled disk: this command "
                         "may or may not be executed");
@@ -49,7 +49,7 @@ static bool waits_for_wal(const struct conn_requests *t, const struct pending_re
 
 void timeout_abandon_overdue(struct loop *loop)
 {
-    uint32_t limit_ms = loop->server->wal->wait_limit_ms(loop->queue);
+    uint32_t limit_ms = loop->server->request_ops->wait_limit_ms(loop->queue);
     struct conn *conn;
 
     if (limit_ms == 0) return;

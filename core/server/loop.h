@@ -93,7 +93,7 @@ struct loop {
     /* The filter's state (conn_filter.h), or NULL until a connection is filtered. */
     struct loop_filter *filter;
     struct loop_stats stats;
-    struct submit_queue *queue; /* The submit queue (wal_ops.h), or NULL without a WAL. */
+    struct submit_queue *queue; /* The submit queue (request_ops.h), or NULL without a WAL. */
     struct waker queue_waker;
     /* The connections to process and the suspended connections (conn_suspend.h), newest first. */
     LIST_HEAD(requests_list, conn_requests) ready, suspended[SUSPEND_LISTS];

@@ -79,8 +79,8 @@ struct server {
     /* The TLS functions for plugins, or NULL if TLS is disabled. The core does not use them. */
     const struct tls_api *tls;
     struct certificates *certificates; /* The state that the functions in tls operate on. */
-    /* The interface to the WAL (wal_ops.h), or NULL on an in-memory node. */
-    const struct wal_ops *wal;
+    /* The interface to the WAL or to cache mode, or NULL on an in-memory node. */
+    const struct request_ops *request_ops;
     /* The interface for messages to other nodes. It is set only in a cluster. */
     const struct broadcast_ops *broadcast;
     struct replica *replica; /* The WAL plugin's state, which is opaque to the core. */

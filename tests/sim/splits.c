@@ -71,9 +71,9 @@ static void strand_follower(struct sim_node *node)
         uint64_t last = g->last_index;
 
         if (last <= g->commit || last == node->stranded[i] || raft_state(g->raft) != RAFT_FOLLOWER ||
-            raft_persisted_index(g->raft) < last || !cache_has(&g->member->cache, last))
+            raft_persisted_index(g->raft) < last || !entry_cache_has(&g->member->cache, last))
             continue;
-        const struct cached_entry *entry = cache_at(&g->member->cache, last);
+        const struct cached_entry *entry = entry_cache_at(&g->member->cache, last);
 
         if (entry->type != RAFT_BARRIER || entry->bytes != SPLIT_BYTES) continue;
         node->stranded[i] = last;
@@ -100,9 +100,10 @@ static void interrupt_split(struct sim_node *node)
 
 static bool has_entry(const struct group *g, struct split_point point)
 {
-    const struct cache *cache = &g->member->cache;
+    const struct entry_cache *cache = &g->member->cache;
 
-    return point.index != 0 && cache_has(cache, point.index) && cache_at(cache, point.index)->term == point.term;
+    return point.index != 0 && entry_cache_has(cache, point.index) &&
+           entry_cache_at(cache, point.index)->term == point.term;
 }
 
 /* note_entries() remembers the committed splits that a node has on its disk and has not applied. */
@@ -122,7 +123,7 @@ static void note_entries(struct sim_node *node)
 void splits_applying(struct sim_node *node, const struct group *g, uint32_t child)
 {
     struct sim *sim = node->sim;
-    const struct split_point point = {g->applied + 1, cache_at(&g->member->cache, g->applied + 1)->term};
+    const struct split_point point = {g->applied + 1, entry_cache_at(&g->member->cache, g->applied + 1)->term};
     struct split_point *known = &sim->splits[g->index][g->depth];
 
     if (known->index != 0 && (known->index != point.index || known->term != point.term))

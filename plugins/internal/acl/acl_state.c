@@ -286,7 +286,7 @@ void acl_state_propose(struct acl *acl, struct text *text, uint64_t now_ns)
     acl_request_begin(acl, write, "set", now_ns);
     state->proposed_version = state->version + 1;
     /* An in-memory node has no log, so it applies the update directly. */
-    if (acl->server->wal == NULL) {
+    if (acl->server->request_ops == NULL) {
         if (state->version == 0) state->proposed_version = VERSION_FIRST;
         if (acl_state_install(acl, state->proposed_version, new) == 0)
             text_add(&write->reply, ":1\r\n");
@@ -311,7 +311,7 @@ int acl_state_take_result(struct acl *acl, uint64_t *ret_version, struct error *
     struct slice reply = text_bytes(&write->reply);
 
     if (!slice_is(reply, ":1\r\n")) {
-        if (acl->server->wal != NULL) state->refresh_after_ns = clock_monotonic_ns();
+        if (acl->server->request_ops != NULL) state->refresh_after_ns = clock_monotonic_ns();
         if (slice_is(reply, ":0\r\n")) return LOOM_E_CANCELLED;
         if (reply.bytes < 3 || reply.at[0] != '-')
             return error_set(error, LOOM_E_NOMEM, REQUEST_NO_MEMORY);
@@ -342,7 +342,7 @@ int acl_state_open(struct acl *acl, struct error *error)
     struct acl_state *state = &acl->state;
     char path[PATH_MAX];
 
-    if (acl->server->wal == NULL) return 0;
+    if (acl->server->request_ops == NULL) return 0;
     if (acl->server->cluster != NULL) {
         state->lease_ns = setting_ns(config, "cluster.election_timeout");
         state->wait_ns = setting_ns(config, "cluster.wait");

@@ -166,7 +166,7 @@ int user_table_set_password(struct user_table *table, struct error *error)
         rc = error_set(error, LOOM_E_CONFIG,
                        "cannot set server.requirepass: the default user is defined in [users]. "
                        "Change its password there");
-    else if (shared != NULL && table->has_replicated && table->server->wal != NULL)
+    else if (shared != NULL && table->has_replicated && table->server->request_ops != NULL)
         rc = error_set(error, LOOM_E_CONFIG,
                        "cannot set server.requirepass: the default user is managed by ACL "
                        "commands. Use ACL SETUSER default");

@@ -18,8 +18,8 @@
 #include "core/server/cmd_defs.h"
 #include "core/server/host_services.h"
 #include "core/server/module.h"
+#include "core/server/request_ops.h"
 #include "core/server/server.h"
-#include "core/server/wal_ops.h"
 #include "plugins/internal/cluster/bus/bus.h"
 #include "plugins/internal/cluster/commands/copies.h"
 #include "plugins/internal/cluster/commands/topology.h"
@@ -39,7 +39,7 @@ struct clustering {           /* The state of the cluster module. */
     uint32_t shown_replicas;  /* The value last given to cluster.replicas (atomic). */
     struct bus *bus;          /* The cluster bus, or NULL on a standalone node. */
     struct cache_mode *cache; /* NULL except in cache mode. */
-    struct wal_ops cache_ops;
+    struct request_ops cache_ops;
     /* The old and the new plugin run side by side during a swap. */
     struct discovery discoveries[2];
     /* The instance that supplies the peers, or NULL if none has started. */
@@ -69,7 +69,7 @@ static inline struct clustering *clustering_of(const struct server *server)
 }
 
 /* cache_make_queue_ops() fills in the functions that take the place of the WAL in cache mode. */
-void cache_make_queue_ops(struct wal_ops *ret);
+void cache_make_queue_ops(struct request_ops *ret);
 /* is_replicated() returns true in a cluster that is not in cache mode. */
 static inline bool is_replicated(const struct server *server)
 {

@@ -83,7 +83,7 @@ static int open_cache_mode(struct server *server, struct bus_settings *bus, stru
     uint32_t lease_ms = cluster_config(server->config)->cache_lease_ms;
 
     cache_make_queue_ops(&own->cache_ops);
-    server->wal = &own->cache_ops;
+    server->request_ops = &own->cache_ops;
     bus->calls = &bus_calls_cache;
     /* Commands wait for a silent owner until its connection closes. */
     bus->silence_ms = lease_ms > SILENT_MIN_MS ? lease_ms : SILENT_MIN_MS;

@@ -24,7 +24,7 @@ struct sort_item {
 };
 
 struct sort {
-    struct source source;
+    struct sort_input input;
     uint32_t by, store; /* Argument indexes of the BY pattern and the STORE key, or 0. */
     uint32_t n_gets;
     bool descending, alpha, unsorted;
@@ -79,28 +79,27 @@ static bool sort_parse(struct call *call, struct sort *s)
 
 static bool sort_buffer_fits(struct sort *s, const struct object_buffer *buffer)
 {
-    struct call *call = s->source.call;
+    struct call *call = s->input.call;
     uint64_t max_bytes =
         s->store == 0
             ? 0
             : (uint64_t)METRIC_READ(store_pool(call->store, call->session->db)->max_bytes);
 
-    if (buffer->failed) return source_fail(&s->source, NULL);
+    if (buffer->failed) return input_fail(&s->input, NULL);
     if (max_bytes != 0 && buffer->bytes > max_bytes) return call_failed(call, LOOM_E_NOSPACE);
-    return buffer->bytes <= STORE_VALUE_MAX || source_fail(&s->source, TOO_LARGE);
+    return buffer->bytes <= STORE_VALUE_MAX || input_fail(&s->input, TOO_LARGE);
 }
 
 static bool sort_weigh(struct sort *s, struct sort_item *item)
 {
     struct slice weight = item->element;
 
-    if (s->by != 0 &&
-        !source_lookup(&s->source, s->source.call->argv[s->by], item->element, &weight))
+    if (s->by != 0 && !input_lookup(&s->input, s->input.call->argv[s->by], item->element, &weight))
         return false;
     if (weight.at == NULL || (s->alpha && s->by == 0)) return true;
     if (!s->alpha)
         return span_to_double(span_of(weight.at, weight.bytes), &item->score) ||
-               source_fail(&s->source, "ERR One or more scores can't be converted into double");
+               input_fail(&s->input, "ERR One or more scores can't be converted into double");
     item->weight_at = s->weights.bytes;
     item->weight_bytes = weight.bytes;
     if (weight.bytes > 0) object_buffer_write(&s->weights.writer, weight.at, weight.bytes);
@@ -128,22 +127,21 @@ static int sort_compare(const void *left, const void *right, void *weights)
 /* sort_arrange() sorts the items in ascending order. */
 static bool sort_arrange(struct sort *s)
 {
-    uint64_t n = s->source.n_elements;
+    uint64_t n = s->input.n_elements;
 
     if (n == 0) return true;
     /* A set has no order to keep or reverse. It is sorted anyway if the result is stored or
      * returned to a script, so that the result is deterministic. */
-    if (s->unsorted && s->source.kind == SOURCE_SET) {
-        s->unsorted = s->store == 0 && !s->source.call->is_from_script;
+    if (s->unsorted && s->input.kind == INPUT_SET) {
+        s->unsorted = s->store == 0 && !s->input.call->is_from_script;
         s->descending &= !s->unsorted;
         s->alpha = true;
         s->by = 0;
     }
     s->items = mem_alloc(MEM_BUFFER, n * sizeof *s->items);
-    if (s->items == NULL) return source_fail(&s->source, NULL);
+    if (s->items == NULL) return input_fail(&s->input, NULL);
     for (uint64_t i = 0; i < n; i++) {
-        s->items[i] =
-            (struct sort_item){.element = source_next(&s->source), .weight_at = NO_WEIGHT};
+        s->items[i] = (struct sort_item){.element = input_next(&s->input), .weight_at = NO_WEIGHT};
         if (!s->unsorted && !sort_weigh(s, &s->items[i])) return false;
     }
     if (!s->unsorted) qsort_r(s->items, n, sizeof *s->items, sort_compare, s->weights.at);
@@ -154,7 +152,7 @@ static bool sort_arrange(struct sort *s)
 
 static bool sort_put(struct sort *s, struct slice value)
 {
-    struct reply *reply = s->source.call->reply;
+    struct reply *reply = s->input.call->reply;
 
     if (s->store != 0) {
         rdb_write_string(&s->payload.writer, span_of(value.at, value.bytes));
@@ -162,20 +160,20 @@ static bool sort_put(struct sort *s, struct slice value)
     }
     if (value.at == NULL) reply_null(reply);
     else reply_bulk(reply, value.at, value.bytes);
-    if (reply->bytes - s->source.reply_start > STORE_VALUE_MAX)
-        return source_fail(&s->source, TOO_LARGE);
+    if (reply->bytes - s->input.reply_start > STORE_VALUE_MAX)
+        return input_fail(&s->input, TOO_LARGE);
     return reply->failed == REPLY_NO_FAILURE;
 }
 
 static bool sort_put_item(struct sort *s, struct slice element)
 {
-    const struct call *call = s->source.call;
+    const struct call *call = s->input.call;
     struct slice value;
 
     if (s->n_gets == 0) return sort_put(s, element);
     for (uint32_t i = 2; i < call->argc; i += sort_option_width(call, i))
         if (slice_is(call->argv[i], "get") &&
-            !(source_lookup(&s->source, call->argv[i + 1], element, &value) && sort_put(s, value)))
+            !(input_lookup(&s->input, call->argv[i + 1], element, &value) && sort_put(s, value)))
             return false;
     return true;
 }
@@ -183,26 +181,26 @@ static bool sort_put_item(struct sort *s, struct slice element)
 static void sort_store(struct sort *s, uint64_t n_values)
 {
     static const char tail[RDB_TAIL_BYTES];
-    struct call *call = s->source.call;
+    struct call *call = s->input.call;
 
     object_buffer_write(&s->payload.writer, tail, sizeof tail);
     if (!sort_buffer_fits(s, &s->payload)) return;
     size_t bytes = n_values > 0 ? rdb_seal(s->payload.at, s->payload.bytes - sizeof tail, 0) : 0;
 
-    if (source_restore(&s->source, call->argv[s->store], slice_of(s->payload.at, bytes)))
+    if (input_restore(&s->input, call->argv[s->store], slice_of(s->payload.at, bytes)))
         reply_int(call->reply, (int64_t)n_values);
 }
 
 static void sort_reply(struct sort *s)
 {
-    uint64_t n = s->source.n_elements, first = s->offset > 0 ? (uint64_t)s->offset : 0;
+    uint64_t n = s->input.n_elements, first = s->offset > 0 ? (uint64_t)s->offset : 0;
     uint64_t count = first < n ? n - first : 0;
 
     if (s->count >= 0 && (uint64_t)s->count < count) count = (uint64_t)s->count;
     uint64_t n_values = count * (s->n_gets > 0 ? s->n_gets : 1);
 
     if (s->store == 0) {
-        reply_array(s->source.call->reply, n_values);
+        reply_array(s->input.call->reply, n_values);
     } else {
         rdb_write_byte(&s->payload.writer, RDB_LIST);
         rdb_write_length(&s->payload.writer, n_values);
@@ -220,9 +218,9 @@ static void run_sort(struct call *call)
 
     if (!sort_parse(call, &s)) return;
     unit_begin(&unit, call, UNIT_COMMAND, false);
-    if (source_open(&s.source, call) && sort_arrange(&s)) sort_reply(&s);
+    if (input_open(&s.input, call) && sort_arrange(&s)) sort_reply(&s);
     unit_end(&unit, reply_start);
-    source_close(&s.source);
+    input_close(&s.input);
     mem_free(MEM_BUFFER, s.items);
     mem_free(MEM_BUFFER, s.weights.at);
     mem_free(MEM_BUFFER, s.payload.at);

@@ -11,12 +11,12 @@
 
 extern const struct command sort_commands[];
 
-enum source_kind { SOURCE_NONE, SOURCE_LIST, SOURCE_SET, SOURCE_SORTED_SET };
+enum input_kind { INPUT_NONE, INPUT_LIST, INPUT_SET, INPUT_SORTED_SET };
 
-struct source {
+struct sort_input {
     uint32_t n_lookups;
     struct call *call;
-    enum source_kind kind;
+    enum input_kind kind;
     uint64_t n_elements;
     size_t reply_start; /* Offset at which the call's reply begins. */
 
@@ -28,22 +28,23 @@ struct source {
     char *name; /* A buffer of STORE_KEY_MAX bytes, allocated when a pattern first needs it. */
 };
 
-/* source_open() reads all elements of the key in argument 1. Call source_close() even if it
+/* input_open() reads all elements of the key in argument 1. Call input_close() even if it
  * fails. */
-bool source_open(struct source *s, struct call *call);
-void source_close(struct source *s);
-/* source_next() returns the next of the n_elements elements, in the type's own order. The slice is
- * valid until source_close(). */
-struct slice source_next(struct source *s);
-/* source_lookup() returns the value that a pattern such as "weight_*", "object_*->field" or "#"
+bool input_open(struct sort_input *s, struct call *call);
+void input_close(struct sort_input *s);
+/* input_next() returns the next of the n_elements elements, in the type's own order. The slice is
+ * valid until input_close(). */
+struct slice input_next(struct sort_input *s);
+/* input_lookup() returns the value that a pattern such as "weight_*", "object_*->field" or "#"
  * names for an element. ret->at is NULL if the key is missing or has another type. The slice is
  * valid until the next call. */
-bool source_lookup(struct source *s, struct slice pattern, struct slice element, struct slice *ret);
-/* source_restore() atomically replaces a key's value with a RESTORE payload. An empty payload
+bool input_lookup(struct sort_input *s, struct slice pattern, struct slice element,
+                  struct slice *ret);
+/* input_restore() atomically replaces a key's value with a RESTORE payload. An empty payload
  * deletes the key. */
-bool source_restore(struct source *s, struct slice key, struct slice payload);
-/* source_fail() replies with the error text, or with the out-of-memory error if text is NULL. It
+bool input_restore(struct sort_input *s, struct slice key, struct slice payload);
+/* input_fail() replies with the error text, or with the out-of-memory error if text is NULL. It
  * returns false. */
-bool source_fail(struct source *s, const char *text);
+bool input_fail(struct sort_input *s, const char *text);
 
 #endif

@@ -107,7 +107,7 @@ static void item_submit(struct work_item *item, struct loop *loop)
     if (call.command == NULL) call_error(&call, "the command %s is disabled", item->argv->at);
     else if (METRIC_READ(sources.is_stopping)) call_error(&call, "the node is shutting down");
     else if (loop->queue == NULL ||
-             loop->server->wal->propose(loop->queue, &call, NULL, &request) == EXECUTE_NOW)
+             loop->server->request_ops->propose(loop->queue, &call, NULL, &request) == EXECUTE_NOW)
         execute_call(&loop->executor, &call);
     if (request == NULL) {
         item_keep_reply(item, &reply);

@@ -86,7 +86,7 @@ static void on_inspection_closed(uv_handle_t *timer) { inspection_free(timer->da
 static bool inspection_may_wait(const struct inspection *in, uint64_t waited_ms)
 {
     const struct server *server = in->loop->server;
-    uint32_t limit_ms = server->wal->wait_limit_ms(in->loop->queue);
+    uint32_t limit_ms = server->request_ops->wait_limit_ms(in->loop->queue);
 
     return in->request->owner != NULL && !METRIC_READ(server->stopping) &&
            waited_ms < (limit_ms != 0 ? limit_ms : WAIT_MAX_MS);

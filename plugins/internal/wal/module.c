@@ -125,7 +125,7 @@ static int wal_module_open(struct server *server, struct error *error)
     wal_plugin_of(server)->sync = wal_config(server->config)->persistence.sync;
     if (!server->config->server.persistence_enabled) return 0;
     server->n_loading++;
-    server->wal = &wal_request_log;
+    server->request_ops = &wal_request_ops;
     int rc = fit_to_volume(server->config, error);
 
     if (rc == 0) rc = open_replica(server, error);

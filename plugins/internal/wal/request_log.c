@@ -1,4 +1,4 @@
-/* This file implements struct wal_ops, the interface through which the server proposes
+/* This file implements struct request_ops, the interface through which the server proposes
  * commands, with the submit queues of plugins/internal/wal. */
 #include "core/server/conn_requests.h"
 #include "plugins/internal/wal/wal_plugin.h"
@@ -47,7 +47,7 @@ static struct pending_reply *head_abandon(const struct pending_reply *head)
 
 static void head_free(struct pending_reply *head) { request_free((struct request *)head); }
 
-const struct wal_ops wal_request_log = {
+const struct request_ops wal_request_ops = {
     .open = queue_open,
     .stop_waking = submit_queue_mute,
     .close = submit_queue_close,

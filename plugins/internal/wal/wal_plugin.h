@@ -38,7 +38,7 @@ struct wal_plugin { /* This is the state of the wal plugin. */
 };
 
 extern const struct module wal_module;
-extern const struct wal_ops wal_request_log;
+extern const struct request_ops wal_request_ops;
 extern const struct statistics_source wal_statistics[];
 extern const struct command command_defs_persistence[], cmd_defs_backup[];
 
@@ -67,7 +67,7 @@ const char *recovery_phase_name(enum replica_phase phase);
 void disk_monitor_start(struct server *server);
 void disk_monitor_stop(struct server *server);
 
-/* inspection_run() implements wal_ops.inspect(). */
+/* inspection_run() implements request_ops.inspect(). */
 void inspection_run(void *loop, struct call *call);
 
 static inline const char *wal_data_dir(const struct server *server)

@@ -38,7 +38,7 @@ uint64_t cache_run_once(struct cluster *c, uint64_t now_ms);
  * It returns 0. */
 uint32_t cache_release_all(struct cluster *c, uint64_t now_ms);
 
-/* ---- the I/O threads: wal_ops.h describes these functions ------------------------------------ */
+/* ---- the I/O threads: request_ops.h describes these functions -------------------------------- */
 
 /* cache_queue_open() returns NULL if memory is exhausted. Open all queues before cache_start().
  * Commands enter the queue through submit_queue_propose(). */

@@ -53,9 +53,9 @@ static uint32_t no_wait_limit_ms(const struct submit_queue *queue)
     return 0;
 }
 
-void cache_make_queue_ops(struct wal_ops *ret)
+void cache_make_queue_ops(struct request_ops *ret)
 {
-    *ret = wal_request_log;
+    *ret = wal_request_ops;
     ret->open = open_loop_queue;
     ret->close = cache_queue_close;
     ret->inspect = NULL;

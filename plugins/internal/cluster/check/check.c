@@ -22,7 +22,7 @@ static struct check *check_of(const struct group *group)
 
 void check_applied(struct group *group, uint64_t index, uint32_t mismatches)
 {
-    const struct cached_entry *entry = cache_at(&group->member->cache, index);
+    const struct cached_entry *entry = entry_cache_at(&group->member->cache, index);
     struct check *check = check_of(group);
 
     if (check == NULL || check->state == CHECK_QUARANTINED) return;

@@ -95,8 +95,8 @@ void scrub_begin(struct check *check, uint64_t index)
     struct slice payload;
     struct error error;
 
-    if (cache_payload(&group->member->cache, group->replica->log, group->index, index, &payload,
-                      &error) != 0)
+    if (entry_cache_payload(&group->member->cache, group->replica->log, group->index, index,
+                            &payload, &error) != 0)
         return;
     struct unpack u = unpack_of(payload);
     uint8_t version = unpack_u8(&u);

@@ -120,8 +120,9 @@ static void describe_entry(struct group *group, uint64_t index, char ret[DESCRIP
     struct slice payload;
     struct error error;
 
-    if (cache_has(&m->cache, index) &&
-        cache_payload(&m->cache, group->replica->log, group->index, index, &payload, &error) == 0)
+    if (entry_cache_has(&m->cache, index) &&
+        entry_cache_payload(&m->cache, group->replica->log, group->index, index, &payload,
+                            &error) == 0)
         apply_describe(payload, commands, sizeof commands);
     snprintf(ret, DESCRIPTION_BYTES, "the checksum of entry %" PRIu64 " (%s) differs", index,
              commands);

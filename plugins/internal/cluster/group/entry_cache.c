@@ -7,12 +7,12 @@
 
 #define CAPACITY_MIN 64u
 
-void cache_init(struct cache *cache, uint64_t bytes_max)
+void entry_cache_init(struct entry_cache *cache, uint64_t bytes_max)
 {
-    *cache = (struct cache){.first = 1, .last = 0, .kept_from = 1, .bytes_max = bytes_max};
+    *cache = (struct entry_cache){.first = 1, .last = 0, .kept_from = 1, .bytes_max = bytes_max};
 }
 
-static void forget_payload(struct cache *cache, struct cached_entry *at)
+static void forget_payload(struct entry_cache *cache, struct cached_entry *at)
 {
     if (at->payload == NULL) return;
     cache->bytes -= at->bytes;
@@ -20,21 +20,21 @@ static void forget_payload(struct cache *cache, struct cached_entry *at)
     at->payload = NULL;
 }
 
-static void forget_range(struct cache *cache, uint64_t from, uint64_t to)
+static void forget_range(struct entry_cache *cache, uint64_t from, uint64_t to)
 {
     for (uint64_t i = from; i <= to && cache->capacity > 0; i++)
-        forget_payload(cache, cache_at(cache, i));
+        forget_payload(cache, entry_cache_at(cache, i));
 }
 
-void cache_free(struct cache *cache)
+void entry_cache_free(struct entry_cache *cache)
 {
     forget_range(cache, cache->first, cache->last);
     mem_free(MEM_BUFFER, cache->ring);
     wal_cursor_free(&cache->reading);
-    cache_init(cache, cache->bytes_max);
+    entry_cache_init(cache, cache->bytes_max);
 }
 
-void cache_reset(struct cache *cache, uint64_t last)
+void entry_cache_reset(struct entry_cache *cache, uint64_t last)
 {
     forget_range(cache, cache->first, cache->last);
     cache->first = cache->kept_from = last + 1;
@@ -42,7 +42,7 @@ void cache_reset(struct cache *cache, uint64_t last)
 }
 
 /* cache_grow() doubles the ring if it is full. An entry's slot is its index modulo the capacity. */
-static int cache_grow(struct cache *cache)
+static int cache_grow(struct entry_cache *cache)
 {
     uint64_t n = cache->last + 1 - cache->first,
              capacity = cache->capacity ? cache->capacity * 2 : CAPACITY_MIN;
@@ -52,15 +52,15 @@ static int cache_grow(struct cache *cache)
     ring = mem_alloc(MEM_BUFFER, capacity * sizeof *ring);
     if (ring == NULL) return LOOM_E_NOMEM;
     for (uint64_t i = cache->first; i <= cache->last; i++)
-        ring[i & (capacity - 1)] = *cache_at(cache, i);
+        ring[i & (capacity - 1)] = *entry_cache_at(cache, i);
     mem_free(MEM_BUFFER, cache->ring);
     cache->ring = ring;
     cache->capacity = capacity;
     return 0;
 }
 
-int cache_append(struct cache *cache, uint64_t term, uint8_t type, struct slice payload,
-                 uint64_t position, uint64_t batch_position)
+int entry_cache_append(struct entry_cache *cache, uint64_t term, uint8_t type, struct slice payload,
+                       uint64_t position, uint64_t batch_position)
 {
     char *copy = NULL;
 
@@ -71,7 +71,7 @@ int cache_append(struct cache *cache, uint64_t term, uint8_t type, struct slice 
         memcpy(copy, payload.at, payload.bytes);
     }
     cache->last++;
-    *cache_at(cache, cache->last) =
+    *entry_cache_at(cache, cache->last) =
         (struct cached_entry){.term = term,
                               .position = position,
                               .payload = copy,
@@ -82,7 +82,7 @@ int cache_append(struct cache *cache, uint64_t term, uint8_t type, struct slice 
     return 0;
 }
 
-void cache_truncate(struct cache *cache, uint64_t from)
+void entry_cache_truncate(struct entry_cache *cache, uint64_t from)
 {
     if (from > cache->last) return;
     LOOM_ASSERT(from >= cache->first);
@@ -91,7 +91,7 @@ void cache_truncate(struct cache *cache, uint64_t from)
     if (cache->kept_from > from) cache->kept_from = from;
 }
 
-void cache_release(struct cache *cache, uint64_t before)
+void entry_cache_release(struct entry_cache *cache, uint64_t before)
 {
     if (before <= cache->first) return;
     if (before > cache->last + 1) before = cache->last + 1;
@@ -100,21 +100,21 @@ void cache_release(struct cache *cache, uint64_t before)
     if (cache->kept_from < before) cache->kept_from = before;
 }
 
-void cache_trim(struct cache *cache, uint64_t keep)
+void entry_cache_trim(struct entry_cache *cache, uint64_t keep)
 {
     while (cache->bytes > cache->bytes_max && cache->kept_from < keep &&
            cache->kept_from <= cache->last)
-        forget_payload(cache, cache_at(cache, cache->kept_from++));
+        forget_payload(cache, entry_cache_at(cache, cache->kept_from++));
 }
 
-int cache_payload(struct cache *cache, struct wal *log, uint16_t group, uint64_t index,
-                  struct slice *ret, struct error *error)
+int entry_cache_payload(struct entry_cache *cache, struct wal *log, uint16_t group, uint64_t index,
+                        struct slice *ret, struct error *error)
 {
-    const struct cached_entry *at = cache_at(cache, index);
+    const struct cached_entry *at = entry_cache_at(cache, index);
     const struct wal_frame *frame = &cache->reading.frame;
     int rc;
 
-    LOOM_ASSERT(cache_has(cache, index));
+    LOOM_ASSERT(entry_cache_has(cache, index));
     if (at->payload != NULL || at->bytes == 0) {
         *ret = slice_of(at->payload, at->bytes);
         return 0;

@@ -23,7 +23,7 @@ struct cached_entry {
     uint8_t type;
 };
 
-struct cache {
+struct entry_cache {
     struct cached_entry *ring; /* Ring buffer. Its capacity is a power of two. */
     uint64_t capacity;
     uint64_t first, last; /* Range of cached indexes. The cache is empty if last == first - 1. */
@@ -32,35 +32,35 @@ struct cache {
     struct wal_cursor reading; /* Buffer with the frame that was last read back from the WAL. */
 };
 
-void cache_init(struct cache *cache, uint64_t bytes_max);
-void cache_free(struct cache *cache);
-/* cache_reset() empties the cache. The next entry gets index last + 1. */
-void cache_reset(struct cache *cache, uint64_t last);
-/* cache_append() adds the entry with index last + 1 and copies its payload. If payload.at is NULL,
- * the payload is only on disk. position is the WAL position of the entry's frame. batch_position is
- * the start of the atomic batch that contains the frame, and recovery can begin only there. The
- * function returns LOOM_E_NOMEM if memory is exhausted. */
-int cache_append(struct cache *cache, uint64_t term, uint8_t type, struct slice payload,
-                 uint64_t position, uint64_t batch_position);
-/* cache_truncate() removes the entries from index `from` on. */
-void cache_truncate(struct cache *cache, uint64_t from);
-/* cache_release() removes the entries before index `before`. */
-void cache_release(struct cache *cache, uint64_t before);
-/* cache_trim() frees the oldest payloads while the cache exceeds bytes_max. It never frees the
- * payloads from index `keep` on. */
-void cache_trim(struct cache *cache, uint64_t keep);
-static inline bool cache_has(const struct cache *cache, uint64_t index)
+void entry_cache_init(struct entry_cache *cache, uint64_t bytes_max);
+void entry_cache_free(struct entry_cache *cache);
+/* entry_cache_reset() empties the cache. The next entry gets index last + 1. */
+void entry_cache_reset(struct entry_cache *cache, uint64_t last);
+/* entry_cache_append() adds the entry with index last + 1 and copies its payload. If payload.at is
+ * NULL, the payload is only on disk. position is the WAL position of the entry's frame.
+ * batch_position is the start of the atomic batch that contains the frame, and recovery can begin
+ * only there. The function returns LOOM_E_NOMEM if memory is exhausted. */
+int entry_cache_append(struct entry_cache *cache, uint64_t term, uint8_t type, struct slice payload,
+                       uint64_t position, uint64_t batch_position);
+/* entry_cache_truncate() removes the entries from index `from` on. */
+void entry_cache_truncate(struct entry_cache *cache, uint64_t from);
+/* entry_cache_release() removes the entries before index `before`. */
+void entry_cache_release(struct entry_cache *cache, uint64_t before);
+/* entry_cache_trim() frees the oldest payloads while the cache exceeds bytes_max. It never frees
+ * the payloads from index `keep` on. */
+void entry_cache_trim(struct entry_cache *cache, uint64_t keep);
+static inline bool entry_cache_has(const struct entry_cache *cache, uint64_t index)
 {
     return index >= cache->first && index <= cache->last;
 }
-static inline struct cached_entry *cache_at(const struct cache *cache, uint64_t index)
+static inline struct cached_entry *entry_cache_at(const struct entry_cache *cache, uint64_t index)
 {
     return &cache->ring[index & (cache->capacity - 1)];
 }
-/* cache_payload() returns an entry's payload from memory or from the WAL. The payload is valid
- * until the next call on this cache. On failure the function returns a LOOM_E_* code and sets
+/* entry_cache_payload() returns an entry's payload from memory or from the WAL. The payload is
+ * valid until the next call on this cache. On failure the function returns a LOOM_E_* code and sets
  * error. */
-int cache_payload(struct cache *cache, struct wal *log, uint16_t group, uint64_t index,
-                  struct slice *ret, struct error *error);
+int entry_cache_payload(struct entry_cache *cache, struct wal *log, uint16_t group, uint64_t index,
+                        struct slice *ret, struct error *error);
 
 #endif

@@ -250,8 +250,8 @@ static void commit_entry(struct group *group, uint64_t index, uint64_t index_ter
     struct error error;
     int rc;
 
-    if (raft_persisted_index(group->raft) < index || !cache_has(&m->cache, index) ||
-        cache_at(&m->cache, index)->term != index_term)
+    if (raft_persisted_index(group->raft) < index || !entry_cache_has(&m->cache, index) ||
+        entry_cache_at(&m->cache, index)->term != index_term)
         return;
     rc = raft_receive(group->raft, &heartbeat, clock_boot_ms(), &update, &error);
     if (rc == 0) member_handle_ready(group, &update);

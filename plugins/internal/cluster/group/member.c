@@ -60,7 +60,7 @@ static struct member *member_new(struct group *group, struct error *error)
         error_set(error, LOOM_E_NOMEM, "cannot open Raft group %u: out of memory", group->index);
         return NULL;
     }
-    cache_init(&m->cache, cache_bytes_of(group->replica));
+    entry_cache_init(&m->cache, cache_bytes_of(group->replica));
     m->outbox.held_last = &m->outbox.held;
     m->reads.last = &m->reads.first;
     m->is_membership_group = group->index == replica_membership_id(group->replica);
@@ -77,12 +77,12 @@ int member_open(struct group *group, const struct member_boot *boot, struct erro
     if (m == NULL) return LOOM_E_NOMEM;
     /* Other threads read this pointer without the lock. */
     if (!group->member) __atomic_store_n(&group->member, m, __ATOMIC_RELEASE);
-    cache_reset(&m->cache, boot->boot.snapshot_index);
+    entry_cache_reset(&m->cache, boot->boot.snapshot_index);
     for (uint64_t i = 0; i < boot->boot.n_entries; i++) {
         const struct raft_entry *e = &boot->boot.entries[i];
 
-        rc = cache_append(&m->cache, e->term, (uint8_t)e->type, e->payload, boot->positions[i],
-                          boot->batch_positions[i]);
+        rc = entry_cache_append(&m->cache, e->term, (uint8_t)e->type, e->payload,
+                                boot->positions[i], boot->batch_positions[i]);
         if (rc != 0)
             return error_set(error, rc, "cannot load the Raft log of a group: out of memory");
     }
@@ -148,7 +148,7 @@ void member_close(struct group *group)
     for (uint32_t i = 0; i <= CLUSTER_NODES_MAX; i++) request_free_all(m->sessions.of[i].first);
     member_drop_held(m);
     snapshot_reader_close(m->reload.reader);
-    cache_free(&m->cache);
+    entry_cache_free(&m->cache);
     applier_close(m->applier);
     mem_free(MEM_OTHER, m);
     group->member = NULL;
@@ -218,14 +218,14 @@ static uint64_t local_send_time_ms(struct clock_offset *offset, const struct mes
 static bool may_follow_part(const struct group *group, const struct raft_message *message,
                             uint32_t i)
 {
-    const struct cache *cache = &group->member->cache;
+    const struct entry_cache *cache = &group->member->cache;
     uint64_t previous = message->append.prev_index;
 
-    if (i == 0 && (!cache_has(cache, previous) ||
-                   cache_at(cache, previous)->term != message->append.prev_term))
+    if (i == 0 && (!entry_cache_has(cache, previous) ||
+                   entry_cache_at(cache, previous)->term != message->append.prev_term))
         return true;
-    uint8_t type =
-        i > 0 ? (uint8_t)message->append.entries[i - 1].type : cache_at(cache, previous)->type;
+    uint8_t type = i > 0 ? (uint8_t)message->append.entries[i - 1].type
+                         : entry_cache_at(cache, previous)->type;
 
     return type == RAFT_PART || type == RAFT_CONFIG;
 }
@@ -453,7 +453,7 @@ int member_forget(struct submit_queue *queue, struct group *group, struct error 
     /* This stops stale reads. Otherwise a READONLY client would find the group empty. */
     METRIC_SET(group->member->voters.belongs, false);
     METRIC_SET(group->member->staleness.fresh_ms, 0);
-    cache_reset(&group->member->cache, 0);
+    entry_cache_reset(&group->member->cache, 0);
     group_clear_sections(group);
     if (group->n_partitions > 0) member_add_job(group, JOB_CLEAR);
     if (group->member->is_membership_group)

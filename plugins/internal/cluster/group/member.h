@@ -130,7 +130,7 @@ struct member_split {
 };
 
 struct member {
-    struct cache cache;
+    struct entry_cache cache;
     struct voters voters;
     struct election election;
     struct outbox outbox;

@@ -17,14 +17,14 @@
 
 static void report_durable(struct group *group)
 {
-    const struct cache *cache = &group->member->cache;
+    const struct entry_cache *cache = &group->member->cache;
     uint64_t durable = wal_stored_position(group->replica->log);
     uint64_t reported = raft_persisted_index(group->raft), index = reported;
     struct raft_update update;
     struct error error;
 
-    while (index < group->last_index &&
-           (!cache_has(cache, index + 1) || cache_at(cache, index + 1)->position < durable))
+    while (index < group->last_index && (!entry_cache_has(cache, index + 1) ||
+                                         entry_cache_at(cache, index + 1)->position < durable))
         index++;
     if (raft_installing(group->raft) || index <= reported) return;
     if (raft_persisted(group->raft, index, clock_boot_ms(), &update, &error) != 0)
@@ -137,7 +137,8 @@ void member_advance(struct submit_queue *queue, struct group *group)
     if (!raft_ready(group->raft)) member_recall(group);
     write_hint(group);
     /* The worker may be reading the payload of an entry that is not applied yet. */
-    cache_trim(&m->cache,
-               (member_is_paused(group) && !m->is_applying ? group->commit : group->applied) + 1);
+    entry_cache_trim(&m->cache,
+                     (member_is_paused(group) && !m->is_applying ? group->commit : group->applied) +
+                         1);
     member_publish(group);
 }

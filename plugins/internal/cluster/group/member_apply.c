@@ -27,10 +27,11 @@ bool member_is_paused(const struct group *group)
 
 static const struct cached_entry *next_committed(const struct group *group)
 {
-    const struct cache *cache = &group->member->cache;
+    const struct entry_cache *cache = &group->member->cache;
 
     if (group->applied >= group->commit || member_is_paused(group)) return NULL;
-    return cache_has(cache, group->applied + 1) ? cache_at(cache, group->applied + 1) : NULL;
+    return entry_cache_has(cache, group->applied + 1) ? entry_cache_at(cache, group->applied + 1)
+                                                      : NULL;
 }
 
 /* applied_through() records that all entries up to `index` are applied. */
@@ -38,7 +39,7 @@ static void applied_through(struct group *group, uint64_t index, uint32_t mismat
 {
     for (uint64_t i = group->applied + 1; i <= index; i++) {
         check_applied(group, i, i == index ? mismatches : 0);
-        group->applied_term = cache_at(&group->member->cache, i)->term;
+        group->applied_term = entry_cache_at(&group->member->cache, i)->term;
         group_applied(group, i);
     }
 }
@@ -50,7 +51,7 @@ static bool batch_is_next(const struct group *group)
 
     return batch != NULL && batch->first_index == group->applied + 1 && batch->index != 0 &&
            batch->index <= group->commit &&
-           cache_at(&group->member->cache, batch->index)->term == batch->term;
+           entry_cache_at(&group->member->cache, batch->index)->term == batch->term;
 }
 
 static void release_oldest(struct submit_queue *queue, struct group *group)
@@ -67,8 +68,8 @@ static bool apply_membership(struct group *group)
     struct error error;
     uint64_t index = group->applied + 1;
 
-    if (cache_payload(&group->member->cache, group->replica->log, group->index, index, &payload,
-                      &error) == 0 &&
+    if (entry_cache_payload(&group->member->cache, group->replica->log, group->index, index,
+                            &payload, &error) == 0 &&
         membership_table_apply(cluster_of(group), index, payload, &error) == 0)
         return true;
     replica_broken(group->replica, &error);
@@ -109,12 +110,12 @@ void member_pass_committed(struct submit_queue *queue, struct group *group)
  * skipped instead. That is the case for the parts of a batch that its leader never finished. */
 static uint64_t end_after(const struct group *group, uint64_t after, bool *ret_has_payload)
 {
-    const struct cached_entry *first = cache_at(&group->member->cache, after + 1);
+    const struct cached_entry *first = entry_cache_at(&group->member->cache, after + 1);
 
     *ret_has_payload = first->type == RAFT_COMMAND;
     if (first->type != RAFT_PART) return after + 1;
     for (uint64_t i = after + 2; i <= group->commit; i++) {
-        const struct cached_entry *entry = cache_at(&group->member->cache, i);
+        const struct cached_entry *entry = entry_cache_at(&group->member->cache, i);
 
         if (entry->term != first->term || entry->type == RAFT_BARRIER) return i - 1;
         if (entry->type == RAFT_COMMAND) return *ret_has_payload = true, i;
@@ -139,24 +140,24 @@ bool member_has_entries(const struct group *group)
 static int take_payload(struct group *group, uint64_t first, uint64_t end, struct slice *ret,
                         char **ret_copy, struct error *error)
 {
-    struct cache *cache = &group->member->cache;
+    struct entry_cache *cache = &group->member->cache;
     bool is_pinned =
         first > group->applied; /* The cache may free an applied payload at any time. */
     size_t bytes = 0;
     int rc = 0;
 
-    *ret = slice_of(cache_at(cache, end)->payload, cache_at(cache, end)->bytes);
+    *ret = slice_of(entry_cache_at(cache, end)->payload, entry_cache_at(cache, end)->bytes);
     if (first == end && ret->at != NULL && is_pinned) return 0;
-    for (uint64_t i = first; i <= end; i++) bytes += cache_at(cache, i)->bytes;
+    for (uint64_t i = first; i <= end; i++) bytes += entry_cache_at(cache, i)->bytes;
     if ((*ret_copy = mem_alloc(MEM_BUFFER, bytes + 1)) == NULL)
         return error_set(error, LOOM_E_NOMEM, "out of memory while applying a log entry");
     *ret = slice_of(*ret_copy, 0);
     for (uint64_t i = first; rc == 0 && i <= end; i++) {
-        bool is_stable = is_pinned && cache_at(cache, i)->payload != NULL;
+        bool is_stable = is_pinned && entry_cache_at(cache, i)->payload != NULL;
         struct slice part;
 
-        if (cache_at(cache, i)->type == RAFT_CONFIG) continue;
-        rc = cache_payload(cache, group->replica->log, group->index, i, &part, error);
+        if (entry_cache_at(cache, i)->type == RAFT_CONFIG) continue;
+        rc = entry_cache_payload(cache, group->replica->log, group->index, i, &part, error);
         if (rc != 0 || part.bytes == 0) continue;
         if (!is_stable) memcpy(*ret_copy + ret->bytes, part.at, part.bytes);
         pthread_mutex_unlock(&group->lock);
@@ -164,7 +165,7 @@ static int take_payload(struct group *group, uint64_t first, uint64_t end, struc
         else if (i < end) sched_yield(); /* The cluster thread may be waiting for the lock. */
         ret->bytes += part.bytes;
         stall_lock(&group->lock);
-        cache_trim(cache, i + 1); /* A large payload must not be in memory twice. */
+        entry_cache_trim(cache, i + 1); /* A large payload must not be in memory twice. */
     }
     return rc;
 }

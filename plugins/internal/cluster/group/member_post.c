@@ -94,18 +94,18 @@ void member_send_held(struct group *group)
 #define RESEND_MIN_MS 1000u
 #define RESEND_MAX_MS 4000u
 
-/* payload_to_send() is cache_payload(), but returns LOOM_E_BUSY instead of waiting for a stalled
- * disk with the group's lock held. The engine sends the entry again later. */
+/* payload_to_send() is entry_cache_payload(), but returns LOOM_E_BUSY instead of waiting for a
+ * stalled disk with the group's lock held. The engine sends the entry again later. */
 static int payload_to_send(struct group *group, uint64_t index, struct slice *ret,
                            struct error *error)
 {
-    struct cache *cache = &group->member->cache;
-    const struct cached_entry *at = cache_at(cache, index);
+    struct entry_cache *cache = &group->member->cache;
+    const struct cached_entry *at = entry_cache_at(cache, index);
 
     if (at->payload == NULL && at->bytes > 0 && METRIC_READ(group->replica->disk_stalled))
         return LOOM_E_BUSY;
     cache->reading.is_optional = true;
-    int rc = cache_payload(cache, group->replica->log, group->index, index, ret, error);
+    int rc = entry_cache_payload(cache, group->replica->log, group->index, index, ret, error);
 
     cache->reading.is_optional = false;
     return rc;
@@ -116,7 +116,7 @@ static int payload_to_send(struct group *group, uint64_t index, struct slice *re
 static bool post_chunk(struct group *group, const struct raft_message *message, uint64_t index,
                        uint64_t term, uint32_t n)
 {
-    struct cache *cache = &group->member->cache;
+    struct entry_cache *cache = &group->member->cache;
     struct raft_message chunk = *message;
     char head[MESSAGE_HEAD_MAX], heads[CHUNK_ENTRIES][MESSAGE_ENTRY_HEAD];
     struct slice parts[1 + 2 * CHUNK_ENTRIES];
@@ -128,7 +128,7 @@ static bool post_chunk(struct group *group, const struct raft_message *message, 
     chunk.append.n = n;
     parts[0] = slice_of(head, message_head(&chunk, clock_boot_ms(), 0, 0, head));
     for (uint32_t i = 0; i < n; i++) {
-        const struct cached_entry *at = cache_at(cache, index + 1 + i);
+        const struct cached_entry *at = entry_cache_at(cache, index + 1 + i);
 
         message_entry_head(at->term, at->type, at->bytes, heads[i]);
         parts[n_parts++] = slice_of(heads[i], MESSAGE_ENTRY_HEAD);
@@ -144,13 +144,13 @@ static bool post_chunk(struct group *group, const struct raft_message *message, 
 
 /* chunk_length() returns how many of the n entries from index on fit into one message. An entry
  * that is only on disk is sent alone, because such entries share one read buffer. */
-static uint32_t chunk_length(const struct cache *cache, uint64_t index, uint32_t n)
+static uint32_t chunk_length(const struct entry_cache *cache, uint64_t index, uint32_t n)
 {
     uint64_t bytes = 0;
     uint32_t i = 0;
 
     for (; i < n && i < CHUNK_ENTRIES; i++) {
-        const struct cached_entry *at = cache_at(cache, index + i);
+        const struct cached_entry *at = entry_cache_at(cache, index + i);
         bool on_disk = at->payload == NULL && at->bytes > 0;
 
         bytes += at->bytes;
@@ -198,11 +198,11 @@ static uint32_t count_already_sent(struct sent *sent, const struct peer *peer,
 static void post_append(struct group *group, const struct peer *peer,
                         const struct raft_message *message)
 {
-    struct cache *cache = &group->member->cache;
+    struct entry_cache *cache = &group->member->cache;
     uint64_t index = message->append.prev_index, term = message->append.prev_term;
     uint32_t left = message->append.n;
 
-    if (left > 0 && (!cache_has(cache, index + 1) || !cache_has(cache, index + left))) {
+    if (left > 0 && (!entry_cache_has(cache, index + 1) || !entry_cache_has(cache, index + left))) {
         LOG_WARN("replica",
                  "cannot send Raft entries of group %u: entries %" PRIu64 " to %" PRIu64
                  " are needed, but only %" PRIu64 " to %" PRIu64 " are available",
@@ -214,7 +214,7 @@ static void post_append(struct group *group, const struct peer *peer,
 
     if (n_known > 0 && n_known < left) {
         index += n_known;
-        term = cache_at(cache, index)->term;
+        term = entry_cache_at(cache, index)->term;
     }
     left -= n_known; /* If all entries were sent already, the message becomes a heartbeat. */
     do {
@@ -227,7 +227,7 @@ static void post_append(struct group *group, const struct peer *peer,
         }
         index += n;
         left -= n;
-        if (left > 0) term = cache_at(cache, index)->term;
+        if (left > 0) term = entry_cache_at(cache, index)->term;
     } while (left > 0);
 }
 

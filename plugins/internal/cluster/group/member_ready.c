@@ -49,7 +49,7 @@ void member_write_meta(struct group *group, uint64_t term, uint64_t vote)
 static bool write_entry_batch(struct group *group, const struct raft_entry *entries, size_t n)
 {
     struct wal_frame frames[BATCH_FRAMES_MAX];
-    struct cache *cache = &group->member->cache;
+    struct entry_cache *cache = &group->member->cache;
 
     for (size_t i = 0; i < n; i++)
         frames[i] = (struct wal_frame){.kind = WAL_ENTRY,
@@ -61,8 +61,8 @@ static bool write_entry_batch(struct group *group, const struct raft_entry *entr
     /* The WAL reports the failure itself. */
     if (wal_append_deferred(group->replica->log, frames, n) == 0) return false;
     for (size_t i = 0; i < n; i++)
-        if (cache_append(cache, entries[i].term, (uint8_t)entries[i].type, entries[i].payload,
-                         frames[i].position, frames[0].position) != 0) {
+        if (entry_cache_append(cache, entries[i].term, (uint8_t)entries[i].type, entries[i].payload,
+                               frames[i].position, frames[0].position) != 0) {
             struct error error;
 
             error_set(&error, LOOM_E_NOMEM, "cannot cache the Raft log of group %u: out of memory",
@@ -118,7 +118,7 @@ static void take_entries(struct group *group, const struct raft_update *update)
     /* A new leader's entries overwrite the end of our log. */
     if (entries[0].index <= group->last_index) {
         member_recall(group);
-        cache_truncate(&group->member->cache, entries[0].index);
+        entry_cache_truncate(&group->member->cache, entries[0].index);
     }
     while (i < update->n_entries) {
         size_t n = 0, bytes = 0;

@@ -116,14 +116,14 @@ static int start_child(struct group *group, struct group *child, struct split_po
 
 int split_apply(struct group *group, uint64_t index, struct error *error)
 {
-    struct cache *cache = &group->member->cache;
-    const struct cached_entry *entry = cache_at(cache, index);
+    struct entry_cache *cache = &group->member->cache;
+    const struct cached_entry *entry = entry_cache_at(cache, index);
     const struct split_point point = {index, entry->term};
     struct group *child;
     struct slice payload;
 
     if (entry->type != RAFT_BARRIER || entry->bytes != SPLIT_BYTES) return 0;
-    int rc = cache_payload(cache, group->replica->log, group->index, index, &payload, error);
+    int rc = entry_cache_payload(cache, group->replica->log, group->index, index, &payload, error);
 
     if (rc != 0 || split_depth_of(payload) != group->depth + 1) return rc;
     if ((rc = split_check_unsharded(group, payload, error)) != 0) return rc;
@@ -224,8 +224,8 @@ bool split_must_apply(struct group *group, const struct split_history *history)
     if (history->depth <= group->depth) return false;
     const struct split_point next = history->points[group->depth];
 
-    if (next.index <= group->applied || !cache_has(&m->cache, next.index) ||
-        cache_at(&m->cache, next.index)->term != next.term)
+    if (next.index <= group->applied || !entry_cache_has(&m->cache, next.index) ||
+        entry_cache_at(&m->cache, next.index)->term != next.term)
         return false;
     m->split.needed_index = next.index;
     if (raft_learn_commit(group->raft, next.index, next.term, clock_boot_ms(), &update, &error) !=

@@ -10,11 +10,12 @@ struct log_end log_end_of(struct group *group)
     if (group->member != NULL && member_installing(group->member)) {
         log_end.index = LOG_END_LOADING;
     } else if (group->member != NULL && group->raft != NULL && group->last_index > 0) {
-        const struct cache *cache = &group->member->cache;
+        const struct entry_cache *cache = &group->member->cache;
 
         log_end.index = group->last_index;
-        log_end.term = cache_has(cache, log_end.index) ? cache_at(cache, log_end.index)->term
-                                                       : group->applied_term;
+        log_end.term = entry_cache_has(cache, log_end.index)
+                           ? entry_cache_at(cache, log_end.index)->term
+                           : group->applied_term;
     }
     pthread_mutex_unlock(&group->lock);
     return log_end;

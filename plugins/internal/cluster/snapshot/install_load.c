@@ -46,7 +46,7 @@ static void restart_log(struct group *group, const struct install_offer *offer)
                               .term = offer->last_term};
 
     wal_append_deferred(group->replica->log, &reset, 1);
-    cache_reset(&group->member->cache, offer->last_index);
+    entry_cache_reset(&group->member->cache, offer->last_index);
     group->last_index = offer->last_index;
     METRIC_SET(group->commit, offer->last_index);
     group->member->hinted = offer->last_index;

@@ -53,8 +53,8 @@ uint64_t trailing_position(struct group *group, struct snapshot_group *ret)
         ret->term = group->applied_term;
         ret->config_index = raft_config_committed(group->raft, ret->index, &ret->config);
     }
-    if (!cache_has(&m->cache, group->applied + 1)) return UINT64_MAX;
-    const struct cached_entry *next = cache_at(&m->cache, group->applied + 1);
+    if (!entry_cache_has(&m->cache, group->applied + 1)) return UINT64_MAX;
+    const struct cached_entry *next = entry_cache_at(&m->cache, group->applied + 1);
 
     /* Recovery can start only at the beginning of an atomic batch. */
     return next->position - next->batch_offset;
@@ -64,14 +64,14 @@ uint64_t trailing_position(struct group *group, struct snapshot_group *ret)
  * the WAL, or high if there is none. WAL positions increase with the index. */
 static uint64_t first_within(const struct group *group, uint64_t low, uint64_t high, uint64_t bytes)
 {
-    const struct cache *cache = &group->member->cache;
+    const struct entry_cache *cache = &group->member->cache;
     uint64_t end = wal_position(group->replica->log), from = end > bytes ? end - bytes : 0;
 
     if (low < cache->first) low = cache->first;
     while (low < high) {
         uint64_t middle = low + (high - low) / 2;
 
-        if (cache_at(cache, middle)->position < from) low = middle + 1;
+        if (entry_cache_at(cache, middle)->position < from) low = middle + 1;
         else high = middle;
     }
     return high;
@@ -81,7 +81,7 @@ static uint64_t first_within(const struct group *group, uint64_t low, uint64_t h
 static uint64_t first_kept(const struct group *group, uint64_t index)
 {
     const struct replica *r = group->replica;
-    const struct cache *cache = &group->member->cache;
+    const struct entry_cache *cache = &group->member->cache;
     uint64_t interval = METRIC_READ(r->limits.interval_bytes), low, high = index + 1;
     uint64_t needed = install_first_needed(r->cluster, group->index);
 
@@ -99,18 +99,18 @@ static uint64_t first_kept(const struct group *group, uint64_t index)
 static void propose_noop(struct group *group, uint64_t index)
 {
     const struct replica *r = group->replica;
-    struct cache *cache = &group->member->cache;
+    struct entry_cache *cache = &group->member->cache;
     uint64_t idle;
 
     if (cache->first > cache->last || cache->last > index) return;
-    idle = wal_position(r->log) - cache_at(cache, cache->first)->position;
+    idle = wal_position(r->log) - entry_cache_at(cache, cache->first)->position;
     if (idle < trailing_bytes(r)) return;
     if (member_leads(group)) {
         if (member_request_barrier(group, slice_of(NULL, 0)) == 0) return;
         member_advance(NULL, group);
         wal_sync_soon(r->log);
     } else if (idle > IDLE_FACTOR * trailing_bytes(r)) {
-        cache_release(cache, index + 1);
+        entry_cache_release(cache, index + 1);
     }
 }
 
@@ -118,16 +118,16 @@ static void propose_noop(struct group *group, uint64_t index)
  * their new positions. frames has space for n frames, followed by their payloads. */
 static void append_again(struct group *group, uint64_t first, size_t n, struct wal_frame *frames)
 {
-    struct cache *cache = &group->member->cache;
+    struct entry_cache *cache = &group->member->cache;
     struct wal *log = group->replica->log;
     char *copy = (char *)(frames + n);
     struct error error;
 
     for (size_t i = 0; i < n; i++) {
-        const struct cached_entry *at = cache_at(cache, first + i);
+        const struct cached_entry *at = entry_cache_at(cache, first + i);
         struct slice payload;
 
-        if (cache_payload(cache, log, group->index, first + i, &payload, &error) != 0) return;
+        if (entry_cache_payload(cache, log, group->index, first + i, &payload, &error) != 0) return;
         if (payload.bytes > 0) memcpy(copy, payload.at, payload.bytes);
         frames[i] = (struct wal_frame){.kind = WAL_ENTRY,
                                        .type = at->type,
@@ -140,8 +140,8 @@ static void append_again(struct group *group, uint64_t first, size_t n, struct w
     /* The first frame replaces all of these entries, so they must form one atomic batch. */
     if (wal_append_deferred(log, frames, n) == 0) return;
     for (size_t i = 0; i < n; i++) {
-        cache_at(cache, first + i)->position = frames[i].position;
-        cache_at(cache, first + i)->batch_offset =
+        entry_cache_at(cache, first + i)->position = frames[i].position;
+        entry_cache_at(cache, first + i)->batch_offset =
             (uint32_t)(frames[i].position - frames[0].position);
     }
     wal_sync_soon(log);
@@ -153,18 +153,18 @@ static void append_again(struct group *group, uint64_t first, size_t n, struct w
 static void move_uncommitted(struct group *group)
 {
     const struct replica *r = group->replica;
-    const struct cache *cache = &group->member->cache;
+    const struct entry_cache *cache = &group->member->cache;
     uint64_t interval = METRIC_READ(r->limits.interval_bytes), first = group->applied + 1;
     uint64_t bytes = 0;
 
     if (interval == 0 || group->commit >= first || group->member->hinted >= first ||
-        !cache_has(cache, first) || !wal_accepts(r->log))
+        !entry_cache_has(cache, first) || !wal_accepts(r->log))
         return;
-    uint64_t age = wal_position(r->log) - cache_at(cache, first)->position;
+    uint64_t age = wal_position(r->log) - entry_cache_at(cache, first)->position;
     size_t n = cache->last + 1 - first;
 
     for (size_t i = 0; i < n; i++)
-        bytes += sizeof(struct wal_frame) + cache_at(cache, first + i)->bytes;
+        bytes += sizeof(struct wal_frame) + entry_cache_at(cache, first + i)->bytes;
     /* Moves must make up only a small part of the WAL, even if all groups need them. */
     if (age < interval || age / (2 * replica_n_groups(r)) < bytes || bytes > MOVED_BYTES_MAX)
         return;
@@ -193,7 +193,7 @@ int trailing_trim(struct group *group, const struct snapshot_group *g, struct er
                              clock_boot_ms(), &update, error);
     if (rc != 0) return rc;
     member_handle_ready(group, &update);
-    cache_release(&m->cache, raft_first_index(group->raft));
+    entry_cache_release(&m->cache, raft_first_index(group->raft));
     propose_noop(group, g->index);
     move_uncommitted(group);
     return 0;
@@ -201,8 +201,8 @@ int trailing_trim(struct group *group, const struct snapshot_group *g, struct er
 
 uint64_t trailing_wal_needed(const struct group *group)
 {
-    const struct cache *cache = group->member != NULL ? &group->member->cache : NULL;
+    const struct entry_cache *cache = group->member != NULL ? &group->member->cache : NULL;
 
     if (cache == NULL || cache->first > cache->last) return UINT64_MAX;
-    return cache_at(cache, cache->first)->position;
+    return entry_cache_at(cache, cache->first)->position;
 }

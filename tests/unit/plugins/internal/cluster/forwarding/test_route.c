@@ -150,7 +150,7 @@ Test(route, what_has_waited_is_not_one_entry)
     snprintf(last, sizeof last, ":%u\r\n", n);
     cr_assert_str_eq(asked.output, last, "in their order");
     for (uint64_t i = first; i <= group->last_index; i++) {
-        uint64_t bytes = cache_at(&m->cache, i)->bytes;
+        uint64_t bytes = entry_cache_at(&m->cache, i)->bytes;
 
         all += bytes;
         if (bytes > largest) largest = bytes;

@@ -65,7 +65,7 @@ static void take_snapshot(struct kit_node *node)
 static void trim_logs(struct kit *kit, const struct kit_node *lagging, uint64_t index)
 {
     for (struct kit_node *node = kit->nodes; node < kit->nodes + kit->n; node++)
-        for (int i = 0; node != lagging && cache_has(&group_at(node, 0)->member->cache, index + 1); i++) {
+        for (int i = 0; node != lagging && entry_cache_has(&group_at(node, 0)->member->cache, index + 1); i++) {
             cr_assert_lt(i, 20, "%s keeps entry %llu", node->name, (unsigned long long)index + 1);
             node->replica->settings.trailing_bytes = 1;
             set_keys(kit, "filler");

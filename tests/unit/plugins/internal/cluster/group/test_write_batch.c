@@ -284,7 +284,7 @@ Test(write_batch, parts_are_applied_together_and_after_a_restart)
     second->has_no_worker = true;
     cr_assert_str_eq(answer_of(&writer, PARTS_COMMAND), "+OK\r\n");
     cr_assert_gt(group_of(leader)->last_index, before + 2);
-    cr_assert_eq(cache_at(&group_of(leader)->member->cache, before + 1)->type, RAFT_PART);
+    cr_assert_eq(entry_cache_at(&group_of(leader)->member->cache, before + 1)->type, RAFT_PART);
     kit_run(&kit, 200);
     cr_assert(has(third, "a") && has(third, "e") && !has(second, "a"));
     kit_crash(&kit, second->index);

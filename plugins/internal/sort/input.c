@@ -13,7 +13,7 @@
 #define POLL_LOOKUPS 256u /* SORT polls for a timeout after this many patterns. */
 #define WORD(text) {text, sizeof text - 1}
 
-bool source_fail(struct source *s, const char *text)
+bool input_fail(struct sort_input *s, const char *text)
 {
     reply_rewind(s->call->reply, s->reply_start);
     if (text == NULL) call_failed(s->call, LOOM_E_NOMEM);
@@ -21,12 +21,12 @@ bool source_fail(struct source *s, const char *text)
     return false;
 }
 
-/* source_key() resolves a key name, and fails unless the key is in a locked partition. */
-static bool source_key(struct source *s, struct slice name, struct store_key *ret)
+/* input_key() resolves a key name, and fails unless the key is in a locked partition. */
+static bool input_key(struct sort_input *s, struct slice name, struct store_key *ret)
 {
     const struct call *call = s->call;
 
-    if (name.bytes > STORE_KEY_MAX) return source_fail(s, "ERR key is too long");
+    if (name.bytes > STORE_KEY_MAX) return input_fail(s, "ERR key is too long");
     store_key_make(call->store, name, call->session->db, ret);
     if (call->n_partitions != 0 && !s->has_left_slot &&
         ret->slot != store_slot(call->store, call->argv[1], call->session->db)) {
@@ -35,21 +35,21 @@ static bool source_key(struct source *s, struct slice name, struct store_key *re
     }
     if (ret->partition->index >= call_first(call) && ret->partition->index < call_end(call))
         return true;
-    return source_fail(s, "ERR SORT cannot access a key in a different Raft group than the sorted "
-                          "key: give both keys the same {hash tag}");
+    return input_fail(s, "ERR SORT cannot access a key in a different Raft group than the sorted "
+                         "key: give both keys the same {hash tag}");
 }
 
-static bool source_is(loom_entry *e, const char *type_name)
+static bool input_is(loom_entry *e, const char *type_name)
 {
     const struct loom_type *type = value_type(e);
 
     return type != NULL && strcmp(type->name, type_name) == 0;
 }
 
-/* source_run() runs a nested command on one key. The reply is contiguous, because the plugin API
+/* input_run() runs a nested command on one key. The reply is contiguous, because the plugin API
  * copies values into it. */
-static bool source_run(struct source *s, const struct store_key *key, uint32_t argc,
-                       const struct slice *argv, struct reply *to)
+static bool input_run(struct sort_input *s, const struct store_key *key, uint32_t argc,
+                      const struct slice *argv, struct reply *to)
 {
     struct call call = *s->call;
     uint64_t n_nomem = call.executor->n_nomem;
@@ -65,10 +65,10 @@ static bool source_run(struct source *s, const struct store_key *key, uint32_t a
     reply_begin(to, 2, 0);
     execute_locked(call.executor, &call);
     if (to->failed != REPLY_NO_FAILURE || call.executor->n_nomem != n_nomem)
-        return source_fail(s, NULL);
+        return input_fail(s, NULL);
     if (to->at[0] != '-') return true;
     to->at[to->bytes - 2] = '\0';
-    return source_fail(s, to->at + 1);
+    return input_fail(s, to->at + 1);
 }
 
 /* take_bulk() parses one RESP2 bulk string. For a null, the result's `at` is NULL. */
@@ -80,36 +80,36 @@ static struct slice take_bulk(struct loom_span *rest)
     return bulk.kind == LOOM_NULL ? slice_of(NULL, 0) : slice_of(bulk.text.at, bulk.text.bytes);
 }
 
-bool source_open(struct source *s, struct call *call)
+bool input_open(struct sort_input *s, struct call *call)
 {
     static const struct {
         const char *type;
         struct slice command;
         uint32_t argc;
-    } readers[] = {[SOURCE_LIST] = {"list", WORD("lrange"), 4},
-                   [SOURCE_SET] = {"set", WORD("smembers"), 2},
-                   [SOURCE_SORTED_SET] = {"zset", WORD("zrange"), 4}};
+    } readers[] = {[INPUT_LIST] = {"list", WORD("lrange"), 4},
+                   [INPUT_SET] = {"set", WORD("smembers"), 2},
+                   [INPUT_SORTED_SET] = {"zset", WORD("zrange"), 4}};
     struct loom_element array;
     struct store_key key;
 
-    *s = (struct source){.call = call, .reply_start = call->reply->bytes};
-    if (!source_key(s, call->argv[1], &key)) return false;
+    *s = (struct sort_input){.call = call, .reply_start = call->reply->bytes};
+    if (!input_key(s, call->argv[1], &key)) return false;
     loom_entry *e = partition_find(&key, STORE_PEEK);
 
     if (e == NULL) return true;
-    for (enum source_kind kind = SOURCE_LIST; kind <= SOURCE_SORTED_SET; kind++)
-        if (source_is(e, readers[kind].type)) s->kind = kind;
-    if (s->kind == SOURCE_NONE) return source_fail(s, CALL_WRONGTYPE);
+    for (enum input_kind kind = INPUT_LIST; kind <= INPUT_SORTED_SET; kind++)
+        if (input_is(e, readers[kind].type)) s->kind = kind;
+    if (s->kind == INPUT_NONE) return input_fail(s, CALL_WRONGTYPE);
     const struct slice argv[] = {readers[s->kind].command, call->argv[1], WORD("0"), WORD("-1")};
 
-    if (!source_run(s, &key, readers[s->kind].argc, argv, &s->elements)) return false;
+    if (!input_run(s, &key, readers[s->kind].argc, argv, &s->elements)) return false;
     s->next = (struct loom_span){s->elements.at, s->elements.bytes};
     reply_parse_next(&s->next, &array);
     s->n_elements = (uint64_t)array.n;
     return true;
 }
 
-void source_close(struct source *s)
+void input_close(struct sort_input *s)
 {
     value_release(&s->view);
     reply_free(&s->elements);
@@ -117,31 +117,33 @@ void source_close(struct source *s)
     mem_free(MEM_BUFFER, s->name);
 }
 
-struct slice source_next(struct source *s) { return take_bulk(&s->next); }
+struct slice input_next(struct sort_input *s) { return take_bulk(&s->next); }
 
-/* source_read() reads a string value, or a hash field if field.at is not NULL. */
-static bool source_read(struct source *s, struct slice name, struct slice field, struct slice *ret)
+/* input_read() reads a string value, or a hash field if field.at is not NULL. */
+static bool input_read(struct sort_input *s, struct slice name, struct slice field,
+                       struct slice *ret)
 {
     struct store_key key;
 
-    if (!source_key(s, name, &key)) return false;
+    if (!input_key(s, name, &key)) return false;
     loom_entry *e = partition_find(&key, field.at == NULL ? STORE_READ : STORE_PEEK);
 
-    if (e == NULL || !(field.at == NULL ? call_is_string(e) : source_is(e, "hash"))) return true;
+    if (e == NULL || !(field.at == NULL ? call_is_string(e) : input_is(e, "hash"))) return true;
     if (field.at == NULL) {
         int rc = value_read(key.partition, e, &s->view);
 
-        if (rc != 0) return source_fail(s, rc == LOOM_E_IO ? CALL_IOERR : NULL);
+        if (rc != 0) return input_fail(s, rc == LOOM_E_IO ? CALL_IOERR : NULL);
         *ret = slice_of(s->view.bytes > 0 ? s->view.at : "", s->view.bytes);
         return true;
     }
-    if (!source_run(s, &key, 3, (struct slice[]){WORD("hget"), name, field}, &s->nested_reply))
+    if (!input_run(s, &key, 3, (struct slice[]){WORD("hget"), name, field}, &s->nested_reply))
         return false;
     *ret = take_bulk(&(struct loom_span){s->nested_reply.at, s->nested_reply.bytes});
     return true;
 }
 
-bool source_lookup(struct source *s, struct slice pattern, struct slice element, struct slice *ret)
+bool input_lookup(struct sort_input *s, struct slice pattern, struct slice element,
+                  struct slice *ret)
 {
     const char *star = memchr(pattern.at, '*', pattern.bytes), *end = pattern.at + pattern.bytes;
     struct slice field = {NULL, 0};
@@ -161,22 +163,22 @@ bool source_lookup(struct source *s, struct slice pattern, struct slice element,
 
     if (before + element.bytes + after > STORE_KEY_MAX) return true;
     if (s->name == NULL && (s->name = mem_alloc(MEM_BUFFER, STORE_KEY_MAX)) == NULL)
-        return source_fail(s, NULL);
+        return input_fail(s, NULL);
     memcpy(s->name, pattern.at, before);
     memcpy(s->name + before, element.at, element.bytes);
     memcpy(s->name + before + element.bytes, star + 1, after);
-    return source_read(s, slice_of(s->name, before + element.bytes + after), field, ret);
+    return input_read(s, slice_of(s->name, before + element.bytes + after), field, ret);
 }
 
-bool source_restore(struct source *s, struct slice key, struct slice payload)
+bool input_restore(struct sort_input *s, struct slice key, struct slice payload)
 {
     const struct slice restore[] = {WORD("restore"), key, WORD("0"), payload, WORD("replace")};
     const struct slice del[] = {WORD("del"), key};
     struct store_key made;
 
-    if (!source_key(s, key, &made)) return false;
-    if (payload.bytes == 0) return source_run(s, &made, 2, del, &s->nested_reply);
-    if (!source_run(s, &made, 5, restore, &s->nested_reply)) return false;
+    if (!input_key(s, key, &made)) return false;
+    if (payload.bytes == 0) return input_run(s, &made, 2, del, &s->nested_reply);
+    if (!input_run(s, &made, 5, restore, &s->nested_reply)) return false;
     observer_event(&made, LOOM_EVENT_LIST, "sortstore");
     return true;
 }

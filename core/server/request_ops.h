@@ -1,19 +1,19 @@
 /* This header defines the table of functions through which the server sends commands to the
- * write-ahead log (WAL).
+ * write-ahead log (WAL). In cache mode, the cluster sends them to the key's owner instead.
  *
- * A module installs the table in server->wal during MODULE_OPEN. Each I/O thread then has a submit
- * queue, to which it proposes commands. Completed requests come back through requests_done(), in
- * any order. A node without a WAL has no table and no queues.
+ * A module installs the table in server->request_ops during MODULE_OPEN. Each I/O thread then has a
+ * submit queue, to which it proposes commands. Completed requests come back through
+ * requests_done(), in any order. An in-memory node has no table and no queues.
  *
  * Thread: the queue's loop, unless marked otherwise. */
-#ifndef CORE_SERVER_WAL_OPS_H
-#define CORE_SERVER_WAL_OPS_H
+#ifndef CORE_SERVER_REQUEST_OPS_H
+#define CORE_SERVER_REQUEST_OPS_H
 
 #include "core/command/pending_reply.h"
 
 struct loop;
 
-struct wal_ops {
+struct request_ops {
     /* open() creates the loop's queue before the loop's thread starts. [control] The queue uses
      * loop->queue_waker to request a call of run(), until stop_waking() is called. close() frees
      * the queue after the thread has ended. [control] */
