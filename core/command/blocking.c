@@ -34,9 +34,9 @@ static void log_new_waiter(const struct store_key *key, const struct waiter *wai
 static void join_wait_queues(const struct call *call, const struct loom_wait *wait)
 {
     const struct waiter waiter = {.type = call->command->type,
-                                  .queue_id = wait->line,
+                                  .queue_id = wait->queue_id,
                                   .wait_id = call->wait_id & ~BLOCKING_RETRY,
-                                  .on_removal = wait->on_removal};
+                                  .on_removal = wait->wake_on_delete};
 
     for (uint32_t i = 0; i < call->n_keys && (wait->n_keys == 0 || i < wait->n_keys); i++) {
         if (call->wait_id & BLOCKING_RETRY) {
@@ -88,15 +88,15 @@ void blocking_begin(struct call *call, const struct loom_wait *wait)
     char head[HEAD_BYTES];
 
     waiters_expect(call->store);
-    if (call->wait_id != 0 && wait->line != 0) join_wait_queues(call, wait);
+    if (call->wait_id != 0 && wait->queue_id != 0) join_wait_queues(call, wait);
     le_put(head, wait->timeout_ms, 8);
-    le_put(head + 8, wait->line, 8);
+    le_put(head + 8, wait->queue_id, 8);
     le_put(head + 16, wait->n_keys, 4);
-    head[20] = (char)wait->on_removal;
+    head[20] = (char)wait->wake_on_delete;
     reply_head_only(call->reply, BLOCKING_MARK[0], argc + 2);
     reply_bulk(call->reply, head, sizeof head);
     for (uint32_t i = 0; i < argc; i++) {
-        if (wait->argc != 0) reply_bulk(call->reply, wait->argv[i].at, wait->argv[i].bytes);
+        if (wait->argc != 0) reply_bulk(call->reply, wait->argv[i].data, wait->argv[i].len);
         else reply_bulk(call->reply, call->argv[i].at, call->argv[i].bytes);
     }
 }
@@ -150,9 +150,9 @@ struct blocking_marker *blocking_parse(const struct reply *reply, size_t offset)
         return NULL;
     }
     marker->wait = (struct loom_wait){.timeout_ms = le_get(head.at, 8),
-                                      .line = le_get(head.at + 8, 8),
+                                      .queue_id = le_get(head.at + 8, 8),
                                       .n_keys = (uint32_t)le_get(head.at + 16, 4),
-                                      .on_removal = head.at[20] != 0,
+                                      .wake_on_delete = head.at[20] != 0,
                                       .argc = argc};
     marker->timeout_reply = rest;
     return marker;

@@ -114,8 +114,9 @@ struct command {
     /* For COMMAND_SUBCOMMANDS: the subcommands, followed by an element with a NULL name. */
     const struct command *children;
     /* If not NULL, the key positions depend on the arguments, and a call may have no keys. The
-     * array has LOOM_KEY_GROUPS elements. first_key, last_key and key_step are then 1, -1 and 1. */
-    const struct loom_keys *key_groups;
+     * array has LOOM_KEY_SPECS_MAX elements. first_key, last_key and key_step are then 1, -1 and
+     * 1. */
+    const struct loom_key_spec *key_groups;
     struct loom_acl acl;          /* The ACL categories and key usage, as in loomcache/command.h. */
     const char *authorized_as;    /* If not NULL, the permissions of this command apply instead. */
     uint32_t excluded_categories; /* These are removed from the derived ACL categories. */
@@ -174,7 +175,7 @@ struct key_positions {
     uint32_t n, step;
     struct {
         uint32_t first, n;
-    } runs[LOOM_KEY_GROUPS];
+    } runs[LOOM_KEY_SPECS_MAX];
 };
 /* key_positions_at() returns the argument index of key i, which must be less than positions->n. */
 static inline uint32_t key_positions_at(const struct key_positions *positions, uint32_t i)

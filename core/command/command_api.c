@@ -38,7 +38,7 @@ static bool reserve_memory(struct call *call, const struct store_key *key)
  * group or updates its second (as LMOVE does), and the first key otherwise. */
 static const struct store_key *written_key(const struct call *call)
 {
-    const struct loom_keys *groups = call->command->api_def->keys;
+    const struct loom_key_spec *groups = call->command->api_def->keys;
 
     bool last = groups[0].access == LOOM_KEY_READ || groups[1].access == LOOM_KEY_UPDATE;
 
@@ -130,13 +130,13 @@ static void run_plugin_string_command(struct call *call)
 
 /* describe_keys() derives the key positions and the read or write flag of `def` from the key
  * groups. Adjacent groups are merged into one plain range. */
-static void describe_keys(const struct loom_keys *groups, struct command *def)
+static void describe_keys(const struct loom_key_spec *groups, struct command *def)
 {
-    for (size_t i = 0; i < LOOM_KEY_GROUPS && groups[i].access != 0; i++) {
-        const struct loom_keys *g = &groups[i];
+    for (size_t i = 0; i < LOOM_KEY_SPECS_MAX && groups[i].access != 0; i++) {
+        const struct loom_key_spec *g = &groups[i];
 
         def->flags |= g->access == LOOM_KEY_READ ? COMMAND_READ : COMMAND_WRITE;
-        if (g->count_at != 0 || g->half || g->after != NULL ||
+        if (g->numkeys_index != 0 || g->first_half || g->keyword != NULL ||
             (i > 0 && g->first != def->last_key + 1))
             def->key_groups = groups;
         if (i == 0) def->first_key = g->first;
@@ -149,11 +149,11 @@ static void describe_keys(const struct loom_keys *groups, struct command *def)
     def->last_key = -1;
 }
 
-static bool builds_a_value(const struct loom_keys *groups)
+static bool builds_a_value(const struct loom_key_spec *groups)
 {
     unsigned accesses = 0;
 
-    for (size_t i = 0; i < LOOM_KEY_GROUPS && groups[i].access != 0; i++)
+    for (size_t i = 0; i < LOOM_KEY_SPECS_MAX && groups[i].access != 0; i++)
         accesses |= 1u << groups[i].access;
     return accesses == (1u << LOOM_KEY_READ | 1u << LOOM_KEY_OVERWRITE);
 }
@@ -202,16 +202,16 @@ static struct command translate_def(const struct loom_command *from,
     if (from->flags & LOOM_CMD_GROWS) def.flags |= COMMAND_GROWS;
     if ((from->flags & LOOM_CMD_GROWS) && builds_a_value(from->keys)) def.flags |= COMMAND_EXPANDS;
     if (from->flags & LOOM_CMD_RESERVES) def.flags |= COMMAND_EXPANDS;
-    if (from->flags & LOOM_CMD_BLIND) def.flags |= COMMAND_BLIND;
-    if (from->flags & LOOM_CMD_BLOCKS) def.flags |= COMMAND_BLOCKS;
-    if (from->flags & (LOOM_CMD_AT_S | LOOM_CMD_AT_MS | LOOM_CMD_AT_OPTION))
+    if (from->flags & LOOM_CMD_NO_VALUE_READ) def.flags |= COMMAND_BLIND;
+    if (from->flags & LOOM_CMD_BLOCKING) def.flags |= COMMAND_BLOCKS;
+    if (from->flags & (LOOM_CMD_UNIXTIME_S | LOOM_CMD_UNIXTIME_MS | LOOM_CMD_UNIXTIME_OPTION))
         def.flags |= COMMAND_NORMALIZED;
-    if (from->children != NULL) def.flags |= COMMAND_SUBCOMMANDS;
-    if (from->run == NULL) def.run = from->children != NULL ? call_wrong_args : cmd_help;
+    if (from->subcommands != NULL) def.flags |= COMMAND_SUBCOMMANDS;
+    if (from->run == NULL) def.run = from->subcommands != NULL ? call_wrong_args : cmd_help;
     describe_keys(from->keys, &def);
-    if ((from->flags & LOOM_CMD_PAIRS) && def.first_key != def.last_key) def.key_step = 2;
+    if ((from->flags & LOOM_CMD_KEY_VALUE_PAIRS) && def.first_key != def.last_key) def.key_step = 2;
     if (from->flags & LOOM_CMD_STRINGS) make_strings(&def);
-    if (from->flags & LOOM_CMD_CALLS) make_script(&def);
+    if (from->flags & LOOM_CMD_SCRIPT) make_script(&def);
     return def;
 }
 
@@ -221,11 +221,11 @@ static int register_def(const struct loom_command *from, const struct loom_comma
     static struct command children[CHILDREN_MAX];
     static size_t n_children;
 
-    if ((from->flags & LOOM_CMD_CALLS) && script_host == NULL) return LOOM_E_UNSUPPORTED;
+    if ((from->flags & LOOM_CMD_SCRIPT) && script_host == NULL) return LOOM_E_UNSUPPORTED;
     struct command defs[2] = {translate_def(from, ops, group, set)};
 
-    if (from->children != NULL) defs[0].children = &children[n_children];
-    for (const struct loom_command *child = from->children; child != NULL;
+    if (from->subcommands != NULL) defs[0].children = &children[n_children];
+    for (const struct loom_command *child = from->subcommands; child != NULL;
          child = command_api_next_def(ops, child)) {
         if (n_children == CHILDREN_MAX) return LOOM_E_LIMIT;
         n_children++;
@@ -300,7 +300,7 @@ int command_api_restore(struct call *call, struct slice rdb)
         command_api_call_begin(&api, call, set);
         command_api_call_set_limits(&api);
         if (type->restore != NULL && (set == EPOCH_OWN_SET || api.public.epoch != 0))
-            rc = type->restore(&api.public, (struct loom_span){rdb.at, rdb.bytes});
+            rc = type->restore(&api.public, (struct loom_slice){rdb.at, rdb.bytes});
         command_api_call_end(&api);
     }
     if (rc != 0 && !api.failed) call_error(call, "Bad data format");

@@ -64,7 +64,7 @@ struct command_api_call {
      * each. */
     struct object *held_objects;
     struct scratch scratch;
-    bool only_peeks; /* If true, loom_look() does not count as an access. */
+    bool only_peeks; /* If true, loom_value_get() does not count as an access. */
     bool evicts;     /* True for LOOM_CMD_STRINGS: each write evicts keys as needed. */
     bool failed;     /* True if the reply is an error. */
     bool blocked;    /* True if the reply is a would-block marker (blocking.h). */
@@ -79,7 +79,7 @@ struct command_api_call {
     struct call *call;
     size_t reply_start;
     loom_entry *found;
-    struct value_view view; /* The value that the last loom_read() returned. */
+    struct value_view view; /* The value that the last loom_string_get() returned. */
     struct random random;
     struct unit unit; /* It begins at the first loom_interrupted() outside another unit. */
 };
@@ -96,14 +96,14 @@ struct command_api_call {
 static inline const struct loom_command *command_api_next_def(const struct loom_command_ops *ops,
                                                               const struct loom_command *def)
 {
-    return (const struct loom_command *)(const void *)((const char *)def + ops->row_size);
+    return (const struct loom_command *)(const void *)((const char *)def + ops->command_size);
 }
 /* command_api_def_acl() returns the ACL field of a definition. It returns the defaults for a plugin
  * that was built before ABI 1.3, because its definitions end before that field. */
 static inline struct loom_acl command_api_def_acl(const struct loom_command_ops *ops,
                                                   const struct loom_command *def)
 {
-    bool has_acl = ops->row_size >= offsetof(struct loom_command, acl) + sizeof def->acl;
+    bool has_acl = ops->command_size >= offsetof(struct loom_command, acl) + sizeof def->acl;
 
     return has_acl ? def->acl : (struct loom_acl){0};
 }
@@ -149,7 +149,7 @@ static inline void command_api_call_begin(struct command_api_call *api, struct c
     c->host = &command_api_host;
     c->argc = call->argc;
     c->n_keys = call->n_keys;
-    c->argv = (const struct loom_span *)(const void *)call->argv;
+    c->argv = (const struct loom_slice *)(const void *)call->argv;
     c->now_ms = call->now_ms;
     c->name = call->command->name;
     c->self = set != EPOCH_OWN_SET ? command_api_plugin_self(set) : NULL;
@@ -208,11 +208,11 @@ int command_api_put(struct command_api_call *api, uint32_t key, struct store_put
 
 /* These functions in command_api_string.c implement the corresponding members of struct
  * loom_call_host. */
-enum loom_holds command_api_string_find(struct loom_call *c, uint32_t key, enum loom_as as,
-                                        struct loom_found *ret);
-int command_api_string_read(struct loom_call *c, uint32_t key, enum loom_as as,
-                            struct loom_span *ret);
-bool command_api_string_reply(struct loom_call *c, uint32_t key, enum loom_as as);
+enum loom_keytype command_api_string_find(struct loom_call *c, uint32_t key, enum loom_lookup as,
+                                          struct loom_key_info *ret);
+int command_api_string_read(struct loom_call *c, uint32_t key, enum loom_lookup as,
+                            struct loom_slice *ret);
+bool command_api_string_reply(struct loom_call *c, uint32_t key, enum loom_lookup as);
 bool command_api_string_reply_part(struct loom_call *c, uint32_t key, uint64_t from,
                                    uint64_t bytes);
 int command_api_string_write_argument(struct loom_call *c, uint32_t key, uint32_t arg,

@@ -15,10 +15,11 @@
 #include "core/store/pool.h"
 #include "core/store/types.h"
 
-LOOM_STATIC_ASSERT(sizeof(struct loom_span) == sizeof(struct slice) &&
-                       offsetof(struct loom_span, bytes) == offsetof(struct slice, bytes),
-                   "struct loom_span and struct slice must have the same layout, because arguments "
-                   "are passed to plugins without conversion");
+LOOM_STATIC_ASSERT(
+    sizeof(struct loom_slice) == sizeof(struct slice) &&
+        offsetof(struct loom_slice, len) == offsetof(struct slice, bytes),
+    "struct loom_slice and struct slice must have the same layout, because arguments "
+    "are passed to plugins without conversion");
 
 /* The length of the format prefix of a verbatim string, such as "txt:". */
 #define VERBATIM_BYTES 4u
@@ -32,18 +33,18 @@ static struct reply *reply_of(struct loom_call *c) { return command_api_of(c)->c
 __attribute__((noinline)) static void reply_of_kind(struct reply *reply, enum loom_reply kind,
                                                     const void *at, size_t bytes)
 {
-    bool is_number = kind == LOOM_DIGITS || kind == LOOM_BIG_NUMBER;
+    bool is_number = kind == LOOM_REPLY_DOUBLE || kind == LOOM_REPLY_BIG_NUMBER;
 
-    if (kind == LOOM_BULK || (is_number && reply->proto != 3)) {
+    if (kind == LOOM_REPLY_BULK || (is_number && reply->proto != 3)) {
         reply_bulk(reply, at, bytes);
-    } else if (kind == LOOM_VERBATIM && bytes >= VERBATIM_BYTES) {
+    } else if (kind == LOOM_REPLY_VERBATIM && bytes >= VERBATIM_BYTES) {
         if (reply->proto == 3) reply_sized(reply, '=', at, bytes);
         else reply_bulk(reply, (const char *)at + VERBATIM_BYTES, bytes - VERBATIM_BYTES);
     } else {
         char *to = reply_reserve(reply, bytes + 3);
 
         if (to == NULL) return;
-        *to++ = is_number || kind == LOOM_SIMPLE_ERROR ? (char)kind : '+';
+        *to++ = is_number || kind == LOOM_REPLY_SIMPLE_ERROR ? (char)kind : '+';
         if (bytes > 0) memcpy(to, at, bytes);
         memcpy(to + bytes, "\r\n", 2);
         reply_commit(reply, to + bytes + 2);
@@ -54,7 +55,7 @@ __attribute__((noinline)) static void reply_of_kind(struct reply *reply, enum lo
 static void host_reply_bytes(struct loom_call *c, enum loom_reply kind, const void *at,
                              size_t bytes)
 {
-    if (kind == LOOM_STATUS && bytes == 2 && memcmp(at, "OK", 2) == 0) reply_ok(reply_of(c));
+    if (kind == LOOM_REPLY_STATUS && bytes == 2 && memcmp(at, "OK", 2) == 0) reply_ok(reply_of(c));
     else reply_of_kind(reply_of(c), kind, at, bytes);
 }
 
@@ -69,14 +70,14 @@ static void host_reply_double(struct loom_call *c, double value)
 
 static void host_reply_null(struct loom_call *c, enum loom_reply kind)
 {
-    if (kind == LOOM_BULK) reply_null(reply_of(c));
+    if (kind == LOOM_REPLY_BULK) reply_null(reply_of(c));
     else reply_null_array(reply_of(c));
 }
 
 static void host_reply_begin(struct loom_call *c, enum loom_reply kind, uint64_t n)
 {
-    if (kind == LOOM_MAP) reply_map(reply_of(c), n);
-    else if (kind == LOOM_SET) reply_set(reply_of(c), n);
+    if (kind == LOOM_REPLY_MAP) reply_map(reply_of(c), n);
+    else if (kind == LOOM_REPLY_SET) reply_set(reply_of(c), n);
     else reply_array(reply_of(c), n);
 }
 
@@ -88,9 +89,9 @@ static void host_reply_end(struct loom_call *c, size_t position, enum loom_reply
 
     /* The error reply has replaced the aggregate that begins at this position. */
     if (command_api_of(c)->failed) return;
-    if (kind == LOOM_MAP) reply_map_at(reply, position, n);
+    if (kind == LOOM_REPLY_MAP) reply_map_at(reply, position, n);
     else reply_array_at(reply, position, n);
-    if (kind == LOOM_SET && reply->proto == 3 && !reply->failed) reply->at[position] = '~';
+    if (kind == LOOM_REPLY_SET && reply->proto == 3 && !reply->failed) reply->at[position] = '~';
 }
 
 /* begin_error() discards the reply so far, so that the caller can write an error in its place. */
@@ -219,7 +220,7 @@ bool command_api_holds_object(struct command_api_call *api, uint32_t key)
 }
 
 static int host_look(struct loom_call *c, uint32_t key, const struct loom_type *type,
-                     struct loom_held *ret)
+                     struct loom_value *ret)
 {
     struct command_api_call *api = command_api_of(c);
     enum store_lookup_mode look =
@@ -229,7 +230,7 @@ static int host_look(struct loom_call *c, uint32_t key, const struct loom_type *
     struct value_view view;
     int rc;
 
-    *ret = (struct loom_held){{NULL, 0}, NULL};
+    *ret = (struct loom_value){{NULL, 0}, NULL};
     if (e == NULL) return 0;
     if (value_type(e) != type) return host_reply_error(c, CALL_WRONGTYPE);
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
@@ -237,11 +238,11 @@ static int host_look(struct loom_call *c, uint32_t key, const struct loom_type *
         return 0;
     }
     if ((rc = value_read(p, e, &view)) != 0) return command_api_failed(api, rc);
-    ret->packed = (struct loom_span){view.at, view.bytes};
+    ret->packed = (struct loom_slice){view.at, view.bytes};
     if (view.unpacked == NULL) return 0;
     char *copy = host_scratch(c, view.bytes);
 
-    if (copy != NULL) ret->packed.at = memcpy(copy, view.at, view.bytes);
+    if (copy != NULL) ret->packed.data = memcpy(copy, view.at, view.bytes);
     value_release(&view);
     return copy != NULL ? 0 : LOOM_E_NOMEM;
 }
@@ -283,12 +284,12 @@ int command_api_put(struct command_api_call *api, uint32_t key, struct store_put
 }
 
 static int host_write(struct loom_call *c, uint32_t key, const struct loom_type *type,
-                      struct loom_span packed, uint64_t expires_ms)
+                      struct loom_slice packed, uint64_t expires_ms)
 {
     struct store_put put = {
-        .value = {packed.at, packed.bytes}, .kind = types_kind(type), .is_update = true};
+        .value = {packed.data, packed.len}, .kind = types_kind(type), .is_update = true};
 
-    if (packed.bytes > STORE_VALUE_MAX) return command_api_failed(command_api_of(c), LOOM_E_LIMIT);
+    if (packed.len > STORE_VALUE_MAX) return command_api_failed(command_api_of(c), LOOM_E_LIMIT);
     return command_api_put(command_api_of(c), key, &put, expires_ms);
 }
 
@@ -296,7 +297,7 @@ static int host_adopt(struct loom_call *c, uint32_t key, struct loom_object crea
                       uint64_t expires_ms)
 {
     struct object *object =
-        (struct object *)(void *)((char *)created.at - offsetof(struct object, data));
+        (struct object *)(void *)((char *)created.data - offsetof(struct object, data));
     struct store_put put = {
         .value = {"", 0}, .blob = &object->blob, .kind = LOOM_TYPE_OBJECT, .is_changing = true};
 
@@ -452,7 +453,7 @@ static bool host_interrupted(struct loom_call *c)
 {
     struct command_api_call *api = command_api_of(c);
 
-    if (c->script != NULL) return c->script->go_on(c->script) != 0;
+    if (c->script != NULL) return c->script->poll(c->script) != 0;
     if (c->n_keys > 0 && api->call->keys[0].partition->applies) return false;
     if (unit_current == NULL) unit_begin(&api->unit, api->call, UNIT_COMMAND, false);
     api->needs_cleanup = true;
@@ -467,9 +468,9 @@ static int64_t host_clock_skew_ms(struct loom_call *c)
     return executor_clock_skew_s(command_api_of(c)->call->executor) * 1000;
 }
 
-static int host_to_int(struct loom_call *c, struct loom_span text, int64_t *ret)
+static int host_to_int(struct loom_call *c, struct loom_slice text, int64_t *ret)
 {
-    if (bytes_to_i64(slice_of(text.at, text.bytes), ret)) return 0;
+    if (bytes_to_i64(slice_of(text.data, text.len), ret)) return 0;
     return host_reply_error(c, "ERR value is not an integer or out of range");
 }
 
@@ -479,41 +480,42 @@ const struct loom_call_host command_api_host = {.struct_size = sizeof command_ap
                                                 .reply_double = host_reply_double,
                                                 .reply_null = host_reply_null,
                                                 .reply_begin = host_reply_begin,
-                                                .reply_later = host_reply_later,
-                                                .reply_end = host_reply_end,
-                                                .reply_full = host_reply_full,
+                                                .reply_defer_len = host_reply_later,
+                                                .reply_set_len = host_reply_end,
+                                                .reply_is_full = host_reply_full,
                                                 .reply_error = host_reply_error,
                                                 .reply_nomem = host_reply_nomem,
-                                                .look = host_look,
-                                                .has = host_has,
-                                                .write = host_write,
-                                                .change = host_change,
-                                                .create = host_create,
-                                                .adopt = host_adopt,
-                                                .end_at = host_end_at,
-                                                .remove = host_remove,
-                                                .to_int = host_to_int,
+                                                .value_get = host_look,
+                                                .key_has_type = host_has,
+                                                .value_set = host_write,
+                                                .object_modify = host_change,
+                                                .object_new = host_create,
+                                                .object_store = host_adopt,
+                                                .object_set_last_expiry = host_end_at,
+                                                .key_delete = host_remove,
+                                                .parse_int = host_to_int,
                                                 .random = host_random,
-                                                .scratch = host_scratch,
+                                                .temp_alloc = host_scratch,
                                                 .block = host_block,
                                                 .clock_skew_ms = host_clock_skew_ms,
-                                                .notify = host_notify,
+                                                .key_notify = host_notify,
                                                 .reply_bool = host_reply_bool,
-                                                .find = command_api_string_find,
-                                                .expire = host_expire,
-                                                .read = command_api_string_read,
-                                                .reply_string = command_api_string_reply,
-                                                .reply_part = command_api_string_reply_part,
-                                                .write_argument = command_api_string_write_argument,
-                                                .build = command_api_string_build,
+                                                .key_stat = command_api_string_find,
+                                                .key_set_expiry = host_expire,
+                                                .string_get = command_api_string_read,
+                                                .reply_value = command_api_string_reply,
+                                                .reply_value_range = command_api_string_reply_part,
+                                                .string_set_arg = command_api_string_write_argument,
+                                                .string_build = command_api_string_build,
                                                 .allow = command_api_string_allow,
                                                 .edit = command_api_string_edit,
-                                                .edit_argument = command_api_string_edit_argument,
+                                                .string_setrange_arg =
+                                                    command_api_string_edit_argument,
                                                 .find_type = host_find_type,
-                                                .note_expired = host_note_expired,
-                                                .edit_range = command_api_string_edit_range,
+                                                .object_report_expired = host_note_expired,
+                                                .string_edit = command_api_string_edit_range,
                                                 .interrupted = host_interrupted,
-                                                .reserve = host_reserve};
+                                                .key_reserve = host_reserve};
 
 void command_api_call_set_limits(struct command_api_call *api)
 {

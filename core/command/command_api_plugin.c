@@ -14,7 +14,8 @@
 #define DEFS_MAX 256u
 /* All replicas must agree on these flags, so they are part of the plugin's digest. */
 #define SHAPE_FLAGS                                                                                \
-    (LOOM_CMD_BLOCKS | LOOM_CMD_CALLS | LOOM_CMD_PAIRS | LOOM_CMD_STRINGS | LOOM_CMD_EXPANDS)
+    (LOOM_CMD_BLOCKING | LOOM_CMD_SCRIPT | LOOM_CMD_KEY_VALUE_PAIRS | LOOM_CMD_STRINGS |           \
+     LOOM_CMD_EXPANDS)
 
 static struct plugin_instance *instances[EPOCH_SETS_MAX];
 
@@ -53,13 +54,13 @@ static void digest_def(const struct loom_command *def, const struct loom_command
         if (epoch < def->flags / LOOM_CMD_SINCE(1)) continue;
         if (parent != NULL && epoch < parent->flags / LOOM_CMD_SINCE(1)) continue;
         *crc = crc32c(crc32c(*crc, def->name, strlen(def->name)), shape, sizeof shape);
-        for (size_t i = 0; i < LOOM_KEY_GROUPS; i++) {
-            const struct loom_keys *g = &def->keys[i];
-            const int32_t position[] = {g->access,   g->first, g->last,
-                                        g->count_at, g->half,  g->search_from};
+        for (size_t i = 0; i < LOOM_KEY_SPECS_MAX; i++) {
+            const struct loom_key_spec *g = &def->keys[i];
+            const int32_t position[] = {g->access,        g->first,      g->last,
+                                        g->numkeys_index, g->first_half, g->search_from};
 
             *crc = crc32c(*crc, position, sizeof position);
-            if (g->after != NULL) *crc = crc32c(*crc, g->after, strlen(g->after));
+            if (g->keyword != NULL) *crc = crc32c(*crc, g->keyword, strlen(g->keyword));
         }
         *crc = digest_acl(*crc, acl);
     }
@@ -77,7 +78,7 @@ static int check_defs(const struct loom_command_ops *ops, const struct loom_comm
         if (fault != NULL)
             return error_set(error, LOOM_E_CONFIG, "invalid command '%.64s': %s", def->name, fault);
         digest_def(def, parent, command_api_def_acl(ops, def), set);
-        if (def->children != NULL && check_defs(ops, def->children, def, set, error) != 0)
+        if (def->subcommands != NULL && check_defs(ops, def->subcommands, def, set, error) != 0)
             return LOOM_E_CONFIG;
     }
     return 0;
@@ -90,15 +91,16 @@ static int check_table(const struct loom_command_ops *ops, struct epoch_set *set
     const char *language = LOOM_HAS(ops, language) ? ops->language->name : NULL;
     const char *category = LOOM_HAS(ops, category) ? ops->category : NULL;
     uint32_t newest = ops->epoch != 0 ? ops->epoch : 1;
-    uint32_t oldest = ops->epoch_least != 0 ? ops->epoch_least : 1;
+    uint32_t oldest = ops->min_epoch != 0 ? ops->min_epoch : 1;
 
     if (newest > UINT8_MAX || oldest > newest || newest - oldest >= EPOCH_SPAN_MAX)
         return error_set(error, LOOM_E_CONFIG,
                          "invalid epoch range %u to %u: a plugin may support at most %u epochs, "
                          "numbered from 1 to 255",
                          oldest, newest, EPOCH_SPAN_MAX);
-    if (ops->commands == NULL ? language == NULL
-                              : ops->row_size < COMMAND_API_DEF_BYTES_1_0 || ops->row_size % 8 != 0)
+    if (ops->commands == NULL
+            ? language == NULL
+            : ops->command_size < COMMAND_API_DEF_BYTES_1_0 || ops->command_size % 8 != 0)
         return error_set(error, LOOM_E_CONFIG,
                          "invalid command table: set it with LOOM_COMMANDS()");
     if (type != NULL && (type->struct_size < COMMAND_API_TYPE_BYTES_1_0 || type->name == NULL))
@@ -130,7 +132,7 @@ static uint32_t digest_options(const struct plugin_instance *instance)
     uint32_t crc = 0;
 
     for (size_t i = 0; i < options_count(table); i++) {
-        if (!(table[i].flags & LOOM_CLUSTER)) continue;
+        if (!(table[i].flags & LOOM_OPTION_CLUSTER_WIDE)) continue;
         option_load(&table[i], instance->self, &value);
         option_format(&value, text, sizeof text);
         /* An option at its default value is left out of the digest, so that a later build can add
@@ -206,7 +208,8 @@ struct guard {
     /* The number of reply values, including nested elements, that the command must still write. */
     int64_t n_missing;
     const char *fault;
-    /* This is the plugin's fill() callback while loom_build() is running, and NULL otherwise. */
+    /* This is the plugin's fill() callback while loom_string_build() is running, and NULL
+     * otherwise. */
     int (*fill)(struct loom_call *, char *at, uint64_t bytes, void *arg);
 };
 
@@ -226,7 +229,8 @@ static int refuse_call(struct loom_call *c, const char *fault)
 
 static void guard_bytes(struct loom_call *c, enum loom_reply kind, const void *at, size_t bytes)
 {
-    bool is_line = kind != LOOM_BULK && !(kind == LOOM_VERBATIM && bytes >= strlen("txt:"));
+    bool is_line =
+        kind != LOOM_REPLY_BULK && !(kind == LOOM_REPLY_VERBATIM && bytes >= strlen("txt:"));
 
     if (is_line && bytes > 0 && (memchr(at, '\r', bytes) || memchr(at, '\n', bytes)))
         refuse_call(c, "wrote a single-line reply that contains CR or LF");
@@ -241,12 +245,13 @@ static void guard_null(struct loom_call *c, enum loom_reply kind)
 }
 static void guard_begin(struct loom_call *c, enum loom_reply kind, uint64_t n)
 {
-    count_reply(c, (int64_t)(uint32_t)n * (kind == LOOM_MAP ? 2 : 1))->reply_begin(c, kind, n);
+    count_reply(c, (int64_t)(uint32_t)n * (kind == LOOM_REPLY_MAP ? 2 : 1))
+        ->reply_begin(c, kind, n);
 }
 static void guard_end(struct loom_call *c, size_t position, enum loom_reply kind, uint64_t n)
 {
-    count_reply(c, (int64_t)(uint32_t)n * (kind == LOOM_MAP ? 2 : 1))
-        ->reply_end(c, position, kind, n);
+    count_reply(c, (int64_t)(uint32_t)n * (kind == LOOM_REPLY_MAP ? 2 : 1))
+        ->reply_set_len(c, position, kind, n);
 }
 
 /* may_touch() returns true if the command may access the key, and records a fault otherwise. A
@@ -257,7 +262,7 @@ static bool may_touch(struct loom_call *c, uint32_t key, bool writes)
     else if (writes && !(guard_of(c)->api->call->command->flags & COMMAND_WRITE))
         refuse_call(c, "wrote a key that its definition declares as read-only");
     else if (writes && guard_of(c)->fill != NULL)
-        refuse_call(c, "wrote a key inside the fill() callback of loom_build()");
+        refuse_call(c, "wrote a key inside the fill() callback of loom_string_build()");
     return guard_of(c)->fault == NULL;
 }
 
@@ -275,19 +280,20 @@ static bool may_be(struct loom_call *c, const struct loom_type *type, bool as_ob
 }
 
 static int guard_look(struct loom_call *c, uint32_t key, const struct loom_type *type,
-                      struct loom_held *ret)
+                      struct loom_value *ret)
 {
-    return may_touch(c, key, false) ? guard_of(c)->real->look(c, key, type, ret) : LOOM_E_INVALID;
+    return may_touch(c, key, false) ? guard_of(c)->real->value_get(c, key, type, ret)
+                                    : LOOM_E_INVALID;
 }
 static bool guard_has(struct loom_call *c, uint32_t key, const struct loom_type *type)
 {
-    return may_touch(c, key, false) && guard_of(c)->real->has(c, key, type);
+    return may_touch(c, key, false) && guard_of(c)->real->key_has_type(c, key, type);
 }
 static int guard_write(struct loom_call *c, uint32_t key, const struct loom_type *type,
-                       struct loom_span packed, uint64_t expires_ms)
+                       struct loom_slice packed, uint64_t expires_ms)
 {
     if (!may_touch(c, key, true) || !may_be(c, type, false)) return LOOM_E_INVALID;
-    return guard_of(c)->real->write(c, key, type, packed, expires_ms);
+    return guard_of(c)->real->value_set(c, key, type, packed, expires_ms);
 }
 static bool may_change_object(struct loom_call *c, uint32_t key)
 {
@@ -299,50 +305,54 @@ static bool may_change_object(struct loom_call *c, uint32_t key)
 }
 static int guard_change(struct loom_call *c, uint32_t key, struct loom_object *ret)
 {
-    return may_change_object(c, key) ? guard_of(c)->real->change(c, key, ret) : LOOM_E_INVALID;
+    return may_change_object(c, key) ? guard_of(c)->real->object_modify(c, key, ret)
+                                     : LOOM_E_INVALID;
 }
 static int guard_create(struct loom_call *c, const struct loom_type *type, struct loom_object *ret)
 {
-    return may_be(c, type, true) ? guard_of(c)->real->create(c, type, ret) : LOOM_E_INVALID;
+    return may_be(c, type, true) ? guard_of(c)->real->object_new(c, type, ret) : LOOM_E_INVALID;
 }
 static int guard_adopt(struct loom_call *c, uint32_t key, struct loom_object object, uint64_t ms)
 {
-    return may_touch(c, key, true) ? guard_of(c)->real->adopt(c, key, object, ms) : LOOM_E_INVALID;
+    return may_touch(c, key, true) ? guard_of(c)->real->object_store(c, key, object, ms)
+                                   : LOOM_E_INVALID;
 }
 static int guard_reserve(struct loom_call *c, uint32_t key, uint64_t bytes)
 {
     const struct loom_command *def = guard_of(c)->api->call->command->api_def;
 
     if (def == NULL || !(def->flags & LOOM_CMD_RESERVES))
-        refuse_call(c, "called loom_reserve() without LOOM_CMD_RESERVES");
-    return may_touch(c, key, true) ? guard_of(c)->real->reserve(c, key, bytes) : LOOM_E_INVALID;
+        refuse_call(c, "called loom_key_reserve() without LOOM_CMD_RESERVES");
+    return may_touch(c, key, true) ? guard_of(c)->real->key_reserve(c, key, bytes) : LOOM_E_INVALID;
 }
 static int guard_end_at(struct loom_call *c, uint32_t key, uint64_t ends_ms)
 {
-    return may_change_object(c, key) ? guard_of(c)->real->end_at(c, key, ends_ms) : LOOM_E_INVALID;
+    return may_change_object(c, key) ? guard_of(c)->real->object_set_last_expiry(c, key, ends_ms)
+                                     : LOOM_E_INVALID;
 }
 static void guard_note_expired(struct loom_call *c, uint32_t key, uint64_t n)
 {
-    if (may_touch(c, key, true)) guard_of(c)->real->note_expired(c, key, n);
+    if (may_touch(c, key, true)) guard_of(c)->real->object_report_expired(c, key, n);
 }
 static bool guard_remove(struct loom_call *c, uint32_t key)
 {
-    return may_touch(c, key, true) && guard_of(c)->real->remove(c, key);
+    return may_touch(c, key, true) && guard_of(c)->real->key_delete(c, key);
 }
 static void guard_notify(struct loom_call *c, uint32_t key, enum loom_event kind, const char *name)
 {
-    if (may_touch(c, key, false)) guard_of(c)->real->notify(c, key, kind, name);
+    if (may_touch(c, key, false)) guard_of(c)->real->key_notify(c, key, kind, name);
 }
 static bool guard_block(struct loom_call *c, const struct loom_wait *wait)
 {
     if (!(guard_of(c)->api->call->command->flags & COMMAND_BLOCKS))
-        refuse_call(c, "called loom_block() without LOOM_CMD_BLOCKS");
+        refuse_call(c, "called loom_block() without LOOM_CMD_BLOCKING");
     return guard_of(c)->fault == NULL && guard_of(c)->real->block(c, wait);
 }
 
-static bool may_look(struct loom_call *c, uint32_t key, enum loom_as as)
+static bool may_look(struct loom_call *c, uint32_t key, enum loom_lookup as)
 {
-    if ((uint32_t)as > LOOM_AS_PEEK) refuse_call(c, "passed an unknown value of enum loom_as");
+    if ((uint32_t)as > LOOM_LOOKUP_NOTOUCH)
+        refuse_call(c, "passed an unknown value of enum loom_lookup");
     return may_touch(c, key, false);
 }
 static bool may_store(struct loom_call *c, uint32_t key, uint32_t arg, bool in_place)
@@ -353,32 +363,34 @@ static bool may_store(struct loom_call *c, uint32_t key, uint32_t arg, bool in_p
     return may_touch(c, key, true);
 }
 
-static enum loom_holds guard_find(struct loom_call *c, uint32_t key, enum loom_as as,
-                                  struct loom_found *ret)
+static enum loom_keytype guard_find(struct loom_call *c, uint32_t key, enum loom_lookup as,
+                                    struct loom_key_info *ret)
 {
-    if (ret != NULL) *ret = (struct loom_found){0};
-    return may_look(c, key, as) ? guard_of(c)->real->find(c, key, as, ret) : LOOM_HOLDS_NOTHING;
+    if (ret != NULL) *ret = (struct loom_key_info){0};
+    return may_look(c, key, as) ? guard_of(c)->real->key_stat(c, key, as, ret) : LOOM_KEYTYPE_NONE;
 }
 static int guard_expire(struct loom_call *c, uint32_t key, uint64_t expires_ms)
 {
-    return may_touch(c, key, true) ? guard_of(c)->real->expire(c, key, expires_ms) : LOOM_E_INVALID;
+    return may_touch(c, key, true) ? guard_of(c)->real->key_set_expiry(c, key, expires_ms)
+                                   : LOOM_E_INVALID;
 }
-static int guard_read(struct loom_call *c, uint32_t key, enum loom_as as, struct loom_span *ret)
+static int guard_read(struct loom_call *c, uint32_t key, enum loom_lookup as,
+                      struct loom_slice *ret)
 {
-    return may_look(c, key, as) ? guard_of(c)->real->read(c, key, as, ret) : LOOM_E_INVALID;
+    return may_look(c, key, as) ? guard_of(c)->real->string_get(c, key, as, ret) : LOOM_E_INVALID;
 }
-static bool guard_string(struct loom_call *c, uint32_t key, enum loom_as as)
+static bool guard_string(struct loom_call *c, uint32_t key, enum loom_lookup as)
 {
-    return may_look(c, key, as) && count_reply(c, 0)->reply_string(c, key, as);
+    return may_look(c, key, as) && count_reply(c, 0)->reply_value(c, key, as);
 }
 static bool guard_part(struct loom_call *c, uint32_t key, uint64_t from, uint64_t bytes)
 {
-    return may_touch(c, key, false) && count_reply(c, 0)->reply_part(c, key, from, bytes);
+    return may_touch(c, key, false) && count_reply(c, 0)->reply_value_range(c, key, from, bytes);
 }
 static int guard_write_argument(struct loom_call *c, uint32_t key, uint32_t arg, uint64_t ms)
 {
     if (!may_store(c, key, arg, false)) return LOOM_E_INVALID;
-    return guard_of(c)->real->write_argument(c, key, arg, ms);
+    return guard_of(c)->real->string_set_arg(c, key, arg, ms);
 }
 /* guard_fill() zeroes the buffer before it calls the plugin's fill(). Bytes that the plugin leaves
  * unwritten then cannot leak other data. */
@@ -393,7 +405,7 @@ static int guard_build(struct loom_call *c, uint32_t key, uint64_t bytes, uint64
 {
     if (!may_touch(c, key, true)) return LOOM_E_INVALID;
     guard_of(c)->fill = fill;
-    int rc = guard_of(c)->real->build(c, key, bytes, expires_ms, guard_fill, arg);
+    int rc = guard_of(c)->real->string_build(c, key, bytes, expires_ms, guard_fill, arg);
 
     guard_of(c)->fill = NULL;
     return rc;
@@ -407,12 +419,12 @@ static int guard_edit_range(struct loom_call *c, uint32_t key, uint64_t bytes, u
                             uint64_t n, char **ret_at)
 {
     if (!may_store(c, key, 0, true)) return LOOM_E_INVALID;
-    return guard_of(c)->real->edit_range(c, key, bytes, from, n, ret_at);
+    return guard_of(c)->real->string_edit(c, key, bytes, from, n, ret_at);
 }
 static int guard_edit_argument(struct loom_call *c, uint32_t key, uint64_t offset, uint32_t arg)
 {
     if (!may_store(c, key, arg, true)) return LOOM_E_INVALID;
-    return guard_of(c)->real->edit_argument(c, key, offset, arg);
+    return guard_of(c)->real->string_setrange_arg(c, key, offset, arg);
 }
 
 static void guard_open(struct guard *guard, struct command_api_call *api, bool needs_reply)
@@ -426,29 +438,29 @@ static void guard_open(struct guard *guard, struct command_api_call *api, bool n
     host->reply_double = guard_double;
     host->reply_null = guard_null;
     host->reply_begin = guard_begin;
-    host->reply_end = guard_end;
-    host->look = guard_look;
-    host->has = guard_has;
-    host->write = guard_write;
-    host->change = guard_change;
-    host->create = guard_create;
-    host->adopt = guard_adopt;
-    host->reserve = guard_reserve;
-    host->end_at = guard_end_at;
-    host->note_expired = guard_note_expired;
-    host->remove = guard_remove;
+    host->reply_set_len = guard_end;
+    host->value_get = guard_look;
+    host->key_has_type = guard_has;
+    host->value_set = guard_write;
+    host->object_modify = guard_change;
+    host->object_new = guard_create;
+    host->object_store = guard_adopt;
+    host->key_reserve = guard_reserve;
+    host->object_set_last_expiry = guard_end_at;
+    host->object_report_expired = guard_note_expired;
+    host->key_delete = guard_remove;
     host->block = guard_block;
-    host->notify = guard_notify;
-    host->find = guard_find;
-    host->expire = guard_expire;
-    host->read = guard_read;
-    host->reply_string = guard_string;
-    host->reply_part = guard_part;
-    host->write_argument = guard_write_argument;
-    host->build = guard_build;
+    host->key_notify = guard_notify;
+    host->key_stat = guard_find;
+    host->key_set_expiry = guard_expire;
+    host->string_get = guard_read;
+    host->reply_value = guard_string;
+    host->reply_value_range = guard_part;
+    host->string_set_arg = guard_write_argument;
+    host->string_build = guard_build;
     host->edit = guard_edit;
-    host->edit_range = guard_edit_range;
-    host->edit_argument = guard_edit_argument;
+    host->string_edit = guard_edit_range;
+    host->string_setrange_arg = guard_edit_argument;
     api->public.host = host;
 }
 

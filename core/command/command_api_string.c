@@ -9,8 +9,9 @@
 #include "core/store/effects.h"
 #include "core/store/pool.h"
 
-LOOM_STATIC_ASSERT((int)LOOM_AS_READ == STORE_READ && (int)LOOM_AS_WRITE == STORE_WRITE &&
-                       (int)LOOM_AS_PEEK == STORE_PEEK && LOOM_STRING_MAX_BYTES == STORE_VALUE_MAX,
+LOOM_STATIC_ASSERT((int)LOOM_LOOKUP_READ == STORE_READ && (int)LOOM_LOOKUP_WRITE == STORE_WRITE &&
+                       (int)LOOM_LOOKUP_NOTOUCH == STORE_PEEK &&
+                       LOOM_STRING_MAX_BYTES == STORE_VALUE_MAX,
                    "these public and internal constants must be equal, because they are passed "
                    "without conversion");
 
@@ -25,27 +26,27 @@ LOOM_STATIC_ASSERT((int)LOOM_AS_READ == STORE_READ && (int)LOOM_AS_WRITE == STOR
 
 /* find_string() sets *ret to the key's entry, or to NULL if the key does not exist. For a key of
  * another type, it replies -WRONGTYPE and returns an error. */
-static int find_string(struct loom_call *c, uint32_t key, enum loom_as as, loom_entry **ret)
+static int find_string(struct loom_call *c, uint32_t key, enum loom_lookup as, loom_entry **ret)
 {
     *ret = command_api_find(command_api_of(c), key, (enum store_lookup_mode)as);
     return *ret == NULL || call_is_string(*ret) ? 0 : loom_reply_error(c, LOOM_WRONGTYPE);
 }
 
-enum loom_holds command_api_string_find(struct loom_call *c, uint32_t key, enum loom_as as,
-                                        struct loom_found *ret)
+enum loom_keytype command_api_string_find(struct loom_call *c, uint32_t key, enum loom_lookup as,
+                                          struct loom_key_info *ret)
 {
     loom_entry *e = command_api_find(command_api_of(c), key, (enum store_lookup_mode)as);
 
     if (ret != NULL) {
-        ret->bytes = e != NULL && call_is_string(e) ? value_bytes(e) : 0;
+        ret->len = e != NULL && call_is_string(e) ? value_bytes(e) : 0;
         ret->expires_ms = e != NULL ? loom_entry_expires_ms(e) : 0;
     }
-    if (e == NULL) return LOOM_HOLDS_NOTHING;
-    return call_is_string(e) ? LOOM_HOLDS_STRING : LOOM_HOLDS_OTHER;
+    if (e == NULL) return LOOM_KEYTYPE_NONE;
+    return call_is_string(e) ? LOOM_KEYTYPE_STRING : LOOM_KEYTYPE_OTHER;
 }
 
-int command_api_string_read(struct loom_call *c, uint32_t key, enum loom_as as,
-                            struct loom_span *ret)
+int command_api_string_read(struct loom_call *c, uint32_t key, enum loom_lookup as,
+                            struct loom_slice *ret)
 {
     struct command_api_call *api = command_api_of(c);
     loom_entry *e;
@@ -53,12 +54,12 @@ int command_api_string_read(struct loom_call *c, uint32_t key, enum loom_as as,
 
     if (api->has_view) value_release(&api->view);
     api->has_view = false;
-    *ret = (struct loom_span){NULL, 0};
+    *ret = (struct loom_slice){NULL, 0};
     if (rc != 0 || e == NULL) return rc;
     rc = value_read(api->call->keys[key].partition, e, &api->view);
     if (rc != 0) return command_api_failed(api, rc);
     api->has_view = api->needs_cleanup = true;
-    *ret = (struct loom_span){api->view.at, api->view.bytes};
+    *ret = (struct loom_slice){api->view.at, api->view.bytes};
     return 0;
 }
 
@@ -90,7 +91,7 @@ __attribute__((noinline)) static bool reply_found(struct command_api_call *api, 
     return true;
 }
 
-bool command_api_string_reply(struct loom_call *c, uint32_t key, enum loom_as as)
+bool command_api_string_reply(struct loom_call *c, uint32_t key, enum loom_lookup as)
 {
     struct command_api_call *api = command_api_of(c);
     loom_entry *e = command_api_find(api, key, (enum store_lookup_mode)as);
@@ -99,7 +100,7 @@ bool command_api_string_reply(struct loom_call *c, uint32_t key, enum loom_as as
                              loom_entry_type(e) != LOOM_TYPE_STRING,
                          0))
         return reply_found(api, 0, UINT64_MAX);
-    reply_bulk(api->call->reply, loom_entry_value(e), loom_entry_value_bytes(e));
+    reply_bulk(api->call->reply, entry_value_part(e), loom_entry_value_bytes(e));
     return true;
 }
 
@@ -183,7 +184,7 @@ int command_api_string_edit_range(struct loom_call *c, uint32_t key, uint64_t by
     loom_entry *e;
 
     if (bytes > STORE_VALUE_MAX) return command_api_failed(api, LOOM_E_LIMIT);
-    if (find_string(c, key, LOOM_AS_PEEK, &e) != 0) return LOOM_E_INVALID;
+    if (find_string(c, key, LOOM_LOOKUP_NOTOUCH, &e) != 0) return LOOM_E_INVALID;
     if (from > bytes) from = bytes;
     if (n > bytes - from) n = bytes - from;
     return edit_done(api,
@@ -204,7 +205,7 @@ int command_api_string_edit_argument(struct loom_call *c, uint32_t key, uint64_t
 
     if (offset > STORE_VALUE_MAX || part.bytes > STORE_VALUE_MAX - offset)
         return command_api_failed(api, LOOM_E_LIMIT);
-    if (find_string(c, key, LOOM_AS_PEEK, &e) != 0) return LOOM_E_INVALID;
+    if (find_string(c, key, LOOM_LOOKUP_NOTOUCH, &e) != 0) return LOOM_E_INVALID;
     uint64_t was = e != NULL ? value_bytes(e) : 0, end = offset + part.bytes;
     char *at;
     int rc = partition_edit_range(command_api_key(api, key), e, end > was ? end : was, offset,

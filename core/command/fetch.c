@@ -15,7 +15,7 @@ struct fetching {
  * the syntax of SET. The options GET and IFEQ read the old value. */
 static bool takes_string_options(const struct command *command)
 {
-    const uint32_t shape = LOOM_CMD_PAIRS | LOOM_CMD_AT_OPTION;
+    const uint32_t shape = LOOM_CMD_KEY_VALUE_PAIRS | LOOM_CMD_UNIXTIME_OPTION;
 
     return command->api_def != NULL && (command->api_def->flags & shape) == shape &&
            command->first_key == command->last_key;

@@ -83,17 +83,17 @@ static int normalize_pairs(struct call *call, struct normalized *n, const struct
 }
 
 /* normalize_api_command() converts the time argument of a command that uses the plugin API. The
- * LOOM_CMD_AT_* flags specify its position. */
+ * LOOM_CMD_UNIXTIME_* flags specify its position. */
 static int normalize_api_command(struct call *call, struct normalized *n, const struct command *def,
                                  uint32_t key)
 {
     uint32_t flags = def->api_def->flags;
 
-    if (flags & LOOM_CMD_AT_S) return normalize_time(call, n, key + 1, 1000);
-    if (flags & LOOM_CMD_AT_MS) return normalize_time(call, n, key + 1, 1);
+    if (flags & LOOM_CMD_UNIXTIME_S) return normalize_time(call, n, key + 1, 1000);
+    if (flags & LOOM_CMD_UNIXTIME_MS) return normalize_time(call, n, key + 1, 1);
     /* A plain SET has no options. */
-    if (!(flags & LOOM_CMD_AT_OPTION) || call->argc == key + 2) return 0;
-    if (flags & LOOM_CMD_PAIRS) return normalize_pairs(call, n, def, key - 1);
+    if (!(flags & LOOM_CMD_UNIXTIME_OPTION) || call->argc == key + 2) return 0;
+    if (flags & LOOM_CMD_KEY_VALUE_PAIRS) return normalize_pairs(call, n, def, key - 1);
     return normalize_options(call, n, key + 1);
 }
 

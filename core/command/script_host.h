@@ -1,7 +1,7 @@
 /* This header declares the function table through which the core calls the script host.
  *
  * The plugin "scripting" implements loomcache/script.h, and installs this table before any command
- * is registered. Without the table, no language and no command with LOOM_CMD_CALLS can be
+ * is registered. Without the table, no language and no command with LOOM_CMD_SCRIPT can be
  * registered. No script can run then, so the core never calls these functions.
  *
  * Thread: the table is installed before threads start, and never changes afterward. */
@@ -16,7 +16,7 @@ struct script_host {
     /* register_language() adds a scripting language. It returns LOOM_E_INVALID for an invalid or
      * duplicate language, and LOOM_E_LIMIT if there are too many. */
     int (*register_language)(const struct loom_language *ops, uint8_t set);
-    /* run_command() runs a command that has LOOM_CMD_CALLS. */
+    /* run_command() runs a command that has LOOM_CMD_SCRIPT. */
     void (*run_command)(struct call *call);
     /* random_seed() returns a seed for loom_random() in a script. */
     uint64_t (*random_seed)(struct loom_script *script);
@@ -29,7 +29,7 @@ extern const struct script_host *script_host;
 
 /* This is the error message for LOOM_E_UNSUPPORTED from command_api_register(). */
 #define SCRIPT_HOST_MISSING                                                                        \
-    "cannot register a script language or a command with LOOM_CMD_CALLS: the plugin scripting is " \
-    "not loaded. Enable scripting, or disable the plugin that needs it"
+    "cannot register a script language or a command with LOOM_CMD_SCRIPT: the plugin scripting "   \
+    "is not loaded. Enable scripting, or disable the plugin that needs it"
 
 #endif

@@ -202,34 +202,35 @@ size_t command_index(const struct command *command)
 
 /* find_key_group() returns the number of keys in one key group, and stores the index of the first
  * in *ret_first. It returns 0 if the arguments do not specify a valid group. */
-static uint32_t find_key_group(const struct loom_keys *group, uint32_t step, uint32_t argc,
+static uint32_t find_key_group(const struct loom_key_spec *group, uint32_t step, uint32_t argc,
                                const struct slice *argv, uint32_t *ret_first)
 {
     int64_t base = 0, n;
 
-    if (group->after != NULL) {
+    if (group->keyword != NULL) {
         base = group->search_from > 0 ? group->search_from : 1;
-        while (base < argc && !slice_is(argv[base], group->after)) base++;
+        while (base < argc && !slice_is(argv[base], group->keyword)) base++;
     }
     int64_t first = base + group->first;
 
-    if (group->count_at == 0) n = (group->last < 0 ? argc : base) + group->last - first + 1;
-    else if (base + group->count_at >= argc || !bytes_to_i64(argv[base + group->count_at], &n))
+    if (group->numkeys_index == 0) n = (group->last < 0 ? argc : base) + group->last - first + 1;
+    else if (base + group->numkeys_index >= argc ||
+             !bytes_to_i64(argv[base + group->numkeys_index], &n))
         return 0;
-    if (n <= 0 || n > (argc - first) / (group->count_at != 0 ? step : 1)) return 0;
-    if (group->count_at == 0) n = (n - 1) / step + 1;
+    if (n <= 0 || n > (argc - first) / (group->numkeys_index != 0 ? step : 1)) return 0;
+    if (group->numkeys_index == 0) n = (n - 1) / step + 1;
     *ret_first = (uint32_t)first;
-    return (uint32_t)(group->half ? n / 2 : n);
+    return (uint32_t)(group->first_half ? n / 2 : n);
 }
 
 bool command_key_positions(const struct command *command, uint32_t argc, const struct slice *argv,
                            struct key_positions *ret)
 {
-    const struct loom_keys *groups = command->key_groups;
+    const struct loom_key_spec *groups = command->key_groups;
     int64_t first = command->first_key, last = command->last_key, step = command->key_step;
 
     *ret = (struct key_positions){.step = step > 0 ? (uint32_t)step : 1};
-    for (size_t i = 0; groups != NULL && i < LOOM_KEY_GROUPS && groups[i].access != 0; i++) {
+    for (size_t i = 0; groups != NULL && i < LOOM_KEY_SPECS_MAX && groups[i].access != 0; i++) {
         ret->runs[i].n = find_key_group(&groups[i], ret->step, argc, argv, &ret->runs[i].first);
         ret->n += ret->runs[i].n;
     }

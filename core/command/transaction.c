@@ -381,7 +381,7 @@ const struct command command_defs_transaction[] = {
             COMMAND_FAST | COMMAND_LOADING | COMMAND_IN_MULTI | COMMAND_WATCHES, "transactions",
             "2.2.0", "key [key ...]",
             "Watches keys, so that the next EXEC is aborted if any of them has changed.",
-            CMD_KEYS(1, -1, 1), LOOM_USES(LOOM_USE_METADATA)),
+            CMD_KEYS(1, -1, 1), LOOM_PERMS(LOOM_PERM_METADATA)),
     CMD_DEF("unwatch", transaction_run_unwatch, 1,
             COMMAND_FAST | COMMAND_LOADING | COMMAND_OWN_LOCKS, "transactions", "2.2.0", "",
             "Stops watching all keys."),

@@ -35,7 +35,7 @@ static int stage_option(struct config_state *state, const struct plugin *build,
                          CONFIG_KEYS_MAX);
     bool is_default = key->origin == CONFIG_FROM_DEFAULT;
 
-    if (config_stage(&parsed, is_default ? option->preset : key->text, ret, error) != 0)
+    if (config_stage(&parsed, is_default ? option->default_value : key->text, ret, error) != 0)
         return error_wrap(error, "the new build of %s refuses the present value of its option %s",
                           build->section, option->key);
     ret->key = key;
@@ -70,7 +70,7 @@ static int switch_build(struct config *config, size_t i, const struct plugin *bu
             key->loaded = loaded[k];
             key->def.section = build->section;
             key->def.option = build->options[k];
-            key->def.secret |= (build->options[k].flags & LOOM_SECRET) != 0;
+            key->def.secret |= (build->options[k].flags & LOOM_OPTION_SECRET) != 0;
             snprintf(key->name, sizeof key->name, "%.60s.%.47s", build->section,
                      build->options[k].key);
             config_swap(&changes[k]);

@@ -56,7 +56,7 @@ int config_load_bundled(struct config *config, struct error *error)
         const char *rest = bundled_is_left_out(entry) ? entry->settings : "";
 
         while (rc == 0 && next_fixed_setting(&rest, name, &value))
-            if (strcmp(config_find(config, name)->def.option.preset, value) != 0)
+            if (strcmp(config_find(config, name)->def.option.default_value, value) != 0)
                 rc = config_imply(config, name, value, "[plugins] disable", error);
     }
     return rc;

@@ -68,7 +68,8 @@ int config_def_parse(const struct config_def *def, const char *text, struct opti
     }
     struct loom_option option = def->option;
 
-    if (def->automatic != NULL) option.preset = "1GiB"; /* An error uses it as the example. */
+    /* An error uses it as the example. */
+    if (def->automatic != NULL) option.default_value = "1GiB";
     int rc = option_parse(&option, text, ret, error);
 
     return rc == 0 && def->verify != NULL ? def->verify(ret, error) : rc;
@@ -130,7 +131,7 @@ int config_correct_text(struct config *config, const char *name, const char *tex
 bool config_is_live(const struct config *config, const struct config_key *key)
 {
     if (key->plugin == NULL) return key->def.apply != NULL;
-    return (key->def.option.flags & LOOM_LIVE) || !config_uses(config, key->plugin);
+    return (key->def.option.flags & LOOM_OPTION_LIVE) || !config_uses(config, key->plugin);
 }
 
 const char *config_why_unused(const struct config *config, const struct config_key *key)

@@ -149,8 +149,8 @@ static void warn_unused(struct config *config, const struct config_key *key)
     const char *why = key->origin != CONFIG_FROM_DEFAULT ? config_why_unused(config, key) : NULL;
     struct option_value preset = {0};
 
-    if (why == NULL || strcmp(key->text, key->def.option.preset) == 0 ||
-        (option_parse(&key->def.option, key->def.option.preset, &preset, NULL) == 0 &&
+    if (why == NULL || strcmp(key->text, key->def.option.default_value) == 0 ||
+        (option_parse(&key->def.option, key->def.option.default_value, &preset, NULL) == 0 &&
          option_equal(&preset, &key->value)))
         return;
     config_warn(config, "setting without effect: [%s] %s is ignored, because %s", key->def.section,

@@ -22,7 +22,7 @@ static int adopt_key(struct config *config, const struct plugin *plugin, struct 
 {
     const struct config_def def = {.section = plugin->section,
                                    .option = *option,
-                                   .secret = (option->flags & LOOM_SECRET) != 0};
+                                   .secret = (option->flags & LOOM_OPTION_SECRET) != 0};
     struct config_key *key = config_insert_key(config->state, config->state->n_keys, &def);
 
     if (key == NULL)

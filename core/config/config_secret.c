@@ -28,7 +28,8 @@ bool config_names_secret_file(const struct plugin *plugin, const char *key)
     const struct loom_option *option =
         key_before_suffix(key, own) ? options_find(plugin->options, own) : NULL;
 
-    return option != NULL && (option->flags & LOOM_SECRET) && !options_find(plugin->options, key);
+    return option != NULL && (option->flags & LOOM_OPTION_SECRET) &&
+           !options_find(plugin->options, key);
 }
 
 bool config_is_secret_file(const struct config *config, const struct ini_entry *entry)

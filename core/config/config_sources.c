@@ -15,7 +15,7 @@ const char *config_source_text(const struct ini *sources, const struct config_de
     const struct ini_entry *entry = ini_find(sources, def->section, def->option.key);
 
     *ret_origin = entry ? (enum config_origin)entry->rank : CONFIG_FROM_DEFAULT;
-    return entry ? entry->value : def->option.preset;
+    return entry ? entry->value : def->option.default_value;
 }
 
 const struct ini *config_sources(const struct config *config) { return &config->state->sources; }

@@ -86,7 +86,7 @@ struct config_def {
      .option.key = key_,                                                                           \
      .option.type = LOOM_OPT_##T,                                                                  \
      .option.offset = offsetof(CONFIG_VALUES, field),                                              \
-     .option.preset = default_,                                                                    \
+     .option.default_value = default_,                                                             \
      .option.min = min_,                                                                           \
      .option.max = max_,                                                                           \
      .option.help = __VA_ARGS__}

@@ -170,12 +170,12 @@ static int load_bundled_file(const struct bundled_entry *entry, const char *path
     if (locate_file(entry->file, path, state->path, error) != 0) return LOOM_E_CONFIG;
     if (open_stamped_file(state, &why) != 0)
         return error_set(error, LOOM_E_CONFIG, "%.200s: %.300s", state->path, why.text);
-    const struct loom_offer *offer = state->about->offers;
+    const struct loom_descriptor *offer = state->about->descriptors;
 
     if (strcmp(offer->name, entry->name) != 0)
         return error_set(error, LOOM_E_CONFIG, "the file %.200s contains a different plugin, %s",
                          state->path, offer->name);
-    plugin->about = offer->about;
+    plugin->about = offer->description;
     plugin->vendor = state->about->vendor;
     plugin->version = state->about->version;
     plugin->license = state->about->license;

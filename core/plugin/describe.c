@@ -22,11 +22,11 @@ void describe_option(FILE *out, enum describe_format format, const struct descri
     option_env_name(option->section, o->key, env, sizeof env);
     if (format == DESCRIBE_TEXT) {
         fprintf(out, "[%s] %s =%s%s\n    %s\n    Accepts %s.\n    %s", option->section, o->key,
-                *o->preset ? " " : "", o->preset, o->help, form, env);
+                *o->default_value ? " " : "", o->default_value, o->help, form, env);
         if (option->redis != NULL) fprintf(out, ", CONFIG %s", option->redis);
         fprintf(out, ", %s%s%s\n", option->live ? "at run time" : "at start",
-                o->flags & LOOM_REQUIRED ? ", required" : "",
-                o->flags & LOOM_CLUSTER ? ", cluster-wide" : "");
+                o->flags & LOOM_OPTION_REQUIRED ? ", required" : "",
+                o->flags & LOOM_OPTION_CLUSTER_WIDE ? ", cluster-wide" : "");
         if (option->former_key != NULL)
             fprintf(out, "    Deprecated name: %s\n", option->former_key);
         return;
@@ -34,14 +34,14 @@ void describe_option(FILE *out, enum describe_format format, const struct descri
     fputs("{\"type\":\"option\"", out);
     print_member(out, "section", option->section);
     print_member(out, "key", o->key);
-    print_member(out, "default", o->preset);
+    print_member(out, "default", o->default_value);
     print_member(out, "accepts", form);
     print_member(out, "help", o->help);
     print_member(out, "environment", env);
     if (option->redis != NULL) print_member(out, "redis", option->redis);
     if (option->former_key != NULL) print_member(out, "former_key", option->former_key);
-    if (o->flags & LOOM_REQUIRED) fputs(",\"required\":true", out);
-    if (o->flags & LOOM_CLUSTER) fputs(",\"cluster\":true", out);
+    if (o->flags & LOOM_OPTION_REQUIRED) fputs(",\"required\":true", out);
+    if (o->flags & LOOM_OPTION_CLUSTER_WIDE) fputs(",\"cluster\":true", out);
     fprintf(out, ",\"live\":%s}\n", option->live ? "true" : "false");
 }
 
@@ -107,11 +107,12 @@ int describe_plugin(FILE *out, enum describe_format format, const struct plugin 
 
     describe_head(out, format, plugin);
     for (size_t i = 0; i < n; i++) {
-        describe_option(out, format,
-                        &(struct describe_option){.section = plugin->section,
-                                                  .option = &table[i],
-                                                  .live = (table[i].flags & LOOM_LIVE) != 0});
-        examples[i] = (struct option_setting){table[i].key, table[i].preset, "default"};
+        describe_option(
+            out, format,
+            &(struct describe_option){.section = plugin->section,
+                                      .option = &table[i],
+                                      .live = (table[i].flags & LOOM_OPTION_LIVE) != 0});
+        examples[i] = (struct option_setting){table[i].key, table[i].default_value, "default"};
     }
     int rc = stub_host_open(plugin, examples, n, &instance, error);
 

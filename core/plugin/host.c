@@ -142,10 +142,10 @@ static void fill_host(struct plugin_instance *instance)
         .struct_size = sizeof instance->host,
         .partition = instance->env.partition,
         .log = host_log,
-        .fail = host_fail,
+        .set_error = host_fail,
         .alloc = host_alloc,
         .free = host_free,
-        .charge = host_charge,
+        .account_memory = host_charge,
         .counter = host_counter,
         .gauge = host_gauge,
         .version = "LoomCache " LOOM_VERSION,
@@ -184,8 +184,8 @@ static int own_strings(struct plugin_instance *instance, const struct option_set
     return 0;
 }
 
-/* report_start_error() stores the message from host->fail() in *error. If the message is about an
- * option, the source location and the value of that option precede it. */
+/* report_start_error() stores the message from host->set_error() in *error. If the message is about
+ * an option, the source location and the value of that option precede it. */
 static int report_start_error(const struct plugin_instance *instance, int code, struct error *error)
 {
     const struct plugin *plugin = instance->plugin;
@@ -227,8 +227,8 @@ int plugin_instance_create(const struct plugin *plugin, const struct option_sett
                        instance->self, error);
     if (rc == 0) rc = own_strings(instance, settings, n_settings);
     if (rc == LOOM_E_NOMEM) goto no_memory;
-    if (rc == 0 && plugin_head(plugin)->check != NULL &&
-        (rc = plugin_head(plugin)->check(instance->self, &instance->host)) != 0)
+    if (rc == 0 && plugin_head(plugin)->validate_options != NULL &&
+        (rc = plugin_head(plugin)->validate_options(instance->self, &instance->host)) != 0)
         rc = report_start_error(instance, rc, error);
     if (rc == 0) *ret = instance;
     else plugin_instance_destroy(instance);
@@ -265,8 +265,8 @@ int plugin_instance_change(struct plugin_instance *instance, const struct loom_o
         own.as.text = *string = copy;
     }
     option_store(option, instance->self, &own);
-    if (plugin_head(instance->plugin)->changed != NULL)
-        plugin_head(instance->plugin)->changed(instance->self, option);
+    if (plugin_head(instance->plugin)->option_changed != NULL)
+        plugin_head(instance->plugin)->option_changed(instance->self, option);
     free_string(was);
     return 0;
 }

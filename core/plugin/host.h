@@ -65,7 +65,7 @@ struct plugin_instance {
     const struct plugin *plugin;
     void *self; /* The plugin's own state, initially zeroed except for the options. */
     struct plugin_env env;
-    struct error last_error;             /* The error from the last call of host->fail(). */
+    struct error last_error;             /* The error from the last call of host->set_error(). */
     char last_error_key[OPTION_KEY_MAX]; /* The option that this error is about, or "". */
     uint64_t n_faults;                   /* The number of API violations by the plugin (atomic). */
     /* The size of `self` plus all memory that the plugin has allocated or charged. Read it with
@@ -93,9 +93,9 @@ int plugin_instance_create(const struct plugin *plugin, const struct option_sett
  * plugin_instance_create() would accept them. */
 int plugin_check(const struct plugin *plugin, const struct option_setting *settings,
                  size_t n_settings, struct error *error);
-/* plugin_instance_change() stores a validated value in a LOOM_LIVE option, and calls the plugin's
- * changed(). `option` must be an element of plugin->options. The caller must hold the instance's
- * lock or run on its thread. The function returns 0 or LOOM_E_NOMEM. */
+/* plugin_instance_change() stores a validated value in a LOOM_OPTION_LIVE option, and calls the
+ * plugin's changed(). `option` must be an element of plugin->options. The caller must hold the
+ * instance's lock or run on its thread. The function returns 0 or LOOM_E_NOMEM. */
 int plugin_instance_change(struct plugin_instance *instance, const struct loom_option *option,
                            const struct option_value *value);
 /* plugin_instance_stop() calls the plugin's fini(), if it has one. */

@@ -31,28 +31,29 @@ struct function {
 #define OPS struct loom_eviction_ops
 static const struct function eviction_functions[] = {
     NEEDS(init), NEEDS(fini), NEEDS(inserted), NEEDS(removed), MAY(evict), MAY(restored),
-    MAY(accessed), MAY(missed), MAY(moved), MAY(cleared), MAY(resized), MAY(verify), MAY(check),
-    MAY(changed), MAY(reweighed), MAY(missed_late), {0}};
+    MAY(accessed), MAY(missed), MAY(moved), MAY(cleared), MAY(capacity_changed), MAY(verify),
+    MAY(validate_options), MAY(option_changed), MAY(size_changed), MAY(missed_late), {0}};
 #undef OPS
 #define OPS struct loom_storage_ops
 static const struct function storage_functions[] = {
-    NEEDS(init), NEEDS(fini), NEEDS(put), NEEDS(get), NEEDS(drop), MAY(charge), MAY(tick),
-    MAY(sync), MAY(recover), MAY(parallel_reads), MAY(try_get), MAY(check), {0}};
+    NEEDS(init), NEEDS(fini), NEEDS(put), NEEDS(get), NEEDS(remove), MAY(stored_size), MAY(tick),
+    MAY(sync), MAY(recover), MAY(parallel_reads), MAY(try_get), MAY(validate_options), {0}};
 #undef OPS
 #define OPS struct loom_discovery_ops
 static const struct function discovery_functions[] = {
-    NEEDS(init), NEEDS(fini), MAY(refresh), MAY(check), MAY(changed), {0}};
+    NEEDS(init), NEEDS(fini), MAY(refresh), MAY(validate_options), MAY(option_changed), {0}};
 #undef OPS
 #define OPS struct loom_exporter_ops
 static const struct function exporter_functions[] = {
-    NEEDS(init), NEEDS(fini), MAY(check), MAY(changed), {0}};
+    NEEDS(init), NEEDS(fini), MAY(validate_options), MAY(option_changed), {0}};
 #undef OPS
 #define OPS struct loom_command_ops
-static const struct function command_functions[] = {MAY(init), MAY(fini), MAY(check), {0}};
+static const struct function command_functions[] = {
+    MAY(init), MAY(fini), MAY(validate_options), {0}};
 #undef OPS
 #define OPS struct loom_source_ops
 static const struct function source_functions[] = {
-    NEEDS(load), MAY(store), MAY(close), MAY(init), MAY(fini), MAY(check), {0}};
+    NEEDS(load), MAY(store), MAY(close), MAY(init), MAY(fini), MAY(validate_options), {0}};
 /* clang-format on */
 
 static int check_source(const void *table, struct error *error)
@@ -93,7 +94,7 @@ static int check_eviction(const void *table, struct error *error)
     return 0;
 }
 
-#define OPTIONS_ANY (LOOM_REQUIRED | LOOM_SECRET)
+#define OPTIONS_ANY (LOOM_OPTION_REQUIRED | LOOM_OPTION_SECRET)
 
 static const struct kind {
     const char *name, *noun, *id;
@@ -105,22 +106,23 @@ static const struct kind {
 } kinds[PLUGIN_KINDS + 1] = {
     [PLUGIN_EVICTION] = {"eviction", "eviction policy", LOOM_KIND_EVICTION,
                          sizeof(struct loom_eviction_ops),
-                         offsetof(struct loom_eviction_ops, evict), OPTIONS_ANY | LOOM_LIVE,
+                         offsetof(struct loom_eviction_ops, evict), OPTIONS_ANY | LOOM_OPTION_LIVE,
                          eviction_functions, check_eviction},
     [PLUGIN_STORAGE] = {"storage", "storage backend", LOOM_KIND_STORAGE,
-                        sizeof(struct loom_storage_ops), offsetof(struct loom_storage_ops, charge),
-                        OPTIONS_ANY, storage_functions, check_storage},
+                        sizeof(struct loom_storage_ops),
+                        offsetof(struct loom_storage_ops, stored_size), OPTIONS_ANY,
+                        storage_functions, check_storage},
     [PLUGIN_DISCOVERY] = {"discovery", "discovery plugin", LOOM_KIND_DISCOVERY,
                           sizeof(struct loom_discovery_ops),
-                          offsetof(struct loom_discovery_ops, refresh), OPTIONS_ANY | LOOM_LIVE,
-                          discovery_functions, NULL},
+                          offsetof(struct loom_discovery_ops, refresh),
+                          OPTIONS_ANY | LOOM_OPTION_LIVE, discovery_functions, NULL},
     [PLUGIN_EXPORTER] = {"exporter", "exporter", LOOM_KIND_EXPORTER,
                          sizeof(struct loom_exporter_ops),
                          offsetof(struct loom_exporter_ops, fini) + sizeof(void *),
-                         OPTIONS_ANY | LOOM_LIVE, exporter_functions, NULL},
+                         OPTIONS_ANY | LOOM_OPTION_LIVE, exporter_functions, NULL},
     [PLUGIN_COMMAND] = {"command", "command plugin", LOOM_KIND_COMMAND,
                         sizeof(struct loom_command_ops), offsetof(struct loom_command_ops, type),
-                        OPTIONS_ANY | LOOM_CLUSTER, command_functions, NULL},
+                        OPTIONS_ANY | LOOM_OPTION_CLUSTER_WIDE, command_functions, NULL},
     [PLUGIN_SOURCE] = {"source", "source", LOOM_KIND_SOURCE, sizeof(struct loom_source_ops),
                        offsetof(struct loom_source_ops, store), OPTIONS_ANY, source_functions,
                        check_source},
@@ -201,11 +203,11 @@ static int copy_ops(const struct kind *kind, const void *from, void *ops, struct
                          "the function table has an invalid size of %u bytes, expected at least "
                          "%zu: set its struct_size",
                          head->struct_size, kind->min_bytes);
-    if (head->needs != 0)
+    if (head->required_features != 0)
         return error_set(error, LOOM_E_CONFIG,
                          "the plugin needs features (%#x) that this version of LoomCache does not "
                          "support: upgrade LoomCache",
-                         head->needs);
+                         head->required_features);
     memcpy(ops, from, head->struct_size < kind->ops_bytes ? head->struct_size : kind->ops_bytes);
     for (const struct function *f = kind->functions; f->name != NULL; f++)
         if (f->required && function_at(ops, f) == 0)
@@ -236,7 +238,8 @@ static int copy_options(const struct kind *kind, const struct loom_option *from,
     return 0;
 }
 
-static int fill_plugin(const struct loom_offer *offer, struct plugin *plugin, struct error *error)
+static int fill_plugin(const struct loom_descriptor *offer, struct plugin *plugin,
+                       struct error *error)
 {
     const struct kind *kind = &kinds[plugin->kind];
     struct loom_option *options = (struct loom_option *)(plugin + 1);
@@ -244,7 +247,7 @@ static int fill_plugin(const struct loom_offer *offer, struct plugin *plugin, st
 
     plugin->name = offer->name;
     snprintf(plugin->section, sizeof plugin->section, "%s.%s", kind->name, offer->name);
-    plugin->about = offer->about ? offer->about : "";
+    plugin->about = offer->description ? offer->description : "";
     plugin->ops = head;
     if (copy_ops(kind, offer->ops, head, error) != 0)
         return error_wrap(error, "invalid %s %s", kind->noun, offer->name);
@@ -263,7 +266,7 @@ static int fill_plugin(const struct loom_offer *offer, struct plugin *plugin, st
     return 0;
 }
 
-int offer_take(const struct loom_offer *offer, struct plugin **ret, struct error *error)
+int offer_take(const struct loom_descriptor *offer, struct plugin **ret, struct error *error)
 {
     enum plugin_kind kind = PLUGIN_EVICTION;
     struct plugin *plugin;
@@ -305,8 +308,9 @@ const char *offer_function(const struct plugin *plugin, uintptr_t from, uintptr_
     const struct loom_command_ops *ops = plugin->kind == PLUGIN_COMMAND ? plugin->ops : NULL;
 
     for (size_t i = 0; ops != NULL && ops->commands != NULL && ops->commands[i] != NULL; i++)
-        for (const struct loom_command *row = ops->commands[i]; row->name != NULL && ops->row_size;
-             row = (const void *)((const char *)row + ops->row_size)) {
+        for (const struct loom_command *row = ops->commands[i];
+             row->name != NULL && ops->command_size;
+             row = (const void *)((const char *)row + ops->command_size)) {
             if ((uintptr_t)row->run > address || (uintptr_t)row->run <= *ret_begin) continue;
             *ret_begin = (uintptr_t)row->run;
             name = row->name;

@@ -12,7 +12,7 @@
  * options and instance_bytes.
  * Ownership: *ret is a single MEM_CONFIG allocation, which the caller frees.
  * Errors: LOOM_E_NOMEM, or LOOM_E_CONFIG with a message that does not include the file's name. */
-int offer_take(const struct loom_offer *offer, struct plugin **ret, struct error *error);
+int offer_take(const struct loom_descriptor *offer, struct plugin **ret, struct error *error);
 /* offer_function() returns the name of the plugin function with the highest start address between
  * `from` and `address`, or NULL if there is none. It stores that start address in *ret_begin. It is
  * safe to call from a signal handler. */

@@ -250,7 +250,7 @@ bool option_is_default(const struct loom_option *option, const struct option_val
 {
     struct option_value default_value;
 
-    return option_parse(option, option->preset, &default_value, NULL) == 0 &&
+    return option_parse(option, option->default_value, &default_value, NULL) == 0 &&
            option_equal(&default_value, value);
 }
 
@@ -313,7 +313,7 @@ static char *list_choices(const char *const *choices, char *at, size_t bytes)
 char *option_accepts(const struct loom_option *option, char *at, size_t bytes)
 {
     char range[80] = "", low[32], high[32];
-    const char *example = option->preset;
+    const char *example = option->default_value;
 
     if (option->type == LOOM_OPT_CHOICE) return list_choices(option->choices, at, bytes);
     if (option->type == LOOM_OPT_BOOL) {
@@ -406,11 +406,11 @@ static int verify_option(const struct loom_option *option, size_t instance_bytes
     if (!(option->min <= option->max))
         return error_set(error, LOOM_E_CONFIG,
                          "invalid range: the minimum is greater than the maximum");
-    if (option->preset == NULL || option->help == NULL)
+    if (option->default_value == NULL || option->help == NULL)
         return error_set(error, LOOM_E_CONFIG,
                          "the default value (.preset) or the description (.help) is NULL");
-    if (option_parse(option, option->preset, &value, error) != 0)
-        return error_wrap(error, "invalid default value \"%.60s\"", option->preset);
+    if (option_parse(option, option->default_value, &value, error) != 0)
+        return error_wrap(error, "invalid default value \"%.60s\"", option->default_value);
     return 0;
 }
 
@@ -447,8 +447,9 @@ int options_apply(const struct loom_option *table, const char *section,
     size_t n = options_count(table);
 
     for (size_t i = 0; i < n; i++) {
-        int rc = option_parse(&table[i], table[i].preset, &value, error);
-        if (rc != 0) return option_wrap(error, "preset", section, table[i].key, table[i].preset);
+        int rc = option_parse(&table[i], table[i].default_value, &value, error);
+        if (rc != 0)
+            return option_wrap(error, "preset", section, table[i].key, table[i].default_value);
         if (instance != NULL) option_store(&table[i], instance, &value);
     }
     for (size_t i = 0; i < n_settings; i++) {
@@ -463,7 +464,7 @@ int options_apply(const struct loom_option *table, const char *section,
         if (instance != NULL) option_store(option, instance, &value);
     }
     for (size_t i = 0; instance != NULL && i < n; i++)
-        if ((table[i].flags & LOOM_REQUIRED) &&
+        if ((table[i].flags & LOOM_OPTION_REQUIRED) &&
             !option_setting_find(settings, n_settings, table[i].key))
             return error_set(error, LOOM_E_CONFIG, "missing required setting [%s] %s: %s", section,
                              table[i].key, table[i].help);

@@ -58,7 +58,7 @@ int option_wrap(struct error *error, const char *location, const char *section, 
  * `option` may be NULL. */
 static inline const char *option_shown(const struct loom_option *option, const char *value)
 {
-    return option != NULL && (option->flags & LOOM_SECRET) && *value != '\0' ? "***" : value;
+    return option != NULL && (option->flags & LOOM_OPTION_SECRET) && *value != '\0' ? "***" : value;
 }
 /* option_setting_find() returns the last setting with this key, or NULL if there is none. */
 const struct option_setting *option_setting_find(const struct option_setting *settings, size_t n,

@@ -167,7 +167,7 @@ int plugin_file_open(const char *path, const struct loom_plugin **ret, struct er
                          "the plugin was not built for ABI version %u: rebuild it with the headers "
                          "of this release",
                          LOOM_ABI / 100);
-    if (about->offers == NULL || about->offers->struct_size == 0)
+    if (about->descriptors == NULL || about->descriptors->struct_size == 0)
         return error_set(error, LOOM_E_CONFIG,
                          "the file contains no plugin: its list of offers is empty");
     *ret = about;

@@ -21,14 +21,14 @@
 #include "core/plugin/options.h"
 
 #define FILES_MAX REGISTRY_PLUGINS_MAX
-/* This is the size of struct loom_offer in ABI 1.0. It is not sizeof, because the struct may grow
- * and old plugins must still load. */
+/* This is the size of struct loom_descriptor in ABI 1.0. It is not sizeof, because the struct may
+ * grow and old plugins must still load. */
 #define OFFER_BYTES_1_0 40u
 
 struct build {
     struct plugin *plugin;
     const struct loom_plugin *about;
-    const struct loom_offer *offer;
+    const struct loom_descriptor *offer;
     size_t number; /* The result of registry_build_number(). */
 };
 
@@ -150,7 +150,7 @@ static int take_offer(struct registry *registry, struct build *build, const char
     uint64_t bytes = build->offer->struct_size;
 
     if (bytes < OFFER_BYTES_1_0 || bytes > UINT16_MAX || bytes % 8 != 0)
-        return error_set(error, LOOM_E_CONFIG, "invalid offer: define it with LOOM_OFFER()");
+        return error_set(error, LOOM_E_CONFIG, "invalid offer: define it with LOOM_PROVIDES()");
     int rc = offer_take(build->offer, &build->plugin, error);
 
     if (rc != 0) return rc;
@@ -212,7 +212,8 @@ static int take_file(struct registry *registry, const char *path, struct error *
     if (rc != 0 || bundled_has_loaded(about)) return rc;
     copy = known != NULL ? known : mem_strdup(MEM_CONFIG, path);
     if (copy == NULL) return no_memory(error);
-    for (const struct loom_offer *o = about->offers; o->struct_size != 0; o = LOOM_NEXT(o)) {
+    for (const struct loom_descriptor *o = about->descriptors; o->struct_size != 0;
+         o = LOOM_NEXT(o)) {
         const struct build b = {.about = about, .offer = o};
 
         rc = ++n <= REGISTRY_OFFERS_MAX
@@ -440,7 +441,7 @@ static int take_build(const struct plugin *old, const struct plugin **ret, struc
                          "too many new builds: the limit is %d, because old code stays in memory. "
                          "Restart the node",
                          BUILDS_MAX);
-    b.offer = b.about->offers;
+    b.offer = b.about->descriptors;
     for (size_t n = 0; n < REGISTRY_OFFERS_MAX && b.offer->struct_size != 0; n++) {
         if ((rc = take_offer(registry, &b, old->file, error)) != 0) return rc;
         if (strcmp(b.plugin->section, old->section) == 0) {

@@ -59,7 +59,7 @@ static uint64_t no_hash(const struct loom_host *host, const loom_entry *e)
     (void)host, (void)e;
     return 0;
 }
-static int stub_moved(const struct loom_host *host, const struct loom_io *from, uint64_t to)
+static int stub_moved(const struct loom_host *host, const struct loom_storage_io *from, uint64_t to)
 {
     (void)host, (void)from, (void)to;
     return LOOM_E_STATE;
@@ -88,16 +88,15 @@ int stub_host_start(const struct plugin_instance *instance)
                                                       .clock = &stub_clock,
                                                       .n_items = &stub_zero,
                                                       .used_bytes = &stub_zero,
-                                                      .charged = no_hash,
+                                                      .memory_usage = no_hash,
                                                       .sample = no_sample,
                                                       .hash = no_hash};
     /* The capacity is 0, so the backend must not access the directory of a real node. */
     static const struct loom_storage_env storage = {.struct_size = sizeof storage,
                                                     .moved = stub_moved};
     static const struct loom_discovery_sink sink = {
-        .struct_size = sizeof sink, .found = stub_found, .failed = stub_failed};
-    static const struct loom_metrics_source source = {.struct_size = sizeof source,
-                                                      .sample = no_metrics};
+        .struct_size = sizeof sink, .set_peers = stub_found, .failed = stub_failed};
+    static const struct loom_metrics source = {.struct_size = sizeof source, .collect = no_metrics};
     static const struct loom_source_env section = {.struct_size = sizeof section, .name = "stub"};
     const void *ops = instance->plugin->ops;
     const struct loom_source_ops *rows = ops;

@@ -168,9 +168,9 @@ static int join_wait_queues(struct blocked *b, const struct key_positions *posit
         struct store_key key;
 
         b->waiters[i] = (struct waiter){.type = b->command->type,
-                                        .queue_id = wait->line,
+                                        .queue_id = wait->queue_id,
                                         .wait_id = b->wait_id,
-                                        .on_removal = wait->on_removal,
+                                        .on_removal = wait->wake_on_delete,
                                         .wake = on_key_changed,
                                         .owner = b};
         /* The lock comes first, so that no SWAPDB can make the key out of date. */
@@ -215,7 +215,7 @@ static int blocked_begin(struct conn *conn, struct blocking_marker *marker, uint
     b->conn = conn;
     b->marker = marker;
     b->command = command;
-    b->wait_id = marker->wait.line != 0 ? wait_id : 0;
+    b->wait_id = marker->wait.queue_id != 0 ? wait_id : 0;
     b->n_waiters = positions.n;
     uv_update_time(&loop->uv);
     /* Add 1 ms, because the loop's clock is truncated to milliseconds and the timeout must never be

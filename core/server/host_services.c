@@ -94,7 +94,7 @@ uint32_t host_services_digest(const struct host_services *services)
 
     config_lock(config);
     for (size_t i = 0; i < options_count(options); i++) {
-        if (options[i].flags & LOOM_LIVE) continue;
+        if (options[i].flags & LOOM_OPTION_LIVE) continue;
         const struct config_key *key =
             config_find_in(config, services->instance->plugin->section, options[i].key);
         const char *text = key != NULL ? key->text : ""; /* A new build may lack the option. */
@@ -121,7 +121,7 @@ void host_services_update(struct host_services *services)
     for (size_t i = 0; i < options_count(instance->plugin->options); i++) {
         const struct loom_option *option = &instance->plugin->options[i];
 
-        if (!(option->flags & LOOM_LIVE)) continue;
+        if (!(option->flags & LOOM_OPTION_LIVE)) continue;
         /* The lock is released before the plugin's changed() runs, which may read the metrics. */
         config_lock(config);
         const struct config_key *key = config_find_in(config, section, option->key);

@@ -74,7 +74,7 @@ int plugins_apply_option(struct server *server, const struct config_key *key, st
 
     /* An unused plugin is validated later, when it is selected. By then all of its keys have been
      * set. */
-    if (!(option->flags & LOOM_LIVE) || !config_uses(server->config, plugin)) return 0;
+    if (!(option->flags & LOOM_OPTION_LIVE) || !config_uses(server->config, plugin)) return 0;
     int rc = config_check_plugin(server->config, plugin, error);
 
     if (rc != 0) return rc;

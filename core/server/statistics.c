@@ -81,8 +81,9 @@ static size_t n_described;
 
 static void describe_statistic(struct statistics_reader *reader, const struct statistic *statistic)
 {
-    static const char *const kinds[] = {
-        [LOOM_COUNTER] = "counter", [LOOM_GAUGE] = "gauge", [LOOM_HISTOGRAM] = "histogram"};
+    static const char *const kinds[] = {[LOOM_METRIC_COUNTER] = "counter",
+                                        [LOOM_METRIC_GAUGE] = "gauge",
+                                        [LOOM_METRIC_HISTOGRAM] = "histogram"};
 
     (void)reader;
     for (size_t i = 0; statistic->labels != NULL && i < n_described; i++)

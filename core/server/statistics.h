@@ -116,9 +116,9 @@ struct statistics_source {
 
 #define STATISTIC(reader, field_, value_, ...)                                                     \
     statistics_add(reader, &(struct statistic){.field = field_, .value = value_, __VA_ARGS__})
-#define COUNTER(name, help_) .kind = LOOM_COUNTER, .metric = name, .help = help_
-#define GAUGE(name, help_) .kind = LOOM_GAUGE, .metric = name, .help = help_
-#define HISTOGRAM(name, help_) .kind = LOOM_HISTOGRAM, .metric = name, .help = help_
+#define COUNTER(name, help_) .kind = LOOM_METRIC_COUNTER, .metric = name, .help = help_
+#define GAUGE(name, help_) .kind = LOOM_METRIC_GAUGE, .metric = name, .help = help_
+#define HISTOGRAM(name, help_) .kind = LOOM_METRIC_HISTOGRAM, .metric = name, .help = help_
 #define LABELS(names, ...) .labels = names, .label_values = {__VA_ARGS__}
 #define STATISTICS_EACH(reader, i, n)                                                              \
     for (uint32_t i = 0; i < ((reader)->describing ? 1 : (n)); i++)

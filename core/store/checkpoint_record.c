@@ -134,7 +134,7 @@ const char *checkpoint_record_parse(struct unpack *u, struct checkpoint_record *
 int checkpoint_record_of(struct partition *p, loom_entry *e, struct checkpoint_record *ret,
                          struct loom_blob **ret_blob)
 {
-    const struct loom_value v = entry_value(e);
+    const struct stored_value v = entry_value(e);
     const struct loom_type *type = value_type(e);
 
     *ret = (struct checkpoint_record){.kind = type != NULL ? CHECKPOINT_PACKED : loom_entry_type(e),

@@ -13,14 +13,15 @@ static loom_entry *claim(struct partition *p, loom_entry *e, uint64_t hash, bool
     if (is_fallback) {
         const struct policy *policy = policy_of(p, e);
 
-        SLOW_POLICY_CALL(policy->ops.removed(policy->self, e, hash, LOOM_DELETED));
+        SLOW_POLICY_CALL(policy->ops.removed(policy->self, e, hash, LOOM_REMOVAL_DELETED));
         e->size_flags |= ENTRY_UNTRACKED;
     }
     e->size_flags |= LOOM_ENTRY_CLAIMED;
     return e;
 }
 
-static loom_entry *claim_next(struct pool_part *part, struct loom_room *request, uint32_t n_claimed)
+static loom_entry *claim_next(struct pool_part *part, struct loom_evict_request *request,
+                              uint32_t n_claimed)
 {
     uint64_t hash;
     bool is_fallback;
@@ -33,7 +34,7 @@ static loom_entry *claim_next(struct pool_part *part, struct loom_room *request,
 
 /* Entries that are protected by a large write stay claimed until another victim is found. Otherwise
  * the policy might choose them again. */
-loom_entry *partition_claim(struct pool_part *part, struct loom_room *request)
+loom_entry *partition_claim(struct pool_part *part, struct loom_evict_request *request)
 {
     struct partition *p = part->partition;
     loom_entry *passed[DRY_RUN_KEYS], *e = claim_next(part, request, 0);
@@ -61,7 +62,7 @@ void partition_unclaim(struct partition *p, loom_entry *e)
         SLOW_POLICY_CALL(policy->ops.restored(policy->self, e));
         return;
     }
-    e->word.all = 0;
+    e->policy.raw = 0;
     e->touch = 0;
     SLOW_POLICY_CALL(policy->ops.inserted(policy->self, e, entry_hash(p, e)));
 }

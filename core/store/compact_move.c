@@ -40,7 +40,7 @@ static void block_moved(void *arg, void *from, void *to, size_t bytes)
     key_index_replace(&p->keys, from, to, entry_hash(p, to));
     if (from == p->refused) METRIC_SET(p->refused, (loom_entry *)to);
     if (entry_is_cold(to))
-        loom_list_moved(&p->space, &p->tier.cold, loom_ref_of(&p->space, from), to);
+        loom_list_moved(&p->space, &p->tier.cold, loom_entry_ref(&p->space, from), to);
     else policy_move(p, from, to);
 }
 
@@ -68,7 +68,7 @@ static void compact_value(struct partition *p, loom_entry *e, int64_t *budget)
     if (object != NULL && !LOOM_HAS(object->type, compact)) return;
     blob = compact_allocation(p, blob, object != NULL ? sizeof *object : blob->bytes, budget);
     if (entry_locator(e) != NULL) entry_locator(e)->blob = blob;
-    else memcpy(loom_entry_value(e), &blob, sizeof blob);
+    else memcpy(entry_value_part(e), &blob, sizeof blob);
     if ((object = object_in(blob)) == NULL) return;
     object->key = &(struct store_key){.partition = p};
     SLOW_CALL(object->type->compact(object->data, &object->heap, &cursor, budget));

@@ -134,7 +134,7 @@ static void record_stored(struct effects *fx, const struct store_key *key,
 static struct loom_heap *described_heap(loom_entry *e)
 {
     bool is_described =
-        loom_entry_type(e) == LOOM_TYPE_OBJECT && object_of(e)->heap.describe != NULL;
+        loom_entry_type(e) == LOOM_TYPE_OBJECT && object_of(e)->heap.record_edit != NULL;
 
     return is_described ? &object_of(e)->heap : NULL;
 }
@@ -152,7 +152,7 @@ int effects_put(const struct store_key *key, const struct store_put *put, loom_e
     int rc = partition_put_plain(key, put, &e);
 
     if (rc != 0) return rc;
-    if (described != NULL) described->describe = NULL;
+    if (described != NULL) described->record_edit = NULL;
     /* An eviction without an undo record may have removed the old value. */
     if (fx->n_losses != n_losses) undo_position = UNDO_NOWHERE;
     /* RENAME and MOVE borrow the memory until they remove the source. COPY does not. */
@@ -187,7 +187,7 @@ void effects_removing(struct partition *p, loom_entry *e, uint64_t hash, enum ef
     effects_finish_edit(fx);
     uint64_t before = effects_bytes(fx);
 
-    if (described_heap(e) != NULL) described_heap(e)->describe = NULL;
+    if (described_heap(e) != NULL) described_heap(e)->record_edit = NULL;
     undo_add_value(fx, p, &key.key, e);
     hazard_mark(fx, hash);
     effects_add_for(&key, EFFECT_DELETE, reason, slice_of("", 0));
@@ -200,7 +200,7 @@ void effects_removing(struct partition *p, loom_entry *e, uint64_t hash, enum ef
 static size_t undo_add_range(struct effects *fx, const struct store_key *key, loom_entry *e,
                              uint64_t bytes, uint64_t from, uint64_t n)
 {
-    const struct loom_value old = e != NULL ? entry_value(e) : (struct loom_value){0};
+    const struct stored_value old = e != NULL ? entry_value(e) : (struct stored_value){0};
 
     if (old.at == NULL || old.type != LOOM_TYPE_STRING || bytes < old.bytes)
         return undo_add_value(fx, key->partition, &key->key, e);
@@ -255,7 +255,7 @@ void effects_finish_edit(struct effects *fx)
 
     if (edit.key == NULL) return;
     fx->edit.key = NULL;
-    const struct loom_value v =
+    const struct stored_value v =
         entry_value(key_index_find(&edit.key->partition->keys, &edit.key->key));
     size_t n_checked =
         v.bytes < EFFECT_SPLICE_CHECKED_BYTES ? v.bytes : EFFECT_SPLICE_CHECKED_BYTES;

@@ -97,7 +97,7 @@ static void heap_keep(struct loom_heap *heap)
 
 static bool is_described(const struct effects *fx, const struct loom_type *type)
 {
-    return LOOM_HAS(type, patch) &&
+    return LOOM_HAS(type, apply_edit) &&
            (fx->undescribed_kinds == 0 || !(fx->undescribed_kinds >> types_kind(type) & 1));
 }
 
@@ -109,10 +109,12 @@ static size_t undo_add_object(struct effects *fx, const struct store_key *key, l
     if (is_described(fx, object->type))
         return undo_add(fx, &key->key,
                         (struct undo){.kind = UNDO_OBJECT, .number = object->ends_ms});
-    if (object->type->share == NULL && object->heap_bytes > SMALL_OBJECT_BYTES) fx->n_losses++;
+    if (object->type->shallow_copy == NULL && object->heap_bytes > SMALL_OBJECT_BYTES)
+        fx->n_losses++;
     else undo_add_value(fx, key->partition, &key->key, e);
     /* A shared copy keeps only the part of the old object that the command replaces. */
-    if (object->type->share != NULL && fx->retained_bytes > retained_bytes + SMALL_OBJECT_BYTES)
+    if (object->type->shallow_copy != NULL &&
+        fx->retained_bytes > retained_bytes + SMALL_OBJECT_BYTES)
         fx->retained_bytes = retained_bytes + SMALL_OBJECT_BYTES;
     return UNDO_NOWHERE;
 }
@@ -134,8 +136,8 @@ int effects_change(const struct store_key *key, loom_entry **e, struct object **
     loom_blob_hold(&(*ret)->blob);
     hazard_mark(fx, key->key.hash);
     if (!changing.is_described) return 0;
-    (*ret)->heap.describe = heap_describe;
-    (*ret)->heap.keep = heap_keep;
+    (*ret)->heap.record_edit = heap_describe;
+    (*ret)->heap.save_for_undo = heap_keep;
     return 0;
 }
 
@@ -209,7 +211,7 @@ static void finish_object(struct effects *fx, const struct changing *changing)
     struct object *object = changing->object;
     loom_entry *e = fx->log != NULL ? key_index_find(&key->partition->keys, &key->key) : NULL;
 
-    object->heap.describe = NULL;
+    object->heap.record_edit = NULL;
     if (object->heap_bytes > changing->old_bytes)
         effects_count_growth(fx, key, object->heap_bytes - changing->old_bytes);
     if (e == NULL || loom_entry_type(e) != LOOM_TYPE_OBJECT) return;

@@ -33,7 +33,7 @@ size_t undo_add_value(struct effects *fx, struct partition *p, const struct loom
                       loom_entry *e)
 {
     if (e == NULL) return undo_add(fx, key, (struct undo){.kind = UNDO_ABSENT});
-    const struct loom_value v = entry_value(e);
+    const struct stored_value v = entry_value(e);
     struct undo undo = {.kind = UNDO_VALUE, .type = v.type, .number = loom_entry_expires_ms(e)};
 
     if (v.blob != NULL) undo.blob = loom_blob_hold(v.blob);
@@ -161,8 +161,8 @@ static int restore_object(const struct store_key *key, loom_entry *e, struct und
 
     if (rc != 0) return rc;
     if (undo->kind == UNDO_EDIT)
-        rc = object->type->patch(object->data, &object->heap,
-                                 (struct loom_span){undo_payload(undo), undo->bytes});
+        rc = object->type->apply_edit(object->data, &object->heap,
+                                      (struct loom_slice){undo_payload(undo), undo->bytes});
     else partition_end_at(e, undo->number);
     partition_settle(key, object);
     if (undo->kind == UNDO_OBJECT) object_schedule(key->partition, e, key->key.hash);

@@ -17,14 +17,14 @@ static struct loom_blob *entry_blob(const loom_entry *e)
     return blob;
 }
 
-static size_t bytes_for(uint32_t key_bytes, const struct loom_value *v)
+static size_t bytes_for(uint32_t key_bytes, const struct stored_value *v)
 {
     return sizeof(loom_entry) + (v->expires_ms ? 8 : 0) + key_bytes +
            (v->blob ? sizeof v->blob : (size_t)v->bytes) + type_number_is_extended(v->type);
 }
 
 loom_entry *entry_create(struct partition *p, const struct loom_key *key,
-                         const struct loom_value *v)
+                         const struct stored_value *v)
 {
     size_t bytes = bytes_for(key->bytes, v);
     loom_entry *e = bytes > ARENA_BLOCK_MAX || mem_refuse() ? NULL : arena_alloc(&p->arena, bytes);
@@ -41,13 +41,13 @@ loom_entry *entry_create(struct partition *p, const struct loom_key *key,
         ((uint8_t *)e)[bytes - 1] = v->type;
     }
     if (v->expires_ms) memcpy(e + 1, &v->expires_ms, sizeof v->expires_ms);
-    memcpy(loom_entry_value(e) - key->bytes, key->at, key->bytes);
+    memcpy(entry_value_part(e) - key->bytes, key->at, key->bytes);
     if (v->blob != NULL) {
         struct loom_blob *blob = loom_blob_hold(v->blob);
 
-        memcpy(loom_entry_value(e), &blob, sizeof blob);
+        memcpy(entry_value_part(e), &blob, sizeof blob);
     } else if (v->at != NULL) {
-        memcpy(loom_entry_value(e), v->at, v->bytes);
+        memcpy(entry_value_part(e), v->at, v->bytes);
     }
     return e;
 }
@@ -66,22 +66,23 @@ uint64_t entry_charge(const loom_entry *e)
     return arena_charge(loom_entry_bytes(e)) + (blob != NULL ? value_blob_charge(blob) : 0);
 }
 
-uint64_t entry_charge_of(uint32_t key_bytes, const struct loom_value *v)
+uint64_t entry_charge_of(uint32_t key_bytes, const struct stored_value *v)
 {
     return arena_charge(bytes_for(key_bytes, v)) + (v->blob ? value_blob_charge(v->blob) : 0);
 }
 
-struct loom_value entry_value(loom_entry *e)
+struct stored_value entry_value(loom_entry *e)
 {
     struct loom_blob *blob = entry_blob(e);
     uint32_t inline_bytes = loom_entry_value_bytes(e) - (loom_entry_type(e) == LOOM_TYPE_EXTENDED);
 
     if (entry_is_offloaded(e))
-        return (struct loom_value){.bytes = entry_locator(e)->bytes, .type = entry_type_number(e)};
-    return (struct loom_value){.at = blob ? loom_blob_at(blob) : loom_entry_value(e),
-                               .bytes = blob ? blob->bytes : inline_bytes,
-                               .blob = blob,
-                               .type = entry_type_number(e)};
+        return (struct stored_value){.bytes = entry_locator(e)->bytes,
+                                     .type = entry_type_number(e)};
+    return (struct stored_value){.at = blob ? loom_blob_at(blob) : entry_value_part(e),
+                                 .bytes = blob ? blob->bytes : inline_bytes,
+                                 .blob = blob,
+                                 .type = entry_type_number(e)};
 }
 
 struct loom_key entry_key(const struct partition *p, const loom_entry *e)

@@ -32,6 +32,12 @@
 #define LOOM_TYPE_OBJECT 15u
 #define LOOM_TYPE_MASK 0x0fu
 
+/* entry_value_part() returns a pointer to the value part inside the entry. */
+static inline char *entry_value_part(loom_entry *e)
+{
+    return (char *)e + loom_entry_head_bytes(e) + e->key_bytes;
+}
+
 static inline uint8_t loom_entry_type(const loom_entry *e) { return e->kind & LOOM_TYPE_MASK; }
 /* entry_type_number() is like loom_entry_type(), but it resolves LOOM_TYPE_EXTENDED. */
 static inline uint8_t entry_type_number(const loom_entry *e)
@@ -78,7 +84,7 @@ static inline bool entry_is_cold(const loom_entry *e)
 }
 
 /* This struct describes a value in its stored form, as passed to or read from an entry. */
-struct loom_value {
+struct stored_value {
     const void *at; /* The bytes. If NULL on input, the caller fills in the value part later. */
     uint64_t bytes;
     /* If not NULL, `at` points into this blob. An entry takes its own reference. */
@@ -89,7 +95,7 @@ struct loom_value {
 
 /* value_is_plain_inline() returns true if the value part would consist of the value's bytes
  * alone. */
-static inline bool value_is_plain_inline(const struct loom_value *v)
+static inline bool value_is_plain_inline(const struct stored_value *v)
 {
     return v->blob == NULL && v->type < LOOM_TYPE_EXTENDED;
 }
@@ -99,15 +105,15 @@ struct partition;
 /* entry_create() allocates an entry with a zero policy word. It returns NULL if memory is
  * exhausted. */
 loom_entry *entry_create(struct partition *p, const struct loom_key *key,
-                         const struct loom_value *v);
+                         const struct stored_value *v);
 void entry_release(struct partition *p, loom_entry *e);
 /* entry_charge() returns the bytes that e counts against the memory limit, including its blob.
  * entry_charge_of() returns the same for an entry that does not exist yet. */
 uint64_t entry_charge(const loom_entry *e);
-uint64_t entry_charge_of(uint32_t key_bytes, const struct loom_value *v);
+uint64_t entry_charge_of(uint32_t key_bytes, const struct stored_value *v);
 /* entry_value() returns the value, borrowed from e and without the expiry time. For an offloaded
  * value, `at` is NULL. */
-struct loom_value entry_value(loom_entry *e);
+struct stored_value entry_value(loom_entry *e);
 /* entry_key() returns the key of e. Its bytes are borrowed from e. */
 struct loom_key entry_key(const struct partition *p, const loom_entry *e);
 uint64_t entry_hash(const struct partition *p, const loom_entry *e);

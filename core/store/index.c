@@ -109,7 +109,7 @@ void key_index_close(struct key_index *t)
 
 static struct bucket *next_of(const struct key_index *t, const struct bucket *b)
 {
-    return b->more ? (struct bucket *)(void *)loom_at(&t->env.space, b->more) : NULL;
+    return b->more ? (struct bucket *)(void *)loom_entry_at(&t->env.space, b->more) : NULL;
 }
 
 static struct bucket *chain_grow(struct key_index *t, struct bucket *last)
@@ -118,7 +118,7 @@ static struct bucket *chain_grow(struct key_index *t, struct bucket *last)
 
     if (b == NULL) return NULL;
     memset(b, 0, sizeof *b);
-    last->more = loom_ref_of(&t->env.space, (loom_entry *)(void *)b);
+    last->more = loom_entry_ref(&t->env.space, (loom_entry *)(void *)b);
     t->n_overflow++;
     t->env.charge(t->env.arg, (int64_t)sizeof *b);
     return b;
@@ -175,7 +175,7 @@ static struct slot slot_of(struct key_index *t, struct bucket *b, const loom_ent
         for (uint32_t bits = match(b, tag_of(hash)); bits != 0; bits &= bits - 1) {
             uint32_t i = (uint32_t)__builtin_ctz(bits);
 
-            if (b->ref[i] == loom_ref_of(&t->env.space, e)) return (struct slot){b, before, i};
+            if (b->ref[i] == loom_entry_ref(&t->env.space, e)) return (struct slot){b, before, i};
         }
     }
     return (struct slot){0};
@@ -196,10 +196,10 @@ void key_index_link_moved(struct key_index *t, const void *from, void *to)
 {
     const struct bucket *link = to;
     loom_ref ref = link->ref[__builtin_ctz(~match(link, 0))];
-    struct bucket *b = bucket_for(t, t->env.hash(t->env.arg, loom_at(&t->env.space, ref)));
+    struct bucket *b = bucket_for(t, t->env.hash(t->env.arg, loom_entry_at(&t->env.space, ref)));
 
     while (next_of(t, b) != from) b = next_of(t, b);
-    b->more = loom_ref_of(&t->env.space, to);
+    b->more = loom_entry_ref(&t->env.space, to);
 }
 
 /* ---- rehashing ---------------------------------------------------------------------------- */
@@ -216,7 +216,7 @@ again:
         for (uint32_t i = 0; i < KEY_INDEX_BUCKET_SLOTS; i++) {
             if (b->tag[i] == 0) continue;
             if (undo && n_done-- == 0) return LOOM_E_NOMEM;
-            const loom_entry *e = loom_at(&t->env.space, b->ref[i]);
+            const loom_entry *e = loom_entry_at(&t->env.space, b->ref[i]);
             uint64_t hash = t->env.hash(t->env.arg, e);
             struct bucket *to = &t->to[index_of(hash, t->to_bits)];
 
@@ -280,7 +280,7 @@ static void touch_page(struct key_index *t)
 static void prefetch_entries(const struct key_index *t, const struct bucket *b)
 {
     for (uint32_t i = 0; i < KEY_INDEX_BUCKET_SLOTS; i++)
-        if (b->tag[i] != 0) __builtin_prefetch(loom_at(&t->env.space, b->ref[i]));
+        if (b->tag[i] != 0) __builtin_prefetch(loom_entry_at(&t->env.space, b->ref[i]));
 }
 
 bool key_index_is_oversized(const struct key_index *t)
@@ -343,7 +343,7 @@ loom_entry *key_index_find(struct key_index *t, const struct loom_key *key)
 
     for (const struct bucket *b = bucket_for(t, key->hash); b != NULL; b = next_of(t, b)) {
         for (uint32_t bits = match(b, tag); bits != 0; bits &= bits - 1) {
-            loom_entry *e = loom_at(&t->env.space, b->ref[__builtin_ctz(bits)]);
+            loom_entry *e = loom_entry_at(&t->env.space, b->ref[__builtin_ctz(bits)]);
 
             if (e->key_bytes == key->bytes && loom_entry_db(e) == key->db &&
                 memcmp(loom_entry_key(e), key->at, key->bytes) == 0)
@@ -359,7 +359,7 @@ int key_index_insert(struct key_index *t, loom_entry *e, uint64_t hash)
 
     if (t->to == NULL && t->n_items * 100 >= slots * GROW_PCT) rehash_start(t, t->bits + 1);
     if (t->to != NULL) key_index_step(t, MOVE_PER_INSERT);
-    int rc = chain_put(t, bucket_for(t, hash), tag_of(hash), loom_ref_of(&t->env.space, e));
+    int rc = chain_put(t, bucket_for(t, hash), tag_of(hash), loom_entry_ref(&t->env.space, e));
 
     if (rc == 0) t->n_items++;
     return rc;
@@ -370,7 +370,7 @@ void key_index_replace(struct key_index *t, const loom_entry *old, const loom_en
 {
     struct slot slot = slot_of(t, bucket_for(t, hash), old, hash);
 
-    if (slot.b != NULL) slot.b->ref[slot.i] = loom_ref_of(&t->env.space, e);
+    if (slot.b != NULL) slot.b->ref[slot.i] = loom_entry_ref(&t->env.space, e);
 }
 
 void key_index_remove(struct key_index *t, const loom_entry *e, uint64_t hash)
@@ -406,7 +406,7 @@ uint64_t key_index_scan(struct key_index *t, uint64_t cursor,
 
         for (uint32_t i = 0; i < KEY_INDEX_BUCKET_SLOTS; i++)
             if (b->tag[i] != 0) refs[n++] = b->ref[i];
-        for (uint32_t i = 0; i < n; i++) each(arg, loom_at(&t->env.space, refs[i]));
+        for (uint32_t i = 0; i < n; i++) each(arg, loom_entry_at(&t->env.space, refs[i]));
     }
     return end >> 32 ? 0 : end;
 }
@@ -422,7 +422,7 @@ static loom_entry *draw_slot(struct key_index *t, uint64_t random)
         slot -= KEY_INDEX_BUCKET_SLOTS;
         b = next_of(t, b);
     }
-    return b != NULL && b->tag[slot] != 0 ? loom_at(&t->env.space, b->ref[slot]) : NULL;
+    return b != NULL && b->tag[slot] != 0 ? loom_entry_at(&t->env.space, b->ref[slot]) : NULL;
 }
 
 /* mix() is one step of splitmix64 (Steele, Lea and Flood, 2014). It derives many random numbers
@@ -510,7 +510,7 @@ void prefetch_lookups(struct prefetch *all, size_t n)
 
         p->at = NULL;
         if (found == 0) continue;
-        p->at = loom_at(&p->partition->keys.env.space, b->ref[__builtin_ctz(found)]);
+        p->at = loom_entry_at(&p->partition->keys.env.space, b->ref[__builtin_ctz(found)]);
         __builtin_prefetch(p->at);
         __builtin_prefetch((const char *)p->at + 64);
     }
@@ -533,7 +533,8 @@ bool key_index_verify(struct key_index *t, size_t n_resident)
                 n_overflow += b != &array[i];
                 for (uint32_t k = 0; k < KEY_INDEX_BUCKET_SLOTS; k++) {
                     if (b->tag[k] == 0) continue;
-                    uint64_t hash = t->env.hash(t->env.arg, loom_at(&t->env.space, b->ref[k]));
+                    uint64_t hash =
+                        t->env.hash(t->env.arg, loom_entry_at(&t->env.space, b->ref[k]));
 
                     if (b->tag[k] != tag_of(hash)) return false;
                     n++;

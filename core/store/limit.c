@@ -71,8 +71,8 @@ bool pool_uses_tier(const struct pool *pool)
 
 /* Evicting a cold entry frees little memory. Cold entries are therefore preferred only when the
  * item limit or the tier's surplus is the reason for evicting. */
-loom_entry *quota_next_victim(struct pool_part *part, struct loom_room *request, uint64_t *ret_hash,
-                              bool *ret_is_fallback)
+loom_entry *quota_next_victim(struct pool_part *part, struct loom_evict_request *request,
+                              uint64_t *ret_hash, bool *ret_is_fallback)
 {
     struct partition *p = part->partition;
     const struct store *store = p->store;
@@ -83,7 +83,7 @@ loom_entry *quota_next_victim(struct pool_part *part, struct loom_room *request,
     loom_entry *e = lacks_items || tier_has_surplus(store) ? cold_victim(p) : NULL;
 
     if (e == NULL &&
-        ((e = policy_victim(part, request, ret_hash, ret_is_fallback)) != NULL || request->refuse))
+        ((e = policy_victim(part, request, ret_hash, ret_is_fallback)) != NULL || request->reject))
         return e;
     if (e == NULL && (!tier_is_pressed(store) || (e = cold_victim(p)) == NULL)) return NULL;
     *ret_hash = entry_hash(p, e);
@@ -91,7 +91,7 @@ loom_entry *quota_next_victim(struct pool_part *part, struct loom_room *request,
     return e;
 }
 
-static bool evict_one(struct pool_part *part, struct loom_room *request)
+static bool evict_one(struct pool_part *part, struct loom_evict_request *request)
 {
     struct partition *p = part->partition;
     loom_entry *e;
@@ -134,12 +134,13 @@ static int count_refusal(struct pool_part *part)
 
 int quota_acquire(struct pool_part *part, int64_t bytes, int64_t items, enum quota_mode mode)
 {
-    return quota_acquire_for(part, bytes, items, mode,
-                             &(struct loom_room){.struct_size = sizeof(struct loom_room)});
+    return quota_acquire_for(
+        part, bytes, items, mode,
+        &(struct loom_evict_request){.struct_size = sizeof(struct loom_evict_request)});
 }
 
 int quota_acquire_for(struct pool_part *part, int64_t bytes, int64_t items, enum quota_mode mode,
-                      struct loom_room *request)
+                      struct loom_evict_request *request)
 {
     struct pool *pool = part->pool;
     const struct store *store = pool->store;
@@ -350,7 +351,7 @@ static void quota_collect(struct pool *pool, int64_t wanted_bytes, uint64_t vict
         partition_lock(part->partition, now_ms);
         quota_release_all(part);
         for (; n > 0 && is_over_limit(pool, wanted_bytes); n--, n_evicted++) {
-            struct loom_room request = {.struct_size = sizeof request, .items = 1};
+            struct loom_evict_request request = {.struct_size = sizeof request, .items = 1};
 
             if (!evict_one(part, &request)) {
                 partition_set_add(&empty, part->partition->index);
@@ -423,7 +424,7 @@ bool pool_evict_from(struct pool *pool, uint32_t first, uint32_t n, int64_t byte
         if (part == NULL) return false;
         partition_lock(part->partition, now_ms);
         for (; n_victims > 0 && n_most > 0 && (bytes > 0 || items > 0); n_victims--, n_most--) {
-            struct loom_room request = {.struct_size = sizeof request, .items = 1};
+            struct loom_evict_request request = {.struct_size = sizeof request, .items = 1};
             /* A cold entry counts as much as a hot one, here and on a member that is full. */
             bool prefers_cold = items > 0;
 

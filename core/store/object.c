@@ -73,7 +73,7 @@ static bool object_release(struct object *object, uint32_t budget)
 
     SLOW_CALL(is_done = object->type->release(object->data, &object->heap, budget));
     if (!is_done) return false;
-    if (object->type->share == NULL &&
+    if (object->type->shallow_copy == NULL &&
         object->heap_bytes != mem_charge_of(sizeof *object + object->type->object_size))
         LOG_WARN("plugin",
                  "memory leak detected: a value of type %s failed to free %" PRIu64 " bytes",
@@ -145,7 +145,7 @@ struct object *object_of(loom_entry *e)
 {
     struct object *object;
 
-    memcpy(&object, loom_entry_value(e), sizeof object);
+    memcpy(&object, entry_value_part(e), sizeof object);
     return object;
 }
 
@@ -224,7 +224,7 @@ int object_copy_by_chunks(const struct object *from, struct object *to)
         from->type->encode(from->data, &cursor, &chunk.writer);
         rc = chunk.failed ? LOOM_E_NOMEM
                           : from->type->decode(to->data, &to->heap,
-                                               (struct loom_span){chunk.at, chunk.bytes});
+                                               (struct loom_slice){chunk.at, chunk.bytes});
     } while (rc == 0 && cursor != 0);
     mem_free(MEM_BUFFER, chunk.at);
     return rc;
@@ -236,8 +236,8 @@ int object_copy(const struct object *from, struct object **ret)
     int rc = 0;
 
     if (copy == NULL) return LOOM_E_NOMEM;
-    if (from->type->share != NULL) {
-        from->type->share(from->data, copy->data);
+    if (from->type->shallow_copy != NULL) {
+        from->type->shallow_copy(from->data, copy->data);
         copy->heap_bytes = from->heap_bytes;
     } else {
         rc = object_copy_by_chunks(from, copy);
@@ -258,7 +258,7 @@ static int unshare_object(const struct store_key *key, loom_entry **e, struct ob
     int rc = object_copy(*object, &copy);
 
     if (rc != 0) return rc;
-    const struct loom_value v = {
+    const struct stored_value v = {
         .blob = &copy->blob, .type = LOOM_TYPE_OBJECT, .expires_ms = loom_entry_expires_ms(*e)};
 
     rc = partition_install(key, *e, &v, QUOTA_BORROW, e);
@@ -309,7 +309,7 @@ void partition_settle(const struct store_key *key, struct object *object)
     object->charge = object->heap_bytes;
     partition_recharge(part, grown);
     /* The entry is looked up only if a policy needs it. */
-    if (part->policy->ops.reweighed != NULL || part->former != NULL)
+    if (part->policy->ops.size_changed != NULL || part->former != NULL)
         policy_reweigh(p, key_index_find(&p->keys, &key->key), grown);
     if (key->key.hash < p->sample_below)
         sample_deliver(p, &key->key, key_index_find(&p->keys, &key->key), SAMPLE_RESIZE, false);

@@ -23,7 +23,7 @@ static __attribute__((noinline)) void notify_policy(struct partition *p, loom_en
     if (p->touch_kind & TOUCH_OBSERVED) observer_notify_hit(p, e);
     if (p->touch_kind & TOUCH_TRACKED) access_record(p, e);
     if (entry_is_cold(e)) cold_promote(p, e);
-    else if (kind == LOOM_TOUCH_STAMP) e->word.mark.stamp = p->clock;
+    else if (kind == LOOM_TOUCH_TIMESTAMP) e->policy.mark.last_access = p->clock;
     else if (kind == TOUCH_EACH) policy_touch(p, e, hash);
 }
 
@@ -139,11 +139,12 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     if (e == p->refused) METRIC_SET(p->refused, NULL);
     LOOM_ASSERT(!p->frozen);
     key_index_remove(&p->keys, e, hash);
-    if ((e->size_flags & LOOM_ENTRY_CLAIMED) && why != LOOM_EVICTED) partition_unclaim(p, e);
+    if ((e->size_flags & LOOM_ENTRY_CLAIMED) && why != LOOM_REMOVAL_EVICTED)
+        partition_unclaim(p, e);
     if (__builtin_expect(entry_is_cold(e), 0)) cold_remove(p, e);
     else policy_remove(p, e, hash, why);
     /* The caller notifies the observer once, with observer_changed_all(). */
-    if (why == LOOM_CLEARED) watch_notify(p, e, hash, true);
+    if (why == LOOM_REMOVAL_CLEARED) watch_notify(p, e, hash, true);
     else watch_changed(p, e, hash, true);
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT) object_set_timer(p, e, hash, 0);
     value_account(p, e, -1);
@@ -162,7 +163,7 @@ void partition_remove(const struct store_key *key, loom_entry *e)
     if (effects_are_recorded()) effects_removing(key->partition, e, key->key.hash, EFFECT_DELETED);
     counter_count(key, ACCESS_WRITE);
     sample_removal(key->partition, e, key->key.hash, SAMPLE_DELETE);
-    remove_hashed(key->partition, e, key->key.hash, LOOM_DELETED);
+    remove_hashed(key->partition, e, key->key.hash, LOOM_REMOVAL_DELETED);
     METRIC_ADD(key->partition->stats.deletes, 1);
 }
 
@@ -176,11 +177,12 @@ static void remove_lapsed(struct partition *p, loom_entry *e, uint64_t hash, enu
     if (observer_is_enabled(p, event_class)) {
         const struct loom_key key = {loom_entry_key(e), hash, e->key_bytes, loom_entry_db(e)};
 
-        observer_notify_event(p, &key, event_class, why == LOOM_EXPIRED ? "expired" : "evicted");
+        observer_notify_event(p, &key, event_class,
+                              why == LOOM_REMOVAL_EXPIRED ? "expired" : "evicted");
     }
     if (effects_are_recorded())
-        effects_removing(p, e, hash, why == LOOM_EXPIRED ? EFFECT_EXPIRED : EFFECT_EVICTED);
-    sample_removal(p, e, hash, why == LOOM_EXPIRED ? SAMPLE_EXPIRE : SAMPLE_EVICT);
+        effects_removing(p, e, hash, why == LOOM_REMOVAL_EXPIRED ? EFFECT_EXPIRED : EFFECT_EVICTED);
+    sample_removal(p, e, hash, why == LOOM_REMOVAL_EXPIRED ? SAMPLE_EXPIRE : SAMPLE_EVICT);
     store_writer.client = 0;
     remove_hashed(p, e, hash, why);
     store_writer.client = client;
@@ -192,7 +194,8 @@ void partition_evict(struct partition *p, loom_entry *e, uint64_t hash)
         (e->size_flags & (LOOM_ENTRY_CLAIMED | ENTRY_UNTRACKED)) == LOOM_ENTRY_CLAIMED;
 
     METRIC_ADD(part_of_entry(p, e)->evictions, 1);
-    remove_lapsed(p, e, hash, from_policy ? LOOM_EVICTED : LOOM_DELETED, EVENT_EVICTED);
+    remove_lapsed(p, e, hash, from_policy ? LOOM_REMOVAL_EVICTED : LOOM_REMOVAL_DELETED,
+                  EVENT_EVICTED);
     METRIC_ADD(p->stats.evictions, 1);
 }
 
@@ -201,13 +204,13 @@ void partition_remove_expired(void *arg, loom_entry *e)
     struct partition *p = arg;
     bool has_ended = object_report_end(p, e);
 
-    remove_lapsed(p, e, entry_hash(p, e), LOOM_EXPIRED, has_ended ? 0 : EVENT_EXPIRED);
+    remove_lapsed(p, e, entry_hash(p, e), LOOM_REMOVAL_EXPIRED, has_ended ? 0 : EVENT_EXPIRED);
     if (!has_ended) METRIC_ADD(p->stats.expired, 1);
 }
 
 /* ---- insertion and update -------------------------------------------------------------------- */
 
-static int insert(const struct store_key *key, const struct loom_value *v, int64_t charge,
+static int insert(const struct store_key *key, const struct stored_value *v, int64_t charge,
                   loom_entry **ret)
 {
     struct partition *p = key->partition;
@@ -232,7 +235,7 @@ static int insert(const struct store_key *key, const struct loom_value *v, int64
     return 0;
 }
 
-static int replace(const struct store_key *key, loom_entry *old, const struct loom_value *v,
+static int replace(const struct store_key *key, loom_entry *old, const struct stored_value *v,
                    int64_t grown, loom_entry **ret)
 {
     struct partition *p = key->partition;
@@ -242,9 +245,9 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
     checkpoint_keep(p, old);
     bool reinsert = policy_needs_reinsert(p, old, v->expires_ms);
 
-    if (reinsert) policy_remove(p, old, key->key.hash, LOOM_DELETED);
+    if (reinsert) policy_remove(p, old, key->key.hash, LOOM_REMOVAL_DELETED);
     if (old == p->refused) METRIC_SET(p->refused, e);
-    e->word = old->word;
+    e->policy = old->policy;
     e->touch = old->touch;
     if (__builtin_expect(p->tracks_access, 0)) access_set(p, e, access_get(p, old));
     e->size_flags |= p->checkpoint_mark | p->digest_mark | (old->size_flags & ENTRY_SIDE);
@@ -266,7 +269,7 @@ static int replace(const struct store_key *key, loom_entry *old, const struct lo
     return 0;
 }
 
-int partition_install(const struct store_key *key, loom_entry *old, const struct loom_value *v,
+int partition_install(const struct store_key *key, loom_entry *old, const struct stored_value *v,
                       enum quota_mode mode, loom_entry **ret)
 {
     struct partition *p = key->partition;
@@ -288,20 +291,21 @@ int partition_install(const struct store_key *key, loom_entry *old, const struct
         if (rc != 0) return rc;
         if (still) return replace(key, old, v, grown, ret);
     } /* Otherwise the old entry itself was evicted, and the write becomes an insert. */
-    struct loom_room request = {.struct_size = sizeof request,
-                                .refusable = !part->policy->only_expiring || v->expires_ms != 0,
-                                .newcomer_hash = key->key.hash,
-                                .newcomer_bytes = (uint64_t)charge};
+    struct loom_evict_request request = {.struct_size = sizeof request,
+                                         .may_reject =
+                                             !part->policy->only_expiring || v->expires_ms != 0,
+                                         .new_hash = key->key.hash,
+                                         .new_bytes = (uint64_t)charge};
 
     rc = quota_acquire_for(part, charge, 1, mode, &request);
     if (rc == 0) rc = insert(key, v, charge, ret);
-    if (rc == 0 && request.refuse) METRIC_SET(p->refused, *ret);
+    if (rc == 0 && request.reject) METRIC_SET(p->refused, *ret);
     return rc;
 }
 
 /* overwrite() stores the new value in the existing entry if the size class stays the same. It
  * returns false if it cannot. */
-static bool overwrite(struct partition *p, loom_entry *e, const struct loom_value *v)
+static bool overwrite(struct partition *p, loom_entry *e, const struct stored_value *v)
 {
     bool expires = v->expires_ms != 0;
 
@@ -317,7 +321,7 @@ static bool overwrite(struct partition *p, loom_entry *e, const struct loom_valu
     e->size_flags = (e->size_flags & ~LOOM_ENTRY_VALUE_MASK) | (uint32_t)v->bytes;
     e->kind = (uint8_t)((e->kind & ~LOOM_TYPE_MASK) | v->type);
     if (expires) memcpy(e + 1, &v->expires_ms, sizeof v->expires_ms);
-    if (v->bytes != 0) memcpy(loom_entry_value(e), v->at, v->bytes);
+    if (v->bytes != 0) memcpy(entry_value_part(e), v->at, v->bytes);
     return true;
 }
 
@@ -325,7 +329,7 @@ int partition_put_plain(const struct store_key *key, const struct store_put *put
 {
     struct partition *p = key->partition;
     loom_entry *e = put->old;
-    struct loom_value v;
+    struct stored_value v;
     struct loom_blob *made;
     uint64_t expires_ms = put->keep_expiry && e ? loom_entry_expires_ms(e) : put->expires_ms;
 
@@ -395,7 +399,7 @@ static int expire_in_place(const struct store_key *key, loom_entry *e, uint64_t 
     if (arena_charge(bytes) != arena_charge(bytes_now)) return LOOM_E_UNSUPPORTED;
     checkpoint_keep(p, e);
     count_items(p, e, -1);
-    if (reinsert) policy_remove(p, e, key->key.hash, LOOM_DELETED);
+    if (reinsert) policy_remove(p, e, key->key.hash, LOOM_REMOVAL_DELETED);
     if (has != needs_expiry) {
         const char *from = loom_entry_key(e);
         uint32_t rest = e->key_bytes + loom_entry_value_bytes(e);
@@ -417,7 +421,7 @@ static int expire_rebuilding(const struct store_key *key, loom_entry **e, uint64
 
     checkpoint_keep(p, *e);
     count_items(p, *e, -1);
-    policy_remove(p, *e, key->key.hash, LOOM_DELETED);
+    policy_remove(p, *e, key->key.hash, LOOM_REMOVAL_DELETED);
     loom_entry *to = locator_rebuild(p, *e, entry_locator(*e), expires_ms);
 
     if (to != NULL) *e = to;
@@ -438,7 +442,7 @@ int entry_expire(const struct store_key *key, loom_entry **e, uint64_t expires_m
         if (rc != 0 && (rc = expire_rebuilding(key, e, expires_ms)) != 0) return rc;
         entry_locator(*e)->has_stale_label = true;
     } else if (rc != 0) {
-        struct loom_value v = entry_value(*e);
+        struct stored_value v = entry_value(*e);
 
         v.expires_ms = expires_ms;
         rc = partition_install(key, *e, &v, QUOTA_BORROW, e);
@@ -515,7 +519,7 @@ static void clear_each(struct partition *p, int db)
         uint64_t next = collect_bucket(p, cursor, &c);
 
         for (uint32_t i = 0; i < c.n; i++)
-            remove_hashed(p, c.entries[i], entry_hash(p, c.entries[i]), LOOM_CLEARED);
+            remove_hashed(p, c.entries[i], entry_hash(p, c.entries[i]), LOOM_REMOVAL_CLEARED);
         if (!c.more) cursor = next;
     } while (c.more || cursor != 0);
 }

@@ -123,7 +123,7 @@ static struct policy *policy_new(struct pool_part *part, const struct store_poli
                                       .used_bytes = (const uint64_t *)&part->bytes.used,
                                       .sample = host_sample,
                                       .hash = host_hash,
-                                      .charged = host_charged}};
+                                      .memory_usage = host_charged}};
     share_limits(policy);
     rc = plugin_instance_create(choice->plugin, choice->settings, choice->n_settings, &env,
                                 &policy->instance, error);
@@ -176,7 +176,8 @@ void policy_resize(struct pool_part *part)
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
         if (all[i] == NULL) continue;
         share_limits(all[i]);
-        if (all[i]->ops.resized != NULL) SLOW_POLICY_CALL(all[i]->ops.resized(all[i]->self));
+        if (all[i]->ops.capacity_changed != NULL)
+            SLOW_POLICY_CALL(all[i]->ops.capacity_changed(all[i]->self));
     }
 }
 
@@ -222,7 +223,7 @@ void policy_touch(struct partition *p, loom_entry *e, uint64_t hash)
     uint8_t max = kind == LOOM_TOUCH_COUNT ? policy->ops.touch.max : LOOM_TOUCH_COUNT_MASK;
 
     if ((e->touch & LOOM_TOUCH_COUNT_MASK) < max) e->touch++;
-    if (kind == LOOM_TOUCH_STAMP) e->word.mark.stamp = p->clock;
+    if (kind == LOOM_TOUCH_TIMESTAMP) e->policy.mark.last_access = p->clock;
     else if (kind == LOOM_TOUCH_CALL && !(e->size_flags & LOOM_ENTRY_CLAIMED))
         SLOW_POLICY_CALL(policy->ops.accessed(policy->self, e, hash));
 }
@@ -262,7 +263,7 @@ static void ignore_remove(void *self, loom_entry *e, uint64_t hash, enum loom_re
     (void)self, (void)e, (void)hash, (void)why;
 }
 static void ignore_restore(void *self, loom_entry *e) { (void)self, (void)e; }
-static loom_entry *evict_none(void *self, struct loom_room *request)
+static loom_entry *evict_none(void *self, struct loom_evict_request *request)
 {
     (void)self, (void)request;
     return NULL;
@@ -305,14 +306,14 @@ static bool is_resident(struct partition *p, const loom_entry *e, uint64_t *ret_
     return key_index_find(&p->keys, &key) == e;
 }
 
-static loom_entry *request_victim(struct policy *policy, struct loom_room *request,
+static loom_entry *request_victim(struct policy *policy, struct loom_evict_request *request,
                                   uint64_t *ret_hash)
 {
     if (policy->n_items == 0 || policy->ops.evict == NULL) return NULL;
     loom_entry *e;
 
     SLOW_POLICY_CALL(e = policy->ops.evict(policy->self, request));
-    request->refuse = request->refuse && request->refusable && e == NULL;
+    request->reject = request->reject && request->may_reject && e == NULL;
     if (e == NULL || (is_resident(policy->partition, e, ret_hash) && is_candidate(policy, e)))
         return e;
     count_fault(policy);
@@ -347,8 +348,8 @@ static loom_entry *as_fallback(struct partition *p, loom_entry *e, uint64_t *ret
     return e;
 }
 
-loom_entry *policy_victim(struct pool_part *part, struct loom_room *request, uint64_t *ret_hash,
-                          bool *ret_is_fallback)
+loom_entry *policy_victim(struct pool_part *part, struct loom_evict_request *request,
+                          uint64_t *ret_hash, bool *ret_is_fallback)
 {
     struct partition *p = part->partition;
     struct policy *policy = part->policy, *former = part->former;
@@ -359,12 +360,12 @@ loom_entry *policy_victim(struct pool_part *part, struct loom_room *request, uin
     /* The policy cannot tell kept keys from others, so it is not asked while there are any. */
     if (METRIC_READ(p->store->kept_dbs) != 0 && pool_part_kept(part, false) > 0)
         return search_on(policy, &e, 1) == 1 ? as_fallback(p, e, ret_hash, ret_is_fallback) : NULL;
-    if ((e = request_victim(policy, request, ret_hash)) != NULL || request->refuse) return e;
+    if ((e = request_victim(policy, request, ret_hash)) != NULL || request->reject) return e;
     /* If the new policy evicts only keys with a TTL, the former policy must not supply other
      * keys. */
     if (former != NULL && policy->only_expiring && !former->only_expiring) former = NULL;
     if (former != NULL &&
-        ((e = request_victim(former, request, ret_hash)) != NULL || request->refuse))
+        ((e = request_victim(former, request, ret_hash)) != NULL || request->reject))
         return e;
     e = sample_victim(policy);
     if (e == NULL && former != NULL) e = sample_victim(former);
@@ -414,14 +415,14 @@ static void move_unclaimed(void *arg, loom_entry *e)
         return;
     uint64_t hash = entry_hash(p, e);
 
-    policy_remove(p, e, hash, LOOM_CLEARED);
+    policy_remove(p, e, hash, LOOM_REMOVAL_CLEARED);
     policy_insert(p, e, hash);
 }
 
 static void move_some(struct pool_part *part)
 {
     struct partition *p = part->partition;
-    struct loom_room request = {.struct_size = sizeof request};
+    struct loom_evict_request request = {.struct_size = sizeof request};
     uint64_t hash;
 
     if (part->former->drained) {
@@ -432,7 +433,7 @@ static void move_some(struct pool_part *part)
 
     part->former->drained = e == NULL;
     if (e == NULL) return;
-    policy_remove(p, e, hash, LOOM_EVICTED);
+    policy_remove(p, e, hash, LOOM_REMOVAL_EVICTED);
     policy_insert(p, e, hash);
 }
 

@@ -85,7 +85,7 @@ static inline void policy_insert(struct partition *p, loom_entry *e, uint64_t ha
 
     e->size_flags = (e->size_flags & ~ENTRY_SIDE) | policy->side;
     if (policy->only_expiring && !(e->size_flags & LOOM_ENTRY_EXPIRES)) return;
-    e->word.all = 0;
+    e->policy.raw = 0;
     e->touch = 0;
     policy->n_items++;
     SLOW_POLICY_CALL(policy->ops.inserted(policy->self, e, hash));
@@ -117,7 +117,7 @@ static inline void policy_move(struct partition *p, const loom_entry *from, loom
     const struct policy *policy = policy_of(p, to);
 
     if (policy != NULL && policy->ops.moved != NULL)
-        SLOW_POLICY_CALL(policy->ops.moved(policy->self, loom_ref_of(&p->space, from), to));
+        SLOW_POLICY_CALL(policy->ops.moved(policy->self, loom_entry_ref(&p->space, from), to));
 }
 /* policy_reweigh() notifies the policy that entry_charge(e) has just changed by `grown` bytes. It
  * ignores an entry that no policy tracks. */
@@ -127,8 +127,9 @@ static inline void policy_reweigh(struct partition *p, loom_entry *e, int64_t gr
     if (grown == 0 || (e->size_flags & ENTRY_UNTRACKED)) return;
     const struct policy *policy = policy_of(p, e);
 
-    if (policy != NULL && policy->ops.reweighed != NULL)
-        SLOW_POLICY_CALL(policy->ops.reweighed(policy->self, e, entry_charge(e) - (uint64_t)grown));
+    if (policy != NULL && policy->ops.size_changed != NULL)
+        SLOW_POLICY_CALL(
+            policy->ops.size_changed(policy->self, e, entry_charge(e) - (uint64_t)grown));
 }
 /* policy_needs_reinsert() returns true if e must be removed from its policy and inserted again when
  * its expiry time changes to expires_ms. */
@@ -142,8 +143,8 @@ void policy_touch(struct partition *p, loom_entry *e, uint64_t hash);
 /* policy_victim() returns the next eviction victim, which is not claimed yet. *ret_is_fallback is
  * true if the policy returned none and the core sampled one, which the policy still tracks. The
  * function returns NULL if there is no victim or if the policy set request->refuse. */
-loom_entry *policy_victim(struct pool_part *part, struct loom_room *request, uint64_t *ret_hash,
-                          bool *ret_is_fallback);
+loom_entry *policy_victim(struct pool_part *part, struct loom_evict_request *request,
+                          uint64_t *ret_hash, bool *ret_is_fallback);
 /* policy_clear() notifies the policies that all entries are about to be removed. It returns false
  * if a policy has no cleared() callback and must be notified of each entry. */
 bool policy_clear(struct partition *p);

@@ -287,7 +287,7 @@ static void detach_each(void *arg, loom_entry *e)
     if (!(move->dbs >> loom_entry_db(e) & 1) || (e->size_flags & LOOM_ENTRY_CLAIMED)) return;
     if (e == move->p->refused) METRIC_SET(move->p->refused, NULL);
     if (entry_is_cold(e)) cold_remove(move->p, e);
-    else policy_remove(move->p, e, entry_hash(move->p, e), LOOM_CLEARED);
+    else policy_remove(move->p, e, entry_hash(move->p, e), LOOM_REMOVAL_CLEARED);
     e->size_flags |= ENTRY_DETACHED;
     move_charge(move->p, e, -1);
 }

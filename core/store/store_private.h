@@ -126,11 +126,11 @@ int quota_acquire(struct pool_part *part, int64_t bytes, int64_t items, enum quo
 /* quota_acquire_for() is like quota_acquire(), but describes the write to the eviction policy in
  * *request. The policy sets request->refuse to decline the new entry. */
 int quota_acquire_for(struct pool_part *part, int64_t bytes, int64_t items, enum quota_mode mode,
-                      struct loom_room *request);
+                      struct loom_evict_request *request);
 /* quota_next_victim() returns the result of policy_victim(), or a cold entry, which counts as a
  * fallback victim. */
-loom_entry *quota_next_victim(struct pool_part *part, struct loom_room *request, uint64_t *ret_hash,
-                              bool *ret_is_fallback);
+loom_entry *quota_next_victim(struct pool_part *part, struct loom_evict_request *request,
+                              uint64_t *ret_hash, bool *ret_is_fallback);
 /* quota_can_fit() returns false if an entry of this size can never be kept within the limit. */
 bool quota_can_fit(const struct pool_part *part, int64_t bytes, enum quota_mode mode);
 /* quota_account() records that a part has grown, or has shrunk if the amounts are negative.
@@ -232,7 +232,7 @@ void partition_record_lock_time(struct partition *p, uint64_t start_ns);
 /* partition_install() makes v the value of key. It inserts an entry if old is NULL. Otherwise it
  * replaces old and keeps its eviction state. If v->at is NULL, the caller fills in the value
  * part. */
-int partition_install(const struct store_key *key, loom_entry *old, const struct loom_value *v,
+int partition_install(const struct store_key *key, loom_entry *old, const struct stored_value *v,
                       enum quota_mode mode, loom_entry **ret);
 
 /* ---- the operations that effects_keys.c and effects_objects.c wrap --------------------------- */
@@ -251,7 +251,7 @@ void logged_locked(struct partition *p);
 
 /* partition_claim() claims the next eviction victim that is not protected by a large write. The
  * caller evicts or unclaims it before unlocking. It returns NULL if there is no victim. */
-loom_entry *partition_claim(struct pool_part *part, struct loom_room *request);
+loom_entry *partition_claim(struct pool_part *part, struct loom_evict_request *request);
 /* partition_unclaim() returns a claimed or cold entry to the eviction policy. */
 void partition_unclaim(struct partition *p, loom_entry *e);
 /* partition_revive() returns e to the eviction policy if it is claimed or cold. Call it before e is
@@ -266,7 +266,7 @@ static inline void partition_revive(struct partition *p, loom_entry *e)
 /* value_pack() converts a value to its stored form: unchanged, compressed, or in a blob. *ret_made
  * is NULL, or a new blob that *ret points into and that the caller drops after installing the
  * value. It returns 0 or LOOM_E_NOMEM. */
-int value_pack(const struct store *store, const struct store_put *put, struct loom_value *ret,
+int value_pack(const struct store *store, const struct store_put *put, struct stored_value *ret,
                struct loom_blob **ret_made);
 /* value_unpack() converts *view from the stored form for `type` to the bytes that clients see. On
  * failure it has released the view. */

@@ -41,8 +41,8 @@ int64_t tier_charge(const struct tier *tier, uint32_t key_bytes, uint32_t value_
 {
     uint32_t label_bytes = (uint32_t)sizeof(struct label) + key_bytes;
 
-    if (tier->ops->charge == NULL) return (int64_t)label_bytes + value_bytes;
-    return (int64_t)tier->ops->charge(tier->instance->self, label_bytes, value_bytes);
+    if (tier->ops->stored_size == NULL) return (int64_t)label_bytes + value_bytes;
+    return (int64_t)tier->ops->stored_size(tier->instance->self, label_bytes, value_bytes);
 }
 
 bool tier_hangs(const struct tier *tier, const uint64_t *since_ms)

@@ -57,7 +57,7 @@ loom_entry *cold_victim(struct partition *p)
 
     for (uint32_t n = 0; p->shared.evicts != EVICTS_NOTHING && n < PASSED_MAX && n < p->tier.cold.n;
          n++) {
-        loom_entry *e = loom_at(&p->space, p->tier.cold.oldest);
+        loom_entry *e = loom_entry_at(&p->space, p->tier.cold.oldest);
 
         if ((!policy->only_expiring || (e->size_flags & LOOM_ENTRY_EXPIRES)) &&
             !entry_is_kept(p->store, e) &&
@@ -205,7 +205,7 @@ static void pass_hand(void *arg, loom_entry *e)
  * if this step found none. */
 static loom_entry *take_hot_victim(struct partition *p)
 {
-    struct loom_room request = {.struct_size = sizeof request, .items = 1};
+    struct loom_evict_request request = {.struct_size = sizeof request, .items = 1};
     struct pool_part *part = &p->shared;
     uint64_t n_known = part->policy->n_items + (part->former != NULL ? part->former->n_items : 0);
     uint64_t hash;
@@ -221,7 +221,7 @@ static loom_entry *take_hot_victim(struct partition *p)
         p->tier.cursor = key_index_scan(&p->keys, p->tier.cursor, pass_hand, &hand);
     if (hand.found != NULL)
         policy_remove(p, hand.found, entry_hash(p, hand.found),
-                      is_fallback ? LOOM_DELETED : LOOM_EVICTED);
+                      is_fallback ? LOOM_REMOVAL_DELETED : LOOM_REMOVAL_EVICTED);
     return hand.found;
 }
 
@@ -242,7 +242,7 @@ static void demote(struct partition *p, loom_entry *e)
 bool cold_demote_stored(struct partition *p, loom_entry *e, uint64_t hash, bool is_fallback)
 {
     if (entry_locator(e)->place == 0 || e == p->pinned) return false;
-    policy_remove(p, e, hash, is_fallback ? LOOM_DELETED : LOOM_EVICTED);
+    policy_remove(p, e, hash, is_fallback ? LOOM_REMOVAL_DELETED : LOOM_REMOVAL_EVICTED);
     demote(p, e);
     return true;
 }

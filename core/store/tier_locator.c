@@ -12,17 +12,17 @@ loom_entry *locator_rebuild(struct partition *p, loom_entry *e, const struct loc
                             uint64_t expires_ms)
 {
     const struct loom_key key = entry_key(p, e);
-    const struct loom_value v = {.at = locator,
-                                 .bytes = sizeof *locator,
-                                 .type = entry_type_number(e),
-                                 .expires_ms = expires_ms};
+    const struct stored_value v = {.at = locator,
+                                   .bytes = sizeof *locator,
+                                   .type = entry_type_number(e),
+                                   .expires_ms = expires_ms};
     int64_t was = (int64_t)entry_charge(e);
     loom_entry *to = entry_create(p, &key, &v);
 
     if (to == NULL) return NULL;
     to->size_flags |=
         LOOM_ENTRY_OUTLINE | (e->size_flags & (LOOM_ENTRY_MARK | ENTRY_DIGESTED | ENTRY_SIDE));
-    to->word = e->word;
+    to->policy = e->policy;
     to->touch = e->touch;
     if (p->tracks_access) access_set(p, to, access_get(p, e));
     if (e == p->refused) METRIC_SET(p->refused, to);
@@ -96,15 +96,15 @@ uint32_t label_of(loom_entry *e, char *ret)
     return (uint32_t)sizeof label + e->key_bytes;
 }
 
-bool label_key(const struct store *store, const struct loom_io *io, struct store_key *ret)
+bool label_key(const struct store *store, const struct loom_storage_io *io, struct store_key *ret)
 {
-    const struct label *label = (const void *)io->label;
+    const struct label *label = (const void *)io->meta;
 
-    if (io->label_bytes < sizeof *label || io->label_bytes - sizeof *label > STORE_KEY_MAX ||
+    if (io->meta_bytes < sizeof *label || io->meta_bytes - sizeof *label > STORE_KEY_MAX ||
         (label->version != LABEL_VERSION &&
          (label->version <= LOOM_TYPE_MASK || label->version >= TYPES_NUMBERS)))
         return false;
-    store_key_make_physical(store, slice_of(label + 1, io->label_bytes - sizeof *label),
+    store_key_make_physical(store, slice_of(label + 1, io->meta_bytes - sizeof *label),
                             label->kind >> 4, ret);
     return true;
 }

@@ -155,7 +155,7 @@ void locator_release(struct partition *p, loom_entry *e);
 uint32_t label_of(loom_entry *e, char *ret);
 /* label_key() extracts the key from the label in io. It returns false if the label is malformed or
  * has another version. */
-bool label_key(const struct store *store, const struct loom_io *io, struct store_key *ret);
+bool label_key(const struct store *store, const struct loom_storage_io *io, struct store_key *ret);
 /* locator_find() returns the key's entry, or NULL if the key is absent or the entry has no
  * locator. */
 loom_entry *locator_find(const struct store_key *key);
@@ -173,7 +173,7 @@ void tier_release(struct tier *tier, struct drop drop);
  * false if there was nothing to do. Only the writer thread calls it. */
 bool tier_write_step(struct tier *tier);
 void tier_writes_cancel(struct tier *tier);
-int tier_moved(const struct loom_host *host, const struct loom_io *from, uint64_t to);
+int tier_moved(const struct loom_host *host, const struct loom_storage_io *from, uint64_t to);
 void *tier_writer_main(void *tier);
 
 /* ---- tier_read.c ----------------------------------------------------------------------------- */

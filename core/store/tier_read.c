@@ -48,16 +48,16 @@ static struct tier_hold hold_of(struct partition *p, loom_entry *e)
                               .label_bytes = (uint32_t)sizeof(struct label) + e->key_bytes};
 }
 
-static struct loom_io io_of(const struct tier_hold *hold, char *to)
+static struct loom_storage_io io_of(const struct tier_hold *hold, char *to)
 {
-    return (struct loom_io){.struct_size = sizeof(struct loom_io),
-                            .place = hold->location,
-                            .value = to,
-                            .label_bytes = hold->label_bytes,
-                            .value_bytes = (uint32_t)hold->blob.bytes};
+    return (struct loom_storage_io){.struct_size = sizeof(struct loom_storage_io),
+                                    .location = hold->location,
+                                    .value = to,
+                                    .meta_bytes = hold->label_bytes,
+                                    .value_bytes = (uint32_t)hold->blob.bytes};
 }
 
-static void get_values(struct tier *tier, struct loom_io *const *all, size_t n)
+static void get_values(struct tier *tier, struct loom_storage_io *const *all, size_t n)
 {
     pthread_mutex_lock(&tier->lock);
     if (tier->n_reading++ == 0) METRIC_SET(tier->readers_since_ms, clock_boot_ms());
@@ -92,9 +92,9 @@ static int check_read(const struct tier_hold *hold, const char *value, int rc)
 int tier_read_hold(const struct loom_blob *blob, char *to)
 {
     const struct tier_hold *hold = (const void *)blob;
-    struct loom_io io = io_of(hold, to);
+    struct loom_storage_io io = io_of(hold, to);
 
-    get_values(hold->tier, &(struct loom_io *){&io}, 1);
+    get_values(hold->tier, &(struct loom_storage_io *){&io}, 1);
     return check_read(hold, to, io.result);
 }
 
@@ -223,7 +223,7 @@ static bool fetch_at_once(struct tier *tier, struct tier_read *read)
         METRIC_READ(tier->store->pools[POOL_SHARED].free_bytes) < headroom / 2 + (int64_t)bytes ||
         tier_hangs(tier, &tier->readers_since_ms) || (read->value = blob_new(bytes)) == NULL)
         return false;
-    const struct loom_io io = io_of(read->hold, loom_blob_at(read->value));
+    const struct loom_storage_io io = io_of(read->hold, loom_blob_at(read->value));
 
     if (!tier->ops->try_get(tier->instance->self, &io) ||
         crc32c(0, io.value, bytes) != read->hold->crc)
@@ -361,7 +361,7 @@ static size_t take_reads(struct tier *tier, struct tier_read *ret[READS_PER_CALL
 
 static void serve_reads(struct tier *tier, struct tier_read **reads, size_t n_taken)
 {
-    struct loom_io ios[READS_PER_CALL], *all[READS_PER_CALL];
+    struct loom_storage_io ios[READS_PER_CALL], *all[READS_PER_CALL];
     size_t n = 0;
 
     for (size_t i = 0; i < n_taken; i++) {

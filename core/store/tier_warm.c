@@ -60,7 +60,7 @@ static void save_each(void *arg, loom_entry *e)
         locator_release(p, e);
     if (locator != NULL && (locator->place != 0 || locator->is_writing)) return;
     if (entry_is_cold(e)) cold_remove(p, e);
-    else policy_remove(p, e, entry_hash(p, e), LOOM_DELETED);
+    else policy_remove(p, e, entry_hash(p, e), LOOM_REMOVAL_DELETED);
     cold_add(p, tier_offload(p, e));
 }
 
@@ -122,13 +122,13 @@ static int put_seal(struct tier *tier, uint64_t sum)
 {
     struct seal seal = {.version = LABEL_SEAL, .types_hash = hash_types(), .sum = sum};
     char nothing = 0;
-    struct loom_io io = {.struct_size = sizeof io,
-                         .label = (const char *)&seal,
-                         .label_bytes = sizeof seal,
-                         .value = &nothing};
+    struct loom_storage_io io = {.struct_size = sizeof io,
+                                 .meta = (const char *)&seal,
+                                 .meta_bytes = sizeof seal,
+                                 .value = &nothing};
 
     memcpy(seal.db_map, tier->store->db_map, sizeof seal.db_map);
-    tier->ops->put(tier->instance->self, &(struct loom_io *){&io}, 1);
+    tier->ops->put(tier->instance->self, &(struct loom_storage_io *){&io}, 1);
     return io.result != 0 ? io.result : tier->ops->sync(tier->instance->self);
 }
 
@@ -166,17 +166,18 @@ struct warm_scan {
     /* True if a value is not a string. Strings have the same type number with any set of types. */
     bool has_typed_values;
     struct seal seal;
-    struct loom_io seal_io; /* Location of the seal. Its `place` is 0 if no seal was found. */
+    /* Location of the seal. Its `place` is 0 if no seal was found. */
+    struct loom_storage_io seal_io;
 };
 
-static int insert_found(const struct store_key *key, const struct loom_io *io)
+static int insert_found(const struct store_key *key, const struct loom_storage_io *io)
 {
-    const struct label *label = (const void *)io->label;
-    const struct locator locator = {.place = io->place,
+    const struct label *label = (const void *)io->meta;
+    const struct locator locator = {.place = io->location,
                                     .bytes = io->value_bytes,
                                     .crc = label->crc,
                                     .raw_bytes = label->raw_bytes};
-    const struct loom_value v = {
+    const struct stored_value v = {
         .at = &locator,
         .bytes = sizeof locator,
         .type = label->version != LABEL_VERSION ? label->version : label->kind & LOOM_TYPE_MASK,
@@ -190,7 +191,7 @@ static int insert_found(const struct store_key *key, const struct loom_io *io)
     e->size_flags |= LOOM_ENTRY_OUTLINE;
     value_account(p, e, 1);
     if (part_of_entry(p, e) == &p->shared) {
-        policy_remove(p, e, key->key.hash, LOOM_DELETED);
+        policy_remove(p, e, key->key.hash, LOOM_REMOVAL_DELETED);
         cold_add(p, e);
     }
     TIER_COUNT(p->store->tier, stored_bytes, locator_stored_bytes(p, e));
@@ -198,24 +199,24 @@ static int insert_found(const struct store_key *key, const struct loom_io *io)
     return 0;
 }
 
-static int on_found(void *to, const struct loom_io *io)
+static int on_found(void *to, const struct loom_storage_io *io)
 {
     struct warm_scan *f = to;
     struct store_key key;
 
     if (METRIC_READ(f->tier->stopping)) return LOOM_E_CANCELLED;
-    if (io->place == 0 || io->value_bytes > STORE_VALUE_MAX) return LOOM_E_CORRUPT;
-    if (io->label_bytes == sizeof f->seal && (uint8_t)io->label[0] == LABEL_SEAL &&
-        f->seal_io.place == 0) {
-        memcpy(&f->seal, io->label, sizeof f->seal);
-        f->seal_io =
-            (struct loom_io){sizeof *io, .place = io->place, .label_bytes = sizeof f->seal};
+    if (io->location == 0 || io->value_bytes > STORE_VALUE_MAX) return LOOM_E_CORRUPT;
+    if (io->meta_bytes == sizeof f->seal && (uint8_t)io->meta[0] == LABEL_SEAL &&
+        f->seal_io.location == 0) {
+        memcpy(&f->seal, io->meta, sizeof f->seal);
+        f->seal_io = (struct loom_storage_io){sizeof *io, .location = io->location,
+                                              .meta_bytes = sizeof f->seal};
         return 0;
     }
     if (!label_key(f->tier->store, io, &key)) return LOOM_E_CORRUPT;
     f->has_typed_values |=
-        (((const struct label *)io->label)->kind & LOOM_TYPE_MASK) >= LOOM_TYPE_PACKED;
-    f->sum += hash_label(io->label, io->label_bytes, io->value_bytes);
+        (((const struct label *)io->meta)->kind & LOOM_TYPE_MASK) >= LOOM_TYPE_PACKED;
+    f->sum += hash_label(io->meta, io->meta_bytes, io->value_bytes);
     if (++f->n_keys % 4096 == 0 && clock_boot_ms() >= f->logged_ms + PROGRESS_MS) {
         f->logged_ms = clock_boot_ms();
         LOG_INFO("storage", "warm start in progress: %" PRIu64 " keys loaded", f->n_keys);
@@ -229,7 +230,7 @@ static int on_found(void *to, const struct loom_io *io)
 
 static bool needs_other_types(const struct warm_scan *f)
 {
-    return f->seal_io.place != 0 && f->seal.sum == f->sum && f->has_typed_values &&
+    return f->seal_io.location != 0 && f->seal.sum == f->sum && f->has_typed_values &&
            f->seal.types_hash != hash_types();
 }
 
@@ -267,11 +268,11 @@ static const char *accept_recovered(struct tier *tier, struct warm_scan *f)
     uint32_t dbs = 0;
 
     for (uint32_t i = 0; i < STORE_DBS; i++) dbs |= 1u << (f->seal.db_map[i] & 31);
-    if (f->seal_io.place == 0) return "the previous run did not shut down cleanly";
+    if (f->seal_io.location == 0) return "the previous run did not shut down cleanly";
     if (f->seal.sum != f->sum || dbs != (1u << STORE_DBS) - 1)
         return "the stored values do not match the checksum written at the last shutdown";
     if (needs_other_types(f)) return "the previous run had different data types";
-    tier->ops->drop(tier->instance->self, &(struct loom_io *){&f->seal_io}, 1);
+    tier->ops->remove(tier->instance->self, &(struct loom_storage_io *){&f->seal_io}, 1);
     if (tier->ops->sync(tier->instance->self) != 0) return "cannot write to the backend";
     partition_set_all(&all, tier->store);
     partition_set_lock(&all, tier->store, clock_unix_ms());
@@ -283,7 +284,7 @@ static const char *accept_recovered(struct tier *tier, struct warm_scan *f)
     return NULL;
 }
 
-static int refuse_found(void *to, const struct loom_io *io)
+static int refuse_found(void *to, const struct loom_storage_io *io)
 {
     (void)to, (void)io;
     return LOOM_E_CORRUPT;
@@ -325,7 +326,7 @@ int tier_recover(struct tier *tier, struct error *error)
     if (why == NULL && needs_other_types(&f) && tier->settings.types_changed != NULL &&
         (rc = tier->settings.types_changed(tier->settings.arg, error)) != 0)
         return rc;
-    if (why == NULL && (f.n_keys > 0 || f.seal_io.place != 0)) why = accept_recovered(tier, &f);
+    if (why == NULL && (f.n_keys > 0 || f.seal_io.location != 0)) why = accept_recovered(tier, &f);
     if (why != NULL) {
         LOG_WARN("storage", "warm start failed, discarding the values in the storage backend: %s",
                  why);

@@ -21,7 +21,7 @@ struct tier_write {
     struct partition *partition;
     /* A reference to the value. It also identifies the entry when the write completes. */
     struct loom_blob *blob;
-    struct loom_io io;
+    struct loom_storage_io io;
     char label[];
 };
 
@@ -31,7 +31,7 @@ struct tier_write {
  * returns the entry, or NULL if memory is exhausted. */
 static loom_entry *with_locator(struct partition *p, loom_entry *e)
 {
-    const struct loom_value v = entry_value(e);
+    const struct stored_value v = entry_value(e);
     struct locator locator = {.blob = v.blob, .bytes = (uint32_t)v.bytes};
 
     if (entry_locator(e) != NULL) return e;
@@ -71,10 +71,10 @@ loom_entry *tier_offload(struct partition *p, loom_entry *e)
     *write = (struct tier_write){.partition = p,
                                  .blob = loom_blob_hold(locator->blob),
                                  .io = {.struct_size = sizeof write->io,
-                                        .label = write->label,
+                                        .meta = write->label,
                                         .value = loom_blob_at(locator->blob),
                                         .value_bytes = locator->bytes}};
-    write->io.label_bytes = label_of(to, write->label);
+    write->io.meta_bytes = label_of(to, write->label);
     count_writing(tier, write, 1);
     pthread_mutex_lock(&tier->lock);
     if (tier->writes == NULL) pthread_cond_signal(&tier->to_write);
@@ -126,21 +126,21 @@ static bool may_drop(struct tier *tier)
  * space is already counted as free. */
 static bool drop_retired(struct tier *tier)
 {
-    struct loom_io ios[TIER_BATCH], *all[TIER_BATCH];
+    struct loom_storage_io ios[TIER_BATCH], *all[TIER_BATCH];
 
     if (!may_drop(tier)) return false;
     for (size_t done = 0, n; done < tier->retired.n; done += n) {
         for (n = 0; n < TIER_BATCH && done + n < tier->retired.n; n++) {
             const struct drop *drop = &tier->retired.all[done + n];
 
-            ios[n] = (struct loom_io){.struct_size = sizeof ios[n],
-                                      .place = drop->location,
-                                      .label_bytes = drop->label_bytes,
-                                      .value_bytes = drop->value_bytes};
+            ios[n] = (struct loom_storage_io){.struct_size = sizeof ios[n],
+                                              .location = drop->location,
+                                              .meta_bytes = drop->label_bytes,
+                                              .value_bytes = drop->value_bytes};
             all[n] = &ios[n];
         }
         METRIC_SET(tier->writer_since_ms, clock_boot_ms());
-        tier->ops->drop(tier->instance->self, all, n);
+        tier->ops->remove(tier->instance->self, all, n);
     }
     METRIC_SET(tier->writer_since_ms, 0);
     tier->retired.n = 0;
@@ -154,7 +154,7 @@ static bool drop_retired(struct tier *tier)
 static void finish_write(struct tier *tier, struct tier_write *write)
 {
     const struct label *label = (const void *)write->label;
-    const struct loom_io *io = &write->io;
+    const struct loom_storage_io *io = &write->io;
     struct partition *p = write->partition;
     struct store_key key;
 
@@ -166,7 +166,7 @@ static void finish_write(struct tier *tier, struct tier_write *write)
 
     if (is_wanted) locator->is_writing = false;
     if (is_wanted && io->result == 0) {
-        locator->place = io->place;
+        locator->place = io->location;
         locator->crc = label->crc;
         locator->has_stale_label = label->expires_ms != loom_entry_expires_ms(e);
         TIER_COUNT(tier, counts.n_values, 1);
@@ -177,7 +177,7 @@ static void finish_write(struct tier *tier, struct tier_write *write)
         if (is_wanted && entry_is_cold(e)) cold_promote(p, e);
         TIER_COUNT(tier, stored_bytes, -tier_charge(tier, key.key.bytes, io->value_bytes));
         if (io->result == 0)
-            tier_release(tier, (struct drop){io->place, io->label_bytes, io->value_bytes});
+            tier_release(tier, (struct drop){io->location, io->meta_bytes, io->value_bytes});
     }
     count_writing(tier, write, -1);
     pthread_mutex_unlock(&p->lock);
@@ -228,7 +228,7 @@ static size_t take_writes(struct tier *tier, struct tier_write *ret[TIER_BATCH])
 
 static void put_writes(struct tier *tier, struct tier_write *const *writes, size_t n)
 {
-    struct loom_io *all[TIER_BATCH];
+    struct loom_storage_io *all[TIER_BATCH];
     int failure = 0;
 
     for (size_t i = 0; i < n; i++) {
@@ -240,7 +240,7 @@ static void put_writes(struct tier *tier, struct tier_write *const *writes, size
     tier->ops->put(tier->instance->self, all, n);
     METRIC_SET(tier->writer_since_ms, 0);
     for (size_t i = 0; i < n; i++) {
-        if (all[i]->result > 0 || (all[i]->result == 0 && all[i]->place == 0)) {
+        if (all[i]->result > 0 || (all[i]->result == 0 && all[i]->location == 0)) {
             METRIC_ADD(tier->instance->n_faults, 1);
             all[i]->result = LOOM_E_INVALID;
         }
@@ -282,18 +282,19 @@ void tier_writes_cancel(struct tier *tier)
 
 /* ---- compaction ------------------------------------------------------------------------------ */
 
-int tier_moved(const struct loom_host *host, const struct loom_io *from, uint64_t to)
+int tier_moved(const struct loom_host *host, const struct loom_storage_io *from, uint64_t to)
 {
     struct tier *tier = plugin_host_arg(host);
     struct store_key key;
     int rc = LOOM_E_STATE;
 
-    if (to == 0 || from->place == 0 || !label_key(tier->store, from, &key)) return rc;
+    if (to == 0 || from->location == 0 || !label_key(tier->store, from, &key)) return rc;
     stall_lock(&key.partition->lock);
     loom_entry *e = locator_find(&key);
 
-    if (e != NULL && entry_locator(e)->place == from->place) {
-        tier_release(tier, (struct drop){from->place, from->label_bytes, entry_locator(e)->bytes});
+    if (e != NULL && entry_locator(e)->place == from->location) {
+        tier_release(tier,
+                     (struct drop){from->location, from->meta_bytes, entry_locator(e)->bytes});
         entry_locator(e)->place = to;
         rc = 0;
     }

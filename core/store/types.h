@@ -29,7 +29,7 @@ uint8_t types_kind(const struct loom_type *type);
 static inline bool types_accept_packed(const struct loom_type *type, struct slice packed)
 {
     return !LOOM_HAS(type, never_packed) &&
-           (type->check == NULL || type->check((struct loom_span){packed.at, packed.bytes}));
+           (type->validate == NULL || type->validate((struct loom_slice){packed.at, packed.bytes}));
 }
 
 /* value_type() returns the type of an entry's value, or NULL for a string. This and the following

@@ -26,7 +26,7 @@ uint64_t value_blob_charge(const struct loom_blob *blob)
 
 /* try_lz4() compresses *v into a new blob, points *v at it and returns the blob. It returns NULL if
  * the value stays uncompressed. */
-static struct loom_blob *try_lz4(const struct store *store, struct loom_value *v)
+static struct loom_blob *try_lz4(const struct store *store, struct stored_value *v)
 {
     uint32_t raw = (uint32_t)v->bytes;
 
@@ -40,14 +40,15 @@ static struct loom_blob *try_lz4(const struct store *store, struct loom_value *v
         loom_blob_drop(buffer);
         return NULL;
     }
-    *v = (struct loom_value){.at = at, .bytes = (size_t)n + LZ4_HEAD, .type = LOOM_TYPE_STRING_LZ4};
+    *v = (struct stored_value){
+        .at = at, .bytes = (size_t)n + LZ4_HEAD, .type = LOOM_TYPE_STRING_LZ4};
     return buffer;
 }
 
-int value_pack(const struct store *store, const struct store_put *put, struct loom_value *ret,
+int value_pack(const struct store *store, const struct store_put *put, struct stored_value *ret,
                struct loom_blob **ret_made)
 {
-    *ret = (struct loom_value){.at = put->value.at, .bytes = put->value.bytes, .type = put->kind};
+    *ret = (struct stored_value){.at = put->value.at, .bytes = put->value.bytes, .type = put->kind};
     *ret_made = NULL;
     if (METRIC_READ(store->compress) == STORE_COMPRESS_LZ4 && put->kind == LOOM_TYPE_STRING)
         *ret_made = try_lz4(store, ret);
@@ -107,7 +108,7 @@ static __attribute__((cold)) int read_offloaded(struct partition *p, loom_entry 
 
 int value_read(struct partition *p, loom_entry *e, struct value_view *ret)
 {
-    const struct loom_value v = entry_value(e);
+    const struct stored_value v = entry_value(e);
     int rc = 0;
 
     *ret = (struct value_view){.at = v.at, .bytes = v.bytes, .blob = v.blob};
@@ -124,7 +125,7 @@ void value_release(struct value_view *view)
 
 uint64_t value_bytes(loom_entry *e)
 {
-    const struct loom_value v = entry_value(e);
+    const struct stored_value v = entry_value(e);
 
     if (v.type != LOOM_TYPE_STRING_LZ4) return v.bytes;
     return v.at != NULL ? raw_bytes_in(v.at) : entry_locator(e)->raw_bytes;
@@ -132,7 +133,7 @@ uint64_t value_bytes(loom_entry *e)
 
 void value_account_compressed(struct partition *p, loom_entry *e, int sign)
 {
-    const struct loom_value v = entry_value(e);
+    const struct stored_value v = entry_value(e);
 
     METRIC_ADD(p->stats.raw_bytes, (uint64_t)((int64_t)value_bytes(e) * sign));
     METRIC_ADD(p->stats.packed_bytes, (uint64_t)((int64_t)v.bytes * sign));
@@ -162,8 +163,8 @@ static char *edit_in_place(struct partition *p, loom_entry *e, uint64_t bytes)
     if (arena_charge(whole) != arena_charge(whole - was + bytes)) return NULL;
     checkpoint_keep(p, e);
     e->size_flags = (e->size_flags & ~LOOM_ENTRY_VALUE_MASK) | (uint32_t)bytes;
-    if (bytes > was) memset(loom_entry_value(e) + was, 0, bytes - was);
-    return loom_entry_value(e);
+    if (bytes > was) memset(entry_value_part(e) + was, 0, bytes - was);
+    return entry_value_part(e);
 }
 
 /* edit_capacity() returns the blob size for an edited value. An existing value gets spare capacity,
@@ -188,11 +189,11 @@ static int edit_dry_run(const struct store_key *key, loom_entry *e, uint64_t byt
  * expiry time is kept. */
 static int edit_install(const struct store_key *key, loom_entry **e, struct loom_blob *blob)
 {
-    const struct loom_value v = {.at = loom_blob_at(blob),
-                                 .bytes = blob->bytes,
-                                 .blob =
-                                     blob->bytes > key->partition->store->inline_max ? blob : NULL,
-                                 .expires_ms = *e != NULL ? loom_entry_expires_ms(*e) : 0};
+    const struct stored_value v = {.at = loom_blob_at(blob),
+                                   .bytes = blob->bytes,
+                                   .blob = blob->bytes > key->partition->store->inline_max ? blob
+                                                                                           : NULL,
+                                   .expires_ms = *e != NULL ? loom_entry_expires_ms(*e) : 0};
     bool is_new = *e == NULL;
     int rc = partition_install(key, *e, &v, QUOTA_EVICT, e);
 
@@ -242,7 +243,7 @@ int partition_edit_plain(const struct store_key *key, loom_entry *e, uint64_t by
         if (rc != 0) return rc;
         struct loom_blob *blob = entry_value(e).blob;
 
-        at = blob ? loom_blob_at(blob) : loom_entry_value(e);
+        at = blob ? loom_blob_at(blob) : entry_value_part(e);
     }
     watch_changed(p, e, key->key.hash, false);
     sample_write(key, e);
@@ -278,8 +279,8 @@ int partition_put_delta(const struct store_key *key, loom_entry *e, struct slice
     rc = effect_delta_apply(delta, slice_of(old.at, old.bytes), &at, &put.value.bytes);
     value_release(&old);
     put.value.at = at;
-    if (rc == 0 && type != NULL && type->check != NULL &&
-        !type->check((struct loom_span){at, put.value.bytes}))
+    if (rc == 0 && type != NULL && type->validate != NULL &&
+        !type->validate((struct loom_slice){at, put.value.bytes}))
         rc = LOOM_E_CORRUPT;
     if (rc == 0) rc = partition_put(key, &put, NULL);
     mem_free(MEM_BUFFER, at);

@@ -21,112 +21,112 @@
 
 /* call_one() runs one command and stores its reply in *ret. If the result is not 0, an error reply
  * has already been written to the client. */
-static int call_one(struct loom_call *call, uint32_t argc, const struct loom_span *argv,
-                    struct loom_span *ret)
+static int call_one(struct loom_call *call, uint32_t argc, const struct loom_slice *argv,
+                    struct loom_slice *ret)
 {
-    int rc = call->script->run(call->script, argc, argv, false, ret);
+    int rc = call->script->call(call->script, argc, argv, false, ret);
 
     if (rc == LOOM_E_CANCELLED) return rc;
-    if (rc != 0) return loom_reply_error(call, "ERR %s", ret->at);
-    if (*ret->at != LOOM_SIMPLE_ERROR) return 0;
-    call->script->pass(call->script, ret);
+    if (rc != 0) return loom_reply_error(call, "ERR %s", ret->data);
+    if (*ret->data != LOOM_REPLY_SIMPLE_ERROR) return 0;
+    call->script->forward_reply(call->script, ret);
     return LOOM_E_INVALID;
 }
 
 static void run_pushcap(struct loom_call *call)
 {
-    struct loom_span reply;
+    struct loom_slice reply;
     char last[24];
     int64_t cap;
 
-    if (loom_to_int(call, call->argv[2], &cap) != 0) return;
+    if (loom_parse_int(call, call->argv[2], &cap) != 0) return;
     if (cap < 1) {
         loom_reply_error(call, "ERR invalid cap: it must be at least 1");
         return;
     }
     const size_t bytes = (size_t)snprintf(last, sizeof last, "%lld", (long long)cap - 1);
-    const struct loom_span key = call->argv[1], push[] = {WORD("lpush"), key, call->argv[3]};
-    const struct loom_span trim[] = {WORD("ltrim"), key, WORD("0"), {last, bytes}};
-    const struct loom_span range[] = {WORD("lrange"), key, WORD("0"), WORD("-1")};
+    const struct loom_slice key = call->argv[1], push[] = {WORD("lpush"), key, call->argv[3]};
+    const struct loom_slice trim[] = {WORD("ltrim"), key, WORD("0"), {last, bytes}};
+    const struct loom_slice range[] = {WORD("lrange"), key, WORD("0"), WORD("-1")};
 
     if (call_one(call, 3, push, &reply) || call_one(call, 4, trim, &reply)) return;
-    if (call_one(call, 4, range, &reply) == 0) call->script->pass(call->script, &reply);
+    if (call_one(call, 4, range, &reply) == 0) call->script->forward_reply(call->script, &reply);
 }
 
 /* ---- the language ---------------------------------------------------------------------------- */
 
 struct line {
-    struct loom_span words[WORDS_MAX], label;
+    struct loom_slice words[WORDS_MAX], label;
     uint32_t n_words;
 };
 
 /* take_line() removes the next line from *code, splits it into words, and counts the steps for that
  * work. If the result is not 0, an error reply has been written. */
-static int take_line(struct loom_call *call, struct loom_span *code, struct line *ret)
+static int take_line(struct loom_call *call, struct loom_slice *code, struct line *ret)
 {
-    const char *at = code->at, *end = memchr(at, '\n', code->bytes);
-    const size_t bytes = end != NULL ? (size_t)(end + 1 - at) : code->bytes;
+    const char *at = code->data, *end = memchr(at, '\n', code->len);
+    const size_t bytes = end != NULL ? (size_t)(end + 1 - at) : code->len;
 
-    *code = (struct loom_span){at + bytes, code->bytes - bytes};
+    *code = (struct loom_slice){at + bytes, code->len - bytes};
     ret->n_words = 0;
     for (size_t i = 0, first = 0; i <= bytes; i++) {
         if (i < bytes && at[i] != ' ' && at[i] != '\n') continue;
         if (i > first && ret->n_words == WORDS_MAX)
             return loom_reply_error(call, "ERR macro line too long: the limit is %u words",
                                     WORDS_MAX);
-        if (i > first) ret->words[ret->n_words++] = (struct loom_span){at + first, i - first};
+        if (i > first) ret->words[ret->n_words++] = (struct loom_slice){at + first, i - first};
         first = i + 1;
     }
-    ret->label = (struct loom_span){NULL, 0};
-    if (ret->n_words == 1 && ret->words[0].at[ret->words[0].bytes - 1] == ':')
-        ret->label = (struct loom_span){ret->words[0].at, ret->words[0].bytes - 1};
+    ret->label = (struct loom_slice){NULL, 0};
+    if (ret->n_words == 1 && ret->words[0].data[ret->words[0].len - 1] == ':')
+        ret->label = (struct loom_slice){ret->words[0].data, ret->words[0].len - 1};
     return loom_spend(call->script, 1 + bytes);
 }
 
-static bool compile(struct loom_call *call, const struct loom_source *source)
+static bool compile(struct loom_call *call, const struct loom_script_code *source)
 {
     struct line line;
 
-    for (struct loom_span code = source->code; code.bytes > 0;) {
+    for (struct loom_slice code = source->code; code.len > 0;) {
         if (take_line(call, &code, &line) != 0) return false;
-        if (source->is_library && line.label.at != NULL &&
-            source->add_function(call, source, line.label, (struct loom_span){NULL, 0}, 0) != 0)
+        if (source->is_library && line.label.data != NULL &&
+            source->add_function(call, source, line.label, (struct loom_slice){NULL, 0}, 0) != 0)
             return false;
     }
     return true;
 }
 
 /* substitute_arguments() replaces the words $1 to $9 with the script's keys and arguments. */
-static void substitute_arguments(struct line *line, const struct loom_source *source)
+static void substitute_arguments(struct line *line, const struct loom_script_code *source)
 {
-    for (struct loom_span *word = line->words; word < line->words + line->n_words; word++) {
-        if (word->bytes != 2 || word->at[0] != '$' || word->at[1] < '1' || word->at[1] > '9')
+    for (struct loom_slice *word = line->words; word < line->words + line->n_words; word++) {
+        if (word->len != 2 || word->data[0] != '$' || word->data[1] < '1' || word->data[1] > '9')
             continue;
-        const uint32_t i = (uint32_t)(word->at[1] - '1');
+        const uint32_t i = (uint32_t)(word->data[1] - '1');
 
         if (i < source->n_keys) *word = source->keys[i];
         else if (i - source->n_keys < source->n_args) *word = source->args[i - source->n_keys];
     }
 }
 
-static bool run(struct loom_call *call, const struct loom_source *source)
+static bool run(struct loom_call *call, const struct loom_script_code *source)
 {
-    const struct loom_span wanted = source->function;
-    struct loom_span reply = WORD("$-1\r\n");
+    const struct loom_slice wanted = source->function;
+    struct loom_slice reply = WORD("$-1\r\n");
     bool is_wanted = !source->is_library;
     struct line line;
 
-    for (struct loom_span code = source->code; code.bytes > 0;) {
+    for (struct loom_slice code = source->code; code.len > 0;) {
         if (take_line(call, &code, &line) != 0) return true;
-        if (source->is_library && line.label.at != NULL) {
-            is_wanted = line.label.bytes == wanted.bytes &&
-                        strncasecmp(line.label.at, wanted.at, wanted.bytes) == 0;
+        if (source->is_library && line.label.data != NULL) {
+            is_wanted = line.label.len == wanted.len &&
+                        strncasecmp(line.label.data, wanted.data, wanted.len) == 0;
         } else if (is_wanted && line.n_words > 0) {
             substitute_arguments(&line, source);
             if (call_one(call, line.n_words, line.words, &reply) != 0) return true;
         }
     }
-    call->script->pass(call->script, &reply);
+    call->script->forward_reply(call->script, &reply);
     return true;
 }
 
@@ -137,7 +137,7 @@ static const struct loom_command commands[] = {
     {.name = "pushcap",
      .run = run_pushcap,
      .arity = 4,
-     .flags = LOOM_CMD_CALLS,
+     .flags = LOOM_CMD_SCRIPT,
      .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
      .syntax = "key cap element",
      .summary = "Pushes an element onto a list, and trims the list to its newest elements."},
@@ -149,5 +149,6 @@ static const struct loom_command_ops ops = {
     .struct_size = sizeof ops, LOOM_COMMANDS(tables), .language = &language};
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",
-            LOOM_OFFER_COMMANDS("macro", "A scripting language for EVAL with one command per line.",
-                                &ops))
+            LOOM_PROVIDES_COMMANDS("macro",
+                                   "A scripting language for EVAL with one command per line.",
+                                   &ops))

@@ -21,35 +21,35 @@ struct settings {
 
 /* A value is an 8-byte integer. The host calls is_valid() on values from a snapshot before any
  * command reads them. */
-static bool is_valid(struct loom_span packed) { return packed.bytes == sizeof(int64_t); }
+static bool is_valid(struct loom_slice packed) { return packed.len == sizeof(int64_t); }
 
 static const struct loom_type type = {
-    .struct_size = sizeof type, .version = 1, .name = "tally", .check = is_valid};
+    .struct_size = sizeof type, .version = 1, .name = "tally", .validate = is_valid};
 
 /* read_sum() stores the key's sum in *ret, or 0 if the key does not exist. Like the host's
  * functions, it has already written an error reply if it does not return 0. */
 static int read_sum(struct loom_call *call, int64_t *ret)
 {
-    struct loom_held held;
-    int rc = loom_look(call, 0, &type, &held);
+    struct loom_value held;
+    int rc = loom_value_get(call, 0, &type, &held);
 
     *ret = 0;
-    if (rc == 0 && held.packed.at != NULL) memcpy(ret, held.packed.at, sizeof *ret);
+    if (rc == 0 && held.packed.data != NULL) memcpy(ret, held.packed.data, sizeof *ret);
     return rc;
 }
 
 static void write_sum(struct loom_call *call, int64_t sum, const char *event)
 {
-    const struct loom_span packed = {(const char *)&sum, sizeof sum};
+    const struct loom_slice packed = {(const char *)&sum, sizeof sum};
 
-    if (loom_write(call, 0, &type, packed, LOOM_KEEP_TTL) != 0) return;
-    loom_notify(call, 0, LOOM_EVENT_MODULE, event);
+    if (loom_value_set(call, 0, &type, packed, LOOM_KEEP_TTL) != 0) return;
+    loom_key_notify(call, 0, LOOM_EVENT_MODULE, event);
     loom_reply_int(call, sum);
 }
 
 static int read_count(struct loom_call *call, uint32_t argument, int64_t *ret)
 {
-    if (loom_to_int(call, call->argv[argument], ret) != 0) return LOOM_E_INVALID;
+    if (loom_parse_int(call, call->argv[argument], ret) != 0) return LOOM_E_INVALID;
     return *ret >= 0
                ? 0
                : loom_reply_error(call, "ERR invalid argument: the number must not be negative");
@@ -113,7 +113,7 @@ static const struct loom_command commands[] = {
     {.name = "tally.take",
      .run = run_take,
      .arity = 4,
-     .flags = LOOM_CMD_GROWS | LOOM_CMD_BLOCKS,
+     .flags = LOOM_CMD_GROWS | LOOM_CMD_BLOCKING,
      .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
      .syntax = "key count milliseconds",
      .summary = "Subtracts from a tally, and blocks until its sum is large enough."},
@@ -125,13 +125,14 @@ static const struct loom_command commands[] = {
      .syntax = "key",
      .summary = "Sets a tally to zero.",
      /* The old sum is not revealed, so the write permission is enough. */
-     .acl = {.categories = LOOM_CATEGORY_DANGEROUS, .first_key = LOOM_USE_WRITE}},
+     .acl = {.categories = LOOM_CATEGORY_DANGEROUS, .first_key = LOOM_PERM_WRITE}},
     {0},
 };
 static const struct loom_command *const tables[] = {commands, NULL};
 
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(LOOM_CLUSTER, U32, "ceiling", struct settings, ceiling, "1000000", 1, 4e9,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_CLUSTER_WIDE, U32, "ceiling", struct settings, ceiling, "1000000",
+                      1, 4e9,
                       "The maximum sum of a tally. It must be the same on all nodes of a cluster."),
     LOOM_OPTION_END,
 };
@@ -145,5 +146,5 @@ static const struct loom_command_ops ops = {
 };
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",
-            LOOM_OFFER_COMMANDS("tally", "Counters with an upper limit that clients can block on.",
-                                &ops))
+            LOOM_PROVIDES_COMMANDS("tally",
+                                   "Counters with an upper limit that clients can block on.", &ops))

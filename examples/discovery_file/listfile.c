@@ -24,15 +24,15 @@ static void read_peers(void *self)
     size_t n = 0;
 
     if (file == NULL) {
-        d->sink->failed(d->sink->to, LOOM_E_IO, "cannot open the peer list file");
+        d->sink->failed(d->sink->ctx, LOOM_E_IO, "cannot open the peer list file");
         return;
     }
     for (; n < PEERS_MAX && fscanf(file, "%127s %127s %hu", d->names[n], d->hosts[n], &port) == 3;
          n++)
         d->peers[n] = (struct loom_peer)LOOM_PEER(d->names[n], d->hosts[n], port);
-    if (feof(file) || n == PEERS_MAX) d->sink->found(d->sink->to, d->peers, n);
+    if (feof(file) || n == PEERS_MAX) d->sink->set_peers(d->sink->ctx, d->peers, n);
     else
-        d->sink->failed(d->sink->to, LOOM_E_INVALID,
+        d->sink->failed(d->sink->ctx, LOOM_E_INVALID,
                         "invalid line in the peer list file: expected \"name host port\"");
     fclose(file);
 }
@@ -40,8 +40,8 @@ static void read_peers(void *self)
 static int check(const void *self, const struct loom_host *host)
 {
     if (((const struct discovery *)self)->path[0] == '/') return 0;
-    return host->fail(host, LOOM_E_CONFIG, "path",
-                      "expected an absolute path, which begins with /");
+    return host->set_error(host, LOOM_E_CONFIG, "path",
+                           "expected an absolute path, which begins with /");
 }
 
 static int init(void *self, const struct loom_host *host, const struct loom_discovery_sink *sink)
@@ -49,8 +49,8 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
     const struct loom_loop *loop = host->extension(host, LOOM_EXT_LOOP);
 
     if (loop == NULL)
-        return host->fail(host, LOOM_E_UNSUPPORTED, NULL,
-                          "the host does not provide the extension " LOOM_EXT_LOOP);
+        return host->set_error(host, LOOM_E_UNSUPPORTED, NULL,
+                               "the host does not provide the extension " LOOM_EXT_LOOP);
     ((struct discovery *)self)->sink = sink;
     if (loop->timer(host, 1000, 1000, read_peers, self) == 0) return LOOM_E_NOMEM;
     read_peers(self);
@@ -62,7 +62,7 @@ static void fini(void *self) { (void)self; }
 
 static const struct loom_option options[] = {
     LOOM_OPTION_FLAGS(
-        LOOM_REQUIRED, STR, "path", struct discovery, path, "/etc/loomcache/peers", 0, 0,
+        LOOM_OPTION_REQUIRED, STR, "path", struct discovery, path, "/etc/loomcache/peers", 0, 0,
         "The absolute path of a file that lists one node per line, as: name host port."),
     LOOM_OPTION_END,
 };
@@ -71,11 +71,11 @@ static const struct loom_discovery_ops ops = {
     .struct_size = sizeof ops,
     .instance_size = sizeof(struct discovery),
     .options = options,
-    .check = check,
+    .validate_options = check,
     .init = init,
     .fini = fini,
     .refresh = read_peers,
 };
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",
-            LOOM_OFFER_DISCOVERY("listfile", "Reads the peers from a file.", &ops))
+            LOOM_PROVIDES_DISCOVERY("listfile", "Reads the peers from a file.", &ops))

@@ -32,7 +32,7 @@ static void fini(void *self) { (void)self; }
  * includes a large value or a collection that is stored outside the entry. */
 static uint64_t size_of(const struct policy *policy, const loom_entry *e)
 {
-    return policy->env->charged(policy->host, e);
+    return policy->env->memory_usage(policy->host, e);
 }
 
 static void inserted(void *self, loom_entry *e, uint64_t hash)
@@ -47,12 +47,12 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     struct policy *policy = self;
 
     (void)hash;
-    if (why == LOOM_EVICTED) loom_count(policy->evicted_bytes, size_of(policy, e));
+    if (why == LOOM_REMOVAL_EVICTED) loom_counter_add(policy->evicted_bytes, size_of(policy, e));
 }
 
 /* evict() returns the next victim. sample() returns only entries that belong to this policy and are
  * not already claimed for eviction. */
-static loom_entry *evict(void *self, struct loom_room *room)
+static loom_entry *evict(void *self, struct loom_evict_request *room)
 {
     struct policy *policy = self;
     (void)room;
@@ -95,4 +95,4 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("random_c", "Evicts the largest of a few random entries.", &ops))
+            LOOM_PROVIDES_EVICTION("random_c", "Evicts the largest of a few random entries.", &ops))

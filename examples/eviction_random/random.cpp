@@ -21,7 +21,7 @@ struct Policy {
     uint64_t *evicted_bytes; // A metric that this policy registers.
 
     // Unlike loom_entry_bytes(), charged() includes a value that is stored outside the entry.
-    uint64_t size_of(const loom_entry *e) const noexcept { return env->charged(host, e); }
+    uint64_t size_of(const loom_entry *e) const noexcept { return env->memory_usage(host, e); }
 
     static Policy &of(void *self) noexcept { return *static_cast<Policy *>(self); }
 };
@@ -46,10 +46,10 @@ void removed(void *self, loom_entry *e, uint64_t, loom_removal why) noexcept
 {
     const Policy &policy = Policy::of(self);
 
-    if (why == LOOM_EVICTED) loom_count(policy.evicted_bytes, policy.size_of(e));
+    if (why == LOOM_REMOVAL_EVICTED) loom_counter_add(policy.evicted_bytes, policy.size_of(e));
 }
 
-loom_entry *evict(void *self, loom_room *) noexcept
+loom_entry *evict(void *self, loom_evict_request *) noexcept
 {
     const Policy &policy = Policy::of(self);
     std::array<loom_entry *, draws_max> drawn;
@@ -89,4 +89,5 @@ const loom_eviction_ops ops = [] {
 } // namespace
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("random_cpp", "Evicts the largest of a few random entries.", &ops))
+            LOOM_PROVIDES_EVICTION("random_cpp", "Evicts the largest of a few random entries.",
+                                   &ops))

@@ -12,7 +12,7 @@ struct exporter {
     uint32_t port; /* The host sets this option. */
     /* CONFIG SET may change this option, so it is read again for each request. */
     const char *prefix;
-    const struct loom_metrics_source *source;
+    const struct loom_metrics *source;
 };
 
 static int write_text(const struct loom_sink *out, const char *text)
@@ -41,24 +41,24 @@ static int page(void *self, const struct loom_sink *out)
 {
     const struct exporter *exporter = self;
     size_t n, n_written = 0;
-    const struct loom_metric *const *all = exporter->source->sample(exporter->source->from, &n);
+    const struct loom_metric *const *all = exporter->source->collect(exporter->source->ctx, &n);
     int rc = write_text(out, "{");
 
     for (size_t i = 0; rc == 0 && i < n; i++)
-        if (all[i]->kind <= LOOM_GAUGE &&
+        if (all[i]->kind <= LOOM_METRIC_GAUGE &&
             strncmp(all[i]->name, exporter->prefix, strlen(exporter->prefix)) == 0)
             rc = write_metric(out, all[i], n_written++ == 0);
     return rc == 0 && write_text(out, "\n}\n") == 0 ? 200 : 500;
 }
 
-static int init(void *self, const struct loom_host *host, const struct loom_metrics_source *source)
+static int init(void *self, const struct loom_host *host, const struct loom_metrics *source)
 {
     const struct loom_http *http = host->extension(host, LOOM_EXT_HTTP);
     struct exporter *exporter = self;
 
     if (http == NULL)
-        return host->fail(host, LOOM_E_UNSUPPORTED, NULL,
-                          "the host does not provide the extension " LOOM_EXT_HTTP);
+        return host->set_error(host, LOOM_E_UNSUPPORTED, NULL,
+                               "the host does not provide the extension " LOOM_EXT_HTTP);
     exporter->source = source;
     return http->serve(host, "localhost", exporter->port, "/metrics.json", "application/json", page,
                        exporter);
@@ -70,7 +70,7 @@ static void fini(void *self) { (void)self; }
 static const struct loom_option options[] = {
     LOOM_OPTION(U32, "port", struct exporter, port, "9091", 1, 65535,
                 "The TCP port that serves /metrics.json."),
-    LOOM_OPTION_FLAGS(LOOM_LIVE, STR, "prefix", struct exporter, prefix, "", 0, 0,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, STR, "prefix", struct exporter, prefix, "", 0, 0,
                       "Only metrics with this name prefix are exported. Empty means all metrics."),
     LOOM_OPTION_END,
 };
@@ -84,4 +84,4 @@ static const struct loom_exporter_ops ops = {
 };
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",
-            LOOM_OFFER_EXPORTER("jsonpage", "Serves the metrics as JSON.", &ops))
+            LOOM_PROVIDES_EXPORTER("jsonpage", "Serves the metrics as JSON.", &ops))

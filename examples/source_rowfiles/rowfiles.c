@@ -169,4 +169,4 @@ static const struct loom_source_ops ops = {
 };
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",
-            LOOM_OFFER_SOURCE("rowfiles", "Keeps each row in a file.", &ops))
+            LOOM_PROVIDES_SOURCE("rowfiles", "Keeps each row in a file.", &ops))

@@ -31,14 +31,14 @@ static const char *path_of(const struct backend *b, uint64_t place, char ret[PAT
     return ret;
 }
 
-static void put(void *self, struct loom_io *const *all, size_t n)
+static void put(void *self, struct loom_storage_io *const *all, size_t n)
 {
     struct backend *b = self;
     char path[PATH_BYTES];
 
     for (size_t i = 0; i < n; i++) {
-        struct loom_io *io = all[i];
-        FILE *file = fopen(path_of(b, io->place = ++b->last_place, path), "wxe");
+        struct loom_storage_io *io = all[i];
+        FILE *file = fopen(path_of(b, io->location = ++b->last_place, path), "wxe");
         bool is_whole =
             file != NULL && fwrite(io->value, 1, io->value_bytes, file) == io->value_bytes;
 
@@ -50,13 +50,13 @@ static void put(void *self, struct loom_io *const *all, size_t n)
 
 /* get() runs on several threads, concurrently with put() and drop(). It needs no lock, because it
  * reads no state that they modify. */
-static void get(void *self, struct loom_io *const *all, size_t n)
+static void get(void *self, struct loom_storage_io *const *all, size_t n)
 {
     char path[PATH_BYTES];
 
     for (size_t i = 0; i < n; i++) {
-        struct loom_io *io = all[i];
-        FILE *file = fopen(path_of(self, io->place, path), "re");
+        struct loom_storage_io *io = all[i];
+        FILE *file = fopen(path_of(self, io->location, path), "re");
 
         if (file == NULL || fread(io->value, 1, io->value_bytes, file) != io->value_bytes)
             io->result = LOOM_E_IO;
@@ -64,11 +64,11 @@ static void get(void *self, struct loom_io *const *all, size_t n)
     }
 }
 
-static void drop(void *self, struct loom_io *const *all, size_t n)
+static void drop(void *self, struct loom_storage_io *const *all, size_t n)
 {
     char path[PATH_BYTES];
 
-    for (size_t i = 0; i < n; i++) unlink(path_of(self, all[i]->place, path));
+    for (size_t i = 0; i < n; i++) unlink(path_of(self, all[i]->location, path));
 }
 
 /* charge() estimates the disk usage of a value: whole 4 KiB blocks, plus 512 bytes for the inode
@@ -95,7 +95,7 @@ static int check(const void *self, const struct loom_host *host)
     const char *dir = ((const struct backend *)self)->dir;
 
     if (*dir != '\0' && strlen(dir) < PATH_BYTES - 64 && strpbrk(dir, "*?[\\") == NULL) return 0;
-    return host->fail(host, LOOM_E_CONFIG, "dir", "expected a path without any of * ? [ \\");
+    return host->set_error(host, LOOM_E_CONFIG, "dir", "expected a path without any of * ? [ \\");
 }
 
 static int init(void *self, const struct loom_host *host, const struct loom_storage_env *env)
@@ -107,11 +107,11 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
     if (env->capacity_bytes == 0) return 0;
     if ((mkdir(b->dir, 0700) != 0 && errno != EEXIST) ||
         (b->lock_fd = open(b->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC)) < 0)
-        return host->fail(host, LOOM_E_IO, "dir", "%s", strerror(errno));
+        return host->set_error(host, LOOM_E_IO, "dir", "%s", strerror(errno));
     if (flock(b->lock_fd, LOCK_EX | LOCK_NB) != 0) {
         close(b->lock_fd);
-        return host->fail(host, LOOM_E_BUSY, "dir",
-                          "cannot lock the directory: another node is using it");
+        return host->set_error(host, LOOM_E_BUSY, "dir",
+                               "cannot lock the directory: another node is using it");
     }
     remove_values(b); /* A node that crashed may have left files. */
     return 0;
@@ -127,7 +127,7 @@ static void fini(void *self)
 }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(LOOM_REQUIRED, STR, "dir", struct backend, dir, "values", 0, 0,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_REQUIRED, STR, "dir", struct backend, dir, "values", 0, 0,
                       "The directory for the value files. It is created if it does not exist."),
     LOOM_OPTION_END,
 };
@@ -136,14 +136,14 @@ static const struct loom_storage_ops ops = {
     .struct_size = sizeof ops,
     .instance_size = sizeof(struct backend),
     .options = options,
-    .check = check,
+    .validate_options = check,
     .init = init,
     .fini = fini,
     .put = put,
     .get = get,
-    .drop = drop,
-    .charge = charge,
+    .remove = drop,
+    .stored_size = charge,
 };
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",
-            LOOM_OFFER_STORAGE("perfile", "Stores each value in a file.", &ops))
+            LOOM_PROVIDES_STORAGE("perfile", "Stores each value in a file.", &ops))

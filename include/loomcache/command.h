@@ -8,13 +8,13 @@
  * COMMAND, MULTI, scripts, statistics, the write-ahead log (WAL) and forwarding to other nodes.
  *
  * Determinism. A command runs once, on the leader, and the host logs its effects. It need not be
- * deterministic, with one exception. If it calls change() on an object whose type has no patch()
- * (type.h), the host may log the command itself. run() is then called again on every replica, and
- * during recovery after a restart. The effect of such a command must depend only on the data, the
- * arguments, call->now_ms and loom_random(). It must not depend on a clock, a memory address, the
- * thread or the locale. Hosts before ABI 1.4 repeat every write command in this way.
+ * deterministic, with one exception. If it calls object_modify() on an object whose type has no
+ * patch() (type.h), the host may log the command itself. run() is then called again on every
+ * replica, and during recovery after a restart. The effect of such a command must depend only on
+ * the data, the arguments, call->now_ms and loom_random(). It must not depend on a clock, a memory
+ * address, the thread or the locale. Hosts before ABI 1.4 repeat every write command in this way.
  *
- * Thread: run() is an [owner] function (see plugin.h). It runs on any thread, with the partitions
+ * Thread: run() is a [locked] function (see plugin.h). It runs on any thread, with the partitions
  * of its keys locked. The functions of struct loom_call_host may be called only from within that
  * call, on the same thread.
  * Errors: a host function that returns int returns 0 on success. On failure, it writes an error
@@ -43,54 +43,55 @@ enum loom_access { LOOM_KEY_READ = 1, LOOM_KEY_UPDATE, LOOM_KEY_OVERWRITE };
  *
  * Since ABI 1.3, a group other than the first may be empty if it extends from the first optional
  * argument to the last argument, as in "destination [source ...]". */
-struct loom_keys {
+struct loom_key_spec {
     uint8_t access; /* A value of enum loom_access. 0 marks an unused group. */
 
     /* The indexes of the first and the last key argument. A negative `last` counts from the end: -1
      * is the last argument, and -2 is the one before it. */
     int8_t first, last;
     /* If not 0, the argument with this index holds the number of keys, and `last` is ignored. */
-    int8_t count_at;
+    int8_t numkeys_index;
     /* If true, only the first half of the range is keys. In XREAD, the other half is ids. */
-    bool half;
+    bool first_half;
 
-    /* If `after` is not NULL, it is a keyword such as "store" or "streams". The host searches for
-     * it from the argument search_from onward, ignoring case. Then first, count_at and last (unless
-     * it is negative) are relative to the position of the keyword. */
+    /* If `keyword` is not NULL, it is a keyword such as "store" or "streams". The host searches for
+     * it from the argument search_from onward, ignoring case. Then first, numkeys_index and last
+     * (unless it is negative) are relative to the position of the keyword. */
     int8_t search_from;
-    const char *after;
+    const char *keyword;
 };
 
-/* LOOM_KEY_GROUPS is the maximum number of key groups of one command. */
-#define LOOM_KEY_GROUPS 3
+/* LOOM_KEY_SPECS_MAX is the maximum number of key groups of one command. */
+#define LOOM_KEY_SPECS_MAX 3
 
-/* These macros initialize a struct loom_keys. LOOM_KEYS() declares a range of arguments as keys,
- * and LOOM_KEY() declares the single argument at_. With LOOM_KEYS_COUNTED(), the argument count_at_
- * holds the number of keys, and the keys follow it. */
+/* These macros initialize a struct loom_key_spec. LOOM_KEYS() declares a range of arguments as
+ * keys, and LOOM_KEY() declares the single argument index_. With LOOM_KEYS_COUNTED(), the argument
+ * numkeys_index_ holds the number of keys, and the keys follow it. */
 #define LOOM_KEYS(access_, first_, last_) {.access = access_, .first = first_, .last = last_}
-#define LOOM_KEY(access_, at_) LOOM_KEYS(access_, at_, at_)
-#define LOOM_KEYS_COUNTED(access_, count_at_)                                                      \
-    {.access = access_, .first = (count_at_) + 1, .count_at = count_at_}
+#define LOOM_KEY(access_, index_) LOOM_KEYS(access_, index_, index_)
+#define LOOM_KEYS_COUNTED(access_, numkeys_index_)                                                 \
+    {.access = access_, .first = (numkeys_index_) + 1, .numkeys_index = numkeys_index_}
 
 enum loom_command_flag {
     LOOM_CMD_FAST = 1, /* The command takes O(1) or O(log n) time. */
     /* The command may need more memory. It is refused with -OOM if none is available. */
     LOOM_CMD_GROWS = 2,
-    LOOM_CMD_BLOCKS = 4, /* The command may call loom_block(). */
+    LOOM_CMD_BLOCKING = 4, /* The command may call loom_block(). */
 
     /* The next three flags declare an argument that is an absolute Unix time. Clients compute such
      * a time from the system clock, which may have been stepped. The node that receives the command
      * converts the argument to the clock of call->now_ms. The key must be argument 1. */
-    LOOM_CMD_AT_S = 8,       /* Argument 2 is a Unix time in seconds. */
-    LOOM_CMD_AT_MS = 16,     /* Argument 2 is a Unix time in milliseconds. */
-    LOOM_CMD_AT_OPTION = 32, /* A Unix time may follow EXAT or PXAT, before any FIELDS keyword. */
+    LOOM_CMD_UNIXTIME_S = 8,   /* Argument 2 is a Unix time in seconds. */
+    LOOM_CMD_UNIXTIME_MS = 16, /* Argument 2 is a Unix time in milliseconds. */
+    /* A Unix time may follow EXAT or PXAT, before any FIELDS keyword. */
+    LOOM_CMD_UNIXTIME_OPTION = 32,
 
     /* Since ABI 1.1. The command calls other commands (script.h). It cannot be a subcommand, have
-     * subcommands, or have LOOM_CMD_BLOCKS. */
-    LOOM_CMD_CALLS = 64,
+     * subcommands, or have LOOM_CMD_BLOCKING. */
+    LOOM_CMD_SCRIPT = 64,
 
-    /* Since ABI 1.2. The command works on strings. It cannot use objects, LOOM_CMD_BLOCKS or
-     * LOOM_CMD_CALLS.
+    /* Since ABI 1.2. The command works on strings. It cannot use objects, LOOM_CMD_BLOCKING or
+     * LOOM_CMD_SCRIPT.
      *
      * The host does not reserve an estimated amount of memory before such a command. Instead, each
      * write frees the memory that it needs, and may evict any key to do so. A write therefore
@@ -100,7 +101,7 @@ enum loom_command_flag {
      *
      * With LOOM_CMD_GROWS, the host may first call run() as a dry run to measure the memory that
      * the command needs. In a dry run, the reply is discarded, writes are measured but not applied,
-     * and loom_edit() and loom_edit_argument() fail. */
+     * and loom_edit() and loom_string_setrange_arg() fail. */
     LOOM_CMD_STRINGS = 128,
 
     /* The command may store far more bytes than its arguments contain. This flag requires
@@ -108,21 +109,21 @@ enum loom_command_flag {
     LOOM_CMD_EXPANDS = 256,
 
     /* Each key is followed by its value, as in MSET. Either the pairs begin at argument 1, or
-     * argument 1 is their count. The first write_argument() fails if any of the values is too large
-     * for the memory limit. With LOOM_CMD_AT_OPTION, the host looks for the time after the last
-     * value. */
-    LOOM_CMD_PAIRS = 512,
+     * argument 1 is their count. The first string_set_arg() fails if any of the values is too large
+     * for the memory limit. With LOOM_CMD_UNIXTIME_OPTION, the host looks for the time after the
+     * last value. */
+    LOOM_CMD_KEY_VALUE_PAIRS = 512,
 
     /* The command does not read the values of its keys, so the host does not prefetch values that
      * are in a storage backend (storage.h). If the command reads one anyway, it waits for the disk
      * while it holds its locks. */
-    LOOM_CMD_BLIND = 1024,
+    LOOM_CMD_NO_VALUE_READ = 1024,
 
-    /* Since ABI 1.7. The command calls loom_reserve() before it creates or enlarges a value, so the
-     * host does not estimate its memory from its arguments. The host may first call run() as a dry
-     * run, in which the reply is discarded, and loom_reserve() and loom_change() fail. This flag
-     * requires LOOM_CMD_GROWS, and excludes LOOM_CMD_STRINGS, LOOM_CMD_BLOCKS and
-     * LOOM_CMD_CALLS. */
+    /* Since ABI 1.7. The command calls loom_key_reserve() before it creates or enlarges a value, so
+     * the host does not estimate its memory from its arguments. The host may first call run() as a
+     * dry run, in which the reply is discarded, and loom_key_reserve() and loom_object_modify()
+     * fail. This flag requires LOOM_CMD_GROWS, and excludes LOOM_CMD_STRINGS, LOOM_CMD_BLOCKING and
+     * LOOM_CMD_SCRIPT. */
     LOOM_CMD_RESERVES = 2048
 };
 
@@ -157,12 +158,13 @@ enum loom_category {
 
 /* This enum specifies the ACL permission that a user needs on a key: read (%R), write (%W) or both.
  * It affects only authorization. Locking and logging depend on enum loom_access. Since ABI 1.3. */
-enum loom_key_use {
-    LOOM_USE_DEFAULT, /* LOOM_KEY_READ needs %R, LOOM_KEY_OVERWRITE %W, and LOOM_KEY_UPDATE both. */
-    LOOM_USE_READ,    /* Needs %R: the command returns or copies the key's data. */
-    LOOM_USE_WRITE,   /* Needs %W: the command modifies the key without revealing its data. */
-    LOOM_USE_READ_WRITE,
-    LOOM_USE_METADATA /* Needs %R or %W: only the key's existence, type or size is revealed. */
+enum loom_permission {
+    /* LOOM_KEY_READ needs %R, LOOM_KEY_OVERWRITE %W, and LOOM_KEY_UPDATE both. */
+    LOOM_PERM_DEFAULT,
+    LOOM_PERM_READ,  /* Needs %R: the command returns or copies the key's data. */
+    LOOM_PERM_WRITE, /* Needs %W: the command modifies the key without revealing its data. */
+    LOOM_PERM_READ_WRITE,
+    LOOM_PERM_METADATA /* Needs %R or %W: only the key's existence, type or size is revealed. */
 };
 
 /* This struct describes a command for ACL rules. Zeros select the defaults. All nodes of a
@@ -172,7 +174,7 @@ struct loom_acl {
     /* Bits of enum loom_category. They are added to the categories that the host derives from the
      * command's group, flags and keys. @slow replaces @fast, and @fast replaces @slow. */
     uint32_t categories;
-    uint8_t first_key, other_keys; /* The enum loom_key_use of key 0, and of all later keys. */
+    uint8_t first_key, other_keys; /* The enum loom_permission of key 0, and of all later keys. */
 
     /* NULL, or lowercase option names separated by spaces. If one of them appears among the
      * optional arguments, every key needs both the read and the write permission. SET uses
@@ -181,12 +183,12 @@ struct loom_acl {
 };
 
 /* These macros are used inside the initializer of a struct loom_command. LOOM_ACL_DEFAULT selects
- * the default ACL values, and ends a positional initializer without a compiler warning. LOOM_USES()
- * sets the enum loom_key_use of all keys. LOOM_USES_KEYS() sets it separately for the first key and
- * for the other keys. */
+ * the default ACL values, and ends a positional initializer without a compiler warning.
+ * LOOM_PERMS() sets the enum loom_permission of all keys. LOOM_PERMS_BY_KEY() sets it separately
+ * for the first key and for the other keys. */
 #define LOOM_ACL_DEFAULT .acl = {0}
-#define LOOM_USES(use) LOOM_USES_KEYS(use, use)
-#define LOOM_USES_KEYS(first, others) .acl.first_key = (first), .acl.other_keys = (others)
+#define LOOM_PERMS(use) LOOM_PERMS_BY_KEY(use, use)
+#define LOOM_PERMS_BY_KEY(first, others) .acl.first_key = (first), .acl.other_keys = (others)
 
 /* This struct defines one command or subcommand. The struct and its strings must be static.
  *
@@ -203,13 +205,13 @@ struct loom_command {
      * example "xinfo|stream". */
     const char *name;
 
-    /* [owner] run() executes the command and must write exactly one reply. The host has already
+    /* [locked] run() executes the command and must write exactly one reply. The host has already
      * checked the arity and the user's permissions. `call` is valid until run() returns. */
     void (*run)(struct loom_call *call);
     int32_t arity;  /* The number of arguments, including the name. -n means at least n. */
     uint32_t flags; /* Bits of enum loom_command_flag, and optionally LOOM_CMD_SINCE(). */
     /* The groups of key arguments. Unused groups are zeroed and come last. */
-    struct loom_keys keys[LOOM_KEY_GROUPS];
+    struct loom_key_spec keys[LOOM_KEY_SPECS_MAX];
     /* For COMMAND DOCS: the Redis version that introduced the command, or NULL. */
     const char *since;
     /* The arguments after the name, such as "key increment [MAX limit]", or NULL. */
@@ -217,8 +219,8 @@ struct loom_command {
     const char *summary; /* A one-sentence description. It must not be NULL. */
 
     /* The subcommands, followed by a zeroed element. Argument 1 selects one of them. Set exactly
-     * one of `run` and `children`. */
-    const struct loom_command *children;
+     * one of `run` and `subcommands`. */
+    const struct loom_command *subcommands;
     /* --- 1.0 --- */
     struct loom_acl acl; /* Subcommands do not inherit this field. */
     /* --- 1.3 --- */
@@ -230,7 +232,7 @@ struct loom_command {
  * An epoch is a version number for the behavior of the plugin's commands, from 1 to 255. The value
  * 0 means 1. Increase `epoch` when you add a command (and mark it with LOOM_CMD_SINCE), or when a
  * command may give a different result for the same data. Keep the old behavior for calls with an
- * older call->epoch, down to epoch_least. This is necessary because the nodes of a cluster are
+ * older call->epoch, down to min_epoch. This is necessary because the nodes of a cluster are
  * upgraded one at a time, and because the WAL is replayed long after it was written. One build
  * supports at most eight epochs.
  *
@@ -239,10 +241,10 @@ struct loom_command {
 struct loom_command_ops {
     LOOM_OPS_HEAD;
     /* The newest and the oldest epoch that this build supports. */
-    uint32_t epoch, epoch_least;
+    uint32_t epoch, min_epoch;
 
     /* sizeof(struct loom_command). LOOM_COMMANDS() sets this field and the next. */
-    uint64_t row_size;
+    uint64_t command_size;
     /* An array of command tables that ends with NULL. Each table ends with a zeroed element. */
     const struct loom_command *const *commands;
     /* The remaining fields are optional. `type` is the data type that the plugin adds (type.h). */
@@ -250,8 +252,8 @@ struct loom_command_ops {
     const char *group; /* The group in COMMAND DOCS, such as "hash". NULL means "module". */
 
     /* [init] init() is called once when the node starts, before any command runs. `host` is valid
-     * until fini() returns. It returns 0, or a negative LOOM_E_* code (see host->fail()), which
-     * stops the node from starting. fini() is not called after a failed init(). */
+     * until fini() returns. It returns 0, or a negative LOOM_E_* code (see host->set_error()),
+     * which stops the node from starting. fini() is not called after a failed init(). */
     int (*init)(void *self, const struct loom_host *host);
 
     /* [init] fini() releases the resources of the instance after the last command has run. */
@@ -277,12 +279,13 @@ struct loom_command_ops {
     /* --- 1.7 --- */
 };
 
-/* LOOM_COMMANDS() initializes row_size and commands in a struct loom_command_ops. */
-#define LOOM_COMMANDS(tables) .row_size = sizeof(struct loom_command), .commands = (tables)
+/* LOOM_COMMANDS() initializes command_size and commands in a struct loom_command_ops. */
+#define LOOM_COMMANDS(tables) .command_size = sizeof(struct loom_command), .commands = (tables)
 
-/* LOOM_OFFER_COMMANDS() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
+/* LOOM_PROVIDES_COMMANDS() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
  * loom_command_ops. */
-#define LOOM_OFFER_COMMANDS(name, about, ops) LOOM_OFFER(LOOM_KIND_COMMAND, name, about, ops)
+#define LOOM_PROVIDES_COMMANDS(name, description, ops)                                             \
+    LOOM_PROVIDES(LOOM_KIND_COMMAND, name, description, ops)
 
 /* ---- a running command ---------------------------------------------------------------------- */
 
@@ -301,7 +304,7 @@ struct loom_call {
     /* The number of arguments, including the command's name, and the number of keys. Keys are
      * numbered from 0, in the order of the key groups in the definition. */
     uint32_t argc, n_keys;
-    const struct loom_span *argv; /* The arguments. They are valid until run() returns. */
+    const struct loom_slice *argv; /* The arguments. They are valid until run() returns. */
 
     /* The Unix time of the call in milliseconds. A replica that repeats the command sees the same
      * time. */
@@ -310,25 +313,25 @@ struct loom_call {
     uint32_t epoch;   /* The epoch of the plugin that determines how this call must behave. */
     /* --- 1.0 --- */
 
-    /* The script interface (script.h) for a command with LOOM_CMD_CALLS and for a language. It is
+    /* The script interface (script.h) for a command with LOOM_CMD_SCRIPT and for a language. It is
      * NULL for other calls. */
     struct loom_script *script;
     /* --- 1.1 --- */
 };
 
-/* This struct receives the value that loom_look() finds: packed bytes or an object (see type.h). If
- * the key does not exist, packed.at and object are both NULL. The value is valid until the key is
- * modified or run() returns. No key is evicted while a command runs, except by the writes of a
- * command with LOOM_CMD_STRINGS. */
-struct loom_held {
-    struct loom_span packed;
+/* This struct receives the value that loom_value_get() finds: packed bytes or an object (see
+ * type.h). If the key does not exist, packed.at and object are both NULL. The value is valid until
+ * the key is modified or run() returns. No key is evicted while a command runs, except by the
+ * writes of a command with LOOM_CMD_STRINGS. */
+struct loom_value {
+    struct loom_slice packed;
     const void *object;
 };
 
 /* This struct refers to an object that the command may modify until run() returns. `at` points to
  * the object_size bytes of the type. The object must allocate all further memory from `heap`. */
 struct loom_object {
-    void *at;
+    void *data;
     struct loom_heap *heap;
 };
 
@@ -340,35 +343,35 @@ struct loom_wait {
     /* The id of a wait queue, chosen by the command. Clients that compete for the same data use the
      * same id, and only the first client of a queue is woken. Use 0 if serving this client takes
      * nothing away from other clients. */
-    uint64_t line;
+    uint64_t queue_id;
 
     /* The client waits only on the first n_keys keys; BLMOVE waits only on its source. 0 means all
      * keys. */
     uint32_t n_keys;
-    bool on_removal; /* If true, the deletion of a key also wakes the client. */
+    bool wake_on_delete; /* If true, the deletion of a key also wakes the client. */
 
     /* If argc is not 0, the host retries the command with these arguments instead of the original
      * arguments. They must name the same keys. XREAD uses this to replace "$" with an id. */
     uint32_t argc;
-    const struct loom_span *argv;
+    const struct loom_slice *argv;
 };
 
 /* This enum specifies how a key lookup is counted. A command should count exactly one of its
  * lookups of each key as an access. Since ABI 1.2. */
-enum loom_as {
-    LOOM_AS_READ,  /* Counts as a hit or a miss, and as an access for the eviction policy. */
-    LOOM_AS_WRITE, /* Counts only as an access for the eviction policy. */
-    LOOM_AS_PEEK   /* Is not counted. Replacing a string counts as an access anyway. */
+enum loom_lookup {
+    LOOM_LOOKUP_READ,   /* Counts as a hit or a miss, and as an access for the eviction policy. */
+    LOOM_LOOKUP_WRITE,  /* Counts only as an access for the eviction policy. */
+    LOOM_LOOKUP_NOTOUCH /* Is not counted. Replacing a string counts as an access anyway. */
 };
 
-/* This enum is the result of loom_find(): the key is absent, holds a string, or holds another
+/* This enum is the result of loom_key_stat(): the key is absent, holds a string, or holds another
  * type. */
-enum loom_holds { LOOM_HOLDS_NOTHING, LOOM_HOLDS_STRING, LOOM_HOLDS_OTHER };
+enum loom_keytype { LOOM_KEYTYPE_NONE, LOOM_KEYTYPE_STRING, LOOM_KEYTYPE_OTHER };
 
-/* This struct receives the metadata that loom_find() returns without reading the value. Both fields
- * are 0 if the key does not exist. */
-struct loom_found {
-    uint64_t bytes;      /* The length of a string in bytes; 0 for other types. */
+/* This struct receives the metadata that loom_key_stat() returns without reading the value. Both
+ * fields are 0 if the key does not exist. */
+struct loom_key_info {
+    uint64_t len;        /* The length of a string in bytes; 0 for other types. */
     uint64_t expires_ms; /* The expiry as a Unix time in milliseconds; 0 if there is none. */
 };
 
@@ -381,24 +384,24 @@ struct loom_found {
 
 /* These are the kinds of reply values. Each enumerator equals its type byte in RESP3. */
 enum loom_reply {
-    LOOM_BULK = '$',
-    LOOM_STATUS = '+', /* A simple string such as "OK". It must not contain CR or LF. */
-    LOOM_DIGITS = ',', /* A double that is already formatted as text: "1.5", "inf". */
-    LOOM_ARRAY = '*',
-    LOOM_MAP = '%', /* A map of n pairs. For RESP2, the host sends maps and sets as arrays. */
-    LOOM_SET = '~',
+    LOOM_REPLY_BULK = '$',
+    LOOM_REPLY_STATUS = '+', /* A simple string such as "OK". It must not contain CR or LF. */
+    LOOM_REPLY_DOUBLE = ',', /* A double that is already formatted as text: "1.5", "inf". */
+    LOOM_REPLY_ARRAY = '*',
+    LOOM_REPLY_MAP = '%', /* A map of n pairs. For RESP2, the host sends maps and sets as arrays. */
+    LOOM_REPLY_SET = '~',
 
     /* Since ABI 1.1, reply_bytes() also accepts the next three kinds. */
     /* A one-line error as one value of the reply. Unlike reply_error(), it does not replace the
      * rest of the reply. */
-    LOOM_SIMPLE_ERROR = '-',
-    LOOM_BIG_NUMBER = '(', /* An integer of any size, as decimal digits. */
+    LOOM_REPLY_SIMPLE_ERROR = '-',
+    LOOM_REPLY_BIG_NUMBER = '(', /* An integer of any size, as decimal digits. */
     /* A three-letter format and a colon, such as "txt:", and then the text. */
-    LOOM_VERBATIM = '=',
+    LOOM_REPLY_VERBATIM = '=',
     /* Since ABI 1.1. The next three kinds occur only in replies that a script parses (script.h). */
-    LOOM_INT = ':',
-    LOOM_BOOL = '#',
-    LOOM_NULL = '_'
+    LOOM_REPLY_INT = ':',
+    LOOM_REPLY_BOOL = '#',
+    LOOM_REPLY_NULL = '_'
 };
 
 /* LOOM_KEEP_TTL, passed as expires_ms, keeps the key's current expiry. */
@@ -438,8 +441,9 @@ struct loom_call_host {
      * The reply functions return no errors, because the host records a failure itself.
      *
      * reply_bytes() copies `bytes` bytes from `at` into the reply as one value. `kind` is
-     * LOOM_BULK, LOOM_STATUS, LOOM_DIGITS, LOOM_SIMPLE_ERROR, LOOM_BIG_NUMBER or LOOM_VERBATIM.
-     * Only LOOM_BULK and LOOM_VERBATIM may contain CR or LF. */
+     * LOOM_REPLY_BULK, LOOM_REPLY_STATUS, LOOM_REPLY_DOUBLE, LOOM_REPLY_SIMPLE_ERROR,
+     * LOOM_REPLY_BIG_NUMBER or LOOM_REPLY_VERBATIM. Only LOOM_REPLY_BULK and LOOM_REPLY_VERBATIM
+     * may contain CR or LF. */
     void (*reply_bytes)(struct loom_call *, enum loom_reply kind, const void *at, size_t bytes);
 
     /* reply_int() writes an integer. */
@@ -448,26 +452,27 @@ struct loom_call_host {
     /* reply_double() writes a double. A RESP2 client receives it as a bulk string. */
     void (*reply_double)(struct loom_call *, double value);
 
-    /* reply_null() writes a null. `kind` is LOOM_BULK or LOOM_ARRAY, and selects which of the two
-     * nulls a RESP2 client receives. */
+    /* reply_null() writes a null. `kind` is LOOM_REPLY_BULK or LOOM_REPLY_ARRAY, and selects which
+     * of the two nulls a RESP2 client receives. */
     void (*reply_null)(struct loom_call *, enum loom_reply kind);
 
-    /* reply_begin() starts an aggregate. `kind` is LOOM_ARRAY, LOOM_SET or LOOM_MAP. The command
-     * must then write n values, or n pairs of values for a map. */
+    /* reply_begin() starts an aggregate. `kind` is LOOM_REPLY_ARRAY, LOOM_REPLY_SET or
+     * LOOM_REPLY_MAP. The command must then write n values, or n pairs of values for a map. */
     void (*reply_begin)(struct loom_call *, enum loom_reply kind, uint64_t n);
 
-    /* reply_later() starts an aggregate with a length that is not known yet. It returns a position
-     * that the command must pass to reply_end() after writing the elements. */
-    size_t (*reply_later)(struct loom_call *);
+    /* reply_defer_len() starts an aggregate with a length that is not known yet. It returns a
+     * position that the command must pass to reply_set_len() after writing the elements. */
+    size_t (*reply_defer_len)(struct loom_call *);
 
-    /* reply_end() completes the aggregate that reply_later() started at the position `place`.
-     * `kind` and n are as for reply_begin(). End nested aggregates from the innermost outward. */
-    void (*reply_end)(struct loom_call *, size_t place, enum loom_reply kind, uint64_t n);
+    /* reply_set_len() completes the aggregate that reply_defer_len() started at the position
+     * `place`. `kind` and n are as for reply_begin(). End nested aggregates from the innermost
+     * outward. */
+    void (*reply_set_len)(struct loom_call *, size_t place, enum loom_reply kind, uint64_t n);
 
-    /* reply_full() returns true if further output would be discarded, because the reply exceeds its
-     * size limit, is an error, or has no client. A loop that only writes output may then stop. The
-     * result differs between replicas, so no write may depend on it. */
-    bool (*reply_full)(struct loom_call *);
+    /* reply_is_full() returns true if further output would be discarded, because the reply exceeds
+     * its size limit, is an error, or has no client. A loop that only writes output may then stop.
+     * The result differs between replicas, so no write may depend on it. */
+    bool (*reply_is_full)(struct loom_call *);
 
     /* reply_error() replaces the whole reply with an error, formatted as by printf() and truncated
      * to 511 bytes. The text begins with the error code and has no leading '-', as in "ERR syntax
@@ -481,73 +486,77 @@ struct loom_call_host {
      * Returns: always LOOM_E_NOMEM. */
     int (*reply_nomem)(struct loom_call *);
 
-    /* look() finds the value of a key that should have the given type, and stores it in *ret. A
-     * string is returned as packed bytes. A missing key is not an error. The lookup counts as
-     * LOOM_AS_READ in a read-only command, and as LOOM_AS_WRITE in a write command.
-     * Ownership: the value is borrowed and read-only. See struct loom_held for its lifetime.
+    /* value_get() finds the value of a key that should have the given type, and stores it in *ret.
+     * A string is returned as packed bytes. A missing key is not an error. The lookup counts as
+     * LOOM_LOOKUP_READ in a read-only command, and as LOOM_LOOKUP_WRITE in a write command.
+     * Ownership: the value is borrowed and read-only. See struct loom_value for its lifetime.
      * Errors: LOOM_E_INVALID (-WRONGTYPE) if the key holds another type; LOOM_E_NOMEM; LOOM_E_IO if
      * the storage backend cannot return the value.
      * Cost: O(1), except that a compressed value is decompressed and copied. */
-    int (*look)(struct loom_call *, uint32_t key, const struct loom_type *, struct loom_held *ret);
+    int (*value_get)(struct loom_call *, uint32_t key, const struct loom_type *,
+                     struct loom_value *ret);
 
-    /* has() returns true if the key exists and holds the given type. It never writes an error, and
-     * does not count as an access for the eviction policy. */
-    bool (*has)(struct loom_call *, uint32_t key, const struct loom_type *type);
+    /* key_has_type() returns true if the key exists and holds the given type. It never writes an
+     * error, and does not count as an access for the eviction policy. */
+    bool (*key_has_type)(struct loom_call *, uint32_t key, const struct loom_type *type);
 
-    /* write() creates the key, or replaces its value of any type, with a copy of `packed`. The
+    /* value_set() creates the key, or replaces its value of any type, with a copy of `packed`. The
      * bytes must not lie inside the key's current value. `type` is NULL or the plugin's own type.
      * Errors: LOOM_E_LIMIT if the value exceeds LOOM_STRING_MAX_BYTES; LOOM_E_NOMEM; with
      * LOOM_CMD_STRINGS, LOOM_E_NOSPACE if the value does not fit within the memory limit. */
-    int (*write)(struct loom_call *, uint32_t key, const struct loom_type *type,
-                 struct loom_span packed, uint64_t expires_ms);
+    int (*value_set)(struct loom_call *, uint32_t key, const struct loom_type *type,
+                     struct loom_slice packed, uint64_t expires_ms);
 
-    /* change() stores in *ret a modifiable reference to the key's object, valid until run()
-     * returns. The key must hold an object, which look() can confirm. If the object is shared, for
-     * example with a checkpoint, the result is a copy of it, so do not keep using the pointer from
-     * look(). The call counts as a write to the key. Make it only if the object will really be
-     * modified.
+    /* object_modify() stores in *ret a modifiable reference to the key's object, valid until run()
+     * returns. The key must hold an object, which value_get() can confirm. If the object is shared,
+     * for example with a checkpoint, the result is a copy of it, so do not keep using the pointer
+     * from value_get(). The call counts as a write to the key. Make it only if the object will
+     * really be modified.
      * Errors: LOOM_E_NOMEM; LOOM_E_CANCELLED in a dry run. */
-    int (*change)(struct loom_call *, uint32_t key, struct loom_object *ret);
+    int (*object_modify)(struct loom_call *, uint32_t key, struct loom_object *ret);
 
-    /* create() stores in *ret a new zeroed object that belongs to no key. `type` must be the
+    /* object_new() stores in *ret a new zeroed object that belongs to no key. `type` must be the
      * plugin's own type, and its object_size must not be 0.
-     * Ownership: the host releases the object when run() returns, unless it was passed to adopt().
+     * Ownership: the host releases the object when run() returns, unless it was passed to
+     * object_store().
      * Errors: LOOM_E_NOMEM. */
-    int (*create)(struct loom_call *, const struct loom_type *type, struct loom_object *ret);
+    int (*object_new)(struct loom_call *, const struct loom_type *type, struct loom_object *ret);
 
-    /* adopt() creates the key, or replaces its value of any type, with an object from create(). An
-     * object can be adopted only once. The command may continue to modify it until run() returns.
+    /* object_store() creates the key, or replaces its value of any type, with an object from
+     * object_new(). An object can be adopted only once. The command may continue to modify it until
+     * run() returns.
      * Errors: LOOM_E_NOMEM. */
-    int (*adopt)(struct loom_call *, uint32_t key, struct loom_object object, uint64_t expires_ms);
+    int (*object_store)(struct loom_call *, uint32_t key, struct loom_object object,
+                        uint64_t expires_ms);
 
-    /* end_at() declares the Unix time in milliseconds at which the key's object becomes empty
-     * because its last element expires. The host deletes the key at that time, even if the key's
-     * own expiry is later. That time is not the key's TTL. ends_ms 0 cancels the deletion. The
-     * command must already have called change() or adopt() for the key.
+    /* object_set_last_expiry() declares the Unix time in milliseconds at which the key's object
+     * becomes empty because its last element expires. The host deletes the key at that time, even
+     * if the key's own expiry is later. That time is not the key's TTL. ends_ms 0 cancels the
+     * deletion. The command must already have called object_modify() or object_store() for the key.
      * Errors: LOOM_E_NOMEM. */
-    int (*end_at)(struct loom_call *, uint32_t key, uint64_t ends_ms);
+    int (*object_set_last_expiry)(struct loom_call *, uint32_t key, uint64_t ends_ms);
 
-    /* remove() deletes a key of any type. It returns false if the key did not exist. */
-    bool (*remove)(struct loom_call *, uint32_t key);
+    /* key_delete() deletes a key of any type. It returns false if the key did not exist. */
+    bool (*key_delete)(struct loom_call *, uint32_t key);
 
-    /* to_int() parses `text` as a signed 64-bit decimal integer, by the rules of Redis, and stores
-     * it in *ret.
+    /* parse_int() parses `text` as a signed 64-bit decimal integer, by the rules of Redis, and
+     * stores it in *ret.
      * Errors: LOOM_E_INVALID ("ERR value is not an integer or out of range"). */
-    int (*to_int)(struct loom_call *, struct loom_span text, int64_t *ret);
+    int (*parse_int)(struct loom_call *, struct loom_slice text, int64_t *ret);
 
     /* random() returns 64 pseudorandom bits, which are not suitable for cryptography. A replica
      * that repeats the command receives the same sequence. */
     uint64_t (*random)(struct loom_call *);
 
-    /* scratch() allocates `bytes` of uninitialized temporary memory, aligned to 16 bytes.
+    /* temp_alloc() allocates `bytes` of uninitialized temporary memory, aligned to 16 bytes.
      * Ownership: the host frees the memory when run() returns.
      * Returns: NULL if memory is exhausted. The error reply has then been written. */
-    void *(*scratch)(struct loom_call *, size_t bytes);
+    void *(*temp_alloc)(struct loom_call *, size_t bytes);
 
     /* block() makes the client wait, and runs the command again from the start when one of its keys
-     * is written. The command must have LOOM_CMD_BLOCKS, and must not have written a key or a reply
-     * yet. After block(), it must write the reply that the client receives on timeout. The host
-     * copies *wait and its arguments.
+     * is written. The command must have LOOM_CMD_BLOCKING, and must not have written a key or a
+     * reply yet. After block(), it must write the reply that the client receives on timeout. The
+     * host copies *wait and its arguments.
      * Returns: true if the client waits. In a transaction or a script, the timeout expires
      * immediately, and the result is false. */
     bool (*block)(struct loom_call *, const struct loom_wait *wait);
@@ -557,59 +566,63 @@ struct loom_call_host {
      * reply. The result differs between nodes, so no write may depend on it. */
     int64_t (*clock_skew_ms)(struct loom_call *);
 
-    /* notify() publishes the keyspace event `name`, such as "lpush", for the key. Call it after the
-     * write. No event is published if the reply is already an error. The host itself publishes
+    /* key_notify() publishes the keyspace event `name`, such as "lpush", for the key. Call it after
+     * the write. No event is published if the reply is already an error. The host itself publishes
      * "new" for a created key and "del" for a removed key. It publishes "del" after the command's
      * next event for that key, or when run() returns. */
-    void (*notify)(struct loom_call *, uint32_t key, enum loom_event event_class, const char *name);
+    void (*key_notify)(struct loom_call *, uint32_t key, enum loom_event event_class,
+                       const char *name);
     /* --- 1.0 --- */
 
     /* reply_bool() writes a boolean. A RESP2 client receives it as the integer 1 or 0. */
     void (*reply_bool)(struct loom_call *, bool value);
     /* --- 1.1 --- */
 
-    /* find() looks up a key of any type without reading its value, and returns whether the key is
-     * absent, a string or another type. It stores the length and the expiry in *ret, unless ret is
-     * NULL. It never fails and never waits for a storage backend. */
-    enum loom_holds (*find)(struct loom_call *, uint32_t key, enum loom_as, struct loom_found *ret);
+    /* key_stat() looks up a key of any type without reading its value, and returns whether the key
+     * is absent, a string or another type. It stores the length and the expiry in *ret, unless ret
+     * is NULL. It never fails and never waits for a storage backend. */
+    enum loom_keytype (*key_stat)(struct loom_call *, uint32_t key, enum loom_lookup,
+                                  struct loom_key_info *ret);
 
-    /* expire() sets the expiry of a key of any type. expires_ms 0 removes the expiry. The function
-     * does nothing if the key does not exist.
+    /* key_set_expiry() sets the expiry of a key of any type. expires_ms 0 removes the expiry. The
+     * function does nothing if the key does not exist.
      * Errors: LOOM_E_NOMEM, or LOOM_E_NOSPACE. */
-    int (*expire)(struct loom_call *, uint32_t key, uint64_t expires_ms);
+    int (*key_set_expiry)(struct loom_call *, uint32_t key, uint64_t expires_ms);
 
-    /* read() stores the key's string in *ret. ret->at is NULL if the key does not exist. Unlike
-     * look(), it makes no second copy of a compressed string after decompressing it.
-     * Ownership: the bytes are borrowed until the next read(), the next write to any key, or the
-     * end of run().
+    /* string_get() stores the key's string in *ret. ret->at is NULL if the key does not exist.
+     * Unlike value_get(), it makes no second copy of a compressed string after decompressing it.
+     * Ownership: the bytes are borrowed until the next string_get(), the next write to any key, or
+     * the end of run().
      * Errors: LOOM_E_INVALID (-WRONGTYPE); LOOM_E_NOMEM; LOOM_E_IO from a storage backend. */
-    int (*read)(struct loom_call *, uint32_t key, enum loom_as, struct loom_span *ret);
+    int (*string_get)(struct loom_call *, uint32_t key, enum loom_lookup, struct loom_slice *ret);
 
-    /* reply_string() writes the key's string as one value of the reply, or a null if the key does
+    /* reply_value() writes the key's string as one value of the reply, or a null if the key does
      * not exist. A large string is sent without being copied, and a later write to the key does not
      * affect the reply.
      * Returns: false if the key holds another type or its value cannot be read. An error is then
      * written as this one value, and the rest of the reply is kept. */
-    bool (*reply_string)(struct loom_call *, uint32_t key, enum loom_as);
+    bool (*reply_value)(struct loom_call *, uint32_t key, enum loom_lookup);
 
-    /* reply_part() is like reply_string(), but writes at most `bytes` bytes, starting at the byte
-     * offset `from`. The range is clipped to the string. The call does not count as an access. */
-    bool (*reply_part)(struct loom_call *, uint32_t key, uint64_t from, uint64_t bytes);
+    /* reply_value_range() is like reply_value(), but writes at most `bytes` bytes, starting at the
+     * byte offset `from`. The range is clipped to the string. The call does not count as an
+     * access. */
+    bool (*reply_value_range)(struct loom_call *, uint32_t key, uint64_t from, uint64_t bytes);
 
-    /* write_argument() is like write() for a string with the contents of call->argv[arg]. A large
-     * argument is not copied: its receive buffer becomes the value. The errors are the same as for
-     * write(). */
-    int (*write_argument)(struct loom_call *, uint32_t key, uint32_t arg, uint64_t expires_ms);
+    /* string_set_arg() is like value_set() for a string with the contents of call->argv[arg]. A
+     * large argument is not copied: its receive buffer becomes the value. The errors are the same
+     * as for value_set(). */
+    int (*string_set_arg)(struct loom_call *, uint32_t key, uint32_t arg, uint64_t expires_ms);
 
-    /* build() is like write() for a string of `bytes` bytes that the callback fill() generates
-     * directly in its final buffer. The host calls fill() before build() returns, with that buffer
-     * as `at` and with `arg` unchanged. fill() may read any declared key, including the
-     * destination, but must not write to any. It returns 0, or the error code of a host function
-     * that failed. A dry run does not call fill().
-     * Errors: the same as for write(), or the result of fill(). The key is unchanged if fill()
+    /* string_build() is like value_set() for a string of `bytes` bytes that the callback fill()
+     * generates directly in its final buffer. The host calls fill() before string_build() returns,
+     * with that buffer as `at` and with `arg` unchanged. fill() may read any declared key,
+     * including the destination, but must not write to any. It returns 0, or the error code of a
+     * host function that failed. A dry run does not call fill().
+     * Errors: the same as for value_set(), or the result of fill(). The key is unchanged if fill()
      * fails. */
-    int (*build)(struct loom_call *, uint32_t key, uint64_t bytes, uint64_t expires_ms,
-                 int (*fill)(struct loom_call *, char *at, uint64_t bytes, void *arg), void *arg);
+    int (*string_build)(struct loom_call *, uint32_t key, uint64_t bytes, uint64_t expires_ms,
+                        int (*fill)(struct loom_call *, char *at, uint64_t bytes, void *arg),
+                        void *arg);
 
     /* allow() does nothing and returns 0. Hosts before ABI 1.4 counted `bytes` against a quota. */
     int (*allow)(struct loom_call *, uint64_t bytes);
@@ -619,32 +632,32 @@ struct loom_call_host {
      * created. The call counts as a write to the key, but not as an access. It requires
      * LOOM_CMD_STRINGS.
      * Ownership: the pointer is valid until the next call of a host function that takes a key.
-     * Errors: LOOM_E_INVALID (-WRONGTYPE), and the errors of write(). It always fails in a dry
+     * Errors: LOOM_E_INVALID (-WRONGTYPE), and the errors of value_set(). It always fails in a dry
      * run. */
     int (*edit)(struct loom_call *, uint32_t key, uint64_t bytes, char **ret_at);
 
-    /* edit_argument() is an edit() that copies call->argv[arg] to the byte offset `offset` of the
-     * string, and extends the string if necessary. The buffer of a large argument may be reused for
-     * the value, so do not read that argument afterward. The requirements and errors are the same
-     * as for edit(). */
-    int (*edit_argument)(struct loom_call *, uint32_t key, uint64_t offset, uint32_t arg);
+    /* string_setrange_arg() is an edit() that copies call->argv[arg] to the byte offset `offset` of
+     * the string, and extends the string if necessary. The buffer of a large argument may be reused
+     * for the value, so do not read that argument afterward. The requirements and errors are the
+     * same as for edit(). */
+    int (*string_setrange_arg)(struct loom_call *, uint32_t key, uint64_t offset, uint32_t arg);
     /* --- 1.2 --- */
 
     /* find_type() returns the data type with the given name, or NULL if no loaded plugin defines
-     * it. The result is static. A type of another plugin may be passed only to has() and look().
-     * Check its version before you interpret its values. */
+     * it. The result is static. A type of another plugin may be passed only to key_has_type() and
+     * value_get(). Check its version before you interpret its values. */
     const struct loom_type *(*find_type)(struct loom_call *, const char *name);
     /* --- 1.3 --- */
 
-    /* note_expired() adds n to the statistic expired_fields. Call it when the command itself has
-     * removed n expired elements from the key's value. */
-    void (*note_expired)(struct loom_call *, uint32_t key, uint64_t n);
+    /* object_report_expired() adds n to the statistic expired_fields. Call it when the command
+     * itself has removed n expired elements from the key's value. */
+    void (*object_report_expired)(struct loom_call *, uint32_t key, uint64_t n);
 
-    /* edit_range() is an edit() for a command that writes only the `n` bytes at the offset `from`.
+    /* string_edit() is an edit() for a command that writes only the `n` bytes at the offset `from`.
      * *ret_at still points to the beginning of the string. The host then saves and logs only that
      * range, where edit() costs time in proportion to the whole string. */
-    int (*edit_range)(struct loom_call *, uint32_t key, uint64_t bytes, uint64_t from, uint64_t n,
-                      char **ret_at);
+    int (*string_edit)(struct loom_call *, uint32_t key, uint64_t bytes, uint64_t from, uint64_t n,
+                       char **ret_at);
 
     /* interrupted() returns true if the command must return now, because it has exceeded
      * server.command_timeout or its script was killed. The error reply has then been written. A
@@ -654,69 +667,72 @@ struct loom_call_host {
     bool (*interrupted)(struct loom_call *);
     /* --- 1.4 --- */
 
-    /* reserve() declares that the key's whole value is about to use `bytes` bytes of memory. Call
-     * it once, before the first write and the first large allocation. It requires
+    /* key_reserve() declares that the key's whole value is about to use `bytes` bytes of memory.
+     * Call it once, before the first write and the first large allocation. It requires
      * LOOM_CMD_RESERVES. If the value fits, the host evicts other keys for it. Values that the
      * command has read stay valid.
      * Errors: LOOM_E_NOSPACE (-OOM) if the value cannot fit within the memory limit, in which case
      * nothing has been evicted; LOOM_E_CANCELLED in a dry run. */
-    int (*reserve)(struct loom_call *, uint32_t key, uint64_t bytes);
+    int (*key_reserve)(struct loom_call *, uint32_t key, uint64_t bytes);
     /* --- 1.7 --- */
 };
 
 /* Each macro below calls a function of struct loom_call_host, which documents its parameters and
  * errors. `c` is the struct loom_call, and is evaluated twice. `ms` is a Unix time in milliseconds.
- * - loom_reply_bulk(), loom_reply_status(), loom_reply_digits() and loom_reply_ok() call
+ * - loom_reply_bulk(), loom_reply_status(), loom_reply_double_text() and loom_reply_ok() call
  *   reply_bytes(), with n as the length in bytes.
  * - loom_reply_null_array() calls reply_null().
  * - loom_reply_array(), loom_reply_map() and loom_reply_set() call reply_begin().
  * - Every other macro loom_NAME() calls the function NAME(). */
-#define loom_reply_bulk(c, at, n) ((c)->host->reply_bytes(c, LOOM_BULK, at, n))
-#define loom_reply_status(c, at, n) ((c)->host->reply_bytes(c, LOOM_STATUS, at, n))
-#define loom_reply_digits(c, at, n) ((c)->host->reply_bytes(c, LOOM_DIGITS, at, n))
+#define loom_reply_bulk(c, at, n) ((c)->host->reply_bytes(c, LOOM_REPLY_BULK, at, n))
+#define loom_reply_status(c, at, n) ((c)->host->reply_bytes(c, LOOM_REPLY_STATUS, at, n))
+#define loom_reply_double_text(c, at, n) ((c)->host->reply_bytes(c, LOOM_REPLY_DOUBLE, at, n))
 #define loom_reply_ok(c) loom_reply_status(c, "OK", 2)
 #define loom_reply_int(c, n) ((c)->host->reply_int(c, n))
 #define loom_reply_bool(c, is) ((c)->host->reply_bool(c, is))
 #define loom_reply_double(c, x) ((c)->host->reply_double(c, x))
-#define loom_reply_null(c) ((c)->host->reply_null(c, LOOM_BULK))
-#define loom_reply_null_array(c) ((c)->host->reply_null(c, LOOM_ARRAY))
-#define loom_reply_array(c, n) ((c)->host->reply_begin(c, LOOM_ARRAY, n))
-#define loom_reply_map(c, n) ((c)->host->reply_begin(c, LOOM_MAP, n))
-#define loom_reply_set(c, n) ((c)->host->reply_begin(c, LOOM_SET, n))
-#define loom_reply_later(c) ((c)->host->reply_later(c))
-#define loom_reply_end(c, place, kind, n) ((c)->host->reply_end(c, place, kind, n))
-#define loom_reply_full(c) ((c)->host->reply_full(c))
+#define loom_reply_null(c) ((c)->host->reply_null(c, LOOM_REPLY_BULK))
+#define loom_reply_null_array(c) ((c)->host->reply_null(c, LOOM_REPLY_ARRAY))
+#define loom_reply_array(c, n) ((c)->host->reply_begin(c, LOOM_REPLY_ARRAY, n))
+#define loom_reply_map(c, n) ((c)->host->reply_begin(c, LOOM_REPLY_MAP, n))
+#define loom_reply_set(c, n) ((c)->host->reply_begin(c, LOOM_REPLY_SET, n))
+#define loom_reply_defer_len(c) ((c)->host->reply_defer_len(c))
+#define loom_reply_set_len(c, place, kind, n) ((c)->host->reply_set_len(c, place, kind, n))
+#define loom_reply_is_full(c) ((c)->host->reply_is_full(c))
 #define loom_reply_error(c, ...) ((c)->host->reply_error(c, __VA_ARGS__))
 #define loom_interrupted(c) ((c)->host->interrupted(c))
 #define loom_reply_nomem(c) ((c)->host->reply_nomem(c))
-#define loom_look(c, key, type, ret) ((c)->host->look(c, key, type, ret))
-#define loom_has(c, key, type) ((c)->host->has(c, key, type))
-#define loom_write(c, key, type, packed, ms) ((c)->host->write(c, key, type, packed, ms))
-#define loom_change(c, key, ret) ((c)->host->change(c, key, ret))
-#define loom_create(c, type, ret) ((c)->host->create(c, type, ret))
-#define loom_adopt(c, key, object, ms) ((c)->host->adopt(c, key, object, ms))
-#define loom_end_at(c, key, ms) ((c)->host->end_at(c, key, ms))
-#define loom_remove(c, key) ((c)->host->remove(c, key))
+#define loom_value_get(c, key, type, ret) ((c)->host->value_get(c, key, type, ret))
+#define loom_key_has_type(c, key, type) ((c)->host->key_has_type(c, key, type))
+#define loom_value_set(c, key, type, packed, ms) ((c)->host->value_set(c, key, type, packed, ms))
+#define loom_object_modify(c, key, ret) ((c)->host->object_modify(c, key, ret))
+#define loom_object_new(c, type, ret) ((c)->host->object_new(c, type, ret))
+#define loom_object_store(c, key, object, ms) ((c)->host->object_store(c, key, object, ms))
+#define loom_object_set_last_expiry(c, key, ms) ((c)->host->object_set_last_expiry(c, key, ms))
+#define loom_key_delete(c, key) ((c)->host->key_delete(c, key))
 #define loom_random(c) ((c)->host->random(c))
-#define loom_scratch(c, bytes) ((c)->host->scratch(c, bytes))
+#define loom_temp_alloc(c, bytes) ((c)->host->temp_alloc(c, bytes))
 #define loom_block(c, wait) ((c)->host->block(c, wait))
 #define loom_clock_skew_ms(c) ((c)->host->clock_skew_ms(c))
-#define loom_notify(c, key, event_class, name) ((c)->host->notify(c, key, event_class, name))
+#define loom_key_notify(c, key, event_class, name)                                                 \
+    ((c)->host->key_notify(c, key, event_class, name))
 
-#define loom_to_int(c, text, ret) ((c)->host->to_int(c, text, ret))
+#define loom_parse_int(c, text, ret) ((c)->host->parse_int(c, text, ret))
 
 /* The next macros need ABI 1.2. An older host refuses a command that has LOOM_CMD_STRINGS. A
  * command without that flag must first check LOOM_HAS(c->host, find). */
-#define loom_find(c, key, as, ret) ((c)->host->find(c, key, as, ret))
-#define loom_expire(c, key, ms) ((c)->host->expire(c, key, ms))
-#define loom_read(c, key, as, ret) ((c)->host->read(c, key, as, ret))
-#define loom_reply_string(c, key, as) ((c)->host->reply_string(c, key, as))
-#define loom_reply_part(c, key, from, n) ((c)->host->reply_part(c, key, from, n))
-#define loom_write_argument(c, key, arg, ms) ((c)->host->write_argument(c, key, arg, ms))
-#define loom_build(c, key, n, ms, fill, arg) ((c)->host->build(c, key, n, ms, fill, arg))
+#define loom_key_stat(c, key, as, ret) ((c)->host->key_stat(c, key, as, ret))
+#define loom_key_set_expiry(c, key, ms) ((c)->host->key_set_expiry(c, key, ms))
+#define loom_string_get(c, key, as, ret) ((c)->host->string_get(c, key, as, ret))
+#define loom_reply_value(c, key, as) ((c)->host->reply_value(c, key, as))
+#define loom_reply_value_range(c, key, from, n) ((c)->host->reply_value_range(c, key, from, n))
+#define loom_string_set_arg(c, key, arg, ms) ((c)->host->string_set_arg(c, key, arg, ms))
+#define loom_string_build(c, key, n, ms, fill, arg)                                                \
+    ((c)->host->string_build(c, key, n, ms, fill, arg))
 #define loom_allow(c, n) ((c)->host->allow(c, n))
 #define loom_edit(c, key, n, ret) ((c)->host->edit(c, key, n, ret))
-#define loom_edit_argument(c, key, offset, arg) ((c)->host->edit_argument(c, key, offset, arg))
+#define loom_string_setrange_arg(c, key, offset, arg)                                              \
+    ((c)->host->string_setrange_arg(c, key, offset, arg))
 
 /* This macro needs ABI 1.3. A plugin that must also run on an older host first checks
  * LOOM_HAS(c->host, find_type). */
@@ -724,21 +740,21 @@ struct loom_call_host {
 
 /* These macros need ABI 1.4. A plugin that must also run on an older host first checks
  * LOOM_HAS(c->host, note_expired). */
-#define loom_note_expired(c, key, n) ((c)->host->note_expired(c, key, n))
-#define loom_edit_range(c, key, bytes, from, n, ret)                                               \
-    ((c)->host->edit_range(c, key, bytes, from, n, ret))
+#define loom_object_report_expired(c, key, n) ((c)->host->object_report_expired(c, key, n))
+#define loom_string_edit(c, key, bytes, from, n, ret)                                              \
+    ((c)->host->string_edit(c, key, bytes, from, n, ret))
 
 /* This macro needs ABI 1.7. An older host refuses a command that has LOOM_CMD_RESERVES. */
-#define loom_reserve(c, key, bytes) ((c)->host->reserve(c, key, bytes))
+#define loom_key_reserve(c, key, bytes) ((c)->host->key_reserve(c, key, bytes))
 
-/* loom_find_string() is like loom_find(), but it also writes the -WRONGTYPE error reply when it
- * returns LOOM_HOLDS_OTHER. */
-static inline enum loom_holds loom_find_string(struct loom_call *c, uint32_t key, enum loom_as as,
-                                               struct loom_found *ret)
+/* loom_string_stat() is like loom_key_stat(), but it also writes the -WRONGTYPE error reply when it
+ * returns LOOM_KEYTYPE_OTHER. */
+static inline enum loom_keytype loom_string_stat(struct loom_call *c, uint32_t key,
+                                                 enum loom_lookup as, struct loom_key_info *ret)
 {
-    enum loom_holds holds = loom_find(c, key, as, ret);
+    enum loom_keytype holds = loom_key_stat(c, key, as, ret);
 
-    if (holds == LOOM_HOLDS_OTHER) loom_reply_error(c, LOOM_WRONGTYPE);
+    if (holds == LOOM_KEYTYPE_OTHER) loom_reply_error(c, LOOM_WRONGTYPE);
     return holds;
 }
 

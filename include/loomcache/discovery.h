@@ -70,24 +70,24 @@ struct loom_scale {
 struct loom_discovery_sink {
     uint32_t struct_size;
 
-    /* [control] found() replaces the set of peers with the n elements of `all`. An empty set is a
-     * valid result, and means that there are no peers. The host uses at most 1024 peers. */
-    void (*found)(void *to, const struct loom_peer *all, size_t n);
+    /* [control] set_peers() replaces the set of peers with the n elements of `all`. An empty set is
+     * a valid result, and means that there are no peers. The host uses at most 1024 peers. */
+    void (*set_peers)(void *ctx, const struct loom_peer *all, size_t n);
 
     /* [control] failed() reports that a lookup failed. The host logs a warning and keeps the last
      * set of peers. `code` is a LOOM_E_* code. `sentence` is the error message; if it is NULL or
      * empty, the host logs the standard text of the code. */
-    void (*failed)(void *to, int code, const char *sentence);
+    void (*failed)(void *ctx, int code, const char *sentence);
     /* The plugin passes this pointer as the first argument of every function. */
-    void *to;
+    void *ctx;
     /* --- 1.0 --- */
 
-    /* [control] scaled() reports which nodes are meant to run. Calling it is optional; check
+    /* [control] set_scale() reports which nodes are meant to run. Calling it is optional; check
      * LOOM_HAS(sink, scaled) first. A plugin that calls it must do so soon after init(), and again
      * after each refresh(), even if nothing has changed. Report only what the orchestrator has just
      * answered, never a cached value, and report nothing if it does not answer. One report may
      * answer all calls of refresh() that arrived while its lookup was in progress. */
-    void (*scaled)(void *to, const struct loom_scale *scale);
+    void (*set_scale)(void *ctx, const struct loom_scale *scale);
     /* --- 1.6 --- */
 };
 
@@ -97,7 +97,7 @@ struct loom_discovery_ops {
 
     /* [init] init() starts the discovery. It may call the sink before it returns, or later from a
      * callback of the event loop (loop.h). `host` and `sink` are valid until fini() returns.
-     * Returns: 0, or a negative LOOM_E_* code (see host->fail()). fini() is not called after a
+     * Returns: 0, or a negative LOOM_E_* code (see host->set_error()). fini() is not called after a
      * failure, so init() must undo its own work. */
     int (*init)(void *self, const struct loom_host *host, const struct loom_discovery_sink *sink);
 
@@ -106,15 +106,16 @@ struct loom_discovery_ops {
     void (*fini)(void *self);
 
     /* [control] refresh() is optional. It asks the plugin to repeat its lookup now, and must not
-     * block. The host calls it only after the plugin has called scaled(): when this node begins to
-     * stop, every 2 s while a member is unreachable or stopping, and otherwise every 30 s. A plugin
-     * must therefore also repeat its lookup from a timer. */
+     * block. The host calls it only after the plugin has called set_scale(): when this node begins
+     * to stop, every 2 s while a member is unreachable or stopping, and otherwise every 30 s. A
+     * plugin must therefore also repeat its lookup from a timer. */
     void (*refresh)(void *self);
     /* --- 1.0 --- */
 };
 
-/* LOOM_OFFER_DISCOVERY() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
+/* LOOM_PROVIDES_DISCOVERY() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
  * loom_discovery_ops. */
-#define LOOM_OFFER_DISCOVERY(name, about, ops) LOOM_OFFER(LOOM_KIND_DISCOVERY, name, about, ops)
+#define LOOM_PROVIDES_DISCOVERY(name, description, ops)                                            \
+    LOOM_PROVIDES(LOOM_KIND_DISCOVERY, name, description, ops)
 
 #endif

@@ -4,7 +4,7 @@
  *   +0        +8             +16
  *   | header  | policy word  | 0 to 3 fields of 8 bytes | key | value part |
  *
- * The policy word (`word`) and the byte `touch` are the entry's eviction metadata. Their size is
+ * The policy word (`policy`) and the byte `touch` are the entry's eviction metadata. Their size is
  * the same for every policy, so that a new policy can take over an entry without moving it. A
  * policy that needs more state keeps it in its own memory.
  *
@@ -29,7 +29,7 @@
  * means no entry. */
 typedef uint32_t loom_ref;
 
-/* This is the 16-byte head of an entry. A policy may write only `word` and the high 4 bits of
+/* This is the 16-byte head of an entry. A policy may write only `policy` and the high 4 bits of
  * `touch`. */
 typedef struct loom_entry {
     /* The low 24 bits are the length of the value part in bytes. The next 2 bits are the number of
@@ -42,18 +42,18 @@ typedef struct loom_entry {
      * policy. */
     uint8_t touch;
     union {
-        uint64_t all;
+        uint64_t raw;
         /* These are the links of struct loom_list. They overlap `mark`. */
         struct {
             loom_ref newer, older;
         } link;
         struct {
-            /* With LOOM_TOUCH_STAMP, the host stores *env->clock here on a hit. */
-            uint32_t stamp;
+            /* With LOOM_TOUCH_TIMESTAMP, the host stores *env->clock here on a hit. */
+            uint32_t last_access;
             /* This field is free for the policy's own use. */
-            uint32_t own;
+            uint32_t data;
         } mark;
-    } word; /* The policy word. The host zeroes it before it calls inserted(). */
+    } policy; /* The policy word. The host zeroes it before it calls inserted(). */
 } loom_entry;
 LOOM_STATIC_ASSERT(sizeof(loom_entry) == 16, "the entry's head is part of the plugin ABI");
 
@@ -84,13 +84,6 @@ static inline const char *loom_entry_key(const loom_entry *e)
     return (const char *)e + loom_entry_head_bytes(e);
 }
 
-/* loom_entry_value() returns a pointer to the value part inside the entry. A plugin must not
- * interpret or modify it. */
-static inline char *loom_entry_value(loom_entry *e)
-{
-    return (char *)e + loom_entry_head_bytes(e) + e->key_bytes;
-}
-
 /* loom_entry_bytes() returns the size of the entry itself, without a value that is stored
  * elsewhere. For the memory usage of a key, call charged() in struct loom_eviction_env. */
 static inline uint32_t loom_entry_bytes(const loom_entry *e)
@@ -114,14 +107,14 @@ struct loom_space {
     char *base;
 };
 
-/* loom_at() returns the entry that `ref` identifies in the space. `ref` must not be 0. */
-static inline loom_entry *loom_at(const struct loom_space *space, loom_ref ref)
+/* loom_entry_at() returns the entry that `ref` identifies in the space. `ref` must not be 0. */
+static inline loom_entry *loom_entry_at(const struct loom_space *space, loom_ref ref)
 {
     return (loom_entry *)(void *)(space->base + ((size_t)ref << 3));
 }
 
-/* loom_ref_of() returns the reference of the entry e, which must lie in the space. */
-static inline loom_ref loom_ref_of(const struct loom_space *space, const loom_entry *e)
+/* loom_entry_ref() returns the reference of the entry e, which must lie in the space. */
+static inline loom_ref loom_entry_ref(const struct loom_space *space, const loom_entry *e)
 {
     return (loom_ref)((size_t)((const char *)e - space->base) >> 3);
 }
@@ -138,10 +131,10 @@ struct loom_list {
 static inline void loom_list_push(const struct loom_space *space, struct loom_list *list,
                                   loom_entry *e)
 {
-    loom_ref ref = loom_ref_of(space, e);
-    e->word.link.newer = 0;
-    e->word.link.older = list->newest;
-    if (list->newest != 0) loom_at(space, list->newest)->word.link.newer = ref;
+    loom_ref ref = loom_entry_ref(space, e);
+    e->policy.link.newer = 0;
+    e->policy.link.older = list->newest;
+    if (list->newest != 0) loom_entry_at(space, list->newest)->policy.link.newer = ref;
     else list->oldest = ref;
     list->newest = ref;
     list->n++;
@@ -151,10 +144,10 @@ static inline void loom_list_push(const struct loom_space *space, struct loom_li
 static inline void loom_list_remove(const struct loom_space *space, struct loom_list *list,
                                     loom_entry *e)
 {
-    loom_ref newer = e->word.link.newer, older = e->word.link.older;
-    if (newer != 0) loom_at(space, newer)->word.link.older = older;
+    loom_ref newer = e->policy.link.newer, older = e->policy.link.older;
+    if (newer != 0) loom_entry_at(space, newer)->policy.link.older = older;
     else list->newest = older;
-    if (older != 0) loom_at(space, older)->word.link.newer = newer;
+    if (older != 0) loom_entry_at(space, older)->policy.link.newer = newer;
     else list->oldest = newer;
     list->n--;
 }
@@ -166,10 +159,12 @@ static inline void loom_list_remove(const struct loom_space *space, struct loom_
 static inline void loom_list_moved(const struct loom_space *space, struct loom_list *list,
                                    loom_ref from, loom_entry *to)
 {
-    loom_ref ref = loom_ref_of(space, to);
-    if (to->word.link.newer != 0) loom_at(space, to->word.link.newer)->word.link.older = ref;
+    loom_ref ref = loom_entry_ref(space, to);
+    if (to->policy.link.newer != 0)
+        loom_entry_at(space, to->policy.link.newer)->policy.link.older = ref;
     else if (list->newest == from) list->newest = ref;
-    if (to->word.link.older != 0) loom_at(space, to->word.link.older)->word.link.newer = ref;
+    if (to->policy.link.older != 0)
+        loom_entry_at(space, to->policy.link.older)->policy.link.newer = ref;
     else if (list->oldest == from) list->oldest = ref;
 }
 
@@ -179,8 +174,9 @@ static inline bool loom_list_verify(const struct loom_space *space, const struct
 {
     uint32_t n = 0;
     loom_ref older = 0;
-    for (loom_ref at = list->oldest; at != 0; older = at, at = loom_at(space, at)->word.link.newer)
-        if (n++ == list->n || loom_at(space, at)->word.link.older != older) return false;
+    for (loom_ref at = list->oldest; at != 0;
+         older = at, at = loom_entry_at(space, at)->policy.link.newer)
+        if (n++ == list->n || loom_entry_at(space, at)->policy.link.older != older) return false;
     return n == list->n && list->newest == older;
 }
 

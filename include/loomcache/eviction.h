@@ -1,7 +1,7 @@
 /* This header is the API for eviction policies, which choose the entries to evict when the node
  * reaches its memory or item limit.
  *
- * Thread: each partition has its own instance. Every function is an [owner] function (see
+ * Thread: each partition has its own instance. Every function is a [locked] function (see
  * plugin.h): it runs on any thread, but never concurrently for one partition, because the
  * partition's lock is held.
  *
@@ -11,14 +11,16 @@
  *
  * The life cycle of an entry is:
  *
- *   inserted(e) -> [hits] -> evict() returns e -> removed(e, LOOM_EVICTED) or restored(e)
- *                        \-> removed(e, LOOM_DELETED | LOOM_EXPIRED | LOOM_CLEARED)
+ *   inserted(e) -> [hits] -> evict() returns e -> removed(e, LOOM_REMOVAL_EVICTED) or restored(e)
+ *                        \-> removed(e, LOOM_REMOVAL_DELETED | LOOM_REMOVAL_EXPIRED |
+ *                        LOOM_REMOVAL_CLEARED)
  *
  * evict() unlinks one entry from the policy's data structures and returns it. The entry is then
  * "claimed". The host may claim several entries before it removes or restores them. Hosts before
  * ABI 1.4 may keep an entry claimed for a long time. A read may still update `touch` or the
- * timestamp of a claimed entry, but the only callbacks for it are removed(LOOM_EVICTED), restored()
- * and reweighed(). For every other reason of removal, removed() must unlink the entry itself.
+ * timestamp of a claimed entry, but the only callbacks for it are removed(LOOM_REMOVAL_EVICTED),
+ * restored() and size_changed(). For every other reason of removal, removed() must unlink the entry
+ * itself.
  *
  * Overwriting a key counts as a hit, and the entry keeps its position in the policy. If the entry's
  * address changes, moved() is called first. A GET that misses and the following SET are one access,
@@ -51,19 +53,20 @@ enum loom_touch_kind {
     /* The host increments touch & LOOM_TOUCH_COUNT_MASK, up to touch.max. Examples are SIEVE and
      * S3-FIFO. */
     LOOM_TOUCH_COUNT,
-    LOOM_TOUCH_STAMP, /* The host sets word.mark.stamp to *env->clock, as for sampled LRU. */
-    LOOM_TOUCH_CALL   /* The host calls accessed() immediately, as for exact LRU and LFU. */
+    /* The host sets policy.mark.last_access to *env->clock, as for sampled LRU. */
+    LOOM_TOUCH_TIMESTAMP,
+    LOOM_TOUCH_CALL /* The host calls accessed() immediately, as for exact LRU and LFU. */
 };
 
 /* This enum is the reason that is passed to removed(). */
 enum loom_removal {
-    LOOM_EVICTED = 1, /* The entry was claimed through evict(), and is already unlinked. */
-    LOOM_EXPIRED,
-    LOOM_DELETED,
+    LOOM_REMOVAL_EVICTED = 1, /* The entry was claimed through evict(), and is already unlinked. */
+    LOOM_REMOVAL_EXPIRED,
+    LOOM_REMOVAL_DELETED,
 
     /* The entry is removed by FLUSHALL, or because the instance is being replaced. The policy
      * should not record it in any history. */
-    LOOM_CLEARED
+    LOOM_REMOVAL_CLEARED
 };
 
 /* This bit in `hints` declares that the policy keeps no order, because evict() samples the entries.
@@ -82,7 +85,7 @@ struct loom_eviction_env {
     uint32_t struct_size;
     uint32_t reserved;
 
-    /* The address range of the partition's entries, for loom_at() and the list functions. */
+    /* The address range of the partition's entries, for loom_entry_at() and the list functions. */
     struct loom_space space;
     /* A logical clock that counts the partition's accesses. It wraps around. */
     const uint32_t *clock;
@@ -106,34 +109,34 @@ struct loom_eviction_env {
      * `hash`. It computes the hash on each call, in time proportional to the key's length. */
     uint64_t (*hash)(const struct loom_host *host, const loom_entry *e);
 
-    /* charged() returns the bytes that the entry counts against the memory limit: its allocation
-     * size class, plus a large value or an object that is stored elsewhere. A size-aware policy
-     * must use this function instead of loom_entry_bytes(). */
-    uint64_t (*charged)(const struct loom_host *host, const loom_entry *e);
+    /* memory_usage() returns the bytes that the entry counts against the memory limit: its
+     * allocation size class, plus a large value or an object that is stored elsewhere. A size-aware
+     * policy must use this function instead of loom_entry_bytes(). */
+    uint64_t (*memory_usage)(const struct loom_host *host, const loom_entry *e);
     /* --- 1.0 --- */
 };
 
 /* This struct is the argument of evict(), and describes why space is needed. The host calls evict()
  * repeatedly until enough space is free. `bytes` and `items` are both 0 during a policy swap, and
  * only then. */
-struct loom_room {
+struct loom_evict_request {
     uint32_t struct_size;
 
     /* If true, the policy may reject the new key instead of choosing a victim. It is always false
      * on a node with a write-ahead log. */
-    bool refusable;
+    bool may_reject;
 
     /* To reject the new key, evict() sets this field and returns NULL. The host then inserts the
      * new entry, keeps it until the end of its command or transaction, and removes it with the
-     * reason LOOM_DELETED. */
-    bool refuse;
+     * reason LOOM_REMOVAL_DELETED. */
+    bool reject;
     /* The bytes and the entries that must still be freed in this partition. */
     uint64_t bytes, items;
-    uint64_t newcomer_hash; /* The hash of the new key, or 0 if the space is not for a new key. */
+    uint64_t new_hash; /* The hash of the new key, or 0 if the space is not for a new key. */
 
     /* The bytes that the new entry will count against the memory limit, as far as they are
      * known. */
-    uint64_t newcomer_bytes;
+    uint64_t new_bytes;
     /* --- 1.0 --- */
 };
 
@@ -149,7 +152,7 @@ struct loom_eviction_ops {
 
     /* init() sets up the instance for one partition. `host` and `env` are valid until fini()
      * returns.
-     * Returns: 0, or a negative LOOM_E_* code (see host->fail()). fini() is not called after a
+     * Returns: 0, or a negative LOOM_E_* code (see host->set_error()). fini() is not called after a
      * failure, so init() must undo its own work. */
     int (*init)(void *self, const struct loom_host *host, const struct loom_eviction_env *env);
 
@@ -162,7 +165,8 @@ struct loom_eviction_ops {
     void (*inserted)(void *self, loom_entry *e, uint64_t hash);
 
     /* removed() notifies the policy that e is removed for the reason `why`. Unless the reason is
-     * LOOM_EVICTED, the policy must unlink e. The entry is readable until the function returns. */
+     * LOOM_REMOVAL_EVICTED, the policy must unlink e. The entry is readable until the function
+     * returns. */
     void (*removed)(void *self, loom_entry *e, uint64_t hash, enum loom_removal why);
 
     /* The remaining callbacks are optional. */
@@ -173,7 +177,7 @@ struct loom_eviction_ops {
      * room->refuse is not set, the host evicts a random entry and increments
      * loomcache_evict_fallback_total.
      * Cost: examine at most a few thousand entries, because the partition's lock is held. */
-    loom_entry *(*evict)(void *self, struct loom_room *room);
+    loom_entry *(*evict)(void *self, struct loom_evict_request *room);
 
     /* restored() returns a claimed entry that was not evicted after all. The policy must link it
      * again. This callback is required if evict() is set. */
@@ -196,8 +200,8 @@ struct loom_eviction_ops {
      * NULL, the host calls removed() for each entry instead. */
     void (*cleared)(void *self);
 
-    /* resized() reports that env->capacity_bytes or env->capacity_items has changed. */
-    void (*resized)(void *self);
+    /* capacity_changed() reports that env->capacity_bytes or env->capacity_items has changed. */
+    void (*capacity_changed)(void *self);
 
     /* verify() returns true if the policy's data structures are consistent. It is called by
      * loomcache-check and may take O(n) time. n_resident is the number of the policy's entries that
@@ -205,11 +209,11 @@ struct loom_eviction_ops {
     bool (*verify)(void *self, size_t n_resident);
     /* --- 1.0 --- */
 
-    /* reweighed() reports that env->charged(e) has changed. `before` is its previous result. The
+    /* size_changed() reports that env->charged(e) has changed. `before` is its previous result. The
      * entry may be claimed, and its value must not be read. If the entry has also moved, moved() is
-     * called first. A sum of charged() that a policy updates in inserted(), reweighed() and
+     * called first. A sum of memory_usage() that a policy updates in inserted(), size_changed() and
      * removed() is always exact. A host older than ABI 1.4 never calls this function. */
-    void (*reweighed)(void *self, loom_entry *e, uint64_t before);
+    void (*size_changed)(void *self, loom_entry *e, uint64_t before);
 
     /* missed_late() reports a miss that preceded inserted(e), but that a follower reported only
      * afterwards. The entry is not claimed. If this callback is NULL, the host calls missed()
@@ -218,8 +222,9 @@ struct loom_eviction_ops {
     /* --- 1.4 --- */
 };
 
-/* LOOM_OFFER_EVICTION() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
+/* LOOM_PROVIDES_EVICTION() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
  * loom_eviction_ops. */
-#define LOOM_OFFER_EVICTION(name, about, ops) LOOM_OFFER(LOOM_KIND_EVICTION, name, about, ops)
+#define LOOM_PROVIDES_EVICTION(name, description, ops)                                             \
+    LOOM_PROVIDES(LOOM_KIND_EVICTION, name, description, ops)
 
 #endif

@@ -2,7 +2,7 @@
  * the format of a monitoring system.
  *
  * A pull exporter serves a page with the HTTP extension (http.h) and renders it for each request. A
- * push exporter sends the metrics from a timer of the loop extension (loop.h). Both call sample()
+ * push exporter sends the metrics from a timer of the loop extension (loop.h). Both call collect()
  * when they need the metrics. The host collects metrics only during that call.
  *
  * Thread: a node has one instance, and all functions run on the control thread (see plugin.h). */
@@ -16,7 +16,7 @@
 #define LOOM_KIND_EXPORTER "loom.exporter/1"
 
 /* These are the types of metrics. They have the same meaning as in Prometheus. */
-enum loom_metric_kind { LOOM_COUNTER = 1, LOOM_GAUGE, LOOM_HISTOGRAM };
+enum loom_metric_kind { LOOM_METRIC_COUNTER = 1, LOOM_METRIC_GAUGE, LOOM_METRIC_HISTOGRAM };
 
 /* This struct holds one time series. Series with the same name are adjacent in a sample, and have
  * the same help text, unit and kind. */
@@ -43,18 +43,18 @@ struct loom_metric {
 
 /* An exporter reads the node's metrics through this struct.
  * Ownership: the host owns the struct, which is valid until fini() returns. */
-struct loom_metrics_source {
+struct loom_metrics {
     uint32_t struct_size;
 
-    /* [control] sample() collects the current values of all metrics. It returns an array of
+    /* [control] collect() collects the current values of all metrics. It returns an array of
      * pointers to the series, and stores their number in *ret_n.
      * Ownership: the array and all data that it points to are borrowed. They are valid until the
-     * next call of sample(), or until fini(). Copy any data that are needed after the current
+     * next call of collect(), or until fini(). Copy any data that are needed after the current
      * callback.
      * Cost: every call collects all metrics, so call it once per request or push. */
-    const struct loom_metric *const *(*sample)(void *from, size_t *ret_n);
-    /* The exporter passes this pointer as the first argument of sample(). */
-    void *from;
+    const struct loom_metric *const *(*collect)(void *ctx, size_t *ret_n);
+    /* The exporter passes this pointer as the first argument of collect(). */
+    void *ctx;
     /* --- 1.0 --- */
 };
 
@@ -64,9 +64,9 @@ struct loom_exporter_ops {
 
     /* [init] init() starts the exporter, typically by registering an HTTP page or a timer. `host`
      * and `source` are valid until fini() returns.
-     * Returns: 0, or a negative LOOM_E_* code (see host->fail()). fini() is not called after a
+     * Returns: 0, or a negative LOOM_E_* code (see host->set_error()). fini() is not called after a
      * failure, so init() must undo its own work. */
-    int (*init)(void *self, const struct loom_host *host, const struct loom_metrics_source *source);
+    int (*init)(void *self, const struct loom_host *host, const struct loom_metrics *source);
 
     /* [init] fini() releases the resources of the instance. The host removes the remaining HTTP
      * pages, timers and watches. */
@@ -74,8 +74,9 @@ struct loom_exporter_ops {
     /* --- 1.0 --- */
 };
 
-/* LOOM_OFFER_EXPORTER() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
+/* LOOM_PROVIDES_EXPORTER() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
  * loom_exporter_ops. */
-#define LOOM_OFFER_EXPORTER(name, about, ops) LOOM_OFFER(LOOM_KIND_EXPORTER, name, about, ops)
+#define LOOM_PROVIDES_EXPORTER(name, description, ops)                                             \
+    LOOM_PROVIDES(LOOM_KIND_EXPORTER, name, description, ops)
 
 #endif

@@ -23,7 +23,7 @@
  * Threads. These tags specify where a function is called, or may be called:
  *   [init]        During the creation or destruction of an instance, while no other function of
  *                 that instance runs.
- *   [owner]       On any thread that holds the locks of the partitions concerned. A partition is
+ *   [locked]       On any thread that holds the locks of the partitions concerned. A partition is
  *                 one separately locked part of the keyspace. Never lock, block or sleep.
  *   [control]     On the control thread, which all node-wide work shares. Never block.
  *   [any-thread]  On any thread, at any time.
@@ -80,7 +80,7 @@ LOOM_STATIC_ASSERT(sizeof(void *) == 8 && sizeof(size_t) == 8, "64-bit machines 
     X(UNSUPPORTED, -3, "not offered by this host or backend")                                      \
     X(NOSPACE, -4, "over the memory limit and nothing may be evicted")                             \
     X(IO, -5, "read or write failed")                                                              \
-    X(CORRUPT, -6, "stored bytes fail their check")                                                \
+    X(CORRUPT, -6, "stored bytes fail their validate_options")                                     \
     X(BUSY, -7, "try again after the next event")                                                  \
     X(INVALID, -8, "malformed input")                                                              \
     X(LIMIT, -9, "a limit was reached")                                                            \
@@ -107,24 +107,24 @@ enum loom_option_type {
     LOOM_OPT_BOOL,    /* bool: written as true, false, yes, no, on, off, 1 or 0. */
 
     /* const char *: a string of at most 4095 bytes that the host owns. It is valid until fini()
-     * returns, or until changed() returns after the option has received a new value. */
+     * returns, or until option_changed() returns after the option has received a new value. */
     LOOM_OPT_STR,
     LOOM_OPT_FLOAT, /* double: a decimal number, such as "0.9". */
     LOOM_OPT_CHOICE /* uint32_t: the index of the configured word in `choices`. */
 };
 enum loom_option_flag {
     /* The node refuses to start unless the option is set. Its default value is only an example. */
-    LOOM_REQUIRED = 1,
+    LOOM_OPTION_REQUIRED = 1,
     /* The value is never displayed or included in an error. It is wiped after fini(). */
-    LOOM_SECRET = 2,
+    LOOM_OPTION_SECRET = 2,
 
-    /* CONFIG SET and SIGHUP may change the option at run time. The host calls check(), and then
-     * changed(). Command plugins and storage backends cannot use this flag. */
-    LOOM_LIVE = 4,
+    /* CONFIG SET and SIGHUP may change the option at run time. The host calls validate_options(),
+     * and then option_changed(). Command plugins and storage backends cannot use this flag. */
+    LOOM_OPTION_LIVE = 4,
 
     /* The results of commands depend on the option, so a cluster refuses a node that has a
      * different value. Only command plugins can use this flag. */
-    LOOM_CLUSTER = 8
+    LOOM_OPTION_CLUSTER_WIDE = 8
 };
 
 /* This struct defines one option. Create it with one of the LOOM_OPTION macros below. A plugin may
@@ -135,9 +135,10 @@ struct loom_option {
     uint16_t flags; /* Bits of enum loom_option_flag. */
     /* The key in the INI file: 1 to 47 characters of [a-z0-9_]. */
     const char *key;
-    const char *preset; /* The default value as a user would write it: "64MiB", "250ms", "". */
-    const char *help;   /* A one-sentence description for the operator. It must not be NULL. */
-    uint64_t offset;    /* The byte offset of the option's field in the instance. */
+    /* The default value as a user would write it: "64MiB", "250ms", "". */
+    const char *default_value;
+    const char *help; /* A one-sentence description for the operator. It must not be NULL. */
+    uint64_t offset;  /* The byte offset of the option's field in the instance. */
 
     /* The inclusive range of valid values, in the unit of the field. For LOOM_OPT_STR, it is the
      * range of the length in bytes. If min equals max, the range is not checked. */
@@ -149,12 +150,12 @@ struct loom_option {
 /* LOOM_OPTION_FLAGS() initializes a struct loom_option. T is the type without its prefix LOOM_OPT_,
  * for example U32. `s` is the type of the instance, and `field` is the member of it that receives
  * the value. The other parameters initialize the members of the same names. */
-#define LOOM_OPTION_FLAGS(flags_, T, key_, s, field, preset_, min_, max_, help_)                   \
+#define LOOM_OPTION_FLAGS(flags_, T, key_, s, field, default_, min_, max_, help_)                  \
     {(uint32_t)sizeof(struct loom_option),                                                         \
      LOOM_OPT_##T,                                                                                 \
      flags_,                                                                                       \
      key_,                                                                                         \
-     preset_,                                                                                      \
+     default_,                                                                                     \
      help_,                                                                                        \
      offsetof(s, field),                                                                           \
      min_,                                                                                         \
@@ -162,17 +163,17 @@ struct loom_option {
      NULL}
 
 /* LOOM_OPTION() is LOOM_OPTION_FLAGS() without flags. */
-#define LOOM_OPTION(T, key_, s, field, preset_, min_, max_, help_)                                 \
-    LOOM_OPTION_FLAGS(0, T, key_, s, field, preset_, min_, max_, help_)
+#define LOOM_OPTION(T, key_, s, field, default_, min_, max_, help_)                                \
+    LOOM_OPTION_FLAGS(0, T, key_, s, field, default_, min_, max_, help_)
 
 /* LOOM_OPTION_CHOICE() defines an option that accepts one of the words in choices_, an array that
  * ends with NULL. The uint32_t `field` receives the index of the word. */
-#define LOOM_OPTION_CHOICE(flags_, key_, s, field, preset_, choices_, help_)                       \
+#define LOOM_OPTION_CHOICE(flags_, key_, s, field, default_, choices_, help_)                      \
     {(uint32_t)sizeof(struct loom_option),                                                         \
      LOOM_OPT_CHOICE,                                                                              \
      flags_,                                                                                       \
      key_,                                                                                         \
-     preset_,                                                                                      \
+     default_,                                                                                     \
      help_,                                                                                        \
      offsetof(s, field),                                                                           \
      0,                                                                                            \
@@ -191,13 +192,14 @@ enum loom_log_level { LOOM_LOG_DEBUG = 0, LOOM_LOG_INFO, LOOM_LOG_WARN, LOOM_LOG
 
 /* This struct provides the host's services to one plugin instance. Pass the struct itself as the
  * first argument of each function.
- * Ownership: the host owns it. It is valid from check() or init() until fini() has returned. */
+ * Ownership: the host owns it. It is valid from validate_options() or init() until fini() has
+ * returned. */
 struct loom_host {
     uint32_t struct_size;
     uint32_t partition;  /* The index of the instance's partition, or LOOM_NODE_WIDE. */
     const char *version; /* The host's version, for messages: "LoomCache 1.2.0". */
 
-    /* [owner] [control] Points to the current Unix time in milliseconds. The host updates it about
+    /* [locked] [control] Points to the current Unix time in milliseconds. The host updates it about
      * once per event-loop iteration, so reading it costs no system call. */
     const uint64_t *now_ms;
 
@@ -207,29 +209,29 @@ struct loom_host {
     void (*log)(const struct loom_host *host, enum loom_log_level level, const char *format, ...)
         LOOM_PRINTF(3, 4);
 
-    /* [init] fail() records the error message for the operator when check() or init() is about to
-     * return the error `code`. The message is formatted as by printf(), and its first 400 bytes are
-     * shown. `key` names the option that caused the error, or is NULL. The host puts the file and
-     * line of that option before the message.
-     * Returns: `code`, so that the caller can write `return host->fail(...)`. */
-    int (*fail)(const struct loom_host *host, int code, const char *key, const char *format, ...)
-        LOOM_PRINTF(4, 5);
+    /* [init] set_error() records the error message for the operator when validate_options() or
+     * init() is about to return the error `code`. The message is formatted as by printf(), and its
+     * first 400 bytes are shown. `key` names the option that caused the error, or is NULL. The host
+     * puts the file and line of that option before the message.
+     * Returns: `code`, so that the caller can write `return host->set_error(...)`. */
+    int (*set_error)(const struct loom_host *host, int code, const char *key, const char *format,
+                     ...) LOOM_PRINTF(4, 5);
 
-    /* [init] [owner] [control] alloc() allocates `bytes` of zeroed memory and accounts it to the
+    /* [init] [locked] [control] alloc() allocates `bytes` of zeroed memory and accounts it to the
      * instance. The memory of an eviction policy counts against the node's memory limit. Do not
      * allocate while handling a cache hit.
      * Ownership: the plugin must release the memory with free() before fini() returns.
      * Returns: NULL if memory is exhausted. Continue without the memory, or return LOOM_E_NOMEM. */
     void *(*alloc)(const struct loom_host *host, size_t bytes);
 
-    /* [init] [owner] [control] free() releases memory that alloc() returned. `bytes` must be the
+    /* [init] [locked] [control] free() releases memory that alloc() returned. `bytes` must be the
      * size that was passed to alloc(). `at` may be NULL. */
     void (*free)(const struct loom_host *host, void *at, size_t bytes);
 
-    /* [owner] [control] charge() accounts memory that the plugin obtained elsewhere, for example
-     * from mmap(), so that the memory limit and the metrics include it. Pass a negative number of
-     * bytes when that memory is released. */
-    void (*charge)(const struct loom_host *host, int64_t bytes);
+    /* [locked] [control] account_memory() accounts memory that the plugin obtained elsewhere, for
+     * example from mmap(), so that the memory limit and the metrics include it. Pass a negative
+     * number of bytes when that memory is released. */
+    void (*account_memory)(const struct loom_host *host, int64_t bytes);
 
     /* [init] counter() registers the metric loomcache_plugin_<plugin>_<name>_total, and gauge()
      * registers loomcache_plugin_<plugin>_<name>. `name` has 1 to 47 characters of [a-z0-9_], and
@@ -237,7 +239,8 @@ struct loom_host {
      * instances of the plugin. Registering a name again returns the same pointer.
      * Returns: a pointer to the value, which starts at 0 and is valid until fini() returns. The
      * result is NULL if the name is invalid, the instance already has 32 metrics, or memory is
-     * exhausted. Update the value with loom_count() and loom_set(), which accept NULL. */
+     * exhausted. Update the value with loom_counter_add() and loom_gauge_set(), which accept
+     * NULL. */
     uint64_t *(*counter)(const struct loom_host *host, const char *name, const char *help);
     uint64_t *(*gauge)(const struct loom_host *host, const char *name, const char *help);
 
@@ -249,18 +252,18 @@ struct loom_host {
     /* --- 1.0 --- */
 };
 
-/* loom_set() stores `value` in a metric, and does nothing if the pointer is NULL. Any thread may
- * read the metric concurrently. */
-static inline void loom_set(uint64_t *gauge, uint64_t value)
+/* loom_gauge_set() stores `value` in a metric, and does nothing if the pointer is NULL. Any thread
+ * may read the metric concurrently. */
+static inline void loom_gauge_set(uint64_t *gauge, uint64_t value)
 {
     if (gauge != NULL) __atomic_store_n(gauge, value, __ATOMIC_RELAXED);
 }
 
-/* loom_count() adds n to a metric, and does nothing if the pointer is NULL. The addition is not
- * atomic: one thread, or the holder of one lock, must do all writes to a given metric. */
-static inline void loom_count(uint64_t *counter, uint64_t n)
+/* loom_counter_add() adds n to a metric, and does nothing if the pointer is NULL. The addition is
+ * not atomic: one thread, or the holder of one lock, must do all writes to a given metric. */
+static inline void loom_counter_add(uint64_t *counter, uint64_t n)
 {
-    if (counter != NULL) loom_set(counter, __atomic_load_n(counter, __ATOMIC_RELAXED) + n);
+    if (counter != NULL) loom_gauge_set(counter, __atomic_load_n(counter, __ATOMIC_RELAXED) + n);
 }
 
 /* ---- offers ---------------------------------------------------------------------------------- */
@@ -275,37 +278,40 @@ static inline void loom_count(uint64_t *counter, uint64_t n)
  *   needs          Bits for features that the host must support. None is defined yet.
  *   hints          LOOM_HINT_* bits of the kind, which the host may ignore.
  *   options        A static array of options that ends with LOOM_OPTION_END.
- *   check()        [any-thread] Validates the combination of option values. It is called before
+ *   validate_options()        [any-thread] Validates the combination of option values. It is called
+ *                             before
  *                  init(), by --check-config and by CONFIG SET. `self` contains the option values
- *                  and is otherwise zeroed. check() must have no side effects, and should detect
- *                  every error that it can. It returns 0, or the result of host->fail().
- *   changed()      Notifies the plugin that the field of the LOOM_LIVE option `option` now has a
+ *                  and is otherwise zeroed. validate_options() must have no side effects, and
+ *                  should detect every error that it can. It returns 0, or the result of
+ *                  host->set_error().
+ *   option_changed()      Notifies the plugin that the field of the LOOM_OPTION_LIVE option
+ *                         `option` now has a
  *                  new value. It runs on the same thread, or under the same lock, as the other
  *                  functions of the kind.
  *   spare          Reserved for later versions. Leave it zeroed. */
 #define LOOM_OPS_HEAD                                                                              \
-    uint32_t struct_size, instance_size, needs, hints;                                             \
+    uint32_t struct_size, instance_size, required_features, hints;                                 \
     const struct loom_option *options;                                                             \
-    int (*check)(const void *self, const struct loom_host *host);                                  \
-    void (*changed)(void *self, const struct loom_option *option);                                 \
-    void *spare[2]
+    int (*validate_options)(const void *self, const struct loom_host *host);                       \
+    void (*option_changed)(void *self, const struct loom_option *option);                          \
+    void *reserved[2]
 
 /* An offer describes one implementation that a plugin file provides. All pointers must be
  * static. */
-struct loom_offer {
+struct loom_descriptor {
     uint64_t struct_size;
     const char *kind; /* The id of the kind, such as LOOM_KIND_EVICTION. */
     /* The name in the INI file, as in "policy = sieve": 1 to 47 characters of [a-z0-9_]. */
     const char *name;
-    const char *about; /* A one-sentence description. It may be NULL. */
-    const void *ops;   /* The function table of the kind, a struct loom_<kind>_ops. */
+    const char *description; /* A one-sentence description. It may be NULL. */
+    const void *ops;         /* The function table of the kind, a struct loom_<kind>_ops. */
     /* --- 1.0 --- */
 };
 
-/* LOOM_OFFER() initializes a struct loom_offer. The header of each kind has a shorter form, such as
- * LOOM_OFFER_EVICTION(). */
-#define LOOM_OFFER(kind_, name_, about_, ops_)                                                     \
-    {sizeof(struct loom_offer), kind_, name_, about_, ops_}
+/* LOOM_PROVIDES() initializes a struct loom_descriptor. The header of each kind has a shorter form,
+ * such as LOOM_PROVIDES_EVICTION(). */
+#define LOOM_PROVIDES(kind_, name_, description_, ops_)                                            \
+    {sizeof(struct loom_descriptor), kind_, name_, description_, ops_}
 
 /* This struct describes a plugin file. LOOM_PLUGIN() defines it. All pointers must be static. */
 struct loom_plugin {
@@ -313,7 +319,7 @@ struct loom_plugin {
     uint32_t abi; /* The LOOM_ABI of the headers that the plugin was compiled with. */
     /* These strings are only displayed. Each may be NULL. */
     const char *vendor, *version, *license;
-    const struct loom_offer *offers; /* 1 to 64 offers, followed by a zeroed element. */
+    const struct loom_descriptor *descriptors; /* 1 to 64 offers, followed by a zeroed element. */
     /* --- 1.0 --- */
 };
 
@@ -328,13 +334,18 @@ LOOM_C_LINKAGE LOOM_EXPORT const struct loom_plugin *loom_plugin_entry(void);
 
 /* LOOM_PLUGIN() defines loom_plugin_entry(). Use it once per plugin, at file scope and without a
  * semicolon. The first three arguments are string literals. The remaining arguments are the offers,
- * each written with a LOOM_OFFER macro. */
+ * each written with a LOOM_PROVIDES macro. */
 #define LOOM_PLUGIN(vendor_, version_, license_, ...)                                              \
     LOOM_C_LINKAGE LOOM_EXPORT const struct loom_plugin *loom_plugin_entry(void)                   \
     {                                                                                              \
-        static const struct loom_offer offers[] = {__VA_ARGS__, {0, NULL, NULL, NULL, NULL}};      \
-        static const struct loom_plugin plugin = {                                                 \
-            (uint32_t)sizeof(struct loom_plugin), LOOM_ABI, vendor_, version_, license_, offers};  \
+        static const struct loom_descriptor descriptors[] = {__VA_ARGS__,                          \
+                                                             {0, NULL, NULL, NULL, NULL}};         \
+        static const struct loom_plugin plugin = {(uint32_t)sizeof(struct loom_plugin),            \
+                                                  LOOM_ABI,                                        \
+                                                  vendor_,                                         \
+                                                  version_,                                        \
+                                                  license_,                                        \
+                                                  descriptors};                                    \
         return &plugin;                                                                            \
     }
 

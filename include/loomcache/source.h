@@ -6,8 +6,8 @@
  * cluster, one node at a time loads a key, and the leader of the key's Raft group stores it.
  *
  * Each section [source.NAME] of the INI file creates one instance, and contains the options of that
- * instance. No option can be LOOM_LIVE. These keys belong to the host, so an option cannot use
- * them: plugin, prefix, database, ttl, refresh_after, absent_ttl, stale_for, timeout, threads,
+ * instance. No option can be LOOM_OPTION_LIVE. These keys belong to the host, so an option cannot
+ * use them: plugin, prefix, database, ttl, refresh_after, absent_ttl, stale_for, timeout, threads,
  * batch_max, value_max, write, delete_rows, backlog_max and dead_letter.
  *
  * Threads. In addition to the tags in plugin.h, this header uses:
@@ -116,7 +116,7 @@ struct loom_source_ops {
 
     /* [init] init() prepares the instance. It must not connect, because a node must be able to
      * start while the database is down, and because --check-config also calls it.
-     * Returns: 0, or a negative LOOM_E_* code (see host->fail()). fini() is not called after a
+     * Returns: 0, or a negative LOOM_E_* code (see host->set_error()). fini() is not called after a
      * failure. */
     int (*init)(void *self, const struct loom_host *host, const struct loom_source_env *env);
 
@@ -125,8 +125,9 @@ struct loom_source_ops {
     /* --- 1.7 --- */
 };
 
-/* LOOM_OFFER_SOURCE() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
+/* LOOM_PROVIDES_SOURCE() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
  * loom_source_ops. */
-#define LOOM_OFFER_SOURCE(name, about, ops) LOOM_OFFER(LOOM_KIND_SOURCE, name, about, ops)
+#define LOOM_PROVIDES_SOURCE(name, description, ops)                                               \
+    LOOM_PROVIDES(LOOM_KIND_SOURCE, name, description, ops)
 
 #endif

@@ -5,7 +5,7 @@
  * backend receives the values that the eviction policy selects, and returns them when a client
  * reads them:
  *
- *   put() -> place -> get(), any number of times -> drop()
+ *   put() -> place -> get(), any number of times -> remove()
  *
  * A "place" is a 64-bit id that the backend chooses for a stored value, such as a file offset. A
  * stored value never changes, and the host keeps its checksum. Each value comes with a "label",
@@ -14,10 +14,10 @@
  *
  * A node has one instance. The functions are synchronous and may block. They receive batches, so
  * that a backend can process all values of a batch concurrently. No option of a backend can be
- * LOOM_LIVE.
+ * LOOM_OPTION_LIVE.
  *
  * Threads. In addition to the tags in plugin.h, this header uses:
- *   [writer]  On one thread at a time. It may call the host's alloc(), free() and charge().
+ *   [writer]  On one thread at a time. It may call the host's alloc(), free() and stored_size().
  *   [reader]  On several threads concurrently, and concurrently with the writer. */
 #ifndef LOOMCACHE_STORAGE_H
 #define LOOMCACHE_STORAGE_H
@@ -28,12 +28,12 @@
 #define LOOM_KIND_STORAGE "loom.storage/1"
 
 /* These are the maximum sizes of one label and of one value, in bytes. */
-#define LOOM_LABEL_MAX (128u << 10)
-#define LOOM_STORED_MAX (512u << 20)
+#define LOOM_STORAGE_META_MAX (128u << 10)
+#define LOOM_STORAGE_VALUE_MAX (512u << 20)
 
 /* This struct describes one value in a call between the host and the backend. The struct and its
  * buffers belong to the caller, and are valid only during the call. */
-struct loom_io {
+struct loom_storage_io {
     uint32_t struct_size;
 
     /* The result of put() or get() for this value. It is 0 on entry. On failure, the backend sets
@@ -43,14 +43,14 @@ struct loom_io {
 
     /* The id of the stored value. put() must set it to a number that is neither 0 nor in use. In
      * all other calls, the caller sets it. */
-    uint64_t place;
-    const char *label; /* The label in put(), found() and moved(). It is NULL in other calls. */
+    uint64_t location;
+    const char *meta; /* The label in put(), found() and moved(). It is NULL in other calls. */
     /* The bytes to store in put(), or the buffer to fill in get(). It is NULL in other calls. */
     char *value;
 
     /* The lengths of the label and the value as they were passed to put(). Both are set in every
      * call. Only value_bytes may be 0. */
-    uint32_t label_bytes, value_bytes;
+    uint32_t meta_bytes, value_bytes;
     /* --- 1.2 --- */
 };
 
@@ -64,8 +64,8 @@ struct loom_storage_env {
      * empty, and neither function is called. */
     bool is_warm;
 
-    /* The setting storage.max_stored, in bytes. The host keeps the sum of charge() over its stored
-     * values below this limit. The sum excludes values that are waiting for drop().
+    /* The setting storage.max_stored, in bytes. The host keeps the sum of stored_size() over its
+     * stored values below this limit. The sum excludes values that are waiting for remove().
      *
      * If the capacity is 0, the host is only collecting metric names (--describe), and calls fini()
      * next. init() must then register its metrics without accessing any file. */
@@ -76,8 +76,8 @@ struct loom_storage_env {
      * and do not report a value of a put() that has not returned yet.
      * Returns: 0 if `to` is now in use. LOOM_E_STATE means that no key refers to the value any
      * more, so `to` is free. In both cases, from->place may still be read, and stays in use until
-     * it is passed to drop(). */
-    int (*moved)(const struct loom_host *host, const struct loom_io *from, uint64_t to);
+     * it is passed to remove(). */
+    int (*moved)(const struct loom_host *host, const struct loom_storage_io *from, uint64_t to);
     /* --- 1.2 --- */
 };
 
@@ -87,32 +87,33 @@ struct loom_storage_ops {
     LOOM_OPS_HEAD;
 
     /* [init] init() opens the storage. `host` and `env` are valid until fini() returns.
-     * Returns: 0, or a negative LOOM_E_* code (see host->fail()). fini() is not called after a
+     * Returns: 0, or a negative LOOM_E_* code (see host->set_error()). fini() is not called after a
      * failure, so init() must undo its own work. */
     int (*init)(void *self, const struct loom_host *host, const struct loom_storage_env *env);
 
     /* [init] fini() closes the storage. Places may still be in use, but no get() is running. */
     void (*fini)(void *self);
 
-    /* [writer] put() stores each value and sets its `place`. If one value fails, put() sets its
+    /* [writer] put() stores each value and sets its `location`. If one value fails, put() sets its
      * `result` and continues with the batch. The values must be readable by get() when put()
      * returns. They do not have to survive a crash. */
-    void (*put)(void *self, struct loom_io *const *all, size_t n);
+    void (*put)(void *self, struct loom_storage_io *const *all, size_t n);
 
-    /* [reader] get() reads the value at each `place` into the buffer `value`, which has value_bytes
-     * bytes. If one value fails, get() sets its `result` and continues with the batch. */
-    void (*get)(void *self, struct loom_io *const *all, size_t n);
+    /* [reader] get() reads the value at each `location` into the buffer `value`, which has
+     * value_bytes bytes. If one value fails, get() sets its `result` and continues with the
+     * batch. */
+    void (*get)(void *self, struct loom_storage_io *const *all, size_t n);
 
-    /* [writer] drop() frees each `place`, and cannot fail. The host drops a place only once, and
-     * never calls get() for it during or after the drop. */
-    void (*drop)(void *self, struct loom_io *const *all, size_t n);
+    /* [writer] remove() frees each `location`, and cannot fail. The host drops a place only once,
+     * and never calls get() for it during or after the drop. */
+    void (*remove)(void *self, struct loom_storage_io *const *all, size_t n);
 
     /* The remaining functions are optional. */
-    /* [any-thread] charge() returns the bytes of capacity that a value with these lengths occupies,
-     * including its share of the backend's overhead and spare space. It must be fast, and must
-     * always return the same result for the same lengths. If it is NULL, the host uses the sum of
-     * the lengths. */
-    uint64_t (*charge)(const void *self, uint32_t label_bytes, uint32_t value_bytes);
+    /* [any-thread] stored_size() returns the bytes of capacity that a value with these lengths
+     * occupies, including its share of the backend's overhead and spare space. It must be fast, and
+     * must always return the same result for the same lengths. If it is NULL, the host uses the sum
+     * of the lengths. */
+    uint64_t (*stored_size)(const void *self, uint32_t label_bytes, uint32_t value_bytes);
 
     /* [writer] tick() performs a bounded amount of maintenance, such as compaction. The host calls
      * it ten times per second. It returns true if more work remains. */
@@ -121,19 +122,19 @@ struct loom_storage_ops {
     /* The next two functions implement warm starts. Set both or neither. */
     /* [writer] sync() makes the current set of used places durable, so that recover() reports
      * exactly this set, even after a power failure.
-     * Returns: 0, or a negative LOOM_E_* code if that cannot be guaranteed. A drop() that could not
-     * be made durable is such an error. */
+     * Returns: 0, or a negative LOOM_E_* code if that cannot be guaranteed. A remove() that could
+     * not be made durable is such an error. */
     int (*sync)(void *self);
 
     /* [writer] recover() calls found(to, io) for each place that was in use at the last sync(),
      * oldest first if possible. `io` must contain the place, the label and both lengths. All
-     * reported places are in use again. If put() or drop() was called after that sync(), recover()
-     * may report any places or none, because the host detects this case with a marker value that it
-     * stores itself.
+     * reported places are in use again. If put() or remove() was called after that sync(),
+     * recover() may report any places or none, because the host detects this case with a marker
+     * value that it stores itself.
      * Returns: 0, or a negative LOOM_E_* code. If found() returns a value other than 0, stop and
      * return that value. After an error, the host destroys the instance and creates a new, empty
      * one. */
-    int (*recover)(void *self, int (*found)(void *to, const struct loom_io *io), void *to);
+    int (*recover)(void *self, int (*found)(void *to, const struct loom_storage_io *io), void *to);
     /* --- 1.2 --- */
 
     /* [any-thread] parallel_reads() returns how many values of one batch get() reads in parallel.
@@ -145,12 +146,13 @@ struct loom_storage_ops {
      * The host calls it on a thread that serves clients, to save the hand-off to another thread.
      * Returns: true if it has filled io->value. Otherwise the host calls get() later, so try_get()
      * reports no errors. */
-    bool (*try_get)(void *self, const struct loom_io *io);
+    bool (*try_get)(void *self, const struct loom_storage_io *io);
     /* --- 1.7 --- */
 };
 
-/* LOOM_OFFER_STORAGE() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
+/* LOOM_PROVIDES_STORAGE() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
  * loom_storage_ops. */
-#define LOOM_OFFER_STORAGE(name, about, ops) LOOM_OFFER(LOOM_KIND_STORAGE, name, about, ops)
+#define LOOM_PROVIDES_STORAGE(name, description, ops)                                              \
+    LOOM_PROVIDES(LOOM_KIND_STORAGE, name, description, ops)
 
 #endif

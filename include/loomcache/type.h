@@ -4,8 +4,8 @@
  * A value has one of two representations, and a command may replace one with the other:
  *
  *   packed   A byte string that is stored like a string value, without an allocation of its own.
- *            It is read with loom_look() and replaced as a whole with loom_write(). This is
- *            sufficient for most types.
+ *            It is read with loom_value_get() and replaced as a whole with loom_value_set(). This
+ *            is sufficient for most types.
  *   object   A data structure with pointers, for values that are too large to copy on every
  *            write. The host allocates object_size bytes for its root and provides a heap. The
  *            memory that is allocated from the heap counts as the memory usage of the key.
@@ -15,22 +15,23 @@
  * replica must arrive at the same data. Serialize numbers in little-endian byte order.
  *
  * Logging. The host logs a packed value or a new object by its content. It logs a change to an
- * existing object as the edits that the type describes, if the type has patch(). Otherwise it logs
- * the whole object if that uses at most 8 KiB, or else the command, which replicas then repeat.
+ * existing object as the edits that the type describes, if the type has apply_edit(). Otherwise it
+ * logs the whole object if that uses at most 8 KiB, or else the command, which replicas then
+ * repeat.
  *
  * Threads. An object is never modified while a checkpoint, a digest computation or a second key
- * refers to it. The command receives a copy instead (see share()). encode() and release() of one
- * copy may therefore run on any thread while a command modifies the other copy. No function here
- * may block, because a partition lock may be held. */
+ * refers to it. The command receives a copy instead (see shallow_copy()). encode() and release() of
+ * one copy may therefore run on any thread while a command modifies the other copy. No function
+ * here may block, because a partition lock may be held. */
 #ifndef LOOMCACHE_TYPE_H
 #define LOOMCACHE_TYPE_H
 
 #include <loomcache/plugin.h>
 
 /* A span refers to bytes that it does not own. They are not NUL-terminated. */
-struct __attribute__((may_alias)) loom_span {
-    const char *at;
-    size_t bytes;
+struct __attribute__((may_alias)) loom_slice {
+    const char *data;
+    size_t len;
 };
 
 enum loom_edit { LOOM_EDIT_REDO, LOOM_EDIT_UNDO };
@@ -49,9 +50,10 @@ struct loom_heap {
      * be NULL. */
     void (*free)(struct loom_heap *heap, void *at, size_t bytes);
 
-    /* disown() stops accounting an allocation of `bytes` bytes to this object, without freeing it.
-     * Call it when the object drops an allocation that a copy still uses (see share()). */
-    void (*disown)(struct loom_heap *heap, size_t bytes);
+    /* unaccount() stops accounting an allocation of `bytes` bytes to this object, without freeing
+     * it. Call it when the object drops an allocation that a copy still uses (see
+     * shallow_copy()). */
+    void (*unaccount)(struct loom_heap *heap, size_t bytes);
     /* --- 1.0 --- */
 
     /* relocate() may be called only from compact(). It moves an allocation if that reduces
@@ -60,19 +62,19 @@ struct loom_heap {
      * Returns: the address of the allocation, which is `at` if it has not moved. */
     void *(*relocate)(struct loom_heap *heap, void *at, size_t bytes, int64_t *budget);
 
-    /* describe() is for types with patch(), and is NULL while the host needs no description.
-     * Otherwise the type must describe every change that it makes to the object, in order: as an
-     * edit that repeats the change (LOOM_EDIT_REDO), and as one that takes it back
+    /* record_edit() is for types with apply_edit(), and is NULL while the host needs no
+     * description. Otherwise the type must describe every change that it makes to the object, in
+     * order: as an edit that repeats the change (LOOM_EDIT_REDO), and as one that takes it back
      * (LOOM_EDIT_UNDO). The host applies inverse edits in reverse order. If a described change
      * fails, describe the opposite change too.
      * Returns: space for one edit of `bytes` bytes, which the caller must fill in before it calls
      * any other host function, or NULL if the edit is not needed. */
-    char *(*describe)(struct loom_heap *heap, enum loom_edit direction, size_t bytes);
+    char *(*record_edit)(struct loom_heap *heap, enum loom_edit direction, size_t bytes);
 
-    /* keep() may be called while describe is not NULL, before a change that would have a large
-     * inverse. The host copies the object, with share() if the type has it. Unless that fails, it
-     * needs no further inverse edits from this command. */
-    void (*keep)(struct loom_heap *heap);
+    /* save_for_undo() may be called while describe is not NULL, before a change that would have a
+     * large inverse. The host copies the object, with shallow_copy() if the type has it. Unless
+     * that fails, it needs no further inverse edits from this command. */
+    void (*save_for_undo)(struct loom_heap *heap);
     /* --- 1.4 --- */
 };
 
@@ -87,8 +89,8 @@ struct loom_writer {
 };
 
 /* An object is serialized as a sequence of chunks. encode() ends a chunk after the element that
- * takes its size beyond LOOM_PIECE_BYTES bytes. */
-#define LOOM_PIECE_BYTES 32768u
+ * takes its size beyond LOOM_CHUNK_BYTES bytes. */
+#define LOOM_CHUNK_BYTES 32768u
 
 struct loom_call;
 
@@ -104,9 +106,9 @@ struct loom_type {
      * must never change. */
     const char *name;
 
-    /* [any-thread] check() is optional. It validates a packed value from a snapshot, a log entry or
-     * RESTORE, and returns true if the type's commands can safely use these bytes. */
-    bool (*check)(struct loom_span packed);
+    /* [any-thread] validate() is optional. It validates a packed value from a snapshot, a log entry
+     * or RESTORE, and returns true if the type's commands can safely use these bytes. */
+    bool (*validate)(struct loom_slice packed);
 
     /* The size of an object's root in bytes. A zeroed root must be a valid empty object. If the
      * size is not 0, encode(), decode() and release() are required. A type that is always packed
@@ -124,7 +126,7 @@ struct loom_type {
      * because it comes from a disk, from another node or from RESTORE. Any chunk may be the last.
      * Returns: 0, LOOM_E_CORRUPT or LOOM_E_NOMEM. After an error, the host calls release(), so the
      * object must stay consistent. */
-    int (*decode)(void *object, struct loom_heap *heap, struct loom_span piece);
+    int (*decode)(void *object, struct loom_heap *heap, struct loom_slice piece);
 
     /* [any-thread] release() frees about `budget` of the object's allocations through `heap`. The
      * host frees the root itself.
@@ -132,18 +134,18 @@ struct loom_type {
      * later and on another thread. */
     bool (*release)(void *object, struct loom_heap *heap, uint32_t budget);
 
-    /* [owner] share() is optional. It makes the zeroed root `copy` equal to `object` in bounded
-     * time, and cannot fail. The two roots share all other memory, and the type must copy a shared
-     * part before modifying it (copy-on-write). If share() is NULL, the host copies the object with
-     * encode() and decode() while it holds the partition's lock. */
-    void (*share)(const void *object, void *copy);
+    /* [locked] shallow_copy() is optional. It makes the zeroed root `copy` equal to `object` in
+     * bounded time, and cannot fail. The two roots share all other memory, and the type must copy a
+     * shared part before modifying it (copy-on-write). If shallow_copy() is NULL, the host copies
+     * the object with encode() and decode() while it holds the partition's lock. */
+    void (*shallow_copy)(const void *object, void *copy);
 
-    /* [owner] fingerprint() is optional and must take O(1) time. It returns a number that depends
+    /* [locked] fingerprint() is optional and must take O(1) time. It returns a number that depends
      * only on the data, such as the number of elements. Replicas compare it after each write to
      * detect divergence. */
     uint64_t (*fingerprint)(const void *object);
 
-    /* The next three functions are optional. Each is an [owner] function that is called like a
+    /* The next three functions are optional. Each is a [locked] function that is called like a
      * command, with the value concerned as key 0 of `call`. They must not write a reply, except for
      * the error that a failed host function writes. */
     /* encoding() returns a static string, which is the reply of OBJECT ENCODING. If the function is
@@ -153,7 +155,7 @@ struct loom_type {
     /* dump() implements DUMP. It writes the value to `to` in the RDB format of Redis, starting with
      * the type byte. The host appends the RDB version and the checksum. If the function is NULL,
      * a host with ABI 1.7 implements DUMP and RESTORE itself: with encode() and decode() for an
-     * object, and with check() for a packed value. Only LoomCache can read that format.
+     * object, and with validate() for a packed value. Only LoomCache can read that format.
      * Returns: the oldest RDB version that supports the encoding, or a negative LOOM_E_* code. */
     int (*dump)(struct loom_call *call, struct loom_writer *to);
 
@@ -162,16 +164,16 @@ struct loom_type {
      * a client, so it must be validated.
      * Returns: 0; LOOM_E_UNSUPPORTED if the type byte belongs to another type; LOOM_E_CORRUPT for
      * invalid data; or the error of a host function. The key must be unchanged after any error. */
-    int (*restore)(struct loom_call *call, struct loom_span rdb);
+    int (*restore)(struct loom_call *call, struct loom_slice rdb);
     /* --- 1.0 --- */
 
     /* The remaining fields are for objects with elements that expire individually, such as the
      * fields of a hash. The host removes expired elements in the background, in bounded steps that
      * are logged like writes. Until then, the type's commands must treat them as missing. While all
-     * elements have an expiry time, commands must pass the latest to loom_end_at(), so that the
-     * host deletes the key instead of emptying it.
+     * elements have an expiry time, commands must pass the latest to loom_object_set_last_expiry(),
+     * so that the host deletes the key instead of emptying it.
      *
-     * Set all three functions and expiry_event, or none of them. They are [owner] functions. The
+     * Set all three functions and expiry_event, or none of them. They are [locked] functions. The
      * first two should take O(log n) time, and must accept an object that is partly decoded. An
      * element has expired if its expiry time is not after now_ms. */
     /* next_expiry_ms() returns the earliest expiry time of any stored element, as a Unix time in
@@ -182,8 +184,8 @@ struct loom_type {
     uint64_t (*count_expired)(const void *object, uint64_t now_ms);
 
     /* remove_expired() removes the `limit` expired elements with the earliest times, or all expired
-     * elements if there are fewer. A type that has this function should also have patch(), because
-     * the host otherwise logs the whole object after each call.
+     * elements if there are fewer. A type that has this function should also have apply_edit(),
+     * because the host otherwise logs the whole object after each call.
      * Returns: 0 or LOOM_E_NOMEM. The object must be consistent in both cases. */
     int (*remove_expired)(void *object, struct loom_heap *heap, uint64_t now_ms, uint32_t limit);
 
@@ -192,7 +194,7 @@ struct loom_type {
     const char *expiry_event;
     uint32_t expiry_event_class;
 
-    /* [owner] compact() is optional, and lets the host defragment the memory of an object. It
+    /* [locked] compact() is optional, and lets the host defragment the memory of an object. It
      * passes each allocation that is not shared with a copy to heap->relocate(), and stores the
      * address that is returned. It must not change the data. *cursor is 0 at first. When *budget is
      * no longer positive, the function sets *cursor to the position where it will continue, and at
@@ -201,23 +203,24 @@ struct loom_type {
      * may point to the root. */
     void (*compact)(void *object, struct loom_heap *heap, uint64_t *cursor, int64_t *budget);
 
-    /* [owner] patch() is optional, and applies one edit that the type has described through
-     * heap->describe(). With it, a change to a large object is logged as its edits. Edits come from
-     * disks and from other nodes, so the function must validate them.
+    /* [locked] apply_edit() is optional, and applies one edit that the type has described through
+     * heap->record_edit(). With it, a change to a large object is logged as its edits. Edits come
+     * from disks and from other nodes, so the function must validate them.
      * Returns: 0, LOOM_E_CORRUPT if the edit is malformed or does not fit the object, or
      * LOOM_E_NOMEM. The object must be consistent in every case. */
-    int (*patch)(void *object, struct loom_heap *heap, struct loom_span edit);
+    int (*apply_edit)(void *object, struct loom_heap *heap, struct loom_slice edit);
 
-    /* The first epoch of the plugin (command.h) that has patch(), or 0 if the type has always had
-     * it. While an older epoch is active, the host logs changes as if the type had no patch(). */
-    uint32_t patch_epoch;
+    /* The first epoch of the plugin (command.h) that has apply_edit(), or 0 if the type has always
+     * had it. While an older epoch is active, the host logs changes as if the type had no
+     * apply_edit(). */
+    uint32_t apply_edit_epoch;
     /* --- 1.4 --- */
 
-    /* [owner] count_elements() is optional, and returns the number of elements of a value, for the
+    /* [locked] count_elements() is optional, and returns the number of elements of a value, for the
      * list of the longest keys. The value is `object`, or `packed` if `object` is NULL. The number
      * includes expired elements that are still stored. The host calls the function for every key
      * in the background, so it should take O(log n) time. */
-    uint64_t (*count_elements)(const void *object, struct loom_span packed);
+    uint64_t (*count_elements)(const void *object, struct loom_slice packed);
     /* --- 1.5 --- */
 
     /* If true, every value is an object, and the host refuses packed values of this type. Adding or

@@ -89,7 +89,7 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     bool is_to_t1 = a->newcomer == 0 || a->came_from == NOWHERE;
 
     queues_removed(self, e, hash, why);
-    if (why != LOOM_EVICTED) {
+    if (why != LOOM_REMOVAL_EVICTED) {
         ghost_shrink(&a->ghosts[T1], (uint64_t)n);
         ghost_shrink(&a->ghosts[T2], (uint64_t)n);
         return;
@@ -99,13 +99,13 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     trim(&a->ghosts[T2], n - a->ghosts[T1].n);
 }
 
-static loom_entry *evict(void *self, struct loom_room *room)
+static loom_entry *evict(void *self, struct loom_evict_request *room)
 {
     struct arc *a = self;
 
-    if (room->newcomer_hash != 0) adapt(a, room->newcomer_hash);
+    if (room->new_hash != 0) adapt(a, room->new_hash);
     double t1 = a->queues.lists[T1].n;
-    bool from_b2 = room->newcomer_hash != 0 && a->came_from == T2;
+    bool from_b2 = room->new_hash != 0 && a->came_from == T2;
     bool is_long = t1 > 0 && (t1 > a->target || (t1 == a->target && from_b2));
 
     return queues_take(self, queues_oldest(self, is_long || a->queues.lists[T2].n == 0 ? T1 : T2));
@@ -136,5 +136,6 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("arc", "adaptive replacement: balances recency against frequency",
-                                &ops))
+            LOOM_PROVIDES_EVICTION("arc",
+                                   "adaptive replacement: balances recency against frequency",
+                                   &ops))

@@ -11,7 +11,7 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
     queues_push(self, 0, e);
 }
 
-static loom_entry *evict(void *self, struct loom_room *room)
+static loom_entry *evict(void *self, struct loom_evict_request *room)
 {
     loom_entry *e;
 
@@ -40,5 +40,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("clock", "FIFO with a second chance for recently used entries",
-                                &ops))
+            LOOM_PROVIDES_EVICTION("clock", "FIFO with a second chance for recently used entries",
+                                   &ops))

@@ -31,15 +31,15 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
 {
     struct fifo *f = self;
     (void)hash;
-    if (why != LOOM_EVICTED) loom_list_remove(&f->space, &f->list, e);
+    if (why != LOOM_REMOVAL_EVICTED) loom_list_remove(&f->space, &f->list, e);
 }
 
-static loom_entry *evict(void *self, struct loom_room *room)
+static loom_entry *evict(void *self, struct loom_evict_request *room)
 {
     struct fifo *f = self;
     (void)room;
     if (f->list.n == 0) return NULL;
-    loom_entry *e = loom_at(&f->space, f->list.oldest);
+    loom_entry *e = loom_entry_at(&f->space, f->list.oldest);
     loom_list_remove(&f->space, &f->list, e);
     return e;
 }
@@ -86,4 +86,4 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("fifo", "evicts the oldest entry first", &ops))
+            LOOM_PROVIDES_EVICTION("fifo", "evicts the oldest entry first", &ops))

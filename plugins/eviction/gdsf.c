@@ -1,7 +1,7 @@
 /* This plugin implements GDSF, greedy dual size frequency (Cherkasova, HP Labs 1998). It evicts the
  * entry with the fewest uses per byte, so one large entry is evicted before many small entries.
  * Each victim's priority becomes the base of all later priorities, which makes old popularity fade.
- * word.mark.stamp counts an entry's uses. */
+ * policy.mark.last_access counts an entry's uses. */
 #include "common/heap.h"
 
 #define SCALE 1e6
@@ -14,7 +14,7 @@ struct gdsf {
 static double priority_of(const struct gdsf *g, const loom_entry *e)
 {
     return g->base_priority +
-           e->word.mark.stamp * SCALE / (double)g->heap.env->charged(g->heap.host, e);
+           e->policy.mark.last_access * SCALE / (double)g->heap.env->memory_usage(g->heap.host, e);
 }
 
 static void restored(void *self, loom_entry *e) { heap_add(self, e, priority_of(self, e)); }
@@ -22,14 +22,14 @@ static void restored(void *self, loom_entry *e) { heap_add(self, e, priority_of(
 static void inserted(void *self, loom_entry *e, uint64_t hash)
 {
     (void)hash;
-    e->word.mark.stamp = 1;
+    e->policy.mark.last_access = 1;
     restored(self, e);
 }
 
 static void accessed(void *self, loom_entry *e, uint64_t hash)
 {
     (void)hash;
-    if (e->word.mark.stamp < UINT32_MAX) e->word.mark.stamp++;
+    if (e->policy.mark.last_access < UINT32_MAX) e->policy.mark.last_access++;
     heap_update(self, e, priority_of(self, e));
 }
 
@@ -40,7 +40,7 @@ static void reweighed(void *self, loom_entry *e, uint64_t before)
     heap_update(self, e, priority_of(self, e));
 }
 
-static loom_entry *evict(void *self, struct loom_room *room)
+static loom_entry *evict(void *self, struct loom_evict_request *room)
 {
     (void)room;
     return heap_pop(self, &((struct gdsf *)self)->base_priority);
@@ -60,9 +60,9 @@ static const struct loom_eviction_ops ops = {
     .moved = heap_moved,
     .cleared = heap_cleared,
     .verify = heap_verify,
-    .reweighed = reweighed,
+    .size_changed = reweighed,
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("gdsf", "evicts the entry with the fewest uses per byte first",
-                                &ops))
+            LOOM_PROVIDES_EVICTION("gdsf", "evicts the entry with the fewest uses per byte first",
+                                   &ops))

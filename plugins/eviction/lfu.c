@@ -6,8 +6,8 @@
  * entries are eventually evicted, and an entry that was used once long ago is evicted before an
  * entry that was used once recently. Each entry stores:
  *
- *   word.mark.stamp   the partition's access count at the entry's last access
- *   word.mark.own     the entry's count at that time, in 20.12 fixed point
+ *   policy.mark.last_access   the partition's access count at the entry's last access
+ *   policy.mark.data     the entry's count at that time, in 20.12 fixed point
  *
  * The decay is computed only when a count is read. The clock counts accesses and not seconds, so
  * counts do not decay during idle periods, and they decay faster during a burst. No pool of
@@ -42,7 +42,7 @@ static uint32_t decayed_count(const struct lfu *l, const loom_entry *e, uint32_t
 {
     uint32_t halvings = age >> l->half_life_bits;
     if (halvings > 31) return 0;
-    uint64_t count = e->word.mark.own >> halvings;
+    uint64_t count = e->policy.mark.data >> halvings;
     uint64_t rest = age & ((1u << l->half_life_bits) - 1);
     return (uint32_t)(count - ((count * rest) >> (l->half_life_bits + 1)));
 }
@@ -51,17 +51,17 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
 {
     struct lfu *l = self;
     (void)hash;
-    e->word.mark.stamp = *l->env->clock;
-    e->word.mark.own = ONE;
+    e->policy.mark.last_access = *l->env->clock;
+    e->policy.mark.data = ONE;
 }
 
 static void accessed(void *self, loom_entry *e, uint64_t hash)
 {
     struct lfu *l = self;
     (void)hash;
-    uint32_t now = *l->env->clock, count = decayed_count(l, e, now - e->word.mark.stamp);
-    e->word.mark.own = (count < MOST ? count : MOST) + ONE;
-    e->word.mark.stamp = now;
+    uint32_t now = *l->env->clock, count = decayed_count(l, e, now - e->policy.mark.last_access);
+    e->policy.mark.data = (count < MOST ? count : MOST) + ONE;
+    e->policy.mark.last_access = now;
 }
 
 static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
@@ -79,7 +79,7 @@ static uint32_t bits_of_half_life(const struct lfu *l)
     return bits;
 }
 
-static loom_entry *evict(void *self, struct loom_room *room)
+static loom_entry *evict(void *self, struct loom_evict_request *room)
 {
     struct lfu *l = self;
     (void)room;
@@ -88,7 +88,7 @@ static loom_entry *evict(void *self, struct loom_room *room)
     l->half_life_bits = bits_of_half_life(l);
     size_t n = l->env->sample(l->host, drawn, l->samples);
     for (size_t i = 0; i < n; i++) {
-        uint32_t age = *l->env->clock - drawn[i]->word.mark.stamp;
+        uint32_t age = *l->env->clock - drawn[i]->policy.mark.last_access;
         uint32_t value = decayed_count(l, drawn[i], age);
         if (least != NULL && (value > least_count || (value == least_count && age <= least_age)))
             continue;
@@ -104,10 +104,10 @@ static void restored(void *self, loom_entry *e) { (void)self, (void)e; }
 static void cleared(void *self) { (void)self; }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(LOOM_LIVE, U32, "samples", struct lfu, samples, "5", 1, 64,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, U32, "samples", struct lfu, samples, "5", 1, 64,
                       "Number of entries sampled for each eviction. A larger sample is more "
                       "accurate but costs more CPU."),
-    LOOM_OPTION_FLAGS(LOOM_LIVE, FLOAT, "half_life", struct lfu, half_life, "2", 0.1, 1000,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, FLOAT, "half_life", struct lfu, half_life, "2", 0.1, 1000,
                       "An entry's access count halves after this many accesses per cached entry."),
     LOOM_OPTION_END,
 };
@@ -129,4 +129,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("lfu", "evicts the least frequently used entry of a sample", &ops))
+            LOOM_PROVIDES_EVICTION("lfu", "evicts the least frequently used entry of a sample",
+                                   &ops))

@@ -143,7 +143,7 @@ static void accessed(void *self, loom_entry *e, uint64_t hash)
     enqueue(self, queues_take(self, e), is_lir);
 }
 
-static loom_entry *evict(void *self, struct loom_room *room)
+static loom_entry *evict(void *self, struct loom_evict_request *room)
 {
     struct lirs *l = self;
 
@@ -168,5 +168,6 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("lirs", "keeps the entries that are reused soonest; resists scans",
-                                &ops))
+            LOOM_PROVIDES_EVICTION("lirs",
+                                   "keeps the entries that are reused soonest; resists scans",
+                                   &ops))

@@ -31,7 +31,7 @@ static void accessed(void *self, loom_entry *e, uint64_t hash)
 {
     struct lru *l = self;
     (void)hash;
-    if (l->list.newest == loom_ref_of(&l->space, e)) return;
+    if (l->list.newest == loom_entry_ref(&l->space, e)) return;
     loom_list_remove(&l->space, &l->list, e);
     loom_list_push(&l->space, &l->list, e);
 }
@@ -40,15 +40,15 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
 {
     struct lru *l = self;
     (void)hash;
-    if (why != LOOM_EVICTED) loom_list_remove(&l->space, &l->list, e);
+    if (why != LOOM_REMOVAL_EVICTED) loom_list_remove(&l->space, &l->list, e);
 }
 
-static loom_entry *evict(void *self, struct loom_room *room)
+static loom_entry *evict(void *self, struct loom_evict_request *room)
 {
     struct lru *l = self;
     (void)room;
     if (l->list.n == 0) return NULL;
-    loom_entry *e = loom_at(&l->space, l->list.oldest);
+    loom_entry *e = loom_entry_at(&l->space, l->list.oldest);
     loom_list_remove(&l->space, &l->list, e);
     return e;
 }
@@ -96,5 +96,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("lru", "evicts the least recently used entry first (exact LRU)",
-                                &ops))
+            LOOM_PROVIDES_EVICTION("lru", "evicts the least recently used entry first (exact LRU)",
+                                   &ops))

@@ -41,7 +41,7 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
 {
     struct lru_sampled *l = self;
     (void)hash;
-    e->word.mark.stamp = *l->env->clock;
+    e->policy.mark.last_access = *l->env->clock;
 }
 
 /* find() returns the index of ref in the pool, or l->n if it is absent. */
@@ -54,7 +54,7 @@ static uint32_t find(const struct lru_sampled *l, loom_ref ref)
 
 static void drop(struct lru_sampled *l, uint32_t i)
 {
-    loom_at(&l->env->space, l->pool[i].ref)->touch &= (uint8_t)~POOLED;
+    loom_entry_at(&l->env->space, l->pool[i].ref)->touch &= (uint8_t)~POOLED;
     l->n--;
     memmove(&l->pool[i], &l->pool[i + 1], (l->n - i) * sizeof l->pool[0]);
 }
@@ -63,7 +63,7 @@ static void drop(struct lru_sampled *l, uint32_t i)
  * candidate, unless e is more recent still. */
 static void consider(struct lru_sampled *l, loom_entry *e)
 {
-    uint32_t now = *l->env->clock, age = now - e->word.mark.stamp, i = 0;
+    uint32_t now = *l->env->clock, age = now - e->policy.mark.last_access, i = 0;
     if (e->touch & POOLED) return;
     if (l->n == POOL) {
         if (now - l->pool[0].stamp >= age) return;
@@ -71,7 +71,7 @@ static void consider(struct lru_sampled *l, loom_entry *e)
     }
     while (i < l->n && now - l->pool[i].stamp < age) i++;
     memmove(&l->pool[i + 1], &l->pool[i], (l->n - i) * sizeof l->pool[0]);
-    l->pool[i] = (struct candidate){e->word.mark.stamp, loom_ref_of(&l->env->space, e)};
+    l->pool[i] = (struct candidate){e->policy.mark.last_access, loom_entry_ref(&l->env->space, e)};
     l->n++;
     e->touch |= POOLED;
 }
@@ -80,12 +80,12 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
 {
     struct lru_sampled *l = self;
     (void)hash, (void)why;
-    if (e->touch & POOLED) drop(l, find(l, loom_ref_of(&l->env->space, e)));
+    if (e->touch & POOLED) drop(l, find(l, loom_entry_ref(&l->env->space, e)));
 }
 
 /* If the best candidate was accessed after it was sampled, evict() reinserts it with its new age.
  * This happens at most once per candidate. */
-static loom_entry *evict(void *self, struct loom_room *room)
+static loom_entry *evict(void *self, struct loom_evict_request *room)
 {
     struct lru_sampled *l = self;
     (void)room;
@@ -94,9 +94,9 @@ static loom_entry *evict(void *self, struct loom_room *room)
     for (size_t i = 0; i < n; i++) consider(l, drawn[i]);
     while (l->n > 0) {
         struct candidate oldest = l->pool[l->n - 1];
-        loom_entry *e = loom_at(&l->env->space, oldest.ref);
+        loom_entry *e = loom_entry_at(&l->env->space, oldest.ref);
         drop(l, l->n - 1);
-        if (e->word.mark.stamp == oldest.stamp) return e;
+        if (e->policy.mark.last_access == oldest.stamp) return e;
         consider(l, e);
     }
     return NULL;
@@ -105,13 +105,13 @@ static loom_entry *evict(void *self, struct loom_room *room)
 static void restored(void *self, loom_entry *e)
 {
     struct lru_sampled *l = self;
-    e->word.mark.stamp = *l->env->clock;
+    e->policy.mark.last_access = *l->env->clock;
 }
 
 static void moved(void *self, loom_ref from, loom_entry *to)
 {
     struct lru_sampled *l = self;
-    if (to->touch & POOLED) l->pool[find(l, from)].ref = loom_ref_of(&l->env->space, to);
+    if (to->touch & POOLED) l->pool[find(l, from)].ref = loom_entry_ref(&l->env->space, to);
 }
 
 static void cleared(void *self)
@@ -125,13 +125,13 @@ static bool verify(void *self, size_t n_resident)
     struct lru_sampled *l = self;
     for (uint32_t i = 0; i < l->n; i++) {
         if (find(l, l->pool[i].ref) != i) return false;
-        if (!(loom_at(&l->env->space, l->pool[i].ref)->touch & POOLED)) return false;
+        if (!(loom_entry_at(&l->env->space, l->pool[i].ref)->touch & POOLED)) return false;
     }
     return l->n <= n_resident;
 }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(LOOM_LIVE, U32, "samples", struct lru_sampled, samples, "5", 1, 64,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, U32, "samples", struct lru_sampled, samples, "5", 1, 64,
                       "Number of entries sampled for each eviction. A larger sample is closer to "
                       "exact LRU but costs more CPU."),
     LOOM_OPTION_END,
@@ -141,7 +141,7 @@ static const struct loom_eviction_ops ops = {
     .struct_size = sizeof ops,
     .instance_size = sizeof(struct lru_sampled),
     .hints = LOOM_HINT_UNORDERED,
-    .touch = {.kind = LOOM_TOUCH_STAMP},
+    .touch = {.kind = LOOM_TOUCH_TIMESTAMP},
     .options = options,
     .init = init,
     .fini = fini,
@@ -155,5 +155,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("lru_sampled", "evicts the least recently used entry of a sample",
-                                &ops))
+            LOOM_PROVIDES_EVICTION("lru_sampled",
+                                   "evicts the least recently used entry of a sample", &ops))

@@ -36,4 +36,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("none", "never evicts: writes beyond the limit are refused", &ops))
+            LOOM_PROVIDES_EVICTION("none", "never evicts: writes beyond the limit are refused",
+                                   &ops))

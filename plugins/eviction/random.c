@@ -26,7 +26,7 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     (void)self, (void)e, (void)hash, (void)why;
 }
 
-static loom_entry *evict(void *self, struct loom_room *room)
+static loom_entry *evict(void *self, struct loom_evict_request *room)
 {
     struct uniform *u = self;
     (void)room;
@@ -53,4 +53,4 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("random", "evicts an entry chosen uniformly at random", &ops))
+            LOOM_PROVIDES_EVICTION("random", "evicts an entry chosen uniformly at random", &ops))

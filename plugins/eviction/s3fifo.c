@@ -66,7 +66,7 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
     struct s3fifo *s = self;
     if (ghost_take(&s->ghost, hash)) {
         e->touch = IN_MAIN;
-        loom_count(s->n_ghost_hits, 1);
+        loom_counter_add(s->n_ghost_hits, 1);
     }
     ghost_trim(&s->ghost, s->ghost_limit);
     loom_list_push(&s->env->space, queue_of(s, e), e);
@@ -75,7 +75,7 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
 static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
 {
     struct s3fifo *s = self;
-    if (why != LOOM_EVICTED) {
+    if (why != LOOM_REMOVAL_EVICTED) {
         loom_list_remove(&s->env->space, queue_of(s, e), e);
         ghost_shrink(&s->ghost, *s->env->n_items);
     } else if (!(e->touch & IN_MAIN)) {
@@ -87,7 +87,7 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
 /* pop() removes and returns the oldest entry of a non-empty queue. */
 static loom_entry *pop(struct s3fifo *s, struct loom_list *queue)
 {
-    loom_entry *e = loom_at(&s->env->space, queue->oldest);
+    loom_entry *e = loom_entry_at(&s->env->space, queue->oldest);
     loom_list_remove(&s->env->space, queue, e);
     return e;
 }
@@ -106,7 +106,7 @@ static loom_entry *evict_small(struct s3fifo *s, uint32_t *scan_left)
         loom_entry *e = pop(s, &s->small);
         if ((e->touch & LOOM_TOUCH_COUNT_MASK) < s->move_threshold || --*scan_left == 0) return e;
         push_main(s, e, 0);
-        loom_count(s->n_promoted, 1);
+        loom_counter_add(s->n_promoted, 1);
     }
     return NULL;
 }
@@ -133,7 +133,7 @@ static uint64_t share(double ratio, uint64_t of)
 /* Each step of a scan corresponds to an earlier hit, so the amortized cost is O(1) per request.
  * SCAN_MAX bounds the rare long scan. The paper has no such bound. On the test traces it is reached
  * at most once in 90,000 evictions, and changes no miss ratio by more than 0.0001. */
-static loom_entry *evict(void *self, struct loom_room *room)
+static loom_entry *evict(void *self, struct loom_evict_request *room)
 {
     struct s3fifo *s = self;
     (void)room;
@@ -170,8 +170,9 @@ static void cleared(void *self)
 
 static bool verify_queue(struct s3fifo *s, const struct loom_list *queue)
 {
-    for (loom_ref at = queue->oldest; at != 0; at = loom_at(&s->env->space, at)->word.link.newer)
-        if (queue_of(s, loom_at(&s->env->space, at)) != queue) return false;
+    for (loom_ref at = queue->oldest; at != 0;
+         at = loom_entry_at(&s->env->space, at)->policy.link.newer)
+        if (queue_of(s, loom_entry_at(&s->env->space, at)) != queue) return false;
     return loom_list_verify(&s->env->space, queue);
 }
 
@@ -184,14 +185,14 @@ static bool verify(void *self, size_t n_resident)
 
 static const struct loom_option options[] = {
     LOOM_OPTION_FLAGS(
-        LOOM_LIVE, FLOAT, "small_ratio", struct s3fifo, small_ratio, "0.10", 0.01, 0.90,
+        LOOM_OPTION_LIVE, FLOAT, "small_ratio", struct s3fifo, small_ratio, "0.10", 0.01, 0.90,
         "Fraction of the entries that the small queue holds once the main queue is full."),
-    LOOM_OPTION_FLAGS(LOOM_LIVE, FLOAT, "ghost_ratio", struct s3fifo, ghost_ratio, "0.90", 0.01,
-                      1.00,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, FLOAT, "ghost_ratio", struct s3fifo, ghost_ratio, "0.90",
+                      0.01, 1.00,
                       "Number of evicted keys that the ghost queue remembers, as a fraction of the "
                       "cached entries."),
     LOOM_OPTION_FLAGS(
-        LOOM_LIVE, U32, "move_threshold", struct s3fifo, move_threshold, "2", 1, 3,
+        LOOM_OPTION_LIVE, U32, "move_threshold", struct s3fifo, move_threshold, "2", 1, 3,
         "Number of hits that an entry needs in the small queue to be promoted to the main queue."),
     LOOM_OPTION_END,
 };
@@ -213,4 +214,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("s3fifo", "three FIFO queues; keeps repeatedly used entries", &ops))
+            LOOM_PROVIDES_EVICTION("s3fifo", "three FIFO queues; keeps repeatedly used entries",
+                                   &ops))

@@ -31,7 +31,7 @@ static void fini(void *self) { (void)self; }
  * entry. */
 static void unlink_entry(struct sieve *s, loom_entry *e)
 {
-    if (s->hand == loom_ref_of(&s->space, e)) s->hand = e->word.link.newer;
+    if (s->hand == loom_entry_ref(&s->space, e)) s->hand = e->policy.link.newer;
     loom_list_remove(&s->space, &s->list, e);
 }
 
@@ -47,27 +47,27 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
 {
     struct sieve *s = self;
     (void)hash;
-    if (why != LOOM_EVICTED) unlink_entry(s, e);
+    if (why != LOOM_REMOVAL_EVICTED) unlink_entry(s, e);
 }
 
 /* Each bit that the hand clears was set by a hit, so the amortized cost is O(1) per request. A
  * single scan can still be long after very many hits, so SCAN_MAX bounds it. The paper has no such
  * bound. On the test traces it is reached once in 100,000 evictions, and changes no miss ratio by
  * more than 0.0001. */
-static loom_entry *evict(void *self, struct loom_room *room)
+static loom_entry *evict(void *self, struct loom_evict_request *room)
 {
     struct sieve *s = self;
     (void)room;
     if (s->list.n == 0) return NULL;
     for (int examined = 1;; examined++) {
         if (s->hand == 0) s->hand = s->list.oldest;
-        loom_entry *e = loom_at(&s->space, s->hand);
+        loom_entry *e = loom_entry_at(&s->space, s->hand);
         if ((e->touch & LOOM_TOUCH_COUNT_MASK) == 0 || examined == SCAN_MAX) {
             unlink_entry(s, e);
             return e;
         }
         e->touch = 0;
-        s->hand = e->word.link.newer;
+        s->hand = e->policy.link.newer;
     }
 }
 
@@ -83,7 +83,7 @@ static void moved(void *self, loom_ref from, loom_entry *to)
 {
     struct sieve *s = self;
     loom_list_moved(&s->space, &s->list, from, to);
-    if (s->hand == from) s->hand = loom_ref_of(&s->space, to);
+    if (s->hand == from) s->hand = loom_entry_ref(&s->space, to);
 }
 
 static void cleared(void *self)
@@ -97,7 +97,8 @@ static bool verify(void *self, size_t n_resident)
 {
     struct sieve *s = self;
     bool under_hand = s->hand == 0;
-    for (loom_ref at = s->list.oldest; at != 0; at = loom_at(&s->space, at)->word.link.newer)
+    for (loom_ref at = s->list.oldest; at != 0;
+         at = loom_entry_at(&s->space, at)->policy.link.newer)
         if (at == s->hand) under_hand = true;
     return under_hand && s->list.n == n_resident && loom_list_verify(&s->space, &s->list);
 }
@@ -118,4 +119,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("sieve", "FIFO that skips the entries that were used again", &ops))
+            LOOM_PROVIDES_EVICTION("sieve", "FIFO that skips the entries that were used again",
+                                   &ops))

@@ -38,7 +38,7 @@ static void accessed(void *self, loom_entry *e, uint64_t hash)
             queues_move(self, to - 1, queues_oldest(self, to));
 }
 
-static loom_entry *evict(void *self, struct loom_room *room)
+static loom_entry *evict(void *self, struct loom_evict_request *room)
 {
     loom_entry *e = NULL;
 
@@ -64,5 +64,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("slru", "LRU in four segments; a hit promotes an entry by one",
-                                &ops))
+            LOOM_PROVIDES_EVICTION("slru", "LRU in four segments; a hit promotes an entry by one",
+                                   &ops))

@@ -16,7 +16,7 @@ static void inserted(void *self, loom_entry *e, uint64_t hash)
     restored(self, e);
 }
 
-static loom_entry *evict(void *self, struct loom_room *room)
+static loom_entry *evict(void *self, struct loom_evict_request *room)
 {
     double expires_ms;
 
@@ -40,5 +40,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("ttl", "evicts the entry with the earliest expiry time first",
-                                &ops))
+            LOOM_PROVIDES_EVICTION("ttl", "evicts the entry with the earliest expiry time first",
+                                   &ops))

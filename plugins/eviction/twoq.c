@@ -49,13 +49,13 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     struct twoq *t = self;
 
     queues_removed(self, e, hash, why);
-    if (why != LOOM_EVICTED) ghost_shrink(&t->a1_out, *t->queues.env->n_items);
-    if (why != LOOM_EVICTED || queues_of(e) != A1_IN) return;
+    if (why != LOOM_REMOVAL_EVICTED) ghost_shrink(&t->a1_out, *t->queues.env->n_items);
+    if (why != LOOM_REMOVAL_EVICTED || queues_of(e) != A1_IN) return;
     ghost_remember(&t->a1_out, hash);
     ghost_trim(&t->a1_out, t->capacity / 2 + GHOST_SLACK);
 }
 
-static loom_entry *evict(void *self, struct loom_room *room)
+static loom_entry *evict(void *self, struct loom_evict_request *room)
 {
     struct twoq *t = self;
     const struct loom_list *lists = t->queues.lists;
@@ -89,6 +89,6 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("twoq",
-                                "FIFO for new entries, LRU for keys that return after eviction",
-                                &ops))
+            LOOM_PROVIDES_EVICTION("twoq",
+                                   "FIFO for new entries, LRU for keys that return after eviction",
+                                   &ops))

@@ -66,7 +66,7 @@ static const struct {
     {"bad_null_entry.so", "loom_plugin_entry() returned NULL"},
     {"bad_old_entry.so", "its struct_size is 8 bytes"},
     {"bad_no_offers.so", "its list of offers is empty"},
-    {"bad_endless_offers.so", "invalid offer: define it with LOOM_OFFER()"},
+    {"bad_endless_offers.so", "invalid offer: define it with LOOM_PROVIDES()"},
     {"bad_draft.so", "rebuild it with the headers of this release"},
     {"bad_needs.so", "needs features (0x4) that this version of LoomCache does not support"},
     {"bad_empty_offer.so", "its kind, name or function table is NULL"},

@@ -67,7 +67,7 @@ static inline void record_hit(const struct bench *b, loom_entry *e)
     case LOOM_TOUCH_COUNT:
         if ((e->touch & LOOM_TOUCH_COUNT_MASK) < b->ops->touch.max) e->touch++;
         break;
-    case LOOM_TOUCH_STAMP: e->word.mark.stamp = *b->clock; break;
+    case LOOM_TOUCH_TIMESTAMP: e->policy.mark.last_access = *b->clock; break;
     case LOOM_TOUCH_CALL: b->ops->accessed(b->self, e, (uintptr_t)e * 0x9e3779b97f4a7c15u); break;
     default: break;
     }
@@ -76,7 +76,7 @@ static inline void record_hit(const struct bench *b, loom_entry *e)
 /* Keys are of 8 bytes, all of them, but the processor cannot know that. */
 static inline loom_entry *next_entry(struct bench *b)
 {
-    loom_entry *e = loom_at(b->space, b->order[b->at]);
+    loom_entry *e = loom_entry_at(b->space, b->order[b->at]);
     if (b->far) b->at = (b->at + e->key_bytes - 7) & (b->n - 1);
     else b->at = (b->at + 1) & (b->n - 1);
     return e;
@@ -100,11 +100,11 @@ static void hits(struct bench *b)
 static void inserts(struct bench *b)
 {
     for (unsigned i = 0; i < BATCH; i++) {
-        loom_entry *e =
-            b->ops->evict(b->self, &(struct loom_room){.struct_size = sizeof(struct loom_room), .items = 1});
+        loom_entry *e = b->ops->evict(
+            b->self, &(struct loom_evict_request){.struct_size = sizeof(struct loom_evict_request), .items = 1});
         uint64_t hash = next_random(b);
-        b->ops->removed(b->self, e, hash, LOOM_EVICTED);
-        e->word.all = 0;
+        b->ops->removed(b->self, e, hash, LOOM_REMOVAL_EVICTED);
+        e->policy.raw = 0;
         ++*b->clock;
         b->ops->inserted(b->self, e, hash * 0x9e3779b97f4a7c15u);
     }
@@ -151,7 +151,7 @@ static void fill(struct bench *b, const char *path, size_t n)
     for (size_t i = 0; i < n; i++) { /* keys that carry no expiry: one size */
         uint32_t value_bytes = ENTRY_BYTES - (uint32_t)sizeof(loom_entry) - 8;
         policy_kit_set(b->kit, 3 * i + 1, value_bytes);
-        b->order[i] = loom_ref_of(b->space, policy_kit_find(b->kit, 3 * i + 1));
+        b->order[i] = loom_entry_ref(b->space, policy_kit_find(b->kit, 3 * i + 1));
     }
     for (size_t i = n - 1; i > 0; i--) {
         size_t k = next_random(b) % (i + 1);
@@ -160,9 +160,9 @@ static void fill(struct bench *b, const char *path, size_t n)
         b->order[k] = swap;
     }
     for (size_t i = 0; i < n; i++) {
-        loom_entry *e = loom_at(b->space, b->order[i]);
-        b->ops->removed(b->self, e, next_random(b), LOOM_DELETED);
-        e->word.all = 0;
+        loom_entry *e = loom_entry_at(b->space, b->order[i]);
+        b->ops->removed(b->self, e, next_random(b), LOOM_REMOVAL_DELETED);
+        e->policy.raw = 0;
         b->ops->inserted(b->self, e, next_random(b));
     }
     for (size_t i = n - 1; i > 0; i--) { /* and another order for the hits */

@@ -31,7 +31,7 @@ def test_commands():
     expect("faulty_commands", {
         "none": None, "pid": OTHER_PROCESS, "minute": OTHER_PROCESS,
         "seeded_read": "a different reply in another process",
-        "read_writes": "only declares LOOM_KEY_READ changed a value", "no_change": "without loom_change()",
+        "read_writes": "only declares LOOM_KEY_READ changed a value", "no_change": "without loom_object_modify()",
         "decode_bounds": "SIGSEGV after decode() received a damaged chunk",
         "decode_overflow": "wrote beyond an allocation", "decode_leak": "release() did not free",
         "check_bounds": "SIGSEGV after check()", "patch_bounds": "SIGSEGV after patch()",

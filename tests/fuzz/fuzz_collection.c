@@ -9,16 +9,16 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void use(struct fake_call *fake, struct loom_span input)
+static void use(struct fake_call *fake, struct loom_slice input)
 {
     struct collection c;
     struct cursor at;
 
     collection_open(&c, &fake->call, 0, &fake_type);
-    for (size_t i = 0; i < input.bytes && i < 200; i++) {
-        unsigned byte = (uint8_t)input.at[i], sequence = i % COLLECTION_SEQUENCES;
-        struct loom_span text = span_of(input.at, byte * byte % input.bytes);
-        struct element element = {(uint64_t)byte << i % 57, span_of(input.at, i % 5), text};
+    for (size_t i = 0; i < input.len && i < 200; i++) {
+        unsigned byte = (uint8_t)input.data[i], sequence = i % COLLECTION_SEQUENCES;
+        struct loom_slice text = span_of(input.data, byte * byte % input.len);
+        struct element element = {(uint64_t)byte << i % 57, span_of(input.data, i % 5), text};
 
         collection_search(&c, sequence, element.name, &at);
         if (byte & 8) collection_find(&c, sequence, element.order, element.name, &at);
@@ -36,15 +36,15 @@ static void use(struct fake_call *fake, struct loom_span input)
 }
 
 /* patch_all() applies edits, each of which follows a byte with its length. A copy of the trees must not change. */
-static void patch_all(struct fake_call *fake, struct loom_span input)
+static void patch_all(struct fake_call *fake, struct loom_slice input)
 {
     struct fake_object *copy = NULL;
     uint64_t before = 0, after;
 
     fake->object = fake_object_new();
-    for (size_t i = 0, bytes; i < input.bytes; i += 1 + bytes) {
-        bytes = (uint8_t)input.at[i] < input.bytes - i ? (uint8_t)input.at[i] : input.bytes - i - 1;
-        int rc = fake_type.patch(&fake->object->root, &fake->object->heap, span_of(input.at + i + 1, bytes));
+    for (size_t i = 0, bytes; i < input.len; i += 1 + bytes) {
+        bytes = (uint8_t)input.data[i] < input.len - i ? (uint8_t)input.data[i] : input.len - i - 1;
+        int rc = fake_type.apply_edit(&fake->object->root, &fake->object->heap, span_of(input.data + i + 1, bytes));
 
         LOOM_ASSERT(rc == 0 || rc == LOOM_E_CORRUPT);
         if (bytes != 0 || copy != NULL) continue;
@@ -58,12 +58,12 @@ static void patch_all(struct fake_call *fake, struct loom_span input)
     fake_object_free(copy, 10);
 }
 
-static void read_container(struct fake_call *fake, struct loom_span input, enum rdb_container kind)
+static void read_container(struct fake_call *fake, struct loom_slice input, enum rdb_container kind)
 {
     struct rdb_reader r = {&fake->call, input, 0};
     char digits[SPAN_DIGITS_BYTES];
     struct rdb_items items;
-    struct loom_span item;
+    struct loom_slice item;
 
     rdb_items_begin(&items, &r, kind);
     while (rdb_items_next(&items, digits, &item)) LOOM_ASSERT(collection_hash(item) <= UINT32_MAX);
@@ -77,10 +77,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct fake_call fake;
 
     if (size < 2) return 0;
-    struct loom_span input = span_of(data + 1, size - 1);
+    struct loom_slice input = span_of(data + 1, size - 1);
     fake_call_init(&fake);
-    if (data[0] == 0 && fake_type.check(input)) {
-        loom_write(&fake.call, 0, &fake_type, input, LOOM_KEEP_TTL);
+    if (data[0] == 0 && fake_type.validate(input)) {
+        loom_value_set(&fake.call, 0, &fake_type, input, LOOM_KEEP_TTL);
         use(&fake, input);
     } else if (data[0] == 1) {
         fake.object = fake_object_new();

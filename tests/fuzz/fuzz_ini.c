@@ -12,7 +12,12 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 #define ANY(key_, type_, preset_, min_, max_)                                                                          \
-    {.struct_size = sizeof(struct loom_option), .type = type_, .key = key_, .preset = preset_, .min = min_, .max = max_}
+    {.struct_size = sizeof(struct loom_option),                                                                        \
+     .type = type_,                                                                                                    \
+     .key = key_,                                                                                                      \
+     .default_value = preset_,                                                                                         \
+     .min = min_,                                                                                                      \
+     .max = max_}
 
 static const struct loom_option any[] = {ANY("u32", LOOM_OPT_U32, "0", 0, 0),
                                          ANY("size", LOOM_OPT_SIZE, "0", 0, 0),

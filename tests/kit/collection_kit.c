@@ -69,7 +69,7 @@ struct fake_object *fake_object_share(const struct fake_object *object)
 {
     struct fake_object *copy = fake_object_new();
 
-    fake_type.share(&object->root, &copy->root);
+    fake_type.shallow_copy(&object->root, &copy->root);
     copy->charged_bytes = object->charged_bytes;
     return copy;
 }
@@ -170,7 +170,7 @@ struct fake_object *fake_object_recode(const struct fake_object *object, uint64_
         fake_type.encode(&object->root, &cursor, &piece.writer);
         if (piece.bytes == 0) break;
         *ret_hash = hash_key(piece.at, piece.bytes, 0, *ret_hash);
-        int rc = fake_type.decode(&copy->root, &copy->heap, (struct loom_span){piece.at, piece.bytes});
+        int rc = fake_type.decode(&copy->root, &copy->heap, (struct loom_slice){piece.at, piece.bytes});
         LOOM_ASSERT(rc == 0);
         free(piece.at);
     } while (cursor != 0);
@@ -187,12 +187,12 @@ static int fake_nomem(struct loom_call *call)
     return LOOM_E_NOMEM;
 }
 
-static int fake_look(struct loom_call *call, uint32_t key, const struct loom_type *type, struct loom_held *ret)
+static int fake_look(struct loom_call *call, uint32_t key, const struct loom_type *type, struct loom_value *ret)
 {
     struct fake_call *f = fake(call);
 
     LOOM_ASSERT(key == 0 && type == &fake_type);
-    *ret = (struct loom_held){{f->packed, f->packed_bytes}, f->object ? &f->object->root : NULL};
+    *ret = (struct loom_value){{f->packed, f->packed_bytes}, f->object ? &f->object->root : NULL};
     return 0;
 }
 
@@ -210,16 +210,16 @@ static bool fake_remove(struct loom_call *call, uint32_t key)
     return true;
 }
 
-static int fake_write(struct loom_call *call, uint32_t key, const struct loom_type *type, struct loom_span packed,
+static int fake_write(struct loom_call *call, uint32_t key, const struct loom_type *type, struct loom_slice packed,
                       uint64_t expires_ms)
 {
-    LOOM_ASSERT(type->check(packed) && expires_ms == LOOM_KEEP_TTL);
+    LOOM_ASSERT(type->validate(packed) && expires_ms == LOOM_KEEP_TTL);
     if (fails()) return fake_nomem(call);
     fake_remove(call, key);
-    fake(call)->packed = malloc(packed.bytes);
+    fake(call)->packed = malloc(packed.len);
     LOOM_ASSERT(fake(call)->packed != NULL);
-    memcpy(fake(call)->packed, packed.at, packed.bytes);
-    fake(call)->packed_bytes = packed.bytes;
+    memcpy(fake(call)->packed, packed.data, packed.len);
+    fake(call)->packed_bytes = packed.len;
     return 0;
 }
 
@@ -279,13 +279,13 @@ void fake_call_init(struct fake_call *f)
 {
     static const struct loom_call_host host = {.struct_size = sizeof host,
                                                .reply_nomem = fake_nomem,
-                                               .look = fake_look,
-                                               .write = fake_write,
-                                               .change = fake_change,
-                                               .create = fake_create,
-                                               .adopt = fake_adopt,
-                                               .remove = fake_remove,
-                                               .scratch = fake_scratch};
+                                               .value_get = fake_look,
+                                               .value_set = fake_write,
+                                               .object_modify = fake_change,
+                                               .object_new = fake_create,
+                                               .object_store = fake_adopt,
+                                               .key_delete = fake_remove,
+                                               .temp_alloc = fake_scratch};
 
     *f = (struct fake_call){.call = {.struct_size = sizeof f->call, .host = &host, .n_keys = 1}};
 }

@@ -133,7 +133,7 @@ static void add_charge(void *sum, loom_entry *e)
     if (loom_entry_type(e) != LOOM_TYPE_OBJECT) return;
     const struct object *object = object_of(e);
 
-    LOOM_ASSERT(object->charge == object->heap_bytes && object->heap.describe == NULL && object->key == NULL);
+    LOOM_ASSERT(object->charge == object->heap_bytes && object->heap.record_edit == NULL && object->key == NULL);
 }
 
 static void check_accounts(struct partition *p)

@@ -183,10 +183,10 @@ void node_host_init(struct node_host *h)
     h->host = (struct loom_host){.struct_size = sizeof h->host,
                                  .partition = LOOM_NODE_WIDE,
                                  .log = host_log,
-                                 .fail = host_fail,
+                                 .set_error = host_fail,
                                  .alloc = host_alloc,
                                  .free = host_free,
-                                 .charge = host_charge,
+                                 .account_memory = host_charge,
                                  .counter = host_counter,
                                  .gauge = host_counter,
                                  .now_ms = &h->now_ms,
@@ -251,7 +251,7 @@ static void fill(struct node_host *h, void *self, const struct loom_option *opti
     if (options == NULL) options = none;
     for (const struct loom_option *o = options; o->key != NULL; o++) {
         if (o->help == NULL || o->help[0] == '\0') node_die("option %s without help", o->key);
-        set(h, self, o, o->preset);
+        set(h, self, o, o->default_value);
     }
     while (settings != NULL && *settings != '\0') {
         const struct loom_option *o = options;
@@ -282,8 +282,8 @@ static const void *load(struct node_host *h, const char *file, const char *kind)
     *(void **)&entry = dlsym(object, LOOM_PLUGIN_ENTRY);
     if (entry == NULL) node_die("%s", dlerror());
     h->plugin = entry();
-    for (size_t i = 0; h->plugin->offers[i].struct_size != 0; i++)
-        if (strcmp(h->plugin->offers[i].kind, kind) == 0) return h->plugin->offers[i].ops;
+    for (size_t i = 0; h->plugin->descriptors[i].struct_size != 0; i++)
+        if (strcmp(h->plugin->descriptors[i].kind, kind) == 0) return h->plugin->descriptors[i].ops;
     node_die("%s offers no %s", file, kind);
 }
 
@@ -345,12 +345,13 @@ static void sink_failed(void *to, int code, const char *sentence)
 int node_discovery_start(struct node_host *h, const char *file, const char *settings)
 {
     const struct loom_discovery_ops *ops = load(h, file, LOOM_KIND_DISCOVERY);
-    struct loom_discovery_sink sink = {.struct_size = sizeof sink, .found = sink_found, .failed = sink_failed, .to = h};
+    struct loom_discovery_sink sink = {
+        .struct_size = sizeof sink, .set_peers = sink_found, .failed = sink_failed, .ctx = h};
 
     begin(h, ops->instance_size, ops->options, settings);
     h->fini = ops->fini;
     h->discovery = ops;
-    int rc = ops->check != NULL ? ops->check(h->self, &h->host) : 0;
+    int rc = ops->validate_options != NULL ? ops->validate_options(h->self, &h->host) : 0;
 
     return started(h, rc != 0 ? rc : ops->init(h->self, &h->host, &sink));
 }
@@ -367,14 +368,14 @@ static const struct loom_metric *const *sample(void *from, size_t *ret_n)
 int node_exporter_start(struct node_host *h, const char *file, const char *settings)
 {
     const struct loom_exporter_ops *ops = load(h, file, LOOM_KIND_EXPORTER);
-    static struct loom_metrics_source source;
+    static struct loom_metrics source;
 
     source.struct_size = sizeof source;
-    source.sample = sample;
-    source.from = h;
+    source.collect = sample;
+    source.ctx = h;
     begin(h, ops->instance_size, ops->options, settings);
     h->fini = ops->fini;
-    int rc = ops->check != NULL ? ops->check(h->self, &h->host) : 0;
+    int rc = ops->validate_options != NULL ? ops->validate_options(h->self, &h->host) : 0;
 
     return started(h, rc != 0 ? rc : ops->init(h->self, &h->host, &source));
 }

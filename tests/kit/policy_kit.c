@@ -41,7 +41,7 @@ static loom_entry *entry_alloc(struct policy_kit *kit, size_t bytes)
     char *at;
     if (class >= POLICY_KIT_CLASSES) abort(); /* the test's mistake */
     if (kit->free_list[class] != 0) {
-        at = (char *)loom_at(&kit->env.space, kit->free_list[class]);
+        at = (char *)loom_entry_at(&kit->env.space, kit->free_list[class]);
         ASAN_UNPOISON_MEMORY_REGION(at, class * 8);
         memcpy(&kit->free_list[class], at, sizeof(loom_ref));
     } else {
@@ -60,7 +60,7 @@ static void kit_entry_free(struct policy_kit *kit, loom_entry *e)
     size_t class = class_of(loom_entry_bytes(e));
     memset(e, GONE, sizeof *e);
     memcpy(e, &kit->free_list[class], sizeof(loom_ref));
-    kit->free_list[class] = loom_ref_of(&kit->env.space, e);
+    kit->free_list[class] = loom_entry_ref(&kit->env.space, e);
     kit->bytes -= class * 8;
     ASAN_POISON_MEMORY_REGION(e, class * 8);
 }
@@ -102,14 +102,15 @@ static struct policy_kit_slot *slot_of(const struct policy_kit *kit, uint64_t ke
     for (size_t at = tag & (kit->n_slots - 1);; at = (at + 1) & (kit->n_slots - 1)) {
         struct policy_kit_slot *slot = &kit->table[at];
         if (slot->ref == 0) return slot;
-        if (slot->tag == tag && policy_kit_key(loom_at(&kit->env.space, slot->ref)) == key) return slot;
+        if (slot->tag == tag && policy_kit_key(loom_entry_at(&kit->env.space, slot->ref)) == key) return slot;
     }
 }
 
 static void slot_fill(struct policy_kit *kit, const loom_entry *e)
 {
     uint64_t key = policy_kit_key(e);
-    *slot_of(kit, key) = (struct policy_kit_slot){loom_ref_of(&kit->env.space, e), (uint32_t)policy_kit_hash(kit, key)};
+    *slot_of(kit, key) =
+        (struct policy_kit_slot){loom_entry_ref(&kit->env.space, e), (uint32_t)policy_kit_hash(kit, key)};
 }
 
 static void table_grow(struct policy_kit *kit)
@@ -120,7 +121,7 @@ static void table_grow(struct policy_kit *kit)
     kit->table = calloc(kit->n_slots, sizeof *kit->table);
     if (kit->table == NULL) abort();
     for (size_t i = 0; i < n_old; i++)
-        if (old[i].ref != 0) slot_fill(kit, loom_at(&kit->env.space, old[i].ref));
+        if (old[i].ref != 0) slot_fill(kit, loom_entry_at(&kit->env.space, old[i].ref));
     free(old);
 }
 
@@ -148,7 +149,7 @@ static void kit_table_remove(struct policy_kit *kit, uint64_t key)
 loom_entry *policy_kit_find(struct policy_kit *kit, uint64_t key)
 {
     loom_ref ref = kit->n_slots > 0 ? slot_of(kit, key)->ref : 0;
-    return ref != 0 ? loom_at(&kit->env.space, ref) : NULL;
+    return ref != 0 ? loom_entry_at(&kit->env.space, ref) : NULL;
 }
 
 /* --- hits, victims, limits: what core/store does ------------------------------------------- */
@@ -161,7 +162,7 @@ void policy_kit_hit(struct policy_kit *kit, loom_entry *e)
     case LOOM_TOUCH_COUNT:
         if ((e->touch & LOOM_TOUCH_COUNT_MASK) < ops->touch.max) e->touch++;
         break;
-    case LOOM_TOUCH_STAMP: e->word.mark.stamp = kit->clock; break;
+    case LOOM_TOUCH_TIMESTAMP: e->policy.mark.last_access = kit->clock; break;
     case LOOM_TOUCH_CALL:
         if (!is_claimed(e)) ops->accessed(kit->self, e, policy_kit_hash(kit, policy_kit_key(e)));
         break;
@@ -195,7 +196,7 @@ static bool acceptable(struct policy_kit *kit, const loom_entry *e)
     return false;
 }
 
-static loom_entry *claim_for(struct policy_kit *kit, struct loom_room *needed)
+static loom_entry *claim_for(struct policy_kit *kit, struct loom_evict_request *needed)
 {
     if (!LOOM_HAS(kit->ops, evict)) return NULL;
     loom_entry *e = kit->ops->evict(kit->self, needed);
@@ -208,7 +209,7 @@ static loom_entry *claim_for(struct policy_kit *kit, struct loom_room *needed)
 
 loom_entry *policy_kit_claim(struct policy_kit *kit)
 {
-    return claim_for(kit, &(struct loom_room){.struct_size = sizeof(struct loom_room)});
+    return claim_for(kit, &(struct loom_evict_request){.struct_size = sizeof(struct loom_evict_request)});
 }
 
 void policy_kit_settle(struct policy_kit *kit, loom_entry *e, bool evicted)
@@ -216,7 +217,7 @@ void policy_kit_settle(struct policy_kit *kit, loom_entry *e, bool evicted)
     if (!is_claimed(e)) abort(); /* the test's mistake */
     e->size_flags &= ~LOOM_ENTRY_CLAIMED;
     kit->n_claimed--;
-    if (evicted) depart(kit, e, LOOM_EVICTED);
+    if (evicted) depart(kit, e, LOOM_REMOVAL_EVICTED);
     else kit->ops->restored(kit->self, e);
 }
 
@@ -229,11 +230,8 @@ static bool over_limit(const struct policy_kit *kit, uint64_t more_items, uint64
 /* Evict before the insert, and only what is needed.  keep, if it is a victim, only steps aside. */
 static int make_space(struct policy_kit *kit, uint64_t items, uint64_t bytes, loom_entry *keep, uint64_t newcomer)
 {
-    struct loom_room needed = {.struct_size = sizeof needed,
-                               .bytes = bytes,
-                               .items = items,
-                               .newcomer_hash = newcomer,
-                               .newcomer_bytes = bytes};
+    struct loom_evict_request needed = {
+        .struct_size = sizeof needed, .bytes = bytes, .items = items, .new_hash = newcomer, .new_bytes = bytes};
     bool aside = false;
     int rc = 0;
     while (over_limit(kit, items, bytes)) {
@@ -268,12 +266,12 @@ bool policy_kit_get(struct policy_kit *kit, uint64_t key)
 static loom_entry *relocate(struct policy_kit *kit, loom_entry *old, uint32_t value_bytes)
 {
     uint64_t key = policy_kit_key(old);
-    loom_ref from = loom_ref_of(&kit->env.space, old);
+    loom_ref from = loom_entry_ref(&kit->env.space, old);
     loom_entry *e = kit_entry_new(kit, key, value_bytes);
     e->kind = old->kind;
     e->touch = old->touch;
-    e->word = old->word;
-    slot_of(kit, key)->ref = loom_ref_of(&kit->env.space, e);
+    e->policy = old->policy;
+    slot_of(kit, key)->ref = loom_entry_ref(&kit->env.space, e);
     kit_entry_free(kit, old);
     if (LOOM_HAS(kit->ops, moved)) kit->ops->moved(kit->self, from, e);
     return e;
@@ -331,15 +329,15 @@ void policy_kit_clear(struct policy_kit *kit)
     bool at_once = LOOM_HAS(kit->ops, cleared);
     for (size_t i = 0; i < kit->n_slots; i++) {
         while (kit->table[i].ref != 0) {
-            loom_entry *e = loom_at(&kit->env.space, kit->table[i].ref);
+            loom_entry *e = loom_entry_at(&kit->env.space, kit->table[i].ref);
             uint64_t key = policy_kit_key(e);
             if (!at_once) {
-                policy_kit_remove(kit, key, LOOM_CLEARED);
+                policy_kit_remove(kit, key, LOOM_REMOVAL_CLEARED);
                 continue;
             }
             kit_table_remove(kit, key);
             kit_entry_free(kit, e);
-            if (kit->setup.left != NULL) kit->setup.left(kit->setup.arg, key, LOOM_CLEARED);
+            if (kit->setup.left != NULL) kit->setup.left(kit->setup.arg, key, LOOM_REMOVAL_CLEARED);
         }
     }
     kit->n_claimed = 0;
@@ -357,7 +355,7 @@ void policy_kit_resize(struct policy_kit *kit, uint64_t bytes, uint64_t items)
 {
     kit->env.capacity_bytes = kit->capacity_bytes = bytes;
     kit->env.capacity_items = kit->capacity_items = items;
-    if (LOOM_HAS(kit->ops, resized)) kit->ops->resized(kit->self);
+    if (LOOM_HAS(kit->ops, capacity_changed)) kit->ops->capacity_changed(kit->self);
     (void)make_space(kit, 0, 0, NULL, 0);
 }
 
@@ -367,7 +365,7 @@ void policy_kit_verify(struct policy_kit *kit)
     for (size_t i = 0; i < kit->n_slots; i++) {
         if (kit->table[i].ref == 0) continue;
         found++;
-        if (is_claimed(loom_at(&kit->env.space, kit->table[i].ref))) claimed++;
+        if (is_claimed(loom_entry_at(&kit->env.space, kit->table[i].ref))) claimed++;
     }
     if (found != kit->n_items || claimed != kit->n_claimed) abort(); /* the kit's mistake */
     if (LOOM_HAS(kit->ops, verify) && !kit->ops->verify(kit->self, found - claimed))

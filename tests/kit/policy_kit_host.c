@@ -85,11 +85,12 @@ static size_t host_sample(const struct loom_host *host, loom_entry **ret, size_t
     if (kit->n_items == kit->n_claimed) return 0;
     for (size_t tries = 64 * n; found < n && tries > 0; tries--) {
         loom_ref ref = kit->table[next_random(kit) & (kit->n_slots - 1)].ref;
-        if (ref != 0 && !is_claimed(loom_at(&kit->env.space, ref))) ret[found++] = loom_at(&kit->env.space, ref);
+        if (ref != 0 && !is_claimed(loom_entry_at(&kit->env.space, ref)))
+            ret[found++] = loom_entry_at(&kit->env.space, ref);
     }
     for (size_t i = 0; found == 0; i++)
-        if (kit->table[i].ref != 0 && !is_claimed(loom_at(&kit->env.space, kit->table[i].ref)))
-            ret[found++] = loom_at(&kit->env.space, kit->table[i].ref);
+        if (kit->table[i].ref != 0 && !is_claimed(loom_entry_at(&kit->env.space, kit->table[i].ref)))
+            ret[found++] = loom_entry_at(&kit->env.space, kit->table[i].ref);
     return found;
 }
 
@@ -121,10 +122,10 @@ const struct loom_eviction_ops *policy_kit_load(const char *path, const char **r
         return NULL;
     }
     const struct loom_plugin *plugin = entry();
-    for (size_t i = 0; plugin->offers[i].struct_size != 0; i++) {
-        if (strcmp(plugin->offers[i].kind, LOOM_KIND_EVICTION) != 0) continue;
-        if (ret_name != NULL) *ret_name = plugin->offers[i].name;
-        return plugin->offers[i].ops;
+    for (size_t i = 0; plugin->descriptors[i].struct_size != 0; i++) {
+        if (strcmp(plugin->descriptors[i].kind, LOOM_KIND_EVICTION) != 0) continue;
+        if (ret_name != NULL) *ret_name = plugin->descriptors[i].name;
+        return plugin->descriptors[i].ops;
     }
     snprintf(sentence, sizeof sentence, "%s offers no " LOOM_KIND_EVICTION, path);
     return NULL;
@@ -157,8 +158,8 @@ static int options_store(struct policy_kit *kit)
     const struct loom_option *all = kit->ops->options != NULL ? kit->ops->options : &none, *o;
     for (o = all; o->key != NULL; o++) {
         if (o->offset >= kit->ops->instance_size || o->help == NULL ||
-            kit_option_store(o, (char *)kit->self + o->offset, o->preset) < 0)
-            return kit->host.fail(&kit->host, LOOM_E_CONFIG, NULL, "the preset of %s is not one", o->key);
+            kit_option_store(o, (char *)kit->self + o->offset, o->default_value) < 0)
+            return kit->host.set_error(&kit->host, LOOM_E_CONFIG, NULL, "the preset of %s is not one", o->key);
     }
     char *rest = kit->texts;
     for (char *word; (word = strtok_r(rest, " ", &rest)) != NULL;) {
@@ -166,7 +167,7 @@ static int options_store(struct policy_kit *kit)
         if (value != NULL) *value++ = '\0';
         for (o = all; o->key != NULL && strcmp(o->key, word) != 0;) o++;
         if (value == NULL || o->key == NULL || kit_option_store(o, (char *)kit->self + o->offset, value) < 0)
-            return kit->host.fail(&kit->host, LOOM_E_CONFIG, NULL, "no such option or value: %s", word);
+            return kit->host.set_error(&kit->host, LOOM_E_CONFIG, NULL, "no such option or value: %s", word);
     }
     return 0;
 }
@@ -220,10 +221,10 @@ struct policy_kit *policy_kit_open(const struct loom_eviction_ops *ops, const st
     kit->host = (struct loom_host){.struct_size = sizeof kit->host,
                                    .now_ms = &kit->now_ms,
                                    .log = host_log,
-                                   .fail = host_fail,
+                                   .set_error = host_fail,
                                    .alloc = host_alloc,
                                    .free = host_free,
-                                   .charge = host_charge,
+                                   .account_memory = host_charge,
                                    .counter = host_counter,
                                    .gauge = host_counter,
                                    .extension = host_extension};
@@ -238,7 +239,7 @@ struct policy_kit *policy_kit_open(const struct loom_eviction_ops *ops, const st
                                           .capacity_items = setup->capacity_items,
                                           .sample = host_sample,
                                           .hash = host_hash,
-                                          .charged = host_charged};
+                                          .memory_usage = host_charged};
     if (base == MAP_FAILED) abort();
     if (instance_start(kit, ops, setup->options, ret_why) < 0) {
         dispose(kit);
@@ -256,8 +257,8 @@ int policy_kit_swap(struct policy_kit *kit, const struct loom_eviction_ops *ops,
     int rc = instance_start(kit, ops, NULL, ret_why);
     for (size_t i = 0; rc == 0 && i < kit->n_slots; i++) {
         if (kit->table[i].ref == 0) continue;
-        loom_entry *e = loom_at(&kit->env.space, kit->table[i].ref);
-        e->word.all = 0;
+        loom_entry *e = loom_entry_at(&kit->env.space, kit->table[i].ref);
+        e->policy.raw = 0;
         e->touch = 0;
         ops->inserted(kit->self, e, policy_kit_hash(kit, policy_kit_key(e)));
     }

@@ -82,8 +82,8 @@ static struct stored *stored_at(const struct backend *b, uint64_t location)
 
 static uint64_t charge_of(const struct backend *b, uint32_t label_bytes, uint32_t value_bytes)
 {
-    if (b->ops->charge == NULL) return (uint64_t)label_bytes + value_bytes;
-    return b->ops->charge(b->instance->self, label_bytes, value_bytes);
+    if (b->ops->stored_size == NULL) return (uint64_t)label_bytes + value_bytes;
+    return b->ops->stored_size(b->instance->self, label_bytes, value_bytes);
 }
 
 static bool is_new_location(struct backend *b, const char *function, uint64_t location)
@@ -94,19 +94,19 @@ static bool is_new_location(struct backend *b, const char *function, uint64_t lo
                         function, location);
 }
 
-static void add_live(struct backend *b, const struct loom_io *io, uint64_t location,
+static void add_live(struct backend *b, const struct loom_storage_io *io, uint64_t location,
                      uint64_t serial)
 {
     struct stored *stored = model_alloc(sizeof *stored);
 
-    *stored = (struct stored){location, serial, io->label_bytes, io->value_bytes, .is_live = true};
+    *stored = (struct stored){location, serial, io->meta_bytes, io->value_bytes, .is_live = true};
     pthread_mutex_lock(&b->lock);
     LOOM_ASSERT(tsearch(stored, &b->by_location, compare_locations) != NULL);
     b->live[serial % BACKEND_VALUES_MAX] = stored;
     if (serial < b->oldest) b->oldest = serial;
     if (serial >= b->next_serial) b->next_serial = serial + 1;
     b->n_in_use++;
-    b->charged_bytes += charge_of(b, io->label_bytes, io->value_bytes);
+    b->charged_bytes += charge_of(b, io->meta_bytes, io->value_bytes);
     pthread_mutex_unlock(&b->lock);
 }
 
@@ -159,17 +159,17 @@ void backend_forget(struct backend *b)
 /* find_reported() returns the stored value that io refers to. It records a violation and returns
  * NULL if the location, label or lengths in io are wrong. */
 static struct stored *find_reported(struct backend *b, const char *function,
-                                    const struct loom_io *io)
+                                    const struct loom_storage_io *io)
 {
-    struct stored *stored = stored_at(b, io->place);
+    struct stored *stored = stored_at(b, io->location);
 
-    if (io->struct_size < offsetof(struct loom_io, value_bytes) + sizeof io->value_bytes)
+    if (io->struct_size < offsetof(struct loom_storage_io, value_bytes) + sizeof io->value_bytes)
         backend_fail(b, "%s: struct_size is not set", function);
     else if (stored == NULL)
         backend_fail(b, "%s reported the location %#" PRIx64 ", which is not in use", function,
-                     io->place);
-    else if (io->label_bytes != stored->label_bytes || io->value_bytes != stored->value_bytes ||
-             !matches_generated_text(LABEL_SEED | stored->serial, io->label, io->label_bytes))
+                     io->location);
+    else if (io->meta_bytes != stored->label_bytes || io->value_bytes != stored->value_bytes ||
+             !matches_generated_text(LABEL_SEED | stored->serial, io->meta, io->meta_bytes))
         backend_fail(b, "%s reported a label or length that differs from the one given to put()",
                      function);
     else return stored;
@@ -178,16 +178,16 @@ static struct stored *find_reported(struct backend *b, const char *function,
 
 /* ---- get() ----------------------------------------------------------------------------------- */
 
-static struct loom_io io_of(const struct stored *stored)
+static struct loom_storage_io io_of(const struct stored *stored)
 {
-    return (struct loom_io){.struct_size = sizeof(struct loom_io),
-                            .place = stored->location,
-                            .label_bytes = stored->label_bytes,
-                            .value_bytes = stored->value_bytes};
+    return (struct loom_storage_io){.struct_size = sizeof(struct loom_storage_io),
+                                    .location = stored->location,
+                                    .meta_bytes = stored->label_bytes,
+                                    .value_bytes = stored->value_bytes};
 }
 
-static void check_try_get(struct backend *b, const struct stored *stored, const struct loom_io *io,
-                          const char *when)
+static void check_try_get(struct backend *b, const struct stored *stored,
+                          const struct loom_storage_io *io, const char *when)
 {
     memset(io->value, 0, io->value_bytes);
     if (io->result == 0 && b->ops->try_get(b->instance->self, io) &&
@@ -200,7 +200,7 @@ static void check_try_get(struct backend *b, const struct stored *stored, const 
 
 static bool read_back(struct backend *b, struct stored *const *which, size_t n, const char *when)
 {
-    struct loom_io ios[BACKEND_BATCH_MAX], *all[BACKEND_BATCH_MAX];
+    struct loom_storage_io ios[BACKEND_BATCH_MAX], *all[BACKEND_BATCH_MAX];
 
     if (n == 0) return is_ok(b);
     for (size_t i = 0; i < n; i++) {
@@ -270,7 +270,7 @@ static void read_concurrently(struct backend *b, struct stored *from, struct sto
         backend_fail(b, "moved() was called while holding a lock that get() needs");
 }
 
-static int on_moved(const struct loom_host *host, const struct loom_io *io, uint64_t to)
+static int on_moved(const struct loom_host *host, const struct loom_storage_io *io, uint64_t to)
 {
     struct backend *b = the_backend;
     struct stored *from = is_ok(b) ? find_reported(b, "moved()", io) : NULL;
@@ -313,7 +313,7 @@ static size_t take_unread(struct backend *b, struct stored *ret[BACKEND_BATCH_MA
 bool backend_drop(struct backend *b)
 {
     struct stored *which[BACKEND_BATCH_MAX];
-    struct loom_io ios[BACKEND_BATCH_MAX], *all[BACKEND_BATCH_MAX];
+    struct loom_storage_io ios[BACKEND_BATCH_MAX], *all[BACKEND_BATCH_MAX];
 
     for (size_t n; is_ok(b) && (n = take_unread(b, which)) > 0;) {
         read_back(b, &which[random_below(&b->random, n)], 1, " awaiting drop()");
@@ -321,18 +321,17 @@ bool backend_drop(struct backend *b)
             *(all[i] = &ios[i]) = io_of(which[i]);
             free(which[i]);
         }
-        b->ops->drop(b->instance->self, all, n);
+        b->ops->remove(b->instance->self, all, n);
     }
     return is_ok(b);
 }
 
-static bool free_capacity_for(struct backend *b, const struct loom_io *batch, size_t n,
+static bool free_capacity_for(struct backend *b, const struct loom_storage_io *batch, size_t n,
                               bool is_fifo)
 {
     uint64_t bytes = 0;
 
-    for (size_t i = 0; i < n; i++)
-        bytes += charge_of(b, batch[i].label_bytes, batch[i].value_bytes);
+    for (size_t i = 0; i < n; i++) bytes += charge_of(b, batch[i].meta_bytes, batch[i].value_bytes);
     if (bytes > b->env.capacity_bytes)
         return backend_fail(b,
                             "charge() exceeds the capacity: it returned %" PRIu64
@@ -347,16 +346,16 @@ static bool free_capacity_for(struct backend *b, const struct loom_io *batch, si
     return backend_drop(b);
 }
 
-bool backend_put(struct backend *b, struct loom_io *batch, size_t n, bool is_fifo)
+bool backend_put(struct backend *b, struct loom_storage_io *batch, size_t n, bool is_fifo)
 {
-    struct loom_io *all[BACKEND_BATCH_MAX];
+    struct loom_storage_io *all[BACKEND_BATCH_MAX];
     uint64_t first = b->next_serial;
 
     if (!free_capacity_for(b, batch, n, is_fifo)) return false;
     for (size_t i = 0; i < n; i++) {
         all[i] = &batch[i];
         batch[i].struct_size = sizeof *batch;
-        batch[i].label = generate_text(LABEL_SEED | (first + i), batch[i].label_bytes);
+        batch[i].meta = generate_text(LABEL_SEED | (first + i), batch[i].meta_bytes);
         batch[i].value = generate_text(first + i, batch[i].value_bytes);
     }
     uint64_t began_ns = clock_monotonic_ns();
@@ -365,11 +364,11 @@ bool backend_put(struct backend *b, struct loom_io *batch, size_t n, bool is_fif
     b->put_ns += clock_monotonic_ns() - began_ns;
     b->n_puts += n;
     for (size_t i = 0; i < n; i++) {
-        struct loom_io *io = &batch[i];
+        struct loom_storage_io *io = &batch[i];
 
         b->n_failed_puts += io->result != 0;
-        if (io->result == 0 && is_new_location(b, "put()", io->place))
-            add_live(b, io, io->place, first + i);
+        if (io->result == 0 && is_new_location(b, "put()", io->location))
+            add_live(b, io, io->location, first + i);
         else if (io->result != 0 && io->result != b->tolerated)
             backend_fail(b,
                          "put() of %" PRIu32 " bytes failed with %" PRIu64 " of %" PRIu64
@@ -379,9 +378,9 @@ bool backend_put(struct backend *b, struct loom_io *batch, size_t n, bool is_fif
                              ? "no space left; charge() must include the backend's overhead"
                              : error_name(io->result));
         /* The backend only borrowed the buffers. Erasing them exposes a backend that keeps them. */
-        explicit_bzero((char *)io->label, io->label_bytes);
+        explicit_bzero((char *)io->meta, io->meta_bytes);
         explicit_bzero(io->value, io->value_bytes);
-        free((char *)io->label);
+        free((char *)io->meta);
         free(io->value);
     }
     return is_ok(b);
@@ -459,7 +458,7 @@ bool backend_sync(struct backend *b)
     return rc == 0 ? is_ok(b) : backend_fail(b, "sync() failed: %s", error_name(rc));
 }
 
-static int on_found(void *to, const struct loom_io *io)
+static int on_found(void *to, const struct loom_storage_io *io)
 {
     struct backend *b = to;
     struct stored *stored = find_reported(b, "recover()", io);

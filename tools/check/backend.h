@@ -69,7 +69,7 @@ void backend_forget(struct backend *backend);
 
 /* backend_put() stores a batch in which only the lengths are set. It first frees capacity according
  * to charge(), by discarding the oldest values if is_fifo is true and random values otherwise. */
-bool backend_put(struct backend *backend, struct loom_io *batch, size_t n, bool is_fifo);
+bool backend_put(struct backend *backend, struct loom_storage_io *batch, size_t n, bool is_fifo);
 /* backend_get() reads back n random live values and checks them. Any thread may call it. */
 bool backend_get(struct backend *backend, struct random *random, size_t n);
 bool backend_get_all(struct backend *backend);

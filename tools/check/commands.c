@@ -43,7 +43,7 @@ static const char *const words[] = {"0",
                                     "-9223372036854775808"};
 #define COUNT(all) (sizeof(all) / sizeof *(all))
 
-/* register_callees() registers the commands that a command with LOOM_CMD_CALLS may call. */
+/* register_callees() registers the commands that a command with LOOM_CMD_SCRIPT may call. */
 static void register_callees(const struct plugin *subject)
 {
     static const struct command *const tables[] = {keyspace_key_commands, keyspace_expire_commands};

@@ -45,14 +45,16 @@ static const char *execute_between_hashes(struct pair *pair, const struct comman
         hash_with_roots(pair->leader.store) == before)
         return NULL;
     return command->flags & COMMAND_WRITE
-               ? "a command changed a value without loom_change(), so the change is not logged"
+               ? "a command changed a value without loom_object_modify(), "
+                 "so the change is not logged"
                : "a command that only declares LOOM_KEY_READ changed a value";
 }
 
 static const char *compare_replicas(struct pair *pair)
 {
     if (pair_hash_keys(pair->leader.store) == pair_hash_keys(pair->follower.store)) return NULL;
-    return "the log does not reproduce a change: check the calls of loom_change() and describe()";
+    return "the log does not reproduce a change: check the calls of loom_object_modify() and "
+           "record_edit()";
 }
 
 int probe_declared_access(const struct subject *s, struct error *error)
@@ -181,10 +183,10 @@ static void run_damaged_restore(struct call *call)
     if (partition_find(&call->keys[0], STORE_PEEK) != NULL &&
         command_api_dump(call, own_type, &rdb.writer, &version) == 0 && rdb.bytes > 0) {
         /* The first byte selects the type. */
-        struct loom_span input = damage_copy(&damage, slice_of(rdb.at, rdb.bytes), 1);
+        struct loom_slice input = damage_copy(&damage, slice_of(rdb.at, rdb.bytes), 1);
 
         conformance_activity("after restore() received a damaged payload");
-        restore_has_failed = command_api_restore(call, slice_of(input.at, input.bytes)) != 0;
+        restore_has_failed = command_api_restore(call, slice_of(input.data, input.len)) != 0;
         conformance_activity(NULL);
     }
     mem_free(MEM_BUFFER, rdb.at);
@@ -227,7 +229,7 @@ static const char *damage_edits(struct pair *pair, const struct object *object)
     const char *fault = NULL;
     bool is_same_key;
 
-    if (!LOOM_HAS(own_type, patch) ||
+    if (!LOOM_HAS(own_type, apply_edit) ||
         log_entry_parse(slice_of(pair->fx.redo.at, pair->fx.redo.bytes), &entry,
                         &(struct error){0}) != 0)
         return NULL;
@@ -249,9 +251,9 @@ static const char *damage_one_value(struct pair *pair)
 
         return fault != NULL ? fault : damage_edits(pair, object_of(e));
     }
-    if (own_type->check == NULL || value_read(key.partition, e, &view) != 0) return NULL;
+    if (own_type->validate == NULL || value_read(key.partition, e, &view) != 0) return NULL;
     conformance_activity("after check() received a damaged value");
-    own_type->check(damage_copy(&damage, slice_of(view.at, view.bytes), 0));
+    own_type->validate(damage_copy(&damage, slice_of(view.at, view.bytes), 0));
     conformance_activity(NULL);
     value_release(&view);
     return NULL;

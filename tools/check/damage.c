@@ -14,7 +14,7 @@
 #define SPARE_HEAP_BYTES (1u << 20) /* A damaged size must not exhaust the machine's memory. */
 #define CANARY "canary of a heap"
 
-struct loom_span damage_copy(struct random *random, struct slice intact, size_t n_kept)
+struct loom_slice damage_copy(struct random *random, struct slice intact, size_t n_kept)
 {
     static const unsigned char extremes[] = {0, 0x7f, 0x80, 0xff};
     static char *area;
@@ -41,7 +41,7 @@ struct loom_span damage_copy(struct random *random, struct slice intact, size_t 
         if (how <= 3) at[i] = (char)(at[i] ^ 1 << random_below(random, 8));
         else memset(at + i, extremes[random_below(random, 4)], n < bytes - i ? n : bytes - i);
     }
-    return (struct loom_span){at, bytes};
+    return (struct loom_slice){at, bytes};
 }
 
 /* ---- an object on a heap that detects overflows ---------------------------------------------- */
@@ -98,7 +98,7 @@ static int open_probe(struct probe *probe, const struct object *from, struct ran
 
     *probe =
         (struct probe){.heap = {sizeof probe->heap, .alloc = probe_alloc, .free = probe_free,
-                                .disown = probe_disown},
+                                .unaccount = probe_disown},
                        .type = type,
                        .max_bytes = type->object_size + 2 * from->heap_bytes + SPARE_HEAP_BYTES};
     probe->root = probe_alloc(&probe->heap, type->object_size);
@@ -107,7 +107,7 @@ static int open_probe(struct probe *probe, const struct object *from, struct ran
     do {
         chunk.bytes = 0;
         type->encode(from->data, &cursor, &chunk.writer);
-        struct loom_span input = {chunk.at, chunk.bytes};
+        struct loom_slice input = {chunk.at, chunk.bytes};
 
         if (random != NULL && (cursor == 0 || random_below(random, 2) == 0)) {
             input = damage_copy(random, slice_of(chunk.at, chunk.bytes), 0);
@@ -148,6 +148,6 @@ const char *damage_patch(struct random *random, const struct object *object, str
     int rc = open_probe(&probe, object, NULL);
 
     conformance_activity("after patch() received a damaged edit");
-    if (rc == 0) probe.type->patch(probe.root, &probe.heap, damage_copy(random, edit, 0));
+    if (rc == 0) probe.type->apply_edit(probe.root, &probe.heap, damage_copy(random, edit, 0));
     return close_probe(&probe, rc == 0);
 }

@@ -47,7 +47,7 @@ static struct {
 
 static uint64_t size_sum_charged(const loom_entry *e)
 {
-    return size_sum.policy->env.charged(&size_sum.policy->instance->host, e);
+    return size_sum.policy->env.memory_usage(&size_sum.policy->instance->host, e);
 }
 
 static void size_sum_inserted(void *self, loom_entry *e, uint64_t hash)
@@ -59,7 +59,7 @@ static void size_sum_inserted(void *self, loom_entry *e, uint64_t hash)
 static void size_sum_reweighed(void *self, loom_entry *e, uint64_t before)
 {
     size_sum.bytes += size_sum_charged(e) - before;
-    if (size_sum.ops.reweighed != NULL) size_sum.ops.reweighed(self, e, before);
+    if (size_sum.ops.size_changed != NULL) size_sum.ops.size_changed(self, e, before);
 }
 
 static void size_sum_removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
@@ -75,7 +75,7 @@ static void size_sum_begin(struct policy *policy)
     size_sum.ops = policy->ops;
     size_sum.bytes = 0;
     policy->ops.inserted = size_sum_inserted;
-    policy->ops.reweighed = size_sum_reweighed;
+    policy->ops.size_changed = size_sum_reweighed;
     policy->ops.removed = size_sum_removed;
     policy->ops.cleared = NULL;
 }
@@ -135,7 +135,7 @@ static void step_client(struct model *m)
  * then evicts some of them, and restores the others. */
 static void step_claims(struct model *m)
 {
-    struct loom_room request = {.struct_size = sizeof request};
+    struct loom_evict_request request = {.struct_size = sizeof request};
     uint64_t n = 0, n_wanted = 1 + draw(m, CLAIMS_MAX);
     loom_entry *claims[CLAIMS_MAX];
 

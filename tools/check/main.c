@@ -86,7 +86,7 @@ static size_t gather_settings(const struct plugin *plugin, char **given,
         for (char **word = given; *word != NULL; word++)
             if (strncmp(*word, option->key, bytes) == 0 && (*word)[bytes] == '=')
                 value = *word + bytes + 1;
-        if (value == NULL && (option->flags & LOOM_REQUIRED)) value = option->preset;
+        if (value == NULL && (option->flags & LOOM_OPTION_REQUIRED)) value = option->default_value;
         if (value != NULL)
             ret[n++] = (struct option_setting){option->key, value, "command line or environment"};
     }

@@ -125,7 +125,7 @@ static int checked_serve(const struct loom_host *host, const char *bind, uint32_
     if (port == 0) return 0;
     if (bind == NULL || port > UINT16_MAX || path == NULL || *path != '/' || content_type == NULL ||
         body == NULL || loop.n_pages == PAGES_MAX)
-        return host->fail(host, LOOM_E_INVALID, NULL, "serve() received invalid arguments");
+        return host->set_error(host, LOOM_E_INVALID, NULL, "serve() received invalid arguments");
     loop.pages[loop.n_pages].body = body;
     loop.pages[loop.n_pages++].arg = arg;
     return 0;
@@ -205,10 +205,10 @@ static const struct loom_metric *const *checked_sample(void *from, size_t *ret_n
         if (i > 0)
             snprintf(sample->labels[i], sizeof sample->labels[i], "n=\"%0*u\"%s", i == 1 ? 160 : 1,
                      i, i == 2 ? ",text=\"a \\\"b\\\",=%s\\\\\"" : "");
-        *m = (struct loom_metric){sizeof *m,         LOOM_COUNTER + family,
+        *m = (struct loom_metric){sizeof *m,         LOOM_METRIC_COUNTER + family,
                                   names[family],     "A metric that loomcache-check made up.",
                                   sample->labels[i], .value = values[i % 4]};
-        if (m->kind == LOOM_HISTOGRAM) {
+        if (m->kind == LOOM_METRIC_HISTOGRAM) {
             m->bounds = bounds;
             m->buckets = buckets;
             m->count = m->n_buckets = 3;
@@ -338,7 +338,7 @@ static int start_node_wide(const struct plugin_instance *instance)
 {
     static const struct loom_discovery_sink sink = {sizeof sink, checked_peers,
                                                     checked_lookup_failure, &loop, checked_scale};
-    static const struct loom_metrics_source source = {sizeof source, checked_sample, &loop};
+    static const struct loom_metrics source = {sizeof source, checked_sample, &loop};
     const struct loom_discovery_ops *discovery = instance->plugin->ops;
     const struct loom_exporter_ops *exporter = instance->plugin->ops;
 

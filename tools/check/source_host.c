@@ -59,7 +59,7 @@ static void refuse_secrets(const char *message)
         const struct option_setting *setting = &subject->settings[i];
 
         /* A very short value could occur in the message by coincidence. */
-        if ((options_find(subject->plugin->options, setting->key)->flags & LOOM_SECRET) &&
+        if ((options_find(subject->plugin->options, setting->key)->flags & LOOM_OPTION_SECRET) &&
             strlen(setting->value) >= 6 && strstr(message, setting->value) != NULL)
             conformance_fault("a message of failed() contains the secret option %s", setting->key);
     }

@@ -17,14 +17,15 @@
 /* put_random() stores a batch of mostly small values. */
 static bool put_random(struct backend *b, bool is_fifo)
 {
-    struct loom_io batch[BACKEND_BATCH_MAX];
+    struct loom_storage_io batch[BACKEND_BATCH_MAX];
     size_t n = 0, most = 1 + random_below(&b->random, BACKEND_BATCH_MAX);
 
     for (uint64_t bytes = 0; n < most; n++) {
         uint64_t below = random_below(&b->random, 32) == 0 ? BATCH_BYTES : 4096;
 
-        batch[n] = (struct loom_io){.label_bytes = 1 + (uint32_t)random_below(&b->random, 60),
-                                    .value_bytes = (uint32_t)random_below(&b->random, below)};
+        batch[n] =
+            (struct loom_storage_io){.meta_bytes = 1 + (uint32_t)random_below(&b->random, 60),
+                                     .value_bytes = (uint32_t)random_below(&b->random, below)};
         if ((bytes += batch[n].value_bytes) > BATCH_BYTES) break;
     }
     return backend_put(b, batch, n, is_fifo);
@@ -72,12 +73,13 @@ static int try_sizes(const struct subject *subject, struct error *error)
 {
     static const uint32_t sizes[] = {0, 1, 0, 15, 4095, 4096, 4097, 0, 65537, 1000000, 9999999, 7};
     struct backend *b = backend_create(subject, LARGE_CAPACITY_BYTES, error);
-    struct loom_io batch[sizeof sizes / sizeof *sizes];
+    struct loom_storage_io batch[sizeof sizes / sizeof *sizes];
     const size_t n = sizeof batch / sizeof *batch;
 
     for (size_t i = 0; i < n; i++)
-        batch[i] = (struct loom_io){.label_bytes = i % 7 == 2 ? LOOM_LABEL_MAX : 1 + (uint32_t)i,
-                                    .value_bytes = sizes[i]};
+        batch[i] = (struct loom_storage_io){.meta_bytes = i % 7 == 2 ? LOOM_STORAGE_META_MAX
+                                                                     : 1 + (uint32_t)i,
+                                            .value_bytes = sizes[i]};
     if (start_empty(b) && backend_put(b, batch, n, true) && backend_get_all(b) && restart(b))
         backend_get_all(b);
     return finish(b);
@@ -160,7 +162,7 @@ static int try_capacity(const struct subject *subject, struct error *error)
     return error_set(error, 0, "%.2f moves per put", (double)b->n_moved / (double)b->n_puts);
 }
 
-static int stop_immediately(void *to, const struct loom_io *io)
+static int stop_immediately(void *to, const struct loom_storage_io *io)
 {
     (void)io;
     ++*(unsigned *)to;
@@ -235,13 +237,13 @@ static int try_failing_backend(const struct subject *subject, struct error *erro
 static int time_values(const struct subject *subject, struct error *error)
 {
     struct backend *b = backend_create(subject, LARGE_CAPACITY_BYTES, error);
-    struct loom_io batch[BACKEND_BATCH_MAX];
+    struct loom_storage_io batch[BACKEND_BATCH_MAX];
     uint64_t n_gets = 0;
 
     if (!backend_start(b, false)) return error->code;
     do {
         for (size_t i = 0; i < BACKEND_BATCH_MAX; i++)
-            batch[i] = (struct loom_io){.label_bytes = 32, .value_bytes = TIMED_BYTES};
+            batch[i] = (struct loom_storage_io){.meta_bytes = 32, .value_bytes = TIMED_BYTES};
     } while (backend_put(b, batch, BACKEND_BATCH_MAX, true) &&
              b->n_puts < subject->n_steps / STEPS_PER_VALUE);
     b->get_ns = 0;

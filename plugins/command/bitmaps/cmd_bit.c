@@ -9,12 +9,12 @@
 
 int bitmap_offset(struct loom_call *call, uint32_t arg, unsigned n_bits, uint64_t *ret)
 {
-    struct loom_span text = call->argv[arg];
+    struct loom_slice text = call->argv[arg];
     int64_t offset, unit = 1;
 
     /* "#3" is the offset of field 3 in an array of fields of this width. */
-    if (n_bits != 0 && text.bytes != 0 && text.at[0] == '#') {
-        text = span_of(text.at + 1, text.bytes - 1);
+    if (n_bits != 0 && text.len != 0 && text.data[0] == '#') {
+        text = span_of(text.data + 1, text.len - 1);
         unit = n_bits;
     }
     if (!span_to_int(text, &offset) || __builtin_mul_overflow(offset, unit, &offset) ||
@@ -28,7 +28,7 @@ static void run_setbit(struct loom_call *call)
 {
     int64_t bit;
     uint64_t offset;
-    struct loom_found found;
+    struct loom_key_info found;
     char *at;
 
     if (bitmap_offset(call, 2, 0, &offset) != 0) return;
@@ -36,26 +36,26 @@ static void run_setbit(struct loom_call *call)
         loom_reply_error(call, "ERR bit is not an integer or out of range");
         return;
     }
-    if (loom_find_string(call, 0, LOOM_AS_WRITE, &found) == LOOM_HOLDS_OTHER) return;
-    bool grows = offset / 8 >= found.bytes;
-    uint64_t bytes = grows ? offset / 8 + 1 : found.bytes;
+    if (loom_string_stat(call, 0, LOOM_LOOKUP_WRITE, &found) == LOOM_KEYTYPE_OTHER) return;
+    bool grows = offset / 8 >= found.len;
+    uint64_t bytes = grows ? offset / 8 + 1 : found.len;
 
-    if (loom_edit_range(call, 0, bytes, offset / 8, 1, &at) != 0) return;
+    if (loom_string_edit(call, 0, bytes, offset / 8, 1, &at) != 0) return;
     int64_t old = (int64_t)bits_read(at, bytes, offset, 1);
 
     loom_reply_int(call, old);
     bits_write(at, offset, 1, (uint64_t)bit);
-    if (grows || old != bit) loom_notify(call, 0, LOOM_EVENT_STRING, "setbit");
+    if (grows || old != bit) loom_key_notify(call, 0, LOOM_EVENT_STRING, "setbit");
 }
 
 static void run_getbit(struct loom_call *call)
 {
-    struct loom_span value;
+    struct loom_slice value;
     uint64_t offset;
 
     if (bitmap_offset(call, 2, 0, &offset) != 0) return;
-    if (loom_read(call, 0, LOOM_AS_READ, &value) != 0) return;
-    loom_reply_int(call, (int64_t)bits_read(value.at, value.bytes, offset, 1));
+    if (loom_string_get(call, 0, LOOM_LOOKUP_READ, &value) != 0) return;
+    loom_reply_int(call, (int64_t)bits_read(value.data, value.len, offset, 1));
 }
 
 /* ---- ranges --------------------------------------------------------------------------------- */
@@ -94,7 +94,7 @@ static bool range_bits(const struct range_args *range, uint64_t bytes, uint64_t 
 
 static void run_bitcount(struct loom_call *call)
 {
-    struct loom_span value;
+    struct loom_slice value;
     struct range_args range;
     uint64_t first, last, n = 0;
 
@@ -103,16 +103,15 @@ static void run_bitcount(struct loom_call *call)
         return;
     }
     if (range_parse(call, 2, &range) != 0) return;
-    if (loom_read(call, 0, LOOM_AS_READ, &value) != 0) return;
-    if (!argument_reversed(range.start, range.end) &&
-        range_bits(&range, value.bytes, &first, &last))
-        n = bits_count(value.at, first, last);
+    if (loom_string_get(call, 0, LOOM_LOOKUP_READ, &value) != 0) return;
+    if (!argument_reversed(range.start, range.end) && range_bits(&range, value.len, &first, &last))
+        n = bits_count(value.data, first, last);
     loom_reply_int(call, (int64_t)n);
 }
 
 static void run_bitpos(struct loom_call *call)
 {
-    struct loom_span value;
+    struct loom_slice value;
     struct range_args range;
     uint64_t first, last;
     int64_t bit, at = -1;
@@ -123,11 +122,11 @@ static void run_bitpos(struct loom_call *call)
         return;
     }
     if (range_parse(call, 3, &range) != 0) return;
-    if (loom_read(call, 0, LOOM_AS_READ, &value) != 0) return;
-    if (value.at == NULL) {
+    if (loom_string_get(call, 0, LOOM_LOOKUP_READ, &value) != 0) return;
+    if (value.data == NULL) {
         at = bit ? -1 : 0; /* A missing key counts as an endless string of zero bits. */
-    } else if (range_bits(&range, value.bytes, &first, &last)) {
-        at = bits_find(value.at, first, last, bit != 0);
+    } else if (range_bits(&range, value.len, &first, &last)) {
+        at = bits_find(value.data, first, last, bit != 0);
         /* If the range has no end, the value counts as padded with zero bits. */
         if (at < 0 && bit == 0 && range.open) at = (int64_t)(last + 1);
     }
@@ -140,34 +139,34 @@ static void run_bitpos(struct loom_call *call)
  * and each lookup counts as a read access. It returns false after a -WRONGTYPE reply. */
 static bool longest_source(struct loom_call *call, uint64_t *ret)
 {
-    struct loom_found found;
+    struct loom_key_info found;
 
     *ret = 0;
     for (uint32_t i = 1; i < call->n_keys; i++) {
-        if (loom_find_string(call, i, LOOM_AS_READ, &found) == LOOM_HOLDS_OTHER) return false;
-        if (found.bytes > *ret) *ret = found.bytes;
+        if (loom_string_stat(call, i, LOOM_LOOKUP_READ, &found) == LOOM_KEYTYPE_OTHER) return false;
+        if (found.len > *ret) *ret = found.len;
     }
     return true;
 }
 
-/* combine() is the loom_build() callback that computes the result of BITOP. Missing sources, and
- * sources that are shorter than the result, are padded with zeros. */
+/* combine() is the loom_string_build() callback that computes the result of BITOP. Missing sources,
+ * and sources that are shorter than the result, are padded with zeros. */
 static int combine(struct loom_call *call, char *into, uint64_t bytes, void *arg)
 {
     enum bits_operation operation = *(enum bits_operation *)arg;
 
     for (uint32_t i = 1; i < call->n_keys; i++) {
         if (i > 2 && loom_interrupted(call)) return LOOM_E_CANCELLED;
-        struct loom_span value;
-        int rc = loom_read(call, i, LOOM_AS_PEEK, &value);
+        struct loom_slice value;
+        int rc = loom_string_get(call, i, LOOM_LOOKUP_NOTOUCH, &value);
 
         if (rc != 0) return rc;
         if (i == 1 && operation != BITS_NOT) {
-            if (value.bytes != 0) memcpy(into, value.at, value.bytes);
-            memset(into + value.bytes, 0, bytes - value.bytes);
+            if (value.len != 0) memcpy(into, value.data, value.len);
+            memset(into + value.len, 0, bytes - value.len);
         } else {
-            bits_combine(operation, into, value.at, value.bytes);
-            if (operation == BITS_AND) memset(into + value.bytes, 0, bytes - value.bytes);
+            bits_combine(operation, into, value.data, value.len);
+            if (operation == BITS_AND) memset(into + value.len, 0, bytes - value.len);
         }
     }
     return 0;
@@ -192,10 +191,10 @@ static void run_bitop(struct loom_call *call)
     if (loom_allow(call, 0) != 0 || !longest_source(call, &bytes) || loom_allow(call, bytes) != 0)
         return;
     if (bytes == 0) {
-        loom_remove(call, 0);
+        loom_key_delete(call, 0);
     } else {
-        if (loom_build(call, 0, bytes, 0, combine, &operation) != 0) return;
-        loom_notify(call, 0, LOOM_EVENT_STRING, "set");
+        if (loom_string_build(call, 0, bytes, 0, combine, &operation) != 0) return;
+        loom_key_notify(call, 0, LOOM_EVENT_STRING, "set");
     }
     loom_reply_int(call, (int64_t)bytes);
 }
@@ -216,7 +215,7 @@ static const struct loom_command definitions[] = {
      "INCRBY encoding offset increment> [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] "
      "<SET encoding offset value | INCRBY encoding offset increment> ...]]",
      "Reads, sets and increments integer fields of 1 to 64 bits at any bit offset of a string.",
-     LOOM_USES(LOOM_USE_READ), .acl.read_write_options = "set incrby"},
+     LOOM_PERMS(LOOM_PERM_READ), .acl.read_write_options = "set incrby"},
     {"bitfield_ro", bitmap_field_ro, -2, READS | FAST, READ, "6.0.0",
      "key [GET encoding offset [GET encoding offset ...]]",
      "Reads integer fields of 1 to 64 bits at any bit offset of a string.", LOOM_ACL_DEFAULT},

@@ -33,13 +33,13 @@ struct walk {
 /* type_parse() parses a field type: "i1" to "i64", or "u1" to "u63". */
 static int type_parse(struct loom_call *call, uint32_t arg, struct operation *op)
 {
-    struct loom_span text = call->argv[arg];
+    struct loom_slice text = call->argv[arg];
     int64_t bits;
 
-    if (text.bytes > 1 && (text.at[0] == 'i' || text.at[0] == 'u') &&
-        span_to_int(span_of(text.at + 1, text.bytes - 1), &bits) && bits >= 1 &&
-        bits <= (text.at[0] == 'i' ? 64 : 63)) {
-        op->is_signed = text.at[0] == 'i';
+    if (text.len > 1 && (text.data[0] == 'i' || text.data[0] == 'u') &&
+        span_to_int(span_of(text.data + 1, text.len - 1), &bits) && bits >= 1 &&
+        bits <= (text.data[0] == 'i' ? 64 : 63)) {
+        op->is_signed = text.data[0] == 'i';
         op->n_bits = (unsigned)bits;
         return 0;
     }
@@ -63,7 +63,7 @@ static int walk_next(struct loom_call *call, struct walk *walk, struct operation
         walk->arg += 2;
     }
     if (left == 0) return 0;
-    struct loom_span word = call->argv[walk->arg];
+    struct loom_slice word = call->argv[walk->arg];
 
     *ret = (struct operation){.overflow = walk->overflow};
     if (span_is(word, "get") && left >= 3) ret->verb = VERB_GET;
@@ -144,12 +144,12 @@ static void operate_all(struct loom_call *call, uint64_t n_operations, char *at,
     loom_reply_array(call, n_operations);
     while (walk_next(call, &walk, &op) > 0) {
         if (is_scattered && op.verb != VERB_GET &&
-            loom_edit_range(call, 0, bytes, op.offset / 8, (op.offset % 8 + op.n_bits + 7) / 8,
-                            &at) != 0)
+            loom_string_edit(call, 0, bytes, op.offset / 8, (op.offset % 8 + op.n_bits + 7) / 8,
+                             &at) != 0)
             return;
         changed |= operate(call, &op, at, bytes, grown);
     }
-    if (changed) loom_notify(call, 0, LOOM_EVENT_STRING, "setbit");
+    if (changed) loom_key_notify(call, 0, LOOM_EVENT_STRING, "setbit");
 }
 
 static void bitfield(struct loom_call *call, bool read_only)
@@ -158,8 +158,8 @@ static void bitfield(struct loom_call *call, bool read_only)
     struct operation op;
     int rc;
     uint64_t n = 0, needed = 0, first = UINT64_MAX;
-    struct loom_found found;
-    struct loom_span value;
+    struct loom_key_info found;
+    struct loom_slice value;
     char *at;
 
     while ((rc = walk_next(call, &walk, &op)) > 0) {
@@ -174,20 +174,20 @@ static void bitfield(struct loom_call *call, bool read_only)
         return;
     }
     if (needed == 0) { /* The command has only GET operations. */
-        if (loom_read(call, 0, LOOM_AS_READ, &value) != 0) return;
-        operate_all(call, n, (char *)(uintptr_t)value.at, value.bytes, false, false);
+        if (loom_string_get(call, 0, LOOM_LOOKUP_READ, &value) != 0) return;
+        operate_all(call, n, (char *)(uintptr_t)value.data, value.len, false, false);
         return;
     }
     if (needed > LOOM_STRING_MAX_BYTES) {
         loom_reply_error(call, "ERR string exceeds maximum allowed size (proto-max-bulk-len)");
         return;
     }
-    if (loom_find_string(call, 0, LOOM_AS_WRITE, &found) == LOOM_HOLDS_OTHER) return;
-    bool grows = found.bytes < needed;
-    uint64_t bytes = grows ? needed : found.bytes;
+    if (loom_string_stat(call, 0, LOOM_LOOKUP_WRITE, &found) == LOOM_KEYTYPE_OTHER) return;
+    bool grows = found.len < needed;
+    uint64_t bytes = grows ? needed : found.len;
     bool is_scattered = needed - first > NEAR_BYTES;
 
-    if (loom_edit_range(call, 0, bytes, first, is_scattered ? 0 : needed - first, &at) == 0)
+    if (loom_string_edit(call, 0, bytes, first, is_scattered ? 0 : needed - first, &at) == 0)
         operate_all(call, n, at, bytes, grows, is_scattered);
 }
 

@@ -4,6 +4,6 @@
 extern const struct loom_command_ops bitmaps_commands;
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER(LOOM_KIND_COMMAND, "bitmaps",
-                       "Bit operations on strings: SETBIT, BITCOUNT, BITOP and BITFIELD.",
-                       &bitmaps_commands))
+            LOOM_PROVIDES(LOOM_KIND_COMMAND, "bitmaps",
+                          "Bit operations on strings: SETBIT, BITCOUNT, BITOP and BITFIELD.",
+                          &bitmaps_commands))

@@ -31,25 +31,25 @@ struct bloom_options {
 static const struct bloom_options defaults = {
     .error_rate = DEFAULT_ERROR_RATE, .capacity = DEFAULT_CAPACITY, .expansion = DEFAULT_EXPANSION};
 
-static bool bf_is_word(struct loom_span text, const char *word)
+static bool bf_is_word(struct loom_slice text, const char *word)
 {
-    return text.bytes == strlen(word) && strncasecmp(text.at, word, text.bytes) == 0;
+    return text.len == strlen(word) && strncasecmp(text.data, word, text.len) == 0;
 }
 
-static int bf_parse_error_rate(struct loom_call *c, struct loom_span text, double *ret)
+static int bf_parse_error_rate(struct loom_call *c, struct loom_slice text, double *ret)
 {
     char digits[256] = "", *end;
 
-    if (text.bytes > 0 && text.bytes < sizeof digits) memcpy(digits, text.at, text.bytes);
+    if (text.len > 0 && text.len < sizeof digits) memcpy(digits, text.data, text.len);
     *ret = strtod(digits, &end);
-    if (end == digits || (size_t)(end - digits) != text.bytes)
+    if (end == digits || (size_t)(end - digits) != text.len)
         return loom_reply_error(c, "ERR bad error rate");
     return *ret > 0 && *ret < 1 ? 0 : loom_reply_error(c, "ERR (0 < error rate range < 1)");
 }
 
-static int bf_parse_capacity(struct loom_call *c, struct loom_span text, int64_t *ret)
+static int bf_parse_capacity(struct loom_call *c, struct loom_slice text, int64_t *ret)
 {
-    if (loom_to_int(c, text, ret) != 0) return loom_reply_error(c, "ERR bad capacity");
+    if (loom_parse_int(c, text, ret) != 0) return loom_reply_error(c, "ERR bad capacity");
     return *ret > 0 ? 0 : loom_reply_error(c, "ERR (capacity should be larger than 0)");
 }
 
@@ -62,7 +62,7 @@ static int bf_parse_scaling(struct loom_call *c, uint32_t *i, struct bloom_optio
     }
     if (!bf_is_word(c->argv[*i], "expansion") || ++*i == c->argc)
         return loom_reply_error(c, "ERR syntax error");
-    if (loom_to_int(c, c->argv[*i], &o->expansion) != 0 || o->expansion < 0 ||
+    if (loom_parse_int(c, c->argv[*i], &o->expansion) != 0 || o->expansion < 0 ||
         o->expansion > BLOOM_EXPANSION_MAX)
         return loom_reply_error(c, "ERR bad expansion: expected 0 to %d", BLOOM_EXPANSION_MAX);
     o->has_expansion = o->expansion != 0;
@@ -74,8 +74,8 @@ static int bf_parse_scaling(struct loom_call *c, uint32_t *i, struct bloom_optio
 /* bf_look() sets *ret to the filter of the command's key, or to NULL if the key does not exist. */
 static int bf_look(struct loom_call *c, const struct bloom **ret)
 {
-    struct loom_held held;
-    int rc = loom_look(c, 0, &bloom_type, &held);
+    struct loom_value held;
+    int rc = loom_value_get(c, 0, &bloom_type, &held);
 
     *ret = rc == 0 ? held.object : NULL;
     return rc;
@@ -103,14 +103,14 @@ static int bf_expect_absent(struct loom_call *c)
 static int bf_store(struct loom_call *c, const struct bloom *header, uint32_t n_more,
                     struct loom_object *ret)
 {
-    int rc = loom_reserve(c, 0, bloom_memory(&header->shape, n_more));
+    int rc = loom_key_reserve(c, 0, bloom_memory(&header->shape, n_more));
 
-    if (rc == 0) rc = loom_create(c, &bloom_type, ret);
+    if (rc == 0) rc = loom_object_new(c, &bloom_type, ret);
     if (rc != 0) return rc;
-    *(struct bloom *)ret->at = *header;
-    if (bloom_set_layers(ret->at, ret->heap, header->shape.n_layers) != 0)
+    *(struct bloom *)ret->data = *header;
+    if (bloom_set_layers(ret->data, ret->heap, header->shape.n_layers) != 0)
         return loom_reply_nomem(c);
-    return loom_adopt(c, 0, *ret, 0);
+    return loom_object_store(c, 0, *ret, 0);
 }
 
 static int bf_create(struct loom_call *c, const struct bloom_options *o, uint32_t n_more,
@@ -143,7 +143,7 @@ static void run_bf_reserve(struct loom_call *c)
     if (rc == 0 && o.is_fixed && o.has_expansion)
         rc = loom_reply_error(c, "ERR Nonscaling filters cannot expand");
     if (rc != 0 || bf_expect_absent(c) != 0 || bf_create(c, &o, 0, &object) != 0) return;
-    loom_notify(c, 0, LOOM_EVENT_MODULE, "bf.reserve");
+    loom_key_notify(c, 0, LOOM_EVENT_MODULE, "bf.reserve");
     loom_reply_ok(c);
 }
 
@@ -164,12 +164,12 @@ static int bf_reserve_growth(struct loom_call *c, const struct bloom *f, uint32_
         if (bf_must_stop(c, i)) return LOOM_E_CANCELLED;
         n_items += !bloom_contains(f, bloom_hash(c->argv[i]));
     }
-    return n_items <= capacity ? 0 : loom_reserve(c, 0, bloom_memory(&f->shape, n_items));
+    return n_items <= capacity ? 0 : loom_key_reserve(c, 0, bloom_memory(&f->shape, n_items));
 }
 
 /* bf_add_item() writes one value of the reply. object->at is NULL until the command modifies *f. */
 static int bf_add_item(struct loom_call *c, const struct bloom **f, struct loom_object *object,
-                       struct loom_span item)
+                       struct loom_slice item)
 {
     uint64_t hash = bloom_hash(item);
 
@@ -182,14 +182,14 @@ static int bf_add_item(struct loom_call *c, const struct bloom **f, struct loom_
                                ? "ERR non scaling filter is full"
                                : "ERR filter is full: it has reached its maximum size";
 
-        c->host->reply_bytes(c, LOOM_SIMPLE_ERROR, text, strlen(text));
+        c->host->reply_bytes(c, LOOM_REPLY_SIMPLE_ERROR, text, strlen(text));
         return 0;
     }
-    int rc = object->at == NULL ? loom_change(c, 0, object) : 0;
+    int rc = object->data == NULL ? loom_object_modify(c, 0, object) : 0;
 
     if (rc != 0) return rc;
-    *f = object->at; /* loom_change() may have copied the filter. */
-    if (bloom_add(object->at, object->heap, hash) != 0) return loom_reply_nomem(c);
+    *f = object->data; /* loom_object_modify() may have copied the filter. */
+    if (bloom_add(object->data, object->heap, hash) != 0) return loom_reply_nomem(c);
     loom_reply_bool(c, true);
     return 0;
 }
@@ -206,11 +206,11 @@ static void bf_add_items(struct loom_call *c, const struct bloom_options *o, uin
     else if (o->must_exist) rc = loom_reply_error(c, "ERR not found");
     else rc = bf_create(c, o, c->argc - first, &object);
     if (rc != 0) return;
-    if (f == NULL) f = object.at;
+    if (f == NULL) f = object.data;
     if (as_array) loom_reply_array(c, c->argc - first);
     for (uint32_t i = first; i < c->argc; i++)
         if (bf_must_stop(c, i) || bf_add_item(c, &f, &object, c->argv[i]) != 0) return;
-    if (object.at != NULL) loom_notify(c, 0, LOOM_EVENT_MODULE, "bf.add");
+    if (object.data != NULL) loom_key_notify(c, 0, LOOM_EVENT_MODULE, "bf.add");
 }
 
 static void run_bf_add(struct loom_call *c) { bf_add_items(c, &defaults, 2, false); }
@@ -224,7 +224,7 @@ static void run_bf_insert(struct loom_call *c)
     int rc = 0;
 
     for (; rc == 0 && i + 1 < c->argc && !bf_is_word(c->argv[i], "items"); i++) {
-        struct loom_span word = c->argv[i];
+        struct loom_slice word = c->argv[i];
 
         if (bf_is_word(word, "capacity")) rc = bf_parse_capacity(c, c->argv[++i], &o.capacity);
         else if (bf_is_word(word, "error"))
@@ -287,7 +287,7 @@ static void run_bf_info(struct loom_call *c)
         }
         end = i + 1;
     }
-    c->host->reply_begin(c, has_labels ? LOOM_MAP : LOOM_ARRAY, end - i);
+    c->host->reply_begin(c, has_labels ? LOOM_REPLY_MAP : LOOM_REPLY_ARRAY, end - i);
     for (; i < end; i++) {
         if (has_labels) loom_reply_status(c, fields[i].label, strlen(fields[i].label));
         if (fields[i].value < 0) loom_reply_null(c);
@@ -321,7 +321,7 @@ static void run_bf_scandump(struct loom_call *c)
     const struct bloom *f = bf_existing(c);
     int64_t iterator;
 
-    if (f == NULL || loom_to_int(c, c->argv[2], &iterator) != 0) return;
+    if (f == NULL || loom_parse_int(c, c->argv[2], &iterator) != 0) return;
     loom_reply_array(c, 2);
     if (iterator == 0) {
         char header[BLOOM_HEADER_BYTES];
@@ -335,7 +335,7 @@ static void run_bf_scandump(struct loom_call *c)
     } else {
         uint32_t offset = (uint32_t)iterator - 1, rest = f->bits.bytes - offset;
         uint32_t bytes = rest < SCAN_BYTES ? rest : SCAN_BYTES;
-        char *chunk = loom_scratch(c, BLOOM_RANGE_HEAD_BYTES + bytes);
+        char *chunk = loom_temp_alloc(c, BLOOM_RANGE_HEAD_BYTES + bytes);
 
         if (chunk == NULL) return;
         bloom_put_range(f, offset, offset + bytes, chunk);
@@ -347,7 +347,7 @@ static void run_bf_scandump(struct loom_call *c)
 #define BAD_CHUNK                                                                                  \
     "ERR received bad data: expected an iterator and a chunk from LoomCache's BF.SCANDUMP"
 
-static int bf_load_header(struct loom_call *c, struct loom_span chunk)
+static int bf_load_header(struct loom_call *c, struct loom_slice chunk)
 {
     struct loom_object object;
     struct bloom header;
@@ -358,29 +358,29 @@ static int bf_load_header(struct loom_call *c, struct loom_span chunk)
     return bf_store(c, &header, 0, &object);
 }
 
-static int bf_load_bits(struct loom_call *c, int64_t iterator, struct loom_span chunk)
+static int bf_load_bits(struct loom_call *c, int64_t iterator, struct loom_slice chunk)
 {
     const struct bloom *f = bf_existing(c);
     struct loom_object object;
 
     if (f == NULL) return LOOM_E_INVALID;
-    if (iterator == 0 && chunk.bytes == 0) return 0; /* This is the last reply of BF.SCANDUMP. */
+    if (iterator == 0 && chunk.len == 0) return 0; /* This is the last reply of BF.SCANDUMP. */
     if (iterator != bloom_range_end(f, chunk) + 1) return loom_reply_error(c, BAD_CHUNK);
-    int rc = loom_change(c, 0, &object);
+    int rc = loom_object_modify(c, 0, &object);
 
     if (rc != 0) return rc;
-    return bloom_load_range(object.at, object.heap, chunk) == 0 ? 0 : loom_reply_nomem(c);
+    return bloom_load_range(object.data, object.heap, chunk) == 0 ? 0 : loom_reply_nomem(c);
 }
 
 static void run_bf_loadchunk(struct loom_call *c)
 {
     int64_t iterator;
 
-    if (loom_to_int(c, c->argv[2], &iterator) != 0) return;
+    if (loom_parse_int(c, c->argv[2], &iterator) != 0) return;
     int rc = iterator == 1 ? bf_load_header(c, c->argv[3]) : bf_load_bits(c, iterator, c->argv[3]);
 
     if (rc != 0) return;
-    if (iterator != 0) loom_notify(c, 0, LOOM_EVENT_MODULE, "bf.loadchunk");
+    if (iterator != 0) loom_key_notify(c, 0, LOOM_EVENT_MODULE, "bf.loadchunk");
     loom_reply_ok(c);
 }
 
@@ -392,7 +392,7 @@ static void run_bf_loadchunk(struct loom_call *c)
     .keys = {LOOM_KEY(LOOM_KEY_READ, 1)}, .since = "8.0.0"
 #define WRITES(more) \
     .flags = LOOM_CMD_SINCE(BLOOM_EPOCH) | LOOM_CMD_GROWS | LOOM_CMD_RESERVES | (more), \
-    .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}, .since = "8.0.0", LOOM_USES(LOOM_USE_WRITE)
+    .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}, .since = "8.0.0", LOOM_PERMS(LOOM_PERM_WRITE)
 
 static const struct loom_command definitions[] = {
     {"bf.reserve", run_bf_reserve, -4, WRITES(0),

@@ -51,12 +51,12 @@ static uint64_t bloom_mix(uint64_t x)
     return x ^ x >> 31;
 }
 
-uint64_t bloom_hash(struct loom_span item)
+uint64_t bloom_hash(struct loom_slice item)
 {
-    uint64_t hash = bloom_mix(item.bytes + GOLDEN_RATIO);
+    uint64_t hash = bloom_mix(item.len + GOLDEN_RATIO);
 
-    for (size_t i = 0; i < item.bytes; i++) {
-        hash ^= (uint64_t)(uint8_t)item.at[i] << i % 8 * 8;
+    for (size_t i = 0; i < item.len; i++) {
+        hash ^= (uint64_t)(uint8_t)item.data[i] << i % 8 * 8;
         if (i % 8 == 7) hash = bloom_mix(hash);
     }
     return bloom_mix(hash);

@@ -50,7 +50,7 @@ struct bloom_layer bloom_last_layer(const struct bloom_shape *shape);
 /* bloom_memory() returns the memory of a filter after it has grown to hold n_items, if it can. */
 uint64_t bloom_memory(const struct bloom_shape *shape, uint64_t n_items);
 
-uint64_t bloom_hash(struct loom_span item);
+uint64_t bloom_hash(struct loom_slice item);
 bool bloom_contains(const struct bloom *f, uint64_t hash);
 /* bloom_is_full() returns true if the last layer is full, and no layer can follow it. */
 bool bloom_is_full(const struct bloom *f);
@@ -64,17 +64,17 @@ size_t bloom_missing_bits(const struct bloom *f, const struct bloom_layer *layer
 /* The next three functions are the only ones that modify a filter. Each describes its change to the
  * host, and returns 0, LOOM_E_CORRUPT or LOOM_E_NOMEM. After an error, the items are unchanged. */
 int bloom_set_layers(struct bloom *f, struct loom_heap *heap, uint32_t n_layers);
-int bloom_load_range(struct bloom *f, struct loom_heap *heap, struct loom_span chunk);
+int bloom_load_range(struct bloom *f, struct loom_heap *heap, struct loom_slice chunk);
 /* bloom_add() adds an item. The filter must neither be full nor contain the item. */
 int bloom_add(struct bloom *f, struct loom_heap *heap, uint64_t hash);
 
 /* bloom_put_header() writes BLOOM_HEADER_BYTES. bloom_parse_header() validates them, and sets the
  * shape and the number of items. The caller must then allocate the bits with bloom_set_layers(). */
 void bloom_put_header(const struct bloom *f, char *to);
-bool bloom_parse_header(struct loom_span chunk, struct bloom *ret);
+bool bloom_parse_header(struct loom_slice chunk, struct bloom *ret);
 /* bloom_put_range() writes a chunk of BLOOM_RANGE_HEAD_BYTES + end - offset bytes. */
 void bloom_put_range(const struct bloom *f, uint32_t offset, uint32_t end, char *to);
 /* bloom_range_end() returns the `end` of such a chunk, or 0 if it does not fit the filter. */
-uint32_t bloom_range_end(const struct bloom *f, struct loom_span chunk);
+uint32_t bloom_range_end(const struct bloom *f, struct loom_slice chunk);
 
 #endif

@@ -41,7 +41,7 @@ static void paged_drop_block(const struct paged *a, struct loom_heap *heap, uint
     struct paged_block *block = a->table->pages[page];
 
     if (refs_drop(&block->refs)) heap->free(heap, block, paged_block_bytes(a, page));
-    else heap->disown(heap, paged_block_bytes(a, page));
+    else heap->unaccount(heap, paged_block_bytes(a, page));
 }
 
 /* paged_copy_block() returns a copy of a page, truncated or padded with zeros to `bytes` bytes. */
@@ -68,8 +68,8 @@ static void paged_drop_table(const struct paged *a, struct loom_heap *heap, uint
         heap->free(heap, a->table, paged_table_bytes(a));
     } else {
         for (uint32_t i = n_kept; i < paged_count(a); i++)
-            heap->disown(heap, paged_block_bytes(a, i));
-        heap->disown(heap, paged_table_bytes(a));
+            heap->unaccount(heap, paged_block_bytes(a, i));
+        heap->unaccount(heap, paged_table_bytes(a));
     }
 }
 

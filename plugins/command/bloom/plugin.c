@@ -4,5 +4,5 @@
 extern const struct loom_command_ops bloom_commands;
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_COMMANDS("bloom", "Scalable Bloom filters: BF.ADD, BF.EXISTS and others.",
-                                &bloom_commands))
+            LOOM_PROVIDES_COMMANDS("bloom", "Scalable Bloom filters: BF.ADD, BF.EXISTS and others.",
+                                   &bloom_commands))

@@ -37,15 +37,15 @@ void bloom_put_header(const struct bloom *f, char *to)
     bloom_put_numbers(to, numbers, BLOOM_HEADER_BYTES / 4);
 }
 
-bool bloom_parse_header(struct loom_span chunk, struct bloom *ret)
+bool bloom_parse_header(struct loom_slice chunk, struct bloom *ret)
 {
-    if (chunk.bytes != BLOOM_HEADER_BYTES || memcmp(chunk.at, HEADER_TAG, 4) != 0) return false;
-    const struct bloom_shape shape = {bloom_number_at(chunk.at + 4), bloom_number_at(chunk.at + 8),
-                                      bloom_number_at(chunk.at + 12),
-                                      bloom_number_at(chunk.at + 16)};
+    if (chunk.len != BLOOM_HEADER_BYTES || memcmp(chunk.data, HEADER_TAG, 4) != 0) return false;
+    const struct bloom_shape shape = {
+        bloom_number_at(chunk.data + 4), bloom_number_at(chunk.data + 8),
+        bloom_number_at(chunk.data + 12), bloom_number_at(chunk.data + 16)};
     const struct bloom_layer last = bloom_last_layer(&shape);
 
-    *ret = (struct bloom){.shape = shape, .n_items = bloom_number_at(chunk.at + 20)};
+    *ret = (struct bloom){.shape = shape, .n_items = bloom_number_at(chunk.data + 20)};
     return last.number != 0 && shape.expansion <= BLOOM_EXPANSION_MAX &&
            ret->n_items <= last.total_capacity &&
            ret->n_items >= last.total_capacity - last.capacity;
@@ -60,10 +60,10 @@ void bloom_put_range(const struct bloom *f, uint32_t offset, uint32_t end, char 
                paged_run(at, end));
 }
 
-uint32_t bloom_range_end(const struct bloom *f, struct loom_span chunk)
+uint32_t bloom_range_end(const struct bloom *f, struct loom_slice chunk)
 {
-    if (chunk.bytes <= BLOOM_RANGE_HEAD_BYTES || chunk.at[0] != TAG_RANGE) return 0;
-    uint64_t end = (uint64_t)bloom_number_at(chunk.at + 1) + chunk.bytes - BLOOM_RANGE_HEAD_BYTES;
+    if (chunk.len <= BLOOM_RANGE_HEAD_BYTES || chunk.data[0] != TAG_RANGE) return 0;
+    uint64_t end = (uint64_t)bloom_number_at(chunk.data + 1) + chunk.len - BLOOM_RANGE_HEAD_BYTES;
 
     return end <= f->bits.bytes ? (uint32_t)end : 0;
 }
@@ -93,7 +93,7 @@ static void bloom_encode(const void *object, uint64_t *cursor, struct loom_write
 }
 
 /* The first chunk allocates all layers, so the filter is valid even if later chunks are missing. */
-static int bloom_decode(void *object, struct loom_heap *heap, struct loom_span chunk)
+static int bloom_decode(void *object, struct loom_heap *heap, struct loom_slice chunk)
 {
     struct bloom *f = object, parsed;
 
@@ -111,7 +111,7 @@ static int bloom_decode(void *object, struct loom_heap *heap, struct loom_span c
 
 static char *bloom_edit_space(struct loom_heap *heap, enum loom_edit direction, size_t bytes)
 {
-    return heap->describe != NULL ? heap->describe(heap, direction, bytes) : NULL;
+    return heap->record_edit != NULL ? heap->record_edit(heap, direction, bytes) : NULL;
 }
 
 static void bloom_describe(struct loom_heap *heap, enum loom_edit direction, char tag,
@@ -181,38 +181,38 @@ int bloom_add(struct bloom *f, struct loom_heap *heap, uint64_t hash)
     return bloom_set_bits(f, heap, positions, n, true);
 }
 
-int bloom_load_range(struct bloom *f, struct loom_heap *heap, struct loom_span chunk)
+int bloom_load_range(struct bloom *f, struct loom_heap *heap, struct loom_slice chunk)
 {
     uint32_t end = bloom_range_end(f, chunk);
     char *edit;
 
     if (end == 0) return LOOM_E_CORRUPT;
-    uint32_t offset = bloom_number_at(chunk.at + 1);
+    uint32_t offset = bloom_number_at(chunk.data + 1);
 
     for (uint32_t at = offset; at < end; at += paged_run(at, end))
         if (paged_own(&f->bits, heap, at) != 0) return LOOM_E_NOMEM;
-    if ((edit = bloom_edit_space(heap, LOOM_EDIT_REDO, chunk.bytes)) != NULL)
-        memcpy(edit, chunk.at, chunk.bytes);
-    if ((edit = bloom_edit_space(heap, LOOM_EDIT_UNDO, chunk.bytes)) != NULL)
+    if ((edit = bloom_edit_space(heap, LOOM_EDIT_REDO, chunk.len)) != NULL)
+        memcpy(edit, chunk.data, chunk.len);
+    if ((edit = bloom_edit_space(heap, LOOM_EDIT_UNDO, chunk.len)) != NULL)
         bloom_put_range(f, offset, end, edit);
     for (uint32_t at = offset; at < end; at += paged_run(at, end))
-        memcpy(paged_at(&f->bits, at), chunk.at + BLOOM_RANGE_HEAD_BYTES + (at - offset),
+        memcpy(paged_at(&f->bits, at), chunk.data + BLOOM_RANGE_HEAD_BYTES + (at - offset),
                paged_run(at, end));
     return 0;
 }
 
-static int bloom_patch(void *object, struct loom_heap *heap, struct loom_span edit)
+static int bloom_patch(void *object, struct loom_heap *heap, struct loom_slice edit)
 {
     uint32_t numbers[BLOOM_HASHES_MAX];
-    size_t n = edit.bytes / 4;
+    size_t n = edit.len / 4;
 
     if (n == 0) return LOOM_E_CORRUPT;
-    if (edit.at[0] == TAG_RANGE) return bloom_load_range(object, heap, edit);
-    if (edit.bytes % 4 != 1 || n > BLOOM_HASHES_MAX) return LOOM_E_CORRUPT;
-    for (size_t i = 0; i < n; i++) numbers[i] = bloom_number_at(edit.at + 1 + 4 * i);
-    if (edit.at[0] == TAG_LAYERS && n == 1) return bloom_set_layers(object, heap, numbers[0]);
-    if (edit.at[0] != TAG_SET && edit.at[0] != TAG_CLEAR) return LOOM_E_CORRUPT;
-    return bloom_set_bits(object, heap, numbers, n, edit.at[0] == TAG_SET);
+    if (edit.data[0] == TAG_RANGE) return bloom_load_range(object, heap, edit);
+    if (edit.len % 4 != 1 || n > BLOOM_HASHES_MAX) return LOOM_E_CORRUPT;
+    for (size_t i = 0; i < n; i++) numbers[i] = bloom_number_at(edit.data + 1 + 4 * i);
+    if (edit.data[0] == TAG_LAYERS && n == 1) return bloom_set_layers(object, heap, numbers[0]);
+    if (edit.data[0] != TAG_SET && edit.data[0] != TAG_CLEAR) return LOOM_E_CORRUPT;
+    return bloom_set_bits(object, heap, numbers, n, edit.data[0] == TAG_SET);
 }
 
 /* ---- the type -------------------------------------------------------------------------------- */
@@ -243,7 +243,7 @@ static uint64_t bloom_fingerprint(const void *object)
     return (uint64_t)f->bits.bytes << 32 | f->n_items;
 }
 
-static uint64_t bloom_count(const void *object, struct loom_span packed)
+static uint64_t bloom_count(const void *object, struct loom_slice packed)
 {
     (void)packed;
     return ((const struct bloom *)object)->n_items;
@@ -257,10 +257,10 @@ const struct loom_type bloom_type = {
     .encode = bloom_encode,
     .decode = bloom_decode,
     .release = bloom_release,
-    .share = bloom_share,
+    .shallow_copy = bloom_share,
     .fingerprint = bloom_fingerprint,
     .compact = bloom_compact,
-    .patch = bloom_patch,
+    .apply_edit = bloom_patch,
     .count_elements = bloom_count,
     .never_packed = true,
 };

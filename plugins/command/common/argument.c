@@ -10,48 +10,48 @@
 
 #include "core/base/bytes.h"
 
-bool span_equal(struct loom_span a, struct loom_span b)
+bool span_equal(struct loom_slice a, struct loom_slice b)
 {
-    return a.bytes == b.bytes && (a.bytes == 0 || memcmp(a.at, b.at, a.bytes) == 0);
+    return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
 }
 
-int span_compare(struct loom_span a, struct loom_span b)
+int span_compare(struct loom_slice a, struct loom_slice b)
 {
-    size_t common = a.bytes < b.bytes ? a.bytes : b.bytes;
-    int sign = common ? memcmp(a.at, b.at, common) : 0;
+    size_t common = a.len < b.len ? a.len : b.len;
+    int sign = common ? memcmp(a.data, b.data, common) : 0;
 
-    return sign ? sign : (a.bytes > b.bytes) - (a.bytes < b.bytes);
+    return sign ? sign : (a.len > b.len) - (a.len < b.len);
 }
 
-bool span_is(struct loom_span text, const char *lower_case_word)
+bool span_is(struct loom_slice text, const char *lower_case_word)
 {
-    return slice_is(slice_of(text.at, text.bytes), lower_case_word);
+    return slice_is(slice_of(text.data, text.len), lower_case_word);
 }
 
-int span_which(struct loom_span text, const char *const *lower_case_words)
+int span_which(struct loom_slice text, const char *const *lower_case_words)
 {
     for (int i = 0; lower_case_words[i] != NULL; i++)
         if (span_is(text, lower_case_words[i])) return i;
     return -1;
 }
 
-bool span_to_unsigned(struct loom_span text, uint64_t *ret)
+bool span_to_unsigned(struct loom_slice text, uint64_t *ret)
 {
-    size_t i = text.bytes > 1 && text.at[0] == '+';
+    size_t i = text.len > 1 && text.data[0] == '+';
 
-    for (*ret = 0; i < text.bytes; i++)
-        if (text.at[i] < '0' || text.at[i] > '9' || __builtin_mul_overflow(*ret, 10, ret) ||
-            __builtin_add_overflow(*ret, text.at[i] - '0', ret))
+    for (*ret = 0; i < text.len; i++)
+        if (text.data[i] < '0' || text.data[i] > '9' || __builtin_mul_overflow(*ret, 10, ret) ||
+            __builtin_add_overflow(*ret, text.data[i] - '0', ret))
             return false;
-    return text.bytes > 0;
+    return text.len > 0;
 }
 
-bool span_to_int(struct loom_span text, int64_t *ret)
+bool span_to_int(struct loom_slice text, int64_t *ret)
 {
-    return bytes_to_i64(slice_of(text.at, text.bytes), ret);
+    return bytes_to_i64(slice_of(text.data, text.len), ret);
 }
 
-struct loom_span span_from_int(char at[SPAN_DIGITS_BYTES], int64_t value)
+struct loom_slice span_from_int(char at[SPAN_DIGITS_BYTES], int64_t value)
 {
     return span_of(at, bytes_from_i64(at, value));
 }
@@ -59,47 +59,47 @@ struct loom_span span_from_int(char at[SPAN_DIGITS_BYTES], int64_t value)
 /* plain_decimal() is a fast path for short decimals without an exponent. It returns false for any
  * other text. A number of up to 15 digits and a power of ten are both exact doubles, so their
  * quotient is rounded as strtod() would round it. */
-static bool plain_decimal(struct loom_span text, double *ret)
+static bool plain_decimal(struct loom_slice text, double *ret)
 {
-    size_t first = text.bytes > 0 && text.at[0] == '-', i = first;
+    size_t first = text.len > 0 && text.data[0] == '-', i = first;
     int64_t digits = 0, divisor = 1;
 
-    if (text.bytes > 15) return false;
-    for (; i < text.bytes && (unsigned)(text.at[i] - '0') < 10; i++)
-        digits = digits * 10 + (text.at[i] - '0');
-    if (i == first || (i < text.bytes && text.at[i++] != '.')) return false;
-    for (; i < text.bytes; i++, divisor *= 10) {
-        if ((unsigned)(text.at[i] - '0') >= 10) return false;
-        digits = digits * 10 + (text.at[i] - '0');
+    if (text.len > 15) return false;
+    for (; i < text.len && (unsigned)(text.data[i] - '0') < 10; i++)
+        digits = digits * 10 + (text.data[i] - '0');
+    if (i == first || (i < text.len && text.data[i++] != '.')) return false;
+    for (; i < text.len; i++, divisor *= 10) {
+        if ((unsigned)(text.data[i] - '0') >= 10) return false;
+        digits = digits * 10 + (text.data[i] - '0');
     }
     *ret = (first ? -(double)digits : (double)digits) / (double)divisor;
     return true;
 }
 
-bool span_to_double(struct loom_span text, double *ret)
+bool span_to_double(struct loom_slice text, double *ret)
 {
     char copy[SPAN_LONG_DOUBLE_BYTES], *end;
 
     if (plain_decimal(text, ret)) return true;
-    if (text.bytes == 0 || text.bytes >= sizeof copy) return false;
+    if (text.len == 0 || text.len >= sizeof copy) return false;
     /* Reject leading whitespace, which strtod() would skip. */
-    if (strchr(" \t\n\v\f\r", text.at[0]) != NULL) return false;
-    memcpy(copy, text.at, text.bytes);
-    copy[text.bytes] = '\0';
+    if (strchr(" \t\n\v\f\r", text.data[0]) != NULL) return false;
+    memcpy(copy, text.data, text.len);
+    copy[text.len] = '\0';
     errno = 0;
     double value = strtod(copy, &end);
-    if (end != copy + text.bytes || isnan(value)) return false;
+    if (end != copy + text.len || isnan(value)) return false;
     if (errno == ERANGE && (isinf(value) || value == 0)) return false;
     *ret = value;
     return true;
 }
 
-bool span_to_long_double(struct loom_span text, long double *ret)
+bool span_to_long_double(struct loom_slice text, long double *ret)
 {
-    return bytes_to_long_double(slice_of(text.at, text.bytes), ret);
+    return bytes_to_long_double(slice_of(text.data, text.len), ret);
 }
 
-struct loom_span span_from_long_double(char at[SPAN_LONG_DOUBLE_BYTES], long double value)
+struct loom_slice span_from_long_double(char at[SPAN_LONG_DOUBLE_BYTES], long double value)
 {
     size_t n = (size_t)snprintf(at, SPAN_LONG_DOUBLE_BYTES, "%.17Lf", value);
 

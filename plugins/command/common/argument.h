@@ -9,31 +9,31 @@
 
 #define SPAN_DIGITS_BYTES 24
 
-static inline struct loom_span span_of(const void *at, size_t bytes)
+static inline struct loom_slice span_of(const void *at, size_t bytes)
 {
-    return (struct loom_span){at, bytes};
+    return (struct loom_slice){at, bytes};
 }
-bool span_equal(struct loom_span a, struct loom_span b);
-int span_compare(struct loom_span a, struct loom_span b);
+bool span_equal(struct loom_slice a, struct loom_slice b);
+int span_compare(struct loom_slice a, struct loom_slice b);
 /* span_is() compares text with a keyword, ignoring case. */
-bool span_is(struct loom_span text, const char *lower_case_word);
+bool span_is(struct loom_slice text, const char *lower_case_word);
 /* span_which() returns the index of text in a NULL-terminated array of keywords, ignoring case. It
  * returns -1 if no keyword matches. */
-int span_which(struct loom_span text, const char *const *lower_case_words);
+int span_which(struct loom_slice text, const char *const *lower_case_words);
 /* span_to_unsigned() parses a decimal number like strtoull(), but rejects a minus sign and
  * blanks. */
-bool span_to_unsigned(struct loom_span text, uint64_t *ret);
+bool span_to_unsigned(struct loom_slice text, uint64_t *ret);
 /* span_to_int() parses an integer. It accepts only the canonical form that span_from_int()
  * writes. */
-bool span_to_int(struct loom_span text, int64_t *ret);
-struct loom_span span_from_int(char at[SPAN_DIGITS_BYTES], int64_t value);
+bool span_to_int(struct loom_slice text, int64_t *ret);
+struct loom_slice span_from_int(char at[SPAN_DIGITS_BYTES], int64_t value);
 /* span_to_double() accepts "inf" but rejects "nan". */
-bool span_to_double(struct loom_span text, double *ret);
+bool span_to_double(struct loom_slice text, double *ret);
 /* span_to_long_double() and span_from_long_double() parse and format numbers as HINCRBYFLOAT does.
  * The value to be formatted must be finite. */
 #define SPAN_LONG_DOUBLE_BYTES 5120
-bool span_to_long_double(struct loom_span text, long double *ret);
-struct loom_span span_from_long_double(char at[SPAN_LONG_DOUBLE_BYTES], long double value);
+bool span_to_long_double(struct loom_slice text, long double *ret);
+struct loom_slice span_from_long_double(char at[SPAN_LONG_DOUBLE_BYTES], long double value);
 
 int argument_syntax_error(struct loom_call *call);
 /* argument_count_error() replies with "wrong number of arguments for ...". */

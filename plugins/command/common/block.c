@@ -18,9 +18,9 @@ static void need(struct block_needs *needs, uint64_t order, struct block_lengths
 
 static struct block_lengths item_lengths(const struct item *item)
 {
-    return (struct block_lengths){(uint32_t)item->element.name.bytes |
+    return (struct block_lengths){(uint32_t)item->element.name.len |
                                       (item->external ? BLOCK_EXTERNAL : 0),
-                                  (uint32_t)item->element.value.bytes};
+                                  (uint32_t)item->element.value.len};
 }
 
 void block_need_item(struct block_needs *needs, const struct item *item)
@@ -128,8 +128,8 @@ void block_insert(struct block *b, uint32_t index, uint32_t offset, const struct
     if (tail_bytes) memmove(at + b->stride + size, at, tail_bytes);
     if (at > slot) memmove(slot + b->stride, slot, (size_t)(at - slot));
     at += b->stride;
-    if (e->name.bytes) memcpy(at, e->name.at, e->name.bytes);
-    if (e->value.bytes) memcpy(at + e->name.bytes, e->value.at, e->value.bytes);
+    if (e->name.len) memcpy(at, e->name.data, e->name.len);
+    if (e->value.len) memcpy(at + e->name.len, e->value.data, e->value.len);
     block_store_slot(b, index, e->order, item_lengths(item));
     resize(b, b->count + 1, b->body_bytes + size);
 }
@@ -157,14 +157,13 @@ void block_resize_value(struct block *b, uint32_t index, uint32_t offset, uint32
     resize(b, b->count, b->body_bytes - old.value + bytes);
 }
 
-void block_set_value(struct block *b, uint32_t index, uint32_t offset, struct loom_span value,
+void block_set_value(struct block *b, uint32_t index, uint32_t offset, struct loom_slice value,
                      uint32_t trailing)
 {
     struct block_lengths old = block_lengths(b, index);
 
-    if (value.bytes != old.value)
-        block_resize_value(b, index, offset, (uint32_t)value.bytes, trailing);
-    if (value.bytes) memcpy(b->body + offset + old.name, value.at, value.bytes);
+    if (value.len != old.value) block_resize_value(b, index, offset, (uint32_t)value.len, trailing);
+    if (value.len) memcpy(b->body + offset + old.name, value.data, value.len);
 }
 
 /* ---- reading -------------------------------------------------------------------------------- */
@@ -193,12 +192,12 @@ BLOCK_INLINE uint32_t bisect_orders(const struct block *b, uint64_t order)
     return (uint32_t)low + (block_load64(fields + low * stride) < wanted);
 }
 
-uint32_t block_find(const struct block *b, uint64_t order, struct loom_span name,
+uint32_t block_find(const struct block *b, uint64_t order, struct loom_slice name,
                     uint32_t *ret_offset)
 {
     uint32_t low = bisect_orders(b, order), high = low, offset = block_offset(b, low);
 
-    if (name.bytes > 0 && low < b->count && block_order(b, low) == order) {
+    if (name.len > 0 && low < b->count && block_order(b, low) == order) {
         high = low + 1;
         if (high < b->count && block_order(b, high) == order)
             high = order == UINT64_MAX ? b->count : bisect_orders(b, order + 1);
@@ -219,18 +218,18 @@ uint32_t block_find(const struct block *b, uint64_t order, struct loom_span name
     return low;
 }
 
-uint32_t block_check(struct loom_span bytes)
+uint32_t block_check(struct loom_slice bytes)
 {
     struct block b;
     uint32_t sum = 0;
 
-    if (bytes.bytes < BLOCK_HEAD_BYTES) return 0;
-    unsigned count = (uint8_t)bytes.at[0], widths = (uint8_t)bytes.at[1];
+    if (bytes.len < BLOCK_HEAD_BYTES) return 0;
+    unsigned count = (uint8_t)bytes.data[0], widths = (uint8_t)bytes.data[1];
     struct block_format f = {0, 0, widths >> 4, widths >> 2 & 3, widths & 3};
     if (f.order_width > 8 || f.name_width > 2 || f.value_width > 2) return 0;
-    if (bytes.bytes < block_head_bytes(&f) + count * block_stride(&f)) return 0;
-    block_open(&b, bytes.at);
-    if (b.format.shift > 63 || block_bytes(&b) > bytes.bytes) return 0;
+    if (bytes.len < block_head_bytes(&f) + count * block_stride(&f)) return 0;
+    block_open(&b, bytes.data);
+    if (b.format.shift > 63 || block_bytes(&b) > bytes.len) return 0;
     for (uint32_t i = 0; i < b.count; i++) {
         if (block_lengths(&b, i).name & BLOCK_EXTERNAL) return 0;
         sum += block_size(&b, i);

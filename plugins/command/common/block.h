@@ -33,9 +33,9 @@
 
 /* An element of a collection. A member that is 0 or empty takes little or no space in a block. */
 struct element {
-    uint64_t order;         /* Primary sort key. */
-    struct loom_span name;  /* Secondary sort key, compared like memcmp(). A prefix sorts first. */
-    struct loom_span value; /* Payload, which does not affect the sort order. */
+    uint64_t order;          /* Primary sort key. */
+    struct loom_slice name;  /* Secondary sort key, compared like memcmp(). A prefix sorts first. */
+    struct loom_slice value; /* Payload, which does not affect the sort order. */
 };
 
 /* The name and value of a large element, allocated outside its leaf. It is never modified while it
@@ -210,14 +210,14 @@ BLOCK_INLINE uint32_t block_read(const struct block *b, uint32_t index, uint32_t
         lengths = (struct block_lengths){external->name_bytes, external->value_bytes};
         size = sizeof(struct external_element *);
     }
-    ret->name = (struct loom_span){at, lengths.name};
-    ret->value = (struct loom_span){at + lengths.name, lengths.value};
+    ret->name = (struct loom_slice){at, lengths.name};
+    ret->value = (struct loom_slice){at + lengths.name, lengths.value};
     return size;
 }
 
 BLOCK_INLINE size_t item_size(const struct item *item)
 {
-    return item->element.name.bytes + item->element.value.bytes;
+    return item->element.name.len + item->element.value.len;
 }
 
 /* block_admits() returns true if the block's current format can encode the item. */
@@ -227,8 +227,8 @@ BLOCK_INLINE bool block_admits(const struct block *b, const struct item *item)
     const struct element *e = &item->element;
     uint64_t distance = e->order - f->base, field = distance >> f->shift;
 
-    if ((item->external ? BLOCK_EXTERNAL : e->name.bytes) > b->name_mask) return false;
-    if (e->value.bytes >> 8 * f->value_width) return false;
+    if ((item->external ? BLOCK_EXTERNAL : e->name.len) > b->name_mask) return false;
+    if (e->value.len >> 8 * f->value_width) return false;
     if (e->order < f->base || field << f->shift != distance) return false;
     return f->order_width == 8 || field >> 8 * f->order_width == 0;
 }
@@ -253,15 +253,15 @@ void block_insert(struct block *b, uint32_t index, uint32_t offset, const struct
 void block_remove(struct block *b, uint32_t index, uint32_t offset, uint32_t n, uint32_t trailing);
 void block_resize_value(struct block *b, uint32_t index, uint32_t offset, uint32_t bytes,
                         uint32_t trailing);
-void block_set_value(struct block *b, uint32_t index, uint32_t offset, struct loom_span value,
+void block_set_value(struct block *b, uint32_t index, uint32_t offset, struct loom_slice value,
                      uint32_t trailing);
 
 /* block_find() returns the index of the first element of a sorted block that is not less than
  * (order, name). It stores that element's body offset in *ret_offset. */
-uint32_t block_find(const struct block *b, uint64_t order, struct loom_span name,
+uint32_t block_find(const struct block *b, uint64_t order, struct loom_slice name,
                     uint32_t *ret_offset);
 /* block_check() validates the block at the start of untrusted input, and returns its size in bytes.
  * It returns 0 if the block is malformed or has an external element. */
-uint32_t block_check(struct loom_span bytes);
+uint32_t block_check(struct loom_slice bytes);
 
 #endif

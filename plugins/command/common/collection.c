@@ -15,7 +15,7 @@
 /* The inverse of a larger removal is a shared copy of the trees instead of a list of edits. */
 #define MANY_BYTES (1u << 20)
 
-uint64_t collection_hash(struct loom_span name) { return XXH3_64bits(name.at, name.bytes) >> 32; }
+uint64_t collection_hash(struct loom_slice name) { return XXH3_64bits(name.data, name.len) >> 32; }
 
 /* ---- keys ----------------------------------------------------------------------------------- */
 
@@ -32,22 +32,22 @@ void collection_new(struct collection *c, struct loom_call *call, const struct l
 int collection_open(struct collection *c, struct loom_call *call, uint32_t key,
                     const struct loom_type *type)
 {
-    struct loom_held held;
-    int rc = loom_look(call, key, type, &held);
+    struct loom_value held;
+    int rc = loom_value_get(call, key, type, &held);
 
     collection_new(c, call, type);
     if (rc != 0) return rc;
     c->key = key;
     c->owner.root = (struct collection_root *)held.object;
-    if (held.packed.at != NULL) c->packed = held.packed;
+    if (held.packed.data != NULL) c->packed = held.packed;
     return 0;
 }
 
-void collection_view(struct collection *c, struct loom_call *call, const struct loom_held *held)
+void collection_view(struct collection *c, struct loom_call *call, const struct loom_value *held)
 {
     collection_new(c, call, NULL);
     c->owner.root = (struct collection_root *)held->object;
-    if (held->packed.at != NULL) c->packed = held->packed;
+    if (held->packed.data != NULL) c->packed = held->packed;
 }
 
 void collection_of_object(struct collection *c, const void *object, struct loom_heap *heap)
@@ -56,13 +56,13 @@ void collection_of_object(struct collection *c, const void *object, struct loom_
     c->owner = (struct owner){(struct collection_root *)object, heap};
 }
 
-void collection_of_value(struct collection *c, const void *object, struct loom_span packed)
+void collection_of_value(struct collection *c, const void *object, struct loom_slice packed)
 {
     collection_of_object(c, object, NULL);
     if (object == NULL) c->packed = packed;
 }
 
-uint64_t collection_count_first(const void *object, struct loom_span packed)
+uint64_t collection_count_first(const void *object, struct loom_slice packed)
 {
     struct collection c;
 
@@ -72,7 +72,7 @@ uint64_t collection_count_first(const void *object, struct loom_span packed)
 
 static bool is_empty(const struct collection *c)
 {
-    if (c->owner.root == NULL) return c->packed.bytes == 0;
+    if (c->owner.root == NULL) return c->packed.len == 0;
     for (unsigned i = 0; i < COLLECTION_SEQUENCES; i++)
         if (c->owner.root->trees[i].count > 0) return false;
     return true;
@@ -83,14 +83,14 @@ int collection_store(struct collection *c, uint32_t key, uint64_t expires_ms)
     int rc = 0;
 
     if (is_empty(c)) {
-        loom_remove(c->call, key);
+        loom_key_delete(c->call, key);
         collection_new(c, c->call, c->type);
     } else if (c->owner.root == NULL) {
-        rc = loom_write(c->call, key, c->type, c->packed, expires_ms);
+        rc = loom_value_set(c->call, key, c->type, c->packed, expires_ms);
     } else if (c->created) {
         struct loom_object object = {c->owner.root, c->owner.heap};
 
-        rc = loom_adopt(c->call, key, object, expires_ms);
+        rc = loom_object_store(c->call, key, object, expires_ms);
     }
     if (rc != 0) return rc;
     c->key = key;
@@ -108,7 +108,7 @@ int collection_commit_as(struct collection *c, enum loom_event event_class, cons
     if (!c->changed || c->key == NO_KEY) return 0;
     int rc = collection_store(c, c->key, LOOM_KEEP_TTL);
 
-    loom_notify(c->call, c->key, event_class, name);
+    loom_key_notify(c->call, c->key, event_class, name);
     return rc;
 }
 
@@ -124,7 +124,7 @@ BLOCK_INLINE uint32_t open_sequence(const struct collection *c, unsigned sequenc
     uint32_t at = 0;
 
     for (;; sequence--) {
-        block_open(ret, at < c->packed.bytes ? c->packed.at + at : empty);
+        block_open(ret, at < c->packed.len ? c->packed.data + at : empty);
         if (sequence == 0) return at;
         at += block_bytes(ret);
     }
@@ -163,8 +163,8 @@ bool collection_seek(struct collection *c, unsigned sequence, uint64_t rank, str
     return cursor_load(ret);
 }
 
-bool collection_find(struct collection *c, unsigned sequence, uint64_t order, struct loom_span name,
-                     struct cursor *ret)
+bool collection_find(struct collection *c, unsigned sequence, uint64_t order,
+                     struct loom_slice name, struct cursor *ret)
 {
     struct tree *tree = begin(c, sequence, ret);
 
@@ -177,7 +177,7 @@ bool collection_find(struct collection *c, unsigned sequence, uint64_t order, st
     return ret->valid && ret->element.order == order && span_equal(ret->element.name, name);
 }
 
-bool collection_search(struct collection *c, unsigned sequence, struct loom_span name,
+bool collection_search(struct collection *c, unsigned sequence, struct loom_slice name,
                        struct cursor *ret)
 {
     struct tree *tree = begin(c, sequence, ret);
@@ -195,9 +195,9 @@ bool collection_search(struct collection *c, unsigned sequence, struct loom_span
 
         /* Compare the last byte first, because names of equal length usually differ there
          * ("field:1", "field:2"). */
-        if (lengths.name == name.bytes &&
-            (name.bytes == 0 || (at[name.bytes - 1] == name.at[name.bytes - 1] &&
-                                 memcmp(at, name.at, name.bytes) == 0)))
+        if (lengths.name == name.len &&
+            (name.len == 0 ||
+             (at[name.len - 1] == name.data[name.len - 1] && memcmp(at, name.data, name.len) == 0)))
             break;
         offset += lengths.name + lengths.value;
     }
@@ -214,9 +214,9 @@ int collection_unpack_hashed(struct collection *c, unsigned sequence)
     struct cursor from, to;
 
     if (c->owner.root != NULL) return 0;
-    int rc = loom_create(c->call, c->type, &object);
+    int rc = loom_object_new(c->call, c->type, &object);
     if (rc != 0) return rc;
-    struct owner owner = {object.at, object.heap};
+    struct owner owner = {object.data, object.heap};
     for (unsigned i = 0; i < COLLECTION_SEQUENCES; i++) {
         struct tree *tree = &owner.root->trees[i];
 
@@ -253,7 +253,7 @@ BLOCK_INLINE bool plan_packed(const struct collection *c, unsigned sequence,
                               const struct block *block, const struct item *item,
                               int64_t replaced_bytes, struct plan *ret)
 {
-    size_t total = c->packed.bytes, size = item_size(item), stride = block->stride;
+    size_t total = c->packed.len, size = item_size(item), stride = block->stride;
 
     if (size > COLLECTION_PACKED_BYTES) return false;
     if (replaced_bytes < 0 && block->count >= COLLECTION_PACKED_ELEMENTS) return false;
@@ -288,15 +288,16 @@ static uint32_t edit_packed(struct cursor *cursor, const struct plan *plan)
     struct collection *c = cursor->collection;
     struct block *block = &cursor->block;
 
-    if (c->packed.at != c->buffer) c->packed.at = memcpy(c->buffer, c->packed.at, c->packed.bytes);
+    if (c->packed.data != c->buffer)
+        c->packed.data = memcpy(c->buffer, c->packed.data, c->packed.len);
     c->changed = true;
     uint32_t at = open_sequence(c, cursor->sequence, block), end = at + block_bytes(block);
-    if (end > c->packed.bytes) {
-        memset(c->buffer + c->packed.bytes, 0, end - c->packed.bytes);
-        c->packed.bytes = end;
+    if (end > c->packed.len) {
+        memset(c->buffer + c->packed.len, 0, end - c->packed.len);
+        c->packed.len = end;
         block_open(block, c->buffer + at);
     }
-    uint32_t trailing = (uint32_t)c->packed.bytes - end;
+    uint32_t trailing = (uint32_t)c->packed.len - end;
     if (plan->reformat) {
         char bytes[COLLECTION_PACKED_BYTES];
         struct block wider;
@@ -313,7 +314,7 @@ static int end_edit(struct cursor *cursor, uint32_t trailing)
 {
     struct collection *c = cursor->collection;
 
-    c->packed.bytes =
+    c->packed.len =
         (size_t)(cursor->block.head - c->buffer) + block_bytes(&cursor->block) + trailing;
     cursor_load(cursor);
     return 0;
@@ -335,7 +336,7 @@ static int remove_packed(struct cursor *cursor, uint64_t n)
 
         if (block.count > 0) end = at + block_bytes(&block);
     }
-    c->packed.bytes = end;
+    c->packed.len = end;
     open_sequence(c, cursor->sequence, &cursor->block);
     return 0;
 }
@@ -350,7 +351,7 @@ bool collection_fits(const struct collection *c, unsigned sequence, const struct
     return plan_packed(c, sequence, &block, &(struct item){*element, false}, -1, &plan);
 }
 
-static bool plan_value(const struct cursor *cursor, struct loom_span value, struct plan *ret)
+static bool plan_value(const struct cursor *cursor, struct loom_slice value, struct plan *ret)
 {
     struct item item = {{cursor->element.order, cursor->element.name, value}, false};
 
@@ -358,7 +359,7 @@ static bool plan_value(const struct cursor *cursor, struct loom_span value, stru
                                                &item, cursor->size, ret);
 }
 
-bool cursor_value_fits(const struct cursor *cursor, struct loom_span value)
+bool cursor_value_fits(const struct cursor *cursor, struct loom_slice value)
 {
     struct plan plan;
 
@@ -379,8 +380,8 @@ BLOCK_INLINE int edit_tree(struct cursor *cursor)
         if (c->owner.root == NULL) {
             if ((rc = collection_unpack(c)) != 0) return rc;
         } else {
-            if ((rc = loom_change(c->call, c->key, &object)) != 0) return rc;
-            c->owner = (struct owner){object.at, object.heap};
+            if ((rc = loom_object_modify(c->call, c->key, &object)) != 0) return rc;
+            c->owner = (struct owner){object.data, object.heap};
         }
     }
     c->changed = true;
@@ -391,7 +392,7 @@ BLOCK_INLINE int edit_tree(struct cursor *cursor)
 
 BLOCK_INLINE bool is_described(const struct collection *c)
 {
-    return __builtin_expect(c->owner.heap->describe != NULL, 0);
+    return __builtin_expect(c->owner.heap->record_edit != NULL, 0);
 }
 
 int cursor_insert(struct cursor *cursor, const struct element *element)
@@ -420,7 +421,7 @@ int cursor_insert(struct cursor *cursor, const struct element *element)
 
 /* The change is described first, because it destroys the old value. After a failure, the opposite
  * change cancels that description. */
-static int set_described_value(struct cursor *cursor, struct loom_span value)
+static int set_described_value(struct cursor *cursor, struct loom_slice value)
 {
     struct collection *c = cursor->collection;
 
@@ -430,7 +431,7 @@ static int set_described_value(struct cursor *cursor, struct loom_span value)
     return loom_reply_nomem(c->call);
 }
 
-int cursor_set_value(struct cursor *cursor, struct loom_span value)
+int cursor_set_value(struct cursor *cursor, struct loom_slice value)
 {
     struct collection *c = cursor->collection;
     struct plan plan;
@@ -448,21 +449,20 @@ int cursor_set_value(struct cursor *cursor, struct loom_span value)
     return tree_set_value(&c->owner, cursor, value) == 0 ? 0 : loom_reply_nomem(c->call);
 }
 
-int cursor_extend_value(struct cursor *cursor, struct loom_span head, struct loom_span tail)
+int cursor_extend_value(struct cursor *cursor, struct loom_slice head, struct loom_slice tail)
 {
     struct collection *c = cursor->collection;
 
-    if (!cursor->valid || cursor->tree == NULL || head.bytes > cursor->element.value.bytes)
-        return 0;
-    size_t old_bytes = cursor->element.value.bytes;
+    if (!cursor->valid || cursor->tree == NULL || head.len > cursor->element.value.len) return 0;
+    size_t old_bytes = cursor->element.value.len;
     int rc = edit_tree(cursor);
-    char *at = rc == 0 ? tree_extend_value(&c->owner, cursor, tail.bytes) : NULL;
+    char *at = rc == 0 ? tree_extend_value(&c->owner, cursor, tail.len) : NULL;
 
     if (at == NULL) return rc;
     if (is_described(c))
         edit_describe_extension(c->owner.heap, cursor, span_of(at, old_bytes), head, tail);
-    memcpy(at, head.at, head.bytes);
-    memcpy(at + old_bytes, tail.at, tail.bytes);
+    memcpy(at, head.data, head.len);
+    memcpy(at + old_bytes, tail.data, tail.len);
     return 1;
 }
 
@@ -471,12 +471,12 @@ int cursor_extend_value(struct cursor *cursor, struct loom_span head, struct loo
 static void keep_if_many(const struct cursor *cursor, uint64_t n)
 {
     const struct collection *c = cursor->collection;
-    uint64_t first_bytes = cursor->element.name.bytes + cursor->element.value.bytes;
+    uint64_t first_bytes = cursor->element.name.len + cursor->element.value.len;
 
     if (c->prepared) return;
     if (n > MANY_ELEMENTS || first_bytes > MANY_BYTES ||
         (n > 1 && c->owner.root->bytes / cursor->tree->count * n > MANY_BYTES))
-        c->owner.heap->keep(c->owner.heap);
+        c->owner.heap->save_for_undo(c->owner.heap);
 }
 
 /* describe_removal() makes sure that the removal of n elements cannot fail, and describes it. */
@@ -497,11 +497,11 @@ static int remove_many(struct cursor *cursor, uint64_t n)
 {
     struct collection *c = cursor->collection;
     struct loom_object waste;
-    int rc = loom_create(c->call, c->type, &waste);
+    int rc = loom_object_new(c->call, c->type, &waste);
 
     if (rc != 0) return rc;
     if (is_described(c) && describe_removal(cursor, n) != 0) return loom_reply_nomem(c->call);
-    rc = tree_remove_many(&c->owner, cursor, n, &(struct owner){waste.at, waste.heap});
+    rc = tree_remove_many(&c->owner, cursor, n, &(struct owner){waste.data, waste.heap});
     return rc == 0 ? 0 : loom_reply_nomem(c->call);
 }
 

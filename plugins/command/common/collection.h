@@ -44,7 +44,7 @@ struct collection {
      * have been made writable. */
     struct owner owner;
     /* The packed form: one block per sequence, up to the last non-empty sequence. */
-    struct loom_span packed;
+    struct loom_slice packed;
     char buffer[COLLECTION_PACKED_BYTES];
 };
 
@@ -52,16 +52,16 @@ struct collection {
  * version, encoding, dump and restore. The callbacks validate the collection format only, not the
  * data type's own rules for its elements. */
 #define COLLECTION_TYPE_FIELDS                                                                     \
-    .struct_size = sizeof(struct loom_type), .check = collection_check,                            \
+    .struct_size = sizeof(struct loom_type), .validate = collection_check,                         \
     .object_size = sizeof(struct collection_root), .encode = collection_encode,                    \
-    .decode = collection_decode, .release = collection_release, .share = collection_share,         \
+    .decode = collection_decode, .release = collection_release, .shallow_copy = collection_share,  \
     .fingerprint = collection_fingerprint, .compact = collection_compact,                          \
-    .patch = collection_patch
-bool collection_check(struct loom_span packed);
+    .apply_edit = collection_patch
+bool collection_check(struct loom_slice packed);
 void collection_encode(const void *object, uint64_t *cursor, struct loom_writer *to);
-int collection_decode(void *object, struct loom_heap *heap, struct loom_span chunk);
+int collection_decode(void *object, struct loom_heap *heap, struct loom_slice chunk);
 uint64_t collection_fingerprint(const void *object);
-int collection_patch(void *object, struct loom_heap *heap, struct loom_span edit);
+int collection_patch(void *object, struct loom_heap *heap, struct loom_slice edit);
 
 /* Key specifications for the common case of a command with one key, in argument 1. */
 #define READS {LOOM_KEY(LOOM_KEY_READ, 1)}
@@ -74,18 +74,18 @@ int collection_open(struct collection *c, struct loom_call *call, uint32_t key,
 /* collection_new() initializes an empty collection that belongs to no key, for building a result or
  * for temporary use. */
 void collection_new(struct collection *c, struct loom_call *call, const struct loom_type *type);
-/* collection_view() makes c a read-only view of a value that loom_look() returned. This lets one
- * handle be reused for many keys. */
-void collection_view(struct collection *c, struct loom_call *call, const struct loom_held *held);
+/* collection_view() makes c a read-only view of a value that loom_value_get() returned. This lets
+ * one handle be reused for many keys. */
+void collection_view(struct collection *c, struct loom_call *call, const struct loom_value *held);
 /* collection_of_object() makes c a handle for an object outside a command, for the functions of
  * struct loom_type. If heap is NULL, the handle is read-only. Otherwise it can also remove one
  * element at a time, and sends no error reply. */
 void collection_of_object(struct collection *c, const void *object, struct loom_heap *heap);
 /* collection_of_value() makes c a read-only handle for the arguments of count_elements() in struct
  * loom_type. */
-void collection_of_value(struct collection *c, const void *object, struct loom_span packed);
+void collection_of_value(struct collection *c, const void *object, struct loom_slice packed);
 /* collection_count_first() is count_elements() for a type whose elements are sequence 0. */
-uint64_t collection_count_first(const void *object, struct loom_span packed);
+uint64_t collection_count_first(const void *object, struct loom_slice packed);
 /* collection_commit() stores an opened collection under its key. Call it after the last
  * modification. It deletes the key if all sequences are empty, and does nothing if nothing was
  * modified. */
@@ -94,8 +94,8 @@ int collection_commit(struct collection *c);
  * publishes the given keyspace event. */
 int collection_commit_as(struct collection *c, enum loom_event event_class, const char *name);
 /* collection_store() replaces the value of a key with a new collection, or deletes the key if the
- * collection is empty. expires_ms has the same meaning as for loom_write(). Afterwards c behaves as
- * if it had been opened with that key. */
+ * collection is empty. expires_ms has the same meaning as for loom_value_set(). Afterwards c
+ * behaves as if it had been opened with that key. */
 int collection_store(struct collection *c, uint32_t key, uint64_t expires_ms);
 
 uint64_t collection_count(const struct collection *c, unsigned sequence);
@@ -114,12 +114,12 @@ int collection_unpack_hashed(struct collection *c, unsigned sequence);
 bool collection_seek(struct collection *c, unsigned sequence, uint64_t rank, struct cursor *ret);
 /* collection_find() positions *ret at the first element of a sorted sequence that is not less than
  * (order, name). It returns true for an exact match. */
-bool collection_find(struct collection *c, unsigned sequence, uint64_t order, struct loom_span name,
-                     struct cursor *ret);
+bool collection_find(struct collection *c, unsigned sequence, uint64_t order,
+                     struct loom_slice name, struct cursor *ret);
 /* collection_search() positions *ret at the first element with this name. If there is none, it
  * positions *ret after the last element and returns false. The sequence need not be sorted. It
  * takes O(n) time. */
-bool collection_search(struct collection *c, unsigned sequence, struct loom_span name,
+bool collection_search(struct collection *c, unsigned sequence, struct loom_slice name,
                        struct cursor *ret);
 /* cursor_next() and cursor_previous() move by one element in O(1) average time, and return
  * cursor->valid. From the position after the last element, cursor_previous() moves to the last
@@ -139,13 +139,13 @@ static inline bool cursor_may_follow(const struct cursor *cursor, uint64_t order
 int cursor_insert(struct cursor *cursor, const struct element *element);
 /* cursor_value_fits() returns true if the collection is packed and would stay packed if the
  * cursor's element had this value. */
-bool cursor_value_fits(const struct cursor *cursor, struct loom_span value);
+bool cursor_value_fits(const struct cursor *cursor, struct loom_slice value);
 /* cursor_set_value() replaces the value of the cursor's element. */
-int cursor_set_value(struct cursor *cursor, struct loom_span value);
+int cursor_set_value(struct cursor *cursor, struct loom_slice value);
 /* cursor_extend_value() tries to append `tail` to the value of the cursor's element in place, and
  * to overwrite the beginning of the old value with `head`. It returns 1 if it did. It returns 0 if
  * the value would have to move, and the caller must then use cursor_set_value(). */
-int cursor_extend_value(struct cursor *cursor, struct loom_span head, struct loom_span tail);
+int cursor_extend_value(struct cursor *cursor, struct loom_slice head, struct loom_slice tail);
 /* cursor_remove() removes n elements, starting at the cursor, and leaves the cursor at the
  * following element. It can fail, because modifying a shared tree needs memory. It then removes
  * nothing. */
@@ -178,6 +178,6 @@ int collection_compare_ranks(const void *a, const void *b);
 /* collection_hash() returns a 32-bit hash of name, which serves as the order of elements that have
  * no natural order. It must be the same on every node and in every release. Collisions cost extra
  * comparisons, but do not unbalance the tree. */
-uint64_t collection_hash(struct loom_span name);
+uint64_t collection_hash(struct loom_slice name);
 
 #endif

@@ -18,17 +18,17 @@ enum edit_operation { EDIT_INSERT, EDIT_REMOVE, EDIT_SPLICE };
 
 static size_t number_bytes(uint64_t value) { return (size_t)(70 - __builtin_clzll(value | 1)) / 7; }
 
-static char *put_span(char *to, struct loom_span span)
+static char *put_span(char *to, struct loom_slice span)
 {
-    if (span.bytes != 0) memcpy(to, span.at, span.bytes);
-    return to + span.bytes;
+    if (span.len != 0) memcpy(to, span.data, span.len);
+    return to + span.len;
 }
 
 /* begin_edit() returns the space for the operands, or NULL if the host does not need the edit. */
 static char *begin_edit(struct loom_heap *heap, enum loom_edit direction,
                         enum edit_operation operation, const struct cursor *cursor, size_t bytes)
 {
-    char *to = heap->describe(heap, direction, 1 + number_bytes(cursor->rank) + bytes);
+    char *to = heap->record_edit(heap, direction, 1 + number_bytes(cursor->rank) + bytes);
 
     if (to == NULL) return NULL;
     *to = (char)(operation << SEQUENCE_BITS | cursor->sequence);
@@ -37,13 +37,13 @@ static char *begin_edit(struct loom_heap *heap, enum loom_edit direction,
 
 static size_t element_bytes(const struct element *e)
 {
-    return number_bytes(e->order) + number_bytes(e->name.bytes) + number_bytes(e->value.bytes) +
-           e->name.bytes + e->value.bytes;
+    return number_bytes(e->order) + number_bytes(e->name.len) + number_bytes(e->value.len) +
+           e->name.len + e->value.len;
 }
 
 static char *put_element(char *to, const struct element *e)
 {
-    to = varint_put(varint_put(varint_put(to, e->order), e->name.bytes), e->value.bytes);
+    to = varint_put(varint_put(varint_put(to, e->order), e->name.len), e->value.len);
     return put_span(put_span(to, e->name), e->value);
 }
 
@@ -100,25 +100,25 @@ void edit_describe_remove(struct loom_heap *heap, const struct cursor *cursor, u
 /* A part of a splice skips some bytes, and then replaces `removed` with `added`. */
 struct part {
     size_t skipped;
-    struct loom_span removed, added;
+    struct loom_slice removed, added;
 };
 
 static void write_splice(struct loom_heap *heap, enum loom_edit direction,
                          const struct cursor *cursor, const struct part parts[2])
 {
     bool is_redo = direction == LOOM_EDIT_REDO;
-    size_t n = parts[1].removed.bytes + parts[1].added.bytes != 0 ? 2 : 1, bytes = 0;
+    size_t n = parts[1].removed.len + parts[1].added.len != 0 ? 2 : 1, bytes = 0;
 
     for (const struct part *p = parts; p < parts + n; p++)
-        bytes += number_bytes(p->skipped) + number_bytes(p->removed.bytes) +
-                 number_bytes(p->added.bytes) + (is_redo ? p->added : p->removed).bytes;
+        bytes += number_bytes(p->skipped) + number_bytes(p->removed.len) +
+                 number_bytes(p->added.len) + (is_redo ? p->added : p->removed).len;
     char *to = begin_edit(heap, direction, EDIT_SPLICE, cursor, bytes);
 
     for (const struct part *p = parts; to != NULL && p < parts + n; p++) {
-        struct loom_span old = is_redo ? p->removed : p->added;
-        struct loom_span next = is_redo ? p->added : p->removed;
+        struct loom_slice old = is_redo ? p->removed : p->added;
+        struct loom_slice next = is_redo ? p->added : p->removed;
 
-        to = varint_put(varint_put(varint_put(to, p->skipped), old.bytes), next.bytes);
+        to = varint_put(varint_put(varint_put(to, p->skipped), old.len), next.len);
         to = put_span(to, next);
     }
 }
@@ -132,42 +132,41 @@ static size_t same_until(const char *a, const char *b, size_t i, size_t end)
 }
 
 /* same_suffix() returns the length of the common suffix of a and b, up to `most`. */
-static size_t same_suffix(struct loom_span a, struct loom_span b, size_t most)
+static size_t same_suffix(struct loom_slice a, struct loom_slice b, size_t most)
 {
     size_t n = 0;
 
-    while (n + 8 <= most && memcmp(a.at + a.bytes - n - 8, b.at + b.bytes - n - 8, 8) == 0) n += 8;
-    while (n < most && a.at[a.bytes - n - 1] == b.at[b.bytes - n - 1]) n++;
+    while (n + 8 <= most && memcmp(a.data + a.len - n - 8, b.data + b.len - n - 8, 8) == 0) n += 8;
+    while (n < most && a.data[a.len - n - 1] == b.data[b.len - n - 1]) n++;
     return n;
 }
 
-void edit_describe_value(struct loom_heap *heap, const struct cursor *cursor, struct loom_span old,
-                         struct loom_span next)
+void edit_describe_value(struct loom_heap *heap, const struct cursor *cursor, struct loom_slice old,
+                         struct loom_slice next)
 {
-    if (old.bytes == 0) old.at = "";
-    if (next.bytes == 0) next.at = "";
-    size_t common = old.bytes < next.bytes ? old.bytes : next.bytes;
+    if (old.len == 0) old.data = "";
+    if (next.len == 0) next.data = "";
+    size_t common = old.len < next.len ? old.len : next.len;
     size_t suffix = same_suffix(old, next, common), front = common - suffix;
     size_t head_end = front < HEAD_BYTES ? front : HEAD_BYTES;
-    size_t head = same_until(old.at, next.at, 0, head_end);
-    size_t rest = same_until(old.at, next.at, head_end, front);
+    size_t head = same_until(old.data, next.data, 0, head_end);
+    size_t rest = same_until(old.data, next.data, head_end, front);
 
-    while (head_end > head && old.at[head_end - 1] == next.at[head_end - 1]) head_end--;
+    while (head_end > head && old.data[head_end - 1] == next.data[head_end - 1]) head_end--;
     struct part parts[2] = {
-        {head, {old.at + head, head_end - head}, {next.at + head, head_end - head}},
+        {head, {old.data + head, head_end - head}, {next.data + head, head_end - head}},
         {rest - head_end,
-         {old.at + rest, old.bytes - suffix - rest},
-         {next.at + rest, next.bytes - suffix - rest}}};
+         {old.data + rest, old.len - suffix - rest},
+         {next.data + rest, next.len - suffix - rest}}};
 
     write_splice(heap, LOOM_EDIT_REDO, cursor, parts);
     write_splice(heap, LOOM_EDIT_UNDO, cursor, parts);
 }
 
 void edit_describe_extension(struct loom_heap *heap, const struct cursor *cursor,
-                             struct loom_span old, struct loom_span head, struct loom_span tail)
+                             struct loom_slice old, struct loom_slice head, struct loom_slice tail)
 {
-    struct part parts[2] = {{0, {old.at, head.bytes}, head},
-                            {old.bytes - head.bytes, {"", 0}, tail}};
+    struct part parts[2] = {{0, {old.data, head.len}, head}, {old.len - head.len, {"", 0}, tail}};
 
     write_splice(heap, LOOM_EDIT_REDO, cursor, parts);
     write_splice(heap, LOOM_EDIT_UNDO, cursor, parts);
@@ -220,14 +219,14 @@ static bool measure_splice(struct unpack u, size_t old_bytes, size_t *ret_bytes,
 }
 
 /* build_splice() writes the new value for a valid splice. If no bytes move, `to` may be old.at. */
-static void build_splice(struct unpack u, struct loom_span old, char *to)
+static void build_splice(struct unpack u, struct loom_slice old, char *to)
 {
-    bool is_in_place = to == old.at;
+    bool is_in_place = to == old.data;
 
     for (uint64_t n[3]; take_three(&u, n); u.at += n[2]) {
-        if (!is_in_place) memcpy(to, old.at, n[0]);
+        if (!is_in_place) memcpy(to, old.data, n[0]);
         to = put_span(to + n[0], span_of(u.at, n[2]));
-        old = span_of(old.at + n[0] + n[1], old.bytes - n[0] - n[1]);
+        old = span_of(old.data + n[0] + n[1], old.len - n[0] - n[1]);
     }
     if (!is_in_place) put_span(to, old);
 }
@@ -238,9 +237,9 @@ static int patch_splice(const struct owner *owner, struct cursor *at, struct unp
     size_t bytes;
     bool moves;
 
-    if (!at->valid || !measure_splice(u, at->element.value.bytes, &bytes, &moves))
+    if (!at->valid || !measure_splice(u, at->element.value.len, &bytes, &moves))
         return LOOM_E_CORRUPT;
-    size_t old_bytes = at->element.value.bytes;
+    size_t old_bytes = at->element.value.len;
 
     if (!moves && (to = tree_extend_value(owner, at, bytes - old_bytes)) != NULL) {
         build_splice(u, span_of(to, old_bytes), to);
@@ -255,10 +254,10 @@ static int patch_splice(const struct owner *owner, struct cursor *at, struct unp
     return rc;
 }
 
-int collection_patch(void *object, struct loom_heap *heap, struct loom_span edit)
+int collection_patch(void *object, struct loom_heap *heap, struct loom_slice edit)
 {
     const struct owner owner = {object, heap};
-    struct unpack u = unpack_of(slice_of(edit.at, edit.bytes));
+    struct unpack u = unpack_of(slice_of(edit.data, edit.len));
     unsigned first = unpack_u8(&u), sequence = first & ((1u << SEQUENCE_BITS) - 1);
     struct cursor at;
     uint64_t rank;

@@ -19,11 +19,11 @@ void edit_describe_insert(struct loom_heap *heap, const struct cursor *cursor);
 /* edit_describe_remove() is called before a removal that cannot fail. The n elements must exist. */
 void edit_describe_remove(struct loom_heap *heap, const struct cursor *cursor, uint64_t n);
 /* edit_describe_value() describes the replacement of the value `old` with `next`. */
-void edit_describe_value(struct loom_heap *heap, const struct cursor *cursor, struct loom_span old,
-                         struct loom_span next);
+void edit_describe_value(struct loom_heap *heap, const struct cursor *cursor, struct loom_slice old,
+                         struct loom_slice next);
 /* edit_describe_extension() describes that `head` overwrites the beginning of the value `old`, and
  * that `tail` is appended to it. */
 void edit_describe_extension(struct loom_heap *heap, const struct cursor *cursor,
-                             struct loom_span old, struct loom_span head, struct loom_span tail);
+                             struct loom_slice old, struct loom_slice head, struct loom_slice tail);
 
 #endif

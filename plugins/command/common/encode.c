@@ -12,20 +12,20 @@
 
 #define NUMBERS_BYTES (3 * VARINT_BYTES)
 
-bool collection_check(struct loom_span packed)
+bool collection_check(struct loom_slice packed)
 {
     unsigned count = 0;
 
-    if (packed.bytes > COLLECTION_PACKED_BYTES) return false;
-    for (unsigned i = 0; i < COLLECTION_SEQUENCES && packed.bytes > 0; i++) {
+    if (packed.len > COLLECTION_PACKED_BYTES) return false;
+    for (unsigned i = 0; i < COLLECTION_SEQUENCES && packed.len > 0; i++) {
         uint32_t bytes = block_check(packed);
 
         if (bytes == 0) return false;
-        count = (uint8_t)packed.at[0];
+        count = (uint8_t)packed.data[0];
         if (count > COLLECTION_PACKED_ELEMENTS) return false;
-        packed = span_of(packed.at + bytes, packed.bytes - bytes);
+        packed = span_of(packed.data + bytes, packed.len - bytes);
     }
-    return packed.bytes == 0 && count > 0;
+    return packed.len == 0 && count > 0;
 }
 
 uint64_t collection_fingerprint(const void *object)
@@ -45,22 +45,21 @@ static void encode_elements(struct cursor *from, struct loom_writer *to)
     char buffer[4096], *at = buffer;
     uint64_t order = 0;
 
-    for (size_t bytes = 0; from->valid && bytes < LOOM_PIECE_BYTES; cursor_next(from)) {
+    for (size_t bytes = 0; from->valid && bytes < LOOM_CHUNK_BYTES; cursor_next(from)) {
         const struct element *e = &from->element;
         /* The value directly follows the name in memory. */
-        size_t size = e->name.bytes + e->value.bytes;
+        size_t size = e->name.len + e->value.len;
         const char *begin = at;
 
-        at =
-            varint_put(varint_put(varint_put(at, e->order - order), e->name.bytes), e->value.bytes);
+        at = varint_put(varint_put(varint_put(at, e->order - order), e->name.len), e->value.len);
         order = e->order;
         bytes += (size_t)(at - begin) + size;
         if (size + NUMBERS_BYTES <= (size_t)(buffer + sizeof buffer - at)) {
-            at = (char *)memcpy(at, e->name.at, size) + size;
+            at = (char *)memcpy(at, e->name.data, size) + size;
             continue;
         }
         to->write(to, buffer, (size_t)(at - buffer));
-        to->write(to, e->name.at, size);
+        to->write(to, e->name.data, size);
         at = buffer;
     }
     if (at > buffer) to->write(to, buffer, (size_t)(at - buffer));
@@ -91,15 +90,15 @@ void collection_encode(const void *object, uint64_t *cursor, struct loom_writer 
     advance_to_element(root, cursor);
 }
 
-int collection_decode(void *object, struct loom_heap *heap, struct loom_span chunk)
+int collection_decode(void *object, struct loom_heap *heap, struct loom_slice chunk)
 {
     struct owner owner = {object, heap};
     struct cursor end;
     uint64_t order = 0, step, name, value;
 
-    if (chunk.bytes < 2 || (uint8_t)chunk.at[0] >= COLLECTION_SEQUENCES) return LOOM_E_CORRUPT;
-    struct tree *tree = &owner.root->trees[(uint8_t)chunk.at[0]];
-    struct unpack rest = unpack_of(slice_of(chunk.at + 1, chunk.bytes - 1));
+    if (chunk.len < 2 || (uint8_t)chunk.data[0] >= COLLECTION_SEQUENCES) return LOOM_E_CORRUPT;
+    struct tree *tree = &owner.root->trees[(uint8_t)chunk.data[0]];
+    struct unpack rest = unpack_of(slice_of(chunk.data + 1, chunk.len - 1));
     tree_seek(tree, tree->count, &end);
     while (rest.at < rest.end) {
         if (!varint_take(&rest.at, rest.end, &step) || !varint_take(&rest.at, rest.end, &name) ||

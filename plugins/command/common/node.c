@@ -25,7 +25,7 @@ static void free_charged(const struct owner *owner, void *at, size_t bytes)
 static void disown(const struct owner *owner, size_t bytes)
 {
     owner->root->bytes -= bytes;
-    for (; bytes != 0; bytes &= bytes - 1) owner->heap->disown(owner->heap, bytes & -bytes);
+    for (; bytes != 0; bytes &= bytes - 1) owner->heap->unaccount(owner->heap, bytes & -bytes);
 }
 
 static void retain(atomic_uint *references)
@@ -60,16 +60,16 @@ static size_t external_bytes(const struct external_element *external)
 
 struct external_element *external_new(const struct owner *owner, const struct element *element)
 {
-    struct loom_span name = element->name, value = element->value;
+    struct loom_slice name = element->name, value = element->value;
     struct external_element *external =
-        alloc_charged(owner, external_bytes_for(name.bytes + value.bytes));
+        alloc_charged(owner, external_bytes_for(name.len + value.len));
 
     if (external == NULL) return NULL;
     atomic_init(&external->references, 1);
-    external->name_bytes = (uint32_t)name.bytes;
-    external->value_bytes = (uint32_t)value.bytes;
-    if (name.bytes) memcpy(external->bytes, name.at, name.bytes);
-    if (value.bytes) memcpy(external->bytes + name.bytes, value.at, value.bytes);
+    external->name_bytes = (uint32_t)name.len;
+    external->value_bytes = (uint32_t)value.len;
+    if (name.len) memcpy(external->bytes, name.data, name.len);
+    if (value.len) memcpy(external->bytes + name.len, value.data, value.len);
     return external;
 }
 

@@ -29,34 +29,34 @@ void rdb_write_length(struct loom_writer *to, uint64_t length)
     to->write(to, bytes, rdb_put_length(bytes, length));
 }
 
-void rdb_write_string(struct loom_writer *to, struct loom_span text)
+void rdb_write_string(struct loom_writer *to, struct loom_slice text)
 {
-    rdb_write_length(to, text.bytes);
-    if (text.bytes > 0) to->write(to, text.at, text.bytes);
+    rdb_write_length(to, text.len);
+    if (text.len > 0) to->write(to, text.data, text.len);
 }
 
 /* ---- lengths and strings -------------------------------------------------------------------- */
 
-static struct loom_span corrupt(struct rdb_reader *r)
+static struct loom_slice corrupt(struct rdb_reader *r)
 {
     if (r->rc == 0) r->rc = LOOM_E_CORRUPT;
     return span_of(NULL, 0);
 }
 
-struct loom_span rdb_read_bytes(struct rdb_reader *r, size_t bytes)
+struct loom_slice rdb_read_bytes(struct rdb_reader *r, size_t bytes)
 {
-    const char *at = r->rest.at;
+    const char *at = r->rest.data;
 
-    if (r->rc != 0 || at == NULL || bytes > r->rest.bytes) return corrupt(r);
-    r->rest = span_of(at + bytes, r->rest.bytes - bytes);
+    if (r->rc != 0 || at == NULL || bytes > r->rest.len) return corrupt(r);
+    r->rest = span_of(at + bytes, r->rest.len - bytes);
     return span_of(at, bytes);
 }
 
 uint64_t rdb_read_little(struct rdb_reader *r, size_t bytes)
 {
-    struct loom_span span = rdb_read_bytes(r, bytes);
+    struct loom_slice span = rdb_read_bytes(r, bytes);
 
-    return le_get(span.at, span.bytes);
+    return le_get(span.data, span.len);
 }
 
 static uint64_t read_big(struct rdb_reader *r, size_t bytes)
@@ -71,7 +71,7 @@ static int64_t signed_of(uint64_t value, size_t bits)
     return (int64_t)((value ^ sign) - sign);
 }
 
-static struct loom_span read_digits(struct rdb_reader *r, size_t bytes, char *digits)
+static struct loom_slice read_digits(struct rdb_reader *r, size_t bytes, char *digits)
 {
     return span_from_int(digits, signed_of(rdb_read_little(r, bytes), 8 * bytes));
 }
@@ -83,7 +83,7 @@ static uint64_t length_after(struct rdb_reader *r, uint8_t first)
     if (first < 0x40) return first;
     if (first < 0x80) return (uint64_t)(first & 0x3f) << 8 | rdb_read_byte(r);
     if (first == LENGTH_32 || first == LENGTH_64) return read_big(r, first == LENGTH_32 ? 4 : 8);
-    return corrupt(r).bytes;
+    return corrupt(r).len;
 }
 
 uint64_t rdb_read_length(struct rdb_reader *r)
@@ -95,9 +95,9 @@ uint64_t rdb_read_length(struct rdb_reader *r)
 
 /* read_string() reads an RDB string. The text of an integer is written to digits, or to scratch
  * memory if digits is NULL. */
-static struct loom_span read_string(struct rdb_reader *r, char *digits)
+static struct loom_slice read_string(struct rdb_reader *r, char *digits)
 {
-    struct slice rest = slice_of(r->rest.at, r->rest.bytes);
+    struct slice rest = slice_of(r->rest.data, r->rest.len);
     struct rdb_string string;
 
     if (r->rc != 0 || rdb_take(&rest, LOOM_STRING_MAX_BYTES, &string) != 0) return corrupt(r);
@@ -107,18 +107,18 @@ static struct loom_span read_string(struct rdb_reader *r, char *digits)
     if (!is_integer && !string.packed) return span_of(string.stored.at, string.bytes);
     char *at = is_integer ? digits : NULL;
 
-    if (at == NULL) at = loom_scratch(r->call, is_integer ? SPAN_DIGITS_BYTES : string.bytes);
+    if (at == NULL) at = loom_temp_alloc(r->call, is_integer ? SPAN_DIGITS_BYTES : string.bytes);
     if (at == NULL) r->rc = LOOM_E_NOMEM;
     else if (is_integer) memcpy(at, string.digits, string.bytes);
     else r->rc = lzf_unpack(string.stored, at, string.bytes);
     return r->rc == 0 ? span_of(at, string.bytes) : span_of(NULL, 0);
 }
 
-struct loom_span rdb_read_string(struct rdb_reader *r) { return read_string(r, NULL); }
+struct loom_slice rdb_read_string(struct rdb_reader *r) { return read_string(r, NULL); }
 
 int rdb_read_end(struct rdb_reader *r)
 {
-    if (r->rest.bytes > 0) corrupt(r);
+    if (r->rest.len > 0) corrupt(r);
     return r->rc;
 }
 
@@ -128,11 +128,11 @@ void rdb_items_begin(struct rdb_items *items, struct rdb_reader *r, enum rdb_con
 {
     if (kind >= RDB_STRINGS) {
         *items = (struct rdb_items){.reader = r, .kind = kind, .declared = rdb_read_length(r)};
-        if (items->declared > r->rest.bytes) corrupt(r);
+        if (items->declared > r->rest.len) corrupt(r);
         if (kind == RDB_PAIRS) items->declared *= 2;
         return;
     }
-    struct loom_span all = rdb_read_string(r);
+    struct loom_slice all = rdb_read_string(r);
     struct rdb_reader *in = &items->inside;
 
     *items = (struct rdb_items){.reader = r, .kind = kind, .inside = {r->call, all, r->rc}};
@@ -145,8 +145,8 @@ void rdb_items_begin(struct rdb_items *items, struct rdb_reader *r, enum rdb_con
 
         items->declared = pairs < 254 ? 2 * pairs : UNKNOWN;
     } else {
-        if (rdb_read_little(in, 4) != all.bytes) corrupt(in);
-        if (kind == RDB_ZIPLIST && rdb_read_little(in, 4) >= all.bytes)
+        if (rdb_read_little(in, 4) != all.len) corrupt(in);
+        if (kind == RDB_ZIPLIST && rdb_read_little(in, 4) >= all.len)
             corrupt(in); /* The offset of the last item must lie inside the ziplist. */
         items->declared = rdb_read_little(in, 2);
         if (items->declared == UINT16_MAX) items->declared = UNKNOWN;
@@ -156,12 +156,12 @@ void rdb_items_begin(struct rdb_items *items, struct rdb_reader *r, enum rdb_con
 
 /* listpack_item() reads one listpack item. An item consists of an encoding byte, the data, and the
  * length of both, which allows backward traversal. */
-static struct loom_span listpack_item(struct rdb_reader *in, char *digits)
+static struct loom_slice listpack_item(struct rdb_reader *in, char *digits)
 {
     static const uint8_t number_bytes[] = {2, 3, 4, 8};
-    size_t before = in->rest.bytes;
+    size_t before = in->rest.len;
     unsigned form = rdb_read_byte(in);
-    struct loom_span item;
+    struct loom_slice item;
 
     if (form < 0x80) item = span_from_int(digits, form);
     else if (form < 0xc0) item = rdb_read_bytes(in, form & 0x3f);
@@ -172,7 +172,7 @@ static struct loom_span listpack_item(struct rdb_reader *in, char *digits)
     else if (form <= 0xf4) item = read_digits(in, number_bytes[form - 0xf1], digits);
     else return corrupt(in);
 
-    size_t bytes = before - in->rest.bytes, back_length = 0;
+    size_t bytes = before - in->rest.len, back_length = 0;
     size_t n = 1u + (bytes > 127) + (bytes >= 16383) + (bytes >= 2097151) + (bytes >= 268435455);
     while (n-- > 0 && back_length != bytes)
         back_length = back_length << 7 | (rdb_read_byte(in) & 127);
@@ -181,12 +181,12 @@ static struct loom_span listpack_item(struct rdb_reader *in, char *digits)
 
 /* ziplist_item() reads one ziplist item. An item consists of the length of the previous item, an
  * encoding byte and the data. */
-static struct loom_span ziplist_item(struct rdb_items *items, char *digits)
+static struct loom_slice ziplist_item(struct rdb_items *items, char *digits)
 {
     struct rdb_reader *in = &items->inside;
-    size_t before = in->rest.bytes;
+    size_t before = in->rest.len;
     uint64_t previous = rdb_read_byte(in);
-    struct loom_span item;
+    struct loom_slice item;
 
     if (previous == 254) previous = rdb_read_little(in, 4);
     if (previous != items->width) return corrupt(in);
@@ -197,24 +197,24 @@ static struct loom_span ziplist_item(struct rdb_items *items, char *digits)
     else if (form == 0xf0 || form == 0xfe) item = read_digits(in, form == 0xf0 ? 3 : 1, digits);
     else if (form > 0xf0 && form < 0xfe) item = span_from_int(digits, form - 0xf1);
     else return corrupt(in);
-    items->width = (uint32_t)(before - in->rest.bytes);
+    items->width = (uint32_t)(before - in->rest.len);
     return item;
 }
 
 /* zipmap_item() reads one zipmap item. A name is a length followed by bytes. A value also has a
  * count of unused bytes that follow it. */
-static struct loom_span zipmap_item(struct rdb_reader *in, bool is_value)
+static struct loom_slice zipmap_item(struct rdb_reader *in, bool is_value)
 {
     uint64_t bytes = rdb_read_byte(in);
 
     if (bytes == 254) bytes = rdb_read_little(in, 4);
     uint8_t unused = is_value ? rdb_read_byte(in) : 0;
-    struct loom_span item = rdb_read_bytes(in, bytes);
+    struct loom_slice item = rdb_read_bytes(in, bytes);
     rdb_read_bytes(in, unused);
     return item;
 }
 
-static struct loom_span intset_item(struct rdb_items *items, char *digits)
+static struct loom_slice intset_item(struct rdb_items *items, char *digits)
 {
     int64_t number = signed_of(rdb_read_little(&items->inside, items->width), 8 * items->width);
 
@@ -223,7 +223,7 @@ static struct loom_span intset_item(struct rdb_items *items, char *digits)
     return span_from_int(digits, number);
 }
 
-bool rdb_items_next(struct rdb_items *items, char digits[SPAN_DIGITS_BYTES], struct loom_span *ret)
+bool rdb_items_next(struct rdb_items *items, char digits[SPAN_DIGITS_BYTES], struct loom_slice *ret)
 {
     struct rdb_reader *in = &items->inside;
     bool has_end = items->kind != RDB_INTSET;
@@ -235,8 +235,8 @@ bool rdb_items_next(struct rdb_items *items, char digits[SPAN_DIGITS_BYTES], str
         *ret = read_string(items->reader, digits);
         return items->reader->rc == 0;
     }
-    if (in->rest.bytes == 0 || (has_end && (uint8_t)in->rest.at[0] == END)) {
-        if (in->rest.bytes != (has_end ? 1u : 0u) ||
+    if (in->rest.len == 0 || (has_end && (uint8_t)in->rest.data[0] == END)) {
+        if (in->rest.len != (has_end ? 1u : 0u) ||
             (items->declared != UNKNOWN && items->declared != items->count))
             corrupt(items->reader);
         return false;

@@ -13,21 +13,21 @@ void rdb_write_byte(struct loom_writer *to, uint8_t byte);
 /* rdb_write_little() writes number in little-endian byte order. */
 void rdb_write_little(struct loom_writer *to, uint64_t number, size_t bytes);
 void rdb_write_length(struct loom_writer *to, uint64_t length);
-void rdb_write_string(struct loom_writer *to, struct loom_span text);
+void rdb_write_string(struct loom_writer *to, struct loom_slice text);
 
 struct rdb_reader {
     struct loom_call *call;
-    struct loom_span rest;
+    struct loom_slice rest;
     int rc; /* 0, LOOM_E_CORRUPT, or LOOM_E_NOMEM (an error reply has then been sent). */
 };
 /* rdb_read_bytes() returns a span with a NULL pointer on failure. */
-struct loom_span rdb_read_bytes(struct rdb_reader *r, size_t bytes);
+struct loom_slice rdb_read_bytes(struct rdb_reader *r, size_t bytes);
 uint8_t rdb_read_byte(struct rdb_reader *r);
 /* rdb_read_little() reads a little-endian number. */
 uint64_t rdb_read_little(struct rdb_reader *r, size_t bytes);
 uint64_t rdb_read_length(struct rdb_reader *r);
 /* rdb_read_string() decodes a plain, integer-encoded or LZF-compressed string. */
-struct loom_span rdb_read_string(struct rdb_reader *r);
+struct loom_slice rdb_read_string(struct rdb_reader *r);
 /* rdb_read_end() returns r->rc. Unread bytes count as LOOM_E_CORRUPT. */
 int rdb_read_end(struct rdb_reader *r);
 
@@ -56,6 +56,7 @@ struct rdb_items {
 void rdb_items_begin(struct rdb_items *items, struct rdb_reader *r, enum rdb_container kind);
 /* rdb_items_next() stores the next item in *ret. It returns false at the end or on failure. The
  * text of an integer item is written to digits. */
-bool rdb_items_next(struct rdb_items *items, char digits[SPAN_DIGITS_BYTES], struct loom_span *ret);
+bool rdb_items_next(struct rdb_items *items, char digits[SPAN_DIGITS_BYTES],
+                    struct loom_slice *ret);
 
 #endif

@@ -12,7 +12,7 @@ int collection_compare_ranks(const void *a, const void *b)
 
 const uint64_t *collection_sample(struct loom_call *call, uint64_t k, uint64_t n)
 {
-    uint64_t *ranks = loom_scratch(call, k * sizeof *ranks), have = 0;
+    uint64_t *ranks = loom_temp_alloc(call, k * sizeof *ranks), have = 0;
 
     if (ranks == NULL) return NULL;
     /* For a large sample, visit every rank and select it with probability (ranks still needed) /

@@ -16,7 +16,7 @@ struct scan {
     struct loom_call *call;
     const struct scan_shape *shape;
     struct collection collection;
-    struct loom_span pattern; /* The MATCH pattern. If pattern.at is NULL, every name matches. */
+    struct loom_slice pattern; /* The MATCH pattern. If pattern.at is NULL, every name matches. */
     uint64_t cursor, count;
     size_t longest; /* Length of the longest name that this call visits. */
     bool values;
@@ -59,7 +59,7 @@ static int parse_options(struct scan *scan)
     int64_t count;
 
     for (uint32_t i = 3; i < call->argc; i++) {
-        struct loom_span word = call->argv[i];
+        struct loom_slice word = call->argv[i];
 
         if (span_is(word, "count") && i + 1 < call->argc) {
             if (argument_int(call, ++i, &count) != 0) return LOOM_E_INVALID;
@@ -80,7 +80,7 @@ static int parse_options(struct scan *scan)
     return 0;
 }
 
-static struct loom_span name_of(struct scan *scan, const struct element *element)
+static struct loom_slice name_of(struct scan *scan, const struct element *element)
 {
     if (scan->shape->tree_name == NULL || collection_is_packed(&scan->collection))
         return element->name;
@@ -107,7 +107,7 @@ static uint64_t measure(struct scan *scan, struct scan_range *range, bool all)
         if (!all && scan->count == 0 && cursor != last) return cursor;
         last = cursor;
         scan->count -= scan->count > 0;
-        size_t bytes = name_of(scan, &at.element).bytes;
+        size_t bytes = name_of(scan, &at.element).len;
         if (bytes > scan->longest) scan->longest = bytes;
     }
     return 0;
@@ -119,7 +119,7 @@ static uint64_t plan_ranges(struct scan *scan, struct scan_range *names, struct 
 {
     struct collection *c = &scan->collection;
     const struct scan_shape *shape = scan->shape;
-    struct loom_span none = span_of(NULL, 0);
+    struct loom_slice none = span_of(NULL, 0);
     bool all = collection_is_packed(c);
 
     if (all) collection_seek(c, shape->packed_sequence, 0, &names->from);
@@ -139,15 +139,16 @@ static uint64_t reply_range(struct scan *scan, struct scan_range *range, struct 
     char digits[SPAN_DIGITS_BYTES];
     uint64_t n = 0;
 
-    for (uint64_t i = 0; i < range->n && !loom_reply_full(call); i++, cursor_next(&range->from)) {
+    for (uint64_t i = 0; i < range->n && !loom_reply_is_full(call);
+         i++, cursor_next(&range->from)) {
         const struct element *e = &range->from.element;
-        struct loom_span name =
+        struct loom_slice name =
             range->numbers ? span_from_int(digits, scan_number_of(e->order)) : name_of(scan, e);
 
         if (scan->shape->should_skip != NULL && scan->shape->should_skip(&scan->collection, e))
             continue;
-        if (glob != NULL && !glob_match(glob, slice_of(name.at, name.bytes))) continue;
-        loom_reply_bulk(call, name.at, name.bytes);
+        if (glob != NULL && !glob_match(glob, slice_of(name.data, name.len))) continue;
+        loom_reply_bulk(call, name.data, name.len);
         if (scan->values)
             scan->shape->reply_value(call, e, collection_is_packed(&scan->collection));
         n += 1u + scan->values;
@@ -159,9 +160,9 @@ static uint64_t reply_range(struct scan *scan, struct scan_range *range, struct 
  * returns. It returns NULL after an error reply. */
 static struct glob *compile_pattern(struct loom_call *call, const struct scan *scan)
 {
-    struct slice pattern = slice_of(scan->pattern.at, scan->pattern.bytes);
+    struct slice pattern = slice_of(scan->pattern.data, scan->pattern.len);
     size_t bytes = glob_bytes(pattern, scan->longest);
-    void *memory = loom_scratch(call, bytes);
+    void *memory = loom_temp_alloc(call, bytes);
 
     if (memory == NULL) return NULL;
     return glob_compile_into(memset(memory, 0, bytes), pattern, scan->longest, false);
@@ -186,12 +187,12 @@ void scan_run(struct loom_call *call, const struct scan_shape *shape)
     }
     if (collection_open(&scan.collection, call, 0, shape->type) != 0) return;
     /* The options are not parsed if the key does not exist. */
-    if (loom_has(call, 0, shape->type) && parse_options(&scan) != 0) return;
+    if (loom_key_has_type(call, 0, shape->type) && parse_options(&scan) != 0) return;
     uint64_t next = plan_ranges(&scan, &names, &numbers);
-    if (scan.pattern.at != NULL && (glob = compile_pattern(call, &scan)) == NULL) return;
+    if (scan.pattern.data != NULL && (glob = compile_pattern(call, &scan)) == NULL) return;
     loom_reply_array(call, 2);
     loom_reply_bulk(call, digits, bytes_from_u64(digits, next));
-    size_t deferred = loom_reply_later(call);
+    size_t deferred = loom_reply_defer_len(call);
     uint64_t n = reply_range(&scan, &names, glob);
-    loom_reply_end(call, deferred, LOOM_ARRAY, n + reply_range(&scan, &numbers, glob));
+    loom_reply_set_len(call, deferred, LOOM_REPLY_ARRAY, n + reply_range(&scan, &numbers, glob));
 }

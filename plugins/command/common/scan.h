@@ -23,7 +23,7 @@ struct scan_shape {
     unsigned number_sequence;
     /* This optional callback returns the name of an element of tree_sequence, for types that may
      * store the name elsewhere. */
-    struct loom_span (*tree_name)(struct collection *c, const struct element *element);
+    struct loom_slice (*tree_name)(struct collection *c, const struct element *element);
     /* This optional callback returns true if the scan must skip the element. */
     bool (*should_skip)(struct collection *c, const struct element *element);
 };

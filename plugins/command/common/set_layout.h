@@ -30,13 +30,13 @@ static inline uint64_t set_size(const struct collection *set)
 
 /* set_locate() returns true if the member exists. The cursor is left at the member, or at the
  * position where *ret_element would be inserted. */
-static inline bool set_locate(struct collection *set, struct loom_span member,
+static inline bool set_locate(struct collection *set, struct loom_slice member,
                               struct element *ret_element, struct cursor *ret)
 {
     bool packed = collection_is_packed(set);
     int64_t number;
 
-    if (member.bytes > 0 && member.at[0] <= '9' &&
+    if (member.len > 0 && member.data[0] <= '9' &&
         (!packed || collection_count(set, SET_NAMES) == 0) && span_to_int(member, &number)) {
         *ret_element = (struct element){.order = scan_order_of(number)};
         return collection_find(set, SET_NUMBERS, ret_element->order, ret_element->name, ret);
@@ -47,7 +47,7 @@ static inline bool set_locate(struct collection *set, struct loom_span member,
 }
 
 /* set_find() returns true if the member exists, and leaves the cursor at it. */
-static inline bool set_find(struct collection *set, struct loom_span member, struct cursor *ret)
+static inline bool set_find(struct collection *set, struct loom_slice member, struct cursor *ret)
 {
     struct element element;
 

@@ -57,7 +57,7 @@ bool tree_seek(struct tree *tree, uint64_t rank, struct cursor *ret)
     return cursor_load(ret);
 }
 
-static bool begins_before(const struct branch *branch, uint64_t order, struct loom_span name)
+static bool begins_before(const struct branch *branch, uint64_t order, struct loom_slice name)
 {
     const struct node *node = branch->child;
     struct element first;
@@ -73,7 +73,7 @@ static bool begins_before(const struct branch *branch, uint64_t order, struct lo
 /* branch_by_order() returns the last branch that starts with an element less than (order, name), or
  * the first branch if there is none. Inner nodes store no names, so it reads the first leaf of a
  * branch when the orders are equal. */
-static uint32_t branch_by_order(const struct inner *inner, uint64_t order, struct loom_span name)
+static uint32_t branch_by_order(const struct inner *inner, uint64_t order, struct loom_slice name)
 {
     const struct branch *branches = inner->branches, *at = branches;
     uint32_t high = inner->node.count;
@@ -85,7 +85,7 @@ static uint32_t branch_by_order(const struct inner *inner, uint64_t order, struc
         n -= half;
     }
     uint32_t low = (uint32_t)(at - branches);
-    if (low + 1 == high || at[1].order != order || name.bytes == 0) return low;
+    if (low + 1 == high || at[1].order != order || name.len == 0) return low;
     /* Usually only one branch starts with this order. */
     if (low + 2 < high && at[2].order != order) high = low + 2;
     while (high - low > 1) {
@@ -106,7 +106,7 @@ BLOCK_INLINE void prefetch_node(const struct node *node)
         __builtin_prefetch((const void *)((uintptr_t)node + 64 * line));
 }
 
-void tree_find(struct tree *tree, uint64_t order, struct loom_span name, struct cursor *ret)
+void tree_find(struct tree *tree, uint64_t order, struct loom_slice name, struct cursor *ret)
 {
     struct node *node = tree->root;
     unsigned depth = node ? node->height : 0;

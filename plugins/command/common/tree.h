@@ -46,10 +46,10 @@ BLOCK_INLINE bool cursor_load(struct cursor *cursor)
 }
 
 bool tree_seek(struct tree *tree, uint64_t rank, struct cursor *ret);
-void tree_find(struct tree *tree, uint64_t order, struct loom_span name, struct cursor *ret);
+void tree_find(struct tree *tree, uint64_t order, struct loom_slice name, struct cursor *ret);
 
 int tree_insert(const struct owner *owner, struct cursor *cursor, const struct element *element);
-int tree_set_value(const struct owner *owner, struct cursor *cursor, struct loom_span value);
+int tree_set_value(const struct owner *owner, struct cursor *cursor, struct loom_slice value);
 /* tree_extend_value() implements cursor_extend_value(). It returns the value, or NULL if the value
  * cannot be extended in place. */
 char *tree_extend_value(const struct owner *owner, struct cursor *cursor, size_t more);

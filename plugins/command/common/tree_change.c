@@ -542,14 +542,15 @@ int tree_remove_many(const struct owner *owner, struct cursor *cursor, uint64_t 
 
 /* replace_element() inserts the new element before the old element, and then removes the old
  * element. That removal cannot fail, because the path is already unshared. */
-static int replace_element(const struct owner *owner, struct cursor *cursor, struct loom_span value)
+static int replace_element(const struct owner *owner, struct cursor *cursor,
+                           struct loom_slice value)
 {
     struct element element = {cursor->element.order, cursor->element.name, value};
     uint64_t rank = cursor->rank;
     char name[INLINE_MAX_BYTES];
 
-    if (element.name.bytes <= sizeof name) /* A longer name is external and does not move. */
-        element.name.at = memcpy(name, element.name.at, element.name.bytes);
+    if (element.name.len <= sizeof name) /* A longer name is external and does not move. */
+        element.name.data = memcpy(name, element.name.data, element.name.len);
     if (tree_insert(owner, cursor, &element) != 0) return LOOM_E_NOMEM;
     tree_seek(cursor->tree, rank + 1, cursor);
     int rc = tree_remove(owner, cursor, 1);
@@ -557,15 +558,15 @@ static int replace_element(const struct owner *owner, struct cursor *cursor, str
     return rc;
 }
 
-int tree_set_value(const struct owner *owner, struct cursor *cursor, struct loom_span value)
+int tree_set_value(const struct owner *owner, struct cursor *cursor, struct loom_slice value)
 {
     struct block *block = &cursor->block;
 
     if (own_leaf(owner, cursor) != 0) return LOOM_E_NOMEM;
     struct block_lengths old = block_lengths(block, cursor->index);
-    if (old.name + value.bytes > INLINE_MAX_BYTES || value.bytes >> 8 * block->format.value_width)
+    if (old.name + value.len > INLINE_MAX_BYTES || value.len >> 8 * block->format.value_width)
         return replace_element(owner, cursor, value);
-    uint32_t bytes = block_bytes(block) - old.value + (uint32_t)value.bytes;
+    uint32_t bytes = block_bytes(block) - old.value + (uint32_t)value.len;
     if (bytes > leaf_capacity(cursor->leaf)) {
         if (!leaf_may_hold(&block->format, block->count, bytes))
             return replace_element(owner, cursor, value);
@@ -598,5 +599,5 @@ char *tree_extend_value(const struct owner *owner, struct cursor *cursor, size_t
         block_resize_value(block, cursor->index, cursor->offset, old.value + (uint32_t)more, 0);
     }
     cursor_load(cursor);
-    return (char *)cursor->element.value.at;
+    return (char *)cursor->element.value.data;
 }

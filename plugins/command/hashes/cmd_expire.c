@@ -31,7 +31,7 @@ struct request {
 };
 
 /* option_of() returns the enum option bit for a keyword, or 0 if the keyword is unknown. */
-static unsigned option_of(struct loom_span word)
+static unsigned option_of(struct loom_slice word)
 {
     static const char *const words[] = {"nx", "xx", "gt",   "lt",   "fnx",     "fxx",
                                         "ex", "px", "exat", "pxat", "keepttl", "persist"};
@@ -87,12 +87,12 @@ static int parse_conditions(struct loom_call *call, struct request *r)
 
     if (end == 0) return LOOM_E_INVALID;
     for (uint32_t i = 3; i < end; i++) {
-        struct loom_span word = call->argv[i];
+        struct loom_slice word = call->argv[i];
         unsigned option = option_of(word) & (NX | XX | GT | LT);
 
         if (option == 0)
             return loom_reply_error(call, "ERR Unsupported option %.*s",
-                                    word.bytes < 128 ? (int)word.bytes : 128, word.at);
+                                    word.len < 128 ? (int)word.len : 128, word.data);
         r->options |= option;
     }
     if ((r->options & NX) && (r->options & (XX | GT | LT)))
@@ -156,7 +156,7 @@ static void expire_fields(struct loom_call *call, enum option unit)
         else if (!is_met(&r, field.expires_ms)) result = NOT_MET;
         else if (result == REMOVED) rc = field_remove(&hash, &field);
         else rc = field_set(&hash, &field, NULL, r.expires_ms);
-        if (rc == 0 && result == REMOVED) loom_note_expired(call, 0, 1);
+        if (rc == 0 && result == REMOVED) loom_object_report_expired(call, 0, 1);
         if (rc == 0) loom_reply_int(call, result);
     }
     hashes_commit_as(&hash, rc, is_past(call, &r) ? "hexpired" : "hexpire");
@@ -196,7 +196,7 @@ static void run_hgetex(struct loom_call *call)
     if (is_past(call, &r)) {
         uint64_t n_removed = fields_take(&hash, r.first, "hexpired");
 
-        loom_note_expired(call, 0, n_removed);
+        loom_object_report_expired(call, 0, n_removed);
         return;
     }
     loom_reply_array(call, call->argc - r.first);
@@ -227,12 +227,12 @@ static int commit_expired(struct hash *hash, int rc, uint32_t n_fields)
     struct loom_call *call = hash->all.call;
     bool was_absent = !hash->changed && hashes_count(hash) == 0;
 
-    loom_notify(call, 0, LOOM_EVENT_HASH, "hset");
-    loom_notify(call, 0, LOOM_EVENT_HASH, "hexpire");
+    loom_key_notify(call, 0, LOOM_EVENT_HASH, "hset");
+    loom_key_notify(call, 0, LOOM_EVENT_HASH, "hexpire");
     rc = hashes_commit(hash, rc);
-    if (rc == 0) loom_note_expired(call, 0, n_fields);
-    loom_notify(call, 0, LOOM_EVENT_HASH, "hexpired");
-    if (was_absent) loom_notify(call, 0, LOOM_EVENT_GENERIC, "del");
+    if (rc == 0) loom_object_report_expired(call, 0, n_fields);
+    loom_key_notify(call, 0, LOOM_EVENT_HASH, "hexpired");
+    if (was_absent) loom_key_notify(call, 0, LOOM_EVENT_GENERIC, "del");
     return rc;
 }
 
@@ -262,7 +262,7 @@ static void run_hsetex(struct loom_call *call)
                            : hashes_commit_as(&hash, rc, "hset");
     if (rc != 0) return;
     if ((r.options & WITH_TIME) && !is_past(call, &r))
-        loom_notify(call, 0, LOOM_EVENT_HASH, "hexpire");
+        loom_key_notify(call, 0, LOOM_EVENT_HASH, "hexpire");
     loom_reply_int(call, 1);
 }
 
@@ -302,17 +302,17 @@ static void run_hpexpiretime(struct loom_call *call)
 /* clang-format off */
 const struct loom_command hashes_expire_defs[] = {
     {"hexpire", run_hexpire, -6, LOOM_CMD_FAST, UPDATES, "7.4.0", "key seconds" CONDITIONS,
-     "Makes fields of a hash expire after a number of seconds.", LOOM_USES(LOOM_USE_WRITE)},
+     "Makes fields of a hash expire after a number of seconds.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"hpexpire", run_hpexpire, -6, LOOM_CMD_FAST, UPDATES, "7.4.0", "key milliseconds" CONDITIONS,
-     "Makes fields of a hash expire after a number of milliseconds.", LOOM_USES(LOOM_USE_WRITE)},
-    {"hexpireat", run_hexpireat, -6, LOOM_CMD_FAST | LOOM_CMD_AT_S, UPDATES, "7.4.0",
+     "Makes fields of a hash expire after a number of milliseconds.", LOOM_PERMS(LOOM_PERM_WRITE)},
+    {"hexpireat", run_hexpireat, -6, LOOM_CMD_FAST | LOOM_CMD_UNIXTIME_S, UPDATES, "7.4.0",
      "key unix-seconds" CONDITIONS, "Makes fields of a hash expire at a Unix time in seconds.",
-     LOOM_USES(LOOM_USE_WRITE)},
-    {"hpexpireat", run_hpexpireat, -6, LOOM_CMD_FAST | LOOM_CMD_AT_MS, UPDATES, "7.4.0",
+     LOOM_PERMS(LOOM_PERM_WRITE)},
+    {"hpexpireat", run_hpexpireat, -6, LOOM_CMD_FAST | LOOM_CMD_UNIXTIME_MS, UPDATES, "7.4.0",
      "key unix-milliseconds" CONDITIONS,
-     "Makes fields of a hash expire at a Unix time in milliseconds.", LOOM_USES(LOOM_USE_WRITE)},
+     "Makes fields of a hash expire at a Unix time in milliseconds.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"hpersist", run_hpersist, -5, LOOM_CMD_FAST, UPDATES, "7.4.0", "key " FIELDS,
-     "Removes the expiry time from fields of a hash.", LOOM_USES(LOOM_USE_WRITE)},
+     "Removes the expiry time from fields of a hash.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"httl", run_httl, -5, LOOM_CMD_FAST, READS, "7.4.0", "key " FIELDS,
      "Returns the number of seconds until each given field of a hash expires.", LOOM_ACL_DEFAULT},
     {"hpttl", run_hpttl, -5, LOOM_CMD_FAST, READS, "7.4.0", "key " FIELDS,
@@ -324,14 +324,14 @@ const struct loom_command hashes_expire_defs[] = {
     {"hpexpiretime", run_hpexpiretime, -5, LOOM_CMD_FAST, READS, "7.4.0", "key " FIELDS,
      "Returns the Unix time in milliseconds at which each given field of a hash expires.",
      LOOM_ACL_DEFAULT},
-    {"hgetex", run_hgetex, -5, LOOM_CMD_FAST | LOOM_CMD_AT_OPTION, UPDATES, "8.0.0",
+    {"hgetex", run_hgetex, -5, LOOM_CMD_FAST | LOOM_CMD_UNIXTIME_OPTION, UPDATES, "8.0.0",
      "key [" TIMES " | PERSIST] " FIELDS,
      "Returns the values of hash fields, and can set or remove their expiry time.",
      LOOM_ACL_DEFAULT},
-    {"hsetex", run_hsetex, -6, LOOM_CMD_FAST | LOOM_CMD_GROWS | LOOM_CMD_AT_OPTION, UPDATES,
+    {"hsetex", run_hsetex, -6, LOOM_CMD_FAST | LOOM_CMD_GROWS | LOOM_CMD_UNIXTIME_OPTION, UPDATES,
      "8.0.0", "key [NX | XX] [FNX | FXX] [" TIMES " | KEEPTTL] FIELDS numfields field value "
      "[field value ...]", "Writes fields of a hash together with their expiry time.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {0},
 };
 /* clang-format on */

@@ -8,8 +8,8 @@ enum parts { NAMES = 1, VALUES = 2, BOTH = 3 };
 
 static void reply_parts(struct loom_call *call, const struct element *element, enum parts parts)
 {
-    if (parts & NAMES) loom_reply_bulk(call, element->name.at, element->name.bytes);
-    if (parts & VALUES) loom_reply_bulk(call, element->value.at, element->value.bytes);
+    if (parts & NAMES) loom_reply_bulk(call, element->name.data, element->name.len);
+    if (parts & VALUES) loom_reply_bulk(call, element->value.data, element->value.len);
 }
 
 static void run_hget(struct loom_call *call)
@@ -29,7 +29,7 @@ static void run_hmget(struct loom_call *call)
 
     if (hashes_open(&hash, call) != 0) return;
     loom_reply_array(call, call->argc - 2);
-    for (uint32_t i = 2; i < call->argc && !loom_reply_full(call); i++) {
+    for (uint32_t i = 2; i < call->argc && !loom_reply_is_full(call); i++) {
         field_find(&hash, call->argv[i], &field);
         field_reply(call, &field);
     }
@@ -51,7 +51,7 @@ static void run_hstrlen(struct loom_call *call)
 
     if (hashes_open(&hash, call) != 0) return;
     loom_reply_int(
-        call, field_find(&hash, call->argv[2], &field) ? (int64_t)field.at.element.value.bytes : 0);
+        call, field_find(&hash, call->argv[2], &field) ? (int64_t)field.at.element.value.len : 0);
 }
 
 static void run_hlen(struct loom_call *call)
@@ -71,7 +71,7 @@ static void reply_all(struct loom_call *call, enum parts parts)
     if (parts == BOTH) loom_reply_map(call, hashes_count(&hash));
     else loom_reply_array(call, hashes_count(&hash));
     for (collection_seek(&hash.all, HASH_VALUES, 0, &at);
-         at.valid && (small || !loom_reply_full(call)); cursor_next(&at))
+         at.valid && (small || !loom_reply_is_full(call)); cursor_next(&at))
         if (!some_expired || !hashes_is_expired(&hash.all, &at.element))
             reply_parts(call, &at.element, parts);
 }
@@ -91,11 +91,11 @@ static int find_gaps(struct hash *hash, struct gaps *ret)
 
     *ret = (struct gaps){NULL, hashes_expired(hash)};
     if (ret->n == 0) return 0;
-    ret->ranks = loom_scratch(hash->all.call, ret->n * sizeof *ret->ranks);
+    ret->ranks = loom_temp_alloc(hash->all.call, ret->n * sizeof *ret->ranks);
     if (ret->ranks == NULL) return LOOM_E_NOMEM;
     collection_seek(&hash->all, HASH_QUEUE, 0, &queued);
     for (uint64_t i = 0; i < ret->n; i++, cursor_next(&queued)) {
-        struct loom_span name = queued.element.name;
+        struct loom_slice name = queued.element.name;
 
         collection_find(&hash->all, HASH_VALUES, collection_hash(name), name, &at);
         ret->ranks[i] = at.rank;
@@ -134,7 +134,7 @@ static void reply_random(struct hash *hash, const struct gaps *gaps, int64_t cou
 
     if (n < 0) return;
     loom_reply_array(call, (uint64_t)(parts == BOTH && !call->resp3 ? 2 * n : n));
-    for (int64_t i = 0; i < n && !loom_reply_full(call); i++) {
+    for (int64_t i = 0; i < n && !loom_reply_is_full(call); i++) {
         if (parts == BOTH && call->resp3) loom_reply_array(call, 2);
         reply_ranked(hash, gaps, ranks ? ranks[i] : loom_random(call) % size, parts);
     }
@@ -178,11 +178,11 @@ const struct loom_command hashes_read_defs[] = {
     {"hmget", run_hmget, -3, LOOM_CMD_FAST, READS, "2.0.0", "key field [field ...]",
      "Returns the values that a hash holds for the given fields.", LOOM_ACL_DEFAULT},
     {"hexists", run_hexists, 3, LOOM_CMD_FAST, READS, "2.0.0", "key field",
-     "Tests whether a hash contains a field.", LOOM_USES(LOOM_USE_METADATA)},
+     "Tests whether a hash contains a field.", LOOM_PERMS(LOOM_PERM_METADATA)},
     {"hstrlen", run_hstrlen, 3, LOOM_CMD_FAST, READS, "3.2.0", "key field",
-     "Returns the length in bytes of the value of a hash field.", LOOM_USES(LOOM_USE_METADATA)},
+     "Returns the length in bytes of the value of a hash field.", LOOM_PERMS(LOOM_PERM_METADATA)},
     {"hlen", run_hlen, 2, LOOM_CMD_FAST, READS, "2.0.0", "key",
-     "Counts the fields of a hash.", LOOM_USES(LOOM_USE_METADATA)},
+     "Counts the fields of a hash.", LOOM_PERMS(LOOM_PERM_METADATA)},
     {"hgetall", run_hgetall, 2, 0, READS, "2.0.0", "key",
      "Returns every field of a hash together with its value.", LOOM_ACL_DEFAULT},
     {"hkeys", run_hkeys, 2, 0, READS, "2.0.0", "key", "Returns the name of every field of a hash.",

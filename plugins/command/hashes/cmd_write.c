@@ -3,7 +3,7 @@
 
 #include "plugins/command/hashes/hashes.h"
 
-static int set_and_commit(struct hash *hash, struct field *field, struct loom_span value,
+static int set_and_commit(struct hash *hash, struct field *field, struct loom_slice value,
                           const char *event)
 {
     return hashes_commit_as(hash, field_set(hash, field, &value, LOOM_KEEP_TTL), event);
@@ -94,9 +94,9 @@ static void run_hincrbyfloat(struct loom_call *call)
     if (hashes_open_to_write(&hash, call) != 0) return;
     field_find(&hash, call->argv[2], &field);
     if (add_float(call, &field, &sum) != 0) return;
-    struct loom_span text = span_from_long_double(digits, sum);
+    struct loom_slice text = span_from_long_double(digits, sum);
     if (set_and_commit(&hash, &field, text, call->name) == 0)
-        loom_reply_bulk(call, text.at, text.bytes);
+        loom_reply_bulk(call, text.data, text.len);
 }
 
 static void run_hdel(struct loom_call *call)
@@ -160,11 +160,11 @@ static void run_hgetdel(struct loom_call *call)
 const struct loom_command hashes_write_defs[] = {
     {"hset", run_hset, -4, SETS, UPDATES, "2.0.0", "key field value [field value ...]",
      "Sets fields of a hash, and returns the number of fields that are new.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"hmset", run_hmset, -4, SETS, UPDATES, "2.0.0", "key field value [field value ...]",
-     "Sets fields of a hash, and replies with OK.", LOOM_USES(LOOM_USE_WRITE)},
+     "Sets fields of a hash, and replies with OK.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"hsetnx", run_hsetnx, 4, SETS, UPDATES, "2.0.0", "key field value",
-     "Sets a field of a hash unless the field already exists.", LOOM_USES(LOOM_USE_WRITE)},
+     "Sets a field of a hash unless the field already exists.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"hincrby", run_hincrby, 4, SETS, UPDATES, "2.0.0", "key field increment",
      "Adds an integer to the value of a hash field; a missing field counts as 0.",
      LOOM_ACL_DEFAULT},
@@ -172,7 +172,7 @@ const struct loom_command hashes_write_defs[] = {
      "Adds a floating-point number to the value of a hash field; a missing field counts as 0.",
      LOOM_ACL_DEFAULT},
     {"hdel", run_hdel, -3, LOOM_CMD_FAST, UPDATES, "2.0.0", "key field [field ...]",
-     "Removes fields from a hash.", LOOM_USES(LOOM_USE_WRITE)},
+     "Removes fields from a hash.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"hgetdel", run_hgetdel, -5, LOOM_CMD_FAST, UPDATES, "8.0.0",
      "key FIELDS numfields field [field ...]",
      "Removes fields from a hash and returns their values.", LOOM_ACL_DEFAULT},

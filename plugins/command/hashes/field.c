@@ -7,7 +7,7 @@
 #define SWEEP_FIELDS 16
 #define TIME_BYTES 8
 
-static const struct loom_span nothing = {"", 0};
+static const struct loom_slice nothing = {"", 0};
 
 /* ---- lookup ---------------------------------------------------------------------------------- */
 
@@ -47,8 +47,8 @@ uint64_t hashes_time_of(struct collection *all, const struct element *element)
     if (collection_is_packed(all) || collection_count(all, HASH_TIMES) == 0 ||
         !collection_find(all, HASH_TIMES, element->order, element->name, &at))
         return 0;
-    for (size_t i = at.element.value.bytes; i-- > 0;)
-        ms = ms << 8 | (uint8_t)at.element.value.at[i];
+    for (size_t i = at.element.value.len; i-- > 0;)
+        ms = ms << 8 | (uint8_t)at.element.value.data[i];
     return ms;
 }
 
@@ -59,7 +59,7 @@ bool hashes_is_expired(struct collection *all, const struct element *element)
     return ms != 0 && ms <= all->call->now_ms;
 }
 
-bool field_find(struct hash *hash, struct loom_span name, struct field *ret)
+bool field_find(struct hash *hash, struct loom_slice name, struct field *ret)
 {
     struct collection *all = &hash->all;
     bool packed = collection_is_packed(all);
@@ -75,9 +75,9 @@ bool field_find(struct hash *hash, struct loom_span name, struct field *ret)
 
 void field_reply(struct loom_call *call, const struct field *field)
 {
-    const struct loom_span *value = &field->at.element.value;
+    const struct loom_slice *value = &field->at.element.value;
 
-    if (field->exists) loom_reply_bulk(call, value->at, value->bytes);
+    if (field->exists) loom_reply_bulk(call, value->data, value->len);
     else loom_reply_null(call);
 }
 
@@ -129,7 +129,7 @@ static int unpack_around(struct hash *hash, struct field *field)
     return rc;
 }
 
-static int set_value(struct hash *hash, struct field *field, struct loom_span value)
+static int set_value(struct hash *hash, struct field *field, struct loom_slice value)
 {
     field->wanted.value = value;
     if (collection_is_packed(&hash->all) &&
@@ -146,7 +146,7 @@ static int set_value(struct hash *hash, struct field *field, struct loom_span va
 /* drop_element() removes an element that this command has inserted or prepared for removal, so it
  * cannot fail. */
 static void drop_element(struct collection *all, unsigned sequence, uint64_t order,
-                         struct loom_span name)
+                         struct loom_slice name)
 {
     struct cursor at;
 
@@ -156,12 +156,12 @@ static void drop_element(struct collection *all, unsigned sequence, uint64_t ord
 /* set_with_time() changes a field's expiry time, and its value unless value is NULL. To be atomic,
  * it first does the steps that need memory and can be undone, then sets the value, and ends with
  * the steps that cannot fail. */
-static int set_with_time(struct hash *hash, struct field *field, const struct loom_span *value,
+static int set_with_time(struct hash *hash, struct field *field, const struct loom_slice *value,
                          uint64_t new_ms)
 {
     struct collection *all = &hash->all;
     uint64_t old_ms = field->expires_ms, order = field->wanted.order;
-    struct loom_span name = field->wanted.name;
+    struct loom_slice name = field->wanted.name;
     char bytes[TIME_BYTES];
     struct element time = {order, name, {bytes, sizeof bytes}};
     struct cursor at;
@@ -190,7 +190,7 @@ static int set_with_time(struct hash *hash, struct field *field, const struct lo
     return rc;
 }
 
-int field_set(struct hash *hash, struct field *field, const struct loom_span *value,
+int field_set(struct hash *hash, struct field *field, const struct loom_slice *value,
               uint64_t expires_ms)
 {
     int rc = 0;
@@ -204,7 +204,8 @@ int field_set(struct hash *hash, struct field *field, const struct loom_span *va
         if (rc == 0) rc = set_with_time(hash, field, value, expires_ms);
         hash->has_times |= rc == 0;
     }
-    if (rc == 0 && field->is_stored && !field->exists) loom_note_expired(hash->all.call, 0, 1);
+    if (rc == 0 && field->is_stored && !field->exists)
+        loom_object_report_expired(hash->all.call, 0, 1);
     hash->changed |= rc == 0;
     return rc;
 }
@@ -266,7 +267,7 @@ int hashes_open_to_write(struct hash *hash, struct loom_call *call)
 
     if (rc != 0 || !hash->has_times) return rc;
     rc = sweep(&hash->all, call->now_ms, SWEEP_FIELDS + (uint64_t)call->argc, &n);
-    loom_note_expired(call, 0, n);
+    loom_object_report_expired(call, 0, n);
     return rc != 0 ? rc : collection_commit_as(&hash->all, LOOM_EVENT_HASH, "hexpired");
 }
 
@@ -283,10 +284,10 @@ int hashes_commit(struct hash *hash, int rc)
     uint64_t ends_ms = collection_seek(all, HASH_QUEUE, n - 1, &last) ? last.element.order : 0;
 
     if (ends_ms != 0 && ends_ms <= all->call->now_ms) {
-        loom_note_expired(all->call, 0, n);
-        loom_remove(all->call, 0);
+        loom_object_report_expired(all->call, 0, n);
+        loom_key_delete(all->call, 0);
     } else if (!collection_is_packed(all)) {
-        own_rc = loom_end_at(all->call, 0, ends_ms);
+        own_rc = loom_object_set_last_expiry(all->call, 0, ends_ms);
     }
     return rc != 0 ? rc : own_rc;
 }
@@ -294,6 +295,6 @@ int hashes_commit(struct hash *hash, int rc)
 int hashes_commit_as(struct hash *hash, int rc, const char *event)
 {
     rc = hashes_commit(hash, rc);
-    if (rc == 0 && hash->changed) loom_notify(hash->all.call, 0, LOOM_EVENT_HASH, event);
+    if (rc == 0 && hash->changed) loom_key_notify(hash->all.call, 0, LOOM_EVENT_HASH, event);
     return rc;
 }

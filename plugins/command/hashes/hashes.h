@@ -69,10 +69,10 @@ struct field {
 };
 
 /* field_find() looks up a field by name, and returns ret->exists. */
-bool field_find(struct hash *hash, struct loom_span name, struct field *ret);
+bool field_find(struct hash *hash, struct loom_slice name, struct field *ret);
 /* field_set() sets the value and the expiry time of a field. If value is NULL, the field must exist
  * and keeps its value. expires_ms is a time in the future, 0 for no expiry, or LOOM_KEEP_TTL. */
-int field_set(struct hash *hash, struct field *field, const struct loom_span *value,
+int field_set(struct hash *hash, struct field *field, const struct loom_slice *value,
               uint64_t expires_ms);
 /* field_remove() removes a stored field. In a tree, it cannot fail after field_prepare_removal()
  * has succeeded. */

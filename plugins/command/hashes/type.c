@@ -57,7 +57,7 @@ struct restoring {
 };
 
 /* restore_field() adds one field from the payload, unless the field has already expired. */
-static void restore_field(struct restoring *s, struct loom_span name, struct loom_span value,
+static void restore_field(struct restoring *s, struct loom_slice name, struct loom_slice value,
                           uint64_t ms)
 {
     struct field field;
@@ -73,7 +73,7 @@ static void restore_field(struct restoring *s, struct loom_span name, struct loo
 static void restore_items(struct restoring *s, enum rdb_container kind, bool with_times)
 {
     char digits[3][SPAN_DIGITS_BYTES];
-    struct loom_span name, value, time;
+    struct loom_slice name, value, time;
     struct rdb_items items;
 
     rdb_items_begin(&items, &s->reader, kind);
@@ -97,7 +97,7 @@ static void restore_table(struct restoring *s, bool of_valkey)
 
     for (uint64_t n = rdb_read_length(r); n > 0 && r->rc == 0; n--) {
         uint64_t distance = of_valkey ? 0 : rdb_read_length(r);
-        struct loom_span name = rdb_read_string(r), value = rdb_read_string(r);
+        struct loom_slice name = rdb_read_string(r), value = rdb_read_string(r);
 
         if (of_valkey) restore_field(s, name, value, rdb_read_little(r, 8));
         else if (distance == 0) restore_field(s, name, value, RDB_NO_TIME);
@@ -107,7 +107,7 @@ static void restore_table(struct restoring *s, bool of_valkey)
     }
 }
 
-static int hashes_restore(struct loom_call *call, struct loom_span rdb)
+static int hashes_restore(struct loom_call *call, struct loom_slice rdb)
 {
     struct restoring s = {.reader = {call, rdb, 0}, .hash.is_new = true};
 

@@ -11,12 +11,12 @@ static int reply_corrupt(struct loom_call *call)
 
 /* get_sketch() stores the key's HyperLogLog in *ret, or sketch_empty if the key does not exist. It
  * replies with an error if the key holds any other value. */
-static int get_sketch(struct loom_call *call, uint32_t key, struct loom_span *ret)
+static int get_sketch(struct loom_call *call, uint32_t key, struct loom_slice *ret)
 {
-    struct loom_held held;
-    int rc = loom_look(call, key, NULL, &held);
+    struct loom_value held;
+    int rc = loom_value_get(call, key, NULL, &held);
 
-    *ret = rc == 0 && held.packed.at != NULL ? held.packed : sketch_empty;
+    *ret = rc == 0 && held.packed.data != NULL ? held.packed : sketch_empty;
     if (rc != 0 || sketch_has_valid_header(*ret)) return rc;
     return loom_reply_error(call, "WRONGTYPE Key is not a valid HyperLogLog string value.");
 }
@@ -25,21 +25,22 @@ static void run_pfadd(struct loom_call *call)
 {
     struct register_update few[16], *updates = few;
     size_t n = call->argc - 2;
-    struct loom_span old;
+    struct loom_slice old;
     struct sketch sketch;
 
     if (get_sketch(call, 0, &old) != 0) return;
-    if (n > sizeof few / sizeof *few && (updates = loom_scratch(call, n * sizeof *updates)) == NULL)
+    if (n > sizeof few / sizeof *few &&
+        (updates = loom_temp_alloc(call, n * sizeof *updates)) == NULL)
         return;
     for (size_t i = 0; i < n; i++) updates[i] = sketch_update_for(call->argv[2 + i]);
     if (!sketch_add(old, updates, n, &sketch)) {
         reply_corrupt(call);
         return;
     }
-    bool changed = sketch.bytes > 0 || old.at == sketch_empty.at;
-    struct loom_span bytes = sketch.bytes > 0 ? (struct loom_span){sketch.at, sketch.bytes} : old;
-    if (changed && loom_write(call, 0, NULL, bytes, LOOM_KEEP_TTL) != 0) return;
-    if (changed) loom_notify(call, 0, LOOM_EVENT_STRING, "pfadd");
+    bool changed = sketch.bytes > 0 || old.data == sketch_empty.data;
+    struct loom_slice bytes = sketch.bytes > 0 ? (struct loom_slice){sketch.at, sketch.bytes} : old;
+    if (changed && loom_value_set(call, 0, NULL, bytes, LOOM_KEEP_TTL) != 0) return;
+    if (changed) loom_key_notify(call, 0, LOOM_EVENT_STRING, "pfadd");
     loom_reply_int(call, changed);
 }
 
@@ -47,7 +48,7 @@ static void run_pfadd(struct loom_call *call)
  * *ret_dense if any of them is dense. */
 static int merge_keys(struct loom_call *call, uint8_t registers[SKETCH_REGISTERS], bool *ret_dense)
 {
-    struct loom_span sketch;
+    struct loom_slice sketch;
 
     *ret_dense = false;
     for (uint32_t key = 0; key < call->n_keys; key++) {
@@ -60,7 +61,7 @@ static int merge_keys(struct loom_call *call, uint8_t registers[SKETCH_REGISTERS
 
 static void run_pfcount(struct loom_call *call)
 {
-    struct loom_span sketch;
+    struct loom_slice sketch;
     uint64_t count;
 
     if (call->n_keys > 1) {
@@ -83,9 +84,9 @@ static void run_pfmerge(struct loom_call *call)
 
     if (merge_keys(call, registers, &dense) != 0) return;
     sketch_write(registers, !dense, &sketch);
-    struct loom_span bytes = {sketch.at, sketch.bytes};
-    if (loom_write(call, 0, NULL, bytes, LOOM_KEEP_TTL) != 0) return;
-    loom_notify(call, 0, LOOM_EVENT_STRING, "pfadd");
+    struct loom_slice bytes = {sketch.at, sketch.bytes};
+    if (loom_value_set(call, 0, NULL, bytes, LOOM_KEEP_TTL) != 0) return;
+    loom_key_notify(call, 0, LOOM_EVENT_STRING, "pfadd");
     loom_reply_ok(call);
 }
 
@@ -94,13 +95,13 @@ static const struct loom_command definitions[] = {
     {"pfadd", run_pfadd, -2, LOOM_CMD_FAST | LOOM_CMD_GROWS, {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
      "2.8.9", "key [element ...]",
      "Adds elements to a HyperLogLog, and returns 1 if that changed it.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"pfcount", run_pfcount, -2, 0, {LOOM_KEYS(LOOM_KEY_READ, 1, -1)}, "2.8.9", "key [key ...]",
      "Estimates the number of distinct elements in the union of HyperLogLogs.", LOOM_ACL_DEFAULT},
     {"pfmerge", run_pfmerge, -2, LOOM_CMD_GROWS,
      {LOOM_KEY(LOOM_KEY_UPDATE, 1), LOOM_KEYS(LOOM_KEY_READ, 2, -1)}, "2.8.9",
      "destkey [sourcekey ...]", "Merges the source HyperLogLogs into the destination HyperLogLog.",
-     LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_READ)},
+     LOOM_PERMS_BY_KEY(LOOM_PERM_READ_WRITE, LOOM_PERM_READ)},
     {0},
 };
 /* clang-format on */

@@ -13,8 +13,8 @@
 
 enum { DENSE, SPARSE };
 
-const struct loom_span sketch_empty = {"HYLL\1\0\0\0\0\0\0\0\0\0\0\x80\x7f\xff",
-                                       SKETCH_HEAD_BYTES + 2};
+const struct loom_slice sketch_empty = {"HYLL\1\0\0\0\0\0\0\0\0\0\0\x80\x7f\xff",
+                                        SKETCH_HEAD_BYTES + 2};
 
 static uint64_t load(const char *at, size_t bytes)
 {
@@ -25,40 +25,40 @@ static uint64_t load(const char *at, size_t bytes)
 }
 
 /* murmur() computes MurmurHash64A (Appleby, 2008) with the seed that Redis uses. */
-static uint64_t murmur(struct loom_span text)
+static uint64_t murmur(struct loom_slice text)
 {
     const uint64_t m = UINT64_C(0xc6a4a7935bd1e995);
-    uint64_t hash = 0xadc83b19u ^ text.bytes * m;
+    uint64_t hash = 0xadc83b19u ^ text.len * m;
     size_t i = 0;
 
-    for (; i + 8 <= text.bytes; i += 8) {
-        uint64_t k = load(text.at + i, 8) * m;
+    for (; i + 8 <= text.len; i += 8) {
+        uint64_t k = load(text.data + i, 8) * m;
 
         hash = (hash ^ (k ^ k >> 47) * m) * m;
     }
-    if (i < text.bytes) hash = (hash ^ load(text.at + i, text.bytes - i)) * m;
+    if (i < text.len) hash = (hash ^ load(text.data + i, text.len - i)) * m;
     hash = (hash ^ hash >> 47) * m;
     return hash ^ hash >> 47;
 }
 
-struct register_update sketch_update_for(struct loom_span element)
+struct register_update sketch_update_for(struct loom_slice element)
 {
     uint64_t hash = murmur(element), rest = hash >> INDEX_BITS | UINT64_C(1) << REST_BITS;
 
     return (struct register_update){hash % SKETCH_REGISTERS, (uint8_t)(__builtin_ctzll(rest) + 1)};
 }
 
-bool sketch_is_dense(struct loom_span sketch) { return sketch.at[4] == DENSE; }
+bool sketch_is_dense(struct loom_slice sketch) { return sketch.data[4] == DENSE; }
 
-bool sketch_has_valid_header(struct loom_span bytes)
+bool sketch_has_valid_header(struct loom_slice bytes)
 {
-    if (bytes.bytes < SKETCH_HEAD_BYTES || memcmp(bytes.at, "HYLL", 4) != 0) return false;
-    return sketch_is_dense(bytes) ? bytes.bytes == SKETCH_DENSE_BYTES : bytes.at[4] == SPARSE;
+    if (bytes.len < SKETCH_HEAD_BYTES || memcmp(bytes.data, "HYLL", 4) != 0) return false;
+    return sketch_is_dense(bytes) ? bytes.len == SKETCH_DENSE_BYTES : bytes.data[4] == SPARSE;
 }
 
 static void begin_sketch(struct sketch *sketch, char form)
 {
-    memcpy(sketch->at, sketch_empty.at, SKETCH_HEAD_BYTES);
+    memcpy(sketch->at, sketch_empty.data, SKETCH_HEAD_BYTES);
     sketch->at[4] = form;
     sketch->bytes = SKETCH_HEAD_BYTES;
 }
@@ -86,15 +86,15 @@ static void dense_set(char *sketch, uint32_t index, uint8_t value)
     memcpy(sketch + SKETCH_HEAD_BYTES + index / 4 * 3, &four, 3);
 }
 
-static void dense_add(struct loom_span sketch, const struct register_update *updates, size_t n,
+static void dense_add(struct loom_slice sketch, const struct register_update *updates, size_t n,
                       struct sketch *ret)
 {
     ret->bytes = 0;
     for (size_t i = 0; i < n; i++) {
-        if (dense_get(ret->bytes ? ret->at : sketch.at, updates[i].index) >= updates[i].value)
+        if (dense_get(ret->bytes ? ret->at : sketch.data, updates[i].index) >= updates[i].value)
             continue;
         if (ret->bytes == 0) {
-            memcpy(ret->at, sketch.at, ret->bytes = SKETCH_DENSE_BYTES);
+            memcpy(ret->at, sketch.data, ret->bytes = SKETCH_DENSE_BYTES);
             ret->at[SKETCH_HEAD_BYTES - 1] |= (char)0x80;
         }
         dense_set(ret->at, updates[i].index, updates[i].value);
@@ -111,23 +111,23 @@ struct run {
 /* next_run() decodes the next run of a sparse sketch. Start with a zeroed run and *offset =
  * SKETCH_HEAD_BYTES. It returns false at the end or at invalid data, and runs_were_valid() then
  * distinguishes the two. */
-static bool next_run(struct loom_span sketch, size_t *offset, struct run *run)
+static bool next_run(struct loom_slice sketch, size_t *offset, struct run *run)
 {
     run->first += run->n;
-    if (*offset >= sketch.bytes) return false;
-    unsigned code = (uint8_t)sketch.at[*offset], bytes = code >> 6 == 1 ? 2 : 1;
-    if (bytes > sketch.bytes - *offset) return false;
+    if (*offset >= sketch.len) return false;
+    unsigned code = (uint8_t)sketch.data[*offset], bytes = code >> 6 == 1 ? 2 : 1;
+    if (bytes > sketch.len - *offset) return false;
     run->value = code & 128 ? (code >> 2 & 31) + 1 : 0;
     run->n = code & 128 ? code & 3 : code & 63;
-    if (bytes == 2) run->n = run->n << 8 | (uint8_t)sketch.at[*offset + 1];
+    if (bytes == 2) run->n = run->n << 8 | (uint8_t)sketch.data[*offset + 1];
     if (run->first + ++run->n > SKETCH_REGISTERS) return false;
     *offset += bytes;
     return true;
 }
 
-static bool runs_were_valid(struct loom_span sketch, size_t offset, const struct run *last)
+static bool runs_were_valid(struct loom_slice sketch, size_t offset, const struct run *last)
 {
-    return offset == sketch.bytes && last->first == SKETCH_REGISTERS;
+    return offset == sketch.len && last->first == SKETCH_REGISTERS;
 }
 
 /* A writer for the sparse encoding, which merges adjacent runs of equal value. Once the output
@@ -170,7 +170,7 @@ static int compare_updates(const void *a, const void *b)
     return x->index != y->index ? x->index - y->index : y->value - x->value;
 }
 
-static bool sparse_add(struct loom_span sketch, const struct register_update *updates, size_t n,
+static bool sparse_add(struct loom_slice sketch, const struct register_update *updates, size_t n,
                        struct sketch *ret)
 {
     struct run_writer w = {.to = ret};
@@ -198,14 +198,14 @@ static bool sparse_add(struct loom_span sketch, const struct register_update *up
 
 /* ---- both encodings ------------------------------------------------------------------------- */
 
-bool sketch_merge(struct loom_span sketch, uint8_t registers[SKETCH_REGISTERS])
+bool sketch_merge(struct loom_slice sketch, uint8_t registers[SKETCH_REGISTERS])
 {
     struct run run = {0};
     size_t offset = SKETCH_HEAD_BYTES;
 
     if (sketch_is_dense(sketch)) {
         for (uint32_t i = 0; i < SKETCH_REGISTERS; i += 4)
-            for (uint32_t k = i, four = dense_four(sketch.at, i); k < i + 4; k++, four >>= 6)
+            for (uint32_t k = i, four = dense_four(sketch.data, i); k < i + 4; k++, four >>= 6)
                 registers[k] = registers[k] > (four & 63) ? registers[k] : four & 63;
         return true;
     }
@@ -231,7 +231,7 @@ void sketch_write(const uint8_t registers[SKETCH_REGISTERS], bool may_be_sparse,
     ret->bytes = SKETCH_DENSE_BYTES;
 }
 
-bool sketch_add(struct loom_span sketch, struct register_update *updates, size_t n,
+bool sketch_add(struct loom_slice sketch, struct register_update *updates, size_t n,
                 struct sketch *ret)
 {
     if (sketch_is_dense(sketch)) {
@@ -301,17 +301,17 @@ uint64_t sketch_count_registers(const uint8_t registers[SKETCH_REGISTERS])
     return estimate(histogram);
 }
 
-bool hll_count(struct loom_span sketch, uint64_t *ret)
+bool hll_count(struct loom_slice sketch, uint64_t *ret)
 {
     uint32_t histogram[64] = {0};
     struct run run = {0};
     size_t offset = SKETCH_HEAD_BYTES;
 
-    *ret = load(sketch.at + 8, 8);
+    *ret = load(sketch.data + 8, 8);
     if (*ret >> 63 == 0) return true;
     if (sketch_is_dense(sketch)) {
         for (uint32_t i = 0; i < SKETCH_REGISTERS; i += 4)
-            for (uint32_t k = 0, four = dense_four(sketch.at, i); k < 4; k++, four >>= 6)
+            for (uint32_t k = 0, four = dense_four(sketch.data, i); k < 4; k++, four >>= 6)
                 histogram[four & 63]++;
     } else {
         while (next_run(sketch, &offset, &run)) histogram[run.value] += run.n;

@@ -24,7 +24,7 @@ struct register_update {
     uint16_t index;
     uint8_t value;
 };
-struct register_update sketch_update_for(struct loom_span element);
+struct register_update sketch_update_for(struct loom_slice element);
 
 /* An output buffer for a sketch. */
 struct sketch {
@@ -32,18 +32,18 @@ struct sketch {
     char at[SKETCH_DENSE_BYTES];
 };
 
-extern const struct loom_span sketch_empty;
+extern const struct loom_slice sketch_empty;
 /* sketch_has_valid_header() checks the header and the size of a string. Every sketch that is passed
  * to the functions below must have passed this check. */
-bool sketch_has_valid_header(struct loom_span bytes);
-bool sketch_is_dense(struct loom_span sketch);
+bool sketch_has_valid_header(struct loom_slice bytes);
+bool sketch_is_dense(struct loom_slice sketch);
 
 /* sketch_add() applies n register updates to a sketch, and writes the result to *ret. It may
  * reorder the updates. ret->bytes is 0 if no register changes. */
-bool sketch_add(struct loom_span sketch, struct register_update *updates, size_t n,
+bool sketch_add(struct loom_slice sketch, struct register_update *updates, size_t n,
                 struct sketch *ret);
 /* sketch_merge() raises each of the registers to at least its value in the sketch. */
-bool sketch_merge(struct loom_span sketch, uint8_t registers[SKETCH_REGISTERS]);
+bool sketch_merge(struct loom_slice sketch, uint8_t registers[SKETCH_REGISTERS]);
 /* sketch_write() encodes registers as a sketch. It uses the sparse encoding if may_be_sparse is
  * true and the result is small enough. */
 void sketch_write(const uint8_t registers[SKETCH_REGISTERS], bool may_be_sparse,
@@ -51,7 +51,7 @@ void sketch_write(const uint8_t registers[SKETCH_REGISTERS], bool may_be_sparse,
 
 /* hll_count() stores the estimated cardinality in *ret. It uses the sketch's cached count unless
  * that is stale. */
-bool hll_count(struct loom_span sketch, uint64_t *ret);
+bool hll_count(struct loom_slice sketch, uint64_t *ret);
 uint64_t sketch_count_registers(const uint8_t registers[SKETCH_REGISTERS]);
 
 #endif

@@ -57,7 +57,7 @@ static void run_lrange(struct loom_call *call)
 
     if (n < 0) return;
     loom_reply_array(call, (uint64_t)n);
-    for (collection_seek(&list, 0, first, &at); n > 0 && !loom_reply_full(call);
+    for (collection_seek(&list, 0, first, &at); n > 0 && !loom_reply_is_full(call);
          n--, cursor_next(&at))
         list_reply_element(call, &at);
 }
@@ -138,7 +138,7 @@ static void run_ltrim(struct loom_call *call)
     bool exists = list_length(&list) > 0;
 
     if (keep_range(&list, first, (uint64_t)n) != 0) return;
-    if (exists) loom_notify(call, 0, LOOM_EVENT_LIST, "ltrim");
+    if (exists) loom_key_notify(call, 0, LOOM_EVENT_LIST, "ltrim");
     loom_reply_ok(call);
 }
 
@@ -173,7 +173,7 @@ static int parse_lpos(struct loom_call *call, struct lpos *ret)
 
     *ret = (struct lpos){1, -1, 0};
     for (uint32_t i = 3; i < call->argc && rc == 0; i += 2) {
-        struct loom_span word = i + 1 < call->argc ? call->argv[i] : span_of("", 0);
+        struct loom_slice word = i + 1 < call->argc ? call->argv[i] : span_of("", 0);
 
         if (span_is(word, "rank"))
             rc = argument_range(call, i + 1, -INT64_MAX, INT64_MAX, NULL, &ret->rank);
@@ -203,21 +203,21 @@ static void run_lpos(struct loom_call *call)
     int64_t skip = (backwards ? -lpos.rank : lpos.rank) - 1, found = 0;
     int64_t wanted = !array ? 1 : lpos.count ? lpos.count : INT64_MAX;
     int64_t left = lpos.most_compared ? lpos.most_compared : INT64_MAX;
-    size_t deferred = array ? loom_reply_later(call) : 0;
+    size_t deferred = array ? loom_reply_defer_len(call) : 0;
     seek_index(&list, backwards ? -1 : 0, &at);
     for (; at.valid && left > 0 && found < wanted; left--, advance(&at, backwards)) {
         if (!span_equal(at.element.value, call->argv[2]) || skip-- > 0) continue;
         loom_reply_int(call, (int64_t)at.rank);
         found++;
     }
-    if (array) loom_reply_end(call, deferred, LOOM_ARRAY, (uint64_t)found);
+    if (array) loom_reply_set_len(call, deferred, LOOM_REPLY_ARRAY, (uint64_t)found);
     else if (found == 0) loom_reply_null(call);
 }
 
 /* clang-format off */
 const struct loom_command list_index_defs[] = {
     {"llen", run_llen, 2, LOOM_CMD_FAST, READS, "1.0.0", "key", "Counts the elements of a list.",
-     LOOM_USES(LOOM_USE_METADATA)},
+     LOOM_PERMS(LOOM_PERM_METADATA)},
     {"lindex", run_lindex, 3, 0, READS, "1.0.0", "key index",
      "Returns the element at an index of a list.", LOOM_ACL_DEFAULT},
     {"lrange", run_lrange, 4, 0, READS, "1.0.0", "key start stop",
@@ -226,15 +226,15 @@ const struct loom_command list_index_defs[] = {
      "key element [RANK rank] [COUNT num-matches] [MAXLEN len]",
      "Returns the indexes at which an element occurs in a list.", LOOM_ACL_DEFAULT},
     {"lset", run_lset, 4, LOOM_CMD_GROWS, UPDATES, "1.0.0", "key index element",
-     "Replaces the element at an index of a list.", LOOM_USES(LOOM_USE_WRITE)},
+     "Replaces the element at an index of a list.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"linsert", run_linsert, 5, LOOM_CMD_GROWS, UPDATES, "2.2.0", "key BEFORE|AFTER pivot element",
      "Inserts an element next to the first occurrence of a pivot element in a list.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"ltrim", run_ltrim, 4, 0, UPDATES, "1.0.0", "key start stop",
      "Keeps only the elements of a list between two indexes, inclusive.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"lrem", run_lrem, 4, 0, UPDATES, "1.0.0", "key count element",
-     "Removes occurrences of an element from a list.", LOOM_USES(LOOM_USE_WRITE)},
+     "Removes occurrences of an element from a list.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {0},
 };
 /* clang-format on */

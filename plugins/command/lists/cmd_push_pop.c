@@ -120,12 +120,12 @@ static void pop_first(struct loom_call *call, uint32_t first_key, enum end end, 
     struct collection list;
 
     for (uint32_t key = 0; key < call->n_keys; key++) {
-        struct loom_span name = call->argv[first_key + key];
+        struct loom_slice name = call->argv[first_key + key];
 
         if (list_open(&list, call, key) != 0) return;
         if (list_length(&list) == 0) continue;
         loom_reply_array(call, 2);
-        loom_reply_bulk(call, name.at, name.bytes);
+        loom_reply_bulk(call, name.data, name.len);
         if (count == 0) pop_one(&list, end);
         else pop_array(&list, end, count);
         return;
@@ -136,7 +136,7 @@ static void pop_first(struct loom_call *call, uint32_t first_key, enum end end, 
 
 static void pop_or_wait(struct loom_call *call, enum end end)
 {
-    struct loom_wait wait = {.line = WAIT_QUEUE};
+    struct loom_wait wait = {.queue_id = WAIT_QUEUE};
 
     if (argument_timeout(call, call->argc - 1, true, &wait.timeout_ms) == 0)
         pop_first(call, 1, end, 0, &wait);
@@ -147,7 +147,7 @@ static void run_brpop(struct loom_call *call) { pop_or_wait(call, RIGHT); }
 
 static void pop_many(struct loom_call *call, bool blocks)
 {
-    struct loom_wait wait = {.line = WAIT_QUEUE};
+    struct loom_wait wait = {.queue_id = WAIT_QUEUE};
     uint32_t count_at = blocks ? 2 : 1;
     int64_t count;
     bool right;
@@ -164,14 +164,14 @@ static void run_blmpop(struct loom_call *call) { pop_many(call, true); }
 
 static void rotate(struct collection *list, struct cursor *at, enum end from, enum end to)
 {
-    size_t bytes = at->element.value.bytes;
-    char *copy = loom_scratch(list->call, bytes + 1);
+    size_t bytes = at->element.value.len;
+    char *copy = loom_temp_alloc(list->call, bytes + 1);
 
     if (copy == NULL || cursor_prepare_removal(at) != 0) return;
-    struct element element = {.value = {memcpy(copy, at->element.value.at, bytes), bytes}};
+    struct element element = {.value = {memcpy(copy, at->element.value.data, bytes), bytes}};
     seek_end(list, to, 0, at);
     if (cursor_insert(at, &element) != 0) return;
-    loom_notify(list->call, 1, LOOM_EVENT_LIST, pushed[to]);
+    loom_key_notify(list->call, 1, LOOM_EVENT_LIST, pushed[to]);
     remove_end(list, from, 1);
 }
 
@@ -206,7 +206,7 @@ static void move(struct loom_call *call, enum end from, enum end to, const struc
 
 static void move_or_wait(struct loom_call *call, enum end from, enum end to)
 {
-    struct loom_wait wait = {.line = WAIT_QUEUE, .n_keys = 1};
+    struct loom_wait wait = {.queue_id = WAIT_QUEUE, .n_keys = 1};
 
     if (argument_timeout(call, call->argc - 1, true, &wait.timeout_ms) == 0)
         move(call, from, to, &wait);
@@ -236,49 +236,49 @@ static void run_blmove(struct loom_call *call)
 /* clang-format off */
 const struct loom_command list_push_pop_defs[] = {
     {"lpush", run_lpush, -3, PUSHES, UPDATES, "1.0.0", "key element [element ...]",
-     "Adds elements at the head of a list.", LOOM_USES(LOOM_USE_WRITE)},
+     "Adds elements at the head of a list.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"rpush", run_rpush, -3, PUSHES, UPDATES, "1.0.0", "key element [element ...]",
-     "Adds elements at the tail of a list.", LOOM_USES(LOOM_USE_WRITE)},
+     "Adds elements at the tail of a list.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"lpushx", run_lpushx, -3, PUSHES, UPDATES, "2.2.0", "key element [element ...]",
      "Adds elements at the head of a list, but only if the list exists.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"rpushx", run_rpushx, -3, PUSHES, UPDATES, "2.2.0", "key element [element ...]",
      "Adds elements at the tail of a list, but only if the list exists.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"lpop", run_lpop, -2, LOOM_CMD_FAST, UPDATES, "1.0.0", "key [count]",
      "Removes and returns elements from the head of a list.", LOOM_ACL_DEFAULT},
     {"rpop", run_rpop, -2, LOOM_CMD_FAST, UPDATES, "1.0.0", "key [count]",
      "Removes and returns elements from the tail of a list.", LOOM_ACL_DEFAULT},
-    {"blpop", run_blpop, -3, LOOM_CMD_BLOCKS, {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, "2.0.0",
+    {"blpop", run_blpop, -3, LOOM_CMD_BLOCKING, {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, "2.0.0",
      "key [key ...] timeout",
      "Pops the head of the first non-empty list, blocking while all lists are empty.",
      LOOM_ACL_DEFAULT},
-    {"brpop", run_brpop, -3, LOOM_CMD_BLOCKS, {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, "2.0.0",
+    {"brpop", run_brpop, -3, LOOM_CMD_BLOCKING, {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, "2.0.0",
      "key [key ...] timeout",
      "Pops the tail of the first non-empty list, blocking while all lists are empty.",
      LOOM_ACL_DEFAULT},
     {"lmpop", run_lmpop, -4, 0, {LOOM_KEYS_COUNTED(LOOM_KEY_UPDATE, 1)}, "7.0.0",
      "numkeys key [key ...] LEFT|RIGHT [COUNT count]",
      "Removes and returns elements from one end of the first non-empty list.", LOOM_ACL_DEFAULT},
-    {"blmpop", run_blmpop, -5, LOOM_CMD_BLOCKS, {LOOM_KEYS_COUNTED(LOOM_KEY_UPDATE, 2)}, "7.0.0",
+    {"blmpop", run_blmpop, -5, LOOM_CMD_BLOCKING, {LOOM_KEYS_COUNTED(LOOM_KEY_UPDATE, 2)}, "7.0.0",
      "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]",
      "Pops elements from the first non-empty list, blocking while all lists are empty.",
      LOOM_ACL_DEFAULT},
     {"rpoplpush", run_rpoplpush, 3, LOOM_CMD_GROWS, UPDATES_TWO, "1.2.0", "source destination",
      "Moves the last element of a list to the head of another list.",
-     LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)},
-    {"brpoplpush", run_brpoplpush, 4, LOOM_CMD_GROWS | LOOM_CMD_BLOCKS, UPDATES_TWO, "2.2.0",
+     LOOM_PERMS_BY_KEY(LOOM_PERM_READ_WRITE, LOOM_PERM_WRITE)},
+    {"brpoplpush", run_brpoplpush, 4, LOOM_CMD_GROWS | LOOM_CMD_BLOCKING, UPDATES_TWO, "2.2.0",
      "source destination timeout",
      "Works like RPOPLPUSH, but blocks while the source list is empty.",
-     LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)},
+     LOOM_PERMS_BY_KEY(LOOM_PERM_READ_WRITE, LOOM_PERM_WRITE)},
     {"lmove", run_lmove, 5, LOOM_CMD_GROWS, UPDATES_TWO, "6.2.0",
      "source destination LEFT|RIGHT LEFT|RIGHT",
      "Moves an element from either end of a list to either end of another list.",
-     LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)},
-    {"blmove", run_blmove, 6, LOOM_CMD_GROWS | LOOM_CMD_BLOCKS, UPDATES_TWO, "6.2.0",
+     LOOM_PERMS_BY_KEY(LOOM_PERM_READ_WRITE, LOOM_PERM_WRITE)},
+    {"blmove", run_blmove, 6, LOOM_CMD_GROWS | LOOM_CMD_BLOCKING, UPDATES_TWO, "6.2.0",
      "source destination LEFT|RIGHT LEFT|RIGHT timeout",
      "Moves an element between the ends of two lists, blocking while the source is empty.",
-     LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)},
+     LOOM_PERMS_BY_KEY(LOOM_PERM_READ_WRITE, LOOM_PERM_WRITE)},
     {0},
 };
 /* clang-format on */

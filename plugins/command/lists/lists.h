@@ -21,7 +21,7 @@ static inline uint64_t list_length(const struct collection *list)
 
 static inline void list_reply_element(struct loom_call *call, const struct cursor *at)
 {
-    loom_reply_bulk(call, at->element.value.at, at->element.value.bytes);
+    loom_reply_bulk(call, at->element.value.data, at->element.value.len);
 }
 
 #endif

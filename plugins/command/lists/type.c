@@ -27,7 +27,7 @@ static int list_dump(struct loom_call *call, struct loom_writer *to)
     return 1;
 }
 
-static void restore_element(struct collection *list, struct rdb_reader *r, struct loom_span value)
+static void restore_element(struct collection *list, struct rdb_reader *r, struct loom_slice value)
 {
     if (r->rc == 0) r->rc = collection_append(list, 0, &(struct element){.value = value});
 }
@@ -36,7 +36,7 @@ static void restore_items(struct collection *list, struct rdb_reader *r, enum rd
 {
     char digits[SPAN_DIGITS_BYTES];
     struct rdb_items items;
-    struct loom_span value;
+    struct loom_slice value;
 
     rdb_items_begin(&items, r, kind);
     while (rdb_items_next(&items, digits, &value)) restore_element(list, r, value);
@@ -53,7 +53,7 @@ static void restore_nodes(struct collection *list, struct rdb_reader *r, bool li
     }
 }
 
-static int list_restore(struct loom_call *call, struct loom_span rdb)
+static int list_restore(struct loom_call *call, struct loom_slice rdb)
 {
     struct rdb_reader r = {call, rdb, 0};
     struct collection list;

@@ -32,11 +32,11 @@ static int api_pcall(lua_State *lua)
     return 1;
 }
 
-bool api_sha1(struct loom_span text, char ret[API_SHA1_BYTES])
+bool api_sha1(struct loom_slice text, char ret[API_SHA1_BYTES])
 {
     unsigned char digest[SHA_DIGEST_LENGTH];
 
-    if (SHA1((const unsigned char *)text.at, text.bytes, digest) == NULL) return false;
+    if (SHA1((const unsigned char *)text.data, text.len, digest) == NULL) return false;
     for (size_t i = 0; i < sizeof digest; i++) snprintf(ret + 2 * i, 3, "%02x", digest[i]);
     return true;
 }
@@ -45,10 +45,10 @@ static int api_sha1hex(lua_State *lua)
 {
     struct engine *e = engine_of(lua);
     char sha[API_SHA1_BYTES];
-    struct loom_span text;
+    struct loom_slice text;
 
     if (lua_gettop(lua) != 1) return api_raise(lua, "wrong number of arguments");
-    text.at = lua_tolstring(lua, 1, &text.bytes);
+    text.data = lua_tolstring(lua, 1, &text.len);
     if (!api_sha1(text, sha)) engine_abort(e, ENGINE_NOMEM);
     lua_pushstring(lua, sha);
     return 1;
@@ -143,7 +143,7 @@ static int api_acl_check_cmd(lua_State *lua)
 
     if (lua_gettop(lua) == 0)
         return api_raise(lua, "Please specify at least one argument for this call");
-    if (!script->knows(script, library_string(lua, 1)))
+    if (!script->command_exists(script, library_string(lua, 1)))
         return api_raise(lua, "Invalid command passed to server.acl_check_cmd()");
     lua_pushboolean(lua, dispatch_would_allow(lua));
     return 1;

@@ -106,9 +106,9 @@ static void rewrite_mark(struct rewriter *r)
 }
 
 /* rewrite() writes the rewritten code to the engine's text buffer. */
-static void rewrite(struct engine *e, struct loom_span code)
+static void rewrite(struct engine *e, struct loom_slice code)
 {
-    struct rewriter r = {e, code.at, code.at + code.bytes, .copied = code.at};
+    struct rewriter r = {e, code.data, code.data + code.len, .copied = code.data};
 
     while (r.at < r.end) {
         engine_check(e);
@@ -122,12 +122,12 @@ static void rewrite(struct engine *e, struct loom_span code)
 
 static const char *compile_read(lua_State *lua, void *arg, size_t *ret_bytes)
 {
-    struct loom_span *rest = arg;
-    const char *at = rest->at;
+    struct loom_slice *rest = arg;
+    const char *at = rest->data;
 
     engine_check(engine_of(lua));
-    *ret_bytes = rest->bytes < READ_BYTES ? rest->bytes : READ_BYTES;
-    *rest = span_of(at + *ret_bytes, rest->bytes - *ret_bytes);
+    *ret_bytes = rest->len < READ_BYTES ? rest->len : READ_BYTES;
+    *rest = span_of(at + *ret_bytes, rest->len - *ret_bytes);
     return at;
 }
 
@@ -141,16 +141,16 @@ static void compile_refuse_ffi(lua_State *lua)
     lua_pop(lua, 2);
 }
 
-int compile_text(lua_State *lua, struct loom_span code, const char *name)
+int compile_text(lua_State *lua, struct loom_slice code, const char *name)
 {
-    if (code.bytes > 0 && code.at[0] == LUA_SIGNATURE[0]) {
+    if (code.len > 0 && code.data[0] == LUA_SIGNATURE[0]) {
         lua_pushliteral(lua, "compiled code is not accepted");
         return LUA_ERRSYNTAX;
     }
     struct engine *e = engine_text_begin(lua);
 
     rewrite(e, code);
-    struct loom_span rest = span_of(e->text.bytes > 0 ? e->text.at : "", e->text.bytes);
+    struct loom_slice rest = span_of(e->text.bytes > 0 ? e->text.at : "", e->text.bytes);
     /* The mode "t" also refuses bytecode that follows a byte order mark or a "#" line. */
     const int rc = lua_loadx(lua, compile_read, &rest, name, "t");
 

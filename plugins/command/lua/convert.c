@@ -16,55 +16,55 @@ void convert_wrap(lua_State *lua, const char *name)
     lua_setfield(lua, -2, name);
 }
 
-static void convert_push(lua_State *lua, struct loom_span text, const char *wrapper)
+static void convert_push(lua_State *lua, struct loom_slice text, const char *wrapper)
 {
-    lua_pushlstring(lua, text.at, text.bytes);
+    lua_pushlstring(lua, text.data, text.len);
     if (wrapper != NULL) convert_wrap(lua, wrapper);
 }
 
-static void convert_from_many(lua_State *lua, struct loom_span *reply, enum loom_reply kind, int n)
+static void convert_from_many(lua_State *lua, struct loom_slice *reply, enum loom_reply kind, int n)
 {
     luaL_checkstack(lua, 8, "a reply is nested too deeply");
-    lua_createtable(lua, kind == LOOM_ARRAY ? n : 0, 0);
+    lua_createtable(lua, kind == LOOM_REPLY_ARRAY ? n : 0, 0);
     for (int i = 1; i <= n; i++) {
         convert_from_reply(lua, reply);
-        if (kind == LOOM_MAP) convert_from_reply(lua, reply);
-        if (kind == LOOM_SET) lua_pushboolean(lua, true);
-        if (kind == LOOM_ARRAY) lua_rawseti(lua, -2, i);
+        if (kind == LOOM_REPLY_MAP) convert_from_reply(lua, reply);
+        if (kind == LOOM_REPLY_SET) lua_pushboolean(lua, true);
+        if (kind == LOOM_REPLY_ARRAY) lua_rawseti(lua, -2, i);
         else lua_rawset(lua, -3);
     }
-    if (kind != LOOM_ARRAY) convert_wrap(lua, kind == LOOM_MAP ? "map" : "set");
+    if (kind != LOOM_REPLY_ARRAY) convert_wrap(lua, kind == LOOM_REPLY_MAP ? "map" : "set");
 }
 
-static void convert_from_verbatim(lua_State *lua, struct loom_span text)
+static void convert_from_verbatim(lua_State *lua, struct loom_slice text)
 {
-    convert_push(lua, span_of(text.at + KIND_BYTES, text.bytes - KIND_BYTES), "string");
-    convert_push(lua, span_of(text.at, KIND_BYTES - 1), NULL);
+    convert_push(lua, span_of(text.data + KIND_BYTES, text.len - KIND_BYTES), "string");
+    convert_push(lua, span_of(text.data, KIND_BYTES - 1), NULL);
     lua_setfield(lua, -2, "format");
     convert_wrap(lua, "verbatim_string");
 }
 
-void convert_from_reply(lua_State *lua, struct loom_span *reply)
+void convert_from_reply(lua_State *lua, struct loom_slice *reply)
 {
     struct engine *engine = engine_of(lua);
-    struct loom_element e;
+    struct loom_reply_item e;
 
     engine_check(engine);
-    engine->run.script->take(reply, &e);
+    engine->run.script->next_item(reply, &e);
     switch (e.kind) {
-    case LOOM_INT: lua_pushnumber(lua, (double)e.n); break;
-    case LOOM_BULK: convert_push(lua, e.text, NULL); break;
-    case LOOM_VERBATIM: convert_from_verbatim(lua, e.text); break;
-    case LOOM_STATUS: convert_push(lua, e.text, "ok"); break;
-    case LOOM_SIMPLE_ERROR: convert_push(lua, e.text, "err"); break;
-    case LOOM_BIG_NUMBER: convert_push(lua, e.text, "big_number"); break;
-    case LOOM_BOOL: lua_pushboolean(lua, e.n != 0); break;
-    case LOOM_NULL:
+    case LOOM_REPLY_INT: lua_pushnumber(lua, (double)e.n); break;
+    case LOOM_REPLY_BULK: convert_push(lua, e.text, NULL); break;
+    case LOOM_REPLY_VERBATIM: convert_from_verbatim(lua, e.text); break;
+    case LOOM_REPLY_STATUS: convert_push(lua, e.text, "ok"); break;
+    case LOOM_REPLY_SIMPLE_ERROR: convert_push(lua, e.text, "err"); break;
+    case LOOM_REPLY_BIG_NUMBER: convert_push(lua, e.text, "big_number"); break;
+    case LOOM_REPLY_BOOL: lua_pushboolean(lua, e.n != 0); break;
+    case LOOM_REPLY_NULL:
         if (e.n < 0) lua_pushboolean(lua, false);
         else lua_pushnil(lua);
         break;
-    case LOOM_DIGITS:
-        lua_pushnumber(lua, strtod(e.text.at, NULL)); /* The CR after the text ends the number. */
+    case LOOM_REPLY_DOUBLE:
+        lua_pushnumber(lua, strtod(e.text.data, NULL)); /* The CR after the text ends the number. */
         convert_wrap(lua, "double");
         break;
     default: convert_from_many(lua, reply, e.kind, (int)e.n);
@@ -85,13 +85,13 @@ bool convert_field(lua_State *lua, const char *name, int type)
 
 void convert_line(lua_State *lua, enum loom_reply kind)
 {
-    const struct loom_span text = library_string(lua, -1);
+    const struct loom_slice text = library_string(lua, -1);
     struct engine *e = engine_text_begin(lua);
-    char *line = engine_text_extend(e, text.bytes);
+    char *line = engine_text_extend(e, text.len);
 
-    for (size_t i = 0; i < text.bytes; i++)
-        line[i] = text.at[i] == '\r' || text.at[i] == '\n' ? ' ' : text.at[i];
-    e->run.call->host->reply_bytes(e->run.call, kind, line, text.bytes);
+    for (size_t i = 0; i < text.len; i++)
+        line[i] = text.data[i] == '\r' || text.data[i] == '\n' ? ' ' : text.data[i];
+    e->run.call->host->reply_bytes(e->run.call, kind, line, text.len);
     lua_pop(lua, 1);
 }
 
@@ -128,13 +128,13 @@ static bool convert_verbatim(lua_State *lua, struct loom_call *call)
         is = convert_field(lua, "string", LUA_TSTRING);
     }
     if (is) {
-        const struct loom_span text = library_string(lua, -1);
-        char *all = engine_text_extend(engine_text_begin(lua), KIND_BYTES + text.bytes);
+        const struct loom_slice text = library_string(lua, -1);
+        char *all = engine_text_extend(engine_text_begin(lua), KIND_BYTES + text.len);
 
         memcpy(all, kind, KIND_BYTES - 1);
         all[KIND_BYTES - 1] = ':';
-        memcpy(all + KIND_BYTES, text.at, text.bytes);
-        call->host->reply_bytes(call, LOOM_VERBATIM, all, KIND_BYTES + text.bytes);
+        memcpy(all + KIND_BYTES, text.data, text.len);
+        call->host->reply_bytes(call, LOOM_REPLY_VERBATIM, all, KIND_BYTES + text.len);
     }
     lua_settop(lua, top);
     return is;
@@ -160,16 +160,16 @@ static void convert_table(lua_State *lua, struct loom_call *call, int depth)
     if (depth > ENGINE_DEPTH_MAX || !lua_checkstack(lua, 8)) {
         static const char error[] = "ERR reached lua stack limit";
 
-        call->host->reply_bytes(call, LOOM_SIMPLE_ERROR, error, sizeof error - 1);
+        call->host->reply_bytes(call, LOOM_REPLY_SIMPLE_ERROR, error, sizeof error - 1);
     } else if (convert_field(lua, "err", LUA_TSTRING)) {
-        convert_line(lua, LOOM_SIMPLE_ERROR);
+        convert_line(lua, LOOM_REPLY_SIMPLE_ERROR);
     } else if (convert_field(lua, "ok", LUA_TSTRING)) {
-        convert_line(lua, LOOM_STATUS);
+        convert_line(lua, LOOM_REPLY_STATUS);
     } else if (convert_field(lua, "double", LUA_TNUMBER)) {
         loom_reply_double(call, lua_tonumber(lua, -1));
         lua_pop(lua, 1);
     } else if (convert_field(lua, "big_number", LUA_TSTRING)) {
-        convert_line(lua, LOOM_BIG_NUMBER);
+        convert_line(lua, LOOM_REPLY_BIG_NUMBER);
     } else if (convert_field(lua, "map", LUA_TTABLE)) {
         convert_members(lua, call, depth, true);
     } else if (convert_field(lua, "set", LUA_TTABLE)) {
@@ -182,13 +182,13 @@ static void convert_table(lua_State *lua, struct loom_call *call, int depth)
 static void convert_value(lua_State *lua, struct loom_call *call, int depth)
 {
     struct engine *e = engine_of(lua);
-    struct loom_span text;
+    struct loom_slice text;
 
     engine_check(e);
-    switch (loom_reply_full(call) ? LUA_TNONE : lua_type(lua, -1)) {
+    switch (loom_reply_is_full(call) ? LUA_TNONE : lua_type(lua, -1)) {
     case LUA_TSTRING:
         text = library_string(lua, -1);
-        loom_reply_bulk(call, text.at, text.bytes);
+        loom_reply_bulk(call, text.data, text.len);
         break;
     case LUA_TNUMBER: loom_reply_int(call, library_integer(lua_tonumber(lua, -1))); break;
     case LUA_TBOOLEAN:

@@ -7,7 +7,7 @@
 
 /* convert_from_reply() pushes the value at the start of *reply onto the Lua stack, and advances
  * *reply past it. The input must be a complete reply from one of the server's own commands. */
-void convert_from_reply(lua_State *lua, struct loom_span *reply);
+void convert_from_reply(lua_State *lua, struct loom_slice *reply);
 /* convert_wrap() replaces the value on top of the stack with the table {name = value}. */
 void convert_wrap(lua_State *lua, const char *name);
 

@@ -18,9 +18,9 @@ static void dispatch_push_digits(lua_State *lua, double x)
     if (x != x) {
         lua_pushliteral(lua, "nan");
     } else if (fabs(x) < 0x1p62 && x == (double)(int64_t)x) {
-        const struct loom_span digits = span_from_int(text, (int64_t)x);
+        const struct loom_slice digits = span_from_int(text, (int64_t)x);
 
-        lua_pushlstring(lua, digits.at, digits.bytes);
+        lua_pushlstring(lua, digits.data, digits.len);
     } else {
         for (int n_digits = 15; n_digits <= 17; n_digits++) {
             snprintf(text, sizeof text, "%.*g", n_digits, x);
@@ -43,8 +43,8 @@ static const char *dispatch_parse(lua_State *lua, struct engine *e, uint32_t *re
             dispatch_push_digits(lua, lua_tonumber(lua, i));
             lua_replace(lua, i);
         }
-        e->argv[i - 1].at = lua_tolstring(lua, i, &e->argv[i - 1].bytes);
-        if (e->argv[i - 1].at == NULL) return "Command arguments must be strings or integers";
+        e->argv[i - 1].data = lua_tolstring(lua, i, &e->argv[i - 1].len);
+        if (e->argv[i - 1].data == NULL) return "Command arguments must be strings or integers";
     }
     *ret_argc = (uint32_t)n;
     return NULL;
@@ -57,7 +57,7 @@ bool dispatch_would_allow(lua_State *lua)
 
     if (!e->run.script->is_restricted) return true;
     dispatch_parse(lua, e, &argc);
-    int rc = e->run.script->may_run(e->run.script, argc, e->argv);
+    int rc = e->run.script->acl_check(e->run.script, argc, e->argv);
 
     if (rc < 0) engine_abort(e, ENGINE_CANCELLED);
     return rc;
@@ -77,20 +77,20 @@ static void dispatch_push_refusal(lua_State *lua, const char *reason, bool is_de
 bool dispatch_command(lua_State *lua)
 {
     struct engine *e = engine_of(lua);
-    struct loom_span reply;
+    struct loom_slice reply;
     uint32_t argc;
 
     if (++e->run.n_commands % POLL_COMMANDS == 0) engine_poll(e);
     const char *error = dispatch_parse(lua, e, &argc);
     /* Call run() even if parsing failed, so that the host counts the failed call. */
-    int rc = e->run.script->run(e->run.script, argc, e->argv, e->run.resp3, &reply);
+    int rc = e->run.script->call(e->run.script, argc, e->argv, e->run.resp3, &reply);
 
     if (rc == LOOM_E_CANCELLED) engine_abort(e, ENGINE_CANCELLED);
     if (rc != 0) {
-        dispatch_push_refusal(lua, error != NULL ? error : reply.at, rc == LOOM_E_DENIED);
+        dispatch_push_refusal(lua, error != NULL ? error : reply.data, rc == LOOM_E_DENIED);
         return false;
     }
-    const bool good = *reply.at != LOOM_SIMPLE_ERROR;
+    const bool good = *reply.data != LOOM_REPLY_SIMPLE_ERROR;
 
     lua_settop(lua, 0);
     convert_from_reply(lua, &reply);

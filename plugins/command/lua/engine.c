@@ -84,13 +84,13 @@ static bool engine_keeps_state(const struct engine *e)
 
 /* engine_push_compiled() pushes the function for the source, and compiles it if it is not cached.
  * It returns false after an error reply. */
-static bool engine_push_compiled(struct engine *e, const struct loom_source *source)
+static bool engine_push_compiled(struct engine *e, const struct loom_script_code *source)
 {
-    const struct loom_span code = source->code;
+    const struct loom_slice code = source->code;
     const uint64_t hash = source->hash << 1 | source->is_library;
     uint32_t i = source->hash % ENGINE_SLOTS;
 
-    for (; e->compiled[i].code.at != NULL; i = (i + 1) % ENGINE_SLOTS) {
+    for (; e->compiled[i].code.data != NULL; i = (i + 1) % ENGINE_SLOTS) {
         if (e->compiled[i].hash != hash || !span_equal(code, e->compiled[i].code)) continue;
         lua_rawgeti(e->lua, ENGINE_COMPILED, (int)i + 1);
         return true;
@@ -101,14 +101,14 @@ static bool engine_push_compiled(struct engine *e, const struct loom_source *sou
                          lua_tostring(e->lua, -1));
         return false;
     }
-    char *copy = memcpy(engine_allocate(e, NULL, 0, code.bytes + 1), code.at, code.bytes);
+    char *copy = memcpy(engine_allocate(e, NULL, 0, code.len + 1), code.data, code.len);
 
     lua_pushvalue(e->lua, -1);
     lua_rawseti(e->lua, ENGINE_COMPILED, (int)i + 1);
-    e->compiled[i] = (struct compiled){hash, span_of(copy, code.bytes)};
+    e->compiled[i] = (struct compiled){hash, span_of(copy, code.len)};
     e->n_compiled++;
-    e->code_bytes += code.bytes;
-    __atomic_fetch_add(&all_code_bytes, code.bytes, __ATOMIC_RELAXED);
+    e->code_bytes += code.len;
+    __atomic_fetch_add(&all_code_bytes, code.len, __ATOMIC_RELAXED);
     return true;
 }
 
@@ -136,14 +136,14 @@ static bool engine_load_library(struct engine *e)
 /* engine_push_list() builds the table of keys or of arguments. For a function it stays on the stack
  * as an argument, and the global variable `name` is removed. For a script it becomes that
  * variable. */
-static void engine_push_list(struct engine *e, const char *name, const struct loom_span *all,
+static void engine_push_list(struct engine *e, const char *name, const struct loom_slice *all,
                              uint32_t n)
 {
     lua_State *lua = e->lua;
 
     lua_createtable(lua, (int)n, 0);
     for (uint32_t i = 0; i < n; i++) {
-        lua_pushlstring(lua, all[i].at, all[i].bytes);
+        lua_pushlstring(lua, all[i].data, all[i].len);
         lua_rawseti(lua, -2, (int)i + 1);
     }
     if (e->run.source->is_library) lua_pushnil(lua);
@@ -162,7 +162,7 @@ static void engine_reply_error(struct engine *e)
     bool has_code = convert_field(lua, "err", LUA_TSTRING);
 
     if (run->source->is_library)
-        snprintf(name, sizeof name, "%.*s", (int)run->call->argv[1].bytes, run->call->argv[1].at);
+        snprintf(name, sizeof name, "%.*s", (int)run->call->argv[1].len, run->call->argv[1].data);
     else if (!api_sha1(run->source->text, name)) name[0] = '\0';
     lua_pushstring(lua, has_code ? "" : "ERR ");
     if (lua_isstring(lua, -2)) lua_pushvalue(lua, -2);
@@ -170,12 +170,12 @@ static void engine_reply_error(struct engine *e)
     if (run->error_line == 0) lua_pushliteral(lua, "");
     else lua_pushfstring(lua, " script: %s, on @%s:%d.", name, run->error_source, run->error_line);
     lua_concat(lua, 3);
-    convert_line(lua, LOOM_SIMPLE_ERROR);
+    convert_line(lua, LOOM_REPLY_SIMPLE_ERROR);
 }
 
 static bool engine_evaluate(struct engine *e)
 {
-    const struct loom_source *source = e->run.source;
+    const struct loom_script_code *source = e->run.source;
 
     heap_allow(e->heap, e->run.memory_bytes);
     if (e->lua == NULL) engine_create_state(e);
@@ -255,7 +255,8 @@ static void engine_release(struct engine *e)
     pthread_mutex_unlock(&idle_lock);
 }
 
-static bool engine_use(struct loom_call *call, const struct loom_source *source, bool only_compiles)
+static bool engine_use(struct loom_call *call, const struct loom_script_code *source,
+                       bool only_compiles)
 {
     struct engine *e = engine_acquire(call->script->heap);
 
@@ -289,12 +290,12 @@ static bool engine_use(struct loom_call *call, const struct loom_source *source,
 
 /* ---- the language ---------------------------------------------------------------------------- */
 
-static bool engine_run(struct loom_call *call, const struct loom_source *source)
+static bool engine_run(struct loom_call *call, const struct loom_script_code *source)
 {
     return engine_use(call, source, false);
 }
 
-static bool engine_compiles(struct loom_call *call, const struct loom_source *source)
+static bool engine_compiles(struct loom_call *call, const struct loom_script_code *source)
 {
     return engine_use(call, source, true);
 }

@@ -45,7 +45,7 @@ enum engine_end {
 struct run {
     struct loom_call *call;
     struct loom_script *script; /* Same as call->script. */
-    const struct loom_source *source;
+    const struct loom_script_code *source;
     const char *stack;   /* The position of the C stack at the start. */
     size_t memory_bytes; /* The limit of the heap's growth. */
     uint32_t n_commands;
@@ -84,11 +84,11 @@ struct engine {
     /* The function of slot i is element i + 1 of the Lua table ENGINE_COMPILED. */
     struct compiled {
         uint64_t hash;
-        struct loom_span code; /* A copy in the heap. code.at is NULL in an empty slot. */
+        struct loom_slice code; /* A copy in the heap. code.at is NULL in an empty slot. */
     } compiled[ENGINE_SLOTS];
     uint32_t n_compiled;
     size_t code_bytes; /* Total length of the code in `compiled`. */
-    struct loom_span argv[LOOM_SCRIPT_ARGS];
+    struct loom_slice argv[LOOM_SCRIPT_ARGS];
 };
 
 /* engine_allocate() is the lua_Alloc of a state, and aborts the run if the heap is full.

@@ -30,7 +30,7 @@ static unsigned functions_parse_flags(lua_State *lua)
     unsigned flags = 0;
 
     for (int i = 1; lua_rawgeti(lua, AT_FLAGS, i), !lua_isnil(lua, -1); lua_pop(lua, 1), i++) {
-        struct loom_span word = lua_isstring(lua, -1) ? library_string(lua, -1) : span_of("", 0);
+        struct loom_slice word = lua_isstring(lua, -1) ? library_string(lua, -1) : span_of("", 0);
         unsigned bit = 0;
 
         while (bit < FLAGS && !span_is(word, flag_names[bit])) bit++;
@@ -94,11 +94,11 @@ static void functions_append(lua_State *lua, int table)
 }
 
 /* functions_select() keeps the callback if it belongs to the function that FCALL names. */
-static int functions_select(lua_State *lua, struct loom_span wanted)
+static int functions_select(lua_State *lua, struct loom_slice wanted)
 {
-    const struct loom_span name = library_string(lua, AT_NAME);
+    const struct loom_slice name = library_string(lua, AT_NAME);
 
-    if (name.bytes != wanted.bytes || strncasecmp(name.at, wanted.at, name.bytes) != 0) return 0;
+    if (name.len != wanted.len || strncasecmp(name.data, wanted.data, name.len) != 0) return 0;
     lua_pushvalue(lua, AT_CALLBACK);
     lua_setfield(lua, LUA_REGISTRYINDEX, RESULT_FIELD);
     return 0;
@@ -122,15 +122,15 @@ static int functions_register(lua_State *lua)
     if (!run->only_compiles) return functions_select(lua, run->source->function);
     lua_settop(lua, AT_FLAGS);
     lua_getfield(lua, LUA_REGISTRYINDEX, RESULT_FIELD);
-    const struct loom_span name = library_string(lua, AT_NAME);
+    const struct loom_slice name = library_string(lua, AT_NAME);
     bool is_described = !lua_isnil(lua, AT_DESCRIPTION);
     char flags = (char)((lua_isnil(lua, AT_FLAGS) ? 0 : functions_parse_flags(lua)) |
                         (is_described ? DESCRIBED : 0));
 
-    if (name.bytes == 0 || name.bytes > sizeof lower || strspn(name.at, NAME_LETTERS) != name.bytes)
+    if (name.len == 0 || name.len > sizeof lower || strspn(name.data, NAME_LETTERS) != name.len)
         return api_raise(lua, BAD_NAME);
-    for (size_t i = 0; i < name.bytes; i++) lower[i] = (char)tolower(name.at[i]);
-    lua_pushlstring(lua, lower, name.bytes);
+    for (size_t i = 0; i < name.len; i++) lower[i] = (char)tolower(name.data[i]);
+    lua_pushlstring(lua, lower, name.len);
     lua_pushvalue(lua, -1);
     lua_rawget(lua, table);
     if (!lua_isnil(lua, -1)) return api_raise(lua, "Function already exists in the library");
@@ -196,11 +196,11 @@ bool functions_list(lua_State *lua)
         engine_check(engine_of(lua));
         lua_rawgeti(lua, table, i);
         lua_rawgeti(lua, table, i + 1);
-        const struct loom_span about = library_string(lua, -1);
-        const struct loom_span name = span_of(about.at + 1, lua_objlen(lua, -2));
-        const unsigned flags = (unsigned char)*about.at;
-        const struct loom_span description =
-            span_of(flags & DESCRIBED ? name.at + name.bytes : NULL, about.bytes - 1 - name.bytes);
+        const struct loom_slice about = library_string(lua, -1);
+        const struct loom_slice name = span_of(about.data + 1, lua_objlen(lua, -2));
+        const unsigned flags = (unsigned char)*about.data;
+        const struct loom_slice description =
+            span_of(flags & DESCRIBED ? name.data + name.len : NULL, about.len - 1 - name.len);
 
         if (run->source->add_function(run->call, run->source, name, description, flags % DESCRIBED))
             return false;

@@ -7,7 +7,7 @@
  * Blocks come in size classes, and free blocks are never coalesced. The pages of a large free block
  * are returned to the kernel.
  *
- * Thread: [owner].
+ * Thread: [locked].
  * Cost: O(1) per call, plus the time to copy the data. */
 #ifndef PLUGINS_COMMAND_LUA_HEAP_H
 #define PLUGINS_COMMAND_LUA_HEAP_H

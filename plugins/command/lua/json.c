@@ -37,23 +37,23 @@ static void json_add_string(lua_State *lua, int at)
 {
     static const char plain[] = "\"\\/\b\f\n\r\t", escaped[] = "\"\\/bfnrt";
     struct engine *e = engine_of(lua);
-    struct loom_span text = library_string(lua, at);
+    struct loom_slice text = library_string(lua, at);
     size_t done = 0;
 
     json_add(lua, "\"");
-    for (size_t i = 0; i < text.bytes; i++) {
-        unsigned char c = (unsigned char)text.at[i];
+    for (size_t i = 0; i < text.len; i++) {
+        unsigned char c = (unsigned char)text.data[i];
 
         if (c >= ' ' && c != '"' && c != '\\' && c != '/' && c != 0x7f) continue;
         const char *known = memchr(plain, c, sizeof plain - 1), *hex = "0123456789abcdef";
         const char escape[] = {
             '\\', known != NULL ? escaped[known - plain] : 'u', '0', '0', hex[c >> 4], hex[c & 15]};
 
-        engine_text_add(e, text.at + done, i - done);
+        engine_text_add(e, text.data + done, i - done);
         engine_text_add(e, escape, known != NULL ? 2 : sizeof escape);
         done = i + 1;
     }
-    engine_text_add(e, text.at + done, text.bytes - done);
+    engine_text_add(e, text.data + done, text.len - done);
     json_add(lua, "\"");
 }
 
@@ -66,9 +66,9 @@ static void json_add_number(lua_State *lua, int at)
     if (!isfinite(x) && !settings->encode_invalid) json_refuse(lua, at, "must not be NaN or Inf");
     /* Most numbers are small integers, which snprintf() formats slowly. */
     if (settings->precision == 14 && x != 0 && fabs(x) < 1e14 && x == (double)(int64_t)x) {
-        const struct loom_span digits = span_from_int(text, (int64_t)x);
+        const struct loom_slice digits = span_from_int(text, (int64_t)x);
 
-        engine_text_add(engine_of(lua), digits.at, digits.bytes);
+        engine_text_add(engine_of(lua), digits.data, digits.len);
         return;
     }
     snprintf(text, sizeof text, "%.*g", settings->precision, x);

@@ -162,8 +162,8 @@ static void json_read_value(struct json_reader *r)
 int json_decode(lua_State *lua)
 {
     luaL_argcheck(lua, lua_gettop(lua) == 1, 1, "expected 1 argument");
-    struct loom_span text = library_string(lua, 1);
-    struct json_reader r = {lua, text.at, text.at, 0};
+    struct loom_slice text = library_string(lua, 1);
+    struct json_reader r = {lua, text.data, text.data, 0};
 
     json_read_value(&r);
     if (json_peek(&r) != '\0') json_unexpected(&r, "the end");

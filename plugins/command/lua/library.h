@@ -19,7 +19,7 @@ void sandbox_protect(lua_State *lua);
 void sandbox_forbid_unknown(lua_State *lua, int table);
 /* compile_text() works like luaL_loadbuffer(), but rejects bytecode and can be interrupted. It uses
  * the engine's text buffer. */
-int compile_text(lua_State *lua, struct loom_span code, const char *name);
+int compile_text(lua_State *lua, struct loom_slice code, const char *name);
 
 /* Each of these functions adds a library's functions to the table on top of the stack. */
 void api_open(lua_State *lua); /* Adds the `redis` (or `server`) API. */
@@ -33,7 +33,7 @@ void packing_open(lua_State *lua); /* Adds `struct`. */
 #define API_SHA1_BYTES 41u
 /* api_sha1() writes the SHA-1 of text as a NUL-terminated hex string. It returns false if OpenSSL
  * fails. */
-bool api_sha1(struct loom_span text, char ret[API_SHA1_BYTES]);
+bool api_sha1(struct loom_slice text, char ret[API_SHA1_BYTES]);
 /* api_raise() raises a Lua error in the same form as an error from redis.call(). It does not
  * return. */
 int api_raise(lua_State *lua, const char *text);
@@ -45,11 +45,11 @@ bool dispatch_command(lua_State *lua);
  * that the values on the stack form. */
 bool dispatch_would_allow(lua_State *lua);
 
-static inline struct loom_span library_string(lua_State *lua, int arg)
+static inline struct loom_slice library_string(lua_State *lua, int arg)
 {
-    struct loom_span text;
+    struct loom_slice text;
 
-    text.at = luaL_checklstring(lua, arg, &text.bytes);
+    text.data = luaL_checklstring(lua, arg, &text.len);
     return text;
 }
 

@@ -54,7 +54,7 @@ void engine_poll(struct engine *e)
     const struct run *run = &e->run;
 
     engine_unhook(e);
-    if (run->script->go_on(run->script) != 0) engine_abort(e, ENGINE_CANCELLED);
+    if (run->script->poll(run->script) != 0) engine_abort(e, ENGINE_CANCELLED);
     if (run->is_loading && run->only_compiles &&
         __atomic_load_n(&e->n_ticks, __ATOMIC_RELAXED) >= LOAD_MS_MAX / TICKER_MS)
         engine_abort(e, ENGINE_LOAD_TIMEOUT);

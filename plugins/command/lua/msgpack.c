@@ -62,13 +62,13 @@ static void msgpack_add_number(lua_State *lua, double x)
     }
 }
 
-static void msgpack_add_string(lua_State *lua, struct loom_span text)
+static void msgpack_add_string(lua_State *lua, struct loom_slice text)
 {
-    unsigned width = text.bytes >> 16 ? 2 : text.bytes >> 8 ? 1 : 0;
+    unsigned width = text.len >> 16 ? 2 : text.len >> 8 ? 1 : 0;
 
-    if (text.bytes < 32) msgpack_add(lua, FIX_STRING | (unsigned)text.bytes, 0, 0);
-    else msgpack_add(lua, STRING_8 + width, text.bytes, 1u << width);
-    engine_text_add(engine_of(lua), text.at, text.bytes);
+    if (text.len < 32) msgpack_add(lua, FIX_STRING | (unsigned)text.len, 0, 0);
+    else msgpack_add(lua, STRING_8 + width, text.len, 1u << width);
+    engine_text_add(engine_of(lua), text.data, text.len);
 }
 
 static void msgpack_add_value(lua_State *lua, int depth);
@@ -131,16 +131,16 @@ static int msgpack_pack(lua_State *lua)
 
 /* ---- unpacking ------------------------------------------------------------------------------- */
 
-static const char *msgpack_take(lua_State *lua, struct loom_span *in, uint64_t bytes)
+static const char *msgpack_take(lua_State *lua, struct loom_slice *in, uint64_t bytes)
 {
-    const char *at = in->at;
+    const char *at = in->data;
 
-    if (bytes > in->bytes) luaL_error(lua, "Missing bytes in input.");
-    *in = span_of(at + bytes, in->bytes - bytes);
+    if (bytes > in->len) luaL_error(lua, "Missing bytes in input.");
+    *in = span_of(at + bytes, in->len - bytes);
     return at;
 }
 
-static uint64_t msgpack_read_number(lua_State *lua, struct loom_span *in, unsigned bytes)
+static uint64_t msgpack_read_number(lua_State *lua, struct loom_slice *in, unsigned bytes)
 {
     const char *at = msgpack_take(lua, in, bytes);
     uint64_t value = 0;
@@ -149,14 +149,14 @@ static uint64_t msgpack_read_number(lua_State *lua, struct loom_span *in, unsign
     return value;
 }
 
-static void msgpack_read_string(lua_State *lua, struct loom_span *in, uint64_t bytes)
+static void msgpack_read_string(lua_State *lua, struct loom_slice *in, uint64_t bytes)
 {
     lua_pushlstring(lua, msgpack_take(lua, in, bytes), bytes);
 }
 
-static void msgpack_read_value(lua_State *lua, struct loom_span *in, int depth);
+static void msgpack_read_value(lua_State *lua, struct loom_slice *in, int depth);
 
-static void msgpack_read_table(lua_State *lua, struct loom_span *in, int depth, bool is_map,
+static void msgpack_read_table(lua_State *lua, struct loom_slice *in, int depth, bool is_map,
                                uint64_t n)
 {
     if (depth >= ENGINE_DEPTH_MAX) luaL_error(lua, "Input is nested too deeply.");
@@ -171,7 +171,7 @@ static void msgpack_read_table(lua_State *lua, struct loom_span *in, int depth, 
 
 /* msgpack_read_scalar() reads a number with a type byte from FLOAT_32 up to the 64-bit signed
  * integer. */
-static double msgpack_read_scalar(lua_State *lua, struct loom_span *in, unsigned type_byte)
+static double msgpack_read_scalar(lua_State *lua, struct loom_slice *in, unsigned type_byte)
 {
     unsigned bytes = 1u << (type_byte & 3), unused = 64 - 8 * bytes;
     uint64_t bits = msgpack_read_number(lua, in, bytes);
@@ -185,7 +185,7 @@ static double msgpack_read_scalar(lua_State *lua, struct loom_span *in, unsigned
     return type_byte == FLOAT_64 ? wide : (double)narrow;
 }
 
-static void msgpack_read_value(lua_State *lua, struct loom_span *in, int depth)
+static void msgpack_read_value(lua_State *lua, struct loom_slice *in, int depth)
 {
     unsigned type_byte = (unsigned)msgpack_read_number(lua, in, 1);
 
@@ -215,20 +215,20 @@ static void msgpack_read_value(lua_State *lua, struct loom_span *in, int depth)
  * the results are all values, without an offset. */
 static int msgpack_read_some(lua_State *lua, double limit, double offset)
 {
-    struct loom_span all = library_string(lua, 1), in = all;
+    struct loom_slice all = library_string(lua, 1), in = all;
     bool is_all = limit == 0 && offset == 0;
 
     if (!(offset >= 0 && limit >= 0))
         return luaL_error(lua, "Invalid request to unpack with offset of %f and limit of %f.",
                           offset, limit);
-    if (offset > (double)all.bytes)
+    if (offset > (double)all.len)
         return luaL_error(lua, "Start offset %f greater than input length %d.", offset,
-                          (int)all.bytes);
+                          (int)all.len);
     msgpack_take(lua, &in, (uint64_t)offset);
     lua_settop(lua, 1);
-    while (in.bytes > 0 && (is_all || lua_gettop(lua) <= limit)) msgpack_read_value(lua, &in, 0);
+    while (in.len > 0 && (is_all || lua_gettop(lua) <= limit)) msgpack_read_value(lua, &in, 0);
     if (!is_all) {
-        lua_pushinteger(lua, in.bytes > 0 ? in.at - all.at : -1);
+        lua_pushinteger(lua, in.len > 0 ? in.data - all.data : -1);
         lua_insert(lua, 2);
     }
     return lua_gettop(lua) - 1;

@@ -30,9 +30,9 @@ struct packing {
 
 static struct packing packing_begin(lua_State *lua)
 {
-    struct loom_span format = library_string(lua, 1);
+    struct loom_slice format = library_string(lua, 1);
 
-    return (struct packing){.lua = lua, .format = format.at, .alignment = 1};
+    return (struct packing){.lua = lua, .format = format.data, .alignment = 1};
 }
 
 static size_t packing_number(struct packing *p, size_t default_value)
@@ -114,10 +114,10 @@ static int packing_pack(lua_State *lua)
     for (int arg = 2; packing_next(&p, e->text.bytes);) {
         for (size_t i = 0; i < p.padding + (p.kind == 'x'); i++) engine_text_add(e, "", 1);
         if (p.kind == 'c' || p.kind == 's') {
-            struct loom_span text = library_string(lua, arg);
+            struct loom_slice text = library_string(lua, arg);
 
-            luaL_argcheck(lua, text.bytes >= p.bytes, arg, "string too short");
-            engine_text_add(e, text.at, p.bytes != 0 ? p.bytes : text.bytes + (p.kind == 's'));
+            luaL_argcheck(lua, text.len >= p.bytes, arg, "string too short");
+            engine_text_add(e, text.data, p.bytes != 0 ? p.bytes : text.len + (p.kind == 's'));
             arg++;
         } else if (p.kind != 'x') {
             packing_add_number(&p, luaL_checknumber(lua, arg++));
@@ -144,29 +144,29 @@ static double packing_read_number(const struct packing *p, const char *at)
 
 /* packing_read_string() pushes a 'c' or 's' field, and sets p->bytes to the number of bytes
  * consumed. */
-static void packing_read_string(struct packing *p, struct loom_span rest)
+static void packing_read_string(struct packing *p, struct loom_slice rest)
 {
     lua_State *lua = p->lua;
 
     if (p->kind == 's') {
-        p->bytes = strlen(rest.at) + 1;
-        if (p->bytes > rest.bytes) luaL_error(lua, "unfinished string in data");
+        p->bytes = strlen(rest.data) + 1;
+        if (p->bytes > rest.len) luaL_error(lua, "unfinished string in data");
     } else if (p->bytes == 0) {
         double n = lua_tonumber(lua, -1);
 
         if (lua_gettop(lua) == 2 || !lua_isnumber(lua, -1))
             luaL_error(lua, "format 'c0' needs a previous size");
-        luaL_argcheck(lua, n >= 0 && n <= (double)rest.bytes, 2, "data string too short");
+        luaL_argcheck(lua, n >= 0 && n <= (double)rest.len, 2, "data string too short");
         p->bytes = (size_t)n;
         lua_pop(lua, 1);
     }
-    lua_pushlstring(lua, rest.at, p->bytes - (p->kind == 's'));
+    lua_pushlstring(lua, rest.data, p->bytes - (p->kind == 's'));
 }
 
 static int packing_unpack(lua_State *lua)
 {
     struct packing p = packing_begin(lua);
-    struct loom_span data = library_string(lua, 2);
+    struct loom_slice data = library_string(lua, 2);
     int64_t from = library_integer(luaL_optnumber(lua, 3, 1));
 
     luaL_argcheck(lua, from > 0, 3, "offset must be 1 or greater");
@@ -175,11 +175,11 @@ static int packing_unpack(lua_State *lua)
     lua_settop(lua, 2);
     for (; packing_next(&p, offset); offset += p.bytes) {
         offset += p.padding;
-        luaL_argcheck(lua, offset + p.bytes <= data.bytes, 2, "data string too short");
+        luaL_argcheck(lua, offset + p.bytes <= data.len, 2, "data string too short");
         luaL_checkstack(lua, 2, "too many results");
         if (p.kind == 'c' || p.kind == 's')
-            packing_read_string(&p, span_of(data.at + offset, data.bytes - offset));
-        else if (p.kind != 'x') lua_pushnumber(lua, packing_read_number(&p, data.at + offset));
+            packing_read_string(&p, span_of(data.data + offset, data.len - offset));
+        else if (p.kind != 'x') lua_pushnumber(lua, packing_read_number(&p, data.data + offset));
     }
     lua_pushnumber(lua, (double)offset + 1);
     return lua_gettop(lua) - 2;

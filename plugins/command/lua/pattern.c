@@ -221,12 +221,12 @@ static const char *match_rest(struct matcher *m, const char *at, const char *pat
     return at;
 }
 
-static void matcher_init(struct matcher *m, lua_State *lua, struct loom_span subject)
+static void matcher_init(struct matcher *m, lua_State *lua, struct loom_slice subject)
 {
     m->lua = lua;
     m->engine = engine_of(lua);
-    m->begin = subject.at;
-    m->end = subject.at + subject.bytes;
+    m->begin = subject.data;
+    m->end = subject.data + subject.len;
 }
 
 static const char *matcher_try(struct matcher *m, const char *at, const char *pattern)
@@ -261,22 +261,22 @@ static int matcher_push_all(const struct matcher *m, const char *at, const char 
 
 static int pattern_search(lua_State *lua, bool is_find)
 {
-    struct loom_span subject = library_string(lua, 1), pattern = library_string(lua, 2);
-    int64_t from = library_integer(luaL_optnumber(lua, 3, 1)), n = (int64_t)subject.bytes;
-    bool is_anchored = *pattern.at == '^';
+    struct loom_slice subject = library_string(lua, 1), pattern = library_string(lua, 2);
+    int64_t from = library_integer(luaL_optnumber(lua, 3, 1)), n = (int64_t)subject.len;
+    bool is_anchored = *pattern.data == '^';
     const char *at, *end = NULL;
     struct matcher m;
 
     if (from < 0) from += n + 1;
-    at = subject.at + (from < 1 ? 0 : from > n ? n : from - 1);
+    at = subject.data + (from < 1 ? 0 : from > n ? n : from - 1);
     matcher_init(&m, lua, subject);
-    if (is_find && (lua_toboolean(lua, 4) || strpbrk(pattern.at, "^$*+?.([%-") == NULL)) {
-        const char *found = memmem(at, (size_t)(m.end - at), pattern.at, pattern.bytes);
+    if (is_find && (lua_toboolean(lua, 4) || strpbrk(pattern.data, "^$*+?.([%-") == NULL)) {
+        const char *found = memmem(at, (size_t)(m.end - at), pattern.data, pattern.len);
 
         m.n_captures = 0;
-        if (found != NULL) at = found, end = found + pattern.bytes;
+        if (found != NULL) at = found, end = found + pattern.len;
     } else {
-        while ((end = matcher_try(&m, at, pattern.at + is_anchored)) == NULL && at < m.end &&
+        while ((end = matcher_try(&m, at, pattern.data + is_anchored)) == NULL && at < m.end &&
                !is_anchored)
             at++;
     }
@@ -297,12 +297,12 @@ static int pattern_match(lua_State *lua) { return pattern_search(lua, false); }
  * the current offset. */
 static int pattern_next(lua_State *lua)
 {
-    struct loom_span subject = library_string(lua, lua_upvalueindex(1));
+    struct loom_slice subject = library_string(lua, lua_upvalueindex(1));
     const char *pattern = lua_tostring(lua, lua_upvalueindex(2));
     struct matcher m;
 
     matcher_init(&m, lua, subject);
-    for (size_t i = (size_t)lua_tointeger(lua, lua_upvalueindex(3)); i <= subject.bytes; i++) {
+    for (size_t i = (size_t)lua_tointeger(lua, lua_upvalueindex(3)); i <= subject.len; i++) {
         const char *at = m.begin + i, *end = matcher_try(&m, at, pattern);
 
         if (end == NULL) continue;
@@ -326,16 +326,16 @@ static int pattern_gmatch(lua_State *lua)
 static void pattern_expand(const struct matcher *m, luaL_Buffer *out, const char *at,
                            const char *end)
 {
-    struct loom_span with = library_string(m->lua, 3);
+    struct loom_slice with = library_string(m->lua, 3);
 
-    for (size_t i = 0; i < with.bytes; i++) {
+    for (size_t i = 0; i < with.len; i++) {
         engine_check(m->engine);
-        if (with.at[i] != '%' || !isdigit((unsigned char)with.at[++i])) {
-            luaL_addlstring(out, &with.at[i], 1);
+        if (with.data[i] != '%' || !isdigit((unsigned char)with.data[++i])) {
+            luaL_addlstring(out, &with.data[i], 1);
             continue;
         }
-        if (with.at[i] == '0') lua_pushlstring(m->lua, at, (size_t)(end - at));
-        else matcher_push(m, with.at[i] - '1', at, end);
+        if (with.data[i] == '0') lua_pushlstring(m->lua, at, (size_t)(end - at));
+        else matcher_push(m, with.data[i] - '1', at, end);
         luaL_addvalue(out);
     }
 }
@@ -367,9 +367,9 @@ static void pattern_replace(const struct matcher *m, luaL_Buffer *out, const cha
 
 static int pattern_gsub(lua_State *lua)
 {
-    struct loom_span subject = library_string(lua, 1);
-    const char *pattern = luaL_checkstring(lua, 2), *at = subject.at;
-    int64_t n = 0, most = library_integer(luaL_optnumber(lua, 4, (double)subject.bytes + 1));
+    struct loom_slice subject = library_string(lua, 1);
+    const char *pattern = luaL_checkstring(lua, 2), *at = subject.data;
+    int64_t n = 0, most = library_integer(luaL_optnumber(lua, 4, (double)subject.len + 1));
     bool is_anchored = *pattern == '^';
     struct matcher m;
     luaL_Buffer out;

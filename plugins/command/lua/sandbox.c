@@ -243,10 +243,10 @@ static int sandbox_xpcall(lua_State *lua)
 
 static int sandbox_loadstring(lua_State *lua)
 {
-    struct loom_span code = library_string(lua, 1);
+    struct loom_slice code = library_string(lua, 1);
 
     engine_check_stack(lua); /* The parser catches errors. See sandbox_xpcall(). */
-    if (compile_text(lua, code, luaL_optstring(lua, 2, code.at)) == 0) return 1;
+    if (compile_text(lua, code, luaL_optstring(lua, 2, code.data)) == 0) return 1;
     lua_pushnil(lua);
     lua_insert(lua, -2);
     return 2;

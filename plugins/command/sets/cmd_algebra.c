@@ -10,7 +10,7 @@ enum operation { INTERSECTION, UNION, DIFFERENCE };
  * destination key may also be a source. */
 struct algebra {
     struct loom_call *call;
-    struct loom_held *sources;
+    struct loom_value *sources;
     uint32_t n_sources;
     struct collection *result; /* Set that collects the result, or NULL if none is built. */
     bool replies_directly; /* True if each member is sent to the client as soon as it is found. */
@@ -23,10 +23,10 @@ struct algebra {
 static int load_sources(struct algebra *a, uint32_t first_key)
 {
     a->n_sources = a->call->n_keys - first_key;
-    a->sources = loom_scratch(a->call, a->n_sources * sizeof *a->sources);
+    a->sources = loom_temp_alloc(a->call, a->n_sources * sizeof *a->sources);
     if (a->sources == NULL) return LOOM_E_NOMEM;
     for (uint32_t i = 0; i < a->n_sources; i++)
-        if (loom_look(a->call, first_key + i, &set_type, &a->sources[i]) != 0)
+        if (loom_value_get(a->call, first_key + i, &set_type, &a->sources[i]) != 0)
             return LOOM_E_INVALID;
     return 0;
 }
@@ -37,7 +37,7 @@ static void put_smallest_first(struct algebra *a)
     struct collection set;
 
     for (uint32_t i = 0; i < a->n_sources; i++) {
-        struct loom_held held = a->sources[i];
+        struct loom_value held = a->sources[i];
 
         collection_view(&set, a->call, &held);
         if (set_size(&set) >= least) continue;
@@ -49,7 +49,7 @@ static void put_smallest_first(struct algebra *a)
 
 /* others_agree() checks the sources other than the first. It returns true if all of them contain
  * the member (`wanted` is true), or if none does (`wanted` is false). */
-static bool others_agree(const struct algebra *a, struct loom_span member, bool wanted)
+static bool others_agree(const struct algebra *a, struct loom_slice member, bool wanted)
 {
     struct collection set;
     struct cursor at;
@@ -75,8 +75,8 @@ static int walk_source(struct algebra *a, uint32_t source, enum operation operat
         if (operation != UNION && !others_agree(a, member.text, operation == INTERSECTION))
             continue;
         if (a->result != NULL && set_add(a->result, member.text) < 0) return LOOM_E_NOMEM;
-        if (a->replies_directly) loom_reply_bulk(a->call, member.text.at, member.text.bytes);
-        if (++a->count == a->limit || (a->replies_directly && loom_reply_full(a->call))) break;
+        if (a->replies_directly) loom_reply_bulk(a->call, member.text.data, member.text.len);
+        if (++a->count == a->limit || (a->replies_directly && loom_reply_is_full(a->call))) break;
     }
     return 0;
 }
@@ -94,9 +94,10 @@ static int compute(struct algebra *a, uint32_t first_key, enum operation operati
 static void run_sinter(struct loom_call *call)
 {
     struct algebra a = {.call = call, .replies_directly = true};
-    size_t deferred = loom_reply_later(call);
+    size_t deferred = loom_reply_defer_len(call);
 
-    if (compute(&a, 0, INTERSECTION) == 0) loom_reply_end(call, deferred, LOOM_SET, a.count);
+    if (compute(&a, 0, INTERSECTION) == 0)
+        loom_reply_set_len(call, deferred, LOOM_REPLY_SET, a.count);
 }
 
 /* reply_result() builds the result in a temporary set before replying, so that a result of integers
@@ -120,7 +121,7 @@ static void store_result(struct loom_call *call, enum operation operation)
 
     collection_new(&result, call, &set_type);
     if (compute(&a, 1, operation) != 0 || collection_store(&result, 0, 0) != 0) return;
-    if (set_size(&result) > 0) loom_notify(call, 0, LOOM_EVENT_SET, call->name);
+    if (set_size(&result) > 0) loom_key_notify(call, 0, LOOM_EVENT_SET, call->name);
     loom_reply_int(call, (int64_t)set_size(&result));
 }
 

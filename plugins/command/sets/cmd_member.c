@@ -36,12 +36,12 @@ static void run_srem(struct loom_call *call)
  * cannot lose it. */
 static void run_smove(struct loom_call *call)
 {
-    struct loom_span member = call->argv[3];
+    struct loom_slice member = call->argv[3];
     struct collection source, destination;
     struct cursor at;
 
     /* Without a source set, the destination's type is not checked. */
-    if (!loom_has(call, 0, &set_type)) {
+    if (!loom_key_has_type(call, 0, &set_type)) {
         if (set_open(&source, call, 0) == 0) loom_reply_int(call, 0);
         return;
     }
@@ -52,7 +52,7 @@ static void run_smove(struct loom_call *call)
     int added = set_add(&destination, member);
     if (added < 0 || collection_commit(&destination) != 0) return;
     if (cursor_remove(&at, 1) == 0 && collection_commit_as(&source, LOOM_EVENT_SET, "srem") == 0) {
-        if (added) loom_notify(call, 1, LOOM_EVENT_SET, "sadd");
+        if (added) loom_key_notify(call, 1, LOOM_EVENT_SET, "sadd");
         return;
     }
     if (added && set_find(&destination, member, &at) && cursor_remove(&at, 1) == 0)
@@ -104,7 +104,7 @@ static void run_sscan(struct loom_call *call)
 static void reply_rank(struct collection *set, uint64_t rank, struct member *ret)
 {
     member_seek(set, rank, ret);
-    loom_reply_bulk(set->call, ret->text.at, ret->text.bytes);
+    loom_reply_bulk(set->call, ret->text.data, ret->text.len);
 }
 
 /* reply_any() replies with one random member. If the set is empty, it replies with null and returns
@@ -147,7 +147,7 @@ static void run_srandmember(struct loom_call *call)
     int64_t n = collection_random_ranks(call, count, size, &ranks);
     if (n < 0) return;
     loom_reply_array(call, (uint64_t)n);
-    for (int64_t i = 0; i < n && !loom_reply_full(call); i++)
+    for (int64_t i = 0; i < n && !loom_reply_is_full(call); i++)
         reply_rank(&set, ranks ? ranks[i] : loom_random(call) % size, &member);
 }
 
@@ -185,7 +185,7 @@ static void run_spop(struct loom_call *call)
         pop_some(&set, (uint64_t)count);
     } else {
         set_reply(&set, false);
-        if (loom_remove(call, 0)) loom_notify(call, 0, LOOM_EVENT_SET, "spop");
+        if (loom_key_delete(call, 0)) loom_key_notify(call, 0, LOOM_EVENT_SET, "spop");
     }
 }
 
@@ -194,20 +194,20 @@ const struct loom_command set_member_defs[] = {
     {"sadd", run_sadd, -3, LOOM_CMD_FAST | LOOM_CMD_GROWS, UPDATES, "1.0.0",
      "key member [member ...]",
      "Adds members to a set, and returns the number of members that are new.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"srem", run_srem, -3, LOOM_CMD_FAST, UPDATES, "1.0.0", "key member [member ...]",
-     "Removes members from a set.", LOOM_USES(LOOM_USE_WRITE)},
+     "Removes members from a set.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"smove", run_smove, 4, LOOM_CMD_FAST | LOOM_CMD_GROWS,
      {LOOM_KEY(LOOM_KEY_UPDATE, 1), LOOM_KEY(LOOM_KEY_UPDATE, 2)}, "1.0.0",
      "source destination member",
      "Removes a member from the source set and adds it to the destination set.",
-     LOOM_USES_KEYS(LOOM_USE_READ_WRITE, LOOM_USE_WRITE)},
+     LOOM_PERMS_BY_KEY(LOOM_PERM_READ_WRITE, LOOM_PERM_WRITE)},
     {"spop", run_spop, -2, LOOM_CMD_FAST, UPDATES, "1.0.0", "key [count]",
      "Removes and returns randomly chosen members of a set.", LOOM_ACL_DEFAULT},
     {"scard", run_scard, 2, LOOM_CMD_FAST, READS, "1.0.0", "key",
-     "Counts the members of a set.", LOOM_USES(LOOM_USE_METADATA)},
+     "Counts the members of a set.", LOOM_PERMS(LOOM_PERM_METADATA)},
     {"sismember", run_sismember, 3, LOOM_CMD_FAST, READS, "1.0.0", "key member",
-     "Tests whether a set contains a member.", LOOM_USES(LOOM_USE_METADATA)},
+     "Tests whether a set contains a member.", LOOM_PERMS(LOOM_PERM_METADATA)},
     {"smismember", run_smismember, -3, LOOM_CMD_FAST, READS, "6.2.0", "key member [member ...]",
      "Tests, for each given member, whether a set contains it.", LOOM_ACL_DEFAULT},
     {"smembers", run_smembers, 2, 0, READS, "1.0.0", "key", "Returns every member of a set.",

@@ -24,12 +24,12 @@ static inline int set_open(struct collection *set, struct loom_call *call, uint3
 }
 
 /* set_add() adds a member. It returns 1 if the member is new, and 0 if it already existed. */
-int set_add(struct collection *set, struct loom_span member);
+int set_add(struct collection *set, struct loom_slice member);
 
 /* An iterator over the members of a set, in rank order. */
 struct member {
     /* The current member. It points into the set, or into digits for an integer. */
-    struct loom_span text;
+    struct loom_slice text;
     struct cursor at;
     bool is_number;
     char digits[SPAN_DIGITS_BYTES];
@@ -39,7 +39,7 @@ struct member {
 bool member_seek(struct collection *set, uint64_t rank, struct member *ret);
 bool member_next(struct collection *set, struct member *member);
 
-/* set_reply() replies with all members. If may_stop is true, it stops once loom_reply_full() is
+/* set_reply() replies with all members. If may_stop is true, it stops once loom_reply_is_full() is
  * true. A write command must pass false, because its behavior must not depend on the client's reply
  * buffer. */
 void set_reply(struct collection *set, bool may_stop);

@@ -45,7 +45,7 @@ static int names_to_tree(struct collection *set)
     return rc;
 }
 
-int set_add(struct collection *set, struct loom_span member)
+int set_add(struct collection *set, struct loom_slice member)
 {
     struct element element;
     struct cursor at;
@@ -53,7 +53,7 @@ int set_add(struct collection *set, struct loom_span member)
 
     if (set_locate(set, member, &element, &at)) return 0;
     /* The new member is stored as a name. */
-    if (collection_is_packed(set) && element.name.bytes == member.bytes) {
+    if (collection_is_packed(set) && element.name.len == member.len) {
         bool had_numbers = collection_count(set, SET_NUMBERS) > 0;
 
         if (had_numbers) rc = numbers_to_names(set);
@@ -97,8 +97,8 @@ void set_reply(struct collection *set, bool may_stop)
 
     loom_reply_set(set->call, set_size(set));
     for (bool more = member_seek(set, 0, &member); more; more = member_next(set, &member)) {
-        if (may_stop && loom_reply_full(set->call)) return;
-        loom_reply_bulk(set->call, member.text.at, member.text.bytes);
+        if (may_stop && loom_reply_is_full(set->call)) return;
+        loom_reply_bulk(set->call, member.text.data, member.text.len);
     }
 }
 
@@ -127,13 +127,13 @@ static int set_dump(struct loom_call *call, struct loom_writer *to)
     return 1;
 }
 
-static int set_restore(struct loom_call *call, struct loom_span rdb)
+static int set_restore(struct loom_call *call, struct loom_slice rdb)
 {
     struct rdb_reader r = {call, rdb, 0};
     char digits[SPAN_DIGITS_BYTES];
     struct collection set;
     struct rdb_items items;
-    struct loom_span member;
+    struct loom_slice member;
 
     switch (rdb_read_byte(&r)) {
     case RDB_SET: rdb_items_begin(&items, &r, RDB_STRINGS); break;
@@ -151,7 +151,7 @@ static int set_restore(struct loom_call *call, struct loom_span rdb)
     return set_size(&set) > 0 ? collection_store(&set, 0, 0) : LOOM_E_CORRUPT;
 }
 
-static uint64_t set_count_elements(const void *object, struct loom_span packed)
+static uint64_t set_count_elements(const void *object, struct loom_slice packed)
 {
     struct collection set;
 

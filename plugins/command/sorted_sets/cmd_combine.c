@@ -20,7 +20,7 @@ enum aggregate { AGGREGATE_SUM, AGGREGATE_MIN, AGGREGATE_MAX };
 #define POLL_MEMBERS 64
 
 struct input {
-    struct loom_held held;
+    struct loom_value held;
     uint64_t count;
     double weight;
     uint32_t key;
@@ -53,13 +53,14 @@ static int find_inputs(struct combination *c, uint32_t count_at)
                                 call->name);
     if (n > call->argc - count_at - 1) return argument_syntax_error(call);
     c->n_inputs = (uint32_t)n;
-    if (!(c->inputs = loom_scratch(call, c->n_inputs * sizeof *c->inputs))) return LOOM_E_NOMEM;
+    if (!(c->inputs = loom_temp_alloc(call, c->n_inputs * sizeof *c->inputs))) return LOOM_E_NOMEM;
     for (uint32_t i = 0; i < c->n_inputs; i++) {
         struct input *input = &c->inputs[i];
         struct collection set;
         *input = (struct input){.weight = 1, .key = i + (c->output == OUTPUT_STORE)};
-        input->plain = set_type != NULL && loom_has(call, input->key, set_type);
-        if (loom_look(call, input->key, input->plain ? set_type : &sorted_sets_type, &input->held))
+        input->plain = set_type != NULL && loom_key_has_type(call, input->key, set_type);
+        if (loom_value_get(call, input->key, input->plain ? set_type : &sorted_sets_type,
+                           &input->held))
             return LOOM_E_INVALID;
         collection_view(&set, call, &input->held);
         input->count = input->plain ? set_size(&set) : sorted_set_count(&set);
@@ -72,7 +73,7 @@ static int parse_combination(struct combination *c, uint32_t arg)
     struct loom_call *call = c->call;
     bool weighs = c->operation != DIFFERENCE && c->output != OUTPUT_COUNT;
     while (arg < call->argc) {
-        struct loom_span word = call->argv[arg++];
+        struct loom_slice word = call->argv[arg++];
         uint32_t left = call->argc - arg;
         if (weighs && left >= c->n_inputs && span_is(word, "weights")) {
             for (uint32_t i = 0; i < c->n_inputs; i++)
@@ -116,7 +117,7 @@ static int read_input(struct loom_call *call, const struct input *input, uint64_
         ret[i].score = or_zero(ret[i].score * input->weight);
     }
     if (i == n) return 0;
-    char *digits = loom_scratch(call, (n - i) * SPAN_DIGITS_BYTES);
+    char *digits = loom_temp_alloc(call, (n - i) * SPAN_DIGITS_BYTES);
     if (!digits) return LOOM_E_NOMEM;
     collection_seek(&set, SET_NUMBERS, first + i - collection_count(&set, SET_NAMES), &at);
     for (; i < n; i++, cursor_next(&at), digits += SPAN_DIGITS_BYTES)
@@ -171,7 +172,7 @@ static int filter_first(struct combination *c)
     uint64_t count = c->inputs[0].count,
              capacity = counts && count > FILTER_BATCH ? FILTER_BATCH : count;
     uint64_t limit = c->limit ? (uint64_t)c->limit : UINT64_MAX;
-    if (!(c->members = loom_scratch(c->call, (capacity + 1) * sizeof *c->members)))
+    if (!(c->members = loom_temp_alloc(c->call, (capacity + 1) * sizeof *c->members)))
         return LOOM_E_NOMEM;
     for (uint64_t first = 0; first < count && c->n_members < limit; first += FILTER_BATCH) {
         struct member *batch = c->members + (counts ? 0 : c->n_members);
@@ -207,8 +208,9 @@ static int unite(struct combination *c)
 {
     size_t n = 1;
     for (uint32_t i = 0; i < c->n_inputs; i++) n += c->inputs[i].count;
-    struct occurrence *all = loom_scratch(c->call, n * sizeof *all);
-    if (!all || !(c->members = loom_scratch(c->call, n * sizeof *c->members))) return LOOM_E_NOMEM;
+    struct occurrence *all = loom_temp_alloc(c->call, n * sizeof *all);
+    if (!all || !(c->members = loom_temp_alloc(c->call, n * sizeof *c->members)))
+        return LOOM_E_NOMEM;
     n = 0;
     for (uint32_t i = 0; i < c->n_inputs; i++) {
         if (n > POLL_MEMBERS && loom_interrupted(c->call)) return LOOM_E_CANCELLED;

@@ -16,7 +16,7 @@ int geo_argument_point(struct loom_call *call, uint32_t arg, struct geo_point *r
 
 int geo_argument_unit(struct loom_call *call, uint32_t arg, double *ret_m)
 {
-    struct loom_span unit = call->argv[arg];
+    struct loom_slice unit = call->argv[arg];
     if (span_is(unit, "m")) *ret_m = 1;
     else if (span_is(unit, "km")) *ret_m = 1000;
     else if (span_is(unit, "ft")) *ret_m = 0.3048;
@@ -30,7 +30,7 @@ static void reply_degrees(struct loom_call *call, double degrees)
     char text[32];
     size_t n = (size_t)snprintf(text, sizeof text, "%.17f", degrees);
     while (text[n - 1] == '0') n--;
-    loom_reply_digits(call, text, n - (text[n - 1] == '.'));
+    loom_reply_double_text(call, text, n - (text[n - 1] == '.'));
 }
 
 void geo_reply_point(struct loom_call *call, struct geo_point point)
@@ -124,7 +124,7 @@ const struct loom_command geo_point_commands[] = {
     {"geoadd", run_geoadd, -5, LOOM_CMD_GROWS, UPDATES, "3.2.0",
      "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
      "Adds members with coordinates to a geospatial index, or updates their coordinates.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"geopos", run_geopos, -2, 0, READS, "3.2.0",
      "key [member ...]", "Returns the coordinates of the given members of a geospatial index.",
      LOOM_ACL_DEFAULT},

@@ -37,12 +37,12 @@ struct search {
 
 static int parse_member(struct search *s, uint32_t arg)
 {
-    struct loom_span name = s->call->argv[arg];
+    struct loom_slice name = s->call->argv[arg];
     double score;
     if (!sorted_set_count(&s->set)) return 0; /* The set is empty, so the center is not needed. */
     if (!sorted_set_score(&s->set, name, &score))
         return loom_reply_error(s->call, "ERR member %.*s does not exist",
-                                (int)(name.bytes < 128 ? name.bytes : 128), name.at);
+                                (int)(name.len < 128 ? name.len : 128), name.data);
     s->area.center = geo_point_of_score(score);
     return 0;
 }
@@ -76,7 +76,7 @@ static int parse_box(struct search *s, uint32_t arg)
  * number of arguments that follow the keyword, or a negative LOOM_E_* code after an error reply. */
 static int parse_shape_option(struct search *s, uint32_t arg)
 {
-    struct loom_span word = s->call->argv[arg];
+    struct loom_slice word = s->call->argv[arg];
     uint32_t left = s->call->argc - arg - 1;
     if (left >= 1 && span_is(word, "frommember") && !s->from_point) {
         s->from_member = true;
@@ -101,7 +101,7 @@ static int parse_shape_option(struct search *s, uint32_t arg)
 static int parse_option(struct search *s, uint32_t arg)
 {
     struct loom_call *call = s->call;
-    struct loom_span word = call->argv[arg];
+    struct loom_slice word = call->argv[arg];
     bool more = arg + 1 < call->argc;
     if (more && span_is(word, "count")) {
         if (argument_int(call, arg + 1, &s->max_count)) return LOOM_E_INVALID;
@@ -127,7 +127,7 @@ static int parse_option(struct search *s, uint32_t arg)
 static int check_search(struct search *s, uint32_t options_at)
 {
     struct loom_call *call = s->call;
-    struct loom_span name = call->argv[0];
+    struct loom_slice name = call->argv[0];
     if (s->stores && (s->with_distance || s->with_hash || s->with_point))
         return loom_reply_error(
             call, "ERR %s is not compatible with WITHDIST, WITHHASH and WITHCOORD options",
@@ -136,12 +136,12 @@ static int check_search(struct search *s, uint32_t options_at)
         return loom_reply_error(call,
                                 "ERR exactly one of FROMMEMBER or FROMLONLAT can be specified "
                                 "for %.*s",
-                                (int)name.bytes, name.at);
+                                (int)name.len, name.data);
     if (!s->by_radius && !s->area.is_box)
         return loom_reply_error(call,
                                 "ERR exactly one of BYRADIUS and BYBOX can be "
                                 "specified for %.*s",
-                                (int)name.bytes, name.at);
+                                (int)name.len, name.data);
     if (s->any && !s->max_count)
         return loom_reply_error(call, "ERR the ANY argument requires COUNT argument");
     /* The core has locked the key after the first occurrence of the keyword, so a later occurrence
@@ -179,7 +179,7 @@ static int add_hit(struct search *s, struct member member, double distance_m)
 {
     if (s->n_hits == s->hits_capacity) {
         s->hits_capacity = s->hits_capacity ? 2 * s->hits_capacity : 64;
-        struct hit *hits = loom_scratch(s->call, s->hits_capacity * sizeof *hits);
+        struct hit *hits = loom_temp_alloc(s->call, s->hits_capacity * sizeof *hits);
         if (!hits) return LOOM_E_NOMEM;
         if (s->n_hits) memcpy(hits, s->hits, s->n_hits * sizeof *hits);
         s->hits = hits;
@@ -229,7 +229,7 @@ static void reply_hits(const struct search *s)
     for (size_t i = 0; i < s->n_hits; i++) {
         struct member member = s->hits[i].member;
         if (n_extras) loom_reply_array(call, 1 + n_extras);
-        loom_reply_bulk(call, member.name.at, member.name.bytes);
+        loom_reply_bulk(call, member.name.data, member.name.len);
         if (s->with_distance) geo_reply_distance(call, s->hits[i].distance);
         if (s->with_hash) loom_reply_int(call, (int64_t)member.score);
         if (s->with_point) geo_reply_point(call, geo_point_of_score(member.score));
@@ -238,7 +238,7 @@ static void reply_hits(const struct search *s)
 
 static void store_hits(const struct search *s)
 {
-    struct member *members = loom_scratch(s->call, (s->n_hits + 1) * sizeof *members);
+    struct member *members = loom_temp_alloc(s->call, (s->n_hits + 1) * sizeof *members);
     if (!members) return;
     for (size_t i = 0; i < s->n_hits; i++) {
         members[i] = s->hits[i].member;
@@ -274,7 +274,7 @@ static void run_bymember(struct loom_call *call)
 
 /* clang-format off */
 #define AFTER(word_, from_) \
-    {.access = LOOM_KEY_OVERWRITE, .first = 1, .last = 1, .search_from = from_, .after = word_}
+    {.access = LOOM_KEY_OVERWRITE, .first = 1, .last = 1, .search_from = from_, .keyword = word_}
 #define MAY_STORE(from_) \
     {LOOM_KEY(LOOM_KEY_READ, 1), AFTER("store", from_), AFTER("storedist", from_)}
 #define ORDER "[ASC|DESC] [COUNT count [ANY]]"

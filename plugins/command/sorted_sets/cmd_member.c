@@ -24,8 +24,8 @@ static void add_members(struct loom_call *call, unsigned options)
     bool count_changes = false;
     uint32_t first = 2;
     for (; first < call->argc; first++) {
-        struct loom_span word = call->argv[first];
-        if (word.bytes && word.at[0] <= '9') break;
+        struct loom_slice word = call->argv[first];
+        if (word.len && word.data[0] <= '9') break;
         if (span_is(word, "nx")) options |= PUT_NX;
         else if (span_is(word, "xx")) options |= PUT_XX;
         else if (span_is(word, "gt")) options |= PUT_GT;
@@ -37,7 +37,7 @@ static void add_members(struct loom_call *call, unsigned options)
     if (check_add_options(call, options, call->argc - first)) return;
 
     uint32_t n = (call->argc - first) / 2;
-    double few[16], *scores = n <= 16 ? few : loom_scratch(call, n * sizeof *scores);
+    double few[16], *scores = n <= 16 ? few : loom_temp_alloc(call, n * sizeof *scores);
     if (!scores) return;
     for (uint32_t i = 0; i < n; i++)
         if (argument_double(call, first + 2 * i, &scores[i])) return;
@@ -153,7 +153,7 @@ static void run_zrandmember(struct loom_call *call)
     const uint64_t *ranks = NULL;
     if ((n = collection_random_ranks(call, n, count, &ranks)) < 0) return;
     member_reply_begin(call, (uint64_t)n, form);
-    for (int64_t i = 0; i < n && !loom_reply_full(call); i++)
+    for (int64_t i = 0; i < n && !loom_reply_is_full(call); i++)
         reply_at_rank(&set, ranks ? ranks[i] : loom_random(call) % count, form);
 }
 
@@ -162,10 +162,10 @@ static void run_zrandmember(struct loom_call *call)
 static void reply_scanned_score(struct loom_call *call, const struct element *element, bool packed)
 {
     char text[SCORE_TEXT_BYTES];
-    struct loom_span score = score_to_text(
+    struct loom_slice score = score_to_text(
         text, sorted_set_score_at(element, packed ? SORTED_SET_BY_SCORE : SORTED_SET_BY_NAME));
     /* ZSCAN returns a score as a bulk string, even in RESP3. */
-    loom_reply_bulk(call, score.at, score.bytes);
+    loom_reply_bulk(call, score.data, score.len);
 }
 
 static void run_zscan(struct loom_call *call)
@@ -183,14 +183,14 @@ static void run_zscan(struct loom_call *call)
 const struct loom_command sorted_set_member_commands[] = {
     {"zadd", run_zadd, -4, LOOM_CMD_FAST | LOOM_CMD_GROWS, UPDATES, "1.2.0",
      "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]",
-     "Adds members to a sorted set, or changes their scores.", LOOM_USES(LOOM_USE_WRITE)},
+     "Adds members to a sorted set, or changes their scores.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"zincrby", run_zincrby, 4, LOOM_CMD_FAST | LOOM_CMD_GROWS, UPDATES, "1.2.0",
      "key increment member", "Adds a number to the score of a member of a sorted set.",
      LOOM_ACL_DEFAULT},
     {"zrem", run_zrem, -3, LOOM_CMD_FAST, UPDATES, "1.2.0",
-     "key member [member ...]", "Removes members from a sorted set.", LOOM_USES(LOOM_USE_WRITE)},
+     "key member [member ...]", "Removes members from a sorted set.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"zcard", run_zcard, 2, LOOM_CMD_FAST, READS, "1.2.0",
-     "key", "Counts the members of a sorted set.", LOOM_USES(LOOM_USE_METADATA)},
+     "key", "Counts the members of a sorted set.", LOOM_PERMS(LOOM_PERM_METADATA)},
     {"zscore", run_zscore, 3, LOOM_CMD_FAST, READS, "1.2.0",
      "key member", "Returns the score that a sorted set holds for one member.", LOOM_ACL_DEFAULT},
     {"zmscore", run_zmscore, -3, LOOM_CMD_FAST, READS, "6.2.0",

@@ -48,7 +48,7 @@ static bool open_first(struct loom_call *call, const struct loom_wait *wait, str
 
 static void pop_one_or_wait(struct loom_call *call, bool highest)
 {
-    struct loom_wait wait = {.line = WAIT_QUEUE};
+    struct loom_wait wait = {.queue_id = WAIT_QUEUE};
     struct collection set;
     struct cursor at;
     uint32_t key;
@@ -57,14 +57,14 @@ static void pop_one_or_wait(struct loom_call *call, bool highest)
     uint64_t rank = highest ? sorted_set_count(&set) - 1 : 0;
     collection_seek(&set, SORTED_SET_BY_SCORE, rank, &at);
     loom_reply_array(call, 3);
-    loom_reply_bulk(call, call->argv[1 + key].at, call->argv[1 + key].bytes);
+    loom_reply_bulk(call, call->argv[1 + key].data, call->argv[1 + key].len);
     member_reply(call, member_at(&at), MEMBER_SCORED);
     sorted_set_cut(&set, key, rank, 1, highest ? "zpopmax" : "zpopmin");
 }
 
 static void pop_many(struct loom_call *call, bool blocks)
 {
-    struct loom_wait wait = {.line = WAIT_QUEUE};
+    struct loom_wait wait = {.queue_id = WAIT_QUEUE};
     struct collection set;
     uint32_t count_at = blocks ? 2 : 1, key;
     int64_t max_count;
@@ -72,9 +72,9 @@ static void pop_many(struct loom_call *call, bool blocks)
     if (argument_mpop(call, count_at, "min", "max", &highest, &max_count)) return;
     if (blocks && argument_timeout(call, 1, true, &wait.timeout_ms)) return;
     if (!open_first(call, blocks ? &wait : NULL, &set, &key)) return;
-    struct loom_span name = call->argv[count_at + 1 + key];
+    struct loom_slice name = call->argv[count_at + 1 + key];
     loom_reply_array(call, 2);
-    loom_reply_bulk(call, name.at, name.bytes);
+    loom_reply_bulk(call, name.data, name.len);
     pop_members(&set, key, highest, (uint64_t)max_count, MEMBER_PAIRED);
 }
 
@@ -93,12 +93,12 @@ const struct loom_command sorted_set_pop_commands[] = {
     {"zpopmax", run_zpopmax, -2, LOOM_CMD_FAST, UPDATES, "5.0.0",
      "key [count]", "Removes and returns the members of a sorted set that have the highest scores.",
      LOOM_ACL_DEFAULT},
-    {"bzpopmin", run_bzpopmin, -3, LOOM_CMD_FAST | LOOM_CMD_BLOCKS,
+    {"bzpopmin", run_bzpopmin, -3, LOOM_CMD_FAST | LOOM_CMD_BLOCKING,
      {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, "5.0.0",
      "key [key ...] timeout",
      "Pops the member with the lowest score, blocking while all given sorted sets are empty.",
      LOOM_ACL_DEFAULT},
-    {"bzpopmax", run_bzpopmax, -3, LOOM_CMD_FAST | LOOM_CMD_BLOCKS,
+    {"bzpopmax", run_bzpopmax, -3, LOOM_CMD_FAST | LOOM_CMD_BLOCKING,
      {LOOM_KEYS(LOOM_KEY_UPDATE, 1, -2)}, "5.0.0",
      "key [key ...] timeout",
      "Pops the member with the highest score, blocking while all given sorted sets are empty.",
@@ -106,7 +106,7 @@ const struct loom_command sorted_set_pop_commands[] = {
     {"zmpop", run_zmpop, -4, 0, {LOOM_KEYS_COUNTED(LOOM_KEY_UPDATE, 1)}, "7.0.0",
      "numkeys key [key ...] MIN|MAX [COUNT count]",
      "Pops the lowest or highest members from the first non-empty sorted set.", LOOM_ACL_DEFAULT},
-    {"bzmpop", run_bzmpop, -5, LOOM_CMD_BLOCKS, {LOOM_KEYS_COUNTED(LOOM_KEY_UPDATE, 2)}, "7.0.0",
+    {"bzmpop", run_bzmpop, -5, LOOM_CMD_BLOCKING, {LOOM_KEYS_COUNTED(LOOM_KEY_UPDATE, 2)}, "7.0.0",
      "timeout numkeys key [key ...] MIN|MAX [COUNT count]",
      "Pops members from the first non-empty sorted set, blocking while all are empty.",
      LOOM_ACL_DEFAULT},

@@ -12,7 +12,7 @@ enum direction { DIRECTION_UNSPECIFIED, DIRECTION_UP, DIRECTION_DOWN };
 struct bound {
     int64_t rank;
     double score;
-    struct loom_span name;
+    struct loom_slice name;
     int infinite; /* For a BYLEX bound: -1 for "-", 1 for "+", and otherwise 0. */
     bool excluded;
 };
@@ -27,32 +27,32 @@ struct range {
 
 /* parse_score_bound() is more lenient than the parser for scores: an empty string is 0, and a
  * number that overflows is infinite. */
-static bool parse_score_bound(struct loom_span text, struct bound *ret)
+static bool parse_score_bound(struct loom_slice text, struct bound *ret)
 {
     char copy[128], *end;
-    ret->excluded = text.bytes && text.at[0] == '(';
-    if (ret->excluded) text = span_of(text.at + 1, text.bytes - 1);
+    ret->excluded = text.len && text.data[0] == '(';
+    if (ret->excluded) text = span_of(text.data + 1, text.len - 1);
     if (span_to_double(text, &ret->score)) return true;
-    if (text.bytes >= sizeof copy || (text.bytes && text.at[0] == ' ')) return false;
-    if (text.bytes) memcpy(copy, text.at, text.bytes);
-    copy[text.bytes] = 0;
+    if (text.len >= sizeof copy || (text.len && text.data[0] == ' ')) return false;
+    if (text.len) memcpy(copy, text.data, text.len);
+    copy[text.len] = 0;
     ret->score = strtod(copy, &end);
     return !*end && !isnan(ret->score);
 }
 
-static bool parse_name_bound(struct loom_span text, struct bound *ret)
+static bool parse_name_bound(struct loom_slice text, struct bound *ret)
 {
-    if (!text.bytes) return false;
-    ret->name = span_of(text.at + 1, text.bytes - 1);
-    ret->excluded = text.at[0] == '(';
-    ret->infinite = text.bytes > 1 ? 0 : (text.at[0] == '+') - (text.at[0] == '-');
-    return ret->infinite || ret->excluded || text.at[0] == '[';
+    if (!text.len) return false;
+    ret->name = span_of(text.data + 1, text.len - 1);
+    ret->excluded = text.data[0] == '(';
+    ret->infinite = text.len > 1 ? 0 : (text.data[0] == '+') - (text.data[0] == '-');
+    return ret->infinite || ret->excluded || text.data[0] == '[';
 }
 
 static int parse_bounds(struct loom_call *call, uint32_t arg, struct range *range)
 {
     bool down = range->direction == DIRECTION_DOWN;
-    struct loom_span min = call->argv[arg + down], max = call->argv[arg + !down];
+    struct loom_slice min = call->argv[arg + down], max = call->argv[arg + !down];
     if (range->kind == RANGE_SCORES) {
         if (parse_score_bound(min, &range->min) && parse_score_bound(max, &range->max)) return 0;
         return loom_reply_error(call, "ERR min or max is not a float");
@@ -70,7 +70,7 @@ static int parse_range(struct loom_call *call, uint32_t arg, bool stores, struct
 {
     range->limit = -1;
     for (uint32_t i = arg + 2; i < call->argc; i++) {
-        struct loom_span word = call->argv[i];
+        struct loom_slice word = call->argv[i];
         if (!stores && span_is(word, "withscores")) {
             range->with_scores = true;
         } else if (span_is(word, "limit") && i + 2 < call->argc) {
@@ -149,7 +149,7 @@ static void run_zrangestore(struct loom_call *call)
     uint64_t first;
     if (parse_range(call, 3, true, &range) || sorted_set_open(&set, call, 1)) return;
     uint64_t n = resolve_range(&set, &range, &first);
-    struct member *members = loom_scratch(call, (n + 1) * sizeof *members);
+    struct member *members = loom_temp_alloc(call, (n + 1) * sizeof *members);
     if (!members) return;
     collection_seek(&set, SORTED_SET_BY_SCORE, first, &at);
     for (uint64_t i = 0; i < n; i++, cursor_next(&at)) members[i] = member_at(&at);
@@ -214,13 +214,13 @@ const struct loom_command sorted_set_range_commands[] = {
      LOOM_ACL_DEFAULT},
     {"zremrangebyrank", run_rembyrank, 4, 0, UPDATES, "2.0.0",
      "key start stop", "Removes the members in a range of ranks from a sorted set.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"zremrangebyscore", run_rembyscore, 4, 0, UPDATES, "1.2.0",
      "key min max", "Removes the members in a range of scores from a sorted set.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"zremrangebylex", run_rembylex, 4, 0, UPDATES, "2.8.9",
      "key min max", "Removes the members in a lexicographic range from a sorted set.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {0},
 };
 /* clang-format on */

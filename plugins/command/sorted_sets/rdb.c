@@ -26,9 +26,9 @@ int sorted_set_dump(struct loom_call *call, struct loom_writer *to)
             continue;
         }
         char digits[SCORE_TEXT_BYTES];
-        struct loom_span text = score_to_text(digits, member.score);
-        rdb_write_byte(to, (uint8_t)text.bytes);
-        to->write(to, text.at, text.bytes);
+        struct loom_slice text = score_to_text(digits, member.score);
+        rdb_write_byte(to, (uint8_t)text.len);
+        to->write(to, text.data, text.len);
     }
     return RDB_ZSET_TEXT_VERSION;
 }
@@ -39,15 +39,15 @@ static double read_score(struct rdb_reader *r, uint8_t type)
 {
     double score = NAN;
     if (type == RDB_ZSET_BINARY) {
-        struct loom_span bytes = rdb_read_bytes(r, sizeof score);
-        if (bytes.at) memcpy(&score, bytes.at, sizeof score);
+        struct loom_slice bytes = rdb_read_bytes(r, sizeof score);
+        if (bytes.data) memcpy(&score, bytes.data, sizeof score);
         return score;
     }
     uint8_t length = rdb_read_byte(r);
     if (length == TEXT_NAN) return NAN;
     if (length > TEXT_NAN) return length == TEXT_INFINITY ? INFINITY : -INFINITY;
-    struct loom_span text = rdb_read_bytes(r, length);
-    return text.at && span_to_double(text, &score) ? score : NAN;
+    struct loom_slice text = rdb_read_bytes(r, length);
+    return text.data && span_to_double(text, &score) ? score : NAN;
 }
 
 static int restore_member(struct collection *set, struct member member)
@@ -73,7 +73,7 @@ static int restore_container(struct collection *set, struct rdb_reader *r, enum 
     char name_digits[SPAN_DIGITS_BYTES], score_digits[SPAN_DIGITS_BYTES];
     struct rdb_items items;
     struct member member;
-    struct loom_span score;
+    struct loom_slice score;
     int rc = 0;
     rdb_items_begin(&items, r, kind);
     while (!rc && rdb_items_next(&items, name_digits, &member.name)) {
@@ -84,7 +84,7 @@ static int restore_container(struct collection *set, struct rdb_reader *r, enum 
     return rc;
 }
 
-int sorted_set_restore(struct loom_call *call, struct loom_span rdb)
+int sorted_set_restore(struct loom_call *call, struct loom_slice rdb)
 {
     struct rdb_reader r = {.call = call, .rest = rdb};
     struct collection set;

@@ -147,7 +147,7 @@ static char *put_decimal(char *to, const struct decimal *d)
     return to;
 }
 
-struct loom_span score_to_text(char at[SCORE_TEXT_BYTES], double score)
+struct loom_slice score_to_text(char at[SCORE_TEXT_BYTES], double score)
 {
     struct decimal decimal;
     if (isinf(score)) return score > 0 ? span_of("inf", 3) : span_of("-inf", 4);
@@ -162,6 +162,6 @@ struct loom_span score_to_text(char at[SCORE_TEXT_BYTES], double score)
 void score_reply(struct loom_call *call, double score)
 {
     char digits[SCORE_TEXT_BYTES];
-    struct loom_span text = score_to_text(digits, score);
-    loom_reply_digits(call, text.at, text.bytes);
+    struct loom_slice text = score_to_text(digits, score);
+    loom_reply_double_text(call, text.data, text.len);
 }

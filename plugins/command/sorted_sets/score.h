@@ -8,7 +8,7 @@
 #define SCORE_TEXT_BYTES 32
 
 /* score_to_text() returns text that parses back to the same number. score must not be NaN. */
-struct loom_span score_to_text(char at[SCORE_TEXT_BYTES], double score);
+struct loom_slice score_to_text(char at[SCORE_TEXT_BYTES], double score);
 void score_reply(struct loom_call *call, double score);
 
 #endif

@@ -29,18 +29,18 @@ static double score_of_order(uint64_t order)
 
 /* value_of_order() encodes an order as an element's value: big-endian, without trailing zero
  * bytes. */
-static struct loom_span value_of_order(char at[8], uint64_t order)
+static struct loom_slice value_of_order(char at[8], uint64_t order)
 {
     uint64_t big_endian = htobe64(order);
     memcpy(at, &big_endian, sizeof big_endian);
     return span_of(at, order ? 8 - (size_t)__builtin_ctzll(order) / 8 : 0);
 }
 
-static uint64_t order_of_value(struct loom_span value)
+static uint64_t order_of_value(struct loom_slice value)
 {
     uint64_t order = 0;
-    for (size_t i = 0; i < value.bytes && i < 8; i++)
-        order |= (uint64_t)(uint8_t)value.at[i] << (56 - 8 * i);
+    for (size_t i = 0; i < value.len && i < 8; i++)
+        order |= (uint64_t)(uint8_t)value.data[i] << (56 - 8 * i);
     return order;
 }
 
@@ -69,17 +69,17 @@ static bool find_score(struct collection *set, double score, struct cursor *ret)
 /* may_be_nameless() returns true if the name may be omitted from SORTED_SET_BY_NAME. The empty
  * string is a valid member, so an element with the hash of the empty string is never treated as
  * nameless. */
-static bool may_be_nameless(struct loom_span name, uint64_t hash)
+static bool may_be_nameless(struct loom_slice name, uint64_t hash)
 {
-    return name.bytes > SORTED_SET_LONG_BYTES && hash != collection_hash(span_of("", 0));
+    return name.len > SORTED_SET_LONG_BYTES && hash != collection_hash(span_of("", 0));
 }
 
 static bool is_nameless(const struct element *element)
 {
-    return !element->name.bytes && element->order != collection_hash(element->name);
+    return !element->name.len && element->order != collection_hash(element->name);
 }
 
-static bool find_hashed(struct collection *set, uint64_t hash, struct loom_span name,
+static bool find_hashed(struct collection *set, uint64_t hash, struct loom_slice name,
                         struct cursor *ret)
 {
     return collection_find(set, SORTED_SET_BY_NAME, hash, name, ret);
@@ -89,7 +89,7 @@ static bool find_hashed(struct collection *set, uint64_t hash, struct loom_span 
  * none with the member's hash and score. */
 static bool find_nameless(struct collection *set, struct member member, struct cursor *ret)
 {
-    if (member.name.bytes <= SORTED_SET_LONG_BYTES) return false;
+    if (member.name.len <= SORTED_SET_LONG_BYTES) return false;
     uint64_t hash = collection_hash(member.name);
     return may_be_nameless(member.name, hash) && find_hashed(set, hash, span_of("", 0), ret) &&
            order_of_value(ret->element.value) == order_of_score(member.score);
@@ -104,7 +104,7 @@ static bool find_named(struct collection *set, struct member member, struct curs
 /* locate() finds a member by name, stores its score, and returns true if it exists. *ret is a
  * cursor in SORTED_SET_BY_SCORE for a packed set, and in SORTED_SET_BY_NAME for a tree. If a tree
  * does not have the member, *ret is where an element with the full name would be inserted. */
-static bool locate(struct collection *set, struct loom_span name, struct cursor *ret,
+static bool locate(struct collection *set, struct loom_slice name, struct cursor *ret,
                    double *ret_score)
 {
     if (collection_is_packed(set)) {
@@ -123,7 +123,7 @@ static bool locate(struct collection *set, struct loom_span name, struct cursor 
     return true;
 }
 
-struct loom_span sorted_set_name_at(struct collection *set, const struct element *element)
+struct loom_slice sorted_set_name_at(struct collection *set, const struct element *element)
 {
     struct cursor at;
     if (is_nameless(element) &&
@@ -132,7 +132,7 @@ struct loom_span sorted_set_name_at(struct collection *set, const struct element
     return element->name;
 }
 
-bool sorted_set_score(struct collection *set, struct loom_span name, double *ret)
+bool sorted_set_score(struct collection *set, struct loom_slice name, double *ret)
 {
     struct cursor at;
     return locate(set, name, &at, ret);
@@ -154,7 +154,7 @@ uint64_t sorted_set_below(struct collection *set, double score, bool or_equal)
     return at.rank;
 }
 
-uint64_t sorted_set_below_name(struct collection *set, struct loom_span name, bool or_equal)
+uint64_t sorted_set_below_name(struct collection *set, struct loom_slice name, bool or_equal)
 {
     struct cursor at, last;
     uint64_t low = 0, high = sorted_set_count(set);
@@ -182,7 +182,7 @@ uint64_t sorted_set_below_name(struct collection *set, struct loom_span name, bo
 
 /* insert_named() inserts the member's element of SORTED_SET_BY_NAME at the cursor. `name` is the
  * member's name, or empty for a nameless element. */
-static int insert_named(struct cursor *at, struct member member, struct loom_span name)
+static int insert_named(struct cursor *at, struct member member, struct loom_slice name)
 {
     char value[8];
     return cursor_insert(at,
@@ -220,9 +220,9 @@ static int insert_scored(struct collection *set, struct member member)
         cursor_next(&at);
     }
     if (shares && find_nameless(set, (struct member){beside.name, member.score}, &nameless)) {
-        char *name = loom_scratch(set->call, beside.name.bytes);
+        char *name = loom_temp_alloc(set->call, beside.name.len);
         if (!name) return LOOM_E_NOMEM;
-        beside.name.at = memcpy(name, beside.name.at, beside.name.bytes);
+        beside.name.data = memcpy(name, beside.name.data, beside.name.len);
         int rc = store_full_name(set, (struct member){beside.name, member.score});
         if (rc) return rc;
         find_scored(set, member, &at);
@@ -245,9 +245,9 @@ static int unpack(struct collection *set)
     for (uint64_t rank = 0; !rc && collection_seek(set, SORTED_SET_BY_SCORE, rank, &at); rank++) {
         struct member member = member_at(&at);
         /* Such a long name can only come from a corrupt snapshot. */
-        if (member.name.bytes > sizeof name) continue;
-        if (member.name.bytes) memcpy(name, member.name.at, member.name.bytes);
-        member.name.at = name;
+        if (member.name.len > sizeof name) continue;
+        if (member.name.len) memcpy(name, member.name.data, member.name.len);
+        member.name.data = name;
         find_named(set, member, &at);
         rc = insert_named(&at, member, member.name);
     }
@@ -257,7 +257,7 @@ static int unpack(struct collection *set)
 /* add() inserts a new member. `at` is the cursor that the unsuccessful locate() returned. */
 static int add(struct collection *set, struct cursor *at, struct member member)
 {
-    struct loom_span none = span_of("", 0);
+    struct loom_slice none = span_of("", 0);
     struct cursor other;
     int rc;
     if (collection_is_packed(set)) {
@@ -269,7 +269,7 @@ static int add(struct collection *set, struct cursor *at, struct member member)
     uint64_t hash = collection_hash(member.name);
     bool nameless = may_be_nameless(member.name, hash) && !find_score(set, member.score, &other) &&
                     !find_hashed(set, hash, none, &other);
-    struct loom_span name = nameless ? none : member.name;
+    struct loom_slice name = nameless ? none : member.name;
     if ((rc = insert_named(nameless ? &other : at, member, name))) return rc;
     if ((rc = insert_scored(set, member)) && find_hashed(set, hash, name, at)) cursor_remove(at, 1);
     return rc;
@@ -292,7 +292,7 @@ static int move(struct collection *set, struct cursor *at, struct member member,
         if ((rc = store_full_name(set, old))) return rc;
         find_named(set, old, at);
     }
-    struct loom_span name = span_of(member.name.at, at->element.name.bytes);
+    struct loom_slice name = span_of(member.name.data, at->element.name.len);
     if ((rc = set_named(at, member.score))) return rc;
     if (!(rc = insert_scored(set, member))) {
         if (!(rc = remove_scored(set, old))) return 0;
@@ -321,7 +321,7 @@ int sorted_set_put(struct collection *set, struct member *member, unsigned optio
     return (rc = move(set, &at, *member, old)) ? rc : PUT_UPDATED;
 }
 
-int sorted_set_remove(struct collection *set, struct loom_span name)
+int sorted_set_remove(struct collection *set, struct loom_slice name)
 {
     struct member member = {.name = name};
     struct cursor at;
@@ -341,8 +341,8 @@ int sorted_set_cut(struct collection *set, uint32_t key, uint64_t first, uint64_
     int rc = 0;
     if (!n) return 0;
     if (n == sorted_set_count(set)) {
-        loom_remove(set->call, key);
-        loom_notify(set->call, key, LOOM_EVENT_SORTED_SET, event);
+        loom_key_delete(set->call, key);
+        loom_key_notify(set->call, key, LOOM_EVENT_SORTED_SET, event);
         return 0;
     }
     /* A failed pop must not lose members, so first do everything that can fail. Either all members
@@ -372,7 +372,7 @@ void sorted_set_store(struct loom_call *call, uint32_t key, const struct member 
         if (sorted_set_put(&set, &member, PUT_NX) < 0) return;
     }
     if (collection_store(&set, key, 0)) return;
-    if (n) loom_notify(call, key, LOOM_EVENT_SORTED_SET, event);
+    if (n) loom_key_notify(call, key, LOOM_EVENT_SORTED_SET, event);
     loom_reply_int(call, (int64_t)n);
 }
 
@@ -391,7 +391,7 @@ void member_reply_begin(struct loom_call *call, uint64_t n, enum member_form for
 void member_reply(struct loom_call *call, struct member member, enum member_form form)
 {
     if (form == MEMBER_PAIRED) loom_reply_array(call, 2);
-    loom_reply_bulk(call, member.name.at, member.name.bytes);
+    loom_reply_bulk(call, member.name.data, member.name.len);
     if (form != MEMBER_BARE) score_reply(call, member.score);
 }
 

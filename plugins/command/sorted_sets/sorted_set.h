@@ -25,7 +25,7 @@ enum { SORTED_SET_BY_SCORE, SORTED_SET_BY_NAME };
 #define SORTED_SET_LONG_BYTES 40
 
 struct member {
-    struct loom_span name;
+    struct loom_slice name;
     double score;
 };
 
@@ -50,24 +50,24 @@ static inline uint64_t sorted_set_count(const struct collection *set)
 double sorted_set_score_at(const struct element *element, unsigned sequence);
 /* sorted_set_name_at() returns the member's name for an element of SORTED_SET_BY_NAME, even if that
  * element is nameless. */
-struct loom_span sorted_set_name_at(struct collection *set, const struct element *element);
+struct loom_slice sorted_set_name_at(struct collection *set, const struct element *element);
 /* sorted_set_score() and sorted_set_rank() look up the score or the rank of a member. They return
  * false if it is not in the set. */
-bool sorted_set_score(struct collection *set, struct loom_span name, double *ret);
+bool sorted_set_score(struct collection *set, struct loom_slice name, double *ret);
 bool sorted_set_rank(struct collection *set, struct member member, uint64_t *ret);
 /* sorted_set_below() returns the number of members with a lower score. If or_equal is true, it also
  * counts members with this score. */
 uint64_t sorted_set_below(struct collection *set, double score, bool or_equal);
 /* sorted_set_below_name() works like sorted_set_below(), but compares names. The result is
  * meaningful if all scores are equal. */
-uint64_t sorted_set_below_name(struct collection *set, struct loom_span name, bool or_equal);
+uint64_t sorted_set_below_name(struct collection *set, struct loom_slice name, bool or_equal);
 
 /* sorted_set_put() adds or updates a member. It returns an enum put_outcome, or a negative LOOM_E_*
  * code. With PUT_INCR, it stores the new score in member->score. */
 int sorted_set_put(struct collection *set, struct member *member, unsigned options);
 /* sorted_set_remove() returns 1 if it removed the member, 0 if the member did not exist, or a
  * negative LOOM_E_* code. */
-int sorted_set_remove(struct collection *set, struct loom_span name);
+int sorted_set_remove(struct collection *set, struct loom_slice name);
 /* sorted_set_cut() removes n members, starting at rank `first`, from the set that was opened with
  * this key. It then commits the set and publishes the keyspace event. */
 int sorted_set_cut(struct collection *set, uint32_t key, uint64_t first, uint64_t n,
@@ -96,6 +96,6 @@ void sorted_set_reply(struct collection *set, uint64_t first, uint64_t n, bool r
 
 /* These functions implement the dump() and restore() callbacks of struct loom_type. */
 int sorted_set_dump(struct loom_call *call, struct loom_writer *to);
-int sorted_set_restore(struct loom_call *call, struct loom_span rdb);
+int sorted_set_restore(struct loom_call *call, struct loom_slice rdb);
 
 #endif

@@ -5,63 +5,63 @@
 
 /* ---- reading -------------------------------------------------------------------------------- */
 
-static inline uint64_t take_number(struct loom_span *rest)
+static inline uint64_t take_number(struct loom_slice *rest)
 {
     uint64_t number = 0;
-    for (unsigned shift = 0; rest->bytes && shift < 64; shift += 7) {
-        uint8_t byte = (uint8_t)*rest->at++;
-        rest->bytes--;
+    for (unsigned shift = 0; rest->len && shift < 64; shift += 7) {
+        uint8_t byte = (uint8_t)*rest->data++;
+        rest->len--;
         number |= (uint64_t)(byte & 127) << shift;
         if (byte < 128) break;
     }
     return number;
 }
 
-static inline struct loom_span take_bytes(struct loom_span *rest, uint64_t bytes)
+static inline struct loom_slice take_bytes(struct loom_slice *rest, uint64_t bytes)
 {
-    struct loom_span taken = {rest->at, bytes < rest->bytes ? bytes : rest->bytes};
-    *rest = span_of(rest->at + taken.bytes, rest->bytes - taken.bytes);
+    struct loom_slice taken = {rest->data, bytes < rest->len ? bytes : rest->len};
+    *rest = span_of(rest->data + taken.len, rest->len - taken.len);
     return taken;
 }
 
-struct loom_span chunk_next_name(struct loom_span *rest)
+struct loom_slice chunk_next_name(struct loom_slice *rest)
 {
     return take_bytes(rest, take_number(rest));
 }
 
 void chunk_read(const struct element *element, struct chunk *ret)
 {
-    struct loom_span rest = element->value;
-    if (rest.bytes < CHUNK_COUNTS_BYTES) rest = span_of("\0\0", CHUNK_COUNTS_BYTES);
+    struct loom_slice rest = element->value;
+    if (rest.len < CHUNK_COUNTS_BYTES) rest = span_of("\0\0", CHUNK_COUNTS_BYTES);
     ret->id = stream_id_from_raw(element->name);
     ret->whole = rest;
-    ret->live = (uint8_t)rest.at[CHUNK_LIVE_AT];
-    ret->added = (uint8_t)rest.at[CHUNK_ADDED_AT];
+    ret->live = (uint8_t)rest.data[CHUNK_LIVE_AT];
+    ret->added = (uint8_t)rest.data[CHUNK_ADDED_AT];
     take_bytes(&rest, CHUNK_COUNTS_BYTES);
     ret->names = take_bytes(&rest, take_number(&rest));
     ret->n_names = take_number(&ret->names);
-    if (ret->n_names > ret->names.bytes) ret->n_names = ret->names.bytes;
+    if (ret->n_names > ret->names.len) ret->n_names = ret->names.len;
     ret->entries = rest;
 }
 
-bool chunk_next(const struct chunk *chunk, struct loom_span *rest, struct entry *ret)
+bool chunk_next(const struct chunk *chunk, struct loom_slice *rest, struct entry *ret)
 {
-    struct loom_span from = *rest;
-    if (!from.bytes) return false;
+    struct loom_slice from = *rest;
+    if (!from.len) return false;
     uint64_t head = take_number(&from), ms = take_number(&from), seq = take_number(&from);
     ret->id = (struct stream_id){chunk->id.ms + ms, ms ? seq : chunk->id.seq + seq};
     ret->own_names = head & 1;
     ret->body = take_bytes(&from, head >> 1);
-    ret->whole = span_of(rest->at, rest->bytes - from.bytes);
+    ret->whole = span_of(rest->data, rest->len - from.len);
     *rest = from;
     return true;
 }
 
-__attribute__((flatten)) bool chunk_next_from(const struct chunk *chunk, struct loom_span *rest,
+__attribute__((flatten)) bool chunk_next_from(const struct chunk *chunk, struct loom_slice *rest,
                                               struct stream_id id, struct entry *ret)
 {
     /* Work on local copies, which can stay in registers while entries are skipped. */
-    struct loom_span from = *rest;
+    struct loom_slice from = *rest;
     struct entry entry;
     do {
         if (!chunk_next(chunk, &from, &entry)) return false;
@@ -73,7 +73,7 @@ __attribute__((flatten)) bool chunk_next_from(const struct chunk *chunk, struct 
 
 bool chunk_has_names(const struct chunk *chunk, struct words words)
 {
-    struct loom_span rest = chunk->names;
+    struct loom_slice rest = chunk->names;
     if (chunk->n_names != words.n / 2) return false;
     for (size_t i = 0; i < words.n; i += 2)
         if (!span_equal(chunk_next_name(&rest), words.at[i])) return false;
@@ -85,10 +85,10 @@ void fields_begin(struct fields *fields, const struct chunk *chunk, const struct
     *fields = (struct fields){chunk->n_names, entry->own_names, chunk->names, entry->body};
     if (!entry->own_names) return;
     fields->left = take_number(&fields->body);
-    if (fields->left > fields->body.bytes) fields->left = fields->body.bytes;
+    if (fields->left > fields->body.len) fields->left = fields->body.len;
 }
 
-bool fields_next(struct fields *fields, struct loom_span *ret_name, struct loom_span *ret_value)
+bool fields_next(struct fields *fields, struct loom_slice *ret_name, struct loom_slice *ret_value)
 {
     if (!fields->left) return false;
     *ret_name = chunk_next_name(fields->own_names ? &fields->body : &fields->names);
@@ -100,14 +100,14 @@ bool fields_next(struct fields *fields, struct loom_span *ret_name, struct loom_
 void entry_reply(struct loom_call *call, const struct chunk *chunk, const struct entry *entry)
 {
     struct fields fields;
-    struct loom_span name, value;
+    struct loom_slice name, value;
     fields_begin(&fields, chunk, entry);
     loom_reply_array(call, 2);
     stream_id_reply(call, entry->id);
     loom_reply_array(call, 2 * fields.left);
     while (fields_next(&fields, &name, &value)) {
-        loom_reply_bulk(call, name.at, name.bytes);
-        loom_reply_bulk(call, value.at, value.bytes);
+        loom_reply_bulk(call, name.data, name.len);
+        loom_reply_bulk(call, value.data, value.len);
     }
 }
 
@@ -123,11 +123,11 @@ static size_t put_number(char *to, size_t at, uint64_t number)
     return at + 1;
 }
 
-static size_t put_word(char *to, size_t at, struct loom_span word, bool with_length)
+static size_t put_word(char *to, size_t at, struct loom_slice word, bool with_length)
 {
-    if (with_length) at = put_number(to, at, word.bytes);
-    if (to && word.bytes) memcpy(to + at, word.at, word.bytes);
-    return at + word.bytes;
+    if (with_length) at = put_number(to, at, word.len);
+    if (to && word.len) memcpy(to + at, word.data, word.len);
+    return at + word.len;
 }
 
 static size_t put_names(char *to, size_t at, struct words words)

@@ -30,27 +30,27 @@ struct chunk {
     struct stream_id id; /* Lower bound for the IDs of the chunk's entries. */
     unsigned live, added;
     uint64_t n_names;
-    struct loom_span whole, names, entries;
+    struct loom_slice whole, names, entries;
 };
 
 struct entry {
     struct stream_id id;
     bool own_names;
-    struct loom_span whole, body;
+    struct loom_slice whole, body;
 };
 
 /* Alternating field names and values, as in the arguments of XADD. */
 struct words {
-    const struct loom_span *at;
+    const struct loom_slice *at;
     size_t n; /* Number of strings. It is even and not 0. */
 };
 
 void chunk_read(const struct element *element, struct chunk *ret);
 /* chunk_next() decodes the first entry in *rest and advances *rest. Start with *rest =
  * chunk->entries. It returns false at the end. */
-bool chunk_next(const struct chunk *chunk, struct loom_span *rest, struct entry *ret);
+bool chunk_next(const struct chunk *chunk, struct loom_slice *rest, struct entry *ret);
 /* chunk_next_from() works like chunk_next(), but skips entries with an ID below `id`. */
-bool chunk_next_from(const struct chunk *chunk, struct loom_span *rest, struct stream_id id,
+bool chunk_next_from(const struct chunk *chunk, struct loom_slice *rest, struct stream_id id,
                      struct entry *ret);
 /* chunk_has_names() returns true if the field names in words are the same as the chunk's shared
  * names. */
@@ -67,13 +67,13 @@ size_t chunk_write_entry(char *to, struct stream_id chunk_id, struct stream_id i
 struct fields {
     uint64_t left;
     bool own_names;
-    struct loom_span names, body;
+    struct loom_slice names, body;
 };
 void fields_begin(struct fields *fields, const struct chunk *chunk, const struct entry *entry);
-bool fields_next(struct fields *fields, struct loom_span *ret_name, struct loom_span *ret_value);
+bool fields_next(struct fields *fields, struct loom_slice *ret_name, struct loom_slice *ret_value);
 /* chunk_next_name() returns the first name in *rest and advances *rest. Start with *rest =
  * chunk->names. */
-struct loom_span chunk_next_name(struct loom_span *rest);
+struct loom_slice chunk_next_name(struct loom_slice *rest);
 
 /* entry_reply() replies with an entry in the form [id, [name, value, ...]]. */
 void entry_reply(struct loom_call *call, const struct chunk *chunk, const struct entry *entry);

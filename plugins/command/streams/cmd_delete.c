@@ -15,7 +15,7 @@ static int parse_deletion(struct loom_call *call, uint32_t arg, struct deletion 
 {
     bool chosen = false;
     for (int64_t n; arg < call->argc; arg++) {
-        struct loom_span word = call->argv[arg];
+        struct loom_slice word = call->argv[arg];
         if (span_is(word, "ids") && arg + 1 < call->argc) {
             if (!span_to_int(call->argv[++arg], &n) || n < 1)
                 return loom_reply_error(call, "ERR Number of IDs must be a positive integer");
@@ -102,7 +102,7 @@ static void delete_entries(struct loom_call *call, bool acknowledges)
             return;
         loom_reply_int(call, outcome);
     }
-    if (!collection_commit(&s.data) && d.any) loom_notify(call, 0, LOOM_EVENT_STREAM, "xdel");
+    if (!collection_commit(&s.data) && d.any) loom_key_notify(call, 0, LOOM_EVENT_STREAM, "xdel");
 }
 
 static void run_xdelex(struct loom_call *call) { delete_entries(call, false); }
@@ -113,11 +113,11 @@ static void run_xackdel(struct loom_call *call) { delete_entries(call, true); }
 const struct loom_command stream_delete_commands[] = {
     {"xdelex", run_xdelex, -5, LOOM_CMD_FAST, UPDATES, "8.2.0", "key " IDS,
      "Deletes stream entries, with a choice of how to treat references from consumer groups.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"xackdel", run_xackdel, -6, LOOM_CMD_FAST, UPDATES, "8.2.0",
      "key group " IDS,
      "Acknowledges stream entries for a consumer group, and deletes them as XDELEX does.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {0},
 };
 /* clang-format on */

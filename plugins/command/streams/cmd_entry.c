@@ -33,12 +33,12 @@ static int parse_threshold(struct loom_call *call, uint32_t *arg, struct trim *t
 }
 
 /* parse_new_id() parses the ID argument of XADD, in the form "5-3", "5" or "5-*". */
-static int parse_new_id(struct loom_call *call, struct loom_span text, struct addition *a)
+static int parse_new_id(struct loom_call *call, struct loom_slice text, struct addition *a)
 {
-    const char *dash = text.bytes ? memchr(text.at, '-', text.bytes) : NULL;
+    const char *dash = text.len ? memchr(text.data, '-', text.len) : NULL;
     a->ms_given = true;
-    a->seq_given = !dash || !span_is(span_of(dash, (size_t)(text.at + text.bytes - dash)), "-*");
-    if (!a->seq_given) text.bytes -= 2;
+    a->seq_given = !dash || !span_is(span_of(dash, (size_t)(text.data + text.len - dash)), "-*");
+    if (!a->seq_given) text.len -= 2;
     return stream_id_parse(text, 0, &a->id) ? 0 : stream_id_error(call);
 }
 
@@ -59,7 +59,7 @@ static int parse_addition(struct loom_call *call, bool adds, struct addition *a)
 {
     uint32_t arg = 2;
     for (; arg < call->argc; arg++) {
-        struct loom_span word = call->argv[arg];
+        struct loom_slice word = call->argv[arg];
         bool more = arg + 1 < call->argc;
         if (adds && span_is(word, "*")) break;
         if (more && (span_is(word, "maxlen") || span_is(word, "minid"))) {
@@ -119,7 +119,7 @@ static void run_xadd(struct loom_call *call)
     if (choose_id(&s, &a) || stream_append(&s, a.id, words)) return;
     int64_t n_trimmed = stream_trim(&s, &a.trim);
     if (n_trimmed < 0 || collection_commit_as(&s.data, LOOM_EVENT_STREAM, "xadd")) return;
-    if (n_trimmed) loom_notify(call, 0, LOOM_EVENT_STREAM, "xtrim");
+    if (n_trimmed) loom_key_notify(call, 0, LOOM_EVENT_STREAM, "xtrim");
     stream_id_reply(call, a.id);
 }
 
@@ -130,7 +130,7 @@ static void run_xtrim(struct loom_call *call)
     if (parse_addition(call, false, &a) || stream_open(&s, call, 0)) return;
     int64_t removed = stream_trim(&s, &a.trim);
     if (removed < 0 || collection_commit(&s.data)) return;
-    if (removed) loom_notify(call, 0, LOOM_EVENT_STREAM, "xtrim");
+    if (removed) loom_key_notify(call, 0, LOOM_EVENT_STREAM, "xtrim");
     loom_reply_int(call, removed);
 }
 
@@ -237,18 +237,18 @@ static void run_xrevrange(struct loom_call *call) { reply_range(call, true); }
 const struct loom_command stream_entry_commands[] = {
     {"xadd", run_xadd, -5, LOOM_CMD_FAST | LOOM_CMD_GROWS, UPDATES, "5.0.0",
      "key [NOMKSTREAM] [" TRIMMING "] *|id field value [field value ...]",
-     "Appends an entry to a stream, and returns its ID.", LOOM_USES(LOOM_USE_WRITE)},
+     "Appends an entry to a stream, and returns its ID.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"xtrim", run_xtrim, -4, 0, UPDATES, "5.0.0",
      "key " TRIMMING, "Removes the oldest entries of a stream, down to a length or a minimum ID.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"xdel", run_xdel, -3, LOOM_CMD_FAST, UPDATES, "5.0.0",
      "key id [id ...]", "Deletes the entries with the given IDs from a stream.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"xsetid", run_xsetid, -3, LOOM_CMD_FAST | LOOM_CMD_GROWS, UPDATES, "5.0.0",
      "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]",
-     "Sets the last ID of a stream, and optionally its counters.", LOOM_USES(LOOM_USE_WRITE)},
+     "Sets the last ID of a stream, and optionally its counters.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"xlen", run_xlen, 2, LOOM_CMD_FAST, READS, "5.0.0",
-     "key", "Counts the entries of a stream.", LOOM_USES(LOOM_USE_METADATA)},
+     "key", "Counts the entries of a stream.", LOOM_PERMS(LOOM_PERM_METADATA)},
     {"xrange", run_xrange, -4, 0, READS, "5.0.0",
      "key start end [COUNT count]",
      "Returns the entries of a stream between two IDs, oldest first.", LOOM_ACL_DEFAULT},

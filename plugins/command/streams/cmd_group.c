@@ -115,18 +115,18 @@ static void run_delconsumer(struct loom_call *call)
 static const struct loom_command subcommands[] = {
     {"xgroup|create", run_create, -5, LOOM_CMD_GROWS, UPDATES_SECOND, "5.0.0",
      "key group id|$ [MKSTREAM] [ENTRIESREAD entries-read]", "Adds a consumer group to a stream.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"xgroup|setid", run_setid, -5, 0, UPDATES_SECOND, "5.0.0",
      "key group id|$ [ENTRIESREAD entries-read]",
-     "Sets the ID after which a consumer group continues to read.", LOOM_USES(LOOM_USE_WRITE)},
+     "Sets the ID after which a consumer group continues to read.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"xgroup|destroy", run_destroy, 4, 0, UPDATES_SECOND, "5.0.0",
      "key group", "Removes a consumer group with its consumers and pending entries.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"xgroup|createconsumer", run_createconsumer, 5, LOOM_CMD_GROWS, UPDATES_SECOND, "6.2.0",
-     "key group consumer", "Adds a consumer to a consumer group.", LOOM_USES(LOOM_USE_WRITE)},
+     "key group consumer", "Adds a consumer to a consumer group.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"xgroup|delconsumer", run_delconsumer, 5, 0, UPDATES_SECOND, "5.0.0",
      "key group consumer", "Removes a consumer and its pending entries from a consumer group.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     /* HELP has no function: the core generates its reply from this table. */
     {"xgroup|help", NULL, 2, 0, {{0}}, "5.0.0", "", "Lists the subcommands.", LOOM_ACL_DEFAULT},
     {0},
@@ -134,7 +134,7 @@ static const struct loom_command subcommands[] = {
 
 const struct loom_command stream_group_commands[] = {
     {.name = "xgroup", .arity = -2, .since = "5.0.0", .syntax = "subcommand [argument ...]",
-     .summary = "Manages the consumer groups of a stream.", .children = subcommands},
+     .summary = "Manages the consumer groups of a stream.", .subcommands = subcommands},
     {0},
 };
 /* clang-format on */

@@ -22,11 +22,11 @@ static void reply_id(struct loom_call *call, const char *label, struct stream_id
     stream_id_reply(call, id);
 }
 
-static void begin_named(struct loom_call *call, uint64_t n_pairs, struct loom_span name)
+static void begin_named(struct loom_call *call, uint64_t n_pairs, struct loom_slice name)
 {
     loom_reply_map(call, n_pairs);
     reply_label(call, "name");
-    loom_reply_bulk(call, name.at, name.bytes);
+    loom_reply_bulk(call, name.data, name.len);
 }
 
 /* reply_progress() writes three pairs of a map: last-delivered-id, entries-read and lag. */
@@ -104,8 +104,8 @@ static void reply_pending(struct stream *s, const struct group *group, uint64_t 
         loom_reply_array(call, 3 + (uint64_t)with_owner);
         stream_id_reply(call, id);
         if (with_owner) {
-            struct loom_span owner = consumer_name(s, delivery.owner);
-            loom_reply_bulk(call, owner.at, owner.bytes);
+            struct loom_slice owner = consumer_name(s, delivery.owner);
+            loom_reply_bulk(call, owner.data, owner.len);
         }
         loom_reply_int(call, delivery.time_ms);
         loom_reply_int(call, (int64_t)delivery.count);
@@ -201,7 +201,7 @@ static const struct loom_command xinfo_defs[] = {
 
 const struct loom_command stream_info_commands[] = {
     {.name = "xinfo", .arity = -2, .since = "5.0.0", .syntax = "subcommand [argument ...]",
-     .summary = "Reports on streams, consumer groups and consumers.", .children = xinfo_defs},
+     .summary = "Reports on streams, consumer groups and consumers.", .subcommands = xinfo_defs},
     {0},
 };
 /* clang-format on */

@@ -40,20 +40,20 @@ static void reply_summary(struct stream *s, const struct group *group)
     stream_id_reply(call, stream_id_from_raw(at.element.name));
     collection_seek(&s->data, STREAM_PENDING, at.rank + n - 1, &at);
     stream_id_reply(call, stream_id_from_raw(at.element.name));
-    size_t deferred = loom_reply_later(call);
+    size_t deferred = loom_reply_defer_len(call);
     for (n = stream_list_seek(s, STREAM_RECORDS, group->state.list, &at); n;
          n--, cursor_next(&at)) {
         struct consumer consumer = consumer_at(&at);
         uint64_t owned = stream_list_count(s, STREAM_PENDING, consumer.state.list);
         if (!owned) continue;
         char digits[SPAN_DIGITS_BYTES];
-        struct loom_span text = span_from_int(digits, (int64_t)owned);
+        struct loom_slice text = span_from_int(digits, (int64_t)owned);
         loom_reply_array(call, 2);
-        loom_reply_bulk(call, consumer.name.at, consumer.name.bytes);
-        loom_reply_bulk(call, text.at, text.bytes);
+        loom_reply_bulk(call, consumer.name.data, consumer.name.len);
+        loom_reply_bulk(call, text.data, text.len);
         n_owners++;
     }
-    loom_reply_end(call, deferred, LOOM_ARRAY, n_owners);
+    loom_reply_set_len(call, deferred, LOOM_REPLY_ARRAY, n_owners);
 }
 
 struct pending_query {
@@ -80,7 +80,7 @@ static void reply_query(struct stream *s, const struct group *group, uint64_t li
                         struct pending_query *q)
 {
     struct loom_call *call = s->call;
-    size_t deferred = loom_reply_later(call);
+    size_t deferred = loom_reply_defer_len(call);
     struct cursor at;
     int64_t n = 0;
     for (pending_next(s, list, &q->start, &at); n < q->max_count && stream_list_holds(&at, list);
@@ -93,15 +93,15 @@ static void reply_query(struct stream *s, const struct group *group, uint64_t li
         else pending_find(s, group, id, &delivery);
         int64_t idle_ms = elapsed_ms(call, delivery.time_ms);
         if (q->min_idle_ms && idle_ms < q->min_idle_ms) continue;
-        struct loom_span owner = consumer_name(s, delivery.owner);
+        struct loom_slice owner = consumer_name(s, delivery.owner);
         loom_reply_array(call, 4);
         stream_id_reply(call, id);
-        loom_reply_bulk(call, owner.at, owner.bytes);
+        loom_reply_bulk(call, owner.data, owner.len);
         loom_reply_int(call, idle_ms < 0 ? 0 : idle_ms);
         loom_reply_int(call, (int64_t)delivery.count);
         n++;
     }
-    loom_reply_end(call, deferred, LOOM_ARRAY, (uint64_t)n);
+    loom_reply_set_len(call, deferred, LOOM_REPLY_ARRAY, (uint64_t)n);
 }
 
 static void run_xpending(struct loom_call *call)
@@ -179,7 +179,7 @@ static int parse_claim(struct loom_call *call, uint32_t arg, struct claim *c)
 {
     int rc = 0;
     for (; !rc && arg < call->argc; arg++) {
-        struct loom_span word = call->argv[arg];
+        struct loom_slice word = call->argv[arg];
         bool more = arg + 1 < call->argc;
         if (span_is(word, "force")) {
             c->force = true;
@@ -220,14 +220,14 @@ static void run_xclaim(struct loom_call *call)
         if (stream_group_save(&s, &c.group)) return;
     }
     if (consumer_enter(&s, 0, &c.group, call->argv[3], &c.consumer) < 0) return;
-    size_t deferred = loom_reply_later(call);
+    size_t deferred = loom_reply_defer_len(call);
     for (uint32_t arg = 5; arg < options_at && stream_id_parse(call->argv[arg], 0, &id); arg++) {
         int outcome = claim_entry(&s, &c, id);
         if (outcome < 0) return;
         if (outcome == CLAIM_TAKEN) reply_claimed(&s, &c, id);
         n += outcome == CLAIM_TAKEN;
     }
-    loom_reply_end(call, deferred, LOOM_ARRAY, n);
+    loom_reply_set_len(call, deferred, LOOM_REPLY_ARRAY, n);
     finish_claim(&s, &c);
 }
 
@@ -261,7 +261,7 @@ static void run_xautoclaim(struct loom_call *call)
     uint64_t list = c.group.state.list, attempts = (uint64_t)max_count * ATTEMPTS_PER_CLAIM;
     uint64_t capacity = stream_list_count(&s, STREAM_PENDING, list), n_taken = 0, n_deleted = 0;
     if (capacity > (uint64_t)max_count) capacity = (uint64_t)max_count;
-    struct stream_id *ids = loom_scratch(call, (capacity + 1) * sizeof *ids);
+    struct stream_id *ids = loom_temp_alloc(call, (capacity + 1) * sizeof *ids);
     if (!ids || consumer_enter(&s, 0, &c.group, call->argv[3], &c.consumer) < 0) return;
     bool more = pending_next(&s, list, &id, &at);
     for (; more && attempts && n_taken + n_deleted < capacity; attempts--) {
@@ -285,7 +285,7 @@ const struct loom_command stream_pending_commands[] = {
     {"xack", run_xack, -4, LOOM_CMD_FAST, UPDATES, "5.0.0",
      "key group id [id ...]",
      "Acknowledges entries, which removes them from the pending entries of a consumer group.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"xpending", run_xpending, -3, 0, READS, "5.0.0",
      "key group [[IDLE min-idle-time] start end count [consumer]]",
      "Reports the entries that a consumer group has received but not acknowledged.",
@@ -293,11 +293,11 @@ const struct loom_command stream_pending_commands[] = {
     {"xclaim", run_xclaim, -6, LOOM_CMD_FAST, UPDATES, "5.0.0",
      "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] "
      "[RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",
-     "Transfers the given pending entries to another consumer.", LOOM_USES(LOOM_USE_WRITE)},
+     "Transfers the given pending entries to another consumer.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"xautoclaim", run_xautoclaim, -6, LOOM_CMD_FAST, UPDATES, "6.2.0",
      "key group consumer min-idle-time start [COUNT count] [JUSTID]",
      "Finds pending entries that have been idle for a minimum time, and transfers them.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {0},
 };
 /* clang-format on */

@@ -16,7 +16,7 @@
 struct reading {
     struct loom_call *call;
     bool grouped, no_ack, blocks;
-    struct loom_span group, consumer;
+    struct loom_slice group, consumer;
     uint64_t max_count; /* Maximum number of entries per stream (COUNT), or 0 for no limit. */
     uint64_t timeout_ms;
     uint32_t keys_at, n_streams;
@@ -24,7 +24,8 @@ struct reading {
     struct stream_id *after;
     bool relative; /* True if any ID argument was "$" or "+". */
     uint32_t n_replied;
-    /* Handle from loom_reply_later() for the outer reply, once a stream has been added to it. */
+    /* Handle from loom_reply_defer_len() for the outer reply, once a stream has been added to
+     * it. */
     size_t deferred;
 };
 
@@ -47,7 +48,7 @@ static int check_keys(struct reading *r)
                                 "ERR Unbalanced '%s' list of streams: for each stream key an ID or "
                                 "'%c' must be specified.",
                                 call->name, r->grouped ? '>' : '$');
-    if (r->grouped && !r->group.at)
+    if (r->grouped && !r->group.data)
         return loom_reply_error(call, "ERR Missing GROUP option for XREADGROUP");
     r->n_streams = (call->argc - r->keys_at) / 2;
     while (found < r->keys_at && !span_is(call->argv[found], "streams")) found++;
@@ -60,7 +61,7 @@ static int parse_reading(struct reading *r)
 {
     struct loom_call *call = r->call;
     for (uint32_t arg = 1; arg < call->argc && !r->keys_at; arg++) {
-        struct loom_span word = call->argv[arg];
+        struct loom_slice word = call->argv[arg];
         uint32_t left = call->argc - arg - 1;
         int64_t count;
         if (left && span_is(word, "streams")) {
@@ -90,8 +91,8 @@ static int resolve_id(struct reading *r, struct stream *s, uint32_t key, struct 
 {
     struct loom_call *call = r->call;
     uint32_t arg = r->keys_at + r->n_streams + key;
-    struct loom_span text = call->argv[arg];
-    char sign = text.bytes == 1 ? text.at[0] : 0;
+    struct loom_slice text = call->argv[arg];
+    char sign = text.len == 1 ? text.data[0] : 0;
     if (r->grouped && !stream_group_find(s, r->group, ret_group))
         return loom_reply_error(call,
                                 "NOGROUP No such key '%.*s' or consumer group '%.*s' in XREADGROUP "
@@ -123,10 +124,10 @@ static int resolve_id(struct reading *r, struct stream *s, uint32_t key, struct 
  * entries. */
 static void begin_stream_reply(struct reading *r, uint32_t key)
 {
-    struct loom_span name = r->call->argv[r->keys_at + key];
-    if (!r->n_replied++) r->deferred = loom_reply_later(r->call);
+    struct loom_slice name = r->call->argv[r->keys_at + key];
+    if (!r->n_replied++) r->deferred = loom_reply_defer_len(r->call);
     if (!r->call->resp3) loom_reply_array(r->call, 2);
-    loom_reply_bulk(r->call, name.at, name.bytes);
+    loom_reply_bulk(r->call, name.data, name.len);
 }
 
 /* walk_after() starts a walk at the first entry with an ID greater than `id`. It returns false if
@@ -145,10 +146,10 @@ static void serve_reader(struct reading *r, struct stream *s, uint32_t key)
     uint64_t n = 0;
     if (!walk_after(&walk, s, r->after[key])) return;
     begin_stream_reply(r, key);
-    size_t deferred = loom_reply_later(r->call);
+    size_t deferred = loom_reply_defer_len(r->call);
     do entry_reply(r->call, &walk.chunk, &walk.entry);
-    while (++n != r->max_count && !loom_reply_full(r->call) && stream_walk_next(&walk));
-    loom_reply_end(r->call, deferred, LOOM_ARRAY, n);
+    while (++n != r->max_count && !loom_reply_is_full(r->call) && stream_walk_next(&walk));
+    loom_reply_set_len(r->call, deferred, LOOM_REPLY_ARRAY, n);
 }
 
 /* deliver_new() delivers entries that the group has not received yet. It returns 1 if there were
@@ -163,7 +164,7 @@ static int deliver_new(struct reading *r, struct stream *s, uint32_t key, struct
     if (!walk_after(&walk, s, group->state.last)) return 0;
     struct stream_id first = stream_edge(s, false), ids[DELIVERY_BATCH];
     begin_stream_reply(r, key);
-    size_t deferred = loom_reply_later(r->call);
+    size_t deferred = loom_reply_defer_len(r->call);
     for (bool more = true; more;) {
         unsigned n_ids = 0;
         do {
@@ -176,7 +177,7 @@ static int deliver_new(struct reading *r, struct stream *s, uint32_t key, struct
             if ((rc = pending_put(s, group, ids[i], delivery))) return rc;
         more = more && walk_after(&walk, s, group->state.last);
     }
-    loom_reply_end(r->call, deferred, LOOM_ARRAY, n);
+    loom_reply_set_len(r->call, deferred, LOOM_REPLY_ARRAY, n);
     return (rc = stream_group_save(s, group)) ? rc : 1;
 }
 
@@ -188,7 +189,7 @@ static int deliver_again(struct reading *r, struct stream *s, uint32_t key,
     struct stream_id id = r->after[key];
     uint64_t list = consumer->state.list, n = 0;
     begin_stream_reply(r, key);
-    size_t deferred = loom_reply_later(call);
+    size_t deferred = loom_reply_defer_len(call);
     for (; (!r->max_count || n < r->max_count) && stream_id_increment(&id); n++) {
         struct delivery delivery;
         struct cursor at;
@@ -206,7 +207,7 @@ static int deliver_again(struct reading *r, struct stream *s, uint32_t key,
                              (struct delivery){list, (int64_t)call->now_ms, delivery.count + 1});
         if (rc) return rc;
     }
-    loom_reply_end(call, deferred, LOOM_ARRAY, n);
+    loom_reply_set_len(call, deferred, LOOM_REPLY_ARRAY, n);
     return 0;
 }
 
@@ -234,13 +235,13 @@ static int serve_consumer(struct reading *r, struct stream *s, uint32_t key, str
 static int wait_for_entries(const struct reading *r)
 {
     struct loom_call *call = r->call;
-    struct loom_wait wait = {.timeout_ms = r->timeout_ms, .on_removal = r->grouped};
-    if (r->grouped) wait.line = UINT64_C(1) << 32 | collection_hash(r->group);
+    struct loom_wait wait = {.timeout_ms = r->timeout_ms, .wake_on_delete = r->grouped};
+    if (r->grouped) wait.queue_id = UINT64_C(1) << 32 | collection_hash(r->group);
     /* Replace "$" and "+" with explicit IDs, so that they keep their meaning when the command runs
      * again. */
     if (r->relative) {
-        struct loom_span *argv =
-            loom_scratch(call, call->argc * sizeof *argv + r->n_streams * (size_t)ID_TEXT_BYTES);
+        struct loom_slice *argv =
+            loom_temp_alloc(call, call->argc * sizeof *argv + r->n_streams * (size_t)ID_TEXT_BYTES);
         if (!argv) return LOOM_E_NOMEM;
         char *digits = (char *)(argv + call->argc);
         memcpy(argv, call->argv, call->argc * sizeof *argv);
@@ -260,7 +261,7 @@ static void read_streams(struct loom_call *call, bool grouped)
     struct group group;
     struct stream s;
     if (parse_reading(&r)) return;
-    r.after = r.n_streams <= 4 ? few : loom_scratch(call, r.n_streams * sizeof *r.after);
+    r.after = r.n_streams <= 4 ? few : loom_temp_alloc(call, r.n_streams * sizeof *r.after);
     if (!r.after) return;
     /* Validate all streams before modifying any. */
     for (uint32_t key = 0; key < r.n_streams; key++)
@@ -272,7 +273,8 @@ static void read_streams(struct loom_call *call, bool grouped)
         else if (serve_consumer(&r, &s, key, &group)) return;
     }
     if (r.n_replied)
-        loom_reply_end(call, r.deferred, call->resp3 ? LOOM_MAP : LOOM_ARRAY, r.n_replied);
+        loom_reply_set_len(call, r.deferred, call->resp3 ? LOOM_REPLY_MAP : LOOM_REPLY_ARRAY,
+                           r.n_replied);
     else if (!r.blocks || !wait_for_entries(&r)) loom_reply_null_array(call);
 }
 
@@ -281,19 +283,19 @@ static void run_xreadgroup(struct loom_call *call) { read_streams(call, true); }
 
 /* clang-format off */
 #define STREAMS(access_, from_) \
-    {{.access = access_, .first = 1, .last = -1, .half = true, .search_from = from_, \
-      .after = "streams"}}
+    {{.access = access_, .first = 1, .last = -1, .first_half = true, .search_from = from_, \
+      .keyword = "streams"}}
 const struct loom_command stream_read_commands[] = {
-    {"xread", run_xread, -4, LOOM_CMD_BLOCKS, STREAMS(LOOM_KEY_READ, XREAD_SEARCH_FROM), "5.0.0",
+    {"xread", run_xread, -4, LOOM_CMD_BLOCKING, STREAMS(LOOM_KEY_READ, XREAD_SEARCH_FROM), "5.0.0",
      "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
      "Returns the stream entries after the given IDs, and can block until entries arrive.",
      LOOM_ACL_DEFAULT},
-    {"xreadgroup", run_xreadgroup, -7, LOOM_CMD_BLOCKS,
+    {"xreadgroup", run_xreadgroup, -7, LOOM_CMD_BLOCKING,
      STREAMS(LOOM_KEY_UPDATE, XREADGROUP_SEARCH_FROM), "5.0.0",
      "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] "
      "STREAMS key [key ...] id [id ...]",
      "Delivers new or pending entries to a consumer, and can block until entries arrive.",
-     LOOM_USES(LOOM_USE_READ)},
+     LOOM_PERMS(LOOM_PERM_READ)},
     {0},
 };
 /* clang-format on */

@@ -31,7 +31,7 @@ static int list_clear(struct stream *s, unsigned sequence, uint64_t list)
     return n ? cursor_remove(&at, n) : 0;
 }
 
-static int list_remove(struct stream *s, unsigned sequence, uint64_t list, struct loom_span name)
+static int list_remove(struct stream *s, unsigned sequence, uint64_t list, struct loom_slice name)
 {
     struct cursor at;
     return collection_find(&s->data, sequence, list, name, &at) ? cursor_remove(&at, 1) : 0;
@@ -46,7 +46,7 @@ struct group stream_group_at(const struct cursor *at)
     return group;
 }
 
-bool stream_group_find(struct stream *s, struct loom_span name, struct group *ret)
+bool stream_group_find(struct stream *s, struct loom_slice name, struct group *ret)
 {
     struct cursor at;
     if (!collection_find(&s->data, STREAM_RECORDS, GROUPS_LIST, name, &at)) return false;
@@ -64,7 +64,7 @@ int stream_group_open(struct stream *s, struct loom_call *call, struct group *re
 
 int stream_group_of_subcommand(struct stream *s, struct group *ret)
 {
-    const struct loom_span *argv = s->call->argv;
+    const struct loom_slice *argv = s->call->argv;
     if (stream_group_find(s, argv[3], ret)) return 0;
     return loom_reply_error(s->call, "NOGROUP No such consumer group '%.*s' for key name '%.*s'",
                             QUOTED(argv[3]), QUOTED(argv[2]));
@@ -155,7 +155,7 @@ struct consumer consumer_at(const struct cursor *at)
     return consumer;
 }
 
-bool consumer_find(struct stream *s, const struct group *group, struct loom_span name,
+bool consumer_find(struct stream *s, const struct group *group, struct loom_slice name,
                    struct consumer *ret)
 {
     struct cursor at;
@@ -171,7 +171,7 @@ int consumer_save(struct stream *s, const struct group *group, const struct cons
                                                 span_of(&consumer->state, sizeof consumer->state)});
 }
 
-int consumer_obtain(struct stream *s, const struct group *group, struct loom_span name,
+int consumer_obtain(struct stream *s, const struct group *group, struct loom_slice name,
                     struct consumer *ret)
 {
     if (consumer_find(s, group, name, ret)) return 0;
@@ -183,11 +183,11 @@ int consumer_obtain(struct stream *s, const struct group *group, struct loom_spa
     return rc ? rc : 1;
 }
 
-int consumer_enter(struct stream *s, uint32_t key, const struct group *group, struct loom_span name,
-                   struct consumer *ret)
+int consumer_enter(struct stream *s, uint32_t key, const struct group *group,
+                   struct loom_slice name, struct consumer *ret)
 {
     int rc = consumer_obtain(s, group, name, ret);
-    if (rc > 0) loom_notify(s->call, key, LOOM_EVENT_STREAM, "xgroup-createconsumer");
+    if (rc > 0) loom_key_notify(s->call, key, LOOM_EVENT_STREAM, "xgroup-createconsumer");
     return rc;
 }
 
@@ -206,7 +206,7 @@ int consumer_destroy(struct stream *s, const struct group *group, const struct c
     return rc ? rc : list_clear(s, STREAM_RECORDS, list);
 }
 
-struct loom_span consumer_name(struct stream *s, uint64_t list)
+struct loom_slice consumer_name(struct stream *s, uint64_t list)
 {
     struct cursor at;
     collection_find(&s->data, STREAM_RECORDS, list, span_of("", 0), &at);
@@ -272,7 +272,7 @@ int pending_put(struct stream *s, const struct group *group, struct stream_id id
 int pending_remove(struct stream *s, const struct group *group, struct stream_id id)
 {
     char raw[ID_RAW_BYTES];
-    struct loom_span name = stream_id_to_raw(raw, id);
+    struct loom_slice name = stream_id_to_raw(raw, id);
     struct delivery old;
     struct cursor at;
     if (!pending_seek(s, group->state.list, id, &at)) return 0;

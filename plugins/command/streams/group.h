@@ -24,7 +24,7 @@
 #define NEVER_ACTIVE (-1)
 
 struct group {
-    struct loom_span name;
+    struct loom_slice name;
     struct group_state {
         uint64_t list;
         struct stream_id last; /* ID of the last delivered entry. */
@@ -34,7 +34,7 @@ struct group {
 };
 
 struct consumer {
-    struct loom_span name;
+    struct loom_slice name;
     struct consumer_state {
         uint64_t list;
         /* Times of the consumer's last read attempt and of its last delivery (or NEVER_ACTIVE). */
@@ -65,7 +65,7 @@ static inline bool stream_list_holds(const struct cursor *at, uint64_t list)
 }
 
 struct group stream_group_at(const struct cursor *at);
-bool stream_group_find(struct stream *s, struct loom_span name, struct group *ret);
+bool stream_group_find(struct stream *s, struct loom_slice name, struct group *ret);
 /* stream_group_open() opens the stream under the command's first key, and finds the group that
  * argument 2 names. It replies with -NOGROUP if either is missing. */
 int stream_group_open(struct stream *s, struct loom_call *call, struct group *ret);
@@ -91,19 +91,19 @@ int64_t stream_group_estimate_read(const struct stream *s, struct stream_id firs
                                    struct stream_id id);
 
 struct consumer consumer_at(const struct cursor *at);
-bool consumer_find(struct stream *s, const struct group *group, struct loom_span name,
+bool consumer_find(struct stream *s, const struct group *group, struct loom_slice name,
                    struct consumer *ret);
 /* consumer_enter() works like consumer_obtain(). For a new consumer it also publishes a keyspace
  * event on the command's key number `key`. */
-int consumer_enter(struct stream *s, uint32_t key, const struct group *group, struct loom_span name,
-                   struct consumer *ret);
+int consumer_enter(struct stream *s, uint32_t key, const struct group *group,
+                   struct loom_slice name, struct consumer *ret);
 /* consumer_obtain() finds a consumer, or creates it with the current time as its seen-time. It
  * returns 0 if the consumer existed, 1 if it is new, or a negative LOOM_E_* code. */
-int consumer_obtain(struct stream *s, const struct group *group, struct loom_span name,
+int consumer_obtain(struct stream *s, const struct group *group, struct loom_slice name,
                     struct consumer *ret);
 int consumer_save(struct stream *s, const struct group *group, const struct consumer *consumer);
 int consumer_destroy(struct stream *s, const struct group *group, const struct consumer *consumer);
-struct loom_span consumer_name(struct stream *s, uint64_t list);
+struct loom_slice consumer_name(struct stream *s, uint64_t list);
 
 /* pending_next() advances *id to the first ID in a list that is not less than *id. It returns false
  * if there is none. */

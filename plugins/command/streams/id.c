@@ -6,18 +6,18 @@
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
                "stream IDs and records require a little-endian machine");
 
-struct loom_span stream_id_to_raw(char at[ID_RAW_BYTES], struct stream_id id)
+struct loom_slice stream_id_to_raw(char at[ID_RAW_BYTES], struct stream_id id)
 {
     uint64_t swapped[2] = {__builtin_bswap64(id.ms), __builtin_bswap64(id.seq)};
     memcpy(at, swapped, ID_RAW_BYTES);
     return span_of(at, ID_RAW_BYTES);
 }
 
-struct stream_id stream_id_from_raw(struct loom_span raw)
+struct stream_id stream_id_from_raw(struct loom_slice raw)
 {
     uint64_t swapped[2];
-    if (raw.bytes != ID_RAW_BYTES) return ID_ZERO;
-    memcpy(swapped, raw.at, ID_RAW_BYTES);
+    if (raw.len != ID_RAW_BYTES) return ID_ZERO;
+    memcpy(swapped, raw.data, ID_RAW_BYTES);
     return (struct stream_id){__builtin_bswap64(swapped[0]), __builtin_bswap64(swapped[1])};
 }
 
@@ -30,7 +30,7 @@ static size_t put_digits_before(char *at, size_t end, uint64_t number)
     return end;
 }
 
-struct loom_span stream_id_to_text(char at[ID_TEXT_BYTES], struct stream_id id)
+struct loom_slice stream_id_to_text(char at[ID_TEXT_BYTES], struct stream_id id)
 {
     size_t begin = put_digits_before(at, ID_TEXT_BYTES, id.seq);
     at[--begin] = '-';
@@ -41,8 +41,8 @@ struct loom_span stream_id_to_text(char at[ID_TEXT_BYTES], struct stream_id id)
 void stream_id_reply(struct loom_call *call, struct stream_id id)
 {
     char digits[ID_TEXT_BYTES];
-    struct loom_span text = stream_id_to_text(digits, id);
-    loom_reply_bulk(call, text.at, text.bytes);
+    struct loom_slice text = stream_id_to_text(digits, id);
+    loom_reply_bulk(call, text.data, text.len);
 }
 
 static bool parse_number(const char *at, const char *end, uint64_t *ret)
@@ -51,12 +51,12 @@ static bool parse_number(const char *at, const char *end, uint64_t *ret)
     return span_to_unsigned(span_of(at, (size_t)(end - at)), ret);
 }
 
-bool stream_id_parse(struct loom_span text, uint64_t missing_seq, struct stream_id *ret)
+bool stream_id_parse(struct loom_slice text, uint64_t missing_seq, struct stream_id *ret)
 {
-    if (!text.bytes || text.bytes > 127) return false;
-    const char *end = text.at + text.bytes, *dash = memchr(text.at, '-', text.bytes);
+    if (!text.len || text.len > 127) return false;
+    const char *end = text.data + text.len, *dash = memchr(text.data, '-', text.len);
     ret->seq = missing_seq;
-    return parse_number(text.at, dash ? dash : end, &ret->ms) &&
+    return parse_number(text.data, dash ? dash : end, &ret->ms) &&
            (!dash || parse_number(dash + 1, end, &ret->seq));
 }
 
@@ -82,11 +82,11 @@ int stream_id_argument_loose(struct loom_call *call, uint32_t arg, uint64_t miss
 
 static int parse_range_end(struct loom_call *call, uint32_t arg, bool is_end, struct stream_id *ret)
 {
-    struct loom_span text = call->argv[arg];
+    struct loom_slice text = call->argv[arg];
     uint64_t missing_seq = is_end ? UINT64_MAX : 0;
-    if (text.bytes < 2 || text.at[0] != '(')
+    if (text.len < 2 || text.data[0] != '(')
         return stream_id_argument_loose(call, arg, missing_seq, ret);
-    if (!stream_id_parse(span_of(text.at + 1, text.bytes - 1), missing_seq, ret))
+    if (!stream_id_parse(span_of(text.data + 1, text.len - 1), missing_seq, ret))
         return stream_id_error(call);
     if (is_end ? stream_id_decrement(ret) : stream_id_increment(ret)) return 0;
     return loom_reply_error(call, "ERR invalid %s ID for the interval", is_end ? "end" : "start");

@@ -24,15 +24,15 @@ static inline bool stream_id_increment(struct stream_id *id) { return ++id->seq 
 static inline bool stream_id_decrement(struct stream_id *id) { return id->seq-- || id->ms--; }
 
 /* stream_id_to_raw() encodes an ID as 16 big-endian bytes, which sort in the same order as IDs. */
-struct loom_span stream_id_to_raw(char at[ID_RAW_BYTES], struct stream_id id);
+struct loom_slice stream_id_to_raw(char at[ID_RAW_BYTES], struct stream_id id);
 /* stream_id_from_raw() returns 0-0 if raw is not ID_RAW_BYTES long. */
-struct stream_id stream_id_from_raw(struct loom_span raw);
-struct loom_span stream_id_to_text(char at[ID_TEXT_BYTES], struct stream_id id);
+struct stream_id stream_id_from_raw(struct loom_slice raw);
+struct loom_slice stream_id_to_text(char at[ID_TEXT_BYTES], struct stream_id id);
 void stream_id_reply(struct loom_call *call, struct stream_id id);
 
 /* stream_id_parse() parses an ID such as "5-3". For an ID without a sequence number, such as "5",
  * it uses missing_seq. */
-bool stream_id_parse(struct loom_span text, uint64_t missing_seq, struct stream_id *ret);
+bool stream_id_parse(struct loom_slice text, uint64_t missing_seq, struct stream_id *ret);
 
 /* The functions below parse command arguments. They return 0, or LOOM_E_INVALID after an error
  * reply. stream_id_error() only sends the reply for an invalid ID. */

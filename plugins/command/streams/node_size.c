@@ -14,9 +14,9 @@ static uint64_t integer_bytes(int64_t n)
 }
 
 /* A listpack stores the canonical text of an integer as that integer. */
-static uint64_t word_bytes(struct loom_span word)
+static uint64_t word_bytes(struct loom_slice word)
 {
-    uint64_t bytes = word.bytes + (word.bytes < 64 ? 1 : word.bytes < 4096 ? 2 : 5);
+    uint64_t bytes = word.len + (word.len < 64 ? 1 : word.len < 4096 ? 2 : 5);
     int64_t n;
 
     return span_to_int(word, &n) ? integer_bytes(n) : bytes + (bytes <= 127 ? 1 : 2);
@@ -54,7 +54,7 @@ uint64_t node_size_of_entry(struct stream_id chunk_id, struct stream_id id, stru
 uint64_t node_size_of_chunk(const struct chunk *chunk)
 {
     uint64_t bytes = EMPTY_NODE_BYTES + integer_bytes((int64_t)chunk->n_names);
-    struct loom_span rest = chunk->names, name, value;
+    struct loom_slice rest = chunk->names, name, value;
     struct fields fields;
     struct entry entry;
 
@@ -70,6 +70,6 @@ uint64_t node_size_of_chunk(const struct chunk *chunk)
 
 bool node_is_full(uint64_t node_bytes, struct words words)
 {
-    for (size_t i = 0; i < words.n; i++) node_bytes += words.at[i].bytes;
+    for (size_t i = 0; i < words.n; i++) node_bytes += words.at[i].len;
     return node_bytes >= CHUNK_NODE_BYTES;
 }

@@ -12,9 +12,9 @@ struct listpack {
 #define LISTPACK_FRAME_BYTES 7
 
 static void put_item(struct listpack *pack, const uint8_t *head, size_t head_bytes,
-                     struct loom_span text)
+                     struct loom_slice text)
 {
-    uint64_t bytes = head_bytes + text.bytes;
+    uint64_t bytes = head_bytes + text.len;
     size_t n_back = bytes <= 127 ? 1 : bytes < 16383 ? 2 : bytes < 2097151 ? 3 : 4;
     uint8_t back[5];
     if (bytes >= 268435455) n_back = 5;
@@ -24,7 +24,7 @@ static void put_item(struct listpack *pack, const uint8_t *head, size_t head_byt
     for (size_t i = 0; i < n_back; i++)
         back[i] = (uint8_t)((bytes >> 7 * (n_back - 1 - i) & 127) | (i ? 128 : 0));
     pack->to->write(pack->to, head, head_bytes);
-    if (text.bytes) pack->to->write(pack->to, text.at, text.bytes);
+    if (text.len) pack->to->write(pack->to, text.data, text.len);
     pack->to->write(pack->to, back, n_back);
 }
 
@@ -35,9 +35,9 @@ static void put_integer(struct listpack *pack, uint64_t number)
     put_item(pack, head, number < 128 ? 1 : number <= INT16_MAX ? 3 : 9, span_of("", 0));
 }
 
-static void put_text(struct listpack *pack, struct loom_span text)
+static void put_text(struct listpack *pack, struct loom_slice text)
 {
-    size_t n = text.bytes;
+    size_t n = text.len;
     uint8_t head[5] = {0xf0, (uint8_t)n, (uint8_t)(n >> 8), (uint8_t)(n >> 16), (uint8_t)(n >> 24)};
     if (n < 4096) head[0] = (uint8_t)(n < 64 ? 0x80 | n : 0xe0 | n >> 8);
     put_item(pack, head, n < 64 ? 1 : n < 4096 ? 2 : 5, text);
@@ -45,7 +45,7 @@ static void put_text(struct listpack *pack, struct loom_span text)
 
 static void put_chunk(struct listpack *pack, const struct chunk *chunk)
 {
-    struct loom_span rest = chunk->names, name, value;
+    struct loom_slice rest = chunk->names, name, value;
     struct entry entry;
     put_integer(pack, chunk->live);
     put_integer(pack, 0);
@@ -95,7 +95,7 @@ static void dump_pending(struct stream *s, struct loom_writer *to, uint64_t list
     uint64_t n = stream_list_seek(s, STREAM_PENDING, list, &at);
     for (rdb_write_length(to, n); n; n--, cursor_next(&at)) {
         struct delivery delivery;
-        to->write(to, at.element.name.at, at.element.name.bytes);
+        to->write(to, at.element.name.data, at.element.name.len);
         if (!of_group) continue;
         stream_record_read(at.element.value, &delivery, sizeof delivery);
         to->write(to, &delivery.time_ms, sizeof delivery.time_ms);

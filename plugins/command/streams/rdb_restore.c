@@ -14,7 +14,7 @@ struct restoring {
 /* A list of strings that grows as items are read. It is never sized from a count in the payload,
  * which cannot be trusted. */
 struct word_list {
-    struct loom_span *at;
+    struct loom_slice *at;
     char (*digits)[SPAN_DIGITS_BYTES]; /* Text buffers for the items that are integers. */
     size_t n, capacity;
 };
@@ -37,21 +37,21 @@ static bool require(struct restoring *r, bool holds)
 static uint64_t next_integer(struct restoring *r)
 {
     char digits[SPAN_DIGITS_BYTES];
-    struct loom_span text;
+    struct loom_slice text;
     int64_t number = 0;
     require(r, rdb_items_next(&r->items, digits, &text) && span_to_int(text, &number));
     return (uint64_t)number;
 }
 
 /* push_word() appends *word to the list, or the next listpack item if word is NULL. */
-static bool push_word(struct restoring *r, struct word_list *list, const struct loom_span *word)
+static bool push_word(struct restoring *r, struct word_list *list, const struct loom_slice *word)
 {
     /* Earlier strings may still point to the old digit buffers. That is safe, because scratch
      * memory is not freed until the command returns. */
     if (list->n == list->capacity) {
         size_t capacity = list->capacity ? 2 * list->capacity : 32;
-        struct loom_span *at =
-            loom_scratch(r->reader.call, capacity * (sizeof *at + SPAN_DIGITS_BYTES));
+        struct loom_slice *at =
+            loom_temp_alloc(r->reader.call, capacity * (sizeof *at + SPAN_DIGITS_BYTES));
         if (!at) return record_result(r, LOOM_E_NOMEM);
         if (list->n) memcpy(at, list->at, list->n * sizeof *at);
         *list = (struct word_list){at, (void *)(at + capacity), list->n, capacity};
@@ -83,9 +83,9 @@ static bool restore_entry(struct restoring *r, struct stream_id id, const struct
 
 static void restore_node(struct restoring *r, struct word_list *names, struct word_list *words)
 {
-    struct loom_span raw = rdb_read_string(&r->reader), extra;
+    struct loom_slice raw = rdb_read_string(&r->reader), extra;
     char digits[SPAN_DIGITS_BYTES];
-    if (!require(r, raw.bytes == ID_RAW_BYTES)) return;
+    if (!require(r, raw.len == ID_RAW_BYTES)) return;
     struct stream_id id = stream_id_from_raw(raw);
     rdb_items_begin(&r->items, &r->reader, RDB_LISTPACK);
     uint64_t left[2]; /* Numbers of live and of deleted entries that remain to be read. */
@@ -118,7 +118,7 @@ static int64_t read_time(struct restoring *r) { return (int64_t)rdb_read_little(
 static uint64_t restore_consumer(struct restoring *r, const struct group *group)
 {
     struct stream *s = &r->stream;
-    struct loom_span name = rdb_read_string(&r->reader);
+    struct loom_slice name = rdb_read_string(&r->reader);
     struct consumer consumer;
     if (r->reader.rc) return 0;
     int created = consumer_obtain(s, group, name, &consumer);
@@ -192,7 +192,7 @@ static void restore_header(struct restoring *r)
     if (require(r, header->added >= header->length)) record_result(r, stream_save(&r->stream));
 }
 
-int stream_restore(struct loom_call *call, struct loom_span rdb)
+int stream_restore(struct loom_call *call, struct loom_slice rdb)
 {
     struct restoring r = {.reader = {.call = call, .rest = rdb}};
     struct word_list names = {0}, words = {0};

@@ -8,10 +8,10 @@
 
 /* ---- the header ----------------------------------------------------------------------------- */
 
-void stream_record_read(struct loom_span value, void *ret, size_t bytes)
+void stream_record_read(struct loom_slice value, void *ret, size_t bytes)
 {
-    if (value.bytes < bytes) memset(ret, 0, bytes);
-    if (value.bytes) memcpy(ret, value.at, value.bytes < bytes ? value.bytes : bytes);
+    if (value.len < bytes) memset(ret, 0, bytes);
+    if (value.len) memcpy(ret, value.data, value.len < bytes ? value.len : bytes);
 }
 
 int stream_record_write(struct stream *s, unsigned sequence, struct element element)
@@ -39,7 +39,7 @@ int stream_open(struct stream *s, struct loom_call *call, uint32_t key)
     return rc;
 }
 
-uint64_t stream_count_elements(const void *object, struct loom_span packed)
+uint64_t stream_count_elements(const void *object, struct loom_slice packed)
 {
     struct stream s;
 
@@ -85,7 +85,7 @@ static void enter_chunk(struct walk *walk)
     while (walk->reverse && walk->n_entry_starts < CHUNK_ENTRIES &&
            chunk_next(&walk->chunk, &walk->rest, &walk->entry) &&
            stream_id_compare(walk->entry.id, walk->end) <= 0)
-        walk->entry_starts[walk->n_entry_starts++] = walk->entry.whole.at;
+        walk->entry_starts[walk->n_entry_starts++] = walk->entry.whole.data;
 }
 
 void stream_walk_begin(struct walk *walk, struct stream *s, struct stream_id start,
@@ -105,7 +105,7 @@ static bool walk_back(struct walk *walk)
         enter_chunk(walk);
     }
     const char *at = walk->entry_starts[--walk->n_entry_starts];
-    walk->rest = span_of(at, (size_t)(walk->chunk.entries.at + walk->chunk.entries.bytes - at));
+    walk->rest = span_of(at, (size_t)(walk->chunk.entries.data + walk->chunk.entries.len - at));
     chunk_next(&walk->chunk, &walk->rest, &walk->entry);
     return stream_id_compare(walk->entry.id, walk->start) >= 0;
 }
@@ -137,11 +137,12 @@ struct stream_id stream_edge(struct stream *s, bool last)
 
 void stream_walk_reply(struct loom_call *call, struct walk *walk, uint64_t max_count)
 {
-    size_t deferred = loom_reply_later(call);
+    size_t deferred = loom_reply_defer_len(call);
     uint64_t n = 0;
-    for (; (!max_count || n < max_count) && stream_walk_next(walk) && !loom_reply_full(call); n++)
+    for (; (!max_count || n < max_count) && stream_walk_next(walk) && !loom_reply_is_full(call);
+         n++)
         entry_reply(call, &walk->chunk, &walk->entry);
-    loom_reply_end(call, deferred, LOOM_ARRAY, n);
+    loom_reply_set_len(call, deferred, LOOM_REPLY_ARRAY, n);
 }
 
 /* ---- changing ------------------------------------------------------------------------------- */
@@ -152,7 +153,7 @@ static char *buffer_of(struct stream *s, size_t bytes)
 {
     if (bytes > s->buffer_bytes) {
         s->buffer_bytes = bytes > 2 * s->buffer_bytes ? bytes : 2 * s->buffer_bytes;
-        if (!(s->buffer = loom_scratch(s->call, s->buffer_bytes))) s->buffer_bytes = 0;
+        if (!(s->buffer = loom_temp_alloc(s->call, s->buffer_bytes))) s->buffer_bytes = 0;
     }
     return s->buffer;
 }
@@ -206,18 +207,18 @@ static int extend_chunk(struct stream *s, struct stream_id id, struct words word
     counts[CHUNK_ADDED_AT] = (char)(chunk.added + 1);
     /* If a corrupt chunk is too short for its counts, chunk.whole points to a substitute and cannot
      * be extended in place. */
-    int rc = chunk.whole.at == at.element.value.at
+    int rc = chunk.whole.data == at.element.value.data
                  ? cursor_extend_value(&at, span_of(counts, sizeof counts), span_of(entry, bytes))
                  : 0;
     if (rc) return rc < 0 ? rc : 0;
-    char *to = buffer_of(s, chunk.whole.bytes + bytes);
+    char *to = buffer_of(s, chunk.whole.len + bytes);
     if (!to) return LOOM_E_NOMEM;
     /* Decode the chunk again, because its leaf may have been copied. */
     chunk_read(&at.element, &chunk);
-    memcpy(to, chunk.whole.at, chunk.whole.bytes);
+    memcpy(to, chunk.whole.data, chunk.whole.len);
     memcpy(to, counts, sizeof counts);
-    memcpy(to + chunk.whole.bytes, entry, bytes);
-    return cursor_set_value(&at, span_of(to, chunk.whole.bytes + bytes));
+    memcpy(to + chunk.whole.len, entry, bytes);
+    return cursor_set_value(&at, span_of(to, chunk.whole.len + bytes));
 }
 
 /* undo_header_on_error() restores the old header if rc is an error, and returns rc. Callers save
@@ -252,13 +253,13 @@ static int cut_entries(struct stream *s, uint64_t rank, size_t offset, size_t by
     struct chunk chunk;
     collection_seek(&s->data, STREAM_CHUNKS, rank, &at);
     chunk_read(&at.element, &chunk);
-    if (bytes == chunk.entries.bytes) return cursor_remove(&at, 1);
-    char *to = buffer_of(s, chunk.whole.bytes - bytes);
+    if (bytes == chunk.entries.len) return cursor_remove(&at, 1);
+    char *to = buffer_of(s, chunk.whole.len - bytes);
     if (!to) return LOOM_E_NOMEM;
-    memcpy(to, chunk.whole.at, offset);
-    memcpy(to + offset, chunk.whole.at + offset + bytes, chunk.whole.bytes - offset - bytes);
+    memcpy(to, chunk.whole.data, offset);
+    memcpy(to + offset, chunk.whole.data + offset + bytes, chunk.whole.len - offset - bytes);
     to[CHUNK_LIVE_AT] = (char)(chunk.live - n);
-    return cursor_set_value(&at, span_of(to, chunk.whole.bytes - bytes));
+    return cursor_set_value(&at, span_of(to, chunk.whole.len - bytes));
 }
 
 int stream_delete(struct stream *s, struct stream_id id)
@@ -266,14 +267,14 @@ int stream_delete(struct stream *s, struct stream_id id)
     struct stream_header old = s->header;
     struct walk walk;
     if (!stream_find(s, id, &walk)) return 0;
-    size_t offset = (size_t)(walk.entry.whole.at - walk.chunk.whole.at);
+    size_t offset = (size_t)(walk.entry.whole.data - walk.chunk.whole.data);
     s->header.length--;
     if (stream_id_compare(id, old.max_deleted) > 0) s->header.max_deleted = id;
     if (walk.chunk.live == 1 && walk.cursor.rank + 1 == collection_count(&s->data, STREAM_CHUNKS))
         s->header.node_bytes = 0;
     int rc = stream_save(s);
     if (rc) return rc;
-    rc = cut_entries(s, walk.cursor.rank, offset, walk.entry.whole.bytes, 1);
+    rc = cut_entries(s, walk.cursor.rank, offset, walk.entry.whole.len, 1);
     return undo_header_on_error(s, &old, rc) ? rc : 1;
 }
 
@@ -282,20 +283,20 @@ int stream_delete(struct stream *s, struct stream_id id)
 static unsigned count_unwanted(const struct chunk *chunk, const struct trim *trim, uint64_t length,
                                size_t *ret_bytes)
 {
-    struct loom_span rest = chunk->entries;
+    struct loom_slice rest = chunk->entries;
     struct entry entry;
     uint64_t excess = length > (uint64_t)trim->max_length ? length - (uint64_t)trim->max_length : 0;
     unsigned n = 0;
     *ret_bytes = 0;
     if (trim->by == TRIM_MAXLEN && excess >= chunk->live) {
-        *ret_bytes = rest.bytes;
+        *ret_bytes = rest.len;
         return chunk->live;
     }
     if (trim->by == TRIM_MAXLEN && trim->approximate) return 0;
     for (; chunk_next(chunk, &rest, &entry); n++) {
         if (trim->by == TRIM_MAXLEN ? n == excess : stream_id_compare(entry.id, trim->min_id) >= 0)
             break;
-        *ret_bytes += entry.whole.bytes;
+        *ret_bytes += entry.whole.len;
     }
     return n;
 }
@@ -324,9 +325,9 @@ int64_t stream_trim(struct stream *s, const struct trim *trim)
         chunk_read(&at.element, &chunk);
         if (trim->limit && removed + chunk.live > (uint64_t)trim->limit) break;
         unsigned unwanted = count_unwanted(&chunk, trim, s->header.length - removed, &bytes);
-        if (bytes < chunk.entries.bytes) {
+        if (bytes < chunk.entries.len) {
             n = trim->approximate ? 0 : unwanted;
-            offset = chunk.whole.bytes - chunk.entries.bytes;
+            offset = chunk.whole.len - chunk.entries.len;
             break;
         }
         removed += unwanted;

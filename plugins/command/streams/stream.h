@@ -38,11 +38,11 @@ extern const struct loom_command stream_entry_commands[], stream_read_commands[]
 
 /* QUOTED() supplies the arguments for "%.*s" in an error reply, truncating the name to 128
  * bytes. */
-#define QUOTED(span) (int)((span).bytes < 128 ? (span).bytes : 128), (span).at
+#define QUOTED(span) (int)((span).len < 128 ? (span).len : 128), (span).data
 
 /* stream_record_read() copies a record of `bytes` bytes out of an element's value. If the value is
  * shorter, the rest is zeroed. */
-void stream_record_read(struct loom_span value, void *ret, size_t bytes);
+void stream_record_read(struct loom_slice value, void *ret, size_t bytes);
 /* stream_record_write() inserts the element, or replaces its value if it exists. */
 int stream_record_write(struct stream *s, unsigned sequence, struct element element);
 
@@ -50,7 +50,7 @@ int stream_open(struct stream *s, struct loom_call *call, uint32_t key);
 /* stream_new() initializes an empty stream that belongs to no key, like collection_new(). */
 void stream_new(struct stream *s, struct loom_call *call);
 /* stream_count_elements() implements count_elements() of struct loom_type. */
-uint64_t stream_count_elements(const void *object, struct loom_span packed);
+uint64_t stream_count_elements(const void *object, struct loom_slice packed);
 /* stream_save() writes s->header to the collection, and marks the stream as existing. */
 int stream_save(struct stream *s);
 
@@ -80,7 +80,7 @@ struct walk {
     /* The remaining members are private. */
     struct stream_id start, end;
     bool reverse;
-    struct loom_span rest;
+    struct loom_slice rest;
     unsigned n_entry_starts;
     /* In a reverse walk, the start addresses of the chunk's entries that remain to be visited. */
     const char *entry_starts[CHUNK_ENTRIES];
@@ -100,6 +100,6 @@ void stream_walk_reply(struct loom_call *call, struct walk *walk, uint64_t max_c
 
 /* These functions implement the dump() and restore() callbacks of struct loom_type. */
 int stream_dump(struct loom_call *call, struct loom_writer *to);
-int stream_restore(struct loom_call *call, struct loom_span rdb);
+int stream_restore(struct loom_call *call, struct loom_slice rdb);
 
 #endif

@@ -14,9 +14,9 @@
 
 #define DIGEST_BYTES 16
 
-static const char *digest_of(struct loom_span value, char ret[DIGEST_BYTES + 1])
+static const char *digest_of(struct loom_slice value, char ret[DIGEST_BYTES + 1])
 {
-    snprintf(ret, DIGEST_BYTES + 1, "%016" PRIx64, (uint64_t)XXH3_64bits(value.at, value.bytes));
+    snprintf(ret, DIGEST_BYTES + 1, "%016" PRIx64, (uint64_t)XXH3_64bits(value.data, value.len));
     return ret;
 }
 
@@ -24,21 +24,21 @@ int string_compare(struct loom_call *call, uint32_t options, uint32_t arg)
 {
     bool wants_equal = options & (SET_OPTION_IFEQ | SET_OPTION_IFDEQ);
     char digest[DIGEST_BYTES + 1];
-    struct loom_span value;
-    int rc = loom_read(call, 0, LOOM_AS_PEEK, &value);
+    struct loom_slice value;
+    int rc = loom_string_get(call, 0, LOOM_LOOKUP_NOTOUCH, &value);
 
     if (rc != 0) return rc;
-    if (value.at == NULL) return !wants_equal;
+    if (value.data == NULL) return !wants_equal;
     if (options & (SET_OPTION_IFEQ | SET_OPTION_IFNE))
         return span_equal(value, call->argv[arg]) == wants_equal;
-    if (call->argv[arg].bytes != DIGEST_BYTES)
+    if (call->argv[arg].len != DIGEST_BYTES)
         return loom_reply_error(call, "ERR must be exactly 16 hexadecimal characters");
     return span_is(call->argv[arg], digest_of(value, digest)) == wants_equal;
 }
 
 static void remove_if(struct loom_call *call, int holds)
 {
-    if (holds > 0) loom_remove(call, 0);
+    if (holds > 0) loom_key_delete(call, 0);
     if (holds >= 0) loom_reply_int(call, holds);
 }
 
@@ -54,12 +54,11 @@ void string_delex(struct loom_call *call)
         loom_reply_error(call, "ERR wrong number of arguments for 'delex' command");
         return;
     }
-    enum loom_holds holds = loom_find(call, 0, LOOM_AS_PEEK, NULL);
+    enum loom_keytype holds = loom_key_stat(call, 0, LOOM_LOOKUP_NOTOUCH, NULL);
     uint32_t comparison = call->argc == 4 ? set_options_comparison(call->argv[2]) : 0;
 
-    if (holds == LOOM_HOLDS_NOTHING || call->argc == 2)
-        remove_if(call, holds != LOOM_HOLDS_NOTHING);
-    else if (holds != LOOM_HOLDS_STRING)
+    if (holds == LOOM_KEYTYPE_NONE || call->argc == 2) remove_if(call, holds != LOOM_KEYTYPE_NONE);
+    else if (holds != LOOM_KEYTYPE_STRING)
         loom_reply_error(call, "ERR Key should be of string type if conditions are specified");
     else if (comparison == 0)
         loom_reply_error(call, "ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE");
@@ -69,9 +68,9 @@ void string_delex(struct loom_call *call)
 void string_digest(struct loom_call *call)
 {
     char digest[DIGEST_BYTES + 1];
-    struct loom_span value;
+    struct loom_slice value;
 
-    if (loom_read(call, 0, LOOM_AS_READ, &value) != 0) return;
-    if (value.at == NULL) loom_reply_null(call);
+    if (loom_string_get(call, 0, LOOM_LOOKUP_READ, &value) != 0) return;
+    if (value.data == NULL) loom_reply_null(call);
     else loom_reply_bulk(call, digest_of(value, digest), DIGEST_BYTES);
 }

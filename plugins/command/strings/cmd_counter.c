@@ -9,24 +9,24 @@
 
 /* store_number() overwrites the key's value with text and publishes the keyspace event. It returns
  * false after an error reply. */
-static bool store_number(struct loom_call *call, struct loom_span text, const char *event)
+static bool store_number(struct loom_call *call, struct loom_slice text, const char *event)
 {
     char *at;
 
-    if (loom_edit(call, 0, text.bytes, &at) != 0) return false;
-    memcpy(at, text.at, text.bytes);
-    loom_notify(call, 0, LOOM_EVENT_STRING, event);
+    if (loom_edit(call, 0, text.len, &at) != 0) return false;
+    memcpy(at, text.data, text.len);
+    loom_key_notify(call, 0, LOOM_EVENT_STRING, event);
     return true;
 }
 
 static void count_by(struct loom_call *call, int64_t by)
 {
-    struct loom_span old;
+    struct loom_slice old;
     int64_t value = 0;
     char digits[SPAN_DIGITS_BYTES];
 
-    if (loom_read(call, 0, LOOM_AS_WRITE, &old) != 0) return;
-    if (old.at != NULL && loom_to_int(call, old, &value) != 0) return;
+    if (loom_string_get(call, 0, LOOM_LOOKUP_WRITE, &old) != 0) return;
+    if (old.data != NULL && loom_parse_int(call, old, &value) != 0) return;
     if (__builtin_add_overflow(value, by, &value))
         loom_reply_error(call, "ERR increment or decrement would overflow");
     else if (store_number(call, span_from_int(digits, value), "incrby"))
@@ -54,12 +54,12 @@ void string_decrby(struct loom_call *call)
 
 void string_incrbyfloat(struct loom_call *call)
 {
-    struct loom_span old;
+    struct loom_slice old;
     long double value = 0, by;
     char digits[SPAN_LONG_DOUBLE_BYTES];
 
-    if (loom_read(call, 0, LOOM_AS_WRITE, &old) != 0) return;
-    if ((old.at != NULL && !span_to_long_double(old, &value)) ||
+    if (loom_string_get(call, 0, LOOM_LOOKUP_WRITE, &old) != 0) return;
+    if ((old.data != NULL && !span_to_long_double(old, &value)) ||
         !span_to_long_double(call->argv[2], &by)) {
         loom_reply_error(call, "ERR value is not a valid float");
         return;
@@ -69,7 +69,7 @@ void string_incrbyfloat(struct loom_call *call)
         loom_reply_error(call, "ERR increment would produce NaN or Infinity");
         return;
     }
-    struct loom_span text = span_from_long_double(digits, value);
+    struct loom_slice text = span_from_long_double(digits, value);
 
-    if (store_number(call, text, "incrbyfloat")) loom_reply_bulk(call, text.at, text.bytes);
+    if (store_number(call, text, "incrbyfloat")) loom_reply_bulk(call, text.data, text.len);
 }

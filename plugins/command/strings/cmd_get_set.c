@@ -2,14 +2,14 @@
  * key.
  *
  * GET and SET without options are the hot path of a cache, so all option handling is kept out of
- * their code. SET looks at the old value with LOOM_AS_PEEK, because the write already counts as the
- * command's one access. A command that returns the old value writes that reply first, while the
- * value still exists. If the write then fails, its error replaces the reply. */
+ * their code. SET looks at the old value with LOOM_LOOKUP_NOTOUCH, because the write already counts
+ * as the command's one access. A command that returns the old value writes that reply first, while
+ * the value still exists. If the write then fails, its error replaces the reply. */
 #include "plugins/command/common/argument.h"
 #include "plugins/command/strings/set_options.h"
 #include "plugins/command/strings/strings.h"
 
-void string_get(struct loom_call *call) { loom_reply_string(call, 0, LOOM_AS_READ); }
+void string_get(struct loom_call *call) { loom_reply_value(call, 0, LOOM_LOOKUP_READ); }
 
 /* ---- SET ------------------------------------------------------------------------------------- */
 
@@ -18,13 +18,14 @@ void string_get(struct loom_call *call) { loom_reply_string(call, 0, LOOM_AS_REA
 static int may_set(struct loom_call *call, const struct set_options *parsed)
 {
     /* SET NX GET does not write an existing key, so it counts as a read like GET. */
-    enum loom_as as = parsed->options & SET_OPTION_GET ? LOOM_AS_READ : LOOM_AS_PEEK;
+    enum loom_lookup as = parsed->options & SET_OPTION_GET ? LOOM_LOOKUP_READ : LOOM_LOOKUP_NOTOUCH;
 
     if (parsed->options & SET_OPTION_COMPARE)
         return string_compare(call, parsed->options, parsed->expected_arg);
-    if (parsed->options & SET_OPTION_NX) return loom_find(call, 0, as, NULL) == LOOM_HOLDS_NOTHING;
+    if (parsed->options & SET_OPTION_NX)
+        return loom_key_stat(call, 0, as, NULL) == LOOM_KEYTYPE_NONE;
     if (parsed->options & SET_OPTION_XX)
-        return loom_find(call, 0, LOOM_AS_PEEK, NULL) != LOOM_HOLDS_NOTHING;
+        return loom_key_stat(call, 0, LOOM_LOOKUP_NOTOUCH, NULL) != LOOM_KEYTYPE_NONE;
     return 1;
 }
 
@@ -41,7 +42,8 @@ __attribute__((noinline)) static void set_with_options(struct loom_call *call)
 
     if (may < 0) return;
     if (parsed.options & SET_OPTION_GET) {
-        if (loom_reply_string(call, 0, LOOM_AS_PEEK) && may) string_put(call, 0, 2, expires_ms);
+        if (loom_reply_value(call, 0, LOOM_LOOKUP_NOTOUCH) && may)
+            string_put(call, 0, 2, expires_ms);
     } else if (!may) {
         loom_reply_null(call);
     } else if (string_put(call, 0, 2, expires_ms) == 0) {
@@ -57,7 +59,7 @@ void string_set(struct loom_call *call)
 
 void string_setnx(struct loom_call *call)
 {
-    bool is_absent = loom_find(call, 0, LOOM_AS_PEEK, NULL) == LOOM_HOLDS_NOTHING;
+    bool is_absent = loom_key_stat(call, 0, LOOM_LOOKUP_NOTOUCH, NULL) == LOOM_KEYTYPE_NONE;
 
     if (!is_absent || string_put(call, 0, 2, 0) == 0) loom_reply_int(call, is_absent);
 }
@@ -79,32 +81,32 @@ void string_psetex(struct loom_call *call) { set_expiring(call, SET_OPTION_PX); 
 
 void string_getset(struct loom_call *call)
 {
-    if (loom_reply_string(call, 0, LOOM_AS_PEEK)) string_put(call, 0, 2, 0);
+    if (loom_reply_value(call, 0, LOOM_LOOKUP_NOTOUCH)) string_put(call, 0, 2, 0);
 }
 
 void string_getdel(struct loom_call *call)
 {
-    if (loom_reply_string(call, 0, LOOM_AS_READ)) loom_remove(call, 0);
+    if (loom_reply_value(call, 0, LOOM_LOOKUP_READ)) loom_key_delete(call, 0);
 }
 
 void string_getex(struct loom_call *call)
 {
     struct set_options parsed;
-    struct loom_found found;
+    struct loom_key_info found;
     uint64_t expires_ms = 0;
 
     if (set_options_parse(call, 2, SET_OPTION_TIME | SET_OPTION_PERSIST, &parsed) != 0) return;
-    enum loom_holds holds = loom_find_string(call, 0, LOOM_AS_READ, &found);
+    enum loom_keytype holds = loom_string_stat(call, 0, LOOM_LOOKUP_READ, &found);
 
-    if (holds == LOOM_HOLDS_OTHER) return;
-    if (holds == LOOM_HOLDS_STRING && set_options_expiry(call, &parsed, &expires_ms) != 0) return;
+    if (holds == LOOM_KEYTYPE_OTHER) return;
+    if (holds == LOOM_KEYTYPE_STRING && set_options_expiry(call, &parsed, &expires_ms) != 0) return;
     if (expires_ms != 0 && expires_ms <= call->now_ms) {
-        if (loom_reply_string(call, 0, LOOM_AS_PEEK)) loom_remove(call, 0);
+        if (loom_reply_value(call, 0, LOOM_LOOKUP_NOTOUCH)) loom_key_delete(call, 0);
         return;
     }
     if (expires_ms != 0 || ((parsed.options & SET_OPTION_PERSIST) && found.expires_ms != 0)) {
-        if (loom_expire(call, 0, expires_ms) != 0) return;
-        loom_notify(call, 0, LOOM_EVENT_GENERIC, expires_ms != 0 ? "expire" : "persist");
+        if (loom_key_set_expiry(call, 0, expires_ms) != 0) return;
+        loom_key_notify(call, 0, LOOM_EVENT_GENERIC, expires_ms != 0 ? "expire" : "persist");
     }
-    loom_reply_string(call, 0, LOOM_AS_PEEK);
+    loom_reply_value(call, 0, LOOM_LOOKUP_NOTOUCH);
 }

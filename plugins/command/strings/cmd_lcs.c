@@ -15,7 +15,7 @@ static int lcs_options_parse(struct loom_call *call, struct lcs_options *ret)
 {
     *ret = (struct lcs_options){0};
     for (uint32_t i = 3; i < call->argc; i++) {
-        struct loom_span word = call->argv[i];
+        struct loom_slice word = call->argv[i];
 
         if (span_is(word, "len")) {
             ret->length = true;
@@ -36,15 +36,15 @@ static int lcs_options_parse(struct loom_call *call, struct lcs_options *ret)
 
 static void reply_common(struct loom_call *call, const struct lcs *lcs)
 {
-    struct lcs_walk walk = {lcs->a.bytes, lcs->b.bytes};
+    struct lcs_walk walk = {lcs->a.len, lcs->b.len};
     struct lcs_match match;
     uint64_t at = lcs->length;
-    char *text = loom_scratch(call, lcs->length);
+    char *text = loom_temp_alloc(call, lcs->length);
 
     if (text == NULL) return;
     while (lcs_next(lcs, &walk, &match)) {
         at -= match.bytes;
-        memcpy(text + at, lcs->a.at + match.a_first, match.bytes);
+        memcpy(text + at, lcs->a.data + match.a_first, match.bytes);
     }
     loom_reply_bulk(call, text, lcs->length);
 }
@@ -59,13 +59,13 @@ static void reply_range(struct loom_call *call, uint64_t first, uint64_t bytes)
 static void reply_positions(struct loom_call *call, const struct lcs *lcs,
                             const struct lcs_options *o)
 {
-    struct lcs_walk walk = {lcs->a.bytes, lcs->b.bytes};
+    struct lcs_walk walk = {lcs->a.len, lcs->b.len};
     struct lcs_match match;
     uint64_t n = 0;
 
     loom_reply_map(call, 2);
     loom_reply_bulk(call, "matches", 7);
-    size_t deferred = loom_reply_later(call);
+    size_t deferred = loom_reply_defer_len(call);
     while (lcs_next(lcs, &walk, &match)) {
         if ((int64_t)match.bytes < o->min_bytes) continue;
         loom_reply_array(call, o->with_lengths ? 3 : 2);
@@ -74,25 +74,27 @@ static void reply_positions(struct loom_call *call, const struct lcs *lcs,
         if (o->with_lengths) loom_reply_int(call, (int64_t)match.bytes);
         n++;
     }
-    loom_reply_end(call, deferred, LOOM_ARRAY, n);
+    loom_reply_set_len(call, deferred, LOOM_REPLY_ARRAY, n);
     loom_reply_bulk(call, "len", 3);
     loom_reply_int(call, (int64_t)lcs->length);
 }
 
 static void *take_scratch(void *call, size_t bytes)
 {
-    return loom_scratch((struct loom_call *)call, bytes);
+    return loom_temp_alloc((struct loom_call *)call, bytes);
 }
 
 void string_lcs(struct loom_call *call)
 {
-    /* Use loom_look(), because this value must stay valid while the second key is read. */
-    struct loom_held a;
-    struct loom_span b;
+    /* Use loom_value_get(), because this value must stay valid while the second key is read. */
+    struct loom_value a;
+    struct loom_slice b;
     struct lcs_options o;
     struct lcs lcs;
 
-    if (loom_look(call, 0, NULL, &a) != 0 || loom_read(call, 1, LOOM_AS_READ, &b) != 0) return;
+    if (loom_value_get(call, 0, NULL, &a) != 0 ||
+        loom_string_get(call, 1, LOOM_LOOKUP_READ, &b) != 0)
+        return;
     if (lcs_options_parse(call, &o) != 0) return;
     int rc = lcs_open(&lcs, a.packed, b, !o.length, take_scratch, call);
 

@@ -8,8 +8,9 @@ void string_mget(struct loom_call *call)
 {
     loom_reply_array(call, call->n_keys);
     for (uint32_t i = 0; i < call->n_keys; i++) {
-        if (loom_find(call, i, LOOM_AS_READ, NULL) != LOOM_HOLDS_STRING) loom_reply_null(call);
-        else loom_reply_string(call, i, LOOM_AS_PEEK);
+        if (loom_key_stat(call, i, LOOM_LOOKUP_READ, NULL) != LOOM_KEYTYPE_STRING)
+            loom_reply_null(call);
+        else loom_reply_value(call, i, LOOM_LOOKUP_NOTOUCH);
     }
 }
 
@@ -29,7 +30,8 @@ static uint32_t put_pairs(struct loom_call *call, uint32_t first, uint64_t expir
 static bool are_all(struct loom_call *call, bool present)
 {
     for (uint32_t i = 0; i < call->n_keys; i++)
-        if ((loom_find(call, i, LOOM_AS_PEEK, NULL) != LOOM_HOLDS_NOTHING) != present) return false;
+        if ((loom_key_stat(call, i, LOOM_LOOKUP_NOTOUCH, NULL) != LOOM_KEYTYPE_NONE) != present)
+            return false;
     return true;
 }
 
@@ -53,7 +55,7 @@ void string_msetnx(struct loom_call *call)
 
     if (n_put == call->n_keys) loom_reply_int(call, 1);
     else /* Undo the partial write. None of these keys existed before. */
-        for (uint32_t i = 0; i < n_put; i++) loom_remove(call, i);
+        for (uint32_t i = 0; i < n_put; i++) loom_key_delete(call, i);
 }
 
 void string_msetex(struct loom_call *call)

@@ -14,12 +14,12 @@
 
 /* number_symbols() numbers the distinct byte values of s, starting at 1, and returns their
  * count. */
-static size_t number_symbols(struct loom_span s, uint16_t numbers[SYMBOLS])
+static size_t number_symbols(struct loom_slice s, uint16_t numbers[SYMBOLS])
 {
     uint16_t n = 0;
 
-    for (size_t i = 0; i < s.bytes; i++)
-        if (numbers[(unsigned char)s.at[i]] == 0) numbers[(unsigned char)s.at[i]] = ++n;
+    for (size_t i = 0; i < s.len; i++)
+        if (numbers[(unsigned char)s.data[i]] == 0) numbers[(unsigned char)s.data[i]] = ++n;
     return n;
 }
 
@@ -48,15 +48,15 @@ static uint64_t clear_bits(const uint64_t *row, size_t bits)
     return n;
 }
 
-int lcs_open(struct lcs *lcs, struct loom_span a, struct loom_span b, bool want_trace,
+int lcs_open(struct lcs *lcs, struct loom_slice a, struct loom_slice b, bool want_trace,
              void *(*take)(void *arg, size_t bytes), void *arg)
 {
     uint16_t numbers[SYMBOLS] = {0};
-    size_t n_words = (b.bytes + 63) / 64, n_rows = want_trace ? a.bytes : 1;
+    size_t n_words = (b.len + 63) / 64, n_rows = want_trace ? a.len : 1;
 
     *lcs = (struct lcs){.a = a, .b = b, .n_words = n_words};
-    if (a.bytes == 0 || b.bytes == 0) return 0;
-    if (a.bytes > LCS_CELLS_MAX / b.bytes) return LOOM_E_LIMIT;
+    if (a.len == 0 || b.len == 0) return 0;
+    if (a.len > LCS_CELLS_MAX / b.len) return LOOM_E_LIMIT;
 
     /* For each distinct byte of a, build a bit mask of its positions in b. Mask 0 collects the
      * bytes of b that do not occur in a. */
@@ -64,16 +64,16 @@ int lcs_open(struct lcs *lcs, struct loom_span a, struct loom_span b, bool want_
     uint64_t *masks = take(arg, (n_masks + n_rows) * n_words * sizeof *masks);
     if (masks == NULL) return LOOM_E_NOMEM;
     memset(masks, 0, n_masks * n_words * sizeof *masks);
-    for (size_t j = 0; j < b.bytes; j++)
-        masks[numbers[(unsigned char)b.at[j]] * n_words + j / 64] |= 1ull << (j % 64);
+    for (size_t j = 0; j < b.len; j++)
+        masks[numbers[(unsigned char)b.data[j]] * n_words + j / 64] |= 1ull << (j % 64);
     uint64_t *last = lcs->trace = masks + n_masks * n_words;
     memset(last, 0xff, n_words * sizeof *last);
-    for (size_t i = 0; i < a.bytes; i++) {
+    for (size_t i = 0; i < a.len; i++) {
         uint64_t *to = want_trace ? lcs->trace + i * n_words : last;
-        row_step(to, last, masks + numbers[(unsigned char)a.at[i]] * n_words, n_words);
+        row_step(to, last, masks + numbers[(unsigned char)a.data[i]] * n_words, n_words);
         last = to;
     }
-    lcs->length = clear_bits(last, b.bytes);
+    lcs->length = clear_bits(last, b.len);
     return 0;
 }
 
@@ -89,7 +89,7 @@ static bool from_above(const struct lcs *lcs, uint64_t i, uint64_t j)
 
 bool lcs_next(const struct lcs *lcs, struct lcs_walk *walk, struct lcs_match *ret)
 {
-    const char *a = lcs->a.at, *b = lcs->b.at;
+    const char *a = lcs->a.data, *b = lcs->b.data;
     uint64_t i = walk->a, j = walk->b, bytes = 0;
 
     while (i > 0 && j > 0 && a[i - 1] != b[j - 1]) {

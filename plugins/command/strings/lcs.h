@@ -18,7 +18,7 @@
 #define LCS_CELLS_MAX (1ull << 30)
 
 struct lcs {
-    struct loom_span a, b; /* The input strings, which are not copied. */
+    struct loom_slice a, b; /* The input strings, which are not copied. */
     uint64_t length;
     size_t n_words; /* Number of 64-bit words per row of the trace. */
     /* Bit matrix for backtracking. Row i is the state after i + 1 bytes of a. Its bit j is clear if
@@ -35,7 +35,7 @@ struct lcs_match {
  * needs. It calls take() at most once, to allocate aligned memory that the caller owns.
  * Errors: LOOM_E_LIMIT if the table has more than LCS_CELLS_MAX cells, and LOOM_E_NOMEM if take()
  * returns NULL. */
-int lcs_open(struct lcs *lcs, struct loom_span a, struct loom_span b, bool want_trace,
+int lcs_open(struct lcs *lcs, struct loom_slice a, struct loom_slice b, bool want_trace,
              void *(*take)(void *arg, size_t bytes), void *arg);
 
 /* lcs_next() stores the next matching run in *ret, going from the last run to the first, and

@@ -24,14 +24,14 @@ static const struct option {
     {"ifdne", SET_OPTION_IFDNE, SET_OPTION_IF & ~SET_OPTION_IFDNE, true},
 };
 
-static const struct option *option_of(struct loom_span word)
+static const struct option *option_of(struct loom_slice word)
 {
     for (size_t i = 0; i < sizeof options / sizeof options[0]; i++)
         if (span_is(word, options[i].word)) return &options[i];
     return NULL;
 }
 
-uint32_t set_options_comparison(struct loom_span word)
+uint32_t set_options_comparison(struct loom_slice word)
 {
     const struct option *option = option_of(word);
 

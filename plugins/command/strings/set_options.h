@@ -32,13 +32,13 @@ struct set_options {
 };
 
 /* set_options_comparison() returns the SET_OPTION_COMPARE bit that `word` names, or 0. */
-uint32_t set_options_comparison(struct loom_span word);
+uint32_t set_options_comparison(struct loom_slice word);
 /* set_options_parse() parses the options from argument i on. `allowed` is a mask of SET_OPTION_*
  * bits. As in Redis, if the same time option is repeated, the last value applies. */
 int set_options_parse(struct loom_call *call, uint32_t i, uint32_t allowed,
                       struct set_options *ret);
-/* set_options_expiry() computes the expiry in the form that loom_write() takes: Unix milliseconds,
- * LOOM_KEEP_TTL, or 0 for none. */
+/* set_options_expiry() computes the expiry in the form that loom_value_set() takes: Unix
+ * milliseconds, LOOM_KEEP_TTL, or 0 for none. */
 int set_options_expiry(struct loom_call *call, const struct set_options *parsed, uint64_t *ret_ms);
 
 #endif

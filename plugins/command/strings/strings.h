@@ -20,12 +20,12 @@ void string_getex(struct loom_call *call);
 static inline int string_put(struct loom_call *call, uint32_t key, uint32_t arg,
                              uint64_t expires_ms)
 {
-    int rc = loom_write_argument(call, key, arg, expires_ms);
+    int rc = loom_string_set_arg(call, key, arg, expires_ms);
 
     if (rc != 0) return rc;
-    loom_notify(call, key, LOOM_EVENT_STRING, "set");
+    loom_key_notify(call, key, LOOM_EVENT_STRING, "set");
     if (expires_ms != 0 && expires_ms != LOOM_KEEP_TTL)
-        loom_notify(call, key, LOOM_EVENT_GENERIC, "expire");
+        loom_key_notify(call, key, LOOM_EVENT_GENERIC, "expire");
     return 0;
 }
 

@@ -5,9 +5,9 @@
 #define FAST (LOOM_CMD_STRINGS | LOOM_CMD_FAST)
 #define GROWS LOOM_CMD_GROWS
 #define EXPANDS (LOOM_CMD_GROWS | LOOM_CMD_EXPANDS)
-#define REPLACES (LOOM_CMD_GROWS | LOOM_CMD_BLIND)
-#define PAIRS (REPLACES | LOOM_CMD_PAIRS)
-#define AT LOOM_CMD_AT_OPTION
+#define REPLACES (LOOM_CMD_GROWS | LOOM_CMD_NO_VALUE_READ)
+#define PAIRS (REPLACES | LOOM_CMD_KEY_VALUE_PAIRS)
+#define AT LOOM_CMD_UNIXTIME_OPTION
 
 /* clang-format off */
 #define READ {LOOM_KEY(LOOM_KEY_READ, 1)}
@@ -25,17 +25,17 @@ static const struct loom_command definitions[] = {
      "IFDNE digest] [GET] [EX seconds | PX milliseconds | "
      "EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
      "Stores a string under a key, optionally with a condition and a time to live.",
-     LOOM_USES(LOOM_USE_WRITE), .acl.read_write_options = "get",
+     LOOM_PERMS(LOOM_PERM_WRITE), .acl.read_write_options = "get",
      .acl.categories = LOOM_CATEGORY_SLOW},
     {"append", string_append, 3, FAST | EXPANDS, UPDATE, "2.0.0", "key value",
      "Adds bytes to the end of a string, creating the key if it is missing.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"delifeq", string_delifeq, 3, FAST, UPDATE, "9.0.0", "key value",
-     "Deletes a key if its string value equals the given value.", LOOM_USES(LOOM_USE_WRITE)},
+     "Deletes a key if its string value equals the given value.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"delex", string_delex, -2, FAST, UPDATE, "8.4.0",
      "key [IFEQ comparison-value | IFNE comparison-value | IFDEQ digest | IFDNE digest]",
      "Deletes a key, optionally only if its string value or digest meets a condition.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"digest", string_digest, 2, FAST, READ, "8.4.0", "key",
      "Returns the XXH3 hash of a string in hexadecimal.", LOOM_ACL_DEFAULT},
     {"getdel", string_getdel, 2, FAST, UPDATE, "6.2.0", "key",
@@ -54,30 +54,30 @@ static const struct loom_command definitions[] = {
     {"mget", string_mget, -2, FAST, {LOOM_KEYS(LOOM_KEY_READ, 1, -1)}, "1.0.0", "key [key ...]",
      "Returns the strings under several keys in one atomic read.", LOOM_ACL_DEFAULT},
     {"mset", string_mset, -3, SLOW | PAIRS, OVERWRITE_ALL, "1.0.1", "key value [key value ...]",
-     "Stores strings under several keys in one atomic write.", LOOM_USES(LOOM_USE_WRITE)},
+     "Stores strings under several keys in one atomic write.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"msetex", string_msetex, -4, SLOW | PAIRS | AT,
      {LOOM_KEYS_COUNTED(LOOM_KEY_OVERWRITE, 1)}, "9.1.0",
      "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | "
      "EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
      "Stores several strings atomically, with an optional condition and time to live.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"msetnx", string_msetnx, -3, SLOW | PAIRS, OVERWRITE_ALL, "1.0.1", "key value [key value ...]",
      "Stores strings under several keys atomically, unless any of the keys exists.",
-     LOOM_USES(LOOM_USE_WRITE)},
+     LOOM_PERMS(LOOM_PERM_WRITE)},
     {"psetex", string_psetex, 4, FAST | REPLACES, OVERWRITE, "2.6.0", "key milliseconds value",
-     "Stores a string under a key with a time to live in milliseconds.", LOOM_USES(LOOM_USE_WRITE),
-     .acl.categories = LOOM_CATEGORY_SLOW},
+     "Stores a string under a key with a time to live in milliseconds.",
+     LOOM_PERMS(LOOM_PERM_WRITE), .acl.categories = LOOM_CATEGORY_SLOW},
     {"setex", string_setex, 4, FAST | REPLACES, OVERWRITE, "2.0.0", "key seconds value",
-     "Stores a string under a key with a time to live in seconds.", LOOM_USES(LOOM_USE_WRITE),
+     "Stores a string under a key with a time to live in seconds.", LOOM_PERMS(LOOM_PERM_WRITE),
      .acl.categories = LOOM_CATEGORY_SLOW},
     {"setnx", string_setnx, 3, FAST | REPLACES, OVERWRITE, "1.0.0", "key value",
-     "Stores a string under a key unless the key already exists.", LOOM_USES(LOOM_USE_WRITE)},
+     "Stores a string under a key unless the key already exists.", LOOM_PERMS(LOOM_PERM_WRITE)},
     {"setrange", string_setrange, 4, SLOW | EXPANDS, UPDATE, "2.2.0", "key offset value",
      "Overwrites part of a string, padding a short or missing string with zero bytes.",
-     LOOM_USES(LOOM_USE_WRITE)},
-    {"strlen", string_strlen, 2, FAST | LOOM_CMD_BLIND, READ, "2.2.0", "key",
+     LOOM_PERMS(LOOM_PERM_WRITE)},
+    {"strlen", string_strlen, 2, FAST | LOOM_CMD_NO_VALUE_READ, READ, "2.2.0", "key",
      "Returns the length of a string in bytes, or 0 if the key is missing.",
-     LOOM_USES(LOOM_USE_METADATA)},
+     LOOM_PERMS(LOOM_PERM_METADATA)},
     {"substr", string_getrange, 4, SLOW, READ, "1.0.0", "key start end",
      "Returns a byte range of a string; this is the old name of GETRANGE.", LOOM_ACL_DEFAULT},
     {"decr", string_decr, 2, FAST | GROWS, UPDATE, "1.0.0", "key",

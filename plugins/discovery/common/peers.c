@@ -87,7 +87,7 @@ int peers_report(const struct peers *peers, const struct loom_discovery_sink *si
         const struct peer_slot *slot = &peers->slots[i];
         all[i] = (struct loom_peer)LOOM_PEER(slot->name, slot->host, slot->port);
     }
-    sink->found(sink->to, all, peers->n);
+    sink->set_peers(sink->ctx, all, peers->n);
     if (all != NULL) host->free(host, all, bytes);
     return 0;
 }

@@ -123,9 +123,9 @@ static int fail_lookup(struct dns *dns, int code, const char *format, ...)
     resolver_end(&dns->resolver);
     peers_free(&dns->peers);
     dns->n_failures++;
-    loom_count(dns->n_failed, 1);
+    loom_counter_add(dns->n_failed, 1);
     arm(dns, back_off_ms(dns));
-    dns->sink.failed(dns->sink.to, code, why);
+    dns->sink.failed(dns->sink.ctx, code, why);
     return code;
 }
 
@@ -253,7 +253,7 @@ static void start_lookup(void *arg)
 
     /* The repeating timer can fire during a lookup, for example after arm() has failed. */
     if (resolver_busy(&dns->resolver)) return;
-    loom_count(dns->n_lookups, 1);
+    loom_counter_add(dns->n_lookups, 1);
     peers_init(&dns->peers, dns->host);
     dns->ttl_s = UINT32_MAX;
     dns->began_ms = *dns->host->now_ms;
@@ -279,14 +279,14 @@ static int read_servers(struct dns *dns)
     if (dns->server[0] == '\0') return 0;
     peers_init(&list, dns->host);
     rc = peers_parse(&list, dns->server, why);
-    if (rc != 0) rc = dns->host->fail(dns->host, rc, "server", "%s", why);
+    if (rc != 0) rc = dns->host->set_error(dns->host, rc, "server", "%s", why);
     for (size_t i = 0; rc == 0 && i < list.n; i++) {
         const struct peer_slot *slot = &list.slots[i];
         bool v6 = strchr(slot->host, ':') != NULL;
         if (i >= SERVERS_MAX || strchr(dns->server, '=') || !peer_is_address(slot->host))
-            rc = dns->host->fail(dns->host, LOOM_E_CONFIG, "server",
-                                 "expected up to %d addresses of the form ip:port or [v6]:port",
-                                 SERVERS_MAX);
+            rc = dns->host->set_error(
+                dns->host, LOOM_E_CONFIG, "server",
+                "expected up to %d addresses of the form ip:port or [v6]:port", SERVERS_MAX);
         else
             n += (size_t)snprintf(dns->servers + n, sizeof dns->servers - n, "%s%s%s%s:%u",
                                   i ? "," : "", v6 ? "[" : "", slot->host, v6 ? "]" : "",
@@ -302,18 +302,18 @@ static int check(const void *self, const struct loom_host *host)
 
     copy.host = host;
     if (copy.name[0] == '\0')
-        return host->fail(host, LOOM_E_CONFIG, "name",
-                          "expected the DNS name to look up, such as "
-                          "loomcache-headless.default.svc.cluster.local");
+        return host->set_error(host, LOOM_E_CONFIG, "name",
+                               "expected the DNS name to look up, such as "
+                               "loomcache-headless.default.svc.cluster.local");
     if (!peer_is_host_name(copy.name))
-        return host->fail(host, LOOM_E_CONFIG, "name", "expected a valid DNS name");
+        return host->set_error(host, LOOM_E_CONFIG, "name", "expected a valid DNS name");
     if (copy.service[0] != '\0' && !peer_is_host_name(copy.service))
-        return host->fail(
+        return host->set_error(
             host, LOOM_E_CONFIG, "service",
             "expected _service._protocol, such as _cache._tcp, or an empty value to skip SRV");
     if (copy.min_refresh_ms > copy.max_refresh_ms)
-        return host->fail(host, LOOM_E_CONFIG, "min_refresh",
-                          "expected a value that is not longer than max_refresh");
+        return host->set_error(host, LOOM_E_CONFIG, "min_refresh",
+                               "expected a value that is not longer than max_refresh");
     return read_servers(&copy);
 }
 
@@ -337,16 +337,16 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
 
     dns->host = host;
     dns->sink = (struct loom_discovery_sink){.struct_size = sizeof dns->sink,
-                                             .found = sink->found,
+                                             .set_peers = sink->set_peers,
                                              .failed = sink->failed,
-                                             .to = sink->to};
+                                             .ctx = sink->ctx};
     dns->n_lookups = host->counter(host, "lookups", "DNS lookups started.");
     dns->n_failed =
         host->counter(host, "failed", "DNS lookups that failed to return a set of peers.");
     dns->loop = host->extension(host, LOOM_EXT_LOOP);
     if (dns->loop == NULL)
-        return host->fail(host, LOOM_E_UNSUPPORTED, NULL,
-                          "the server does not support the required extension " LOOM_EXT_LOOP);
+        return host->set_error(host, LOOM_E_UNSUPPORTED, NULL,
+                               "the server does not support the required extension " LOOM_EXT_LOOP);
     if ((rc = read_options(dns)) != 0) return rc;
     if (getrandom(&dns->random, sizeof dns->random, GRND_NONBLOCK) < 0)
         dns->random = (uint64_t)(uintptr_t)dns ^ *host->now_ms;
@@ -357,7 +357,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
     if (rc == 0 && !arm(dns, dns->max_refresh_ms)) rc = LOOM_E_NOMEM;
     if (rc != 0) {
         resolver_fini(&dns->resolver);
-        return host->fail(host, rc, NULL, "out of memory");
+        return host->set_error(host, rc, NULL, "out of memory");
     }
     start_lookup(dns);
     return 0;
@@ -388,7 +388,7 @@ static void fini(void *self)
 }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(LOOM_REQUIRED, STR, "name", struct dns, name, "cache.example.", 0, 0,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_REQUIRED, STR, "name", struct dns, name, "cache.example.", 0, 0,
                       "DNS name to look up. End it with a dot to bypass the system's search list."),
     LOOM_OPTION(STR, "service", struct dns, service, "_cache._tcp", 0, 0,
                 "Prefix that is put before the name for the SRV query. If it is empty, SRV records "
@@ -415,10 +415,11 @@ static const struct loom_option options[] = {
 static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .instance_size = sizeof(struct dns),
                                               .options = options,
-                                              .check = check,
+                                              .validate_options = check,
                                               .init = init,
                                               .refresh = refresh,
                                               .fini = fini};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_DISCOVERY("dns", "discovers peers through DNS SRV, A or AAAA records", &ops))
+            LOOM_PROVIDES_DISCOVERY("dns", "discovers peers through DNS SRV, A or AAAA records",
+                                    &ops))

@@ -33,7 +33,7 @@ static int read_peers(const struct loom_host *host, struct peers *peers)
     peers_init(peers, host);
     int rc = is_set(variable) ? peers_parse(peers, getenv(variable), why) : 0;
 
-    return rc == 0 ? 0 : host->fail(host, rc, NULL, "%s: %s", variable, why);
+    return rc == 0 ? 0 : host->set_error(host, rc, NULL, "%s: %s", variable, why);
 }
 
 static int check(const void *self, const struct loom_host *host)
@@ -55,7 +55,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
     if (is_set("LOOMCACHE_NODES") && is_set("LOOMCACHE_SEEDS"))
         host->log(host, LOOM_LOG_INFO, "ignoring LOOMCACHE_SEEDS because LOOMCACHE_NODES is set");
     if (rc == 0 && (rc = peers_report(&peers, sink)) != 0)
-        host->fail(host, rc, NULL, "out of memory");
+        host->set_error(host, rc, NULL, "out of memory");
     peers_free(&peers);
     return rc;
 }
@@ -64,10 +64,11 @@ static void fini(void *self) { (void)self; }
 
 static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .instance_size = sizeof(struct env),
-                                              .check = check,
+                                              .validate_options = check,
                                               .init = init,
                                               .fini = fini};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_DISCOVERY("env", "reads the peers from LOOMCACHE_NODES or LOOMCACHE_SEEDS",
-                                 &ops))
+            LOOM_PROVIDES_DISCOVERY("env",
+                                    "reads the peers from LOOMCACHE_NODES or LOOMCACHE_SEEDS",
+                                    &ops))

@@ -137,7 +137,7 @@ bool endpoints_report(struct endpoints *endpoints, const struct loom_discovery_s
                                             .host = at->address,
                                             .zone = at->zone,
                                             .machine = at->machine};
-    sink->found(sink->to, peers, n);
+    sink->set_peers(sink->ctx, peers, n);
     host->free(host, peers, endpoints->n * sizeof *peers);
     return true;
 }

@@ -18,15 +18,15 @@ static int check(const void *self, const struct loom_host *host)
     const struct api_options *options = &((const struct kubernetes *)self)->options;
 
     if (!api_is_name(options->service))
-        return host->fail(host, LOOM_E_CONFIG, "service", NAME_FORM);
+        return host->set_error(host, LOOM_E_CONFIG, "service", NAME_FORM);
     if (*options->namespace != '\0' && !api_is_name(options->namespace))
-        return host->fail(host, LOOM_E_CONFIG, "namespace", NAME_FORM);
+        return host->set_error(host, LOOM_E_CONFIG, "namespace", NAME_FORM);
     if (*options->statefulset != '\0' && !api_is_name(options->statefulset))
-        return host->fail(host, LOOM_E_CONFIG, "statefulset", NAME_FORM);
+        return host->set_error(host, LOOM_E_CONFIG, "statefulset", NAME_FORM);
     if (*options->server != '\0' &&
         (strncmp(options->server, "https:", 6) != 0 || !http_client_is_url(options->server)))
-        return host->fail(host, LOOM_E_CONFIG, "api_server",
-                          "expected an HTTPS URL, such as https://10.96.0.1:443");
+        return host->set_error(host, LOOM_E_CONFIG, "api_server",
+                               "expected an HTTPS URL, such as https://10.96.0.1:443");
     return 0;
 }
 
@@ -44,20 +44,20 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
     const struct loom_loop *loop = host->extension(host, LOOM_EXT_LOOP);
 
     if (loop == NULL)
-        return host->fail(host, LOOM_E_UNSUPPORTED, NULL,
-                          "the server does not support the required extension " LOOM_EXT_LOOP);
+        return host->set_error(host, LOOM_E_UNSUPPORTED, NULL,
+                               "the server does not support the required extension " LOOM_EXT_LOOP);
     if (slice_watch_start(&plugin->watch, &plugin->options, host, loop, sink) == 0 &&
         statefulset_start(&plugin->set, &plugin->options, host, loop, sink) == 0)
         return 0;
     fini(plugin);
-    return host->fail(host, LOOM_E_NOMEM, NULL, "out of memory");
+    return host->set_error(host, LOOM_E_NOMEM, NULL, "out of memory");
 }
 
 /* The watch keeps the peers current, so only the replica count needs to be read again. */
 static void refresh(void *self) { statefulset_refresh(&((struct kubernetes *)self)->set); }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(LOOM_REQUIRED, STR, "service", struct kubernetes, options.service,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_REQUIRED, STR, "service", struct kubernetes, options.service,
                       "loomcache-headless", 0, 0,
                       "Name of the headless Service that selects the pods of the cluster."),
     LOOM_OPTION(STR, "namespace", struct kubernetes, options.namespace, "", 0, 0,
@@ -91,12 +91,12 @@ static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .instance_size = sizeof(struct kubernetes),
                                               .hints = LOOM_HINT_LOCATIONS,
                                               .options = options,
-                                              .check = check,
+                                              .validate_options = check,
                                               .init = init,
                                               .refresh = refresh,
                                               .fini = fini};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_DISCOVERY("kubernetes",
-                                 "discovers peers and their zones through the Kubernetes API",
-                                 &ops))
+            LOOM_PROVIDES_DISCOVERY("kubernetes",
+                                    "discovers peers and their zones through the Kubernetes API",
+                                    &ops))

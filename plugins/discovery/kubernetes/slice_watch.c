@@ -16,12 +16,12 @@
 static void log_watch_failure(struct slice_watch *watch)
 {
     if (api_is_news(&watch->api))
-        watch->sink->failed(watch->sink->to, LOOM_E_IO, watch->api.message);
+        watch->sink->failed(watch->sink->ctx, LOOM_E_IO, watch->api.message);
 }
 
 static void fail_watch(struct slice_watch *watch)
 {
-    loom_count(watch->n_failed, 1);
+    loom_counter_add(watch->n_failed, 1);
     api_retry(&watch->api);
     log_watch_failure(watch);
 }
@@ -144,7 +144,7 @@ static void list_slices(void *arg)
                                                 .done = on_listed};
     char resource[512];
 
-    loom_count(watch->n_lists, 1);
+    loom_counter_add(watch->n_lists, 1);
     snprintf(resource, sizeof resource, SLICES, options->service);
     if (!api_get(&watch->api, GROUP, resource, request)) fail_watch(watch);
 }

@@ -27,7 +27,7 @@ static void send_scale(const struct statefulset *set, uint32_t first, uint32_t c
     char prefix[API_NAME_BYTES + 1];
 
     snprintf(prefix, sizeof prefix, "%s-", set->name);
-    set->sink->scaled(set->sink->to, &(struct loom_scale)LOOM_SCALE(prefix, first, count));
+    set->sink->set_scale(set->sink->ctx, &(struct loom_scale)LOOM_SCALE(prefix, first, count));
 }
 
 static bool report_scale(struct statefulset *set, const json_t *object)
@@ -84,7 +84,7 @@ int statefulset_start(struct statefulset *set, const struct api_options *options
                       const struct loom_host *host, const struct loom_loop *loop,
                       const struct loom_discovery_sink *sink)
 {
-    if (!options->read_replicas || !LOOM_HAS(sink, scaled)) return 0;
+    if (!options->read_replicas || !LOOM_HAS(sink, set_scale)) return 0;
     snprintf(set->name, sizeof set->name, "%s", options->statefulset);
     if (*set->name == '\0') name_from_host_name(set->name);
     if (*set->name == '\0') return 0;

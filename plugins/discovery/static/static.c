@@ -23,7 +23,7 @@ static int check(const void *self, const struct loom_host *host)
     int rc = fixed->nodes[0] != '\0' ? peers_parse(&peers, fixed->nodes, why) : 0;
 
     peers_free(&peers);
-    return rc == 0 ? 0 : host->fail(host, rc, "nodes", "%s", why);
+    return rc == 0 ? 0 : host->set_error(host, rc, "nodes", "%s", why);
 }
 
 static int init(void *self, const struct loom_host *host, const struct loom_discovery_sink *sink)
@@ -35,8 +35,9 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
 
     peers_init(&peers, host);
     if (fixed->nodes[0] != '\0') rc = peers_parse(&peers, fixed->nodes, why);
-    if (rc != 0) host->fail(host, rc, "nodes", "%s", why);
-    else if ((rc = peers_report(&peers, sink)) != 0) host->fail(host, rc, NULL, "out of memory");
+    if (rc != 0) host->set_error(host, rc, "nodes", "%s", why);
+    else if ((rc = peers_report(&peers, sink)) != 0)
+        host->set_error(host, rc, NULL, "out of memory");
     peers_free(&peers);
     return rc;
 }
@@ -52,9 +53,9 @@ static const struct loom_option options[] = {
 static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .instance_size = sizeof(struct fixed),
                                               .options = options,
-                                              .check = check,
+                                              .validate_options = check,
                                               .init = init,
                                               .fini = fini};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_DISCOVERY("static", "reads the peers from the configuration file", &ops))
+            LOOM_PROVIDES_DISCOVERY("static", "reads the peers from the configuration file", &ops))

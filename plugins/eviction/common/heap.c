@@ -26,7 +26,7 @@ static bool is_before(const struct heap_node *a, const struct heap_node *b)
 static void put_node(struct heap *heap, uint32_t index, struct heap_node node)
 {
     *heap_node(heap, index) = node;
-    loom_at(&heap->env->space, node.ref)->word.mark.own = index;
+    loom_entry_at(&heap->env->space, node.ref)->policy.mark.data = index;
 }
 
 /* sift() moves node up or down from the vacant position `index` until the heap order holds. */
@@ -68,26 +68,26 @@ static bool add_block(struct heap *heap)
 
 void heap_add(struct heap *heap, loom_entry *e, double priority)
 {
-    e->word.mark.own = 0;
+    e->policy.mark.data = 0;
     if ((heap->n + 1) / BLOCK_NODES == heap->n_blocks && !add_block(heap)) return;
     heap->n++;
     sift(heap, heap->n,
-         (struct heap_node){priority, heap->sequence++, loom_ref_of(&heap->env->space, e)});
+         (struct heap_node){priority, heap->sequence++, loom_entry_ref(&heap->env->space, e)});
 }
 
 void heap_update(struct heap *heap, loom_entry *e, double priority)
 {
-    if (e->word.mark.own == 0) return;
-    sift(heap, e->word.mark.own,
-         (struct heap_node){priority, heap->sequence++, loom_ref_of(&heap->env->space, e)});
+    if (e->policy.mark.data == 0) return;
+    sift(heap, e->policy.mark.data,
+         (struct heap_node){priority, heap->sequence++, loom_entry_ref(&heap->env->space, e)});
 }
 
 static void take_out(struct heap *heap, loom_entry *e)
 {
-    uint32_t index = e->word.mark.own;
+    uint32_t index = e->policy.mark.data;
 
     if (index == 0) return;
-    e->word.mark.own = 0;
+    e->policy.mark.data = 0;
     if (index != heap->n--) sift(heap, index, *heap_node(heap, heap->n + 1));
     if (heap->n / BLOCK_NODES + 2 < heap->n_blocks)
         heap->host->free(heap->host, heap->blocks[--heap->n_blocks], BLOCK_BYTES);
@@ -99,7 +99,7 @@ loom_entry *heap_pop(struct heap *heap, double *ret_priority)
 
     if (heap->n == 0) return heap->env->sample(heap->host, &e, 1) == 1 ? e : NULL;
     *ret_priority = heap_node(heap, 1)->priority;
-    e = loom_at(&heap->env->space, heap_node(heap, 1)->ref);
+    e = loom_entry_at(&heap->env->space, heap_node(heap, 1)->ref);
     take_out(heap, e);
     return e;
 }
@@ -121,8 +121,8 @@ void heap_moved(void *self, loom_ref from, loom_entry *to)
     struct heap *heap = self;
 
     (void)from;
-    if (to->word.mark.own != 0)
-        heap_node(heap, to->word.mark.own)->ref = loom_ref_of(&heap->env->space, to);
+    if (to->policy.mark.data != 0)
+        heap_node(heap, to->policy.mark.data)->ref = loom_entry_ref(&heap->env->space, to);
 }
 
 void heap_cleared(void *self)
@@ -141,7 +141,8 @@ bool heap_verify(void *self, size_t n_resident)
     const struct heap *heap = self;
 
     for (uint32_t index = 1; index <= heap->n; index++)
-        if (loom_at(&heap->env->space, heap_node(heap, index)->ref)->word.mark.own != index ||
+        if (loom_entry_at(&heap->env->space, heap_node(heap, index)->ref)->policy.mark.data !=
+                index ||
             (index > 1 && is_before(heap_node(heap, index), heap_node(heap, index / 2))))
             return false;
     return heap->n <= n_resident;

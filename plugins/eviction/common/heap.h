@@ -2,7 +2,7 @@
  * and among equal priorities the oldest entry.
  *
  * It is a binary heap in blocks that are allocated and freed one at a time, so that no large array
- * is copied while the partition is locked. An entry's word.mark.own holds its index in the heap,
+ * is copied while the partition is locked. An entry's policy.mark.data holds its index in the heap,
  * counted from 1. Index 0 means that there was no memory for a heap node; such an entry can only be
  * found by random sampling.
  *
@@ -10,7 +10,7 @@
  * that take `self` directly as its callbacks.
  *
  * Cost: O(log n) per operation, and 16 bytes per entry.
- * Thread: [owner]. */
+ * Thread: [locked]. */
 #ifndef PLUGINS_EVICTION_COMMON_HEAP_H
 #define PLUGINS_EVICTION_COMMON_HEAP_H
 

@@ -5,7 +5,7 @@
  * functions that take `self` directly as its callbacks.
  *
  * Cost: O(1), except for queues_verify().
- * Thread: [owner]. */
+ * Thread: [locked]. */
 #ifndef PLUGINS_EVICTION_COMMON_QUEUES_H
 #define PLUGINS_EVICTION_COMMON_QUEUES_H
 
@@ -43,7 +43,7 @@ static inline void queues_move(struct queues *q, uint32_t to, loom_entry *e)
 /* queues_oldest() returns the oldest entry of list number `of`, or NULL if that list is empty. */
 static inline loom_entry *queues_oldest(const struct queues *q, uint32_t of)
 {
-    return q->lists[of].n > 0 ? loom_at(&q->env->space, q->lists[of].oldest) : NULL;
+    return q->lists[of].n > 0 ? loom_entry_at(&q->env->space, q->lists[of].oldest) : NULL;
 }
 
 /* queues_capacity() estimates how many entries the policy will have when its partition is full.
@@ -75,7 +75,7 @@ static inline void queues_removed(void *self, loom_entry *e, uint64_t hash,
                                   enum loom_removal reason)
 {
     (void)hash;
-    if (reason != LOOM_EVICTED) queues_take(self, e);
+    if (reason != LOOM_REMOVAL_EVICTED) queues_take(self, e);
 }
 
 /* queues_restored() puts an eviction candidate that was not evicted back at the newest end of its
@@ -106,8 +106,9 @@ static inline bool queues_verify(void *self, size_t n_resident)
 
     for (uint32_t i = 0; i < QUEUES_MAX; n_resident -= q->lists[i++].n) {
         if (!loom_list_verify(space, &q->lists[i])) return false;
-        for (loom_ref at = q->lists[i].oldest; at != 0; at = loom_at(space, at)->word.link.newer)
-            if (queues_of(loom_at(space, at)) != i) return false;
+        for (loom_ref at = q->lists[i].oldest; at != 0;
+             at = loom_entry_at(space, at)->policy.link.newer)
+            if (queues_of(loom_entry_at(space, at)) != i) return false;
     }
     return n_resident == 0;
 }

@@ -88,7 +88,7 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     struct wtinylfu *w = self;
 
     queues_removed(self, e, hash, why);
-    if (why != LOOM_EVICTED && w->sketch.n_lines > 1024 &&
+    if (why != LOOM_REMOVAL_EVICTED && w->sketch.n_lines > 1024 &&
         w->sketch.n_lines > *w->queues.env->n_items)
         sketch_clear(&w->sketch);
 }
@@ -212,7 +212,7 @@ static bool admits(struct wtinylfu *w, loom_entry *candidate, const loom_entry *
            (frequency >= WARM && ++w->n_ties % JITTER == 0);
 }
 
-static loom_entry *evict(void *self, struct loom_room *room)
+static loom_entry *evict(void *self, struct loom_evict_request *room)
 {
     struct wtinylfu *w = self;
     struct queues *q = self;
@@ -235,7 +235,7 @@ static loom_entry *evict(void *self, struct loom_room *room)
 }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(LOOM_LIVE, FLOAT, "window_min", struct wtinylfu, window_min, "0.10", 0,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, FLOAT, "window_min", struct wtinylfu, window_min, "0.10", 0,
                       FAVORED_SHARE,
                       "Minimum size of the admission window, as a fraction of all entries. The "
                       "window keeps the newest entries even if they are not used."),
@@ -247,7 +247,7 @@ static const struct loom_eviction_ops ops = {
     .instance_size = sizeof(struct wtinylfu),
     .touch = {.kind = LOOM_TOUCH_COUNT, .max = LOOM_TOUCH_COUNT_MASK},
     .options = options,
-    .changed = changed,
+    .option_changed = changed,
     .init = init,
     .fini = cleared,
     .inserted = inserted,
@@ -262,5 +262,5 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("wtinylfu", "admits entries by frequency, after an adaptive window",
-                                &ops))
+            LOOM_PROVIDES_EVICTION("wtinylfu",
+                                   "admits entries by frequency, after an adaptive window", &ops))

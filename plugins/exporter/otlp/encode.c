@@ -93,7 +93,7 @@ static json_t *encode_point(const struct otlp_sample *sample, const struct loom_
                               encode_count(sample->start_ms * NS_PER_MS), "timeUnixNano",
                               encode_count(sample->now_ms * NS_PER_MS));
     bool has_value =
-        series->kind == LOOM_HISTOGRAM
+        series->kind == LOOM_METRIC_HISTOGRAM
             ? add_histogram(point, series)
             : json_object_set_new(point, "asDouble", encode_number(series->value)) == 0;
 
@@ -106,14 +106,14 @@ static json_t *encode_point(const struct otlp_sample *sample, const struct loom_
 static json_t *encode_metric(const struct loom_metric *series, json_t *points)
 {
     json_t *data = json_pack("{s:o}", "dataPoints", points);
-    const char *kind = series->kind == LOOM_COUNTER     ? "sum"
-                       : series->kind == LOOM_HISTOGRAM ? "histogram"
-                                                        : "gauge";
+    const char *kind = series->kind == LOOM_METRIC_COUNTER     ? "sum"
+                       : series->kind == LOOM_METRIC_HISTOGRAM ? "histogram"
+                                                               : "gauge";
     int failed = 0;
 
-    if (series->kind == LOOM_COUNTER)
+    if (series->kind == LOOM_METRIC_COUNTER)
         failed |= json_object_set_new(data, "isMonotonic", json_true());
-    if (series->kind == LOOM_COUNTER || series->kind == LOOM_HISTOGRAM)
+    if (series->kind == LOOM_METRIC_COUNTER || series->kind == LOOM_METRIC_HISTOGRAM)
         failed |= json_object_set_new(data, "aggregationTemporality", json_integer(CUMULATIVE));
     if (failed == 0)
         return json_pack("{s:s, s:s*, s:o}", "name", series->name, "description", series->help,

@@ -19,7 +19,7 @@ struct otlp {
     uint32_t interval_ms, timeout_ms;
 
     const struct loom_host *host;
-    const struct loom_metrics_source *source;
+    const struct loom_metrics *source;
     struct http_client http;
     uint64_t timer;
     uint64_t *n_sent, *n_failed, *n_skipped, *n_omitted;
@@ -34,14 +34,14 @@ struct otlp {
 static void free_body(struct otlp *otlp)
 {
     free(otlp->body);
-    otlp->host->charge(otlp->host, -(int64_t)otlp->body_bytes);
+    otlp->host->account_memory(otlp->host, -(int64_t)otlp->body_bytes);
     otlp->body = NULL;
     otlp->body_bytes = 0;
 }
 
 static void fail_export(struct otlp *otlp, long status, const char *reason)
 {
-    loom_count(otlp->n_failed, 1);
+    loom_counter_add(otlp->n_failed, 1);
     if (status != otlp->failed_status)
         otlp->host->log(otlp->host, LOOM_LOG_WARN,
                         "cannot send metrics with OTLP to %s: %s. The next export includes all "
@@ -84,7 +84,7 @@ static void on_exported(void *arg, const struct http_client_result *result)
         describe_response(result, reason);
         fail_export(otlp, result->status, reason);
     } else {
-        loom_count(otlp->n_sent, 1);
+        loom_counter_add(otlp->n_sent, 1);
         if (otlp->failed_status >= 0)
             otlp->host->log(otlp->host, LOOM_LOG_INFO, "sending metrics with OTLP resumed: %s",
                             otlp->endpoint);
@@ -100,12 +100,12 @@ static bool encode_body(struct otlp *otlp)
     struct pairs attributes;
 
     pairs_parse(&attributes, otlp->attributes);
-    sample.all = otlp->source->sample(otlp->source->from, &sample.n);
+    sample.all = otlp->source->collect(otlp->source->ctx, &sample.n);
     if (sample.all != NULL) otlp->body = otlp_encode(&sample, &attributes);
     if (otlp->body == NULL) return false;
-    loom_count(otlp->n_omitted, sample.n_omitted);
+    loom_counter_add(otlp->n_omitted, sample.n_omitted);
     otlp->body_bytes = strlen(otlp->body);
-    otlp->host->charge(otlp->host, (int64_t)otlp->body_bytes);
+    otlp->host->account_memory(otlp->host, (int64_t)otlp->body_bytes);
     return true;
 }
 
@@ -139,7 +139,7 @@ static void export_metrics(void *arg)
     struct otlp *otlp = arg;
 
     if (http_client_is_busy(&otlp->http)) {
-        loom_count(otlp->n_skipped, 1);
+        loom_counter_add(otlp->n_skipped, 1);
     } else if (!encode_body(otlp) || post_body(otlp) != 0) {
         free_body(otlp);
         fail_export(otlp, 0, "out of memory");
@@ -154,14 +154,14 @@ static int check(const void *self, const struct loom_host *host)
     struct pairs pairs;
 
     if (!http_client_is_url(otlp->endpoint))
-        return host->fail(host, LOOM_E_CONFIG, "endpoint",
-                          "expected a URL such as http://localhost:4318/v1/metrics. Put "
-                          "credentials into the option headers");
+        return host->set_error(host, LOOM_E_CONFIG, "endpoint",
+                               "expected a URL such as http://localhost:4318/v1/metrics. Put "
+                               "credentials into the option headers");
     if (!pairs_parse(&pairs, otlp->headers))
-        return host->fail(host, LOOM_E_CONFIG, "headers", PAIRS_FORM);
+        return host->set_error(host, LOOM_E_CONFIG, "headers", PAIRS_FORM);
     json_t *resource = pairs_parse(&pairs, otlp->attributes) ? otlp_attributes(&pairs) : NULL;
 
-    if (resource == NULL) return host->fail(host, LOOM_E_CONFIG, "attributes", PAIRS_FORM);
+    if (resource == NULL) return host->set_error(host, LOOM_E_CONFIG, "attributes", PAIRS_FORM);
     json_decref(resource);
     return 0;
 }
@@ -175,14 +175,14 @@ static void fini(void *self)
     free_body(otlp);
 }
 
-static int init(void *self, const struct loom_host *host, const struct loom_metrics_source *source)
+static int init(void *self, const struct loom_host *host, const struct loom_metrics *source)
 {
     struct otlp *otlp = self;
     const struct loom_loop *loop = host->extension(host, LOOM_EXT_LOOP);
 
     if (loop == NULL)
-        return host->fail(host, LOOM_E_UNSUPPORTED, NULL,
-                          "the server does not support the required extension " LOOM_EXT_LOOP);
+        return host->set_error(host, LOOM_E_UNSUPPORTED, NULL,
+                               "the server does not support the required extension " LOOM_EXT_LOOP);
     otlp->host = host;
     otlp->source = source;
     otlp->failed_status = -1;
@@ -197,24 +197,25 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
         otlp->timer = loop->timer(host, otlp->interval_ms, otlp->interval_ms, export_metrics, otlp);
     if (otlp->timer != 0) return 0;
     fini(otlp);
-    return host->fail(host, LOOM_E_NOMEM, NULL, "out of memory");
+    return host->set_error(host, LOOM_E_NOMEM, NULL, "out of memory");
 }
 
 /* The live options are read for each export, so the plugin needs no changed() callback. */
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(LOOM_LIVE, STR, "endpoint", struct otlp, endpoint,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, STR, "endpoint", struct otlp, endpoint,
                       "http://localhost:4318/v1/metrics", 0, 0,
                       "Complete URL at which the receiver accepts metrics with OTLP over HTTP."),
     LOOM_OPTION(MS, "interval", struct otlp, interval_ms, "15s", 100, 3600000,
                 "Time between two exports."),
-    LOOM_OPTION_FLAGS(LOOM_LIVE, MS, "timeout", struct otlp, timeout_ms, "10s", 100, 600000,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, MS, "timeout", struct otlp, timeout_ms, "10s", 100, 600000,
                       "Time limit for one export."),
-    LOOM_OPTION_FLAGS(LOOM_LIVE | LOOM_SECRET, STR, "headers", struct otlp, headers, "", 0, 0,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE | LOOM_OPTION_SECRET, STR, "headers", struct otlp, headers,
+                      "", 0, 0,
                       "Additional HTTP headers, as a comma-separated list of name=value."),
-    LOOM_OPTION_FLAGS(LOOM_LIVE, STR, "attributes", struct otlp, attributes, "", 0, 0,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, STR, "attributes", struct otlp, attributes, "", 0, 0,
                       "Resource attributes, as a comma-separated list of key=value. By default, "
                       "service.name is loomcache and service.instance.id is node.id."),
-    LOOM_OPTION_FLAGS(LOOM_LIVE, STR, "ca_file", struct otlp, ca_file, "", 0, 0,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, STR, "ca_file", struct otlp, ca_file, "", 0, 0,
                       "File with the CA certificates that verify an HTTPS receiver. If it is "
                       "empty, the system's certificates are used."),
     LOOM_OPTION_END};
@@ -222,10 +223,11 @@ static const struct loom_option options[] = {
 static const struct loom_exporter_ops ops = {.struct_size = sizeof ops,
                                              .instance_size = sizeof(struct otlp),
                                              .options = options,
-                                             .check = check,
+                                             .validate_options = check,
                                              .init = init,
                                              .fini = fini};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EXPORTER("otlp", "sends the metrics to an OpenTelemetry receiver over HTTP",
-                                &ops))
+            LOOM_PROVIDES_EXPORTER("otlp",
+                                   "sends the metrics to an OpenTelemetry receiver over HTTP",
+                                   &ops))

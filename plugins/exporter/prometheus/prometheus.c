@@ -118,9 +118,9 @@ static void put_histogram(struct page *page, const struct loom_metric *m)
 static const char *type_of(const struct loom_metric *m)
 {
     switch (m->kind) {
-    case LOOM_COUNTER: return "counter";
-    case LOOM_GAUGE: return "gauge";
-    case LOOM_HISTOGRAM: return "histogram";
+    case LOOM_METRIC_COUNTER: return "counter";
+    case LOOM_METRIC_GAUGE: return "gauge";
+    case LOOM_METRIC_HISTOGRAM: return "histogram";
     default: return NULL;
     }
 }
@@ -142,7 +142,7 @@ static void put_group(struct prometheus *prometheus, struct page *page,
 
     if (type == NULL || !is_name(first->name) ||
         (check && !series_add(&prometheus->seen, series_key(first->name, NULL, 0), 0))) {
-        loom_count(prometheus->n_refused, n);
+        loom_counter_add(prometheus->n_refused, n);
         return;
     }
     put(page, "# HELP ");
@@ -159,8 +159,8 @@ static void put_group(struct prometheus *prometheus, struct page *page,
         const char *labels = m->labels != NULL ? m->labels : "";
         if (m->kind != first->kind ||
             (check && !series_add(&prometheus->seen, series_key(m->name, labels, 0), 0)))
-            loom_count(prometheus->n_refused, 1);
-        else if (m->kind == LOOM_HISTOGRAM) put_histogram(page, m);
+            loom_counter_add(prometheus->n_refused, 1);
+        else if (m->kind == LOOM_METRIC_HISTOGRAM) put_histogram(page, m);
         else put_line(page, m, "", NULL, m->value);
     }
 }
@@ -172,7 +172,7 @@ static int body(void *arg, const struct loom_sink *out)
     size_t n = 0, end;
     const struct loom_metric *const *all = prometheus->sample(prometheus->from, &n);
 
-    loom_count(prometheus->n_scrapes, 1);
+    loom_counter_add(prometheus->n_scrapes, 1);
     if (all == NULL) {
         put(&page, "cannot collect the metrics: out of memory\n");
         flush(&page);
@@ -195,26 +195,26 @@ static int check(const void *self, const struct loom_host *host)
     const struct prometheus *prometheus = self;
 
     if (prometheus->path[0] == '/') return 0;
-    return host->fail(host, LOOM_E_CONFIG, "path",
-                      "expected a path that starts with '/', such as /metrics");
+    return host->set_error(host, LOOM_E_CONFIG, "path",
+                           "expected a path that starts with '/', such as /metrics");
 }
 
-static int init(void *self, const struct loom_host *host, const struct loom_metrics_source *source)
+static int init(void *self, const struct loom_host *host, const struct loom_metrics *source)
 {
     struct prometheus *prometheus = self;
     const struct loom_http *http;
 
     prometheus->host = host;
-    prometheus->sample = source->sample;
-    prometheus->from = source->from;
+    prometheus->sample = source->collect;
+    prometheus->from = source->ctx;
     prometheus->n_scrapes = host->counter(host, "scrapes", "Requests for the metrics page.");
     prometheus->n_refused = host->counter(
         host, "refused",
         "Series omitted from the metrics page because they are invalid or duplicates.");
     http = host->extension(host, LOOM_EXT_HTTP);
     if (http == NULL)
-        return host->fail(host, LOOM_E_UNSUPPORTED, NULL,
-                          "the server does not support the required extension " LOOM_EXT_HTTP);
+        return host->set_error(host, LOOM_E_UNSUPPORTED, NULL,
+                               "the server does not support the required extension " LOOM_EXT_HTTP);
     return http->serve(host, prometheus->bind, prometheus->port, prometheus->path, CONTENT_TYPE,
                        body, prometheus);
 }
@@ -238,9 +238,10 @@ static const struct loom_option options[] = {
 static const struct loom_exporter_ops ops = {.struct_size = sizeof ops,
                                              .instance_size = sizeof(struct prometheus),
                                              .options = options,
-                                             .check = check,
+                                             .validate_options = check,
                                              .init = init,
                                              .fini = fini};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EXPORTER("prometheus", "serves the metrics over HTTP for Prometheus", &ops))
+            LOOM_PROVIDES_EXPORTER("prometheus", "serves the metrics over HTTP for Prometheus",
+                                   &ops))

@@ -161,7 +161,8 @@ int lines_begin(struct lines *lines, const struct loom_host *host,
     size_t parts = 0;
 
     for (size_t i = 0; i < n; i++)
-        parts += all[i]->kind == LOOM_HISTOGRAM ? PART_BUCKETS + series_n_buckets(all[i]) : 1;
+        parts +=
+            all[i]->kind == LOOM_METRIC_HISTOGRAM ? PART_BUCKETS + series_n_buckets(all[i]) : 1;
     return series_reset(&lines->now, host, parts);
 }
 
@@ -170,12 +171,12 @@ void lines_write(struct lines *lines, const struct loom_metric *m)
     double added;
 
     switch (m->kind) {
-    case LOOM_COUNTER:
+    case LOOM_METRIC_COUNTER:
         added = delta(lines, m, PART_VALUE, m->value);
         if (added > 0) write_one(lines, m, "", added, "|c");
         break;
-    case LOOM_GAUGE: write_one(lines, m, "", m->value, "|g"); break;
-    case LOOM_HISTOGRAM: write_histogram(lines, m); break;
+    case LOOM_METRIC_GAUGE: write_one(lines, m, "", m->value, "|g"); break;
+    case LOOM_METRIC_HISTOGRAM: write_histogram(lines, m); break;
     default: /* Ignore kinds that a newer host may add. */ break;
     }
 }

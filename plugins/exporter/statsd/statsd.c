@@ -123,7 +123,7 @@ static bool read_address(struct statsd *statsd)
 static void drop(struct statsd *statsd)
 {
     statsd->error = errno;
-    loom_count(statsd->n_dropped, 1);
+    loom_counter_add(statsd->n_dropped, 1);
 }
 
 static bool open_socket(struct statsd *statsd)
@@ -148,7 +148,7 @@ static void send_datagram(struct statsd *statsd)
         drop(statsd);
         sent = send(statsd->fd, statsd->datagram, statsd->n, 0) >= 0;
     }
-    if (sent) loom_count(statsd->n_sent, 1);
+    if (sent) loom_counter_add(statsd->n_sent, 1);
     else drop(statsd);
     statsd->n = 0;
 }
@@ -159,7 +159,7 @@ static void append(void *arg, const char *at, size_t bytes)
     size_t newline = statsd->n != 0;
 
     if (bytes > statsd->mtu) {
-        loom_count(statsd->n_cut, 1);
+        loom_counter_add(statsd->n_cut, 1);
         return;
     }
     if (statsd->n + newline + bytes > statsd->mtu) {
@@ -198,7 +198,7 @@ static void tick(void *arg)
     if (statsd->address_bytes == 0) return;
     all = statsd->sample(statsd->from, &n);
     if (all == NULL || lines_begin(&statsd->lines, statsd->host, all, n) != 0) {
-        loom_count(statsd->n_skipped, 1);
+        loom_counter_add(statsd->n_skipped, 1);
         return;
     }
     statsd->error = 0;
@@ -206,7 +206,7 @@ static void tick(void *arg)
     for (size_t i = 0; i < n; i++) lines_write(&statsd->lines, all[i]);
     if (statsd->n != 0) send_datagram(statsd);
     lines_end(&statsd->lines);
-    loom_count(statsd->n_cut, statsd->lines.n_cut);
+    loom_counter_add(statsd->n_cut, statsd->lines.n_cut);
     report_state_change(statsd);
 }
 
@@ -230,11 +230,11 @@ static int check(const void *self, const struct loom_host *host)
 
     copy.fd = -1; /* Keep read_address() from closing a socket that the copy does not own. */
     if (copy.target[0] == '\0' || (!read_address(&copy) && strpbrk(copy.target, ":[]/@ \t")))
-        return host->fail(host, LOOM_E_CONFIG, "host",
-                          "expected an address (IPv6 without brackets) or a DNS name");
+        return host->set_error(host, LOOM_E_CONFIG, "host",
+                               "expected an address (IPv6 without brackets) or a DNS name");
     if (strpbrk(copy.prefix, ":|@# \t") != NULL)
-        return host->fail(host, LOOM_E_CONFIG, "prefix",
-                          "expected a prefix without spaces and without any of : | @ #");
+        return host->set_error(host, LOOM_E_CONFIG, "prefix",
+                               "expected a prefix without spaces and without any of : | @ #");
     return 0;
 }
 
@@ -259,7 +259,7 @@ static void fini(void *self)
     if (statsd->datagram != NULL) statsd->host->free(statsd->host, statsd->datagram, statsd->mtu);
 }
 
-static int init(void *self, const struct loom_host *host, const struct loom_metrics_source *source)
+static int init(void *self, const struct loom_host *host, const struct loom_metrics *source)
 {
     static const struct resolver_settings settings = {.timeout_ms = LOOKUP_MS,
                                                       .tries = LOOKUP_TRIES};
@@ -268,14 +268,14 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
 
     statsd->host = host;
     statsd->loop = host->extension(host, LOOM_EXT_LOOP);
-    statsd->sample = source->sample;
-    statsd->from = source->from;
+    statsd->sample = source->collect;
+    statsd->from = source->ctx;
     statsd->fd = -1;
     register_counters(statsd, host);
     statsd->by_name = !read_address(statsd);
     if (statsd->loop == NULL)
-        return host->fail(host, LOOM_E_UNSUPPORTED, NULL,
-                          "the server does not support the required extension " LOOM_EXT_LOOP);
+        return host->set_error(host, LOOM_E_UNSUPPORTED, NULL,
+                               "the server does not support the required extension " LOOM_EXT_LOOP);
     if (statsd->port == 0) return 0;
     changed(statsd, NULL);
     statsd->lines.emit = append;
@@ -286,7 +286,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
     if (statsd->by_name) rc = resolver_init(&statsd->resolver, host, statsd->loop, &settings);
     if (rc != 0 || statsd->datagram == NULL || statsd->timer == 0) {
         fini(statsd);
-        return host->fail(host, LOOM_E_NOMEM, NULL, "out of memory");
+        return host->set_error(host, LOOM_E_NOMEM, NULL, "out of memory");
     }
     resolve(statsd);
     return 0;
@@ -301,9 +301,9 @@ static const struct loom_option options[] = {
                 "Time between two transmissions of the metrics."),
     LOOM_OPTION(MS, "resolve", struct statsd, resolve_ms, "60s", 1000, 86400000,
                 "Time after which the host name of the StatsD server is resolved again."),
-    LOOM_OPTION_FLAGS(LOOM_LIVE, STR, "prefix", struct statsd, prefix, "loomcache.", 0, 0,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, STR, "prefix", struct statsd, prefix, "loomcache.", 0, 0,
                       "Prefix of every metric name. It replaces loomcache_."),
-    LOOM_OPTION_CHOICE(LOOM_LIVE, "tags", struct statsd, tags, "none", tags_choices,
+    LOOM_OPTION_CHOICE(LOOM_OPTION_LIVE, "tags", struct statsd, tags, "none", tags_choices,
                        "How labels are sent: as DogStatsD tags (dogstatsd), or with their values "
                        "appended to the metric name (none)."),
     LOOM_OPTION(U32, "mtu", struct statsd, mtu, "1432", 128, 65507,
@@ -313,10 +313,10 @@ static const struct loom_option options[] = {
 static const struct loom_exporter_ops ops = {.struct_size = sizeof ops,
                                              .instance_size = sizeof(struct statsd),
                                              .options = options,
-                                             .check = check,
-                                             .changed = changed,
+                                             .validate_options = check,
+                                             .option_changed = changed,
                                              .init = init,
                                              .fini = fini};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_EXPORTER("statsd", "sends the metrics to a StatsD server over UDP", &ops))
+            LOOM_PROVIDES_EXPORTER("statsd", "sends the metrics to a StatsD server over UDP", &ops))

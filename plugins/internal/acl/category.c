@@ -146,12 +146,12 @@ bool category_has_read_write_option(const struct command *def, uint32_t argc,
  * mode of the key group that contains the key. */
 static unsigned key_needs(const struct command *def, uint32_t i, uint8_t access)
 {
-    switch ((enum loom_key_use)(i == 0 ? def->acl.first_key : def->acl.other_keys)) {
-    case LOOM_USE_METADATA: return 0;
-    case LOOM_USE_READ: return KEY_READ;
-    case LOOM_USE_WRITE: return KEY_WRITE;
-    case LOOM_USE_READ_WRITE: return KEY_BOTH;
-    case LOOM_USE_DEFAULT: break;
+    switch ((enum loom_permission)(i == 0 ? def->acl.first_key : def->acl.other_keys)) {
+    case LOOM_PERM_METADATA: return 0;
+    case LOOM_PERM_READ: return KEY_READ;
+    case LOOM_PERM_WRITE: return KEY_WRITE;
+    case LOOM_PERM_READ_WRITE: return KEY_BOTH;
+    case LOOM_PERM_DEFAULT: break;
     }
     return access == LOOM_KEY_READ ? KEY_READ : access == LOOM_KEY_UPDATE ? KEY_BOTH : KEY_WRITE;
 }
@@ -205,7 +205,8 @@ uint32_t category_refused_key(const struct command *def, uint32_t argc, const st
                               bool (*allows)(const void *arg, struct slice key, unsigned needs),
                               const void *arg)
 {
-    const struct loom_keys *groups = def->api_def != NULL ? def->api_def->keys : def->key_groups;
+    const struct loom_key_spec *groups =
+        def->api_def != NULL ? def->api_def->keys : def->key_groups;
     /* Always use the key groups of a plugin API command: a single range of keys may combine several
      * access modes. */
     struct command by_groups = *def;
@@ -228,7 +229,7 @@ uint32_t category_refused_key(const struct command *def, uint32_t argc, const st
 
     by_groups.key_groups = groups;
     command_key_positions(&by_groups, argc, argv, &positions);
-    for (uint32_t run = 0, i = 0; run < LOOM_KEY_GROUPS; run++) {
+    for (uint32_t run = 0, i = 0; run < LOOM_KEY_SPECS_MAX; run++) {
         uint8_t plain = def->flags & COMMAND_WRITE ? LOOM_KEY_UPDATE : LOOM_KEY_READ;
         uint8_t access = groups != NULL ? groups[run].access : plain;
 

@@ -91,7 +91,8 @@ static void reply_options(struct reply *reply, const struct config *config,
         const struct loom_option *option = &plugin->options[i];
         const struct config_key *key = config_find_in(config, plugin->section, option->key);
 
-        reply_pair_text(reply, option->key, option_shown(option, key ? key->text : option->preset));
+        reply_pair_text(reply, option->key,
+                        option_shown(option, key ? key->text : option->default_value));
     }
 }
 

@@ -23,7 +23,8 @@ void introspect_reply_docs(struct reply *reply, const struct command *command);
 
 /* introspect_key_groups() stores the groups of keys that clients see, and returns their number. It
  * includes the keys of MIGRATE and shard channels, which the executor does not treat as keys. */
-size_t introspect_key_groups(const struct command *command, struct loom_keys ret[LOOM_KEY_GROUPS]);
+size_t introspect_key_groups(const struct command *command,
+                             struct loom_key_spec ret[LOOM_KEY_SPECS_MAX]);
 static inline int introspect_key_step(const struct command *command)
 {
     return command->key_step > 0 ? command->key_step : 1;

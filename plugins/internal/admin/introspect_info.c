@@ -69,8 +69,8 @@ size_t introspect_n_children(const struct command *command)
 /* reply_key_range() writes the fixed key positions, which older clients use. */
 static void reply_key_range(struct reply *reply, const struct command *command)
 {
-    struct loom_keys groups[LOOM_KEY_GROUPS];
-    const struct loom_keys *first = &groups[0];
+    struct loom_key_spec groups[LOOM_KEY_SPECS_MAX];
+    const struct loom_key_spec *first = &groups[0];
 
     if (command->first_key > 0 && command->key_groups == NULL) {
         reply_int(reply, command->first_key);
@@ -78,8 +78,8 @@ static void reply_key_range(struct reply *reply, const struct command *command)
         reply_int(reply, command->key_step);
         return;
     }
-    bool fixed =
-        introspect_key_groups(command, groups) > 0 && first->count_at == 0 && first->after == NULL;
+    bool fixed = introspect_key_groups(command, groups) > 0 && first->numkeys_index == 0 &&
+                 first->keyword == NULL;
 
     reply_int(reply, fixed ? first->first : 0);
     reply_int(reply, fixed ? first->last : 0);

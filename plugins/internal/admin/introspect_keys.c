@@ -7,23 +7,27 @@
 #include "plugins/internal/admin/introspect.h"
 #include "plugins/internal/admin/introspect_traits.h"
 
-size_t introspect_key_groups(const struct command *command, struct loom_keys ret[LOOM_KEY_GROUPS])
+size_t introspect_key_groups(const struct command *command,
+                             struct loom_key_spec ret[LOOM_KEY_SPECS_MAX])
 {
-    const struct loom_keys *groups =
+    const struct loom_key_spec *groups =
         command->api_def != NULL ? command->api_def->keys : command->key_groups;
     uint8_t access = command->flags & COMMAND_WRITE ? LOOM_KEY_UPDATE : LOOM_KEY_READ;
     size_t n = 0;
 
-    memset(ret, 0, LOOM_KEY_GROUPS * sizeof *ret);
-    for (; groups != NULL && n < LOOM_KEY_GROUPS && groups[n].access != 0; n++) ret[n] = groups[n];
+    memset(ret, 0, LOOM_KEY_SPECS_MAX * sizeof *ret);
+    for (; groups != NULL && n < LOOM_KEY_SPECS_MAX && groups[n].access != 0; n++)
+        ret[n] = groups[n];
     if (n == 0 && command->first_key > 0) {
-        ret[n++] = (struct loom_keys)LOOM_KEYS(access, command->first_key, command->last_key);
+        ret[n++] = (struct loom_key_spec)LOOM_KEYS(access, command->first_key, command->last_key);
     } else if (command->shape == SHAPE_KEYS_OPTION) {
-        ret[n++] = (struct loom_keys)LOOM_KEY(LOOM_KEY_UPDATE, 3);
-        ret[n++] = (struct loom_keys){LOOM_KEY_UPDATE, 1, -1, .search_from = -2, .after = "keys"};
+        ret[n++] = (struct loom_key_spec)LOOM_KEY(LOOM_KEY_UPDATE, 3);
+        ret[n++] =
+            (struct loom_key_spec){LOOM_KEY_UPDATE, 1, -1, .search_from = -2, .keyword = "keys"};
     } else if (n == 0 && traits_key_flags(command, 0).bytes > 0) {
         /* A shard channel is not a key, but clients route it like one. */
-        ret[n++] = (struct loom_keys)LOOM_KEYS(access, 1, command->shape == SHAPE_CHANNEL ? 1 : -1);
+        ret[n++] =
+            (struct loom_key_spec)LOOM_KEYS(access, 1, command->shape == SHAPE_CHANNEL ? 1 : -1);
     }
     /* In a command such as RENAME, one range holds keys with different flags. */
     if (n == 1 && ret[0].last != ret[0].first && traits_key_flags(command, 1).bytes > 0) {
@@ -33,7 +37,7 @@ size_t introspect_key_groups(const struct command *command, struct loom_keys ret
     return n;
 }
 
-static struct slice group_flags(const struct command *command, const struct loom_keys *groups,
+static struct slice group_flags(const struct command *command, const struct loom_key_spec *groups,
                                 size_t i)
 {
     struct slice recorded = traits_key_flags(command, i);
@@ -71,43 +75,44 @@ static void reply_spec(struct reply *reply, const char *type, uint64_t n_fields)
     reply_map(reply, n_fields);
 }
 
-static void reply_begin_search(struct reply *reply, const struct loom_keys *group)
+static void reply_begin_search(struct reply *reply, const struct loom_key_spec *group)
 {
     char keyword[128] = "";
 
     reply_text(reply, "begin_search");
-    if (group->after == NULL) {
+    if (group->keyword == NULL) {
         reply_spec(reply, "index", 1);
-        reply_pair_int(reply, "index", group->count_at != 0 ? group->count_at : group->first);
+        reply_pair_int(reply, "index",
+                       group->numkeys_index != 0 ? group->numkeys_index : group->first);
         return;
     }
-    for (size_t i = 0; i + 1 < sizeof keyword && group->after[i] != '\0'; i++)
-        keyword[i] = (char)toupper((unsigned char)group->after[i]);
+    for (size_t i = 0; i + 1 < sizeof keyword && group->keyword[i] != '\0'; i++)
+        keyword[i] = (char)toupper((unsigned char)group->keyword[i]);
     reply_spec(reply, "keyword", 2);
     reply_pair_text(reply, "keyword", keyword);
     reply_pair_int(reply, "startfrom", group->search_from != 0 ? group->search_from : 1);
 }
 
-static void reply_find_keys(struct reply *reply, const struct loom_keys *group, int step)
+static void reply_find_keys(struct reply *reply, const struct loom_key_spec *group, int step)
 {
     reply_text(reply, "find_keys");
-    if (group->count_at != 0) {
+    if (group->numkeys_index != 0) {
         reply_spec(reply, "keynum", 3);
         reply_pair_int(reply, "keynumidx", 0);
-        reply_pair_int(reply, "firstkey", group->first - group->count_at);
+        reply_pair_int(reply, "firstkey", group->first - group->numkeys_index);
         reply_pair_int(reply, "keystep", step);
     } else {
         reply_spec(reply, "range", 3);
         reply_pair_int(reply, "lastkey",
                        group->last < 0 ? group->last : group->last - group->first);
         reply_pair_int(reply, "keystep", step);
-        reply_pair_int(reply, "limit", group->half ? 2 : 0);
+        reply_pair_int(reply, "limit", group->first_half ? 2 : 0);
     }
 }
 
 void introspect_reply_key_specs(struct reply *reply, const struct command *command)
 {
-    struct loom_keys groups[LOOM_KEY_GROUPS];
+    struct loom_key_spec groups[LOOM_KEY_SPECS_MAX];
     size_t n = introspect_key_groups(command, groups);
     /* No specification can describe the patterns and the destination of SORT. */
     bool is_sort = command->shape == SHAPE_KEY_PATTERNS;
@@ -137,7 +142,7 @@ struct key_query {
     const struct command *command;
     uint32_t argc;
     const struct slice *argv;
-    struct loom_keys groups[LOOM_KEY_GROUPS];
+    struct loom_key_spec groups[LOOM_KEY_SPECS_MAX];
     struct key_positions positions; /* Run i belongs to key specification i. */
 };
 
@@ -175,8 +180,8 @@ static void query_find_keys(struct key_query *q)
         command_key_positions(&by_groups, q->argc, q->argv, &q->positions);
     }
     /* An invalid number of keys also hides the other keys, such as a destination. */
-    for (size_t i = 0; i < LOOM_KEY_GROUPS; i++)
-        if (q->groups[i].count_at != 0 && q->positions.runs[i].n == 0)
+    for (size_t i = 0; i < LOOM_KEY_SPECS_MAX; i++)
+        if (q->groups[i].numkeys_index != 0 && q->positions.runs[i].n == 0)
             q->positions = (struct key_positions){.step = 1};
 }
 
@@ -233,7 +238,7 @@ void introspect_reply_keys(struct call *call, bool with_flags)
 
     if (!query_begin(call, &q)) return;
     reply_array(call->reply, q.positions.n);
-    for (size_t run = 0; run < LOOM_KEY_GROUPS; run++) {
+    for (size_t run = 0; run < LOOM_KEY_SPECS_MAX; run++) {
         struct slice flags = query_flags(&q, run);
 
         for (uint32_t i = 0; i < q.positions.runs[run].n; i++) {

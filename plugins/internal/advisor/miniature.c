@@ -77,7 +77,7 @@ static void track(struct miniature *m, struct ghost_entry *entry)
     if (!is_tracked(m, entry)) return;
     entry->position = (uint32_t)m->n_tracked & 0x1ffff;
     m->tracked[m->n_tracked++] = (uint32_t)(entry - m->shared->table.entries);
-    entry->head.word.all = 0;
+    entry->head.policy.raw = 0;
     entry->head.touch = 0;
     m->ops->inserted(m->instance->self, &entry->head, entry->hash);
 }
@@ -112,11 +112,11 @@ static bool is_valid_victim(const struct miniature *m, const loom_entry *e)
 }
 
 /* take_victim() returns NULL if the policy has no victim or has been stopped. */
-static struct ghost_entry *take_victim(struct miniature *m, struct loom_room *request)
+static struct ghost_entry *take_victim(struct miniature *m, struct loom_evict_request *request)
 {
     const loom_entry *e = m->ops->evict(m->instance->self, request);
 
-    request->refuse = request->refuse && request->refusable && e == NULL;
+    request->reject = request->reject && request->may_reject && e == NULL;
     if (e == NULL || is_valid_victim(m, e)) return ghost_of(e);
     LOG_WARN("advisor", "simulation stopped: policy %s returned an invalid eviction victim",
              m->instance->plugin->name);
@@ -131,7 +131,7 @@ static uint64_t excess(uint64_t wanted, uint64_t limit)
 
 /* make_space() evicts until the amounts fit. It returns false if they cannot. */
 static bool make_space(struct miniature *m, uint64_t bytes, uint64_t items,
-                       struct loom_room *request)
+                       struct loom_evict_request *request)
 {
     while (m->instance != NULL) {
         request->bytes = excess(m->used_bytes + bytes, m->env.capacity_bytes);
@@ -142,17 +142,18 @@ static bool make_space(struct miniature *m, uint64_t bytes, uint64_t items,
         struct ghost_entry *victim = take_victim(m, request);
         loom_entry *drawn;
 
-        if (request->refuse) return true;
-        if (victim != NULL) miniature_remove(m, victim, LOOM_EVICTED);
+        if (request->reject) return true;
+        if (victim != NULL) miniature_remove(m, victim, LOOM_REMOVAL_EVICTED);
         else if (m->instance != NULL && draw_entries(&m->instance->host, &drawn, 1) == 1)
-            miniature_remove(m, ghost_of(drawn), LOOM_DELETED);
+            miniature_remove(m, ghost_of(drawn), LOOM_REMOVAL_DELETED);
     }
     return false;
 }
 
 static void enforce_limits(struct miniature *m)
 {
-    make_space(m, 0, 0, &(struct loom_room){.struct_size = sizeof(struct loom_room)});
+    make_space(m, 0, 0,
+               &(struct loom_evict_request){.struct_size = sizeof(struct loom_evict_request)});
 }
 
 static uint32_t simulated_size(const struct miniature *m, uint32_t charged_bytes)
@@ -185,11 +186,11 @@ void miniature_insert(struct miniature *m, struct ghost_key *key, const struct a
 {
     uint32_t charged_bytes = simulated_size(m, event->charged_bytes);
     uint64_t bytes = (uint64_t)charged_bytes + INDEX_BYTES;
-    struct loom_room request = {.struct_size = sizeof request,
-                                .refusable =
-                                    m->shared->may_refuse && (!m->only_expiring || expires_ms != 0),
-                                .newcomer_hash = ghost_mix(key->hash),
-                                .newcomer_bytes = charged_bytes};
+    struct loom_evict_request request = {.struct_size = sizeof request,
+                                         .may_reject = m->shared->may_refuse &&
+                                                       (!m->only_expiring || expires_ms != 0),
+                                         .new_hash = ghost_mix(key->hash),
+                                         .new_bytes = charged_bytes};
 
     if (excess(bytes, m->env.capacity_bytes) > 0 || !make_space(m, bytes, 1, &request) ||
         !reserve_position(m))
@@ -206,7 +207,7 @@ void miniature_insert(struct miniature *m, struct ghost_key *key, const struct a
     m->n_entries++;
     m->clock++;
     track(m, entry);
-    if (request.refuse) miniature_remove(m, entry, LOOM_DELETED);
+    if (request.reject) miniature_remove(m, entry, LOOM_REMOVAL_DELETED);
 }
 
 void miniature_set_size(struct miniature *m, struct ghost_entry *entry, uint32_t charged_bytes)
@@ -216,8 +217,8 @@ void miniature_set_size(struct miniature *m, struct ghost_entry *entry, uint32_t
     entry->charged_bytes = simulated_size(m, charged_bytes);
     if (entry->charged_bytes == before) return;
     m->used_bytes = m->used_bytes - before + entry->charged_bytes;
-    if (m->ops->reweighed != NULL && is_tracked(m, entry))
-        m->ops->reweighed(m->instance->self, &entry->head, before);
+    if (m->ops->size_changed != NULL && is_tracked(m, entry))
+        m->ops->size_changed(m->instance->self, &entry->head, before);
     if (entry->charged_bytes > before) enforce_limits(m);
 }
 
@@ -228,7 +229,7 @@ void miniature_set_expiry(struct miniature *m, struct ghost_entry *entry, uint64
                      (m->ops->hints & LOOM_HINT_BY_EXPIRY);
 
     if (was_ms == expires_ms || (reinserts && !reserve_position(m))) return;
-    if (reinserts) untrack(m, entry, LOOM_DELETED);
+    if (reinserts) untrack(m, entry, LOOM_REMOVAL_DELETED);
     store_expiry(m, entry, expires_ms);
     if (reinserts) track(m, entry);
 }
@@ -241,7 +242,7 @@ void miniature_touch(struct miniature *m, struct ghost_entry *entry)
 
     m->clock++;
     if ((e->touch & LOOM_TOUCH_COUNT_MASK) < max) e->touch++;
-    if (kind == LOOM_TOUCH_STAMP) e->word.mark.stamp = m->clock;
+    if (kind == LOOM_TOUCH_TIMESTAMP) e->policy.mark.last_access = m->clock;
     else if (kind == LOOM_TOUCH_CALL && is_tracked(m, entry))
         m->ops->accessed(m->instance->self, e, entry->hash);
 }
@@ -262,7 +263,8 @@ void miniature_set_limits(struct miniature *m, uint64_t max_bytes, uint64_t max_
     m->is_filling |= max_bytes > m->env.capacity_bytes || max_items > m->env.capacity_items;
     m->env.capacity_bytes = max_bytes;
     m->env.capacity_items = max_items;
-    if (m->instance != NULL && m->ops->resized != NULL) m->ops->resized(m->instance->self);
+    if (m->instance != NULL && m->ops->capacity_changed != NULL)
+        m->ops->capacity_changed(m->instance->self);
     enforce_limits(m);
 }
 
@@ -302,11 +304,11 @@ static uint64_t drain_policy(struct miniature *m)
     bool is_drained = n == 0 || (m->ops->hints & LOOM_HINT_UNORDERED);
 
     while (!is_drained && m->n_tracked > 0) {
-        struct ghost_entry *victim =
-            take_victim(m, &(struct loom_room){.struct_size = sizeof(struct loom_room)});
+        struct ghost_entry *victim = take_victim(
+            m, &(struct loom_evict_request){.struct_size = sizeof(struct loom_evict_request)});
 
         if ((is_drained = victim == NULL)) break;
-        untrack(m, victim, LOOM_EVICTED);
+        untrack(m, victim, LOOM_REMOVAL_EVICTED);
         m->tracked[m->n_tracked] = (uint32_t)(victim - m->shared->table.entries);
     }
     m->n_tracked = 0;
@@ -330,7 +332,7 @@ static int open_policy(struct miniature *m, const struct store_policy *policy, s
                                         .capacity_items = m->env.capacity_items,
                                         .sample = draw_entries,
                                         .hash = hash_of_ghost,
-                                        .charged = charge_of_ghost};
+                                        .memory_usage = charge_of_ghost};
     if (m->ops->evict == NULL)
         return error_set(error, LOOM_E_CONFIG, "cannot simulate policy %s: it never evicts",
                          policy->plugin->name);

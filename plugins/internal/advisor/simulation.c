@@ -62,7 +62,7 @@ static void expire_key(struct simulation *s, uint32_t i)
         uint64_t at_ms = entry != NULL ? loom_entry_expires_ms(&entry->head) : 0;
 
         if (at_ms == 0) continue;
-        if (at_ms <= s->shared.now_ms) miniature_remove(m, entry, LOOM_EXPIRED);
+        if (at_ms <= s->shared.now_ms) miniature_remove(m, entry, LOOM_REMOVAL_EXPIRED);
         else if (next_ms == 0 || at_ms < next_ms) next_ms = at_ms;
     }
     table->deadlines_ms[i] = next_ms;
@@ -77,7 +77,7 @@ static void clear_db(struct simulation *s, uint8_t db)
     s->cleared_db = db + 1u;
     for (struct ghost_key *key = table->keys + 1; key < table->keys + table->keys_end; key++)
         if (key->n_refs > 0 && (db == ADVISOR_ALL_DBS || key->db == db))
-            remove_everywhere(s, key, LOOM_CLEARED);
+            remove_everywhere(s, key, LOOM_REMOVAL_CLEARED);
 }
 
 static uint64_t scaled_limit(double limit, double by)
@@ -93,7 +93,7 @@ void simulation_resize(struct simulation *s, uint64_t hash_below, double rate, d
 
     for (uint32_t i = 1; hash_below < s->hash_below && i < table->keys_end; i++)
         if (table->keys[i].n_refs > 0 && table->keys[i].hash >= hash_below)
-            remove_everywhere(s, &table->keys[i], LOOM_CLEARED);
+            remove_everywhere(s, &table->keys[i], LOOM_REMOVAL_CLEARED);
     s->hash_below = hash_below;
     s->shared.rate = rate;
     MINIATURES_EACH (s, m)
@@ -191,7 +191,7 @@ static void apply_to_key(struct simulation *s, const struct advisor_event *event
     case ADVISOR_LATE_MISS: apply_late_miss(s, key); break;
     case ADVISOR_WRITE: apply_write(s, key, event); break;
     case ADVISOR_RESIZE: apply_resize(s, key, event->charged_bytes); break;
-    case ADVISOR_DELETE: remove_everywhere(s, key, LOOM_DELETED); break;
+    case ADVISOR_DELETE: remove_everywhere(s, key, LOOM_REMOVAL_DELETED); break;
     default: apply_read(s, key, event, is_unknown);
     }
     ghost_key_release(table, key);
@@ -219,7 +219,7 @@ void simulation_set_persistent(struct simulation *s, const struct advisor_event 
 
     for (uint32_t i = 1; i < table->keys_end; i++)
         if (table->keys[i].n_refs > 0 && table->deadlines_ms[i] == 0)
-            remove_everywhere(s, &table->keys[i], LOOM_CLEARED);
+            remove_everywhere(s, &table->keys[i], LOOM_REMOVAL_CLEARED);
     for (uint32_t i = 0; i < n; i++) apply_to_key(s, &writes[i]);
     s->cleared_db = 0;
 }

@@ -191,7 +191,7 @@ static const struct config_def *find_setting(struct slice name)
 
 static void emit_setting(struct text *out, struct slice name, struct slice value)
 {
-    static const struct config_def plugin_option = {.option = {.preset = "", .help = ""}};
+    static const struct config_def plugin_option = {.option = {.default_value = "", .help = ""}};
     const struct config_def *found = find_setting(name), *def = found ? found : &plugin_option;
 
     emit_raw(out, NULL, "{");
@@ -199,7 +199,8 @@ static void emit_setting(struct text *out, struct slice name, struct slice value
     /* CONFIG GET hides every secret except server.requirepass. */
     if (def->secret) emit_raw(out, "value", "null");
     else emit_text(out, "value", value);
-    emit_text(out, "default", WORD(def->option.preset != NULL ? def->option.preset : ""));
+    emit_text(out, "default",
+              WORD(def->option.default_value != NULL ? def->option.default_value : ""));
     emit_text(out, "help", WORD(def->option.help));
     emit_bool(out, "live", found == NULL || def->apply != NULL);
     emit_bool(out, "secret", def->secret);

@@ -55,12 +55,12 @@ static uint64_t elements_of(loom_entry *e, uint64_t now_ms)
 
     if (type == NULL || !LOOM_HAS(type, count_elements) || entry_is_offloaded(e)) return 0;
     if (loom_entry_type(e) != LOOM_TYPE_OBJECT) {
-        struct loom_value value = entry_value(e);
+        struct stored_value value = entry_value(e);
 
-        return 1 + type->count_elements(NULL, (struct loom_span){value.at, value.bytes});
+        return 1 + type->count_elements(NULL, (struct loom_slice){value.at, value.bytes});
     }
     const struct object *object = object_of(e);
-    uint64_t n = type->count_elements(object->data, (struct loom_span){"", 0});
+    uint64_t n = type->count_elements(object->data, (struct loom_slice){"", 0});
     uint64_t n_expired = object_count_expired(object, now_ms);
 
     return 1 + (n > n_expired ? n - n_expired : 0);

@@ -258,7 +258,7 @@ const struct command keyspace_dump_commands[] = {
             "generic", "2.6.0",
             "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
             "Creates a key from a value that DUMP serialized in LoomCache or Redis.",
-            CMD_KEYS(1, 1, 1), LOOM_USES(LOOM_USE_WRITE), .acl.categories = LOOM_CATEGORY_DANGEROUS,
-            .normalize = normalize_restore),
+            CMD_KEYS(1, 1, 1), LOOM_PERMS(LOOM_PERM_WRITE),
+            .acl.categories = LOOM_CATEGORY_DANGEROUS, .normalize = normalize_restore),
     {.name = NULL},
 };

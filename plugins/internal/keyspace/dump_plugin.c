@@ -6,7 +6,7 @@
  *   | name of the type | metadata | packed value, or each chunk of encode() ... | TAG_END |
  *
  * The metadata are the type's version (1 byte), 1 for an object or 0 for a packed value (1 byte),
- * and the time from loom_end_at() (8 bytes, little endian). */
+ * and the time from loom_object_set_last_expiry() (8 bytes, little endian). */
 #include "core/base/mem.h"
 #include "core/base/pack.h"
 #include "core/command/call.h"
@@ -51,7 +51,7 @@ int dump_plugin_value(struct call *call, const struct loom_type *type, struct lo
     struct value_view view;
     int rc;
 
-    if (object == NULL && type->check == NULL) {
+    if (object == NULL && type->validate == NULL) {
         call_error(call,
                    "cannot dump a value of type %s: RESTORE could not validate it. "
                    "Add check() to the type",
@@ -95,12 +95,13 @@ static int restore_packed_value(struct loom_call *c, const struct loom_type *typ
 {
     struct slice value;
 
-    if (!take_tagged_string(&rest, &value) || !is_end_tag(rest) || type->check == NULL ||
+    if (!take_tagged_string(&rest, &value) || !is_end_tag(rest) || type->validate == NULL ||
         !types_accept_packed(type, value))
         return LOOM_E_CORRUPT;
-    int rc = loom_reserve(c, 0, value.bytes);
+    int rc = loom_key_reserve(c, 0, value.bytes);
 
-    return rc != 0 ? rc : loom_write(c, 0, type, ((struct loom_span){value.at, value.bytes}), 0);
+    return rc != 0 ? rc
+                   : loom_value_set(c, 0, type, ((struct loom_slice){value.at, value.bytes}), 0);
 }
 
 /* An object may be far larger than its encoding, so a dry run decodes it too. */
@@ -113,17 +114,17 @@ static int restore_chunks(struct command_api_call *api, const struct loom_type *
 
     if (type->object_size == 0 || ends_ms > INT64_MAX) return LOOM_E_CORRUPT;
     api->build_max_bytes = dry_run_value_max(&api->call->keys[0]);
-    int rc = loom_create(c, type, &object);
+    int rc = loom_object_new(c, type, &object);
 
     if (rc != 0) return rc;
     do {
         if (!take_tagged_string(&rest, &chunk)) return LOOM_E_CORRUPT;
-        rc = type->decode(object.at, object.heap, (struct loom_span){chunk.at, chunk.bytes});
+        rc = type->decode(object.data, object.heap, (struct loom_slice){chunk.at, chunk.bytes});
     } while (rc == 0 && !is_end_tag(rest));
     if (rc == LOOM_E_NOMEM) return loom_reply_nomem(c);
-    if (rc == 0) rc = loom_reserve(c, 0, api->held_objects->heap_bytes);
-    if (rc == 0) rc = loom_adopt(c, 0, object, 0);
-    return rc == 0 && ends_ms != 0 ? loom_end_at(c, 0, ends_ms) : rc;
+    if (rc == 0) rc = loom_key_reserve(c, 0, api->held_objects->heap_bytes);
+    if (rc == 0) rc = loom_object_store(c, 0, object, 0);
+    return rc == 0 && ends_ms != 0 ? loom_object_set_last_expiry(c, 0, ends_ms) : rc;
 }
 
 /* is_type_active() returns true if every member has a command of the type, and so has the type. */

@@ -101,7 +101,7 @@ void command_memory_usage(struct call *call)
 
 #define OBJECT_SUBCOMMAND(name_, run_, since_, summary_)                                           \
     CMD_DEF("object|" name_, run_, 3, COMMAND_READ, "generic", since_, "key", summary_,            \
-            CMD_KEYS(2, 2, 1), LOOM_USES(LOOM_USE_METADATA))
+            CMD_KEYS(2, 2, 1), LOOM_PERMS(LOOM_PERM_METADATA))
 
 static const struct command object_children[] = {
     OBJECT_SUBCOMMAND("encoding", run_encoding, "2.2.3",

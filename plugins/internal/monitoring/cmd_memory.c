@@ -158,7 +158,7 @@ const struct command cmd_defs_memory[] = {
             "", "Returns a breakdown of the node's memory usage."),
     CMD_DEF("memory|usage", command_memory_usage, -3, COMMAND_READ, "server", "4.0.0",
             "key [SAMPLES count]", "Returns the number of bytes that a key and its value use.",
-            CMD_KEYS(2, 2, 1), LOOM_USES(LOOM_USE_METADATA),
+            CMD_KEYS(2, 2, 1), LOOM_PERMS(LOOM_PERM_METADATA),
             .excluded_categories = LOOM_CATEGORY_KEYSPACE),
     CMD_END,
 };

@@ -79,7 +79,7 @@ static int host_serve(const struct loom_host *host, const char *bind, uint32_t p
     struct error error;
     int rc = httpd_serve(monitoring_of(services->server)->httpd, &route, &error);
 
-    return rc == 0 ? 0 : host->fail(host, rc, NULL, "%s", error.text);
+    return rc == 0 ? 0 : host->set_error(host, rc, NULL, "%s", error.text);
 }
 
 static const void *http_extension(const char *id)
@@ -236,7 +236,7 @@ static int monitoring_open(struct server *server, struct error *error)
     struct httpd_settings settings = HTTPD_SETTINGS;
 
     state->events = (struct events)EVENTS_OFF;
-    state->source = (struct loom_metrics_source){sizeof state->source, sample_for_exporter, server};
+    state->source = (struct loom_metrics){sizeof state->source, sample_for_exporter, server};
     settings.uv = &server->uv;
     settings.tls = server->tls;
     settings.certificates = server->certificates;

@@ -23,7 +23,7 @@ struct monitoring {
     struct httpd *httpd;
     struct health_page pages[HEALTH_PATHS];
     struct metrics metrics;
-    struct loom_metrics_source source; /* The exporters borrow this struct until their fini(). */
+    struct loom_metrics source; /* The exporters borrow this struct until their fini(). */
     /* The exporter slots. During a swap they hold both the old and the new exporters. */
     struct host_services exporters[2 * CONFIG_EXPORTERS_MAX];
 };

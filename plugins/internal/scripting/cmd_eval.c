@@ -73,12 +73,12 @@ static bool eval_may_cache(const struct call *call)
 /* eval_start() runs the script. It returns false if the script was refused or did not compile. */
 static bool eval_start(struct call *call, struct script *script, uint32_t n_keys)
 {
-    struct loom_source *source = &script->source;
+    struct loom_script_code *source = &script->source;
     struct script_options *options = &script->options;
-    bool has_flags = source->code.at != source->text.at;
+    bool has_flags = source->code.data != source->text.data;
     bool declares_writes = has_flags && !options->read_only;
 
-    source->keys = (const struct loom_span *)(const void *)(call->argv + FIRST_KEY);
+    source->keys = (const struct loom_slice *)(const void *)(call->argv + FIRST_KEY);
     source->n_keys = n_keys;
     source->args = source->keys + n_keys;
     source->n_args = call->argc - FIRST_KEY - n_keys;
@@ -154,19 +154,20 @@ static void run_fcall(struct call *call)
         return;
     const struct function_info info = functions_read(function);
 
-    script.source.function = (struct loom_span){function->name.at, function->name.bytes};
+    script.source.function = (struct loom_slice){function->name.at, function->name.bytes};
     script.options.read_only = info.flags & LOOM_FUNCTION_NO_WRITES;
     script.options.allows_oom = info.flags & LOOM_FUNCTION_ALLOW_OOM;
     eval_start(call, &script, n_keys);
 }
 
 #define EVAL_COMMAND(name_, run_, access_, flags_, normalize_, since_, first_, ...)                \
-    CMD_DEF(                                                                                       \
-        name_, run_, -3, (flags_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT,         \
-        "scripting", since_, first_ " numkeys [key [key ...]] [arg [arg ...]]", __VA_ARGS__,       \
-        CMD_KEYS(1, -1, 1),                                                                        \
-        .key_groups = (const struct loom_keys[LOOM_KEY_GROUPS]){LOOM_KEYS_COUNTED(access_, 2)},    \
-        .normalize = normalize_, .excluded_categories = LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE)
+    CMD_DEF(name_, run_, -3, (flags_) | COMMAND_SCRIPT | COMMAND_ALL_KEYS | COMMAND_NO_SCRIPT,     \
+            "scripting", since_, first_ " numkeys [key [key ...]] [arg [arg ...]]", __VA_ARGS__,   \
+            CMD_KEYS(1, -1, 1),                                                                    \
+            .key_groups =                                                                          \
+                (const struct loom_key_spec[LOOM_KEY_SPECS_MAX]){LOOM_KEYS_COUNTED(access_, 2)},   \
+            .normalize = normalize_,                                                               \
+            .excluded_categories = LOOM_CATEGORY_READ | LOOM_CATEGORY_WRITE)
 #define WRITES (COMMAND_WRITE | COMMAND_GROWS)
 #define EVAL (COMMAND_NORMALIZED)
 #define FCALL 0

@@ -50,28 +50,28 @@ struct function_info functions_read(const struct metadata_item *function)
 }
 
 struct compiling {
-    struct loom_source source; /* Must be the first member. */
+    struct loom_script_code source; /* Must be the first member. */
     struct metadata *to;
 };
 
-static int functions_add(struct loom_call *call, const struct loom_source *source,
-                         struct loom_span given, struct loom_span description, uint32_t flags)
+static int functions_add(struct loom_call *call, const struct loom_script_code *source,
+                         struct loom_slice given, struct loom_slice description, uint32_t flags)
 {
     struct metadata *to = ((const struct compiling *)(const void *)source)->to;
-    const struct slice name = slice_of(given.at, given.bytes);
-    const size_t bytes = 1 + name.bytes + (description.at != NULL ? description.bytes : 0);
+    const struct slice name = slice_of(given.data, given.len);
+    const size_t bytes = 1 + name.bytes + (description.data != NULL ? description.len : 0);
     char lower[LOOM_FUNCTION_NAME_BYTES];
 
     if (!functions_is_name(name)) return loom_reply_error(call, "ERR " FUNCTIONS_BAD_NAME);
     if (flags >> FUNCTIONS_FLAGS != 0) return loom_reply_error(call, "ERR unknown flag given");
     if (functions_find(to, name) != NULL)
         return loom_reply_error(call, "ERR Function %.*s already exists", (int)name.bytes, name.at);
-    char *body = loom_scratch(call, bytes);
+    char *body = loom_temp_alloc(call, bytes);
 
     if (body == NULL) return LOOM_E_NOMEM;
-    body[0] = (char)(flags | (description.at != NULL ? FUNCTIONS_DESCRIBED : 0));
+    body[0] = (char)(flags | (description.data != NULL ? FUNCTIONS_DESCRIBED : 0));
     memcpy(body + 1, name.at, name.bytes);
-    if (description.at != NULL) memcpy(body + 1 + name.bytes, description.at, description.bytes);
+    if (description.data != NULL) memcpy(body + 1 + name.bytes, description.data, description.len);
     int rc =
         metadata_add(to, METADATA_FUNCTION, functions_lower(name, lower), slice_of(body, bytes));
 

@@ -31,8 +31,8 @@ const struct language *language_find(struct slice name, const struct epochs *epo
 }
 
 struct entering {
-    bool (*function)(struct loom_call *call, const struct loom_source *source);
-    const struct loom_source *source;
+    bool (*function)(struct loom_call *call, const struct loom_script_code *source);
+    const struct loom_script_code *source;
     bool compiled;
 };
 
@@ -44,7 +44,7 @@ static void language_enter(struct loom_call *call, void *arg)
 }
 
 bool language_run(const struct language *language, struct call *call,
-                  const struct loom_source *source, struct script_options options)
+                  const struct loom_script_code *source, struct script_options options)
 {
     const struct loom_language *ops = language->ops;
     struct entering e = {options.only_compiles ? ops->compile : ops->run, source, false};

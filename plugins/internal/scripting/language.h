@@ -27,7 +27,7 @@ const struct language *language_find(struct slice name, const struct epochs *epo
  * the script ended, because that may depend on the size limit of the reply, which differs between
  * nodes. */
 bool language_run(const struct language *language, struct call *call,
-                  const struct loom_source *source, struct script_options options);
+                  const struct loom_script_code *source, struct script_options options);
 
 /* languages_cached_bytes() returns the memory that all languages use for compiled scripts.
  * languages_drop_caches() frees that memory. */

@@ -78,35 +78,35 @@ static void script_reseed(struct loom_script *script, uint64_t seed)
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
-static void script_pass(struct loom_script *script, struct loom_span *reply)
+static void script_pass(struct loom_script *script, struct loom_slice *reply)
 {
     struct loom_call *call = &script_run_of(script)->api_call.public;
-    struct loom_element e;
+    struct loom_reply_item e;
 
     for (int64_t n_left = 1; n_left > 0; n_left--) {
-        bool is_array = reply->bytes > 0 && *reply->at == LOOM_ARRAY;
+        bool is_array = reply->len > 0 && *reply->data == LOOM_REPLY_ARRAY;
 
         reply_parse_next(reply, &e);
-        if (e.kind == LOOM_ARRAY || e.kind == LOOM_SET || e.kind == LOOM_MAP) {
+        if (e.kind == LOOM_REPLY_ARRAY || e.kind == LOOM_REPLY_SET || e.kind == LOOM_REPLY_MAP) {
             call->host->reply_begin(call, e.kind, (uint64_t)e.n);
-            n_left += e.kind == LOOM_MAP ? 2 * e.n : e.n;
-        } else if (e.kind == LOOM_NULL) {
-            call->host->reply_null(call, is_array ? LOOM_ARRAY : LOOM_BULK);
-        } else if (e.kind == LOOM_INT) {
+            n_left += e.kind == LOOM_REPLY_MAP ? 2 * e.n : e.n;
+        } else if (e.kind == LOOM_REPLY_NULL) {
+            call->host->reply_null(call, is_array ? LOOM_REPLY_ARRAY : LOOM_REPLY_BULK);
+        } else if (e.kind == LOOM_REPLY_INT) {
             loom_reply_int(call, e.n);
-        } else if (e.kind == LOOM_BOOL) {
+        } else if (e.kind == LOOM_REPLY_BOOL) {
             loom_reply_bool(call, e.n != 0);
         } else {
-            call->host->reply_bytes(call, e.kind, e.text.at, e.text.bytes);
+            call->host->reply_bytes(call, e.kind, e.text.data, e.text.len);
         }
     }
 }
 
 /* ---- other host functions -------------------------------------------------------------------- */
 
-static bool script_has_command(struct loom_script *script, struct loom_span command)
+static bool script_has_command(struct loom_script *script, struct loom_slice command)
 {
-    return command_find_in(slice_of(command.at, command.bytes),
+    return command_find_in(slice_of(command.data, command.len),
                            script_run_of(script)->api_call.call->executor->epochs) != NULL;
 }
 
@@ -156,12 +156,12 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set,
                                        .steps_left = LOOM_SCRIPT_STEPS,
                                        .steps_due = LOOM_SCRIPT_STEPS - POLL_STEPS,
                                        .heap = &heap,
-                                       .run = script_call,
-                                       .take = reply_parse_next,
-                                       .pass = script_pass,
-                                       .knows = script_has_command,
-                                       .may_run = script_may_call,
-                                       .go_on = script_continue,
+                                       .call = script_call,
+                                       .next_item = reply_parse_next,
+                                       .forward_reply = script_pass,
+                                       .command_exists = script_has_command,
+                                       .acl_check = script_may_call,
+                                       .poll = script_continue,
                                        .count_from = script_count_from,
                                        .seed = script_reseed,
                                        .log = script_log,

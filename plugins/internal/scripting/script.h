@@ -97,8 +97,8 @@ int script_stop(struct script_run *run, enum unit_stop reason);
 void script_count_error(struct script_run *run);
 
 /* These functions implement the members `run` and `may_run` of struct loom_script. */
-int script_call(struct loom_script *script, uint32_t argc, const struct loom_span *argv, bool resp3,
-                struct loom_span *ret);
-int script_may_call(struct loom_script *script, uint32_t argc, const struct loom_span *argv);
+int script_call(struct loom_script *script, uint32_t argc, const struct loom_slice *argv,
+                bool resp3, struct loom_slice *ret);
+int script_may_call(struct loom_script *script, uint32_t argc, const struct loom_slice *argv);
 
 #endif

@@ -251,20 +251,20 @@ static void result_flatten(const struct reply *result, struct reply *to)
 }
 
 /* nested_result() returns the command's reply as one contiguous buffer. */
-static int nested_result(struct script_run *run, const struct call *call, struct loom_span *ret)
+static int nested_result(struct script_run *run, const struct call *call, struct loom_slice *ret)
 {
     struct reply *text = &script_reply_of(run)->text;
 
     if (run->has_ended) return LOOM_E_CANCELLED;
     if (call->reply->n_blobs > 0) result_flatten(call->reply, text);
     else text = call->reply;
-    *ret = (struct loom_span){text->at, text->bytes};
+    *ret = (struct loom_slice){text->at, text->bytes};
     return text->failed == REPLY_NO_FAILURE ? 0 : script_stop(run, UNIT_NOMEM);
 }
 
 /* ---- for the script -------------------------------------------------------------------------- */
 
-static struct call nested_make(struct script_run *run, uint32_t argc, const struct loom_span *argv)
+static struct call nested_make(struct script_run *run, uint32_t argc, const struct loom_slice *argv)
 {
     const struct call *outer = run->api_call.call;
 
@@ -292,16 +292,16 @@ void script_count_error(struct script_run *run)
 
 /* nested_count() updates the command statistics of the node that runs the script. result.at is NULL
  * if the command was refused. */
-static void nested_count(struct script_run *run, const struct call *call, struct loom_span result)
+static void nested_count(struct script_run *run, const struct call *call, struct loom_slice result)
 {
     struct slice error = {0};
 
-    if (result.at == NULL) error = slice_of("ERR", 3);
-    else if (*result.at == '-') error = slice_of(result.at + 1, result.bytes - 1);
+    if (result.data == NULL) error = slice_of("ERR", 3);
+    else if (*result.data == '-') error = slice_of(result.data + 1, result.len - 1);
     bool is_oom = error.bytes > 4 && memcmp(error.at, "OOM ", 4) == 0;
 
     if (call->command != NULL)
-        stats_count_nested(call->executor, call->command, result.at != NULL && !is_oom,
+        stats_count_nested(call->executor, call->command, result.data != NULL && !is_oom,
                            error.at != NULL);
     script_count_error(run);
     if (error.at != NULL)
@@ -309,7 +309,7 @@ static void nested_count(struct script_run *run, const struct call *call, struct
                  CMD_SHOWN(error, sizeof run->last_error - 1));
 }
 
-int script_may_call(struct loom_script *script, uint32_t argc, const struct loom_span *argv)
+int script_may_call(struct loom_script *script, uint32_t argc, const struct loom_slice *argv)
 {
     struct script_run *run = script_run_of(script);
     struct call call = nested_make(run, argc, argv);
@@ -320,8 +320,8 @@ int script_may_call(struct loom_script *script, uint32_t argc, const struct loom
     return run->has_ended ? LOOM_E_CANCELLED : may;
 }
 
-int script_call(struct loom_script *script, uint32_t argc, const struct loom_span *argv, bool resp3,
-                struct loom_span *ret)
+int script_call(struct loom_script *script, uint32_t argc, const struct loom_slice *argv,
+                bool resp3, struct loom_slice *ret)
 {
     struct script_run *run = script_run_of(script);
 
@@ -335,11 +335,11 @@ int script_call(struct loom_script *script, uint32_t argc, const struct loom_spa
     if (error == NULL) error = nested_refusal(run, call.command);
     if (error == NULL) error = nested_authorize(run, &call);
     if (error == NULL) error = nested_make_keys(run, &call);
-    if (error != NULL) script->go_on(script);
+    if (error != NULL) script->poll(script);
     if (run->has_ended) return LOOM_E_CANCELLED;
     if (error != NULL) {
-        nested_count(run, &call, (struct loom_span){0});
-        *ret = (struct loom_span){error, strlen(error)};
+        nested_count(run, &call, (struct loom_slice){0});
+        *ret = (struct loom_slice){error, strlen(error)};
         return error == run->refusal ? LOOM_E_DENIED : LOOM_E_INVALID;
     }
     nested_run(run, &call);

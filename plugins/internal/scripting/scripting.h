@@ -42,7 +42,7 @@ struct script_cache_totals {
 /* A script with its shebang line parsed. It borrows the text that the client sent. */
 struct script {
     const struct language *language;
-    struct loom_source source;
+    struct loom_script_code source;
     struct script_options options;
 };
 

@@ -39,7 +39,7 @@ static bool shebang_flags(struct call *call, struct slice flags, struct script *
 static struct script script_make(struct slice text, const char *code, uint64_t hash)
 {
     return (struct script){
-        .source = {.struct_size = sizeof(struct loom_source),
+        .source = {.struct_size = sizeof(struct loom_script_code),
                    .text = {text.at, text.bytes},
                    .code = {code, text.bytes - (size_t)(code - text.at)},
                    .hash = hash != 0 ? hash : hash_key(text.at, text.bytes, 0, 0)}};

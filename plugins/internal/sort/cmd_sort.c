@@ -231,9 +231,9 @@ static void run_sort(struct call *call)
 #define LIKE_A_SCRIPT (COMMAND_SCRIPT | COMMAND_ALL_KEYS)
 #define SYNTAX "key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA]"
 
-static const struct loom_keys sort_keys[LOOM_KEY_GROUPS] = {
+static const struct loom_key_spec sort_keys[LOOM_KEY_SPECS_MAX] = {
     LOOM_KEY(LOOM_KEY_READ, 1),
-    {.access = LOOM_KEY_OVERWRITE, .first = 1, .last = 1, .search_from = 2, .after = "store"}};
+    {.access = LOOM_KEY_OVERWRITE, .first = 1, .last = 1, .search_from = 2, .keyword = "store"}};
 
 const struct command sort_commands[] = {
     CMD_DEF("sort", run_sort, -2, COMMAND_WRITE | COMMAND_GROWS | COMMAND_EXPANDS | LIKE_A_SCRIPT,

@@ -72,12 +72,13 @@ static bool input_run(struct sort_input *s, const struct store_key *key, uint32_
 }
 
 /* take_bulk() parses one RESP2 bulk string. For a null, the result's `at` is NULL. */
-static struct slice take_bulk(struct loom_span *rest)
+static struct slice take_bulk(struct loom_slice *rest)
 {
-    struct loom_element bulk;
+    struct loom_reply_item bulk;
 
     reply_parse_next(rest, &bulk);
-    return bulk.kind == LOOM_NULL ? slice_of(NULL, 0) : slice_of(bulk.text.at, bulk.text.bytes);
+    return bulk.kind == LOOM_REPLY_NULL ? slice_of(NULL, 0)
+                                        : slice_of(bulk.text.data, bulk.text.len);
 }
 
 bool input_open(struct sort_input *s, struct call *call)
@@ -89,7 +90,7 @@ bool input_open(struct sort_input *s, struct call *call)
     } readers[] = {[INPUT_LIST] = {"list", WORD("lrange"), 4},
                    [INPUT_SET] = {"set", WORD("smembers"), 2},
                    [INPUT_SORTED_SET] = {"zset", WORD("zrange"), 4}};
-    struct loom_element array;
+    struct loom_reply_item array;
     struct store_key key;
 
     *s = (struct sort_input){.call = call, .reply_start = call->reply->bytes};
@@ -103,7 +104,7 @@ bool input_open(struct sort_input *s, struct call *call)
     const struct slice argv[] = {readers[s->kind].command, call->argv[1], WORD("0"), WORD("-1")};
 
     if (!input_run(s, &key, readers[s->kind].argc, argv, &s->elements)) return false;
-    s->next = (struct loom_span){s->elements.at, s->elements.bytes};
+    s->next = (struct loom_slice){s->elements.at, s->elements.bytes};
     reply_parse_next(&s->next, &array);
     s->n_elements = (uint64_t)array.n;
     return true;
@@ -138,7 +139,7 @@ static bool input_read(struct sort_input *s, struct slice name, struct slice fie
     }
     if (!input_run(s, &key, 3, (struct slice[]){WORD("hget"), name, field}, &s->nested_reply))
         return false;
-    *ret = take_bulk(&(struct loom_span){s->nested_reply.at, s->nested_reply.bytes});
+    *ret = take_bulk(&(struct loom_slice){s->nested_reply.at, s->nested_reply.bytes});
     return true;
 }
 

@@ -63,12 +63,13 @@ bool key_is_only_read(const struct call *call, uint32_t i)
     struct key_positions positions;
 
     if (call->n_keys == 1) return false;
-    if (c->api_def == NULL) return (i == 0 ? c->acl.first_key : c->acl.other_keys) == LOOM_USE_READ;
+    if (c->api_def == NULL)
+        return (i == 0 ? c->acl.first_key : c->acl.other_keys) == LOOM_PERM_READ;
     /* The host merges adjacent groups of keys, so this needs the plugin's own definition. */
     const struct command grouped = {.key_groups = c->api_def->keys, .key_step = c->key_step};
 
     command_key_positions(&grouped, call->argc, call->argv, &positions);
-    for (size_t k = 0; k < LOOM_KEY_GROUPS; i -= positions.runs[k++].n)
+    for (size_t k = 0; k < LOOM_KEY_SPECS_MAX; i -= positions.runs[k++].n)
         if (i < positions.runs[k].n) return grouped.key_groups[k].access == LOOM_KEY_READ;
     return false;
 }

@@ -19,10 +19,10 @@ static const char *const write_modes[] = {"none", "behind", "through", NULL};
 
 /* docs/guides/sources.md has the same table for operators. */
 static const struct loom_option host_options[] = {
-    LOOM_OPTION_FLAGS(LOOM_REQUIRED, STR, "plugin", struct source_settings, plugin, "postgres", 1,
-                      OPTION_KEY_MAX - 1, "The name of the source plugin."),
-    LOOM_OPTION_FLAGS(LOOM_REQUIRED, STR, "prefix", struct source_settings, prefix, "user:", 1, 256,
-                      "The beginning of all keys of this source."),
+    LOOM_OPTION_FLAGS(LOOM_OPTION_REQUIRED, STR, "plugin", struct source_settings, plugin,
+                      "postgres", 1, OPTION_KEY_MAX - 1, "The name of the source plugin."),
+    LOOM_OPTION_FLAGS(LOOM_OPTION_REQUIRED, STR, "prefix", struct source_settings, prefix,
+                      "user:", 1, 256, "The beginning of all keys of this source."),
     SETTING(U32, "database", db, "0", 0, STORE_DBS - 1, "The database of these keys."),
     SETTING(MS, "ttl", ttl_ms, "5min", 0, 30 * DAY_MS, "The time to live of a loaded value."),
     SETTING(MS, "refresh_after", refresh_after_ms, "0", 0, 30 * DAY_MS,
@@ -78,7 +78,7 @@ static size_t section_entries(const struct ini *ini, const char *section, bool o
 static const struct loom_option *secret_of_file(const struct plugin *plugin, const char *key)
 {
     for (const struct loom_option *o = plugin->options; o != NULL && o->key != NULL; o++)
-        if ((o->flags & LOOM_SECRET) && strncmp(key, o->key, strlen(o->key)) == 0 &&
+        if ((o->flags & LOOM_OPTION_SECRET) && strncmp(key, o->key, strlen(o->key)) == 0 &&
             strcmp(key + strlen(o->key), FILE_SUFFIX) == 0)
             return o;
     return NULL;

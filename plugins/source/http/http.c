@@ -11,11 +11,12 @@ static int check(const void *self, const struct loom_host *host)
     struct pairs pairs;
 
     if (!url_template_is_valid(source->url))
-        return host->fail(host, LOOM_E_CONFIG, "url",
-                          "expected a URL such as http://localhost:8000/items/{id}, with one {id} "
-                          "in its path or query. Put credentials into the option headers");
+        return host->set_error(
+            host, LOOM_E_CONFIG, "url",
+            "expected a URL such as http://localhost:8000/items/{id}, with one {id} "
+            "in its path or query. Put credentials into the option headers");
     if (!pairs_parse(&pairs, source->headers))
-        return host->fail(host, LOOM_E_CONFIG, "headers", PAIRS_FORM);
+        return host->set_error(host, LOOM_E_CONFIG, "headers", PAIRS_FORM);
     return 0;
 }
 
@@ -27,9 +28,9 @@ static int init(void *self, const struct loom_host *host, const struct loom_sour
         FILE *file = fopen(source->ca_file, "re");
 
         if (file == NULL)
-            return host->fail(host, LOOM_E_CONFIG, "ca_file",
-                              "cannot read the CA certificates in %s: %s", source->ca_file,
-                              strerror(errno));
+            return host->set_error(host, LOOM_E_CONFIG, "ca_file",
+                                   "cannot read the CA certificates in %s: %s", source->ca_file,
+                                   strerror(errno));
         fclose(file);
     }
     pairs_parse(&source->header_pairs, source->headers);
@@ -45,10 +46,10 @@ static void fini(void *self)
 }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(LOOM_REQUIRED, STR, "url", struct http_source, url,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_REQUIRED, STR, "url", struct http_source, url,
                       "http://localhost:8000/items/{id}", 0, 0,
                       "URL of a row. In its path or query, {id} stands for the row's id."),
-    LOOM_OPTION_FLAGS(LOOM_SECRET, STR, "headers", struct http_source, headers, "", 0, 0,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_SECRET, STR, "headers", struct http_source, headers, "", 0, 0,
                       "Additional HTTP headers, as a comma-separated list of name=value."),
     LOOM_OPTION(STR, "content_type", struct http_source, content_type, "application/octet-stream",
                 1, 255, "Content-Type of the values that are written."),
@@ -63,7 +64,7 @@ static const struct loom_option options[] = {
 static const struct loom_source_ops ops = {.struct_size = sizeof ops,
                                            .instance_size = sizeof(struct http_source),
                                            .options = options,
-                                           .check = check,
+                                           .validate_options = check,
                                            .worker_size = sizeof(struct http_source_worker),
                                            .load = http_source_load,
                                            .store = http_source_store,
@@ -72,4 +73,4 @@ static const struct loom_source_ops ops = {.struct_size = sizeof ops,
                                            .fini = fini};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_SOURCE("http", "loads and stores rows with HTTP requests", &ops))
+            LOOM_PROVIDES_SOURCE("http", "loads and stores rows with HTTP requests", &ops))

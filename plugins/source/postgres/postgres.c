@@ -30,17 +30,18 @@ static int check(const void *self, const struct loom_host *host)
     const struct pg_options *own = self;
 
     if (!is_conninfo(own->conninfo))
-        return host->fail(host, LOOM_E_CONFIG, "connection",
-                          "expected a connection string such as 'host=db dbname=app user=cache', "
-                          "or a URI such as postgresql://cache@db/app. In a URI, percent-encode "
-                          "the password");
+        return host->set_error(
+            host, LOOM_E_CONFIG, "connection",
+            "expected a connection string such as 'host=db dbname=app user=cache', "
+            "or a URI such as postgresql://cache@db/app. In a URI, percent-encode "
+            "the password");
     for (int i = 0; i < PG_N_STATEMENTS; i++)
         if ((i == PG_LOAD || *own->sql[i] != '\0') && strstr(own->sql[i], "$1") == NULL)
-            return host->fail(host, LOOM_E_CONFIG, pg_statement_names[i],
-                              "expected an SQL statement that uses $1 as the id");
+            return host->set_error(host, LOOM_E_CONFIG, pg_statement_names[i],
+                                   "expected an SQL statement that uses $1 as the id");
     if (*own->sql[PG_STORE] != '\0' && strstr(own->sql[PG_STORE], "$2") == NULL)
-        return host->fail(host, LOOM_E_CONFIG, "store",
-                          "expected an SQL statement that uses $2 as the value");
+        return host->set_error(host, LOOM_E_CONFIG, "store",
+                               "expected an SQL statement that uses $2 as the value");
     return 0;
 }
 
@@ -51,9 +52,10 @@ static int require_statement(const struct pg_options *own, const struct loom_hos
                *version = statement == PG_STORE ? "$3" : "$2";
 
     if (*own->sql[statement] == '\0')
-        return host->fail(host, LOOM_E_CONFIG, name,
-                          "the option '%s' is missing: set it to an SQL statement, or remove '%s'",
-                          name, statement == PG_STORE ? "write" : "delete_rows");
+        return host->set_error(
+            host, LOOM_E_CONFIG, name,
+            "the option '%s' is missing: set it to an SQL statement, or remove '%s'", name,
+            statement == PG_STORE ? "write" : "delete_rows");
     if (strstr(own->sql[statement], version) == NULL)
         host->log(host, LOOM_LOG_WARN,
                   "statement ignores the version: '%s' in [source.%s] does not use %s, so a late "
@@ -79,10 +81,10 @@ static void close_pg_worker(void *self, void *worker)
 }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(LOOM_REQUIRED | LOOM_SECRET, STR, "connection", struct pg_options, conninfo,
-                      "host=localhost dbname=app user=cache", 0, 0,
+    LOOM_OPTION_FLAGS(LOOM_OPTION_REQUIRED | LOOM_OPTION_SECRET, STR, "connection",
+                      struct pg_options, conninfo, "host=localhost dbname=app user=cache", 0, 0,
                       "Connection string or URI of the database, in the format of libpq."),
-    LOOM_OPTION_FLAGS(LOOM_REQUIRED, STR, "load", struct pg_options, sql[PG_LOAD],
+    LOOM_OPTION_FLAGS(LOOM_OPTION_REQUIRED, STR, "load", struct pg_options, sql[PG_LOAD],
                       "SELECT value FROM items WHERE id = $1", 0, 0,
                       "SQL statement that reads the row with the id $1. The first column of its "
                       "first row is the value."),
@@ -96,7 +98,7 @@ static const struct loom_option options[] = {
 static const struct loom_source_ops ops = {.struct_size = sizeof ops,
                                            .instance_size = sizeof(struct pg_options),
                                            .options = options,
-                                           .check = check,
+                                           .validate_options = check,
                                            .worker_size = sizeof(struct pg_connection),
                                            .load = pg_load,
                                            .store = pg_store,
@@ -104,4 +106,4 @@ static const struct loom_source_ops ops = {.struct_size = sizeof ops,
                                            .init = init};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_SOURCE("postgres", "loads and stores rows in PostgreSQL", &ops))
+            LOOM_PROVIDES_SOURCE("postgres", "loads and stores rows in PostgreSQL", &ops))

@@ -19,24 +19,25 @@ int storage_dir_check(const struct loom_host *host, const char *dir)
     struct stat status;
 
     if (*dir == '\0' || (size_t)snprintf(path, sizeof path, "%s", dir) >= sizeof path)
-        return host->fail(host, LOOM_E_CONFIG, "dir",
-                          "invalid directory path: it is empty or too long");
+        return host->set_error(host, LOOM_E_CONFIG, "dir",
+                               "invalid directory path: it is empty or too long");
     while (stat(path, &status) != 0) {
         char *slash = strrchr(path, '/');
 
         if (errno != ENOENT)
-            return host->fail(host, LOOM_E_CONFIG, "dir", "cannot access %s: %s", path,
-                              strerror(errno));
+            return host->set_error(host, LOOM_E_CONFIG, "dir", "cannot access %s: %s", path,
+                                   strerror(errno));
         /* The working directory is not checked, because --describe runs this check with the default
          * value and may be started from any directory. */
         if (slash == NULL) return 0;
         slash[slash == path] = '\0';
     }
     if (!S_ISDIR(status.st_mode))
-        return host->fail(host, LOOM_E_CONFIG, "dir", "cannot use %s: it is not a directory", path);
+        return host->set_error(host, LOOM_E_CONFIG, "dir", "cannot use %s: it is not a directory",
+                               path);
     if (faccessat(AT_FDCWD, path, W_OK | X_OK, AT_EACCESS) != 0)
-        return host->fail(host, LOOM_E_CONFIG, "dir", "cannot write to %s: %s", path,
-                          strerror(errno));
+        return host->set_error(host, LOOM_E_CONFIG, "dir", "cannot write to %s: %s", path,
+                               strerror(errno));
     return 0;
 }
 
@@ -49,20 +50,22 @@ int storage_dir_open(const struct loom_host *host, const char *dir)
     for (char *slash = path; (slash = strchr(slash + 1, '/')) != NULL; *slash = '/') {
         *slash = '\0';
         if (mkdir(path, 0700) != 0 && errno != EEXIST)
-            return host->fail(host, LOOM_E_IO, "dir", "cannot create directory %s: %s", path,
-                              strerror(errno));
+            return host->set_error(host, LOOM_E_IO, "dir", "cannot create directory %s: %s", path,
+                                   strerror(errno));
     }
     if ((fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC)) < 0)
-        return host->fail(host, LOOM_E_IO, "dir", "cannot open the directory: %s", strerror(errno));
+        return host->set_error(host, LOOM_E_IO, "dir", "cannot open the directory: %s",
+                               strerror(errno));
     if (flock(fd, LOCK_EX | LOCK_NB) == 0) return fd;
     int number = errno;
 
     close(fd);
     if (number == EWOULDBLOCK)
-        return host->fail(
+        return host->set_error(
             host, LOOM_E_BUSY, "dir",
             "cannot lock the directory: it is in use. Give each node its own directory");
-    return host->fail(host, LOOM_E_IO, "dir", "cannot lock the directory: %s", strerror(number));
+    return host->set_error(host, LOOM_E_IO, "dir", "cannot lock the directory: %s",
+                           strerror(number));
 }
 
 int storage_errno_to_code(int number)

@@ -6,21 +6,22 @@
 #include <loomcache/plugin.h>
 
 #define STORAGE_DIR_OPTION(type, field)                                                            \
-    LOOM_OPTION_FLAGS(LOOM_REQUIRED, STR, "dir", type, field, "loomcache-values", 0, 0,            \
+    LOOM_OPTION_FLAGS(LOOM_OPTION_REQUIRED, STR, "dir", type, field, "loomcache-values", 0, 0,     \
                       "The directory that holds the values. It must be on a local disk, and is "   \
                       "created if it does not exist.")
 
 /* storage_dir_check() tests whether dir is a writable directory or could be created. It changes
  * nothing, and is meant for the plugin's check() callback. It returns 0, or a negative LOOM_E_*
- * code after calling host->fail(). */
+ * code after calling host->set_error(). */
 int storage_dir_check(const struct loom_host *host, const char *dir);
 
 /* storage_dir_open() creates dir and its parents with mode 0700, and locks dir. It is meant for the
  * plugin's init() callback. It returns a descriptor that holds the lock until it is closed, or a
- * negative LOOM_E_* code after calling host->fail(). */
+ * negative LOOM_E_* code after calling host->set_error(). */
 int storage_dir_open(const struct loom_host *host, const char *dir);
 
-/* storage_errno_to_code() converts an errno value to the LOOM_E_* result of a struct loom_io. */
+/* storage_errno_to_code() converts an errno value to the LOOM_E_* result of a struct
+ * loom_storage_io. */
 int storage_errno_to_code(int number);
 
 #endif

@@ -53,22 +53,22 @@ static bool is_full(const struct value_log *log, const struct cursor *end)
 
 /* is_large() returns true for a value that gets a segment of its own. Such a segment is never
  * compacted. */
-static bool is_large(const struct value_log *log, const struct loom_io *io)
+static bool is_large(const struct value_log *log, const struct loom_storage_io *io)
 {
-    return record_bytes(io->label_bytes, io->value_bytes) >= log->segment_bytes;
+    return record_bytes(io->meta_bytes, io->value_bytes) >= log->segment_bytes;
 }
 
 /* run_length() returns how many of the n values fit into the next run, or 0 if not even the first
  * fits. */
 static size_t run_length(const struct value_log *log, const struct head *head,
-                         struct loom_io *const *all, size_t n, uint64_t keep_bytes)
+                         struct loom_storage_io *const *all, size_t n, uint64_t keep_bytes)
 {
     struct cursor end = head->segment != NULL ? head->segment->end : (struct cursor){0};
     uint64_t labels_from = end.labels_at, needed = keep_bytes + RUN_SLACK_BYTES;
     size_t i = 0;
 
     for (; i < n && !is_full(log, &end) && (i == 0 || !is_large(log, all[i])); i++) {
-        needed += record_bytes(all[i]->label_bytes, all[i]->value_bytes);
+        needed += record_bytes(all[i]->meta_bytes, all[i]->value_bytes);
         cursor_pass(&end, all[i]);
         if (needed > free_bytes(log) || end.labels_at - labels_from > LABELS_BUFFER_BYTES) break;
     }
@@ -95,11 +95,11 @@ static int flush_values(struct value_log *log, struct output *out)
         (!out->segment->is_direct && disk_write_back(out->segment->values_fd, whole, out->at) != 0))
         return value_log_disk_failed(log, "write",
                                      value_log_segment_name(out->segment->id, VALUES, name));
-    loom_count(log->n_written, whole);
+    loom_counter_add(log->n_written, whole);
     return 0;
 }
 
-static int gather_value(struct value_log *log, struct output *out, const struct loom_io *io)
+static int gather_value(struct value_log *log, struct output *out, const struct loom_storage_io *io)
 {
     for (size_t done = 0, n; done < io->value_bytes; done += n, out->bytes += n) {
         int rc = 0;
@@ -112,16 +112,16 @@ static int gather_value(struct value_log *log, struct output *out, const struct 
         n = MIN(io->value_bytes - done, log->values_out_bytes - out->bytes);
         if (io->value != NULL) memcpy(log->values_out + out->bytes, io->value + done, n);
         else
-            rc = segment_read(log, log->slots[place_slot(io->place)], log->values_out + out->bytes,
-                              n, place_offset(io->place) + done);
+            rc = segment_read(log, log->slots[place_slot(io->location)],
+                              log->values_out + out->bytes, n, place_offset(io->location) + done);
         if (rc != 0) return rc;
     }
     while (out->bytes % VALUE_ALIGN != 0) log->values_out[out->bytes++] = 0;
     return 0;
 }
 
-static int write_values(struct value_log *log, struct head *head, struct loom_io *const *all,
-                        size_t n)
+static int write_values(struct value_log *log, struct head *head,
+                        struct loom_storage_io *const *all, size_t n)
 {
     uint64_t from = head->segment->end.values_at;
     struct output out = {head->segment, from - from % BLOCK_BYTES, from % BLOCK_BYTES};
@@ -136,20 +136,20 @@ static int write_values(struct value_log *log, struct head *head, struct loom_io
     return rc;
 }
 
-static int write_labels(struct value_log *log, const struct head *head, struct loom_io *const *all,
-                        size_t n)
+static int write_labels(struct value_log *log, const struct head *head,
+                        struct loom_storage_io *const *all, size_t n)
 {
     const struct segment *segment = head->segment;
     char name[NAME_BYTES];
     size_t bytes = 0;
 
     for (uint32_t i = 0; i < n; i++) {
-        struct label_head label = {0, all[i]->label_bytes, all[i]->value_bytes};
+        struct label_head label = {0, all[i]->meta_bytes, all[i]->value_bytes};
         size_t whole = sizeof label + label.label_bytes;
         char *at = log->labels_out + bytes;
 
         memcpy(at, &label, sizeof label);
-        memcpy(at + sizeof label, all[i]->label, label.label_bytes);
+        memcpy(at + sizeof label, all[i]->meta, label.label_bytes);
         label.check = disk_check(at + sizeof label.check, whole - sizeof label.check,
                                  label_seed(segment, segment->end.record + i));
         memcpy(at, &label.check, sizeof label.check);
@@ -158,13 +158,14 @@ static int write_labels(struct value_log *log, const struct head *head, struct l
     if (disk_write(head->labels_fd, log->labels_out, bytes, segment->end.labels_at) != 0)
         return value_log_disk_failed(log, "write",
                                      value_log_segment_name(segment->id, LABELS, name));
-    loom_count(log->n_written, bytes);
+    loom_counter_add(log->n_written, bytes);
     return 0;
 }
 
 /* undo_run() truncates both files to their size before a failed run. If that fails, it counts the
  * space as used and closes the head. */
-static void undo_run(struct value_log *log, struct head *head, struct loom_io *const *all, size_t n)
+static void undo_run(struct value_log *log, struct head *head, struct loom_storage_io *const *all,
+                     size_t n)
 {
     struct segment *segment = head->segment;
     struct cursor end = segment->end;
@@ -177,7 +178,8 @@ static void undo_run(struct value_log *log, struct head *head, struct loom_io *c
     append_close(log, head);
 }
 
-static int write_run(struct value_log *log, struct head *head, struct loom_io *const *all, size_t n)
+static int write_run(struct value_log *log, struct head *head, struct loom_storage_io *const *all,
+                     size_t n)
 {
     int rc = head->segment == NULL ? open_head(log, head) : 0;
     struct segment *segment = head->segment;
@@ -192,9 +194,9 @@ static int write_run(struct value_log *log, struct head *head, struct loom_io *c
         return rc;
     }
     for (size_t i = 0; i < n; i++) {
-        all[i]->place = place_at(segment, &segment->end);
+        all[i]->location = place_at(segment, &segment->end);
         segment->live[segment->end.record / 8] |= (uint8_t)(1u << segment->end.record % 8);
-        segment->live_bytes += record_bytes(all[i]->label_bytes, all[i]->value_bytes);
+        segment->live_bytes += record_bytes(all[i]->meta_bytes, all[i]->value_bytes);
         cursor_pass(&segment->end, all[i]);
     }
     segment_account(log, segment, &segment->end);
@@ -202,8 +204,8 @@ static int write_run(struct value_log *log, struct head *head, struct loom_io *c
     return 0;
 }
 
-void append_all(struct value_log *log, struct head *head, struct loom_io *const *all, size_t n,
-                uint64_t keep_bytes)
+void append_all(struct value_log *log, struct head *head, struct loom_storage_io *const *all,
+                size_t n, uint64_t keep_bytes)
 {
     struct head own;
 

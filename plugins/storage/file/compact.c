@@ -47,7 +47,7 @@ static struct segment *choose_victim(const struct value_log *log, uint64_t below
 /* This struct holds the next records of the segment that is being compacted, and the copies of the
  * live records among them. */
 struct step {
-    struct loom_io records[RECORDS_AT_ONCE], copies[RECORDS_AT_ONCE], *all[RECORDS_AT_ONCE];
+    struct loom_storage_io records[RECORDS_AT_ONCE], copies[RECORDS_AT_ONCE], *all[RECORDS_AT_ONCE];
     size_t n_records, n_copies;
 };
 
@@ -65,11 +65,11 @@ static int read_step(struct value_log *log, const struct segment *victim, struct
     close(fd);
     if (n < 0) return n;
     for (step->n_records = step->n_copies = 0; step->n_records < (size_t)n; step->n_records++) {
-        const struct loom_io *record = &step->records[step->n_records];
-        struct loom_io *copy = &step->copies[step->n_copies];
-        uint64_t at = place_offset(record->place);
+        const struct loom_storage_io *record = &step->records[step->n_records];
+        struct loom_storage_io *copy = &step->copies[step->n_copies];
+        uint64_t at = place_offset(record->location);
 
-        if (!is_live(victim, place_record(record->place))) continue;
+        if (!is_live(victim, place_record(record->location))) continue;
         if (step->n_copies == 0) from = at;
         else if (at + record->value_bytes - from > WINDOW_BYTES) break;
         bytes = at + record->value_bytes - from;
@@ -84,16 +84,16 @@ static int read_step(struct value_log *log, const struct segment *victim, struct
  * the first copy that failed, drops the later copies, and returns that copy's error. */
 static int offer_step(struct value_log *log, struct segment *victim, const struct step *step)
 {
-    const struct loom_io *copy = step->copies;
+    const struct loom_storage_io *copy = step->copies;
     int rc = 0;
 
     for (size_t i = 0; i < step->n_records; i++) {
-        const struct loom_io *record = &step->records[i];
+        const struct loom_storage_io *record = &step->records[i];
 
-        if (is_live(victim, place_record(record->place))) {
+        if (is_live(victim, place_record(record->location))) {
             if (rc == 0) rc = copy->result;
-            if (rc == 0 && log->env->moved(log->host, record, copy->place) == 0)
-                loom_count(log->n_compacted, (uint64_t)copy->label_bytes + copy->value_bytes);
+            if (rc == 0 && log->env->moved(log->host, record, copy->location) == 0)
+                loom_counter_add(log->n_compacted, (uint64_t)copy->meta_bytes + copy->value_bytes);
             else if (copy->result == 0) segment_drop(log, copy);
             copy++;
         }

@@ -29,7 +29,7 @@ static uint64_t headroom_bytes(const struct value_log *log)
     return MAX(log->env->capacity_bytes / 12, 4 * reserve_bytes(log));
 }
 
-static void put(void *self, struct loom_io *const *all, size_t n)
+static void put(void *self, struct loom_storage_io *const *all, size_t n)
 {
     struct value_log *log = self;
     uint64_t wanted_bytes = reserve_bytes(log) + log->segment_bytes;
@@ -44,12 +44,12 @@ static void put(void *self, struct loom_io *const *all, size_t n)
     append_all(log, &log->fresh, all, n, reserve_bytes(log));
     for (size_t i = 0; i < n; i++)
         if (all[i]->result == LOOM_E_NOSPACE)
-            wanted_bytes += record_bytes(all[i]->label_bytes, all[i]->value_bytes);
+            wanted_bytes += record_bytes(all[i]->meta_bytes, all[i]->value_bytes);
     wanted_bytes = MAX(wanted_bytes, headroom_bytes(log));
     while (may_compact && compact_step(log, wanted_bytes, first_id)) continue;
 }
 
-static void drop(void *self, struct loom_io *const *all, size_t n)
+static void drop(void *self, struct loom_storage_io *const *all, size_t n)
 {
     if (n > 0) manifest_retire(self);
     for (size_t i = 0; i < n; i++) segment_drop(self, all[i]);
@@ -70,7 +70,7 @@ static bool tick(void *self)
 
 static int sync_log(void *self) { return value_log_manifest_write(self); }
 
-static int recover(void *self, int (*found)(void *to, const struct loom_io *io), void *to)
+static int recover(void *self, int (*found)(void *to, const struct loom_storage_io *io), void *to)
 {
     return value_log_manifest_read(self, found, to);
 }
@@ -145,7 +145,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
     log->has_manifest = env->is_warm;
     rc = log->dir_fd = storage_dir_open(host, log->dir);
     if (rc >= 0 && !env->is_warm && (rc = begin_empty(log)) != 0) {
-        host->fail(
+        host->set_error(
             host, rc, "dir",
             "cannot delete the values of the previous run; see the server log for the cause");
         close(log->dir_fd);
@@ -168,13 +168,13 @@ static const struct loom_option options[] = {
 static const struct loom_storage_ops ops = {.struct_size = sizeof ops,
                                             .instance_size = sizeof(struct value_log),
                                             .options = options,
-                                            .check = check,
+                                            .validate_options = check,
                                             .init = init,
                                             .fini = fini,
                                             .put = put,
                                             .get = value_log_get,
-                                            .drop = drop,
-                                            .charge = charge,
+                                            .remove = drop,
+                                            .stored_size = charge,
                                             .tick = tick,
                                             .sync = sync_log,
                                             .recover = recover,
@@ -182,5 +182,6 @@ static const struct loom_storage_ops ops = {.struct_size = sizeof ops,
                                             .try_get = value_log_try_get};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_STORAGE("file", "stores values in an append-only log on a local disk or SSD",
-                               &ops))
+            LOOM_PROVIDES_STORAGE("file",
+                                  "stores values in an append-only log on a local disk or SSD",
+                                  &ops))

@@ -167,9 +167,9 @@ static int read_segment(struct value_log *log, int fd, uint64_t *at, uint32_t i,
 }
 
 static int report_records(struct value_log *log, struct segment *segment,
-                          int (*found)(void *to, const struct loom_io *io), void *to)
+                          int (*found)(void *to, const struct loom_storage_io *io), void *to)
 {
-    struct loom_io records[RECORDS_AT_ONCE];
+    struct loom_storage_io records[RECORDS_AT_ONCE];
     struct cursor cursor = {0};
     char name[NAME_BYTES];
     int fd = disk_open(log, value_log_segment_name(segment->id, LABELS, name), O_RDONLY), rc = 0;
@@ -181,7 +181,7 @@ static int report_records(struct value_log *log, struct segment *segment,
         if (n < 0) rc = n;
         for (int i = 0; i < n && rc == 0; cursor_pass(&cursor, &records[i++])) {
             if (!is_live(segment, cursor.record)) continue;
-            segment->live_bytes += record_bytes(records[i].label_bytes, records[i].value_bytes);
+            segment->live_bytes += record_bytes(records[i].meta_bytes, records[i].value_bytes);
             rc = found(to, &records[i]);
         }
     }
@@ -190,7 +190,7 @@ static int report_records(struct value_log *log, struct segment *segment,
 }
 
 static int read_entries(struct value_log *log, int fd,
-                        int (*found)(void *to, const struct loom_io *io), void *to)
+                        int (*found)(void *to, const struct loom_storage_io *io), void *to)
 {
     struct manifest_head head;
     struct stat status;
@@ -212,8 +212,8 @@ static int read_entries(struct value_log *log, int fd,
                : disk_damaged(log, MANIFEST, "unexpected data after the last entry");
 }
 
-int value_log_manifest_read(struct value_log *log, int (*found)(void *to, const struct loom_io *io),
-                            void *to)
+int value_log_manifest_read(struct value_log *log,
+                            int (*found)(void *to, const struct loom_storage_io *io), void *to)
 {
     int fd = openat(log->dir_fd, MANIFEST, O_RDONLY | O_CLOEXEC | O_NOFOLLOW), rc = 0;
 

@@ -17,9 +17,10 @@
 #define READS_AT_ONCE 32u
 #define AIO_BUFFER_BYTES (512u << 10)
 
-static const struct segment *segment_of_io(const struct value_log *log, const struct loom_io *io)
+static const struct segment *segment_of_io(const struct value_log *log,
+                                           const struct loom_storage_io *io)
 {
-    return log->slots[place_slot(io->place)];
+    return log->slots[place_slot(io->location)];
 }
 
 static void aio_reader_close(struct aio_reader *reader)
@@ -63,14 +64,14 @@ static struct aio_reader *aio_reader_take(struct value_log *log)
 /* submit_direct() starts the direct reads that fit into the reader's buffer, and returns their
  * number. requests[i] describes the read of all[i]. */
 static long submit_direct(const struct value_log *log, const struct aio_reader *reader,
-                          struct loom_io *const *all, size_t n, struct iocb *requests)
+                          struct loom_storage_io *const *all, size_t n, struct iocb *requests)
 {
     struct iocb *chosen[READS_AT_ONCE] = {0};
     size_t n_chosen = 0, used_bytes = 0;
 
     for (size_t i = 0; i < n; i++) {
         const struct segment *segment = segment_of_io(log, all[i]);
-        uint64_t at = place_offset(all[i]->place), skip = at % BLOCK_BYTES;
+        uint64_t at = place_offset(all[i]->location), skip = at % BLOCK_BYTES;
         uint64_t bytes = round_up(skip + all[i]->value_bytes, BLOCK_BYTES);
 
         if (!segment->is_direct || all[i]->value_bytes == 0 ||
@@ -90,7 +91,8 @@ static long submit_direct(const struct value_log *log, const struct aio_reader *
     return MAX(n_started, 0);
 }
 
-static void read_direct(struct value_log *log, struct loom_io *const *all, size_t n, bool *is_read)
+static void read_direct(struct value_log *log, struct loom_storage_io *const *all, size_t n,
+                        bool *is_read)
 {
     struct aio_reader *reader = aio_reader_take(log);
     struct iocb requests[READS_AT_ONCE];
@@ -111,25 +113,25 @@ static void read_direct(struct value_log *log, struct loom_io *const *all, size_
 
             is_read[i] = events[done].res == (int64_t)requests[i].aio_nbytes;
             if (is_read[i])
-                memcpy(all[i]->value, blocks + place_offset(all[i]->place) % BLOCK_BYTES,
+                memcpy(all[i]->value, blocks + place_offset(all[i]->location) % BLOCK_BYTES,
                        all[i]->value_bytes);
         }
     }
     __atomic_store_n(&reader->is_taken, false, __ATOMIC_RELEASE);
 }
 
-bool value_log_try_get(void *self, const struct loom_io *io)
+bool value_log_try_get(void *self, const struct loom_storage_io *io)
 {
     const struct segment *segment = segment_of_io(self, io);
     const struct iovec to = {io->value, io->value_bytes};
 
     /* With O_DIRECT, the call would wait for the disk in spite of RWF_NOWAIT. */
     return !segment->is_direct &&
-           preadv2(segment->values_fd, &to, 1, (off_t)place_offset(io->place), RWF_NOWAIT) ==
+           preadv2(segment->values_fd, &to, 1, (off_t)place_offset(io->location), RWF_NOWAIT) ==
                (ssize_t)to.iov_len;
 }
 
-static void read_together(struct value_log *log, struct loom_io *const *all, size_t n)
+static void read_together(struct value_log *log, struct loom_storage_io *const *all, size_t n)
 {
     bool is_read[READS_AT_ONCE] = {0};
     size_t n_direct = 0;
@@ -139,17 +141,17 @@ static void read_together(struct value_log *log, struct loom_io *const *all, siz
 
         if (segment->is_direct) n_direct++;
         else if (n > 1 && all[i]->value_bytes > 0)
-            posix_fadvise(segment->values_fd, (off_t)place_offset(all[i]->place),
+            posix_fadvise(segment->values_fd, (off_t)place_offset(all[i]->location),
                           all[i]->value_bytes, POSIX_FADV_WILLNEED);
     }
     if (n_direct > 1) read_direct(log, all, n, is_read);
     for (size_t i = 0; i < n; i++)
         if (!is_read[i])
             all[i]->result = segment_read(log, segment_of_io(log, all[i]), all[i]->value,
-                                          all[i]->value_bytes, place_offset(all[i]->place));
+                                          all[i]->value_bytes, place_offset(all[i]->location));
 }
 
-void value_log_get(void *self, struct loom_io *const *all, size_t n)
+void value_log_get(void *self, struct loom_storage_io *const *all, size_t n)
 {
     for (size_t i = 0; i < n; i += READS_AT_ONCE)
         read_together(self, all + i, MIN(n - i, READS_AT_ONCE));

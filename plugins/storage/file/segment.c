@@ -29,7 +29,7 @@ struct segment *segment_add(struct value_log *log, uint32_t slot, uint64_t id)
     log->slots[slot] = segment;
     log->slots_end = MAX(log->slots_end, slot + 1);
     log->last_id = MAX(log->last_id, id);
-    loom_set(log->segments_gauge, ++log->n_segments);
+    loom_gauge_set(log->segments_gauge, ++log->n_segments);
     return segment;
 }
 
@@ -75,7 +75,7 @@ void segment_account(struct value_log *log, struct segment *segment, const struc
     segment->disk_bytes = round_up(end->values_at, BLOCK_BYTES) +
                           round_up(end->labels_at, BLOCK_BYTES) + end->record / 8 + NAMES_BYTES;
     log->disk_bytes += segment->disk_bytes;
-    loom_set(log->disk_gauge, log->disk_bytes);
+    loom_gauge_set(log->disk_gauge, log->disk_bytes);
 }
 
 void segment_forget(struct value_log *log, struct segment *segment)
@@ -83,8 +83,8 @@ void segment_forget(struct value_log *log, struct segment *segment)
     if (log->victim == segment) log->victim = NULL;
     log->slots[segment->slot] = NULL;
     log->disk_bytes -= segment->disk_bytes;
-    loom_set(log->disk_gauge, log->disk_bytes);
-    loom_set(log->segments_gauge, --log->n_segments);
+    loom_gauge_set(log->disk_gauge, log->disk_bytes);
+    loom_gauge_set(log->segments_gauge, --log->n_segments);
     if (segment->values_fd >= 0) close(segment->values_fd);
     if (segment->live != NULL) log->host->free(log->host, segment->live, segment->live_capacity);
     log->host->free(log->host, segment, sizeof *segment);
@@ -100,13 +100,13 @@ void segment_reap(struct value_log *log, struct segment *segment)
         segment_forget(log, segment);
 }
 
-void segment_drop(struct value_log *log, const struct loom_io *io)
+void segment_drop(struct value_log *log, const struct loom_storage_io *io)
 {
-    struct segment *segment = log->slots[place_slot(io->place)];
-    uint32_t record = place_record(io->place);
+    struct segment *segment = log->slots[place_slot(io->location)];
+    uint32_t record = place_record(io->location);
 
     segment->live[record / 8] &= (uint8_t)~(1u << record % 8);
-    segment->live_bytes -= record_bytes(io->label_bytes, io->value_bytes);
+    segment->live_bytes -= record_bytes(io->meta_bytes, io->value_bytes);
     segment_reap(log, segment);
 }
 
@@ -147,7 +147,8 @@ int segment_read(const struct value_log *log, const struct segment *segment, cha
 /* parse_labels() parses the complete records in the first bytes bytes of labels_in. It returns
  * their number, which is 0 if the first record is incomplete or corrupt. */
 static int parse_labels(const struct value_log *log, const struct segment *segment,
-                        struct cursor from, size_t bytes, struct loom_io ret[RECORDS_AT_ONCE])
+                        struct cursor from, size_t bytes,
+                        struct loom_storage_io ret[RECORDS_AT_ONCE])
 {
     const char *at = log->labels_in, *end = at + bytes;
     struct label_head head;
@@ -161,11 +162,11 @@ static int parse_labels(const struct value_log *log, const struct segment *segme
             head.check != disk_check(at + sizeof head.check, whole - sizeof head.check,
                                      label_seed(segment, from.record)))
             break;
-        ret[n] = (struct loom_io){.struct_size = sizeof *ret,
-                                  .place = place_at(segment, &from),
-                                  .label = at + sizeof head,
-                                  .label_bytes = head.label_bytes,
-                                  .value_bytes = head.value_bytes};
+        ret[n] = (struct loom_storage_io){.struct_size = sizeof *ret,
+                                          .location = place_at(segment, &from),
+                                          .meta = at + sizeof head,
+                                          .meta_bytes = head.label_bytes,
+                                          .value_bytes = head.value_bytes};
         cursor_pass(&from, &ret[n]);
         at += whole;
     }
@@ -173,7 +174,7 @@ static int parse_labels(const struct value_log *log, const struct segment *segme
 }
 
 int segment_labels(struct value_log *log, const struct segment *segment, int labels_fd,
-                   struct cursor from, struct loom_io ret[RECORDS_AT_ONCE])
+                   struct cursor from, struct loom_storage_io ret[RECORDS_AT_ONCE])
 {
     static const size_t tries[] = {LABELS_READ_BYTES, LABELS_BUFFER_BYTES};
     char name[NAME_BYTES];

@@ -7,7 +7,7 @@
  * A label is the metadata that the core stores with a value (loomcache/storage.h). The separate
  * file lets compaction and a warm start find the labels without reading values. A bitmap in memory
  * records which records are live. A segment without live records is deleted. The address of a value
- * (loom_io.place) has these bits:
+ * (loom_storage_io.place) has these bits:
  *
  *   | slot of the segment: 12 | number of the record: 24 | offset of the value / 16: 28 |
  *
@@ -26,7 +26,7 @@
 #define SLOTS 4096u /* Maximum number of segments. Slot 0 is unused, so that no address is 0. */
 #define RECORDS_MAX (1u << RECORD_BITS)
 #define SEGMENT_MAX_BYTES ((uint64_t)VALUE_ALIGN << OFFSET_BITS)
-#define LABELS_BUFFER_BYTES (LOOM_LABEL_MAX + BLOCK_BYTES)
+#define LABELS_BUFFER_BYTES (LOOM_STORAGE_META_MAX + BLOCK_BYTES)
 #define WINDOW_BYTES (256u << 10) /* Compaction reads this many bytes of values in one step. */
 #define RECORDS_AT_ONCE 512u
 #define AIO_READERS 64u /* Maximum number of threads that use Linux AIO at the same time. */
@@ -112,9 +112,9 @@ static inline uint64_t record_bytes(uint32_t label_bytes, uint32_t value_bytes)
     return round_up(value_bytes, VALUE_ALIGN) + sizeof(struct label_head) + label_bytes + 1;
 }
 
-static inline void cursor_pass(struct cursor *cursor, const struct loom_io *io)
+static inline void cursor_pass(struct cursor *cursor, const struct loom_storage_io *io)
 {
-    cursor->labels_at += sizeof(struct label_head) + io->label_bytes;
+    cursor->labels_at += sizeof(struct label_head) + io->meta_bytes;
     cursor->values_at += round_up(io->value_bytes, VALUE_ALIGN);
     cursor->record++;
 }
@@ -187,7 +187,7 @@ void segment_forget(struct value_log *log, struct segment *segment);
  * cannot be deleted, the segment stays in its slot. */
 void segment_reap(struct value_log *log, struct segment *segment);
 /* segment_drop() marks the record at io->place as dead, which may delete its segment. */
-void segment_drop(struct value_log *log, const struct loom_io *io);
+void segment_drop(struct value_log *log, const struct loom_storage_io *io);
 /* segment_read() reads bytes bytes at the offset at of the segment's values file.
  * Thread: any. */
 int segment_read(const struct value_log *log, const struct segment *segment, char *to, size_t bytes,
@@ -195,7 +195,7 @@ int segment_read(const struct value_log *log, const struct segment *segment, cha
 /* segment_labels() reads the records, live or dead, that begin at from into ret. It returns their
  * number, which is at least 1, or a LOOM_E_* code. The labels are valid until the next call. */
 int segment_labels(struct value_log *log, const struct segment *segment, int labels_fd,
-                   struct cursor from, struct loom_io ret[RECORDS_AT_ONCE]);
+                   struct cursor from, struct loom_storage_io ret[RECORDS_AT_ONCE]);
 static inline uint64_t label_seed(const struct segment *segment, uint32_t record)
 {
     return segment->id << RECORD_BITS | record;
@@ -203,8 +203,8 @@ static inline uint64_t label_seed(const struct segment *segment, uint32_t record
 
 /* ---- read.c: get(), try_get() and parallel_reads() ------------------------------------------- */
 
-void value_log_get(void *self, struct loom_io *const *all, size_t n);
-bool value_log_try_get(void *self, const struct loom_io *io);
+void value_log_get(void *self, struct loom_storage_io *const *all, size_t n);
+bool value_log_try_get(void *self, const struct loom_storage_io *io);
 size_t value_log_parallel_reads(const void *self);
 /* value_log_close_readers() frees the AIO contexts and their buffers. No get() may be running. */
 void value_log_close_readers(struct value_log *log);
@@ -214,8 +214,8 @@ void value_log_close_readers(struct value_log *log);
 /* append_all() appends n values and sets the result of each, and its place on success. It leaves
  * keep_bytes of the capacity free. If a value pointer is NULL, the value is copied from its current
  * place. */
-void append_all(struct value_log *log, struct head *head, struct loom_io *const *all, size_t n,
-                uint64_t keep_bytes);
+void append_all(struct value_log *log, struct head *head, struct loom_storage_io *const *all,
+                size_t n, uint64_t keep_bytes);
 void append_close(struct value_log *log, struct head *head);
 
 /* ---- compact.c ------------------------------------------------------------------------------- */
@@ -229,8 +229,8 @@ bool compact_step(struct value_log *log, uint64_t wanted_bytes, uint64_t below_i
 /* ---- manifest.c: sync() and recover() -------------------------------------------------------- */
 
 int value_log_manifest_write(struct value_log *log);
-int value_log_manifest_read(struct value_log *log, int (*found)(void *to, const struct loom_io *io),
-                            void *to);
+int value_log_manifest_read(struct value_log *log,
+                            int (*found)(void *to, const struct loom_storage_io *io), void *to);
 /* manifest_retire() deletes the manifest. It must be called before any write, so that a start after
  * a crash cannot use stale data. */
 void manifest_retire(struct value_log *log);

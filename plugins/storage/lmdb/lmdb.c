@@ -65,7 +65,7 @@ struct work {
     unsigned flags;
     MDB_txn *txn;
     MDB_cursor *cursor;
-    struct loom_io *const *all;
+    struct loom_storage_io *const *all;
     size_t n;
     uint64_t chunk;
     struct keys rest; /* Undeleted part of the last of the n remaining drops. */
@@ -132,7 +132,7 @@ static int run_work(void *arg)
     if (rc != 0) return rc;
     lmdb->used_bytes =
         (tree.ms_branch_pages + tree.ms_leaf_pages + tree.ms_overflow_pages) * tree.ms_psize;
-    loom_set(lmdb->used_gauge, lmdb->used_bytes);
+    loom_gauge_set(lmdb->used_gauge, lmdb->used_bytes);
     return 0;
 }
 
@@ -246,12 +246,12 @@ static bool grow_drops(struct lmdb *lmdb)
     return true;
 }
 
-static void drop(void *self, struct loom_io *const *all, size_t n)
+static void drop(void *self, struct loom_storage_io *const *all, size_t n)
 {
     struct lmdb *lmdb = self;
 
     for (size_t i = 0; i < n; i++) {
-        uint64_t first = all[i]->place << LMDB_CHUNK_BITS;
+        uint64_t first = all[i]->location << LMDB_CHUNK_BITS;
 
         if (lmdb->n_drops == lmdb->drops_capacity && flush_drops(lmdb) != 0 && !grow_drops(lmdb)) {
             lmdb->is_unsafe = true;
@@ -285,7 +285,7 @@ static int claim_disk(struct lmdb *lmdb, uint64_t bytes)
     if (bytes <= lmdb->disk_bytes) return 0;
     bytes = MIN(bytes + lmdb->reserve_bytes / 4, lmdb->map_bytes);
     if (fallocate(lmdb->data_fd, 0, 0, (off_t)bytes) != 0 && errno != EOPNOTSUPP) return errno;
-    loom_set(lmdb->disk_gauge, lmdb->disk_bytes = bytes);
+    loom_gauge_set(lmdb->disk_gauge, lmdb->disk_bytes = bytes);
     return 0;
 }
 
@@ -294,7 +294,7 @@ static int claim_disk(struct lmdb *lmdb, uint64_t bytes)
 static int put_some(struct work *work)
 {
     for (unsigned n_chunks = 0; work->n > 0; work->all++, work->n--, work->chunk = 0) {
-        const struct loom_io *io = *work->all;
+        const struct loom_storage_io *io = *work->all;
 
         while (io->result == 0 && work->chunk < record_chunk_count(io)) {
             if (n_chunks++ == CHUNKS_MAX) return 0;
@@ -308,24 +308,24 @@ static int put_some(struct work *work)
 
 /* admit() assigns addresses to the values that fit, and sets an error for the others. It returns
  * the file size that the accepted values need, or 0 if none was accepted. */
-static uint64_t admit(struct lmdb *lmdb, struct loom_io *const *all, size_t n)
+static uint64_t admit(struct lmdb *lmdb, struct loom_storage_io *const *all, size_t n)
 {
     uint64_t before = lmdb->used_bytes + lmdb->reserve_bytes, needed = before;
 
     for (size_t i = 0; i < n; i++) {
-        uint64_t bytes = record_weight(all[i]->label_bytes, all[i]->value_bytes, 2);
+        uint64_t bytes = record_weight(all[i]->meta_bytes, all[i]->value_bytes, 2);
 
         if (needed + bytes > lmdb->map_bytes) {
             all[i]->result = lmdb->is_broken ? LOOM_E_IO : LOOM_E_NOSPACE;
             continue;
         }
         needed += bytes;
-        all[i]->place = ++lmdb->last_place;
+        all[i]->location = ++lmdb->last_place;
     }
     return needed > before ? needed : 0;
 }
 
-static void put(void *self, struct loom_io *const *all, size_t n)
+static void put(void *self, struct loom_storage_io *const *all, size_t n)
 {
     struct lmdb *lmdb = self;
     uint64_t chunk = 0;
@@ -351,7 +351,7 @@ static int get_one(struct work *work) { return record_get(work->cursor, *work->a
 
 /* get() uses a separate transaction for each value, because LMDB cannot reuse freed pages while a
  * read transaction is open. */
-static void get(void *self, struct loom_io *const *all, size_t n)
+static void get(void *self, struct loom_storage_io *const *all, size_t n)
 {
     struct lmdb *lmdb = self;
 
@@ -390,15 +390,15 @@ static int find_next(struct work *work)
 
 /* recover() calls found() outside guard_run(), so that the guard does not catch faults in the
  * core. */
-static int recover(void *self, int (*found)(void *to, const struct loom_io *io), void *to)
+static int recover(void *self, int (*found)(void *to, const struct loom_storage_io *io), void *to)
 {
     struct lmdb *lmdb = self;
-    struct loom_io io = {0}, *one = &io;
+    struct loom_storage_io io = {0}, *one = &io;
     const struct work next = {.lmdb = lmdb,
                               .run = find_next,
                               .flags = MDB_RDONLY,
                               .all = &one,
-                              .label = lmdb->host->alloc(lmdb->host, LOOM_LABEL_MAX)};
+                              .label = lmdb->host->alloc(lmdb->host, LOOM_STORAGE_META_MAX)};
     int rc = 0, code = next.label != NULL ? 0 : LOOM_E_NOMEM;
 
     while (code == 0 && rc == 0) {
@@ -406,8 +406,8 @@ static int recover(void *self, int (*found)(void *to, const struct loom_io *io),
 
         if ((rc = transact(&work)) == 0) code = found(to, &io);
     }
-    if (next.label != NULL) lmdb->host->free(lmdb->host, next.label, LOOM_LABEL_MAX);
-    lmdb->last_place = io.place;
+    if (next.label != NULL) lmdb->host->free(lmdb->host, next.label, LOOM_STORAGE_META_MAX);
+    lmdb->last_place = io.location;
     /* An empty write transaction updates used_bytes. */
     if (rc == MDB_NOTFOUND) rc = write_work(&(struct work){.lmdb = lmdb, .run = do_nothing});
     return rc != 0 ? failed(lmdb, "recover", rc) : code;
@@ -435,7 +435,7 @@ static bool reopen(struct lmdb *lmdb)
         fstatat(lmdb->dir_fd, DATA, &status, 0) != 0 || status.st_size == 0)
         return false;
     lmdb->is_clean = true;
-    loom_set(lmdb->disk_gauge, lmdb->disk_bytes = (uint64_t)status.st_size);
+    loom_gauge_set(lmdb->disk_gauge, lmdb->disk_bytes = (uint64_t)status.st_size);
     int rc = lmdb->disk_bytes > lmdb->map_bytes ? EFBIG : guard_run(open_database, lmdb);
 
     if (rc == 0) return true;
@@ -484,8 +484,8 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
     lmdb->is_broken = rc == GUARD_FAULT;
     lmdb->is_clean = true; /* This keeps fini() from deleting the existing files. */
     fini(lmdb);
-    return host->fail(host, storage_errno_to_code(rc), "dir", "cannot make " DATA " in it: %s",
-                      mdb_strerror(rc == GUARD_FAULT ? EIO : rc));
+    return host->set_error(host, storage_errno_to_code(rc), "dir", "cannot make " DATA " in it: %s",
+                           mdb_strerror(rc == GUARD_FAULT ? EIO : rc));
 }
 
 static int check(const void *self, const struct loom_host *host)
@@ -498,16 +498,16 @@ static const struct loom_option options[] = {STORAGE_DIR_OPTION(struct lmdb, dir
 static const struct loom_storage_ops ops = {.struct_size = sizeof ops,
                                             .instance_size = sizeof(struct lmdb),
                                             .options = options,
-                                            .check = check,
+                                            .validate_options = check,
                                             .init = init,
                                             .fini = fini,
                                             .put = put,
                                             .get = get,
-                                            .drop = drop,
-                                            .charge = charge,
+                                            .remove = drop,
+                                            .stored_size = charge,
                                             .tick = tick,
                                             .sync = sync_all,
                                             .recover = recover};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
-            LOOM_OFFER_STORAGE("lmdb", "stores values in an LMDB database", &ops))
+            LOOM_PROVIDES_STORAGE("lmdb", "stores values in an LMDB database", &ops))

@@ -29,9 +29,9 @@ static uint64_t whole_bytes(uint32_t label_bytes, uint32_t value_bytes)
     return sizeof(struct head) + label_bytes + value_bytes;
 }
 
-uint64_t record_chunk_count(const struct loom_io *io)
+uint64_t record_chunk_count(const struct loom_storage_io *io)
 {
-    return howmany(whole_bytes(io->label_bytes, io->value_bytes), chunk_bytes());
+    return howmany(whole_bytes(io->meta_bytes, io->value_bytes), chunk_bytes());
 }
 
 uint64_t record_weight(uint32_t label_bytes, uint32_t value_bytes, uint32_t leaf_factor)
@@ -44,18 +44,18 @@ uint64_t record_weight(uint32_t label_bytes, uint32_t value_bytes, uint32_t leaf
            (rest > 0 ? MIN(leaf_factor * (NODE_BYTES + rest), paged) : 0);
 }
 
-static uint32_t check_of(const struct loom_io *io)
+static uint32_t check_of(const struct loom_storage_io *io)
 {
-    return (uint32_t)XXH64(io->label, io->label_bytes, io->place << 30 ^ io->value_bytes);
+    return (uint32_t)XXH64(io->meta, io->meta_bytes, io->location << 30 ^ io->value_bytes);
 }
 
-int record_put(MDB_cursor *cursor, const struct loom_io *io, uint64_t chunk)
+int record_put(MDB_cursor *cursor, const struct loom_storage_io *io, uint64_t chunk)
 {
-    const struct head head = {check_of(io), io->label_bytes, io->value_bytes};
-    const char *const parts[] = {(const char *)&head, io->label, io->value};
-    const size_t lengths[] = {sizeof head, io->label_bytes, io->value_bytes};
-    uint64_t key = io->place << LMDB_CHUNK_BITS | chunk, from = chunk * chunk_bytes();
-    MDB_val data = {MIN(whole_bytes(io->label_bytes, io->value_bytes) - from, chunk_bytes()), NULL};
+    const struct head head = {check_of(io), io->meta_bytes, io->value_bytes};
+    const char *const parts[] = {(const char *)&head, io->meta, io->value};
+    const size_t lengths[] = {sizeof head, io->meta_bytes, io->value_bytes};
+    uint64_t key = io->location << LMDB_CHUNK_BITS | chunk, from = chunk * chunk_bytes();
+    MDB_val data = {MIN(whole_bytes(io->meta_bytes, io->value_bytes) - from, chunk_bytes()), NULL};
     int rc = mdb_cursor_put(cursor, &(MDB_val){sizeof key, &key}, &data, MDB_APPEND | MDB_RESERVE);
 
     for (size_t i = 0, done = 0; rc == 0 && done < data.mv_size; i++) {
@@ -83,14 +83,15 @@ static int copy_out(MDB_cursor *cursor, uint64_t place, uint64_t from, void *to,
     return 0;
 }
 
-int record_get(MDB_cursor *cursor, const struct loom_io *io)
+int record_get(MDB_cursor *cursor, const struct loom_storage_io *io)
 {
-    return copy_out(cursor, io->place, whole_bytes(io->label_bytes, 0), io->value, io->value_bytes);
+    return copy_out(cursor, io->location, whole_bytes(io->meta_bytes, 0), io->value,
+                    io->value_bytes);
 }
 
-int record_next(MDB_cursor *cursor, struct loom_io *io, char label[LOOM_LABEL_MAX])
+int record_next(MDB_cursor *cursor, struct loom_storage_io *io, char label[LOOM_STORAGE_META_MAX])
 {
-    uint64_t key = (io->place + 1) << LMDB_CHUNK_BITS;
+    uint64_t key = (io->location + 1) << LMDB_CHUNK_BITS;
     MDB_val found = {sizeof key, &key}, chunk;
     struct head head;
     int rc = mdb_cursor_get(cursor, &found, &chunk, MDB_SET_RANGE);
@@ -99,14 +100,14 @@ int record_next(MDB_cursor *cursor, struct loom_io *io, char label[LOOM_LABEL_MA
     if (found.mv_size != sizeof key || chunk.mv_size < sizeof head) return MDB_CORRUPTED;
     memmove(&key, found.mv_data, sizeof key);
     memcpy(&head, chunk.mv_data, sizeof head);
-    if (key >> LMDB_CHUNK_BITS <= io->place || key % (1u << LMDB_CHUNK_BITS) != 0 ||
-        head.label_bytes > LOOM_LABEL_MAX)
+    if (key >> LMDB_CHUNK_BITS <= io->location || key % (1u << LMDB_CHUNK_BITS) != 0 ||
+        head.label_bytes > LOOM_STORAGE_META_MAX)
         return MDB_CORRUPTED;
-    *io = (struct loom_io){.struct_size = sizeof *io,
-                           .place = key >> LMDB_CHUNK_BITS,
-                           .label = label,
-                           .label_bytes = head.label_bytes,
-                           .value_bytes = head.value_bytes};
-    if ((rc = copy_out(cursor, io->place, sizeof head, label, head.label_bytes)) != 0) return rc;
+    *io = (struct loom_storage_io){.struct_size = sizeof *io,
+                                   .location = key >> LMDB_CHUNK_BITS,
+                                   .meta = label,
+                                   .meta_bytes = head.label_bytes,
+                                   .value_bytes = head.value_bytes};
+    if ((rc = copy_out(cursor, io->location, sizeof head, label, head.label_bytes)) != 0) return rc;
     return head.check == check_of(io) ? 0 : MDB_CORRUPTED;
 }

@@ -16,16 +16,16 @@
 
 size_t page_bytes(void);
 /* record_chunk_count() returns the number of chunks in the record for io. */
-uint64_t record_chunk_count(const struct loom_io *io);
+uint64_t record_chunk_count(const struct loom_storage_io *io);
 /* record_weight() estimates the file space of a record, assuming that leaf pages use leaf_factor
  * times the size of their contents. */
 uint64_t record_weight(uint32_t label_bytes, uint32_t value_bytes, uint32_t leaf_factor);
 
 /* record_put() writes one chunk of the record for io. */
-int record_put(MDB_cursor *cursor, const struct loom_io *io, uint64_t chunk);
-int record_get(MDB_cursor *cursor, const struct loom_io *io);
+int record_put(MDB_cursor *cursor, const struct loom_storage_io *io, uint64_t chunk);
+int record_get(MDB_cursor *cursor, const struct loom_storage_io *io);
 /* record_next() fills *io with the address, lengths and label of the first record after io->place.
  * It returns MDB_NOTFOUND if no such record exists. */
-int record_next(MDB_cursor *cursor, struct loom_io *io, char label[LOOM_LABEL_MAX]);
+int record_next(MDB_cursor *cursor, struct loom_storage_io *io, char label[LOOM_STORAGE_META_MAX]);
 
 #endif

@@ -15,7 +15,7 @@
  *   crc 89abcdef        the CRC32C of all previous lines, in hex
  *
  * The file is replaced atomically, by writing a temporary file and renaming it.
- * Thread: [owner]. */
+ * Thread: [locked]. */
 #ifndef PLUGINS_INTERNAL_CLUSTER_MEMBERSHIP_CLUSTER_FILE_H
 #define PLUGINS_INTERNAL_CLUSTER_MEMBERSHIP_CLUSTER_FILE_H
 

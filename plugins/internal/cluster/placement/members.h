@@ -18,7 +18,7 @@
  * A command may be proposed twice. If its effect is already in the table, it succeeds and changes
  * nothing.
  *
- * Thread: [owner]. The caller holds the mutex of the membership group.
+ * Thread: [locked]. The caller holds the mutex of the membership group.
  * Cost: Each function scans up to 128 members. members_ring() takes a few milliseconds, and up
  * to 100 ms with 128 nodes in unequal zones, so cache its result until the epoch changes. */
 #ifndef PLUGINS_INTERNAL_CLUSTER_PLACEMENT_MEMBERS_H

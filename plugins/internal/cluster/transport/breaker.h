@@ -14,7 +14,7 @@
  *
  * Times are milliseconds of a monotonic clock. If the clock does go backwards, no time counts as
  * elapsed.
- * Thread: [owner]. */
+ * Thread: [locked]. */
 #ifndef PLUGINS_INTERNAL_CLUSTER_TRANSPORT_BREAKER_H
 #define PLUGINS_INTERNAL_CLUSTER_TRANSPORT_BREAKER_H
 

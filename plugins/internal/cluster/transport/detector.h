@@ -12,7 +12,7 @@
  *
  * Times are milliseconds of a monotonic clock. If the clock does go backwards, no time counts as
  * elapsed.
- * Thread: [owner].
+ * Thread: [locked].
  * Cost: O(1). The sums are integers, so they accumulate no rounding error. */
 #ifndef PLUGINS_INTERNAL_CLUSTER_TRANSPORT_DETECTOR_H
 #define PLUGINS_INTERNAL_CLUSTER_TRANSPORT_DETECTOR_H

@@ -86,7 +86,7 @@ struct link_out *link_out_new(uint64_t high_bytes);
 void link_out_free(struct link_out *out);
 /* link_out_open() marks the queue as connected, and link_out_close() as disconnected. Both discard
  * all queued messages, because a message is valid only for the connection that it was queued for. A
- * disconnected queue drops new messages. [owner] */
+ * disconnected queue drops new messages. [locked] */
 void link_out_open(struct link_out *out);
 void link_out_close(struct link_out *out);
 /* link_put() copies the concatenated `parts` into the queue as one message. It drops the message
@@ -98,7 +98,8 @@ bool link_put(struct link_out *out, uint8_t kind, uint16_t channel, const struct
  * [any-thread] */
 bool link_accepts(const struct link_out *out, uint8_t kind);
 /* link_take() moves whole frames from the queue to `to`, for writing to the socket. `capacity` must
- * be at least LINK_FRAME_MAX. It returns the number of bytes, or 0 if nothing is queued. [owner] */
+ * be at least LINK_FRAME_MAX. It returns the number of bytes, or 0 if nothing is queued.
+ * [locked] */
 size_t link_take(struct link_out *out, char *to, size_t capacity);
 bool link_waiting(const struct link_out *out); /* True if anything is queued. [any-thread] */
 /* link_out_full() returns true above the high watermark. Senders that can wait should then do so.

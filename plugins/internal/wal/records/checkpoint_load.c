@@ -19,7 +19,7 @@
 
 struct loaded {
     struct store_key key;
-    struct loom_value value;
+    struct stored_value value;
     /* If chunk.at is not NULL, the record continues the key's existing object of this type. */
     struct slice chunk;
     const struct loom_type *type;
@@ -65,10 +65,10 @@ static int load_failed(const struct load *l, const struct loaded *one, uint64_t 
 static int load_chunk(struct object *object, struct slice chunk)
 {
     return object->type->decode(object->data, &object->heap,
-                                (struct loom_span){chunk.at, chunk.bytes});
+                                (struct loom_slice){chunk.at, chunk.bytes});
 }
 
-static int load_object(const struct checkpoint_record *record, struct loom_value *ret)
+static int load_object(const struct checkpoint_record *record, struct stored_value *ret)
 {
     struct object *object = object_new(record->type, 0);
     int rc = object != NULL ? load_chunk(object, record->value) : LOOM_E_NOMEM;
@@ -84,7 +84,7 @@ static int load_object(const struct checkpoint_record *record, struct loom_value
     /* If the object has an end time, record->expires_ms is the earlier of the two times. */
     uint64_t expires_ms = record->ends_ms != 0 ? record->key_expires_ms : record->expires_ms;
 
-    *ret = (struct loom_value){
+    *ret = (struct stored_value){
         .blob = &object->blob, .type = LOOM_TYPE_OBJECT, .expires_ms = expires_ms};
     return 0;
 }
@@ -93,10 +93,10 @@ static int load_object(const struct checkpoint_record *record, struct loom_value
  * prefetches the key's index entry. */
 static int load_prepare(struct load *l, const struct checkpoint_record *record, struct loaded *one)
 {
-    one->value = (struct loom_value){.at = record->value.at,
-                                     .bytes = record->value.bytes,
-                                     .type = record->kind,
-                                     .expires_ms = record->expires_ms};
+    one->value = (struct stored_value){.at = record->value.at,
+                                       .bytes = record->value.bytes,
+                                       .type = record->kind,
+                                       .expires_ms = record->expires_ms};
     store_key_make(l->store, record->key, record->db, &one->key);
     prefetch_bucket(&one->key);
     one->type = record->type;

@@ -15,8 +15,8 @@ static uint32_t undescribed_kinds(const struct epochs *epochs)
     uint32_t kinds = 0;
 
     for (size_t i = 0; (type = types_at(i)) != NULL; i++)
-        if (LOOM_HAS(type, patch_epoch) &&
-            type->patch_epoch > epochs->of[command_api_set_of_type(type)])
+        if (LOOM_HAS(type, apply_edit_epoch) &&
+            type->apply_edit_epoch > epochs->of[command_api_set_of_type(type)])
             kinds |= 1u << types_kind(type);
     return kinds;
 }

@@ -145,7 +145,7 @@ static int redo_object(struct redo *redo, const struct effect_record *record)
 
         rc = u.bad ? LOOM_E_CORRUPT
                    : type->decode(object->data, &object->heap,
-                                  (struct loom_span){chunk.at, chunk.bytes});
+                                  (struct loom_slice){chunk.at, chunk.bytes});
     } while (rc == 0 && unpack_left(&u) > 0);
     object->charge = object->heap_bytes;
     if (rc == 0)
@@ -260,9 +260,9 @@ static int redo_patch(struct redo *redo, const struct effect_record *record)
         return LOOM_E_NOMEM;
     if ((redo->object = object) == NULL) return redo_mismatch(redo, record);
     if (record->kind == EFFECT_PATCH_END) return redo_patch_end(redo, record);
-    if (!LOOM_HAS(object->type, patch)) return redo_mismatch(redo, record);
-    int rc = object->type->patch(object->data, &object->heap,
-                                 (struct loom_span){record->body.at, record->body.bytes});
+    if (!LOOM_HAS(object->type, apply_edit)) return redo_mismatch(redo, record);
+    int rc = object->type->apply_edit(object->data, &object->heap,
+                                      (struct loom_slice){record->body.at, record->body.bytes});
 
     return rc == 0 || rc == LOOM_E_NOMEM ? rc : redo_mismatch(redo, record);
 }

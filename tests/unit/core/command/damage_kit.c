@@ -98,10 +98,10 @@ static void run_damage(struct loom_call *call)
     struct element element = {below(2) ? below(6) : UINT64_MAX, {noise, below(3) * 8}, {noise, below(60)}};
     unsigned kind = below(4);
 
-    if (kind == 3 && at.valid && at.element.value.bytes - 1 < sizeof noise) { /* one byte of its value */
-        element.value.bytes = at.element.value.bytes;
-        memcpy(noise, at.element.value.at, element.value.bytes);
-        noise[below(element.value.bytes)] = odd[below(sizeof odd)];
+    if (kind == 3 && at.valid && at.element.value.len - 1 < sizeof noise) { /* one byte of its value */
+        element.value.len = at.element.value.len;
+        memcpy(noise, at.element.value.data, element.value.len);
+        noise[below(element.value.len)] = odd[below(sizeof odd)];
     }
     if (kind == 0) cursor_remove(&at, 1);
     else if (kind == 1) cursor_insert(&at, &element);

@@ -27,13 +27,13 @@ struct pile {
     uint64_t n;
 };
 
-static int pile_add(struct pile *pile, struct loom_heap *heap, struct loom_span letters)
+static int pile_add(struct pile *pile, struct loom_heap *heap, struct loom_slice letters)
 {
-    for (size_t i = 0; i < letters.bytes; i++) {
+    for (size_t i = 0; i < letters.len; i++) {
         struct letter *added = heap->alloc(heap, LETTER_BYTES);
 
         if (added == NULL) return LOOM_E_NOMEM;
-        *added = (struct letter){NULL, letters.at[i]};
+        *added = (struct letter){NULL, letters.data[i]};
         *(pile->n++ == 0 ? &pile->bottom : &pile->top->above) = added;
         pile->top = added;
     }
@@ -49,9 +49,9 @@ static void pile_encode(const void *object, uint64_t *cursor, struct loom_writer
     *cursor = at->above != NULL ? *cursor + 1 : 0;
 }
 
-static int pile_decode(void *object, struct loom_heap *heap, struct loom_span piece)
+static int pile_decode(void *object, struct loom_heap *heap, struct loom_slice piece)
 {
-    return piece.bytes == 1 && piece.at[0] != '!' ? pile_add(object, heap, piece) : LOOM_E_CORRUPT;
+    return piece.len == 1 && piece.data[0] != '!' ? pile_add(object, heap, piece) : LOOM_E_CORRUPT;
 }
 
 static bool pile_release(void *object, struct loom_heap *heap, uint32_t budget)
@@ -63,12 +63,12 @@ static bool pile_release(void *object, struct loom_heap *heap, uint32_t budget)
     return pile->bottom == NULL;
 }
 
-static bool pile_check(struct loom_span packed) { return memchr(packed.at, '!', packed.bytes) == NULL; }
+static bool pile_check(struct loom_slice packed) { return memchr(packed.data, '!', packed.len) == NULL; }
 
 static const struct loom_type pile_type = {.struct_size = sizeof pile_type,
                                            .version = 1,
                                            .name = "pile",
-                                           .check = pile_check,
+                                           .validate = pile_check,
                                            .object_size = sizeof(struct pile),
                                            .encode = pile_encode,
                                            .decode = pile_decode,
@@ -76,48 +76,48 @@ static const struct loom_type pile_type = {.struct_size = sizeof pile_type,
 
 static void run_add(struct loom_call *c)
 {
-    struct loom_span more = c->argv[2];
+    struct loom_slice more = c->argv[2];
     struct loom_object object;
-    struct loom_held held;
+    struct loom_value held;
     char packed[PACKED_MAX];
 
-    if (loom_look(c, 0, &pile_type, &held)) return;
-    if (held.object == NULL && held.packed.bytes + more.bytes <= PACKED_MAX) {
-        if (held.packed.at != NULL) memcpy(packed, held.packed.at, held.packed.bytes);
-        memcpy(packed + held.packed.bytes, more.at, more.bytes);
-        if (loom_write(c, 0, &pile_type, ((struct loom_span){packed, held.packed.bytes + more.bytes}), LOOM_KEEP_TTL))
+    if (loom_value_get(c, 0, &pile_type, &held)) return;
+    if (held.object == NULL && held.packed.len + more.len <= PACKED_MAX) {
+        if (held.packed.data != NULL) memcpy(packed, held.packed.data, held.packed.len);
+        memcpy(packed + held.packed.len, more.data, more.len);
+        if (loom_value_set(c, 0, &pile_type, ((struct loom_slice){packed, held.packed.len + more.len}), LOOM_KEEP_TTL))
             return;
     } else {
-        if (held.object != NULL ? loom_change(c, 0, &object) : loom_create(c, &pile_type, &object)) return;
-        if (pile_add(object.at, object.heap, held.packed) || pile_add(object.at, object.heap, more)) {
+        if (held.object != NULL ? loom_object_modify(c, 0, &object) : loom_object_new(c, &pile_type, &object)) return;
+        if (pile_add(object.data, object.heap, held.packed) || pile_add(object.data, object.heap, more)) {
             loom_reply_nomem(c);
             return;
         }
-        if (held.object == NULL && loom_adopt(c, 0, object, LOOM_KEEP_TTL)) return;
+        if (held.object == NULL && loom_object_store(c, 0, object, LOOM_KEEP_TTL)) return;
     }
     loom_reply_ok(c);
 }
 
 static void run_show(struct loom_call *c)
 {
-    struct loom_held held;
+    struct loom_value held;
 
-    if (loom_look(c, 0, &pile_type, &held)) return;
+    if (loom_value_get(c, 0, &pile_type, &held)) return;
     const struct pile *pile = held.object;
-    char *text = pile != NULL ? loom_scratch(c, pile->n) : NULL;
+    char *text = pile != NULL ? loom_temp_alloc(c, pile->n) : NULL;
     size_t n = 0;
 
     if (pile != NULL && text == NULL) return;
     for (const struct letter *at = pile != NULL ? pile->bottom : NULL; at != NULL; at = at->above)
         text[n++] = at->letter;
-    loom_reply_bulk(c, pile != NULL ? text : held.packed.at, n + held.packed.bytes);
+    loom_reply_bulk(c, pile != NULL ? text : held.packed.data, n + held.packed.len);
 }
 
 static void run_take(struct loom_call *c)
 {
-    const struct loom_wait wait = {.timeout_ms = 250, .line = 7};
+    const struct loom_wait wait = {.timeout_ms = 250, .queue_id = 7};
 
-    if (loom_remove(c, 0)) {
+    if (loom_key_delete(c, 0)) {
         loom_reply_ok(c);
         return;
     }
@@ -130,26 +130,27 @@ static void run_end(struct loom_call *c)
     struct loom_object object;
     int64_t ms;
 
-    cr_assert(bytes_to_i64(slice_of(c->argv[2].at, c->argv[2].bytes), &ms));
-    if (loom_change(c, 0, &object) == 0 && loom_end_at(c, 0, ms != 0 ? c->now_ms + (uint64_t)ms : 0) == 0)
+    cr_assert(bytes_to_i64(slice_of(c->argv[2].data, c->argv[2].len), &ms));
+    if (loom_object_modify(c, 0, &object) == 0 &&
+        loom_object_set_last_expiry(c, 0, ms != 0 ? c->now_ms + (uint64_t)ms : 0) == 0)
         loom_reply_ok(c);
 }
 
 static void run_regret(struct loom_call *c)
 {
     struct loom_object object;
-    size_t place = loom_reply_later(c);
+    size_t place = loom_reply_defer_len(c);
 
     loom_reply_int(c, 1);
-    if (loom_create(c, &pile_type, &object) == 0) pile_add(object.at, object.heap, c->argv[0]);
+    if (loom_object_new(c, &pile_type, &object) == 0) pile_add(object.data, object.heap, c->argv[0]);
     loom_reply_error(c, "ERR on second thought");
-    loom_reply_end(c, place, LOOM_ARRAY, 1);
+    loom_reply_set_len(c, place, LOOM_REPLY_ARRAY, 1);
 }
 
 static const struct loom_command defs[] = {
     {.name = "add", .run = run_add, .arity = 3, .flags = LOOM_CMD_GROWS, .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}},
     {.name = "show", .run = run_show, .arity = 2, .keys = {LOOM_KEY(LOOM_KEY_READ, 1)}},
-    {.name = "take", .run = run_take, .arity = 2, .flags = LOOM_CMD_BLOCKS, .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}},
+    {.name = "take", .run = run_take, .arity = 2, .flags = LOOM_CMD_BLOCKING, .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}},
     {.name = "end", .run = run_end, .arity = 3, .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}},
     {.name = "regret.with.a.long.name", .run = run_regret, .arity = 1},
     {0}};
@@ -374,7 +375,7 @@ Test(command_api, a_notice_goes_to_the_hook_and_not_to_the_client, .init = open_
     FIXTURE_STEPS(&f, {"MULTI", OK}, {"TAKE k", "+QUEUED\r\n"}, {"EXEC", ARRAY("1") NIL});
     cr_assert_null(noticed);
     FIXTURE_STEPS(&f, {"TAKE k", ""});
-    cr_assert(noticed->wait.timeout_ms == 250 && noticed->wait.line == 7 && noticed->wait.argc == 2);
+    cr_assert(noticed->wait.timeout_ms == 250 && noticed->wait.queue_id == 7 && noticed->wait.argc == 2);
     cr_assert(slice_is(noticed->argv[1], "k") && slice_is(noticed->timeout_reply, NIL));
     mem_free(MEM_CONN, noticed);
 }
@@ -422,11 +423,11 @@ static void run_nothing(struct loom_call *call) { loom_reply_int(call, 0); }
 Test(command_api, scripts_are_not_registered_without_a_script_host)
 {
     static const struct loom_command calling[] = {
-        {.name = "calling", .run = run_nothing, .arity = 2, .flags = LOOM_CMD_CALLS}, {0}};
+        {.name = "calling", .run = run_nothing, .arity = 2, .flags = LOOM_CMD_SCRIPT}, {0}};
     static const struct loom_command *const tables[] = {calling, NULL};
     static const struct loom_language language = {.struct_size = sizeof language, .name = "unused"};
     static const struct loom_command_ops with_command = {
-        .struct_size = sizeof with_command, .row_size = sizeof calling[0], .commands = tables};
+        .struct_size = sizeof with_command, .command_size = sizeof calling[0], .commands = tables};
     static const struct loom_command_ops with_language = {.struct_size = sizeof with_language, .language = &language};
 
     script_host = NULL;

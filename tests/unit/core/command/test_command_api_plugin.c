@@ -27,7 +27,7 @@ static int register_def(struct loom_command def, size_t row_size)
     static struct plugin_instance instance = {.plugin = &plugin};
 
     memcpy(defs, &def, row_size);
-    ops.row_size = row_size;
+    ops.command_size = row_size;
     return command_api_register_plugin(&instance, &error);
 }
 
@@ -65,7 +65,7 @@ Test(command_api_plugin, categories_change_the_digest)
 
 Test(command_api_plugin, key_usage_changes_the_digest)
 {
-    cr_expect_neq(digest_of((struct loom_acl){.other_keys = LOOM_USE_WRITE}), DIGEST_OF_ABI_1_2);
+    cr_expect_neq(digest_of((struct loom_acl){.other_keys = LOOM_PERM_WRITE}), DIGEST_OF_ABI_1_2);
 }
 
 Test(command_api_plugin, read_write_options_change_the_digest)
@@ -81,9 +81,9 @@ Test(command_api_plugin, invalid_acl_declarations_are_refused)
     expect_refusal(def, "unknown ACL category");
     def.acl = (struct loom_acl){.categories = LOOM_CATEGORY_FAST | LOOM_CATEGORY_SLOW};
     expect_refusal(def, "LOOM_CATEGORY_SLOW cannot both be set");
-    def.acl = (struct loom_acl){.first_key = LOOM_USE_METADATA + 1};
+    def.acl = (struct loom_acl){.first_key = LOOM_PERM_METADATA + 1};
     expect_refusal(def, "unknown key usage");
-    def.acl.first_key = LOOM_USE_READ;
+    def.acl.first_key = LOOM_PERM_READ;
     def.keys[0].access = 0;
     expect_refusal(def, "but the command has no keys");
 }
@@ -94,7 +94,7 @@ Test(command_api_plugin, reserving_needs_a_plain_command_that_grows)
 
     def.flags = LOOM_CMD_RESERVES;
     expect_refusal(def, "LOOM_CMD_RESERVES requires");
-    def.flags |= LOOM_CMD_GROWS | LOOM_CMD_BLOCKS;
+    def.flags |= LOOM_CMD_GROWS | LOOM_CMD_BLOCKING;
     expect_refusal(def, "LOOM_CMD_RESERVES requires");
 }
 
@@ -102,10 +102,10 @@ Test(command_api_plugin, only_a_later_group_of_keys_may_be_empty)
 {
     struct loom_command def = plain_def();
 
-    def.keys[0] = (struct loom_keys)LOOM_KEYS(LOOM_KEY_READ, 2, -1);
+    def.keys[0] = (struct loom_key_spec)LOOM_KEYS(LOOM_KEY_READ, 2, -1);
     expect_refusal(def, "a key position lies beyond");
     def = plain_def();
-    def.keys[1] = (struct loom_keys)LOOM_KEY(LOOM_KEY_READ, 2);
+    def.keys[1] = (struct loom_key_spec)LOOM_KEY(LOOM_KEY_READ, 2);
     expect_refusal(def, "a key position lies beyond");
     def.keys[1].last = -1;
     cr_expect_eq(register_def(def, sizeof def), 0, "%s", error.text);
@@ -114,7 +114,7 @@ Test(command_api_plugin, only_a_later_group_of_keys_may_be_empty)
 Test(command_api_plugin, only_help_may_lack_a_function)
 {
     static struct loom_command children[2] = {{.name = "mine|other", .arity = 2, .summary = "A test."}};
-    const struct loom_command def = {.name = "mine", .arity = -2, .summary = "A test.", .children = children};
+    const struct loom_command def = {.name = "mine", .arity = -2, .summary = "A test.", .subcommands = children};
 
     expect_refusal(def, "set exactly one of");
     children[0].name = "mine|help";

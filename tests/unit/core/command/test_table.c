@@ -111,10 +111,10 @@ static const char *keys(const char *line)
     return shown;
 }
 
-static const struct loom_keys by_count[LOOM_KEY_GROUPS] = {LOOM_KEYS_COUNTED(LOOM_KEY_READ, 1)};
-static const struct loom_keys by_word[LOOM_KEY_GROUPS] = {
+static const struct loom_key_spec by_count[LOOM_KEY_SPECS_MAX] = {LOOM_KEYS_COUNTED(LOOM_KEY_READ, 1)};
+static const struct loom_key_spec by_word[LOOM_KEY_SPECS_MAX] = {
     LOOM_KEY(LOOM_KEY_READ, 1),
-    {.access = LOOM_KEY_READ, .first = 1, .last = -1, .half = true, .search_from = 2, .after = "streams"}};
+    {.access = LOOM_KEY_READ, .first = 1, .last = -1, .first_half = true, .search_from = 2, .keyword = "streams"}};
 static const struct command counted[] = {
     {.name = "counted",
      .run = run_nothing,

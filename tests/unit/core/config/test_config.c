@@ -106,7 +106,7 @@ Test(config, every_key_has_an_environment_name)
         /* The choice of plugins and their directory is fixed by the command line in these tests. */
         bool is_name = strcmp(name, "LOOMCACHE_NODE_ID") == 0 || strcmp(name, "LOOMCACHE_NODE_ZONE") == 0;
 
-        snprintf(env, sizeof env, "%s=%s", name, is_name ? "n1" : def->option.preset);
+        snprintf(env, sizeof env, "%s=%s", name, is_name ? "n1" : def->option.default_value);
         c = load_good(NULL, environment, NULL);
         cr_expect(key_of(c, def_at(i))->origin >= CONFIG_FROM_ENVIRONMENT, "%s", env);
         cr_expect(c->n_warnings == 0, "%s", env);
@@ -555,7 +555,7 @@ Test(config, describe_names_everything)
         snprintf(want, sizeof want,
                  "{\"type\":\"option\",\"section\":\"%s\",\"key\":\"%s\","
                  "\"default\":\"%s\"",
-                 def->section, def->option.key, def->option.preset);
+                 def->section, def->option.key, def->option.default_value);
         cr_expect(def->is_repeated == (strstr(output, want) == NULL), "%s", want);
     }
     cr_expect(strstr(output, "\"accepts\":\"none or lz4\"") != NULL);

@@ -73,10 +73,11 @@ static void expect_key(const char *section, const struct loom_option *option)
     const struct ini_entry *entry = ini_find(&ini, section, option->key);
 
     cr_expect(entry != NULL, "config/loomcache.ini (scripts/generate) lacks, in [%s]:\n# %s\n%s = %s\n", section,
-              option->help, option->key, option->preset);
+              option->help, option->key, option->default_value);
     if (entry == NULL) return;
-    cr_expect(strcmp(entry->value, option->preset) == 0, "config/loomcache.ini:%u: [%s] %s = %s, but the default is %s",
-              entry->line, section, option->key, entry->value, option->preset);
+    cr_expect(strcmp(entry->value, option->default_value) == 0,
+              "config/loomcache.ini:%u: [%s] %s = %s, but the default is %s", entry->line, section, option->key,
+              entry->value, option->default_value);
     cr_expect(strstr(words, option->help) != NULL, "config/loomcache.ini:%u: above [%s] %s should stand: # %s",
               entry->line, section, option->key, option->help);
 }
@@ -154,7 +155,7 @@ Test(config_file, both_files_load_and_mean_the_defaults)
             const struct config_def *def = def_at(key);
             struct option_value is, preset;
             if (def->if_empty != NULL) continue; /* of the machine */
-            cr_assert(config_def_parse(def, def->option.preset, &preset, NULL) == 0);
+            cr_assert(config_def_parse(def, def->option.default_value, &preset, NULL) == 0);
             if (def->automatic != NULL) preset.as.integer = def->automatic(config);
             option_load(&def->option, key_of(config, def)->values, &is);
             cr_expect(option_equal(&is, &preset), "%s: %s", names[i], def->option.key);
@@ -184,10 +185,10 @@ Test(config_file, defs_are_complete)
         struct error error = {0};
         cr_assert(def->section != NULL && def->option.key != NULL, "row %zu is missing", i);
         cr_expect(def_named(def->section, def->option.key) == def);
-        cr_assert(config_def_parse(def, def->option.preset, &value, &error) == 0, "%s: %s", def->option.key,
+        cr_assert(config_def_parse(def, def->option.default_value, &value, &error) == 0, "%s: %s", def->option.key,
                   error.text);
         if (def->option.choices != NULL) snprintf(at, sizeof at, "%s", def->option.choices[value.as.integer]);
-        else if (def->automatic != NULL) snprintf(at, sizeof at, "%s", def->option.preset);
+        else if (def->automatic != NULL) snprintf(at, sizeof at, "%s", def->option.default_value);
         else option_format(&value, at, sizeof at);
         cr_assert(config_def_parse(def, at, &again, &error) == 0);
         cr_expect(option_equal(&value, &again), "%s: %s", def->option.key, at);

@@ -89,9 +89,9 @@ Test(host, fills_the_instance_and_serves_it)
     cr_expect(heard.bytes - empty >= 65536);
     cr_expect(METRIC_READ(instance->used_bytes) == heard.bytes);
     cr_expect(mem_used(MEM_PLUGIN) - plugin_bytes >= 65536);
-    instance->host.charge(&instance->host, 1 << 20); /* mapped elsewhere */
+    instance->host.account_memory(&instance->host, 1 << 20); /* mapped elsewhere */
     cr_expect(heard.bytes - empty >= 65536 + (1 << 20));
-    instance->host.charge(&instance->host, -(1 << 20));
+    instance->host.account_memory(&instance->host, -(1 << 20));
     cr_expect(instance->host.extension(&instance->host, "loom.x/1") == NULL);
     cr_expect(eq(str, (char *)heard.id, "loom.x/1"));
     ops->fini(instance->self);
@@ -141,7 +141,7 @@ Test(host, counters_are_bounded_named_and_listed)
     cr_expect(host->counter(host, "", "") == NULL);
     for (int i = 1; i < PLUGIN_COUNTERS_MAX; i++) {
         snprintf(name, sizeof name, "c%d", i);
-        loom_count(host->counter(host, name, help), 10);
+        loom_counter_add(host->counter(host, name, help), 10);
     }
     name[0] = help[0] = 'X';
     cr_expect(host->counter(host, "one_more", NULL) == NULL);

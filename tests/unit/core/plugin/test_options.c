@@ -31,7 +31,7 @@ static const struct loom_option any[] = {
     LOOM_OPTION(BOOL, "bool", struct fields, on, "0", 0, 0, ""),
     LOOM_OPTION(FLOAT, "float", struct fields, ratio, "0", 0, 0, ""),
     LOOM_OPTION(STR, "str", struct fields, name, "", 0, 0, ""),
-    {.key = "us", .type = OPTION_US, .offset = offsetof(struct fields, us), .preset = "10ms", .help = ""},
+    {.key = "us", .type = OPTION_US, .offset = offsetof(struct fields, us), .default_value = "10ms", .help = ""},
     LOOM_OPTION_END,
 };
 

@@ -34,7 +34,7 @@ static void tell(const char *what) { strncat(story, what, sizeof story - strlen(
 struct toy {
     const struct loom_host *host;
     const struct loom_loop *loop;
-    const struct loom_metrics_source *source;
+    const struct loom_metrics *source;
     const struct loom_discovery_sink *sink;
     const char *name;
     int n_fired;
@@ -61,11 +61,11 @@ static int page(void *arg, const struct loom_sink *out)
     char text[64];
     size_t n;
 
-    toy->source->sample(toy->source->from, &n);
+    toy->source->collect(toy->source->ctx, &n);
     return out->write(out->to, text, (size_t)sprintf(text, "%s %zu", toy->name, n)) ? 500 : 200;
 }
 
-static int start_exporter(struct toy *toy, const struct loom_host *host, const struct loom_metrics_source *source,
+static int start_exporter(struct toy *toy, const struct loom_host *host, const struct loom_metrics *source,
                           const char *name, const char *path)
 {
     const struct loom_http *http = host->extension(host, LOOM_EXT_HTTP);
@@ -84,16 +84,16 @@ static int start_exporter(struct toy *toy, const struct loom_host *host, const s
     return http->serve(host, "127.0.0.1", world.port, path, "text/plain", page, toy);
 }
 
-static int init_a(void *self, const struct loom_host *host, const struct loom_metrics_source *source)
+static int init_a(void *self, const struct loom_host *host, const struct loom_metrics *source)
 {
     return start_exporter(self, host, source, "a", "/a");
 }
-static int init_b(void *self, const struct loom_host *host, const struct loom_metrics_source *source)
+static int init_b(void *self, const struct loom_host *host, const struct loom_metrics *source)
 {
     int rc = start_exporter(self, host, source, "b", "/b");
 
     if (rc != 0) return rc;
-    return world.refuse ? host->fail(host, world.refuse, NULL, "toy b does not like it here") : 0;
+    return world.refuse ? host->set_error(host, world.refuse, NULL, "toy b does not like it here") : 0;
 }
 static void fini_a(void *self)
 {
@@ -114,7 +114,7 @@ static int init_d(void *self, const struct loom_host *host, const struct loom_di
     toy->loop = host->extension(host, LOOM_EXT_LOOP);
     tell("+d");
     if (toy->loop->timer(host, 0, 1, fire, toy) == 0) return LOOM_E_NOMEM;
-    sink->found(sink->to, world.peers, world.n_peers);
+    sink->set_peers(sink->ctx, world.peers, world.n_peers);
     return 0;
 }
 static void fini_d(void *self)
@@ -353,7 +353,7 @@ static const char *peers_now(void)
 
 static void found(const struct loom_peer *all, size_t n)
 {
-    world.discovery->sink->found(world.discovery->sink->to, all, n);
+    world.discovery->sink->set_peers(world.discovery->sink->ctx, all, n);
 }
 
 Test(control, peers_are_the_last_good_answer)
@@ -367,8 +367,8 @@ Test(control, peers_are_the_last_good_answer)
     world.n_peers = 2;
     must_start();
     cr_assert_str_eq(peers_now(), "a=ha:7000 b=hb:7654 ", "found while it was being started");
-    world.discovery->sink->failed(world.discovery->sink->to, LOOM_E_IO, "no answer");
-    world.discovery->sink->failed(world.discovery->sink->to, LOOM_E_IO, NULL);
+    world.discovery->sink->failed(world.discovery->sink->ctx, LOOM_E_IO, "no answer");
+    world.discovery->sink->failed(world.discovery->sink->ctx, LOOM_E_IO, NULL);
     cr_assert_str_eq(peers_now(), "a=ha:7000 b=hb:7654 ");
     mem_fail_at(1);
     found(bad, 5);

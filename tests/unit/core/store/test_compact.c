@@ -38,7 +38,7 @@ static uint64_t use_key(struct store *store, uint32_t i, bool deletes)
     loom_entry *e = partition_find(key, STORE_READ);
 
     if (e != NULL) {
-        const struct loom_value v = entry_value(e);
+        const struct stored_value v = entry_value(e);
 
         LOOM_ASSERT(memcmp(v.at, pattern + i % 251, v.bytes) == 0);
         state = (v.bytes + 1) << 16 | (uint64_t)e->touch << 8;

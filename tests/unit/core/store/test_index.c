@@ -43,7 +43,7 @@ static void link_free(void *arg, struct bucket *e)
 static uint64_t hash_of(void *arg, const loom_entry *e)
 {
     (void)arg;
-    return e->word.all;
+    return e->policy.raw;
 }
 
 static void charge(void *arg, int64_t bytes)
@@ -81,13 +81,13 @@ static loom_entry *make(uint32_t i, uint64_t hash)
     memset(e, 0, 64);
     e->key_bytes = sizeof i;
     memcpy(e + 1, &i, sizeof i);
-    e->word.all = hash;
+    e->policy.raw = hash;
     return entries[i] = e;
 }
 
 static loom_entry *look(uint32_t i)
 {
-    const struct loom_key key = {.at = &i, .hash = entries[i]->word.all, .bytes = sizeof i};
+    const struct loom_key key = {.at = &i, .hash = entries[i]->policy.raw, .bytes = sizeof i};
 
     return key_index_find(&table, &key);
 }
@@ -125,7 +125,7 @@ Test(index, one_bucket_can_hold_them_all)
     }
     cr_assert(key_index_verify(&table, 500));
     for (uint32_t i = 0; i < 500; i++) cr_assert_eq(look(i), entries[i]);
-    for (uint32_t i = 0; i < 500; i++) key_index_remove(&table, entries[i], entries[i]->word.all);
+    for (uint32_t i = 0; i < 500; i++) key_index_remove(&table, entries[i], entries[i]->policy.raw);
     cr_assert(key_index_verify(&table, 0));
     cr_assert_eq(table.n_overflow, 0, "links of chains were kept");
 }

@@ -15,7 +15,7 @@ struct model {
     uint64_t in_flight[IN_FLIGHT]; /* keys that were claimed, and may have been taken back since */
     size_t n_in_flight;
     uint64_t random;
-    uint64_t n_left[LOOM_CLEARED + 1];
+    uint64_t n_left[LOOM_REMOVAL_CLEARED + 1];
     uint64_t n_hits, n_refused, n_settled[2];
 };
 
@@ -98,8 +98,8 @@ static void step(struct model *m)
     uint64_t what = below(m, 10000);
     if (what < 5000) get(m);
     else if (what < 7800) set(m);
-    else if (what < 8300) policy_kit_remove(m->kit, some_key(m), LOOM_DELETED);
-    else if (what < 8500) policy_kit_remove(m->kit, some_key(m), LOOM_EXPIRED);
+    else if (what < 8300) policy_kit_remove(m->kit, some_key(m), LOOM_REMOVAL_DELETED);
+    else if (what < 8500) policy_kit_remove(m->kit, some_key(m), LOOM_REMOVAL_EXPIRED);
     else if (what < 8900) policy_kit_move(m->kit, some_key(m));
     else if (what < 9450) claim(m);
     else if (what < 9996) settle(m);
@@ -144,11 +144,11 @@ ParameterizedTest(struct policy_name *name, eviction_model, random_operations, .
     run(&m, policy_load(name->text), &setup, STEPS);
     cr_assert(m.n_hits > STEPS / 20); /* and the run was what it was meant to be */
     if (m.evicts) {
-        cr_assert(m.n_left[LOOM_EVICTED] > STEPS / 100);
+        cr_assert(m.n_left[LOOM_REMOVAL_EVICTED] > STEPS / 100);
         cr_assert(m.n_settled[0] > 1000 && m.n_settled[1] > 1000);
     }
-    cr_assert(m.n_left[LOOM_DELETED] > 1000 && m.n_left[LOOM_EXPIRED] > 1000);
-    cr_assert(m.n_left[LOOM_CLEARED] > 0 && m.n_refused > 0);
+    cr_assert(m.n_left[LOOM_REMOVAL_DELETED] > 1000 && m.n_left[LOOM_REMOVAL_EXPIRED] > 1000);
+    cr_assert(m.n_left[LOOM_REMOVAL_CLEARED] > 0 && m.n_refused > 0);
     close_policy(m.kit);
 }
 

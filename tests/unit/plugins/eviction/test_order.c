@@ -143,7 +143,7 @@ static uint64_t n_compared;
 static void left(void *arg, uint64_t key, enum loom_removal why)
 {
     const struct oracle *o = arg;
-    if (why != LOOM_EVICTED) return;
+    if (why != LOOM_REMOVAL_EVICTED) return;
     cr_assert_eq(key, expected, "%s with %d entries evicts %lu, the paper %lu", o->name, capacity, (unsigned long)key,
                  (unsigned long)expected);
     n_compared++;
@@ -190,7 +190,7 @@ static void compare(const struct oracle *o, int entries, uint64_t n_keys, uint64
         if (what < 90) access_key(kit, o, key);
         else if (what < 94) policy_kit_move(kit, key);
         else if (what < 97 && full(kit)) give_back(kit, o);
-        else if (what >= 97 && policy_kit_remove(kit, key, LOOM_DELETED)) o->remove(key);
+        else if (what >= 97 && policy_kit_remove(kit, key, LOOM_REMOVAL_DELETED)) o->remove(key);
     }
     policy_kit_verify(kit);
     close_policy(kit);

@@ -7,7 +7,7 @@ static uint64_t evicted_key;
 static void left(void *arg, uint64_t key, enum loom_removal why)
 {
     (void)arg;
-    if (why == LOOM_EVICTED) evicted_key = key;
+    if (why == LOOM_REMOVAL_EVICTED) evicted_key = key;
 }
 
 static struct policy_kit *small_kit(const char *name, const char *options, uint64_t n)
@@ -49,7 +49,7 @@ Test(eviction_sampled, lru_takes_the_longest_unused)
         hit(kit, round, 1);
         policy_kit_set(kit, round + 8, 8);
         cr_assert_eq(evicted_key, round + 3);
-        policy_kit_remove(kit, round, LOOM_DELETED);
+        policy_kit_remove(kit, round, LOOM_REMOVAL_DELETED);
         policy_kit_set(kit, round + 3, 8);
         policy_kit_verify(kit);
         /* The residents are now round + 1 to round + 8. */

@@ -14,7 +14,7 @@ Test(shrink, tables_are_freed_after_a_mass_deletion)
         for (uint64_t key = 0; key < KEYS; key++)
             if (!policy_kit_get(kit, key)) policy_kit_set(kit, key, 8);
         for (uint64_t key = 0; key < KEYS; key++)
-            if (key % 200 != 0) policy_kit_remove(kit, key, LOOM_DELETED);
+            if (key % 200 != 0) policy_kit_remove(kit, key, LOOM_REMOVAL_DELETED);
         policy_kit_verify(kit);
         cr_expect_lt(policy_kit_held_bytes(kit), 65536, "%s holds %lu bytes", names[i].text,
                      policy_kit_held_bytes(kit));

@@ -24,24 +24,24 @@ static uint64_t pattern[PATTERN_BYTES / 8];
 
 static char *text_of(uint32_t serial) { return (char *)pattern + serial * 61u % MIB; }
 
-static struct value *value_named(const struct loom_io *io)
+static struct value *value_named(const struct loom_storage_io *io)
 {
     uint32_t serial, low = 0;
 
-    MUST(io->label_bytes == sizeof serial);
-    memcpy(&serial, io->label, sizeof serial);
+    MUST(io->meta_bytes == sizeof serial);
+    memcpy(&serial, io->meta, sizeof serial);
     for (uint32_t high = t.n_values; low < high;) {
         uint32_t middle = (low + high) / 2;
 
         if (t.values[middle].serial < serial) low = middle + 1;
         else high = middle;
     }
-    if (low == t.n_values || t.values[low].place != io->place) return NULL;
+    if (low == t.n_values || t.values[low].place != io->location) return NULL;
     MUST(t.values[low].serial == serial && t.values[low].bytes == io->value_bytes);
     return &t.values[low];
 }
 
-static int moved(const struct loom_host *host, const struct loom_io *from, uint64_t to)
+static int moved(const struct loom_host *host, const struct loom_storage_io *from, uint64_t to)
 {
     struct value *value = value_named(from);
 
@@ -51,7 +51,7 @@ static int moved(const struct loom_host *host, const struct loom_io *from, uint6
     return 0;
 }
 
-static int found(void *to, const struct loom_io *io)
+static int found(void *to, const struct loom_storage_io *io)
 {
     MUST(to == &t && value_named(io) != NULL);
     t.n_found++;
@@ -103,23 +103,23 @@ void backend_end(void)
     plugin_instance_destroy(t.instance);
 }
 
-static struct loom_io io_of(const struct value *value)
+static struct loom_storage_io io_of(const struct value *value)
 {
-    return (struct loom_io){.struct_size = sizeof(struct loom_io),
-                            .place = value->place,
-                            .label_bytes = sizeof value->serial,
-                            .value_bytes = value->bytes};
+    return (struct loom_storage_io){.struct_size = sizeof(struct loom_storage_io),
+                                    .location = value->place,
+                                    .meta_bytes = sizeof value->serial,
+                                    .value_bytes = value->bytes};
 }
 
 static void drop_moved(void)
 {
-    struct loom_io ios[BATCH_MAX], *all[BATCH_MAX];
+    struct loom_storage_io ios[BATCH_MAX], *all[BATCH_MAX];
 
     while (t.n_moved > 0) {
         size_t n = 0;
 
         for (; n < BATCH_MAX && t.n_moved > 0; n++) *(all[n] = &ios[n]) = io_of(&t.moved[--t.n_moved]);
-        t.ops->drop(t.instance->self, all, n);
+        t.ops->remove(t.instance->self, all, n);
     }
 }
 
@@ -129,7 +129,7 @@ int backend_save(void)
     return t.ops->sync(t.instance->self);
 }
 
-static uint64_t charge_of(uint32_t bytes) { return t.ops->charge(t.instance->self, sizeof(uint32_t), bytes); }
+static uint64_t charge_of(uint32_t bytes) { return t.ops->stored_size(t.instance->self, sizeof(uint32_t), bytes); }
 
 static void give_up(uint32_t from, uint32_t n)
 {
@@ -151,7 +151,7 @@ void values_forget(void) { t.charged_bytes = t.n_values = t.n_moved = 0; }
 
 int values_put(uint32_t n, uint32_t bytes)
 {
-    struct loom_io ios[BATCH_MAX], *all[BATCH_MAX];
+    struct loom_storage_io ios[BATCH_MAX], *all[BATCH_MAX];
     struct value values[BATCH_MAX];
     int rc = 0;
 
@@ -162,14 +162,14 @@ int values_put(uint32_t n, uint32_t bytes)
     for (uint32_t i = 0; i < n; i++) {
         values[i] = (struct value){0, ++t.last_serial, bytes};
         *(all[i] = &ios[i]) = io_of(&values[i]);
-        ios[i].label = (const char *)&values[i].serial;
+        ios[i].meta = (const char *)&values[i].serial;
         ios[i].value = text_of(values[i].serial);
     }
     t.ops->put(t.instance->self, all, n);
     for (uint32_t i = 0; i < n; i++) {
         if (rc == 0) rc = ios[i].result;
         if (ios[i].result != 0) continue;
-        values[i].place = ios[i].place;
+        values[i].place = ios[i].location;
         t.values[t.n_values++] = values[i];
         t.charged_bytes += charge_of(bytes);
     }
@@ -182,7 +182,7 @@ int values_get(void)
     int rc = 0;
 
     for (uint32_t i = 0; i < t.n_values; i++) {
-        struct loom_io io = io_of(&t.values[i]), *one = &io;
+        struct loom_storage_io io = io_of(&t.values[i]), *one = &io;
 
         io.value = text;
         t.ops->get(t.instance->self, &one, 1);
@@ -194,7 +194,7 @@ int values_get(void)
 
 uint32_t values_get_batch(void)
 {
-    struct loom_io ios[BATCH_MAX], *all[BATCH_MAX];
+    struct loom_storage_io ios[BATCH_MAX], *all[BATCH_MAX];
     uint32_t n = t.n_values, n_failed = 0;
 
     MUST(n <= BATCH_MAX);

@@ -91,7 +91,8 @@ static bool has_nowait(void)
 static bool try_get_value(uint32_t i)
 {
     char value[1001];
-    const struct loom_io io = {sizeof io, .place = t.values[i].place, .value = value, .value_bytes = sizeof value};
+    const struct loom_storage_io io = {sizeof io, .location = t.values[i].place, .value = value,
+                                       .value_bytes = sizeof value};
 
     return t.ops->try_get(t.instance->self, &io);
 }
@@ -112,7 +113,8 @@ Test(file, try_get_makes_no_direct_read)
     t.direct = "true";
     cr_assert(backend_begin(false) == 0 && values_put(1, 4096) == 0);
     static _Alignas(4096) char value[4096];
-    const struct loom_io io = {sizeof io, .place = t.values[0].place, .value = value, .value_bytes = sizeof value};
+    const struct loom_storage_io io = {sizeof io, .location = t.values[0].place, .value = value,
+                                       .value_bytes = sizeof value};
 
     cr_assert_eq(t.ops->try_get(t.instance->self, &io), !has_direct() && has_nowait());
     backend_end();

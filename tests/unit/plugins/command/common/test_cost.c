@@ -33,7 +33,7 @@ static void expect_bytes(unsigned n, double payload_bytes, double most_bytes)
 
 static bool find_field(unsigned i, char name[16], struct cursor *at)
 {
-    struct loom_span span = span_of(name, (size_t)snprintf(name, 16, "f%09u", i));
+    struct loom_slice span = span_of(name, (size_t)snprintf(name, 16, "f%09u", i));
 
     return collection_find(&c, 0, collection_hash(span), span, at);
 }

@@ -32,7 +32,7 @@ struct model {
 
 static uint64_t below(struct model *m, uint64_t n) { return random_below(&m->random, n); }
 
-static struct loom_span random_text(struct model *m)
+static struct loom_slice random_text(struct model *m)
 {
     bool large = m->shape.large_in && below(m, m->shape.large_in) == 0;
 
@@ -118,7 +118,7 @@ static void insert_one(struct model *m, struct collection *c, unsigned s)
 
 static void set_one(struct model *m, struct collection *c, unsigned s)
 {
-    struct loom_span value = random_text(m);
+    struct loom_slice value = random_text(m);
     uint64_t rank = random_rank(m, m->counts[s]);
     struct cursor at;
 

@@ -102,13 +102,13 @@ Test(streams, waiting)
                {"XREADGROUP NOACK GROUP g streams STREAMS x >",
                 "-ERR syntax error, GROUP must be the first option if the group or the consumer is named 'streams'"});
     struct blocking_marker *reader = notice_of("XREAD BLOCK 5 STREAMS x none $ +");
-    cr_assert(reader->wait.timeout_ms == 5 && reader->wait.line == 0 && !reader->wait.on_removal);
+    cr_assert(reader->wait.timeout_ms == 5 && reader->wait.queue_id == 0 && !reader->wait.wake_on_delete);
     cr_assert(memcmp(reader->argv[6].at, "2-0", 3) == 0 && memcmp(reader->argv[7].at, "0-0", 3) == 0);
     mem_free(MEM_CONN, reader);
 
     f.now_ms += 999; /* a change would wake the others that wait, and theirs would wake this one */
     struct blocking_marker *member = notice_of("XREADGROUP GROUP streams streams BLOCK 0 STREAMS x >");
-    cr_assert(member->wait.line != 0 && member->wait.on_removal);
+    cr_assert(member->wait.queue_id != 0 && member->wait.wake_on_delete);
     mem_free(MEM_CONN, member);
     cr_assert_not_null(strstr(type_say(&f, "XINFO CONSUMERS x streams"), "idle :999"));
 }

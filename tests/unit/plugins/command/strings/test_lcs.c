@@ -54,12 +54,12 @@ struct lcs_model {
     unsigned length[LCS_BYTES + 1][LCS_BYTES + 1];
 };
 
-static void lcs_model_fill(struct lcs_model *m, struct loom_span a, struct loom_span b)
+static void lcs_model_fill(struct lcs_model *m, struct loom_slice a, struct loom_slice b)
 {
-    for (size_t i = 0; i <= a.bytes; i++)
-        for (size_t j = 0; j <= b.bytes; j++) {
+    for (size_t i = 0; i <= a.len; i++)
+        for (size_t j = 0; j <= b.len; j++) {
             if (i == 0 || j == 0) m->length[i][j] = 0;
-            else if (a.at[i - 1] == b.at[j - 1]) m->length[i][j] = m->length[i - 1][j - 1] + 1;
+            else if (a.data[i - 1] == b.data[j - 1]) m->length[i][j] = m->length[i - 1][j - 1] + 1;
             else if (m->length[i - 1][j] > m->length[i][j - 1]) m->length[i][j] = m->length[i - 1][j];
             else m->length[i][j] = m->length[i][j - 1];
         }
@@ -73,13 +73,13 @@ static void *take_again(void *memory, size_t bytes)
 
 static void lcs_compare(const struct lcs_model *m, const struct lcs *lcs)
 {
-    struct lcs_walk walk = {lcs->a.bytes, lcs->b.bytes};
+    struct lcs_walk walk = {lcs->a.len, lcs->b.len};
     struct lcs_match match;
     size_t i = walk.a, j = walk.b, sum = 0;
 
     cr_assert_eq(lcs->length, m->length[i][j]);
     while (lcs_next(lcs, &walk, &match)) {
-        while (lcs->a.at[i - 1] != lcs->b.at[j - 1]) {
+        while (lcs->a.data[i - 1] != lcs->b.data[j - 1]) {
             if (m->length[i - 1][j] > m->length[i][j - 1]) i--;
             else j--;
         }
@@ -87,7 +87,7 @@ static void lcs_compare(const struct lcs_model *m, const struct lcs *lcs)
         j -= match.bytes;
         cr_assert_eq(match.a_first, i);
         cr_assert_eq(match.b_first, j);
-        cr_assert_eq(memcmp(lcs->a.at + i, lcs->b.at + j, match.bytes), 0);
+        cr_assert_eq(memcmp(lcs->a.data + i, lcs->b.data + j, match.bytes), 0);
         sum += match.bytes;
     }
     cr_assert_eq(sum, lcs->length);
@@ -102,8 +102,8 @@ Test(lcs, like_the_classic_table)
 
     random_seed(&random, 3);
     for (int round = 0; round < 1000; round++) {
-        struct loom_span x = {a, random_below(&random, LCS_BYTES + 1)};
-        struct loom_span y = {b, random_below(&random, LCS_BYTES + 1)};
+        struct loom_slice x = {a, random_below(&random, LCS_BYTES + 1)};
+        struct loom_slice y = {b, random_below(&random, LCS_BYTES + 1)};
         uint64_t letters = 1 + random_below(&random, 6);
         struct lcs lcs;
 
@@ -115,7 +115,7 @@ Test(lcs, like_the_classic_table)
         cr_assert_eq(lcs_open(&lcs, x, y, true, take_again, &memory), 0);
         lcs_compare(&model, &lcs);
         cr_assert_eq(lcs_open(&lcs, x, y, false, take_again, &memory), 0);
-        cr_assert_eq(lcs.length, model.length[x.bytes][y.bytes]);
+        cr_assert_eq(lcs.length, model.length[x.len][y.len]);
     }
     free(memory);
 }

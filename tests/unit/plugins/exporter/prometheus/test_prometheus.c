@@ -27,10 +27,10 @@ TestSuite(exporter_prometheus, .init = set_up, .fini = tear_down, .timeout = 120
         .struct_size = sizeof(struct loom_metric), .kind = kind_, .name = name_, .help = help_, .labels = labels_,     \
         __VA_ARGS__                                                                                                    \
     }
-#define COUNTER(name_, help_, labels_, value_) METRIC(LOOM_COUNTER, name_, help_, labels_, .value = value_)
-#define GAUGE(name_, help_, labels_, value_) METRIC(LOOM_GAUGE, name_, help_, labels_, .value = value_)
+#define COUNTER(name_, help_, labels_, value_) METRIC(LOOM_METRIC_COUNTER, name_, help_, labels_, .value = value_)
+#define GAUGE(name_, help_, labels_, value_) METRIC(LOOM_METRIC_GAUGE, name_, help_, labels_, .value = value_)
 #define HISTOGRAM(name_, help_, labels_, sum_, count_, bounds_, buckets_)                                              \
-    METRIC(LOOM_HISTOGRAM, name_, help_, labels_, .value = sum_, .count = count_, .bounds = bounds_,                   \
+    METRIC(LOOM_METRIC_HISTOGRAM, name_, help_, labels_, .value = sum_, .count = count_, .bounds = bounds_,            \
            .buckets = buckets_, .n_buckets = sizeof bounds_ / sizeof bounds_[0])
 
 /* The host's metrics from now on: a copy of what is given. */
@@ -154,7 +154,7 @@ Test(exporter_prometheus, a_histogram_is_always_consistent)
 Test(exporter_prometheus, an_old_hosts_metric_without_buckets_is_read_no_further)
 {
     struct loom_metric old = {.struct_size = offsetof(struct loom_metric, bounds),
-                              .kind = LOOM_HISTOGRAM,
+                              .kind = LOOM_METRIC_HISTOGRAM,
                               .name = "a",
                               .help = "A.",
                               .labels = "",
@@ -199,7 +199,7 @@ Test(exporter_prometheus, a_page_longer_than_any_buffer_is_whole)
     for (size_t i = 0; i < 3000; i++) {
         snprintf(labels[i], sizeof labels[i], "n=\"%zu\"", i);
         many[i] = (struct loom_metric){.struct_size = sizeof many[0],
-                                       .kind = LOOM_COUNTER,
+                                       .kind = LOOM_METRIC_COUNTER,
                                        .name = "many_total",
                                        .help = long_help,
                                        .labels = labels[i],

@@ -114,9 +114,9 @@ static const char *after_interval(size_t n)
 
 Test(exporter_statsd, counters_are_what_was_added_and_gauges_what_stands)
 {
-    struct loom_metric *hits = add(LOOM_COUNTER, "loomcache_cache_hits_total", "", 5);
-    struct loom_metric *misses = add(LOOM_COUNTER, "other_total", NULL, 0);
-    struct loom_metric *bytes = add(LOOM_GAUGE, "loomcache_memory_bytes", "", 1.5e9);
+    struct loom_metric *hits = add(LOOM_METRIC_COUNTER, "loomcache_cache_hits_total", "", 5);
+    struct loom_metric *misses = add(LOOM_METRIC_COUNTER, "other_total", NULL, 0);
+    struct loom_metric *bytes = add(LOOM_METRIC_GAUGE, "loomcache_memory_bytes", "", 1.5e9);
 
     cr_assert_eq(start(""), 0, "%s", h.failure);
     cr_assert_str_eq(after_interval(1), "loomcache.cache_hits_total:5|c\nloomcache.memory_bytes:1500000000|g\n");
@@ -127,7 +127,7 @@ Test(exporter_statsd, counters_are_what_was_added_and_gauges_what_stands)
                                         "loomcache.memory_bytes:0|g\n");
     hits->value = 4; /* begun again */
     cr_assert_str_eq(after_interval(1), "loomcache.cache_hits_total:4|c\nloomcache.memory_bytes:0|g\n");
-    add(LOOM_COUNTER, "new_total", "", 3); /* begun since */
+    add(LOOM_METRIC_COUNTER, "new_total", "", 3); /* begun since */
     cr_assert_str_eq(after_interval(1), "loomcache.memory_bytes:0|g\nloomcache.new_total:3|c\n");
     cr_assert_str_eq(after_interval(1), "loomcache.memory_bytes:0|g\n");
     cr_assert_eq(node_counter(&h, "datagrams_sent"), 5);
@@ -136,7 +136,7 @@ Test(exporter_statsd, counters_are_what_was_added_and_gauges_what_stands)
 
 Test(exporter_statsd, a_gauge_below_zero_is_set_and_not_subtracted)
 {
-    add(LOOM_GAUGE, "drift", "", -2.5);
+    add(LOOM_METRIC_GAUGE, "drift", "", -2.5);
     cr_assert_eq(start(""), 0);
     cr_assert_str_eq(after_interval(1), "loomcache.drift:0|g\nloomcache.drift:-2.5|g\n");
     node_host_stop(&h);
@@ -146,12 +146,12 @@ Test(exporter_statsd, a_gauge_below_zero_is_set_and_not_subtracted)
 
 Test(exporter_statsd, what_is_no_number_is_left_out)
 {
-    add(LOOM_GAUGE, "a", "", NAN);
-    add(LOOM_GAUGE, "b", "", INFINITY);
-    add(LOOM_COUNTER, "c", "", NAN);
-    add(LOOM_COUNTER, "d", "", -1);
+    add(LOOM_METRIC_GAUGE, "a", "", NAN);
+    add(LOOM_METRIC_GAUGE, "b", "", INFINITY);
+    add(LOOM_METRIC_COUNTER, "c", "", NAN);
+    add(LOOM_METRIC_COUNTER, "d", "", -1);
     add(77, "e", "", 1);
-    add(LOOM_GAUGE, "f", "", 6);
+    add(LOOM_METRIC_GAUGE, "f", "", 6);
     cr_assert_eq(start(""), 0);
     cr_assert_str_eq(after_interval(1), "loomcache.f:6|g\n");
 }
@@ -173,7 +173,7 @@ static const struct {
 
 Test(exporter_statsd, labels_are_tags_or_parts_of_the_name)
 {
-    struct loom_metric *x = add(LOOM_GAUGE, "loomcache_x", "", 1);
+    struct loom_metric *x = add(LOOM_METRIC_GAUGE, "loomcache_x", "", 1);
 
     for (size_t i = 0; i < sizeof labels / sizeof labels[0]; i++) {
         x->labels = labels[i].labels;
@@ -188,10 +188,10 @@ Test(exporter_statsd, labels_are_tags_or_parts_of_the_name)
 
 Test(exporter_statsd, series_of_one_name_are_told_apart)
 {
-    struct loom_metric *get = add(LOOM_COUNTER, "n_total", "c=\"get\"", 10);
-    struct loom_metric *set = add(LOOM_COUNTER, "n_total", "c=\"set\"", 20);
+    struct loom_metric *get = add(LOOM_METRIC_COUNTER, "n_total", "c=\"get\"", 10);
+    struct loom_metric *set = add(LOOM_METRIC_COUNTER, "n_total", "c=\"set\"", 20);
 
-    add(LOOM_COUNTER, "n_total", "c=\"set\"", 20); /* there already: not counted twice */
+    add(LOOM_METRIC_COUNTER, "n_total", "c=\"set\"", 20); /* there already: not counted twice */
     cr_assert_eq(start("tags = dogstatsd\nprefix = "), 0);
     cr_assert_str_eq(after_interval(1), "n_total:10|c|#c:get\nn_total:20|c|#c:set\n");
     get->value = 11;
@@ -205,7 +205,7 @@ static const double bounds_inf[] = {1, 2, 4, INFINITY};
 Test(exporter_statsd, histograms_are_count_sum_and_quantiles_of_the_interval)
 {
     static uint64_t buckets[] = {10, 20, 40, 40};
-    struct loom_metric *m = add(LOOM_HISTOGRAM, "loomcache_wait_seconds", "c=\"get\"", 80);
+    struct loom_metric *m = add(LOOM_METRIC_HISTOGRAM, "loomcache_wait_seconds", "c=\"get\"", 80);
 
     m->count = 40;
     m->bounds = bounds;
@@ -219,7 +219,7 @@ Test(exporter_statsd, histograms_are_count_sum_and_quantiles_of_the_interval)
     buckets[3] = 44;
     cr_assert_str_eq(after_interval(1), "loomcache.wait_seconds.get.count:4|c\nloomcache.wait_seconds.get.sum:24|c\n"
                                         "loomcache.wait_seconds.get.p50:6|g\nloomcache.wait_seconds.get.p99:7.96|g\n");
-    add(LOOM_GAUGE, "g", "", 1);
+    add(LOOM_METRIC_GAUGE, "g", "", 1);
     cr_assert_str_eq(after_interval(1), "loomcache.g:1|g\n", "no observation, no line");
     m->count = 50; /* beyond the last bound */
     m->value = 1000;
@@ -237,7 +237,7 @@ Test(exporter_statsd, histograms_are_count_sum_and_quantiles_of_the_interval)
 
 Test(exporter_statsd, a_histogram_without_buckets_has_no_quantiles)
 {
-    struct loom_metric *m = add(LOOM_HISTOGRAM, "w", "", 3);
+    struct loom_metric *m = add(LOOM_METRIC_HISTOGRAM, "w", "", 3);
 
     m->count = 2;
     cr_assert_eq(start("tags = dogstatsd"), 0);
@@ -252,7 +252,7 @@ static void many(size_t n)
 
     for (size_t i = 0; i < n; i++) {
         snprintf(names[i], sizeof names[i], "m%04zu", i);
-        add(LOOM_GAUGE, names[i], "", (double)i);
+        add(LOOM_METRIC_GAUGE, names[i], "", (double)i);
     }
 }
 
@@ -286,8 +286,8 @@ Test(exporter_statsd, a_line_longer_than_a_datagram_is_dropped_and_counted)
     memset(long_label, 'v', sizeof long_label - 1);
     memcpy(long_label, "k=\"", 3);
     long_label[200] = '\0';
-    add(LOOM_GAUGE, "a", long_label, 1);
-    add(LOOM_GAUGE, "b", "", 2);
+    add(LOOM_METRIC_GAUGE, "a", long_label, 1);
+    add(LOOM_METRIC_GAUGE, "b", "", 2);
     cr_assert_eq(start("mtu = 128"), 0);
     cr_assert_str_eq(after_interval(1), "loomcache.b:2|g\n");
     cr_assert_eq(node_counter(&h, "lines_dropped"), 1);
@@ -303,8 +303,8 @@ Test(exporter_statsd, the_newline_between_two_lines_counts)
     static char name[64]; /* "loomcache." and ":1|g" around it: 14 bytes */
 
     memset(name, 'n', 50);
-    add(LOOM_GAUGE, name, "", 1);
-    add(LOOM_GAUGE, name, "", 1);
+    add(LOOM_METRIC_GAUGE, name, "", 1);
+    add(LOOM_METRIC_GAUGE, name, "", 1);
     cr_assert_eq(start("mtu = 129"), 0);
     after_interval(1);
     cr_assert_eq(longest, 129);
@@ -319,7 +319,7 @@ Test(exporter_statsd, a_server_that_was_away_misses_only_what_it_missed)
 {
     struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK), .sin_port = htons(port)};
 
-    add(LOOM_GAUGE, "a", "", 1);
+    add(LOOM_METRIC_GAUGE, "a", "", 1);
     cr_assert_eq(start(""), 0);
     after_interval(1);
     for (size_t i = 0; i < NODE_WATCHES_MAX; i++)
@@ -343,7 +343,7 @@ Test(exporter_statsd, a_server_that_was_away_misses_only_what_it_missed)
 
 Test(exporter_statsd, addresses_and_names_are_targets)
 {
-    add(LOOM_GAUGE, "a", "", 1);
+    add(LOOM_METRIC_GAUGE, "a", "", 1);
     cr_assert_eq(start("host = 127.0.0.1"), 0);
     after_interval(1);
     node_host_stop(&h);
@@ -360,7 +360,7 @@ Test(exporter_statsd, addresses_and_names_are_targets)
 
 Test(exporter_statsd, without_an_address_nothing_is_sampled_and_nothing_is_lost)
 {
-    add(LOOM_COUNTER, "a_total", "", 5);
+    add(LOOM_METRIC_COUNTER, "a_total", "", 5);
     cr_assert_eq(start("host = no-such-name.invalid.\ninterval = 10s"), 0);
     for (int i = 0; i < 5; i++) {
         node_host_advance(&h, 10000); /* past the look-up's deadline, too */
@@ -427,7 +427,7 @@ Test(exporter_statsd, the_kth_failure_loses_no_delta)
 
     for (k = 1;; k++) {
         h.n_metrics = 0;
-        struct loom_metric *a = add(LOOM_COUNTER, "a_total", "", 5);
+        struct loom_metric *a = add(LOOM_METRIC_COUNTER, "a_total", "", 5);
         h.n_asked = 0;
         h.fail_at = k;
         int rc = start("prefix = ");

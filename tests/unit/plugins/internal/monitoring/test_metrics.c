@@ -130,13 +130,13 @@ Test(metrics, every_name_is_documented_and_every_def_is_sampled)
     all = metrics_sample(&metrics, &kit.server, &n);
     for (size_t i = 0; i < n; i++) {
         const struct describe_metric *def = def_of(all[i]);
-        const char *kind = all[i]->kind == LOOM_COUNTER ? "counter"
-                           : all[i]->kind == LOOM_GAUGE ? "gauge"
-                                                        : "histogram";
+        const char *kind = all[i]->kind == LOOM_METRIC_COUNTER ? "counter"
+                           : all[i]->kind == LOOM_METRIC_GAUGE ? "gauge"
+                                                               : "histogram";
         cr_assert_eq(all[i]->struct_size, sizeof(struct loom_metric));
         if (def == NULL) {
             cr_assert_eq(strncmp(all[i]->name, plugin, strlen(plugin)), 0, "%s", all[i]->name);
-            cr_assert_eq(all[i]->kind, LOOM_COUNTER);
+            cr_assert_eq(all[i]->kind, LOOM_METRIC_COUNTER);
             cr_assert(labels_fit(all[i]->labels, "kind"), "%s", all[i]->labels);
             continue;
         }

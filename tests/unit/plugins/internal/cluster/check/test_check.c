@@ -37,7 +37,7 @@ static char *value_on(uint32_t i, const char *name)
 
     partition_unlock(key.partition);
     cr_assert_not_null(e, "%s on node %u", name, i);
-    return loom_entry_value(e);
+    return entry_value_part(e);
 }
 
 static bool has_evidence(uint32_t i, const char *words)
