@@ -154,7 +154,8 @@ function(loom_criterion name directory)
 endfunction()
 
 file(GLOB server_kit CONFIGURE_DEPENDS unit/core/server/*_kit.c unit/core/command/*_kit.c
-     unit/core/command/fixture.c unit/plugins/internal/wal/replica_kit.c)
+     unit/core/command/fixture.c unit/plugins/internal/wal/replica_kit.c
+     unit/plugins/internal/wal/records/checkpoint_kit.c)
 add_library(loom_server_kit STATIC ${server_kit})
 target_link_libraries(loom_server_kit PUBLIC loom_kit PkgConfig::CRITERION)
 target_compile_options(loom_server_kit PRIVATE -O0 $<$<C_COMPILER_ID:GNU>:-Wno-format-truncation>)
@@ -173,7 +174,7 @@ endforeach()
 loom_criterion(abi abi)
 
 # The largest entries start first, so that none of them runs alone at the end. Only make test-long runs them under ASan.
-set(large unit_cluster unit_store unit_wal_files unit_wal)
+set(large unit_cluster unit_store unit_tiering unit_wal_files unit_wal)
 set_tests_properties(${large} PROPERTIES COST 1000 LABELS "unit;quick;large")
 
 if(LOOM_SANITIZE MATCHES thread) # The remaining programs have one thread, or are static checks.

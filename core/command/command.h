@@ -66,8 +66,7 @@ enum command_flag {
     /* The command reports on the data of the node that runs it, as DEBUG DIGEST does. */
     COMMAND_INSPECTS = 1 << 16,
     COMMAND_NO_SCRIPT = 1 << 15, /* A script cannot call the command. */
-    /* The command does not read the values of its keys, so they are not prefetched from storage
-     * (fetch.h). */
+    /* The command does not read the values of its keys, so they are not prefetched from storage. */
     COMMAND_BLIND = 1 << 18
 };
 /* loomctl recognizes this error by the words "to be upgraded", so they must not change. */

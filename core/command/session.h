@@ -48,7 +48,7 @@ struct session {
      * this client. */
     uint64_t redirect;
     uint32_t n_subscriptions[SESSION_SUBSCRIPTIONS];
-    /* This is the state of a command that waits for values from tiered storage (fetch.h). It is
+    /* This is the state of a command that waits for values from tiered storage. It is
      * zero at other times. */
     struct {
         uint32_t since_ms; /* The time of the last progress, truncated to 32 bits. */

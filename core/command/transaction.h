@@ -37,8 +37,9 @@ enum watched_kind {
     WATCHED_LOCAL, /* The version is that of this node's struct watch. */
     /* There is no version yet, because the WATCH is still going through the Raft log. */
     WATCHED_PENDING,
-    WATCHED_LOGGED /* The version comes from the Raft log (store/versions.h). */
+    WATCHED_LOGGED /* The version comes from the leader's watch table (store/extension.h). */
 };
+#define VERSIONS_NEVER 0u /* No key ever has this version. */
 
 struct watched {
     struct watch *watch; /* NULL marks a free slot. */

@@ -1,7 +1,7 @@
 /* This file implements WATCH and UNWATCH, and the set of keys that must not change before EXEC. */
 #include "core/base/mem.h"
 #include "core/command/transaction.h"
-#include "core/store/versions.h"
+#include "core/store/extension.h"
 
 #define SLOTS_MIN 8u
 
@@ -164,14 +164,14 @@ void transaction_watch_complete(struct session *session, uint64_t version)
  * It replies with their version, which the client's node uses internally. */
 static void watch_apply(struct call *call)
 {
-    struct versions *versions = call->keys[0].partition->versions;
-    int rc = versions != NULL ? 0 : LOOM_E_UNSUPPORTED;
+    struct watch_table *table = call->keys[0].partition->watch_table;
+    int rc = table != NULL ? 0 : LOOM_E_UNSUPPORTED;
 
     for (uint32_t i = 0; rc == 0 && i < call->n_keys; i++)
-        rc = versions_note(versions, call->argv[i + 1], call->session->db,
-                           partition_find(&call->keys[i], STORE_PEEK) != NULL);
+        rc = table->add(table, call->argv[i + 1], call->session->db,
+                        partition_find(&call->keys[i], STORE_PEEK) != NULL);
     if (rc != 0) call_failed(call, rc);
-    else reply_int(call->reply, (int64_t)versions->clock);
+    else reply_int(call->reply, (int64_t)table->clock);
 }
 
 void transaction_run_watch(struct call *call)

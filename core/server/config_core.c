@@ -16,7 +16,6 @@
 #include "core/server/plugins.h"
 #include "core/server/sizing.h"
 #include "core/store/compact.h"
-#include "core/store/tier.h"
 
 /* --- defaults that depend on the machine ------------------------------------------------------ */
 
@@ -478,7 +477,7 @@ static const struct config_def defs[] = {
     CONFIG_DEF("storage", "max_stored", SIZE, storage.max_stored_bytes, "10GiB", 8 * MIB_BYTES,
         1024 * TIB_BYTES,
         "The maximum disk space that the storage backend may use."),
-    CONFIG_DEF("storage", "readers", U32, storage.readers, "4", 1, TIER_READERS_MAX,
+    CONFIG_DEF("storage", "readers", U32, storage.readers, "4", 1, 64,
         "The number of threads that read from the storage backend. With the backend file, each "
         "thread keeps up to 32 reads in progress, and with lmdb, one."),
     CONFIG_DEF("storage", "timeout", MS, storage.timeout_ms, "5s", 10, MINUTE_MS,

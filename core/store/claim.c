@@ -4,7 +4,6 @@
 
 #include "core/plugin/slow.h"
 #include "core/store/policy.h"
-#include "core/store/tier_private.h"
 
 /* claim() marks e as an eviction victim. A fallback victim, which the policy did not choose, is
  * also removed from the policy, so that the policy cannot choose it later. */
@@ -51,7 +50,7 @@ loom_entry *partition_claim(struct pool_part *part, struct loom_evict_request *r
 void partition_unclaim(struct partition *p, loom_entry *e)
 {
     if (entry_is_cold(e)) {
-        cold_promote(p, e);
+        store_tier(p->store)->promote(p, e);
         return;
     }
     const struct policy *policy = policy_of(p, e);

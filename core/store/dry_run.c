@@ -3,7 +3,7 @@
 
 #include "core/base/mem.h"
 #include "core/store/logged.h"
-#include "core/store/tier_private.h"
+#include "core/store/store_private.h"
 
 /* 1/64 of the limit is kept as a margin, because a policy's ghost list grows while it evicts. */
 #define MARGIN_PARTS 64

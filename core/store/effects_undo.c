@@ -8,7 +8,6 @@
 #include "core/store/element_expiry.h"
 #include "core/store/object.h"
 #include "core/store/store_private.h"
-#include "core/store/tier_private.h"
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
@@ -38,7 +37,8 @@ size_t undo_add_value(struct effects *fx, struct partition *p, const struct loom
 
     if (v.blob != NULL) undo.blob = loom_blob_hold(v.blob);
     else if (v.at != NULL) undo.bytes = v.bytes;
-    else if ((undo.blob = tier_hold(p, e)) == NULL) return fx->n_losses++, UNDO_NOWHERE;
+    else if ((undo.blob = store_tier(p->store)->hold(p, e)) == NULL)
+        return fx->n_losses++, UNDO_NOWHERE;
     size_t position = undo_add(fx, key, undo);
 
     if (position == UNDO_NOWHERE) loom_blob_drop(undo.blob);
@@ -52,7 +52,7 @@ struct slice undo_old_value(const struct effects *fx, size_t position)
     struct undo *undo = position != UNDO_NOWHERE ? undo_at(fx, position) : NULL;
 
     if (undo == NULL || undo->kind != UNDO_VALUE || undo->type == LOOM_TYPE_STRING_LZ4 ||
-        undo->type == LOOM_TYPE_OBJECT || (undo->blob != NULL && tier_is_hold(undo->blob)))
+        undo->type == LOOM_TYPE_OBJECT || blob_is_tier_hold(fx->store, undo->blob))
         return slice_of(NULL, 0);
     return undo->blob != NULL ? slice_of(loom_blob_at(undo->blob), undo->blob->bytes)
                               : slice_of(undo_payload(undo), undo->bytes);
@@ -121,14 +121,16 @@ void undo_discard(struct effects *fx, size_t from)
 
 static int restore_value(const struct store_key *key, loom_entry *e, struct undo *undo)
 {
+    const struct store *store = key->partition->store;
     struct value_view view = {.at = undo_payload(undo), .bytes = undo->bytes, .blob = undo->blob};
     int rc = 0;
 
     if (undo->blob != NULL) view.at = loom_blob_at(undo->blob), view.bytes = undo->blob->bytes;
-    if (undo->blob != NULL && tier_is_hold(undo->blob)) {
+    if (blob_is_tier_hold(store, undo->blob)) {
         view.blob = NULL;
         view.at = view.unpacked = mem_alloc(MEM_BUFFER, view.bytes + 1);
-        rc = view.at != NULL ? tier_read_hold(undo->blob, view.unpacked) : LOOM_E_NOMEM;
+        rc = view.at != NULL ? store_tier(store)->read_hold(undo->blob, view.unpacked)
+                             : LOOM_E_NOMEM;
     }
     if (rc == 0) rc = value_unpack(undo->type, &view);
     const struct store_put put = {.value = {view.at, view.bytes},

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "core/base/mem.h"
-#include "core/store/tier_private.h"
+#include "core/store/store_private.h"
 
 /* entry_blob() returns the blob that holds the value of e, or NULL if there is none. */
 static struct loom_blob *entry_blob(const loom_entry *e)
@@ -54,9 +54,20 @@ loom_entry *entry_create(struct partition *p, const struct loom_key *key,
 
 void entry_release(struct partition *p, loom_entry *e)
 {
-    if (entry_locator(e) != NULL) locator_release(p, e);
+    /* A store that is closing has no tier any more, and leaves its values in the backend. */
+    if (entry_locator(e) != NULL && store_has_tier(p->store)) store_tier(p->store)->release(p, e);
     loom_blob_drop(entry_blob(e));
     arena_free(&p->arena, e, loom_entry_bytes(e));
+}
+
+/* This function is not inlined, so that an ordinary write saves no registers for it. */
+__attribute__((noinline)) void entry_set_marks(struct partition *p, loom_entry *e)
+{
+    for (enum mark_slot slot = 0; slot < MARK_SLOTS; slot++) {
+        if (entry_is_marked(p, e, slot)) continue;
+        entry_mark(p, e, slot);
+        p->store->ext.marks[slot]->before_change(p, e);
+    }
 }
 
 uint64_t entry_charge(const loom_entry *e)

@@ -12,12 +12,14 @@
 #define LOOM_ENTRY_EXPIRES 0x01000000u /* The entry has the optional expiry field. */
 /* The entry was chosen as an eviction victim but has not been removed yet. */
 #define LOOM_ENTRY_CLAIMED 0x04000000u
-#define LOOM_ENTRY_MARK 0x08000000u /* This is the checkpoint mark (checkpoint.h). */
+/* These are the bits of the two mark slots (extension.h). */
+#define ENTRY_MARK(slot) ((slot) == 0 ? 0x08000000u : 0x40000000u)
+#define ENTRY_MARKS (ENTRY_MARK(0) | ENTRY_MARK(1))
 /* The value part is a pointer to a blob or a struct locator. */
 #define LOOM_ENTRY_OUTLINE 0x20000000u
 /* No eviction policy tracks an entry with this flag. Together with LOOM_ENTRY_CLAIMED, the flag
  * marks a fallback victim that the core chose because the policy returned none. On its own, it
- * marks a cold entry (tier.h), and the tier uses the policy word. */
+ * marks a cold entry (extension.h), and the tier uses the policy word. */
 #define ENTRY_UNTRACKED 0x80000000u
 
 /* These are the value types and encodings in the low 4 bits of loom_entry.kind. */
@@ -51,7 +53,7 @@ static inline bool type_number_is_extended(uint8_t number)
 }
 
 /* A locator is the value part of an entry that has its value in the storage backend, or queued to
- * be written there (tier.h). */
+ * be written there (extension.h). */
 struct __attribute__((packed, may_alias)) locator {
     uint64_t place;         /* Location in the backend, or 0 if not written yet. */
     struct loom_blob *blob; /* The value, or NULL if it is not in memory. */

@@ -7,7 +7,7 @@
 #include "core/base/clock.h"
 #include "core/store/effects.h"
 #include "core/store/element_expiry.h"
-#include "core/store/tier_private.h"
+#include "core/store/store_private.h"
 
 /* Maximum victims per lock acquisition. After that, another partition may be the largest. */
 #define REBALANCE_VICTIMS 128
@@ -66,29 +66,17 @@ static bool quota_under_share(const struct store *store, int64_t used, int64_t m
 
 bool pool_uses_tier(const struct pool *pool)
 {
-    return METRIC_READ(pool->store->tier_handles_limit) && pool->index == POOL_SHARED;
+    return METRIC_READ(pool->store->ext.tier_handles_limit) && pool->index == POOL_SHARED;
 }
 
-/* Evicting a cold entry frees little memory. Cold entries are therefore preferred only when the
- * item limit or the tier's surplus is the reason for evicting. */
 loom_entry *quota_next_victim(struct pool_part *part, struct loom_evict_request *request,
                               uint64_t *ret_hash, bool *ret_is_fallback)
 {
     struct partition *p = part->partition;
-    const struct store *store = p->store;
 
     if (__builtin_expect(p->tier.cold.n == 0, 1) || part != &p->shared)
         return policy_victim(part, request, ret_hash, ret_is_fallback);
-    bool lacks_items = tier_handles_limit(store) && store_max_items(store) != 0;
-    loom_entry *e = lacks_items || tier_has_surplus(store) ? cold_victim(p) : NULL;
-
-    if (e == NULL &&
-        ((e = policy_victim(part, request, ret_hash, ret_is_fallback)) != NULL || request->reject))
-        return e;
-    if (e == NULL && (!tier_is_pressed(store) || (e = cold_victim(p)) == NULL)) return NULL;
-    *ret_hash = entry_hash(p, e);
-    *ret_is_fallback = true;
-    return e;
+    return store_tier(p->store)->next_victim(part, request, ret_hash, ret_is_fallback);
 }
 
 static bool evict_one(struct pool_part *part, struct loom_evict_request *request)
@@ -109,7 +97,7 @@ static bool evict_one(struct pool_part *part, struct loom_evict_request *request
 
         if ((e = quota_next_victim(part, request, &hash, &is_fallback)) == NULL) return false;
         if (entry_locator(e) != NULL && p->tier.cold.n == n_cold && part == &p->shared &&
-            cold_demote_stored(p, e, hash, is_fallback))
+            store_tier(p->store)->demote_stored(p, e, hash, is_fallback))
             return true;
         if (!is_fallback) e->size_flags |= LOOM_ENTRY_CLAIMED;
     }
@@ -386,7 +374,7 @@ static void evict_refused(struct pool *pool, uint64_t now_ms)
 /* This function is not inlined, so that every write does not pay for its stack frame. */
 static __attribute__((noinline)) void quota_rebalance(struct store *store, uint64_t now_ms)
 {
-    if (store->tier != NULL) tier_rebalance(store, now_ms);
+    if (store_has_tier(store)) store_tier(store)->rebalance(store, now_ms);
     POOLS_EACH (i, store_pools(store)) {
         if (!is_over_limit(&store->pools[i], 0)) continue;
         evict_refused(&store->pools[i], now_ms);
@@ -396,7 +384,7 @@ static __attribute__((noinline)) void quota_rebalance(struct store *store, uint6
 
 void store_rebalance(struct store *store, uint64_t now_ms)
 {
-    if (__builtin_expect(((uintptr_t)store->tier | METRIC_READ(store->own_pools)) != 0 ||
+    if (__builtin_expect(((uintptr_t)store_tier(store) | METRIC_READ(store->own_pools)) != 0 ||
                              is_over_limit(&store->pools[POOL_SHARED], 0),
                          0))
         quota_rebalance(store, now_ms);
@@ -406,7 +394,8 @@ void store_rebalance(struct store *store, uint64_t now_ms)
 static bool evict_cold(struct pool_part *part)
 {
     struct partition *p = part->partition;
-    loom_entry *e = part == &p->shared ? cold_victim(p) : NULL;
+    loom_entry *e =
+        part == &p->shared && p->tier.cold.n > 0 ? store_tier(p->store)->cold_victim(p) : NULL;
 
     if (e != NULL) partition_evict(p, e, entry_hash(p, e));
     return e != NULL;

@@ -274,7 +274,7 @@ int object_own(const struct store_key *key, loom_entry **e, struct object **ret)
     *ret = object_of(*e);
     partition_revive(p, *e);
     /* The checkpoint may take a reference, which forces the copy below. */
-    checkpoint_keep(p, *e);
+    entry_before_change(p, *e);
     if (__atomic_load_n(&(*ret)->blob.refs, __ATOMIC_ACQUIRE) == 1) return 0;
     return unshare_object(key, e, ret);
 }

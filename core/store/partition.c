@@ -7,7 +7,7 @@
 #include "core/store/effects_private.h"
 #include "core/store/element_expiry.h"
 #include "core/store/object.h"
-#include "core/store/tier_private.h"
+#include "core/store/store_private.h"
 
 /* This bit of touch_kind enables access tracking. Storing it there saves a branch on each hit. */
 #define TOUCH_TRACKED 0x80u
@@ -22,7 +22,7 @@ static __attribute__((noinline)) void notify_policy(struct partition *p, loom_en
 
     if (p->touch_kind & TOUCH_OBSERVED) observer_notify_hit(p, e);
     if (p->touch_kind & TOUCH_TRACKED) access_record(p, e);
-    if (entry_is_cold(e)) cold_promote(p, e);
+    if (entry_is_cold(e)) store_tier(p->store)->promote(p, e);
     else if (kind == LOOM_TOUCH_TIMESTAMP) e->policy.mark.last_access = p->clock;
     else if (kind == TOUCH_EACH) policy_touch(p, e, hash);
 }
@@ -45,7 +45,7 @@ void partition_quiet(struct partition *p, bool quiet)
     if (p->touch_kind == LOOM_TOUCH_COUNT) p->touch_max = ops->touch.max;
     else p->touch_max = quiet || by_entry ? 0 : LOOM_TOUCH_COUNT_MASK;
     if (p->tracks_access && !quiet) p->touch_kind |= TOUCH_TRACKED;
-    if (p->store->tier != NULL && !quiet) p->touch_kind |= TOUCH_TIERED;
+    if (store_has_tier(p->store) && !quiet) p->touch_kind |= TOUCH_TIERED;
     if (p->notifies_reads && !quiet) p->touch_kind |= TOUCH_OBSERVED;
 }
 
@@ -134,14 +134,14 @@ static void remove_hashed(struct partition *p, loom_entry *e, uint64_t hash, enu
     struct pool_part *part = part_of_entry(p, e);
     int64_t charged = (int64_t)entry_charge(e);
 
-    checkpoint_keep(p, e);
+    entry_before_change(p, e);
     if (e == p->pinned) p->pinned = NULL;
     if (e == p->refused) METRIC_SET(p->refused, NULL);
     LOOM_ASSERT(!p->frozen);
     key_index_remove(&p->keys, e, hash);
     if ((e->size_flags & LOOM_ENTRY_CLAIMED) && why != LOOM_REMOVAL_EVICTED)
         partition_unclaim(p, e);
-    if (__builtin_expect(entry_is_cold(e), 0)) cold_remove(p, e);
+    if (__builtin_expect(entry_is_cold(e), 0)) store_tier(p->store)->remove_cold(p, e);
     else policy_remove(p, e, hash, why);
     /* The caller notifies the observer once, with observer_changed_all(). */
     if (why == LOOM_REMOVAL_CLEARED) watch_notify(p, e, hash, true);
@@ -221,7 +221,7 @@ static int insert(const struct store_key *key, const struct stored_value *v, int
         entry_release(p, e);
         return LOOM_E_NOMEM;
     }
-    e->size_flags |= p->checkpoint_mark | p->digest_mark;
+    e->size_flags |= p->marks;
     p->clock++;
     if (__builtin_expect(p->tracks_access, 0))
         access_set(p, e, (struct access){0, ACCESS_COUNT_NEW});
@@ -242,7 +242,7 @@ static int replace(const struct store_key *key, loom_entry *old, const struct st
     loom_entry *e = entry_create(p, &key->key, v);
 
     if (e == NULL) return LOOM_E_NOMEM;
-    checkpoint_keep(p, old);
+    entry_before_change(p, old);
     bool reinsert = policy_needs_reinsert(p, old, v->expires_ms);
 
     if (reinsert) policy_remove(p, old, key->key.hash, LOOM_REMOVAL_DELETED);
@@ -250,7 +250,7 @@ static int replace(const struct store_key *key, loom_entry *old, const struct st
     e->policy = old->policy;
     e->touch = old->touch;
     if (__builtin_expect(p->tracks_access, 0)) access_set(p, e, access_get(p, old));
-    e->size_flags |= p->checkpoint_mark | p->digest_mark | (old->size_flags & ENTRY_SIDE);
+    e->size_flags |= p->marks | (old->size_flags & ENTRY_SIDE);
     key_index_replace(&p->keys, old, e, key->key.hash);
     if (reinsert) policy_insert(p, e, key->key.hash);
     else policy_move(p, old, e);
@@ -316,7 +316,7 @@ static bool overwrite(struct partition *p, loom_entry *e, const struct stored_va
     uint32_t bytes_now = bytes - loom_entry_value_bytes(e) + (uint32_t)v->bytes;
 
     if (bytes != bytes_now && arena_charge(bytes) != arena_charge(bytes_now)) return false;
-    checkpoint_keep(p, e);
+    entry_before_change(p, e);
     value_account(p, e, -1);
     e->size_flags = (e->size_flags & ~LOOM_ENTRY_VALUE_MASK) | (uint32_t)v->bytes;
     e->kind = (uint8_t)((e->kind & ~LOOM_TYPE_MASK) | v->type);
@@ -397,7 +397,7 @@ static int expire_in_place(const struct store_key *key, loom_entry *e, uint64_t 
     uint32_t bytes_now = bytes + (needs_expiry ? 8 : 0) - (has ? 8 : 0);
 
     if (arena_charge(bytes) != arena_charge(bytes_now)) return LOOM_E_UNSUPPORTED;
-    checkpoint_keep(p, e);
+    entry_before_change(p, e);
     count_items(p, e, -1);
     if (reinsert) policy_remove(p, e, key->key.hash, LOOM_REMOVAL_DELETED);
     if (has != needs_expiry) {
@@ -413,13 +413,39 @@ static int expire_in_place(const struct store_key *key, loom_entry *e, uint64_t 
     return 0;
 }
 
+/* The rebuild is invisible to clients, checkpoints and digests, because the new entry keeps the
+ * marks of the old entry. */
+loom_entry *locator_rebuild(struct partition *p, loom_entry *e, const struct locator *locator,
+                            uint64_t expires_ms)
+{
+    const struct loom_key key = entry_key(p, e);
+    const struct stored_value v = {.at = locator,
+                                   .bytes = sizeof *locator,
+                                   .type = entry_type_number(e),
+                                   .expires_ms = expires_ms};
+    int64_t was = (int64_t)entry_charge(e);
+    loom_entry *to = entry_create(p, &key, &v);
+
+    if (to == NULL) return NULL;
+    to->size_flags |= LOOM_ENTRY_OUTLINE | (e->size_flags & (ENTRY_MARKS | ENTRY_SIDE));
+    to->policy = e->policy;
+    to->touch = e->touch;
+    if (p->tracks_access) access_set(p, to, access_get(p, e));
+    if (e == p->refused) METRIC_SET(p->refused, to);
+    key_index_replace(&p->keys, e, to, key.hash);
+    /* The locator has taken over the old entry's blob, if it had one. */
+    arena_free(&p->arena, e, loom_entry_bytes(e));
+    partition_recharge(part_of_entry(p, to), (int64_t)entry_charge(to) - was);
+    return to;
+}
+
 /* expire_rebuilding() changes the expiry time of an entry that has a locator by reallocating the
  * entry. The value itself does not move. */
 static int expire_rebuilding(const struct store_key *key, loom_entry **e, uint64_t expires_ms)
 {
     struct partition *p = key->partition;
 
-    checkpoint_keep(p, *e);
+    entry_before_change(p, *e);
     count_items(p, *e, -1);
     policy_remove(p, *e, key->key.hash, LOOM_REMOVAL_DELETED);
     loom_entry *to = locator_rebuild(p, *e, entry_locator(*e), expires_ms);
@@ -544,7 +570,6 @@ static void clear_all(struct partition *p)
     if (p->store->observers.cleared != NULL) p->store->observers.cleared(p);
     METRIC_SET(p->refused, NULL);
     partition_free_entries(p);
-    p->digest.lost |= p->digest.walking;
     p->tier.cold = (struct loom_list){0};
     METRIC_SET(p->tier.n_cold, 0);
     METRIC_SET(p->tier.cold_bytes, 0);
@@ -570,8 +595,12 @@ void partition_clear(struct partition *p, int db)
     uint64_t n = db < 0 ? p->stats.n_items : p->db_items[db];
 
     sample_clear(p, db);
-    if (n > 0 && p->checkpointing) checkpoint_fail(p->store, LOOM_E_CANCELLED);
-    if (n == p->stats.n_items && policy_clear(p)) clear_all(p);
+    bool is_bulk = n == p->stats.n_items && policy_clear(p);
+
+    for (enum mark_slot slot = 0; slot < MARK_SLOTS; slot++)
+        if (p->store->ext.marks[slot] != NULL)
+            p->store->ext.marks[slot]->before_clear(p, n, is_bulk);
+    if (is_bulk) clear_all(p);
     else if (n > 0) clear_each(p, db);
 }
 

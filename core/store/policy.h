@@ -54,7 +54,7 @@ uint64_t store_swap_left(const struct store *store);
 int store_change_option(struct store *store, const struct plugin *plugin,
                         const struct loom_option *option, const struct option_value *value);
 
-/* ---- internal to core/store ------------------------------------------------------------------ */
+/* ---- for core/store and the storage tier ----------------------------------------------------- */
 
 /* During a swap, this entry flag distinguishes the entries of the former and the new policy. */
 #define ENTRY_SIDE 0x10000000u

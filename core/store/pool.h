@@ -87,7 +87,7 @@ bool pool_evicts(const struct pool *pool);
 bool pool_is_full(const struct pool *pool);
 /* pool_has_space() returns true if the pool can probably grow by this much without evicting. */
 bool pool_has_space(const struct pool *pool, int64_t bytes);
-/* pool_uses_tier() returns true if tier_handles_limit() applies to this pool. */
+/* pool_uses_tier() returns true if the storage tier currently keeps this pool within its limit. */
 bool pool_uses_tier(const struct pool *pool);
 /* pool_refuse_write() counts a write that was refused for lack of space, and returns
  * LOOM_E_NOSPACE. */

@@ -8,14 +8,13 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/base/mutex.h"
-#include "core/store/checkpoint.h"
 #include "core/store/effects_private.h"
 #include "core/store/object.h"
-#include "core/store/tier_private.h"
-#include "core/store/versions.h"
+#include "core/store/store_private.h"
 
 LOOM_STATIC_ASSERT(sizeof(loom_entry) + 8 + STORE_KEY_MAX + STORE_INLINE_MAX <= ARENA_BLOCK_MAX,
                    "the largest entry must fit in an arena block");
+LOOM_STATIC_ASSERT(offsetof(struct store, ext) == 0, "store_extensions() casts the store");
 
 /* ---- callbacks for the index ----------------------------------------------------------------- */
 
@@ -70,7 +69,6 @@ static void partition_close(struct partition *p)
     if (p->keys.at != NULL) partition_free_entries(p);
     key_index_close(&p->keys);
     LOOM_ASSERT(p->watches.n == 0);
-    digest_close(p);
     arena_close(&p->arena);
     for (uint32_t i = POOL_SHARED + 1; i < STORE_POOLS; i++) mem_free(MEM_OTHER, p->parts[i]);
     pthread_mutex_destroy(&p->lock);
@@ -101,7 +99,6 @@ struct store *store_open(const struct store_settings *settings, const struct sto
     POOLS_EACH (i, POOLS_ALL)
         store->pools[i] = (struct pool){.store = store, .index = i, .bit = 1u << i};
     store->n_partitions = n;
-    store->checkpoint.bound = CHECKPOINT_BOUND_DEFAULT;
     for (uint32_t i = 0; i < n; i++) {
         store->partitions[i].tracks_access = settings->track_access;
         if (partition_open(&store->partitions[i], store, (uint16_t)i, error) == 0) continue;
@@ -126,8 +123,10 @@ no_memory:
 void store_close(struct store *store)
 {
     if (store == NULL) return;
-    checkpoint_end(store);
-    tier_close(store);
+    if (store_has_tier(store)) store_tier(store)->halt(store);
+    for (enum mark_slot slot = 0; slot < MARK_SLOTS; slot++)
+        if (store->ext.marks[slot] != NULL) store->ext.marks[slot]->close(store);
+    if (store_has_tier(store)) store_tier(store)->close(store);
     for (uint32_t i = 0; i < store->n_partitions; i++) partition_close(&store->partitions[i]);
     while (objects_reclaim(UINT32_MAX)) continue;
     metadata_clear(&store->metadata);
@@ -138,6 +137,7 @@ void store_close(struct store *store)
 /* ---- keys and databases ---------------------------------------------------------------------- */
 
 uint32_t store_n_partitions(const struct store *store) { return store->n_partitions; }
+uint32_t store_inline_max(const struct store *store) { return store->inline_max; }
 
 struct partition *store_partition(const struct store *store, uint32_t i)
 {
@@ -192,8 +192,8 @@ static void forget_versions(struct store *store, uint32_t first, uint32_t n, int
                             bool absent_too)
 {
     for (struct partition *p = &store->partitions[first]; n > 0; n--, p++)
-        if (p->versions != NULL && (n == 1 || p[1].versions != p->versions))
-            versions_forget_db(p->versions, db, absent_too);
+        if (p->watch_table != NULL && (n == 1 || p[1].watch_table != p->watch_table))
+            p->watch_table->forget_db(p->watch_table, db, absent_too);
 }
 
 static int undo_swap(void *store, struct slice dbs)
@@ -286,7 +286,7 @@ static void detach_each(void *arg, loom_entry *e)
 
     if (!(move->dbs >> loom_entry_db(e) & 1) || (e->size_flags & LOOM_ENTRY_CLAIMED)) return;
     if (e == move->p->refused) METRIC_SET(move->p->refused, NULL);
-    if (entry_is_cold(e)) cold_remove(move->p, e);
+    if (entry_is_cold(e)) store_tier(move->p->store)->remove_cold(move->p, e);
     else policy_remove(move->p, e, entry_hash(move->p, e), LOOM_REMOVAL_CLEARED);
     e->size_flags |= ENTRY_DETACHED;
     move_charge(move->p, e, -1);
@@ -334,6 +334,18 @@ bool pools_assign(struct store *store)
         has_moved |= move.dbs != 0;
     }
     return has_moved;
+}
+
+void store_set_db_map(struct store *store, const uint8_t physical[STORE_DBS])
+{
+    struct partition_set all = {{0}};
+
+    partition_set_all(&all, store);
+    partition_set_lock(&all, store, clock_unix_ms());
+    for (uint32_t i = 0; i < STORE_DBS; i++) METRIC_SET(store->db_map[i], physical[i]);
+    pools_assign(store);
+    pools_reset(store);
+    partition_set_unlock(&all, store);
 }
 
 void store_set_pools(struct store *store, uint64_t max_memory, const uint64_t max_bytes[STORE_DBS])

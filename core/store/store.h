@@ -90,7 +90,7 @@ struct dry_run; /* Defined in dry_run.h. */
 struct policy;  /* Defined in policy.h. */
 struct pool;    /* Defined in pool.h. */
 struct watch;
-struct versions;
+struct watch_table;
 struct store_log;
 struct metadata;
 
@@ -112,32 +112,7 @@ struct pool_part {
     enum { EVICTS_NOTHING, EVICTS_EXPIRING, EVICTS_ALL } evicts;
 };
 
-struct checkpoint_chunk;
-struct checkpoint_object;
-/* This is a partition's state during a checkpoint (checkpoint.h). */
-struct partition_checkpoint {
-    struct checkpoint_chunk *waiting;  /* Pre-images that have not been collected yet. */
-    uint64_t n_waiting;                /* Number of records in `waiting`. */
-    struct checkpoint_object *objects; /* Referenced objects that are not encoded yet. */
-    /* Objects that the thread running checkpoint_step() has taken from `objects`. */
-    struct checkpoint_object *encoding;
-    uint64_t cursor; /* Position of the index scan. */
-    bool scanned;    /* True if the scan is complete and every entry is marked as written. */
-    bool stale;      /* True if an abandoned checkpoint left the entry marks inconsistent. */
-};
-
-struct digest_value;
-/* This is a partition's state during a digest (digest.h). */
-struct partition_digest {
-    struct digest_value *large; /* Large values that still have to be hashed. */
-    uint32_t n_reading; /* Number of values being read from the storage backend for hashing. */
-    uint64_t cursor, timestamp_ms;
-    /* Map from physical to logical databases when the digest began. */
-    uint8_t logical[STORE_DBS];
-    bool walking, lost;
-};
-
-/* This is a partition's state in the storage tier (tier.h). The counters are relaxed atomics. */
+/* This is a partition's state in the storage tier. The counters are relaxed atomics. */
 struct partition_tier {
     struct loom_list cold;
     int64_t n_cold, cold_bytes;
@@ -222,9 +197,7 @@ struct partition {
     struct loom_space space __attribute__((aligned(64)));
     uint8_t touch_kind, touch_max;
     uint16_t index;
-    /* The mark (LOOM_ENTRY_MARK or 0) of entries that the checkpoint need not write. */
-    uint32_t checkpoint_mark;
-    uint32_t checkpointing; /* True while a checkpoint is in progress. */
+    uint32_t marks; /* The ENTRY_MARKS bits of an entry that has both marks (extension.h). */
     struct store *store;
     bool tracks_access;    /* True if accesses are tracked (access.h). */
     struct store_log *log; /* NULL unless the store is logged (logged.h). */
@@ -236,8 +209,6 @@ struct partition {
     uint32_t events;       /* Atomic mask of the enabled event classes (observer.h). */
     /* If not NULL, writes are only measured while the lock is held (dry_run.h). */
     struct dry_run *dry_run;
-    /* The mark (ENTRY_DIGESTED or 0) of entries that the digest need not add. */
-    uint32_t digest_mark;
     uint64_t sample_below; /* The highest threshold of the samples by hash (sample.h). */
     uint64_t sample_gate;  /* UINT64_MAX while there is a random sample, otherwise sample_below. */
     struct pool_part shared __attribute__((aligned(64)));
@@ -253,10 +224,8 @@ struct partition {
     uint64_t expire_cursor;
     /* Relaxed atomic. True if the last active expiry step left expired keys or elements. */
     bool expire_behind;
-    struct index watches; /* Hash table of struct watch. */
-    /* The WATCH versions of the partition's Raft group (versions.h), or NULL if it is in no
-     * group. */
-    struct versions *versions;
+    struct index watches;            /* Hash table of struct watch. */
+    struct watch_table *watch_table; /* NULL unless a plugin has set it (extension.h). */
     struct partition_waiting waiting;
     /* The replicated metadata (metadata.h) in the first partition of a store or Raft group,
      * otherwise NULL. */
@@ -265,8 +234,6 @@ struct partition {
     struct arena arena;
     /* Prefetching reads the index without the lock. */
     struct key_index keys __attribute__((aligned(64)));
-    struct partition_checkpoint checkpoint;
-    struct partition_digest digest;
     struct partition_tier tier;
     struct element_timers timers;
     struct partition_compaction compaction;
@@ -390,6 +357,10 @@ static inline void partition_set_add(struct partition_set *set, uint32_t i)
 {
     set->bits[i / 64] |= 1ull << (i % 64);
 }
+static inline bool partition_set_has(const struct partition_set *set, uint32_t i)
+{
+    return (set->bits[i / 64] >> (i % 64) & 1) != 0;
+}
 void partition_set_all(struct partition_set *set, const struct store *store);
 void partition_set_lock(const struct partition_set *set, struct store *store, uint64_t now_ms);
 void partition_set_unlock(const struct partition_set *set, struct store *store);
@@ -417,7 +388,7 @@ struct value_view {
 };
 /* value_read() opens a view of the value of e. For an object, the view has the blob and no bytes.
  * Errors: LOOM_E_NOMEM if the buffer cannot be allocated. LOOM_E_IO if the value is offloaded
- * (tier.h) and the backend cannot read it, which is never returned while a Raft log entry is
+ * and the backend cannot read it, which is never returned while a Raft log entry is
  * applied. */
 int value_read(struct partition *p, loom_entry *e, struct value_view *ret);
 void value_release(struct value_view *view);

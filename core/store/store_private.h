@@ -1,10 +1,10 @@
-/* This header declares the internals that the files in core/store share. No other component
- * includes it. */
+/* This header declares the internals that the files in core/store share. No plugin includes it:
+ * extension.h has the part that plugins may use. */
 #ifndef CORE_STORE_STORE_PRIVATE_H
 #define CORE_STORE_STORE_PRIVATE_H
 
-#include "core/store/digest.h"
 #include "core/store/dry_run.h"
+#include "core/store/extension.h"
 #include "core/store/logged.h"
 #include "core/store/metadata.h"
 #include "core/store/observer.h"
@@ -12,19 +12,6 @@
 #include "core/store/pool.h"
 #include "core/store/sample.h"
 #include "core/store/store.h"
-#include "core/store/versions.h"
-
-/* This is the state of the store's only checkpoint (checkpoint.h). Several threads access it, so
- * all members except `logical` are relaxed atomics. */
-struct store_checkpoint {
-    uint32_t in_progress;
-    int failed; /* A LOOM_E_* code if the checkpoint was canceled or failed. */
-    /* Map from physical to logical databases when the checkpoint began. */
-    uint8_t logical[STORE_DBS];
-    uint64_t bound, waiting_bytes, waiting_bytes_max;
-    uint64_t lock_max_ns, lock_max_cpu_ns;
-};
-#define CHECKPOINT_BOUND_DEFAULT (64ull << 20)
 
 /* This is the node-wide state of compaction (compact.h). The members are relaxed atomics, unless
  * they are marked otherwise. */
@@ -43,6 +30,7 @@ struct store_compaction {
 };
 
 struct store {
+    struct store_extensions ext; /* This member must be first. */
     struct partition *partitions;
     uint32_t n_partitions;
     uint32_t slot_shift; /* slot >> slot_shift is the index of the partition. */
@@ -56,8 +44,6 @@ struct store {
     bool logged;
     uint8_t compact;               /* Relaxed atomic with a value of enum store_compact. */
     bool is_compaction_due;        /* Relaxed atomic. True if writers must compact. */
-    bool tier_handles_limit;       /* Relaxed atomic that tier_handles_limit() returns. */
-    struct tier *tier;             /* The storage tier, or NULL if all values stay in memory. */
     uint32_t proxy_grace_ms;       /* Relaxed atomic, set by proxies_set_grace(). */
     bool had_waiters;              /* Relaxed atomic, set by waiters_expect(). */
     int64_t max_memory, max_items; /* The node's limits, or 0 for unlimited. */
@@ -67,26 +53,13 @@ struct store {
     struct pool *pool_of[STORE_DBS];
     uint32_t kept_dbs;    /* Relaxed atomic, set by store_keep_dbs(). */
     struct store_log log; /* A logged store uses this log until others are attached. */
-    struct store_checkpoint checkpoint;
     struct observers observers;
     struct fence fence __attribute__((aligned(64)));
     struct pool pools[STORE_POOLS];
     struct store_compaction compaction __attribute__((aligned(64)));
-    /* Each range is protected by the lock of its partition. */
-    struct digest_range digests[DIGEST_RANGES];
     struct metadata metadata; /* This metadata is used until Raft groups install their own. */
     struct cross_slot_use cross_slot[STORE_DBS];
 };
-
-/* store_key_make_physical() is like store_key_make(), but takes a physical database number, as
- * entries store it. */
-void store_key_make_physical(const struct store *store, struct slice name, uint8_t physical,
-                             struct store_key *ret);
-
-static inline bool partition_set_has(const struct partition_set *set, uint32_t i)
-{
-    return (set->bits[i / 64] >> (i % 64) & 1) != 0;
-}
 
 static inline void observer_entry(const struct partition *p, const loom_entry *e, bool is_removed)
 {
@@ -107,19 +80,13 @@ static inline struct pool_part *pool_part_at(const struct pool *pool, uint32_t p
  * necessary after such a move. The caller of both holds all locks. */
 bool pools_assign(struct store *store);
 void pools_reset(struct store *store);
-/* entry_is_kept() returns true if store_keep_dbs() protects e. pool_part_kept() counts such keys,
- * or only those with a TTL. */
-bool entry_is_kept(const struct store *store, const loom_entry *e);
+/* pool_part_kept() counts the keys that store_keep_dbs() protects, or only those with a TTL. */
 int64_t pool_part_kept(const struct pool_part *part, bool only_expiring);
 /* pools_free_bytes() returns the memory that no partition has taken from any pool. */
 int64_t pools_free_bytes(const struct store *store);
 
 /* ---- limit.c ------------------------------------------------------------------------------ */
 
-enum quota_mode {
-    QUOTA_EVICT, /* Evict from this partition, or borrow if it is well below its fair share. */
-    QUOTA_BORROW /* Never evict or refuse, because the current entry must stay (EXPIRE, RENAME). */
-};
 /* quota_acquire() lets a part grow by the given amounts. It returns LOOM_E_NOSPACE if even eviction
  * cannot make the space. */
 int quota_acquire(struct pool_part *part, int64_t bytes, int64_t items, enum quota_mode mode);
@@ -141,13 +108,8 @@ void quota_account_common(struct partition *p, int64_t bytes);
  * quota_account_timers() charges the element timers to their pools. A sign of -1 undoes it. */
 void quota_account_fixed(struct pool_part *part, int64_t bytes);
 void quota_account_timers(struct partition *p, int sign);
-/* quota_release() returns a part's unused quota to the pool if it is more than a small reserve.
- * quota_release_all() always returns it. */
+/* quota_release() returns a part's unused quota to the pool if it is more than a small reserve. */
 void quota_release(struct pool_part *part);
-void quota_release_all(struct pool_part *part);
-/* quota_range() returns the number of partitions in which the calling thread may evict for the
- * pool's limit, and stores the first in *ret_first. */
-uint32_t quota_range(const struct pool *pool, uint32_t *ret_first);
 
 /* quota_make_space() evicts from all partitions until the pool has `bytes` free.
  * The caller holds no lock. */
@@ -193,13 +155,6 @@ loom_entry *dry_run_found(const struct store_key *key, loom_entry *e);
 void dry_run_put(const struct store_key *key, const loom_entry *old, uint64_t bytes, bool expires);
 /* dry_run_grow() records that the key would grow by this many bytes. */
 void dry_run_grow(const struct store_key *key, const loom_entry *e, uint64_t bytes);
-/* protected_keys_active() returns true while the keys of the last large write are protected from
- * eviction. protected_keys_has() tests whether a hash belongs to one of them. */
-static inline bool protected_keys_active(const struct pool *pool, uint64_t now_ms)
-{
-    return now_ms < METRIC_READ(pool->protected_keys.until_ms);
-}
-bool protected_keys_has(const struct pool *pool, uint64_t hash);
 
 /* ---- partition.c -------------------------------------------------------------------------- */
 
@@ -209,31 +164,17 @@ bool protected_keys_has(const struct pool *pool, uint64_t hash);
  * each() may remove its entry. Each call is a bounded step that resumes the previous scan. */
 uint64_t partition_expired(struct partition *p, uint32_t budget_us, uint64_t n_most,
                            void (*each)(void *arg, loom_entry *e), void *arg);
-/* partition_remove_expired() removes an expired entry. p is a struct partition, so that the
- * function can be a scan callback. */
-void partition_remove_expired(void *p, loom_entry *e);
 
 /* partition_free_entries() frees all entries. It notifies neither the policy nor the observers, and
  * it updates no counters. */
 void partition_free_entries(struct partition *p);
-/* partition_recharge() adds `bytes`, which may be negative, to the size of a part's entries, even
- * if that exceeds the limit. */
-void partition_recharge(struct pool_part *part, int64_t bytes);
 void partition_touch(struct partition *p, loom_entry *e, uint64_t hash);
-/* partition_evict() removes an eviction victim. The policy sees the removal as a deletion, unless
- * its evict() returned the entry and the entry is still claimed. */
-void partition_evict(struct partition *p, loom_entry *e, uint64_t hash);
 /* entry_expire() sets the expiry field of the entry itself. Unlike partition_expire(), it updates
  * neither the object, the checksum nor the watchers. *e may move. */
 int entry_expire(const struct store_key *key, loom_entry **e, uint64_t expires_ms);
 /* partition_record_lock_time() records how long periodic maintenance has held the lock since
  * start_ns. */
 void partition_record_lock_time(struct partition *p, uint64_t start_ns);
-/* partition_install() makes v the value of key. It inserts an entry if old is NULL. Otherwise it
- * replaces old and keeps its eviction state. If v->at is NULL, the caller fills in the value
- * part. */
-int partition_install(const struct store_key *key, loom_entry *old, const struct stored_value *v,
-                      enum quota_mode mode, loom_entry **ret);
 
 /* ---- the operations that effects_keys.c and effects_objects.c wrap --------------------------- */
 
@@ -268,50 +209,22 @@ static inline void partition_revive(struct partition *p, loom_entry *e)
  * value. It returns 0 or LOOM_E_NOMEM. */
 int value_pack(const struct store *store, const struct store_put *put, struct stored_value *ret,
                struct loom_blob **ret_made);
-/* value_unpack() converts *view from the stored form for `type` to the bytes that clients see. On
- * failure it has released the view. */
-int value_unpack(uint8_t type, struct value_view *view);
-/* value_account() updates the compression statistics when e is added (sign +1) or removed (sign
- * -1). */
-void value_account_compressed(struct partition *p, loom_entry *e, int sign);
-static inline void value_account(struct partition *p, loom_entry *e, int sign)
-{
-    if (loom_entry_type(e) == LOOM_TYPE_STRING_LZ4) value_account_compressed(p, e, sign);
-}
 uint64_t value_blob_charge(const struct loom_blob *blob);
 
 /* ---- object.c ----------------------------------------------------------------------------- */
 
-/* object_own() makes the object of *e unshared. It is the part of partition_change() that snapshot
- * loading also needs. */
-int object_own(const struct store_key *key, loom_entry **e, struct object **ret);
 /* object_expire() implements partition_expire() for an object that has ends_ms set. */
 int object_expire(const struct store_key *key, loom_entry **e, uint64_t expires_ms);
 
-/* ---- digest.c ----------------------------------------------------------------------------- */
+/* ---- marks ----------------------------------------------------------------------------------- */
 
-/* This is the digest mark of an entry (see partition.digest_mark). */
-#define ENTRY_DIGESTED 0x40000000u
-
-/* digest_add_entry() adds an entry that is not marked yet to the digest, and returns the work
- * done. */
-int64_t digest_add_entry(struct partition *p, loom_entry *e);
-void digest_close(struct partition *p);
-
-/* ---- checkpoint_preimage.c ------------------------------------------------------------------- */
-
-void checkpoint_preimage(struct partition *p, loom_entry *e);
-/* checkpoint_keep() must be called before e is changed or removed. It adds the entry's current
- * state to any checkpoint or digest that is in progress. */
-static inline void checkpoint_keep(struct partition *p, loom_entry *e)
+void entry_set_marks(struct partition *p, loom_entry *e);
+/* entry_before_change() must be called before e is changed or removed. It shows the entry to the
+ * owner of each mark that it lacks (extension.h). */
+static inline void entry_before_change(struct partition *p, loom_entry *e)
 {
-    if (__builtin_expect(p->checkpointing, 0)) checkpoint_preimage(p, e);
-    if (__builtin_expect((e->size_flags & ENTRY_DIGESTED) != p->digest_mark, 0))
-        digest_add_entry(p, e);
+    if (__builtin_expect((e->size_flags & ENTRY_MARKS) != p->marks, 0)) entry_set_marks(p, e);
 }
-/* checkpoint_fail() marks the checkpoint as canceled or failed. It keeps and returns the first
- * error code. */
-int checkpoint_fail(struct store *store, int code);
 
 /* ---- watch.c ------------------------------------------------------------------------------ */
 
@@ -352,15 +265,14 @@ loom_entry *watch_entry(struct partition *p, const struct watch *watch);
 /* It returns NULL if the key is not watched. */
 struct watch *watch_find(const struct store_key *key);
 
-void watch_bump(struct partition *p, loom_entry *e, uint64_t hash, bool leaving);
 /* watch_notify() notifies the watchers and blocked clients of e that it was written or is being
  * removed. */
 static inline void watch_notify(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)
 {
     if (p->watches.n > 0) watch_bump(p, e, hash, leaving);
-    if (p->versions != NULL && versions_any(p->versions))
-        versions_forget(p->versions, slice_of(loom_entry_key(e), e->key_bytes),
-                        store_db_logical(p->store, loom_entry_db(e)));
+    if (p->watch_table != NULL && p->watch_table->n_keys > 0)
+        p->watch_table->forget(p->watch_table, slice_of(loom_entry_key(e), e->key_bytes),
+                               store_db_logical(p->store, loom_entry_db(e)));
 }
 /* watch_changed() calls watch_notify() and also notifies the observer of changes (observer.h). */
 static inline void watch_changed(struct partition *p, loom_entry *e, uint64_t hash, bool leaving)

@@ -4,7 +4,7 @@
  * An entry has four bits for its type. Two of the values denote strings, and one denotes an object,
  * which stores its own type. The other values are assigned to the packed encodings of the types in
  * order of registration. Later types have an additional byte in the entry (LOOM_TYPE_EXTENDED).
- * Snapshots and digests use type names. Only a warm start depends on the numbers (tier_warm.c). */
+ * Snapshots and digests use type names. Only a warm start depends on the numbers. */
 #ifndef CORE_STORE_TYPES_H
 #define CORE_STORE_TYPES_H
 

@@ -7,7 +7,7 @@
 #include "core/base/mem.h"
 #include "core/store/effects_private.h"
 #include "core/store/object.h"
-#include "core/store/tier_private.h"
+#include "core/store/store_private.h"
 #include "core/store/types.h"
 
 /* Larger values are not compressed, because compression runs under the partition's lock. LZ4 needs
@@ -100,7 +100,7 @@ static __attribute__((cold)) int read_offloaded(struct partition *p, loom_entry 
                                                 struct value_view *view)
 {
     view->at = view->unpacked = mem_alloc(MEM_BUFFER, view->bytes + 1);
-    int rc = view->at != NULL ? tier_read_locked(p, e, view->unpacked) : LOOM_E_NOMEM;
+    int rc = view->at != NULL ? store_tier(p->store)->read(p, e, view->unpacked) : LOOM_E_NOMEM;
 
     if (rc != 0) value_release(view);
     return rc;
@@ -150,7 +150,7 @@ static char *edit_in_place(struct partition *p, loom_entry *e, uint64_t bytes)
     if (loom_entry_type(e) != LOOM_TYPE_STRING || entry_locator(e) != NULL) return NULL;
     if (blob != NULL) {
         if (bytes > blob_capacity(blob) || bytes <= p->store->inline_max) return NULL;
-        checkpoint_keep(p, e); /* The checkpoint may take a reference to the blob. */
+        entry_before_change(p, e); /* The checkpoint may take a reference to the blob. */
         /* A shared blob must not be modified. */
         if (__atomic_load_n(&blob->refs, __ATOMIC_ACQUIRE) != 1) return NULL;
         if (bytes > blob->bytes) memset(loom_blob_at(blob) + blob->bytes, 0, bytes - blob->bytes);
@@ -161,7 +161,7 @@ static char *edit_in_place(struct partition *p, loom_entry *e, uint64_t bytes)
 
     if (bytes > p->store->inline_max) return NULL;
     if (arena_charge(whole) != arena_charge(whole - was + bytes)) return NULL;
-    checkpoint_keep(p, e);
+    entry_before_change(p, e);
     e->size_flags = (e->size_flags & ~LOOM_ENTRY_VALUE_MASK) | (uint32_t)bytes;
     if (bytes > was) memset(entry_value_part(e) + was, 0, bytes - was);
     return entry_value_part(e);

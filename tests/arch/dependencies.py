@@ -185,6 +185,17 @@ def rule_internal_plugins_declare_their_needs():
                 yield f"{plugin} needs {needed}, which has a higher ORDER"
 
 
+def rule_plugins_keep_out_of_the_store():
+    """No plugin includes a private header of the store, not even through another header."""
+    private = re.compile(r"core/store/\w+_private\.h")
+    for path in sources("core", "plugins"):
+        name = path.relative_to(SOURCE).as_posix()
+        if private.match(name) or name.startswith("core/store/") and path.suffix == ".c":
+            continue
+        yield from (f"{name} includes {used}. Use core/store/extension.h instead"
+                    for used in includes(path) if private.match(used))
+
+
 def rule_wal_needs_no_cluster_code():
     """The code of a standalone node neither includes nor calls the code that only a cluster needs."""
     for path in sources("plugins/internal/wal", "tools"):

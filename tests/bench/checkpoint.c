@@ -12,7 +12,7 @@
 
 #include "core/base/clock.h"
 #include "core/plugin/registry.h"
-#include "core/store/checkpoint.h"
+#include "plugins/internal/wal/records/checkpoint.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
 
 static void die(const char *what)
@@ -74,7 +74,7 @@ int main(int argc, char **argv)
     if (key_bytes < 20 || key_bytes > 200) die("KEY_BYTES: 20 to 200");
     printf("insert %.0f ns\n", put_all(store, items, key_bytes, value_bytes));
     printf("overwrite %.0f ns, no checkpoint\n", put_all(store, items, key_bytes, value_bytes));
-    if (checkpoint_begin(store) != 0) die("cut_begin");
+    if (checkpoint_attach(store) != 0 || checkpoint_begin(store) != 0) die("cut_begin");
     printf("overwrite %.0f ns, keeping each\n", put_all(store, items, key_bytes, value_bytes));
     checkpoint_end(store);
     while (!checkpoint_tidy(store, 1000, 1)) continue;

@@ -7,8 +7,8 @@
 #include <unistd.h>
 
 #include "core/plugin/registry.h"
-#include "core/store/checkpoint.h"
 #include "core/store/policy.h"
+#include "plugins/internal/wal/records/checkpoint.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
 
 #define INPUT_MAX (64u << 10)
@@ -49,8 +49,9 @@ static struct store *open_store(void)
 
 static void cut_all(struct store *store, struct checkpoint_records *ret)
 {
-    int rc = checkpoint_begin(store);
+    int rc = checkpoint_attach(store);
 
+    if (rc == 0) rc = checkpoint_begin(store);
     LOOM_ASSERT(rc == 0);
     do rc = checkpoint_step(store, 0, ret, 1000, 1000000, 1);
     while (rc == 1);

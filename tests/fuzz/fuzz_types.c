@@ -13,10 +13,10 @@
 #include "core/command/command_api.h"
 #include "core/command/execute.h"
 #include "core/plugin/registry.h"
-#include "core/store/checkpoint.h"
 #include "plugins/common/rdb.h"
 #include "plugins/internal/keyspace/keyspace.h"
 #include "plugins/internal/scripting/script.h"
+#include "plugins/internal/wal/records/checkpoint.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
 #include "tests/kit/commands_kit.h"
 #include "tests/kit/effects_kit.h"
@@ -132,8 +132,9 @@ static void restore(struct client *c, struct slice body)
 
 static void cut_all(struct store *store, struct checkpoint_records *ret)
 {
-    int rc = checkpoint_begin(store);
+    int rc = checkpoint_attach(store);
 
+    if (rc == 0) rc = checkpoint_begin(store);
     LOOM_ASSERT(rc == 0);
     do rc = checkpoint_step(store, 0, ret, 1000, 1000000, 1);
     while (rc == 1);

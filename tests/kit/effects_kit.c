@@ -3,9 +3,9 @@
 
 #include <string.h>
 
-#include "core/store/digest.h"
 #include "core/store/object.h"
 #include "core/store/store_private.h"
+#include "plugins/internal/cluster/check/digest.h"
 #include "plugins/internal/keyspace/keyspace.h"
 #include "plugins/internal/scripting/script.h"
 #include "plugins/internal/scripting/scripting.h"
@@ -156,6 +156,7 @@ uint64_t effects_node_digest(struct effects_node *node)
         struct partition *p = store_partition(node->store, i);
 
         check_accounts(p);
+        LOOM_ASSERT(digest_attach(p->store) == 0);
         digest_begin(p, 1);
         while (!digest_step(p, &(int64_t){INT32_MAX})) continue;
         LOOM_ASSERT(digest_end(p, ranges));

@@ -66,7 +66,7 @@ static void kit_entry_free(struct policy_kit *kit, loom_entry *e)
 }
 
 /* Every fifth key carries the core's mark; whatever a policy does, it stays. */
-static uint32_t mark_of(uint64_t key) { return key % 5 == 0 ? LOOM_ENTRY_MARK : 0; }
+static uint32_t mark_of(uint64_t key) { return key % 5 == 0 ? ENTRY_MARK(0) : 0; }
 
 /* Every third key carries an expiry, so that the key is not always at the same offset. */
 static size_t entry_size(uint64_t key, uint32_t value_bytes)
@@ -175,7 +175,7 @@ static void depart(struct policy_kit *kit, loom_entry *e, enum loom_removal why)
     uint64_t key = policy_kit_key(e), hash = policy_kit_hash(kit, key);
     kit_table_remove(kit, key);
     kit->ops->removed(kit->self, e, hash, why);
-    if ((e->size_flags & LOOM_ENTRY_MARK) != mark_of(key))
+    if ((e->size_flags & ENTRY_MARK(0)) != mark_of(key))
         policy_kit_record_fault(kit, "the core's mark of key %llu was changed", (unsigned long long)key);
     kit_entry_free(kit, e);
     if (kit->setup.left != NULL) kit->setup.left(kit->setup.arg, key, why);

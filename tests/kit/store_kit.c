@@ -8,6 +8,8 @@
 #include <string.h>
 
 #include "core/plugin/registry.h"
+#include "plugins/internal/cluster/check/digest.h"
+#include "plugins/internal/wal/records/checkpoint.h"
 
 const char *const store_kit_policies[] = {"s3fifo", "sieve",  "lru",  "lru_sampled", "lfu",
                                           "fifo",   "random", "none", NULL};
@@ -42,7 +44,10 @@ static struct store *open_with(const char *policy, bool only_expiring, const str
     if (find_policy(policy, &choice.plugin, why) != 0) goto failed;
     struct store *store = store_open(settings, &choice, why);
 
-    if (store != NULL) return store;
+    if (store == NULL) goto failed;
+    if (checkpoint_attach(store) == 0 && digest_attach(store) == 0) return store;
+    error_set(why, LOOM_E_NOMEM, "cannot attach checkpoints and digests: out of memory");
+    store_close(store);
 failed:
     fprintf(stderr, "store_kit: %s\n", why->text);
     return NULL;

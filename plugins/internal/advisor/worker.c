@@ -6,8 +6,8 @@
 
 #include "core/base/log.h"
 #include "core/server/plugins.h"
+#include "core/store/extension.h"
 #include "core/store/policy.h"
-#include "core/store/tier.h"
 #include "plugins/internal/advisor/options.h"
 
 static const struct plugin *policy_in_use(const struct server *server)

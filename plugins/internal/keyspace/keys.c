@@ -7,7 +7,6 @@
 #include "core/command/session.h"
 #include "core/store/pool.h"
 #include "core/store/types.h"
-#include "core/store/versions.h"
 #include "plugins/internal/keyspace/keyspace.h"
 
 #define COPY_SMALL_BYTES 256

@@ -1,4 +1,4 @@
 # This plugin is ordered before pubsub and tracking, because they must not see a command that is
 # still waiting for its value.
 loom_internal_plugin(ORDER 160 ABOUT "Moves values between memory and a storage backend."
-    SETTINGS storage.backend=memory)
+    HOT SETTINGS storage.backend=memory)

@@ -8,7 +8,7 @@
 #include "core/server/conn_requests.h"
 #include "core/server/run.h"
 #include "core/store/logged.h"
-#include "core/store/tier.h"
+#include "plugins/internal/tiering/tier.h"
 #include "plugins/internal/tiering/tiering.h"
 
 extern const struct module tiering_module;

@@ -1,5 +1,5 @@
 /* This file reports the state of the storage backend in INFO, the metrics and /health. */
-#include "core/store/tier.h"
+#include "plugins/internal/tiering/tier.h"
 #include "plugins/internal/tiering/tiering.h"
 
 static void report_problems(struct statistics_reader *f, const struct tier_status *s)

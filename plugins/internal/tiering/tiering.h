@@ -13,7 +13,7 @@ void waiting_held(const struct call *call);
 /* waiting_before_sleep() starts the reads that these two functions have queued. */
 void waiting_before_sleep(struct loop *loop);
 
-/* tiering_check_types(), in type_check.c, is the types_changed hook of core/store/tier.h. It
+/* tiering_check_types(), in type_check.c, is the types_changed hook of tier.h. It
  * returns LOOM_E_CONFIG if a bundled data type is disabled or replaced. */
 int tiering_check_types(void *server, struct error *error);
 

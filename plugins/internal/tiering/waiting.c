@@ -3,11 +3,11 @@
  * also waits while the tier's writer thread has a backlog. */
 #include <string.h>
 
-#include "core/command/fetch.h"
 #include "core/command/transaction.h"
 #include "core/server/conn_requests.h"
 #include "core/server/conn_suspend.h"
 #include "core/store/pool.h"
+#include "plugins/internal/tiering/fetch.h"
 #include "plugins/internal/tiering/tiering.h"
 
 /* A setback occurs when fetched values are evicted again before the command runs. After this many

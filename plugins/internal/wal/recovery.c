@@ -4,7 +4,7 @@
 
 #include "core/base/log.h"
 #include "core/server/timekeeping.h"
-#include "core/store/tier.h"
+#include "core/store/extension.h"
 #include "plugins/internal/wal/wal_plugin.h"
 
 #define PROGRESS_MS 1000

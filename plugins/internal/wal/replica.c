@@ -19,6 +19,8 @@ static int open_groups(struct replica *r, struct error *error)
 {
     uint32_t n_partitions = store_n_partitions(r->store);
 
+    if (checkpoint_attach(r->store) != 0)
+        return error_set(error, LOOM_E_NOMEM, "cannot prepare for snapshots: out of memory");
     /* Other threads read the array without a lock, so it includes all possible children. */
     r->groups = mem_zalloc(MEM_OTHER, (n_partitions + 1) * sizeof *r->groups);
     if (r->groups == NULL)
@@ -30,6 +32,7 @@ static int open_groups(struct replica *r, struct error *error)
         struct group_range range = {0};
 
         mutex_init_adaptive(&group->lock);
+        versions_init(&group->versions);
         group->replica = r;
         group->index = (uint16_t)i;
         if (i != replica_membership_id(r)) range = group_map_range(&r->map, i, 0);
@@ -42,7 +45,7 @@ static int open_groups(struct replica *r, struct error *error)
         pthread_cond_init(&group->worker.is_free, NULL);
     }
     for (uint32_t i = 0; i < n_partitions; i++)
-        store_partition(r->store, i)->versions = &group_of_partition(r, i)->versions;
+        store_partition(r->store, i)->watch_table = &group_of_partition(r, i)->versions.table;
     for (uint32_t i = 0; i < r->map.n_initial; i++)
         store_partition(r->store, r->groups[i].first_partition)->metadata = &r->groups[i].metadata;
     return 0;
@@ -267,7 +270,7 @@ void replica_close(struct replica *r)
     }
     for (uint32_t i = 0; i < r->n_queues; i++) submit_queue_free(r->queues[i]);
     for (uint32_t i = 0; r->groups != NULL && i < store_n_partitions(r->store); i++) {
-        store_partition(r->store, i)->versions = NULL;
+        store_partition(r->store, i)->watch_table = NULL;
         store_partition(r->store, i)->metadata = NULL;
     }
     if (r->groups != NULL) group_map_destroy(&r->map);

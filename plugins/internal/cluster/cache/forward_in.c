@@ -1,8 +1,8 @@
 /* This file executes the commands that other nodes forward, and sends the replies. An I/O thread
  * does that, so that a slow command does not delay the leases. */
 #include "core/base/mem.h"
-#include "core/command/fetch.h"
 #include "core/command/transaction.h"
+#include "core/store/extension.h"
 #include "plugins/internal/acl/permissions.h"
 #include "plugins/internal/cluster/cache/cache_private.h"
 #include "plugins/internal/cluster/cache/forward_frame.h"
@@ -86,6 +86,7 @@ static struct batch_head read_batch_head(struct unpack *u)
  * the reads overlap. It returns false if all values are known to be in memory. */
 static bool start_fetches(struct cache_queue *q, struct unpack batches, struct slice records)
 {
+    struct store *store = q->queue->replica->store;
     struct intake t = {.q = q, .batches = batches};
     bool is_valid = true, may_miss = false;
 
@@ -97,8 +98,8 @@ static bool start_fetches(struct cache_queue *q, struct unpack batches, struct s
             is_valid = read_request(&t, &r);
             if (r.transaction != NULL) may_miss = true;
             else if (r.command != NULL)
-                may_miss |= fetch_ahead(q->queue->replica->store, r.command, r.argc, r.argv, r.db,
-                                        q->queue->now_ms) != TIER_READY;
+                may_miss |= store_tier(store)->fetch_ahead(store, r.command, r.argc, r.argv, r.db,
+                                                           q->queue->now_ms) != TIER_READY;
             release_forwarded(&r);
         }
     }
@@ -109,14 +110,13 @@ static bool start_fetches(struct cache_queue *q, struct unpack batches, struct s
 static void await_values(const struct submit_queue *queue, const struct request *request)
 {
     struct request of_peer = *request;
-    struct tier_status status;
+    struct store *store = queue->replica->store;
 
     /* No fetch starts during a write backlog, and none ends on a hung disk. Waiting would delay
      * this thread once for every command. */
-    tier_status(queue->replica->store, &status);
-    if (status.hangs || tier_is_behind(queue->replica->store)) return;
+    if (store_tier(store)->is_congested(store)) return;
     of_peer.origin = REQUEST_OF_PEER;
-    prefetch_requests(queue->replica->store, &of_peer, 1, queue->now_ms);
+    prefetch_requests(store, &of_peer, 1, queue->now_ms);
 }
 
 /* answer_request() executes a request and appends its reply. It returns false if it did neither. */

@@ -46,7 +46,7 @@ static void clear_group(struct cache_mode *cache, uint32_t index, uint64_t unix_
     /* The group may have missed a SCRIPT FLUSH. */
     metadata_clear_scripts(p->metadata);
     METRIC_SET(cache->metadata.installed[index], UINT64_MAX);
-    versions_restart(p->versions, term >> (64 - VERSIONS_TERM_BITS) | 1);
+    versions_restart(versions_of(p->watch_table), term >> (64 - VERSIONS_TERM_BITS) | 1);
     partition_unlock(p);
 }
 
@@ -87,7 +87,7 @@ static void reject_other_versions(struct partition *p, struct transaction *t, ui
     if (t->n_fingerprints == 0) return;
     partition_lock(p, unix_ms);
     for (uint32_t i = 0; i < t->n_fingerprints; i++)
-        if ((t->fingerprints[i].fingerprint ^ p->versions->clock) >> VERSIONS_TERM_SHIFT != 0)
+        if ((t->fingerprints[i].fingerprint ^ p->watch_table->clock) >> VERSIONS_TERM_SHIFT != 0)
             t->fingerprints[i].fingerprint = VERSIONS_NEVER;
     partition_unlock(p);
 }

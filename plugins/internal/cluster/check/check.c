@@ -45,7 +45,7 @@ int checks_open(struct cluster *c, struct error *error)
     all->n_ranges = DIGEST_RANGES / n;
     pthread_mutex_init(&all->lock, NULL);
     all->report = mem_alloc(MEM_OTHER, check_report_bytes_max(all));
-    bool good = all->report != NULL;
+    bool good = all->report != NULL && digest_attach(c->replica->store) == 0;
 
     for (uint32_t i = 0; good && i < n_ids; i++) {
         struct check *check = &all->groups[i];

@@ -13,8 +13,8 @@
 #ifndef PLUGINS_INTERNAL_CLUSTER_CHECK_CHECK_PRIVATE_H
 #define PLUGINS_INTERNAL_CLUSTER_CHECK_CHECK_PRIVATE_H
 
-#include "core/store/digest.h"
 #include "plugins/internal/cluster/check/check.h"
+#include "plugins/internal/cluster/check/digest.h"
 #include "plugins/internal/cluster/group/member.h"
 
 /* check_sums holds one member's checksums of its newest entries, and its newest digest. */

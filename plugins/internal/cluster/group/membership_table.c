@@ -5,7 +5,7 @@
 
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/store/checkpoint_record.h"
+#include "plugins/internal/wal/records/checkpoint_record.h"
 
 void membership_table_changed(struct cluster *c)
 {

@@ -62,7 +62,7 @@ int split_check_unsharded(const struct group *group, struct slice payload, struc
 int split_move_data(struct group *group, bool has_keys, struct group **ret, struct error *error)
 {
     struct replica *r = group->replica;
-    uint64_t versions_clock = group->versions.clock;
+    uint64_t versions_clock = group->versions.table.clock;
     int rc = 0;
 
     if (!group_map_is_valid(&r->map, group->index, group->depth + 1))
@@ -81,7 +81,7 @@ int split_move_data(struct group *group, bool has_keys, struct group **ret, stru
     group_timestamp(child, group_timestamp(group, 0));
     /* The parent would no longer notice a write to a watched key of the child. */
     versions_clear(&group->versions);
-    group->versions.clock = versions_clock;
+    group->versions.table.clock = versions_clock;
     return rc != 0 ? error_wrap(error, "cannot split group %u", group->index) : 0;
 }
 

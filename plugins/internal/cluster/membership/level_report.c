@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 #include "core/base/mem.h"
-#include "core/store/tier.h"
+#include "core/store/extension.h"
 #include "plugins/internal/cluster/membership/reconciler.h"
 #include "plugins/internal/cluster/placement/level.h"
 #include "plugins/internal/wal/write/housekeeping.h"
@@ -153,7 +153,8 @@ static void compute_fitting(const struct cluster *c, const struct pool_reports *
     const struct store *store = c->replica->store;
     const struct level_report *own = &s->own;
     bool evicts_cold = own->has_tier && pool_evicts(s->pool);
-    int64_t surplus = evicts_cold ? tier_surplus_items(store) : 0, levels[REPLICA_GROUPS_MAX];
+    int64_t surplus = evicts_cold ? store_tier(store)->surplus_items(store) : 0,
+            levels[REPLICA_GROUPS_MAX];
     int64_t limit = surplus < used_items ? used_items - surplus : 1;
 
     level_compute(items, own->n_groups, surplus > 0 ? limit : 0, levels);

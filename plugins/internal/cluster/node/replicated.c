@@ -88,7 +88,7 @@ static bool replicated_work(struct submit_queue *queue, struct group *group)
         has_worked = true;
     }
     if (member_leads(group) &&
-        group->versions.clock >> VERSIONS_TERM_SHIFT != raft_term(group->raft))
+        group->versions.table.clock >> VERSIONS_TERM_SHIFT != raft_term(group->raft))
         versions_restart(&group->versions, raft_term(group->raft));
     if (member_is_yielding(group)) return has_worked;
     return member_propose_next(group) || route_work(queue, group) || has_worked;

@@ -10,10 +10,10 @@
 
 #include "core/base/blob.h"
 #include "core/base/clock.h"
-#include "core/store/checkpoint_record.h"
+#include "core/store/extension.h"
 #include "core/store/object.h"
 #include "core/store/prefetch.h"
-#include "core/store/tier_private.h"
+#include "plugins/internal/wal/records/checkpoint_record.h"
 
 #define BATCH 32
 
@@ -104,7 +104,7 @@ static int load_prepare(struct load *l, const struct checkpoint_record *record, 
     if (record->kind == CHECKPOINT_OBJECT_CHUNK) return 0;
     if (record->kind == CHECKPOINT_OBJECT) return load_object(record, &one->value);
     if (record->kind == CHECKPOINT_PACKED) one->value.type = types_kind(record->type);
-    if (record->value.bytes <= l->store->inline_max) return 0;
+    if (record->value.bytes <= store_inline_max(l->store)) return 0;
     struct loom_blob *blob = blob_new(record->value.bytes);
 
     if (blob == NULL) return LOOM_E_NOMEM;
@@ -247,7 +247,7 @@ int checkpoint_load_group(struct store *store, uint32_t first, uint32_t n_partit
         rc = parse_batch(&l);
         if (rc == 0) rc = insert_batch(&l);
         drop_batch(&l);
-        if (store->tier != NULL) tier_rebalance(store, l.now_ms);
+        if (store_has_tier(store)) store_tier(store)->rebalance(store, l.now_ms);
     }
     if (rc == 0 && unpack_left(&l.rest) > 0)
         rc = load_corrupt(&l, n, load_offset(&l), "unexpected data after the last record");

@@ -1,9 +1,9 @@
 /* This header declares the function that loads the records of a snapshot into the store.
- * core/store/checkpoint.h defines the records. */
+ * checkpoint.h defines the records. */
 #ifndef PLUGINS_INTERNAL_WAL_RECORDS_CHECKPOINT_LOAD_H
 #define PLUGINS_INTERNAL_WAL_RECORDS_CHECKPOINT_LOAD_H
 
-#include "core/store/checkpoint.h"
+#include "plugins/internal/wal/records/checkpoint.h"
 
 /* checkpoint_load() inserts n snapshot records into an empty store in bulk. It runs no commands and
  * evicts nothing; a later rebalance enforces the memory limit. It locks the partitions itself.

@@ -9,10 +9,10 @@
 #include "core/command/session.h"
 #include "core/store/compact.h"
 #include "core/store/element_expiry.h"
+#include "core/store/extension.h"
 #include "core/store/logged.h"
 #include "core/store/metadata.h"
 #include "core/store/object.h"
-#include "core/store/store_private.h"
 #include "core/store/types.h"
 #include "core/store/waiter.h"
 

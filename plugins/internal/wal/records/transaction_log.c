@@ -12,7 +12,7 @@
 #include "core/store/logged.h"
 #include "core/store/object.h"
 #include "core/store/types.h"
-#include "core/store/versions.h"
+#include "plugins/internal/wal/records/versions.h"
 
 #define FINGERPRINT_ABSENT 0u
 /* Commands with one of these flags run on the group's worker. run_sides() runs the others
@@ -266,7 +266,7 @@ int transaction_decode(struct record_reader *r, const struct record *head, struc
 static bool version_is_lost(const struct store *store, const struct watched_fingerprint *w)
 {
     const struct versions *versions =
-        store_partition_of_slot(store, store_slot(store, w->key, w->db))->versions;
+        versions_of(store_partition_of_slot(store, store_slot(store, w->key, w->db))->watch_table);
 
     return versions == NULL || !versions_unchanged(versions, w->key, w->db, w->fingerprint);
 }

@@ -5,7 +5,7 @@
  *
  * If another node is the leader, transaction_encode() and transaction_decode() come in between.
  *
- * In a cluster, the leader answers WATCH with a version of its keys (store/versions.h), and the
+ * In a cluster, the leader answers WATCH with a version of its keys (versions.h), and the
  * transaction carries these versions. A standalone node checks its watches when EXEC arrives. To
  * detect the writes between then and the execution, the transaction carries a fingerprint of each
  * watched key: a 64-bit hash of its value and expiry time. */

@@ -8,9 +8,9 @@
 
 #include "core/base/crc32c.h"
 #include "core/base/log.h"
-#include "core/store/checkpoint_record.h"
+#include "core/store/extension.h"
 #include "core/store/pool.h"
-#include "core/store/tier.h"
+#include "plugins/internal/wal/records/checkpoint_record.h"
 #include "plugins/internal/wal/state/node.h"
 
 struct regrouping {

@@ -118,7 +118,7 @@ int group_attach(struct group *group, uint32_t n, struct error *error)
         struct partition *p = store_partition(store, group->first_partition + i);
 
         partition_apply(p, 0);
-        p->versions = &group->versions;
+        p->watch_table = &group->versions.table;
         __atomic_store_n(&p->metadata, i == 0 ? &group->metadata : NULL, __ATOMIC_RELEASE);
         partition_unlock(p);
     }
@@ -194,11 +194,11 @@ int group_load_section(struct group *group, struct slice section, struct error *
 void group_clear_worker_sections(struct group *group)
 {
     /* A leader may be repaired within its term, and must not give out a version twice. */
-    uint64_t versions_clock = group->versions.clock;
+    uint64_t versions_clock = group->versions.table.clock;
 
     dedup_clear(&group->dedup);
     versions_clear(&group->versions);
-    group->versions.clock = versions_clock;
+    group->versions.table.clock = versions_clock;
     stage_clear(&group->stage);
     metadata_clear(&group->metadata);
 }

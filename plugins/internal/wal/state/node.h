@@ -6,13 +6,13 @@
 #include <pthread.h>
 
 #include "core/base/clock.h"
-#include "core/store/checkpoint.h"
 #include "core/store/logged.h"
 #include "core/store/metadata.h"
-#include "core/store/versions.h"
 #include "plugins/internal/wal/files/disk_watch.h"
+#include "plugins/internal/wal/records/checkpoint.h"
 #include "plugins/internal/wal/records/forward_record.h"
 #include "plugins/internal/wal/records/raft_config.h"
+#include "plugins/internal/wal/records/versions.h"
 #include "plugins/internal/wal/replica.h"
 #include "plugins/internal/wal/state/dedup.h"
 #include "plugins/internal/wal/state/group_map.h"

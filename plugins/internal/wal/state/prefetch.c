@@ -3,8 +3,8 @@
 
 #include <unistd.h>
 
-#include "core/command/fetch.h"
 #include "core/command/transaction.h"
+#include "core/store/extension.h"
 
 /* One call pauses at most this often, for PAUSE_US each time. */
 #define PAUSES_MAX 100u
@@ -26,11 +26,12 @@ static enum tier_value fetch_request(struct store *store, const struct request *
 
     if (request->origin == REQUEST_OF_CLIENT || request->command == NULL) return worst;
     if (request->transaction == NULL)
-        return fetch_ahead(store, request->command, request->argc, request->argv, request->db,
-                           now_ms);
+        return store_tier(store)->fetch_ahead(store, request->command, request->argc, request->argv,
+                                              request->db, now_ms);
     for (const struct queued *q = request->transaction->first; q != NULL; q = q->next) {
         if (q->has_reply) continue;
-        enum tier_value value = fetch_ahead(store, q->command, q->argc, q->argv, q->db, now_ms);
+        enum tier_value value =
+            store_tier(store)->fetch_ahead(store, q->command, q->argc, q->argv, q->db, now_ms);
 
         if (value > worst) worst = value;
     }
@@ -79,7 +80,7 @@ static bool needed_key(struct store *store, const struct effect_record *record,
 
 static bool fetch_records(struct store *store, const struct log_entry *entry, uint32_t n_pauses)
 {
-    int64_t budget_bytes = tier_fetch_budget_bytes(store);
+    int64_t budget_bytes = store_tier(store)->fetch_budget_bytes(store);
     struct effect_record record = {0};
     struct slice rest = entry->records;
     bool has_missed = false;
@@ -87,12 +88,12 @@ static bool fetch_records(struct store *store, const struct log_entry *entry, ui
 
     while (budget_bytes > 0 && log_entry_next(&rest, &record, NULL) == 1) {
         if (!needed_key(store, &record, &key)) continue;
-        enum tier_value value = tier_fetch(&key, &budget_bytes, entry->timestamp_ms);
+        enum tier_value value = store_tier(store)->fetch(&key, &budget_bytes, entry->timestamp_ms);
 
         while (paused_for(value, &n_pauses)) {
             int64_t one_value_bytes = 1;
 
-            value = tier_fetch(&key, &one_value_bytes, entry->timestamp_ms);
+            value = store_tier(store)->fetch(&key, &one_value_bytes, entry->timestamp_ms);
         }
         has_missed |= value != TIER_READY;
     }

@@ -1,4 +1,4 @@
-/* These functions fetch values from tiered storage (core/store/tier.h) before the worker locks
+/* These functions fetch values from tiered storage (struct tier_ops) before the worker locks
  * their partitions. They start several fetches at once, and wait only briefly. A value that is
  * still missing then is read with the partition's lock held.
  *
@@ -7,7 +7,7 @@
 #ifndef PLUGINS_INTERNAL_WAL_STATE_PREFETCH_H
 #define PLUGINS_INTERNAL_WAL_STATE_PREFETCH_H
 
-#include "core/store/tier.h"
+#include "core/store/extension.h"
 #include "plugins/internal/wal/records/log_entry.h"
 #include "plugins/internal/wal/state/request.h"
 

@@ -6,7 +6,7 @@
 #include "core/base/pack.h"
 #include "core/command/arguments.h"
 #include "core/command/transaction.h"
-#include "core/store/checkpoint.h"
+#include "plugins/internal/wal/records/checkpoint.h"
 
 #define FRAGMENT_HEAD_BYTES 12u
 #define SECTION_VERSION 1

@@ -8,10 +8,10 @@
 #include "core/command/blocking.h"
 #include "core/command/command_api.h"
 #include "core/command/script_host.h"
-#include "core/store/checkpoint.h"
-#include "core/store/digest.h"
 #include "core/store/types.h"
 #include "core/store/waiter.h"
+#include "plugins/internal/cluster/check/digest.h"
+#include "plugins/internal/wal/records/checkpoint.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
 #include "tests/unit/core/command/fixture.h"
 
@@ -279,6 +279,7 @@ Test(command_api, no_failed_allocation_leaks, .init = open_plain, .fini = close_
 
 static void checkpoint_all(struct checkpoint_records *records, const char *meanwhile)
 {
+    cr_assert_eq(checkpoint_attach(f.store), 0);
     cr_assert_eq(checkpoint_begin(f.store), 0);
     for (uint32_t i = 0; i < store_n_partitions(f.store); i++) {
         int more;
@@ -297,6 +298,7 @@ static uint64_t digest_all(struct fixture *of, const char *meanwhile)
     static struct digest_range ranges[DIGEST_RANGES];
     uint64_t sum = 0;
 
+    cr_assert_eq(digest_attach(of->store), 0);
     for (uint32_t i = 0; i < store_n_partitions(of->store); i++)
         digest_begin(store_partition(of->store, i), of->now_ms);
     for (uint32_t i = 0; i < store_n_partitions(of->store); i++) {

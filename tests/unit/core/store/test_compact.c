@@ -4,7 +4,6 @@
 
 #include "core/store/access.h"
 #include "core/store/compact.h"
-#include "tests/unit/core/store/checkpoint_kit.h"
 #include "tests/unit/core/store/logged_kit.h"
 #include "tests/unit/plugins/eviction/policies.h"
 

@@ -9,7 +9,8 @@
 #include "core/plugin/registry.h"
 #include "core/store/compact.h"
 #include "core/store/effects.h"
-#include "core/store/tier_private.h"
+#include "core/store/store_private.h"
+#include "plugins/internal/tiering/tier.h"
 #include "tests/kit/store_kit.h"
 
 #define DBS 5
@@ -103,7 +104,7 @@ static void audit(struct model *m)
     }
     cr_assert_eq(limits, NODE_BYTES);
     partition_set_unlock(&all, m->store);
-    if (m->store->tier == NULL) cr_assert(store_kit_verify(m->store));
+    if (!store_has_tier(m->store)) cr_assert(store_kit_verify(m->store));
 }
 
 /* ---- operations on keys ---------------------------------------------------------------------- */
@@ -185,7 +186,7 @@ static void settle(struct model *m)
     POOLS_EACH (i, store_pools(m->store)) {
         const struct pool *pool = store_pool_at(m->store, i);
 
-        if (pool_part_at(pool, 0)->evicts == EVICTS_ALL && (i != POOL_SHARED || m->store->tier == NULL) &&
+        if (pool_part_at(pool, 0)->evicts == EVICTS_ALL && (i != POOL_SHARED || !store_has_tier(m->store)) &&
             store_swap_left(m->store) == 0 && METRIC_READ(pool->free_bytes) < 0)
             cr_assert_fail("pool %u is %ld bytes over its limit", i, -pool->free_bytes);
     }

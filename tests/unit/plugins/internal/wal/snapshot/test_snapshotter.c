@@ -8,8 +8,8 @@
 
 #include "core/base/clock.h"
 #include "core/base/random.h"
-#include "core/store/checkpoint.h"
 #include "core/store/store_private.h"
+#include "plugins/internal/wal/records/checkpoint.h"
 #include "plugins/internal/wal/snapshot/snapshotter_private.h"
 #include "plugins/internal/wal/state/node.h"
 #include "tests/kit/replica_kit.h"
@@ -23,6 +23,14 @@ static void open_kit(struct replica_kit_setup setup)
 {
     replica_kit_init(&kit, &setup);
     cr_assert_eq(replica_kit_start(&kit), 0, "%s", kit.error.text);
+}
+
+static bool is_checkpoint_in_progress(void)
+{
+    struct checkpoint_stats stats;
+
+    checkpoint_stats(kit.store, &stats);
+    return stats.in_progress;
 }
 
 static void says(uint32_t queue, const char *line, const char *reply)
@@ -111,7 +119,7 @@ Test(snapshotter, with_entries_in_progress)
         replica_kit_turn(&kit, 1);
         cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
         UNTIL(status().snapshot_running);
-        if (applied_in_between) UNTIL(METRIC_READ(kit.store->checkpoint.in_progress));
+        if (applied_in_between) UNTIL(is_checkpoint_in_progress());
         replica_kit_send(&kit, 0, "APPEND c 4");
         replica_kit_turn(&kit, 0);
         disk_sim_hold(kit.sim, false);
@@ -132,7 +140,7 @@ Test(snapshotter, while_data_change)
         fill(1500, 3000);
         kit.replica->settings.snapshot_rate_bytes = 200000;
         cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
-        UNTIL(METRIC_READ(kit.store->checkpoint.in_progress));
+        UNTIL(is_checkpoint_in_progress());
         for (int i = 0; i < 1500; i += 3) {
             replica_kit_sendf(&kit, 0, "APPEND key:%d x", i);
             replica_kit_sendf(&kit, 0, "RENAME key:%d new:%d", i + 1, i);
@@ -237,7 +245,7 @@ Test(snapshotter, is_cancelled_by_flushall)
     fill(1000, 4000);
     kit.replica->settings.snapshot_rate_bytes = 100000;
     cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
-    UNTIL(METRIC_READ(kit.store->checkpoint.in_progress));
+    UNTIL(is_checkpoint_in_progress());
     says(0, "FLUSHALL", "+OK\r\n");
     cr_assert_eq(replica_snapshot_wait(kit.replica, 20000, &kit.error), LOOM_E_CANCELLED);
     cr_assert(strstr(kit.error.text, "cleared") != NULL, "%s", kit.error.text);
@@ -259,7 +267,7 @@ Test(snapshotter, is_given_up_when_the_node_stops)
     fill(1000, 4000);
     kit.replica->settings.snapshot_rate_bytes = 1; /* A stop that waits for the rate limit never returns. */
     cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
-    UNTIL(METRIC_READ(kit.store->checkpoint.in_progress));
+    UNTIL(is_checkpoint_in_progress());
     replica_stop(kit.replica);
     cr_assert_eq(n_files(".manifest"), 0);
     cr_assert_eq(n_files(".part"), 0);
@@ -377,7 +385,7 @@ Test(snapshotter, waits_a_moment_after_a_flushall)
     fill(1000, 4000);
     kit.replica->settings.snapshot_rate_bytes = 100000;
     cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
-    UNTIL(METRIC_READ(kit.store->checkpoint.in_progress));
+    UNTIL(is_checkpoint_in_progress());
     uint64_t flushed_ns = clock_monotonic_ns(); /* The pause begins after this time. */
 
     says(0, "FLUSHALL", "+OK\r\n");
@@ -546,7 +554,7 @@ Test(snapshotter, holds_writers_back_when_much_waits)
     fill(1000, 4000);
     kit.replica->settings.snapshot_rate_bytes = 100000;
     cr_assert_eq(replica_snapshot_start(kit.replica, &kit.error), 0);
-    UNTIL(METRIC_READ(kit.store->checkpoint.in_progress));
+    UNTIL(is_checkpoint_in_progress());
     bool congested = false;
 
     for (int i = 999; i >= 0 && !congested; i--) {

@@ -1,5 +1,5 @@
-/* This file implements the replicated version table for WATCH (see versions.h). */
-#include "core/store/versions.h"
+/* This file implements the version table for WATCH (see versions.h). */
+#include "plugins/internal/wal/records/versions.h"
 
 #include <string.h>
 
@@ -43,7 +43,8 @@ static uint64_t generation_since(const struct versions_generation *g, uint64_t k
     return g->n > 0 ? generation_probe(g, key)->since : 0;
 }
 
-static int generation_add(struct versions_generation *g, struct versions_slot slot)
+static int generation_add(struct versions *v, struct versions_generation *g,
+                          struct versions_slot slot)
 {
     if (2 * (g->n + 1) > g->capacity) {
         struct versions_generation to = {.n = g->n,
@@ -60,22 +61,33 @@ static int generation_add(struct versions_generation *g, struct versions_slot sl
     }
     *generation_probe(g, slot.key) = slot;
     g->n++;
+    v->table.n_keys++;
     return 0;
 }
 
-static void restore_slot(const struct effects_watch *saved)
+static void restore_young(const struct effects_watch *saved)
 {
-    generation_add(saved->owner, (struct versions_slot){saved->key, saved->version});
+    struct versions *v = saved->owner;
+
+    generation_add(v, &v->young, (struct versions_slot){saved->key, saved->version});
+}
+
+static void restore_old(const struct effects_watch *saved)
+{
+    struct versions *v = saved->owner;
+
+    generation_add(v, &v->old, (struct versions_slot){saved->key, saved->version});
 }
 
 /* generation_remove() removes a key and moves later slots back to close the gap in their probe
  * sequence (Knuth, section 6.4, algorithm R). */
-static void generation_remove(struct versions_generation *g, uint64_t key)
+static void generation_remove(struct versions *v, struct versions_generation *g, uint64_t key)
 {
     if (generation_since(g, key) == 0) return;
     uint32_t mask = g->capacity - 1, gap = (uint32_t)(generation_probe(g, key) - g->slots);
 
-    effects_keep_watch((struct effects_watch){restore_slot, g, key, g->slots[gap].since});
+    effects_keep_watch((struct effects_watch){g == &v->young ? restore_young : restore_old, v, key,
+                                              g->slots[gap].since});
     for (uint32_t i = (gap + 1) & mask; g->slots[i].since != 0; i = (i + 1) & mask) {
         if (((i - generation_home(g, g->slots[i].key)) & mask) < ((i - gap) & mask)) continue;
         g->slots[gap] = g->slots[i];
@@ -83,9 +95,11 @@ static void generation_remove(struct versions_generation *g, uint64_t key)
     }
     g->slots[gap].since = 0;
     g->n--;
+    v->table.n_keys--;
 }
 
-static void generation_remove_db(struct versions_generation *g, int db, bool absent_too)
+static void generation_remove_db(struct versions *v, struct versions_generation *g, int db,
+                                 bool absent_too)
 {
     for (uint32_t i = 0; i < g->capacity && g->n > 0; i++) {
         const struct versions_slot *slot = &g->slots[i];
@@ -93,7 +107,7 @@ static void generation_remove_db(struct versions_generation *g, int db, bool abs
         while (slot->since != 0 && (absent_too || (slot->since & EXISTS)) &&
                (db < 0 || (int)(slot->key & DB_MASK) == db))
             /* Another key may move into this slot, hence the loop. */
-            generation_remove(g, slot->key);
+            generation_remove(v, g, slot->key);
     }
 }
 
@@ -103,23 +117,25 @@ void versions_clear(struct versions *v)
 {
     mem_free(MEM_OTHER, v->young.slots);
     mem_free(MEM_OTHER, v->old.slots);
-    *v = (struct versions){0};
+    versions_init(v);
 }
 
-int versions_note(struct versions *v, struct slice name, uint8_t db, bool exists)
+static int versions_note(struct watch_table *table, struct slice name, uint8_t db, bool exists)
 {
+    struct versions *v = versions_of(table);
     struct versions_slot slot = {.key = key_of_name(name, db)};
 
     if (generation_since(&v->young, slot.key) != 0) return 0;
     slot.since = generation_since(&v->old, slot.key);
-    if (slot.since == 0) slot.since = ++v->clock << 1 | (exists ? EXISTS : 0);
-    generation_remove(&v->old, slot.key);
+    if (slot.since == 0) slot.since = ++v->table.clock << 1 | (exists ? EXISTS : 0);
+    generation_remove(v, &v->old, slot.key);
     if (v->young.n == VERSIONS_GENERATION_KEYS) {
         mem_free(MEM_OTHER, v->old.slots);
+        v->table.n_keys -= v->old.n;
         v->old = v->young;
         v->young = (struct versions_generation){0};
     }
-    return generation_add(&v->young, slot);
+    return generation_add(v, &v->young, slot);
 }
 
 bool versions_unchanged(const struct versions *v, struct slice name, uint8_t db, uint64_t version)
@@ -130,22 +146,32 @@ bool versions_unchanged(const struct versions *v, struct slice name, uint8_t db,
     return since != 0 && since >> 1 <= version;
 }
 
-void versions_forget(struct versions *v, struct slice name, uint8_t db)
+static void versions_forget(struct watch_table *table, struct slice name, uint8_t db)
 {
+    struct versions *v = versions_of(table);
     uint64_t key = key_of_name(name, db);
 
-    generation_remove(&v->young, key);
-    generation_remove(&v->old, key);
+    generation_remove(v, &v->young, key);
+    generation_remove(v, &v->old, key);
 }
 
-void versions_forget_db(struct versions *v, int db, bool absent_too)
+static void versions_forget_db(struct watch_table *table, int db, bool absent_too)
 {
-    generation_remove_db(&v->young, db, absent_too);
-    generation_remove_db(&v->old, db, absent_too);
+    struct versions *v = versions_of(table);
+
+    generation_remove_db(v, &v->young, db, absent_too);
+    generation_remove_db(v, &v->old, db, absent_too);
+}
+
+void versions_init(struct versions *v)
+{
+    *v = (struct versions){.table = {.add = versions_note,
+                                     .forget = versions_forget,
+                                     .forget_db = versions_forget_db}};
 }
 
 void versions_restart(struct versions *v, uint64_t term)
 {
     versions_clear(v);
-    v->clock = term << VERSIONS_TERM_SHIFT;
+    v->table.clock = term << VERSIONS_TERM_SHIFT;
 }

@@ -1,11 +1,11 @@
 /* This header declares the encoding of checkpoint records and the buffers that hold records until
- * they are collected. It is private to core/store. */
-#ifndef CORE_STORE_CHECKPOINT_RECORD_H
-#define CORE_STORE_CHECKPOINT_RECORD_H
+ * they are collected. */
+#ifndef PLUGINS_INTERNAL_WAL_RECORDS_CHECKPOINT_RECORD_H
+#define PLUGINS_INTERNAL_WAL_RECORDS_CHECKPOINT_RECORD_H
 
 #include "core/base/pack.h"
-#include "core/store/checkpoint.h"
 #include "core/store/types.h"
+#include "plugins/internal/wal/records/checkpoint.h"
 
 #define CHECKPOINT_RECORD_EXPIRES 1u /* This is the only valid bit in a record's flags. */
 #define CHECKPOINT_RECORD_HEAD_MAX (3 + 3 + 5 + 8 + 2 + TYPES_NAME_MAX + 24)
@@ -66,26 +66,13 @@ uint64_t checkpoint_chunk_charge(const struct checkpoint_chunk *chunk);
 size_t checkpoint_chunk_bytes(const struct checkpoint_chunk *chunk);
 /* checkpoint_chunk_fetch() appends the chunk's records to records. It returns the errors of
  * value_read(). */
-int checkpoint_chunk_fetch(const struct checkpoint_chunk *chunk,
+int checkpoint_chunk_fetch(const struct store *store, const struct checkpoint_chunk *chunk,
                            struct checkpoint_records *records);
 
-/* checkpoint_record_of() describes entry e, which must not be an object. The record borrows from e
- * while the lock is held. If the value is large or offloaded and must not be copied now, *ret_blob
- * is a reference that the caller must drop. Otherwise it is NULL. */
-int checkpoint_record_of(struct partition *p, loom_entry *e, struct checkpoint_record *ret,
-                         struct loom_blob **ret_blob);
-
-/* checkpoint_object_hold() adds a reference to the object of e to p->checkpoint.objects. It returns
- * 0 or LOOM_E_NOMEM. */
-int checkpoint_object_hold(struct partition *p, loom_entry *e);
-/* checkpoint_objects_write() encodes the listed objects in chunks until records has reached
- * until_bytes or the list is empty. It runs without the lock. It returns 0 or LOOM_E_NOMEM. */
-int checkpoint_objects_write(struct checkpoint_object **list, struct checkpoint_records *records,
-                             size_t until_bytes);
-void checkpoint_objects_free(struct checkpoint_object *list);
-
-/* checkpoint_take_waiting() removes one chunk from the partition's list of pre-images, which must
- * not be empty. */
-struct checkpoint_chunk *checkpoint_take_waiting(struct partition *p);
+/* checkpoint_record_of() describes entry e of the logical database db. e must not be an object. The
+ * record borrows from e while the lock is held. If the value is large or offloaded and must not be
+ * copied now, *ret_blob is a reference that the caller must drop. Otherwise it is NULL. */
+int checkpoint_record_of(struct partition *p, loom_entry *e, uint8_t db,
+                         struct checkpoint_record *ret, struct loom_blob **ret_blob);
 
 #endif

@@ -28,8 +28,8 @@
  *
  * Thread: one thread begins and ends a checkpoint. Different threads may run the steps of different
  * partitions. */
-#ifndef CORE_STORE_CHECKPOINT_H
-#define CORE_STORE_CHECKPOINT_H
+#ifndef PLUGINS_INTERNAL_WAL_RECORDS_CHECKPOINT_H
+#define PLUGINS_INTERNAL_WAL_RECORDS_CHECKPOINT_H
 
 #include "core/store/store.h"
 
@@ -45,6 +45,9 @@ void checkpoint_records_free(struct checkpoint_records *records);
 int checkpoint_records_other(struct checkpoint_records *records, struct slice head,
                              struct slice body);
 
+/* checkpoint_attach() prepares a store for all of the following functions, unless that has been
+ * done. Call it during initialization. store_close() undoes it. It returns 0 or LOOM_E_NOMEM. */
+int checkpoint_attach(struct store *store);
 /* checkpoint_begin() starts a checkpoint. It returns LOOM_E_BUSY if one is already in progress. The
  * caller must prevent all writes until it returns, because it locks the partitions briefly, one
  * after another. */
@@ -71,6 +74,7 @@ bool checkpoint_tidy(struct store *store, uint32_t budget_us, uint64_t now_ms);
 bool checkpoint_full(const struct store *store);
 void checkpoint_set_bound(struct store *store, uint64_t bytes);
 struct checkpoint_stats {
+    bool in_progress;
     /* Number and size of the uncollected pre-images, and their peak size since the checkpoint
      * began. */
     uint64_t preimages, preimage_bytes, preimage_bytes_max;

@@ -4,7 +4,7 @@
  *
  *   shortfall = headroom - pool - memory that queued writes will free */
 #include "core/base/clock.h"
-#include "core/store/tier_private.h"
+#include "plugins/internal/tiering/tier_private.h"
 
 #define HEADROOM_MAX_BYTES (32 << 20)
 /* This much is demoted beyond the shortfall, so that backend writes are batched. */
@@ -76,32 +76,33 @@ loom_entry *cold_victim(struct partition *p)
 
 int64_t tier_headroom_bytes(const struct store *store)
 {
-    int64_t bytes = METRIC_READ(store->pools[POOL_SHARED].max_bytes) / 16;
+    int64_t bytes = METRIC_READ(tier_of(store)->pool->max_bytes) / 16;
 
     return bytes < HEADROOM_MAX_BYTES ? bytes : HEADROOM_MAX_BYTES;
 }
 
 static int64_t shortfall_bytes(const struct store *store)
 {
-    if (store_max_memory(store) == 0) return INT64_MIN / 2;
-    return tier_headroom_bytes(store) - METRIC_READ(store->pools[POOL_SHARED].free_bytes) -
-           METRIC_READ(store->tier->writing_bytes);
+    if (!tier_has_limit(store)) return INT64_MIN / 2;
+    return tier_headroom_bytes(store) - METRIC_READ(tier_of(store)->pool->free_bytes) -
+           METRIC_READ(tier_of(store)->writing_bytes);
 }
 
 static bool is_far_over(const struct store *store)
 {
-    return store_max_memory(store) != 0 &&
-           METRIC_READ(store->pools[POOL_SHARED].free_bytes) < -tier_headroom_bytes(store);
+    return tier_has_limit(store) &&
+           METRIC_READ(tier_of(store)->pool->free_bytes) < -tier_headroom_bytes(store);
 }
 
 /* cold_excess_bytes() returns the amount by which cold entries exceed two thirds of the memory
  * limit. */
 static int64_t cold_excess_bytes(const struct store *store)
 {
-    int64_t bytes = -METRIC_READ(store->pools[POOL_SHARED].max_bytes) / 3 * 2;
+    const struct tier *tier = tier_of(store);
+    int64_t bytes = -METRIC_READ(tier->pool->max_bytes) / 3 * 2;
 
-    for (uint32_t i = 0; i < store->n_partitions; i++)
-        bytes += METRIC_READ(store->partitions[i].tier.cold_bytes);
+    for (uint32_t i = 0; i < tier->n_partitions; i++)
+        bytes += METRIC_READ(tier->partitions[i].tier.cold_bytes);
     return bytes;
 }
 
@@ -114,9 +115,11 @@ static int64_t stored_excess_bytes(const struct tier *tier, int64_t part)
     return METRIC_READ(tier->stored_bytes) - (capacity - capacity / part);
 }
 
-bool tier_has_surplus(const struct store *store)
+/* tier_has_surplus() returns true if cold keys must be evicted. It costs O(partitions) relaxed
+ * loads. */
+static bool tier_has_surplus(const struct store *store)
 {
-    return stored_excess_bytes(store->tier, 16) > 0 ||
+    return stored_excess_bytes(tier_of(store), 16) > 0 ||
            (shortfall_bytes(store) > 0 && cold_excess_bytes(store) > 0);
 }
 
@@ -132,30 +135,55 @@ int64_t tier_surplus_items(const struct store *store)
     struct tier_status status;
 
     tier_status(store, &status);
-    int64_t for_backend = items_for(stored_excess_bytes(store->tier, 16), (int64_t)status.n_values,
-                                    (int64_t)status.stored_bytes);
+    int64_t for_backend = items_for(stored_excess_bytes(tier_of(store), 16),
+                                    (int64_t)status.n_values, (int64_t)status.stored_bytes);
     int64_t for_memory = items_for(shortfall_bytes(store) > 0 ? cold_excess_bytes(store) : 0,
                                    (int64_t)status.n_cold, (int64_t)status.cold_bytes);
 
     return for_backend > for_memory ? for_backend : for_memory;
 }
 
-bool tier_is_pressed(const struct store *store)
+/* tier_is_pressed() returns true if a partition without hot entries must evict cold entries. Until
+ * then, other partitions evict instead, because a hot entry frees about a hundred times as much
+ * memory. */
+static bool tier_is_pressed(const struct store *store)
 {
     return store_max_items(store) != 0 || shortfall_bytes(store) > 4 * tier_headroom_bytes(store);
 }
 
-struct partition *tier_coldest(struct store *store, uint32_t first, uint32_t n,
-                               const struct partition_set *empty)
+/* Evicting a cold entry frees little memory. Cold entries are therefore preferred only when the
+ * item limit or the tier's surplus is the reason for evicting. */
+loom_entry *tier_next_victim(struct pool_part *part, struct loom_evict_request *request,
+                             uint64_t *ret_hash, bool *ret_is_fallback)
 {
+    struct partition *p = part->partition;
+    const struct store *store = p->store;
+    bool lacks_items = tier_handles_limit(store) && store_max_items(store) != 0;
+    loom_entry *e = lacks_items || tier_has_surplus(store) ? cold_victim(p) : NULL;
+
+    if (e == NULL &&
+        ((e = policy_victim(part, request, ret_hash, ret_is_fallback)) != NULL || request->reject))
+        return e;
+    if (e == NULL && (!tier_is_pressed(store) || (e = cold_victim(p)) == NULL)) return NULL;
+    *ret_hash = entry_hash(p, e);
+    *ret_is_fallback = true;
+    return e;
+}
+
+/* tier_coldest() returns the partition in [first, first + n) with the most cold entries, skipping
+ * the partitions in `empty`. It returns NULL if none has cold entries. */
+static struct partition *tier_coldest(struct store *store, uint32_t first, uint32_t n,
+                                      const struct partition_set *empty)
+{
+    const struct tier *tier = tier_of(store);
     struct partition *best = NULL;
     int64_t most = 0;
 
     for (uint32_t i = first; i < first + n; i++) {
-        int64_t has = METRIC_READ(store->partitions[i].tier.n_cold);
+        int64_t has = METRIC_READ(tier->partitions[i].tier.n_cold);
 
         if (has <= most || partition_set_has(empty, i)) continue;
-        best = &store->partitions[i];
+        best = &tier->partitions[i];
         most = has;
     }
     return best;
@@ -163,11 +191,12 @@ struct partition *tier_coldest(struct store *store, uint32_t first, uint32_t n,
 
 static struct partition *hottest(struct store *store, const struct partition_set *empty)
 {
+    const struct tier *tier = tier_of(store);
     struct partition *best = NULL;
     int64_t most = INT64_MIN;
 
-    for (uint32_t i = 0; i < store->n_partitions; i++) {
-        struct partition *p = &store->partitions[i];
+    for (uint32_t i = 0; i < tier->n_partitions; i++) {
+        struct partition *p = &tier->partitions[i];
         int64_t has = METRIC_READ(p->shared.bytes.used) - METRIC_READ(p->tier.cold_bytes) -
                       METRIC_READ(p->tier.writing_bytes);
 
@@ -256,7 +285,7 @@ static bool may_demote(const struct tier *tier)
         return false;
     /* In a logged store, cold entries are evicted later, through the Raft log. Until then, demotion
      * must not take all the small values away from the policy. */
-    return !store->logged || !pool_evicts(&store->pools[POOL_SHARED]) || is_far_over(store) ||
+    return !store_logged(store) || !pool_evicts(tier->pool) || is_far_over(store) ||
            cold_excess_bytes(store) < tier_headroom_bytes(store);
 }
 
@@ -379,9 +408,9 @@ static bool free_memory(struct tier *tier, uint64_t now_ms, uint32_t *n_steps)
 {
     struct store *store = tier->store;
     struct partition_set no_hot = {{0}}, no_cold = {{0}};
-    uint32_t first, n_partitions = quota_range(&store->pools[POOL_SHARED], &first);
+    uint32_t first, n_partitions = quota_range(tier->pool, &first);
     bool is_short = shortfall_bytes(store) > 0,
-         evicts = n_partitions > 0 && pool_evicts(&store->pools[POOL_SHARED]);
+         evicts = n_partitions > 0 && pool_evicts(tier->pool);
     bool any_paused = false;
 
     for (uint32_t n; *n_steps < STEPS_PER_CALL; *n_steps += n) {
@@ -416,7 +445,7 @@ bool tier_balance(struct tier *tier, uint64_t now_ms)
                          !tier_hangs(tier, &tier->writer_since_ms);
 
     if (handles_limit != tier_handles_limit(store))
-        METRIC_SET(store->tier_handles_limit, handles_limit);
+        METRIC_SET(store_extensions(store)->tier_handles_limit, handles_limit);
     if (!handles_limit && is_far_over(store)) shed(store, now_ms);
     if (was_behind && !tier_is_behind(store) && !METRIC_READ(tier->stopping))
         tier->settings.woken(tier->settings.arg);
@@ -427,10 +456,10 @@ bool tier_balance(struct tier *tier, uint64_t now_ms)
  * the tier's writer instead. */
 void tier_rebalance(struct store *store, uint64_t now_ms)
 {
-    struct tier *tier = store->tier;
+    struct tier *tier = tier_of(store);
 
     tier_balance(tier, now_ms);
-    if (!store->logged || !is_far_over(store)) return;
+    if (!store_logged(store) || !is_far_over(store)) return;
     for (uint32_t ms = 0; ms < CATCH_UP_MS && is_far_over(store) && tier_is_behind(store) &&
                           !METRIC_READ(tier->stopping);
          ms += 5) {

@@ -7,7 +7,7 @@
 #include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/store/tier_private.h"
+#include "plugins/internal/tiering/tier_private.h"
 
 #define FETCHES_MAX 4096u /* Maximum number of fetches queued for the reader threads. */
 #define READS_PER_CALL 32u
@@ -42,7 +42,7 @@ static struct tier_hold hold_of(struct partition *p, loom_entry *e)
     const struct locator *locator = entry_locator(e);
 
     return (struct tier_hold){.blob = {.refs = 1, .bytes = locator->bytes},
-                              .tier = p->store->tier,
+                              .tier = tier_of(p->store),
                               .location = locator->place,
                               .crc = locator->crc,
                               .label_bytes = (uint32_t)sizeof(struct label) + e->key_bytes};
@@ -185,7 +185,7 @@ static void read_push(struct tier *tier, struct read_queue *queue, struct tier_r
 
 void tier_wake_reader(struct store *store)
 {
-    struct tier *tier = store->tier;
+    struct tier *tier = tier_of(store);
 
     if (METRIC_READ(tier->fetches.n) > 0 || METRIC_READ(tier->background_reads.n) > 0)
         pthread_cond_signal(&tier->to_read);
@@ -199,14 +199,14 @@ int tier_read_later(struct partition *p, loom_entry *e,
     if (read == NULL) return LOOM_E_NOMEM;
     read->done = done;
     read->arg = arg;
-    read_push(p->store->tier, &p->store->tier->background_reads, read);
+    read_push(tier_of(p->store), &tier_of(p->store)->background_reads, read);
     tier_wake_reader(p->store);
     return 0;
 }
 
 int64_t tier_fetch_budget_bytes(const struct store *store)
 {
-    return store_max_memory(store) != 0 ? tier_headroom_bytes(store) + 1 : INT64_MAX;
+    return tier_has_limit(store) ? tier_headroom_bytes(store) + 1 : INT64_MAX;
 }
 
 static void read_end(struct tier_read *read, int rc);
@@ -220,7 +220,7 @@ static bool fetch_at_once(struct tier *tier, struct tier_read *read)
     int64_t headroom = tier_headroom_bytes(tier->store);
 
     if (tier->ops->try_get == NULL || bytes > AT_ONCE_MAX_BYTES ||
-        METRIC_READ(tier->store->pools[POOL_SHARED].free_bytes) < headroom / 2 + (int64_t)bytes ||
+        METRIC_READ(tier->pool->free_bytes) < headroom / 2 + (int64_t)bytes ||
         tier_hangs(tier, &tier->readers_since_ms) || (read->value = blob_new(bytes)) == NULL)
         return false;
     const struct loom_storage_io io = io_of(read->hold, loom_blob_at(read->value));
@@ -237,7 +237,7 @@ static bool fetch_at_once(struct tier *tier, struct tier_read *read)
 static enum tier_value fetch_begin(const struct store_key *key, loom_entry *e,
                                    struct tier_read **ret)
 {
-    struct tier *tier = key->partition->store->tier;
+    struct tier *tier = tier_of(key->partition->store);
     struct locator *locator = entry_locator(e);
 
     if (locator->is_fetching) return TIER_PENDING;
@@ -262,7 +262,7 @@ static enum tier_value fetch_begin(const struct store_key *key, loom_entry *e,
 enum tier_value tier_queue_fetch(const struct store_key *key, int64_t *budget_bytes,
                                  uint64_t now_ms)
 {
-    struct tier *tier = key->partition->store->tier;
+    struct tier *tier = tier_of(key->partition->store);
     enum tier_value value = TIER_READY;
     struct tier_read *read = NULL;
 
@@ -321,7 +321,7 @@ static void finish_fetch(struct tier_read *read, int rc)
         else locator->is_unreadable = true;
     }
     pthread_mutex_unlock(&p->lock);
-    TIER_COUNT(p->store->tier, fetching_bytes, -(int64_t)read->hold->blob.bytes);
+    TIER_COUNT(tier_of(p->store), fetching_bytes, -(int64_t)read->hold->blob.bytes);
 }
 
 static void read_end(struct tier_read *read, int rc)

@@ -3,8 +3,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/store/digest.h"
 #include "core/store/logged.h"
+#include "plugins/internal/cluster/check/digest.h"
 #include "tests/kit/store_kit.h"
 
 #define STAMP_MS 1000u

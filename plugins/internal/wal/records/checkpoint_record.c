@@ -1,14 +1,14 @@
 /* This file serializes and parses checkpoint records (checkpoint.h shows the format) and manages
- * their buffers. checkpoint.c and checkpoint_preimage.c decide when an entry is written. */
-#include "core/store/checkpoint_record.h"
+ * their buffers. checkpoint.c decides when an entry is written. */
+#include "plugins/internal/wal/records/checkpoint_record.h"
 
 #include <string.h>
 
 #include "core/base/blob.h"
 #include "core/base/mem.h"
-#include "core/store/tier_private.h"
+#include "core/store/extension.h"
 
-/* As in value.c, the uncompressed length precedes the LZ4 block. */
+/* As in the store, the uncompressed length precedes the LZ4 block. */
 #define LZ4_HEAD sizeof(uint32_t)
 #define OBJECT_HEAD 24u /* Three 64-bit numbers precede the first chunk of an object. */
 #define CHUNK_BYTES (32u << 10)
@@ -131,19 +131,20 @@ const char *checkpoint_record_parse(struct unpack *u, struct checkpoint_record *
     return kind == LOOM_TYPE_STRING_LZ4 ? check_lz4(ret->value) : NULL;
 }
 
-int checkpoint_record_of(struct partition *p, loom_entry *e, struct checkpoint_record *ret,
-                         struct loom_blob **ret_blob)
+int checkpoint_record_of(struct partition *p, loom_entry *e, uint8_t db,
+                         struct checkpoint_record *ret, struct loom_blob **ret_blob)
 {
     const struct stored_value v = entry_value(e);
     const struct loom_type *type = value_type(e);
 
     *ret = (struct checkpoint_record){.kind = type != NULL ? CHECKPOINT_PACKED : loom_entry_type(e),
                                       .type = type,
-                                      .db = p->store->checkpoint.logical[loom_entry_db(e)],
+                                      .db = db,
                                       .expires_ms = loom_entry_expires_ms(e),
                                       .key = {loom_entry_key(e), e->key_bytes},
                                       .value = {v.at, v.bytes}};
-    if (entry_is_offloaded(e)) return (*ret_blob = tier_hold(p, e)) != NULL ? 0 : LOOM_E_NOMEM;
+    if (entry_is_offloaded(e))
+        return (*ret_blob = store_tier(p->store)->hold(p, e)) != NULL ? 0 : LOOM_E_NOMEM;
     *ret_blob = v.bytes > CHECKPOINT_COPY_MAX ? loom_blob_hold(v.blob) : NULL;
     return 0;
 }
@@ -256,7 +257,8 @@ size_t checkpoint_chunk_bytes(const struct checkpoint_chunk *chunk)
     return chunk->bytes + (chunk->blob != NULL ? chunk->blob->bytes : 0);
 }
 
-int checkpoint_chunk_fetch(const struct checkpoint_chunk *chunk, struct checkpoint_records *records)
+int checkpoint_chunk_fetch(const struct store *store, const struct checkpoint_chunk *chunk,
+                           struct checkpoint_records *records)
 {
     if (checkpoint_records_reserve(records, checkpoint_chunk_bytes(chunk)) != 0)
         return LOOM_E_NOMEM;
@@ -266,7 +268,8 @@ int checkpoint_chunk_fetch(const struct checkpoint_chunk *chunk, struct checkpoi
         char *to = records->at + records->bytes;
         int rc = 0;
 
-        if (tier_is_hold(chunk->blob)) rc = tier_read_hold(chunk->blob, to);
+        if (blob_is_tier_hold(store, chunk->blob))
+            rc = store_tier(store)->read_hold(chunk->blob, to);
         else memcpy(to, loom_blob_at(chunk->blob), chunk->blob->bytes);
         if (rc != 0) return rc;
         records->bytes += chunk->blob->bytes;

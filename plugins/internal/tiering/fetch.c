@@ -1,5 +1,5 @@
 /* This file prefetches the values of a command from tiered storage (see fetch.h). */
-#include "core/command/fetch.h"
+#include "plugins/internal/tiering/fetch.h"
 
 #include "core/command/normalize.h"
 #include "core/command/transaction.h"
@@ -76,7 +76,6 @@ struct fetched fetch_call(const struct call *call)
 enum tier_value fetch_ahead(struct store *store, const struct command *command, uint32_t argc,
                             const struct slice *argv, uint8_t db, uint64_t now_ms)
 {
-    if (!store_has_tier(store)) return TIER_READY;
     struct fetching f = {store, now_ms, tier_fetch_budget_bytes(store), {0}};
 
     fetch_keys(&f, command, argc, argv, db);

@@ -7,9 +7,10 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/store/compact.h"
-#include "core/store/tier_private.h"
-#include "tests/unit/core/store/checkpoint_kit.h"
+#include "plugins/internal/cluster/check/digest.h"
+#include "plugins/internal/tiering/tier_private.h"
 #include "tests/unit/core/store/logged_kit.h"
+#include "tests/unit/plugins/internal/wal/records/checkpoint_kit.h"
 
 #define MEMORY_BYTES (2u << 20)
 
@@ -72,7 +73,7 @@ static void verify_and_close(struct store *store)
     struct counts all = {0};
 
     tier_halt(store);
-    while (tier_write_step(store->tier)) continue;
+    while (tier_write_step(tier_of(store))) continue;
     for (uint32_t i = 0; i < store->n_partitions; i++) {
         struct partition *p = all.p = store_partition(store, i);
         uint64_t cursor = 0;
@@ -88,8 +89,8 @@ static void verify_and_close(struct store *store)
     }
     cr_assert_eq((uint64_t)all.n_placed, status_of(store).n_values);
     cr_assert_eq((uint64_t)all.stored_bytes, status_of(store).stored_bytes);
-    cr_assert(store->tier->writing_bytes == 0 && store->tier->fetching_bytes == 0);
-    cr_assert(store->tier->n_holds[0] == 0 && store->tier->n_holds[1] == 0);
+    cr_assert(tier_of(store)->writing_bytes == 0 && tier_of(store)->fetching_bytes == 0);
+    cr_assert(tier_of(store)->n_holds[0] == 0 && tier_of(store)->n_holds[1] == 0);
     cr_assert(store_kit_verify(store));
     store_close(store);
 }

@@ -11,8 +11,8 @@
  *
  * Nodes compare these numbers, so any change to their computation needs a new CHECK_REPORT_VERSION.
  * Every function takes the partition's lock itself, unless stated otherwise. */
-#ifndef CORE_STORE_DIGEST_H
-#define CORE_STORE_DIGEST_H
+#ifndef PLUGINS_INTERNAL_CLUSTER_CHECK_DIGEST_H
+#define PLUGINS_INTERNAL_CLUSTER_CHECK_DIGEST_H
 
 #include "core/store/store.h"
 
@@ -26,6 +26,9 @@ struct digest_range {
     uint64_t weighted;
 };
 
+/* digest_attach() prepares a store for digests, unless that has been done. Call it during
+ * initialization. store_close() undoes it. It returns 0 or LOOM_E_NOMEM. */
+int digest_attach(struct store *store);
 /* digest_begin() starts a digest in O(1). Entries that have expired by stamp_ms are left out. The
  * previous digest must have been stepped to its end. */
 void digest_begin(struct partition *p, uint64_t stamp_ms);

@@ -1,10 +1,10 @@
 /* This header provides helpers for checkpoint tests: reference copies of a store that do not use checkpoints, a random
  * workload, and the transfer of records from one store to another. */
-#ifndef TESTS_UNIT_CORE_STORE_CHECKPOINT_KIT_H
-#define TESTS_UNIT_CORE_STORE_CHECKPOINT_KIT_H
+#ifndef TESTS_UNIT_PLUGINS_INTERNAL_WAL_RECORDS_CHECKPOINT_KIT_H
+#define TESTS_UNIT_PLUGINS_INTERNAL_WAL_RECORDS_CHECKPOINT_KIT_H
 
 #include "core/base/random.h"
-#include "core/store/checkpoint.h"
+#include "plugins/internal/wal/records/checkpoint.h"
 #include "tests/kit/store_kit.h"
 
 #define CHECKPOINT_KIT_PARTITIONS 8

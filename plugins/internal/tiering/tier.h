@@ -5,7 +5,7 @@
  *                  ^------------------ a hit ------/
  *
  * The value of a demoted entry is queued for the writer thread and leaves memory once it is
- * written. The entry keeps a locator (entry.h). Small values and objects become cold but stay in
+ * written. The entry keeps a locator (store/entry.h). Small values and objects become cold but stay in
  * memory. A value that is fetched back keeps its location in the backend, so it can be demoted
  * again without a write. None of this changes the content of the store. Each replica manages its
  * own tier, and the Raft log does not record it.
@@ -21,10 +21,10 @@
  * held. A caller that can wait without the lock should call tier_fetch() first.
  *
  * Thread: any, without a partition's lock, unless stated otherwise. */
-#ifndef CORE_STORE_TIER_H
-#define CORE_STORE_TIER_H
+#ifndef PLUGINS_INTERNAL_TIERING_TIER_H
+#define PLUGINS_INTERNAL_TIERING_TIER_H
 
-#include "core/store/store.h"
+#include "core/store/extension.h"
 
 #define TIER_READERS_MAX 64u
 
@@ -65,26 +65,17 @@ void tier_halt(struct store *store);
  * most within_ms, it writes the values that are only in memory, except objects. It then writes a
  * seal that marks the backend's content as complete. */
 int tier_save(struct store *store, uint32_t within_ms, uint64_t *ret_n_keys, struct error *error);
-bool store_has_tier(const struct store *store);
 /* tier_handles_limit() returns true if the tier can currently free memory, so that the memory limit
  * needs no evictions. It is one relaxed load and may be called with a lock held. */
-bool tier_handles_limit(const struct store *store);
+static inline bool tier_handles_limit(const struct store *store)
+{
+    return METRIC_READ(store_extensions(store)->tier_handles_limit);
+}
 /* tier_is_behind() returns true if memory exceeds the limit until the writer thread catches up. The
  * caller should not add data in the meantime. */
 bool tier_is_behind(const struct store *store);
-/* tier_surplus_items() estimates how many cold keys must be evicted because the backend is nearly
- * full or cold entries use too much memory. The store must have a tier. It costs O(partitions). */
-int64_t tier_surplus_items(const struct store *store);
 
-enum tier_value {
-    TIER_READY,         /* The value is in memory, or the key does not exist. */
-    TIER_PENDING,       /* A fetch is in progress, or another fetch cannot be started yet. */
-    TIER_FETCH_STARTED, /* This call has started a fetch. */
-    TIER_FAILED /* The last fetch failed. A store that is not logged drops the key instead. */
-};
-/* tier_fetch() starts loading a key's value into memory. *budget_bytes limits the total size of one
- * command's values, and is reduced by the size of this value. Once the budget is used up, the
- * function returns TIER_READY without fetching. */
+/* tier_fetch() and tier_fetch_budget_bytes() implement members of struct tier_ops. */
 enum tier_value tier_fetch(const struct store_key *key, int64_t *budget_bytes, uint64_t now_ms);
 /* tier_queue_fetch() is like tier_fetch(), but the read may wait for tier_wake_reader(). One
  * wake-up and one call to the backend can then serve many values. */

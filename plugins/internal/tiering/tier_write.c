@@ -6,7 +6,7 @@
 #include "core/base/crc32c.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/store/tier_private.h"
+#include "plugins/internal/tiering/tier_private.h"
 
 #define BATCH_BYTES (4u << 20)
 /* A batch is at most 1/256 of the capacity, because compaction frees space between batches. */
@@ -53,7 +53,7 @@ static void count_writing(struct tier *tier, const struct tier_write *write, int
 
 loom_entry *tier_offload(struct partition *p, loom_entry *e)
 {
-    struct tier *tier = p->store->tier;
+    struct tier *tier = tier_of(p->store);
     int64_t charge = tier_charge(tier, e->key_bytes, (uint32_t)entry_value(e).bytes);
     struct tier_write *write = NULL;
     loom_entry *to = NULL;

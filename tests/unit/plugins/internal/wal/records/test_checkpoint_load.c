@@ -6,8 +6,8 @@
 
 #include "checkpoint_kit.h"
 #include "core/base/mem.h"
-#include "core/store/checkpoint_record.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
+#include "plugins/internal/wal/records/checkpoint_record.h"
 
 static struct store *empty(void)
 {

@@ -4,7 +4,8 @@
 
 #include "core/base/clock.h"
 #include "core/base/mem.h"
-#include "core/store/tier_private.h"
+#include "plugins/internal/tiering/fetch.h"
+#include "plugins/internal/tiering/tier_private.h"
 
 #define READ_FAILURE_MS 60000u /* A failed read is reported in the status for this long. */
 
@@ -65,40 +66,9 @@ void tier_wait(struct tier *tier, pthread_cond_t *condition, uint32_t ms)
 
 /* ---- start and stop -------------------------------------------------------------------------- */
 
-int tier_open(struct store *store, const struct tier_settings *settings, struct error *error)
-{
-    struct tier *tier = mem_zalloc(MEM_OTHER, sizeof *tier);
-    pthread_condattr_t monotonic;
-
-    LOOM_ASSERT(settings->n_readers > 0 && settings->n_readers <= TIER_READERS_MAX);
-    LOOM_ASSERT(!settings->is_warm || !store->logged);
-    if (tier == NULL)
-        return error_set(error, LOOM_E_NOMEM, "cannot open the storage backend: out of memory");
-    tier->store = store;
-    tier->settings = *settings;
-    tier->ops = settings->backend->ops;
-    tier->now_ms = clock_unix_ms();
-    tier->is_recovering = settings->is_warm;
-    tier->capacity_bytes = (int64_t)settings->max_stored_bytes;
-    tier->writes_last = &tier->writes;
-    tier->fetches.last = &tier->fetches.first;
-    tier->background_reads.last = &tier->background_reads.first;
-    pthread_mutex_init(&tier->lock, NULL);
-    pthread_condattr_init(&monotonic);
-    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
-    pthread_cond_init(&tier->to_write, &monotonic);
-    pthread_cond_init(&tier->to_read, &monotonic);
-    pthread_cond_init(&tier->written, &monotonic);
-    pthread_condattr_destroy(&monotonic);
-    store->tier = tier;
-    for (uint32_t i = 0; i < store->n_partitions; i++)
-        partition_quiet(&store->partitions[i], false);
-    return tier_backend_open(tier, settings->is_warm && tier->ops->recover != NULL, error);
-}
-
 int tier_start(struct store *store, struct error *error)
 {
-    struct tier *tier = store->tier;
+    struct tier *tier = tier_of(store);
 
     for (uint32_t i = 0; i <= tier->settings.n_readers; i++, tier->n_threads++)
         if (pthread_create(&tier->threads[i], NULL, i == 0 ? tier_writer_main : tier_reader_main,
@@ -111,7 +81,7 @@ int tier_start(struct store *store, struct error *error)
 
 void tier_halt(struct store *store)
 {
-    struct tier *tier = store->tier;
+    struct tier *tier = tier_of(store);
 
     pthread_mutex_lock(&tier->lock);
     METRIC_SET(tier->stopping, true);
@@ -122,16 +92,15 @@ void tier_halt(struct store *store)
     tier_reads_cancel(tier);
 }
 
-void tier_close(struct store *store)
+static void tier_close(struct store *store)
 {
-    struct tier *tier = store->tier;
+    struct tier *tier = tier_of(store);
 
-    if (tier == NULL) return;
-    tier_halt(store);
     tier_writes_cancel(tier);
     tier_backend_close(tier);
     /* Entries that are freed from now on leave their values in the backend. */
-    store->tier = NULL;
+    store_extensions(store)->tier = NULL;
+    store_extensions(store)->tier_state = NULL;
     mem_free(MEM_OTHER, tier->released.all);
     mem_free(MEM_OTHER, tier->retired.all);
     pthread_cond_destroy(&tier->to_write);
@@ -143,22 +112,15 @@ void tier_close(struct store *store)
 
 /* ---- status ---------------------------------------------------------------------------------- */
 
-bool store_has_tier(const struct store *store) { return store->tier != NULL; }
-
-bool tier_handles_limit(const struct store *store)
-{
-    return METRIC_READ(store->tier_handles_limit);
-}
-
 bool tier_is_behind(const struct store *store)
 {
-    return tier_handles_limit(store) && METRIC_READ(store->pools[POOL_SHARED].free_bytes) < 0 &&
-           store_max_memory(store) != 0 && !tier_hangs(store->tier, &store->tier->writer_since_ms);
+    return tier_handles_limit(store) && METRIC_READ(tier_of(store)->pool->free_bytes) < 0 &&
+           tier_has_limit(store) && !tier_hangs(tier_of(store), &tier_of(store)->writer_since_ms);
 }
 
 void tier_status(const struct store *store, struct tier_status *ret)
 {
-    const struct tier *tier = store->tier;
+    const struct tier *tier = tier_of(store);
     const struct tier_status *counts = &tier->counts;
     bool has_failed = clock_boot_ms() < METRIC_READ(tier->read_failed_ms) + READ_FAILURE_MS;
 
@@ -176,8 +138,80 @@ void tier_status(const struct store *store, struct tier_status *ret)
                                 .read_failure = has_failed ? METRIC_READ(counts->read_failure) : 0,
                                 .hangs = tier_hangs(tier, &tier->writer_since_ms) ||
                                          tier_hangs(tier, &tier->readers_since_ms)};
-    for (uint32_t i = 0; i < store->n_partitions; i++) {
-        ret->n_cold += (uint64_t)METRIC_READ(store->partitions[i].tier.n_cold);
-        ret->cold_bytes += (uint64_t)METRIC_READ(store->partitions[i].tier.cold_bytes);
+    for (uint32_t i = 0; i < tier->n_partitions; i++) {
+        ret->n_cold += (uint64_t)METRIC_READ(tier->partitions[i].tier.n_cold);
+        ret->cold_bytes += (uint64_t)METRIC_READ(tier->partitions[i].tier.cold_bytes);
     }
+}
+
+static bool tier_is_congested(const struct store *store)
+{
+    const struct tier *tier = tier_of(store);
+
+    return tier_hangs(tier, &tier->writer_since_ms) || tier_hangs(tier, &tier->readers_since_ms) ||
+           tier_is_behind(store);
+}
+
+static uint64_t tier_stored_bytes(const struct store *store)
+{
+    return (uint64_t)METRIC_READ(tier_of(store)->stored_bytes);
+}
+
+/* ---- attaching to the store ------------------------------------------------------------------ */
+
+static const struct tier_ops tier_table = {
+    .remove_cold = cold_remove,
+    .promote = cold_promote,
+    .cold_victim = cold_victim,
+    .next_victim = tier_next_victim,
+    .demote_stored = cold_demote_stored,
+    .release = locator_release,
+    .read = tier_read_locked,
+    .hold = tier_hold,
+    .is_hold = tier_is_hold,
+    .read_hold = tier_read_hold,
+    .read_later = tier_read_later,
+    .fetch = tier_fetch,
+    .fetch_budget_bytes = tier_fetch_budget_bytes,
+    .fetch_ahead = fetch_ahead,
+    .is_congested = tier_is_congested,
+    .rebalance = tier_rebalance,
+    .surplus_items = tier_surplus_items,
+    .stored_bytes = tier_stored_bytes,
+    .halt = tier_halt,
+    .close = tier_close,
+};
+
+int tier_open(struct store *store, const struct tier_settings *settings, struct error *error)
+{
+    struct tier *tier = mem_zalloc(MEM_OTHER, sizeof *tier);
+    pthread_condattr_t monotonic;
+
+    LOOM_ASSERT(settings->n_readers > 0 && settings->n_readers <= TIER_READERS_MAX);
+    LOOM_ASSERT(!settings->is_warm || !store_logged(store));
+    if (tier == NULL)
+        return error_set(error, LOOM_E_NOMEM, "cannot open the storage backend: out of memory");
+    tier->store = store;
+    tier->pool = store_pool_at(store, POOL_SHARED);
+    tier->partitions = store_partition(store, 0);
+    tier->n_partitions = store_n_partitions(store);
+    tier->settings = *settings;
+    tier->ops = settings->backend->ops;
+    tier->now_ms = clock_unix_ms();
+    tier->is_recovering = settings->is_warm;
+    tier->capacity_bytes = (int64_t)settings->max_stored_bytes;
+    tier->writes_last = &tier->writes;
+    tier->fetches.last = &tier->fetches.first;
+    tier->background_reads.last = &tier->background_reads.first;
+    pthread_mutex_init(&tier->lock, NULL);
+    pthread_condattr_init(&monotonic);
+    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
+    pthread_cond_init(&tier->to_write, &monotonic);
+    pthread_cond_init(&tier->to_read, &monotonic);
+    pthread_cond_init(&tier->written, &monotonic);
+    pthread_condattr_destroy(&monotonic);
+    store_extensions(store)->tier_state = tier;
+    store_extensions(store)->tier = &tier_table;
+    for (uint32_t i = 0; i < tier->n_partitions; i++) partition_quiet(&tier->partitions[i], false);
+    return tier_backend_open(tier, settings->is_warm && tier->ops->recover != NULL, error);
 }

@@ -1,12 +1,13 @@
 /* This file computes the digest of all data (see digest.h). */
-#include "core/store/digest.h"
+#include "plugins/internal/cluster/check/digest.h"
 
 #include <string.h>
 
 #include "core/base/mem.h"
+#include "core/store/extension.h"
 #include "core/store/lock_rule.h"
+#include "core/store/metadata.h"
 #include "core/store/object.h"
-#include "core/store/tier_private.h"
 #include "core/store/types.h"
 
 #define XXH_INLINE_ALL
@@ -23,6 +24,32 @@
 #define READING_HARD_MAX 65536u
 #define UNMARKED_MAX 64u
 #define SEARCH_VISITS 256u
+
+/* This is a partition's state during a digest. */
+struct partition_digest {
+    struct digest_value *large; /* Large values that still have to be hashed. */
+    uint32_t n_reading; /* Number of values being read from the storage backend for hashing. */
+    uint64_t cursor, timestamp_ms;
+    /* Map from physical to logical databases when the digest began. */
+    uint8_t logical[STORE_DBS];
+    bool walking, lost;
+};
+
+/* Each element of both arrays is protected by the lock of its partition. */
+struct store_digest {
+    struct digest_range ranges[DIGEST_RANGES];
+    struct partition_digest partitions[];
+};
+
+static struct store_digest *digest_state(const struct store *store)
+{
+    return store_extensions(store)->mark_states[MARK_DIGEST];
+}
+
+static struct partition_digest *digest_in(const struct partition *p)
+{
+    return &digest_state(p->store)->partitions[p->index];
+}
 
 /* ---- one entry ------------------------------------------------------------------------------- */
 
@@ -71,16 +98,16 @@ static bool hash_later(struct partition *p, const struct digest_value *v)
     if (large == NULL) return false;
     *large = *v;
     loom_blob_hold(large->blob);
-    large->next = p->digest.large;
-    p->digest.large = large;
+    large->next = digest_in(p)->large;
+    digest_in(p)->large = large;
     return true;
 }
 
 static void drop_first_large(struct partition *p)
 {
-    struct digest_value *large = p->digest.large;
+    struct digest_value *large = digest_in(p)->large;
 
-    p->digest.large = large->next;
+    digest_in(p)->large = large->next;
     loom_blob_drop(large->blob);
     mem_free(MEM_OTHER, large);
 }
@@ -94,7 +121,10 @@ struct digest_reading {
 
 /* skip_unreadable() handles a value that could not be read. A corrupt value is omitted, which makes
  * the digest differ from other replicas. Any other error invalidates the digest. */
-static void skip_unreadable(struct partition *p, int rc) { p->digest.lost |= rc != LOOM_E_CORRUPT; }
+static void skip_unreadable(struct partition *p, int rc)
+{
+    digest_in(p)->lost |= rc != LOOM_E_CORRUPT;
+}
 
 static void hash_read(void *arg, int rc, struct slice stored)
 {
@@ -111,7 +141,7 @@ static void hash_read(void *arg, int rc, struct slice stored)
     if (rc != 0) skip_unreadable(r->p, rc);
     range->sum += own.sum;
     range->weighted += own.weighted;
-    r->p->digest.n_reading--;
+    digest_in(r->p)->n_reading--;
     pthread_mutex_unlock(&r->p->lock);
     mem_free(MEM_OTHER, r);
 }
@@ -119,11 +149,11 @@ static void hash_read(void *arg, int rc, struct slice stored)
 static void hash_offloaded(struct partition *p, loom_entry *e, const struct digest_value *v)
 {
     struct digest_reading *r =
-        p->digest.n_reading < READING_HARD_MAX ? mem_alloc(MEM_OTHER, sizeof *r) : NULL;
+        digest_in(p)->n_reading < READING_HARD_MAX ? mem_alloc(MEM_OTHER, sizeof *r) : NULL;
 
     if (r != NULL) *r = (struct digest_reading){*v, p, loom_entry_type(e)};
-    if (r != NULL && tier_read_later(p, e, hash_read, r) == 0) {
-        p->digest.n_reading++;
+    if (r != NULL && store_tier(p->store)->read_later(p, e, hash_read, r) == 0) {
+        digest_in(p)->n_reading++;
         return;
     }
     mem_free(MEM_OTHER, r);
@@ -154,19 +184,20 @@ static int64_t hash_resident(struct partition *p, loom_entry *e, struct digest_v
     return work;
 }
 
-int64_t digest_add_entry(struct partition *p, loom_entry *e)
+/* digest_add_entry() marks an entry, adds it to the digest, and returns the work done. */
+static int64_t digest_add_entry(struct partition *p, loom_entry *e)
 {
-    struct partition_digest *d = &p->digest;
+    struct partition_digest *d = digest_in(p);
     int64_t work = ENTRY_WORK + e->key_bytes;
     uint16_t slot =
         store_slot(p->store, slice_of(loom_entry_key(e), e->key_bytes), loom_entry_db(e));
 
-    e->size_flags ^= ENTRY_DIGESTED;
+    entry_mark(p, e, MARK_DIGEST);
     /* A corrupted key may map to another partition. It must not alter the valid digest of that
      * partition. */
     if (entry_expired(e, d->timestamp_ms) || store_partition_of_slot(p->store, slot) != p)
         return work;
-    struct digest_value v = {.range = &p->store->digests[slot / DIGEST_RANGE_SLOTS],
+    struct digest_value v = {.range = &digest_state(p->store)->ranges[slot / DIGEST_RANGE_SLOTS],
                              .weight = weight_of(e)};
     const struct loom_type *type = value_type(e);
 
@@ -187,15 +218,16 @@ static void lock_for_digest(struct partition *p)
 
 void digest_begin(struct partition *p, uint64_t stamp_ms)
 {
-    struct partition_digest *d = &p->digest;
-    size_t n = DIGEST_RANGES / p->store->n_partitions;
+    struct partition_digest *d = digest_in(p);
+    size_t n = DIGEST_RANGES / store_n_partitions(p->store);
 
     lock_for_digest(p);
     LOOM_ASSERT(!d->walking && d->large == NULL);
-    memset(&p->store->digests[p->index * n], 0, n * sizeof(struct digest_range));
-    if (p->metadata != NULL) p->store->digests[p->index * n].sum = metadata_digest(p->metadata);
+    memset(&digest_state(p->store)->ranges[p->index * n], 0, n * sizeof(struct digest_range));
+    if (p->metadata != NULL)
+        digest_state(p->store)->ranges[p->index * n].sum = metadata_digest(p->metadata);
     for (uint8_t db = 0; db < STORE_DBS; db++) d->logical[store_db(p->store, db)] = db;
-    p->digest_mark ^= ENTRY_DIGESTED;
+    partition_unmark_all(p, MARK_DIGEST);
     d->timestamp_ms = stamp_ms;
     d->walking = p->stats.n_items > 0;
     d->lost = false;
@@ -203,7 +235,8 @@ void digest_begin(struct partition *p, uint64_t stamp_ms)
 }
 
 struct unmarked {
-    uint32_t mark, n;
+    const struct partition *p;
+    uint32_t n;
     loom_entry *all[UNMARKED_MAX];
 };
 
@@ -211,29 +244,32 @@ static void unmarked_each(void *arg, loom_entry *e)
 {
     struct unmarked *u = arg;
 
-    if ((e->size_flags & ENTRY_DIGESTED) != u->mark && u->n < UNMARKED_MAX) u->all[u->n++] = e;
+    if (!entry_is_marked(u->p, e, MARK_DIGEST) && u->n < UNMARKED_MAX) u->all[u->n++] = e;
 }
 
 /* scan_bucket() adds the unmarked entries at the scan cursor. The cursor advances only when all of
  * them have been added. */
 static void scan_bucket(struct partition *p, int64_t *budget)
 {
-    struct unmarked u = {.mark = p->digest_mark};
-    uint64_t next = key_index_scan(&p->keys, p->digest.cursor, unmarked_each, &u);
+    struct partition_digest *d = digest_in(p);
+    struct unmarked u = {.p = p};
+    uint64_t next = key_index_scan(&p->keys, d->cursor, unmarked_each, &u);
     uint32_t i = 0;
 
     while (i < u.n && *budget > 0) *budget -= digest_add_entry(p, u.all[i++]);
     *budget -= VISIT_WORK;
     if (i < u.n || u.n == UNMARKED_MAX) return;
-    p->digest.cursor = next;
-    p->digest.walking = next != 0;
+    d->cursor = next;
+    d->walking = next != 0;
 }
 
 static void hash_held(struct partition *p, int64_t *budget)
 {
-    while (*budget > 0 && p->digest.large != NULL) {
-        *budget -= hash_chunk(p->digest.large);
-        if (p->digest.large->done) drop_first_large(p);
+    struct partition_digest *d = digest_in(p);
+
+    while (*budget > 0 && d->large != NULL) {
+        *budget -= hash_chunk(d->large);
+        if (d->large->done) drop_first_large(p);
     }
 }
 
@@ -243,50 +279,83 @@ bool digest_step_held(struct partition *p, int64_t *budget)
 
     lock_for_digest(p);
     hash_held(p, budget);
-    done = p->digest.large == NULL;
+    done = digest_in(p)->large == NULL;
     pthread_mutex_unlock(&p->lock);
     return done;
 }
 
 bool digest_step(struct partition *p, int64_t *budget)
 {
+    struct partition_digest *d = digest_in(p);
     bool done;
 
     lock_for_digest(p);
     hash_held(p, budget);
-    while (*budget > 0 && p->digest.walking && p->digest.n_reading < READING_MAX) {
+    while (*budget > 0 && d->walking && d->n_reading < READING_MAX) {
         scan_bucket(p, budget);
         hash_held(p, budget);
     }
-    done = !p->digest.walking && p->digest.large == NULL && p->digest.n_reading == 0;
+    done = !d->walking && d->large == NULL && d->n_reading == 0;
     pthread_mutex_unlock(&p->lock);
     return done;
 }
 
 uint64_t digest_work(const struct partition *p)
 {
-    const struct tier *tier = p->store->tier;
-    uint64_t stored_bytes = tier != NULL ? (uint64_t)METRIC_READ(tier->stored_bytes) : 0;
+    const struct tier_ops *tier = store_tier(p->store);
+    uint64_t stored_bytes = tier != NULL ? tier->stored_bytes(p->store) : 0;
 
-    return stored_bytes / p->store->n_partitions + METRIC_READ(p->stats.n_items) * ENTRY_WORK +
-           METRIC_READ(p->stats.used_bytes) + METRIC_READ(p->stats.raw_bytes);
+    return stored_bytes / store_n_partitions(p->store) +
+           METRIC_READ(p->stats.n_items) * ENTRY_WORK + METRIC_READ(p->stats.used_bytes) +
+           METRIC_READ(p->stats.raw_bytes);
 }
 
 bool digest_end(struct partition *p, struct digest_range ret[DIGEST_RANGES])
 {
-    size_t n = DIGEST_RANGES / p->store->n_partitions, first = p->index * n;
+    size_t n = DIGEST_RANGES / store_n_partitions(p->store), first = p->index * n;
     bool whole;
 
     lock_for_digest(p);
-    memcpy(&ret[first], &p->store->digests[first], n * sizeof *ret);
-    whole = !p->digest.lost;
+    memcpy(&ret[first], &digest_state(p->store)->ranges[first], n * sizeof *ret);
+    whole = !digest_in(p)->lost;
     pthread_mutex_unlock(&p->lock);
     return whole;
 }
 
-void digest_close(struct partition *p)
+/* ---- attaching to the store ------------------------------------------------------------------ */
+
+static void digest_before_change(struct partition *p, loom_entry *e) { digest_add_entry(p, e); }
+
+static void digest_before_clear(struct partition *p, uint64_t n, bool is_bulk)
 {
-    while (p->digest.large != NULL) drop_first_large(p);
+    (void)n;
+    if (is_bulk && digest_in(p)->walking) digest_in(p)->lost = true;
+}
+
+static void digest_close(struct store *store)
+{
+    for (uint32_t i = 0; i < store_n_partitions(store); i++) {
+        struct partition *p = store_partition(store, i);
+
+        while (digest_in(p)->large != NULL) drop_first_large(p);
+    }
+    mem_free(MEM_OTHER, digest_state(store));
+}
+
+int digest_attach(struct store *store)
+{
+    static const struct mark_ops ops = {.before_change = digest_before_change,
+                                        .before_clear = digest_before_clear,
+                                        .close = digest_close};
+
+    if (digest_state(store) != NULL) return 0;
+    struct store_digest *state = mem_zalloc(
+        MEM_OTHER, sizeof *state + store_n_partitions(store) * sizeof state->partitions[0]);
+
+    if (state == NULL) return LOOM_E_NOMEM;
+    store_extensions(store)->mark_states[MARK_DIGEST] = state;
+    store_extensions(store)->marks[MARK_DIGEST] = &ops;
+    return 0;
 }
 
 /* ---- finding the key that differs ------------------------------------------------------------ */

@@ -1,4 +1,5 @@
-/* This header declares the internals of the storage tier that are shared within core/store.
+/* This header declares the internals of the storage tier that its files share. The functions that
+ * tier.c lists in its struct tier_ops are documented in core/store/extension.h.
  *
  * A location in the backend must not be dropped while it is being read. Readers that do not hold a
  * partition's lock are counted per generation. The writer drops the locations released in a
@@ -6,13 +7,14 @@
  * read-copy-update (McKenney and Slingwine, 1998).
  *
  * tier.lock is a leaf lock. Functions that take a partition need its lock to be held. */
-#ifndef CORE_STORE_TIER_PRIVATE_H
-#define CORE_STORE_TIER_PRIVATE_H
+#ifndef PLUGINS_INTERNAL_TIERING_TIER_PRIVATE_H
+#define PLUGINS_INTERNAL_TIERING_TIER_PRIVATE_H
 
 #include <loomcache/storage.h>
 
-#include "core/store/store_private.h"
-#include "core/store/tier.h"
+#include "core/store/extension.h"
+#include "core/store/logged.h"
+#include "plugins/internal/tiering/tier.h"
 
 #define TIER_BATCH 256u /* Maximum number of values per call to the backend. */
 
@@ -44,6 +46,9 @@ struct read_queue {
 
 struct tier {
     struct store *store;
+    struct pool *pool;            /* The store's shared pool. */
+    struct partition *partitions; /* The store's array of partitions. */
+    uint32_t n_partitions;
     struct tier_settings settings;
     const struct loom_storage_ops *ops;
     struct plugin_instance *instance; /* NULL while the backend is not started. */
@@ -85,13 +90,24 @@ struct tier {
     pthread_t threads[1 + TIER_READERS_MAX];
 };
 
+static inline struct tier *tier_of(const struct store *store)
+{
+    return store_extensions(store)->tier_state;
+}
+
+/* tier_has_limit() returns true if the store has a memory limit. */
+static inline bool tier_has_limit(const struct store *store)
+{
+    return METRIC_READ(tier_of(store)->pool->max_bytes) != 0;
+}
+
 #define TIER_COUNT(tier, field, n) __atomic_fetch_add(&(tier)->field, n, __ATOMIC_RELAXED)
 
 /* ---- tier.c ---------------------------------------------------------------------------------- */
 
+/* These functions start and stop the instance of the storage backend. */
 int tier_backend_open(struct tier *tier, bool is_warm, struct error *error);
 void tier_backend_close(struct tier *tier);
-void tier_close(struct store *store);
 /* tier_charge() returns the backend space that a value of this size uses. */
 int64_t tier_charge(const struct tier *tier, uint32_t key_bytes, uint32_t value_bytes);
 /* tier_hangs() returns true if more than timeout_ms has passed since *since_ms, which is
@@ -103,43 +119,24 @@ void tier_wait(struct tier *tier, pthread_cond_t *condition, uint32_t ms);
 
 /* ---- tier_cold.c ----------------------------------------------------------------------------- */
 
-/* cold_add() appends an entry that no policy tracks to the cold list. cold_remove() removes an
- * entry from the list, and cold_promote() also returns it to the policy. */
+/* cold_add() appends an entry that no policy tracks to the cold list. */
 void cold_add(struct partition *p, loom_entry *e);
 void cold_remove(struct partition *p, loom_entry *e);
 void cold_promote(struct partition *p, loom_entry *e);
-/* cold_victim() returns the oldest cold entry that may be evicted, or NULL. The entry is returned
- * to the policy first, so that the caller can treat it like a fallback victim. */
 loom_entry *cold_victim(struct partition *p);
-/* cold_demote_stored() demotes a victim instead of evicting it, if the backend already has its
- * value. It returns true if it did so. */
+loom_entry *tier_next_victim(struct pool_part *part, struct loom_evict_request *request,
+                             uint64_t *ret_hash, bool *ret_is_fallback);
 bool cold_demote_stored(struct partition *p, loom_entry *e, uint64_t hash, bool is_fallback);
-/* tier_is_pressed() returns true if a partition without hot entries must evict cold entries. Until
- * then, other partitions evict instead, because a hot entry frees about a hundred times as much
- * memory. */
-bool tier_is_pressed(const struct store *store);
-/* tier_has_surplus() returns true if cold keys must be evicted. It costs O(partitions) relaxed
- * loads. */
-bool tier_has_surplus(const struct store *store);
-/* tier_coldest() returns the partition in [first, first + n) with the most cold entries, skipping
- * the partitions in `empty`. It returns NULL if none has cold entries. */
-struct partition *tier_coldest(struct store *store, uint32_t first, uint32_t n,
-                               const struct partition_set *empty);
 /* tier_balance() does a bounded step of demoting entries. Unless the store is logged, it also
  * evicts surplus cold entries. The caller holds no lock. It returns true if more work remains. */
 bool tier_balance(struct tier *tier, uint64_t now_ms);
-/* tier_rebalance() calls tier_balance() after a write. In a logged store it may also wait briefly
- * for the writer thread. */
 void tier_rebalance(struct store *store, uint64_t now_ms);
+int64_t tier_surplus_items(const struct store *store);
+/* tier_headroom_bytes() returns the amount of memory that the tier tries to keep free. */
 int64_t tier_headroom_bytes(const struct store *store);
 
 /* ---- tier_locator.c -------------------------------------------------------------------------- */
 
-/* locator_rebuild() replaces e in the index with a new entry that has this locator and expiry time.
- * e must be neither claimed nor cold. If memory is exhausted, it returns NULL and nothing has
- * changed. */
-loom_entry *locator_rebuild(struct partition *p, loom_entry *e, const struct locator *locator,
-                            uint64_t expires_ms);
 /* locator_attach() sets the in-memory copy of the value and takes over the caller's reference to
  * blob. A NULL blob drops the in-memory copy. */
 void locator_attach(struct partition *p, loom_entry *e, struct loom_blob *blob);
@@ -148,7 +145,6 @@ void locator_attach(struct partition *p, loom_entry *e, struct loom_blob *blob);
 int locator_load(struct partition *p, loom_entry *e);
 /* locator_stored_bytes() returns the backend space that the value of e uses. */
 int64_t locator_stored_bytes(const struct partition *p, const loom_entry *e);
-/* locator_release() releases the entry's location in the backend, if it has one. */
 void locator_release(struct partition *p, loom_entry *e);
 /* label_of() writes the label and the key of an entry that has a locator to ret, which must be
  * large enough for both. It returns their total length. */
@@ -178,18 +174,10 @@ void *tier_writer_main(void *tier);
 
 /* ---- tier_read.c ----------------------------------------------------------------------------- */
 
-/* tier_read_locked() reads the stored form of the offloaded value of e into `to`, which must be
- * large enough. It returns the errors of value_read(). */
 int tier_read_locked(struct partition *p, loom_entry *e, char *to);
-/* tier_hold() returns a blob that has the length of the offloaded value but not its bytes. While
- * that blob exists, tier_read_hold() can read the bytes without the partition's lock, even if e is
- * changed or removed. It returns NULL if memory is exhausted. */
 struct loom_blob *tier_hold(struct partition *p, loom_entry *e);
 bool tier_is_hold(const struct loom_blob *blob);
 int tier_read_hold(const struct loom_blob *hold, char *to);
-/* tier_read_later() queues a background read of the value of e. done() is called once, without any
- * lock, and borrows the bytes. Its rc is a result of tier_read_hold() or LOOM_E_CANCELLED. If the
- * function returns LOOM_E_NOMEM, done() is not called. */
 int tier_read_later(struct partition *p, loom_entry *e,
                     void (*done)(void *arg, int rc, struct slice value), void *arg);
 void tier_reads_cancel(struct tier *tier);

@@ -12,17 +12,15 @@
  * an unseeded hash. If two keys collide, a write to either counts for both.
  *
  * Thread: the thread that changes the group's data.
- * Cost: O(1) per operation, and nothing while the table is empty. It uses 32 to 64 bytes per key
- * and at most 8 MiB. */
-#ifndef CORE_STORE_VERSIONS_H
-#define CORE_STORE_VERSIONS_H
+ * Cost: O(1) per key, O(size of the table) to forget a database, and nothing while the table is
+ * empty. It uses 32 to 64 bytes per key and at most 8 MiB. */
+#ifndef PLUGINS_INTERNAL_WAL_RECORDS_VERSIONS_H
+#define PLUGINS_INTERNAL_WAL_RECORDS_VERSIONS_H
 
-#include "core/base/bytes.h"
-#include "core/base/error.h"
+#include "core/store/extension.h"
 
 /* A watched key is discarded only after at least this many other keys were added. */
 #define VERSIONS_GENERATION_KEYS 131072u
-#define VERSIONS_NEVER 0u /* No key ever has this version. */
 
 struct versions_slot;
 struct versions_generation {
@@ -31,26 +29,25 @@ struct versions_generation {
     /* Random per node. It affects only the position of a key in the table. */
     uint64_t multiplier;
 };
-struct versions { /* A zeroed table is empty. */
+struct versions {
+    /* This member must be first. Its clock rises with every key that is added. */
+    struct watch_table table;
     struct versions_generation young, old;
-    uint64_t clock; /* Total number of keys ever added. */
 };
+static inline struct versions *versions_of(struct watch_table *table)
+{
+    return (struct versions *)table;
+}
+
+/* versions_init() creates an empty table. It allocates nothing. */
+void versions_init(struct versions *v);
 /* versions_clear() frees all memory and restores the initial state, as if no log entry had been
  * applied. */
 void versions_clear(struct versions *v);
-static inline bool versions_any(const struct versions *v) { return v->young.n + v->old.n > 0; }
 
-/* versions_note() adds a watched key to the table. `exists` is true if the key currently exists. It
- * returns 0 or LOOM_E_NOMEM. All functions here take logical database numbers. */
-int versions_note(struct versions *v, struct slice name, uint8_t db, bool exists);
 /* versions_unchanged() returns true if the key has not been written since it was watched. `version`
- * is the value of v->clock just after versions_note(). */
+ * is the value of table.clock just after table.add(), and db is a logical database. */
 bool versions_unchanged(const struct versions *v, struct slice name, uint8_t db, uint64_t version);
-void versions_forget(struct versions *v, struct slice name, uint8_t db);
-/* versions_forget_db() removes the watched keys of a database, or of all databases if db is
- * negative. It removes keys that did not exist only if absent_too is set. It costs O(size of the
- * table). */
-void versions_forget_db(struct versions *v, int db, bool absent_too);
 
 /* versions_restart() empties the table for a new leader. The versions of one term have that term in
  * the bits from VERSIONS_TERM_SHIFT on, so a version from another leader never matches. */

@@ -11,8 +11,8 @@
 #include "core/base/clock.h"
 #include "core/base/log.h"
 #include "core/base/mem.h"
-#include "core/store/tier_private.h"
 #include "core/store/types.h"
+#include "plugins/internal/tiering/tier_private.h"
 
 #define SAVE_BUCKETS 16 /* Number of index buckets scanned between two write batches. */
 #define PROGRESS_MS 1000u
@@ -88,10 +88,10 @@ static void write_all(struct tier *tier)
 
 static void save_values(struct tier *tier, struct saving *s, uint64_t until_ms)
 {
-    for (uint32_t i = 0; i < tier->store->n_partitions; i++) {
+    for (uint32_t i = 0; i < tier->n_partitions; i++) {
         uint64_t cursor = 0;
 
-        s->p = &tier->store->partitions[i];
+        s->p = &tier->partitions[i];
         do {
             if (clock_boot_ms() >= until_ms || METRIC_READ(tier->counts.write_failure) != 0) return;
             partition_lock(s->p, clock_unix_ms());
@@ -106,10 +106,10 @@ static void save_values(struct tier *tier, struct saving *s, uint64_t until_ms)
 /* A scan of a shrinking table may visit an entry twice, so any rehashing is completed first. */
 static void sum_values(struct tier *tier, struct saving *s)
 {
-    for (uint32_t i = 0; i < tier->store->n_partitions; i++) {
+    for (uint32_t i = 0; i < tier->n_partitions; i++) {
         uint64_t cursor = 0;
 
-        s->p = &tier->store->partitions[i];
+        s->p = &tier->partitions[i];
         partition_lock(s->p, clock_unix_ms());
         key_index_step(&s->p->keys, UINT32_MAX);
         do cursor = key_index_scan(&s->p->keys, cursor, sum_each, s);
@@ -127,14 +127,14 @@ static int put_seal(struct tier *tier, uint64_t sum)
                                  .meta_bytes = sizeof seal,
                                  .value = &nothing};
 
-    memcpy(seal.db_map, tier->store->db_map, sizeof seal.db_map);
+    for (uint8_t db = 0; db < STORE_DBS; db++) seal.db_map[db] = store_db(tier->store, db);
     tier->ops->put(tier->instance->self, &(struct loom_storage_io *){&io}, 1);
     return io.result != 0 ? io.result : tier->ops->sync(tier->instance->self);
 }
 
 int tier_save(struct store *store, uint32_t within_ms, uint64_t *ret_n_keys, struct error *error)
 {
-    struct tier *tier = store->tier;
+    struct tier *tier = tier_of(store);
 
     *ret_n_keys = 0;
     if (!tier->may_save) return 0;
@@ -194,8 +194,8 @@ static int insert_found(const struct store_key *key, const struct loom_storage_i
         policy_remove(p, e, key->key.hash, LOOM_REMOVAL_DELETED);
         cold_add(p, e);
     }
-    TIER_COUNT(p->store->tier, stored_bytes, locator_stored_bytes(p, e));
-    TIER_COUNT(p->store->tier, counts.n_values, 1);
+    TIER_COUNT(tier_of(p->store), stored_bytes, locator_stored_bytes(p, e));
+    TIER_COUNT(tier_of(p->store), counts.n_values, 1);
     return 0;
 }
 
@@ -248,8 +248,8 @@ static void load_if_own(void *arg, loom_entry *e)
 static void load_own_pools(struct tier *tier)
 {
     __atomic_store_n(&tier->is_recovering, false, __ATOMIC_RELEASE);
-    for (uint32_t i = 0; i < tier->store->n_partitions; i++) {
-        struct partition *p = &tier->store->partitions[i];
+    for (uint32_t i = 0; i < tier->n_partitions; i++) {
+        struct partition *p = &tier->partitions[i];
         uint64_t cursor = 0;
 
         do {
@@ -264,7 +264,6 @@ static void load_own_pools(struct tier *tier)
  * NULL on success, or the reason why the values cannot be used. */
 static const char *accept_recovered(struct tier *tier, struct warm_scan *f)
 {
-    struct partition_set all = {{0}};
     uint32_t dbs = 0;
 
     for (uint32_t i = 0; i < STORE_DBS; i++) dbs |= 1u << (f->seal.db_map[i] & 31);
@@ -274,12 +273,7 @@ static const char *accept_recovered(struct tier *tier, struct warm_scan *f)
     if (needs_other_types(f)) return "the previous run had different data types";
     tier->ops->remove(tier->instance->self, &(struct loom_storage_io *){&f->seal_io}, 1);
     if (tier->ops->sync(tier->instance->self) != 0) return "cannot write to the backend";
-    partition_set_all(&all, tier->store);
-    partition_set_lock(&all, tier->store, clock_unix_ms());
-    for (uint32_t i = 0; i < STORE_DBS; i++) METRIC_SET(tier->store->db_map[i], f->seal.db_map[i]);
-    pools_assign(tier->store);
-    pools_reset(tier->store);
-    partition_set_unlock(&all, tier->store);
+    store_set_db_map(tier->store, f->seal.db_map);
     if (store_pools(tier->store) != 1u << POOL_SHARED) load_own_pools(tier);
     return NULL;
 }
@@ -295,13 +289,12 @@ static int refuse_found(void *to, const struct loom_storage_io *io)
  * values. */
 static int begin_empty(struct tier *tier, struct error *error)
 {
-    struct store *store = tier->store;
     int rc;
 
-    for (uint32_t i = 0; i < store->n_partitions; i++) {
-        partition_lock(&store->partitions[i], clock_unix_ms());
-        partition_clear(&store->partitions[i], -1);
-        partition_unlock(&store->partitions[i]);
+    for (uint32_t i = 0; i < tier->n_partitions; i++) {
+        partition_lock(&tier->partitions[i], clock_unix_ms());
+        partition_clear(&tier->partitions[i], -1);
+        partition_unlock(&tier->partitions[i]);
     }
     pthread_mutex_lock(&tier->lock);
     tier->released.n = 0;

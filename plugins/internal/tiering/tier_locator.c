@@ -2,36 +2,8 @@
  * also builds and parses the labels that identify the key of each value in the backend. */
 #include <string.h>
 
-#include "core/store/access.h"
-#include "core/store/tier_private.h"
 #include "core/store/types.h"
-
-/* The rebuild is invisible to clients, checkpoints and digests, because the new entry keeps the
- * marks of the old entry. */
-loom_entry *locator_rebuild(struct partition *p, loom_entry *e, const struct locator *locator,
-                            uint64_t expires_ms)
-{
-    const struct loom_key key = entry_key(p, e);
-    const struct stored_value v = {.at = locator,
-                                   .bytes = sizeof *locator,
-                                   .type = entry_type_number(e),
-                                   .expires_ms = expires_ms};
-    int64_t was = (int64_t)entry_charge(e);
-    loom_entry *to = entry_create(p, &key, &v);
-
-    if (to == NULL) return NULL;
-    to->size_flags |=
-        LOOM_ENTRY_OUTLINE | (e->size_flags & (LOOM_ENTRY_MARK | ENTRY_DIGESTED | ENTRY_SIDE));
-    to->policy = e->policy;
-    to->touch = e->touch;
-    if (p->tracks_access) access_set(p, to, access_get(p, e));
-    if (e == p->refused) METRIC_SET(p->refused, to);
-    key_index_replace(&p->keys, e, to, key.hash);
-    /* The locator has taken over the old entry's blob, if it had one. */
-    arena_free(&p->arena, e, loom_entry_bytes(e));
-    partition_recharge(part_of_entry(p, to), (int64_t)entry_charge(to) - was);
-    return to;
-}
+#include "plugins/internal/tiering/tier_private.h"
 
 void locator_attach(struct partition *p, loom_entry *e, struct loom_blob *blob)
 {
@@ -59,15 +31,15 @@ int64_t locator_stored_bytes(const struct partition *p, const loom_entry *e)
 {
     const struct locator *locator = entry_locator(e);
 
-    return locator != NULL ? tier_charge(p->store->tier, e->key_bytes, locator->bytes) : 0;
+    return locator != NULL ? tier_charge(tier_of(p->store), e->key_bytes, locator->bytes) : 0;
 }
 
 void locator_release(struct partition *p, loom_entry *e)
 {
     struct locator *locator = entry_locator(e);
-    struct tier *tier = p->store->tier;
+    struct tier *tier = tier_of(p->store);
 
-    if (tier == NULL || locator->place == 0) return;
+    if (locator->place == 0) return;
     TIER_COUNT(tier, stored_bytes, -locator_stored_bytes(p, e));
     TIER_COUNT(tier, counts.n_values, UINT64_MAX);
     tier_release(tier, (struct drop){locator->place, (uint32_t)sizeof(struct label) + e->key_bytes,
