@@ -83,8 +83,6 @@ struct config {
     } server;
     struct {
         const char *backend;
-        uint64_t max_stored_bytes;
-        uint32_t readers, timeout_ms, save_within_ms;
         uint64_t max_memory_bytes; /* Live. 0 means no limit. */
         uint32_t max_items;        /* Live. 0 means no limit. */
         bool compact;              /* Live. */

@@ -125,14 +125,6 @@ static void warn_at_start(struct config *config)
 
 static const char *core_why_unused(const struct config *config, const struct config_key *key)
 {
-    bool is_saving = strcmp(key->name, "storage.save_within") == 0;
-
-    if (is_saving && config->server.persistence_enabled)
-        return "[server] persistence_enabled is true";
-    if (strcmp(config->storage.backend, "memory") == 0 &&
-        (is_saving || strcmp(key->name, "storage.max_stored") == 0 ||
-         strcmp(key->name, "storage.readers") == 0 || strcmp(key->name, "storage.timeout") == 0))
-        return "[storage] backend is memory";
     if (*config->server.admin_socket == '\0' &&
         strcmp(key->name, "server.admin_socket_access") == 0)
         return "[server] admin_socket is empty";
@@ -474,18 +466,6 @@ static const struct config_def defs[] = {
     CONFIG_DEF("storage", "backend", STR, storage.backend, "memory", 0, OPTION_KEY_MAX - 1,
         "The storage plugin (such as file or lmdb) that holds the values that do not fit in "
         "memory. With memory, no storage plugin is used."),
-    CONFIG_DEF("storage", "max_stored", SIZE, storage.max_stored_bytes, "10GiB", 8 * MIB_BYTES,
-        1024 * TIB_BYTES,
-        "The maximum disk space that the storage backend may use."),
-    CONFIG_DEF("storage", "readers", U32, storage.readers, "4", 1, 64,
-        "The number of threads that read from the storage backend. With the backend file, each "
-        "thread keeps up to 32 reads in progress, and with lmdb, one."),
-    CONFIG_DEF("storage", "timeout", MS, storage.timeout_ms, "5s", 10, MINUTE_MS,
-        "A command that has waited this long for a value from the storage backend fails with "
-        "-IOERR."),
-    CONFIG_DEF("storage", "save_within", MS, storage.save_within_ms, "10s", 0, 60 * MINUTE_MS,
-        "At shutdown, a node without persistence spends at most this long saving its values to "
-        "the storage backend, so that it has them after a restart. With 0, it restarts empty."),
     CONFIG_DEF("storage", "max_memory", SIZE, storage.max_memory_bytes, "auto", 0,
         1024 * TIB_BYTES,
         "The memory limit for stored items, including the allocator's overhead. 0 means no limit. "

@@ -1,4 +1,4 @@
-/* This file starts and stops the storage tier (core/store/tier.h) together with the node. The tier
+/* This file starts and stops the storage tier (tier.h) together with the node. The tier
  * starts either empty or warm. A warm start reloads the keys that the previous run saved in the
  * backend. */
 #include <inttypes.h>
@@ -63,9 +63,9 @@ static int tiering_open(struct server *server, struct error *error)
     const struct config *config = server->config;
     struct tiering *own = tiering_of(server);
     struct tier_settings settings = {.backend = config->storage_plugin,
-                                     .max_stored_bytes = config->storage.max_stored_bytes,
-                                     .n_readers = config->storage.readers,
-                                     .timeout_ms = config->storage.timeout_ms,
+                                     .max_stored_bytes = tiering_config(config)->max_stored_bytes,
+                                     .n_readers = tiering_config(config)->readers,
+                                     .timeout_ms = tiering_config(config)->timeout_ms,
                                      .woken = on_tier_woken,
                                      .loaded = on_tier_loaded,
                                      .types_changed = tiering_check_types,
@@ -75,7 +75,7 @@ static int tiering_open(struct server *server, struct error *error)
     if (settings.backend == NULL) return 0;
     settings.options =
         config_settings(config, PLUGIN_STORAGE, config->storage.backend, &settings.n_options);
-    settings.is_warm = own->is_warm = config->storage.save_within_ms != 0 &&
+    settings.is_warm = own->is_warm = tiering_config(config)->save_within_ms != 0 &&
                                       !store_logged(server->store) &&
                                       !tiering_is_in_cache_cluster(config);
     server->n_loading += own->is_warm;
@@ -98,7 +98,7 @@ static int tiering_attach(struct server *server, struct error *error)
 
 static void tiering_halt(struct server *server)
 {
-    uint32_t within_ms = server->config->storage.save_within_ms;
+    uint32_t within_ms = tiering_config(server->config)->save_within_ms;
     struct error error;
     uint64_t n_keys;
 
@@ -124,6 +124,7 @@ static void tiering_close(struct server *server)
 const struct module tiering_module = {
     .name = "tiering",
     .state_bytes = sizeof(struct tiering),
+    .options = &tiering_options,
     .statistics =
         (const struct statistics_source[]){
             {STATISTICS_LOOMCACHE, tiering_statistics, .health = true, .files = true}, {0}},

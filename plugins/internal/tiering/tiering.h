@@ -5,6 +5,18 @@
 
 #include "core/server/module.h"
 
+/* These are the plugin's settings in [storage]. None of them changes at run time. */
+struct tiering_config {
+    uint64_t max_stored_bytes;
+    uint32_t readers, timeout_ms, save_within_ms;
+};
+extern const struct config_table tiering_options;
+
+static inline const struct tiering_config *tiering_config(const struct config *config)
+{
+    return config_values(config, &tiering_options);
+}
+
 /* These functions in waiting.c handle the module events command_arrived and command_held.
  * waiting_arrived() returns true if the command may run now, and false if it must wait or was
  * refused. waiting_held() starts to fetch the values of a pipelined command that cannot run yet. */

@@ -75,7 +75,7 @@ static enum fetch_decision decide(struct call *call)
     if (n_before != 0 && now.n_missing >= n_before && now.worst == TIER_FETCH_STARTED)
         session->fetching.n_setbacks++;
     session->fetching.n_missing = now.n_missing;
-    if (now_ms - session->fetching.since_ms <= server_of(call)->config->storage.timeout_ms)
+    if (now_ms - session->fetching.since_ms <= tiering_config(server_of(call)->config)->timeout_ms)
         return WAITS;
     return refuse(call, "timed out (storage.timeout)");
 }
