@@ -74,7 +74,7 @@ static struct slice escape_next(struct slice *text, enum json_style style,
     return slice_of(scratch, JSON_ESCAPE_BYTES);
 }
 
-void json_string(struct json *json, const char *prefix, struct slice text)
+void json_quoted(struct json *json, const char *prefix, struct slice text)
 {
     size_t start_bytes = json->used_bytes;
     char scratch[JSON_ESCAPE_BYTES + 1];
@@ -91,11 +91,11 @@ void json_member(struct json *json, const char *name, struct slice text)
     size_t start_bytes = json->used_bytes;
 
     json_raw(json, ",\"%s\":", name);
-    json_string(json, "", text);
+    json_quoted(json, "", text);
     finish(json, start_bytes);
 }
 
-size_t json_string_bytes(struct slice text, enum json_style style)
+size_t json_quoted_bytes(struct slice text, enum json_style style)
 {
     char scratch[JSON_ESCAPE_BYTES + 1];
     size_t bytes = 2;

@@ -1,7 +1,7 @@
 /* This header declares a JSON writer for a fixed-size buffer or a stdio stream.
  *
  * The caller writes the punctuation, the names and the numbers with json_raw(), and any other text
- * with json_string(). The writer does not allocate and does not log. Only one thread at a time may
+ * with json_quoted(). The writer does not allocate and does not log. Only one thread at a time may
  * use a writer. */
 #ifndef CORE_BASE_JSON_H
 #define CORE_BASE_JSON_H
@@ -38,14 +38,14 @@ struct json json_to_file(FILE *file, enum json_style style);
 
 /* json_raw() writes formatted text without escaping it. */
 void json_raw(struct json *json, const char *format, ...) LOOM_PRINTF(2, 3);
-/* json_string() writes prefix unescaped, then text as a quoted string. text may hold any bytes. */
-void json_string(struct json *json, const char *prefix, struct slice text);
+/* json_quoted() writes prefix unescaped, then text as a quoted string. text may hold any bytes. */
+void json_quoted(struct json *json, const char *prefix, struct slice text);
 /* json_member() writes ,"name":"text", which is a member that follows another member. name is not
  * escaped. */
 void json_member(struct json *json, const char *name, struct slice text);
 
-/* json_string_bytes() returns the length of text as a JSON string, including its quotation
+/* json_quoted_bytes() returns the length of text as a JSON string, including its quotation
  * marks. */
-size_t json_string_bytes(struct slice text, enum json_style style);
+size_t json_quoted_bytes(struct slice text, enum json_style style);
 
 #endif

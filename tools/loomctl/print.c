@@ -12,7 +12,7 @@ void print_json_text(const char *before, struct slice text)
 {
     struct json json = json_to_file(stdout, JSON_UTF8);
 
-    json_string(&json, before, text);
+    json_quoted(&json, before, text);
 }
 
 char *print_plain(char *at, size_t capacity, struct slice text)

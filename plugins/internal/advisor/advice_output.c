@@ -15,7 +15,7 @@ static void add_json_string(struct text *out, const char *before, const char *st
     char buffer[sizeof(struct advice){0}.message * JSON_ESCAPE_BYTES];
     struct json json = json_to_buffer(buffer, sizeof buffer, JSON_ASCII);
 
-    json_string(&json, before, slice_of_text(string));
+    json_quoted(&json, before, slice_of_text(string));
     text_add_bytes(out, buffer, json.used_bytes);
 }
 

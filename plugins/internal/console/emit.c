@@ -64,7 +64,7 @@ void emit_integer(struct text *out, const char *name, struct slice text)
 
 void emit_text(struct text *out, const char *name, struct slice text)
 {
-    size_t bytes = json_string_bytes(text, JSON_UTF8_SHORT) + 1;
+    size_t bytes = json_quoted_bytes(text, JSON_UTF8_SHORT) + 1;
 
     emit_raw(out, name, "");
     char *at = text_extend(out, bytes);
@@ -72,7 +72,7 @@ void emit_text(struct text *out, const char *name, struct slice text)
     if (at == NULL) return;
     struct json json = json_to_buffer(at, bytes, JSON_UTF8_SHORT);
 
-    json_string(&json, "", text);
+    json_quoted(&json, "", text);
     out->used--; /* The terminating NUL does not count as content. */
 }
 

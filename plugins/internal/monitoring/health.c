@@ -32,7 +32,7 @@ static void note_problem(struct statistics_reader *reader, enum health_problem p
     struct health *health = (struct health *)reader;
 
     if (problem > health->worst) health->worst = problem;
-    json_string(&health->reasons, ",", shortened(message));
+    json_quoted(&health->reasons, ",", shortened(message));
 }
 
 static void add_state(struct json *body, const struct health *health, bool serving, bool stopping)
@@ -61,7 +61,7 @@ static void add_state(struct json *body, const struct health *health, bool servi
     if (*reason == '\0' && *reasons == ',') reasons++;
     json_raw(body, "{\"status\":\"%s\",", status);
     if (recovering) json_raw(body, "\"percent\":%d,", health->reader.loaded_percent);
-    json_string(body, "\"node\":", shortened(server->config->node.id));
+    json_quoted(body, "\"node\":", shortened(server->config->node.id));
     json_raw(body, ",\"version\":\"%s\",\"uptime_seconds\":%" PRIu64, LOOM_VERSION,
              server_uptime_ms(server) / 1000);
     json_raw(body, ",\"reasons\":[%s%s]}\n", reason, reasons);
@@ -74,7 +74,7 @@ int health_render(struct server *server, struct slice path, const struct loom_si
     bool stopping = METRIC_READ(server->stopping), serves = serving && !stopping;
     char body_buffer[HEALTH_BODY_BYTES], reasons_buffer[HEALTH_BODY_BYTES];
     struct json body = json_to_buffer(body_buffer, sizeof body_buffer, JSON_UTF8);
-    size_t node_bytes = json_string_bytes(shortened(server->config->node.id), JSON_UTF8);
+    size_t node_bytes = json_quoted_bytes(shortened(server->config->node.id), JSON_UTF8);
     int status = 404, rc;
 
     char where[ATTRIBUTION_TEXT_BYTES];

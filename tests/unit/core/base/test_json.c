@@ -7,7 +7,7 @@
 
 #define BYTES(literal) slice_of(literal, sizeof literal - 1)
 
-/* A buffer, a stream and json_string_bytes() must all agree with the expected output. */
+/* A buffer, a stream and json_quoted_bytes() must all agree with the expected output. */
 static void check(enum json_style style, struct slice text, const char *expected)
 {
     char buffer[256], *streamed;
@@ -15,13 +15,13 @@ static void check(enum json_style style, struct slice text, const char *expected
     FILE *file = open_memstream(&streamed, &streamed_bytes);
     struct json to_buffer = json_to_buffer(buffer, sizeof buffer, style), to_file = json_to_file(file, style);
 
-    json_string(&to_buffer, "", text);
-    json_string(&to_file, "", text);
+    json_quoted(&to_buffer, "", text);
+    json_quoted(&to_file, "", text);
     fclose(file);
     cr_assert_str_eq(buffer, expected);
     cr_assert_str_eq(streamed, expected);
     cr_assert_eq(to_buffer.used_bytes, strlen(expected));
-    cr_assert_eq(json_string_bytes(text, style), strlen(expected));
+    cr_assert_eq(json_quoted_bytes(text, style), strlen(expected));
     free(streamed);
 }
 
@@ -58,7 +58,7 @@ Test(json, a_call_writes_everything_or_nothing_at_any_capacity)
 
         json_raw(&json, "{\"n\":%d", 42);
         json_member(&json, "a", BYTES("\x01\xc3\xa9"));
-        json_string(&json, ",\"b\":", BYTES("x"));
+        json_quoted(&json, ",\"b\":", BYTES("x"));
         json_raw(&json, "}");
         for (size_t i = 0; i < sizeof call_ends / sizeof call_ends[0]; i++)
             if (call_ends[i] < capacity) expected_bytes = call_ends[i];
