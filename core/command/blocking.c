@@ -5,6 +5,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/pack.h"
+#include "core/protocol/reply_reader.h"
 #include "core/store/effects.h"
 #include "core/store/types.h"
 #include "core/store/waiter.h"
@@ -101,26 +102,12 @@ void blocking_begin(struct call *call, const struct loom_wait *wait)
     }
 }
 
-/* parse_count() consumes a RESP header from *rest: the type byte `mark`, a number and CRLF. */
-static bool parse_count(struct slice *rest, char mark, uint64_t *ret)
-{
-    const char *end = rest->bytes > 0 ? memchr(rest->at, '\n', rest->bytes) : NULL;
-
-    if (end == NULL || end - rest->at < 3 || rest->at[0] != mark ||
-        !bytes_to_u64(slice_of(rest->at + 1, (size_t)(end - rest->at) - 2), ret))
-        return false;
-    *rest = slice_of(end + 1, rest->bytes - (size_t)(end + 1 - rest->at));
-    return true;
-}
-
 static bool parse_bulk(struct slice *rest, struct slice *ret)
 {
-    uint64_t bytes;
+    const struct reply_token token = reply_read(rest);
 
-    if (!parse_count(rest, '$', &bytes) || rest->bytes < 2 || bytes > rest->bytes - 2) return false;
-    *ret = slice_of(rest->at, bytes);
-    *rest = slice_of(rest->at + bytes + 2, rest->bytes - bytes - 2);
-    return true;
+    *ret = token.text;
+    return token.type == '$';
 }
 
 struct blocking_marker *blocking_parse(const struct reply *reply, size_t offset)
@@ -129,20 +116,20 @@ struct blocking_marker *blocking_parse(const struct reply *reply, size_t offset)
     char first[REPLY_HEAD_BYTES];
     struct slice rest = slice_of(first, bytes < sizeof first ? bytes : sizeof first), head;
     struct blocking_marker *marker;
-    uint64_t n;
 
     reply_flatten(reply, offset, first, rest.bytes);
-    if (reply->failed || !parse_count(&rest, BLOCKING_MARK[0], &n) || n < 3 ||
-        n > bytes / ELEMENT_MIN_BYTES)
-        return NULL;
+    const struct reply_token list = reply_read(&rest);
+    uint64_t n = list.type == BLOCKING_MARK[0] ? list.n_elements : 0;
+
+    if (reply->failed || n < 3 || n > bytes / ELEMENT_MIN_BYTES) return NULL;
     marker = mem_alloc(MEM_CONN, sizeof *marker + (n - 2) * sizeof *marker->argv + bytes);
     if (marker == NULL) return NULL;
     uint32_t argc = (uint32_t)(n - 2);
 
     rest = slice_of(marker->argv + argc, bytes);
     reply_flatten(reply, offset, (char *)(marker->argv + argc), bytes);
-    bool is_valid = parse_count(&rest, BLOCKING_MARK[0], &n) && parse_bulk(&rest, &head) &&
-                    head.bytes == HEAD_BYTES;
+    reply_read(&rest);
+    bool is_valid = parse_bulk(&rest, &head) && head.bytes == HEAD_BYTES;
 
     for (uint32_t i = 0; is_valid && i < argc; i++) is_valid = parse_bulk(&rest, &marker->argv[i]);
     if (!is_valid) {

@@ -4,6 +4,7 @@
 #include "core/base/clock.h"
 #include "core/base/mem.h"
 #include "core/command/transaction.h"
+#include "core/protocol/reply_reader.h"
 
 /* When the run time of a transaction is divided among its commands, a command with COMMAND_FAST
  * gets one share, and any other command gets this many. */
@@ -121,21 +122,15 @@ static uint64_t cursor_step(struct reply_cursor *cursor)
 {
     const struct reply *reply = cursor->reply;
     struct slice rest = cursor_rest(cursor);
-    const char *end = memchr(rest.at, '\r', rest.bytes);
-    size_t bytes = end != NULL ? (size_t)(end - rest.at) : rest.bytes;
-    int64_t n;
+    const struct reply_token token = reply_read_head(&rest);
 
-    cursor->at += bytes + 2;
-    if (bytes < 2 || !bytes_to_i64(slice_of(rest.at + 1, bytes - 1), &n) || n < 0 || n > INT32_MAX)
-        return 0;
-    if (rest.at[0] == '*' || rest.at[0] == '~') return (uint64_t)n;
-    if (rest.at[0] == '%') return 2 * (uint64_t)n;
-    if (rest.at[0] != '$' && rest.at[0] != '=') return 0;
+    cursor->at = reply->bytes - (reply_token_is_valid(token) ? rest.bytes : 0);
+    if (!token.has_body) return token.n_elements;
     bool is_blob = cursor->blob < reply->n_blobs && reply->blobs[cursor->blob].at == cursor->at;
 
     cursor->blob += is_blob;
-    cursor->blob_bytes += is_blob ? (size_t)n : 0;
-    cursor->at += (is_blob ? 0 : (size_t)n) + 2;
+    cursor->blob_bytes += is_blob ? (size_t)token.n : 0;
+    cursor->at += (is_blob ? 0 : (size_t)token.n) + 2;
     return 0;
 }
 

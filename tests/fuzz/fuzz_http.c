@@ -8,10 +8,10 @@
 #include "core/base/random.h"
 #include "core/protocol/http.h"
 #include "core/protocol/inline.h"
+#include "core/protocol/reply_reader.h"
 #include "plugins/internal/console/emit.h"
 #include "plugins/internal/console/form.h"
 #include "plugins/internal/console/origin.h"
-#include "plugins/internal/console/token.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -76,7 +76,7 @@ static void check_as_reply(struct slice input)
     struct slice skipped = input;
     struct text json = {0};
 
-    if (resp_token_skip(&skipped, 1) != 0) return;
+    if (reply_skip(&skipped, 1) != 0) return;
     emit_reply(&json, NULL, &input);
     must(input.at == skipped.at && json.used > 0);
     text_free(&json);

@@ -13,6 +13,7 @@
 
 #include "core/base/disk_bounded.h"
 #include "core/base/log.h"
+#include "core/protocol/reply_reader.h"
 #include "core/server/conn_requests.h"
 #include "core/store/metadata.h"
 #include "plugins/internal/acl/acl.h"
@@ -170,18 +171,17 @@ static void acl_state_renew_lease(struct acl *acl, uint64_t since_ns)
 static bool acl_state_apply_reply(struct acl *acl, const struct acl_request *read)
 {
     struct slice rest = text_bytes(&read->reply);
+    struct reply_token reply = reply_read(&rest);
     uint64_t version;
 
-    if (slice_is(rest, ":0\r\n")) return true;
-    if (rest.bytes == 0 || rest.at[0] != '$') return false;
-    ini_take_line(&rest);
-    if (!bytes_to_u64(ini_take_line(&rest), &version) || rest.bytes < 2) return false;
+    if (reply.type == ':' && reply.n == 0) return true;
+    if (reply.type != '$' || !bytes_to_u64(ini_take_line(&reply.text), &version)) return false;
     /* Ignore the reply if a write by this node has overtaken the read. Otherwise accept it even if
      * its version is older, which happens when an operator has continued the cluster from a replica
      * that lacked the latest entries. */
     if (read->fingerprint != acl->state.fingerprint && version <= acl->state.version) return true;
     pthread_mutex_lock(&acl->user_table.edit_lock);
-    int rc = acl_state_install(acl, version, slice_of(rest.at, rest.bytes - 2));
+    int rc = acl_state_install(acl, version, reply.text);
 
     pthread_mutex_unlock(&acl->user_table.edit_lock);
     return rc == 0;
@@ -308,14 +308,14 @@ int acl_state_take_result(struct acl *acl, uint64_t *ret_version, struct error *
     struct acl_request *write = &state->write;
 
     if (!acl_request_take(write)) return LOOM_E_BUSY;
-    struct slice reply = text_bytes(&write->reply);
+    struct slice rest = text_bytes(&write->reply);
+    const struct reply_token reply = reply_read(&rest);
 
-    if (!slice_is(reply, ":1\r\n")) {
+    if (reply.type != ':' || reply.n != 1) {
         if (acl->server->request_ops != NULL) state->refresh_after_ns = clock_monotonic_ns();
-        if (slice_is(reply, ":0\r\n")) return LOOM_E_CANCELLED;
-        if (reply.bytes < 3 || reply.at[0] != '-')
-            return error_set(error, LOOM_E_NOMEM, REQUEST_NO_MEMORY);
-        return error_set(error, LOOM_E_STATE, "%.*s", (int)reply.bytes - 3, reply.at + 1);
+        if (reply.type == ':' && reply.n == 0) return LOOM_E_CANCELLED;
+        if (reply.type != '-') return error_set(error, LOOM_E_NOMEM, REQUEST_NO_MEMORY);
+        return error_set(error, LOOM_E_STATE, "%.*s", (int)reply.text.bytes, reply.text.at);
     }
     *ret_version = state->proposed_version;
     /* A read has already installed this version or a later one. */

@@ -5,9 +5,9 @@
 #include <unistd.h>
 
 #include "core/base/mem.h"
+#include "core/protocol/reply_reader.h"
 #include "plugins/internal/acl/acl.h"
 #include "plugins/internal/console/origin.h"
-#include "plugins/internal/console/token.h"
 
 #define READ_BYTES 65536
 
@@ -159,10 +159,10 @@ static enum channel_state channel_receive(struct channel *channel)
     struct slice rest =
         slice_of(replies->at + channel->scanned_bytes, replies->used - channel->scanned_bytes);
 
-    channel->n_missing = resp_token_skip(&rest, channel->n_missing);
+    channel->n_missing = reply_skip(&rest, channel->n_missing);
     channel->scanned_bytes = replies->used - rest.bytes;
     if (channel->n_missing == 0) return CHANNEL_READY;
-    return resp_token_take(&rest).type == '?' ? CHANNEL_BROKEN : CHANNEL_WAITING;
+    return reply_read(&rest).type == TOKEN_MALFORMED ? CHANNEL_BROKEN : CHANNEL_WAITING;
 }
 
 static void channel_on_ready(uv_poll_t *poll, int status, int events);

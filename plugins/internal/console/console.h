@@ -9,12 +9,12 @@
 #ifndef PLUGINS_INTERNAL_CONSOLE_CONSOLE_H
 #define PLUGINS_INTERNAL_CONSOLE_CONSOLE_H
 
+#include "core/protocol/reply_reader.h"
 #include "plugins/internal/console/channel.h"
 #include "plugins/internal/console/emit.h"
 #include "plugins/internal/console/form.h"
 #include "plugins/internal/console/history.h"
 #include "plugins/internal/console/logins.h"
-#include "plugins/internal/console/token.h"
 
 #define CONSOLE_API_VERSION 1
 #define CONSOLE_RESPONSE_BYTES (4u << 20)
@@ -114,7 +114,7 @@ void console_fail(struct console_request *request, int status, const char *code,
 /* console_check_reply() returns true if the next reply is not an error, and does not remove it.
  * Otherwise it calls console_fail(). console_take_reply() also removes the first token. */
 bool console_check_reply(struct console_request *request);
-bool console_take_reply(struct console_request *request, struct resp_token *ret);
+bool console_take_reply(struct console_request *request, struct reply_token *ret);
 /* console_confirm() is a step that responds with {"ok":true} unless the reply is an error. */
 void console_confirm(struct console_request *request);
 

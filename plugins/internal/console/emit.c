@@ -2,7 +2,7 @@
 #include "plugins/internal/console/emit.h"
 
 #include "core/base/json.h"
-#include "plugins/internal/console/token.h"
+#include "core/protocol/reply_reader.h"
 
 #define DEPTH_MAX 8
 
@@ -109,7 +109,7 @@ void emit_element(struct text *out, const char *name, struct slice bytes)
 
 static void emit_nested(struct text *out, const char *name, struct slice *input, unsigned depth)
 {
-    struct resp_token token = resp_token_take(input);
+    struct reply_token token = reply_read(input);
     bool is_map = token.type == '%';
 
     if (token.type == ':') {
@@ -117,15 +117,15 @@ static void emit_nested(struct text *out, const char *name, struct slice *input,
     } else if (token.type == '#') {
         emit_bool(out, name, slice_equal_text(token.text, "t"));
     } else if (token.type == '_' || depth == DEPTH_MAX) {
-        resp_token_skip(input, token.n_elements);
+        reply_skip(input, token.n_elements);
         emit_raw(out, name, "null");
     } else if (is_map || token.type == '*' || token.type == '~') {
         emit_raw(out, name, is_map ? "{" : "[");
         for (uint64_t i = 0; i < token.n_elements; i += 1 + is_map) {
             if (is_map) {
-                struct resp_token key = resp_token_take(input);
+                struct reply_token key = reply_read(input);
 
-                resp_token_skip(input, key.n_elements);
+                reply_skip(input, key.n_elements);
                 emit_text(out, NULL, key.text);
                 emit_close(out, ":");
             }
@@ -133,7 +133,7 @@ static void emit_nested(struct text *out, const char *name, struct slice *input,
         }
         emit_close(out, is_map ? "}" : "]");
     } else {
-        emit_text(out, name, token.text);
+        emit_text(out, name, reply_token_text(token));
     }
 }
 

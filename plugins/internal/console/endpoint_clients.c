@@ -14,21 +14,21 @@
 
 static void emit_slow_command(struct text *out, struct slice *replies, bool shows_all)
 {
-    resp_token_take(replies);
+    reply_read(replies);
     emit_raw(out, NULL, "{");
     emit_reply(out, "id", replies);
     emit_reply(out, "time", replies);
     emit_reply(out, "duration_us", replies);
     emit_raw(out, "args", "[");
-    for (uint64_t i = 0, n = resp_token_take(replies).n_elements; i < n; i++) {
-        struct slice argument = resp_token_take(replies).text;
+    for (uint64_t i = 0, n = reply_read(replies).n_elements; i < n; i++) {
+        struct slice argument = reply_read(replies).text;
 
         if (i == 0 || shows_all) emit_bytes(out, NULL, argument);
     }
     emit_close(out, "]");
     emit_bool(out, "hidden", !shows_all);
     emit_reply(out, "client", replies);
-    struct slice name = resp_token_take(replies).text;
+    struct slice name = reply_read(replies).text;
 
     emit_bytes(out, "name", shows_all ? name : WORD(""));
     emit_close(out, "}");
@@ -36,7 +36,7 @@ static void emit_slow_command(struct text *out, struct slice *replies, bool show
 
 static void emit_slowlog(struct console_request *request)
 {
-    struct resp_token list;
+    struct reply_token list;
 
     if (!console_take_reply(request, &list) || !console_refresh_user(request)) return;
     bool shows_all = console_may_read_all(request);
@@ -117,15 +117,15 @@ static bool is_own_connection(const struct console_request *request, struct slic
 
 static void emit_clients(struct console_request *request)
 {
-    struct resp_token list;
+    struct reply_token list;
     uint64_t n = 0;
 
     if (!console_take_reply(request, &list) || !console_refresh_user(request)) return;
     bool shows_all = console_may_read_all(request);
 
     emit_raw(&request->out, NULL, "{\"clients\":[");
-    while (list.text.bytes > 0) {
-        struct slice line = take_until(&list.text, '\n');
+    for (struct slice lines = reply_token_text(list); lines.bytes > 0;) {
+        struct slice line = take_until(&lines, '\n');
 
         if (is_own_connection(request, line)) continue;
         if (n++ < CLIENTS_SHOWN_MAX) emit_client(&request->out, line, shows_all);

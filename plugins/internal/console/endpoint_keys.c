@@ -53,7 +53,7 @@ static bool begin_browsing(struct console_request *request)
 
 static bool take_selection(struct console_request *request)
 {
-    return request->browser.db == 0 || console_take_reply(request, &(struct resp_token){0});
+    return request->browser.db == 0 || console_take_reply(request, &(struct reply_token){0});
 }
 
 /* The details are the optional properties of a key. */
@@ -85,9 +85,9 @@ static void ask_for_details(struct console_request *request, int first, struct s
 
 /* take_optional_reply() fails the request only if the node cannot serve the command now. Null in
  * the response then always means that the command was not allowed or does not apply. */
-static struct resp_token take_optional_reply(struct console_request *request)
+static struct reply_token take_optional_reply(struct console_request *request)
 {
-    struct resp_token token = resp_token_take(&request->replies);
+    struct reply_token token = reply_read(&request->replies);
     struct slice text = token.text;
 
     if (token.type == '-' && !slice_take(&text, "ERR ") && !slice_take(&text, "NOPERM ") &&
@@ -104,7 +104,7 @@ static void emit_details(struct console_request *request, int first, struct slic
     struct slice argv[3];
 
     for (int detail = first; detail < DETAILS; detail++) {
-        struct resp_token token = {0};
+        struct reply_token token = {0};
 
         if (detail_command(request, detail, key, argv) > 0) token = take_optional_reply(request);
         if (request->status != 0) return;
@@ -123,7 +123,7 @@ static void emit_unread_keys(struct console_request *request)
     struct text *out = &request->out;
 
     while (request->browser.unread.bytes > 0) {
-        struct slice key = resp_token_take(&request->browser.unread).text;
+        struct slice key = reply_read(&request->browser.unread).text;
 
         emit_raw(out, NULL, "{");
         emit_element(out, "key", key);
@@ -152,7 +152,7 @@ static void ask_about_found_keys(struct console_request *request)
 
     while (unread->bytes > 0) {
         const char *start = unread->at;
-        struct slice key = resp_token_take(unread).text;
+        struct slice key = reply_read(unread).text;
 
         if (console_may_read(request, key)) {
             text_add_bytes(&request->browser.shown, start, (size_t)(unread->at - start));
@@ -189,7 +189,7 @@ static void filter_scanned_keys(struct console_request *request)
     while (replies->bytes > 0) {
         const char *start = replies->at;
 
-        if (console_may_read(request, resp_token_take(replies).text)) {
+        if (console_may_read(request, reply_read(replies).text)) {
             text_add_bytes(&request->browser.found, start, (size_t)(replies->at - start));
             request->browser.n_keys++;
         }
@@ -209,10 +209,10 @@ static void filter_scanned_keys(struct console_request *request)
 static void on_scanned(struct console_request *request)
 {
     if ((request->browser.n_rounds++ == 0 && !take_selection(request)) ||
-        !console_take_reply(request, &(struct resp_token){0}) || !console_refresh_user(request))
+        !console_take_reply(request, &(struct reply_token){0}) || !console_refresh_user(request))
         return;
-    keep_cursor(request, resp_token_take(&request->replies).text);
-    resp_token_take(&request->replies);
+    keep_cursor(request, reply_read(&request->replies).text);
+    reply_read(&request->replies);
     request->browser.n_before_round = request->browser.n_keys;
     filter_scanned_keys(request);
 }
@@ -229,7 +229,7 @@ void console_get_keys(struct console_request *request)
 
 static void emit_value_item(struct console_request *request)
 {
-    emit_element(&request->out, "value", resp_token_take(&request->replies).text);
+    emit_element(&request->out, "value", reply_read(&request->replies).text);
 }
 
 static void emit_list_item(struct console_request *request)
@@ -240,22 +240,22 @@ static void emit_list_item(struct console_request *request)
 
 static void emit_field_item(struct console_request *request)
 {
-    emit_element(&request->out, "field", resp_token_take(&request->replies).text);
+    emit_element(&request->out, "field", reply_read(&request->replies).text);
     emit_value_item(request);
 }
 
 static void emit_scored_item(struct console_request *request)
 {
-    resp_token_take(&request->replies);
+    reply_read(&request->replies);
     emit_value_item(request);
-    emit_text(&request->out, "score", resp_token_take(&request->replies).text);
+    emit_text(&request->out, "score", reply_read(&request->replies).text);
 }
 
 static void emit_stream_item(struct console_request *request)
 {
-    resp_token_take(&request->replies);
-    struct slice id = resp_token_take(&request->replies).text;
-    uint64_t n = resp_token_take(&request->replies).n_elements / 2;
+    reply_read(&request->replies);
+    struct slice id = reply_read(&request->replies).text;
+    uint64_t n = reply_read(&request->replies).n_elements / 2;
     uint64_t n_shown = n < STREAM_FIELDS_MAX ? n : STREAM_FIELDS_MAX;
 
     keep_cursor(request, id);
@@ -268,7 +268,7 @@ static void emit_stream_item(struct console_request *request)
         emit_close(&request->out, "}");
     }
     emit_close(&request->out, "]");
-    resp_token_skip(&request->replies, 2 * (n - n_shown));
+    reply_skip(&request->replies, 2 * (n - n_shown));
 }
 
 enum browser_paging { PAGING_BYTES, PAGING_RANK, PAGING_SCAN, PAGING_ID };
@@ -317,7 +317,7 @@ static void ask_for_page(struct console_request *request, struct slice key)
 }
 
 /* emit_page_items() returns true if another page follows. */
-static bool emit_page_items(struct console_request *request, struct resp_token page)
+static bool emit_page_items(struct console_request *request, struct reply_token page)
 {
     const struct browser_type *type = request->browser.type;
     struct text *out = &request->out;
@@ -332,8 +332,8 @@ static bool emit_page_items(struct console_request *request, struct resp_token p
         return bytes < page.text.bytes;
     }
     if (type->paging == PAGING_SCAN) {
-        keep_cursor(request, resp_token_take(&request->replies).text);
-        page = resp_token_take(&request->replies);
+        keep_cursor(request, reply_read(&request->replies).text);
+        page = reply_read(&request->replies);
     }
     uint64_t n = page.n_elements / type->n_values;
     uint64_t n_shown =
@@ -352,7 +352,7 @@ static void emit_value(struct console_request *request)
 {
     const struct browser_type *type = request->browser.type;
     struct slice key = form_get(&request->form, "key", ""), cursor = WORD("0");
-    struct resp_token length = {.text = WORD("")}, page;
+    struct reply_token length = {.text = WORD("")}, page;
     char digits[NUMBER_BYTES];
 
     emit_details(request, DETAIL_TTL, key);
@@ -373,7 +373,7 @@ static void on_type_known(struct console_request *request)
 {
     const struct browser_type *type = browser_types;
     struct slice key = form_get(&request->form, "key", "");
-    struct resp_token name;
+    struct reply_token name;
 
     if (!take_selection(request) || !console_take_reply(request, &name) ||
         !console_refresh_user(request))

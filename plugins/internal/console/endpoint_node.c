@@ -105,18 +105,18 @@ static void emit_findings(struct console_request *request)
 {
     struct diagnosis diagnosis = {.reader = {request->server, .problem = add_health_finding},
                                   .out = &request->out};
-    struct resp_token token;
+    struct reply_token token;
 
     if (!console_take_reply(request, &token)) return;
     emit_raw(&request->out, NULL, "{\"findings\":[");
     add_health_findings(&diagnosis);
     /* The replies of the two doctors differ in their type. */
     while (request->replies.bytes > 0) {
-        token = resp_token_take(&request->replies);
+        token = reply_read(&request->replies);
         if (token.type == '-') add_finding(&diagnosis, "warn", "node", token.text);
-        else if (token.type != '*') add_memory_findings(&diagnosis, token.text);
+        else if (token.type != '*') add_memory_findings(&diagnosis, reply_token_text(token));
         for (uint64_t i = 0; i < token.n_elements; i++)
-            add_cluster_finding(&diagnosis, resp_token_take(&request->replies).text);
+            add_cluster_finding(&diagnosis, reply_read(&request->replies).text);
     }
     if (diagnosis.n_findings == 0) add_finding(&diagnosis, "ok", "node", WORD("no problems found"));
     emit_close(&request->out, "]}");
@@ -148,7 +148,7 @@ void console_get_cluster(struct console_request *request)
 /* copy_report() responds with a reply that already is JSON. */
 static void copy_report(struct console_request *request)
 {
-    struct resp_token token;
+    struct reply_token token;
 
     if (console_take_reply(request, &token))
         text_add_bytes(&request->out, token.text.at, token.text.bytes);

@@ -55,8 +55,8 @@ static struct slice take_loaded_policy(struct slice *replies)
     struct slice name = WORD("");
     bool is_policy = false;
 
-    for (uint64_t n = resp_token_take(replies).n_elements; n >= 2; n -= 2) {
-        struct slice field = resp_token_take(replies).text, value = resp_token_take(replies).text;
+    for (uint64_t n = reply_read(replies).n_elements; n >= 2; n -= 2) {
+        struct slice field = reply_read(replies).text, value = reply_read(replies).text;
 
         if (slice_equal_text(field, "name")) name = value;
         if (slice_equal_text(field, "kind")) is_policy = slice_equal_text(value, "eviction");
@@ -69,7 +69,7 @@ static void emit_policies(struct console_request *request)
     const struct text *files = &request->console->policies;
     struct slice names[2 * POLICIES_MAX + 1];
     char current[CONFIG_POLICY_BYTES];
-    struct resp_token list;
+    struct reply_token list;
     size_t n = 0;
 
     if (!console_take_reply(request, &list)) return;
@@ -115,8 +115,8 @@ static void emit_listed_plugin(struct console_request *request)
     struct text *out = &request->out;
 
     emit_raw(out, NULL, "{");
-    for (uint64_t n = resp_token_take(replies).n_elements; n >= 2; n -= 2) {
-        struct slice field = resp_token_take(replies).text;
+    for (uint64_t n = reply_read(replies).n_elements; n >= 2; n -= 2) {
+        struct slice field = reply_read(replies).text;
 
         emit_text(out, NULL, field);
         emit_close(out, ":");
@@ -124,7 +124,7 @@ static void emit_listed_plugin(struct console_request *request)
             emit_reply(out, NULL, replies);
             continue;
         }
-        struct slice path = resp_token_take(replies).text;
+        struct slice path = reply_read(replies).text;
         size_t start = path.bytes;
 
         while (start > 0 && path.at[start - 1] != '/') start--;
@@ -135,7 +135,7 @@ static void emit_listed_plugin(struct console_request *request)
 
 static void emit_plugins(struct console_request *request)
 {
-    struct resp_token list;
+    struct reply_token list;
 
     if (!console_take_reply(request, &list)) return;
     emit_raw(&request->out, NULL, "{\"plugins\":[");
@@ -212,14 +212,14 @@ static void emit_setting(struct text *out, struct slice name, struct slice value
 
 static void emit_settings(struct console_request *request)
 {
-    struct resp_token map;
+    struct reply_token map;
 
     if (!console_take_reply(request, &map)) return;
     emit_raw(&request->out, NULL, "{\"settings\":[");
     for (uint64_t i = 0; i < map.n_elements; i += 2) {
-        struct slice name = resp_token_take(&request->replies).text;
+        struct slice name = reply_read(&request->replies).text;
 
-        emit_setting(&request->out, name, resp_token_take(&request->replies).text);
+        emit_setting(&request->out, name, reply_read(&request->replies).text);
     }
     emit_close(&request->out, "]}");
 }

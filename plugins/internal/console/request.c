@@ -60,7 +60,7 @@ bool console_check_reply(struct console_request *request)
                   {"WRONGTYPE ", 400, "refused"},
                   {"", 503, "unavailable"}};
     struct slice rest = request->replies;
-    struct resp_token token = resp_token_take(&rest);
+    struct reply_token token = reply_read(&rest);
     size_t i = 0;
 
     if (token.type != '-') return true;
@@ -70,11 +70,11 @@ bool console_check_reply(struct console_request *request)
     return false;
 }
 
-bool console_take_reply(struct console_request *request, struct resp_token *ret)
+bool console_take_reply(struct console_request *request, struct reply_token *ret)
 {
     bool is_valid = console_check_reply(request);
 
-    *ret = resp_token_take(&request->replies);
+    *ret = reply_read(&request->replies);
     return is_valid;
 }
 

@@ -7,7 +7,7 @@
 #include "core/base/mem.h"
 #include "core/base/pause_point.h"
 #include "core/command/script_host.h"
-#include "plugins/common/reply_parse.h"
+#include "core/protocol/reply_reader.h"
 #include "plugins/internal/scripting/language.h"
 
 /* loom_spend() polls after this many steps, which is about one millisecond. */
@@ -78,6 +78,18 @@ static void script_reseed(struct loom_script *script, uint64_t seed)
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
+static void script_next_item(struct loom_slice *reply, struct loom_reply_item *ret)
+{
+    struct slice rest = slice_of(reply->data, reply->len);
+    const struct reply_token token = reply_read(&rest);
+
+    LOOM_ASSERT(reply_token_is_valid(token));
+    *reply = (struct loom_slice){rest.at, rest.bytes};
+    ret->kind = (enum loom_reply)token.type;
+    ret->n = token.n;
+    ret->text = (struct loom_slice){token.text.at, token.text.bytes};
+}
+
 static void script_pass(struct loom_script *script, struct loom_slice *reply)
 {
     struct loom_call *call = &script_run_of(script)->api_call.public;
@@ -86,7 +98,7 @@ static void script_pass(struct loom_script *script, struct loom_slice *reply)
     for (int64_t n_left = 1; n_left > 0; n_left--) {
         bool is_array = reply->len > 0 && *reply->data == LOOM_REPLY_ARRAY;
 
-        reply_parse_next(reply, &e);
+        script_next_item(reply, &e);
         if (e.kind == LOOM_REPLY_ARRAY || e.kind == LOOM_REPLY_SET || e.kind == LOOM_REPLY_MAP) {
             call->host->reply_begin(call, e.kind, (uint64_t)e.n);
             n_left += e.kind == LOOM_REPLY_MAP ? 2 * e.n : e.n;
@@ -157,7 +169,7 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set,
                                        .steps_due = LOOM_SCRIPT_STEPS - POLL_STEPS,
                                        .heap = &heap,
                                        .call = script_call,
-                                       .next_item = reply_parse_next,
+                                       .next_item = script_next_item,
                                        .forward_reply = script_pass,
                                        .command_exists = script_has_command,
                                        .acl_check = script_may_call,

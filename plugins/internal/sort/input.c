@@ -5,9 +5,9 @@
 #include "core/base/mem.h"
 #include "core/command/execute.h"
 #include "core/command/session.h"
+#include "core/protocol/reply_reader.h"
 #include "core/store/logged.h"
 #include "core/store/types.h"
-#include "plugins/common/reply_parse.h"
 #include "plugins/internal/sort/sort.h"
 
 #define POLL_LOOKUPS 256u /* SORT polls for a timeout after this many patterns. */
@@ -72,13 +72,12 @@ static bool input_run(struct sort_input *s, const struct store_key *key, uint32_
 }
 
 /* take_bulk() parses one RESP2 bulk string. For a null, the result's `at` is NULL. */
-static struct slice take_bulk(struct loom_slice *rest)
+static struct slice take_bulk(struct slice *rest)
 {
-    struct loom_reply_item bulk;
+    const struct reply_token bulk = reply_read(rest);
 
-    reply_parse_next(rest, &bulk);
-    return bulk.kind == LOOM_REPLY_NULL ? slice_of(NULL, 0)
-                                        : slice_of(bulk.text.data, bulk.text.len);
+    LOOM_ASSERT(reply_token_is_valid(bulk));
+    return bulk.type == '_' ? slice_of(NULL, 0) : bulk.text;
 }
 
 bool input_open(struct sort_input *s, struct call *call)
@@ -90,7 +89,6 @@ bool input_open(struct sort_input *s, struct call *call)
     } readers[] = {[INPUT_LIST] = {"list", WORD("lrange"), 4},
                    [INPUT_SET] = {"set", WORD("smembers"), 2},
                    [INPUT_SORTED_SET] = {"zset", WORD("zrange"), 4}};
-    struct loom_reply_item array;
     struct store_key key;
 
     *s = (struct sort_input){.call = call, .reply_start = call->reply->bytes};
@@ -104,9 +102,8 @@ bool input_open(struct sort_input *s, struct call *call)
     const struct slice argv[] = {readers[s->kind].command, call->argv[1], WORD("0"), WORD("-1")};
 
     if (!input_run(s, &key, readers[s->kind].argc, argv, &s->elements)) return false;
-    s->next = (struct loom_slice){s->elements.at, s->elements.bytes};
-    reply_parse_next(&s->next, &array);
-    s->n_elements = (uint64_t)array.n;
+    s->next = (struct slice){s->elements.at, s->elements.bytes};
+    s->n_elements = reply_read(&s->next).n_elements;
     return true;
 }
 
@@ -139,7 +136,7 @@ static bool input_read(struct sort_input *s, struct slice name, struct slice fie
     }
     if (!input_run(s, &key, 3, (struct slice[]){WORD("hget"), name, field}, &s->nested_reply))
         return false;
-    *ret = take_bulk(&(struct loom_slice){s->nested_reply.at, s->nested_reply.bytes});
+    *ret = take_bulk(&(struct slice){s->nested_reply.at, s->nested_reply.bytes});
     return true;
 }
 

@@ -22,7 +22,7 @@ struct sort_input {
 
     /* The remaining members are private. */
     struct reply elements, nested_reply;
-    struct loom_slice next; /* The unread part of elements. */
+    struct slice next; /* The unread part of elements. */
     struct value_view view;
     bool has_left_slot; /* True once a key in another slot than the sorted key has been used. */
     char *name; /* A buffer of STORE_KEY_MAX bytes, allocated when a pattern first needs it. */

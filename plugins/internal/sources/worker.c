@@ -5,6 +5,7 @@
 #include <stdarg.h>
 
 #include "core/base/mem.h"
+#include "core/protocol/reply_reader.h"
 #include "core/server/conn_requests.h"
 
 /* A value must stay cached until the waiting commands have run again. */
@@ -67,14 +68,13 @@ static void item_keep_reply(struct work_item *item, const struct reply *reply)
 
     if (copy != NULL) {
         reply_flatten(reply, 0, copy, bytes);
-        const char *head_end = *copy == '$' ? memchr(copy, '\n', bytes - 2) : NULL;
-        const char *text = (head_end != NULL ? head_end : copy) + 1;
+        const struct reply_token token = reply_read(&(struct slice){copy, bytes});
 
         copy[bytes - 2] = '\0';
         mem_free(MEM_BUFFER, item->reply_buffer);
         item->reply_buffer = copy;
-        item->reply_type = *copy;
-        item->reply = slice_of(text, (size_t)(copy + bytes - 2 - text));
+        item->reply_type = token.type;
+        item->reply = token.text;
     }
     count_answer(item->worker);
 }

@@ -1,73 +1,47 @@
 /* This file parses the RESP replies of a split command's parts and combines them. */
 #include "plugins/internal/cluster/forwarding/gather.h"
 
-#include "core/base/bytes.h"
+#include "core/protocol/reply_reader.h"
 
-/* head_of() parses a RESP header such as "*3\r\n" with the type byte `mark` at the front of a
- * reply. It stores the number in *ret and returns the header's length, or 0 if no such header is
- * present. */
-static size_t head_of(const struct reply *r, char mark, int64_t *ret)
+/* peek_head() reads the first line of a reply without removing it. *ret_bytes is the encoded size
+ * of the token with its body, or 0 if the token is malformed or incomplete. */
+static struct reply_token peek_head(const struct reply *r, size_t *ret_bytes)
 {
-    const char *at = r->at + r->start, *end;
     size_t n = r->bytes - r->start;
+    struct slice rest = slice_of(n > 0 ? r->at + r->start : "", n);
+    const struct reply_token token = reply_read_head(&rest);
+    size_t bytes = n - rest.bytes + (token.has_body ? (size_t)token.n + 2 : 0);
 
-    if (n > REPLY_HEAD_BYTES) n = REPLY_HEAD_BYTES;
-    if (n < 4 || *at != mark) return 0;
-    end = memchr(at, '\n', n);
-    if (end == NULL || end - at < 3 || end[-1] != '\r') return 0;
-    if (!bytes_to_i64(slice_of(at + 1, (size_t)(end - at) - 2), ret)) return 0;
-    return (size_t)(end - at) + 1;
+    *ret_bytes = bytes <= reply_waiting(r) ? bytes : 0;
+    return token;
 }
 
-static bool is_null(const struct reply *r)
+/* take_number() removes an integer or the header of an aggregate, if it has the given type. */
+static bool take_number(struct reply *r, char type, int64_t *ret)
 {
-    const char *at = r->at + r->start;
-    size_t n = r->bytes - r->start;
+    size_t bytes;
+    const struct reply_token token = peek_head(r, &bytes);
 
-    return (n >= 3 && memcmp(at, "_\r\n", 3) == 0) || (n >= 5 && memcmp(at, "$-1\r\n", 5) == 0);
-}
-
-/* value_at_front() returns the encoded size of the bulk string or null at the front of a reply, or
- * 0 if the reply begins with neither. */
-static size_t value_at_front(const struct reply *r)
-{
-    int64_t n = 0;
-    size_t head;
-
-    if (is_null(r)) return r->at[r->start] == '_' ? 3 : 5;
-    head = head_of(r, '$', &n);
-    if (head == 0 || n < 0 || (uint64_t)n > SIZE_MAX / 2) return 0;
-    return head + (size_t)n + 2 <= reply_waiting(r) ? head + (size_t)n + 2 : 0;
+    if (token.type != type) return false;
+    *ret = token.n;
+    reply_cut(r, bytes);
+    return true;
 }
 
 int64_t gather_take_array(struct reply *r)
 {
-    int64_t n = -1;
-    size_t head = head_of(r, '*', &n);
+    int64_t n;
 
-    if (head == 0 || n < 0) return -1;
-    reply_cut(r, head);
-    return n;
+    return take_number(r, '*', &n) ? n : -1;
 }
 
 bool gather_move_value(struct reply *to, struct reply *from)
 {
     for (uint64_t n_left = 1; n_left > 0; n_left--) {
-        if (from->start >= from->bytes) return false;
-        const char *at = from->at + from->start, *end = memchr(at, '\n', from->bytes - from->start);
-        const char mark = *at;
-        int64_t n = -1;
+        size_t bytes;
 
-        if (end == NULL) return false;
-        size_t bytes = (size_t)(end - at) + 1;
-
-        if (mark != '\0' && strchr("$=!*~>%|", mark) != NULL &&
-            (head_of(from, mark, &n) == 0 || n > (int64_t)reply_waiting(from)))
-            return false;
-        if (n >= 0 && strchr("$=!", mark) != NULL) bytes += (size_t)n + 2;
-        else if (n >= 0)
-            n_left += (uint64_t)n * (mark == '%' || mark == '|' ? 2 : 1) + (mark == '|');
-        if (bytes > reply_waiting(from)) return false;
+        n_left += peek_head(from, &bytes).n_elements;
+        if (bytes == 0) return false;
         reply_move_front(to, from, bytes);
     }
     return true;
@@ -80,7 +54,7 @@ static bool gather_numbers(const struct gather *m, struct reply *to)
     int64_t sum = 0, n;
 
     for (uint32_t i = 0; i < m->n_parts; i++) {
-        if (head_of(&m->parts[i], ':', &n) == 0) return false;
+        if (!take_number(&m->parts[i], ':', &n)) return false;
         sum += n;
     }
     reply_int(to, sum);
@@ -101,9 +75,10 @@ static bool gather_values(const struct gather *m, struct reply *to)
     reply_array(to, m->n_order);
     for (uint32_t i = 0; i < m->n_order; i++) {
         struct reply *from = &m->parts[m->order[i]];
-        size_t bytes = value_at_front(from);
+        size_t bytes;
+        char type = peek_head(from, &bytes).type;
 
-        if (bytes == 0) return false;
+        if (bytes == 0 || (type != '$' && type != '_')) return false;
         reply_move_front(to, from, bytes);
     }
     return true;
@@ -136,10 +111,7 @@ static bool gather_every(const struct gather *m, struct reply *to)
         int64_t every = 1, one = 0;
 
         for (uint32_t i = 0; i < m->n_parts; i++) {
-            size_t bytes = head_of(&m->parts[i], ':', &one);
-
-            if (bytes == 0) return false;
-            reply_cut(&m->parts[i], bytes);
+            if (!take_number(&m->parts[i], ':', &one)) return false;
             every &= one;
         }
         reply_int(to, every);
@@ -151,10 +123,11 @@ static bool gather_every(const struct gather *m, struct reply *to)
  * 1, even if the key count, which was taken slightly later, is 0. */
 static uint64_t weight_of(const struct gather *m, uint32_t i)
 {
-    int64_t n = 0;
+    size_t bytes;
+    const struct reply_token count = peek_head(&m->parts[i + 1], &bytes);
 
-    if (is_null(&m->parts[i])) return 0;
-    return head_of(&m->parts[i + 1], ':', &n) != 0 && n > 0 ? (uint64_t)n : 1;
+    if (peek_head(&m->parts[i], &bytes).type == '_') return 0;
+    return count.type == ':' && count.n > 0 ? (uint64_t)count.n : 1;
 }
 
 static void gather_any(const struct gather *m, struct reply *to)
@@ -218,18 +191,16 @@ void gather_replies(const struct gather *m, struct reply *to)
 
 bool gather_page_add(struct gather_page *page, struct reply *part)
 {
-    int64_t n = 0;
-
     if (part->failed != REPLY_NO_FAILURE || reply_waiting(part) == 0 ||
         gather_take_array(part) != 2)
         return false;
-    size_t head = head_of(part, '$', &n), bytes = value_at_front(part);
+    struct slice rest = slice_of(part->at + part->start, part->bytes - part->start);
+    const struct reply_token cursor = reply_read(&rest);
 
-    if (head == 0 || n < 0 || bytes == 0 || bytes > part->bytes - part->start ||
-        !bytes_to_u64(slice_of(part->at + part->start + head, (size_t)n), &page->cursor))
-        return false;
-    reply_cut(part, bytes);
-    n = gather_take_array(part);
+    if (cursor.type != '$' || !bytes_to_u64(cursor.text, &page->cursor)) return false;
+    reply_cut(part, part->bytes - part->start - rest.bytes);
+    int64_t n = gather_take_array(part);
+
     if (n < 0) return false;
     page->n += (uint64_t)n;
     reply_move_rest(&page->keys, part, 0);
