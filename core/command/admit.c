@@ -55,15 +55,13 @@ void admit_each_write(const struct call *exec, const struct transaction *t,
 {
     struct session session = {0};
     struct call call = *exec;
-    uint64_t selected = STORE_DBS, n; /* The database that a queued SELECT will choose, if any. */
 
     call.session = &session;
-    for (const struct queued *q = t->first; q != NULL; q = q->next) {
-        if (q->has_reply) continue;
-        if (q->command->shape == SHAPE_CHOOSES_DB && bytes_to_u64(q->argv[1], &n) && n < STORE_DBS)
-            selected = n;
-        if (!(q->command->flags & COMMAND_WRITE)) continue;
-        session.db = selected < STORE_DBS ? (uint8_t)selected : q->db;
+    for (struct transaction_cursor at = {0}; transaction_next(t, &at);) {
+        const struct queued *q = at.q;
+
+        if (q->has_reply || !(q->command->flags & COMMAND_WRITE)) continue;
+        session.db = at.db;
         call.command = q->command;
         call.argc = q->argc;
         call.argv = q->argv;

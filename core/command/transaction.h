@@ -94,6 +94,35 @@ struct transaction {
     uint32_t n_fingerprints;
 };
 
+/* command_db_after() returns the database that is selected after a command has run in `db`. */
+static inline uint8_t command_db_after(const struct command *command, const struct slice *argv,
+                                       uint8_t db)
+{
+    uint64_t n;
+
+    if (command->shape != SHAPE_CHOOSES_DB || !bytes_to_u64(argv[1], &n)) return db;
+    return n < STORE_DBS ? (uint8_t)n : db;
+}
+
+/* A cursor visits the queued commands in order, and follows each SELECT that has yet to run. */
+struct transaction_cursor {
+    struct queued *q; /* The current command, or NULL before the first. */
+    uint8_t db;       /* The database in which q runs. */
+    bool has_changed_db;
+};
+
+/* transaction_next() advances a cursor, which starts zeroed. It returns false at the end. */
+static inline bool transaction_next(const struct transaction *t, struct transaction_cursor *at)
+{
+    const struct queued *q = at->q;
+    uint8_t db = q == NULL || q->has_reply ? at->db : command_db_after(q->command, q->argv, at->db);
+
+    at->has_changed_db |= db != at->db;
+    at->q = q != NULL ? q->next : t->first;
+    if (at->q != NULL) at->db = at->has_changed_db ? db : at->q->db;
+    return at->q != NULL;
+}
+
 /* ---- transaction.c -------------------------------------------------------------------------- */
 
 /* transaction_get() returns the session's transaction, and creates it if necessary. It returns NULL

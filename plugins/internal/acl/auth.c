@@ -256,14 +256,6 @@ static bool accesses_data(const struct call *call)
            (category_bits(call->command) & LOOM_CATEGORY_PUBSUB);
 }
 
-static uint8_t db_after(const struct command *def, const struct slice *argv, uint8_t db)
-{
-    int64_t chosen;
-
-    if (def->shape != SHAPE_CHOOSES_DB || !bytes_to_i64(argv[1], &chosen)) return db;
-    return chosen >= 0 && chosen < STORE_DBS ? (uint8_t)chosen : db;
-}
-
 /* authorize_queued() checks the queued commands again at EXEC, because the permissions may have
  * changed since they were queued. */
 static enum execute_action authorize_queued(struct call *call)
@@ -283,7 +275,7 @@ static enum execute_action authorize_queued(struct call *call)
         if (q->has_reply) continue;
         if (permissions_allow(call->session->permissions, q->command, q->argc, q->argv, db,
                               &refusal)) {
-            db = db_after(q->command, q->argv, db);
+            db = command_db_after(q->command, q->argv, db);
             continue;
         }
         record_refusal(call, &refusal, "multi");
@@ -306,7 +298,7 @@ static enum execute_action authorize_permissions(struct call *call)
 
     if (permissions_allow(session->permissions, call->command, call->argc, call->argv, db,
                           &refusal)) {
-        if (t != NULL) t->selected = (uint8_t)(db_after(call->command, call->argv, db) + 1);
+        if (t != NULL) t->selected = (uint8_t)(command_db_after(call->command, call->argv, db) + 1);
         return t != NULL && is_exec(call) ? authorize_queued(call) : EXECUTE_NOW;
     }
     if (auth_hold_if_pending(call)) return EXECUTE_HOLD;

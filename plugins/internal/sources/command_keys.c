@@ -95,17 +95,11 @@ static void each_of_command(const struct command *command, uint32_t argc, const 
 void source_keys_each(const struct call *call, const struct transaction *t,
                       void (*each)(void *arg, const struct source_key *key), void *arg)
 {
-    uint64_t selected = STORE_DBS, n; /* The database that a queued SELECT will choose, if any. */
-
     if (t == NULL) {
         each_of_command(call->command, call->argc, call->argv, call->session->db, each, arg);
         return;
     }
-    for (const struct queued *q = t->first; q != NULL; q = q->next) {
-        if (q->has_reply) continue;
-        if (q->command->shape == SHAPE_CHOOSES_DB && bytes_to_u64(q->argv[1], &n) && n < STORE_DBS)
-            selected = n;
-        each_of_command(q->command, q->argc, q->argv,
-                        selected < STORE_DBS ? (uint8_t)selected : q->db, each, arg);
-    }
+    for (struct transaction_cursor at = {0}; transaction_next(t, &at);)
+        if (!at.q->has_reply)
+            each_of_command(at.q->command, at.q->argc, at.q->argv, at.db, each, arg);
 }

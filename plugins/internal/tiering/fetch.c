@@ -50,16 +50,10 @@ static void fetch_keys(struct fetching *f, const struct command *command, uint32
     }
 }
 
-static void fetch_queued(struct fetching *f, const struct transaction *t, uint8_t db)
+static void fetch_queued(struct fetching *f, const struct transaction *t)
 {
-    uint64_t n;
-
-    for (const struct queued *q = t->first; q != NULL; q = q->next) {
-        if (q->has_reply) continue;
-        if (q->command->shape == SHAPE_CHOOSES_DB && bytes_to_u64(q->argv[1], &n) && n < STORE_DBS)
-            db = (uint8_t)n;
-        fetch_keys(f, q->command, q->argc, q->argv, db);
-    }
+    for (struct transaction_cursor at = {0}; transaction_next(t, &at);)
+        if (!at.q->has_reply) fetch_keys(f, at.q->command, at.q->argc, at.q->argv, at.db);
 }
 
 struct fetched fetch_call(const struct call *call)
@@ -69,7 +63,7 @@ struct fetched fetch_call(const struct call *call)
 
     if (!session_in_multi(session))
         fetch_keys(&f, call->command, call->argc, call->argv, session->db);
-    else if (slice_is(call->argv[0], "exec")) fetch_queued(&f, session->transaction, session->db);
+    else if (slice_is(call->argv[0], "exec")) fetch_queued(&f, session->transaction);
     return f.fetched;
 }
 

@@ -92,17 +92,9 @@ static void span_add_command(const struct submit_queue *queue, struct span *span
 
 /* assign_dbs() gives each queued command the database that it will run in. A queued SELECT can move
  * later keys to other partitions, so these are collected again. */
-static void assign_dbs(const struct replica *r, const struct call *exec, struct transaction *t)
+static void assign_dbs(const struct replica *r, struct transaction *t)
 {
-    uint8_t db = exec->session->db;
-    int64_t n;
-
-    for (struct queued *q = t->first; q != NULL; q = q->next) {
-        q->db = db;
-        if (q->command->shape == SHAPE_CHOOSES_DB && bytes_to_i64(q->argv[1], &n) && n >= 0 &&
-            n < (int64_t)STORE_DBS)
-            db = (uint8_t)n;
-    }
+    for (struct transaction_cursor at = {0}; transaction_next(t, &at);) at.q->db = at.db;
     if (store_unsharded(r->store) == 0) return;
     t->partitions = (struct partition_set){{0}};
     for (const struct queued *q = t->first; q != NULL; q = q->next) {
@@ -184,7 +176,7 @@ enum scatter_where divide_classify(const struct submit_queue *queue, const struc
 
     *ret_group = 0;
     if (!session_in_multi(exec->session)) return SCATTER_NOWHERE;
-    assign_dbs(r, exec, t);
+    assign_dbs(r, t);
     const struct span span = span_of(queue, t, exec->session->db);
 
     note_span(r, exec, &span);
