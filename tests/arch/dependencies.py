@@ -133,8 +133,9 @@ def rule_core_has_layers():
 
 
 def rule_executable_has_no_library_of_a_plugin():
-    """The executable does not load Lua, OpenSSL, c-ares, LMDB, libcurl or libpq, even indirectly."""
-    for library in re.findall(r"^\s*(lib(?:lua|ssl|crypto|cares|lmdb|curl|pq)\S*)", output("ldd", "./loomcache"), re.M):
+    """The executable does not load Lua, OpenSSL, c-ares, LMDB, libcurl, libpq or Jansson, even indirectly."""
+    loaded = output("ldd", "./loomcache")
+    for library in re.findall(r"^\s*(lib(?:lua|ssl|crypto|cares|lmdb|curl|pq|jansson)\S*)", loaded, re.M):
         yield f"the executable loads {library}"
 
 
@@ -152,6 +153,8 @@ def rule_public_plugins_use_the_public_abi():
         allowed = ("include/", "plugins/common/", f"plugins/{parts[1]}/common/", "/".join(parts[:-1]) + "/")
         if "common" in parts:  # The helpers compile their own copy of these.
             allowed += ("core/base/bytes.h", "core/base/glob.h", "core/base/pack.h")
+        if path.stem == "json_build":  # Only internal plugins and the tools link it.
+            allowed += ("core/base/text.h",)
         yield from (f"{'/'.join(parts)} includes {used}" for used in includes(path) if not used.startswith(allowed))
 
 

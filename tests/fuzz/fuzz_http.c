@@ -39,7 +39,7 @@ static void check_round_trip(struct slice bytes)
     static struct form form;
     struct text json = {0}, query = {0};
 
-    emit_bytes(&json, NULL, bytes);
+    json_write(json_of_bytes(bytes), &json);
     text_add(&query, "key=");
     for (size_t i = 1; i + 1 < json.used; i++) {
         must(json.at[i] >= ' ' && json.at[i] <= '~' && json.at[i] != '"');
@@ -77,7 +77,7 @@ static void check_as_reply(struct slice input)
     struct text json = {0};
 
     if (reply_skip(&skipped, 1) != 0) return;
-    emit_reply(&json, NULL, &input);
+    json_write(emit_reply(&input), &json);
     must(input.at == skipped.at && json.used > 0);
     text_free(&json);
 }

@@ -49,13 +49,14 @@ static void print_chain(const struct chain_reader *reader, const char *fault, bo
 
     chain_anchor(reader->chain, &reader->head, anchor);
     if (json && fault != NULL) {
-        printf("{\"chain\":\"%s\",\"ok\":false", name);
-        print_json_text(",\"fault\":", slice_of_text(fault));
-        puts("}");
+        print_json(JSON_OF({"chain", json_of_string(name)}, {"ok", json_false()},
+                           {"fault", json_of_string(fault)}));
     } else if (json) {
-        printf("{\"chain\":\"%s\",\"ok\":true,\"first\":%" PRIu64 ",\"last\":%" PRIu64
-               ",\"files\":%" PRIu64 ",\"torn_bytes\":%zu,\"anchor\":\"%s\"}\n",
-               name, reader->oldest, reader->head.seq, reader->n_files, reader->torn_bytes, anchor);
+        print_json(JSON_OF(
+            {"chain", json_of_string(name)}, {"ok", json_true()},
+            {"first", json_of_u64(reader->oldest)}, {"last", json_of_u64(reader->head.seq)},
+            {"files", json_of_u64(reader->n_files)},
+            {"torn_bytes", json_of_u64(reader->torn_bytes)}, {"anchor", json_of_string(anchor)}));
     } else if (fault != NULL) {
         printf("%s: FAILED: %s\n", name, fault);
     } else {

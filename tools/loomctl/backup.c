@@ -81,11 +81,12 @@ static void report(const struct backup *backup, bool json)
     const struct backup_pieces *p = &backup->pieces;
 
     if (json) {
-        print_json_text("{\"file\":", slice_of_text(backup->file.name));
-        printf(",\"bytes\":%" PRIu64 ",\"members\":%" PRIu32 ",\"items\":%" PRIu64
-               ",\"snapshot\":%" PRIu64 ",\"taken_ms\":%" PRIu64 "}\n",
-               backup->totals.stream_bytes, backup->totals.n_members, p->n_records, p->cut.sequence,
-               p->taken_ms);
+        print_json(JSON_OF({"file", json_of_string(backup->file.name)},
+                           {"bytes", json_of_u64(backup->totals.stream_bytes)},
+                           {"members", json_of_u64(backup->totals.n_members)},
+                           {"items", json_of_u64(p->n_records)},
+                           {"snapshot", json_of_u64(p->cut.sequence)},
+                           {"taken_ms", json_of_u64(p->taken_ms)}));
         return;
     }
     fprintf(backup->is_pipe ? stderr : stdout,

@@ -296,24 +296,22 @@ static int print_status(const struct link *link, const redisReply *status, struc
 
 /* ---- status as JSON -------------------------------------------------------------------------- */
 
-/* json_value() prints a reply as JSON. RESP2 has no maps, so the top level and every list within a
- * list are treated as maps. */
-static void json_value(const redisReply *value, bool is_map)
+/* json_value() converts a reply to JSON. RESP2 has no maps, so the top level and every list within
+ * a list are treated as maps. */
+static json_t *json_value(const redisReply *value, bool is_map)
 {
-    if (value->type == REDIS_REPLY_INTEGER) {
-        printf("%lld", value->integer);
-    } else if (value->type == REDIS_REPLY_STRING) {
-        print_json_text("", bulk_of(value));
-    } else if (value->type == REDIS_REPLY_ARRAY) {
-        putchar(is_map ? '{' : '[');
-        for (size_t i = 0; i < value->elements - (is_map ? value->elements % 2 : 0); i++) {
-            if (i > 0) putchar(is_map && i % 2 == 1 ? ':' : ',');
-            json_value(value->element[i], !is_map);
-        }
-        putchar(is_map ? '}' : ']');
-    } else {
-        fputs("null", stdout);
+    if (value->type == REDIS_REPLY_INTEGER) return json_integer(value->integer);
+    if (value->type == REDIS_REPLY_STRING) return json_of_text(bulk_of(value));
+    if (value->type != REDIS_REPLY_ARRAY) return json_null();
+    json_t *all = is_map ? json_object() : json_array();
+
+    for (size_t i = is_map; i < value->elements; i += 1 + is_map) {
+        json_t *element = json_value(value->element[i], !is_map);
+
+        if (is_map) json_put_named(&all, bulk_of(value->element[i - 1]), element);
+        else json_push(&all, element);
     }
+    return all;
 }
 
 int cluster_show_status(struct link *link, const struct ctl_args *args, struct error *error)
@@ -322,8 +320,7 @@ int cluster_show_status(struct link *link, const struct ctl_args *args, struct e
     int rc = ask_cluster(link, "STATUS", &status, error);
 
     if (rc == 0 && args->json) {
-        json_value(status, true);
-        putchar('\n');
+        print_json(json_value(status, true));
     } else if (rc == 0) {
         rc = print_status(link, status, error);
     }
@@ -341,9 +338,7 @@ static void print_finding(struct slice line, bool json)
 
     if (blank != NULL) text = slice_of(blank + 1, line.bytes - n - 1);
     if (json) {
-        print_json_text("{\"level\":", level);
-        print_json_text(",\"text\":", text);
-        puts("}");
+        print_json(JSON_OF({"level", json_of_text(level)}, {"text", json_of_text(text)}));
         return;
     }
     printf("%-5.*s %s\n", (int)level.bytes, level.at, PLAIN(600, text));
@@ -461,7 +456,7 @@ int cluster_run_add(struct link *link, const struct ctl_args *args, struct error
     freeReplyObject(status);
     if (rc != 0) return rc;
     if (args->json) {
-        printf("{\"joining\":%zu}\n", n_joining);
+        print_json(JSON_OF({"joining", json_of_u64(n_joining)}));
         return 0;
     }
     if (is_cache)

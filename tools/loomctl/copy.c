@@ -82,10 +82,10 @@ int copy_run(struct link *link, const struct ctl_args *args, struct error *error
     link_close(&c.to);
     if (rc != 0) return rc;
     if (args->json)
-        printf("{\"keys\":%" PRIu64 ",\"bytes\":%" PRIu64 "%s}\n", c.feed.n_done, c.bytes,
-               evictions_suffix(&c.evictions, true).text);
+        print_json(evictions_json(&c.evictions, JSON_OF({"keys", json_of_u64(c.feed.n_done)},
+                                                        {"bytes", json_of_u64(c.bytes)})));
     else
         printf("%" PRIu64 " keys, %s, copied to %s%s\n", c.feed.n_done, print_bytes(c.bytes).text,
-               c.to.where, evictions_suffix(&c.evictions, false).text);
+               c.to.where, evictions_suffix(&c.evictions).text);
     return 0;
 }

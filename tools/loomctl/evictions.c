@@ -92,12 +92,17 @@ int evictions_check(struct evictions *evictions, struct link *link, uint64_t n_w
                      evictions->n, link->where, n_written);
 }
 
-struct evictions_text evictions_suffix(const struct evictions *evictions, bool json)
+struct evictions_text evictions_suffix(const struct evictions *evictions)
 {
     struct evictions_text suffix = {""};
 
     if (evictions->n > 0)
-        snprintf(suffix.text, sizeof suffix.text,
-                 json ? ",\"evicted\":%" PRIu64 : ", %" PRIu64 " evicted", evictions->n);
+        snprintf(suffix.text, sizeof suffix.text, ", %" PRIu64 " evicted", evictions->n);
     return suffix;
+}
+
+json_t *evictions_json(const struct evictions *evictions, json_t *summary)
+{
+    if (evictions->n > 0) json_put(&summary, "evicted", json_of_u64(evictions->n));
+    return summary;
 }

@@ -7,6 +7,7 @@
 #ifndef TOOLS_LOOMCTL_EVICTIONS_H
 #define TOOLS_LOOMCTL_EVICTIONS_H
 
+#include "plugins/common/json_build.h"
 #include "tools/loomctl/link.h"
 
 struct evictions {
@@ -23,10 +24,13 @@ void evictions_begin(struct evictions *evictions, struct link *link);
  * Errors: LOOM_E_NOSPACE if keys were evicted and partial is false, and the errors of the link. */
 int evictions_check(struct evictions *evictions, struct link *link, uint64_t n_written,
                     bool partial, struct error *error);
-/* evictions_suffix() returns the count as the end of a summary line or of a JSON object. The text
+/* evictions_suffix() returns the count as the end of a summary line. The text
  * is empty if no key was evicted. */
 struct evictions_text {
     char text[40];
-} evictions_suffix(const struct evictions *evictions, bool json);
+} evictions_suffix(const struct evictions *evictions);
+/* evictions_json() adds the member "evicted" to a summary if a key was evicted, and returns the
+ * summary. */
+json_t *evictions_json(const struct evictions *evictions, json_t *summary);
 
 #endif

@@ -269,8 +269,8 @@ int export_run(struct link *link, const struct ctl_args *args, struct error *err
                 " keys have a type without a Redis encoding\n",
                 e.n_plugin_values);
     if (args->json)
-        printf("{\"keys\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"version\":%u}\n", e.n_keys, e.offset,
-               e.version);
+        print_json(JSON_OF({"keys", json_of_u64(e.n_keys)}, {"bytes", json_of_u64(e.offset)},
+                           {"version", json_of_u64(e.version)}));
     else
         printf("%s: %" PRIu64 " keys, %s, RDB version %u. Keys were read one by one, so this is "
                "not a point-in-time snapshot.\n",

@@ -107,9 +107,10 @@ static void print_file_line(struct verify *verify, const char *line)
         puts(line);
         return;
     }
-    print_json_text("{\"file\":", slice_of(line, colon != NULL ? (size_t)(colon - line) : 0));
-    print_json_text(",\"text\":", slice_of_text(colon != NULL ? colon + 2 : line));
-    puts("}");
+    struct slice file = slice_of(line, colon != NULL ? (size_t)(colon - line) : 0);
+
+    print_json(JSON_OF({"file", json_of_text(file)},
+                       {"text", json_of_string(colon != NULL ? colon + 2 : line)}));
 }
 
 static void damaged(struct verify *verify, enum damage_severity severity, const struct error *error)

@@ -373,7 +373,7 @@ static int follow_source(struct follow *f)
                           f->n_keys);
     if ((rc = check_evictions(f)) != 0) return rc;
     fprintf(stderr, "%" PRIu64 " keys imported%s; following %s until Ctrl-C\n", f->n_keys,
-            evictions_suffix(&f->evictions, false).text, f->source.where);
+            evictions_suffix(&f->evictions).text, f->source.where);
     f->shift = f->taken - f->input.offset;
     f->streaming = true;
     /* The source sends no commands until it gets the first acknowledgement. */
@@ -456,11 +456,15 @@ int follow_run(struct link *link, const struct ctl_args *args, struct error *err
     text_free(&f.command);
     text_free(&f.transaction);
     if (rc != 0) return rc;
-    printf(args->json ? "{\"keys\":%" PRIu64 ",\"commands\":%" PRIu64 ",\"left_out\":%" PRIu64
-                        "%s,\"offset\":%" PRIu64 "}\n"
-                      : "%" PRIu64 " keys and %" PRIu64 " commands imported, %" PRIu64
-                        " skipped%s; caught up with the source at offset %" PRIu64 "\n",
-           f.n_keys, f.n_commands, f.feed.n_skipped,
-           evictions_suffix(&f.evictions, args->json).text, f.applied);
+    if (args->json)
+        print_json(evictions_json(&f.evictions, JSON_OF({"keys", json_of_u64(f.n_keys)},
+                                                        {"commands", json_of_u64(f.n_commands)},
+                                                        {"left_out", json_of_u64(f.feed.n_skipped)},
+                                                        {"offset", json_of_u64(f.applied)})));
+    else
+        printf("%" PRIu64 " keys and %" PRIu64 " commands imported, %" PRIu64
+               " skipped%s; caught up with the source at offset %" PRIu64 "\n",
+               f.n_keys, f.n_commands, f.feed.n_skipped, evictions_suffix(&f.evictions).text,
+               f.applied);
     return 0;
 }

@@ -11,6 +11,7 @@
 #include "plugins/common/rdb.h"
 #include "tools/loomctl/evictions.h"
 #include "tools/loomctl/interrupt.h"
+#include "tools/loomctl/print.h"
 #include "tools/loomctl/rdb_file.h"
 
 static int take_record(struct feed *feed, const struct rdb_record *record)
@@ -178,10 +179,10 @@ int import_run(struct link *link, const struct ctl_args *args, struct error *err
     feed_close(&feed);
     if (rc != 0) return rc;
     if (args->json)
-        printf("{\"keys\":%" PRIu64 ",\"left_out\":%" PRIu64 "%s}\n", feed.n_done, feed.n_skipped,
-               evictions_suffix(&evictions, true).text);
+        print_json(evictions_json(&evictions, JSON_OF({"keys", json_of_u64(feed.n_done)},
+                                                      {"left_out", json_of_u64(feed.n_skipped)})));
     else
         printf("%" PRIu64 " keys imported into %s, %" PRIu64 " skipped%s\n", feed.n_done,
-               link->where, feed.n_skipped, evictions_suffix(&evictions, false).text);
+               link->where, feed.n_skipped, evictions_suffix(&evictions).text);
     return 0;
 }

@@ -98,10 +98,18 @@ static int copy_libraries(struct link *link, struct error *error)
 
 static void print_restarted(const redisReply *groups, bool json)
 {
-    fputs(json ? "{\"groups\":[" : "OK. These groups were restarted without keys: ", stdout);
-    for (size_t i = 0; i < groups->elements; i++)
-        printf("%s%lld", i > 0 ? "," : "", groups->element[i]->integer);
-    puts(json ? "]}" : "");
+    if (json) {
+        json_t *list = json_array();
+
+        for (size_t i = 0; i < groups->elements; i++)
+            json_push(&list, json_integer(groups->element[i]->integer));
+        print_json(JSON_OF({"groups", list}));
+    } else {
+        fputs("OK. These groups were restarted without keys: ", stdout);
+        for (size_t i = 0; i < groups->elements; i++)
+            printf("%s%lld", i > 0 ? "," : "", groups->element[i]->integer);
+        putchar('\n');
+    }
     if (groups->elements > 0 && groups->element[0]->integer == 0)
         fputs("Group 0 was lost. Load the function libraries and repeat the ACL commands.\n",
               stderr);

@@ -6,6 +6,7 @@
 
 #include "tools/loomctl/args.h"
 #include "tools/loomctl/link.h"
+#include "tools/loomctl/print.h"
 
 static int print_failure(const struct error *error)
 {
@@ -53,6 +54,10 @@ int main(int argc, char **argv)
     if (args.help) ctl_usage(stdout);
     else if (args.version) printf("loomctl %s\n", LOOM_VERSION);
     else code = run(&args);
+    if (print_json_has_failed()) {
+        fputs("loomctl: cannot print the result as JSON: out of memory\n", stderr);
+        return CTL_FAILED;
+    }
     if (fflush(stdout) != 0 || ferror(stdout)) {
         fputs("loomctl: cannot write to standard output\n", stderr);
         return CTL_FAILED;

@@ -6,14 +6,15 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "core/base/json.h"
+static bool is_json_incomplete;
 
-void print_json_text(const char *before, struct slice text)
+void print_json(json_t *value)
 {
-    struct json json = json_to_file(stdout, JSON_UTF8);
-
-    json_quoted(&json, before, text);
+    if (is_json_incomplete) json_decref(value);
+    else is_json_incomplete = !json_print(value, stdout);
 }
+
+bool print_json_has_failed(void) { return is_json_incomplete; }
 
 char *print_plain(char *at, size_t capacity, struct slice text)
 {
@@ -38,7 +39,8 @@ char *print_plain(char *at, size_t capacity, struct slice text)
 
 int print_done(bool json, const char *text)
 {
-    puts(json ? "{\"ok\":true}" : text);
+    if (json) print_json(JSON_OF({"ok", json_true()}));
+    else puts(text);
     return 0;
 }
 

@@ -7,10 +7,13 @@
 
 #include "core/base/bytes.h"
 #include "core/base/error.h"
+#include "plugins/common/json_build.h"
 
-/* print_json_text() prints `before` and then text as a JSON string, to standard output. Bytes that
- * are not valid UTF-8 become U+FFFD. */
-void print_json_text(const char *before, struct slice text);
+/* print_json() prints a value as one line to standard output, and frees it. If memory ran out, it
+ * prints nothing more, and print_json_has_failed() returns true. As after a write error, the
+ * command runs to its end, and main() then reports the failure. */
+void print_json(json_t *value);
+bool print_json_has_failed(void);
 /* print_plain() writes text into at as a C string, and returns at. Bytes other than printable ASCII
  * become \xNN, and truncated text ends with "...". PLAIN() does the same with a temporary buffer
  * that lasts until the end of the enclosing block. */

@@ -162,11 +162,12 @@ static void report_repair(const struct repair *repair)
                "delete " SEGMENT_QUARANTINE "/\n");
         return;
     }
-    printf("{\"segment\":\"%" PRIx64 "\",\"offset\":%" PRIu64 ",\"position\":%" PRIu64
-           ",\"whole_log\":%s,\"lost_frames\":%" PRIu64 ",\"lost_bytes\":%" PRIu64
-           ",\"lost_from_ms\":%" PRIu64 ",\"lost_to_ms\":%" PRIu64 "}\n",
-           repair->segment, repair->offset, repair->position, repair->whole ? "true" : "false",
-           repair->n_frames, repair->bytes, repair->first_ms, repair->last_ms);
+    print_json(JSON_OF(
+        {"segment", json_sprintf("%" PRIx64, repair->segment)},
+        {"offset", json_of_u64(repair->offset)}, {"position", json_of_u64(repair->position)},
+        {"whole_log", json_boolean(repair->whole)}, {"lost_frames", json_of_u64(repair->n_frames)},
+        {"lost_bytes", json_of_u64(repair->bytes)}, {"lost_from_ms", json_of_u64(repair->first_ms)},
+        {"lost_to_ms", json_of_u64(repair->last_ms)}));
 }
 
 static int do_repair(struct repair *repair, struct error *error)

@@ -121,10 +121,10 @@ static void report_restore(const char *dir, const struct snapshot_found *found,
     uint32_t n_groups = args->groups != 0 ? args->groups : found->cut.n_groups;
 
     if (args->json) {
-        print_json_text("{\"dir\":", slice_of_text(dir));
-        printf(",\"items\":%" PRIu64 ",\"groups\":%" PRIu32 ",\"bytes\":%" PRIu64
-               ",\"taken_ms\":%" PRIu64 "}\n",
-               found->totals.n_records, n_groups, found->totals.disk_bytes, found->taken_ms);
+        print_json(JSON_OF(
+            {"dir", json_of_string(dir)}, {"items", json_of_u64(found->totals.n_records)},
+            {"groups", json_of_u64(n_groups)}, {"bytes", json_of_u64(found->totals.disk_bytes)},
+            {"taken_ms", json_of_u64(found->taken_ms)}));
         return;
     }
     printf("backup verified and restored: %s, %" PRIu64 " records in %" PRIu32

@@ -98,15 +98,14 @@ static const char *kind_of(const struct scan_frame *f, char at[SUMMARY_BYTES])
 
 static void print_frame_json(const struct scan_frame *f, const char *kind, const char *summary)
 {
-    printf("{\"position\":%" PRIu64 ",\"segment\":\"%" PRIx64 "\",\"offset\":%" PRIu64
-           ",\"group\":%u,\"index\":%" PRIu64 ",\"term\":%" PRIu64
-           ",\"kind\":\"%s\",\"bytes\":%" PRIu64 ",\"payload_bytes\":%zu,\"last\":%s,\"stamp_ms\":",
-           f->position, f->segment, f->offset, f->frame.group, f->frame.index, f->frame.term, kind,
-           f->bytes, f->frame.payload.bytes, f->last ? "true" : "false");
-    if (f->timestamp_ms != 0) printf("%" PRIu64, f->timestamp_ms);
-    else fputs("null", stdout);
-    print_json_text(",\"what\":", slice_of_text(summary));
-    puts("}");
+    print_json(JSON_OF(
+        {"position", json_of_u64(f->position)}, {"segment", json_sprintf("%" PRIx64, f->segment)},
+        {"offset", json_of_u64(f->offset)}, {"group", json_of_u64(f->frame.group)},
+        {"index", json_of_u64(f->frame.index)}, {"term", json_of_u64(f->frame.term)},
+        {"kind", json_of_string(kind)}, {"bytes", json_of_u64(f->bytes)},
+        {"payload_bytes", json_of_u64(f->frame.payload.bytes)}, {"last", json_boolean(f->last)},
+        {"stamp_ms", f->timestamp_ms != 0 ? json_of_u64(f->timestamp_ms) : json_null()},
+        {"what", json_of_string(summary)}));
 }
 
 #define HEADING                                                                                    \

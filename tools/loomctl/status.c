@@ -96,30 +96,28 @@ static int status_read(struct link *link, struct status *s, struct error *error)
 
 static void print_status_json(const struct status *s)
 {
-    print_json_text("{\"node\":", s->node);
-    print_json_text(",\"version\":", s->version);
-    print_json_text(",\"policy\":", s->policy);
-    printf(",\"uptime_seconds\":%" PRIu64 ",\"items\":%" PRIu64 ",\"memory_used_bytes\":%" PRIu64
-           ",\"memory_limit_bytes\":%" PRIu64 ",\"memory_rss_bytes\":%" PRIu64,
-           s->uptime_s, s->items, s->used_bytes, s->limit_bytes, s->rss_bytes);
-    printf(",\"hits\":%" PRIu64 ",\"misses\":%" PRIu64 ",\"hit_ratio\":", s->hits, s->misses);
-    if (s->hits + s->misses == 0) fputs("null", stdout);
-    else printf("%.6f", (double)s->hits / (double)(s->hits + s->misses));
-    printf(",\"ops_per_second\":%" PRIu64 ",\"connections\":%" PRIu64
-           ",\"connections_limit\":%" PRIu64 ",\"evictions\":%" PRIu64 ",\"expired\":%" PRIu64,
-           s->ops_per_s, s->clients, s->max_clients, s->evictions, s->expired);
-    if (s->sync.bytes > 0) {
-        print_json_text(",\"sync\":", s->sync);
-        printf(",\"loading\":%s,\"last_start_ms\":%" PRIu64 ",\"snapshot_failed\":%s",
-               s->loaded.bytes > 0 ? "true" : "false", s->recovery_ms,
-               s->snapshot_failed ? "true" : "false");
-        print_json_text(",\"refusal\":", s->refusal);
-        print_json_text(",\"disk_state\":", s->disk_state);
-    }
-    printf(",\"storage_failing\":%s,\"audit_failing\":%s,\"log_failing\":%s",
-           s->storage_failing ? "true" : "false", s->audit_failing ? "true" : "false",
-           s->log_failing ? "true" : "false");
-    puts("}");
+    double n_reads = (double)(s->hits + s->misses);
+    json_t *status = JSON_OF(
+        {"node", json_of_text(s->node)}, {"version", json_of_text(s->version)},
+        {"policy", json_of_text(s->policy)}, {"uptime_seconds", json_of_u64(s->uptime_s)},
+        {"items", json_of_u64(s->items)}, {"memory_used_bytes", json_of_u64(s->used_bytes)},
+        {"memory_limit_bytes", json_of_u64(s->limit_bytes)},
+        {"memory_rss_bytes", json_of_u64(s->rss_bytes)}, {"hits", json_of_u64(s->hits)},
+        {"misses", json_of_u64(s->misses)},
+        {"hit_ratio", n_reads > 0 ? json_of_decimal((double)s->hits / n_reads, 6) : json_null()},
+        {"ops_per_second", json_of_u64(s->ops_per_s)}, {"connections", json_of_u64(s->clients)},
+        {"connections_limit", json_of_u64(s->max_clients)},
+        {"evictions", json_of_u64(s->evictions)}, {"expired", json_of_u64(s->expired)});
+
+    if (s->sync.bytes > 0)
+        status = JSON_WITH(
+            status, {"sync", json_of_text(s->sync)}, {"loading", json_boolean(s->loaded.bytes > 0)},
+            {"last_start_ms", json_of_u64(s->recovery_ms)},
+            {"snapshot_failed", json_boolean(s->snapshot_failed)},
+            {"refusal", json_of_text(s->refusal)}, {"disk_state", json_of_text(s->disk_state)});
+    print_json(JSON_WITH(status, {"storage_failing", json_boolean(s->storage_failing)},
+                         {"audit_failing", json_boolean(s->audit_failing)},
+                         {"log_failing", json_boolean(s->log_failing)}));
 }
 
 static void print_line(const char *name, struct slice value)
@@ -223,8 +221,8 @@ int status_watch(struct link *link, const struct ctl_args *args, struct error *e
         if (screen) fputs("\033[H\033[2J", stdout);
         rc = status_run(link, args, error);
         if (rc != 0) return rc;
-        /* The reader has closed the pipe. main() reports the error. */
-        if (fflush(stdout) != 0) return 0;
+        /* main() reports the error, for example that the reader has closed the pipe. */
+        if (fflush(stdout) != 0 || print_json_has_failed()) return 0;
         if (args->count != 0 && n == args->count) return 0;
         sleep((unsigned)every_s);
         if (!screen && !args->json) putchar('\n');

@@ -64,38 +64,40 @@ int text_table_add_map(struct text_table *table, const redisReply *map, struct e
 
 /* --- JSON ------------------------------------------------------------------------------------- */
 
-static void json_list(const redisReply *list, bool pairs)
+static json_t *json_list(const redisReply *list, bool pairs)
 {
-    size_t n = list == NULL ? 0 : list->elements;
+    json_t *all = pairs ? json_object() : json_array();
 
-    putchar(pairs ? '{' : '[');
-    for (size_t i = 0; i < n; i++) {
-        if (i > 0) putchar(pairs && i % 2 == 1 ? ':' : ',');
-        if (list->element[i]->type == REDIS_REPLY_INTEGER)
-            printf("%lld", list->element[i]->integer);
-        else print_json_text("", cell_text(list->element[i]));
+    for (size_t i = pairs; list != NULL && i < list->elements; i += 1 + pairs) {
+        const redisReply *item = list->element[i];
+        json_t *value = item->type == REDIS_REPLY_INTEGER ? json_integer(item->integer)
+                                                          : json_of_text(cell_text(item));
+
+        if (pairs) json_put_named(&all, cell_text(list->element[i - 1]), value);
+        else json_push(&all, value);
     }
-    putchar(pairs ? '}' : ']');
+    return all;
 }
 
-static void json_cell(const struct text_table_cell *cell, enum column_type form)
+static json_t *json_cell(const struct text_table_cell *cell, enum column_type form)
 {
     switch (form) {
-    case COLUMN_TEXT: print_json_text("", cell->text); break;
-    case COLUMN_WORDS: json_list(cell->list, false); break;
-    case COLUMN_PAIRS: json_list(cell->list, true); break;
-    default: printf("%" PRId64, cell->number); break;
+    case COLUMN_TEXT: return json_of_text(cell->text);
+    case COLUMN_WORDS: return json_list(cell->list, false);
+    case COLUMN_PAIRS: return json_list(cell->list, true);
+    default: return json_integer(cell->number);
     }
 }
 
-static void print_json(const struct text_table *table)
+static void print_json_rows(const struct text_table *table)
 {
     for (size_t row = 0; row < table->n_rows; row++) {
-        for (size_t i = 0; i < table->n_columns; i++) {
-            printf("%s\"%s\":", i == 0 ? "{" : ",", table->columns[i].name);
-            json_cell(cell_at(table, row, i), table->columns[i].form);
-        }
-        puts("}");
+        json_t *object = json_object();
+
+        for (size_t i = 0; i < table->n_columns; i++)
+            json_put(&object, table->columns[i].name,
+                     json_cell(cell_at(table, row, i), table->columns[i].form));
+        print_json(object);
     }
 }
 
@@ -177,7 +179,7 @@ static void print_table(const struct text_table *table)
 
 int text_table_end(struct text_table *table, int rc, bool json)
 {
-    if (rc == 0 && json) print_json(table);
+    if (rc == 0 && json) print_json_rows(table);
     else if (rc == 0) print_table(table);
     text_free(&table->cells);
     return rc;

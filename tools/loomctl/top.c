@@ -4,7 +4,6 @@
 #include <unistd.h>
 
 #include "tools/loomctl/commands.h"
-#include "tools/loomctl/json_view.h"
 #include "tools/loomctl/print.h"
 
 #define INTERVAL_S 2
@@ -21,9 +20,24 @@ struct top_view {
     size_t name_bytes; /* The width of the last column, plus one. */
 };
 
-static struct printed print_rate(struct slice row, const char *name)
+static double member_number(const json_t *object, const char *name, double otherwise)
 {
-    double rate = json_view_number(row, name, 0);
+    const json_t *value = json_object_get(object, name);
+
+    return json_is_number(value) ? json_number_value(value) : otherwise;
+}
+
+/* member_text() writes a member with print_plain(), so the result is safe for a terminal. */
+static char *member_text(const json_t *object, const char *name, char *at, size_t capacity)
+{
+    const json_t *value = json_object_get(object, name);
+
+    return print_plain(at, capacity, slice_of(json_string_value(value), json_string_length(value)));
+}
+
+static struct printed print_rate(const json_t *row, const char *name)
+{
+    double rate = member_number(row, name, 0);
     struct printed ret;
 
     snprintf(ret.text, sizeof ret.text, "%.*f", rate < 100 ? 1 : 0, rate);
@@ -31,19 +45,19 @@ static struct printed print_rate(struct slice row, const char *name)
 }
 
 /* print_figure() formats a member multiplied by `factor`, or a dash if it is null. */
-static struct printed print_figure(struct slice row, const char *name, double factor,
+static struct printed print_figure(const json_t *row, const char *name, double factor,
                                    int n_decimals, const char *unit)
 {
-    double value = json_view_number(row, name, -1);
+    double value = member_number(row, name, -1);
     struct printed ret = {"-"};
 
     if (value >= 0) snprintf(ret.text, sizeof ret.text, "%.*f%s", n_decimals, value * factor, unit);
     return ret;
 }
 
-static struct printed print_size(struct slice row)
+static struct printed print_size(const json_t *row)
 {
-    double bytes = json_view_number(row, "bytes", 0);
+    double bytes = member_number(row, "bytes", 0);
 
     return print_bytes(bytes > 0 && bytes < 1e19 ? (uint64_t)bytes : 0);
 }
@@ -55,20 +69,21 @@ static void print_heading(const struct top_view *view, const char *columns)
 }
 
 /* end_row() prints the database and the name. */
-static void end_row(const struct top_view *view, struct slice row, const char *member)
+static void end_row(const struct top_view *view, const json_t *row, const char *member)
 {
     char name[NAME_BYTES];
 
-    json_view_text(row, member, name, view->name_bytes);
+    member_text(row, member, name, view->name_bytes);
     printf(" %2s  %s%s\n", print_figure(row, "db", 1, 0, "").text,
            name[0] != '\0' || strcmp(member, "prefix") != 0 ? name : "(no prefix)",
-           json_view_is_true(row, "truncated") && strlen(name) + 4 < view->name_bytes ? "..." : "");
+           json_is_true(json_object_get(row, "truncated")) && strlen(name) + 4 < view->name_bytes
+               ? "..."
+               : "");
 }
 
-static void show_summary(struct slice reply)
+static void show_summary(const json_t *reply)
 {
-    struct slice total = json_view_member(reply, "total"), nodes = json_view_member(reply, "nodes");
-    struct slice node;
+    const json_t *total = json_object_get(reply, "total"), *nodes = json_object_get(reply, "nodes");
     char name[128], reason[32];
 
     printf("%s keys, %s; %s hits/s, %s misses/s, %s writes/s; hit ratio %s\n",
@@ -76,27 +91,29 @@ static void show_summary(struct slice reply)
            print_rate(total, "hits_per_s").text, print_rate(total, "misses_per_s").text,
            print_rate(total, "writes_per_s").text,
            print_figure(total, "hit_ratio", 100, 1, "%").text);
-    while (json_view_next(&nodes, &node)) {
-        json_view_text(node, "name", name, sizeof name);
-        if (!json_view_is_true(node, "answered"))
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        const json_t *node = json_array_get(nodes, i);
+
+        member_text(node, "name", name, sizeof name);
+        if (!json_is_true(json_object_get(node, "answered")))
             printf("Node %s did not answer (%s), so its figures are missing.\n", name,
-                   json_view_text(node, "reason", reason, sizeof reason));
-        else if (!json_view_is_true(node, "scan_complete"))
+                   member_text(node, "reason", reason, sizeof reason));
+        else if (!json_is_true(json_object_get(node, "scan_complete")))
             printf("The sizes are incomplete: %s has scanned %s of its keys.\n",
                    name[0] != '\0' ? name : "the node",
                    print_figure(node, "scan_progress", 100, 0, "%").text);
     }
-    if (json_view_number(total, "coverage", 1) < 1)
+    if (member_number(total, "coverage", 1) < 1)
         printf("The sizes cover only %s of the hash slots.\n",
                print_figure(total, "coverage", 100, 0, "%").text);
 }
 
-static void show_hot_keys(const struct top_view *view, struct slice rows)
+static void show_hot_keys(const struct top_view *view, const json_t *rows)
 {
-    struct slice row;
-
     print_heading(view, "    HITS/S   MISSES/S   WRITES/S     SHARE DB  HOT KEY");
-    while (json_view_next(&rows, &row)) {
+    for (size_t i = 0; i < json_array_size(rows); i++) {
+        const json_t *row = json_array_get(rows, i);
+
         printf("%10s %10s %10s %9s", print_rate(row, "hits_per_s").text,
                print_rate(row, "misses_per_s").text, print_rate(row, "writes_per_s").text,
                print_figure(row, "share", 100, 1, "%").text);
@@ -104,56 +121,55 @@ static void show_hot_keys(const struct top_view *view, struct slice rows)
     }
 }
 
-static void show_big_keys(const struct top_view *view, struct slice rows, const char *heading)
+static void show_big_keys(const struct top_view *view, const json_t *rows, const char *heading)
 {
-    struct slice row;
     char type[19];
 
     print_heading(view, heading);
-    while (json_view_next(&rows, &row)) {
+    for (size_t i = 0; i < json_array_size(rows); i++) {
+        const json_t *row = json_array_get(rows, i);
+
         printf("%10s %10s  %-19s", print_size(row).text,
                print_figure(row, "elements", 1, 0, "").text,
-               json_view_text(row, "type", type, sizeof type));
+               member_text(row, "type", type, sizeof type));
         end_row(view, row, "key");
     }
 }
 
-static void begin_prefix_row(struct slice row)
+static void begin_prefix_row(const json_t *row)
 {
-    double n_reads =
-        json_view_number(row, "hits_per_s", 0) + json_view_number(row, "misses_per_s", 0);
+    double n_reads = member_number(row, "hits_per_s", 0) + member_number(row, "misses_per_s", 0);
 
     printf("%10s %10s %10.*f %9s", print_size(row).text, print_figure(row, "keys", 1, 0, "").text,
            n_reads < 100 ? 1 : 0, n_reads, print_figure(row, "hit_ratio", 100, 1, "%").text);
 }
 
-static void show_prefixes(const struct top_view *view, struct slice rows, struct slice other)
+static void show_prefixes(const struct top_view *view, const json_t *rows, const json_t *other)
 {
-    struct slice row;
-
     print_heading(view, "    MEMORY       KEYS    READS/S HIT RATIO DB  PREFIX");
-    for (uint32_t n = 0; json_view_next(&rows, &row); n++) {
-        if (view->is_screen && n == view->n_rows + 2) return;
+    for (size_t i = 0; i < json_array_size(rows); i++) {
+        const json_t *row = json_array_get(rows, i);
+
+        if (view->is_screen && i == view->n_rows + 2) return;
         begin_prefix_row(row);
         end_row(view, row, "prefix");
     }
-    if (json_view_number(other, "keys", 0) == 0 && json_view_number(other, "hit_ratio", -1) < 0)
-        return;
+    if (member_number(other, "keys", 0) == 0 && member_number(other, "hit_ratio", -1) < 0) return;
     begin_prefix_row(other);
     printf("  -  (other prefixes)\n");
 }
 
-static void show_tables(const struct top_view *view, struct slice reply)
+static void show_tables(const struct top_view *view, const json_t *reply)
 {
     if (view->is_screen) fputs("\033[H\033[2J", stdout);
     show_summary(reply);
-    show_hot_keys(view, json_view_member(reply, "hot_keys"));
-    show_big_keys(view, json_view_member(reply, "big_keys"),
+    show_hot_keys(view, json_object_get(reply, "hot_keys"));
+    show_big_keys(view, json_object_get(reply, "big_keys"),
                   "    MEMORY   ELEMENTS  TYPE                DB  BIG KEY");
-    show_big_keys(view, json_view_member(reply, "long_keys"),
+    show_big_keys(view, json_object_get(reply, "long_keys"),
                   "    MEMORY   ELEMENTS  TYPE                DB  LONG KEY");
-    show_prefixes(view, json_view_member(reply, "prefixes"),
-                  json_view_member(reply, "other_prefixes"));
+    show_prefixes(view, json_object_get(reply, "prefixes"),
+                  json_object_get(reply, "other_prefixes"));
 }
 
 /* fit_view() reads the size of the terminal, which may change between refreshes. */
@@ -190,11 +206,14 @@ static int show_top(struct link *link, const struct ctl_args *args, struct error
                       error);
 
     if (rc != 0) return rc;
-    if (reply->type != REDIS_REPLY_STRING || !is_printable(bulk_of(reply)) ||
-        json_view_number(bulk_of(reply), "version", 0) != 1)
+    const struct slice text = bulk_of(reply);
+    json_t *report = is_printable(text) ? json_loadb(text.at, text.bytes, 0, NULL) : NULL;
+
+    if (reply->type != REDIS_REPLY_STRING || member_number(report, "version", 0) != 1)
         rc = link_unexpected(link, "LOOM.TOP", error);
     else if (args->json) puts(reply->str);
-    else show_tables(&view, bulk_of(reply));
+    else show_tables(&view, report);
+    json_decref(report);
     freeReplyObject(reply);
     return rc;
 }

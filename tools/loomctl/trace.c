@@ -185,10 +185,10 @@ static int record_for(struct tracing *t, uint64_t seconds, struct error *error)
 static void print_trace_summary(const struct tracing *t, bool json)
 {
     if (json) {
-        print_json_text("{\"file\":", slice_of_text(t->file.name));
-        printf(",\"bytes\":%" PRIu64 ",\"events\":%" PRIu64 ",\"dropped\":%" PRIu64
-               ",\"one_in\":%u}\n",
-               t->file_bytes, t->n_events, t->n_dropped, t->head.one_in);
+        print_json(
+            JSON_OF({"file", json_of_string(t->file.name)}, {"bytes", json_of_u64(t->file_bytes)},
+                    {"events", json_of_u64(t->n_events)}, {"dropped", json_of_u64(t->n_dropped)},
+                    {"one_in", json_of_u64(t->head.one_in)}));
         return;
     }
     printf("Wrote %" PRIu64 " events (%s) to %s. Replay them with: loomcache-check --trace %s\n",

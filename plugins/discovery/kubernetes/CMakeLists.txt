@@ -1,7 +1,6 @@
 pkg_check_modules(CURL IMPORTED_TARGET libcurl>=7.87)
-pkg_check_modules(JANSSON IMPORTED_TARGET jansson>=2.10)
-if(NOT CURL_FOUND OR NOT JANSSON_FOUND)
-    message(WARNING "discovery_kubernetes is skipped: it needs libcurl and Jansson (scripts/setup)")
+if(NOT CURL_FOUND)
+    message(WARNING "discovery_kubernetes is skipped: it needs libcurl (scripts/setup)")
     return()
 endif()
 loomcache_add_plugin(discovery_kubernetes

@@ -2,7 +2,7 @@
  * advice.h). */
 #include <inttypes.h>
 
-#include "core/base/json.h"
+#include "plugins/common/json_build.h"
 #include "plugins/internal/advisor/advice.h"
 
 #define REPORT_VERSION 1
@@ -10,106 +10,103 @@
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
 
-static void add_json_string(struct text *out, const char *before, const char *string)
-{
-    char buffer[sizeof(struct advice){0}.message * JSON_ESCAPE_BYTES];
-    struct json json = json_to_buffer(buffer, sizeof buffer, JSON_ASCII);
+static json_t *ratio_json(double ratio) { return json_of_decimal(ratio, 5); }
 
-    json_quoted(&json, before, slice_of_text(string));
-    text_add_bytes(out, buffer, json.used_bytes);
-}
-
-static void add_json_estimates(const struct estimates *total, struct text *out)
+static json_t *policies_json(const struct estimates *total)
 {
-    text_add(out, ",\"policies\":[");
+    json_t *list = json_array();
+
     for (uint32_t i = 0; i < total->n_policies; i++) {
         const struct policy_estimate *policy = &total->policies[i];
+        bool is_current = strcmp(policy->name, total->policy) == 0;
 
-        add_json_string(out, i > 0 ? ",{\"name\":" : "{\"name\":", policy->name);
-        text_add(out, ",\"miss_ratio\":%.5f,\"current\":%s}", policy->miss_ratio,
-                 strcmp(policy->name, total->policy) == 0 ? "true" : "false");
+        json_push(&list, JSON_OF({"name", json_of_string(policy->name)},
+                                 {"miss_ratio", ratio_json(policy->miss_ratio)},
+                                 {"current", json_boolean(is_current)}));
     }
-    text_add(out, "],\"curve\":[");
-    for (uint32_t i = 0; total->has_curve && i < CURVE_POINTS; i++)
-        text_add(out,
-                 "%s{\"scale\":%g,\"max_memory\":%" PRIu64 ",\"max_items\":%" PRIu64
-                 ",\"miss_ratio\":%.5f}",
-                 i > 0 ? "," : "", curve_scales[i], advice_limit(total->max_bytes, i),
-                 advice_limit(total->max_items, i), total->curve[i]);
-    text_add(out, "]");
+    return list;
 }
 
-static void add_json_recommendation(const struct advice *advice, struct text *out)
+static json_t *curve_json(const struct estimates *total)
+{
+    json_t *list = json_array();
+
+    for (uint32_t i = 0; total->has_curve && i < CURVE_POINTS; i++)
+        json_push(&list, JSON_OF({"scale", json_of_decimal(curve_scales[i], 2)},
+                                 {"max_memory", json_of_u64(advice_limit(total->max_bytes, i))},
+                                 {"max_items", json_of_u64(advice_limit(total->max_items, i))},
+                                 {"miss_ratio", ratio_json(total->curve[i])}));
+    return list;
+}
+
+static json_t *recommendation_json(const struct advice *advice)
 {
     const struct estimates *total = &advice->total;
 
-    text_add(out, ",\"recommendation\":");
     switch (advice->action) {
-    case ADVICE_NONE: text_add(out, "null"); return;
+    case ADVICE_NONE: break;
     case ADVICE_KEEP:
-        text_add(out, "{\"action\":\"keep\",\"miss_ratio\":%.5f,\"command\":null}",
-                 total->current_ratio);
-        return;
+        return JSON_OF({"action", json_of_string("keep")},
+                       {"miss_ratio", ratio_json(total->current_ratio)}, {"command", json_null()});
     case ADVICE_POLICY:
-        add_json_string(out, "{\"action\":\"policy\",\"policy\":", total->policies[0].name);
-        text_add(out, ",\"miss_ratio\":%.5f", total->policies[0].miss_ratio);
-        break;
+        return JSON_OF({"action", json_of_string("policy")},
+                       {"policy", json_of_string(total->policies[0].name)},
+                       {"miss_ratio", ratio_json(total->policies[0].miss_ratio)},
+                       {"command", json_of_string(advice->command)});
     case ADVICE_MEMORY:
-        text_add(out, "{\"action\":\"memory\",\"scale\":%g,\"miss_ratio\":%.5f",
-                 curve_scales[advice->point], total->curve[advice->point]);
+        return JSON_OF({"action", json_of_string("memory")},
+                       {"scale", json_of_decimal(curve_scales[advice->point], 2)},
+                       {"miss_ratio", ratio_json(total->curve[advice->point])},
+                       {"command", json_of_string(advice->command)});
     }
-    add_json_string(out, ",\"command\":", advice->command);
-    text_add(out, "}");
+    return json_null();
 }
 
-static void add_json_node(const struct estimates *node, struct text *out)
+static json_t *swap_json(const struct auto_swap *swap)
 {
-    const struct auto_swap *swap = &node->last_swap;
+    if (swap->time_ms == 0) return json_null();
+    json_t *reason = swap->from_ratio > 0
+                         ? json_sprintf("The new policy missed %.1f %% of the recent reads in the "
+                                        "simulation, and the old one missed %.1f %%.",
+                                        100 * swap->to_ratio, 100 * swap->from_ratio)
+                         : json_of_string("The node adopted the choice of the busiest leader.");
 
-    add_json_string(out, "{\"name\":", node->node);
-    add_json_string(out, ",\"state\":", advice_state_name(node->state));
-    add_json_string(out, ",\"policy\":", node->policy);
-    text_add(out, ",\"auto\":%s,\"reads\":%.0f,\"sample_rate\":%.9f,\"last_swap\":",
-             node->is_auto ? "true" : "false", node->n_reads, node->rate);
-    if (swap->time_ms == 0) {
-        text_add(out, "null}");
-        return;
-    }
-    text_add(out, "{\"time_ms\":%" PRIu64, swap->time_ms);
-    add_json_string(out, ",\"from\":", swap->from);
-    add_json_string(out, ",\"to\":", swap->to);
-    if (swap->from_ratio > 0)
-        text_add(out,
-                 ",\"reason\":\"The new policy missed %.1f %% of the recent reads in the "
-                 "simulation, and the old one missed %.1f %%.\"}}",
-                 100 * swap->to_ratio, 100 * swap->from_ratio);
-    else text_add(out, ",\"reason\":\"The node adopted the choice of the busiest leader.\"}}");
+    return JSON_OF({"time_ms", json_of_u64(swap->time_ms)}, {"from", json_of_string(swap->from)},
+                   {"to", json_of_string(swap->to)}, {"reason", reason});
+}
+
+static json_t *node_json(const struct estimates *node)
+{
+    return JSON_OF({"name", json_of_string(node->node)},
+                   {"state", json_of_string(advice_state_name(node->state))},
+                   {"policy", json_of_string(node->policy)}, {"auto", json_boolean(node->is_auto)},
+                   {"reads", json_of_decimal(node->n_reads, 0)},
+                   {"sample_rate", json_of_decimal(node->rate, 9)},
+                   {"last_swap", swap_json(&node->last_swap)});
 }
 
 void advice_write_json(const struct advice *advice, bool is_cluster, struct text *out)
 {
     const struct estimates *total = &advice->total;
+    json_t *nodes = json_array();
 
-    text_add(out, "{\"version\":%d,\"scope\":\"%s\"", REPORT_VERSION,
-             is_cluster ? "cluster" : "node");
-    add_json_string(out, ",\"state\":", advice_state_name(total->state));
-    add_json_string(out, ",\"message\":", advice->message);
-    add_json_string(out, ",\"policy\":", total->policy);
-    text_add(out,
-             ",\"auto\":%s,\"only_expiring\":%s,\"max_memory\":%" PRIu64 ",\"max_items\":%" PRIu64
-             ",\"progress\":%.3f,\"reads\":%.0f,\"sampled_reads\":%.0f,\"miss_ratio\":",
-             total->is_auto ? "true" : "false", total->only_expiring ? "true" : "false",
-             total->max_bytes, total->max_items, total->progress, total->n_reads,
-             total->n_sampled_reads);
-    if (total->state == ADVISOR_READY) text_add(out, "%.5f", total->miss_ratio);
-    else text_add(out, "null");
-    add_json_estimates(total, out);
-    add_json_recommendation(advice, out);
-    for (size_t i = 0; i < advice->n_nodes; i++) {
-        text_add(out, "%s", i > 0 ? "," : ",\"nodes\":[");
-        add_json_node(&advice->nodes[i], out);
-    }
-    text_add(out, "]}");
+    for (size_t i = 0; i < advice->n_nodes; i++) json_push(&nodes, node_json(&advice->nodes[i]));
+    json_t *report = JSON_OF(
+        {"version", json_of_u64(REPORT_VERSION)},
+        {"scope", json_of_string(is_cluster ? "cluster" : "node")},
+        {"state", json_of_string(advice_state_name(total->state))},
+        {"message", json_of_string(advice->message)}, {"policy", json_of_string(total->policy)},
+        {"auto", json_boolean(total->is_auto)},
+        {"only_expiring", json_boolean(total->only_expiring)},
+        {"max_memory", json_of_u64(total->max_bytes)}, {"max_items", json_of_u64(total->max_items)},
+        {"progress", json_of_decimal(total->progress, 3)},
+        {"reads", json_of_decimal(total->n_reads, 0)},
+        {"sampled_reads", json_of_decimal(total->n_sampled_reads, 0)},
+        {"miss_ratio", total->state == ADVISOR_READY ? ratio_json(total->miss_ratio) : json_null()},
+        {"policies", policies_json(total)}, {"curve", curve_json(total)},
+        {"recommendation", recommendation_json(advice)}, {"nodes", nodes});
+
+    json_write(report, out);
 }
 
 /* ---- text ------------------------------------------------------------------------------------ */

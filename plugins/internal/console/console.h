@@ -2,7 +2,7 @@
  * README.md describes the design.
  *
  * An endpoint is a sequence of steps. Each step either adds commands with ASK() and names the next
- * step with console_then(), or writes the response into request->out, or calls console_fail().
+ * step with console_then(), or stores the response in request->body, or calls console_fail().
  *
  * Thread: [control]. No step may block, or lock a partition or the configuration, because this
  * thread also answers the health probes. */
@@ -62,7 +62,10 @@ struct console_request {
     bool has_yielded;
     struct slice replies; /* The unread replies to the commands of the previous step. */
     int status;           /* The HTTP status after console_fail(), and otherwise 0. */
-    struct text out;
+    /* The request owns the response and the error that replaces it. Either is NULL if memory ran
+     * out. */
+    json_t *body, *error;
+    struct slice report; /* A reply that already is JSON, and is sent in place of the body. */
 
     struct { /* The state of the key browser between two steps. */
         uint8_t db;
@@ -74,6 +77,7 @@ struct console_request {
          * strings. `unread` is the part of either that the next step continues with. */
         struct text found, shown;
         struct slice unread;
+        json_t *keys; /* The entries for the shown keys before `unread`. */
         const struct browser_type *type;
     } browser;
     struct form form;

@@ -12,26 +12,24 @@
 
 /* ---- slow log -------------------------------------------------------------------------------- */
 
-static void emit_slow_command(struct text *out, struct slice *replies, bool shows_all)
+static json_t *emit_slow_command(struct slice *replies, bool shows_all)
 {
+    json_t *entry = json_object(), *args = json_array();
+
     reply_read(replies);
-    emit_raw(out, NULL, "{");
-    emit_reply(out, "id", replies);
-    emit_reply(out, "time", replies);
-    emit_reply(out, "duration_us", replies);
-    emit_raw(out, "args", "[");
+    json_put(&entry, "id", emit_reply(replies));
+    json_put(&entry, "time", emit_reply(replies));
+    json_put(&entry, "duration_us", emit_reply(replies));
     for (uint64_t i = 0, n = reply_read(replies).n_elements; i < n; i++) {
         struct slice argument = reply_read(replies).text;
 
-        if (i == 0 || shows_all) emit_bytes(out, NULL, argument);
+        if (i == 0 || shows_all) json_push(&args, json_of_bytes(argument));
     }
-    emit_close(out, "]");
-    emit_bool(out, "hidden", !shows_all);
-    emit_reply(out, "client", replies);
+    json_t *client = emit_reply(replies);
     struct slice name = reply_read(replies).text;
 
-    emit_bytes(out, "name", shows_all ? name : WORD(""));
-    emit_close(out, "}");
+    return JSON_WITH(entry, {"args", args}, {"hidden", json_boolean(!shows_all)},
+                     {"client", client}, {"name", json_of_bytes(shows_all ? name : WORD(""))});
 }
 
 static void emit_slowlog(struct console_request *request)
@@ -40,11 +38,11 @@ static void emit_slowlog(struct console_request *request)
 
     if (!console_take_reply(request, &list) || !console_refresh_user(request)) return;
     bool shows_all = console_may_read_all(request);
+    json_t *entries = json_array();
 
-    emit_raw(&request->out, NULL, "{\"entries\":[");
     for (uint64_t i = 0; i < list.n_elements; i++)
-        emit_slow_command(&request->out, &request->replies, shows_all);
-    emit_close(&request->out, "]}");
+        json_push(&entries, emit_slow_command(&request->replies, shows_all));
+    request->body = JSON_OF({"entries", entries});
 }
 
 void console_get_slowlog(struct console_request *request)
@@ -65,7 +63,7 @@ static struct slice take_until(struct slice *rest, char mark)
     return part;
 }
 
-static void emit_client(struct text *out, struct slice line, bool shows_all)
+static json_t *emit_client(struct slice line, bool shows_all)
 {
     static const struct {
         const char *name;
@@ -83,19 +81,20 @@ static void emit_client(struct text *out, struct slice line, bool shows_all)
                   {"resp", FIELD_NUMBER},
                   {"lib-name", FIELD_CHOSEN_BY_CLIENT},
                   {"lib-ver", FIELD_CHOSEN_BY_CLIENT}};
+    json_t *client = json_object();
 
-    emit_raw(out, NULL, "{");
     while (line.bytes > 0) {
         struct slice value = take_until(&line, ' '), name = take_until(&value, '=');
 
         for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
             if (!slice_equal_text(name, fields[i].name)) continue;
             if (fields[i].kind == FIELD_CHOSEN_BY_CLIENT && !shows_all) value.bytes = 0;
-            if (fields[i].kind == FIELD_NUMBER) emit_integer(out, fields[i].name, value);
-            else emit_element(out, fields[i].name, value);
+            if (fields[i].kind == FIELD_NUMBER)
+                json_put(&client, fields[i].name, emit_integer(value));
+            else emit_element(&client, fields[i].name, value);
         }
     }
-    emit_close(out, "}");
+    return client;
 }
 
 /* is_own_connection() recognizes the connection that runs CLIENT LIST for this request. Any client
@@ -122,17 +121,15 @@ static void emit_clients(struct console_request *request)
 
     if (!console_take_reply(request, &list) || !console_refresh_user(request)) return;
     bool shows_all = console_may_read_all(request);
+    json_t *clients = json_array();
 
-    emit_raw(&request->out, NULL, "{\"clients\":[");
     for (struct slice lines = reply_token_text(list); lines.bytes > 0;) {
         struct slice line = take_until(&lines, '\n');
 
         if (is_own_connection(request, line)) continue;
-        if (n++ < CLIENTS_SHOWN_MAX) emit_client(&request->out, line, shows_all);
+        if (n++ < CLIENTS_SHOWN_MAX) json_push(&clients, emit_client(line, shows_all));
     }
-    emit_close(&request->out, "]");
-    emit_u64(&request->out, "total", n);
-    emit_close(&request->out, "}");
+    request->body = JSON_OF({"clients", clients}, {"total", json_of_u64(n)});
 }
 
 void console_get_clients(struct console_request *request)
@@ -144,9 +141,7 @@ void console_get_clients(struct console_request *request)
 static void emit_killed(struct console_request *request)
 {
     if (!console_check_reply(request)) return;
-    emit_raw(&request->out, NULL, "{\"ok\":true");
-    emit_reply(&request->out, "killed", &request->replies);
-    emit_close(&request->out, "}");
+    request->body = JSON_OF({"ok", json_true()}, {"killed", emit_reply(&request->replies)});
 }
 
 void console_post_kill(struct console_request *request)

@@ -9,6 +9,8 @@
 #define SCAN_COUNT_MAX 400
 #define STRING_PAGE_BYTES 16384
 #define STREAM_FIELDS_MAX 64 /* The maximum number of fields shown for one entry of a stream. */
+/* HSCAN and SSCAN may exceed their COUNT. This limit bounds the memory for the response. */
+#define PAGE_ITEMS_MAX (COUNT_MAX * STREAM_FIELDS_MAX)
 #define NUMBER_BYTES 24
 
 /* ---- both endpoints -------------------------------------------------------------------------- */
@@ -42,7 +44,7 @@ static bool begin_browsing(struct console_request *request)
     uint64_t db = 0, count = COUNT_PRESET;
     char digits[NUMBER_BYTES];
 
-    if (!console_number(request, "db", 0, request->server->config->server.databases - 1, &db) ||
+    if (!console_number(request, "db", 0, STORE_DBS - 1, &db) ||
         !console_number(request, "count", 1, COUNT_MAX, &count) || !read_cursor(request))
         return false;
     request->browser.db = (uint8_t)db;
@@ -98,7 +100,8 @@ static struct reply_token take_optional_reply(struct console_request *request)
 
 /* emit_details() reads the replies of ask_for_details(). The user must not have been refreshed
  * between the two calls. */
-static void emit_details(struct console_request *request, int first, struct slice key)
+static void emit_details(struct console_request *request, json_t **object, int first,
+                         struct slice key)
 {
     static const char *const names[DETAILS] = {"type", "ttl_ms", "bytes"};
     struct slice argv[3];
@@ -108,9 +111,9 @@ static void emit_details(struct console_request *request, int first, struct slic
 
         if (detail_command(request, detail, key, argv) > 0) token = take_optional_reply(request);
         if (request->status != 0) return;
-        if (token.type == '+') emit_text(&request->out, names[detail], token.text);
-        else if (token.type == ':') emit_integer(&request->out, names[detail], token.text);
-        else emit_raw(&request->out, names[detail], "null");
+        if (token.type == '+') json_put(object, names[detail], json_of_text(token.text));
+        else if (token.type == ':') json_put(object, names[detail], json_integer(token.n));
+        else json_put(object, names[detail], json_null());
     }
 }
 
@@ -120,26 +123,24 @@ static void emit_details(struct console_request *request, int first, struct slic
 
 static void emit_unread_keys(struct console_request *request)
 {
-    struct text *out = &request->out;
-
     while (request->browser.unread.bytes > 0) {
         struct slice key = reply_read(&request->browser.unread).text;
+        json_t *entry = json_object();
 
-        emit_raw(out, NULL, "{");
-        emit_element(out, "key", key);
-        emit_details(request, DETAIL_TYPE, key);
-        if (request->status != 0) return;
-        emit_close(out, "}");
-        if (console_yield(request, emit_unread_keys)) return;
+        emit_element(&entry, "key", key);
+        emit_details(request, &entry, DETAIL_TYPE, key);
+        json_push(&request->browser.keys, entry);
+        if (request->status != 0 || console_yield(request, emit_unread_keys)) return;
     }
-    emit_close(out, "]}");
+    request->body = JSON_OF({"cursor", json_of_string(request->browser.cursor)},
+                            {"keys", json_incref(request->browser.keys)});
 }
 
 static void emit_keys(struct console_request *request)
 {
-    emit_raw(&request->out, NULL, "{");
-    emit_text(&request->out, "cursor", WORD(request->browser.cursor));
-    emit_raw(&request->out, "keys", "[");
+    bool has_failed = request->browser.found.failed || request->browser.shown.failed;
+
+    request->browser.keys = has_failed ? NULL : json_array();
     request->browser.unread = text_bytes(&request->browser.shown);
     emit_unread_keys(request);
 }
@@ -160,7 +161,6 @@ static void ask_about_found_keys(struct console_request *request)
         }
         if (console_yield(request, ask_about_found_keys)) return;
     }
-    request->out.failed |= request->browser.found.failed || request->browser.shown.failed;
     if (request->n_commands > 0) console_then(request, emit_keys);
     else emit_keys(request);
 }
@@ -225,49 +225,50 @@ void console_get_keys(struct console_request *request)
 
 /* ---- the items of each type ------------------------------------------------------------------ */
 
-/* An item function removes one item from the replies and writes its members. */
+/* An item function removes one item from the replies and adds its members to *item. */
 
-static void emit_value_item(struct console_request *request)
+static void emit_value_item(struct console_request *request, json_t **item)
 {
-    emit_element(&request->out, "value", reply_read(&request->replies).text);
+    emit_element(item, "value", reply_read(&request->replies).text);
 }
 
-static void emit_list_item(struct console_request *request)
+static void emit_list_item(struct console_request *request, json_t **item)
 {
-    emit_u64(&request->out, "index", request->browser.offset);
-    emit_value_item(request);
+    json_put(item, "index", json_of_u64(request->browser.offset));
+    emit_value_item(request, item);
 }
 
-static void emit_field_item(struct console_request *request)
+static void emit_field_item(struct console_request *request, json_t **item)
 {
-    emit_element(&request->out, "field", reply_read(&request->replies).text);
-    emit_value_item(request);
+    emit_element(item, "field", reply_read(&request->replies).text);
+    emit_value_item(request, item);
 }
 
-static void emit_scored_item(struct console_request *request)
+static void emit_scored_item(struct console_request *request, json_t **item)
 {
     reply_read(&request->replies);
-    emit_value_item(request);
-    emit_text(&request->out, "score", reply_read(&request->replies).text);
+    emit_value_item(request, item);
+    json_put(item, "score", json_of_text(reply_read(&request->replies).text));
 }
 
-static void emit_stream_item(struct console_request *request)
+static void emit_stream_item(struct console_request *request, json_t **item)
 {
     reply_read(&request->replies);
     struct slice id = reply_read(&request->replies).text;
     uint64_t n = reply_read(&request->replies).n_elements / 2;
     uint64_t n_shown = n < STREAM_FIELDS_MAX ? n : STREAM_FIELDS_MAX;
+    json_t *fields = json_array();
 
     keep_cursor(request, id);
-    emit_text(&request->out, "id", id);
-    if (n > n_shown) emit_u64(&request->out, "length", n);
-    emit_raw(&request->out, "fields", "[");
+    json_put(item, "id", json_of_text(id));
+    if (n > n_shown) json_put(item, "length", json_of_u64(n));
     for (uint64_t i = 0; i < n_shown; i++) {
-        emit_raw(&request->out, NULL, "{");
-        emit_field_item(request);
-        emit_close(&request->out, "}");
+        json_t *field = json_object();
+
+        emit_field_item(request, &field);
+        json_push(&fields, field);
     }
-    emit_close(&request->out, "]");
+    json_put(item, "fields", fields);
     reply_skip(&request->replies, 2 * (n - n_shown));
 }
 
@@ -276,7 +277,7 @@ enum browser_paging { PAGING_BYTES, PAGING_RANK, PAGING_SCAN, PAGING_ID };
 static const struct browser_type {
     const char *name, *length_command, *page_command;
     enum browser_paging paging;
-    console_step *emit_item;
+    void (*emit_item)(struct console_request *request, json_t **item);
     uint32_t n_values; /* The number of RESP values per item. */
     const char *option;
 } browser_types[] = {
@@ -317,17 +318,15 @@ static void ask_for_page(struct console_request *request, struct slice key)
 }
 
 /* emit_page_items() returns true if another page follows. */
-static bool emit_page_items(struct console_request *request, struct reply_token page)
+static bool emit_page_items(struct console_request *request, struct reply_token page,
+                            json_t **items)
 {
     const struct browser_type *type = request->browser.type;
-    struct text *out = &request->out;
 
     if (type->paging == PAGING_BYTES) {
         size_t bytes = page.text.bytes < STRING_PAGE_BYTES ? page.text.bytes : STRING_PAGE_BYTES;
 
-        emit_raw(out, NULL, "{");
-        emit_bytes(out, "value", slice_of(page.text.at, bytes));
-        emit_close(out, "}");
+        json_push(items, JSON_OF({"value", json_of_bytes(slice_of(page.text.at, bytes))}));
         request->browser.offset += bytes;
         return bytes < page.text.bytes;
     }
@@ -339,10 +338,16 @@ static bool emit_page_items(struct console_request *request, struct reply_token 
     uint64_t n_shown =
         type->paging == PAGING_SCAN || n < request->browser.count ? n : request->browser.count;
 
-    for (uint64_t i = 0; i < n_shown && out->used <= CONSOLE_RESPONSE_BYTES; i++) {
-        emit_raw(out, NULL, "{");
-        type->emit_item(request);
-        emit_close(out, "}");
+    if (n_shown > PAGE_ITEMS_MAX) {
+        console_fail(request, 502, "too_large",
+                     "page too large: the limit is %d items. Use a client", PAGE_ITEMS_MAX);
+        return false;
+    }
+    for (uint64_t i = 0; i < n_shown; i++) {
+        json_t *item = json_object();
+
+        type->emit_item(request, &item);
+        json_push(items, item);
         request->browser.offset++;
     }
     return type->paging == PAGING_SCAN || n > n_shown;
@@ -355,18 +360,17 @@ static void emit_value(struct console_request *request)
     struct reply_token length = {.text = WORD("")}, page;
     char digits[NUMBER_BYTES];
 
-    emit_details(request, DETAIL_TTL, key);
+    emit_details(request, &request->body, DETAIL_TTL, key);
     if (type->name != NULL && MAY_RUN(request, WORD(type->length_command), key))
         length = take_optional_reply(request);
     if (request->status != 0 || (type->name != NULL && !console_take_reply(request, &page))) return;
-    emit_integer(&request->out, "length", length.text);
-    emit_raw(&request->out, "items", "[");
-    if (type->name != NULL && emit_page_items(request, page))
+    json_t *items = json_array();
+
+    if (type->name != NULL && emit_page_items(request, page, &items))
         cursor = type->paging <= PAGING_RANK ? number_word(digits, request->browser.offset)
                                              : WORD(request->browser.cursor);
-    emit_close(&request->out, "]");
-    emit_text(&request->out, "cursor", cursor);
-    emit_close(&request->out, "}");
+    request->body = JSON_WITH(request->body, {"length", emit_integer(length.text)},
+                              {"items", items}, {"cursor", json_of_text(cursor)});
 }
 
 static void on_type_known(struct console_request *request)
@@ -391,9 +395,7 @@ static void on_type_known(struct console_request *request)
     }
     while (type->name != NULL && !slice_equal_text(name.text, type->name)) type++;
     request->browser.type = type;
-    emit_raw(&request->out, NULL, "{");
-    emit_bytes(&request->out, "key", key);
-    emit_text(&request->out, "type", name.text);
+    request->body = JSON_OF({"key", json_of_bytes(key)}, {"type", json_of_text(name.text)});
     ask_for_details(request, DETAIL_TTL, key);
     if (type->name != NULL && MAY_RUN(request, WORD(type->length_command), key))
         ASK(request, WORD(type->length_command), key);

@@ -39,10 +39,8 @@ static void start_session(struct console_request *request, struct user *user)
         console_fail(request, 503, "unavailable", "cannot start a session: out of memory");
         return;
     }
-    emit_raw(&request->out, NULL, "{");
-    emit_text(&request->out, "token", slice_of(login->token, sizeof login->token));
-    emit_text(&request->out, "user", user_name(user));
-    emit_close(&request->out, "}");
+    request->body = JSON_OF({"token", json_of_text(slice_of(login->token, sizeof login->token))},
+                            {"user", json_of_text(user_name(user))});
 }
 
 static void on_authenticated(struct console_request *request)
@@ -74,5 +72,5 @@ void console_post_logout(struct console_request *request)
         logins_find(&console->logins, request->token, console->config->session_timeout_ms);
 
     if (login != NULL) logins_end(&console->logins, login);
-    emit_raw(&request->out, NULL, "{\"ok\":true}");
+    request->body = JSON_OF({"ok", json_true()});
 }

@@ -16,20 +16,17 @@ static void ask_for_info(struct console_request *request)
 static void emit_overview(struct console_request *request)
 {
     const struct server *server = request->server;
-    struct text *out = &request->out;
     char policy[CONFIG_POLICY_BYTES];
     uint64_t since_ms = 0;
 
     if (!console_check_reply(request) ||
         !console_number(request, "since", 0, UINT64_MAX, &since_ms))
         return;
-    emit_raw(out, NULL, "{");
-    emit_text(out, "node", WORD(server->config->node.id));
-    emit_u64(out, "time_ms", clock_unix_ms());
-    emit_u64(out, "uptime_seconds", server_uptime_ms(server) / 1000);
-    emit_text(out, "policy", WORD(config_policy(server->config, policy)));
-    history_ring_emit(request->console->history, since_ms, out);
-    emit_close(out, "}");
+    request->body = JSON_OF({"node", json_of_string(server->config->node.id)},
+                            {"time_ms", json_of_u64(clock_unix_ms())},
+                            {"uptime_seconds", json_of_u64(server_uptime_ms(server) / 1000)},
+                            {"policy", json_of_string(config_policy(server->config, policy))});
+    history_ring_emit(request->console->history, since_ms, &request->body);
 }
 
 void console_get_overview(struct console_request *request)
@@ -43,19 +40,15 @@ void console_get_overview(struct console_request *request)
 struct diagnosis {
     /* This member must be first, because add_health_finding() casts it. */
     struct statistics_reader reader;
-    struct text *out;
-    uint32_t n_findings;
+    json_t *findings;
 };
 
 static void add_finding(struct diagnosis *diagnosis, const char *level, const char *source,
                         struct slice text)
 {
-    emit_raw(diagnosis->out, NULL, "{");
-    emit_text(diagnosis->out, "level", WORD(level));
-    emit_text(diagnosis->out, "source", WORD(source));
-    emit_text(diagnosis->out, "text", text);
-    emit_close(diagnosis->out, "}");
-    diagnosis->n_findings++;
+    json_push(&diagnosis->findings,
+              JSON_OF({"level", json_of_string(level)}, {"source", json_of_string(source)},
+                      {"text", json_of_text(text)}));
 }
 
 static void add_health_finding(struct statistics_reader *reader, enum health_problem problem,
@@ -103,12 +96,11 @@ static void add_cluster_finding(struct diagnosis *diagnosis, struct slice line)
 
 static void emit_findings(struct console_request *request)
 {
-    struct diagnosis diagnosis = {.reader = {request->server, .problem = add_health_finding},
-                                  .out = &request->out};
+    struct diagnosis diagnosis = {.reader = {request->server, .problem = add_health_finding}};
     struct reply_token token;
 
     if (!console_take_reply(request, &token)) return;
-    emit_raw(&request->out, NULL, "{\"findings\":[");
+    diagnosis.findings = json_array();
     add_health_findings(&diagnosis);
     /* The replies of the two doctors differ in their type. */
     while (request->replies.bytes > 0) {
@@ -118,8 +110,9 @@ static void emit_findings(struct console_request *request)
         for (uint64_t i = 0; i < token.n_elements; i++)
             add_cluster_finding(&diagnosis, reply_read(&request->replies).text);
     }
-    if (diagnosis.n_findings == 0) add_finding(&diagnosis, "ok", "node", WORD("no problems found"));
-    emit_close(&request->out, "]}");
+    if (json_array_size(diagnosis.findings) == 0)
+        add_finding(&diagnosis, "ok", "node", WORD("no problems found"));
+    request->body = JSON_OF({"findings", diagnosis.findings});
 }
 
 void console_get_doctor(struct console_request *request)
@@ -136,7 +129,7 @@ void console_get_doctor(struct console_request *request)
 
 static void emit_cluster_status(struct console_request *request)
 {
-    if (console_check_reply(request)) emit_reply(&request->out, NULL, &request->replies);
+    if (console_check_reply(request)) request->body = emit_reply(&request->replies);
 }
 
 void console_get_cluster(struct console_request *request)
@@ -150,8 +143,7 @@ static void copy_report(struct console_request *request)
 {
     struct reply_token token;
 
-    if (console_take_reply(request, &token))
-        text_add_bytes(&request->out, token.text.at, token.text.bytes);
+    if (console_take_reply(request, &token)) request->report = token.text;
 }
 
 void console_get_advisor(struct console_request *request)

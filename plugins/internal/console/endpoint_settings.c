@@ -81,13 +81,14 @@ static void emit_policies(struct console_request *request)
         n += names[n].bytes > 0;
     }
     qsort(names, n, sizeof *names, compare_policies);
-    emit_raw(&request->out, NULL, "{");
-    emit_text(&request->out, "current", WORD(config_policy(request->server->config, current)));
-    emit_raw(&request->out, "policies", "[");
+    json_t *policies = json_array();
+
     for (size_t i = 0; i < n; i++)
         if (i == 0 || !slice_equal(names[i], names[i - 1]))
-            emit_text(&request->out, NULL, names[i]);
-    emit_close(&request->out, "]}");
+            json_push(&policies, json_of_text(names[i]));
+    request->body =
+        JSON_OF({"current", json_of_string(config_policy(request->server->config, current))},
+                {"policies", policies});
 }
 
 void console_get_policies(struct console_request *request)
@@ -109,28 +110,25 @@ void console_post_policy(struct console_request *request)
 
 /* emit_listed_plugin() copies one map of PLUGIN LIST. The directory of the file is the setting
  * plugins.path, so it is not among the figures. */
-static void emit_listed_plugin(struct console_request *request)
+static json_t *emit_listed_plugin(struct console_request *request)
 {
     struct slice *replies = &request->replies;
-    struct text *out = &request->out;
+    json_t *plugin = json_object();
 
-    emit_raw(out, NULL, "{");
     for (uint64_t n = reply_read(replies).n_elements; n >= 2; n -= 2) {
         struct slice field = reply_read(replies).text;
 
-        emit_text(out, NULL, field);
-        emit_close(out, ":");
         if (request->access == CONSOLE_FULL || !slice_equal_text(field, "file")) {
-            emit_reply(out, NULL, replies);
+            json_put_named(&plugin, field, emit_reply(replies));
             continue;
         }
         struct slice path = reply_read(replies).text;
         size_t start = path.bytes;
 
         while (start > 0 && path.at[start - 1] != '/') start--;
-        emit_text(out, NULL, slice_of(path.at + start, path.bytes - start));
+        json_put(&plugin, "file", json_of_text(slice_of(path.at + start, path.bytes - start)));
     }
-    emit_close(out, "}");
+    return plugin;
 }
 
 static void emit_plugins(struct console_request *request)
@@ -138,9 +136,10 @@ static void emit_plugins(struct console_request *request)
     struct reply_token list;
 
     if (!console_take_reply(request, &list)) return;
-    emit_raw(&request->out, NULL, "{\"plugins\":[");
-    for (uint64_t i = 0; i < list.n_elements; i++) emit_listed_plugin(request);
-    emit_close(&request->out, "]}");
+    json_t *plugins = json_array();
+
+    for (uint64_t i = 0; i < list.n_elements; i++) json_push(&plugins, emit_listed_plugin(request));
+    request->body = JSON_OF({"plugins", plugins});
 }
 
 void console_get_plugins(struct console_request *request)
@@ -151,7 +150,7 @@ void console_get_plugins(struct console_request *request)
 
 static void emit_plugin(struct console_request *request)
 {
-    if (console_check_reply(request)) emit_reply(&request->out, NULL, &request->replies);
+    if (console_check_reply(request)) request->body = emit_reply(&request->replies);
 }
 
 void console_get_plugin(struct console_request *request)
@@ -189,25 +188,22 @@ static const struct config_def *find_setting(struct slice name)
     return def;
 }
 
-static void emit_setting(struct text *out, struct slice name, struct slice value)
+static json_t *emit_setting(struct slice name, struct slice value)
 {
     static const struct config_def plugin_option = {.option = {.default_value = "", .help = ""}};
     const struct config_def *found = find_setting(name), *def = found ? found : &plugin_option;
+    json_t *choices = def->option.choices != NULL ? json_array() : json_null();
 
-    emit_raw(out, NULL, "{");
-    emit_text(out, "name", name);
-    /* CONFIG GET hides every secret except server.requirepass. */
-    if (def->secret) emit_raw(out, "value", "null");
-    else emit_text(out, "value", value);
-    emit_text(out, "default",
-              WORD(def->option.default_value != NULL ? def->option.default_value : ""));
-    emit_text(out, "help", WORD(def->option.help));
-    emit_bool(out, "live", found == NULL || def->apply != NULL);
-    emit_bool(out, "secret", def->secret);
-    emit_raw(out, "choices", def->option.choices != NULL ? "[" : "null");
     for (const char *const *choice = def->option.choices; choice && *choice != NULL; choice++)
-        emit_text(out, NULL, WORD(*choice));
-    emit_close(out, def->option.choices != NULL ? "]}" : "}");
+        json_push(&choices, json_of_string(*choice));
+    /* CONFIG GET hides every secret except server.requirepass. */
+    return JSON_OF(
+        {"name", json_of_text(name)}, {"value", def->secret ? json_null() : json_of_text(value)},
+        {"default",
+         json_of_string(def->option.default_value != NULL ? def->option.default_value : "")},
+        {"help", json_of_string(def->option.help)},
+        {"live", json_boolean(found == NULL || def->apply != NULL)},
+        {"secret", json_boolean(def->secret)}, {"choices", choices});
 }
 
 static void emit_settings(struct console_request *request)
@@ -215,13 +211,14 @@ static void emit_settings(struct console_request *request)
     struct reply_token map;
 
     if (!console_take_reply(request, &map)) return;
-    emit_raw(&request->out, NULL, "{\"settings\":[");
+    json_t *settings = json_array();
+
     for (uint64_t i = 0; i < map.n_elements; i += 2) {
         struct slice name = reply_read(&request->replies).text;
 
-        emit_setting(&request->out, name, reply_read(&request->replies).text);
+        json_push(&settings, emit_setting(name, reply_read(&request->replies).text));
     }
-    emit_close(&request->out, "]}");
+    request->body = JSON_OF({"settings", settings});
 }
 
 void console_get_settings(struct console_request *request)

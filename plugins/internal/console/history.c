@@ -1,11 +1,12 @@
 /* This file records the history of the node's main figures (see history.h). */
 #include "plugins/internal/console/history.h"
 
+#include <math.h>
+
 #include "core/base/mem.h"
 #include "core/server/process.h"
-#include "plugins/internal/console/emit.h"
 
-#define UNKNOWN (-1.0) /* emit_decimal() writes this value as null. */
+#define UNKNOWN ((double)NAN) /* json_of_decimal() converts this value to null. */
 
 enum history_column {
     COLUMN_TIME,
@@ -119,29 +120,26 @@ void history_ring_tick(struct history_ring *history)
     pthread_mutex_unlock(&history->lock);
 }
 
-static void emit_current_figures(const struct history_ring *history, struct text *out)
+static json_t *emit_current_figures(const struct history_ring *history)
 {
     const struct server *server = history->server;
     uint64_t n_clients = METRIC_READ(server->n_clients);
     struct partition_stats stats;
 
     store_stats(server->store, &stats);
-    emit_raw(out, "now", "{");
-    emit_u64(out, "keys", stats.n_items);
     /* The connection of the request itself is not counted. */
-    emit_u64(out, "clients", n_clients - (n_clients > 0));
-    emit_u64(out, "memory_bytes", store_used_bytes(server->store));
-    emit_u64(out, "max_memory_bytes", store_max_memory(server->store));
-    emit_u64(out, "rss_bytes", process_rss_bytes());
-    emit_u64(out, "requests", history->monitoring->totals(server).commands);
-    emit_u64(out, "hits", stats.hits);
-    emit_u64(out, "misses", stats.misses);
-    emit_u64(out, "evictions", stats.evictions);
-    emit_u64(out, "expirations", stats.expired);
-    emit_close(out, "}");
+    n_clients -= n_clients > 0;
+    return JSON_OF({"keys", json_of_u64(stats.n_items)}, {"clients", json_of_u64(n_clients)},
+                   {"memory_bytes", json_of_u64(store_used_bytes(server->store))},
+                   {"max_memory_bytes", json_of_u64(store_max_memory(server->store))},
+                   {"rss_bytes", json_of_u64(process_rss_bytes())},
+                   {"requests", json_of_u64(history->monitoring->totals(server).commands)},
+                   {"hits", json_of_u64(stats.hits)}, {"misses", json_of_u64(stats.misses)},
+                   {"evictions", json_of_u64(stats.evictions)},
+                   {"expirations", json_of_u64(stats.expired)});
 }
 
-void history_ring_emit(struct history_ring *history, uint64_t since_ms, struct text *out)
+void history_ring_emit(struct history_ring *history, uint64_t since_ms, json_t **object)
 {
     static const char *const names[COLUMNS] = {
         "time_ms",        "requests",     "hit_ratio",        "latency_p50_us",
@@ -158,17 +156,16 @@ void history_ring_emit(struct history_ring *history, uint64_t since_ms, struct t
             text_add_bytes(&copy, history->points[i % HISTORY_POINTS], sizeof *history->points);
     pthread_mutex_unlock(&history->lock);
     const double *values = (const double *)(const void *)copy.at;
+    json_t *columns = copy.failed ? NULL : json_object();
 
-    emit_u64(out, "interval_ms", history->interval_ns / 1000000);
-    emit_current_figures(history, out);
-    emit_raw(out, "history", "{");
     for (size_t column = 0; column < COLUMNS; column++) {
-        emit_raw(out, names[column], "[");
+        json_t *series = json_array();
+
         for (size_t i = column; i < copy.used / sizeof *values; i += COLUMNS)
-            emit_decimal(out, NULL, values[i]);
-        emit_close(out, "]");
+            json_push(&series, json_of_decimal(values[i], 4));
+        json_put(&columns, names[column], series);
     }
-    emit_close(out, "}");
-    out->failed |= copy.failed;
+    *object = JSON_WITH(*object, {"interval_ms", json_of_u64(history->interval_ns / 1000000)},
+                        {"now", emit_current_figures(history)}, {"history", columns});
     text_free(&copy);
 }

@@ -7,7 +7,7 @@
 #ifndef PLUGINS_INTERNAL_CONSOLE_HISTORY_H
 #define PLUGINS_INTERNAL_CONSOLE_HISTORY_H
 
-#include "core/base/text.h"
+#include "plugins/common/json_build.h"
 #include "plugins/internal/monitoring/api.h"
 
 #define HISTORY_POINTS 720u
@@ -21,8 +21,8 @@ struct history_ring *history_ring_open(const struct server *server,
 void history_ring_close(struct history_ring *history);
 /* history_ring_tick() adds a point if one is due. [the first I/O thread] */
 void history_ring_tick(struct history_ring *history);
-/* history_ring_emit() writes the members "interval_ms", "now" and "history". The last has the
+/* history_ring_emit() adds "interval_ms", "now" and "history" to *object. The last has the
  * points after the Unix time since_ms. [any-thread] */
-void history_ring_emit(struct history_ring *history, uint64_t since_ms, struct text *out);
+void history_ring_emit(struct history_ring *history, uint64_t since_ms, json_t **object);
 
 #endif

@@ -27,7 +27,6 @@ bool console_yield(struct console_request *request, console_step *next)
 void console_fail(struct console_request *request, int status, const char *code, const char *format,
                   ...)
 {
-    struct text *out = &request->out;
     char message[MESSAGE_BYTES];
     va_list args;
 
@@ -36,12 +35,7 @@ void console_fail(struct console_request *request, int status, const char *code,
     vsnprintf(message, sizeof message, format, args);
     va_end(args);
     request->status = status;
-    text_free(out);
-    emit_raw(out, NULL, "{");
-    emit_raw(out, "error", "{");
-    emit_text(out, "code", WORD(code));
-    emit_text(out, "message", WORD(message));
-    emit_close(out, "}}");
+    request->error = JSON_OF({"code", json_of_string(code)}, {"message", json_of_string(message)});
 }
 
 bool console_check_reply(struct console_request *request)
@@ -80,7 +74,7 @@ bool console_take_reply(struct console_request *request, struct reply_token *ret
 
 void console_confirm(struct console_request *request)
 {
-    if (console_check_reply(request)) emit_raw(&request->out, NULL, "{\"ok\":true}");
+    if (console_check_reply(request)) request->body = JSON_OF({"ok", json_true()});
 }
 
 bool console_required(struct console_request *request, const char *name, struct slice *ret)

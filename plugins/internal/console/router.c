@@ -79,25 +79,24 @@ static void console_get_session(struct console_request *request)
 {
     static const char *const access_names[] = {"none", "figures", "full"};
     const struct server *server = request->server;
-    struct text *out = &request->out;
+    json_t *can = json_object();
 
-    emit_raw(out, NULL, "{");
-    emit_u64(out, "version", CONSOLE_API_VERSION);
-    emit_text(out, "access", WORD(access_names[request->access]));
-    if (request->user != NULL) emit_text(out, "user", user_name(request->user));
-    else emit_raw(out, "user", "null");
-    emit_bool(out, "logged_in", request->token.bytes > 0);
-    emit_text(out, "node", WORD(server->config->node.id));
-    emit_text(out, "server_version", WORD(LOOM_VERSION));
-    emit_bool(out, "cluster", server->cluster != NULL);
-    emit_u64(out, "databases", server->config->server.databases);
-    emit_raw(out, "can", "{");
-    for (const struct console_endpoint *at = endpoints; at->name != NULL; at++)
-        if (at->ability != NULL)
-            emit_bool(out, at->ability,
-                      request->access >= at->needs && endpoint_exists(server, at) &&
-                          may_run_endpoint(request, at));
-    emit_close(out, "}}");
+    for (const struct console_endpoint *at = endpoints; at->name != NULL; at++) {
+        if (at->ability == NULL) continue;
+        bool is_usable = request->access >= at->needs && endpoint_exists(server, at) &&
+                         may_run_endpoint(request, at);
+
+        json_put(&can, at->ability, json_boolean(is_usable));
+    }
+    request->body = JSON_OF(
+        {"version", json_of_u64(CONSOLE_API_VERSION)},
+        {"access", json_of_string(access_names[request->access])},
+        {"user", request->user != NULL ? json_of_text(user_name(request->user)) : json_null()},
+        {"logged_in", json_boolean(request->token.bytes > 0)},
+        {"node", json_of_string(server->config->node.id)},
+        {"server_version", json_of_string(LOOM_VERSION)},
+        {"cluster", json_boolean(server->cluster != NULL)}, {"databases", json_of_u64(STORE_DBS)},
+        {"can", can});
 }
 
 /* has_client_port() returns false if the operator has closed the node to clients on the network. */
@@ -275,7 +274,9 @@ static void console_request_free(struct console_request *request)
     channel_release(request->channel);
     user_drop(request->user);
     text_free(&request->commands);
-    text_free(&request->out);
+    json_decref(request->body);
+    json_decref(request->error);
+    json_decref(request->browser.keys);
     text_free(&request->browser.found);
     text_free(&request->browser.shown);
     mem_free(MEM_OTHER, request);
@@ -344,19 +345,28 @@ static void run_next_step(struct console_request *request)
 
 static void respond_with_json(struct console_request *request)
 {
+    /* This response is a literal, because building it would need memory. */
     static const char no_memory[] =
         "{\"error\":{\"code\":\"unavailable\",\"message\":\"out of memory\"}}";
+    struct text out = {0};
 
-    if (request->out.used > CONSOLE_RESPONSE_BYTES)
+    if (request->report.bytes > 0) text_add_bytes(&out, request->report.at, request->report.bytes);
+    else if (request->status == 0) json_write(json_incref(request->body), &out);
+    if (out.used > CONSOLE_RESPONSE_BYTES)
         console_fail(request, 502, "too_large",
                      "response too large: the limit is %u MiB. Lower the parameter count",
                      CONSOLE_RESPONSE_BYTES >> 20);
-    int status = request->out.failed ? 503 : request->status != 0 ? request->status : 200;
+    if (request->status != 0) {
+        text_free(&out);
+        json_write(JSON_OF({"error", json_incref(request->error)}), &out);
+    }
+    int status = out.failed ? 503 : request->status != 0 ? request->status : 200;
 
     request->console->monitoring->respond(
         request->exchange, status, JSON_TYPE,
         status == 401 ? SECURITY_HEADERS "WWW-Authenticate: Bearer\r\n" : SECURITY_HEADERS,
-        request->out.failed ? WORD(no_memory) : text_bytes(&request->out));
+        out.failed ? WORD(no_memory) : text_bytes(&out));
+    text_free(&out);
 }
 
 void console_handle(void *arg, struct httpd_exchange *exchange)

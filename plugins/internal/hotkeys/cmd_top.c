@@ -3,10 +3,9 @@
  *   question   u8 enum size_scope | u8 count
  *   answer     u32 milliseconds of the averages | u8 scan is complete | u32 age in ms |
  *              u16 progress in permille | the set of led partitions | rows (rows.h) */
-#include <inttypes.h>
-
 #include "core/command/session.h"
 #include "core/server/cmd_defs.h"
+#include "plugins/common/json_build.h"
 #include "plugins/internal/hotkeys/hotkeys.h"
 
 #define COUNT_DEFAULT 10
@@ -41,30 +40,14 @@ void top_answer(struct server *server, struct unpack *question, struct text *ans
 /* ---- combining the answers ------------------------------------------------------------------- */
 
 struct top_report {
-    struct text json, rows;
+    json_t *json;
+    struct text rows;
     size_t count;
     enum size_scope scope;
     uint32_t window_ms;
     struct partition_set covered; /* The partitions whose sizes are in the rows. */
     bool is_complete;
 };
-
-/* add_escaped() writes bytes as a JSON string in which every byte other than printable ASCII, and
- * the backslash, has the form \xNN. */
-static void add_escaped(struct text *json, struct slice bytes)
-{
-    text_add_bytes(json, "\"", 1);
-    for (size_t i = 0; i < bytes.bytes; i++) {
-        uint8_t c = (uint8_t)bytes.at[i];
-
-        if (c < ' ' || c > '~' || c == '\\') text_add(json, "\\\\x%02x", c);
-        else if (c == '"') text_add_bytes(json, "\\\"", 2);
-        else text_add_bytes(json, &c, 1);
-    }
-    text_add_bytes(json, "\"", 1);
-}
-
-static const char *json_bool(bool value) { return value ? "true" : "false"; }
 
 /* cover() marks a node's partitions as counted. During a change of leader, two nodes may claim a
  * partition. The sizes of the second node, in the rows from `first` on, are then left out. */
@@ -83,7 +66,8 @@ static void cover(struct top_report *r, const struct partition_set *led, size_t 
     }
 }
 
-static void add_node(struct top_report *r, const struct survey_answer *answer)
+/* add_node() merges an answer into the rows, and returns the entry for the list of nodes. */
+static json_t *add_node(struct top_report *r, const struct survey_answer *answer)
 {
     struct unpack u;
     const char *failure = hotkeys_open_answer(answer, &u);
@@ -95,20 +79,16 @@ static void add_node(struct top_report *r, const struct survey_answer *answer)
 
     unpack_bytes(&u, &led, sizeof led);
     if (failure == NULL && !rows_unpack(&r->rows, &u)) failure = "failed";
-    text_add(&r->json, "{\"name\":");
-    add_escaped(&r->json, slice_of_text(answer->node));
-    if (failure != NULL) {
-        text_add(&r->json, ",\"answered\":false,\"reason\":\"%s\"}", failure);
-        return;
-    }
+    json_t *node = JSON_OF({"name", json_of_bytes(slice_of_text(answer->node))},
+                           {"answered", json_boolean(failure == NULL)});
+
+    if (failure != NULL) return JSON_WITH(node, {"reason", json_of_string(failure)});
     if (window_ms > r->window_ms) r->window_ms = window_ms;
     r->is_complete &= is_complete;
     cover(r, &led, first);
-    text_add(&r->json,
-             ",\"answered\":true,\"scan_complete\":%s,\"scan_age_s\":", json_bool(is_complete));
-    if (is_complete) text_add(&r->json, "%" PRIu32, age_ms / 1000);
-    else text_add(&r->json, "null");
-    text_add(&r->json, ",\"scan_progress\":%.2f}", permille / 1000.);
+    return JSON_WITH(node, {"scan_complete", json_boolean(is_complete)},
+                     {"scan_age_s", is_complete ? json_of_u64(age_ms / 1000) : json_null()},
+                     {"scan_progress", json_of_decimal(permille / 1000., 2)});
 }
 
 /* ---- the JSON text --------------------------------------------------------------------------- */
@@ -120,53 +100,50 @@ static double row_accesses(const struct top_row *row)
 static double row_bytes(const struct top_row *row) { return row->values[ROW_BYTES]; }
 static double row_elements(const struct top_row *row) { return row->values[ROW_ELEMENTS]; }
 
-static double per_second(const struct top_report *r, double count)
+static json_t *per_second(const struct top_report *r, double count)
 {
-    return count * 1000 / r->window_ms;
+    return json_of_decimal(count * 1000 / r->window_ms, 2);
 }
 
-static void add_rates(struct top_report *r, const struct top_row *row)
+static json_t *with_rates(json_t *object, const struct top_report *r, const struct top_row *row)
 {
-    text_add(&r->json, ",\"hits_per_s\":%.2f,\"misses_per_s\":%.2f,\"writes_per_s\":%.2f",
-             per_second(r, row->values[ROW_HITS]), per_second(r, row->values[ROW_MISSES]),
-             per_second(r, row->values[ROW_WRITES]));
+    return JSON_WITH(object, {"hits_per_s", per_second(r, row->values[ROW_HITS])},
+                     {"misses_per_s", per_second(r, row->values[ROW_MISSES])},
+                     {"writes_per_s", per_second(r, row->values[ROW_WRITES])});
 }
 
-/* add_figures() writes the members that a prefix, the other prefixes and the total share. */
-static void add_figures(struct top_report *r, const struct top_row *row)
+/* with_figures() adds the members that a prefix, the other prefixes and the total share. */
+static json_t *with_figures(json_t *object, const struct top_report *r, const struct top_row *row)
 {
-    double n_reads = row->values[ROW_HITS] + row->values[ROW_MISSES];
+    double n_hits = row->values[ROW_HITS], n_reads = n_hits + row->values[ROW_MISSES];
+    json_t *ratio = n_reads < .01 ? json_null() : json_of_decimal(n_hits / n_reads, 4);
 
-    text_add(&r->json, "\"keys\":%.0f,\"bytes\":%.0f", row->values[ROW_KEYS], row_bytes(row));
-    add_rates(r, row);
-    if (n_reads < .01) text_add(&r->json, ",\"hit_ratio\":null");
-    else text_add(&r->json, ",\"hit_ratio\":%.4f", row->values[ROW_HITS] / n_reads);
+    object = JSON_WITH(object, {"keys", json_of_decimal(row->values[ROW_KEYS], 0)},
+                       {"bytes", json_of_decimal(row_bytes(row), 0)});
+    return JSON_WITH(with_rates(object, r, row), {"hit_ratio", ratio});
 }
 
-static void begin_row(struct top_report *r, const struct top_row *row, bool is_first)
+static json_t *begin_row(const struct top_row *row)
 {
-    text_add(&r->json, "%s{\"%s\":", is_first ? "" : ",",
-             row->list == LIST_PREFIXES ? "prefix" : "key");
-    add_escaped(&r->json, row->name.start);
-    text_add(&r->json, ",\"db\":%u,", row->name.db);
+    return JSON_OF({row->list == LIST_PREFIXES ? "prefix" : "key", json_of_bytes(row->name.start)},
+                   {"db", json_of_u64(row->name.db)});
 }
 
 static void add_hot_keys(struct top_report *r, const struct top_row *total)
 {
     size_t n;
     const struct top_row *rows = rows_rank(&r->rows, LIST_HOT_KEYS, row_accesses, &n);
+    json_t *list = json_array();
 
-    text_add(&r->json, ",\"hot_keys\":[");
     for (size_t i = 0; i < n && i < r->count; i++) {
         double share = rows[i].rank < row_accesses(total) ? rows[i].rank / row_accesses(total) : 1;
+        json_t *key = JSON_WITH(begin_row(&rows[i]), {"per_s", per_second(r, rows[i].rank)});
 
-        begin_row(r, &rows[i], i == 0);
-        text_add(&r->json, "\"per_s\":%.2f", per_second(r, rows[i].rank));
-        add_rates(r, &rows[i]);
-        text_add(&r->json, ",\"share\":%.4f,\"truncated\":%s}", share,
-                 json_bool(rows[i].name.long_id != 0));
+        key = with_rates(key, r, &rows[i]);
+        json_push(&list, JSON_WITH(key, {"share", json_of_decimal(share, 4)},
+                                   {"truncated", json_boolean(rows[i].name.long_id != 0)}));
     }
-    text_add(&r->json, "]");
+    json_put(&r->json, "hot_keys", list);
 }
 
 static void add_big_keys(struct top_report *r, const char *name,
@@ -174,18 +151,18 @@ static void add_big_keys(struct top_report *r, const char *name,
 {
     size_t n;
     const struct top_row *rows = rows_rank(&r->rows, LIST_BIG_KEYS, rank, &n);
+    json_t *list = json_array();
 
-    text_add(&r->json, ",\"%s\":[", name);
     for (size_t i = 0; i < n && i < r->count; i++) {
-        begin_row(r, &rows[i], i == 0);
-        text_add(&r->json, "\"type\":");
-        add_escaped(&r->json, rows[i].type);
-        text_add(&r->json, ",\"bytes\":%.0f,\"elements\":", row_bytes(&rows[i]));
-        if (row_elements(&rows[i]) < 1) text_add(&r->json, "null");
-        else text_add(&r->json, "%.0f", row_elements(&rows[i]) - 1);
-        text_add(&r->json, ",\"truncated\":%s}", json_bool(rows[i].name.long_id != 0));
+        double n_elements = row_elements(&rows[i]) - 1;
+        json_t *elements = n_elements < 0 ? json_null() : json_of_decimal(n_elements, 0);
+
+        json_push(&list, JSON_WITH(begin_row(&rows[i]), {"type", json_of_bytes(rows[i].type)},
+                                   {"bytes", json_of_decimal(row_bytes(&rows[i]), 0)},
+                                   {"elements", elements},
+                                   {"truncated", json_boolean(rows[i].name.long_id != 0)}));
     }
-    text_add(&r->json, "]");
+    json_put(&r->json, name, list);
 }
 
 /* The busiest prefixes are marked in a value that a prefix does not otherwise use. */
@@ -198,25 +175,22 @@ static double prefix_rank(const struct top_row *row)
 /* add_prefixes() lists the largest and the busiest prefixes, by size, and then sums up the rest. */
 static void add_prefixes(struct top_report *r, struct top_row rest)
 {
-    size_t n, n_listed = 0;
+    json_t *list = json_array();
+    size_t n;
     struct top_row *rows = rows_rank(&r->rows, LIST_PREFIXES, row_accesses, &n);
 
     for (size_t i = 0; i < n && i < r->count; i++)
         rows[i].values[ROW_IS_BUSY] = 1. / (2. + (double)i);
     rows = rows_rank(&r->rows, LIST_PREFIXES, prefix_rank, &n);
-    text_add(&r->json, ",\"prefixes\":[");
     for (size_t i = 0; i < n; i++) {
         if (i >= r->count && rows[i].values[ROW_IS_BUSY] == 0) continue;
-        begin_row(r, &rows[i], n_listed++ == 0);
-        add_figures(r, &rows[i]);
-        text_add(&r->json, "}");
+        json_push(&list, with_figures(begin_row(&rows[i]), r, &rows[i]));
         for (uint32_t k = 0; k < ROW_VALUES; k++)
             rest.values[k] -=
                 rest.values[k] > rows[i].values[k] ? rows[i].values[k] : rest.values[k];
     }
-    text_add(&r->json, "],\"other_prefixes\":{");
-    add_figures(r, &rest);
-    text_add(&r->json, "}");
+    json_put(&r->json, "prefixes", list);
+    json_put(&r->json, "other_prefixes", with_figures(json_object(), r, &rest));
 }
 
 static struct top_row add_total(struct top_report *r, uint32_t n_partitions)
@@ -228,10 +202,10 @@ static struct top_row add_total(struct top_report *r, uint32_t n_partitions)
         if (rows_at(&r->rows)[i].list == LIST_TOTAL) total = rows_at(&r->rows)[i];
     for (uint32_t i = 0; i < n_partitions; i++)
         n_covered += r->scope == SCOPE_HELD || (r->covered.bits[i / 64] >> i % 64 & 1);
-    text_add(&r->json, ",\"total\":{");
-    add_figures(r, &total);
-    text_add(&r->json, ",\"scan_complete\":%s,\"coverage\":%.2f}", json_bool(r->is_complete),
-             (n_covered * 100 / n_partitions) / 100.);
+    json_put(&r->json, "total",
+             JSON_WITH(with_figures(json_object(), r, &total),
+                       {"scan_complete", json_boolean(r->is_complete)},
+                       {"coverage", json_of_decimal((n_covered * 100 / n_partitions) / 100., 2)}));
     return total;
 }
 
@@ -242,15 +216,15 @@ static void finish_top(struct call *call, const struct survey *survey)
                            .count = (uint8_t)survey->question.at[3],
                            .window_ms = WINDOW_MIN_MS,
                            .is_complete = true};
+    json_t *nodes = json_array();
+    struct text out = {0};
 
-    text_add(&r.json, "{\"version\":%d,\"scope\":\"%s\",\"half_life_s\":%g,\"nodes\":[",
-             REPLY_VERSION, r.scope == SCOPE_HELD ? "node" : "cluster",
-             hotkeys_of(server)->half_life_ms / 1000.);
-    for (size_t i = 0; i < survey->n_answers; i++) {
-        if (i > 0) text_add(&r.json, ",");
-        add_node(&r, &survey->answers[i]);
-    }
-    text_add(&r.json, "]");
+    for (size_t i = 0; i < survey->n_answers; i++)
+        json_push(&nodes, add_node(&r, &survey->answers[i]));
+    r.json = JSON_OF({"version", json_of_u64(REPLY_VERSION)},
+                     {"scope", json_of_string(r.scope == SCOPE_HELD ? "node" : "cluster")},
+                     {"half_life_s", json_of_decimal(hotkeys_of(server)->half_life_ms / 1000., 3)},
+                     {"nodes", nodes});
     rows_combine(&r.rows);
     rows_keep_readable(&r.rows, call->session->permissions);
     struct top_row total = add_total(&r, store_n_partitions(call->store));
@@ -259,10 +233,10 @@ static void finish_top(struct call *call, const struct survey *survey)
     add_big_keys(&r, "big_keys", row_bytes);
     add_big_keys(&r, "long_keys", row_elements);
     add_prefixes(&r, total);
-    text_add(&r.json, "}");
-    if (r.json.failed || r.rows.failed) call_failed(call, LOOM_E_NOMEM);
-    else reply_bulk(call->reply, r.json.at, r.json.used);
-    text_free(&r.json);
+    json_write(r.json, &out);
+    if (out.failed || r.rows.failed) call_failed(call, LOOM_E_NOMEM);
+    else reply_bulk(call->reply, out.at, out.used);
+    text_free(&out);
     text_free(&r.rows);
 }
 
