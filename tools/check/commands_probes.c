@@ -40,9 +40,9 @@ static const char *execute_between_hashes(struct pair *pair, const struct comman
 
     pair_execute(pair, &pair->leader, command);
     const struct effects_position end = effects_position(&pair->fx);
+    bool has_effects = end.redo != start.redo || end.undo != start.undo;
 
-    if (end.redo != start.redo || end.undo != start.undo || pair->fx.has_failed ||
-        hash_with_roots(pair->leader.store) == before)
+    if (has_effects || pair->fx.has_failed || hash_with_roots(pair->leader.store) == before)
         return NULL;
     return command->flags & COMMAND_WRITE
                ? "a command changed a value without loom_object_modify(), "
@@ -205,9 +205,10 @@ static const char *execute_or_restore(struct pair *pair, const struct command *c
     const char *name = pair_keys[random_below(&damage, PAIR_KEYS)];
     struct store_key key;
     loom_entry *e = pair_find_key(pair->leader.store, name, &key);
+    bool is_own = e != NULL && value_type(e) == own_type;
+    bool can_restore = is_own && own_type->dump != NULL && own_type->restore != NULL;
 
-    if (e == NULL || value_type(e) != own_type || own_type->dump == NULL ||
-        own_type->restore == NULL || random_below(&damage, 4) != 0) {
+    if (!can_restore || random_below(&damage, 4) != 0) {
         pair_execute(pair, &pair->leader, command);
         return NULL;
     }
@@ -229,8 +230,8 @@ static const char *damage_edits(struct pair *pair, const struct object *object)
     const char *fault = NULL;
     bool is_same_key;
 
-    if (!LOOM_HAS(own_type, apply_edit) ||
-        log_entry_parse(slice_of(pair->fx.redo.at, pair->fx.redo.bytes), &entry,
+    if (!LOOM_HAS(own_type, apply_edit)) return NULL;
+    if (log_entry_parse(slice_of(pair->fx.redo.at, pair->fx.redo.bytes), &entry,
                         &(struct error){0}) != 0)
         return NULL;
     while (fault == NULL && log_entry_next(&entry.records, &record, &is_same_key) == 1)

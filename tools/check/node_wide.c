@@ -123,8 +123,10 @@ static int checked_serve(const struct loom_host *host, const char *bind, uint32_
                          int (*body)(void *arg, const struct loom_sink *out), void *arg)
 {
     if (port == 0) return 0;
-    if (bind == NULL || port > UINT16_MAX || path == NULL || *path != '/' || content_type == NULL ||
-        body == NULL || loop.n_pages == PAGES_MAX)
+    bool has_address = bind != NULL && port <= UINT16_MAX;
+    bool has_page = path != NULL && *path == '/' && content_type != NULL && body != NULL;
+
+    if (!has_address || !has_page || loop.n_pages == PAGES_MAX)
         return host->set_error(host, LOOM_E_INVALID, NULL, "serve() received invalid arguments");
     loop.pages[loop.n_pages].body = body;
     loop.pages[loop.n_pages++].arg = arg;
@@ -154,9 +156,10 @@ static void checked_peers(void *to, const struct loom_peer *peer, size_t n)
     if (to != &loop) conformance_fault("the first argument of found() is not sink->to");
     on_control_thread("found");
     for (size_t i = 0; i < n; i++, peer = LOOM_NEXT(peer)) {
-        if (peer != NULL && peer->struct_size >= offsetof(struct loom_peer, zone) &&
-            is_peer_text(peer->name) && is_peer_text(peer->host))
-            continue;
+        bool is_valid = peer != NULL && peer->struct_size >= offsetof(struct loom_peer, zone) &&
+                        is_peer_text(peer->name) && is_peer_text(peer->host);
+
+        if (is_valid) continue;
         conformance_fault("found() received an invalid peer at index %zu: give LOOM_PEER() a name "
                           "and a host",
                           i);
@@ -174,7 +177,9 @@ static void checked_lookup_failure(void *to, int code, const char *message)
 static void checked_scale(void *to, const struct loom_scale *scale)
 {
     on_control_thread("scaled");
-    if (to != &loop || scale == NULL || scale->struct_size == 0 || scale->prefix == NULL)
+    bool is_valid = scale != NULL && scale->struct_size != 0 && scale->prefix != NULL;
+
+    if (to != &loop || !is_valid)
         conformance_fault("scaled() received invalid arguments: pass sink->to and a LOOM_SCALE()");
 }
 

@@ -152,9 +152,11 @@ static void load_hostile_ids(void *worker)
         conformance_activity(NULL);
         if (row.outcome == ROW_FOUND && usual == ROW_UNREPORTED)
             conformance_fault("load() found a row %s: escape or refuse such ids", activity);
-        if (row.outcome == ROW_UNAVAILABLE && usual != ROW_UNAVAILABLE &&
-            load_one_row(worker, plain).outcome == usual &&
-            load_one_row(worker, ids[i]).outcome == ROW_UNAVAILABLE)
+        bool is_outage_of_id = row.outcome == ROW_UNAVAILABLE && usual != ROW_UNAVAILABLE &&
+                               load_one_row(worker, plain).outcome == usual &&
+                               load_one_row(worker, ids[i]).outcome == ROW_UNAVAILABLE;
+
+        if (is_outage_of_id)
             conformance_fault("load() reported an outage %s (%s), so a client could open the "
                               "circuit breaker: use LOOM_E_INVALID",
                               activity, row.message);

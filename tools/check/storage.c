@@ -55,8 +55,9 @@ static bool restart(struct backend *b)
 static int finish(struct backend *b)
 {
     while (b->error->code == 0 && b->oldest < b->next_serial) backend_discard(b, true);
-    if (b->error->code == 0 && backend_drop(b) && (!b->env.is_warm || backend_sync(b)))
-        backend_stop(b);
+    bool is_dropped = b->error->code == 0 && backend_drop(b);
+
+    if (is_dropped && (!b->env.is_warm || backend_sync(b))) backend_stop(b);
     return b->error->code;
 }
 
@@ -80,8 +81,9 @@ static int try_sizes(const struct subject *subject, struct error *error)
         batch[i] = (struct loom_storage_io){.meta_bytes = i % 7 == 2 ? LOOM_STORAGE_META_MAX
                                                                      : 1 + (uint32_t)i,
                                             .value_bytes = sizes[i]};
-    if (start_empty(b) && backend_put(b, batch, n, true) && backend_get_all(b) && restart(b))
-        backend_get_all(b);
+    bool is_stored = start_empty(b) && backend_put(b, batch, n, true) && backend_get_all(b);
+
+    if (is_stored && restart(b)) backend_get_all(b);
     return finish(b);
 }
 
@@ -185,15 +187,17 @@ static int try_restarts(const struct subject *subject, struct error *error)
 
     if (b->ops->sync == NULL) return error_set(error, 0, "# SKIP the backend has no sync()");
     b->refuse_one_in = 8;
-    if (!start_empty(b) || !put_capacities(b, 1.2) || !restart(b) || !backend_get_all(b))
-        return error->code;
+    bool is_filled = start_empty(b) && put_capacities(b, 1.2);
+
+    if (!is_filled || !restart(b) || !backend_get_all(b)) return error->code;
     /* A node calls drop() and sync() after it starts, and put() between two sync() calls when it
      * stops. */
     backend_discard(b, false);
-    if (!backend_drop(b) || !restart(b) || !put_capacities(b, 0.2) || !backend_tick(b) ||
-        !backend_drop(b) || !backend_sync(b) || !put_random(b, true) || !restart(b) ||
-        !backend_get_all(b) || !stops_on_found_error(b))
-        return error->code;
+    bool has_run = backend_drop(b) && restart(b) && put_capacities(b, 0.2) && backend_tick(b);
+    bool has_saved = has_run && backend_drop(b) && backend_sync(b) && put_random(b, true);
+    bool has_recovered = has_saved && restart(b) && backend_get_all(b);
+
+    if (!has_recovered || !stops_on_found_error(b)) return error->code;
     backend_forget(b);
     if (!start_empty(b)) return error_wrap(error, "after a cold start");
     return finish(b);
@@ -203,13 +207,17 @@ static int try_restarts(const struct subject *subject, struct error *error)
  * backend made that many allocations. */
 static bool run_with_failure(struct backend *b, uint64_t k, bool is_warm, bool *ret_reached)
 {
-    if (is_warm && !(start_empty(b) && put_random(b, true) && backend_sync(b) && backend_stop(b)))
-        return false;
+    bool is_prepared =
+        !is_warm || (start_empty(b) && put_random(b, true) && backend_sync(b) && backend_stop(b));
+
+    if (!is_prepared) return false;
     if (!backend_open(b)) return false;
     b->tolerated = LOOM_E_NOMEM;
     mem_fail_at(k);
     if (backend_start(b, is_warm)) {
-        if ((!is_warm || backend_recover(b)) && put_capacities(b, 0.03) && backend_tick(b))
+        bool is_ready = !is_warm || backend_recover(b);
+
+        if (is_ready && put_capacities(b, 0.03) && backend_tick(b))
             backend_get(b, &b->random, BACKEND_BATCH_MAX);
         backend_stop(b);
     }

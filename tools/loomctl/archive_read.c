@@ -156,8 +156,10 @@ static int take_trailer(struct reading *r, uint64_t at, const uint8_t magic[4])
     if (rc != 0) return rc;
     if (!crc_matches(r, end, 16, le_get(end + 16, 4)))
         return corrupt(r, at, "CRC mismatch in the trailer");
-    if (le_get(end + 4, 4) != r->n_members || le_get(end + 8, 8) != r->bytes ||
-        r->n_members != r->n_declared || r->bytes != r->declared_bytes)
+    bool matches_trailer = le_get(end + 4, 4) == r->n_members && le_get(end + 8, 8) == r->bytes;
+    bool matches_header = r->n_members == r->n_declared && r->bytes == r->declared_bytes;
+
+    if (!matches_trailer || !matches_header)
         return corrupt(r, at, "the totals in the trailer do not match the contents");
     return 0;
 }

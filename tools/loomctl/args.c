@@ -167,8 +167,9 @@ static int take_password_file(struct ctl_args *args, struct error *error)
 {
     static char text[PASSWORD_MAX + 1];
     const char *file = getenv("LOOMCTL_PASSWORD_FILE");
+    bool needs_password = args->password == NULL && !args->command->offline;
 
-    if (args->password != NULL || args->command->offline || file == NULL || *file == '\0') return 0;
+    if (!needs_password || file == NULL || *file == '\0') return 0;
     args->password = text;
     if (secret_read(file, text, sizeof text, error) == 0) return 0;
     return error_wrap(error, "LOOMCTL_PASSWORD_FILE");

@@ -61,5 +61,11 @@ struct ctl_args {
  * not stay visible in the process list. Without -a, the password comes from LOOMCTL_PASSWORD. */
 int ctl_args_parse(int argc, char **argv, struct ctl_args *ret, struct error *error);
 void ctl_usage(FILE *out);
+/* ctl_parse_seconds() returns true if the word is a number from 1 to max_s, and stores it in
+ * *ret. */
+static inline bool ctl_parse_seconds(const char *word, uint64_t max_s, uint64_t *ret)
+{
+    return bytes_to_u64(slice_of_text(word), ret) && *ret >= 1 && *ret <= max_s;
+}
 
 #endif

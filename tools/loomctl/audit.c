@@ -29,9 +29,11 @@ static int take_anchors(const char *list, struct chain_reader *readers, struct e
             chain = CHAINS;
         while (chain < CHAINS && !is_name_of(name, chain)) chain++;
         list += used;
-        if (chain == CHAINS || strlen(seal) != CHAIN_DIGEST_BYTES ||
-            readers[chain].anchor.seq != 0 || !bytes_to_u64(slice_of_text(digits), &seq) ||
-            seq == 0 || (*list != ',' && *list != '\0'))
+        bool is_new_chain = chain != CHAINS && readers[chain].anchor.seq == 0;
+        bool is_anchor = is_new_chain && strlen(seal) == CHAIN_DIGEST_BYTES &&
+                         bytes_to_u64(slice_of_text(digits), &seq) && seq != 0;
+
+        if (!is_anchor || (*list != ',' && *list != '\0'))
             return error_set(
                 error, LOOM_E_CONFIG,
                 "invalid value for --anchor: expected the format of audit_anchor in INFO, a "

@@ -21,10 +21,10 @@ static void offer_piece(struct backup_source *source, const redisReply *offer,
     if (offer->elements != 4) return;
     long long id = offer->element[0]->integer, first = offer->element[1]->integer;
     long long n = offer->element[2]->integer, index = offer->element[3]->integer;
+    bool is_valid_size = n >= SLOTS_MIN && n <= HASH_SLOTS && (n & (n - 1)) == 0;
+    bool is_valid_range = is_valid_size && first >= 0 && first < HASH_SLOTS && first % n == 0;
 
-    if (n < SLOTS_MIN || n > HASH_SLOTS || (n & (n - 1)) != 0 || first < 0 || first >= HASH_SLOTS ||
-        first % n != 0 || index <= 0 || n <= widest[first / SLOTS_MIN].n_slots)
-        return;
+    if (!is_valid_range || index <= 0 || n <= widest[first / SLOTS_MIN].n_slots) return;
     for (uint32_t i = 0; i < source->snapshot.cut.n_groups; i++) {
         const struct snapshot_group *group = &source->snapshot.cut.groups[i];
 

@@ -193,9 +193,12 @@ static int read_manifest(struct backup_sources *sources, struct backup_source *s
     uint64_t sequence;
     uint16_t group;
     int rc = 0;
+    bool is_file =
+        pair != NULL && pair->elements == 2 && pair->element[0]->type == REDIS_REPLY_STRING;
+    bool has_valid_size = is_file && pair->element[1]->integer > 0 &&
+                          pair->element[1]->integer <= SNAPSHOT_MANIFEST_MAX;
 
-    if (pair == NULL || pair->elements != 2 || pair->element[0]->type != REDIS_REPLY_STRING ||
-        pair->element[1]->integer <= 0 || pair->element[1]->integer > SNAPSHOT_MANIFEST_MAX ||
+    if (!has_valid_size ||
         snapshot_name_parse(pair->element[0]->str, &sequence, &group) != SNAPSHOT_NAME_MANIFEST)
         return unexpected_from(source, error);
     const char *name = pair->element[0]->str;

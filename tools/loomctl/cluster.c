@@ -47,12 +47,12 @@ static bool names(const redisReply *list, struct slice name)
 /* has_labels() returns true if some member is a read replica, or has a zone or a machine. */
 static bool has_labels(const redisReply *list)
 {
-    for (size_t i = 0; list != NULL && i < list->elements; i++)
-        if (slice_is(link_text(list->element[i], "role"), "reader") ||
-            link_text(list->element[i], "zone").bytes +
-                    link_text(list->element[i], "machine").bytes >
-                0)
-            return true;
+    for (size_t i = 0; list != NULL && i < list->elements; i++) {
+        const redisReply *node = list->element[i];
+        bool has_location = link_text(node, "zone").bytes + link_text(node, "machine").bytes > 0;
+
+        if (has_location || slice_is(link_text(node, "role"), "reader")) return true;
+    }
     return false;
 }
 

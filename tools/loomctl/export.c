@@ -136,9 +136,10 @@ static int export_key(void *arg, const struct walk_key *key)
     static char dump[RDB_HEAD_MAX + UINT16_MAX + RDB_TAIL_BYTES];
     struct export *e = arg;
     struct slice payload = key->payload;
+    bool is_valid_payload =
+        payload.bytes > RDB_TAIL_BYTES && (rdb_verify(payload) || rdb_is_newer(payload));
 
-    if (key->name.bytes > UINT16_MAX || payload.bytes <= RDB_TAIL_BYTES ||
-        !(rdb_verify(payload) || rdb_is_newer(payload)))
+    if (key->name.bytes > UINT16_MAX || !is_valid_payload)
         return error_set(e->error, LOOM_E_CORRUPT,
                          "export failed: the node sent an invalid key or value");
     /* RDB encodes a key in the same way as a string value. */

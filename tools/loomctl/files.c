@@ -195,11 +195,11 @@ static void verify_begin(struct verify *verify)
 {
     struct error why = {0};
     uint64_t first = 0;
+    bool has_first =
+        verify->n_segments > 0 &&
+        scan_position(verify->disk, verify->dir, verify->segments[0], &first, NULL) == 0;
 
-    if (verify->n_segments == 0 ||
-        scan_position(verify->disk, verify->dir, verify->segments[0], &first, NULL) != 0 ||
-        first <= verify->snapshot_position)
-        return;
+    if (!has_first || first <= verify->snapshot_position) return;
     error_set(&why, LOOM_E_CORRUPT,
               "%016" PRIx64
               ".dat: WAL segment or snapshot missing: the WAL begins at position %" PRIu64
@@ -227,11 +227,9 @@ static void verify_owner(struct verify *verify)
 {
     char path[SEGMENT_PATH_BYTES];
     struct error why = {0};
+    bool has_path = snprintf(path, sizeof path, "%s/node", verify->dir) < (int)sizeof path;
 
-    if (verify->wal_end_position == 0 ||
-        snprintf(path, sizeof path, "%s/node", verify->dir) >= (int)sizeof path ||
-        access(path, F_OK) == 0)
-        return;
+    if (verify->wal_end_position == 0 || !has_path || access(path, F_OK) == 0) return;
     error_set(&why, LOOM_E_CORRUPT,
               "node: the node identity file is missing. Copy it back from a copy of this data "
               "directory, or restore a backup into an empty directory");

@@ -240,9 +240,10 @@ static int read_count(struct follow *f, char kind, uint64_t *ret)
     int rc = read_line(f, &line);
 
     if (rc != 0) return rc;
-    if (line.bytes < 2 || line.at[0] != kind ||
-        !bytes_to_u64(slice_of(line.at + 1, line.bytes - 1), ret) || *ret > TRANSACTION_BYTES_MAX)
-        return not_replication(f, "a command");
+    bool is_header = line.bytes >= 2 && line.at[0] == kind &&
+                     bytes_to_u64(slice_of(line.at + 1, line.bytes - 1), ret);
+
+    if (!is_header || *ret > TRANSACTION_BYTES_MAX) return not_replication(f, "a command");
     return 0;
 }
 
@@ -411,9 +412,10 @@ static int open_source(struct follow *f, const char *address)
     const char *colon = strrchr(address, ':'), *password = getenv("LOOMCTL_SOURCE_PASSWORD");
     char host[256];
     uint64_t port;
+    bool is_address =
+        colon != NULL && colon != address && bytes_to_u64(slice_of_text(colon + 1), &port);
 
-    if (colon == NULL || colon == address || !bytes_to_u64(slice_of_text(colon + 1), &port) ||
-        port == 0 || port > UINT16_MAX)
+    if (!is_address || port == 0 || port > UINT16_MAX)
         return error_set(f->error, LOOM_E_CONFIG,
                          "invalid value for --from: expected HOST:PORT, not %.60s", address);
     int brackets = address[0] == '[' && colon[-1] == ']';

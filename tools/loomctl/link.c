@@ -149,7 +149,9 @@ int link_open(struct link *link, const char *host, uint16_t port, const char *pa
     if (rc == 0 && link->tls.on) rc = link_tls_begin(link, host, error);
     if (rc == 0 && redisSetTimeout(link->redis, timeval_of(LINK_REPLY_MS)) != REDIS_OK)
         rc = broken(link, errno, error);
-    if (rc == 0 && (has_user(link) || (password != NULL && *password != '\0')))
+    bool has_credentials = has_user(link) || (password != NULL && *password != '\0');
+
+    if (rc == 0 && has_credentials)
         rc = authenticate(link, password != NULL ? password : "", error);
     if (rc != 0) link_close(link);
     return rc;

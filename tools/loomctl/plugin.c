@@ -170,7 +170,9 @@ static int swap_at_node(struct link *link, const struct ctl_args *args, struct e
         usleep(POLL_INTERVAL_US);
         rc = is_policy ? link_ask_info(link, "loomcache", "eviction_swap_left", &left, error)
                        : ask_unstarted(link, args->words[0], args->words[1], &left, error);
-        if (rc == 0 && is_policy && left > 0 && n % 10 == 9)
+        bool is_moving = rc == 0 && is_policy && left > 0;
+
+        if (is_moving && n % 10 == 9)
             fprintf(stderr, "%s: %" PRIu64 " entries left to move\n", link->where, left);
     }
     if (rc == 0) printf("%s: %s is %s\n", link->where, args->words[0], args->words[1]);

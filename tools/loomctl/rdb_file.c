@@ -367,6 +367,12 @@ static void read_opcode(struct rdb_file *f, unsigned opcode, struct rdb_record *
     }
 }
 
+static bool is_record_complete(const struct rdb_record *record, unsigned opcode)
+{
+    if (opcode == RDB_OPCODE_END || opcode == RDB_OPCODE_FUNCTION) return true;
+    return record->key.at != NULL || record->unsupported != NULL;
+}
+
 int rdb_file_next(struct rdb_file *f, struct rdb_record *ret)
 {
     char description[RDB_DESCRIPTION_BYTES];
@@ -383,8 +389,7 @@ int rdb_file_next(struct rdb_file *f, struct rdb_record *ret)
         else read_key(f, first, ret);
         if (f->rc == 0 && (f->raw.failed || f->text.failed))
             f->rc = error_set(f->error, LOOM_E_NOMEM, "out of memory");
-    } while (f->rc == 0 && ret->key.at == NULL && ret->unsupported == NULL &&
-             first != RDB_OPCODE_END && first != RDB_OPCODE_FUNCTION);
+    } while (f->rc == 0 && !is_record_complete(ret, first));
     if (f->rc != 0) return error_wrap(f->error, "%s", rdb_record_describe(ret, description));
     /* An expiry applies to the next key. */
     f->expires_ms = ret->key.at == NULL ? ret->expires_ms : 0;

@@ -144,9 +144,12 @@ static int parse_request(const struct ctl_args *args, struct regroup_request *re
         return error_set(error, LOOM_E_CONFIG,
                          "invalid value for --groups: expected a power of two, not %u",
                          args->groups);
-    if (slash == NULL || !bytes_to_u64(slice_of(text, (size_t)(slash - text)), &part) ||
-        !bytes_to_u64(slice_of_text(slash + 1), &n_parts) || part == 0 || part > n_parts ||
-        n_parts > REGROUP_PARTS_MAX)
+    bool is_fraction = slash != NULL &&
+                       bytes_to_u64(slice_of(text, (size_t)(slash - text)), &part) &&
+                       bytes_to_u64(slice_of_text(slash + 1), &n_parts);
+    bool is_in_range = is_fraction && part > 0 && part <= n_parts && n_parts <= REGROUP_PARTS_MAX;
+
+    if (!is_in_range)
         return error_set(error, LOOM_E_CONFIG,
                          "invalid value for --part: expected K/N with 1 <= K <= N <= %u, not %.40s",
                          REGROUP_PARTS_MAX, text);

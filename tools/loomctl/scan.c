@@ -60,6 +60,11 @@ static int scan_frame(struct scan *scan, uint64_t *offset, uint64_t end, struct 
     return scan->visitor->each(scan->visitor->arg, &found, error);
 }
 
+static bool is_batch_missing(const struct atomic_batch *batch)
+{
+    return batch->bytes == 0 && !batch->mark;
+}
+
 /* step_over() skips damage that begins at *offset, and finds the next valid atomic batch before
  * end. */
 static int step_over(struct scan *scan, uint64_t end, uint64_t *offset, struct atomic_batch *batch,
@@ -67,7 +72,7 @@ static int step_over(struct scan *scan, uint64_t end, uint64_t *offset, struct a
 {
     int rc = 0;
 
-    while (rc == 0 && batch->bytes == 0 && !batch->mark && *offset + 8 < end)
+    while (rc == 0 && is_batch_missing(batch) && *offset + 8 < end)
         rc = reader_batch(&scan->reader, *offset += 8, batch, error);
     return rc;
 }

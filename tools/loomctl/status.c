@@ -211,8 +211,7 @@ int status_watch(struct link *link, const struct ctl_args *args, struct error *e
     bool screen = !args->json && isatty(STDOUT_FILENO);
     const char *word = args->n_words > 0 ? args->words[0] : NULL;
 
-    if (word != NULL &&
-        (!bytes_to_u64(slice_of_text(word), &every_s) || every_s < 1 || every_s > WATCH_MAX_S))
+    if (word != NULL && !ctl_parse_seconds(word, WATCH_MAX_S, &every_s))
         return error_set(error, LOOM_E_CONFIG,
                          "invalid interval for watch: expected 1 to %d seconds, not %.40s",
                          WATCH_MAX_S, word);

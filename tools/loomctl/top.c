@@ -225,8 +225,7 @@ int top_run(struct link *link, const struct ctl_args *args, struct error *error)
     uint32_t count = args->count == 0 && word == NULL && !is_screen ? 1 : args->count;
     uint64_t every_s = INTERVAL_S;
 
-    if (word != NULL &&
-        (!bytes_to_u64(slice_of_text(word), &every_s) || every_s < 1 || every_s > INTERVAL_MAX_S))
+    if (word != NULL && !ctl_parse_seconds(word, INTERVAL_MAX_S, &every_s))
         return error_set(error, LOOM_E_CONFIG,
                          "invalid interval for top: expected 1 to %d seconds, not %.40s",
                          INTERVAL_MAX_S, word);

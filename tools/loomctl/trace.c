@@ -203,8 +203,7 @@ int trace_run(struct link *link, const struct ctl_args *args, struct error *erro
     struct tracing t = {.file = {.name = args->words[0], .fd = -1}};
     uint64_t seconds = TRACE_S;
 
-    if (args->n_words > 1 && (!bytes_to_u64(slice_of_text(args->words[1]), &seconds) ||
-                              seconds == 0 || seconds > TRACE_MAX_S))
+    if (args->n_words > 1 && !ctl_parse_seconds(args->words[1], TRACE_MAX_S, &seconds))
         return error_set(error, LOOM_E_CONFIG, "invalid duration: expected 1 to %u seconds",
                          TRACE_MAX_S);
     interrupt_watch();

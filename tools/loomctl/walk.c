@@ -107,10 +107,11 @@ static int walk_keys(struct walk *w, redisReply *const *keys, size_t n)
 static int walk_page(struct walk *w, const redisReply *page, char *cursor, size_t capacity)
 {
     int rc = 0;
+    bool is_pair = page->type == REDIS_REPLY_ARRAY && page->elements == 2;
+    bool has_cursor =
+        is_pair && page->element[0]->type == REDIS_REPLY_STRING && page->element[0]->len < capacity;
 
-    if (page->type != REDIS_REPLY_ARRAY || page->elements != 2 ||
-        page->element[0]->type != REDIS_REPLY_STRING || page->element[0]->len >= capacity ||
-        page->element[1]->type != REDIS_REPLY_ARRAY)
+    if (!has_cursor || page->element[1]->type != REDIS_REPLY_ARRAY)
         return unexpected_source_reply(w, "SCAN");
     const redisReply *keys = page->element[1];
 

@@ -103,10 +103,10 @@ static int take_answer(struct reader *r, uint16_t type, uint32_t *ret_ttl_s,
     struct reader data;
     uint32_t ttl_s;
     int rc;
+    bool has_header = skip_name(r) && take16(r, &found) && take16(r, &class_in) &&
+                      take32(r, &ttl_s) && take16(r, &length);
 
-    if (!skip_name(r) || !take16(r, &found) || !take16(r, &class_in) || !take32(r, &ttl_s) ||
-        !take16(r, &length))
-        return LOOM_E_INVALID;
+    if (!has_header) return LOOM_E_INVALID;
     data = *r;
     if (!skip(r, length)) return LOOM_E_INVALID;
     data.bytes = r->next;
@@ -124,9 +124,10 @@ int answer_each(const unsigned char *message, size_t bytes, uint16_t type, uint3
 {
     struct reader r = {.at = message, .bytes = bytes};
     uint16_t n_questions, n_answers;
+    bool has_header =
+        skip(&r, 4) && take16(&r, &n_questions) && take16(&r, &n_answers) && skip(&r, 4);
 
-    if (!skip(&r, 4) || !take16(&r, &n_questions) || !take16(&r, &n_answers) || !skip(&r, 4))
-        return LOOM_E_INVALID;
+    if (!has_header) return LOOM_E_INVALID;
     if (n_questions > 1) return LOOM_E_INVALID;
     if (n_answers > PEERS_MAX) return LOOM_E_LIMIT;
     if (n_questions == 1 && (!skip_name(&r) || !skip(&r, 4))) return LOOM_E_INVALID;

@@ -91,8 +91,8 @@ bool api_get(struct api_client *api, const char *group, const char *resource,
     char server[512], url[2048], authorization[TOKEN_BYTES] = BEARER;
 
     http_client_cancel(&api->http);
-    if (!find_server(api, server, sizeof server) || !find_namespace(api) ||
-        !read_account_file(api, api->options->token_file, authorization + strlen(BEARER),
+    if (!find_server(api, server, sizeof server) || !find_namespace(api)) return false;
+    if (!read_account_file(api, api->options->token_file, authorization + strlen(BEARER),
                            sizeof authorization - strlen(BEARER)))
         return false;
     snprintf(url, sizeof url, "%s/apis/%s/namespaces/%s/%s", server, group, api->namespace,

@@ -75,8 +75,9 @@ static void name_from_host_name(char ret[API_NAME_BYTES])
     ret[strcspn(ret, ".")] = '\0';
     char *dash = strrchr(ret, '-');
     size_t n = dash != NULL ? strspn(dash + 1, "0123456789") : 0;
+    bool ends_with_ordinal = n > 0 && n <= ORDINAL_DIGITS_MAX && dash[1 + n] == '\0';
 
-    if (n > 0 && n <= ORDINAL_DIGITS_MAX && dash[1 + n] == '\0' && api_is_name(ret)) *dash = '\0';
+    if (ends_with_ordinal && api_is_name(ret)) *dash = '\0';
     else *ret = '\0';
 }
 

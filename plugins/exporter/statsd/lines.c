@@ -36,8 +36,9 @@ static const char *put_value(struct text *text, const char *at, bool dogstatsd)
         char c = *at;
         bool plain = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
                      c == '_' || c == '-';
+        bool is_tag_punctuation = c == '.' || c == '/' || c == ':';
         if (c == '\\' && at[1] != '\0') at++; /* An escape sequence becomes one '_'. */
-        else if (plain || (dogstatsd && (c == '.' || c == '/' || c == ':'))) {
+        else if (plain || (dogstatsd && is_tag_punctuation)) {
             put_bytes(text, &c, 1);
             continue;
         }

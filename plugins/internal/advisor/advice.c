@@ -200,20 +200,20 @@ static void recommend(struct advice *advice)
 {
     const struct estimates *total = &advice->total;
     double halving_loss = total->curve[CURVE_CURRENT - 1] - total->current_ratio;
+    bool has_better_policy = !total->is_auto && total->n_policies > 0 &&
+                             saves_enough(total->current_ratio, total->policies[0].miss_ratio,
+                                          POLICY_GAIN_OF_READS, POLICY_GAIN_OF_MISSES);
+    /* With a volatile- policy, a lower limit can make the node refuse writes. */
+    bool may_halve = total->has_curve && !total->only_expiring && total->fill >= HALVING_FILL;
+    bool is_loss_small = halving_loss <= HALVING_LOSS_OF_READS &&
+                         halving_loss <= HALVING_LOSS_OF_MISSES * total->current_ratio;
 
-    if (!total->is_auto && total->n_policies > 0 &&
-        saves_enough(total->current_ratio, total->policies[0].miss_ratio, POLICY_GAIN_OF_READS,
-                     POLICY_GAIN_OF_MISSES))
-        recommend_policy(advice);
+    if (has_better_policy) recommend_policy(advice);
     else if (gains_from_memory(total, CURVE_CURRENT + 1))
         recommend_memory(advice, CURVE_CURRENT + 1);
     else if (gains_from_memory(total, CURVE_CURRENT + 2))
         recommend_memory(advice, CURVE_CURRENT + 2);
-    /* With a volatile- policy, a lower limit can make the node refuse writes. */
-    else if (total->has_curve && !total->only_expiring && total->fill >= HALVING_FILL &&
-             halving_loss <= HALVING_LOSS_OF_READS &&
-             halving_loss <= HALVING_LOSS_OF_MISSES * total->current_ratio)
-        recommend_memory(advice, CURVE_CURRENT - 1);
+    else if (may_halve && is_loss_small) recommend_memory(advice, CURVE_CURRENT - 1);
     else advice->action = ADVICE_KEEP;
     if (advice->action != ADVICE_KEEP) return;
     MESSAGE(advice, "Keep the settings. %s%s.",

@@ -131,10 +131,10 @@ static void follow_policy(struct advisor *a, const char *name)
 static void copy_persistent_keys(struct advisor *a, uint64_t now_ms)
 {
     struct feed_batch keys;
+    bool needs_listing = a->only_expiring && !a->is_paused && a->rate != 0;
+    bool is_current = a->rate <= a->listed_rate && now_ms - a->listed_ms < LISTING_MS;
 
-    if (!a->only_expiring || a->is_paused || a->rate == 0 ||
-        (a->rate <= a->listed_rate && now_ms - a->listed_ms < LISTING_MS))
-        return;
+    if (!needs_listing || is_current) return;
     a->listed_rate = a->rate;
     a->listed_ms = now_ms;
     if (feed_list_persistent(a->feed, &keys))
@@ -185,11 +185,11 @@ static void fit_simulation(struct advisor *a, const struct advisor_scope *scope)
 {
     double n_entries = entries_at_limit(scope);
     double rate = n_entries > a->target ? a->target / n_entries : 1, share = a->scope.led_share;
+    bool has_scope_changed = scope->max_bytes != a->scope.max_bytes ||
+                             scope->max_items != a->scope.max_items ||
+                             scope->excluded_dbs != a->scope.excluded_dbs;
 
-    if (a->rate != 0 &&
-        (scope->max_bytes != a->scope.max_bytes || scope->max_items != a->scope.max_items ||
-         scope->excluded_dbs != a->scope.excluded_dbs))
-        advisor_reset(a);
+    if (a->rate != 0 && has_scope_changed) advisor_reset(a);
     /* A cache that has just been emptied says little about the size of its future entries. */
     if (a->rate == 0 || advisor_scope_fill(scope) >= ADVISOR_START_FILL) {
         if (differs(rate, a->rate, RATE_TOLERANCE)) a->rate = rate;

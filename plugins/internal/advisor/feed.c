@@ -220,8 +220,9 @@ static void list_if_persistent(void *arg, loom_entry *e)
     uint8_t db = store_db_logical(feed->store, key.db);
 
     listing->n_visits++;
-    if (key.hash >= feed->hash_below || loom_entry_expires_ms(e) != 0 ||
-        (feed->excluded_dbs >> db & 1) || listing->n_events == FEED_EVENTS_MAX)
+    bool is_sampled = key.hash < feed->hash_below && !(feed->excluded_dbs >> db & 1);
+
+    if (!is_sampled || loom_entry_expires_ms(e) != 0 || listing->n_events == FEED_EVENTS_MAX)
         return;
     feed->spare[listing->n_events++] =
         event_of_sample(&(struct sample){.partition = listing->partition,

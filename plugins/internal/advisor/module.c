@@ -88,8 +88,10 @@ static void run_trace_start(struct call *call)
         call_wrong_args(call);
         return;
     }
-    if (call->argc == 3 &&
-        (!bytes_to_u64(call->argv[2], &one_in) || one_in == 0 || one_in > TRACE_ONE_IN_MAX)) {
+    bool has_invalid_interval = call->argc == 3 && (!bytes_to_u64(call->argv[2], &one_in) ||
+                                                    one_in == 0 || one_in > TRACE_ONE_IN_MAX);
+
+    if (has_invalid_interval) {
         call_error(call, "invalid sampling interval: expected a number from 1 to %u",
                    TRACE_ONE_IN_MAX);
         return;

@@ -74,8 +74,9 @@ int trace_block_head(struct slice bytes, struct trace_head *ret, struct error *e
     ret->n_misses = unpack_u64(&u);
     ret->n_dropped = unpack_u64(&u);
     ret->n_events = unpack_u32(&u);
-    if (u.bad || ret->one_in == 0 || ret->one_in > TRACE_ONE_IN_MAX ||
-        ret->n_events > TRACE_EVENTS_MAX)
+    bool has_valid_interval = ret->one_in != 0 && ret->one_in <= TRACE_ONE_IN_MAX;
+
+    if (u.bad || !has_valid_interval || ret->n_events > TRACE_EVENTS_MAX)
         return error_set(error, LOOM_E_CORRUPT, "the head of the block is truncated or damaged");
     return 0;
 }
@@ -94,9 +95,9 @@ int trace_block_check(struct slice bytes, struct trace_head *ret, struct error *
         return error_set(error, LOOM_E_CORRUPT, "the checksum of the block is wrong");
     for (uint32_t i = 0; i < ret->n_events; i++) {
         const struct advisor_event event = trace_block_event(bytes, i);
+        bool clears_all = event.kind == ADVISOR_CLEAR && event.db == ADVISOR_ALL_DBS;
 
-        if (event.kind >= ADVISOR_EVENT_KINDS ||
-            (event.db >= DBS && (event.kind != ADVISOR_CLEAR || event.db != ADVISOR_ALL_DBS)))
+        if (event.kind >= ADVISOR_EVENT_KINDS || (event.db >= DBS && !clears_all))
             return error_set(error, LOOM_E_CORRUPT, "event %u has an invalid kind or database", i);
     }
     return 0;

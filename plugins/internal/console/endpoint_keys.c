@@ -91,9 +91,10 @@ static struct reply_token take_optional_reply(struct console_request *request)
 {
     struct reply_token token = reply_read(&request->replies);
     struct slice text = token.text;
+    bool is_refusal = slice_take(&text, "ERR ") || slice_take(&text, "NOPERM ") ||
+                      slice_take(&text, "WRONGTYPE ");
 
-    if (token.type == '-' && !slice_take(&text, "ERR ") && !slice_take(&text, "NOPERM ") &&
-        !slice_take(&text, "WRONGTYPE "))
+    if (token.type == '-' && !is_refusal)
         console_fail(request, 503, "unavailable", "%.*s", (int)text.bytes, text.at);
     return token;
 }
@@ -199,17 +200,19 @@ static void filter_scanned_keys(struct console_request *request)
         request->browser.scan_count * 2 <= SCAN_COUNT_MAX)
         request->browser.scan_count *= 2;
     request->browser.unread = text_bytes(&request->browser.found);
-    if (strcmp(request->browser.cursor, "0") == 0 || request->browser.n_rounds == SCAN_ROUNDS_MAX ||
-        request->browser.n_keys >= request->browser.count ||
-        request->browser.found.used >= COUNT_MAX * EMIT_ELEMENT_BYTES)
-        ask_about_found_keys(request);
+    bool is_last_round =
+        strcmp(request->browser.cursor, "0") == 0 || request->browser.n_rounds == SCAN_ROUNDS_MAX;
+    bool is_page_full = request->browser.n_keys >= request->browser.count ||
+                        request->browser.found.used >= COUNT_MAX * EMIT_ELEMENT_BYTES;
+
+    if (is_last_round || is_page_full) ask_about_found_keys(request);
     else ask_for_scan(request);
 }
 
 static void on_scanned(struct console_request *request)
 {
-    if ((request->browser.n_rounds++ == 0 && !take_selection(request)) ||
-        !console_take_reply(request, &(struct reply_token){0}) || !console_refresh_user(request))
+    if (request->browser.n_rounds++ == 0 && !take_selection(request)) return;
+    if (!console_take_reply(request, &(struct reply_token){0}) || !console_refresh_user(request))
         return;
     keep_cursor(request, reply_read(&request->replies).text);
     reply_read(&request->replies);

@@ -18,9 +18,10 @@ static void add_policy_files(struct text *policies, const char *directory, uint3
 
     for (int i = 0; i < n; i++) {
         struct slice name = WORD(files[i]->d_name);
+        bool is_policy = slice_take(&name, "eviction_") && name.bytes > 3 &&
+                         strcmp(name.at + name.bytes - 3, ".so") == 0;
 
-        if (slice_take(&name, "eviction_") && name.bytes > 3 &&
-            strcmp(name.at + name.bytes - 3, ".so") == 0 && (*n_found)++ < POLICIES_MAX) {
+        if (is_policy && (*n_found)++ < POLICIES_MAX) {
             text_add_bytes(policies, name.at, name.bytes - 3);
             text_add_bytes(policies, "", 1);
         }

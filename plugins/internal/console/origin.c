@@ -54,9 +54,9 @@ bool origin_is_same_site(const struct http_request *request)
 {
     struct slice host, value;
     unsigned n = http_header(request, "sec-fetch-site", &value);
+    bool is_cross_site = n == 1 && !slice_is(value, "same-origin") && !slice_is(value, "none");
 
-    if (n > 1 || (n == 1 && !slice_is(value, "same-origin") && !slice_is(value, "none")))
-        return false;
+    if (n > 1 || is_cross_site) return false;
     if (request->post && http_header(request, ORIGIN_HEADER, &value) == 0) return false;
     n = http_header(request, "origin", &value);
     if (n == 0) return true;

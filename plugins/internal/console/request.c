@@ -90,8 +90,8 @@ bool console_number(struct console_request *request, const char *name, uint64_t 
 {
     struct slice text = form_get(&request->form, name, "");
 
-    if (text.bytes == 0 || (bytes_to_u64(text, value) && *value >= min && *value <= max))
-        return true;
+    if (text.bytes == 0) return true;
+    if (bytes_to_u64(text, value) && *value >= min && *value <= max) return true;
     console_fail(request, 400, "bad_request",
                  "invalid parameter %s: expected a whole number from %" PRIu64 " to %" PRIu64, name,
                  min, max);

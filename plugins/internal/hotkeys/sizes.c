@@ -211,8 +211,9 @@ struct sizes_status sizes_refresh(struct sizes *s, const struct sizes_input *inp
 
     follow_leadership(s, input);
     const struct tally *newest = s->current != NULL ? s->current : s->whole;
+    bool may_restart = s->current == NULL || is_small;
 
-    if (newest == NULL || (newest->data_mark != mark && (s->current == NULL || is_small)))
+    if (newest == NULL || (newest->data_mark != mark && may_restart))
         begin_pass(s, mark, input->boot_ms);
     advance_pass(s, input, budget);
     status.is_complete = s->whole != NULL;
