@@ -57,7 +57,6 @@ struct config {
         bool allow_open;
         const char *requirepass; /* Live. It is "" if there is no password. */
         bool persistence_enabled;
-        uint32_t databases;
         uint32_t max_clients;             /* Live. */
         uint64_t query_buffer_max_bytes;  /* Live. */
         uint64_t bulk_max_bytes;          /* Live. */

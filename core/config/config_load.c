@@ -127,6 +127,7 @@ static bool config_add_constants(struct config *config)
     bool ok = config_add_constant(
         state, (struct config_def){.redis = "maxmemory-samples", .get = get_samples}, "");
 
+    ok = ok && config_add_constant(state, (struct config_def){.redis = "databases"}, "16");
     for (size_t i = 0; i < sizeof absent / sizeof *absent && ok; i++)
         ok = config_add_constant(state, (struct config_def){.redis = absent[i]}, "no");
     for (size_t i = 0; i < sizeof ignored / sizeof *ignored && ok; i++)

@@ -1,7 +1,7 @@
 /* This header defines how the core and the modules declare their settings.
  *
  * To add a setting, add a field to the owner's struct of values and a definition to the owner's
- * table. Then run `scripts/generate BUILD`, which adds it to config/loomcache.ini and to the
+ * table. Then run `scripts/generate BUILD`, which adds it to config/reference.ini and to the
  * manual.
  *
  *   #define CONFIG_VALUES struct wal_config
@@ -52,8 +52,10 @@ struct config_def {
     bool (*encode)(struct slice bytes, char ret[OPTION_TEXT_MAX]);
     /* If true, a restart cannot change the value either, because the first start fixes it. */
     bool is_permanent;
-    bool is_repeated; /* If true, --describe omits the key, because it describes one like it. */
-    bool secret;      /* If true, the value never appears in a log line or an error message. */
+    /* If true, --describe and the manual omit the key, because they describe one like it, or
+     * because only tests change it. */
+    bool is_hidden;
+    bool secret; /* If true, the value never appears in a log line or an error message. */
 
     /* apply() is the setter. A key with a setter is live, which means that CONFIG SET and SIGHUP
      * can change it. It runs on any thread with the lock held, after the field has received its new

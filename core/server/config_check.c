@@ -82,7 +82,7 @@ static void config_describe_def(FILE *out, enum describe_format format,
                                            .redis = true_alias ? def->redis : NULL,
                                            .live = def->apply != NULL};
 
-    if (!def->is_repeated) describe_option(out, format, &option);
+    if (!def->is_hidden) describe_option(out, format, &option);
 }
 
 int config_describe(const struct config_args *args, char *const *environment, FILE *out, FILE *err)

@@ -50,12 +50,6 @@ static int verify_id(const struct option_value *value, struct error *error)
                      "expected only letters, digits, dots, dashes and underscores");
 }
 
-static int verify_databases(const struct option_value *value, struct error *error)
-{
-    if (value->as.integer == 16) return 0;
-    return error_set(error, LOOM_E_CONFIG, "expected 16: the number of databases is fixed");
-}
-
 int config_verify_power_of_two(const struct option_value *value, struct error *error)
 {
     uint64_t n = value->as.integer;
@@ -359,9 +353,6 @@ static const struct config_def defs[] = {
         "Whether the data is stored on disk, in persistence.dir. If false, it is kept only in "
         "memory.",
         .redis = "appendonly", .get = config_get_plain),
-    CONFIG_DEF("server", "databases", U32, server.databases, "16", 0, 0,
-        "The number of databases that SELECT can choose from. It is always 16.",
-        .verify = verify_databases, .accepts = "16", .redis = "databases"),
     CONFIG_DEF("server", "max_clients", U32, server.max_clients, "10000", 1, 1000000,
         "The maximum number of client connections. A further connection gets an error and is "
         "closed.",
@@ -377,11 +368,11 @@ static const struct config_def defs[] = {
         .apply = server_apply_limits, .redis = "proto-max-bulk-len"),
     CONFIG_DEF("server", "args_max", U32, server.args_max, "1048576", 1024, 16777216,
         "The maximum number of arguments of one command, including its name.",
-        .apply = server_apply_limits),
+        .apply = server_apply_limits, .is_hidden = true),
     CONFIG_DEF("server", "inline_max", SIZE, server.inline_max_bytes, "64KiB", KIB_BYTES,
         MIB_BYTES,
         "The maximum length of an inline command, which is a command sent as a plain line of text.",
-        .apply = server_apply_limits),
+        .apply = server_apply_limits, .is_hidden = true),
     CONFIG_DEF("server", "output_buffer_max", SIZE, server.output_buffer_max_bytes, "1GiB",
         0, TIB_BYTES,
         "The maximum size of the unsent replies for one client. A client that reads too slowly "
@@ -437,7 +428,7 @@ static const struct config_def defs[] = {
         100, MINUTE_MS,
         "In a cluster, blocked clients are served in their order of arrival. If the first one "
         "is connected to another node and does not respond within this time, it is skipped.",
-        .former_key = "turn_grace", .apply = server_apply_limits),
+        .former_key = "turn_grace", .apply = server_apply_limits, .is_hidden = true),
     CONFIG_DEF("server", "tcp_keepalive", MS, server.tcp_keepalive_ms, "300s", 0, DAY_MS,
         "TCP keepalive probes are sent after a connection has been idle for this long, to "
         "detect dead peers. 0 disables the probes.",
@@ -499,7 +490,8 @@ static const struct config_def defs[] = {
     CONFIG_DEF("storage", "inline_max", SIZE, storage.inline_max_bytes, "16KiB", KIB_BYTES,
         31 * KIB_BYTES,
         "Values up to this size are stored next to their key. Larger values are allocated "
-        "separately, and are sent to clients without being copied."),
+        "separately, and are sent to clients without being copied.",
+        .is_hidden = true),
     CONFIG_DEF("storage", "track_access", BOOL, storage.track_access, "false", 0, 0,
         "Whether the time and frequency of access are recorded for each key, for OBJECT "
         "IDLETIME and OBJECT FREQ. This costs 4 bytes per key."),

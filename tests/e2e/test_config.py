@@ -35,15 +35,44 @@ def test_check_config_good(scene):
                                   "max_memory = 64MiB\n[eviction]\npolicy = sieve\n")
     code, sentence = said(scene, "--check-config", good)
     assert code == 0 and "good.ini" in sentence and "sieve" in sentence, sentence
-    for shipped in ("loomcache.ini", "minimal.ini"):
+    for shipped in ("loomcache.ini", "minimal.ini", "reference.ini"):
         code, sentence = said(scene, "--check-config", where.SOURCE / "config" / shipped)
         assert code == 0, sentence
 
 
-def test_the_shipped_file_allows_disabling_any_plugin(scene):
+def test_the_installed_file_is_short_and_states_true_defaults(scene):
+    rows = map(json.loads, said(scene, "--describe", "--json")[1].splitlines())
+    defaults = {(row["section"], row["key"]): row["default"] for row in rows if row["type"] == "option"}
+    text = (where.SOURCE / "config/loomcache.ini").read_text()
+    settings = [(section, *found) for section, body in re.findall(r"(?ms)^\[(.*?)\]\n(.*?)(?=^\[|\Z)", text)
+                for found in re.findall(r"(?m)^((?:#.*\n)*)(;?)(\w+) = ?(.*)", body)]
+    assert 20 <= len(settings) <= 30
+    for section, comment, is_example, key, value in settings:
+        if not is_example:
+            assert value == defaults[section, key], f"{section}.{key}"
+        if "The default is" in comment:
+            assert comment.endswith(f"The default is {defaults[section, key]}.\n"), f"{section}.{key}"
+
+
+def test_the_examples_of_the_installed_file_are_valid(scene):
+    text = (where.SOURCE / "config/loomcache.ini").read_text()
+    text = text.replace("\n;", "\n").replace("/var/lib/loomcache", str(scene.directory))
+    code, message = said(scene, "--check-config", scene.file("examples.ini", text))
+    assert code == 0 and "warning" not in message.lower(), message
+
+
+def test_settings_for_tests_exist_but_are_not_described(scene):
+    described = said(scene, "--describe")[1]
+    with scene.node().wire() as wire:
+        for name in "server.args_max", "server.inline_max", "storage.inline_max", "server.blocked_priority_grace":
+            assert wire.ask("CONFIG", "GET", name) and name.split(".")[1] not in described, name
+
+
+@pytest.mark.parametrize("name", ["loomcache.ini", "reference.ini"])
+def test_the_shipped_file_allows_disabling_any_plugin(scene, name):
     optional = runpy.run_path(str(where.SOURCE / "scripts/generate"))["optional_plugins"]()
     assert {"cluster", "monitoring", "strings", "tls", "wal"} <= set(optional), optional
-    shipped = (where.SOURCE / "config/loomcache.ini").read_text()
+    shipped = (where.SOURCE / "config" / name).read_text()
     assert shipped.count("\ndisable =\n") == 1
     for names in "cluster", "monitoring", ", ".join(optional):
         path = scene.file("small.ini", shipped.replace("\ndisable =\n", f"\ndisable = {names}\n"))
@@ -158,7 +187,7 @@ def test_config_rewrite(scene):
 
 
 def test_config_rewrite_of_a_key_that_is_commented_out(scene):
-    shipped = (where.SOURCE / "config/loomcache.ini").read_text()
+    shipped = (where.SOURCE / "config/reference.ini").read_text()
     path = scene.file("shipped.ini", shipped)
     with scene.node(path).wire() as wire:
         for length in 5, 7:

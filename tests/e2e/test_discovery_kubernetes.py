@@ -32,6 +32,15 @@ def test_it_passes_the_conformance_checks(scene):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.elections
+@pytest.mark.parametrize("timeout, seconds", [("5s", "150"), ("1min", "300")])
+def test_the_duration_of_a_watch_follows_the_timeout(scene, timeout, seconds):
+    api = ScriptedApiServer(scene)
+    api.slices = [endpoint_slice("a", 1, endpoint("node-1", "127.0.0.1"))]
+    lone_node(scene, api.options(timeout=timeout)).start(0)
+    assert until(lambda: api.watch_query, "a watch")["timeoutSeconds"] == [seconds]
+
+
 @pytest.mark.slow
 @pytest.mark.elections
 def test_a_watch_survives_every_kind_of_end(scene):
@@ -183,7 +192,7 @@ def real_cluster(scene, n, **options):
 @pytest.mark.elections
 @pytest.mark.long
 def test_a_cluster_with_a_real_api_server(scene):
-    api, cluster, publish = real_cluster(scene, 3, watch_timeout="2s")
+    api, cluster, publish = real_cluster(scene, 3, timeout="1s")  # A watch then lasts 30 s.
     first, *_ = [cluster.start(i) for i in range(3)]
     api.grant(*suggested_rules(first, 2))
     cluster.ready(120)
@@ -201,11 +210,11 @@ def test_a_cluster_with_a_real_api_server(scene):
 
     with Clients(cluster) as clients:
         n_lists = counter("lists")
-        until(lambda: counter("lists") >= n_lists + 2, "two watches to expire")
+        until(lambda: counter("lists") >= n_lists + 2, "two watches to expire", 90)
         move("after-expiry")
 
         token = api.new_token()
-        first.wait_log("rejected the token")
+        until(lambda: "rejected the token" in first.log(), "the next watch to be refused", 90)
         replace(api.token_file, token)
         move("after-rotation")
 

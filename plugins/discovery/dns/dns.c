@@ -23,6 +23,7 @@
 #include "answer.h"
 
 #define SERVERS_MAX 8
+#define QUERY_TRIES 2 /* A query is sent to a name server this often within the timeout. */
 
 enum step { STEP_SRV, STEP_A, STEP_AAAA };
 static const struct {
@@ -37,7 +38,7 @@ struct dns {
     /* These fields are set from the options. */
     const char *name, *service, *server;
     uint32_t family;
-    uint32_t port, timeout_ms, tries, min_refresh_ms, max_refresh_ms;
+    uint32_t port, timeout_ms, min_refresh_ms, max_refresh_ms;
 
     const struct loom_host *host;
     const struct loom_loop *loop;
@@ -352,7 +353,7 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
         dns->random = (uint64_t)(uintptr_t)dns ^ *host->now_ms;
     dns->random |= 1;
     settings = (struct resolver_settings){
-        .timeout_ms = dns->timeout_ms, .tries = dns->tries, .servers = dns->servers};
+        .timeout_ms = dns->timeout_ms, .tries = QUERY_TRIES, .servers = dns->servers};
     rc = resolver_init(&dns->resolver, host, dns->loop, &settings);
     if (rc == 0 && !arm(dns, dns->max_refresh_ms)) rc = LOOM_E_NOMEM;
     if (rc != 0) {
@@ -401,8 +402,6 @@ static const struct loom_option options[] = {
                        "(A) or ipv6 (AAAA)."),
     LOOM_OPTION(MS, "timeout", struct dns, timeout_ms, "2s", 10, 60000,
                 "Time limit for one lookup, including all its queries and retries."),
-    LOOM_OPTION(U32, "tries", struct dns, tries, "2", 1, 10,
-                "Number of times that a query is sent to a name server within the timeout."),
     LOOM_OPTION(MS, "min_refresh", struct dns, min_refresh_ms, "1s", 10, 3600000,
                 "Minimum time between lookups, even if the TTL of the records is shorter."),
     LOOM_OPTION(MS, "max_refresh", struct dns, max_refresh_ms, "60s", 10, 86400000,

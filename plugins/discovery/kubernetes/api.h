@@ -17,7 +17,7 @@
 struct api_options {
     const char *service, *namespace, *port_name, *peer_port_name, *statefulset;
     const char *server, *token_file, *ca_file;
-    uint32_t timeout_ms, watch_timeout_ms;
+    uint32_t timeout_ms;
     bool read_replicas;
 };
 

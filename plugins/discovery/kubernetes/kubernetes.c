@@ -82,9 +82,7 @@ static const struct loom_option options[] = {
     LOOM_OPTION(STR, "ca_file", struct kubernetes, options.ca_file, API_ACCOUNT_DIRECTORY "/ca.crt",
                 0, 0, "File with the CA certificates that verify the API server."),
     LOOM_OPTION(MS, "timeout", struct kubernetes, options.timeout_ms, "10s", 100, 600000,
-                "Time limit for a request other than a watch."),
-    LOOM_OPTION(MS, "watch_timeout", struct kubernetes, options.watch_timeout_ms, "5min", 1000,
-                3600000, "Time after which a watch ends and the EndpointSlices are listed again."),
+                "Time limit for a request. A watch lasts 30 times as long, up to 5 minutes."),
     LOOM_OPTION_END};
 
 static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,

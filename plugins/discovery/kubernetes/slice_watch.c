@@ -10,6 +10,8 @@
 #define WATCH_RETRY_MAX_MS 10000u
 /* A watch that ends sooner is repeated with backoff, so that the plugin cannot flood the server. */
 #define WATCH_MIN_MS 900u
+#define WATCH_TIMEOUTS 30u /* The duration of a watch, as a multiple of the option timeout. */
+#define WATCH_MAX_MS 300000u
 #define STATUS_GONE 410
 #define VERSION_MAX_BYTES 64
 
@@ -95,18 +97,19 @@ static bool begin_watch(struct slice_watch *watch, const char *version)
 {
     const struct api_options *options = watch->api.options;
     char resource[1024], *escaped = curl_easy_escape(NULL, version, 0);
+    uint32_t watch_ms = WATCH_TIMEOUTS * options->timeout_ms;
 
+    if (watch_ms > WATCH_MAX_MS) watch_ms = WATCH_MAX_MS;
     if (escaped == NULL) return api_describe(&watch->api, "out of memory");
     snprintf(resource, sizeof resource, SLICES "&watch=true&resourceVersion=%s&timeoutSeconds=%u",
-             options->service, escaped, options->watch_timeout_ms / 1000);
+             options->service, escaped, watch_ms / 1000);
     curl_free(escaped);
     watch->state = WATCH_RUNNING;
     watch->began_ms = *watch->api.http.host->now_ms;
-    return api_get(
-        &watch->api, GROUP, resource,
-        (struct http_client_request){.timeout_ms = options->watch_timeout_ms + options->timeout_ms,
-                                     .line = on_watch_event,
-                                     .done = on_watch_ended});
+    return api_get(&watch->api, GROUP, resource,
+                   (struct http_client_request){.timeout_ms = watch_ms + options->timeout_ms,
+                                                .line = on_watch_event,
+                                                .done = on_watch_ended});
 }
 
 /* ---- listing --------------------------------------------------------------------------------- */

@@ -5,7 +5,7 @@
  * A datagram that cannot be sent is dropped and counted, so the node never waits for its metrics.
  * No sample is taken until the server's address is known, so the counts of that period are sent
  * late but are not lost. A host name is resolved with c-ares on the host's event loop, and again
- * after every `resolve` interval. If that fails, the previous address stays in use. StatsD timers
+ * after ADDRESS_TTL_MS. If that fails, the previous address stays in use. StatsD timers
  * and histograms (|ms, |h) and sample rates are not used. */
 #include <loomcache/exporter.h>
 
@@ -18,6 +18,7 @@
 #include "../../common/resolver.h"
 #include "lines.h"
 
+#define ADDRESS_TTL_MS 60000
 #define LOOKUP_MS 2000
 #define LOOKUP_TRIES 2
 #define LOOKUP_INTERVAL_MIN_MS                                                                     \
@@ -30,7 +31,7 @@ struct statsd {
     /* These fields are set from the options. */
     const char *target, *prefix;
     uint32_t tags;
-    uint32_t port, interval_ms, resolve_ms, mtu;
+    uint32_t port, interval_ms, mtu;
 
     const struct loom_host *host;
     const struct loom_loop *loop;
@@ -99,7 +100,7 @@ static void resolve(struct statsd *statsd)
     uint64_t now_ms = *statsd->host->now_ms;
 
     if (!statsd->by_name || resolver_busy(&statsd->resolver)) return;
-    if (statsd->address_bytes != 0 && now_ms - statsd->resolved_ms < statsd->resolve_ms) return;
+    if (statsd->address_bytes != 0 && now_ms - statsd->resolved_ms < ADDRESS_TTL_MS) return;
     if (now_ms - statsd->lookup_ms < LOOKUP_INTERVAL_MIN_MS) return;
     statsd->lookup_ms = now_ms;
     if (resolver_begin(&statsd->resolver) == 0)
@@ -299,8 +300,6 @@ static const struct loom_option options[] = {
                 "UDP port of the StatsD server. 0 disables sending."),
     LOOM_OPTION(MS, "interval", struct statsd, interval_ms, "10s", 100, 3600000,
                 "Time between two transmissions of the metrics."),
-    LOOM_OPTION(MS, "resolve", struct statsd, resolve_ms, "60s", 1000, 86400000,
-                "Time after which the host name of the StatsD server is resolved again."),
     LOOM_OPTION_FLAGS(LOOM_OPTION_LIVE, STR, "prefix", struct statsd, prefix, "loomcache.", 0, 0,
                       "Prefix of every metric name. It replaces loomcache_."),
     LOOM_OPTION_CHOICE(LOOM_OPTION_LIVE, "tags", struct statsd, tags, "none", tags_choices,

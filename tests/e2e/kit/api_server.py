@@ -132,7 +132,7 @@ class ScriptedApiServer(Endpoint):
     def __init__(self, scene):
         super().__init__(scene)
         self.slices, self.events, self.token, self.n_watches = [], queue.Queue(), "first", 0
-        self.stateful_set = None
+        self.stateful_set = self.watch_query = None
         self.token_file.write_text("first\n")
         handler = type("Handler", (http.server.BaseHTTPRequestHandler,),
                        {"do_GET": lambda request: self.respond(request), "log_message": lambda *_: None})
@@ -155,6 +155,7 @@ class ScriptedApiServer(Endpoint):
         else:
             status, body = 200, {"metadata": {"resourceVersion": "7"}, "items": self.slices}
         if status == 200 and "watch" in query:
+            self.watch_query = query
             self.watch(request)
             return
         request.send_response(status)

@@ -22,7 +22,7 @@ Test(config, defaults)
 {
     struct config *c = load_good(NULL, NULL, NULL);
 
-    cr_expect(c->server.enabled && c->server.port == 7654 && c->server.databases == 16);
+    cr_expect(c->server.enabled && c->server.port == 7654);
     cr_expect(eq(str, (char *)c->server.bind, "localhost"));
     cr_expect(c->server.query_buffer_max_bytes == 1u << 30);
     cr_expect(c->server.bulk_max_bytes == 512u << 20);
@@ -224,7 +224,6 @@ static const struct {
     {"[storage]\ninline_max = 32KiB\n",
      "%s:2: [storage] inline_max = 32KiB: expected a size from 1KiB to 31KiB, such as 16KiB"},
     {"[storage]\ncompress = zip\n", "%s:2: [storage] compress = zip: expected none or lz4"},
-    {"[server]\ndatabases = 8\n", "%s:2: [server] databases = 8: expected 16: the number of databases is fixed"},
     {"[server]\npersistence_enabled = perhaps\n",
      "%s:2: [server] persistence_enabled = perhaps: expected true or false (or yes, no, on, "
      "off, 1, 0)"},
@@ -556,7 +555,7 @@ Test(config, describe_names_everything)
                  "{\"type\":\"option\",\"section\":\"%s\",\"key\":\"%s\","
                  "\"default\":\"%s\"",
                  def->section, def->option.key, def->option.default_value);
-        cr_expect(def->is_repeated == (strstr(output, want) == NULL), "%s", want);
+        cr_expect(def->is_hidden == (strstr(output, want) == NULL), "%s", want);
     }
     cr_expect(strstr(output, "\"accepts\":\"none or lz4\"") != NULL);
     cr_expect(strstr(output, "\"accepts\":\"a power of two from 1 to 256\"") != NULL);

@@ -50,9 +50,9 @@ static void open_all(void)
     struct error error = {0};
 
     scratch_open();
-    words = scratch_read(source("loomcache.ini"), NULL);
+    words = scratch_read(source("reference.ini"), NULL);
     activate_keys(words);
-    cr_assert(ini_load_text("loomcache.ini", words, strlen(words), &ini, &error) == 0, "%s", error.text);
+    cr_assert(ini_load_text("reference.ini", words, strlen(words), &ini, &error) == 0, "%s", error.text);
     cr_assert(registry_create(plugins_path(), &registry, &error) == 0, "%s", error.text);
     cr_assert(registry_load_all(registry, &error) == 0, "%s", error.text);
     cr_assert(registry_count(registry) > 0, "no plugins in %s", plugins_path());
@@ -72,20 +72,20 @@ static void expect_key(const char *section, const struct loom_option *option)
 {
     const struct ini_entry *entry = ini_find(&ini, section, option->key);
 
-    cr_expect(entry != NULL, "config/loomcache.ini (scripts/generate) lacks, in [%s]:\n# %s\n%s = %s\n", section,
+    cr_expect(entry != NULL, "config/reference.ini (scripts/generate) lacks, in [%s]:\n# %s\n%s = %s\n", section,
               option->help, option->key, option->default_value);
     if (entry == NULL) return;
     cr_expect(strcmp(entry->value, option->default_value) == 0,
-              "config/loomcache.ini:%u: [%s] %s = %s, but the default is %s", entry->line, section, option->key,
+              "config/reference.ini:%u: [%s] %s = %s, but the default is %s", entry->line, section, option->key,
               entry->value, option->default_value);
-    cr_expect(strstr(words, option->help) != NULL, "config/loomcache.ini:%u: above [%s] %s should stand: # %s",
+    cr_expect(strstr(words, option->help) != NULL, "config/reference.ini:%u: above [%s] %s should stand: # %s",
               entry->line, section, option->key, option->help);
 }
 
 Test(config_file, has_every_key_of_the_core_with_default_and_help)
 {
     for (size_t i = 0; def_at(i) != NULL; i++)
-        if (!def_at(i)->is_repeated) expect_key(def_at(i)->section, &def_at(i)->option);
+        if (!def_at(i)->is_hidden) expect_key(def_at(i)->section, &def_at(i)->option);
 }
 
 static void section_of(const struct plugin *plugin, char *ret, size_t bytes)
@@ -128,7 +128,7 @@ Test(config_file, has_no_unknown_key)
 {
     for (size_t i = 0; i < ini.n; i++)
         cr_expect(def_named(ini.entries[i].section, ini.entries[i].key) != NULL || is_plugin_key(&ini.entries[i]),
-                  "config/loomcache.ini:%u: [%s] %s is no key of the core or of a plugin in %s", ini.entries[i].line,
+                  "config/reference.ini:%u: [%s] %s is no key of the core or of a plugin in %s", ini.entries[i].line,
                   ini.entries[i].section, ini.entries[i].key, plugins_path());
 }
 
@@ -144,11 +144,11 @@ static void load_real(const char *name, struct config **ret)
     cr_assert(config_load(&args, NULL, ret, &error) == 0, "%s", error.text);
 }
 
-Test(config_file, both_files_load_and_mean_the_defaults)
+Test(config_file, the_general_files_load_and_mean_the_defaults)
 {
-    static const char *const names[] = {"loomcache.ini", "minimal.ini"};
+    static const char *const names[] = {"reference.ini", "loomcache.ini", "minimal.ini"};
 
-    for (size_t i = 0; i < 2; i++) {
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
         struct config *config = NULL;
         load_real(names[i], &config);
         for (size_t key = 0; def_at(key) != NULL; key++) {

@@ -163,7 +163,7 @@ static const struct {
     {"appendonly", "NO", "appendonly", "no"},
     {"maxmemory-policy", "toy", "maxmemory-policy", "toy"},
     {"port", "7654", "port", "7654"},
-    {"server.databases", "16", "databases", "16"},
+    {"databases", "16", "databases", "16"},
     {"bind", "127.0.0.1 ::1", "bind", "127.0.0.1 ::1"},
 };
 
