@@ -252,9 +252,8 @@ void command_set_run(size_t i, void (*run)(struct call *call));
 /* command_find() looks up a command by name, ignoring case, and returns NULL if it is unknown. It
  * takes a few nanoseconds and may be called on any thread. */
 const struct command *command_find(struct slice name);
-/* command_find_in() is command_find() for applying log entries. It returns NULL for a command that
- * does not exist in the given epochs, so that this node behaves like a replica that lacks the
- * command. */
+/* command_find_in() is like command_find(), but returns NULL for a command that does not exist in
+ * the given epochs. */
 static inline const struct command *command_find_in(struct slice name, const struct epochs *epochs)
 {
     const struct command *command = command_find(name);

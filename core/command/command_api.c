@@ -8,7 +8,6 @@
 #include "core/command/blocked_priority.h"
 #include "core/command/blocking.h"
 #include "core/command/script_host.h"
-#include "core/store/effects.h"
 #include "core/store/types.h"
 
 /* This is the limit for the subcommands of all commands together, including the terminator of each
@@ -45,42 +44,6 @@ static const struct store_key *written_key(const struct call *call)
     return &call->keys[last ? call->n_keys - 1 : 0];
 }
 
-static void log_command(const struct call *call, struct effects *fx)
-{
-    struct effect_record record = {EFFECT_COMMAND, call->session->db, call->now_ms,
-                                   .body = {NULL, 8}};
-    char scratch[VARINT_BYTES], *at;
-
-    for (uint32_t i = 0; i < call->argc; i++)
-        record.body.bytes +=
-            (size_t)(varint_put(scratch, call->argv[i].bytes) - scratch) + call->argv[i].bytes;
-    if ((at = effects_add(fx, &record)) == NULL) return;
-    at = le_put(at, call->seed, 8);
-    for (uint32_t i = 0; i < call->argc; i++)
-        at = mempcpy(varint_put(at, call->argv[i].bytes), call->argv[i].at, call->argv[i].bytes);
-    for (uint32_t i = 0; i < call->n_keys; i++) effects_add_check(&call->keys[i]);
-}
-
-/* run_repeatable() runs a third-party command on a node with a log. If the command changes a large
- * object without describing the change, the command itself replaces its redo records. */
-static void run_repeatable(struct command_api_call *api, struct effects *fx)
-{
-    const struct call *call = api->call;
-
-    /* Expired keys are removed first, so that the replicas start from the same state. */
-    for (uint32_t i = 0; i < call->n_keys; i++) partition_find(&call->keys[i], STORE_PEEK);
-    size_t before = fx->redo.bytes;
-
-    fx->may_repeat = true;
-    command_api_enter(api);
-    command_api_call_end(api);
-    if (fx->must_repeat) {
-        fx->redo.bytes = before;
-        log_command(call, fx);
-    }
-    fx->may_repeat = fx->must_repeat = false;
-}
-
 static void run_type_command(struct call *call)
 {
     struct command_api_call api;
@@ -95,12 +58,8 @@ static void run_type_command(struct call *call)
         return;
     command_api_call_begin(&api, call, call->command->set);
     if (builds) command_api_call_set_limits(&api);
-    if (call->command->set != EPOCH_OWN_SET && effects_are_logged()) {
-        run_repeatable(&api, effects_current);
-    } else {
-        command_api_enter(&api);
-        command_api_call_end(&api);
-    }
+    command_api_enter(&api);
+    command_api_call_end(&api);
     if (call->wait_id != 0 && !api.blocked) blocking_served(call);
 }
 

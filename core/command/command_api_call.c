@@ -104,9 +104,6 @@ static struct call *begin_error(struct command_api_call *api)
 
 int command_api_failed(struct command_api_call *api, int rc)
 {
-    /* A replica would not meet the same failure, so it must get the result instead of the
-     * command. */
-    if (effects_are_recorded()) effects_current->may_repeat = false;
     call_failed(begin_error(api), rc);
     return rc;
 }
@@ -155,8 +152,7 @@ static void *host_scratch(struct loom_call *c, size_t bytes)
     api->needs_cleanup = true;
     /* A command that names one key many times could otherwise ask for any amount. */
     if (bytes > SCRATCH_ALWAYS_BYTES && store_max_memory(api->call->store) != 0 &&
-        bytes > store_max_memory(api->call->store) &&
-        (c->n_keys == 0 || !api->call->keys[0].partition->applies))
+        bytes > store_max_memory(api->call->store))
         api->scratch_left_bytes = 0;
     if (bytes < SIZE_MAX / 2) {
         api->scratch_left_bytes -=
@@ -447,14 +443,12 @@ static bool has_changed_data(const struct command_api_call *api)
     return api->has_written || api->removed_key != COMMAND_API_NO_KEY;
 }
 
-/* A command that is repeated from the log is never interrupted. One that has changed data is
- * interrupted only inside a unit that will be rolled back. */
+/* A command that has changed data is interrupted only inside a unit that will be rolled back. */
 static bool host_interrupted(struct loom_call *c)
 {
     struct command_api_call *api = command_api_of(c);
 
     if (c->script != NULL) return c->script->poll(c->script) != 0;
-    if (c->n_keys > 0 && api->call->keys[0].partition->applies) return false;
     if (unit_current == NULL) unit_begin(&api->unit, api->call, UNIT_COMMAND, false);
     api->needs_cleanup = true;
     if (!unit_current->has_savepoint && has_changed_data(api)) return false;
@@ -522,7 +516,7 @@ void command_api_call_set_limits(struct command_api_call *api)
     const struct pool *pool = pool_of_key(&api->call->keys[0]);
     uint64_t max_bytes = (uint64_t)pool->max_bytes;
 
-    if (max_bytes == 0 || api->call->keys[0].partition->applies) return;
+    if (max_bytes == 0) return;
     api->build_max_bytes = api->scratch_left_bytes = max_bytes;
     if (pool_evicts(pool) || pool_uses_tier(pool) || command_api_is_dry_run(api)) return;
     uint64_t used_bytes = (uint64_t)pool_usage(pool, 0, store_n_partitions(pool->store)).bytes;

@@ -115,7 +115,7 @@ struct execute_hooks {
 struct executor {
     struct store *store;
     struct execute_hooks hooks;
-    /* The epochs of the present batch or log entry, or else the active epochs. */
+    /* The epochs of the present batch, or else the active epochs. */
     const struct epochs *epochs;
     /* An array of command_count() elements, indexed by command_index(). */
     struct command_stats *stats;
@@ -125,8 +125,8 @@ struct executor {
     uint64_t n_errors; /* The number of error replies sent. */
     /* A recent measurement of the time that a group's worker takes for one short command. */
     uint64_t apply_ns;
-    /* The number of calls that failed because memory was exhausted. A script, or a command that a
-     * replica repeats, must stop if it increases. */
+    /* The number of calls that failed because memory was exhausted. A script must stop if it
+     * increases. */
     uint64_t n_nomem;
     /* True if this executor holds script_lock (execute.c), which it releases at the end of the
      * batch. */

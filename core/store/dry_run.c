@@ -156,7 +156,7 @@ uint64_t dry_run_value_max(const struct store_key *key)
     /* The other partitions are not locked, so this one stands for all. */
     int64_t left = max - max / MARGIN_PARTS - part->fixed_bytes * part->pool->store->n_partitions;
 
-    if (max == 0 || key->partition->applies) return UINT64_MAX;
+    if (max == 0) return UINT64_MAX;
     return (uint64_t)(left > max / 2 ? left : max / 2);
 }
 
@@ -187,7 +187,7 @@ int dry_run_reserve(const struct store_key *key, const loom_entry *e, uint64_t b
 
     if (is_large) dry_run_protect(key);
     if (may_evict && !is_large) return partition_reserve(key, (uint64_t)grown);
-    if (p->applies || pool_evicts(pool) || pool_uses_tier(pool)) return 0;
+    if (pool_evicts(pool) || pool_uses_tier(pool)) return 0;
     struct pool_usage used = pool_usage(pool, 0, pool->store->n_partitions);
     int64_t max_bytes = METRIC_READ(pool->max_bytes), max_items = METRIC_READ(pool->max_items);
 

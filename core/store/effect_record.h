@@ -35,11 +35,8 @@ enum effect_kind {
     EFFECT_WAITER_ADD,      /* wait id; u64 queue id | u64 timeout_ms | u8 on_removal | type name */
     EFFECT_WAITER_RETRY,    /* wait id; empty */
     EFFECT_WAITER_REMOVE,   /* wait id; empty */
-    /* A third-party command that changed a large object in place, and that replicas must repeat:
-     * its time; u64 random seed | (varint bytes | argument) ... */
-    EFFECT_COMMAND,
-    EFFECT_UPLOAD_CHUNK, /* 0; a chunk of a large value that precedes its command */
-    EFFECT_UPLOAD,       /* the id of the upload that the following records consume; empty */
+    EFFECT_UPLOAD_CHUNK,    /* 0; a chunk of a large value that precedes its command */
+    EFFECT_UPLOAD,          /* the id of the upload that the following records consume; empty */
     EFFECT_TOKEN, /* the slot of the command's key; its reply. The key is a LOOM.ONCE token. */
     EFFECT_ELEMENTS_EXPIRED, /* the number of expired elements that the key has lost; empty */
 

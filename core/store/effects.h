@@ -12,10 +12,11 @@
  *
  * The store's own functions call the recorder, so a command needs no code for it. A value is logged
  * as a whole or as its difference from the old value. A large object is logged as the edits that
- * its type describes (loomcache/type.h), or else by the command that changed it.
+ * its type describes (loomcache/type.h), or else as a whole.
  *
- * Some changes have no undo: FLUSHALL and FLUSHDB, a change to a large object of a type that can
- * neither describe nor share it, and any change for which the undo record cannot be allocated.
+ * Some changes have no undo: FLUSHALL and FLUSHDB, and any change for which the undo record cannot
+ * be allocated. Without a log, neither has a change to a large object of a type that can neither
+ * describe nor share it.
  *
  * Thread: one thread at a time uses a struct effects. */
 #ifndef CORE_STORE_EFFECTS_H
@@ -55,8 +56,6 @@ struct effects {
     uint32_t first_partition, n_partitions;
     bool logs_events;       /* True if other nodes need the keyspace events. */
     uint32_t ignores_limit; /* The mask of the pools whose limits the owner enforces itself. */
-    bool
-        repeats_small; /* True if may_repeat also applies to small objects, for testing a plugin. */
     /* Bit types_kind(type) is set if some replica may not have the type's patch() yet. */
     uint32_t undescribed_kinds;
     /* Values that the replicas already have. EFFECT_NAMED refers to them by their index. */
@@ -65,9 +64,6 @@ struct effects {
 
     /* True if a redo record, a note or a held message was lost. The command must be rolled back. */
     bool has_failed;
-    /* The command API sets may_repeat while a third-party command runs. The recorder then sets
-     * must_repeat instead of logging a large object as a whole. */
-    bool may_repeat, must_repeat;
     struct effects_buffer redo, notes, undo, held;
     uint64_t n_losses;    /* The number of changes that have no undo. */
     uint64_t added_bytes; /* The bytes that were added to the store. Removals do not count. */
@@ -191,8 +187,5 @@ char *effects_add_for(const struct store_key *key, enum effect_kind kind, uint64
 /* effects_finish_command() logs the strings and objects that the running command has changed
  * through pointers. Call it at the end of the command, before its keys are unlocked. */
 void effects_finish_command(void);
-
-/* effects_add_check() appends an EFFECT_PATCH_END if the key holds an object. */
-void effects_add_check(const struct store_key *key);
 
 #endif

@@ -2,11 +2,12 @@
  *
  * A type with patch() describes each change as an edit and its inverse. For any other type, the
  * undo record references the old object, which makes the store copy it before the change. The new
- * object is then logged as a whole when the command ends, or the command itself is logged. */
+ * object is then logged as a whole when the command ends. */
 #include "core/store/effects_private.h"
 
 #include <string.h>
 
+#include "core/base/log.h"
 #include "core/store/logged.h"
 #include "core/store/object.h"
 #include "core/store/store_private.h"
@@ -109,7 +110,9 @@ static size_t undo_add_object(struct effects *fx, const struct store_key *key, l
     if (is_described(fx, object->type))
         return undo_add(fx, &key->key,
                         (struct undo){.kind = UNDO_OBJECT, .number = object->ends_ms});
-    if (object->type->shallow_copy == NULL && object->heap_bytes > SMALL_OBJECT_BYTES)
+    /* With a log, the change may still be refused, and logging costs as much as the copy. */
+    if (fx->log == NULL && object->type->shallow_copy == NULL &&
+        object->heap_bytes > SMALL_OBJECT_BYTES)
         fx->n_losses++;
     else undo_add_value(fx, key->partition, &key->key, e);
     /* A shared copy keeps only the part of the old object that the command replaces. */
@@ -197,12 +200,19 @@ static void add_check(struct effects *fx, const struct store_key *key, const str
     if (body != NULL) le_put(body, object_check(object), EFFECT_CHECK_BYTES);
 }
 
-void effects_add_check(const struct store_key *key)
+/* warn_of_whole_object() logs one warning for each type. */
+static void warn_of_whole_object(const struct loom_type *type)
 {
-    loom_entry *e = key_index_find(&key->partition->keys, &key->key);
+    static bool has_warned[TYPES_NUMBERS];
 
-    if (e != NULL && loom_entry_type(e) == LOOM_TYPE_OBJECT)
-        add_check(effects_current, key, object_of(e));
+    if (LOOM_HAS(type, apply_edit) ||
+        __atomic_exchange_n(&has_warned[types_kind(type)], true, __ATOMIC_RELAXED))
+        return;
+    LOG_WARN("plugin",
+             "large object logged as a whole: type %s does not record its edits, so every change "
+             "writes the entire value to the WAL. Keep such values small, or see \"Logging changes "
+             "to objects\" in the plugin documentation",
+             type->name);
 }
 
 static void finish_object(struct effects *fx, const struct changing *changing)
@@ -218,10 +228,9 @@ static void finish_object(struct effects *fx, const struct changing *changing)
     if (changing->is_described) {
         /* A new object under the same key has a record of its own. */
         if (object_of(e) == object) add_check(fx, key, object);
-    } else if (fx->may_repeat && !changing->is_new &&
-               (object->heap_bytes > SMALL_OBJECT_BYTES || fx->repeats_small)) {
-        fx->must_repeat = true;
     } else {
+        if (!changing->is_new && object->heap_bytes > SMALL_OBJECT_BYTES)
+            warn_of_whole_object(object->type);
         log_object(fx, key, e);
     }
 }

@@ -3,6 +3,7 @@ import pytest
 
 from kit import where
 from kit.cluster import Cluster, lead
+from kit.durable import Durable
 from kit.plugins import answer, stack, wal_bytes
 from kit.until import until
 
@@ -59,8 +60,9 @@ def test_a_rolling_upgrade_adds_a_plugin_and_then_an_epoch(scene):
     cluster.stop_all()
 
 
-def test_a_large_object_is_logged_by_its_commands_or_edits(scene):
-    for build in "stack", "stack_patch":
+def test_a_large_object_is_logged_as_a_whole_or_by_its_edits(scene):
+    """Neither build is deterministic. The WAL compresses large entries."""
+    for build, least, most, n_warnings in ("stack_counter", 160, 9000, 1), ("stack_patch", 0, 160, 0):
         options = {"server__persistence_enabled": "true", "persistence__dir": scene.directory / build, **stack(build)}
         node = scene.node(**options)
         with node.wire() as wire:
@@ -68,8 +70,9 @@ def test_a_large_object_is_logged_by_its_commands_or_edits(scene):
             before = wal_bytes(node)
             for i in range(100):
                 assert wire.ask("STACK.PUSH", "s", i) == i
-            assert 0 < wal_bytes(node) - before < 100 * 160
+            assert 100 * least < wal_bytes(node) - before < 100 * most
             numbers = wire.ask("STACK.ALL", "s")
+        assert node.log().count("large object logged as a whole: type stack") == n_warnings
         node.kill()
         with scene.node(**options).wire() as wire:
             assert len(numbers) == 1100 and wire.ask("STACK.ALL", "s") == numbers
@@ -96,6 +99,16 @@ def test_replicas_follow_small_and_large_objects_and_a_newer_type_version(scene)
     cluster.stop_all()
 
 
+def test_a_refused_change_to_a_large_object_is_rolled_back(scene):
+    durable, pushes = Durable(scene, **stack()), "for i = 1, 1000 do redis.call('stack.push', 's', i) end"
+    with durable.start().wire() as wire:
+        assert wire.ask("EVAL", pushes, 0) is None
+        assert wire.ask("CONFIG", "SET", "server.transaction_max", "1MiB") == "OK"
+        assert "OOM the command was rolled back" in wire.ask("EVAL", pushes, 0)
+        assert wire.ask("STACK.ALL", "s") == list(range(1000, 0, -1))
+    assert answer(durable.restart(), "STACK.ALL", "s") == list(range(1000, 0, -1))
+
+
 def test_a_log_with_a_newer_type_version_of_the_same_epoch_is_read(scene):
     durable = {"server__persistence_enabled": "true", "persistence__dir": scene.directory / "data"}
     node = scene.node(**durable, **stack("stack_version"))
@@ -105,8 +118,9 @@ def test_a_log_with_a_newer_type_version_of_the_same_epoch_is_read(scene):
 
 
 @pytest.mark.elections
-def test_a_command_on_small_values_need_not_be_deterministic(scene):
+def test_a_command_need_not_be_deterministic(scene):
     cluster = Cluster(scene, **stack("stack_counter")).start_all()
+    answer(cluster.nodes[0], "EVAL", "for i = 1, 600 do redis.call('stack.push', 's', i) end", 0)
     for i in range(6):
         answer(cluster.nodes[i % 3], "STACK.PUSH", "s", 0)
     cluster.kill(0)

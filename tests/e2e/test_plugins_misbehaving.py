@@ -185,11 +185,11 @@ def test_the_checker_finds_what_is_wrong_and_passes_what_ships():
             assert code == 0 and "not ok" not in said, said
 
 
-def test_the_checker_demands_determinism_only_of_repeated_commands():
+def test_the_checker_does_not_demand_determinism():
     code, said = check("--steps", "2000", "--only", "command.differ", fixture("wrong"))
     assert code == 0 and "not ok" not in said, said
     code, said = check("--steps", "2000", fixture("stack_counter"))
-    assert code == 1 and "hold different values" in said, said
+    assert code == 0 and "not ok" not in said, said
 
 
 def test_the_checker_tests_edits_and_their_inverses():

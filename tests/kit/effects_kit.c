@@ -113,7 +113,7 @@ int effects_node_apply(struct effects_node *node, struct slice payload, uint32_t
 {
     struct log_entry entry;
     struct effect_record record = {0};
-    struct redo redo = {node->store, &node->executor, &entry, .n_partitions = store_n_partitions(node->store)};
+    struct redo redo = {node->store, &entry, .n_partitions = store_n_partitions(node->store)};
     bool is_same_key;
     int rc = log_entry_parse(payload, &entry, &(struct error){0});
 

@@ -27,7 +27,7 @@ WRAPPED(member_submit);
 WRAPPED(write_batch_lock);
 WRAPPED(group_undo_batches);
 WRAPPED(group_release_batch);
-WRAPPED(applier_run);
+WRAPPED(apply_log_entry);
 WRAPPED(split_move_data);
 WRAPPED(split_must_apply);
 WRAPPED(capture_write_sections);
@@ -159,16 +159,15 @@ int __wrap_group_undo_batches(struct group *group)
     return 0;
 }
 
-int __wrap_applier_run(struct applier *a, struct slice payload, struct applied *ret, struct error *error)
+int __wrap_apply_log_entry(struct group *group, bool group_only, struct slice payload, struct applied *ret,
+                           struct error *error)
 {
     struct sim_thread *thread = sim_current->running;
 
-    if (thread == NULL) return __real_applier_run(a, payload, ret, error); /* The node is recovering. */
-    struct group *group = thread->node->replica->groups;
-
-    while (group->member->applier != a) group++;
+    if (thread == NULL)
+        return __real_apply_log_entry(group, group_only, payload, ret, error); /* The node is recovering. */
     pause_at(thread->node, NULL, STEP_APPLY);
-    int rc = __real_applier_run(a, payload, ret, error);
+    int rc = __real_apply_log_entry(group, group_only, payload, ret, error);
 
     /* A reload applies old entries again. */
     if (rc == 0 && group->member->data != DATA_RELOADING)

@@ -85,10 +85,7 @@ int pair_open(struct pair *pair, const struct subject *s, struct error *error)
         rc = executor_open(&r->executor, r->store, error);
     }
     if (rc == 0) rc = store_log_attach(&pair->log, pair->leader.store, 0, 1);
-    /* The values stay small here. A command that replicas would repeat on a large object is
-     * therefore repeated on every object. */
-    pair->fx = (struct effects){
-        .store = pair->leader.store, .log = &pair->log, .n_partitions = 1, .repeats_small = true};
+    pair->fx = (struct effects){.store = pair->leader.store, .log = &pair->log, .n_partitions = 1};
     random_seed(&pair->random, 1);
     if (rc != 0 || pair->n_commands > 0) return rc;
     return LOOM_HAS((const struct loom_command_ops *)s->plugin->ops, language)
@@ -165,7 +162,7 @@ const char *pair_apply(struct pair *pair, struct slice bytes)
 {
     struct log_entry entry;
     struct effect_record record = {0};
-    struct redo redo = {pair->follower.store, &pair->follower.executor, &entry, .n_partitions = 1};
+    struct redo redo = {pair->follower.store, &entry, .n_partitions = 1};
     bool is_same_key;
 
     int rc = log_entry_parse(bytes, &entry, &(struct error){0});

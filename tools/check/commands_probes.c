@@ -144,8 +144,8 @@ static const char *replay_step(struct pair *pair, struct slice entry)
     }
     if (pair_apply(pair, entry) == NULL && pair_hash_keys(pair->follower.store) == step.values_hash)
         return NULL;
-    return "a replica in another process holds different values: encode(), patch() and repeated "
-           "commands must not depend on an address, the process id or the system clock";
+    return "a replica in another process holds different values: encode() and apply_edit() "
+           "must not depend on an address, the process id or the system clock";
 }
 
 int conformance_replay_commands(const struct subject *s, struct error *error)

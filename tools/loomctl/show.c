@@ -45,7 +45,6 @@ static const char *name_of(const struct effect_record *record)
     case EFFECT_WAITER_ADD:
     case EFFECT_WAITER_RETRY:
     case EFFECT_WAITER_REMOVE: return "blocked client";
-    case EFFECT_COMMAND: return "plugin command";
     case EFFECT_UPLOAD_CHUNK:
     case EFFECT_UPLOAD: return "upload";
     case EFFECT_TOKEN: return "token";

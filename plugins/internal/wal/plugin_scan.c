@@ -173,10 +173,6 @@ static int scan_record(struct scan *scan, const struct effect_record *record)
 
     if (record->kind == EFFECT_METADATA_ADD) return scan_metadata(scan, record->body);
     if (name.bytes == 0) return 0;
-    if (record->kind == EFFECT_COMMAND)
-        return command_find(name) != NULL
-                   ? 0
-                   : found_need(scan, NEED_COMMAND, "its WAL holds the command", name);
     return types_find(name) != NULL
                ? 0
                : found_need(scan, NEED_TYPE, "its WAL holds a value of type", name);

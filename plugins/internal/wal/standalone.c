@@ -103,15 +103,11 @@ static bool redo_oldest(struct group *group)
 
     if (batch->position > wal_stored_position(group->replica->log)) return false;
     pthread_mutex_unlock(&group->lock);
-    struct applier *applier = applier_open(group->replica->store, &error);
-    int rc = applier != NULL ? 0 : LOOM_E_NOMEM;
-
     store_writer.is_muted = true;
-    if (rc == 0) applier_set_group(applier, group, false);
-    if (rc == 0 && batch->has_entry)
-        rc = applier_run(applier, payload, &(struct applied){0}, &error);
+    int rc =
+        batch->has_entry ? apply_log_entry(group, false, payload, &(struct applied){0}, &error) : 0;
+
     store_writer.is_muted = false;
-    applier_close(applier);
     stall_lock(&group->lock);
     if (rc != 0) {
         batch->position = UINT64_MAX;

@@ -54,9 +54,7 @@ static struct member *member_new(struct group *group, struct error *error)
 {
     struct member *m = mem_zalloc(MEM_OTHER, sizeof *m);
 
-    if (m != NULL) m->applier = applier_open(group->replica->store, error);
-    if (m == NULL || m->applier == NULL) {
-        mem_free(MEM_OTHER, m);
+    if (m == NULL) {
         error_set(error, LOOM_E_NOMEM, "cannot open Raft group %u: out of memory", group->index);
         return NULL;
     }
@@ -149,7 +147,6 @@ void member_close(struct group *group)
     member_drop_held(m);
     snapshot_reader_close(m->reload.reader);
     entry_cache_free(&m->cache);
-    applier_close(m->applier);
     mem_free(MEM_OTHER, m);
     group->member = NULL;
 }

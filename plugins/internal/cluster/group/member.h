@@ -150,11 +150,10 @@ struct member {
         /* True for the membership group, which has no partitions (membership_table.h). */
         is_membership_group;
     /* member_advance.c maintains the following members. */
-    struct applier *applier; /* The group's worker uses it. */
-    uint64_t leads;          /* Atomic. Read it with member_leads(). */
-    uint64_t ready_applied;  /* A new leader may serve reads once this index is applied. */
-    uint64_t barrier_index;  /* The leader opens no batch until this entry is applied. */
-    bool is_applying;        /* True while the worker applies the next entry. */
+    uint64_t leads;         /* Atomic. Read it with member_leads(). */
+    uint64_t ready_applied; /* A new leader may serve reads once this index is applied. */
+    uint64_t barrier_index; /* The leader opens no batch until this entry is applied. */
+    bool is_applying;       /* True while the worker applies the next entry. */
     /* Time at which a follower wakes a worker for its committed entries, or 0 (atomic). */
     uint64_t apply_due_ms;
     uint64_t hinted; /* Commit index last written to the WAL in a WAL_COMMIT frame. */

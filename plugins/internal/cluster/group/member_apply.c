@@ -175,15 +175,13 @@ static int take_payload(struct group *group, uint64_t first, uint64_t end, struc
 static int apply_entries(struct group *group, uint64_t first, uint64_t end, bool is_repeated,
                          struct applied *ret, struct error *error)
 {
-    struct applier *applier = group->member->applier;
     struct slice payload;
     char *copy = NULL;
     int rc = take_payload(group, first, end, &payload, &copy, error);
 
     pthread_mutex_unlock(&group->lock);
-    applier_set_group(applier, group, true);
     store_writer.is_muted = is_repeated;
-    if (rc == 0) rc = applier_run(applier, payload, ret, error);
+    if (rc == 0) rc = apply_log_entry(group, true, payload, ret, error);
     store_writer.is_muted = false;
     stall_lock(&group->lock);
     if (rc == 0 && !is_repeated) apply_notes(group, ret->notes, true);

@@ -29,7 +29,6 @@ struct past {
 
 struct history {
     struct replica *r;
-    struct applier *applier;
     uint64_t batch_position; /* WAL position at which the current atomic batch begins. */
     uint64_t single_until;   /* The WAL before this position was written by a standalone node. */
     bool in_batch;
@@ -39,7 +38,7 @@ struct history {
     struct past past[CLUSTER_GROUPS_MAX];
 };
 
-struct history *history_open(struct replica *r, struct applier *applier, struct error *error)
+struct history *history_open(struct replica *r, struct error *error)
 {
     struct history *h = mem_zalloc(MEM_OTHER, sizeof *h);
 
@@ -48,7 +47,6 @@ struct history *history_open(struct replica *r, struct applier *applier, struct 
         return NULL;
     }
     h->r = r;
-    h->applier = applier;
     h->single_until = r->cluster->identity_file->state == CLUSTER_FILE_NOTHING
                           ? UINT64_MAX
                           : r->cluster->identity_file->single_until;
@@ -178,10 +176,9 @@ static int apply_payload(struct history *h, uint16_t group, uint64_t index, stru
     struct applied applied = {0};
     int rc;
 
-    applier_set_group(h->applier, g, !h->standalone);
     if (group == replica_membership_id(h->r))
         rc = membership_table_apply(h->r->cluster, index, payload, error);
-    else rc = applier_run(h->applier, payload, &applied, error);
+    else rc = apply_log_entry(g, !h->standalone, payload, &applied, error);
     if (rc != 0) return error_wrap(error, "cannot replay group %u, entry %" PRIu64, group, index);
     if (applied.mismatches != 0)
         LOG_WARN("replica",

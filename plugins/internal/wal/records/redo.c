@@ -3,10 +3,8 @@
 
 #include <string.h>
 
-#include "core/base/mem.h"
 #include "core/command/call.h"
 #include "core/command/command_api.h"
-#include "core/command/session.h"
 #include "core/store/compact.h"
 #include "core/store/element_expiry.h"
 #include "core/store/extension.h"
@@ -15,8 +13,6 @@
 #include "core/store/object.h"
 #include "core/store/types.h"
 #include "core/store/waiter.h"
-
-#define SEED_BYTES 8u
 
 /* ---- locks ----------------------------------------------------------------------------------- */
 
@@ -347,89 +343,6 @@ static int redo_metadata(struct redo *redo, const struct effect_record *record)
     return rc == 0 || rc == LOOM_E_NOMEM ? rc : redo_mismatch(redo, record);
 }
 
-/* ---- third-party commands -------------------------------------------------------------------- */
-
-/* take_arguments() parses up to `capacity` arguments of an EFFECT_COMMAND. It returns the number of
- * all arguments, or 0 if they are malformed. */
-static uint32_t take_arguments(struct slice body, struct slice *ret, uint32_t capacity)
-{
-    uint32_t argc = 0;
-    uint64_t bytes;
-
-    if (body.bytes < SEED_BYTES) return 0;
-    for (const char *at = body.at + SEED_BYTES, *end = body.at + body.bytes; at < end;
-         at += bytes, argc++) {
-        if (!varint_take(&at, end, &bytes) || bytes > (size_t)(end - at)) return 0;
-        if (argc < capacity) ret[argc] = slice_of(at, bytes);
-    }
-    return argc;
-}
-
-/* lock_call() hashes the keys of a call and makes sure that they are locked. */
-static int lock_call(struct redo *redo, struct call *call)
-{
-    struct key_positions positions;
-
-    if (!command_key_positions(call->command, call->argc, call->argv, &positions) ||
-        positions.n == 0)
-        return LOOM_E_CORRUPT;
-    if (!executor_keys(call->executor, positions.n)) return LOOM_E_NOMEM;
-    for (uint32_t i = 0; i < positions.n; i++) {
-        const struct effect_record key = {.db = call->session->db,
-                                          .key = call->argv[key_positions_at(&positions, i)]};
-
-        if (key.key.bytes > STORE_KEY_MAX || (i > 0 && !spans(redo))) return LOOM_E_CORRUPT;
-        if (!lock_key(redo, &key)) return misplaced(redo, key.db);
-        call->executor->keys[i] = redo->key;
-    }
-    call->keys = call->executor->keys;
-    call->n_keys = positions.n;
-    return 0;
-}
-
-static int repeat_call(struct redo *redo, struct call *call)
-{
-    uint64_t n_nomem = call->executor->n_nomem;
-
-    call->command = command_resolve(call->argc, call->argv);
-    if (call->command == NULL) return LOOM_E_UNSUPPORTED;
-    if (call->command->set == EPOCH_OWN_SET ||
-        (call->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT)) != COMMAND_WRITE)
-        return LOOM_E_CORRUPT;
-    int rc = lock_call(redo, call);
-
-    if (rc != 0) return rc;
-    for (uint32_t i = 0; i < call->n_keys; i++) call->keys[i].partition->now_ms = call->now_ms;
-    call->command->run(call);
-    return call->executor->n_nomem == n_nomem ? 0 : LOOM_E_NOMEM;
-}
-
-static int redo_command(struct redo *redo, const struct effect_record *record)
-{
-    uint32_t argc = take_arguments(record->body, NULL, 0);
-    struct slice *argv = argc != 0 ? mem_alloc(MEM_BUFFER, argc * sizeof *argv) : NULL;
-    struct session session = {.db = record->db, .proto = 2, .authenticated = true};
-    struct reply reply = {0};
-
-    if (argv == NULL) return argc == 0 ? LOOM_E_CORRUPT : LOOM_E_NOMEM;
-    take_arguments(record->body, argv, argc);
-    reply_begin(&reply, 2, 0);
-    int rc = repeat_call(redo, &(struct call){.executor = redo->executor,
-                                              .store = redo->store,
-                                              .session = &session,
-                                              .reply = &reply,
-                                              .argc = argc,
-                                              .argv = argv,
-                                              .now_ms = record->number,
-                                              .seed = le_get(record->body.at, SEED_BYTES),
-                                              .locked = true,
-                                              .detached = true});
-
-    reply_free(&reply);
-    mem_free(MEM_BUFFER, argv);
-    return rc;
-}
-
 /* ---- any record ------------------------------------------------------------------------------ */
 
 int redo_apply(struct redo *redo, const struct effect_record *record, bool is_same_key)
@@ -444,7 +357,6 @@ int redo_apply(struct redo *redo, const struct effect_record *record, bool is_sa
     case EFFECT_FLUSH: return redo_flush(redo, record);
     case EFFECT_METADATA_ADD:
     case EFFECT_METADATA_REMOVE: return redo_metadata(redo, record);
-    case EFFECT_COMMAND: return redo_command(redo, record);
     default: return lock_key(redo, record) ? redo_keyed(redo, record) : misplaced(redo, record->db);
     }
 }
@@ -454,7 +366,6 @@ struct slice redo_needs(const struct effect_record *record)
     struct unpack u = unpack_of(record->body);
     struct slice name = slice_of("", 0);
 
-    if (record->kind == EFFECT_COMMAND) take_arguments(record->body, &name, 1);
     if (record->kind == EFFECT_PACKED || record->kind == EFFECT_OBJECT)
         name = unpack_slice(&u, unpack_u8(&u));
     return u.bad ? slice_of("", 0) : name;

@@ -1,18 +1,16 @@
 /* These functions apply the redo records of a log entry to the store (core/store/effect_record.h).
- * They read no clock, random number or setting, and run no command except for EFFECT_COMMAND.
+ * They read no clock, random number or setting, and run no command.
  *
  * Thread: one thread at a time applies the entries of one log. */
 #ifndef PLUGINS_INTERNAL_WAL_RECORDS_REDO_H
 #define PLUGINS_INTERNAL_WAL_RECORDS_REDO_H
 
-#include "core/command/execute.h"
 #include "plugins/internal/wal/records/log_entry.h"
 
 /* This struct is the state of applying one entry. The caller sets the members up to n_named, and
  * zeroes the rest. */
 struct redo {
     struct store *store;
-    struct executor *executor; /* It runs the commands of EFFECT_COMMAND records. */
     const struct log_entry *entry;
     uint32_t first_partition, n_partitions; /* The partitions that the entry may change. */
     struct loom_blob *const *named;         /* The values that EFFECT_NAMED refers to. */
@@ -32,12 +30,12 @@ void redo_begin(struct redo *redo);
 void redo_end(struct redo *redo);
 
 /* redo_apply() applies one record. It returns LOOM_E_CORRUPT if the record is malformed,
- * LOOM_E_UNSUPPORTED if its data type or command is not loaded, or LOOM_E_NOMEM. It returns
+ * LOOM_E_UNSUPPORTED if its data type is not loaded, or LOOM_E_NOMEM. It returns
  * LOOM_E_CONFIG if the record was written with another setting `sharded` for misplaced_db. */
 int redo_apply(struct redo *redo, const struct effect_record *record, bool is_same_key);
 
-/* redo_needs() returns the name of the data type that an EFFECT_PACKED or EFFECT_OBJECT needs, and
- * the name of the command of an EFFECT_COMMAND. Otherwise it returns an empty slice. */
+/* redo_needs() returns the name of the data type that an EFFECT_PACKED or EFFECT_OBJECT needs.
+ * Otherwise it returns an empty slice. */
 struct slice redo_needs(const struct effect_record *record);
 
 /* redo_mismatch() notes that the store does not have the state that a record expects. It returns

@@ -33,7 +33,6 @@ struct recovery {
     struct past past[REPLICA_IDS_MAX];
     /* A cluster node uses this instead of `past`. NULL on a standalone node. */
     struct history *history;
-    struct applier *applier;
     uint64_t position; /* WAL position at which the replay starts. */
     uint64_t stamp_ms, sequence;
     uint64_t used;            /* Sequence number of the loaded snapshot, or 0. */
@@ -264,9 +263,9 @@ static int replay_entry(struct recovery *recovery, const struct wal_frame *frame
                          "cannot replay the WAL on a standalone node: group %u has entry %" PRIu64
                          " twice, so a cluster node wrote this data directory",
                          frame->group, frame->index);
-    applier_set_group(recovery->applier, &recovery->r->groups[frame->group], false);
     if (frame->type == RAFT_COMMAND)
-        rc = applier_run(recovery->applier, frame->payload, &applied, error);
+        rc = apply_log_entry(&recovery->r->groups[frame->group], false, frame->payload, &applied,
+                             error);
     if (rc == 0 && applied.mismatches != 0)
         rc = error_set(error, LOOM_E_CORRUPT,
                        "corrupt WAL: a record does not match the value that it changes");
@@ -491,10 +490,9 @@ int replica_recover(struct replica *r, struct error *error)
     if (recovery == NULL) return error_set(error, LOOM_E_NOMEM, "recovery failed: out of memory");
     recovery->r = r;
     recovery->started_ns = clock_monotonic_ns();
-    recovery->applier = applier_open(r->store, error);
-    rc = recovery->applier == NULL ? LOOM_E_NOMEM : encode_config(r, error);
+    rc = encode_config(r, error);
     if (rc == 0 && r->cluster != NULL) {
-        recovery->history = r->sequencer->history->open(r, recovery->applier, error);
+        recovery->history = r->sequencer->history->open(r, error);
         if (recovery->history == NULL) rc = LOOM_E_NOMEM;
     }
     if (rc == 0) {
@@ -517,7 +515,6 @@ int replica_recover(struct replica *r, struct error *error)
     if (rc == 0) rc = snapshotter_open(r, error);
     if (rc == 0) recovery_finished(recovery);
     if (recovery->history != NULL) r->sequencer->history->close(recovery->history);
-    applier_close(recovery->applier);
     mem_free(MEM_OTHER, recovery);
     /* The sync settings may have changed while the WAL was being read. */
     pthread_mutex_lock(&r->status_lock);

@@ -4,51 +4,21 @@
 #include <stdio.h>
 
 #include "core/base/buffer_poison.h"
-#include "core/base/mem.h"
 #include "core/store/observer.h"
 #include "plugins/internal/wal/records/checkpoint_load.h"
 #include "plugins/internal/wal/records/redo.h"
 #include "plugins/internal/wal/state/prefetch.h"
 
-struct applier {
-    struct executor executor;
-    struct group *group;
-    bool group_only;
-};
-
-struct applier *applier_open(struct store *store, struct error *error)
-{
-    struct applier *a = mem_zalloc(MEM_OTHER, sizeof *a);
-
-    if (a == NULL)
-        error_set(error, LOOM_E_NOMEM, "cannot prepare to apply log entries: out of memory");
-    if (a != NULL && executor_open(&a->executor, store, error) == 0) return a;
-    mem_free(MEM_OTHER, a);
-    return NULL;
-}
-
-void applier_close(struct applier *a)
-{
-    if (a != NULL) executor_close(&a->executor);
-    mem_free(MEM_OTHER, a);
-}
-
-void applier_set_group(struct applier *a, struct group *group, bool group_only)
-{
-    a->group = group;
-    a->group_only = group_only;
-}
-
 /* ---- records --------------------------------------------------------------------------------- */
 
-static int apply_token(const struct applier *a, const struct redo *redo,
+static int apply_token(struct replica *r, const struct redo *redo,
                        const struct effect_record *record)
 {
-    struct group *group = group_of_slot(a->group->replica, (uint16_t)(record->number % HASH_SLOTS));
+    struct group *group = group_of_slot(r, (uint16_t)(record->number % HASH_SLOTS));
     struct slice known;
 
     if (record->key.bytes == 0 || record->key.bytes > DEDUP_KEY_MAX ||
-        (a->group_only && group != a->group))
+        group->first_partition - redo->first_partition >= redo->n_partitions)
         return LOOM_E_CORRUPT;
     /* The leader may have dropped the token earlier than this node, and then accepted it again. */
     if (dedup_find(&group->dedup, record->key, redo->entry->timestamp_ms, &known))
@@ -60,23 +30,22 @@ static int apply_token(const struct applier *a, const struct redo *redo,
 }
 
 /* apply_upload() takes an upload from the stage, and names its values for the following records. */
-static int apply_upload(const struct applier *a, struct redo *redo, struct staged **upload,
-                        uint64_t id)
+static int apply_upload(struct group *group, struct redo *redo, struct staged **upload, uint64_t id)
 {
     staged_free_all(*upload);
-    *upload = stage_take(&a->group->stage, id);
+    *upload = stage_take(&group->stage, id);
     return staged_name(*upload, &redo->named, &redo->n_named);
 }
 
 /* The leader also logs a misplaced chunk, which ends the upload on every member. */
-static int apply_chunk(const struct applier *a, const struct redo *redo, struct slice chunk)
+static int apply_chunk(struct group *group, const struct redo *redo, struct slice chunk)
 {
-    int rc = stage_apply(&a->group->stage, chunk, redo->entry->timestamp_ms);
+    int rc = stage_apply(&group->stage, chunk, redo->entry->timestamp_ms);
 
     return rc == LOOM_E_NOMEM ? rc : 0;
 }
 
-static int apply_records(const struct applier *a, struct redo *redo, struct slice *rest,
+static int apply_records(struct group *group, struct redo *redo, struct slice *rest,
                          struct effect_record *record, uint64_t *ret_n)
 {
     struct staged *upload = NULL;
@@ -86,10 +55,11 @@ static int apply_records(const struct applier *a, struct redo *redo, struct slic
     redo_begin(redo);
     while (rc == 0 && (rc = log_entry_next(rest, record, &is_same_key)) == 1) {
         *ret_n += record->kind != EFFECT_PATCH;
-        if (record->kind == EFFECT_TOKEN) rc = apply_token(a, redo, record);
-        else if (record->kind == EFFECT_UPLOAD) rc = apply_upload(a, redo, &upload, record->number);
+        if (record->kind == EFFECT_TOKEN) rc = apply_token(group->replica, redo, record);
+        else if (record->kind == EFFECT_UPLOAD)
+            rc = apply_upload(group, redo, &upload, record->number);
         else if (record->kind != EFFECT_UPLOAD_CHUNK) rc = redo_apply(redo, record, is_same_key);
-        else rc = apply_chunk(a, redo, record->body);
+        else rc = apply_chunk(group, redo, record->body);
     }
     redo_end(redo);
     staged_free_all(upload);
@@ -103,28 +73,27 @@ static int record_failed(int rc, const struct effect_record *record, size_t offs
 
     if (rc == LOOM_E_NOMEM) return error_set(error, rc, "out of memory while applying a log entry");
     if (rc == LOOM_E_UNSUPPORTED)
-        return error_set(
-            error, LOOM_E_CORRUPT,
-            "invalid log entry: it needs the data type or command '%.*s', which is not "
-            "loaded or is too old",
-            (int)(name.bytes < 64 ? name.bytes : 64), name.at);
+        return error_set(error, LOOM_E_CORRUPT,
+                         "invalid log entry: it needs the data type '%.*s', which is not "
+                         "loaded or is too old",
+                         (int)(name.bytes < 64 ? name.bytes : 64), name.at);
     return error_set(error, LOOM_E_CORRUPT,
                      "corrupt log entry at byte %zu of %zu: invalid record of kind %u", offset,
                      bytes, record->kind);
 }
 
-int applier_run(struct applier *a, struct slice payload, struct applied *ret, struct error *error)
+int apply_log_entry(struct group *group, bool group_only, struct slice payload, struct applied *ret,
+                    struct error *error)
 {
-    struct replica *r = a->group->replica;
+    struct replica *r = group->replica;
     struct effect_record record = {0};
     struct log_entry entry;
     int rc = log_entry_parse(payload, &entry, error);
 
     if (rc != 0) return rc;
-    struct redo redo = {r->store, &a->executor, &entry,
-                        .first_partition = a->group_only ? a->group->first_partition : 0,
-                        .n_partitions =
-                            a->group_only ? a->group->n_partitions : store_n_partitions(r->store)};
+    struct redo redo = {
+        r->store, &entry, .first_partition = group_only ? group->first_partition : 0,
+        .n_partitions = group_only ? group->n_partitions : store_n_partitions(r->store)};
 
     /* If this node becomes the leader, it must not execute with older epochs than it has
      * applied. */
@@ -132,16 +101,14 @@ int applier_run(struct applier *a, struct slice payload, struct applied *ret, st
         epochs_raise(&r->epochs, i, entry.epochs.of[i]);
     /* An upload is kept for longer than at the leader, which decides whether it is still usable. */
     if (entry.timestamp_ms > STAGE_IDLE_MS)
-        stage_expire(&a->group->stage, entry.timestamp_ms - STAGE_IDLE_MS);
+        stage_expire(&group->stage, entry.timestamp_ms - STAGE_IDLE_MS);
     *ret = (struct applied){.timestamp_ms = entry.timestamp_ms, .notes = entry.notes};
     /* Readers must have the entry's time before they can see its changes. */
-    group_timestamp(a->group, entry.timestamp_ms);
+    group_timestamp(group, entry.timestamp_ms);
     if (store_has_tier(r->store)) prefetch_entry(r->store, &entry);
-    a->executor.epochs = &entry.epochs;
     store_writer.replays = true;
-    rc = apply_records(a, &redo, &entry.records, &record, &ret->n_records);
+    rc = apply_records(group, &redo, &entry.records, &record, &ret->n_records);
     store_writer.replays = false;
-    a->executor.epochs = NULL;
     ret->mismatches = redo.mismatches;
     if (rc == LOOM_E_CONFIG) return misplaced_error(r->store, redo.misplaced_db, error);
     return rc == 0 ? 0

@@ -1,16 +1,9 @@
-/* An applier applies log entries to a group: to its keys (plugins/internal/wal/records/redo.h), and
- * to the state that the group keeps besides them. Followers and recovery use it. */
+/* These functions apply log entries to a group: to its keys (records/redo.h), and to the state that
+ * the group keeps besides them. Followers and recovery use them. */
 #ifndef PLUGINS_INTERNAL_WAL_STATE_APPLY_H
 #define PLUGINS_INTERNAL_WAL_STATE_APPLY_H
 
 #include "plugins/internal/wal/state/node.h"
-
-struct applier *applier_open(struct store *store, struct error *error);
-void applier_close(struct applier *applier);
-
-/* applier_set_group() selects the group to which the following entries belong. If group_only is
- * true, as in a cluster, an entry may change only that group's partitions. */
-void applier_set_group(struct applier *applier, struct group *group, bool group_only);
 
 struct applied {
     uint64_t timestamp_ms, n_records;
@@ -18,11 +11,12 @@ struct applied {
     struct slice notes;  /* These are borrowed from the payload. */
 };
 
-/* applier_run() applies the records of one entry, but not its notes.
+/* apply_log_entry() applies the records of one entry, but not its notes. If group_only is true, as
+ * in a cluster, the entry may change only the partitions of that group.
  * Errors: LOOM_E_CORRUPT or LOOM_E_NOMEM. The entry may then be partly applied.
  * Thread: the group's worker (group/worker.h) without the group's lock, or recovery. */
-int applier_run(struct applier *applier, struct slice payload, struct applied *ret,
-                struct error *error);
+int apply_log_entry(struct group *group, bool group_only, struct slice payload, struct applied *ret,
+                    struct error *error);
 
 /* apply_notes() keeps the replies in the notes of a committed entry. If with_events is true, it
  * also publishes the keyspace events. The caller holds the group's lock or is recovering the

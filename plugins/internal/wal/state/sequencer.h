@@ -17,7 +17,6 @@
 #include "plugins/internal/wal/replica.h"
 #include "plugins/internal/wal/state/request.h"
 
-struct applier;
 struct checkpoint_records;
 struct cluster;
 struct group;
@@ -27,7 +26,7 @@ struct request_list;
 
 /* These functions rebuild the groups' Raft logs during recovery (recovery/history.h). */
 struct history_ops {
-    struct history *(*open)(struct replica *r, struct applier *applier, struct error *error);
+    struct history *(*open)(struct replica *r, struct error *error);
     int (*begin)(struct history *history, const struct snapshot_group *group, bool from_other_node,
                  struct error *error);
     int (*frame)(struct history *history, const struct wal_frame *frame, bool last,

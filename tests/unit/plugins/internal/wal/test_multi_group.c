@@ -148,15 +148,13 @@ Test(multi_group, a_snapshot_includes_batches_that_are_not_released_yet)
 static int apply_to(uint32_t group, const struct effect_record *record)
 {
     struct effects fx = {.log = &kit.replica->groups[0].log};
-    struct applier *applier = applier_open(kit.store, &kit.error);
 
     log_entry_begin(&fx, &kit.replica->epochs);
     effects_add(&fx, record);
     log_entry_finish(&fx, kit.now_ms, record->kind == EFFECT_FLUSH ? LOG_ENTRY_SPANS : 0);
-    applier_set_group(applier, &kit.replica->groups[group], true);
-    int rc = applier_run(applier, slice_of(fx.redo.at, fx.redo.bytes), &(struct applied){0}, &kit.error);
+    int rc = apply_log_entry(&kit.replica->groups[group], true, slice_of(fx.redo.at, fx.redo.bytes),
+                             &(struct applied){0}, &kit.error);
 
-    applier_close(applier);
     effects_free(&fx);
     return rc;
 }
