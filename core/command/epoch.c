@@ -30,10 +30,9 @@ const struct epochs *epochs_newest(void) { return &newest; }
 
 struct epochs epochs_load(const struct epochs *shared)
 {
-    struct epochs copy = {{__atomic_load_n(&shared->of[EPOCH_OWN_SET], __ATOMIC_RELAXED)}};
+    struct epochs copy = {{0}};
 
-    /* Before epoch 2, the format of log entries has no field for the epochs of plugins. */
-    for (uint32_t i = EPOCH_OWN_SET + 1; i < n_sets && copy.of[EPOCH_OWN_SET] >= 2; i++)
+    for (uint32_t i = 0; i < n_sets; i++)
         copy.of[i] = __atomic_load_n(&shared->of[i], __ATOMIC_RELAXED);
     return copy;
 }

@@ -1,6 +1,4 @@
 loom_command_plugin(ORDER 85)
-# Bundled plugins share the epoch of the server. The commands stay off while a member is older.
-target_compile_definitions(loom_command_bloom PRIVATE BLOOM_EPOCH=7)
 
 # The sources are also the example of an object type, so they must not use plugins/common.
 file(GLOB example CONFIGURE_DEPENDS *.c *.h)

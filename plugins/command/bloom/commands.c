@@ -10,10 +10,6 @@
 
 #include "filter.h"
 
-#ifndef BLOOM_EPOCH
-#define BLOOM_EPOCH 1
-#endif
-
 #define DEFAULT_CAPACITY 100
 #define DEFAULT_ERROR_RATE 0.01
 #define DEFAULT_EXPANSION 2
@@ -388,10 +384,10 @@ static void run_bf_loadchunk(struct loom_call *c)
 
 /* clang-format off */
 #define READS(more) \
-    .flags = LOOM_CMD_SINCE(BLOOM_EPOCH) | (more), \
+    .flags = (more), \
     .keys = {LOOM_KEY(LOOM_KEY_READ, 1)}, .since = "8.0.0"
 #define WRITES(more) \
-    .flags = LOOM_CMD_SINCE(BLOOM_EPOCH) | LOOM_CMD_GROWS | LOOM_CMD_RESERVES | (more), \
+    .flags = LOOM_CMD_GROWS | LOOM_CMD_RESERVES | (more), \
     .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}, .since = "8.0.0", LOOM_PERMS(LOOM_PERM_WRITE)
 
 static const struct loom_command definitions[] = {
@@ -429,7 +425,6 @@ static const struct loom_command *const tables[] = {definitions, NULL};
 
 const struct loom_command_ops bloom_commands = {
     .struct_size = sizeof bloom_commands,
-    .epoch = BLOOM_EPOCH,
     LOOM_COMMANDS(tables),
     .type = &bloom_type,
     .group = "bloom",

@@ -31,7 +31,6 @@ LOOM_STATIC_ASSERT(sizeof table_groups == sizeof tables, "each table needs a gro
 
 const struct loom_command_ops sorted_sets_commands = {
     .struct_size = sizeof(struct loom_command_ops),
-    .epoch = 3, /* Epoch 3 changed how distances are rounded: see geo_reply_distance(). */
     .group = "sorted-set",
     .table_groups = table_groups,
     LOOM_COMMANDS(tables),

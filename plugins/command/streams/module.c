@@ -19,7 +19,6 @@ static const struct loom_command *const tables[] = {
 
 const struct loom_command_ops streams_commands = {
     .struct_size = sizeof(struct loom_command_ops),
-    .epoch = 2,
     .group = "stream",
     LOOM_COMMANDS(tables),
     .type = &streams_type,

@@ -99,4 +99,4 @@ static const struct loom_command definitions[] = {
 static const struct loom_command *const tables[] = {definitions, NULL};
 
 const struct loom_command_ops strings_commands = {
-    .struct_size = sizeof strings_commands, .epoch = 5, LOOM_COMMANDS(tables), .group = "string"};
+    .struct_size = sizeof strings_commands, LOOM_COMMANDS(tables), .group = "string"};

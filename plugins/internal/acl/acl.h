@@ -38,7 +38,6 @@ enum acl_update_kind { ACL_UPDATE_SETUSER, ACL_UPDATE_DELUSER, ACL_UPDATE_LOAD, 
 struct acl_update {
     struct acl_update *next;
     enum acl_update_kind kind;
-    unsigned options; /* Additional bits of enum permissions_option. */
     struct loop *loop;
     struct pending_reply *request; /* The client's pending reply, which belongs to `loop`. */
     /* Name and address of the client, for the audit log. */

@@ -224,16 +224,12 @@ static void run_genpass(struct call *call)
 #define SUBCOMMAND(name_, run_, arity_, flags_, syntax_, summary_)                                 \
     CMD_DEF("acl|" name_, run_, arity_, COMMAND_NO_SCRIPT | (flags_), "server", "6.0.0", syntax_,  \
             summary_)
-/* BASE_SUBCOMMAND defines a subcommand that exists in every epoch (epoch.h). */
-#define BASE_SUBCOMMAND(name, run, arity, flags, syntax, summary)                                  \
-    CMD_DEF("acl|" name, run, arity, COMMAND_NO_SCRIPT | (flags), "server", "6.0.0", syntax,       \
-            summary)
 #define INSPECT_FLAGS (COMMAND_ADMIN | COMMAND_LOADING)
 #define UPDATE_FLAGS (COMMAND_ADMIN | COMMAND_NO_MULTI)
 
 static const struct command acl_subcommands[] = {
-    BASE_SUBCOMMAND("cat", run_cat, -2, COMMAND_LOADING, "[category]",
-                    "Lists the ACL categories, or the commands in one category."),
+    SUBCOMMAND("cat", run_cat, -2, COMMAND_LOADING, "[category]",
+               "Lists the ACL categories, or the commands in one category."),
     SUBCOMMAND("deluser", run_deluser, -3, UPDATE_FLAGS, "username [username ...]",
                "Deletes users and closes their connections on every node."),
     SUBCOMMAND("dryrun", run_dryrun, -4, INSPECT_FLAGS | COMMAND_NO_SLOWLOG,
@@ -242,7 +238,7 @@ static const struct command acl_subcommands[] = {
     SUBCOMMAND("genpass", run_genpass, -2, COMMAND_LOADING, "[bits]", "Returns a random password."),
     SUBCOMMAND("getuser", run_getuser, 3, INSPECT_FLAGS, "username",
                "Returns the ACL rules of a user."),
-    BASE_SUBCOMMAND("help", cmd_help, 2, COMMAND_LOADING, "", "Lists the subcommands."),
+    SUBCOMMAND("help", cmd_help, 2, COMMAND_LOADING, "", "Lists the subcommands."),
     SUBCOMMAND("list", run_list, 2, INSPECT_FLAGS, "",
                "Lists all users and their rules in the format of an ACL file."),
     SUBCOMMAND("load", run_load, 2, UPDATE_FLAGS, "",
@@ -253,9 +249,9 @@ static const struct command acl_subcommands[] = {
     SUBCOMMAND("setuser", run_setuser, -3, UPDATE_FLAGS | COMMAND_NO_SLOWLOG,
                "username [rule [rule ...]]",
                "Creates or modifies a user, and replies when the update is active on every node."),
-    BASE_SUBCOMMAND("users", run_users, 2, INSPECT_FLAGS, "", "Lists the names of all users."),
-    BASE_SUBCOMMAND("whoami", run_whoami, 2, COMMAND_LOADING, "",
-                    "Returns the user name of the current connection."),
+    SUBCOMMAND("users", run_users, 2, INSPECT_FLAGS, "", "Lists the names of all users."),
+    SUBCOMMAND("whoami", run_whoami, 2, COMMAND_LOADING, "",
+               "Returns the user name of the current connection."),
     CMD_END,
 };
 

@@ -170,9 +170,6 @@ static int edit_commands(const struct edit *edit, struct slice word)
         rule.category = (uint8_t)category_find(slice_from(rule.text, 1));
         /* A stored rule may outlive the plugin of its category. It then matches no command. */
         if (rule.category == CATEGORIES) message = checks_names ? unknown_name : NULL;
-        else if (rule.category >= CATEGORIES_BUILT_IN &&
-                 (edit->options & PERMISSIONS_BUILT_IN_CATEGORIES))
-            message = "The category of a plugin needs all nodes of the cluster to be upgraded";
     } else if (checks_names) {
         message = rule_error(rule.text, rule.allows);
     }

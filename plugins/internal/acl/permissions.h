@@ -59,9 +59,7 @@ enum permissions_option {
     PERMISSIONS_ANY_NAME = 2,     /* Rules may name unknown commands and categories. */
     /* The rules were serialized by this plugin. Command names are not validated, and duplicate
      * rules are not searched for. */
-    PERMISSIONS_AS_WRITTEN = 4,
-    /* Rules may not name the category of a plugin, because some member could not parse them. */
-    PERMISSIONS_BUILT_IN_CATEGORIES = 8
+    PERMISSIONS_AS_WRITTEN = 4
 };
 
 /* permissions_new() creates permissions that allow all databases but no commands or keys. `options`

@@ -10,7 +10,6 @@
 #include "plugins/internal/acl/acl.h"
 
 #define FIRST_ARG 2u
-#define PLUGIN_CATEGORIES_EPOCH 7u
 
 struct acl_update *acl_update_new(const struct call *call, enum acl_update_kind kind)
 {
@@ -23,8 +22,6 @@ struct acl_update *acl_update_new(const struct call *call, enum acl_update_kind 
 
     if (update == NULL) return NULL;
     update->kind = kind;
-    if (METRIC_READ(call->executor->epochs->of[EPOCH_OWN_SET]) < PLUGIN_CATEGORIES_EPOCH)
-        update->options = PERMISSIONS_BUILT_IN_CATEGORIES;
     update->loop = conn->loop;
     update->bytes = bytes;
     snprintf(update->user, sizeof update->user, "%s", login_name(conn));
@@ -60,8 +57,7 @@ static int make_setuser(struct acl_update *update, const struct user_table *tabl
                         uint64_t created_version, struct users *users)
 {
     const struct user_rules rules = {update->args[0], update->args + 1, update->n_args - 1,
-                                     user_table_options(table) | update->options,
-                                     .created_version = created_version};
+                                     user_table_options(table), .created_version = created_version};
     const struct user *old = users_find(users, rules.name);
     struct user *user = NULL;
     int rc = check_not_local(table, rules.name, &update->error);
@@ -108,8 +104,7 @@ static int make_users(struct acl_update *update, struct user_table *table, uint6
     const struct users *shared = user_table_shared(table);
 
     if (update->kind == ACL_UPDATE_LOAD)
-        return users_load(&(struct users_file){table->path,
-                                               user_table_options(table) | update->options, shared,
+        return users_load(&(struct users_file){table->path, user_table_options(table), shared,
                                                &table->local, created_version},
                           ret, &update->error);
     if (users_put_all(ret, shared) != 0) return LOOM_E_NOMEM;

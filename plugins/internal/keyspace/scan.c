@@ -424,7 +424,6 @@ const struct command keyspace_scan_commands[] = {
     CMD_DEF("loom.evicted", run_evicted, 1,
             COMMAND_READ | COMMAND_FAST | COMMAND_OWN_LOCKS | COMMAND_NO_MULTI | COMMAND_NO_SCRIPT,
             "server", "1.0.0", "",
-            "Returns the number of evicted keys like INFO, but for all Raft groups of a cluster.",
-            .epoch = 5),
+            "Returns the number of evicted keys like INFO, but for all Raft groups of a cluster."),
     {.name = NULL},
 };
