@@ -206,7 +206,7 @@ static const char *table_group(const struct loom_command_ops *ops, size_t table)
 int command_api_register(const struct loom_command_ops *ops, uint8_t set)
 {
     if (LOOM_HAS(ops, language) && script_host == NULL) return LOOM_E_UNSUPPORTED;
-    int rc = ops->type != NULL ? types_register(ops->type) : 0;
+    int rc = ops->type != NULL ? types_register(ops->type, epoch_set_at(set)->vendor) : 0;
 
     if (rc == 0 && LOOM_HAS(ops, language)) rc = script_host->register_language(ops->language, set);
     for (size_t i = 0; ops->commands != NULL && ops->commands[i] != NULL; i++)

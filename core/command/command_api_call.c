@@ -253,8 +253,14 @@ static bool host_has(struct loom_call *c, uint32_t key, const struct loom_type *
 
 static const struct loom_type *host_find_type(struct loom_call *c, const char *name)
 {
+    size_t n = strcspn(name, "@");
+    const struct loom_type *type = types_find(slice_of(name, n));
+
     (void)c;
-    return types_find(slice_of(name, strlen(name)));
+    if (type == NULL || name[n] == '\0') return type;
+    const char *vendor = epoch_set_at(command_api_set_of_type(type))->vendor;
+
+    return strcmp(name + n + 1, vendor) == 0 ? type : NULL;
 }
 
 int command_api_put(struct command_api_call *api, uint32_t key, struct store_put *put,

@@ -113,8 +113,10 @@ static int check_table(const struct loom_command_ops *ops, struct epoch_set *set
                          "0-9 and ._-, and a category other than \"all\"");
     set->oldest = (uint8_t)oldest;
     set->newest = (uint8_t)newest;
+    for (size_t i = 0; i < EPOCH_SPAN_MAX; i++)
+        set->digests[i] = crc32c(0, set->vendor, strlen(set->vendor));
     for (size_t i = 0; type != NULL && i < EPOCH_SPAN_MAX; i++)
-        set->digests[i] = crc32c(0, type->name, strlen(type->name));
+        set->digests[i] = crc32c(set->digests[i], type->name, strlen(type->name));
     for (size_t i = 0; language != NULL && i < EPOCH_SPAN_MAX; i++)
         set->digests[i] = crc32c(set->digests[i], language, strlen(language) + 1);
     for (size_t i = 0; category != NULL && i < EPOCH_SPAN_MAX; i++)
@@ -182,7 +184,8 @@ static int explain_refusal(const struct loom_command_ops *ops, int refusal, size
 int command_api_register_plugin(struct plugin_instance *instance, struct error *error)
 {
     const struct plugin *plugin = instance->plugin;
-    struct epoch_set set = {.name = plugin->name, .options_digest = digest_options(instance)};
+    struct epoch_set set = {
+        .name = plugin->name, .vendor = plugin->vendor, .options_digest = digest_options(instance)};
     size_t n_commands = command_count();
     int rc = check_table(plugin->ops, &set, error), number = rc == 0 ? epoch_set_add(&set) : 0;
 

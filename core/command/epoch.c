@@ -3,9 +3,10 @@
 
 #include <string.h>
 
-#include <loomcache/plugin.h>
+#include "core/store/types.h"
 
-static struct epoch_set sets[EPOCH_SETS_MAX] = {{.name = "loomcache", .newest = EPOCH_OWN}};
+static struct epoch_set sets[EPOCH_SETS_MAX] = {
+    {.name = "loomcache", .vendor = TYPES_OWN_VENDOR, .newest = EPOCH_OWN}};
 static uint32_t n_sets = 1;
 static struct epochs newest = {{EPOCH_OWN}};
 

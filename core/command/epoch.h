@@ -31,7 +31,7 @@ struct epochs {
 /* This struct describes one set of commands, and the range of epochs that this build supports for
  * it. */
 struct epoch_set {
-    const char *name;
+    const char *name, *vendor;
     uint8_t oldest, newest;
     /* A checksum of the command definitions and types for each epoch, starting with `oldest`. */
     uint32_t digests[EPOCH_SPAN_MAX];
@@ -39,7 +39,7 @@ struct epoch_set {
 };
 
 /* epoch_set_add() registers a copy of *set and returns its index, or LOOM_E_LIMIT if there are too
- * many sets. set->name must be static. */
+ * many sets. Its strings must be static. */
 int epoch_set_add(const struct epoch_set *set);
 /* epoch_set_at() returns set i, or NULL if i is beyond the last set. */
 const struct epoch_set *epoch_set_at(uint32_t i);

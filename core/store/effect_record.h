@@ -6,7 +6,7 @@
  * db is a logical database. Integers are little-endian, and varints are LEB128. Values are never
  * compressed, because members may differ in that setting. The parts of a body are:
  *
- *   type   u8 name_bytes | name | u8 version
+ *   type   u8 id_bytes | id (types.h) | u8 version
  *   check  u32: a hash of the result, which lets a replica detect that it has diverged
  *   runs   (varint unchanged bytes | varint n | n new bytes) ... */
 #ifndef CORE_STORE_EFFECT_RECORD_H

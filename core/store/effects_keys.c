@@ -49,9 +49,9 @@ static void end_sized_at(struct effects *fx, const char *end)
 
 char *effects_put_type(char *to, const struct loom_type *type)
 {
-    size_t bytes = strlen(type->name);
+    const struct slice id = types_id(type);
 
-    return le_put(mempcpy(le_put(to, bytes, 1), type->name, bytes), type->version, 1);
+    return le_put(mempcpy(le_put(to, id.bytes, 1), id.at, id.bytes), type->version, 1);
 }
 
 /* ---- values ---------------------------------------------------------------------------------- */
@@ -66,7 +66,7 @@ static void log_value(const struct store_key *key, loom_entry *e, struct slice v
         return;
     }
     char *body = effects_add_for(key, EFFECT_PACKED, expires_ms,
-                                 slice_of(NULL, strlen(type->name) + 2 + value.bytes));
+                                 slice_of(NULL, types_id(type).bytes + 2 + value.bytes));
 
     if (body != NULL) memcpy(effects_put_type(body, type), value.at, value.bytes);
 }

@@ -102,9 +102,9 @@ char *effects_add_sized(const struct store_key *key, enum effect_kind kind, uint
                         size_t bytes);
 void effects_end_sized(struct effects *fx, size_t offset);
 
-/* effects_put_type() writes a type's name and version, and returns their end. */
+/* effects_put_type() writes a type's id and version, and returns their end. */
 char *effects_put_type(char *to, const struct loom_type *type);
-#define EFFECTS_TYPE_BYTES_MAX (TYPES_NAME_MAX + 2)
+#define EFFECTS_TYPE_BYTES_MAX (TYPES_ID_MAX + 2)
 
 /* ---- effects_objects.c ----------------------------------------------------------------------- */
 

@@ -1,6 +1,7 @@
 /* This file implements the registry of value types (see types.h). */
 #include "core/store/types.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "core/store/object.h"
@@ -8,6 +9,8 @@
 #define TYPES_MAX (TYPES_NUMBERS - LOOM_TYPE_PACKED - 1)
 
 static const struct loom_type *types[TYPES_MAX], *by_number[TYPES_NUMBERS];
+static char id_texts[TYPES_MAX][TYPES_ID_MAX + 1];
+static struct slice ids[TYPES_MAX];
 static size_t n_types;
 
 static bool has_valid_expiry(const struct loom_type *type)
@@ -18,7 +21,7 @@ static bool has_valid_expiry(const struct loom_type *type)
     return n == 0 || (n == 4 && type->object_size != 0 && LOOM_HAS(type, expiry_event_class));
 }
 
-int types_register(const struct loom_type *type)
+int types_register(const struct loom_type *type, const char *vendor)
 {
     struct slice name = slice_of(type->name, strlen(type->name));
 
@@ -32,6 +35,8 @@ int types_register(const struct loom_type *type)
     int number = step < 0 ? TYPES_NUMBERS - 1 : LOOM_TYPE_PACKED;
 
     while (by_number[number] != NULL || number == LOOM_TYPE_OBJECT) number += step;
+    snprintf(id_texts[n_types], sizeof *id_texts, "%s@%s", type->name, vendor);
+    ids[n_types] = strcmp(vendor, TYPES_OWN_VENDOR) == 0 ? name : slice_of_text(id_texts[n_types]);
     types[n_types++] = by_number[number] = type;
     return 0;
 }
@@ -42,6 +47,21 @@ const struct loom_type *types_find(struct slice name)
 {
     for (size_t i = 0; i < n_types; i++)
         if (slice_equal(name, slice_of(types[i]->name, strlen(types[i]->name)))) return types[i];
+    return NULL;
+}
+
+struct slice types_id(const struct loom_type *type)
+{
+    size_t i = 0;
+
+    while (types[i] != type) i++;
+    return ids[i];
+}
+
+const struct loom_type *types_find_id(struct slice id)
+{
+    for (size_t i = 0; i < n_types; i++)
+        if (slice_equal(id, ids[i])) return types[i];
     return NULL;
 }
 

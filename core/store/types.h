@@ -4,7 +4,11 @@
  * An entry has four bits for its type. Two of the values denote strings, and one denotes an object,
  * which stores its own type. The other values are assigned to the packed encodings of the types in
  * order of registration. Later types have an additional byte in the entry (LOOM_TYPE_EXTENDED).
- * Snapshots and digests use type names. Only a warm start depends on the numbers. */
+ * Only a warm start depends on the numbers.
+ *
+ * The WAL, snapshots and DUMP identify a type by its id, which is "name@vendor", or only the name
+ * for TYPES_OWN_VENDOR. A type therefore never receives the data of an unrelated type that has the
+ * same name. */
 #ifndef CORE_STORE_TYPES_H
 #define CORE_STORE_TYPES_H
 
@@ -13,15 +17,21 @@
 #include "core/store/store.h"
 
 #define TYPES_NAME_MAX 31u
+#define TYPES_ID_MAX 63u /* A longer id is truncated. */
+#define TYPES_OWN_VENDOR "LoomCache"
 #define TYPES_NUMBERS 32u /* Every result of types_kind() is below this number. */
 
 /* types_register() adds a type during initialization.
  * Errors: LOOM_E_LIMIT if there are too many types. LOOM_E_INVALID if the name is taken or too
  * long, the version is above 255, an object type lacks a required function, or only some of the
  * members for expiring elements are set. */
-int types_register(const struct loom_type *type);
+int types_register(const struct loom_type *type, const char *vendor);
 const struct loom_type *types_at(size_t i);            /* It returns NULL past the last type. */
 const struct loom_type *types_find(struct slice name); /* It returns NULL for an unknown name. */
+/* types_id() returns the id of a registered type, which is static. types_find_id() is its inverse,
+ * and returns NULL for an unknown id. */
+struct slice types_id(const struct loom_type *type);
+const struct loom_type *types_find_id(struct slice id);
 /* types_kind() returns the number of the type's packed encoding, or LOOM_TYPE_STRING if type is
  * NULL. */
 uint8_t types_kind(const struct loom_type *type);

@@ -637,7 +637,8 @@ struct loom_call_host {
 
     /* find_type() returns the data type with the given name, or NULL if no loaded plugin defines
      * it. The result is static. A type of another plugin may be passed only to key_has_type() and
-     * value_get(). Check its version before you interpret its values. */
+     * value_get(). Before you interpret its values, check its version, and ask for it as
+     * "name@vendor". */
     const struct loom_type *(*find_type)(struct loom_call *, const char *name);
     /* --- 1.3 --- */
 

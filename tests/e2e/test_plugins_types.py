@@ -72,8 +72,9 @@ def test_restore_validates_the_value(scene):
     with scene.node(**MANY).wire() as wire:
         do(wire, ("t2.set", "k", "value"))
         body = wire.ask("DUMP", "k")[:-8]
-        edits = [(b"value", b"!alue"), (b"\2t2", b"\2t0"), (b"\2t2", b"\2no"), (b"\2t2", b"\4hash"),
-                 (b"\2t2", b"\5bloom"), (b"\5\n\1", b"\5\n\2"), (b"\5\n\1\0", b"\5\n\1\1"), (b"value", b"value\0")]
+        t2 = b"\10t2@Tests"
+        edits = [(b"value", b"!alue"), (b"t2@", b"t0@"), (b"t2@", b"no@"), (b"@Tests", b"@Other"), (t2, b"\4hash"),
+                 (t2, b"\5bloom"), (b"\5\n\1", b"\5\n\2"), (b"\5\n\1\0", b"\5\n\1\1"), (b"value", b"value\0")]
         for bad in [body.replace(*edit) for edit in edits] + [body[:n] + body[-2:] for n in range(1, len(body) - 2)]:
             assert "Bad data format" in wire.ask("RESTORE", "k", 0, sealed(bad), "REPLACE"), bad
         assert wire.ask("t2.get", "k") == b"value" and wire.ask("RESTORE", "copy", 0, sealed(body)) == "OK"

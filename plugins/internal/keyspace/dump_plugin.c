@@ -3,7 +3,7 @@
  * The value is framed like a value of a Redis module, so that any RDB reader can find its end.
  * After RDB_PLUGIN_HEAD, it consists of tagged strings:
  *
- *   | name of the type | metadata | packed value, or each chunk of encode() ... | TAG_END |
+ *   | id of the type | metadata | packed value, or each chunk of encode() ... | TAG_END |
  *
  * The metadata are the type's version (1 byte), 1 for an object or 0 for a packed value (1 byte),
  * and the time from loom_object_set_last_expiry() (8 bytes, little endian). */
@@ -60,7 +60,7 @@ int dump_plugin_value(struct call *call, const struct loom_type *type, struct lo
     }
     le_put(metadata + 2, object != NULL ? object->ends_ms : 0, 8);
     to->write(to, RDB_PLUGIN_HEAD, RDB_PLUGIN_HEAD_BYTES - 1);
-    put_tagged_string(to, type->name, strlen(type->name));
+    put_tagged_string(to, types_id(type).at, types_id(type).bytes);
     put_tagged_string(to, metadata, sizeof metadata);
     if (object != NULL) {
         rc = dump_chunks(object, to);
@@ -148,14 +148,14 @@ int restore_plugin_value(struct call *call, struct slice rdb)
         call_error(call, "Bad data format");
         return LOOM_E_CORRUPT;
     }
-    const struct loom_type *type = types_find(name);
+    const struct loom_type *type = types_find_id(name);
     unsigned version = (uint8_t)metadata.at[0];
 
     if (type == NULL || type->dump != NULL || version > type->version) {
         call_error(call,
                    "Bad data format: no loaded plugin reads version %u of the type '%.*s'. "
                    "Load the plugin that wrote the value",
-                   version, CMD_SHOWN(name, TYPES_NAME_MAX));
+                   version, CMD_SHOWN(name, TYPES_ID_MAX));
         return LOOM_E_UNSUPPORTED;
     }
     if (!is_type_active(call, type)) {

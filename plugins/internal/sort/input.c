@@ -43,7 +43,7 @@ static bool input_is(loom_entry *e, const char *type_name)
 {
     const struct loom_type *type = value_type(e);
 
-    return type != NULL && strcmp(type->name, type_name) == 0;
+    return type != NULL && slice_equal_text(types_id(type), type_name);
 }
 
 /* input_run() runs a nested command on one key. The reply is contiguous, because the plugin API

@@ -70,7 +70,7 @@ static int scan_value(struct scan *scan, struct unpack *rest)
     struct slice name = type_name_in_record(start);
 
     if (name.bytes == 0) return LOOM_E_CORRUPT;
-    const struct loom_type *type = types_find(name);
+    const struct loom_type *type = types_find_id(name);
 
     /* A replacement plugin may have a type of this name and still be unable to read the value. */
     if (type != NULL && command_api_set_of_type(type) == EPOCH_OWN_SET) return LOOM_E_CORRUPT;
@@ -173,7 +173,7 @@ static int scan_record(struct scan *scan, const struct effect_record *record)
 
     if (record->kind == EFFECT_METADATA_ADD) return scan_metadata(scan, record->body);
     if (name.bytes == 0) return 0;
-    return types_find(name) != NULL
+    return types_find_id(name) != NULL
                ? 0
                : found_need(scan, NEED_TYPE, "its WAL holds a value of type", name);
 }

@@ -76,7 +76,8 @@ static int check_set(const char *peer_name, const struct epoch_set *local,
             return error_set(
                 error, LOOM_E_INVALID,
                 "command plugin mismatch: peer '%s' defines different commands or types in epoch "
-                "%u of plugin %s. A build that changes them must declare a new epoch",
+                "%u of plugin %s. A build that changes them must declare a new epoch, and "
+                "all nodes need the plugin of the same vendor",
                 peer_name, epoch, local->name);
     if (local->options_digest != remote->options_digest)
         return error_set(error, LOOM_E_INVALID,

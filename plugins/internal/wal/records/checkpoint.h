@@ -15,9 +15,9 @@
  * A record has this format in the snapshot file (integers are little-endian, varints are LEB128):
  *
  *   u8 kind | u8 flags (1: expires) | u8 db (logical) | varint key_bytes | varint value_bytes
- *   [u64 expires_ms] | [u8 name_bytes | name | u8 version] | [3 x u64] | key | value
+ *   [u64 expires_ms] | [u8 id_bytes | id | u8 version] | [3 x u64] | key | value
  *
- * Kind 0 is a string, and kind 1 is an LZ4-compressed string. The other kinds carry the name and
+ * Kind 0 is a string, and kind 1 is an LZ4-compressed string. The other kinds carry the id and
  * version of their type. Kind 2 is a packed value. Kind 3 is the first chunk of an object, with its
  * generation, ends_ms and key_expires_ms (object.h). Kind 4 is a further chunk of the object under
  * that key.

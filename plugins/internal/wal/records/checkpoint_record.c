@@ -39,7 +39,7 @@ static const char *length_get(struct unpack *u, uint64_t max, uint64_t *ret, con
 
 size_t checkpoint_record_bytes(const struct checkpoint_record *record)
 {
-    size_t type_bytes = record->type != NULL ? 2 + strlen(record->type->name) : 0;
+    size_t type_bytes = record->type != NULL ? 2 + types_id(record->type).bytes : 0;
 
     return 3 + varint_bytes(record->key.bytes) + varint_bytes(record->value.bytes) + type_bytes +
            (record->kind == CHECKPOINT_OBJECT ? OBJECT_HEAD : 0) +
@@ -59,10 +59,10 @@ static size_t checkpoint_record_pack(const struct checkpoint_record *record, boo
     at = varint_put(varint_put(at, record->key.bytes), record->value.bytes);
     if (record->expires_ms != 0) at = le_put(at, record->expires_ms, 8);
     if (record->type != NULL) {
-        size_t name_bytes = strlen(record->type->name);
+        const struct slice id = types_id(record->type);
 
-        *at++ = (char)name_bytes;
-        at = mempcpy(at, record->type->name, name_bytes);
+        *at++ = (char)id.bytes;
+        at = mempcpy(at, id.at, id.bytes);
         *at++ = (char)record->type->version;
     }
     if (record->kind == CHECKPOINT_OBJECT) {
@@ -89,18 +89,22 @@ static const char *check_lz4(struct slice value)
  * string. */
 static const char *type_get(struct unpack *u, struct checkpoint_record *ret)
 {
-    ret->type = types_find(unpack_slice(u, unpack_u8(u)));
+    const struct slice id = unpack_slice(u, unpack_u8(u));
     uint8_t version = unpack_u8(u);
+
+    ret->type = types_find_id(id);
     if (ret->kind == CHECKPOINT_OBJECT) {
         ret->generation = unpack_u64(u);
         ret->ends_ms = unpack_u64(u);
         ret->key_expires_ms = unpack_u64(u);
     }
     if (u->bad) return truncated;
-    if (ret->type == NULL || version > ret->type->version ||
-        (ret->kind != CHECKPOINT_PACKED && ret->type->object_size == 0))
-        return "the data type or its version is not supported by this release";
-    return NULL;
+    if (ret->type != NULL && version <= ret->type->version &&
+        (ret->kind == CHECKPOINT_PACKED || ret->type->object_size != 0))
+        return NULL;
+    ret->missing_type = id;
+    ret->missing_version = version;
+    return "the data type or its version is not supported";
 }
 
 const char *checkpoint_record_parse(struct unpack *u, struct checkpoint_record *ret)
@@ -109,6 +113,7 @@ const char *checkpoint_record_parse(struct unpack *u, struct checkpoint_record *
     uint64_t key_bytes, value_bytes;
     uint64_t value_max = kind >= CHECKPOINT_OBJECT ? UINT32_MAX : STORE_VALUE_MAX;
 
+    ret->missing_type.bytes = 0;
     if (u->bad) return truncated;
     if (kind > CHECKPOINT_OBJECT_CHUNK) return "the record kind is not supported by this release";
     if (flags & ~CHECKPOINT_RECORD_EXPIRES)

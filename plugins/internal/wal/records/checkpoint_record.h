@@ -8,7 +8,7 @@
 #include "plugins/internal/wal/records/checkpoint.h"
 
 #define CHECKPOINT_RECORD_EXPIRES 1u /* This is the only valid bit in a record's flags. */
-#define CHECKPOINT_RECORD_HEAD_MAX (3 + 3 + 5 + 8 + 2 + TYPES_NAME_MAX + 24)
+#define CHECKPOINT_RECORD_HEAD_MAX (3 + 3 + 5 + 8 + 2 + TYPES_ID_MAX + 24)
 /* These record kinds follow LOOM_TYPE_STRING and LOOM_TYPE_STRING_LZ4. */
 enum { CHECKPOINT_PACKED = 2, CHECKPOINT_OBJECT, CHECKPOINT_OBJECT_CHUNK };
 
@@ -22,6 +22,10 @@ struct checkpoint_record {
     struct slice key, value;
     const struct loom_type *type;                 /* NULL for a string. */
     uint64_t generation, ends_ms, key_expires_ms; /* Used only for CHECKPOINT_OBJECT. */
+    /* If parsing fails because no loaded type reads the value, these are the id and the version of
+     * its type. After any other result, missing_type is empty. */
+    struct slice missing_type;
+    uint8_t missing_version;
 };
 /* checkpoint_record_bytes() returns the serialized size of a record. */
 size_t checkpoint_record_bytes(const struct checkpoint_record *record);

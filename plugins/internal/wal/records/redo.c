@@ -105,7 +105,7 @@ static int take_type(struct unpack *u, const struct loom_type **ret)
     uint8_t version = unpack_u8(u);
 
     if (u->bad) return LOOM_E_CORRUPT;
-    *ret = types_find(name);
+    *ret = types_find_id(name);
     if (*ret == NULL) return LOOM_E_UNSUPPORTED;
     return version <= (*ret)->version || command_api_set_of_type(*ret) != EPOCH_OWN_SET
                ? 0

@@ -23,7 +23,7 @@ static int register_def(struct loom_command def, size_t row_size)
     static struct loom_command defs[2];
     static const struct loom_command *const tables[] = {defs, NULL};
     static struct loom_command_ops ops = {.struct_size = sizeof ops, .commands = tables};
-    static struct plugin plugin = {.name = "mine", .file = "mine.so", .ops = &ops};
+    static struct plugin plugin = {.name = "mine", .vendor = "", .file = "mine.so", .ops = &ops};
     static struct plugin_instance instance = {.plugin = &plugin};
 
     memcpy(defs, &def, row_size);
