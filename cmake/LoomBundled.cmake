@@ -3,7 +3,7 @@
 # CMakeLists.txt calls one of these two functions. Its sources are all .c files in and below its
 # directory.
 #
-#   loom_command_plugin(ORDER n [NEEDS ...] [LIBS ...])
+#   loom_command_plugin(ORDER n [TYPE name] [NEEDS ...] [LIBS ...])
 #       plugins/command/<name> uses only the public ABI. Its plugin.c has the entry function.
 #   loom_internal_plugin(ORDER n ABOUT "description" [REQUIRED] [LOGGED] [HOT] [NEEDS ...]
 #                        [SETTINGS ...] [LIBS ...])
@@ -11,6 +11,7 @@
 #       in core/exports.txt and in the exports.txt of each plugin that it NEEDS.
 #
 #   ORDER     Plugins load and start in ascending order, and stop in reverse.
+#   TYPE      The plugin defines the data type of this name.
 #   NEEDS     The listed plugins cannot be disabled while this plugin is enabled.
 #   REQUIRED  The plugin cannot be disabled.
 #   LOGGED    The WAL, a snapshot or a forwarded request may contain the plugin's data or
@@ -130,13 +131,17 @@ function(loom_bundled_plugin plugin entry)
     list(JOIN flags " | " flags)
     list(JOIN arg_NEEDS ", " needs)
     list(JOIN arg_SETTINGS ", " settings)
+    set(type NULL)
+    if(arg_TYPE)
+        set(type "\"${arg_TYPE}\"")
+    endif()
     set_target_properties(${plugin} PROPERTIES LOOM_MANIFEST_ENTRY
-        "\"${name}\", \"${plugin}.so\", ${flags}, \"${needs}\", \"${settings}\"")
+        "\"${name}\", \"${plugin}.so\", ${flags}, \"${needs}\", \"${settings}\", ${type}")
     set_property(GLOBAL APPEND PROPERTY LOOM_BUNDLED "${arg_ORDER} ${plugin}")
 endfunction()
 
 function(loom_command_plugin)
-    cmake_parse_arguments(PARSE_ARGV 0 arg "" "ORDER" "NEEDS;LIBS")
+    cmake_parse_arguments(PARSE_ARGV 0 arg "" "ORDER;TYPE" "NEEDS;LIBS")
     cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME name)
     set(plugin command_${name})
     set(flags BUNDLED_COMMANDS BUNDLED_LOGGED)

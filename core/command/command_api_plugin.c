@@ -149,9 +149,16 @@ int command_api_register_bundled(void)
 {
     int rc = 0;
 
-    BUNDLED_EACH (entry)
-        if (rc == 0 && (entry->flags & BUNDLED_COMMANDS) && bundled_plugin(entry) != NULL)
-            rc = command_api_register(bundled_plugin(entry)->ops, EPOCH_OWN_SET);
+    BUNDLED_EACH (entry) {
+        if (rc != 0 || !(entry->flags & BUNDLED_COMMANDS) || bundled_plugin(entry) == NULL)
+            continue;
+        const struct loom_command_ops *ops = bundled_plugin(entry)->ops;
+
+        /* The plugin's CMakeLists.txt must declare its TYPE. */
+        LOOM_ASSERT(ops->type == NULL ||
+                    (entry->type && strcmp(entry->type, ops->type->name) == 0));
+        rc = command_api_register(ops, EPOCH_OWN_SET);
+    }
     return rc;
 }
 

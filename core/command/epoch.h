@@ -5,9 +5,8 @@
  * increases the epoch of a set when it adds a command or changes a command's behavior. The nodes of
  * a cluster may support different epochs. The active epoch is the newest that all members support
  * (plugins/internal/cluster/membership/agreement.c). A node refuses a command until its epoch is
- * active, because the leader might lack it. Replicas repeat some commands of third-party plugins,
- * so each log entry records the active epochs of those plugins
- * (plugins/internal/wal/records/log_entry.h).
+ * active, because the leader might lack it. The format of a type's values and edits may depend on
+ * the epoch too, so a log entry that holds a third-party type records it (EFFECT_EPOCH).
  *
  * Thread: sets are added before threads start. The other functions may be called on any thread. */
 #ifndef CORE_COMMAND_EPOCH_H

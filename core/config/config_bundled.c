@@ -3,8 +3,7 @@
  * without the plugin that provides it.
  *
  * Loading the configuration does not open the file of a disabled plugin, so the manifest lists the
- * settings of each plugin. Other code may open the file: --describe does so for command plugins,
- * and so do the checks that refuse a data directory because it needs a disabled plugin. Setting
+ * settings of each plugin. Only --describe opens the files of disabled command plugins. Setting
  * names are compared in the form of environment variables, because every setting has that form. */
 #include <string.h>
 

@@ -35,6 +35,7 @@ struct bundled_entry {
     const char *file; /* For example "wal.so" or "command_hashes.so". */
     uint32_t flags;   /* Bits of enum bundled_flag. */
     const char *needs, *settings;
+    const char *type; /* The name of the data type that the plugin defines, or NULL. */
     /* In unit tests, the plugin's statically linked table. It is NULL otherwise. */
     const void *linked;
 };

@@ -10,8 +10,6 @@
 #include "core/server/run.h"
 #include "core/server/statistics.h"
 
-#define EXIT_CONFIG 2
-
 /* config_refused() prints the error, frees the configuration and returns the exit code. */
 static int config_refused(struct config *config, const struct error *error, FILE *err)
 {

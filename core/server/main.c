@@ -13,8 +13,6 @@
 #include "core/server/sizing.h"
 #include "core/server/watchdog.h"
 
-#define EXIT_CONFIG 2 /* The exit code for an invalid configuration. */
-
 extern char **environ;
 
 static int report_failure(const struct error *error)

@@ -133,7 +133,7 @@ static void cannot_serve(struct server *server, const char *summary, const struc
 
     LOG_ERROR("server", "%s: %s", summary, error->text);
     fprintf(stderr, "loomcache: %s\n", error->text);
-    runner->code = EXIT_START;
+    runner->code = error->code == LOOM_E_CONFIG ? EXIT_CONFIG : EXIT_START;
     server_stop(server, summary);
 }
 

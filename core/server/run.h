@@ -16,6 +16,8 @@ int server_register_commands(struct error *error);
 /* The exit code if the node cannot start, for example because a port is in use, memory ran out or
  * the data is unreadable. */
 #define EXIT_START 1
+/* The exit code if the configuration is invalid, or does not fit the stored data. */
+#define EXIT_CONFIG 2
 /* The exit code if the node cannot continue without violating a guarantee about its data. */
 #define EXIT_BROKEN 3
 

@@ -39,6 +39,9 @@ enum effect_kind {
     EFFECT_UPLOAD,          /* the id of the upload that the following records consume; empty */
     EFFECT_TOKEN, /* the slot of the command's key; its reply. The key is a LOOM.ONCE token. */
     EFFECT_ELEMENTS_EXPIRED, /* the number of expired elements that the key has lost; empty */
+    /* The active epoch of a third-party plugin; its type. This record precedes the first record of
+     * an entry that stores or changes a value of that type. */
+    EFFECT_EPOCH,
 
     /* The remaining kinds are notes. They change no data, and follow all other records. */
     EFFECT_EVENT = 32, /* the event class; the event's name */

@@ -47,6 +47,7 @@ void effects_truncate(struct effects *fx, const struct effects_position *from)
     fx->added_bytes = from->added_bytes;
     fx->retained_bytes = from->retained_bytes;
     fx->removed_bytes = from->removed_bytes;
+    fx->logged_kinds = 0;
     fx->last_key = NULL;
 }
 

@@ -23,7 +23,7 @@
 #define CORE_STORE_EFFECTS_H
 
 #include "core/store/effect_record.h"
-#include "core/store/store.h"
+#include "core/store/types.h"
 
 /* The redo records and notes of one batch may not exceed this size, which fits in one WAL frame. */
 #define EFFECTS_BYTES_MAX (896u << 20)
@@ -58,12 +58,16 @@ struct effects {
     uint32_t ignores_limit; /* The mask of the pools whose limits the owner enforces itself. */
     /* Bit types_kind(type) is set if some replica may not have the type's patch() yet. */
     uint32_t undescribed_kinds;
+    /* Bit types_kind(type) is set for a third-party type, and `epochs` has its active epoch. */
+    uint32_t third_party_kinds;
+    uint8_t epochs[TYPES_NUMBERS];
     /* Values that the replicas already have. EFFECT_NAMED refers to them by their index. */
     struct loom_blob *const *named;
     uint32_t n_named;
 
     /* True if a redo record, a note or a held message was lost. The command must be rolled back. */
     bool has_failed;
+    uint32_t logged_kinds; /* The types that are known to have an EFFECT_EPOCH in `redo`. */
     struct effects_buffer redo, notes, undo, held;
     uint64_t n_losses;    /* The number of changes that have no undo. */
     uint64_t added_bytes; /* The bytes that were added to the store. Removals do not count. */

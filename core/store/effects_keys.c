@@ -54,6 +54,20 @@ char *effects_put_type(char *to, const struct loom_type *type)
     return le_put(mempcpy(le_put(to, id.bytes, 1), id.at, id.bytes), type->version, 1);
 }
 
+void effects_add_epoch(struct effects *fx, loom_entry *e)
+{
+    const struct loom_type *type = value_type(e);
+    uint8_t kind = types_kind(type);
+    char body[EFFECTS_TYPE_BYTES_MAX];
+
+    if (!((fx->third_party_kinds & ~fx->logged_kinds) >> kind & 1)) return;
+    size_t bytes = (size_t)(effects_put_type(body, type) - body);
+
+    fx->logged_kinds |= 1u << kind;
+    effects_add(fx, &(struct effect_record){EFFECT_EPOCH, .number = fx->epochs[kind],
+                                            .body = {body, bytes}});
+}
+
 /* ---- values ---------------------------------------------------------------------------------- */
 
 static void log_value(const struct store_key *key, loom_entry *e, struct slice value)
@@ -122,6 +136,7 @@ static void record_stored(struct effects *fx, const struct store_key *key,
 
     may_diff = old.bytes >= DELTA_MIN_BYTES && undo_at(fx, undo_position)->type == put->kind;
     if (fx->log != NULL && !(put->blob != NULL && log_reference(fx, key, put, e))) {
+        if (fx->third_party_kinds != 0) effects_add_epoch(fx, e);
         if (put->kind == LOOM_TYPE_OBJECT) effects_object_stored(key, e, put->is_changing);
         else if (may_diff) log_delta(fx, key, e, old, put->value);
         else log_value(key, e, put->value);

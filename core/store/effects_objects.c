@@ -138,6 +138,7 @@ int effects_change(const struct store_key *key, loom_entry **e, struct object **
     changing_add(fx, &changing);
     loom_blob_hold(&(*ret)->blob);
     hazard_mark(fx, key->key.hash);
+    if (fx->third_party_kinds != 0) effects_add_epoch(fx, *e);
     if (!changing.is_described) return 0;
     (*ret)->heap.record_edit = heap_describe;
     (*ret)->heap.save_for_undo = heap_keep;

@@ -106,6 +106,10 @@ void effects_end_sized(struct effects *fx, size_t offset);
 char *effects_put_type(char *to, const struct loom_type *type);
 #define EFFECTS_TYPE_BYTES_MAX (TYPES_ID_MAX + 2)
 
+/* effects_add_epoch() appends an EFFECT_EPOCH if the value of e has a third-party type for which
+ * the entry has none yet. */
+void effects_add_epoch(struct effects *fx, loom_entry *e);
+
 /* ---- effects_objects.c ----------------------------------------------------------------------- */
 
 struct object;

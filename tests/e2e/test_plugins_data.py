@@ -9,7 +9,8 @@ from kit import where
 from kit.cluster import Cluster, lead
 from kit.durable import Durable, ask_all
 from kit.loomctl import outputs
-from kit.refusal import EXIT_CONFIG, EXIT_START, assert_message, assert_refused, fingerprint
+from kit.plugins import answer, stack
+from kit.refusal import EXIT_CONFIG, assert_message, assert_recovery_refused, assert_refused, fingerprint
 from kit.tier import BACKENDS, on_disk
 from kit.until import until
 from kit.wire import Refused
@@ -19,7 +20,6 @@ NO_HASHES = f"hashes,{NO_SCRIPTS}"
 ONLY_STRINGS = f"bitmaps,bloom,hyperloglog,lists,sets,sorted_sets,streams,sort,pubsub,migrate,cluster,{NO_HASHES}"
 REPLACED_HASHES = {"plugins__commands": "hashes", "plugins__load": where.build() / "plugins" / "command_hashes.so"}
 HASHES = "plugin hashes (command_hashes.so)"
-SCRIPTING = "plugin scripting (scripting.so)"
 LIBRARY = "#!lua name=library\nredis.register_function('one', function() return 1 end)"
 
 
@@ -62,15 +62,15 @@ def hash_writes(scene):
 def test_a_log_with_a_disabled_type(scene):
     for name, commands in hash_writes(scene).items():
         life = written(scene, name, commands)
-        assert_refused(life, HASHES, "its WAL holds", "Remove hashes from [plugins] disable",
-                       plugins__disable="hashes")
+        assert_recovery_refused(life, HASHES, "cannot replay", "Remove hashes from [plugins] disable",
+                                plugins__disable="hashes")
         assert run(life, [("HGET", "h", "f")]) == [b"v"]
 
 
 def test_the_message_names_the_needed_plugin_among_many(scene):
     life = written(scene, "data", [("SET", "s", 1), ("XGROUP", "CREATE", "x", "g", "$", "MKSTREAM")], cluster__groups=4)
-    assert_refused(life, "plugin streams (command_streams.so)", "type stream", plugins__disable=ONLY_STRINGS)
-    assert_refused(life, "plugin streams (command_streams.so)", plugins__disable="streams")
+    assert_recovery_refused(life, "plugin streams (command_streams.so)", "type stream", plugins__disable=ONLY_STRINGS)
+    assert_recovery_refused(life, "plugin streams (command_streams.so)", plugins__disable="streams")
 
 
 def test_a_snapshot_with_a_disabled_type(scene):
@@ -78,7 +78,7 @@ def test_a_snapshot_with_a_disabled_type(scene):
     for groups, fields in ((1, ["f", "v"]), (2, large)):
         life = written(scene, f"groups-{groups}", [("HSET", "a", *fields), ("EXPIRE", "a", 9999), ("SAVE",)],
                        cluster__groups=groups)
-        assert_refused(life, HASHES, "its snapshot holds a value of type hash", plugins__disable=ONLY_STRINGS)
+        assert_recovery_refused(life, HASHES, "cannot load snapshot", "type hash", plugins__disable=ONLY_STRINGS)
 
 
 def test_a_torn_log_is_not_repaired_before_the_refusal(scene):
@@ -86,27 +86,66 @@ def test_a_torn_log_is_not_repaired_before_the_refusal(scene):
     with open(life.segments()[-1], "r+b") as segment:
         segment.seek(4096)
         segment.write(b"an interrupted write")
-    assert_refused(life, HASHES, plugins__disable=NO_HASHES)
+    assert_recovery_refused(life, HASHES, plugins__disable=NO_HASHES)
     assert run(life, [("DBSIZE",)], plugins__disable=NO_SCRIPTS) == [1]
 
 
 def test_the_older_snapshot_counts_when_the_newest_is_damaged(scene):
     life = written(scene, "data", [("HSET", "h", "f", "v"), ("SAVE",), ("DEL", "h"), ("SET", "s", 1), ("SAVE",)])
     max(life.directory.glob("*.snap")).write_bytes(b"damaged")
-    assert_refused(life, HASHES, plugins__disable=NO_HASHES)
+    assert_recovery_refused(life, HASHES, plugins__disable=NO_HASHES)
+
+
+def test_functions_are_kept_while_scripting_is_disabled(scene):
+    life = written(scene, "data", [("FUNCTION", "LOAD", LIBRARY)])
+    for _ in "from the WAL", "from a snapshot":
+        assert run(life, [("SET", "s", 1), ("SAVE",)], plugins__disable=NO_SCRIPTS) == ["OK"] * 2
+    assert run(life, [("FCALL", "one", 0)]) == [1]
+
+
+def test_a_missing_third_party_type(scene):
+    life = Durable(scene)
+    for command in ("STACK.PUSH", "s", 1), ("SAVE",):
+        run(life, [command], **stack("stack_version"))
+        assert_recovery_refused(life, "type stack@Tests", "[plugins] commands")
+    assert_recovery_refused(life, "type stack has version 2", **stack())
+    assert run(life, [("STACK.ALL", "s")], **stack("stack_version")) == [[1]]
+
+
+def test_an_edit_records_its_epoch(scene):
+    life = written(scene, "data", [("STACK.PUSH", "s", 1), ("SAVE",), ("STACK.PUSH", "s", 2)], **stack("stack_patch_2"))
+    assert_recovery_refused(life, "written in epoch 2", "plugin stack", **stack("stack_patch"))
+
+
+def test_a_plugin_that_was_merely_loaded_is_not_needed(scene):
+    life, rolled_back = Durable(scene), ("EVAL", "while true do redis.call('stack.push', 's', 1) end", 0)
+    assert "rolled back" in run(life, [("INCR", "n"), ("STACK.ALL", "s"), rolled_back], **stack(),
+                                server__transaction_max="64KiB")[2]
+    assert run(life, [("INCR", "n")]) == [2]
+    assert run(life, [("INCR", "n"), ("SAVE",)], **stack()) == [3, "OK"]
+    assert run(life, [("INCR", "n")]) == [4]
+    outputs("backup", scene.directory / "backup", port=life.start(**stack()).port)
+    outputs("restore", scene.directory / "backup", scene.directory / "restored")
+    assert run(Durable(scene, scene.directory / "restored"), [("INCR", "n")]) == [5]
 
 
 @pytest.mark.slow
+@pytest.mark.elections
 @pytest.mark.timeout(120)
-def test_scripts_and_functions(scene):
-    for i, command in enumerate((("EVAL", "return redis.call('SET', 's', 1)", 0), ("SCRIPT", "LOAD", "return 1"),
-                                 ("FUNCTION", "LOAD", LIBRARY))):
-        life = written(scene, f"data-{i}", [command])
-        assert_refused(life, SCRIPTING, "it holds scripts", plugins__disable=NO_SCRIPTS)
-        assert run(life, [("SAVE",)]) == ["OK"]
-        assert_refused(life, SCRIPTING, "it holds scripts", plugins__disable=NO_SCRIPTS)
-        assert run(life, [("SCRIPT", "FLUSH"), ("FUNCTION", "FLUSH"), ("SAVE",)]) == ["OK"] * 3
-        assert run(life, [("SET", "s", 2)], plugins__disable=NO_SCRIPTS) == ["OK"]
+def test_a_cluster_restarts_without_a_plugin_that_it_merely_loaded(scene):
+    cluster = Cluster(scene, cluster__groups=2, **stack()).start_all()
+    for i, node in enumerate(cluster.nodes):
+        assert answer(node, "STACK.ALL", "s") == [] and answer(node, "SET", i, i) == "OK"
+    answer(cluster.nodes[0], "SAVE")
+    cluster.stop_all()
+    cluster.options = {"cluster__groups": 2}
+    for node in cluster.start_all().nodes:
+        assert answer(node, "MGET", 0, 1, 2) == [b"0", b"1", b"2"]
+    # The plugin is no longer active, so it can be added again node by node.
+    cluster.stop(0)
+    cluster.start(0, **stack())
+    assert answer(cluster.ready().nodes[0], "GET", 1) == b"1"
+    cluster.stop_all()
 
 
 def test_a_type_is_replaced_with_or_without_a_snapshot(scene):
@@ -138,7 +177,7 @@ def test_a_backup_with_a_disabled_type(scene):
     outputs("backup", scene.directory / "backup", port=life.start().port)
     outputs("restore", scene.directory / "backup", scene.directory / "restored")
     restored = Durable(scene, scene.directory / "restored")
-    assert_refused(restored, HASHES, plugins__disable=NO_HASHES)
+    assert_recovery_refused(restored, HASHES, plugins__disable=NO_HASHES)
     assert run(restored, [("HGET", "h", "f")]) == [b"v"]
 
 
@@ -162,7 +201,7 @@ def test_a_restore_of_each_type_names_its_plugin(scene):
     assert len(payloads) == 5
     for name, payload in payloads.items():
         life = written(scene, name, [("RESTORE", "key", 0, payload)])
-        assert_refused(life, f"plugin {name} (command_{name}.so)", plugins__disable=ONLY_STRINGS)
+        assert_recovery_refused(life, f"plugin {name} (command_{name}.so)", plugins__disable=ONLY_STRINGS)
 
 
 def assert_invalid(life, *words, **options):
@@ -239,7 +278,7 @@ def test_the_directory_and_the_backup_of_a_cluster_member(scene):
                        "Remove cluster from [plugins] disable", plugins__disable="cluster")
         outputs("restore", cluster.directory / "backup", cluster.directory / "restored")
         restored = Durable(scene, cluster.directory / "restored")
-        assert_refused(restored, HASHES, plugins__disable=NO_HASHES)
+        assert_recovery_refused(restored, HASHES, plugins__disable=NO_HASHES)
         for _ in range(2):
             assert run(restored, [("HGET", "h", "f")], plugins__disable=f"cluster,{NO_SCRIPTS}") == [b"v"]
 
@@ -260,7 +299,7 @@ def test_a_warm_start_with_a_disabled_type(scene):
         assert ask_and_stop([("SET", "s", 1), ("HSET", "h", "f", "v")]) == ["OK", 1]
         before = fingerprint(directory, ignored=["loom.mdb-lock"])  # LMDB resets it at every opening.
         for more in ({"plugins__disable": "hashes"}, REPLACED_HASHES):
-            assert_message(scene.node(wait=False, **options, **more), EXIT_START,
+            assert_message(scene.node(wait=False, **options, **more), EXIT_CONFIG,
                            (directory, "hashes (command_hashes.so)", "[plugins] disable"))
             assert fingerprint(directory, ignored=["loom.mdb-lock"]) == before
         assert ask_and_stop([("HGET", "h", "f"), ("DEL", "h")], plugins__disable=NO_SCRIPTS) == [b"v", 1]

@@ -84,7 +84,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct partition *p = store_partition(store, 0);
     int rc = checkpoint_load(store, slice_of(data + 1, size - 1), data[0], NULL, NULL, &error);
 
-    LOOM_ASSERT(rc == 0 || rc == LOOM_E_CORRUPT);
+    LOOM_ASSERT(rc == 0 || rc == LOOM_E_CORRUPT || rc == LOOM_E_CONFIG);
     LOOM_ASSERT((rc != 0) == (error.text[0] != '\0'));
     if (rc == 0) LOOM_ASSERT(p->stats.n_items == data[0]);
     LOOM_ASSERT(key_index_verify(&p->keys, p->stats.n_items));

@@ -170,7 +170,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     c.session.authenticated = true;
     if (data[0] == 0) restore(&c, input);
     else rc = checkpoint_load(store, input, data[0], NULL, NULL, &error);
-    LOOM_ASSERT(rc == 0 || (rc == LOOM_E_CORRUPT && error.text[0] != '\0'));
+    LOOM_ASSERT(rc == 0 || ((rc == LOOM_E_CORRUPT || rc == LOOM_E_CONFIG) && error.text[0] != '\0'));
     if (rc == 0 && store_db_items(store, 0, NULL) > 0) {
         if (data[0] == 0) reload(store);
         for (size_t i = 0; i < sizeof lines / sizeof *lines; i++) say(&c, lines[i]);

@@ -70,6 +70,7 @@ static void summarize_entry(const struct scan_frame *f, char at[SUMMARY_BYTES])
         log_entry_peek(f->frame.payload, &timestamp_ms, &rest);
         int rc = log_entry_cut_notes(&rest) ? log_entry_next(&rest, &record, NULL) : -1;
 
+        if (rc == 1 && record.kind == EFFECT_EPOCH) rc = log_entry_next(&rest, &record, NULL);
         if (rc >= 0) name = rc == 0 ? "(no change)" : name_of(&record);
         if (rc != 1) rest.bytes = 0;
     }

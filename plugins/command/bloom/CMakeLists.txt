@@ -1,4 +1,4 @@
-loom_command_plugin(ORDER 85)
+loom_command_plugin(ORDER 85 TYPE bloom)
 
 # The sources are also the example of an object type, so they must not use plugins/common.
 file(GLOB example CONFIGURE_DEPENDS *.c *.h)

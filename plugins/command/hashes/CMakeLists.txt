@@ -1,1 +1,1 @@
-loom_command_plugin(ORDER 30)
+loom_command_plugin(ORDER 30 TYPE hash)

@@ -1,1 +1,1 @@
-loom_command_plugin(ORDER 50)
+loom_command_plugin(ORDER 50 TYPE list)

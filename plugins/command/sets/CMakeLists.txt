@@ -1,1 +1,1 @@
-loom_command_plugin(ORDER 60)
+loom_command_plugin(ORDER 60 TYPE set)

@@ -1,1 +1,1 @@
-loom_command_plugin(ORDER 70)
+loom_command_plugin(ORDER 70 TYPE zset)

@@ -1,1 +1,1 @@
-loom_command_plugin(ORDER 80)
+loom_command_plugin(ORDER 80 TYPE stream)

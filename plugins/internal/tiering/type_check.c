@@ -10,8 +10,7 @@
 #include "plugins/common/rdb.h"
 #include "plugins/internal/tiering/tiering.h"
 
-/* lacks_bundled_type() returns true if a bundled data type is missing or replaced. It loads no
- * plugin file, because the node continues to start if the result is false. */
+/* lacks_bundled_type() returns true if a bundled data type is missing or replaced. */
 static bool lacks_bundled_type(void)
 {
     for (unsigned byte = 0; byte <= UINT8_MAX; byte++) {
@@ -25,24 +24,13 @@ static bool lacks_bundled_type(void)
     return false;
 }
 
-/* may_have_type() returns true if the plugin defines a data type, or if its file cannot be loaded
- * to find out. */
-static bool may_have_type(const struct config *config, const struct bundled_entry *entry)
-{
-    struct error ignored;
-
-    if (bundled_open(entry, config->plugins.path, &ignored) != 0) return true;
-    return ((const struct loom_command_ops *)bundled_plugin(entry)->ops)->type != NULL;
-}
-
-static void list_missing_plugins(const struct config *config, char *ret, size_t capacity)
+static void list_missing_plugins(char *ret, size_t capacity)
 {
     size_t n = 0;
 
     *ret = '\0';
     BUNDLED_EACH (entry)
-        if (n < capacity && (entry->flags & BUNDLED_COMMANDS) && bundled_is_left_out(entry) &&
-            may_have_type(config, entry))
+        if (n < capacity && entry->type != NULL && bundled_is_left_out(entry))
             n += (size_t)snprintf(ret + n, capacity - n, "%s%s (%s)", n > 0 ? ", " : "",
                                   entry->name, entry->file);
 }
@@ -65,7 +53,7 @@ int tiering_check_types(void *server, struct error *error)
     char plugins[170];
 
     if (!lacks_bundled_type()) return 0;
-    list_missing_plugins(config, plugins, sizeof plugins);
+    list_missing_plugins(plugins, sizeof plugins);
     return error_set(error, LOOM_E_CONFIG,
                      "warm start refused: storage directory %.120s needs the data types of its "
                      "last run, but these plugins are disabled or replaced: %s. Restore [plugins] "

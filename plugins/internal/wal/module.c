@@ -7,12 +7,12 @@
 #include <unistd.h>
 
 #include "core/base/log.h"
+#include "core/plugin/bundled.h"
 #include "core/server/audit.h"
 #include "core/server/run.h"
 #include "core/server/sizing.h"
 #include "plugins/internal/wal/cmd_backup.h"
 #include "plugins/internal/wal/files/copy_watch.h"
-#include "plugins/internal/wal/plugin_check.h"
 #include "plugins/internal/wal/state/dedup.h"
 #include "plugins/internal/wal/wal_plugin.h"
 
@@ -49,11 +49,22 @@ static void report_restore(struct server *server)
                  wal_data_dir(server), status.restored_ms);
 }
 
-/* wal_module_prepare() checks that this node can recover its data. It runs before any plugin opens
- * a port or a directory, so a refused start changes nothing. */
+/* wal_module_prepare() refuses the data directory of a member if the cluster plugin is disabled. It
+ * runs before any plugin opens a port or a directory, so a refused start changes nothing. */
 static int wal_module_prepare(struct server *server, struct error *error)
 {
-    return plugin_check_directory(server->config, error);
+    const char *dir = wal_config(server->config)->persistence.dir;
+    char path[PATH_MAX];
+
+    snprintf(path, sizeof path, "%s/cluster", dir);
+    if (!server->config->server.persistence_enabled ||
+        !bundled_is_left_out(bundled_find("cluster")) || access(path, F_OK) != 0)
+        return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "cannot start: data directory %.160s needs plugin cluster (cluster.so), which "
+                     "is disabled: it belongs to a member of a cluster. Remove cluster from "
+                     "[plugins] disable, or use another directory. Nothing was changed",
+                     dir);
 }
 
 /* volume_bytes() returns the size of the file system on which dir is or will be created, or 0 if

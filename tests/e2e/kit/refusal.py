@@ -25,3 +25,14 @@ def assert_refused(life, *words, **options):
     before = fingerprint(life.directory)
     assert_message(life.start(wait=False, **options), EXIT_CONFIG, (life.directory, *words))
     assert fingerprint(life.directory) == before
+
+
+def stored_data(directory):
+    """Returns the fingerprint of the WAL and the snapshots. A start writes the files `lock` and `node` before them."""
+    return {path: state for path, state in fingerprint(directory, ("lock", "node")).items() if path != directory}
+
+
+def assert_recovery_refused(life, *words, **options):
+    before = stored_data(life.directory)
+    assert_message(life.start(wait=False, **options), EXIT_CONFIG, (life.directory, *words))
+    assert stored_data(life.directory) == before

@@ -81,7 +81,7 @@ static const struct module bell_module = {
 
 /* The linker takes this list, and not the library's. */
 extern const struct module acl_module, admin_module, keyspace_module, monitoring_module;
-#define LINKED(name) {#name, #name ".so", 0, "", "", &name##_module}
+#define LINKED(name) {#name, #name ".so", 0, "", "", NULL, &name##_module}
 const char bundled_build_id[] = "";
 const struct bundled_entry bundled_manifest[] = {LINKED(keyspace), LINKED(admin),      LINKED(acl),
                                                  LINKED(bell),     LINKED(monitoring), {0}};

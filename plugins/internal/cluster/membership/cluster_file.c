@@ -66,6 +66,7 @@ static bool parse_epoch(const char *line, struct cluster_file *ret)
     if (i >= 0 && epoch >= epoch_set_at((uint32_t)i)->oldest &&
         epoch <= epoch_set_at((uint32_t)i)->newest)
         ret->epochs.of[i] = (uint8_t)epoch;
+    else ret->has_stale_epochs = true;
     return true;
 }
 
@@ -262,6 +263,7 @@ bool cluster_file_update(struct cluster *c, enum cluster_file_state state,
     struct cluster_file file = next != NULL ? *next : *c->identity_file;
 
     file.state = state;
+    file.has_stale_epochs = false;
     /* The first placement needs the zones, and thus the protocol. The bootstrap node may choose it
      * once it has its votes, because all expected nodes are then connected. */
     if (state == CLUSTER_FILE_FORMED && c->identity_file->state == CLUSTER_FILE_ACCEPTED)
@@ -299,7 +301,7 @@ void cluster_file_adopt_replicas(struct cluster *c, uint64_t now_ms)
 /* is_settled() returns true if the versions in `best` are already in the file. */
 static bool is_settled(const struct cluster *c, const struct agreement *best)
 {
-    return c->identity_file->protocol >= best->protocol &&
+    return c->identity_file->protocol >= best->protocol && !c->identity_file->has_stale_epochs &&
            memcmp(&c->identity_file->epochs.of[1], &best->epochs.of[1], EPOCH_SETS_MAX - 1) == 0;
 }
 

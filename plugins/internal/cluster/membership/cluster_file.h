@@ -41,6 +41,8 @@ struct cluster_file {
     struct group_set forced;
     uint32_t protocol;    /* Active enum protocol. 0 means the first version. */
     struct epochs epochs; /* Active epochs of the command plugins that this node has loaded. */
+    /* True if the file on disk has further epochs, which must not return with their plugin. */
+    bool has_stale_epochs;
     /* True if an operator has changed the number of replicas. It then overrides the setting, so
      * that a node with its old configuration still starts. */
     bool has_changed_replicas;

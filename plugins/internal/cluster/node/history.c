@@ -127,6 +127,21 @@ static bool past_grow(struct past *past)
     return true;
 }
 
+/* check_types() fails if the next entry needs a missing data type. The entry may be committed only
+ * after recovery, when it is too late to refuse the start. A payload of several parts is checked
+ * only when it is applied. */
+static int check_types(const struct history *h, const struct wal_frame *frame, struct error *error)
+{
+    const struct past *past = &h->past[frame->group];
+    uint64_t n = past->n;
+
+    if (frame->type != RAFT_COMMAND || frame->group == replica_membership_id(h->r)) return 0;
+    while (n > 0 && past->entries[n - 1].type == RAFT_CONFIG) n--;
+    if (n > 0 && past->entries[n - 1].type == RAFT_PART) return 0;
+    if (apply_check(frame->payload, error) != LOOM_E_CONFIG) return 0;
+    return error_wrap(error, "cannot replay group %u, entry %" PRIu64, frame->group, frame->index);
+}
+
 static int add_entry(struct history *h, const struct wal_frame *frame, struct error *error)
 {
     struct past *past = &h->past[frame->group];
@@ -156,6 +171,7 @@ static int add_entry(struct history *h, const struct wal_frame *frame, struct er
                          ", which was already committed",
                          frame->group, frame->index);
     past_truncate(past, frame->index - past->snapshot_index - 1);
+    if (check_types(h, frame, error) != 0) return LOOM_E_CONFIG;
     payload = copy_payload(frame->payload);
     if (payload == NULL || !past_grow(past)) {
         mem_free(MEM_BUFFER, payload);

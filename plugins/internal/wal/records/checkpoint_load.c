@@ -14,6 +14,7 @@
 #include "core/store/object.h"
 #include "core/store/prefetch.h"
 #include "plugins/internal/wal/records/checkpoint_record.h"
+#include "plugins/internal/wal/records/missing_type.h"
 
 #define BATCH 32
 
@@ -139,6 +140,8 @@ static int parse_batch(struct load *l)
             return l->n_batch == 0 ? take_other(l) : 0;
         one->offset = load_offset(l);
         const char *why = checkpoint_record_parse(&l->rest, &record);
+        if (record.missing_type.bytes != 0)
+            return missing_type_error(record.missing_type, record.missing_version, l->error);
         if (why != NULL) return load_corrupt(l, i, one->offset, why);
         int rc = load_prepare(l, &record, one);
         if (rc != 0) return load_failed(l, one, i, rc);

@@ -1,10 +1,9 @@
 /* This header defines the payload of a log entry, which holds the effects of one batch of commands:
  *
- *   u8 version | u64 timestamp_ms | u8 flags | epochs | record ... | note ... | u32 bytes of notes
- *   epochs:  u8 n | n x (u8 bytes | plugin name | u8 epoch)
+ *   u8 version | u64 timestamp_ms | u8 flags | record ... | note ... | u32 bytes of notes
  *
  * core/store/effect_record.h defines the records and the notes. The timestamp is the time of the
- * batch's last command. The epochs are those of the third-party plugins (core/command/epoch.h).
+ * batch's last command.
  *
  * In a cluster, a large payload is cut into Raft entries of the type RAFT_PART, and one final entry
  * of the type RAFT_COMMAND. Versions 1 to 6 held commands instead of effects, and cannot be
@@ -31,12 +30,11 @@ void log_entry_finish(struct effects *fx, uint64_t timestamp_ms, uint8_t flags);
 struct log_entry {
     uint64_t timestamp_ms;
     uint8_t flags;
-    struct epochs epochs;
     struct slice records, notes; /* These are borrowed from the payload. */
 };
 
 /* log_entry_parse() parses the header of a payload. It returns LOOM_E_CORRUPT if the payload is
- * malformed, has another version, or needs a plugin that is not loaded. */
+ * malformed or has another version. */
 int log_entry_parse(struct slice payload, struct log_entry *ret, struct error *error);
 
 /* log_entry_peek() reads the start of a payload, which may be only its first part, and needs no

@@ -22,7 +22,6 @@ uint8_t log_entry_peek(struct slice payload, uint64_t *ret_timestamp_ms, struct 
     *ret_rest = slice_of("", 0);
     if (version != LOG_ENTRY_VERSION) return u.bad ? 0 : version;
     unpack_u8(&u);
-    for (uint8_t n = unpack_u8(&u); n > 0; n--) unpack_slice(&u, unpack_u8(&u) + 1u);
     if (u.bad) return 0;
     *ret_rest = unpack_rest(&u);
     return version;

@@ -1,6 +1,7 @@
 /* This file applies redo records to the store (see redo.h). */
 #include "plugins/internal/wal/records/redo.h"
 
+#include <inttypes.h>
 #include <string.h>
 
 #include "core/command/call.h"
@@ -13,6 +14,7 @@
 #include "core/store/object.h"
 #include "core/store/types.h"
 #include "core/store/waiter.h"
+#include "plugins/internal/wal/records/missing_type.h"
 
 /* ---- locks ----------------------------------------------------------------------------------- */
 
@@ -110,6 +112,31 @@ static int take_type(struct unpack *u, const struct loom_type **ret)
     return version <= (*ret)->version || command_api_set_of_type(*ret) != EPOCH_OWN_SET
                ? 0
                : LOOM_E_UNSUPPORTED;
+}
+
+/* Epoch 0 means that the plugin was not active yet, so the host has only copied an existing value.
+ * A bundled type has an epoch in the log if it was loaded as a third-party plugin. */
+static bool supports_epoch(const struct loom_type *type, uint64_t epoch)
+{
+    uint8_t set = command_api_set_of_type(type);
+
+    return epoch == 0 || set == EPOCH_OWN_SET ||
+           (epoch >= epoch_set_at(set)->oldest && epoch <= epoch_set_at(set)->newest);
+}
+
+static int redo_epoch(struct redo *redo, const struct effect_record *record)
+{
+    struct unpack u = unpack_of(record->body);
+    const struct loom_type *type;
+    int rc = take_type(&u, &type);
+
+    if (rc != 0) return rc;
+    if (!supports_epoch(type, record->number)) return LOOM_E_UNSUPPORTED;
+    uint8_t set = command_api_set_of_type(type);
+
+    if (redo->epochs != NULL && set != EPOCH_OWN_SET)
+        epochs_raise(redo->epochs, set, (uint8_t)record->number);
+    return 0;
 }
 
 static int redo_packed(struct redo *redo, const struct effect_record *record)
@@ -353,6 +380,7 @@ int redo_apply(struct redo *redo, const struct effect_record *record, bool is_sa
                    : LOOM_E_CORRUPT;
     finish_object(redo);
     switch (record->kind) {
+    case EFFECT_EPOCH: return redo_epoch(redo, record);
     case EFFECT_SWAP: return redo_swap(redo, record);
     case EFFECT_FLUSH: return redo_flush(redo, record);
     case EFFECT_METADATA_ADD:
@@ -361,12 +389,21 @@ int redo_apply(struct redo *redo, const struct effect_record *record, bool is_sa
     }
 }
 
-struct slice redo_needs(const struct effect_record *record)
+int redo_check_type(const struct effect_record *record, struct error *error)
 {
+    if (record->kind != EFFECT_PACKED && record->kind != EFFECT_OBJECT &&
+        record->kind != EFFECT_EPOCH)
+        return 0;
     struct unpack u = unpack_of(record->body);
-    struct slice name = slice_of("", 0);
+    const struct loom_type *type;
+    int rc = take_type(&u, &type);
 
-    if (record->kind == EFFECT_PACKED || record->kind == EFFECT_OBJECT)
-        name = unpack_slice(&u, unpack_u8(&u));
-    return u.bad ? slice_of("", 0) : name;
+    if (rc == LOOM_E_UNSUPPORTED)
+        return missing_type_error(slice_of(record->body.at + 1, (uint8_t)record->body.at[0]),
+                                  (uint8_t)u.at[-1], error);
+    if (rc != 0 || record->kind != EFFECT_EPOCH || supports_epoch(type, record->number)) return 0;
+    return error_set(error, LOOM_E_CONFIG,
+                     "unsupported plugin epoch: a value of type %s was written in epoch %" PRIu64
+                     ". Load a build of plugin %s that supports this epoch",
+                     type->name, record->number, epoch_set_at(command_api_set_of_type(type))->name);
 }

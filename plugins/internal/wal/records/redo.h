@@ -12,6 +12,9 @@
 struct redo {
     struct store *store;
     const struct log_entry *entry;
+    /* The node's active epochs, or NULL. They rise to those of the entry, so that a later leader
+     * does not execute with older epochs than it has applied. */
+    struct epochs *epochs;
     uint32_t first_partition, n_partitions; /* The partitions that the entry may change. */
     struct loom_blob *const *named;         /* The values that EFFECT_NAMED refers to. */
     uint32_t n_named;
@@ -30,13 +33,13 @@ void redo_begin(struct redo *redo);
 void redo_end(struct redo *redo);
 
 /* redo_apply() applies one record. It returns LOOM_E_CORRUPT if the record is malformed,
- * LOOM_E_UNSUPPORTED if its data type is not loaded, or LOOM_E_NOMEM. It returns
+ * LOOM_E_UNSUPPORTED if no loaded type can read it, or LOOM_E_NOMEM. It returns
  * LOOM_E_CONFIG if the record was written with another setting `sharded` for misplaced_db. */
 int redo_apply(struct redo *redo, const struct effect_record *record, bool is_same_key);
 
-/* redo_needs() returns the name of the data type that an EFFECT_PACKED or EFFECT_OBJECT needs.
- * Otherwise it returns an empty slice. */
-struct slice redo_needs(const struct effect_record *record);
+/* redo_check_type() returns LOOM_E_CONFIG, and names the remedy, if redo_apply() would return
+ * LOOM_E_UNSUPPORTED for the record. Otherwise it returns 0. */
+int redo_check_type(const struct effect_record *record, struct error *error);
 
 /* redo_mismatch() notes that the store does not have the state that a record expects. It returns
  * 0. */

@@ -63,16 +63,6 @@ static int identity_parse(struct replica *r, const char *path, char *text, struc
     return 0;
 }
 
-uint32_t identity_peek_groups(struct disk *disk, const char *dir)
-{
-    char text[FILE_BYTES + 1] = "";
-    unsigned groups = 0;
-
-    if (disk_read_file(disk, dir, FILE_NAME, text, FILE_BYTES) > 0)
-        sscanf(text, "loomcache node 1\nuuid %*32s\ngroups %u", &groups);
-    return groups <= REPLICA_GROUPS_MAX ? groups : 0;
-}
-
 /* ---- writing --------------------------------------------------------------------------------- */
 
 int identity_write(struct replica *r, uint32_t n_groups, struct error *error)

@@ -11,8 +11,5 @@ int identity_open(struct replica *r, struct error *error);
 /* identity_write() writes the file for an empty data directory with `n_groups` groups. A changed
  * number takes effect at the next start. */
 int identity_write(struct replica *r, uint32_t n_groups, struct error *error);
-/* identity_peek_groups() returns the number of data groups in the file, or 0 if it cannot be read.
- * It does not validate the file. */
-uint32_t identity_peek_groups(struct disk *disk, const char *dir);
 
 #endif

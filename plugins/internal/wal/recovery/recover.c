@@ -217,6 +217,8 @@ static int try_snapshot(struct recovery *recovery, const struct snapshot_found *
                  found->name, found->totals.n_records, found->totals.raw_bytes);
         return 0;
     }
+    if (rc == LOOM_E_CONFIG)
+        error_wrap(&why, "cannot load snapshot %.120s/%s", r->dir, found->name);
     if (rc != LOOM_E_CORRUPT && rc != LOOM_E_IO) return error_set(error, rc, "%s", why.text);
     unusable_snapshots_skip(&recovery->skip_reason, why.text);
     DATA_GROUPS_EACH (i, r) group_clear(&r->groups[i]);
@@ -375,6 +377,7 @@ static int open_wal(struct recovery *recovery, struct error *error)
     pthread_mutex_unlock(&r->status_lock);
     int rc = wal_open(&settings, &from, &r->log, &report, error);
 
+    if (rc == LOOM_E_CONFIG) return error_wrap(error, "data directory %.120s", r->dir);
     if (rc != 0) return rc;
     pthread_mutex_lock(&r->status_lock);
     r->status.torn_bytes = report.torn_bytes;

@@ -11,6 +11,7 @@
 #include "core/store/extension.h"
 #include "core/store/pool.h"
 #include "plugins/internal/wal/records/checkpoint_record.h"
+#include "plugins/internal/wal/records/missing_type.h"
 #include "plugins/internal/wal/state/node.h"
 
 struct regrouping {
@@ -79,6 +80,10 @@ static int regroup_block(void *arg, uint16_t group, struct slice records, uint64
                           : is_section ? checkpoint_other_parse(&u, &section)
                                        : checkpoint_record_parse(&u, &record);
 
+        if (record.missing_type.bytes != 0) {
+            missing_type_error(record.missing_type, record.missing_version, error);
+            return error_wrap(error, "cannot load snapshot %.120s/%s", g->r->dir, g->name);
+        }
         if (why != NULL)
             return error_set(error, LOOM_E_CORRUPT, "invalid snapshot record in %s, group %u: %s",
                              g->name, group, why);
@@ -134,7 +139,8 @@ static int check_fit(const struct regrouping *g, struct error *error)
         METRIC_READ(store_partition(store, 0)->parts[POOL_SHARED]->evicts) == EVICTS_NOTHING)
         return 0;
     return error_set(error, LOOM_E_CONFIG,
-                     "its keys need at least %" PRIu64 " MiB, but storage.max_memory is %" PRIu64
+                     "backup too large for this node: its keys need at least %" PRIu64
+                     " MiB, but storage.max_memory is %" PRIu64
                      " MiB, so keys would be evicted. Raise the limit, or restore the backup in "
                      "parts, beginning with loomctl restore --part 1/%" PRIu64,
                      (g->bytes >> 20) + 1, limit >> 20,
@@ -187,7 +193,7 @@ int regroup(const struct replica *r, const struct snapshot_found *found, size_t 
                  "rewriting the restored snapshot: %" PRIu64 " records, from %u to %u groups",
                  found->totals.n_records, n_from, request->n_groups);
         rc = regroup_write(r, found, n_from, request, error);
-        if (rc == LOOM_E_CONFIG) return error_wrap(error, "backup too large for this node");
+        if (rc == LOOM_E_CONFIG) return rc;
         if (rc == LOOM_E_CORRUPT)
             return error_wrap(error, "damaged data directory, restore a backup into an empty one");
         if (rc != 0) return error_wrap(error, "cannot rewrite the restored snapshot");

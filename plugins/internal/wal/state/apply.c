@@ -54,7 +54,7 @@ static int apply_records(struct group *group, struct redo *redo, struct slice *r
 
     redo_begin(redo);
     while (rc == 0 && (rc = log_entry_next(rest, record, &is_same_key)) == 1) {
-        *ret_n += record->kind != EFFECT_PATCH;
+        *ret_n += record->kind != EFFECT_PATCH && record->kind != EFFECT_EPOCH;
         if (record->kind == EFFECT_TOKEN) rc = apply_token(group->replica, redo, record);
         else if (record->kind == EFFECT_UPLOAD)
             rc = apply_upload(group, redo, &upload, record->number);
@@ -69,14 +69,8 @@ static int apply_records(struct group *group, struct redo *redo, struct slice *r
 static int record_failed(int rc, const struct effect_record *record, size_t offset, size_t bytes,
                          struct error *error)
 {
-    struct slice name = redo_needs(record);
-
     if (rc == LOOM_E_NOMEM) return error_set(error, rc, "out of memory while applying a log entry");
-    if (rc == LOOM_E_UNSUPPORTED)
-        return error_set(error, LOOM_E_CORRUPT,
-                         "invalid log entry: it needs the data type '%.*s', which is not "
-                         "loaded or is too old",
-                         (int)(name.bytes < 64 ? name.bytes : 64), name.at);
+    if (redo_check_type(record, error) != 0) return LOOM_E_CONFIG;
     return error_set(error, LOOM_E_CORRUPT,
                      "corrupt log entry at byte %zu of %zu: invalid record of kind %u", offset,
                      bytes, record->kind);
@@ -92,13 +86,9 @@ int apply_log_entry(struct group *group, bool group_only, struct slice payload, 
 
     if (rc != 0) return rc;
     struct redo redo = {
-        r->store, &entry, .first_partition = group_only ? group->first_partition : 0,
+        r->store, &entry, &r->epochs, .first_partition = group_only ? group->first_partition : 0,
         .n_partitions = group_only ? group->n_partitions : store_n_partitions(r->store)};
 
-    /* If this node becomes the leader, it must not execute with older epochs than it has
-     * applied. */
-    for (uint32_t i = EPOCH_OWN_SET + 1; epoch_set_at(i) != NULL; i++)
-        epochs_raise(&r->epochs, i, entry.epochs.of[i]);
     /* An upload is kept for longer than at the leader, which decides whether it is still usable. */
     if (entry.timestamp_ms > STAGE_IDLE_MS)
         stage_expire(&group->stage, entry.timestamp_ms - STAGE_IDLE_MS);
@@ -155,7 +145,9 @@ int apply_check(struct slice payload, struct error *error)
 
     if (rc != 0) return rc;
     while ((rc = log_entry_next(&entry.records, &record, NULL)) == 1)
-        if (record.kind < EFFECT_STRING || record.kind > EFFECT_ELEMENTS_EXPIRED) break;
+        if (record.kind < EFFECT_STRING || record.kind > EFFECT_EPOCH ||
+            redo_check_type(&record, NULL) != 0)
+            break;
     return rc == 0 ? 0
                    : record_failed(LOOM_E_CORRUPT, &record, (size_t)(entry.records.at - payload.at),
                                    payload.bytes, error);

@@ -13,7 +13,8 @@ struct applied {
 
 /* apply_log_entry() applies the records of one entry, but not its notes. If group_only is true, as
  * in a cluster, the entry may change only the partitions of that group.
- * Errors: LOOM_E_CORRUPT or LOOM_E_NOMEM. The entry may then be partly applied.
+ * Errors: LOOM_E_CORRUPT, LOOM_E_NOMEM, or LOOM_E_CONFIG if the entry needs other plugins or
+ * settings. The entry may then be partly applied.
  * Thread: the group's worker (group/worker.h) without the group's lock, or recovery. */
 int apply_log_entry(struct group *group, bool group_only, struct slice payload, struct applied *ret,
                     struct error *error);
@@ -23,7 +24,8 @@ int apply_log_entry(struct group *group, bool group_only, struct slice payload, 
  * group. */
 void apply_notes(struct group *group, struct slice notes, bool with_events);
 
-/* apply_check() checks the framing of a payload, and returns LOOM_E_CORRUPT if it is invalid. */
+/* apply_check() checks the framing of a payload, and returns LOOM_E_CORRUPT if it is invalid. It
+ * returns LOOM_E_CONFIG if the payload holds a value that no loaded type can read. */
 int apply_check(struct slice payload, struct error *error);
 
 /* apply_describe() writes a summary of an entry for people. It lists the first record of each kind

@@ -340,11 +340,13 @@ Test(command_api, damaged_records_are_refused, .init = open_plain, .fini = close
     static const struct {
         struct slice record;
         const char *why;
+        int code;
     } cases[] = {
-#define CASE(bytes, why) {{bytes, sizeof bytes - 1}, why}
+#define CASE(bytes, why) {{bytes, sizeof bytes - 1}, why, LOOM_E_CORRUPT}
+#define INTACT(bytes, why) {{bytes, sizeof bytes - 1}, why, LOOM_E_CONFIG}
         CASE("\2\0\0\1\1\4pile\1k!", "not valid for its data type"),
-        CASE("\2\0\0\1\1\4pole\1kx", "not supported by this release"),
-        CASE("\2\0\0\1\1\4pile\2kx", "not supported by this release"),
+        INTACT("\2\0\0\1\1\4pole\1kx", "no loaded plugin reads a value of type pole"),
+        INTACT("\2\0\0\1\1\4pile\2kx", "type pile has version 2"),
         CASE("\2\0\0\1\1\4pile\1k", "truncated"),
         CASE("\3\0\0\1\1\4pile\1" "generatiends_ms.expires.k!", "not valid for its data type"),
         CASE("\3\0\0\1\1\4pile\1" "1234", "truncated"),
@@ -355,7 +357,7 @@ Test(command_api, damaged_records_are_refused, .init = open_plain, .fini = close
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct error error = {0};
 
-        cr_expect_eq(checkpoint_load(f.store, cases[i].record, 1, NULL, NULL, &error), LOOM_E_CORRUPT, "case %zu", i);
+        cr_expect_eq(checkpoint_load(f.store, cases[i].record, 1, NULL, NULL, &error), cases[i].code, "case %zu", i);
         cr_expect_not_null(strstr(error.text, cases[i].why), "case %zu: %s", i, error.text);
     }
 }

@@ -71,7 +71,7 @@ static const char *make_log(void)
 
         pack_u8(&p, LOG_ENTRY_VERSION);
         pack_u64(&p, 1000000000000 + 1000 * i);
-        pack_bytes(&p, (const char[]){0, 0, EFFECT_STRING, 0, 0}, 5);
+        pack_bytes(&p, (const char[]){0, EFFECT_STRING, 0, 0}, 4);
         pack_text(&p, "secret");
         p.at = varint_put(p.at, sizeof value);
         pack_bytes(&p, value, sizeof value);
@@ -383,7 +383,7 @@ Test(files, show, .init = cr_redirect_stdout)
 
 Test(files, show_does_not_read_a_header_in_the_middle_of_a_large_entry, .init = cr_redirect_stdout)
 {
-    static const char header[] = {LOG_ENTRY_VERSION, 42, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0};
+    static const char header[] = {LOG_ENTRY_VERSION, 42, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0};
     static const uint8_t types[] = {RAFT_PART, RAFT_PART, RAFT_COMMAND, RAFT_PART, RAFT_COMMAND};
     static const char *const summaries[] = {"(start of", "(continued)", "(continued)", "(start of", "(no change)"};
     struct ctl_args args = {.words = {scratch_path("data")}, .n_words = 1, .group = -1, .json = true};
