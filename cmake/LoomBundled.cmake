@@ -15,7 +15,7 @@
 #   NEEDS     The listed plugins cannot be disabled while this plugin is enabled.
 #   REQUIRED  The plugin cannot be disabled.
 #   LOGGED    The WAL, a snapshot or a forwarded request may contain the plugin's data or
-#             commands. It is implied for command plugins. Set it on every internal
+#             commands. Set it on every internal
 #             plugin that has commands. The only exception is `cluster`, which has commands
 #             but is not LOGGED.
 #   HOT       A release compiles the plugin with -O3, like the core and the command plugins.
@@ -144,7 +144,7 @@ function(loom_command_plugin)
     cmake_parse_arguments(PARSE_ARGV 0 arg "" "ORDER;TYPE" "NEEDS;LIBS")
     cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME name)
     set(plugin command_${name})
-    set(flags BUNDLED_COMMANDS BUNDLED_LOGGED)
+    set(flags BUNDLED_COMMANDS)
     loom_bundled_plugin(${plugin} ${CMAKE_CURRENT_SOURCE_DIR}/plugin.c)
     set_target_properties(loom_${plugin} PROPERTIES C_VISIBILITY_PRESET hidden)
     target_link_libraries(${plugin} PRIVATE loom_common_base)

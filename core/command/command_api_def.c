@@ -102,8 +102,6 @@ const char *command_api_def_fault(const struct loom_command_ops *ops,
         return "the name of a subcommand must have the form \"command|subcommand\"";
     if (!command_api_name_is_valid(own))
         return "the name must have 1 to 31 characters from a-z, 0-9 and ._-";
-    if (parent == NULL && command_find(slice_of(own, strlen(own))) != NULL)
-        return "another command with this name already exists";
     bool is_answered = def->run != NULL || (parent != NULL && is_generated_help(def, own));
 
     if (is_answered == (def->subcommands != NULL) || (parent != NULL && def->subcommands != NULL))

@@ -66,6 +66,37 @@ static void digest_def(const struct loom_command *def, const struct loom_command
     }
 }
 
+/* refuse_name() reports that a name is taken. `owner` is the bundled plugin that has it, or
+ * NULL. */
+static int refuse_name(const char *noun, const char *name, const struct bundled_entry *owner,
+                       struct error *error)
+{
+    if (owner != NULL && !(owner->flags & BUNDLED_REQUIRED))
+        error_set(error, LOOM_E_CONFIG,
+                  "it belongs to the bundled plugin %s. Add %s to [plugins] disable", owner->name,
+                  owner->name);
+    else error_set(error, LOOM_E_CONFIG, "rename it, or remove a plugin from [plugins] commands");
+    return error_wrap(error, "invalid %s '%.64s': another %s with this name already exists", noun,
+                      name, noun);
+}
+
+/* check_other_names() checks that the names of a plugin's type and language are free. */
+static int check_other_names(const struct loom_type *type, const char *language,
+                             struct error *error)
+{
+    const struct loom_type *taken = type != NULL ? types_find(slice_of_text(type->name)) : NULL;
+
+    if (taken != NULL) return refuse_name("data type", type->name, bundled_owner(taken), error);
+    BUNDLED_EACH (entry) {
+        if (!(entry->flags & BUNDLED_COMMANDS) || bundled_plugin(entry) == NULL) continue;
+        const struct loom_command_ops *ops = bundled_plugin(entry)->ops;
+
+        if (language != NULL && ops->language != NULL && strcmp(ops->language->name, language) == 0)
+            return refuse_name("script language", language, entry, error);
+    }
+    return 0;
+}
+
 static int check_defs(const struct loom_command_ops *ops, const struct loom_command *def,
                       const struct loom_command *parent, struct epoch_set *set, struct error *error)
 {
@@ -77,6 +108,11 @@ static int check_defs(const struct loom_command_ops *ops, const struct loom_comm
 
         if (fault != NULL)
             return error_set(error, LOOM_E_CONFIG, "invalid command '%.64s': %s", def->name, fault);
+        const struct command *taken =
+            parent == NULL ? command_find(slice_of_text(def->name)) : NULL;
+
+        if (taken != NULL)
+            return refuse_name("command", def->name, bundled_owner(taken->name), error);
         digest_def(def, parent, command_api_def_acl(ops, def), set);
         if (def->subcommands != NULL && check_defs(ops, def->subcommands, def, set, error) != 0)
             return LOOM_E_CONFIG;
@@ -123,7 +159,7 @@ static int check_table(const struct loom_command_ops *ops, struct epoch_set *set
         set->digests[i] = crc32c(set->digests[i], category, strlen(category) + 1);
     for (const struct loom_command *const *table = ops->commands; table && *table; table++)
         if (check_defs(ops, *table, NULL, set, error) != 0) return LOOM_E_CONFIG;
-    return 0;
+    return check_other_names(type, language, error);
 }
 
 static uint32_t digest_options(const struct plugin_instance *instance)

@@ -1,6 +1,7 @@
 /* This file selects, validates and loads the bundled plugins (see bundled.h). */
 #include "core/plugin/bundled.h"
 
+#include <dlfcn.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
@@ -31,6 +32,17 @@ const struct bundled_entry *bundled_find(const char *name)
     BUNDLED_EACH (entry)
         if (strcmp(entry->name, name) == 0 ||
             (strncmp(entry->file, name, n) == 0 && strcmp(entry->file + n, ".so") == 0))
+            return entry;
+    return NULL;
+}
+
+const struct bundled_entry *bundled_owner(const void *address)
+{
+    Dl_info object, file;
+
+    BUNDLED_EACH (entry)
+        if (dladdr(address, &object) != 0 && dladdr(state_of(entry)->about, &file) != 0 &&
+            object.dli_fbase == file.dli_fbase)
             return entry;
     return NULL;
 }
@@ -152,7 +164,8 @@ static int open_stamped_file(struct bundled_state *state, struct error *error)
     if (*stamp.build_id == '\0')
         return error_set(
             error, LOOM_E_CONFIG,
-            "the file has no build id: it is damaged, or was not built with this program");
+            "the file has no build id: it is damaged, or was not built with this program. A "
+            "third-party command plugin must be listed in [plugins] commands");
     if (strcmp(stamp.build_id, bundled_build_id) != 0)
         return error_set(error, LOOM_E_CONFIG,
                          "the file has build id %s, but this program has build id %s",

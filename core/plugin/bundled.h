@@ -64,6 +64,8 @@ int bundled_open(const struct bundled_entry *entry, const char *path, struct err
 /* bundled_find() looks up a manifest entry by its name, or by its file name without ".so". It
  * returns NULL if there is none. */
 const struct bundled_entry *bundled_find(const char *name);
+/* bundled_owner() returns the loaded plugin whose file contains a static object, or NULL. */
+const struct bundled_entry *bundled_owner(const void *address);
 /* bundled_plugin() returns the loaded plugin of an entry, or NULL if it is not loaded. The plugin
  * has no registry and no options. */
 const struct plugin *bundled_plugin(const struct bundled_entry *entry);

@@ -125,7 +125,9 @@ static int check_can_add(const struct registry *registry, const struct plugin *o
     const struct plugin *before = find_loaded(registry, offered->kind, offered->name);
 
     if (before != NULL)
-        return error_set(error, LOOM_E_CONFIG, "duplicate %s %s: it is already provided by %s",
+        return error_set(error, LOOM_E_CONFIG,
+                         "duplicate %s %s: it is already provided by %.160s. To replace a "
+                         "plugin, list only the new file in [plugins] load, and restart the node",
                          plugin_kind_noun(offered->kind), offered->name,
                          before->file == offered->file ? "this file" : before->file);
     if (registry->n_plugins == REGISTRY_PLUGINS_MAX)

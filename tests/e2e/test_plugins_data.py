@@ -230,10 +230,9 @@ def test_persistence_needs_the_wal_plugin(scene):
     assert fingerprint(life.directory) == before
 
 
-def test_a_cluster_member_needs_every_data_type(scene):
+def test_a_cluster_member_delivers_all_notifications(scene):
     life = Durable(scene, cluster__enabled="true")
-    assert_invalid(life, "[cluster] enabled", HASHES, "[plugins] disable", plugins__disable=NO_HASHES)
-    assert_invalid(life, "[cluster] enabled", HASHES, "[plugins] commands", **REPLACED_HASHES)
+    assert_invalid(life, "[cluster] enabled", "plugin pubsub (pubsub.so)", plugins__disable="pubsub,tracking")
     assert_invalid(life, "[cluster] enabled", "plugin tracking (tracking.so)", plugins__disable="tracking")
 
 

@@ -71,15 +71,12 @@ static int imply_cluster(struct config *config, char *const *environment, struct
     return rc != 0 ? rc : imply_cache_mode(config, error);
 }
 
-/* is_optional_on_member() returns true for the bundled plugins that only provide commands. A leader
- * that lacks one answers with an error. The others provide a data type, which every member must
- * store, or they notify the clients of other nodes, who would not notice that the leader lacks
- * them. */
+/* is_optional_on_member() returns true for the internal plugins that only provide commands. A
+ * leader that lacks one answers with an error. The others notify the clients of other nodes, who
+ * would not notice that the leader lacks them. */
 static bool is_optional_on_member(const char *name)
 {
-    static const char *const names[] = {"bitmaps",   "hotkeys", "hyperloglog",
-                                        "lua",       "migrate", "monitoring",
-                                        "scripting", "sort",    "strings"};
+    static const char *const names[] = {"hotkeys", "migrate", "monitoring", "scripting", "sort"};
 
     for (size_t i = 0; i < sizeof names / sizeof *names; i++)
         if (strcmp(name, names[i]) == 0) return true;
@@ -93,9 +90,8 @@ static int check_logged_plugins(struct error *error)
             !is_optional_on_member(entry->name))
             return error_set(error, LOOM_E_CONFIG,
                              "invalid configuration: [cluster] enabled = true needs the bundled "
-                             "plugin %s (%s), because every member must store all data types and "
-                             "deliver all notifications. "
-                             "Remove %s from [plugins] disable and from [plugins] commands",
+                             "plugin %s (%s), because every member must deliver all notifications. "
+                             "Remove %s from [plugins] disable",
                              entry->name, entry->file, entry->name);
     return 0;
 }

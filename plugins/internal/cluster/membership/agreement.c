@@ -7,8 +7,59 @@
  *
  * A plugin's epoch becomes active once every member has reported that it supports it. It is then
  * recorded in the file `cluster`. Before that, a member may lack the plugin. Afterwards, a node
- * that lacks it is refused. */
+ * that lacks it is refused.
+ *
+ * Bundled plugins have no epochs of their own. Any leader may store a value of a bundled type, so
+ * two nodes connect only if they omit the same types. A type that only the newer of two releases
+ * has is in neither list of the older node, and does not prevent a rolling upgrade. */
 #include "plugins/internal/cluster/membership/membership.h"
+
+#include <stdio.h>
+
+#include "core/plugin/bundled.h"
+#include "plugins/internal/cluster/transport/fields.h"
+
+#define NAMES_BYTES (BUNDLED_MAX * OPTION_KEY_MAX)
+
+static void put_type_plugins(struct pack *p, uint8_t tag, bool are_omitted)
+{
+    char names[NAMES_BYTES] = "";
+    size_t n = 0;
+
+    BUNDLED_EACH (entry)
+        if (entry->type != NULL && bundled_is_left_out(entry) == are_omitted)
+            n += (size_t)snprintf(names + n, sizeof names - n, "%s,", entry->name);
+    field_put_text(p, tag, names);
+}
+
+void agreement_offer_types(struct pack *p)
+{
+    put_type_plugins(p, HELLO_FIELD_TYPE_PLUGINS, false);
+    put_type_plugins(p, HELLO_FIELD_OMITTED_TYPE_PLUGINS, true);
+}
+
+int agreement_check_types(const char *peer_name, struct slice fields, struct error *error)
+{
+    char loaded[NAMES_BYTES], omitted[NAMES_BYTES];
+
+    if (!field_text(fields, HELLO_FIELD_TYPE_PLUGINS, loaded, sizeof loaded) ||
+        !field_text(fields, HELLO_FIELD_OMITTED_TYPE_PLUGINS, omitted, sizeof omitted))
+        return error_set(error, LOOM_E_INVALID,
+                         "invalid hello message: the type list from peer '%s' is malformed",
+                         peer_name);
+    BUNDLED_EACH (entry) {
+        bool is_omitted = bundled_is_left_out(entry);
+
+        if (option_lists_word(is_omitted ? loaded : omitted, entry->name))
+            return error_set(error, LOOM_E_INVALID,
+                             "data type mismatch: the bundled plugin %s is %s on peer '%s', but "
+                             "not on this node. List it in [plugins] disable or [plugins] commands "
+                             "on all nodes or on none",
+                             entry->name, is_omitted ? "loaded" : "disabled or replaced",
+                             peer_name);
+    }
+    return 0;
+}
 
 void agreement_offer(const struct cluster *c, struct pack *p)
 {

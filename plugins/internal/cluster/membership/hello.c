@@ -73,6 +73,7 @@ static void pack_hello_fields(const struct cluster *c, struct pack *p)
     field_put_text(p, HELLO_FIELD_ZONE, c->settings.labels.zone);
     field_put_text(p, HELLO_FIELD_MACHINE, c->settings.labels.machine);
     field_put_number(p, HELLO_FIELD_READER, c->settings.labels.is_reader);
+    agreement_offer_types(p);
     if (cluster_is_cache(c)) field_put_number(p, HELLO_FIELD_MODE, c->settings.cache_lease_ms);
 }
 
@@ -311,6 +312,7 @@ static int hello_check(struct cluster *c, struct slice payload, struct hello *h,
                          h->name, remote_id, local_id);
     }
     rc = check_settings(c, h, error);
+    if (rc == 0) rc = agreement_check_types(h->name, h->fields, error);
     if (rc == 0) rc = unsharded_check(c, h->name, h->version, unsharded_of(h), error);
     if (rc != 0) return rc;
     pthread_mutex_lock(&c->lock);

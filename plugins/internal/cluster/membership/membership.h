@@ -149,6 +149,10 @@ int agreement_check(const struct cluster *c, const char *peer_name, const struct
 int unsharded_check(const struct cluster *c, const char *peer_name, uint32_t version, uint32_t dbs,
                     struct error *error);
 void unsharded_update(struct cluster *c);
+/* agreement_offer_types() writes the hello fields that list the bundled data types.
+ * agreement_check_types() returns LOOM_E_INVALID if only one of the two nodes omits such a type. */
+void agreement_offer_types(struct pack *p);
+int agreement_check_types(const char *peer_name, struct slice fields, struct error *error);
 /* agreement_skip() consumes a plugin list. It sets u->bad if the list is malformed. */
 void agreement_skip(struct unpack *u);
 /* agreement_of_voters() returns the newest protocol version that all connected nodes support.

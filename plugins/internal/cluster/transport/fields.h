@@ -19,6 +19,8 @@ enum hello_field {
     HELLO_FIELD_READER,         /* Number: 1 if node.role is reader. */
     HELLO_FIELD_UNSHARDED,      /* Number: the mask of the unsharded databases. */
     HELLO_FIELD_MODE,           /* Number: cluster.cache_lease, only in cache mode. */
+    HELLO_FIELD_TYPE_PLUGINS,   /* Text: the loaded bundled plugins that define a data type. */
+    HELLO_FIELD_OMITTED_TYPE_PLUGINS, /* Text: those that are disabled or replaced. */
 };
 
 enum gossip_field {
