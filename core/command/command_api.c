@@ -53,7 +53,7 @@ static void run_type_command(struct call *call)
     bool builds = (call->command->flags & COMMAND_EXPANDS) && call->n_keys > 1;
 
     if ((call->command->flags & COMMAND_GROWS) && call->n_keys > 0 &&
-        !(call->command->api_def->flags & LOOM_CMD_RESERVES) &&
+        call->command->api_def->growth != LOOM_GROWTH_DECLARED &&
         !reserve_memory(call, written_key(call)))
         return;
     command_api_call_begin(&api, call, call->command->set);
@@ -108,15 +108,6 @@ static void describe_keys(const struct loom_key_spec *groups, struct command *de
     def->last_key = -1;
 }
 
-static bool builds_a_value(const struct loom_key_spec *groups)
-{
-    unsigned accesses = 0;
-
-    for (size_t i = 0; i < LOOM_KEY_SPECS_MAX && groups[i].access != 0; i++)
-        accesses |= 1u << groups[i].access;
-    return accesses == (1u << LOOM_KEY_READ | 1u << LOOM_KEY_OVERWRITE);
-}
-
 /* make_script() adjusts a definition so that the command is locked, routed and checked for memory
  * like EVAL. */
 static void make_script(struct command *def)
@@ -135,7 +126,6 @@ static void make_strings(struct command *def)
 {
     if (def->api_def->run == NULL) return;
     def->run = def->set == EPOCH_OWN_SET ? run_bundled_string_command : run_plugin_string_command;
-    if (def->api_def->flags & LOOM_CMD_EXPANDS) def->flags |= COMMAND_EXPANDS;
 }
 
 static struct command translate_def(const struct loom_command *from,
@@ -149,7 +139,7 @@ static struct command translate_def(const struct loom_command *from,
                           .since = from->since != NULL ? from->since : "1.0.0",
                           .syntax = from->syntax != NULL ? from->syntax : "",
                           .summary = from->summary,
-                          .acl = command_api_def_acl(ops, from),
+                          .acl = from->acl,
                           .api_def = from,
                           .api_ops = ops,
                           .type = ops->type,
@@ -158,9 +148,10 @@ static struct command translate_def(const struct loom_command *from,
 
     if (set != EPOCH_OWN_SET && def.epoch == 0) def.epoch = 1;
     if (from->flags & LOOM_CMD_FAST) def.flags |= COMMAND_FAST;
-    if (from->flags & LOOM_CMD_GROWS) def.flags |= COMMAND_GROWS;
-    if ((from->flags & LOOM_CMD_GROWS) && builds_a_value(from->keys)) def.flags |= COMMAND_EXPANDS;
-    if (from->flags & LOOM_CMD_RESERVES) def.flags |= COMMAND_EXPANDS;
+    if (from->growth != LOOM_GROWTH_NONE) def.flags |= COMMAND_GROWS;
+    if (from->growth > LOOM_GROWTH_BY_ARGS ||
+        (from->growth == LOOM_GROWTH_BY_ARGS && command_api_builds_value(from)))
+        def.flags |= COMMAND_EXPANDS;
     if (from->flags & LOOM_CMD_NO_VALUE_READ) def.flags |= COMMAND_BLIND;
     if (from->flags & LOOM_CMD_BLOCKING) def.flags |= COMMAND_BLOCKS;
     if (from->flags & (LOOM_CMD_UNIXTIME_S | LOOM_CMD_UNIXTIME_MS | LOOM_CMD_UNIXTIME_OPTION))

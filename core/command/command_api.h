@@ -14,7 +14,7 @@
  *   the limit, so that no eviction invalidates its pointers.
  * - A command with LOOM_CMD_STRINGS needs no estimate. The store can simulate its writes, so the
  *   command itself is executed as a dry run, and each real write evicts keys as needed.
- * - A command with LOOM_CMD_RESERVES declares the size of its value, first in a dry run.
+ * - A command with LOOM_GROWTH_DECLARED declares the size of its value, first in a dry run.
  * - A command that builds a new value only reads and overwrites keys (SUNIONSTORE, RESTORE), and
  *   may need far more memory than any estimate. It is stopped when it reaches the memory limit. */
 #ifndef CORE_COMMAND_COMMAND_API_H
@@ -85,11 +85,11 @@ struct command_api_call {
 };
 
 /* COMMAND_API_FLAGS is the mask of all known LOOM_CMD_* flags. The next three constants are the
- * sizes of the public structs in the first ABI version that had them. */
-#define COMMAND_API_FLAGS (2u * LOOM_CMD_RESERVES - 1)
-#define COMMAND_API_DEF_BYTES_1_0 104u
-#define COMMAND_API_TYPE_BYTES_1_0 96u
-#define COMMAND_API_LANGUAGE_BYTES_1_1 48u
+ * sizes of the public structs in ABI 1.0. */
+#define COMMAND_API_FLAGS (2u * LOOM_CMD_NO_VALUE_READ - 1)
+#define COMMAND_API_DEF_BYTES_1_0 128u
+#define COMMAND_API_TYPE_BYTES_1_0 176u
+#define COMMAND_API_LANGUAGE_BYTES_1_0 48u
 
 /* command_api_next_def() returns the next definition in a plugin's table. The element size depends
  * on the ABI version that the plugin was built with. */
@@ -97,15 +97,6 @@ static inline const struct loom_command *command_api_next_def(const struct loom_
                                                               const struct loom_command *def)
 {
     return (const struct loom_command *)(const void *)((const char *)def + ops->command_size);
-}
-/* command_api_def_acl() returns the ACL field of a definition. It returns the defaults for a plugin
- * that was built before ABI 1.3, because its definitions end before that field. */
-static inline struct loom_acl command_api_def_acl(const struct loom_command_ops *ops,
-                                                  const struct loom_command *def)
-{
-    bool has_acl = ops->command_size >= offsetof(struct loom_command, acl) + sizeof def->acl;
-
-    return has_acl ? def->acl : (struct loom_acl){0};
 }
 /* command_api_epochs() returns the epochs that apply to the call. A dry run has no executor, and
  * uses the newest epochs. */
@@ -118,6 +109,8 @@ static inline const struct epochs *command_api_epochs(const struct call *call)
 const char *command_api_def_fault(const struct loom_command_ops *ops,
                                   const struct loom_command *def,
                                   const struct loom_command *parent);
+/* command_api_builds_value() returns true if the command reads keys and overwrites all others. */
+bool command_api_builds_value(const struct loom_command *def);
 bool command_api_name_is_valid(const char *name);
 /* command_api_plugin_self() returns the instance (`self`) of the third-party plugin that owns the
  * command set. */
@@ -219,8 +212,6 @@ int command_api_string_write_argument(struct loom_call *c, uint32_t key, uint32_
                                       uint64_t expires_ms);
 int command_api_string_build(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t expires_ms,
                              int (*fill)(struct loom_call *, char *, uint64_t, void *), void *arg);
-int command_api_string_allow(struct loom_call *c, uint64_t bytes);
-int command_api_string_edit(struct loom_call *c, uint32_t key, uint64_t bytes, char **ret_at);
 int command_api_string_edit_range(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t from,
                                   uint64_t n, char **ret_at);
 int command_api_string_edit_argument(struct loom_call *c, uint32_t key, uint64_t offset,

@@ -1,7 +1,5 @@
 /* This file implements struct loom_call_host, the functions that a running plugin command calls.
  * loomcache/command.h documents them. */
-#include <stdarg.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "core/base/clock.h"
@@ -108,16 +106,9 @@ int command_api_failed(struct command_api_call *api, int rc)
     return rc;
 }
 
-static int LOOM_PRINTF(2, 3) host_reply_error(struct loom_call *c, const char *format, ...)
+static void host_reply_error(struct loom_call *c, const char *text)
 {
-    char text[512];
-    va_list args;
-
-    va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
-    va_end(args);
-    reply_error(begin_error(command_api_of(c))->reply, "%s", text);
-    return LOOM_E_INVALID;
+    reply_error(begin_error(command_api_of(c))->reply, "%.511s", text);
 }
 
 /* A reply that is returned through the queues of the WAL has no size limit of its own, so
@@ -127,7 +118,7 @@ static bool host_reply_full(struct loom_call *c)
     const struct reply *reply = reply_of(c);
 
     if (reply->limit == 0 && reply->bytes - command_api_of(c)->reply_start > STORE_VALUE_MAX)
-        host_reply_error(c, "ERR reply too large: the limit is %llu bytes", STORE_VALUE_MAX);
+        loom_reply_error(c, "ERR reply too large: the limit is %llu bytes", STORE_VALUE_MAX);
     return reply->failed || command_api_of(c)->failed;
 }
 
@@ -228,7 +219,7 @@ static int host_look(struct loom_call *c, uint32_t key, const struct loom_type *
 
     *ret = (struct loom_value){{NULL, 0}, NULL};
     if (e == NULL) return 0;
-    if (value_type(e) != type) return host_reply_error(c, CALL_WRONGTYPE);
+    if (value_type(e) != type) return loom_reply_error(c, CALL_WRONGTYPE);
     if (loom_entry_type(e) == LOOM_TYPE_OBJECT) {
         ret->object = object_of(e)->data;
         return 0;
@@ -459,7 +450,7 @@ static bool host_interrupted(struct loom_call *c)
     api->needs_cleanup = true;
     if (!unit_current->has_savepoint && has_changed_data(api)) return false;
     if (unit_poll() == UNIT_RUNS) return false;
-    host_reply_error(c, "ERR command interrupted"); /* unit_end() writes the real error. */
+    loom_reply_error(c, "ERR command interrupted"); /* unit_end() writes the real error. */
     return true;
 }
 
@@ -471,51 +462,50 @@ static int64_t host_clock_skew_ms(struct loom_call *c)
 static int host_to_int(struct loom_call *c, struct loom_slice text, int64_t *ret)
 {
     if (bytes_to_i64(slice_of(text.data, text.len), ret)) return 0;
-    return host_reply_error(c, "ERR value is not an integer or out of range");
+    return loom_reply_error(c, "ERR value is not an integer or out of range");
 }
 
-const struct loom_call_host command_api_host = {.struct_size = sizeof command_api_host,
-                                                .reply_bytes = host_reply_bytes,
-                                                .reply_int = host_reply_int,
-                                                .reply_double = host_reply_double,
-                                                .reply_null = host_reply_null,
-                                                .reply_begin = host_reply_begin,
-                                                .reply_defer_len = host_reply_later,
-                                                .reply_set_len = host_reply_end,
-                                                .reply_is_full = host_reply_full,
-                                                .reply_error = host_reply_error,
-                                                .reply_nomem = host_reply_nomem,
-                                                .value_get = host_look,
-                                                .key_has_type = host_has,
-                                                .value_set = host_write,
-                                                .object_modify = host_change,
-                                                .object_new = host_create,
-                                                .object_store = host_adopt,
-                                                .object_set_last_expiry = host_end_at,
-                                                .key_delete = host_remove,
-                                                .parse_int = host_to_int,
-                                                .random = host_random,
-                                                .temp_alloc = host_scratch,
-                                                .block = host_block,
-                                                .clock_skew_ms = host_clock_skew_ms,
-                                                .key_notify = host_notify,
-                                                .reply_bool = host_reply_bool,
-                                                .key_stat = command_api_string_find,
-                                                .key_set_expiry = host_expire,
-                                                .string_get = command_api_string_read,
-                                                .reply_value = command_api_string_reply,
-                                                .reply_value_range = command_api_string_reply_part,
-                                                .string_set_arg = command_api_string_write_argument,
-                                                .string_build = command_api_string_build,
-                                                .allow = command_api_string_allow,
-                                                .edit = command_api_string_edit,
-                                                .string_setrange_arg =
-                                                    command_api_string_edit_argument,
-                                                .find_type = host_find_type,
-                                                .object_report_expired = host_note_expired,
-                                                .string_edit = command_api_string_edit_range,
-                                                .interrupted = host_interrupted,
-                                                .key_reserve = host_reserve};
+const struct loom_call_host command_api_host = {
+    .struct_size = sizeof command_api_host,
+    .reply_bytes = host_reply_bytes,
+    .reply_int = host_reply_int,
+    .reply_bool = host_reply_bool,
+    .reply_double = host_reply_double,
+    .reply_null = host_reply_null,
+    .reply_begin = host_reply_begin,
+    .reply_defer_len = host_reply_later,
+    .reply_set_len = host_reply_end,
+    .reply_value = command_api_string_reply,
+    .reply_value_range = command_api_string_reply_part,
+    .reply_is_full = host_reply_full,
+    .reply_error = host_reply_error,
+    .reply_nomem = host_reply_nomem,
+    .key_stat = command_api_string_find,
+    .key_has_type = host_has,
+    .key_delete = host_remove,
+    .key_set_expiry = host_expire,
+    .key_notify = host_notify,
+    .key_reserve = host_reserve,
+    .value_get = host_look,
+    .value_set = host_write,
+    .string_get = command_api_string_read,
+    .string_set_arg = command_api_string_write_argument,
+    .string_build = command_api_string_build,
+    .string_edit = command_api_string_edit_range,
+    .string_setrange_arg = command_api_string_edit_argument,
+    .object_new = host_create,
+    .object_store = host_adopt,
+    .object_modify = host_change,
+    .object_set_last_expiry = host_end_at,
+    .object_report_expired = host_note_expired,
+    .parse_int = host_to_int,
+    .find_type = host_find_type,
+    .temp_alloc = host_scratch,
+    .random = host_random,
+    .block = host_block,
+    .interrupted = host_interrupted,
+    .clock_skew_ms = host_clock_skew_ms,
+};
 
 void command_api_call_set_limits(struct command_api_call *api)
 {

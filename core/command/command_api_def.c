@@ -12,6 +12,32 @@ bool command_api_name_is_valid(const char *name)
            name[strspn(name, NAME_LETTERS)] == '\0';
 }
 
+bool command_api_builds_value(const struct loom_command *def)
+{
+    unsigned accesses = 0;
+
+    for (size_t i = 0; i < LOOM_KEY_SPECS_MAX && def->keys[i].access != 0; i++)
+        accesses |= 1u << def->keys[i].access;
+    return accesses == (1u << LOOM_KEY_READ | 1u << LOOM_KEY_OVERWRITE);
+}
+
+static const char *growth_fault(const struct loom_command *def, bool writes)
+{
+    bool is_measurable = (def->flags & LOOM_CMD_STRINGS) || command_api_builds_value(def);
+
+    if (def->growth > LOOM_GROWTH_DECLARED) return ".growth must be a value of enum loom_growth";
+    if (def->growth != LOOM_GROWTH_NONE && !writes)
+        return ".growth requires a key that the command writes";
+    if (def->growth == LOOM_GROWTH_MEASURED && (!is_measurable || (def->flags & LOOM_CMD_SCRIPT)))
+        return "LOOM_GROWTH_MEASURED requires LOOM_CMD_STRINGS, or a command without "
+               "LOOM_CMD_SCRIPT that reads some keys and overwrites all others";
+    if (def->growth == LOOM_GROWTH_DECLARED &&
+        (def->flags & (LOOM_CMD_STRINGS | LOOM_CMD_BLOCKING | LOOM_CMD_SCRIPT)))
+        return "LOOM_GROWTH_DECLARED cannot be combined with LOOM_CMD_STRINGS, LOOM_CMD_BLOCKING "
+               "or LOOM_CMD_SCRIPT";
+    return NULL;
+}
+
 static const char *keys_fault(const struct loom_command *def)
 {
     uint32_t min_argc = (uint32_t)(def->arity < 0 ? -def->arity : def->arity);
@@ -31,24 +57,15 @@ static const char *keys_fault(const struct loom_command *def)
             !is_optional_tail)
             return "a key position lies beyond the arguments that the arity requires";
     }
-    return !writes && (def->flags & LOOM_CMD_GROWS)
-               ? "LOOM_CMD_GROWS requires a key that the command writes"
-               : NULL;
+    return growth_fault(def, writes);
 }
 
 static const char *strings_fault(const struct loom_command *def)
 {
-    const uint32_t expanding = LOOM_CMD_STRINGS | LOOM_CMD_GROWS;
     const struct loom_key_spec *g = def->keys;
 
     if ((def->flags & LOOM_CMD_STRINGS) && (def->flags & (LOOM_CMD_BLOCKING | LOOM_CMD_SCRIPT)))
         return "LOOM_CMD_STRINGS cannot be combined with LOOM_CMD_BLOCKING or LOOM_CMD_SCRIPT";
-    if ((def->flags & LOOM_CMD_EXPANDS) && (def->flags & expanding) != expanding)
-        return "LOOM_CMD_EXPANDS requires both LOOM_CMD_STRINGS and LOOM_CMD_GROWS";
-    if ((def->flags & LOOM_CMD_RESERVES) &&
-        (def->flags & (expanding | LOOM_CMD_BLOCKING | LOOM_CMD_SCRIPT)) != LOOM_CMD_GROWS)
-        return "LOOM_CMD_RESERVES requires LOOM_CMD_GROWS, and cannot be combined with "
-               "LOOM_CMD_STRINGS, LOOM_CMD_BLOCKING or LOOM_CMD_SCRIPT";
     if ((def->flags & LOOM_CMD_KEY_VALUE_PAIRS) &&
         (g->access == 0 || g[1].access != 0 || g->first_half || g->keyword != NULL ||
          g->numkeys_index > 1 || g->first != g->numkeys_index + 1 ||
@@ -105,7 +122,7 @@ const char *command_api_def_fault(const struct loom_command_ops *ops,
     bool is_answered = def->run != NULL || (parent != NULL && is_generated_help(def, own));
 
     if (is_answered == (def->subcommands != NULL) || (parent != NULL && def->subcommands != NULL))
-        return "set exactly one of .run and .children";
+        return "set exactly one of .run and .subcommands";
     if (def->arity == 0 || def->arity > INT16_MAX || def->arity < -INT16_MAX)
         return ".arity must not be 0, and must be between -32767 and 32767";
     if (def->summary == NULL) return ".summary must not be NULL";
@@ -122,7 +139,7 @@ const char *command_api_def_fault(const struct loom_command_ops *ops,
          !def->keys[0].access))
         return "LOOM_CMD_SCRIPT requires a key, and cannot be combined with subcommands or "
                "LOOM_CMD_BLOCKING";
-    const char *fault = acl_fault(def, command_api_def_acl(ops, def));
+    const char *fault = acl_fault(def, def->acl);
 
     return fault != NULL ? fault : strings_fault(def);
 }

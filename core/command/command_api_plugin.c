@@ -14,8 +14,7 @@
 #define DEFS_MAX 256u
 /* All replicas must agree on these flags, so they are part of the plugin's digest. */
 #define SHAPE_FLAGS                                                                                \
-    (LOOM_CMD_BLOCKING | LOOM_CMD_SCRIPT | LOOM_CMD_KEY_VALUE_PAIRS | LOOM_CMD_STRINGS |           \
-     LOOM_CMD_EXPANDS)
+    (LOOM_CMD_BLOCKING | LOOM_CMD_SCRIPT | LOOM_CMD_KEY_VALUE_PAIRS | LOOM_CMD_STRINGS)
 
 static struct plugin_instance *instances[EPOCH_SETS_MAX];
 
@@ -31,25 +30,24 @@ uint8_t command_api_set_of_type(const struct loom_type *type)
 
 /* ---- tables ---------------------------------------------------------------------------------- */
 
-/* digest_acl() adds the ACL fields to the CRC. Default values add nothing, so a plugin that was
- * built before ABI 1.3 keeps its digest. */
 static uint32_t digest_acl(uint32_t crc, struct loom_acl acl)
 {
     const uint32_t values[] = {acl.categories, acl.first_key, acl.other_keys};
     const char *options = acl.read_write_options;
 
-    if (acl.categories || acl.first_key || acl.other_keys) crc = crc32c(crc, values, sizeof values);
+    crc = crc32c(crc, values, sizeof values);
     return options != NULL ? crc32c(crc, options, strlen(options) + 1) : crc;
 }
 
 /* digest_def() adds a command definition to the digest of every epoch in which the command
  * exists. */
 static void digest_def(const struct loom_command *def, const struct loom_command *parent,
-                       struct loom_acl acl, struct epoch_set *set)
+                       struct epoch_set *set)
 {
     for (uint32_t epoch = set->oldest; epoch <= set->newest; epoch++) {
         uint32_t *crc = &set->digests[epoch - set->oldest];
-        const int32_t shape[] = {def->arity, (int32_t)(def->flags & SHAPE_FLAGS)};
+        const int32_t shape[] = {def->arity, (int32_t)(def->flags & SHAPE_FLAGS),
+                                 def->growth == LOOM_GROWTH_MEASURED};
 
         if (epoch < def->flags / LOOM_CMD_SINCE(1)) continue;
         if (parent != NULL && epoch < parent->flags / LOOM_CMD_SINCE(1)) continue;
@@ -62,7 +60,7 @@ static void digest_def(const struct loom_command *def, const struct loom_command
             *crc = crc32c(*crc, position, sizeof position);
             if (g->keyword != NULL) *crc = crc32c(*crc, g->keyword, strlen(g->keyword));
         }
-        *crc = digest_acl(*crc, acl);
+        *crc = digest_acl(*crc, def->acl);
     }
 }
 
@@ -113,7 +111,7 @@ static int check_defs(const struct loom_command_ops *ops, const struct loom_comm
 
         if (taken != NULL)
             return refuse_name("command", def->name, bundled_owner(taken->name), error);
-        digest_def(def, parent, command_api_def_acl(ops, def), set);
+        digest_def(def, parent, set);
         if (def->subcommands != NULL && check_defs(ops, def->subcommands, def, set, error) != 0)
             return LOOM_E_CONFIG;
     }
@@ -367,8 +365,8 @@ static int guard_reserve(struct loom_call *c, uint32_t key, uint64_t bytes)
 {
     const struct loom_command *def = guard_of(c)->api->call->command->api_def;
 
-    if (def == NULL || !(def->flags & LOOM_CMD_RESERVES))
-        refuse_call(c, "called loom_key_reserve() without LOOM_CMD_RESERVES");
+    if (def == NULL || def->growth != LOOM_GROWTH_DECLARED)
+        refuse_call(c, "called loom_key_reserve() without LOOM_GROWTH_DECLARED");
     return may_touch(c, key, true) ? guard_of(c)->real->key_reserve(c, key, bytes) : LOOM_E_INVALID;
 }
 static int guard_end_at(struct loom_call *c, uint32_t key, uint64_t ends_ms)
@@ -456,11 +454,6 @@ static int guard_build(struct loom_call *c, uint32_t key, uint64_t bytes, uint64
     guard_of(c)->fill = NULL;
     return rc;
 }
-static int guard_edit(struct loom_call *c, uint32_t key, uint64_t bytes, char **ret_at)
-{
-    if (!may_store(c, key, 0, true)) return LOOM_E_INVALID;
-    return guard_of(c)->real->edit(c, key, bytes, ret_at);
-}
 static int guard_edit_range(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t from,
                             uint64_t n, char **ret_at)
 {
@@ -504,7 +497,6 @@ static void guard_open(struct guard *guard, struct command_api_call *api, bool n
     host->reply_value_range = guard_part;
     host->string_set_arg = guard_write_argument;
     host->string_build = guard_build;
-    host->edit = guard_edit;
     host->string_edit = guard_edit_range;
     host->string_setrange_arg = guard_edit_argument;
     api->public.host = host;

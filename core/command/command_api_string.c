@@ -142,12 +142,6 @@ int command_api_string_write_argument(struct loom_call *c, uint32_t key, uint32_
     return command_api_put(api, key, &put, expires_ms);
 }
 
-int command_api_string_allow(struct loom_call *c, uint64_t bytes)
-{
-    (void)c, (void)bytes;
-    return 0;
-}
-
 /* The value is built in a separate blob, because storing it may move or evict its source values. */
 int command_api_string_build(struct loom_call *c, uint32_t key, uint64_t bytes, uint64_t expires_ms,
                              int (*fill)(struct loom_call *, char *, uint64_t, void *), void *arg)
@@ -189,11 +183,6 @@ int command_api_string_edit_range(struct loom_call *c, uint32_t key, uint64_t by
     if (n > bytes - from) n = bytes - from;
     return edit_done(api,
                      partition_edit_range(command_api_key(api, key), e, bytes, from, n, ret_at));
-}
-
-int command_api_string_edit(struct loom_call *c, uint32_t key, uint64_t bytes, char **ret_at)
-{
-    return command_api_string_edit_range(c, key, bytes, 0, bytes, ret_at);
 }
 
 int command_api_string_edit_argument(struct loom_call *c, uint32_t key, uint64_t offset,

@@ -30,22 +30,22 @@ struct function {
 /* clang-format off */
 #define OPS struct loom_eviction_ops
 static const struct function eviction_functions[] = {
-    NEEDS(init), NEEDS(fini), NEEDS(inserted), NEEDS(removed), MAY(evict), MAY(restored),
+    NEEDS(init), MAY(fini), NEEDS(inserted), NEEDS(removed), MAY(evict), MAY(restored),
     MAY(accessed), MAY(missed), MAY(moved), MAY(cleared), MAY(capacity_changed), MAY(verify),
     MAY(validate_options), MAY(option_changed), MAY(size_changed), MAY(missed_late), {0}};
 #undef OPS
 #define OPS struct loom_storage_ops
 static const struct function storage_functions[] = {
-    NEEDS(init), NEEDS(fini), NEEDS(put), NEEDS(get), NEEDS(remove), MAY(stored_size), MAY(tick),
+    NEEDS(init), MAY(fini), NEEDS(put), NEEDS(get), NEEDS(remove), MAY(stored_size), MAY(tick),
     MAY(sync), MAY(recover), MAY(parallel_reads), MAY(try_get), MAY(validate_options), {0}};
 #undef OPS
 #define OPS struct loom_discovery_ops
 static const struct function discovery_functions[] = {
-    NEEDS(init), NEEDS(fini), MAY(refresh), MAY(validate_options), MAY(option_changed), {0}};
+    NEEDS(init), MAY(fini), MAY(refresh), MAY(validate_options), MAY(option_changed), {0}};
 #undef OPS
 #define OPS struct loom_exporter_ops
 static const struct function exporter_functions[] = {
-    NEEDS(init), NEEDS(fini), MAY(validate_options), MAY(option_changed), {0}};
+    NEEDS(init), MAY(fini), MAY(validate_options), MAY(option_changed), {0}};
 #undef OPS
 #define OPS struct loom_command_ops
 static const struct function command_functions[] = {
@@ -114,11 +114,10 @@ static const struct kind {
                         storage_functions, check_storage},
     [PLUGIN_DISCOVERY] = {"discovery", "discovery plugin", LOOM_KIND_DISCOVERY,
                           sizeof(struct loom_discovery_ops),
-                          offsetof(struct loom_discovery_ops, refresh),
-                          OPTIONS_ANY | LOOM_OPTION_LIVE, discovery_functions, NULL},
+                          offsetof(struct loom_discovery_ops, fini), OPTIONS_ANY | LOOM_OPTION_LIVE,
+                          discovery_functions, NULL},
     [PLUGIN_EXPORTER] = {"exporter", "exporter", LOOM_KIND_EXPORTER,
-                         sizeof(struct loom_exporter_ops),
-                         offsetof(struct loom_exporter_ops, fini) + sizeof(void *),
+                         sizeof(struct loom_exporter_ops), offsetof(struct loom_exporter_ops, fini),
                          OPTIONS_ANY | LOOM_OPTION_LIVE, exporter_functions, NULL},
     [PLUGIN_COMMAND] = {"command", "command plugin", LOOM_KIND_COMMAND,
                         sizeof(struct loom_command_ops), offsetof(struct loom_command_ops, type),
@@ -145,7 +144,7 @@ bool plugin_kind_of(const char *name, enum plugin_kind *ret)
 }
 
 /* check_kind() maps a kind id to its enum value. Its errors distinguish an unsupported major
- * version, an obsolete draft and an unknown kind. */
+ * version from an unknown kind. */
 static int check_kind(const char *id, enum plugin_kind *ret, struct error *error)
 {
     const char *shown = PRINTABLE(KIND_ID_MAX, id);
@@ -162,11 +161,6 @@ static int check_kind(const char *id, enum plugin_kind *ret, struct error *error
                              "of LoomCache supports %s",
                              shown, kinds[i].id + stem);
     }
-    if (strncmp(id, "loom.draft.", 11) == 0)
-        return error_set(
-            error, LOOM_E_CONFIG,
-            "unsupported draft plugin API %s: rebuild the plugin with the headers of this release",
-            shown);
     return error_set(error, LOOM_E_CONFIG,
                      "unknown plugin kind \"%s\": expected %s, %s, %s, %s, %s or %s", shown,
                      kinds[0].id, kinds[1].id, kinds[2].id, kinds[3].id, kinds[4].id, kinds[5].id);

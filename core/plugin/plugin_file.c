@@ -162,11 +162,11 @@ int plugin_file_open(const char *path, const struct loom_plugin **ret, struct er
                          "invalid struct loom_plugin: its struct_size is %u bytes, expected at "
                          "least %u; define it with LOOM_PLUGIN()",
                          about->struct_size, ABOUT_BYTES_1_0);
-    if (about->abi / 100 != LOOM_ABI / 100)
+    if (about->abi / 1000 != LOOM_ABI / 1000)
         return error_set(error, LOOM_E_CONFIG,
-                         "the plugin was not built for ABI version %u: rebuild it with the headers "
-                         "of this release",
-                         LOOM_ABI / 100);
+                         "unsupported plugin ABI version %u.%u, expected %u.x: rebuild the plugin "
+                         "with the headers of this release",
+                         about->abi / 1000, about->abi % 1000, LOOM_ABI / 1000);
     if (about->descriptors == NULL || about->descriptors->struct_size == 0)
         return error_set(error, LOOM_E_CONFIG,
                          "the file contains no plugin: its list of offers is empty");

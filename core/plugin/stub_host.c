@@ -33,16 +33,19 @@ static int stub_post(const struct loom_host *host, void (*run)(void *arg), void 
 }
 static int stub_serve(const struct loom_host *host, const char *bind, uint32_t port,
                       const char *path, const char *content_type,
-                      int (*body)(void *arg, const struct loom_sink *out), void *arg)
+                      int (*body)(void *arg, struct loom_writer *out), void *arg)
 {
     (void)host, (void)bind, (void)port, (void)path, (void)content_type, (void)body, (void)arg;
     return 0;
 }
 static const void *stub_extension(void *arg, const char *id)
 {
-    static const struct loom_loop loop = {sizeof loop, stub_timer, stub_watch, stub_cancel,
-                                          stub_post};
-    static const struct loom_http http = {sizeof http, stub_serve};
+    static const struct loom_loop loop = {.struct_size = sizeof loop,
+                                          .timer = stub_timer,
+                                          .watch = stub_watch,
+                                          .cancel = stub_cancel,
+                                          .post = stub_post};
+    static const struct loom_http http = {.struct_size = sizeof http, .serve = stub_serve};
 
     (void)arg;
     if (strcmp(id, LOOM_EXT_LOOP) == 0) return &loop;

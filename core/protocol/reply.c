@@ -130,10 +130,14 @@ void reply_free(struct reply *reply)
     *reply = (struct reply){0};
 }
 
-int reply_sink_write(void *reply, const void *bytes, size_t n)
+static void reply_writer_write(struct loom_writer *writer, const void *data, size_t len)
 {
-    if (n > 0) reply_raw(reply, bytes, n);
-    return ((struct reply *)reply)->failed ? LOOM_E_NOMEM : 0;
+    if (len > 0) reply_raw(((struct reply_writer *)writer)->reply, data, len);
+}
+
+struct reply_writer reply_writer_of(struct reply *reply)
+{
+    return (struct reply_writer){{sizeof(struct loom_writer), reply_writer_write}, reply};
 }
 
 /* reply_line() writes a type byte, text and CRLF. `mark` is '+' for a simple string, ',' for a

@@ -100,9 +100,12 @@ static inline void reply_raw(struct reply *reply, const void *bytes, size_t n)
     memcpy(at, bytes, n);
     reply->bytes += n;
 }
-/* reply_sink_write() is reply_raw() in the form of a struct loom_sink callback. It returns
- * LOOM_E_NOMEM if the reply has failed. */
-int reply_sink_write(void *reply, const void *bytes, size_t n);
+/* A reply_writer appends the output of a plugin to a reply, which records any failure. */
+struct reply_writer {
+    struct loom_writer writer;
+    struct reply *reply;
+};
+struct reply_writer reply_writer_of(struct reply *reply);
 
 static inline void reply_head_only(struct reply *reply, char mark, uint64_t n)
 {

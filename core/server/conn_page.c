@@ -5,7 +5,7 @@
 
 /* render_page() passes the request to the first module that has an http_page hook. It returns the
  * HTTP status. */
-static int render_page(struct server *server, struct slice path, const struct loom_sink *out)
+static int render_page(struct server *server, struct slice path, struct loom_writer *out)
 {
     MODULES_EACH (module)
         if (module->http_page != NULL) return module->http_page(server, path, out);
@@ -15,7 +15,7 @@ static int render_page(struct server *server, struct slice path, const struct lo
 void conn_write_page(struct conn *conn, struct slice line)
 {
     struct reply *reply = &conn->loop->reply, body = {0};
-    const struct loom_sink sink = {reply_sink_write, &body};
+    struct reply_writer out = reply_writer_of(&body);
     struct http_request request = {0};
     char whole[HTTP_LINE_BYTES + 8], head[HTTP_HEAD_BYTES] = "";
     const char *type = "text/plain";
@@ -29,8 +29,8 @@ void conn_write_page(struct conn *conn, struct slice line)
     reply_begin(&body, 2, 65536);
     bool head_only = status == HTTP_OK && request.head;
 
-    if (status == HTTP_OK) status = render_page(conn->loop->server, request.path, &sink);
-    if (status < 0) status = 503;
+    if (status == HTTP_OK) status = render_page(conn->loop->server, request.path, &out.writer);
+    if (body.failed) status = 503;
     if (status == HTTP_MORE) status = 400;
     if (reply_waiting(&body) > 0) type = "application/json";
     else reply_raw(&body, http_reason(status), strlen(http_reason(status)));

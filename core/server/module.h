@@ -149,7 +149,7 @@ struct module {
     int (*reset_stats)(struct server *server, struct loop *own);
     /* http_page() handles an HTTP request on the client port by writing JSON to out. It returns the
      * HTTP status, or the sink's negative error code. */
-    int (*http_page)(struct server *server, struct slice path, const struct loom_sink *out);
+    int (*http_page)(struct server *server, struct slice path, struct loom_writer *out);
 
     /* document_commands() writes the command reference for `loomcache --commands`. No server is
      * running. */

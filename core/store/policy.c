@@ -140,7 +140,7 @@ static struct policy *policy_new(struct pool_part *part, const struct store_poli
 static void policy_free(struct policy *policy)
 {
     if (policy == NULL) return;
-    policy->ops.fini(policy->self);
+    if (policy->ops.fini != NULL) policy->ops.fini(policy->self);
     plugin_instance_destroy(policy->instance);
     mem_free(MEM_PLUGIN, policy);
 }

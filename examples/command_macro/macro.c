@@ -60,8 +60,8 @@ struct line {
     uint32_t n_words;
 };
 
-/* take_line() removes the next line from *code, splits it into words, and counts the steps for that
- * work. If the result is not 0, an error reply has been written. */
+/* take_line() removes the next line from *code, splits it into words, and polls the host.
+ * If the result is not 0, an error reply has been written. */
 static int take_line(struct loom_call *call, struct loom_slice *code, struct line *ret)
 {
     const char *at = code->data, *end = memchr(at, '\n', code->len);
@@ -80,7 +80,7 @@ static int take_line(struct loom_call *call, struct loom_slice *code, struct lin
     ret->label = (struct loom_slice){NULL, 0};
     if (ret->n_words == 1 && ret->words[0].data[ret->words[0].len - 1] == ':')
         ret->label = (struct loom_slice){ret->words[0].data, ret->words[0].len - 1};
-    return loom_spend(call->script, 1 + bytes);
+    return call->script->poll(call->script);
 }
 
 static bool compile(struct loom_call *call, const struct loom_script_code *source)

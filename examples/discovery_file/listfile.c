@@ -57,9 +57,6 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
     return 0;
 }
 
-/* fini() has nothing to do, because the host cancels the timer. */
-static void fini(void *self) { (void)self; }
-
 static const struct loom_option options[] = {
     LOOM_OPTION_FLAGS(
         LOOM_OPTION_REQUIRED, STR, "path", struct discovery, path, "/etc/loomcache/peers", 0, 0,
@@ -73,7 +70,6 @@ static const struct loom_discovery_ops ops = {
     .options = options,
     .validate_options = check,
     .init = init,
-    .fini = fini,
     .refresh = read_peers,
 };
 

@@ -26,30 +26,30 @@ struct Loop {
     timer: unsafe extern "C" fn(*const Host, u32, u32, unsafe extern "C" fn(*mut Discovery), *mut Discovery) -> u64,
 }
 #[repr(C)]
-struct Peer { struct_size: u32, port: u16, cluster_port: u16, name: Text, host: Text }
+struct Peer { struct_size: u32, port: u16, cluster_port: u16, name: Text, host: Text, zone: Text, machine: Text }
 #[repr(C)]
 struct Sink {
     struct_size: u32,
-    found: unsafe extern "C" fn(*mut c_void, *const Peer, usize),
+    set_peers: unsafe extern "C" fn(*mut c_void, *const Peer, usize),
     failed: unsafe extern "C" fn(*mut c_void, c_int, Text),
-    to: *mut c_void,
+    ctx: *mut c_void,
 }
 #[repr(C)]
-struct Setting { struct_size: u32, kind: u16, flags: u16, key: Text, preset: Text, help: Text, offset: u64, range: [f64; 2], choices: Unused }
+struct Setting { struct_size: u32, kind: u16, flags: u16, key: Text, default_value: Text, help: Text, offset: u64, range: [f64; 2], choices: Unused }
 #[repr(C)]
 struct Ops {
     struct_size: u32,
     instance_size: u32,
-    needs_and_hints: [u32; 2],
+    required_features: u32,
+    hints: u32,
     options: *const Setting,
-    check_to_spare: [Unused; 4],
+    unused: [Unused; 4], // The members from `validate_options` to `reserved`.
     init: unsafe extern "C" fn(*mut Discovery, *const Host, *const Sink) -> c_int,
-    fini: extern "C" fn(*mut Discovery),
 }
 #[repr(C)]
-struct Offer { struct_size: u64, kind: Text, name: Text, about: Text, ops: *const Ops }
+struct Descriptor { struct_size: u64, kind: Text, name: Text, description: Text, ops: *const Ops }
 #[repr(C)]
-pub struct Plugin { struct_size: u32, abi: u32, vendor: Text, version: Text, license: Text, offers: *const Offer }
+pub struct Plugin { struct_size: u32, abi: u32, vendor: Text, version: Text, license: Text, descriptors: *const Descriptor }
 
 const E_NOMEM: c_int = -1;
 const E_UNSUPPORTED: c_int = -3;
@@ -79,11 +79,11 @@ unsafe extern "C" fn look(this: *mut Discovery) {
         Some(lines) => {
             let peers: Vec<Peer> = lines.iter().map(|(name, host, port)| Peer {
                 struct_size: size_of::<Peer>() as u32, port: *port, cluster_port: 0,
-                name: name.as_ptr(), host: host.as_ptr(),
+                name: name.as_ptr(), host: host.as_ptr(), zone: null(), machine: null(),
             }).collect();
-            (sink.found)(sink.to, peers.as_ptr(), peers.len())
+            (sink.set_peers)(sink.ctx, peers.as_ptr(), peers.len())
         }
-        None => (sink.failed)(sink.to, E_IO, text!("cannot read the peer file as lines of: name host port")),
+        None => (sink.failed)(sink.ctx, E_IO, text!("cannot read the peer file as lines of: name host port")),
     }
 }
 
@@ -100,30 +100,28 @@ unsafe extern "C" fn init(this: *mut Discovery, host: *const Host, sink: *const 
     0
 }
 
-extern "C" fn fini(_: *mut Discovery) {}
-
 /// The tables are constant, so any thread may read them.
 struct Shared<T>(T);
 unsafe impl<T> Sync for Shared<T> {}
 
-const END: Setting = Setting { struct_size: 0, kind: 0, flags: 0, key: null(), preset: null(), help: null(), offset: 0, range: [0.0; 2], choices: null() };
+const END: Setting = Setting { struct_size: 0, kind: 0, flags: 0, key: null(), default_value: null(), help: null(), offset: 0, range: [0.0; 2], choices: null() };
 static OPTIONS: Shared<[Setting; 2]> = Shared([
     Setting { struct_size: size_of::<Setting>() as u32, kind: OPT_STR, flags: REQUIRED, key: text!("path"),
-              preset: text!("/etc/loomcache/peers"), help: text!("A file with one node per line: name host port."), ..END },
+              default_value: text!("/etc/loomcache/peers"), help: text!("A file with one node per line: name host port."), ..END },
     END,
 ]);
 static OPS: Shared<Ops> = Shared(Ops {
-    struct_size: size_of::<Ops>() as u32, instance_size: size_of::<Discovery>() as u32, needs_and_hints: [0; 2],
-    options: OPTIONS.0.as_ptr(), check_to_spare: [null(); 4], init, fini,
+    struct_size: size_of::<Ops>() as u32, instance_size: size_of::<Discovery>() as u32, required_features: 0,
+    hints: 0, options: OPTIONS.0.as_ptr(), unused: [null(); 4], init,
 });
-static OFFERS: Shared<[Offer; 2]> = Shared([
-    Offer { struct_size: size_of::<Offer>() as u64, kind: text!("loom.discovery/1"), name: text!("listfile_rs"),
-            about: text!("Reads the peers from a file."), ops: &OPS.0 },
-    Offer { struct_size: 0, kind: null(), name: null(), about: null(), ops: null() },
+static DESCRIPTORS: Shared<[Descriptor; 2]> = Shared([
+    Descriptor { struct_size: size_of::<Descriptor>() as u64, kind: text!("loom.discovery/1"), name: text!("listfile_rs"),
+                 description: text!("Reads the peers from a file."), ops: &OPS.0 },
+    Descriptor { struct_size: 0, kind: null(), name: null(), description: null(), ops: null() },
 ]);
 static PLUGIN: Shared<Plugin> = Shared(Plugin {
-    struct_size: size_of::<Plugin>() as u32, abi: 100, vendor: text!("You"), version: text!("1.0"),
-    license: text!("Apache-2.0"), offers: OFFERS.0.as_ptr(),
+    struct_size: size_of::<Plugin>() as u32, abi: 1000, vendor: text!("You"), version: text!("1.0"),
+    license: text!("Apache-2.0"), descriptors: DESCRIPTORS.0.as_ptr(),
 });
 
 #[no_mangle]

@@ -26,8 +26,6 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     return 0;
 }
 
-static void fini(void *self) { (void)self; }
-
 /* size_of() returns the memory that an entry uses. Unlike loom_entry_bytes(), env->charged()
  * includes a large value or a collection that is stored outside the entry. */
 static uint64_t size_of(const struct policy *policy, const loom_entry *e)
@@ -87,7 +85,6 @@ static const struct loom_eviction_ops ops = {
     .touch = {.kind = LOOM_TOUCH_NONE},
     .options = options,
     .init = init,
-    .fini = fini,
     .inserted = inserted,
     .removed = removed,
     .evict = evict,

@@ -38,7 +38,6 @@ int init(void *self, const loom_host *host, const loom_eviction_env *env) noexce
     return 0;
 }
 
-void fini(void *) noexcept {}
 void inserted(void *, loom_entry *, uint64_t) noexcept {}
 void restored(void *, loom_entry *) noexcept {}
 
@@ -78,7 +77,6 @@ const loom_eviction_ops ops = [] {
     o.touch.kind = LOOM_TOUCH_NONE;
     o.options = options;
     o.init = init;
-    o.fini = fini;
     o.inserted = inserted;
     o.removed = removed;
     o.evict = evict;

@@ -15,15 +15,14 @@ struct exporter {
     const struct loom_metrics *source;
 };
 
-static int write_text(const struct loom_sink *out, const char *text)
+static void write_text(struct loom_writer *out, const char *text)
 {
-    return out->write(out->to, text, strlen(text));
+    out->write(out, text, strlen(text));
 }
 
 /* write_metric() writes one JSON member. It appends the labels, such as policy="sieve", to the
  * member's name, and replaces their double quotes with single quotes. */
-static int write_metric(const struct loom_sink *out, const struct loom_metric *metric,
-                        bool is_first)
+static void write_metric(struct loom_writer *out, const struct loom_metric *metric, bool is_first)
 {
     char line[1024];
     int n = snprintf(line, sizeof line, "%s\n \"", is_first ? "" : ",");
@@ -33,22 +32,23 @@ static int write_metric(const struct loom_sink *out, const struct loom_metric *m
     for (; line[n] != '\0'; n++)
         if (line[n] == '"' || line[n] == '\\') line[n] = '\'';
     snprintf(line + n, sizeof line - (size_t)n, "\": %.17g", metric->value);
-    return write_text(out, line);
+    write_text(out, line);
 }
 
 /* page() writes the response body and returns the HTTP status code. */
-static int page(void *self, const struct loom_sink *out)
+static int page(void *self, struct loom_writer *out)
 {
     const struct exporter *exporter = self;
     size_t n, n_written = 0;
     const struct loom_metric *const *all = exporter->source->collect(exporter->source->ctx, &n);
-    int rc = write_text(out, "{");
 
-    for (size_t i = 0; rc == 0 && i < n; i++)
+    write_text(out, "{");
+    for (size_t i = 0; i < n; i++)
         if (all[i]->kind <= LOOM_METRIC_GAUGE &&
             strncmp(all[i]->name, exporter->prefix, strlen(exporter->prefix)) == 0)
-            rc = write_metric(out, all[i], n_written++ == 0);
-    return rc == 0 && write_text(out, "\n}\n") == 0 ? 200 : 500;
+            write_metric(out, all[i], n_written++ == 0);
+    write_text(out, "\n}\n");
+    return 200;
 }
 
 static int init(void *self, const struct loom_host *host, const struct loom_metrics *source)
@@ -64,9 +64,6 @@ static int init(void *self, const struct loom_host *host, const struct loom_metr
                        exporter);
 }
 
-/* fini() has nothing to do, because the host removes the page. */
-static void fini(void *self) { (void)self; }
-
 static const struct loom_option options[] = {
     LOOM_OPTION(U32, "port", struct exporter, port, "9091", 1, 65535,
                 "The TCP port that serves /metrics.json."),
@@ -80,7 +77,6 @@ static const struct loom_exporter_ops ops = {
     .instance_size = sizeof(struct exporter),
     .options = options,
     .init = init,
-    .fini = fini,
 };
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",

@@ -20,6 +20,9 @@
 #ifndef LOOMCACHE_COMMAND_H
 #define LOOMCACHE_COMMAND_H
 
+#include <stdarg.h>
+#include <stdio.h>
+
 #include <loomcache/type.h>
 
 /* LOOM_KIND_COMMAND is the kind id of command plugins. */
@@ -37,7 +40,7 @@ enum loom_access { LOOM_KEY_READ = 1, LOOM_KEY_UPDATE, LOOM_KEY_OVERWRITE };
  * or a count would place the keys beyond the last argument, or if the count is malformed, the group
  * is empty. run() is still called then, and must reply with an error.
  *
- * Since ABI 1.3, a group other than the first may be empty if it extends from the first optional
+ * A group other than the first may be empty if it extends from the first optional
  * argument to the last argument, as in "destination [source ...]". */
 struct loom_key_spec {
     uint8_t access; /* A value of enum loom_access. 0 marks an unused group. */
@@ -69,24 +72,22 @@ struct loom_key_spec {
     {.access = access_, .first = (numkeys_index_) + 1, .numkeys_index = numkeys_index_}
 
 enum loom_command_flag {
-    LOOM_CMD_FAST = 1, /* The command takes O(1) or O(log n) time. */
-    /* The command may need more memory. It is refused with -OOM if none is available. */
-    LOOM_CMD_GROWS = 2,
-    LOOM_CMD_BLOCKING = 4, /* The command may call loom_block(). */
+    LOOM_CMD_FAST = 1,     /* The command takes O(1) or O(log n) time. */
+    LOOM_CMD_BLOCKING = 2, /* The command may call loom_block(). */
 
     /* The next three flags declare an argument that is an absolute Unix time. Clients compute such
      * a time from the system clock, which may have been stepped. The node that receives the command
      * converts the argument to the clock of call->now_ms. The key must be argument 1. */
-    LOOM_CMD_UNIXTIME_S = 8,   /* Argument 2 is a Unix time in seconds. */
-    LOOM_CMD_UNIXTIME_MS = 16, /* Argument 2 is a Unix time in milliseconds. */
+    LOOM_CMD_UNIXTIME_S = 4,  /* Argument 2 is a Unix time in seconds. */
+    LOOM_CMD_UNIXTIME_MS = 8, /* Argument 2 is a Unix time in milliseconds. */
     /* A Unix time may follow EXAT or PXAT, before any FIELDS keyword. */
-    LOOM_CMD_UNIXTIME_OPTION = 32,
+    LOOM_CMD_UNIXTIME_OPTION = 16,
 
-    /* Since ABI 1.1. The command calls other commands (script.h). It cannot be a subcommand, have
+    /* The command calls other commands (script.h). It cannot be a subcommand, have
      * subcommands, or have LOOM_CMD_BLOCKING. */
-    LOOM_CMD_SCRIPT = 64,
+    LOOM_CMD_SCRIPT = 32,
 
-    /* Since ABI 1.2. The command works on strings. It cannot use objects, LOOM_CMD_BLOCKING or
+    /* The command works on strings. It cannot use objects, LOOM_CMD_BLOCKING or
      * LOOM_CMD_SCRIPT.
      *
      * The host does not reserve an estimated amount of memory before such a command. Instead, each
@@ -95,39 +96,49 @@ enum loom_command_flag {
      * the first write has succeeded, later writes that replace a value exceed the memory limit if
      * necessary, so that the command is not left half done.
      *
-     * With LOOM_CMD_GROWS, the host may first call run() as a dry run to measure the memory that
-     * the command needs. In a dry run, the reply is discarded, writes are measured but not applied,
-     * and loom_edit() and loom_string_setrange_arg() fail. */
-    LOOM_CMD_STRINGS = 128,
-
-    /* The command may store far more bytes than its arguments contain. This flag requires
-     * LOOM_CMD_STRINGS and LOOM_CMD_GROWS. */
-    LOOM_CMD_EXPANDS = 256,
+     * In a dry run (see enum loom_growth), writes are measured but not applied, and
+     * loom_string_edit() and loom_string_setrange_arg() fail. */
+    LOOM_CMD_STRINGS = 64,
 
     /* Each key is followed by its value, as in MSET. Either the pairs begin at argument 1, or
-     * argument 1 is their count. The first string_set_arg() fails if any of the values is too large
-     * for the memory limit. With LOOM_CMD_UNIXTIME_OPTION, the host looks for the time after the
-     * last value. */
-    LOOM_CMD_KEY_VALUE_PAIRS = 512,
+     * argument 1 is their count. The first loom_string_set_arg() fails if any of the values is too
+     * large for the memory limit. With LOOM_CMD_UNIXTIME_OPTION, the host looks for the time after
+     * the last value. */
+    LOOM_CMD_KEY_VALUE_PAIRS = 128,
 
     /* The command does not read the values of its keys, so the host does not prefetch values that
      * are in a storage backend (storage.h). If the command reads one anyway, it waits for the disk
      * while it holds its locks. */
-    LOOM_CMD_NO_VALUE_READ = 1024,
+    LOOM_CMD_NO_VALUE_READ = 256
+};
 
-    /* Since ABI 1.7. The command calls loom_key_reserve() before it creates or enlarges a value, so
-     * the host does not estimate its memory from its arguments. The host may first call run() as a
-     * dry run, in which the reply is discarded, and loom_key_reserve() and loom_object_modify()
-     * fail. This flag requires LOOM_CMD_GROWS, and excludes LOOM_CMD_STRINGS, LOOM_CMD_BLOCKING and
-     * LOOM_CMD_SCRIPT. */
-    LOOM_CMD_RESERVES = 2048
+/* This enum specifies how the host finds the amount of memory that a command needs. With any value
+ * but the first, the command must write a key, and is refused with -OOM if no memory is available.
+ * The host may first call run() as a dry run, which has no effect and discards the reply. */
+enum loom_growth {
+    LOOM_GROWTH_NONE, /* The command needs no more memory, like GET or LPOP. */
+
+    /* The command stores about as many bytes as its arguments contain, like SET or HSET. If it
+     * reads some keys and overwrites all others, the host treats it as LOOM_GROWTH_MEASURED. */
+    LOOM_GROWTH_BY_ARGS,
+
+    /* The command may store far more bytes than its arguments contain, so the host measures it in a
+     * dry run before anything is evicted. It must either have LOOM_CMD_STRINGS, like SETRANGE, or
+     * read some keys and overwrite all others, like SUNIONSTORE. Allocations fail when they exceed
+     * the memory limit. */
+    LOOM_GROWTH_MEASURED,
+
+    /* The command calls loom_key_reserve() before it creates or enlarges a value, like BF.RESERVE.
+     * In a dry run, that function and loom_object_modify() fail. The command cannot have
+     * LOOM_CMD_STRINGS, LOOM_CMD_BLOCKING or LOOM_CMD_SCRIPT. */
+    LOOM_GROWTH_DECLARED
 };
 
 /* LOOM_CMD_SINCE() is combined with the flags of a command. It declares that the command exists
  * from the given epoch of the plugin onward (see struct loom_command_ops). */
 #define LOOM_CMD_SINCE(epoch) ((uint32_t)(epoch) << 24)
 
-/* These are the ACL categories, as used in rules such as "+@dangerous". Since ABI 1.3. */
+/* These are the ACL categories, as used in rules such as "+@dangerous". */
 enum loom_category {
     LOOM_CATEGORY_KEYSPACE = 1 << 0,
     LOOM_CATEGORY_READ = 1 << 1,
@@ -153,7 +164,7 @@ enum loom_category {
 };
 
 /* This enum specifies the ACL permission that a user needs on a key: read (%R), write (%W) or both.
- * It affects only authorization. Locking and logging depend on enum loom_access. Since ABI 1.3. */
+ * It affects only authorization. Locking and logging depend on enum loom_access. */
 enum loom_permission {
     /* LOOM_KEY_READ needs %R, LOOM_KEY_OVERWRITE %W, and LOOM_KEY_UPDATE both. */
     LOOM_PERM_DEFAULT,
@@ -165,7 +176,7 @@ enum loom_permission {
 
 /* This struct describes a command for ACL rules. Zeros select the defaults. All nodes of a
  * cluster must authorize a command in the same way, so the values must never change after the
- * command is released. Since ABI 1.3; an older host ignores the struct. */
+ * command is released. */
 struct loom_acl {
     /* Bits of enum loom_category. They are added to the categories that the host derives from the
      * command's group, flags and keys. @slow replaces @fast, and @fast replaces @slow. */
@@ -178,23 +189,17 @@ struct loom_acl {
     const char *read_write_options;
 };
 
-/* These macros are used inside the initializer of a struct loom_command. LOOM_ACL_DEFAULT selects
- * the default ACL values, and ends a positional initializer without a compiler warning.
- * LOOM_PERMS() sets the enum loom_permission of all keys. LOOM_PERMS_BY_KEY() sets it separately
- * for the first key and for the other keys. */
-#define LOOM_ACL_DEFAULT .acl = {0}
+/* These macros are used inside the initializer of a struct loom_command. LOOM_PERMS() sets the enum
+ * loom_permission of all keys. LOOM_PERMS_BY_KEY() sets it separately for the first key and for the
+ * other keys. */
 #define LOOM_PERMS(use) LOOM_PERMS_BY_KEY(use, use)
 #define LOOM_PERMS_BY_KEY(first, others) .acl.first_key = (first), .acl.other_keys = (others)
 
 /* This struct defines one command or subcommand. The struct and its strings must be static.
  *
- * A command is a write if any of its keys has an access other than LOOM_KEY_READ. A command with
- * LOOM_CMD_GROWS that reads some keys and overwrites all others, such as SUNIONSTORE, may build a
- * very large value. Its allocations fail when they exceed the memory limit. To detect that before
- * anything is evicted, the host may call run() one additional time as a dry run, which has no
- * effect.
+ * A command is a write if any of its keys has an access other than LOOM_KEY_READ.
  *
- * Since ABI 1.3, the host generates the reply of a subcommand "help" that has arity 2, no keys and
+ * The host generates the reply of a subcommand "help" that has arity 2, no keys and
  * no function. */
 struct loom_command {
     /* The name: 1 to 31 characters of [a-z0-9._-]. A subcommand is named "command|subcommand", for
@@ -204,8 +209,9 @@ struct loom_command {
     /* [locked] run() executes the command and must write exactly one reply. The host has already
      * checked the arity and the user's permissions. `call` is valid until run() returns. */
     void (*run)(struct loom_call *call);
-    int32_t arity;  /* The number of arguments, including the name. -n means at least n. */
-    uint32_t flags; /* Bits of enum loom_command_flag, and optionally LOOM_CMD_SINCE(). */
+    int32_t arity;   /* The number of arguments, including the name. -n means at least n. */
+    uint32_t flags;  /* Bits of enum loom_command_flag, and optionally LOOM_CMD_SINCE(). */
+    uint32_t growth; /* A value of enum loom_growth. */
     /* The groups of key arguments. Unused groups are zeroed and come last. */
     struct loom_key_spec keys[LOOM_KEY_SPECS_MAX];
     /* For COMMAND DOCS: the Redis version that introduced the command, or NULL. */
@@ -217,9 +223,8 @@ struct loom_command {
     /* The subcommands, followed by a zeroed element. Argument 1 selects one of them. Set exactly
      * one of `run` and `subcommands`. */
     const struct loom_command *subcommands;
-    /* --- 1.0 --- */
     struct loom_acl acl; /* Subcommands do not inherit this field. */
-    /* --- 1.3 --- */
+    /* --- 1.0 --- */
 };
 
 /* This is the function table of a command plugin. A node has one instance of the plugin. Commands
@@ -253,15 +258,12 @@ struct loom_command_ops {
 
     /* [init] fini() releases the resources of the instance after the last command has run. */
     void (*fini)(void *self);
-    /* --- 1.0 --- */
 
     /* The scripting language that the plugin adds (script.h). A plugin with a language needs no
      * commands. */
     const struct loom_language *language;
-    /* --- 1.1 --- */
     /* The group of each table in `commands`, in the same order. A NULL element means `group`. */
     const char *const *table_groups;
-    /* --- 1.3 --- */
 
     /* An ACL category for all commands of the plugin, such as "bloom". It takes the place of the
      * default @keyspace, and must never change. Plugins may share a category. This name and the
@@ -271,7 +273,7 @@ struct loom_command_ops {
      * the plugin's name and its epoch. */
     const char *module_name;
     uint64_t module_version;
-    /* --- 1.7 --- */
+    /* --- 1.0 --- */
 };
 
 /* LOOM_COMMANDS() initializes command_size and commands in a struct loom_command_ops. */
@@ -292,7 +294,7 @@ struct loom_call {
     /* True if the client uses RESP3. Only the format of the reply may depend on this field, because
      * it is not available on other replicas. */
     bool resp3;
-    /* The host's functions. The loom_*() macros at the end of this file call them. */
+    /* The host's functions. The inline functions at the end of this file call them. */
     const struct loom_call_host *host;
     const char *name; /* The name in the command's definition. */
 
@@ -305,24 +307,23 @@ struct loom_call {
     uint64_t now_ms;
     const void *self; /* The plugin's instance. */
     uint32_t epoch;   /* The epoch of the plugin that determines how this call must behave. */
-    /* --- 1.0 --- */
 
     /* The script interface (script.h) for a command with LOOM_CMD_SCRIPT and for a language. It is
      * NULL for other calls. */
     struct loom_script *script;
-    /* --- 1.1 --- */
+    /* --- 1.0 --- */
 };
 
 /* This struct receives the value that loom_value_get() finds: packed bytes or an object (see
- * type.h). If the key does not exist, packed.at and object are both NULL. The value is valid until
- * the key is modified or run() returns. No key is evicted while a command runs, except by the
+ * type.h). If the key does not exist, packed.data and object are both NULL. The value is valid
+ * until the key is modified or run() returns. No key is evicted while a command runs, except by the
  * writes of a command with LOOM_CMD_STRINGS. */
 struct loom_value {
     struct loom_slice packed;
     const void *object;
 };
 
-/* This struct refers to an object that the command may modify until run() returns. `at` points to
+/* This struct refers to an object that the command may modify until run() returns. `data` points to
  * the object_size bytes of the type. The object must allocate all further memory from `heap`. */
 struct loom_object {
     void *data;
@@ -351,7 +352,7 @@ struct loom_wait {
 };
 
 /* This enum specifies how a key lookup is counted. A command should count exactly one of its
- * lookups of each key as an access. Since ABI 1.2. */
+ * lookups of each key as an access. */
 enum loom_lookup {
     LOOM_LOOKUP_READ,   /* Counts as a hit or a miss, and as an access for the eviction policy. */
     LOOM_LOOKUP_WRITE,  /* Counts only as an access for the eviction policy. */
@@ -385,14 +386,13 @@ enum loom_reply {
     LOOM_REPLY_MAP = '%', /* A map of n pairs. For RESP2, the host sends maps and sets as arrays. */
     LOOM_REPLY_SET = '~',
 
-    /* Since ABI 1.1, reply_bytes() also accepts the next three kinds. */
-    /* A one-line error as one value of the reply. Unlike reply_error(), it does not replace the
-     * rest of the reply. */
+    /* A one-line error as one value of the reply. Unlike loom_reply_error(), it does not replace
+     * the rest of the reply. */
     LOOM_REPLY_SIMPLE_ERROR = '-',
     LOOM_REPLY_BIG_NUMBER = '(', /* An integer of any size, as decimal digits. */
     /* A three-letter format and a colon, such as "txt:", and then the text. */
     LOOM_REPLY_VERBATIM = '=',
-    /* Since ABI 1.1. The next three kinds occur only in replies that a script parses (script.h). */
+    /* The next three kinds occur only in replies that a script parses (script.h). */
     LOOM_REPLY_INT = ':',
     LOOM_REPLY_BOOL = '#',
     LOOM_REPLY_NULL = '_'
@@ -414,8 +414,9 @@ enum loom_event {
     LOOM_EVENT_MODULE = 128     /* d: events of all other types. */
 };
 
-/* These are the host functions that a running command may call. Their first argument is the call
- * that was passed to run(). The top of this file describes the thread and the error handling.
+/* These are the host functions that a running command may call. The inline function loom_NAME()
+ * below calls and documents the member NAME. The first argument is the call that was passed to
+ * run(). The top of this file describes the thread and the error handling.
  *
  * The following parameters have the same meaning in all functions:
  *   key         The number of a declared key, from 0 to call->n_keys - 1. It is not an index
@@ -431,324 +432,473 @@ enum loom_event {
 struct loom_call_host {
     uint32_t struct_size;
 
-    /* A command writes exactly one reply: a single value, or an aggregate followed by its elements.
-     * The reply functions return no errors, because the host records a failure itself.
-     *
-     * reply_bytes() copies `bytes` bytes from `at` into the reply as one value. `kind` is
-     * LOOM_REPLY_BULK, LOOM_REPLY_STATUS, LOOM_REPLY_DOUBLE, LOOM_REPLY_SIMPLE_ERROR,
-     * LOOM_REPLY_BIG_NUMBER or LOOM_REPLY_VERBATIM. Only LOOM_REPLY_BULK and LOOM_REPLY_VERBATIM
-     * may contain CR or LF. */
-    void (*reply_bytes)(struct loom_call *, enum loom_reply kind, const void *at, size_t bytes);
-
-    /* reply_int() writes an integer. */
+    void (*reply_bytes)(struct loom_call *, enum loom_reply kind, const void *data, size_t len);
     void (*reply_int)(struct loom_call *, int64_t value);
-
-    /* reply_double() writes a double. A RESP2 client receives it as a bulk string. */
+    void (*reply_bool)(struct loom_call *, bool value);
     void (*reply_double)(struct loom_call *, double value);
-
-    /* reply_null() writes a null. `kind` is LOOM_REPLY_BULK or LOOM_REPLY_ARRAY, and selects which
-     * of the two nulls a RESP2 client receives. */
     void (*reply_null)(struct loom_call *, enum loom_reply kind);
-
-    /* reply_begin() starts an aggregate. `kind` is LOOM_REPLY_ARRAY, LOOM_REPLY_SET or
-     * LOOM_REPLY_MAP. The command must then write n values, or n pairs of values for a map. */
     void (*reply_begin)(struct loom_call *, enum loom_reply kind, uint64_t n);
-
-    /* reply_defer_len() starts an aggregate with a length that is not known yet. It returns a
-     * position that the command must pass to reply_set_len() after writing the elements. */
     size_t (*reply_defer_len)(struct loom_call *);
-
-    /* reply_set_len() completes the aggregate that reply_defer_len() started at the position
-     * `place`. `kind` and n are as for reply_begin(). End nested aggregates from the innermost
-     * outward. */
-    void (*reply_set_len)(struct loom_call *, size_t place, enum loom_reply kind, uint64_t n);
-
-    /* reply_is_full() returns true if further output would be discarded, because the reply exceeds
-     * its size limit, is an error, or has no client. A loop that only writes output may then stop.
-     * The result differs between replicas, so no write may depend on it. */
+    void (*reply_set_len)(struct loom_call *, size_t position, enum loom_reply kind, uint64_t n);
+    bool (*reply_value)(struct loom_call *, uint32_t key, enum loom_lookup mode);
+    bool (*reply_value_range)(struct loom_call *, uint32_t key, uint64_t offset, uint64_t len);
     bool (*reply_is_full)(struct loom_call *);
-
-    /* reply_error() replaces the whole reply with an error, formatted as by printf() and truncated
-     * to 511 bytes. The text begins with the error code and has no leading '-', as in "ERR syntax
-     * error".
-     * Returns: always LOOM_E_INVALID. */
-    int (*reply_error)(struct loom_call *, const char *format, ...) LOOM_PRINTF(2, 3);
-
-    /* reply_nomem() replaces the whole reply with an -OOM error. Call it when an allocation has
-     * failed.
-     * Returns: always LOOM_E_NOMEM. */
+    void (*reply_error)(struct loom_call *, const char *text);
     int (*reply_nomem)(struct loom_call *);
 
-    /* value_get() finds the value of a key that should have the given type, and stores it in *ret.
-     * A string is returned as packed bytes. A missing key is not an error. The lookup counts as
-     * LOOM_LOOKUP_READ in a read-only command, and as LOOM_LOOKUP_WRITE in a write command.
-     * Ownership: the value is borrowed and read-only. See struct loom_value for its lifetime.
-     * Errors: LOOM_E_INVALID (-WRONGTYPE) if the key holds another type; LOOM_E_NOMEM; LOOM_E_IO if
-     * the storage backend cannot return the value.
-     * Cost: O(1), except that a compressed value is decompressed and copied. */
-    int (*value_get)(struct loom_call *, uint32_t key, const struct loom_type *,
-                     struct loom_value *ret);
-
-    /* key_has_type() returns true if the key exists and holds the given type. It never writes an
-     * error, and does not count as an access for the eviction policy. */
+    enum loom_keytype (*key_stat)(struct loom_call *, uint32_t key, enum loom_lookup mode,
+                                  struct loom_key_info *ret);
     bool (*key_has_type)(struct loom_call *, uint32_t key, const struct loom_type *type);
-
-    /* value_set() creates the key, or replaces its value of any type, with a copy of `packed`. The
-     * bytes must not lie inside the key's current value. `type` is NULL or the plugin's own type.
-     * Errors: LOOM_E_LIMIT if the value exceeds LOOM_STRING_MAX_BYTES; LOOM_E_NOMEM; with
-     * LOOM_CMD_STRINGS, LOOM_E_NOSPACE if the value does not fit within the memory limit. */
+    bool (*key_delete)(struct loom_call *, uint32_t key);
+    int (*key_set_expiry)(struct loom_call *, uint32_t key, uint64_t expires_ms);
+    void (*key_notify)(struct loom_call *, uint32_t key, enum loom_event event_class,
+                       const char *name);
+    int (*key_reserve)(struct loom_call *, uint32_t key, uint64_t size);
+    int (*value_get)(struct loom_call *, uint32_t key, const struct loom_type *type,
+                     struct loom_value *ret);
     int (*value_set)(struct loom_call *, uint32_t key, const struct loom_type *type,
                      struct loom_slice packed, uint64_t expires_ms);
 
-    /* object_modify() stores in *ret a modifiable reference to the key's object, valid until run()
-     * returns. The key must hold an object, which value_get() can confirm. If the object is shared,
-     * for example with a checkpoint, the result is a copy of it, so do not keep using the pointer
-     * from value_get(). The call counts as a write to the key. Make it only if the object will
-     * really be modified.
-     * Errors: LOOM_E_NOMEM; LOOM_E_CANCELLED in a dry run. */
-    int (*object_modify)(struct loom_call *, uint32_t key, struct loom_object *ret);
+    int (*string_get)(struct loom_call *, uint32_t key, enum loom_lookup mode,
+                      struct loom_slice *ret);
+    int (*string_set_arg)(struct loom_call *, uint32_t key, uint32_t arg, uint64_t expires_ms);
+    int (*string_build)(struct loom_call *, uint32_t key, uint64_t len, uint64_t expires_ms,
+                        int (*fill)(struct loom_call *, char *data, uint64_t len, void *ctx),
+                        void *ctx);
+    int (*string_edit)(struct loom_call *, uint32_t key, uint64_t len, uint64_t offset, uint64_t n,
+                       char **ret_data);
+    int (*string_setrange_arg)(struct loom_call *, uint32_t key, uint64_t offset, uint32_t arg);
 
-    /* object_new() stores in *ret a new zeroed object that belongs to no key. `type` must be the
-     * plugin's own type, and its object_size must not be 0.
-     * Ownership: the host releases the object when run() returns, unless it was passed to
-     * object_store().
-     * Errors: LOOM_E_NOMEM. */
     int (*object_new)(struct loom_call *, const struct loom_type *type, struct loom_object *ret);
-
-    /* object_store() creates the key, or replaces its value of any type, with an object from
-     * object_new(). An object can be adopted only once. The command may continue to modify it until
-     * run() returns.
-     * Errors: LOOM_E_NOMEM. */
     int (*object_store)(struct loom_call *, uint32_t key, struct loom_object object,
                         uint64_t expires_ms);
-
-    /* object_set_last_expiry() declares the Unix time in milliseconds at which the key's object
-     * becomes empty because its last element expires. The host deletes the key at that time, even
-     * if the key's own expiry is later. That time is not the key's TTL. ends_ms 0 cancels the
-     * deletion. The command must already have called object_modify() or object_store() for the key.
-     * Errors: LOOM_E_NOMEM. */
+    int (*object_modify)(struct loom_call *, uint32_t key, struct loom_object *ret);
     int (*object_set_last_expiry)(struct loom_call *, uint32_t key, uint64_t ends_ms);
-
-    /* key_delete() deletes a key of any type. It returns false if the key did not exist. */
-    bool (*key_delete)(struct loom_call *, uint32_t key);
-
-    /* parse_int() parses `text` as a signed 64-bit decimal integer, by the rules of Redis, and
-     * stores it in *ret.
-     * Errors: LOOM_E_INVALID ("ERR value is not an integer or out of range"). */
-    int (*parse_int)(struct loom_call *, struct loom_slice text, int64_t *ret);
-
-    /* random() returns 64 pseudorandom bits, which are not suitable for cryptography. */
-    uint64_t (*random)(struct loom_call *);
-
-    /* temp_alloc() allocates `bytes` of uninitialized temporary memory, aligned to 16 bytes.
-     * Ownership: the host frees the memory when run() returns.
-     * Returns: NULL if memory is exhausted. The error reply has then been written. */
-    void *(*temp_alloc)(struct loom_call *, size_t bytes);
-
-    /* block() makes the client wait, and runs the command again from the start when one of its keys
-     * is written. The command must have LOOM_CMD_BLOCKING, and must not have written a key or a
-     * reply yet. After block(), it must write the reply that the client receives on timeout. The
-     * host copies *wait and its arguments.
-     * Returns: true if the client waits. In a transaction or a script, the timeout expires
-     * immediately, and the result is false. */
-    bool (*block)(struct loom_call *, const struct loom_wait *wait);
-
-    /* clock_skew_ms() returns the clock of call->now_ms minus the system clock, in milliseconds and
-     * rounded to whole seconds. Subtract it from a stored Unix time before putting that time into a
-     * reply. The result differs between nodes, so no write may depend on it. */
-    int64_t (*clock_skew_ms)(struct loom_call *);
-
-    /* key_notify() publishes the keyspace event `name`, such as "lpush", for the key. Call it after
-     * the write. No event is published if the reply is already an error. The host itself publishes
-     * "new" for a created key and "del" for a removed key. It publishes "del" after the command's
-     * next event for that key, or when run() returns. */
-    void (*key_notify)(struct loom_call *, uint32_t key, enum loom_event event_class,
-                       const char *name);
-    /* --- 1.0 --- */
-
-    /* reply_bool() writes a boolean. A RESP2 client receives it as the integer 1 or 0. */
-    void (*reply_bool)(struct loom_call *, bool value);
-    /* --- 1.1 --- */
-
-    /* key_stat() looks up a key of any type without reading its value, and returns whether the key
-     * is absent, a string or another type. It stores the length and the expiry in *ret, unless ret
-     * is NULL. It never fails and never waits for a storage backend. */
-    enum loom_keytype (*key_stat)(struct loom_call *, uint32_t key, enum loom_lookup,
-                                  struct loom_key_info *ret);
-
-    /* key_set_expiry() sets the expiry of a key of any type. expires_ms 0 removes the expiry. The
-     * function does nothing if the key does not exist.
-     * Errors: LOOM_E_NOMEM, or LOOM_E_NOSPACE. */
-    int (*key_set_expiry)(struct loom_call *, uint32_t key, uint64_t expires_ms);
-
-    /* string_get() stores the key's string in *ret. ret->at is NULL if the key does not exist.
-     * Unlike value_get(), it makes no second copy of a compressed string after decompressing it.
-     * Ownership: the bytes are borrowed until the next string_get(), the next write to any key, or
-     * the end of run().
-     * Errors: LOOM_E_INVALID (-WRONGTYPE); LOOM_E_NOMEM; LOOM_E_IO from a storage backend. */
-    int (*string_get)(struct loom_call *, uint32_t key, enum loom_lookup, struct loom_slice *ret);
-
-    /* reply_value() writes the key's string as one value of the reply, or a null if the key does
-     * not exist. A large string is sent without being copied, and a later write to the key does not
-     * affect the reply.
-     * Returns: false if the key holds another type or its value cannot be read. An error is then
-     * written as this one value, and the rest of the reply is kept. */
-    bool (*reply_value)(struct loom_call *, uint32_t key, enum loom_lookup);
-
-    /* reply_value_range() is like reply_value(), but writes at most `bytes` bytes, starting at the
-     * byte offset `from`. The range is clipped to the string. The call does not count as an
-     * access. */
-    bool (*reply_value_range)(struct loom_call *, uint32_t key, uint64_t from, uint64_t bytes);
-
-    /* string_set_arg() is like value_set() for a string with the contents of call->argv[arg]. A
-     * large argument is not copied: its receive buffer becomes the value. The errors are the same
-     * as for value_set(). */
-    int (*string_set_arg)(struct loom_call *, uint32_t key, uint32_t arg, uint64_t expires_ms);
-
-    /* string_build() is like value_set() for a string of `bytes` bytes that the callback fill()
-     * generates directly in its final buffer. The host calls fill() before string_build() returns,
-     * with that buffer as `at` and with `arg` unchanged. fill() may read any declared key,
-     * including the destination, but must not write to any. It returns 0, or the error code of a
-     * host function that failed. A dry run does not call fill().
-     * Errors: the same as for value_set(), or the result of fill(). The key is unchanged if fill()
-     * fails. */
-    int (*string_build)(struct loom_call *, uint32_t key, uint64_t bytes, uint64_t expires_ms,
-                        int (*fill)(struct loom_call *, char *at, uint64_t bytes, void *arg),
-                        void *arg);
-
-    /* allow() does nothing and returns 0. Hosts before ABI 1.4 counted `bytes` against a quota. */
-    int (*allow)(struct loom_call *, uint64_t bytes);
-
-    /* edit() gives the key's string a length of `bytes`, and stores a pointer to it in *ret_at for
-     * modification in place. Added bytes are zero, the expiry is kept, and a missing key is
-     * created. The call counts as a write to the key, but not as an access. It requires
-     * LOOM_CMD_STRINGS.
-     * Ownership: the pointer is valid until the next call of a host function that takes a key.
-     * Errors: LOOM_E_INVALID (-WRONGTYPE), and the errors of value_set(). It always fails in a dry
-     * run. */
-    int (*edit)(struct loom_call *, uint32_t key, uint64_t bytes, char **ret_at);
-
-    /* string_setrange_arg() is an edit() that copies call->argv[arg] to the byte offset `offset` of
-     * the string, and extends the string if necessary. The buffer of a large argument may be reused
-     * for the value, so do not read that argument afterward. The requirements and errors are the
-     * same as for edit(). */
-    int (*string_setrange_arg)(struct loom_call *, uint32_t key, uint64_t offset, uint32_t arg);
-    /* --- 1.2 --- */
-
-    /* find_type() returns the data type with the given name, or NULL if no loaded plugin defines
-     * it. The result is static. A type of another plugin may be passed only to key_has_type() and
-     * value_get(). Before you interpret its values, check its version, and ask for it as
-     * "name@vendor". */
-    const struct loom_type *(*find_type)(struct loom_call *, const char *name);
-    /* --- 1.3 --- */
-
-    /* object_report_expired() adds n to the statistic expired_fields. Call it when the command
-     * itself has removed n expired elements from the key's value. */
     void (*object_report_expired)(struct loom_call *, uint32_t key, uint64_t n);
 
-    /* string_edit() is an edit() for a command that writes only the `n` bytes at the offset `from`.
-     * *ret_at still points to the beginning of the string. The host then saves and logs only that
-     * range, where edit() costs time in proportion to the whole string. */
-    int (*string_edit)(struct loom_call *, uint32_t key, uint64_t bytes, uint64_t from, uint64_t n,
-                       char **ret_at);
-
-    /* interrupted() returns true if the command must return now, because it has exceeded
-     * server.command_timeout or its script was killed. The error reply has then been written. A
-     * loop that may take long should call it about once per millisecond, before the first write:
-     * after a write it returns true only where the host can roll the command back.
-     * Cost: about as much as reading the clock. */
+    int (*parse_int)(struct loom_call *, struct loom_slice text, int64_t *ret);
+    const struct loom_type *(*find_type)(struct loom_call *, const char *name);
+    void *(*temp_alloc)(struct loom_call *, size_t size);
+    uint64_t (*random)(struct loom_call *);
+    bool (*block)(struct loom_call *, const struct loom_wait *wait);
     bool (*interrupted)(struct loom_call *);
-    /* --- 1.4 --- */
-
-    /* key_reserve() declares that the key's whole value is about to use `bytes` bytes of memory.
-     * Call it once, before the first write and the first large allocation. It requires
-     * LOOM_CMD_RESERVES. If the value fits, the host evicts other keys for it. Values that the
-     * command has read stay valid.
-     * Errors: LOOM_E_NOSPACE (-OOM) if the value cannot fit within the memory limit, in which case
-     * nothing has been evicted; LOOM_E_CANCELLED in a dry run. */
-    int (*key_reserve)(struct loom_call *, uint32_t key, uint64_t bytes);
-    /* --- 1.7 --- */
+    int64_t (*clock_skew_ms)(struct loom_call *);
+    /* --- 1.0 --- */
 };
 
-/* Each macro below calls a function of struct loom_call_host, which documents its parameters and
- * errors. `c` is the struct loom_call, and is evaluated twice. `ms` is a Unix time in milliseconds.
- * - loom_reply_bulk(), loom_reply_status(), loom_reply_double_text() and loom_reply_ok() call
- *   reply_bytes(), with n as the length in bytes.
- * - loom_reply_null_array() calls reply_null().
- * - loom_reply_array(), loom_reply_map() and loom_reply_set() call reply_begin().
- * - Every other macro loom_NAME() calls the function NAME(). */
-#define loom_reply_bulk(c, at, n) ((c)->host->reply_bytes(c, LOOM_REPLY_BULK, at, n))
-#define loom_reply_status(c, at, n) ((c)->host->reply_bytes(c, LOOM_REPLY_STATUS, at, n))
-#define loom_reply_double_text(c, at, n) ((c)->host->reply_bytes(c, LOOM_REPLY_DOUBLE, at, n))
-#define loom_reply_ok(c) loom_reply_status(c, "OK", 2)
-#define loom_reply_int(c, n) ((c)->host->reply_int(c, n))
-#define loom_reply_bool(c, is) ((c)->host->reply_bool(c, is))
-#define loom_reply_double(c, x) ((c)->host->reply_double(c, x))
-#define loom_reply_null(c) ((c)->host->reply_null(c, LOOM_REPLY_BULK))
-#define loom_reply_null_array(c) ((c)->host->reply_null(c, LOOM_REPLY_ARRAY))
-#define loom_reply_array(c, n) ((c)->host->reply_begin(c, LOOM_REPLY_ARRAY, n))
-#define loom_reply_map(c, n) ((c)->host->reply_begin(c, LOOM_REPLY_MAP, n))
-#define loom_reply_set(c, n) ((c)->host->reply_begin(c, LOOM_REPLY_SET, n))
-#define loom_reply_defer_len(c) ((c)->host->reply_defer_len(c))
-#define loom_reply_set_len(c, place, kind, n) ((c)->host->reply_set_len(c, place, kind, n))
-#define loom_reply_is_full(c) ((c)->host->reply_is_full(c))
-#define loom_reply_error(c, ...) ((c)->host->reply_error(c, __VA_ARGS__))
-#define loom_interrupted(c) ((c)->host->interrupted(c))
-#define loom_reply_nomem(c) ((c)->host->reply_nomem(c))
-#define loom_value_get(c, key, type, ret) ((c)->host->value_get(c, key, type, ret))
-#define loom_key_has_type(c, key, type) ((c)->host->key_has_type(c, key, type))
-#define loom_value_set(c, key, type, packed, ms) ((c)->host->value_set(c, key, type, packed, ms))
-#define loom_object_modify(c, key, ret) ((c)->host->object_modify(c, key, ret))
-#define loom_object_new(c, type, ret) ((c)->host->object_new(c, type, ret))
-#define loom_object_store(c, key, object, ms) ((c)->host->object_store(c, key, object, ms))
-#define loom_object_set_last_expiry(c, key, ms) ((c)->host->object_set_last_expiry(c, key, ms))
-#define loom_key_delete(c, key) ((c)->host->key_delete(c, key))
-#define loom_random(c) ((c)->host->random(c))
-#define loom_temp_alloc(c, bytes) ((c)->host->temp_alloc(c, bytes))
-#define loom_block(c, wait) ((c)->host->block(c, wait))
-#define loom_clock_skew_ms(c) ((c)->host->clock_skew_ms(c))
-#define loom_key_notify(c, key, event_class, name)                                                 \
-    ((c)->host->key_notify(c, key, event_class, name))
+/* ---- replies --------------------------------------------------------------------------------- */
 
-#define loom_parse_int(c, text, ret) ((c)->host->parse_int(c, text, ret))
+/* A command writes exactly one reply: a single value, or an aggregate followed by its elements. The
+ * reply functions return no errors, because the host records a failure itself. */
 
-/* The next macros need ABI 1.2. An older host refuses a command that has LOOM_CMD_STRINGS. A
- * command without that flag must first check LOOM_HAS(c->host, find). */
-#define loom_key_stat(c, key, as, ret) ((c)->host->key_stat(c, key, as, ret))
-#define loom_key_set_expiry(c, key, ms) ((c)->host->key_set_expiry(c, key, ms))
-#define loom_string_get(c, key, as, ret) ((c)->host->string_get(c, key, as, ret))
-#define loom_reply_value(c, key, as) ((c)->host->reply_value(c, key, as))
-#define loom_reply_value_range(c, key, from, n) ((c)->host->reply_value_range(c, key, from, n))
-#define loom_string_set_arg(c, key, arg, ms) ((c)->host->string_set_arg(c, key, arg, ms))
-#define loom_string_build(c, key, n, ms, fill, arg)                                                \
-    ((c)->host->string_build(c, key, n, ms, fill, arg))
-#define loom_allow(c, n) ((c)->host->allow(c, n))
-#define loom_edit(c, key, n, ret) ((c)->host->edit(c, key, n, ret))
-#define loom_string_setrange_arg(c, key, offset, arg)                                              \
-    ((c)->host->string_setrange_arg(c, key, offset, arg))
+/* loom_reply_bytes() copies `len` bytes from `data` into the reply as one value. `kind` is
+ * LOOM_REPLY_BULK, LOOM_REPLY_STATUS, LOOM_REPLY_DOUBLE, LOOM_REPLY_SIMPLE_ERROR,
+ * LOOM_REPLY_BIG_NUMBER or LOOM_REPLY_VERBATIM. Only LOOM_REPLY_BULK and LOOM_REPLY_VERBATIM may
+ * contain CR or LF. */
+static inline void loom_reply_bytes(struct loom_call *call, enum loom_reply kind, const void *data,
+                                    size_t len)
+{
+    call->host->reply_bytes(call, kind, data, len);
+}
 
-/* This macro needs ABI 1.3. A plugin that must also run on an older host first checks
- * LOOM_HAS(c->host, find_type). */
-#define loom_find_type(c, name) ((c)->host->find_type(c, name))
+/* loom_reply_bulk() writes a string that may contain any bytes. */
+static inline void loom_reply_bulk(struct loom_call *call, const void *data, size_t len)
+{
+    loom_reply_bytes(call, LOOM_REPLY_BULK, data, len);
+}
 
-/* These macros need ABI 1.4. A plugin that must also run on an older host first checks
- * LOOM_HAS(c->host, note_expired). */
-#define loom_object_report_expired(c, key, n) ((c)->host->object_report_expired(c, key, n))
-#define loom_string_edit(c, key, bytes, from, n, ret)                                              \
-    ((c)->host->string_edit(c, key, bytes, from, n, ret))
+/* loom_reply_status() writes a simple string, which must not contain CR or LF. */
+static inline void loom_reply_status(struct loom_call *call, const char *data, size_t len)
+{
+    loom_reply_bytes(call, LOOM_REPLY_STATUS, data, len);
+}
 
-/* This macro needs ABI 1.7. An older host refuses a command that has LOOM_CMD_RESERVES. */
-#define loom_key_reserve(c, key, bytes) ((c)->host->key_reserve(c, key, bytes))
+/* loom_reply_ok() writes the simple string "OK". */
+static inline void loom_reply_ok(struct loom_call *call) { loom_reply_status(call, "OK", 2); }
+
+/* loom_reply_int() writes an integer. */
+static inline void loom_reply_int(struct loom_call *call, int64_t value)
+{
+    call->host->reply_int(call, value);
+}
+
+/* loom_reply_bool() writes a boolean. A RESP2 client receives it as the integer 1 or 0. */
+static inline void loom_reply_bool(struct loom_call *call, bool value)
+{
+    call->host->reply_bool(call, value);
+}
+
+/* loom_reply_double() writes a double. A RESP2 client receives it as a bulk string. */
+static inline void loom_reply_double(struct loom_call *call, double value)
+{
+    call->host->reply_double(call, value);
+}
+
+/* loom_reply_double_text() writes a double that is already formatted, such as "1.5" or "inf". */
+static inline void loom_reply_double_text(struct loom_call *call, const char *data, size_t len)
+{
+    loom_reply_bytes(call, LOOM_REPLY_DOUBLE, data, len);
+}
+
+/* loom_reply_null() writes a null. A RESP2 client receives the null bulk string. */
+static inline void loom_reply_null(struct loom_call *call)
+{
+    call->host->reply_null(call, LOOM_REPLY_BULK);
+}
+
+/* loom_reply_null_array() writes a null. A RESP2 client receives the null array. */
+static inline void loom_reply_null_array(struct loom_call *call)
+{
+    call->host->reply_null(call, LOOM_REPLY_ARRAY);
+}
+
+/* loom_reply_begin() starts an aggregate. `kind` is LOOM_REPLY_ARRAY, LOOM_REPLY_SET or
+ * LOOM_REPLY_MAP. The command must then write n values, or n pairs of values for a map. */
+static inline void loom_reply_begin(struct loom_call *call, enum loom_reply kind, uint64_t n)
+{
+    call->host->reply_begin(call, kind, n);
+}
+
+/* loom_reply_array() starts an array of n values. */
+static inline void loom_reply_array(struct loom_call *call, uint64_t n)
+{
+    loom_reply_begin(call, LOOM_REPLY_ARRAY, n);
+}
+
+/* loom_reply_set() starts a set of n values. */
+static inline void loom_reply_set(struct loom_call *call, uint64_t n)
+{
+    loom_reply_begin(call, LOOM_REPLY_SET, n);
+}
+
+/* loom_reply_map() starts a map of n pairs of values. */
+static inline void loom_reply_map(struct loom_call *call, uint64_t n)
+{
+    loom_reply_begin(call, LOOM_REPLY_MAP, n);
+}
+
+/* loom_reply_defer_len() starts an aggregate with a length that is not known yet. It returns a
+ * position that the command must pass to loom_reply_set_len() after writing the elements. */
+static inline size_t loom_reply_defer_len(struct loom_call *call)
+{
+    return call->host->reply_defer_len(call);
+}
+
+/* loom_reply_set_len() completes the aggregate that loom_reply_defer_len() started at the position
+ * `position`. `kind` and n are as for loom_reply_begin(). End nested aggregates from the innermost
+ * outward. */
+static inline void loom_reply_set_len(struct loom_call *call, size_t position, enum loom_reply kind,
+                                      uint64_t n)
+{
+    call->host->reply_set_len(call, position, kind, n);
+}
+
+/* loom_reply_value() writes the key's string as one value of the reply, or a null if the key does
+ * not exist. A large string is sent without being copied, and a later write to the key does not
+ * affect the reply.
+ * Returns: false if the key holds another type or its value cannot be read. An error is then
+ * written as this one value, and the rest of the reply is kept. */
+static inline bool loom_reply_value(struct loom_call *call, uint32_t key, enum loom_lookup mode)
+{
+    return call->host->reply_value(call, key, mode);
+}
+
+/* loom_reply_value_range() is like loom_reply_value(), but writes at most `len` bytes, starting at
+ * the byte offset `offset`. The range is clipped to the string. The call does not count as an
+ * access. */
+static inline bool loom_reply_value_range(struct loom_call *call, uint32_t key, uint64_t offset,
+                                          uint64_t len)
+{
+    return call->host->reply_value_range(call, key, offset, len);
+}
+
+/* loom_reply_is_full() returns true if further output would be discarded, because the reply exceeds
+ * its size limit, is an error, or has no client. A loop that only writes output may then stop. No
+ * write may depend on the result. */
+static inline bool loom_reply_is_full(struct loom_call *call)
+{
+    return call->host->reply_is_full(call);
+}
+
+/* loom_reply_error() replaces the whole reply with an error, formatted as by printf() and truncated
+ * to 511 bytes. The text begins with the error code and has no leading '-', as in "ERR syntax
+ * error".
+ * Returns: always LOOM_E_INVALID. */
+static inline int LOOM_PRINTF(2, 3)
+    loom_reply_error(struct loom_call *call, const char *format, ...)
+{
+    char text[512];
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    call->host->reply_error(call, text);
+    return LOOM_E_INVALID;
+}
+
+/* loom_reply_nomem() replaces the whole reply with an -OOM error. Call it when an allocation has
+ * failed.
+ * Returns: always LOOM_E_NOMEM. */
+static inline int loom_reply_nomem(struct loom_call *call) { return call->host->reply_nomem(call); }
+
+/* ---- keys and values of any type ------------------------------------------------------------- */
+
+/* loom_key_stat() looks up a key of any type without reading its value, and returns whether the key
+ * is absent, a string or another type. It stores the length and the expiry in *ret, unless ret is
+ * NULL. It never fails and never waits for a storage backend. */
+static inline enum loom_keytype loom_key_stat(struct loom_call *call, uint32_t key,
+                                              enum loom_lookup mode, struct loom_key_info *ret)
+{
+    return call->host->key_stat(call, key, mode, ret);
+}
+
+/* loom_key_has_type() returns true if the key exists and holds the given type. It never writes an
+ * error, and does not count as an access for the eviction policy. */
+static inline bool loom_key_has_type(struct loom_call *call, uint32_t key,
+                                     const struct loom_type *type)
+{
+    return call->host->key_has_type(call, key, type);
+}
+
+/* loom_key_delete() deletes a key of any type. It returns false if the key did not exist. */
+static inline bool loom_key_delete(struct loom_call *call, uint32_t key)
+{
+    return call->host->key_delete(call, key);
+}
+
+/* loom_key_set_expiry() sets the expiry of a key of any type. expires_ms 0 removes the expiry. The
+ * function does nothing if the key does not exist.
+ * Errors: LOOM_E_NOMEM, or LOOM_E_NOSPACE. */
+static inline int loom_key_set_expiry(struct loom_call *call, uint32_t key, uint64_t expires_ms)
+{
+    return call->host->key_set_expiry(call, key, expires_ms);
+}
+
+/* loom_key_notify() publishes the keyspace event `name`, such as "lpush", for the key. Call it
+ * after the write. No event is published if the reply is already an error. The host itself
+ * publishes "new" for a created key and "del" for a removed key. It publishes "del" after the
+ * command's next event for that key, or when run() returns. */
+static inline void loom_key_notify(struct loom_call *call, uint32_t key,
+                                   enum loom_event event_class, const char *name)
+{
+    call->host->key_notify(call, key, event_class, name);
+}
+
+/* loom_key_reserve() declares that the key's whole value is about to use `size` bytes of memory.
+ * Call it once, before the first write and the first large allocation. It requires
+ * LOOM_GROWTH_DECLARED. If the value fits, the host evicts other keys for it. Values that the
+ * command has read stay valid.
+ * Errors: LOOM_E_NOSPACE (-OOM) if the value cannot fit within the memory limit, in which case
+ * nothing has been evicted; LOOM_E_CANCELLED in a dry run. */
+static inline int loom_key_reserve(struct loom_call *call, uint32_t key, uint64_t size)
+{
+    return call->host->key_reserve(call, key, size);
+}
+
+/* loom_value_get() finds the value of a key that should have the given type, and stores it in *ret.
+ * A string is returned as packed bytes. A missing key is not an error. The lookup counts as
+ * LOOM_LOOKUP_READ in a read-only command, and as LOOM_LOOKUP_WRITE in a write command.
+ * Ownership: the value is borrowed and read-only. See struct loom_value for its lifetime.
+ * Errors: LOOM_E_INVALID (-WRONGTYPE) if the key holds another type; LOOM_E_NOMEM; LOOM_E_IO if the
+ * storage backend cannot return the value.
+ * Cost: O(1), except that a compressed value is decompressed and copied. */
+static inline int loom_value_get(struct loom_call *call, uint32_t key, const struct loom_type *type,
+                                 struct loom_value *ret)
+{
+    return call->host->value_get(call, key, type, ret);
+}
+
+/* loom_value_set() creates the key, or replaces its value of any type, with a copy of `packed`. The
+ * bytes must not lie inside the key's current value. `type` is NULL or the plugin's own type.
+ * Errors: LOOM_E_LIMIT if the value exceeds LOOM_STRING_MAX_BYTES; LOOM_E_NOMEM; with
+ * LOOM_CMD_STRINGS, LOOM_E_NOSPACE if the value does not fit within the memory limit. */
+static inline int loom_value_set(struct loom_call *call, uint32_t key, const struct loom_type *type,
+                                 struct loom_slice packed, uint64_t expires_ms)
+{
+    return call->host->value_set(call, key, type, packed, expires_ms);
+}
+
+/* ---- strings --------------------------------------------------------------------------------- */
 
 /* loom_string_stat() is like loom_key_stat(), but it also writes the -WRONGTYPE error reply when it
  * returns LOOM_KEYTYPE_OTHER. */
-static inline enum loom_keytype loom_string_stat(struct loom_call *c, uint32_t key,
-                                                 enum loom_lookup as, struct loom_key_info *ret)
+static inline enum loom_keytype loom_string_stat(struct loom_call *call, uint32_t key,
+                                                 enum loom_lookup mode, struct loom_key_info *ret)
 {
-    enum loom_keytype holds = loom_key_stat(c, key, as, ret);
+    enum loom_keytype type = loom_key_stat(call, key, mode, ret);
 
-    if (holds == LOOM_KEYTYPE_OTHER) loom_reply_error(c, LOOM_WRONGTYPE);
-    return holds;
+    if (type == LOOM_KEYTYPE_OTHER) loom_reply_error(call, LOOM_WRONGTYPE);
+    return type;
+}
+
+/* loom_string_get() stores the key's string in *ret. ret->data is NULL if the key does not exist.
+ * Unlike loom_value_get(), it makes no second copy of a compressed string after decompressing it.
+ * Ownership: the bytes are borrowed until the next loom_string_get(), the next write to any key, or
+ * the end of run().
+ * Errors: LOOM_E_INVALID (-WRONGTYPE); LOOM_E_NOMEM; LOOM_E_IO from a storage backend. */
+static inline int loom_string_get(struct loom_call *call, uint32_t key, enum loom_lookup mode,
+                                  struct loom_slice *ret)
+{
+    return call->host->string_get(call, key, mode, ret);
+}
+
+/* loom_string_set_arg() is like loom_value_set() for a string with the contents of call->argv[arg].
+ * A large argument is not copied: its receive buffer becomes the value. The errors are the same as
+ * for loom_value_set(). */
+static inline int loom_string_set_arg(struct loom_call *call, uint32_t key, uint32_t arg,
+                                      uint64_t expires_ms)
+{
+    return call->host->string_set_arg(call, key, arg, expires_ms);
+}
+
+/* loom_string_build() is like loom_value_set() for a string of `len` bytes that the callback fill()
+ * generates directly in its final buffer. The host calls fill() before loom_string_build() returns,
+ * with that buffer as `data` and with `ctx` unchanged. fill() may read any declared key, including
+ * the destination, but must not write to any. It returns 0, or the error code of a host function
+ * that failed. A dry run does not call fill().
+ * Errors: the same as for loom_value_set(), or the result of fill(). The key is unchanged if fill()
+ * fails. */
+static inline int
+loom_string_build(struct loom_call *call, uint32_t key, uint64_t len, uint64_t expires_ms,
+                  int (*fill)(struct loom_call *, char *data, uint64_t len, void *ctx), void *ctx)
+{
+    return call->host->string_build(call, key, len, expires_ms, fill, ctx);
+}
+
+/* loom_string_edit() gives the key's string a length of `len`, and stores a pointer to its
+ * beginning in *ret_data. The command may then modify the n bytes at `offset` in place. The host
+ * saves and logs only that range, which it clips to the string. Added bytes are zero, the expiry is
+ * kept, and a missing key is created. The call counts as a write to the key, but not as an access.
+ * It requires LOOM_CMD_STRINGS.
+ * Ownership: the pointer is valid until the next call of a host function that takes a key.
+ * Errors: LOOM_E_INVALID (-WRONGTYPE), and the errors of loom_value_set(). It always fails in a dry
+ * run. */
+static inline int loom_string_edit(struct loom_call *call, uint32_t key, uint64_t len,
+                                   uint64_t offset, uint64_t n, char **ret_data)
+{
+    return call->host->string_edit(call, key, len, offset, n, ret_data);
+}
+
+/* loom_string_setrange_arg() copies call->argv[arg] to the byte offset `offset` of the string, and
+ * extends the string if necessary. The buffer of a large argument may be reused for the value, so
+ * do not read that argument afterward. The requirements and errors are the same as for
+ * loom_string_edit(). */
+static inline int loom_string_setrange_arg(struct loom_call *call, uint32_t key, uint64_t offset,
+                                           uint32_t arg)
+{
+    return call->host->string_setrange_arg(call, key, offset, arg);
+}
+
+/* ---- objects --------------------------------------------------------------------------------- */
+
+/* loom_object_new() stores in *ret a new zeroed object that belongs to no key. `type` must be the
+ * plugin's own type, and its object_size must not be 0.
+ * Ownership: the host releases the object when run() returns, unless it was passed to
+ * loom_object_store().
+ * Errors: LOOM_E_NOMEM. */
+static inline int loom_object_new(struct loom_call *call, const struct loom_type *type,
+                                  struct loom_object *ret)
+{
+    return call->host->object_new(call, type, ret);
+}
+
+/* loom_object_store() creates the key, or replaces its value of any type, with an object from
+ * loom_object_new(). An object can be stored only once. The command may continue to modify it until
+ * run() returns.
+ * Errors: LOOM_E_NOMEM. */
+static inline int loom_object_store(struct loom_call *call, uint32_t key, struct loom_object object,
+                                    uint64_t expires_ms)
+{
+    return call->host->object_store(call, key, object, expires_ms);
+}
+
+/* loom_object_modify() stores in *ret a modifiable reference to the key's object, valid until run()
+ * returns. The key must hold an object, which loom_value_get() can confirm. If the object is
+ * shared, for example with a checkpoint, the result is a copy of it, so do not keep using the
+ * pointer from loom_value_get(). The call counts as a write to the key. Make it only if the object
+ * will really be modified.
+ * Errors: LOOM_E_NOMEM; LOOM_E_CANCELLED in a dry run. */
+static inline int loom_object_modify(struct loom_call *call, uint32_t key, struct loom_object *ret)
+{
+    return call->host->object_modify(call, key, ret);
+}
+
+/* loom_object_set_last_expiry() declares the Unix time in milliseconds at which the key's object
+ * becomes empty because its last element expires. The host deletes the key at that time, even if
+ * the key's own expiry is later. That time is not the key's TTL. ends_ms 0 cancels the deletion.
+ * The command must already have called loom_object_modify() or loom_object_store() for the key.
+ * Errors: LOOM_E_NOMEM. */
+static inline int loom_object_set_last_expiry(struct loom_call *call, uint32_t key,
+                                              uint64_t ends_ms)
+{
+    return call->host->object_set_last_expiry(call, key, ends_ms);
+}
+
+/* loom_object_report_expired() adds n to the statistic expired_fields. Call it when the command
+ * itself has removed n expired elements from the key's value. */
+static inline void loom_object_report_expired(struct loom_call *call, uint32_t key, uint64_t n)
+{
+    call->host->object_report_expired(call, key, n);
+}
+
+/* ---- other services -------------------------------------------------------------------------- */
+
+/* loom_parse_int() parses `text` as a signed 64-bit decimal integer, by the rules of Redis, and
+ * stores it in *ret.
+ * Errors: LOOM_E_INVALID ("ERR value is not an integer or out of range"). */
+static inline int loom_parse_int(struct loom_call *call, struct loom_slice text, int64_t *ret)
+{
+    return call->host->parse_int(call, text, ret);
+}
+
+/* loom_find_type() returns the data type with the given name, or NULL if no loaded plugin defines
+ * it. The result is static. A type of another plugin may be passed only to loom_key_has_type() and
+ * loom_value_get(). Before you interpret its values, check its version, and ask for it as
+ * "name@vendor". */
+static inline const struct loom_type *loom_find_type(struct loom_call *call, const char *name)
+{
+    return call->host->find_type(call, name);
+}
+
+/* loom_temp_alloc() allocates `size` bytes of uninitialized temporary memory, aligned to 16 bytes.
+ * Ownership: the host frees the memory when run() returns.
+ * Returns: NULL if memory is exhausted. The error reply has then been written. */
+static inline void *loom_temp_alloc(struct loom_call *call, size_t size)
+{
+    return call->host->temp_alloc(call, size);
+}
+
+/* loom_random() returns 64 pseudorandom bits, which are not suitable for cryptography. */
+static inline uint64_t loom_random(struct loom_call *call) { return call->host->random(call); }
+
+/* loom_block() makes the client wait, and runs the command again from the start when one of its
+ * keys is written. The command must have LOOM_CMD_BLOCKING, and must not have written a key or a
+ * reply yet. After loom_block(), it must write the reply that the client receives on timeout. The
+ * host copies *wait and its arguments.
+ * Returns: true if the client waits. In a transaction or a script, the timeout expires immediately,
+ * and the result is false. */
+static inline bool loom_block(struct loom_call *call, const struct loom_wait *wait)
+{
+    return call->host->block(call, wait);
+}
+
+/* loom_interrupted() returns true if the command must return now, because it has exceeded
+ * server.command_timeout or its script was killed. The error reply has then been written. A loop
+ * that may take long should call it about once per millisecond, before the first write: after a
+ * write it returns true only where the host can roll the command back.
+ * Cost: about as much as reading the clock. */
+static inline bool loom_interrupted(struct loom_call *call)
+{
+    return call->host->interrupted(call);
+}
+
+/* loom_clock_skew_ms() returns the clock of call->now_ms minus the system clock, in milliseconds
+ * and rounded to whole seconds. Subtract it from a stored Unix time before putting that time into a
+ * reply. The result differs between nodes, so no write may depend on it. */
+static inline int64_t loom_clock_skew_ms(struct loom_call *call)
+{
+    return call->host->clock_skew_ms(call);
 }
 
 #endif

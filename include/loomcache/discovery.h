@@ -26,14 +26,13 @@ struct loom_peer {
      * returned. */
     const char *name;
     const char *host; /* The host name or IP address to connect to. */
-    /* --- 1.0 --- */
 
     /* The availability zone and the machine of the peer. Each is NULL or empty if unknown. They
      * apply to the node whose node.id is `name`, which may be this node, unless that node sets
      * node.zone or node.machine. The host replaces characters other than [A-Za-z0-9._-], and
      * shortens a value of more than 63 bytes. See also LOOM_HINT_LOCATIONS. */
     const char *zone, *machine;
-    /* --- 1.6 --- */
+    /* --- 1.0 --- */
 };
 
 /* LOOM_PEER() initializes a struct loom_peer with the client port port_ and the default cluster bus
@@ -57,7 +56,7 @@ struct loom_scale {
     uint32_t struct_size;
     uint32_t first, count;
     const char *prefix;
-    /* --- 1.6 --- */
+    /* --- 1.0 --- */
 };
 
 /* LOOM_SCALE() initializes a struct loom_scale. It does not copy the prefix. */
@@ -70,25 +69,24 @@ struct loom_scale {
 struct loom_discovery_sink {
     uint32_t struct_size;
 
-    /* [control] set_peers() replaces the set of peers with the n elements of `all`. An empty set is
-     * a valid result, and means that there are no peers. The host uses at most 1024 peers. */
-    void (*set_peers)(void *ctx, const struct loom_peer *all, size_t n);
+    /* [control] set_peers() replaces the set of peers with the n elements of `peers`. An empty set
+     * is a valid result, and means that there are no peers. The host uses at most 1024 peers. */
+    void (*set_peers)(void *ctx, const struct loom_peer *peers, size_t n);
 
     /* [control] failed() reports that a lookup failed. The host logs a warning and keeps the last
-     * set of peers. `code` is a LOOM_E_* code. `sentence` is the error message; if it is NULL or
+     * set of peers. `code` is a LOOM_E_* code. `message` is the error message; if it is NULL or
      * empty, the host logs the standard text of the code. */
-    void (*failed)(void *ctx, int code, const char *sentence);
+    void (*failed)(void *ctx, int code, const char *message);
     /* The plugin passes this pointer as the first argument of every function. */
     void *ctx;
-    /* --- 1.0 --- */
 
-    /* [control] set_scale() reports which nodes are meant to run. Calling it is optional; check
-     * LOOM_HAS(sink, scaled) first. A plugin that calls it must do so soon after init(), and again
-     * after each refresh(), even if nothing has changed. Report only what the orchestrator has just
-     * answered, never a cached value, and report nothing if it does not answer. One report may
-     * answer all calls of refresh() that arrived while its lookup was in progress. */
+    /* [control] set_scale() reports which nodes are meant to run. Calling it is optional. A plugin
+     * that calls it must do so soon after init(), and again after each refresh(), even if nothing
+     * has changed. Report only what the orchestrator has just answered, never a cached value, and
+     * report nothing if it does not answer. One report may answer all calls of refresh() that
+     * arrived while its lookup was in progress. */
     void (*set_scale)(void *ctx, const struct loom_scale *scale);
-    /* --- 1.6 --- */
+    /* --- 1.0 --- */
 };
 
 /* This is the function table of a discovery plugin. `self` is the instance (see LOOM_OPS_HEAD). */
@@ -101,8 +99,8 @@ struct loom_discovery_ops {
      * failure, so init() must undo its own work. */
     int (*init)(void *self, const struct loom_host *host, const struct loom_discovery_sink *sink);
 
-    /* [init] fini() releases the resources of the instance, and stops any threads that the plugin
-     * has started. The host cancels the remaining timers and watches. */
+    /* [init] fini() is optional. It releases the resources of the instance, and stops any threads
+     * that the plugin has started. The host cancels the remaining timers and watches. */
     void (*fini)(void *self);
 
     /* [control] refresh() is optional. It asks the plugin to repeat its lookup now, and must not

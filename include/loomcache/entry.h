@@ -85,7 +85,7 @@ static inline const char *loom_entry_key(const loom_entry *e)
 }
 
 /* loom_entry_bytes() returns the size of the entry itself, without a value that is stored
- * elsewhere. For the memory usage of a key, call charged() in struct loom_eviction_env. */
+ * elsewhere. For the memory usage of a key, call memory_usage() in struct loom_eviction_env. */
 static inline uint32_t loom_entry_bytes(const loom_entry *e)
 {
     return loom_entry_head_bytes(e) + e->key_bytes + loom_entry_value_bytes(e);

@@ -12,15 +12,13 @@
  * The life cycle of an entry is:
  *
  *   inserted(e) -> [hits] -> evict() returns e -> removed(e, LOOM_REMOVAL_EVICTED) or restored(e)
- *                        \-> removed(e, LOOM_REMOVAL_DELETED | LOOM_REMOVAL_EXPIRED |
- *                        LOOM_REMOVAL_CLEARED)
+ *                        \-> removed(e, LOOM_REMOVAL_DELETED, _EXPIRED or _CLEARED)
  *
  * evict() unlinks one entry from the policy's data structures and returns it. The entry is then
- * "claimed". The host may claim several entries before it removes or restores them. Hosts before
- * ABI 1.4 may keep an entry claimed for a long time. A read may still update `touch` or the
- * timestamp of a claimed entry, but the only callbacks for it are removed(LOOM_REMOVAL_EVICTED),
- * restored() and size_changed(). For every other reason of removal, removed() must unlink the entry
- * itself.
+ * "claimed". The host may claim several entries before it removes or restores them. A read may
+ * still update `touch` or the timestamp of a claimed entry, but the only callbacks for it are
+ * removed(LOOM_REMOVAL_EVICTED), restored() and size_changed(). For every other reason of removal,
+ * removed() must unlink the entry itself.
  *
  * Overwriting a key counts as a hit, and the entry keeps its position in the policy. If the entry's
  * address changes, moved() is called first. A GET that misses and the following SET are one access,
@@ -156,11 +154,11 @@ struct loom_eviction_ops {
      * failure, so init() must undo its own work. */
     int (*init)(void *self, const struct loom_host *host, const struct loom_eviction_env *env);
 
-    /* fini() frees the memory of the instance. Entries may still exist, but the host does not call
-     * removed() for them, and fini() must not access them. */
+    /* fini() is optional. It frees the memory of the instance. Entries may still exist, but the
+     * host does not call removed() for them, and fini() must not access them. */
     void (*fini)(void *self);
 
-    /* inserted() adds the entry e to the policy. e->word and e->touch are 0. The function cannot
+    /* inserted() adds the entry e to the policy. e->policy and e->touch are 0. The function cannot
      * fail. */
     void (*inserted)(void *self, loom_entry *e, uint64_t hash);
 
@@ -170,14 +168,14 @@ struct loom_eviction_ops {
     void (*removed)(void *self, loom_entry *e, uint64_t hash, enum loom_removal why);
 
     /* The remaining callbacks are optional. */
-    /* evict() chooses the next victim, unlinks it and returns it. `room` describes the space that
-     * is needed. If the policy has no evict(), nothing is evicted, and writes at the limit fail
-     * with -OOM.
+    /* evict() chooses the next victim, unlinks it and returns it. `request` describes the space
+     * that is needed. If the policy has no evict(), nothing is evicted, and writes at the limit
+     * fail with -OOM.
      * Returns: one of the policy's entries that is not claimed, or NULL. If the result is NULL and
-     * room->refuse is not set, the host evicts a random entry and increments
+     * request->reject is not set, the host evicts a random entry and increments
      * loomcache_evict_fallback_total.
      * Cost: examine at most a few thousand entries, because the partition's lock is held. */
-    loom_entry *(*evict)(void *self, struct loom_evict_request *room);
+    loom_entry *(*evict)(void *self, struct loom_evict_request *request);
 
     /* restored() returns a claimed entry that was not evicted after all. The policy must link it
      * again. This callback is required if evict() is set. */
@@ -192,7 +190,7 @@ struct loom_eviction_ops {
     void (*missed)(void *self, uint64_t hash);
 
     /* moved() reports that an entry has moved from the reference `from` to the address `to`. The
-     * host has copied `word` and `touch`, and the old address must not be read. This callback is
+     * host has copied `policy` and `touch`, and the old address must not be read. This callback is
      * required if the instance or the policy words refer to entries. See loom_list_moved(). */
     void (*moved)(void *self, loom_ref from, loom_entry *to);
 
@@ -207,19 +205,18 @@ struct loom_eviction_ops {
      * loomcache-check and may take O(n) time. n_resident is the number of the policy's entries that
      * are not claimed. */
     bool (*verify)(void *self, size_t n_resident);
-    /* --- 1.0 --- */
 
-    /* size_changed() reports that env->charged(e) has changed. `before` is its previous result. The
-     * entry may be claimed, and its value must not be read. If the entry has also moved, moved() is
-     * called first. A sum of memory_usage() that a policy updates in inserted(), size_changed() and
-     * removed() is always exact. A host older than ABI 1.4 never calls this function. */
+    /* size_changed() reports that env->memory_usage(e) has changed. `before` is its previous
+     * result. The entry may be claimed, and its value must not be read. If the entry has also
+     * moved, moved() is called first. A sum of memory_usage() that a policy updates in inserted(),
+     * size_changed() and removed() is always exact. */
     void (*size_changed)(void *self, loom_entry *e, uint64_t before);
 
     /* missed_late() reports a miss that preceded inserted(e), but that a follower reported only
      * afterwards. The entry is not claimed. If this callback is NULL, the host calls missed()
      * instead. Only a policy that relies on the order of missed() and inserted() needs it. */
     void (*missed_late)(void *self, loom_entry *e, uint64_t hash);
-    /* --- 1.4 --- */
+    /* --- 1.0 --- */
 };
 
 /* LOOM_PROVIDES_EVICTION() is an argument of LOOM_PLUGIN(). `ops` points to a static struct

@@ -68,8 +68,8 @@ struct loom_exporter_ops {
      * failure, so init() must undo its own work. */
     int (*init)(void *self, const struct loom_host *host, const struct loom_metrics *source);
 
-    /* [init] fini() releases the resources of the instance. The host removes the remaining HTTP
-     * pages, timers and watches. */
+    /* [init] fini() is optional. It releases the resources of the instance. The host removes the
+     * remaining HTTP pages, timers and watches. */
     void (*fini)(void *self);
     /* --- 1.0 --- */
 };

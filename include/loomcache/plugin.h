@@ -3,27 +3,25 @@
  * loads the plugin.
  *
  * A plugin is a shared object that exports one function, loom_plugin_entry(). The function returns
- * a static list of offers. An offer is one implementation that the file provides. It has a kind
- * (such as "loom.eviction/1"), a name that operators write in the INI file, and a table of
- * functions. One file may contain several offers, also of different kinds.
+ * a static list of descriptors. A descriptor defines one implementation that the file provides. It
+ * has a kind (such as "loom.eviction/1"), a name that operators write in the INI file, and a table
+ * of functions. One file may contain several descriptors, also of different kinds.
  *
  * Versions:
- * - The id of a kind contains its major version. A kind without "draft" in its id never changes
- *   incompatibly.
- * - A struct that begins with struct_size grows only at its end. Inside such a struct, a marker
- *   comment with "1.x" follows the last field that ABI 1.x has. Fields below the marker "1.0"
- *   may be absent, so test them with LOOM_HAS() before reading them.
+ * - The id of a kind contains its major version. A kind never changes incompatibly.
+ * - A struct that begins with struct_size grows only at its end. The marker comment "1.0" follows
+ *   the last field of ABI 1.0. Test a field that a later version adds with LOOM_HAS().
  * - The side that allocates such a struct sets struct_size. The other side never reads or writes
  *   beyond that size.
  * - An array of such structs is traversed with LOOM_NEXT(), and ends with a zeroed element.
- * - The host refuses a plugin that sets an unknown flag or an unknown bit in `needs`. It ignores
- *   unknown bits in `hints`.
+ * - The host refuses a plugin that sets an unknown flag or an unknown bit in required_features. It
+ *   ignores unknown bits in `hints`.
  * - Later versions may add error codes. Treat every negative return value as a failure.
  *
  * Threads. These tags specify where a function is called, or may be called:
  *   [init]        During the creation or destruction of an instance, while no other function of
  *                 that instance runs.
- *   [locked]       On any thread that holds the locks of the partitions concerned. A partition is
+ *   [locked]      On any thread that holds the locks of the partitions concerned. A partition is
  *                 one separately locked part of the keyspace. Never lock, block or sleep.
  *   [control]     On the control thread, which all node-wide work shares. Never block.
  *   [any-thread]  On any thread, at any time.
@@ -38,9 +36,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* LOOM_ABI is the ABI version of these headers, as major * 100 + minor. Use it in messages only. To
- * detect a feature, use LOOM_HAS(). */
-#define LOOM_ABI 107u
+/* LOOM_ABI is the ABI version of these headers, as major * 1000 + minor. Use it in messages only.
+ * To detect a feature, use LOOM_HAS(). */
+#define LOOM_ABI 1000u
 
 #ifdef __cplusplus
 /* LOOM_STATIC_ASSERT and LOOM_C_LINKAGE let the same declarations compile as C and as C++. */
@@ -54,9 +52,9 @@
 /* LOOM_EXPORT makes a symbol visible outside the shared object, even with -fvisibility=hidden. */
 #define LOOM_EXPORT __attribute__((visibility("default")))
 
-/* LOOM_PRINTF() makes the compiler check a printf() format. `at` is the position of the format
+/* LOOM_PRINTF() makes the compiler check a printf() format. `index` is the position of the format
  * parameter, and `first` is the position of the first variadic argument. Both count from 1. */
-#define LOOM_PRINTF(at, first) __attribute__((format(printf, at, first)))
+#define LOOM_PRINTF(index, first) __attribute__((format(printf, index, first)))
 
 LOOM_STATIC_ASSERT(sizeof(void *) == 8 && sizeof(size_t) == 8, "64-bit machines only");
 
@@ -77,21 +75,38 @@ LOOM_STATIC_ASSERT(sizeof(void *) == 8 && sizeof(size_t) == 8, "64-bit machines 
 #define LOOM_ERROR_MAP(X)                                                                          \
     X(NOMEM, -1, "out of memory")                                                                  \
     X(CONFIG, -2, "configuration not acceptable")                                                  \
-    X(UNSUPPORTED, -3, "not offered by this host or backend")                                      \
+    X(UNSUPPORTED, -3, "not supported")                                                            \
     X(NOSPACE, -4, "over the memory limit and nothing may be evicted")                             \
     X(IO, -5, "read or write failed")                                                              \
-    X(CORRUPT, -6, "stored bytes fail their validate_options")                                     \
+    X(CORRUPT, -6, "corrupt data")                                                                 \
     X(BUSY, -7, "try again after the next event")                                                  \
     X(INVALID, -8, "malformed input")                                                              \
     X(LIMIT, -9, "a limit was reached")                                                            \
-    X(TIMEOUT, -10, "took longer than it was given")                                               \
-    X(CANCELLED, -11, "given up before it was done")                                               \
+    X(TIMEOUT, -10, "timed out")                                                                   \
+    X(CANCELLED, -11, "canceled")                                                                  \
     X(STATE, -12, "not possible in the present state")                                             \
-    X(DENIED, -13, "beyond the user's rights")
+    X(DENIED, -13, "permission denied")
 enum loom_error {
 #define X(name, code, text) LOOM_E_##name = code,
     LOOM_ERROR_MAP(X)
 #undef X
+};
+
+/* A slice refers to `len` bytes that it does not own. They are not NUL-terminated. */
+struct __attribute__((may_alias)) loom_slice {
+    const char *data;
+    size_t len;
+};
+
+/* A writer receives the output of a callback, such as an encoded object or an HTTP page. It is
+ * valid only during that call. */
+struct loom_writer {
+    uint32_t struct_size;
+
+    /* write() appends a copy of `len` bytes to the output. It returns no error, because the writer
+     * records a failure itself, and the host then discards the whole output. */
+    void (*write)(struct loom_writer *writer, const void *data, size_t len);
+    /* --- 1.0 --- */
 };
 
 /* ---- options: one definition per INI key ---------------------------------------------------- */
@@ -217,21 +232,21 @@ struct loom_host {
     int (*set_error)(const struct loom_host *host, int code, const char *key, const char *format,
                      ...) LOOM_PRINTF(4, 5);
 
-    /* [init] [locked] [control] alloc() allocates `bytes` of zeroed memory and accounts it to the
-     * instance. The memory of an eviction policy counts against the node's memory limit. Do not
+    /* [init] [locked] [control] alloc() allocates `size` bytes of zeroed memory and accounts it to
+     * the instance. The memory of an eviction policy counts against the node's memory limit. Do not
      * allocate while handling a cache hit.
      * Ownership: the plugin must release the memory with free() before fini() returns.
      * Returns: NULL if memory is exhausted. Continue without the memory, or return LOOM_E_NOMEM. */
-    void *(*alloc)(const struct loom_host *host, size_t bytes);
+    void *(*alloc)(const struct loom_host *host, size_t size);
 
-    /* [init] [locked] [control] free() releases memory that alloc() returned. `bytes` must be the
-     * size that was passed to alloc(). `at` may be NULL. */
-    void (*free)(const struct loom_host *host, void *at, size_t bytes);
+    /* [init] [locked] [control] free() releases memory that alloc() returned. `size` must be the
+     * size that was passed to alloc(). `data` may be NULL. */
+    void (*free)(const struct loom_host *host, void *data, size_t size);
 
     /* [locked] [control] account_memory() accounts memory that the plugin obtained elsewhere, for
      * example from mmap(), so that the memory limit and the metrics include it. Pass a negative
      * number of bytes when that memory is released. */
-    void (*account_memory)(const struct loom_host *host, int64_t bytes);
+    void (*account_memory)(const struct loom_host *host, int64_t size);
 
     /* [init] counter() registers the metric loomcache_plugin_<plugin>_<name>_total, and gauge()
      * registers loomcache_plugin_<plugin>_<name>. `name` has 1 to 47 characters of [a-z0-9_], and
@@ -266,29 +281,27 @@ static inline void loom_counter_add(uint64_t *counter, uint64_t n)
     if (counter != NULL) loom_gauge_set(counter, __atomic_load_n(counter, __ATOMIC_RELAXED) + n);
 }
 
-/* ---- offers ---------------------------------------------------------------------------------- */
+/* ---- descriptors ----------------------------------------------------------------------------- */
 
 /* LOOM_OPS_HEAD declares the fields with which the function table of every kind begins. All fields
  * except struct_size may be 0.
  *
- *   struct_size    The size of the whole table in bytes.
- *   instance_size  The size of the instance in bytes, at most 16 MiB. The host allocates the
- *                  instance zeroed, stores the option values in it, and passes it as `self`. The
- *                  host frees it after fini(), or after init() has failed.
- *   needs          Bits for features that the host must support. None is defined yet.
- *   hints          LOOM_HINT_* bits of the kind, which the host may ignore.
- *   options        A static array of options that ends with LOOM_OPTION_END.
- *   validate_options()        [any-thread] Validates the combination of option values. It is called
- *                             before
- *                  init(), by --check-config and by CONFIG SET. `self` contains the option values
- *                  and is otherwise zeroed. validate_options() must have no side effects, and
- *                  should detect every error that it can. It returns 0, or the result of
- *                  host->set_error().
- *   option_changed()      Notifies the plugin that the field of the LOOM_OPTION_LIVE option
- *                         `option` now has a
- *                  new value. It runs on the same thread, or under the same lock, as the other
- *                  functions of the kind.
- *   spare          Reserved for later versions. Leave it zeroed. */
+ *   struct_size         The size of the whole table in bytes.
+ *   instance_size       The size of the instance in bytes, at most 16 MiB. The host allocates the
+ *                       instance zeroed, stores the option values in it, and passes it as `self`.
+ *                       The host frees it after fini(), or after init() has failed.
+ *   required_features   Bits for features that the host must support. None is defined yet.
+ *   hints               LOOM_HINT_* bits of the kind, which the host may ignore.
+ *   options             A static array of options that ends with LOOM_OPTION_END.
+ *   validate_options()  [any-thread] Validates the combination of option values. It is called
+ *                       before init(), by --check-config and by CONFIG SET. `self` contains the
+ *                       option values and is otherwise zeroed. The function must have no side
+ *                       effects, and should detect every error that it can. It returns 0, or the
+ *                       result of host->set_error().
+ *   option_changed()    Notifies the plugin that the field of the LOOM_OPTION_LIVE option `option`
+ *                       now has a new value. It runs on the same thread, or under the same lock, as
+ *                       the other functions of the kind.
+ *   reserved            Reserved for later versions. Leave it zeroed. */
 #define LOOM_OPS_HEAD                                                                              \
     uint32_t struct_size, instance_size, required_features, hints;                                 \
     const struct loom_option *options;                                                             \
@@ -296,7 +309,7 @@ static inline void loom_counter_add(uint64_t *counter, uint64_t n)
     void (*option_changed)(void *self, const struct loom_option *option);                          \
     void *reserved[2]
 
-/* An offer describes one implementation that a plugin file provides. All pointers must be
+/* A descriptor defines one implementation that a plugin file provides. All pointers must be
  * static. */
 struct loom_descriptor {
     uint64_t struct_size;
@@ -320,7 +333,8 @@ struct loom_plugin {
     /* Each of these strings may be NULL. The vendor is stored with the values of the plugin's data
      * types, so that no other vendor's type of the same name reads them. It must never change. */
     const char *vendor, *version, *license;
-    const struct loom_descriptor *descriptors; /* 1 to 64 offers, followed by a zeroed element. */
+    /* 1 to 64 descriptors, followed by a zeroed element. */
+    const struct loom_descriptor *descriptors;
     /* --- 1.0 --- */
 };
 
@@ -334,8 +348,8 @@ LOOM_C_LINKAGE LOOM_EXPORT const struct loom_plugin *loom_plugin_entry(void);
 #define LOOM_PLUGIN_ENTRY "loom_plugin_entry"
 
 /* LOOM_PLUGIN() defines loom_plugin_entry(). Use it once per plugin, at file scope and without a
- * semicolon. The first three arguments are string literals. The remaining arguments are the offers,
- * each written with a LOOM_PROVIDES macro. */
+ * semicolon. The first three arguments are string literals. The remaining arguments are the
+ * descriptors, each written with a LOOM_PROVIDES macro. */
 #define LOOM_PLUGIN(vendor_, version_, license_, ...)                                              \
     LOOM_C_LINKAGE LOOM_EXPORT const struct loom_plugin *loom_plugin_entry(void)                   \
     {                                                                                              \

@@ -1,6 +1,5 @@
 /* This header is the API for commands that call other commands, and for scripting languages that
- * EVAL and FUNCTION use. It is part of loom.command/1 since ABI 1.1. The bundled Lua plugin uses
- * it.
+ * EVAL and FUNCTION use. It is part of loom.command/1. The bundled Lua plugin uses it.
  *
  * Here, a "script" is either the function of a command with LOOM_CMD_SCRIPT, or code that a
  * language executes. A script accesses data only through call->script, and call->n_keys is 0. The
@@ -10,7 +9,7 @@
  *
  * A script runs once, on the node that executes the client's command, and only its effects are
  * logged. It need not be deterministic. A script that may run for long must poll the host about
- * every 10 to 20 ms, by calling poll() or loom_spend().
+ * every 10 to 20 ms, by calling poll().
  *
  * Errors: any function here that returns int may return LOOM_E_CANCELLED. It means that the script
  * has exceeded a limit, was killed, or ran out of memory. The host writes the error reply and rolls
@@ -19,13 +18,6 @@
 #define LOOMCACHE_SCRIPT_H
 
 #include <loomcache/command.h>
-
-/* A step corresponds to one instruction of an interpreter, or about 5 ns. Before ABI 1.4, a script
- * was limited to LOOM_SCRIPT_STEPS steps. Steps now only determine how often loom_spend() polls. */
-#define LOOM_SCRIPT_STEPS 100000000
-
-/* Parsing, encoding or copying LOOM_SCRIPT_STEP_BYTES bytes counts as one step. */
-#define LOOM_SCRIPT_STEP_BYTES 4
 
 /* LOOM_SCRIPT_ARGS is the maximum number of arguments of a command that a script calls. */
 #define LOOM_SCRIPT_ARGS 16384
@@ -49,9 +41,6 @@ struct loom_script {
     uint32_t struct_size;
     /* True if ACL rules may deny some commands or keys to the script's user. */
     bool is_restricted;
-
-    /* These fields are the state of loom_spend(). A script must not write them directly. */
-    int64_t steps_left, steps_due;
 
     /* [any-thread] This heap is for data that are kept between calls, such as compiled code. It
      * stays valid until the process exits. Its unaccount() is NULL. */
@@ -88,12 +77,10 @@ struct loom_script {
     int (*acl_check)(struct loom_script *, uint32_t argc, const struct loom_slice *argv);
 
     /* poll() polls the host, which checks for SCRIPT KILL and the timeout, and may send -BUSY
-     * replies to other clients. Before ABI 1.4, only loom_spend() may call it.
-     * Returns: 0, or LOOM_E_CANCELLED if the script must return. */
+     * replies to other clients.
+     * Returns: 0, or LOOM_E_CANCELLED if the script must return.
+     * Cost: about as much as reading the clock. */
     int (*poll)(struct loom_script *);
-
-    /* count_from() has no effect since ABI 1.4, because there is no limit of steps to reset. */
-    void (*count_from)(struct loom_script *, int64_t n_steps);
 
     /* seed() restarts the sequence of loom_random() from the given seed. */
     void (*seed)(struct loom_script *, uint64_t seed);
@@ -101,7 +88,6 @@ struct loom_script {
     /* log() writes the NUL-terminated `line` to the diagnostic log of the node that runs the
      * script. */
     void (*log)(struct loom_script *, enum loom_log_level level, const char *line);
-    /* --- 1.1 --- */
 
     /* The number of bytes that the script may allocate for its own variables. The host derives it
      * from the node's memory limit, and the language enforces it. */
@@ -110,18 +96,8 @@ struct loom_script {
     /* roll_back() undoes the script's writes so far and drops its messages, unless it has made a
      * change without undo. A language calls it when it aborts a script for a limit of its own. */
     void (*roll_back)(struct loom_script *);
-    /* --- 1.4 --- */
+    /* --- 1.0 --- */
 };
-
-/* loom_spend() counts n_steps steps of the script's own work, and calls poll() when that is due.
- * It suits a script that has no timer.
- * Returns: 0, or LOOM_E_CANCELLED if the script must return.
- * Cost: a subtraction and a comparison, and a call into the host every 250,000 steps. */
-static inline int loom_spend(struct loom_script *script, uint64_t n_steps)
-{
-    script->steps_left -= n_steps <= LOOM_SCRIPT_STEPS ? (int64_t)n_steps : LOOM_SCRIPT_STEPS + 1;
-    return script->steps_left < script->steps_due ? script->poll(script) : 0;
-}
 
 /* ---- languages ------------------------------------------------------------------------------- */
 
@@ -158,13 +134,13 @@ struct loom_script_code {
     const struct loom_slice *keys, *args;
 
     /* add_function() registers one function of a library. Only compile() may call it, with the
-     * `call` and `source` that it received. description.at may be NULL, and `flags` are bits of
+     * `call` and `source` that it received. description.data may be NULL, and `flags` are bits of
      * enum loom_function_flag. The host copies the name and the description.
      * Returns: 0, or a negative LOOM_E_* code after writing an error reply. It fails if the name is
      * invalid or already used, a flag is unknown, or there is not enough memory. */
     int (*add_function)(struct loom_call *call, const struct loom_script_code *source,
                         struct loom_slice name, struct loom_slice description, uint32_t flags);
-    /* --- 1.1 --- */
+    /* --- 1.0 --- */
 };
 
 /* This is the function table of a scripting language. It must be static. The host implements EVAL,
@@ -195,7 +171,7 @@ struct loom_language {
     /* [any-thread] drop_cache() is optional. It frees all cached code that no running script
      * uses. */
     void (*drop_cache)(const void *self);
-    /* --- 1.1 --- */
+    /* --- 1.0 --- */
 };
 
 #endif

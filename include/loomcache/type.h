@@ -28,12 +28,6 @@
 
 #include <loomcache/plugin.h>
 
-/* A span refers to bytes that it does not own. They are not NUL-terminated. */
-struct __attribute__((may_alias)) loom_slice {
-    const char *data;
-    size_t len;
-};
-
 enum loom_edit { LOOM_EDIT_REDO, LOOM_EDIT_UNDO };
 
 /* A heap allocates the memory of one object and accounts it to the object's key. Pass the heap
@@ -41,50 +35,39 @@ enum loom_edit { LOOM_EDIT_REDO, LOOM_EDIT_UNDO };
 struct loom_heap {
     uint32_t struct_size;
 
-    /* alloc() allocates `bytes` of uninitialized memory, aligned to 8 bytes.
+    /* alloc() allocates `size` bytes of uninitialized memory, aligned to 8 bytes.
      * Returns: NULL if no memory is available. A command must then leave the object in a consistent
      * state and call loom_reply_nomem(). */
-    void *(*alloc)(struct loom_heap *heap, size_t bytes);
+    void *(*alloc)(struct loom_heap *heap, size_t size);
 
-    /* free() releases an allocation. `bytes` must be the size that was passed to alloc(). `at` may
+    /* free() releases an allocation. `size` must be the size that was passed to alloc(). `data` may
      * be NULL. */
-    void (*free)(struct loom_heap *heap, void *at, size_t bytes);
+    void (*free)(struct loom_heap *heap, void *data, size_t size);
 
-    /* unaccount() stops accounting an allocation of `bytes` bytes to this object, without freeing
+    /* unaccount() stops accounting an allocation of `size` bytes to this object, without freeing
      * it. Call it when the object drops an allocation that a copy still uses (see
      * shallow_copy()). */
-    void (*unaccount)(struct loom_heap *heap, size_t bytes);
-    /* --- 1.0 --- */
+    void (*unaccount)(struct loom_heap *heap, size_t size);
 
     /* relocate() may be called only from compact(). It moves an allocation if that reduces
-     * fragmentation, and cannot fail. `bytes` must be the size that was passed to alloc(). The
+     * fragmentation, and cannot fail. `size` must be the size that was passed to alloc(). The
      * allocation must not be shared with a copy. It subtracts its cost from *budget.
-     * Returns: the address of the allocation, which is `at` if it has not moved. */
-    void *(*relocate)(struct loom_heap *heap, void *at, size_t bytes, int64_t *budget);
+     * Returns: the address of the allocation, which is `data` if it has not moved. */
+    void *(*relocate)(struct loom_heap *heap, void *data, size_t size, int64_t *budget);
 
-    /* record_edit() is for types with apply_edit(), and is NULL while the host needs no
-     * description. Otherwise the type must describe every change that it makes to the object, in
-     * order: as an edit that repeats the change (LOOM_EDIT_REDO), and as one that takes it back
-     * (LOOM_EDIT_UNDO). The host applies inverse edits in reverse order. If a described change
-     * fails, describe the opposite change too.
-     * Returns: space for one edit of `bytes` bytes, which the caller must fill in before it calls
+    /* record_edit() is for types with apply_edit(), and is NULL while the host needs no edits.
+     * Otherwise the type must record every change that it makes to the object, in order: as an edit
+     * that repeats the change (LOOM_EDIT_REDO), and as one that takes it back (LOOM_EDIT_UNDO). The
+     * host applies inverse edits in reverse order. If a recorded change fails, record the opposite
+     * change too.
+     * Returns: space for one edit of `size` bytes, which the caller must fill in before it calls
      * any other host function, or NULL if the edit is not needed. */
-    char *(*record_edit)(struct loom_heap *heap, enum loom_edit direction, size_t bytes);
+    char *(*record_edit)(struct loom_heap *heap, enum loom_edit direction, size_t size);
 
-    /* save_for_undo() may be called while describe is not NULL, before a change that would have a
-     * large inverse. The host copies the object, with shallow_copy() if the type has it. Unless
+    /* save_for_undo() may be called while record_edit is not NULL, before a change that would have
+     * a large inverse. The host copies the object, with shallow_copy() if the type has it. Unless
      * that fails, it needs no further inverse edits from this command. */
     void (*save_for_undo)(struct loom_heap *heap);
-    /* --- 1.4 --- */
-};
-
-/* A writer receives the output of encode() and dump(). It is valid only during that call. */
-struct loom_writer {
-    uint32_t struct_size;
-
-    /* write() appends `bytes` bytes from `at` to the output. It returns no error, because the
-     * writer records a failure itself. */
-    void (*write)(struct loom_writer *to, const void *at, size_t bytes);
     /* --- 1.0 --- */
 };
 
@@ -115,18 +98,18 @@ struct loom_type {
      * leaves this field and the next five functions 0. */
     uint32_t object_size;
 
-    /* [any-thread] encode() writes one chunk of the object to `to`. *cursor is 0 for the first
+    /* [any-thread] encode() writes one chunk of the object to `out`. *cursor is 0 for the first
      * chunk. The function sets it to the position of the next chunk, or to 0 after the last chunk.
      * Equal data must produce equal chunks, regardless of the order of the writes that created
      * them. */
-    void (*encode)(const void *object, uint64_t *cursor, struct loom_writer *to);
+    void (*encode)(const void *object, uint64_t *cursor, struct loom_writer *out);
 
     /* [any-thread] decode() adds the next chunk from encode() to the object, which is zeroed before
      * the first chunk. It allocates from `heap`. The chunk is borrowed, and must be validated
      * because it comes from a disk, from another node or from RESTORE. Any chunk may be the last.
      * Returns: 0, LOOM_E_CORRUPT or LOOM_E_NOMEM. After an error, the host calls release(), so the
      * object must stay consistent. */
-    int (*decode)(void *object, struct loom_heap *heap, struct loom_slice piece);
+    int (*decode)(void *object, struct loom_heap *heap, struct loom_slice chunk);
 
     /* [any-thread] release() frees about `budget` of the object's allocations through `heap`. The
      * host frees the root itself.
@@ -152,12 +135,12 @@ struct loom_type {
      * NULL, the reply is the type's name. */
     const char *(*encoding)(struct loom_call *call);
 
-    /* dump() implements DUMP. It writes the value to `to` in the RDB format of Redis, starting with
-     * the type byte. The host appends the RDB version and the checksum. If the function is NULL,
-     * a host with ABI 1.7 implements DUMP and RESTORE itself: with encode() and decode() for an
-     * object, and with validate() for a packed value. Only LoomCache can read that format.
+    /* dump() implements DUMP. It writes the value to `out` in the RDB format of Redis, starting
+     * with the type byte. The host appends the RDB version and the checksum. If the function is
+     * NULL, the host implements DUMP and RESTORE itself: with encode() and decode() for an object,
+     * and with validate() for a packed value. Only LoomCache can read that format.
      * Returns: the oldest RDB version that supports the encoding, or a negative LOOM_E_* code. */
-    int (*dump)(struct loom_call *call, struct loom_writer *to);
+    int (*dump)(struct loom_call *call, struct loom_writer *out);
 
     /* restore() implements RESTORE. It parses `rdb`, which has the format that dump() writes, and
      * replaces the key's value with the result, without an expiry. `rdb` is borrowed and comes from
@@ -165,7 +148,6 @@ struct loom_type {
      * Returns: 0; LOOM_E_UNSUPPORTED if the type byte belongs to another type; LOOM_E_CORRUPT for
      * invalid data; or the error of a host function. The key must be unchanged after any error. */
     int (*restore)(struct loom_call *call, struct loom_slice rdb);
-    /* --- 1.0 --- */
 
     /* The remaining fields are for objects with elements that expire individually, such as the
      * fields of a hash. The host removes expired elements in the background, in bounded steps that
@@ -203,7 +185,7 @@ struct loom_type {
      * may point to the root. */
     void (*compact)(void *object, struct loom_heap *heap, uint64_t *cursor, int64_t *budget);
 
-    /* [locked] apply_edit() is optional, and applies one edit that the type has described through
+    /* [locked] apply_edit() is optional, and applies one edit that the type has recorded through
      * heap->record_edit(). With it, a change to a large object is logged as its edits. Edits come
      * from disks and from other nodes, so the function must validate them.
      * Returns: 0, LOOM_E_CORRUPT if the edit is malformed or does not fit the object, or
@@ -214,19 +196,17 @@ struct loom_type {
      * had it. While an older epoch is active, the host logs changes as if the type had no
      * apply_edit(). */
     uint32_t apply_edit_epoch;
-    /* --- 1.4 --- */
 
     /* [locked] count_elements() is optional, and returns the number of elements of a value, for the
      * list of the longest keys. The value is `object`, or `packed` if `object` is NULL. The number
      * includes expired elements that are still stored. The host calls the function for every key
      * in the background, so it should take O(log n) time. */
     uint64_t (*count_elements)(const void *object, struct loom_slice packed);
-    /* --- 1.5 --- */
 
     /* If true, every value is an object, and the host refuses packed values of this type. Adding or
      * removing such a type does not affect a warm start from a storage backend (storage.h). */
     bool never_packed;
-    /* --- 1.7 --- */
+    /* --- 1.0 --- */
 };
 
 #endif

@@ -29,7 +29,6 @@ static const struct loom_eviction_ops ops = {
     .instance_size = sizeof(struct queues),
     .touch = {.kind = LOOM_TOUCH_COUNT, .max = 1},
     .init = queues_init,
-    .fini = queues_fini,
     .inserted = inserted,
     .removed = queues_removed,
     .evict = evict,

@@ -18,8 +18,6 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     return 0;
 }
 
-static void fini(void *self) { (void)self; }
-
 static void inserted(void *self, loom_entry *e, uint64_t hash)
 {
     struct fifo *f = self;
@@ -75,7 +73,6 @@ static const struct loom_eviction_ops ops = {
     .instance_size = sizeof(struct fifo),
     .touch = {.kind = LOOM_TOUCH_NONE},
     .init = init,
-    .fini = fini,
     .inserted = inserted,
     .removed = removed,
     .evict = evict,

@@ -34,8 +34,6 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     return 0;
 }
 
-static void fini(void *self) { (void)self; }
-
 /* decayed_count() returns the entry's count after age accesses to the partition. It interpolates
  * linearly between halvings. */
 static uint32_t decayed_count(const struct lfu *l, const loom_entry *e, uint32_t age)
@@ -119,7 +117,6 @@ static const struct loom_eviction_ops ops = {
     .touch = {.kind = LOOM_TOUCH_CALL},
     .options = options,
     .init = init,
-    .fini = fini,
     .inserted = inserted,
     .removed = removed,
     .evict = evict,

@@ -35,8 +35,6 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     return 0;
 }
 
-static void fini(void *self) { (void)self; }
-
 static void inserted(void *self, loom_entry *e, uint64_t hash)
 {
     struct lru_sampled *l = self;
@@ -144,7 +142,6 @@ static const struct loom_eviction_ops ops = {
     .touch = {.kind = LOOM_TOUCH_TIMESTAMP},
     .options = options,
     .init = init,
-    .fini = fini,
     .inserted = inserted,
     .removed = removed,
     .evict = evict,

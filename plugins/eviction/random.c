@@ -17,8 +17,6 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     return 0;
 }
 
-static void fini(void *self) { (void)self; }
-
 static void inserted(void *self, loom_entry *e, uint64_t hash) { (void)self, (void)e, (void)hash; }
 
 static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal why)
@@ -44,7 +42,6 @@ static const struct loom_eviction_ops ops = {
     .hints = LOOM_HINT_UNORDERED,
     .touch = {.kind = LOOM_TOUCH_NONE},
     .init = init,
-    .fini = fini,
     .inserted = inserted,
     .removed = removed,
     .evict = evict,

@@ -25,8 +25,6 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     return 0;
 }
 
-static void fini(void *self) { (void)self; }
-
 /* unlink_entry() removes e from the list. If the hand points to e, it advances to the next newer
  * entry. */
 static void unlink_entry(struct sieve *s, loom_entry *e)
@@ -108,7 +106,6 @@ static const struct loom_eviction_ops ops = {
     .instance_size = sizeof(struct sieve),
     .touch = {.kind = LOOM_TOUCH_COUNT, .max = 1},
     .init = init,
-    .fini = fini,
     .inserted = inserted,
     .removed = removed,
     .evict = evict,

@@ -52,7 +52,6 @@ static const struct loom_eviction_ops ops = {
     .instance_size = sizeof(struct slru),
     .touch = {.kind = LOOM_TOUCH_CALL},
     .init = queues_init,
-    .fini = queues_fini,
     .inserted = inserted,
     .removed = queues_removed,
     .evict = evict,

@@ -33,8 +33,8 @@ def serve_with(scene, release):
 
 
 def store_with(scene, release):
-    node = scene.node(plugins__load=FIXTURES / f"{release}_folder.so",
-                      **on_disk(scene.directory / "values", "folder", storage__max_memory="1MiB"))
+    node = scene.node(plugins__load=FIXTURES / f"{release}_perfile.so",
+                      **on_disk(scene.directory / "values", "perfile", storage__max_memory="1MiB"))
     with node.wire() as wire:
         fill(wire, range(600))
         assert len(present(wire, range(600))) == 600 and any((scene.directory / "values").iterdir())
@@ -82,20 +82,17 @@ def expire_with(scene, release):
         assert wire.ask("ALARMS.ADD", "k", 9_000_000) == 2 and wire.ask("TTL", "k") == -1
 
 
+def use_all(scene, release):
+    for use in serve_with, store_with, declare_with, weigh_with, expire_with:
+        use(scene, release)
+
+
 def test_as_they_were_frozen(scene):
-    serve_with(scene, "v1.0")
-    store_with(scene, "v1.2")
-    declare_with(scene, "v1.3")
-    weigh_with(scene, "v1.4")
-    expire_with(scene, "v1.4")
+    use_all(scene, "v1.0")
 
 
 def test_with_structs_that_have_grown(scene):
-    serve_with(scene, "v1.0_grown")
-    store_with(scene, "v1.2_grown")
-    declare_with(scene, "v1.3_grown")
-    weigh_with(scene, "v1.4_grown")
-    expire_with(scene, "v1.4_grown")
+    use_all(scene, "v1.0_grown")
 
 
 @pytest.mark.long
@@ -114,10 +111,6 @@ def test_on_a_host_whose_structs_have_grown(scene):
         assert done.returncode == 0, (done.stdout + done.stderr)[-3000:]
     where.set_build(build)
     try:
-        serve_with(scene, "v1.0")
-        store_with(scene, "v1.2")
-        declare_with(scene, "v1.3")
-        weigh_with(scene, "v1.4")
-        expire_with(scene, "v1.4")
+        use_all(scene, "v1.0")
     finally:
         where.set_build(own)

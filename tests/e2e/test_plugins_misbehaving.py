@@ -205,6 +205,6 @@ def test_the_checker_tests_compaction_and_expiring_elements():
                       ("stack_expiry", "removed the wrong number of elements")):
         code, said = check("--quick", fixture(name))
         assert code == 1 and why in said, said
-    for name in "v1.4_alarms", "v1.4_scales", "v1.0_random":
+    for name in "v1.0_alarms", "v1.0_scales", "v1.0_random":
         code, said = check("--quick", fixture(name))
         assert code == 0 and "not ok" not in said, said

@@ -13,7 +13,7 @@ VISIT = "#!macro\nINCR $1\nEXPIRE $1 $2\nTTL $1"
 LIBRARY = "#!macro name=site\nVisit:\nINCR $1\nforget:\nDEL $1"
 
 
-def plugins(release="v1.1"):
+def plugins(release="v1.0"):
     directory = where.build() / "tests" / "fixtures"
     return {"plugins__load": f"{directory / f'{release}_macro.so'},{directory / 'unruly.so'}",
             "plugins__commands": "macro,unruly,mute", "server__transaction_max": "64KiB"}
@@ -39,7 +39,7 @@ def holds(wire):
 
 
 def test_on_one_node_as_frozen_and_with_structs_that_have_grown(scene):
-    for release in "v1.1", "v1.1_grown":
+    for release in "v1.0", "v1.0_grown":
         node = scene.node(**plugins(release))
         with node.wire() as wire, node.wire() as other:
             use(wire)

@@ -39,12 +39,12 @@ def resize_randomly(node, only_expiring=False):
 
 
 def test_the_sum_of_the_sizes_is_exact(scene):
-    resize_randomly(scene.node(**scales("v1.4")))
-    resize_randomly(scene.node(**{**scales("v1.4"), "eviction__policy": "volatile-scales"}), only_expiring=True)
+    resize_randomly(scene.node(**scales("v1.0")))
+    resize_randomly(scene.node(**{**scales("v1.0"), "eviction__policy": "volatile-scales"}), only_expiring=True)
 
 
 def test_the_sum_of_the_sizes_is_exact_after_loading_a_snapshot(scene):
-    durable = Durable(scene, persistence__sync="never", **scales("v1.4"))
+    durable = Durable(scene, persistence__sync="never", **scales("v1.0"))
     node = durable.start()
     resize_randomly(node)
     wire = node.wire(limit_s=60)
@@ -55,7 +55,7 @@ def test_the_sum_of_the_sizes_is_exact_after_loading_a_snapshot(scene):
 
 
 def test_the_sum_of_the_sizes_ends_at_zero_with_tiered_storage(scene):
-    node = scene.node(**scales("v1.4"), **on_disk(scene.directory / "values", storage__max_memory="1MiB"))
+    node = scene.node(**scales("v1.0"), **on_disk(scene.directory / "values", storage__max_memory="1MiB"))
     with node.wire(limit_s=60) as wire:
         fill(wire, range(600))
         for _ in range(2):
@@ -138,7 +138,7 @@ def test_readonly_hits_keep_a_key(scene):
 @pytest.mark.slow
 @pytest.mark.elections("2s")
 def test_each_miss_reaches_the_leader_of_its_group_once(scene):
-    cluster = Cluster(scene, cluster__groups=4, **scales("v1.4"))
+    cluster = Cluster(scene, cluster__groups=4, **scales("v1.0"))
     nodes = cluster.start_all().calm().nodes
     leaders = cluster.status(0)["leaders"]
     slots = ask_all(nodes[0].wire(), [("CLUSTER", "KEYSLOT", i) for i in range(20)])

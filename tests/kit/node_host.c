@@ -106,7 +106,7 @@ static uint64_t *host_counter(const struct loom_host *host, const char *name, co
 /* --- the http extension ---------------------------------------------------------------------- */
 
 static int http_serve(const struct loom_host *host, const char *bind, uint32_t port, const char *path,
-                      const char *content_type, int (*body)(void *arg, const struct loom_sink *out), void *arg)
+                      const char *content_type, int (*body)(void *arg, struct loom_writer *out), void *arg)
 {
     struct node_host *h = node_host_of(host);
     struct node_served *served;
@@ -126,39 +126,38 @@ static int http_serve(const struct loom_host *host, const char *bind, uint32_t p
 }
 
 struct text {
+    struct loom_writer writer;
     struct node_host *h;
     char *at;
     size_t bytes;
     bool failed;
 };
 
-static int text_write(void *to, const void *at, size_t bytes)
+static void text_write(struct loom_writer *to, const void *at, size_t bytes)
 {
-    struct text *text = to;
+    struct text *text = (struct text *)to;
     char *grown;
 
-    if (text->failed) node_die("written to after the sink had failed");
+    if (text->failed) return;
     text->failed = node_must_fail(text->h);
-    if (text->failed) return LOOM_E_NOMEM;
+    if (text->failed) return;
     grown = realloc(text->at, text->bytes + bytes + 1);
     if (grown == NULL) node_die("the machine is out of memory");
     text->at = grown;
     memcpy(grown + text->bytes, at, bytes);
     text->bytes += bytes;
     grown[text->bytes] = '\0';
-    return 0;
 }
 
 int node_get(struct node_host *h, const char *path, char **ret_body)
 {
     for (size_t i = 0; i < h->n_served; i++) {
-        struct text text = {.h = h, .at = calloc(1, 1)};
-        struct loom_sink sink = {text_write, &text};
+        struct text text = {.writer = {sizeof text.writer, text_write}, .h = h, .at = calloc(1, 1)};
         if (strcmp(h->served[i].path, path) != 0) {
             free(text.at);
             continue;
         }
-        int status = h->served[i].body(h->served[i].arg, &sink);
+        int status = h->served[i].body(h->served[i].arg, &text.writer);
         *ret_body = text.at;
         return text.failed ? 0 : status;
     }
@@ -383,7 +382,7 @@ int node_exporter_start(struct node_host *h, const char *file, const char *setti
 void node_host_stop(struct node_host *h)
 {
     if (h->self == NULL) return;
-    h->fini(h->self);
+    if (h->fini != NULL) h->fini(h->self);
     forget(h);
 }
 

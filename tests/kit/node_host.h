@@ -39,7 +39,7 @@ struct node_watch {
 struct node_served {
     char bind[64], path[64], content_type[96];
     uint32_t port;
-    int (*body)(void *arg, const struct loom_sink *out);
+    int (*body)(void *arg, struct loom_writer *out);
     void *arg;
 };
 struct node_peer {

@@ -189,7 +189,7 @@ static int instance_start(struct policy_kit *kit, const struct loom_eviction_ops
 
 static void instance_stop(struct policy_kit *kit)
 {
-    kit->ops->fini(kit->self);
+    if (kit->ops->fini != NULL) kit->ops->fini(kit->self);
     if (kit->held_bytes != 0)
         policy_kit_record_fault(kit, "fini() left %llu bytes", (unsigned long long)kit->held_bytes);
     free(kit->texts);

@@ -447,7 +447,7 @@ bool backend_start(struct backend *b, bool is_warm)
 
 bool backend_stop(struct backend *b)
 {
-    b->ops->fini(b->instance->self);
+    plugin_instance_stop(b->instance);
     return end_instance(b, "fini()");
 }
 

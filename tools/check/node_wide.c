@@ -43,7 +43,7 @@ static struct loop_state {
     uint64_t now_ms, last_id;
     struct loop_waiter waiters[WAITERS_MAX];
     struct {
-        int (*body)(void *arg, const struct loom_sink *out);
+        int (*body)(void *arg, struct loom_writer *out);
         void *arg;
     } pages[PAGES_MAX];
     size_t n_pages;
@@ -120,7 +120,7 @@ static int checked_post(const struct loom_host *host, void (*run)(void *arg), vo
 
 static int checked_serve(const struct loom_host *host, const char *bind, uint32_t port,
                          const char *path, const char *content_type,
-                         int (*body)(void *arg, const struct loom_sink *out), void *arg)
+                         int (*body)(void *arg, struct loom_writer *out), void *arg)
 {
     if (port == 0) return 0;
     bool has_address = bind != NULL && port <= UINT16_MAX;
@@ -135,8 +135,11 @@ static int checked_serve(const struct loom_host *host, const char *bind, uint32_
 
 static const void *checked_extension(void *arg, const char *id)
 {
-    static const struct loom_loop events = {sizeof events, checked_timer, checked_watch,
-                                            checked_cancel, checked_post};
+    static const struct loom_loop events = {.struct_size = sizeof events,
+                                            .timer = checked_timer,
+                                            .watch = checked_watch,
+                                            .cancel = checked_cancel,
+                                            .post = checked_post};
     static const struct loom_http http = {sizeof http, checked_serve};
 
     (void)arg;
@@ -304,26 +307,21 @@ static void drain_posts(bool runs)
     for (size_t i = 0; runs && i < n; i++) CALLBACK("in a posted call", taken[i].run(taken[i].arg));
 }
 
-/* write_page() reads the bytes as a node would, and fails when *n_writes_left has reached 0. */
-static int write_page(void *n_writes_left, const void *at, size_t bytes)
+/* write_page() reads the bytes as a node would. */
+static void write_page(struct loom_writer *writer, const void *at, size_t bytes)
 {
-    uint64_t *n = n_writes_left;
-
-    if (*n == 0) return LOOM_E_NOMEM;
-    --*n;
+    (void)writer;
     for (size_t i = 0; i < bytes; i++) (void)((const volatile char *)at)[i];
-    return 0;
 }
 
-static void fetch_pages(uint64_t n_writes)
+static void fetch_pages(void)
 {
     for (size_t i = 0; i < loop.n_pages; i++) {
-        uint64_t n_left = n_writes;
-        const struct loom_sink out = {write_page, &n_left};
+        struct loom_writer out = {sizeof out, write_page};
         int status;
 
         CALLBACK("in a page", status = loop.pages[i].body(loop.pages[i].arg, &out));
-        if (n_left > 0 && (status < 200 || status > 599))
+        if (status < 200 || status > 599)
             conformance_fault("a page returned %d, expected an HTTP status code such as 200",
                               status);
     }
@@ -366,7 +364,7 @@ static int try_survival(const struct subject *s, struct error *error)
     if (start_node_wide(instance) != 0) return 0;
     if (s->plugin->kind == PLUGIN_DISCOVERY) fire_timers(true);
     loop.hides_metrics = false;
-    fetch_pages(UINT64_MAX);
+    fetch_pages();
     loop.hides_metrics = true;
     plugin_instance_stop(instance);
     return 0;
@@ -388,7 +386,7 @@ static int run_node_wide(const struct subject *s, struct error *error)
         /* The rounds in between leave time for the answer to a request. */
         if (i % 4 != 2) continue;
         fire_timers(i > ROUNDS / 2);
-        fetch_pages(i < ROUNDS - 4 ? UINT64_MAX : 1);
+        fetch_pages();
         if (s->plugin->kind == PLUGIN_DISCOVERY && discovery->refresh != NULL)
             CALLBACK("in refresh()", discovery->refresh(instance->self));
     }

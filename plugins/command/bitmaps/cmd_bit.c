@@ -186,10 +186,7 @@ static void run_bitop(struct loom_call *call)
         loom_reply_error(call, "ERR BITOP NOT must be called with a single source key.");
         return;
     }
-    /* Check the memory quota with 0 bytes first, so that a command that it refuses does not count
-     * as an access to the sources. */
-    if (loom_allow(call, 0) != 0 || !longest_source(call, &bytes) || loom_allow(call, bytes) != 0)
-        return;
+    if (!longest_source(call, &bytes)) return;
     if (bytes == 0) {
         loom_key_delete(call, 0);
     } else {
@@ -199,38 +196,41 @@ static void run_bitop(struct loom_call *call)
     loom_reply_int(call, (int64_t)bytes);
 }
 
-#define READS LOOM_CMD_STRINGS
-#define EXPANDS (LOOM_CMD_STRINGS | LOOM_CMD_GROWS | LOOM_CMD_EXPANDS)
-#define FAST LOOM_CMD_FAST
-
 /* clang-format off */
 #define READ {LOOM_KEY(LOOM_KEY_READ, 1)}
 #define UPDATE {LOOM_KEY(LOOM_KEY_UPDATE, 1)}
 
 static const struct loom_command definitions[] = {
-    {"bitcount", run_bitcount, -2, READS, READ, "2.6.0", "key [start end [BYTE | BIT]]",
-     "Counts the bits that are set to 1 in a string, or in a range of it.", LOOM_ACL_DEFAULT},
-    {"bitfield", bitmap_field, -2, EXPANDS, UPDATE, "3.2.0",
-     "key [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] <SET encoding offset value | "
-     "INCRBY encoding offset increment> [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] "
-     "<SET encoding offset value | INCRBY encoding offset increment> ...]]",
-     "Reads, sets and increments integer fields of 1 to 64 bits at any bit offset of a string.",
+    {.name = "bitcount", .run = run_bitcount, .arity = -2, .flags = LOOM_CMD_STRINGS, .keys = READ,
+     .since = "2.6.0", .syntax = "key [start end [BYTE | BIT]]",
+     .summary = "Counts the bits that are set to 1 in a string, or in a range of it."},
+    {.name = "bitfield", .run = bitmap_field, .arity = -2, .flags = LOOM_CMD_STRINGS,
+     .growth = LOOM_GROWTH_MEASURED, .keys = UPDATE, .since = "3.2.0",
+     .syntax = "key [GET encoding offset | [OVERFLOW <WRAP | SAT | FAIL>] <SET encoding offset "
+               "value | INCRBY encoding offset increment> [GET encoding offset | [OVERFLOW <WRAP | "
+               "SAT | FAIL>] <SET encoding offset value | INCRBY encoding offset increment> ...]]",
+     .summary = "Reads, sets and increments integer fields of 1 to 64 bits at any bit offset of a "
+                "string.",
      LOOM_PERMS(LOOM_PERM_READ), .acl.read_write_options = "set incrby"},
-    {"bitfield_ro", bitmap_field_ro, -2, READS | FAST, READ, "6.0.0",
-     "key [GET encoding offset [GET encoding offset ...]]",
-     "Reads integer fields of 1 to 64 bits at any bit offset of a string.", LOOM_ACL_DEFAULT},
-    {"bitop", run_bitop, -4, EXPANDS,
-     {LOOM_KEY(LOOM_KEY_OVERWRITE, 2), LOOM_KEYS(LOOM_KEY_READ, 3, -1)}, "2.6.0",
-     "<AND | OR | XOR | NOT> destkey key [key ...]",
-     "Combines strings with a bitwise AND, OR, XOR or NOT, and stores the result.",
-     LOOM_ACL_DEFAULT},
-    {"bitpos", run_bitpos, -3, READS, READ, "2.8.7", "key bit [start [end [BYTE | BIT]]]",
-     "Returns the position of the first 0 or 1 bit in a string, or in a range of it.",
-     LOOM_ACL_DEFAULT},
-    {"getbit", run_getbit, 3, READS | FAST, READ, "2.2.0", "key offset",
-     "Returns one bit of a string; bits past its end are 0.", LOOM_ACL_DEFAULT},
-    {"setbit", run_setbit, 4, EXPANDS | FAST, UPDATE, "2.2.0", "key offset value",
-     "Sets one bit of a string, growing the string if needed, and returns the previous bit.",
+    {.name = "bitfield_ro", .run = bitmap_field_ro, .arity = -2,
+     .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST, .keys = READ, .since = "6.0.0",
+     .syntax = "key [GET encoding offset [GET encoding offset ...]]",
+     .summary = "Reads integer fields of 1 to 64 bits at any bit offset of a string."},
+    {.name = "bitop", .run = run_bitop, .arity = -4, .flags = LOOM_CMD_STRINGS,
+     .growth = LOOM_GROWTH_MEASURED,
+     .keys = {LOOM_KEY(LOOM_KEY_OVERWRITE, 2), LOOM_KEYS(LOOM_KEY_READ, 3, -1)}, .since = "2.6.0",
+     .syntax = "<AND | OR | XOR | NOT> destkey key [key ...]",
+     .summary = "Combines strings with a bitwise AND, OR, XOR or NOT, and stores the result."},
+    {.name = "bitpos", .run = run_bitpos, .arity = -3, .flags = LOOM_CMD_STRINGS, .keys = READ,
+     .since = "2.8.7", .syntax = "key bit [start [end [BYTE | BIT]]]",
+     .summary = "Returns the position of the first 0 or 1 bit in a string, or in a range of it."},
+    {.name = "getbit", .run = run_getbit, .arity = 3, .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST,
+     .keys = READ, .since = "2.2.0", .syntax = "key offset",
+     .summary = "Returns one bit of a string; bits past its end are 0."},
+    {.name = "setbit", .run = run_setbit, .arity = 4, .flags = LOOM_CMD_STRINGS | LOOM_CMD_FAST,
+     .growth = LOOM_GROWTH_MEASURED, .keys = UPDATE, .since = "2.2.0", .syntax = "key offset value",
+     .summary = "Sets one bit of a string, growing the string if needed, and returns the previous "
+                "bit.",
      .acl.categories = LOOM_CATEGORY_SLOW},
     {0},
 };

@@ -387,35 +387,39 @@ static void run_bf_loadchunk(struct loom_call *c)
     .flags = (more), \
     .keys = {LOOM_KEY(LOOM_KEY_READ, 1)}, .since = "8.0.0"
 #define WRITES(more) \
-    .flags = LOOM_CMD_GROWS | LOOM_CMD_RESERVES | (more), \
+    .flags = (more), .growth = LOOM_GROWTH_DECLARED, \
     .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}, .since = "8.0.0", LOOM_PERMS(LOOM_PERM_WRITE)
 
 static const struct loom_command definitions[] = {
-    {"bf.reserve", run_bf_reserve, -4, WRITES(0),
+    {.name = "bf.reserve", .run = run_bf_reserve, .arity = -4, WRITES(0),
      .syntax = "key error-rate capacity [EXPANSION expansion] [NONSCALING]",
      .summary = "Creates an empty Bloom filter."},
-    {"bf.add", run_bf_add, 3, WRITES(LOOM_CMD_FAST), .syntax = "key item",
+    {.name = "bf.add", .run = run_bf_add, .arity = 3, WRITES(LOOM_CMD_FAST), .syntax = "key item",
      .summary = "Adds an item to a Bloom filter, and returns whether it was new."},
-    {"bf.madd", run_bf_madd, -3, WRITES(LOOM_CMD_FAST), .syntax = "key item [item ...]",
+    {.name = "bf.madd", .run = run_bf_madd, .arity = -3, WRITES(LOOM_CMD_FAST),
+     .syntax = "key item [item ...]",
      .summary = "Adds items to a Bloom filter, and returns whether each was new."},
-    {"bf.insert", run_bf_insert, -4, WRITES(0),
+    {.name = "bf.insert", .run = run_bf_insert, .arity = -4, WRITES(0),
      .syntax = "key [CAPACITY capacity] [ERROR error-rate] [EXPANSION expansion] [NOCREATE] "
                "[NONSCALING] ITEMS item [item ...]",
      .summary = "Adds items to a Bloom filter, which it creates with the options if necessary."},
-    {"bf.exists", run_bf_exists, 3, READS(LOOM_CMD_FAST), .syntax = "key item",
+    {.name = "bf.exists", .run = run_bf_exists, .arity = 3, READS(LOOM_CMD_FAST),
+     .syntax = "key item",
      .summary = "Returns whether an item may have been added to a Bloom filter."},
-    {"bf.mexists", run_bf_mexists, -3, READS(LOOM_CMD_FAST), .syntax = "key item [item ...]",
+    {.name = "bf.mexists", .run = run_bf_mexists, .arity = -3, READS(LOOM_CMD_FAST),
+     .syntax = "key item [item ...]",
      .summary = "Returns whether each item may have been added to a Bloom filter."},
-    {"bf.card", run_bf_card, 2, READS(LOOM_CMD_FAST), .syntax = "key",
+    {.name = "bf.card", .run = run_bf_card, .arity = 2, READS(LOOM_CMD_FAST), .syntax = "key",
      .summary = "Returns the number of items that were new when they were added."},
-    {"bf.info", run_bf_info, -2, READS(LOOM_CMD_FAST),
+    {.name = "bf.info", .run = run_bf_info, .arity = -2, READS(LOOM_CMD_FAST),
      .syntax = "key [CAPACITY | SIZE | FILTERS | ITEMS | EXPANSION]",
      .summary = "Describes a Bloom filter."},
-    {"bf.debug", run_bf_debug, 2, READS(0), .syntax = "key",
+    {.name = "bf.debug", .run = run_bf_debug, .arity = 2, READS(0), .syntax = "key",
      .summary = "Describes each layer of a Bloom filter."},
-    {"bf.scandump", run_bf_scandump, 3, READS(0), .syntax = "key iterator",
+    {.name = "bf.scandump", .run = run_bf_scandump, .arity = 3, READS(0), .syntax = "key iterator",
      .summary = "Returns the next chunk of a Bloom filter, for BF.LOADCHUNK."},
-    {"bf.loadchunk", run_bf_loadchunk, 4, WRITES(0), .syntax = "key iterator data",
+    {.name = "bf.loadchunk", .run = run_bf_loadchunk, .arity = 4, WRITES(0),
+     .syntax = "key iterator data",
      .summary = "Restores a chunk that BF.SCANDUMP has returned."},
     {0},
 };

@@ -154,28 +154,36 @@ static void run_hgetdel(struct loom_call *call)
         fields_take(&hash, 4, "hdel");
 }
 
-#define SETS (LOOM_CMD_FAST | LOOM_CMD_GROWS)
-
 /* clang-format off */
 const struct loom_command hashes_write_defs[] = {
-    {"hset", run_hset, -4, SETS, UPDATES, "2.0.0", "key field value [field value ...]",
-     "Sets fields of a hash, and returns the number of fields that are new.",
+    {.name = "hset", .run = run_hset, .arity = -4, .flags = LOOM_CMD_FAST,
+     .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATES, .since = "2.0.0",
+     .syntax = "key field value [field value ...]",
+     .summary = "Sets fields of a hash, and returns the number of fields that are new.",
      LOOM_PERMS(LOOM_PERM_WRITE)},
-    {"hmset", run_hmset, -4, SETS, UPDATES, "2.0.0", "key field value [field value ...]",
-     "Sets fields of a hash, and replies with OK.", LOOM_PERMS(LOOM_PERM_WRITE)},
-    {"hsetnx", run_hsetnx, 4, SETS, UPDATES, "2.0.0", "key field value",
-     "Sets a field of a hash unless the field already exists.", LOOM_PERMS(LOOM_PERM_WRITE)},
-    {"hincrby", run_hincrby, 4, SETS, UPDATES, "2.0.0", "key field increment",
-     "Adds an integer to the value of a hash field; a missing field counts as 0.",
-     LOOM_ACL_DEFAULT},
-    {"hincrbyfloat", run_hincrbyfloat, 4, SETS, UPDATES, "2.6.0", "key field increment",
-     "Adds a floating-point number to the value of a hash field; a missing field counts as 0.",
-     LOOM_ACL_DEFAULT},
-    {"hdel", run_hdel, -3, LOOM_CMD_FAST, UPDATES, "2.0.0", "key field [field ...]",
-     "Removes fields from a hash.", LOOM_PERMS(LOOM_PERM_WRITE)},
-    {"hgetdel", run_hgetdel, -5, LOOM_CMD_FAST, UPDATES, "8.0.0",
-     "key FIELDS numfields field [field ...]",
-     "Removes fields from a hash and returns their values.", LOOM_ACL_DEFAULT},
+    {.name = "hmset", .run = run_hmset, .arity = -4, .flags = LOOM_CMD_FAST,
+     .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATES, .since = "2.0.0",
+     .syntax = "key field value [field value ...]",
+     .summary = "Sets fields of a hash, and replies with OK.", LOOM_PERMS(LOOM_PERM_WRITE)},
+    {.name = "hsetnx", .run = run_hsetnx, .arity = 4, .flags = LOOM_CMD_FAST,
+     .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATES, .since = "2.0.0", .syntax = "key field value",
+     .summary = "Sets a field of a hash unless the field already exists.",
+     LOOM_PERMS(LOOM_PERM_WRITE)},
+    {.name = "hincrby", .run = run_hincrby, .arity = 4, .flags = LOOM_CMD_FAST,
+     .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATES, .since = "2.0.0",
+     .syntax = "key field increment",
+     .summary = "Adds an integer to the value of a hash field; a missing field counts as 0."},
+    {.name = "hincrbyfloat", .run = run_hincrbyfloat, .arity = 4, .flags = LOOM_CMD_FAST,
+     .growth = LOOM_GROWTH_BY_ARGS, .keys = UPDATES, .since = "2.6.0",
+     .syntax = "key field increment",
+     .summary = "Adds a floating-point number to the value of a hash field; a missing field counts "
+                "as 0."},
+    {.name = "hdel", .run = run_hdel, .arity = -3, .flags = LOOM_CMD_FAST, .keys = UPDATES,
+     .since = "2.0.0", .syntax = "key field [field ...]",
+     .summary = "Removes fields from a hash.", LOOM_PERMS(LOOM_PERM_WRITE)},
+    {.name = "hgetdel", .run = run_hgetdel, .arity = -5, .flags = LOOM_CMD_FAST, .keys = UPDATES,
+     .since = "8.0.0", .syntax = "key FIELDS numfields field [field ...]",
+     .summary = "Removes fields from a hash and returns their values."},
     {0},
 };
 /* clang-format on */

@@ -92,15 +92,18 @@ static void run_pfmerge(struct loom_call *call)
 
 /* clang-format off */
 static const struct loom_command definitions[] = {
-    {"pfadd", run_pfadd, -2, LOOM_CMD_FAST | LOOM_CMD_GROWS, {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
-     "2.8.9", "key [element ...]",
-     "Adds elements to a HyperLogLog, and returns 1 if that changed it.",
+    {.name = "pfadd", .run = run_pfadd, .arity = -2, .flags = LOOM_CMD_FAST,
+     .growth = LOOM_GROWTH_BY_ARGS, .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}, .since = "2.8.9",
+     .syntax = "key [element ...]",
+     .summary = "Adds elements to a HyperLogLog, and returns 1 if that changed it.",
      LOOM_PERMS(LOOM_PERM_WRITE)},
-    {"pfcount", run_pfcount, -2, 0, {LOOM_KEYS(LOOM_KEY_READ, 1, -1)}, "2.8.9", "key [key ...]",
-     "Estimates the number of distinct elements in the union of HyperLogLogs.", LOOM_ACL_DEFAULT},
-    {"pfmerge", run_pfmerge, -2, LOOM_CMD_GROWS,
-     {LOOM_KEY(LOOM_KEY_UPDATE, 1), LOOM_KEYS(LOOM_KEY_READ, 2, -1)}, "2.8.9",
-     "destkey [sourcekey ...]", "Merges the source HyperLogLogs into the destination HyperLogLog.",
+    {.name = "pfcount", .run = run_pfcount, .arity = -2, .keys = {LOOM_KEYS(LOOM_KEY_READ, 1, -1)},
+     .since = "2.8.9", .syntax = "key [key ...]",
+     .summary = "Estimates the number of distinct elements in the union of HyperLogLogs."},
+    {.name = "pfmerge", .run = run_pfmerge, .arity = -2, .growth = LOOM_GROWTH_BY_ARGS,
+     .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1), LOOM_KEYS(LOOM_KEY_READ, 2, -1)}, .since = "2.8.9",
+     .syntax = "destkey [sourcekey ...]",
+     .summary = "Merges the source HyperLogLogs into the destination HyperLogLog.",
      LOOM_PERMS_BY_KEY(LOOM_PERM_READ_WRITE, LOOM_PERM_READ)},
     {0},
 };

@@ -121,20 +121,21 @@ static void run_geodist(struct loom_call *call)
 
 /* clang-format off */
 const struct loom_command geo_point_commands[] = {
-    {"geoadd", run_geoadd, -5, LOOM_CMD_GROWS, UPDATES, "3.2.0",
-     "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
-     "Adds members with coordinates to a geospatial index, or updates their coordinates.",
+    {.name = "geoadd", .run = run_geoadd, .arity = -5, .growth = LOOM_GROWTH_BY_ARGS,
+     .keys = UPDATES, .since = "3.2.0",
+     .syntax = "key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]",
+     .summary = "Adds members with coordinates to a geospatial index, or updates their "
+                "coordinates.",
      LOOM_PERMS(LOOM_PERM_WRITE)},
-    {"geopos", run_geopos, -2, 0, READS, "3.2.0",
-     "key [member ...]", "Returns the coordinates of the given members of a geospatial index.",
-     LOOM_ACL_DEFAULT},
-    {"geohash", run_geohash, -2, 0, READS, "3.2.0",
-     "key [member ...]",
-     "Returns the standard geohash string of each given member of a geospatial index.",
-     LOOM_ACL_DEFAULT},
-    {"geodist", run_geodist, -4, 0, READS, "3.2.0",
-     "key member member [M|KM|FT|MI]",
-     "Computes how far apart two members of a geospatial index are.", LOOM_ACL_DEFAULT},
+    {.name = "geopos", .run = run_geopos, .arity = -2, .keys = READS, .since = "3.2.0",
+     .syntax = "key [member ...]",
+     .summary = "Returns the coordinates of the given members of a geospatial index."},
+    {.name = "geohash", .run = run_geohash, .arity = -2, .keys = READS, .since = "3.2.0",
+     .syntax = "key [member ...]",
+     .summary = "Returns the standard geohash string of each given member of a geospatial index."},
+    {.name = "geodist", .run = run_geodist, .arity = -4, .keys = READS, .since = "3.2.0",
+     .syntax = "key member member [M|KM|FT|MI]",
+     .summary = "Computes how far apart two members of a geospatial index are."},
     {0},
 };
 /* clang-format on */

@@ -111,12 +111,15 @@ static void run_xackdel(struct loom_call *call) { delete_entries(call, true); }
 #define IDS "[KEEPREF|DELREF|ACKED] IDS numids id [id ...]"
 /* clang-format off */
 const struct loom_command stream_delete_commands[] = {
-    {"xdelex", run_xdelex, -5, LOOM_CMD_FAST, UPDATES, "8.2.0", "key " IDS,
-     "Deletes stream entries, with a choice of how to treat references from consumer groups.",
+    {.name = "xdelex", .run = run_xdelex, .arity = -5, .flags = LOOM_CMD_FAST, .keys = UPDATES,
+     .since = "8.2.0", .syntax = "key " IDS,
+     .summary = "Deletes stream entries, with a choice of how to treat references from consumer "
+                "groups.",
      LOOM_PERMS(LOOM_PERM_WRITE)},
-    {"xackdel", run_xackdel, -6, LOOM_CMD_FAST, UPDATES, "8.2.0",
-     "key group " IDS,
-     "Acknowledges stream entries for a consumer group, and deletes them as XDELEX does.",
+    {.name = "xackdel", .run = run_xackdel, .arity = -6, .flags = LOOM_CMD_FAST, .keys = UPDATES,
+     .since = "8.2.0", .syntax = "key group " IDS,
+     .summary = "Acknowledges stream entries for a consumer group, and deletes them as XDELEX "
+                "does.",
      LOOM_PERMS(LOOM_PERM_WRITE)},
     {0},
 };

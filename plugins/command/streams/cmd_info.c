@@ -187,15 +187,18 @@ static void run_stream(struct loom_call *call)
 #define READS_SECOND {LOOM_KEY(LOOM_KEY_READ, 2)}
 /* clang-format off */
 static const struct loom_command xinfo_defs[] = {
-    {"xinfo|stream", run_stream, -3, 0, READS_SECOND, "5.0.0",
-     "key [FULL [COUNT count]]", "Reports the length, IDs and other details of a stream.",
-     LOOM_ACL_DEFAULT},
-    {"xinfo|groups", run_groups, 3, 0, READS_SECOND, "5.0.0",
-     "key", "Reports the state of each consumer group of a stream.", LOOM_ACL_DEFAULT},
-    {"xinfo|consumers", run_consumers, 4, 0, READS_SECOND, "5.0.0",
-     "key group", "Reports the state of each consumer of a consumer group.", LOOM_ACL_DEFAULT},
+    {.name = "xinfo|stream", .run = run_stream, .arity = -3, .keys = READS_SECOND, .since = "5.0.0",
+     .syntax = "key [FULL [COUNT count]]",
+     .summary = "Reports the length, IDs and other details of a stream."},
+    {.name = "xinfo|groups", .run = run_groups, .arity = 3, .keys = READS_SECOND, .since = "5.0.0",
+     .syntax = "key",
+     .summary = "Reports the state of each consumer group of a stream."},
+    {.name = "xinfo|consumers", .run = run_consumers, .arity = 4, .keys = READS_SECOND,
+     .since = "5.0.0", .syntax = "key group",
+     .summary = "Reports the state of each consumer of a consumer group."},
     /* HELP has no function: the core generates its reply from this table. */
-    {"xinfo|help", NULL, 2, 0, {{0}}, "5.0.0", "", "Lists the subcommands.", LOOM_ACL_DEFAULT},
+    {.name = "xinfo|help", .arity = 2, .since = "5.0.0",
+     .summary = "Lists the subcommands."},
     {0},
 };
 

@@ -282,21 +282,24 @@ static void run_xautoclaim(struct loom_call *call)
 
 /* clang-format off */
 const struct loom_command stream_pending_commands[] = {
-    {"xack", run_xack, -4, LOOM_CMD_FAST, UPDATES, "5.0.0",
-     "key group id [id ...]",
-     "Acknowledges entries, which removes them from the pending entries of a consumer group.",
+    {.name = "xack", .run = run_xack, .arity = -4, .flags = LOOM_CMD_FAST, .keys = UPDATES,
+     .since = "5.0.0", .syntax = "key group id [id ...]",
+     .summary = "Acknowledges entries, which removes them from the pending entries of a consumer "
+                "group.",
      LOOM_PERMS(LOOM_PERM_WRITE)},
-    {"xpending", run_xpending, -3, 0, READS, "5.0.0",
-     "key group [[IDLE min-idle-time] start end count [consumer]]",
-     "Reports the entries that a consumer group has received but not acknowledged.",
-     LOOM_ACL_DEFAULT},
-    {"xclaim", run_xclaim, -6, LOOM_CMD_FAST, UPDATES, "5.0.0",
-     "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] "
-     "[RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",
-     "Transfers the given pending entries to another consumer.", LOOM_PERMS(LOOM_PERM_WRITE)},
-    {"xautoclaim", run_xautoclaim, -6, LOOM_CMD_FAST, UPDATES, "6.2.0",
-     "key group consumer min-idle-time start [COUNT count] [JUSTID]",
-     "Finds pending entries that have been idle for a minimum time, and transfers them.",
+    {.name = "xpending", .run = run_xpending, .arity = -3, .keys = READS, .since = "5.0.0",
+     .syntax = "key group [[IDLE min-idle-time] start end count [consumer]]",
+     .summary = "Reports the entries that a consumer group has received but not acknowledged."},
+    {.name = "xclaim", .run = run_xclaim, .arity = -6, .flags = LOOM_CMD_FAST, .keys = UPDATES,
+     .since = "5.0.0",
+     .syntax = "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME "
+               "unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]",
+     .summary = "Transfers the given pending entries to another consumer.",
+     LOOM_PERMS(LOOM_PERM_WRITE)},
+    {.name = "xautoclaim", .run = run_xautoclaim, .arity = -6, .flags = LOOM_CMD_FAST,
+     .keys = UPDATES, .since = "6.2.0",
+     .syntax = "key group consumer min-idle-time start [COUNT count] [JUSTID]",
+     .summary = "Finds pending entries that have been idle for a minimum time, and transfers them.",
      LOOM_PERMS(LOOM_PERM_WRITE)},
     {0},
 };

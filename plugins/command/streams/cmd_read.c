@@ -286,15 +286,17 @@ static void run_xreadgroup(struct loom_call *call) { read_streams(call, true); }
     {{.access = access_, .first = 1, .last = -1, .first_half = true, .search_from = from_, \
       .keyword = "streams"}}
 const struct loom_command stream_read_commands[] = {
-    {"xread", run_xread, -4, LOOM_CMD_BLOCKING, STREAMS(LOOM_KEY_READ, XREAD_SEARCH_FROM), "5.0.0",
-     "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
-     "Returns the stream entries after the given IDs, and can block until entries arrive.",
-     LOOM_ACL_DEFAULT},
-    {"xreadgroup", run_xreadgroup, -7, LOOM_CMD_BLOCKING,
-     STREAMS(LOOM_KEY_UPDATE, XREADGROUP_SEARCH_FROM), "5.0.0",
-     "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] "
-     "STREAMS key [key ...] id [id ...]",
-     "Delivers new or pending entries to a consumer, and can block until entries arrive.",
+    {.name = "xread", .run = run_xread, .arity = -4, .flags = LOOM_CMD_BLOCKING,
+     .keys = STREAMS(LOOM_KEY_READ, XREAD_SEARCH_FROM), .since = "5.0.0",
+     .syntax = "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
+     .summary = "Returns the stream entries after the given IDs, and can block until entries "
+                "arrive."},
+    {.name = "xreadgroup", .run = run_xreadgroup, .arity = -7, .flags = LOOM_CMD_BLOCKING,
+     .keys = STREAMS(LOOM_KEY_UPDATE, XREADGROUP_SEARCH_FROM), .since = "5.0.0",
+     .syntax = "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key "
+               "...] id [id ...]",
+     .summary = "Delivers new or pending entries to a consumer, and can block until entries "
+                "arrive.",
      LOOM_PERMS(LOOM_PERM_READ)},
     {0},
 };

@@ -13,7 +13,7 @@ static bool store_number(struct loom_call *call, struct loom_slice text, const c
 {
     char *at;
 
-    if (loom_edit(call, 0, text.len, &at) != 0) return false;
+    if (loom_string_edit(call, 0, text.len, 0, text.len, &at) != 0) return false;
     memcpy(at, text.data, text.len);
     loom_key_notify(call, 0, LOOM_EVENT_STRING, event);
     return true;

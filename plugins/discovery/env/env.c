@@ -60,13 +60,10 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
     return rc;
 }
 
-static void fini(void *self) { (void)self; }
-
 static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .instance_size = sizeof(struct env),
                                               .validate_options = check,
-                                              .init = init,
-                                              .fini = fini};
+                                              .init = init};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
             LOOM_PROVIDES_DISCOVERY("env",

@@ -42,8 +42,6 @@ static int init(void *self, const struct loom_host *host, const struct loom_disc
     return rc;
 }
 
-static void fini(void *self) { (void)self; }
-
 static const struct loom_option options[] = {
     LOOM_OPTION(STR, "nodes", struct fixed, nodes, "", 0, 0,
                 "Comma-separated list of all nodes, each as name=host:port, host:port, host or "
@@ -54,8 +52,7 @@ static const struct loom_discovery_ops ops = {.struct_size = sizeof ops,
                                               .instance_size = sizeof(struct fixed),
                                               .options = options,
                                               .validate_options = check,
-                                              .init = init,
-                                              .fini = fini};
+                                              .init = init};
 
 LOOM_PLUGIN("LoomCache", "1.0.0", "Apache-2.0",
             LOOM_PROVIDES_DISCOVERY("static", "reads the peers from the configuration file", &ops))

@@ -69,8 +69,6 @@ static inline int queues_init(void *self, const struct loom_host *host,
     return 0;
 }
 
-static inline void queues_fini(void *self) { (void)self; }
-
 static inline void queues_removed(void *self, loom_entry *e, uint64_t hash,
                                   enum loom_removal reason)
 {

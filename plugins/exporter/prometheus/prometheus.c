@@ -34,16 +34,14 @@ struct prometheus {
 /* --- a page ---------------------------------------------------------------------------------- */
 
 struct page {
-    const struct loom_sink *out;
-    int rc; /* First write error (LOOM_E_NOMEM). Nothing is written after it. */
+    struct loom_writer *out;
     size_t n;
     char buffer[4096];
 };
 
 static void flush(struct page *page)
 {
-    if (page->rc == 0 && page->n != 0)
-        page->rc = page->out->write(page->out->to, page->buffer, page->n);
+    if (page->n != 0) page->out->write(page->out, page->buffer, page->n);
     page->n = 0;
 }
 
@@ -165,7 +163,7 @@ static void put_group(struct prometheus *prometheus, struct page *page,
     }
 }
 
-static int body(void *arg, const struct loom_sink *out)
+static int body(void *arg, struct loom_writer *out)
 {
     struct prometheus *prometheus = arg;
     struct page page = {.out = out};
@@ -185,7 +183,7 @@ static int body(void *arg, const struct loom_sink *out)
         put_group(prometheus, &page, all + i, end - i);
     }
     flush(&page);
-    return page.rc == 0 ? 200 : 503;
+    return 200;
 }
 
 /* --- the plugin ------------------------------------------------------------------------------ */

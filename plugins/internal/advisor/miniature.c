@@ -271,7 +271,7 @@ void miniature_set_limits(struct miniature *m, uint64_t max_bytes, uint64_t max_
 static void close_policy(struct miniature *m)
 {
     if (m->instance == NULL) return;
-    m->ops->fini(m->instance->self);
+    plugin_instance_stop(m->instance);
     plugin_instance_destroy(m->instance);
     m->instance = NULL;
     m->used_bytes -= (uint64_t)m->policy_bytes;

@@ -13,7 +13,7 @@
 
 #define PORT_DEFAULT 7654
 #define TEXT_MAX 255 /* Maximum length of a name or host, as in DNS. */
-#define PEER_BYTES_1_0 24u
+#define PEER_BYTES_1_0 40u
 #define LOGGED_CHANGES_MAX 16 /* Maximum number of changes that are logged individually. */
 
 void cluster_peers_free(struct peers *peers)

@@ -15,7 +15,7 @@
 #define REFRESH_MS 30000u
 #define ASK_MS 10000u /* A stopping node waits this long for the scale, and then uses the last. */
 #define SCALING_TRANSFER_MS 2000u
-#define SCALE_BYTES_1_6 24u
+#define SCALE_BYTES_1_0 24u
 
 static struct scaling *scaling_of(const struct server *server)
 {
@@ -61,7 +61,7 @@ void scaling_report(struct server *server, const struct loom_scale *scale)
     if (clustering_of(server)->bus == NULL || own->step == SCALING_TRANSFERRING ||
         cluster_config(server->config)->leave_timeout_ms == 0)
         return;
-    if (scale == NULL || scale->struct_size < SCALE_BYTES_1_6 || scale->prefix == NULL ||
+    if (scale == NULL || scale->struct_size < SCALE_BYTES_1_0 || scale->prefix == NULL ||
         strnlen(scale->prefix, CLUSTER_NAME_BYTES) == CLUSTER_NAME_BYTES) {
         LOG_WARN("discovery", "invalid scale ignored: it needs a prefix of at most %u bytes",
                  CLUSTER_NAME_BYTES - 1);

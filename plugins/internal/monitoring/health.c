@@ -67,7 +67,7 @@ static void add_state(struct json *body, const struct health *health, bool servi
     json_raw(body, ",\"reasons\":[%s%s]}\n", reason, reasons);
 }
 
-int health_render(struct server *server, struct slice path, const struct loom_sink *out)
+int health_render(struct server *server, struct slice path, struct loom_writer *out)
 {
     struct health health = {.reader = {server, .problem = note_problem, .loaded_percent = -1}};
     bool serving = __atomic_load_n(&server->serving, __ATOMIC_ACQUIRE);
@@ -75,7 +75,7 @@ int health_render(struct server *server, struct slice path, const struct loom_si
     char body_buffer[HEALTH_BODY_BYTES], reasons_buffer[HEALTH_BODY_BYTES];
     struct json body = json_to_buffer(body_buffer, sizeof body_buffer, JSON_UTF8);
     size_t node_bytes = json_quoted_bytes(shortened(server->config->node.id), JSON_UTF8);
-    int status = 404, rc;
+    int status = 404;
 
     char where[ATTRIBUTION_TEXT_BYTES];
 
@@ -106,6 +106,6 @@ int health_render(struct server *server, struct slice path, const struct loom_si
     else
         json_raw(&body,
                  "{\"status\":\"not found\",\"paths\":[\"/health\",\"/livez\",\"/readyz\"]}\n");
-    rc = out->write(out->to, body.buffer, body.used_bytes);
-    return rc == 0 ? status : rc;
+    out->write(out, body.buffer, body.used_bytes);
+    return status;
 }

@@ -28,9 +28,8 @@
 #define HEALTH_BODY_BYTES 2048 /* The maximum size of a response body. */
 
 /* health_render() writes the response body for a path, which must not include a query string. It
- * returns the HTTP status, or the sink's negative error code. An unknown path gets 404 and a body
- * that lists the valid paths.
+ * returns the HTTP status. An unknown path gets 404 and a body that lists the valid paths.
  * Thread: [any-thread]. The function does not allocate memory. */
-int health_render(struct server *server, struct slice path, const struct loom_sink *out);
+int health_render(struct server *server, struct slice path, struct loom_writer *out);
 
 #endif

@@ -79,7 +79,7 @@ struct httpd_route {
     const char *content_type;
     /* body() writes the whole response body and returns the HTTP status. If it returns a negative
      * number, or if the sink refused a write, the client gets status 500. */
-    int (*body)(void *arg, const struct loom_sink *out);
+    int (*body)(void *arg, struct loom_writer *out);
     /* A route with handle() has no body(), and also serves all paths below its own. The server
      * calls at most one handler per event-loop iteration, so a health probe waits for at most one
      * call. abandon() runs if the client is closed before the response. If the client ports accept

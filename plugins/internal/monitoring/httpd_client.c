@@ -67,10 +67,10 @@ static bool page_render(struct httpd_page *page, const struct httpd_listener *li
 {
     if (uv_hrtime() >= page->cached_until_ns) {
         bool is_busy = listener->n_clients >= BUSY_CLIENTS || listener->n_burst >= BUSY_CLIENTS;
-        struct loom_sink sink = {reply_sink_write, &page->body};
+        struct reply_writer out = reply_writer_of(&page->body);
 
         reply_begin(&page->body, 2, (size_t)listener->httpd->settings.body_max_bytes);
-        SLOW_CALLBACK(page->status = page->route.body(page->route.arg, &sink));
+        SLOW_CALLBACK(page->status = page->route.body(page->route.arg, &out.writer));
         page->cached_until_ns = is_busy ? uv_hrtime() + CACHE_NS : 0;
     }
     if (page->status >= 200 && page->status <= 599 && !page->body.failed) return true;

@@ -35,7 +35,7 @@ static void on_keys_expired(struct server *server, uint64_t ns)
 
 /* ---- HTTP: health, and the pages of plugins -------------------------------------------------- */
 
-static int health_body(void *arg, const struct loom_sink *out)
+static int health_body(void *arg, struct loom_writer *out)
 {
     const struct health_page *page = arg;
 
@@ -66,7 +66,7 @@ static int open_health(struct server *server, struct error *error)
 
 static int host_serve(const struct loom_host *host, const char *bind, uint32_t port,
                       const char *path, const char *content_type,
-                      int (*body)(void *arg, const struct loom_sink *out), void *arg)
+                      int (*body)(void *arg, struct loom_writer *out), void *arg)
 {
     const struct host_services *services = plugin_host_arg(host);
     const struct httpd_route route = {.bind = bind,

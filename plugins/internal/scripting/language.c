@@ -9,7 +9,7 @@ static size_t n_languages;
 
 int language_register(const struct loom_language *ops, uint8_t set)
 {
-    if (ops->struct_size < COMMAND_API_LANGUAGE_BYTES_1_1 || ops->name == NULL ||
+    if (ops->struct_size < COMMAND_API_LANGUAGE_BYTES_1_0 || ops->name == NULL ||
         ops->run == NULL || ops->compile == NULL)
         return LOOM_E_INVALID;
     const struct slice name = slice_of(ops->name, strlen(ops->name));

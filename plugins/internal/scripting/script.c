@@ -10,8 +10,6 @@
 #include "core/protocol/reply_reader.h"
 #include "plugins/internal/scripting/language.h"
 
-/* loom_spend() polls after this many steps, which is about one millisecond. */
-#define POLL_STEPS 250000
 #define ANNOUNCE_EVERY_MS 100u
 
 /* The time at which this thread last announced its script to other nodes, or 0 if it has not. */
@@ -24,7 +22,6 @@ int script_stop(struct script_run *run, enum unit_stop reason)
     if (run->has_ended) return LOOM_E_CANCELLED;
     run->has_ended = true;
     if (run->unit.stop == UNIT_RUNS) run->unit.stop = reason;
-    run->public.steps_due = INT64_MAX;
     /* The script must see a failed call. unit_end() writes the real error. */
     loom_reply_error(&run->api_call.public, "ERR script stopped");
     return LOOM_E_CANCELLED;
@@ -34,14 +31,7 @@ static int script_continue(struct loom_script *script)
 {
     enum unit_stop stop = unit_poll();
 
-    script->steps_left = LOOM_SCRIPT_STEPS;
     return stop != UNIT_RUNS ? script_stop(script_run_of(script), stop) : 0;
-}
-
-/* There is no budget of steps that this function could reset. */
-static void script_count_from(struct loom_script *script, int64_t n_steps)
-{
-    (void)script, (void)n_steps;
 }
 
 static void script_roll_back(struct loom_script *script)
@@ -156,7 +146,8 @@ static void script_free(struct loom_heap *heap, void *at, size_t bytes)
 bool script_begin(struct script_run *run, struct call *call, uint8_t set,
                   struct script_options options)
 {
-    static struct loom_heap heap = {sizeof heap, script_alloc, script_free, NULL, NULL, NULL, NULL};
+    static struct loom_heap heap = {
+        .struct_size = sizeof heap, .alloc = script_alloc, .free = script_free};
     const struct session *client = call->session;
     struct executor *x = call->executor;
 
@@ -165,8 +156,6 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set,
     memset(run, 0, offsetof(struct script_run, refusal));
     run->public = (struct loom_script){.struct_size = sizeof run->public,
                                        .is_restricted = client->permissions != NULL,
-                                       .steps_left = LOOM_SCRIPT_STEPS,
-                                       .steps_due = LOOM_SCRIPT_STEPS - POLL_STEPS,
                                        .heap = &heap,
                                        .call = script_call,
                                        .next_item = script_next_item,
@@ -174,7 +163,6 @@ bool script_begin(struct script_run *run, struct call *call, uint8_t set,
                                        .command_exists = script_has_command,
                                        .acl_check = script_may_call,
                                        .poll = script_continue,
-                                       .count_from = script_count_from,
                                        .seed = script_reseed,
                                        .log = script_log,
                                        .roll_back = script_roll_back,

@@ -33,7 +33,7 @@ int tier_backend_open(struct tier *tier, bool is_warm, struct error *error)
 void tier_backend_close(struct tier *tier)
 {
     if (tier->instance == NULL) return;
-    tier->ops->fini(tier->instance->self);
+    plugin_instance_stop(tier->instance);
     plugin_instance_destroy(tier->instance);
     tier->instance = NULL;
 }

@@ -1,17 +1,18 @@
-/* random_c - an eviction policy of your own: of a few entries drawn at random, the largest leaves.
+/* This example eviction policy samples a few random entries and evicts the largest of them.
  *
- * There is no order to keep, so the host's drawing of residents is all it takes: a hit costs
- * nothing, and the eight bytes that each entry has for its policy stay unused. */
+ * The policy keeps no order, and relies only on the host's sample() function. A cache hit therefore
+ * costs nothing, and the 8-byte policy word of each entry stays unused. */
 #include <loomcache/eviction.h>
 
 #define DRAWS_MAX 16
 
-/* One instance per partition.  The host allocates it zeroed and fills the options in. */
+/* This struct is the plugin's instance. Each partition has one. The host allocates it zeroed and
+ * stores the option values in it. */
 struct policy {
-    uint32_t draws; /* option */
+    uint32_t draws; /* The host sets this option. */
     const struct loom_host *host;
     const struct loom_eviction_env *env;
-    uint64_t *evicted_bytes; /* a counter of ours */
+    uint64_t *evicted_bytes; /* A metric that this policy registers. */
 };
 
 static int init(void *self, const struct loom_host *host, const struct loom_eviction_env *env)
@@ -20,11 +21,16 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
 
     policy->host = host;
     policy->env = env;
-    policy->evicted_bytes = host->counter(host, "evicted_bytes", "Bytes of the entries evicted.");
+    policy->evicted_bytes = host->counter(host, "evicted_bytes", "Total size of the evicted entries in bytes.");
     return 0;
 }
 
-static void fini(void *self) { (void)self; }
+/* size_of() returns the memory that an entry uses. Unlike loom_entry_bytes(), env->charged()
+ * includes a large value or a collection that is stored outside the entry. */
+static uint64_t size_of(const struct policy *policy, const loom_entry *e)
+{
+    return policy->env->memory_usage(policy->host, e);
+}
 
 static void inserted(void *self, loom_entry *e, uint64_t hash)
 {
@@ -38,11 +44,12 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     struct policy *policy = self;
 
     (void)hash;
-    if (why == LOOM_EVICTED) loom_count(policy->evicted_bytes, loom_entry_bytes(e));
+    if (why == LOOM_REMOVAL_EVICTED) loom_counter_add(policy->evicted_bytes, size_of(policy, e));
 }
 
-/* Claim the next victim.  What sample() gives is resident and not claimed. */
-static loom_entry *evict(void *self, struct loom_room *room)
+/* evict() returns the next victim. sample() returns only entries that belong to this policy and are
+ * not already claimed for eviction. */
+static loom_entry *evict(void *self, struct loom_evict_request *room)
 {
     struct policy *policy = self;
     (void)room;
@@ -50,12 +57,12 @@ static loom_entry *evict(void *self, struct loom_room *room)
     size_t n = policy->env->sample(policy->host, drawn, policy->draws);
 
     for (size_t i = 0; i < n; i++)
-        if (victim == NULL || loom_entry_bytes(drawn[i]) > loom_entry_bytes(victim))
-            victim = drawn[i];
+        if (victim == NULL || size_of(policy, drawn[i]) > size_of(policy, victim)) victim = drawn[i];
     return victim;
 }
 
-/* A victim stays after all: an ordered policy would put it back. */
+/* The host calls restored() if a victim is not evicted after all. A policy that keeps an order
+ * would link the entry again here. */
 static void restored(void *self, loom_entry *e)
 {
     (void)self;
@@ -64,7 +71,7 @@ static void restored(void *self, loom_entry *e)
 
 static const struct loom_option options[] = {
     LOOM_OPTION(U32, "draws", struct policy, draws, "1", 1, DRAWS_MAX,
-                "How many entries are drawn; the largest of them leaves."),
+                "The number of random entries to sample for each eviction. The largest is evicted."),
     LOOM_OPTION_END,
 };
 
@@ -75,7 +82,6 @@ static const struct loom_eviction_ops ops = {
     .touch = {.kind = LOOM_TOUCH_NONE},
     .options = options,
     .init = init,
-    .fini = fini,
     .inserted = inserted,
     .removed = removed,
     .evict = evict,
@@ -83,4 +89,4 @@ static const struct loom_eviction_ops ops = {
 };
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",
-            LOOM_OFFER_EVICTION("random_c", "the largest of a few entries drawn at random", &ops))
+            LOOM_PROVIDES_EVICTION("random_c", "Evicts the largest of a few random entries.", &ops))

@@ -1,49 +1,55 @@
-/* tally.c - commands of your own, with a type of their own: counters that stop at a ceiling, and
- * for which a client can wait.
+/* This example plugin adds a data type and its commands. The type is a counter with an upper limit
+ * (the ceiling), and a client can block until the counter is large enough.
  *
- *   TALLY.ADD key n        adds, up to the ceiling; replies the sum
- *   TALLY.GET key          replies it
- *   TALLY.TAKE key n ms    takes n, or waits so long until they are there; replies the rest, or nil
+ *   TALLY.ADD key n        adds n, up to the ceiling, and replies with the new sum
+ *   TALLY.GET key          replies with the sum
+ *   TALLY.TAKE key n ms    waits up to ms milliseconds until the sum is at least n, subtracts n,
+ *                          and replies with the remainder, or with nil on timeout
+ *   TALLY.RESET key        sets the sum to 0
  *
- * The log, replication, snapshots, MULTI, scripts and COMMAND DOCS follow from the rows. */
+ * The command definitions are all that the host needs for the write-ahead log, replication,
+ * snapshots, MULTI, scripts and COMMAND DOCS. */
 #include <loomcache/command.h>
 
 #include <string.h>
 
 struct settings {
-    uint32_t ceiling; /* an option that decides results: the same on all nodes of a cluster */
+    /* This option affects the results of commands, so it must be the same on all nodes of a
+     * cluster. */
+    uint32_t ceiling;
 };
 
-/* A value is eight bytes.  Those out of a snapshot are checked before a command sees them. */
-static bool is_sound(struct loom_span packed) { return packed.bytes == sizeof(int64_t); }
+/* A value is an 8-byte integer. The host calls is_valid() on values from a snapshot before any
+ * command reads them. */
+static bool is_valid(struct loom_slice packed) { return packed.len == sizeof(int64_t); }
 
-static const struct loom_type type = {
-    .struct_size = sizeof type, .version = 1, .name = "tally", .check = is_sound};
+static const struct loom_type type = {.struct_size = sizeof type, .version = 1, .name = "tally", .validate = is_valid};
 
-/* Not 0: the error has been answered, as by every function of the call. */
+/* read_sum() stores the key's sum in *ret, or 0 if the key does not exist. Like the host's
+ * functions, it has already written an error reply if it does not return 0. */
 static int read_sum(struct loom_call *call, int64_t *ret)
 {
-    struct loom_held held;
-    int rc = loom_look(call, 0, &type, &held);
+    struct loom_value held;
+    int rc = loom_value_get(call, 0, &type, &held);
 
     *ret = 0;
-    if (rc == 0 && held.packed.at != NULL) memcpy(ret, held.packed.at, sizeof *ret);
+    if (rc == 0 && held.packed.data != NULL) memcpy(ret, held.packed.data, sizeof *ret);
     return rc;
 }
 
 static void write_sum(struct loom_call *call, int64_t sum, const char *event)
 {
-    const struct loom_span packed = {(const char *)&sum, sizeof sum};
+    const struct loom_slice packed = {(const char *)&sum, sizeof sum};
 
-    if (loom_write(call, 0, &type, packed, LOOM_KEEP_TTL) != 0) return;
-    loom_notify(call, 0, LOOM_EVENT_MODULE, event);
+    if (loom_value_set(call, 0, &type, packed, LOOM_KEEP_TTL) != 0) return;
+    loom_key_notify(call, 0, LOOM_EVENT_MODULE, event);
     loom_reply_int(call, sum);
 }
 
 static int read_count(struct loom_call *call, uint32_t argument, int64_t *ret)
 {
-    if (loom_to_int(call, call->argv[argument], ret) != 0) return LOOM_E_INVALID;
-    return *ret >= 0 ? 0 : loom_reply_error(call, "ERR expected a number that is not negative");
+    if (loom_parse_int(call, call->argv[argument], ret) != 0) return LOOM_E_INVALID;
+    return *ret >= 0 ? 0 : loom_reply_error(call, "ERR invalid argument: the number must not be negative");
 }
 
 static void run_add(struct loom_call *call)
@@ -62,7 +68,15 @@ static void run_get(struct loom_call *call)
     if (read_sum(call, &sum) == 0) loom_reply_int(call, sum);
 }
 
-/* Waiting is running again: when the key changes, this is called from the beginning. */
+static void run_reset(struct loom_call *call)
+{
+    int64_t sum;
+
+    if (read_sum(call, &sum) == 0) write_sum(call, 0, "tally.reset");
+}
+
+/* run_take() blocks the client if the sum is too small. When the key is written, the host calls the
+ * function again from the start. */
 static void run_take(struct loom_call *call)
 {
     int64_t n, timeout_ms, sum;
@@ -75,14 +89,15 @@ static void run_take(struct loom_call *call)
     const struct loom_wait wait = {.timeout_ms = (uint64_t)timeout_ms};
 
     loom_block(call, &wait);
-    loom_reply_null(call); /* for when the time is over */
+    loom_reply_null(call); /* The client receives this reply on timeout. */
 }
 
-static const struct loom_command rows[] = {
+static const struct loom_command commands[] = {
     {.name = "tally.add",
      .run = run_add,
      .arity = 3,
-     .flags = LOOM_CMD_FAST | LOOM_CMD_GROWS,
+     .flags = LOOM_CMD_FAST,
+     .growth = LOOM_GROWTH_BY_ARGS,
      .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
      .syntax = "key increment",
      .summary = "Adds to a tally, up to the ceiling."},
@@ -92,21 +107,32 @@ static const struct loom_command rows[] = {
      .flags = LOOM_CMD_FAST,
      .keys = {LOOM_KEY(LOOM_KEY_READ, 1)},
      .syntax = "key",
-     .summary = "The sum of a tally."},
+     .summary = "Returns the sum of a tally."},
     {.name = "tally.take",
      .run = run_take,
      .arity = 4,
-     .flags = LOOM_CMD_GROWS | LOOM_CMD_BLOCKS,
+     .flags = LOOM_CMD_BLOCKING,
+     .growth = LOOM_GROWTH_BY_ARGS,
      .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
      .syntax = "key count milliseconds",
-     .summary = "Takes from a tally, and waits until there is enough."},
+     .summary = "Subtracts from a tally, and blocks until its sum is large enough."},
+    {.name = "tally.reset",
+     .run = run_reset,
+     .arity = 2,
+     .flags = LOOM_CMD_FAST,
+     .growth = LOOM_GROWTH_BY_ARGS,
+     .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
+     .syntax = "key",
+     .summary = "Sets a tally to zero.",
+     /* The old sum is not revealed, so the write permission is enough. */
+     .acl = {.categories = LOOM_CATEGORY_DANGEROUS, .first_key = LOOM_PERM_WRITE}},
     {0},
 };
-static const struct loom_command *const tables[] = {rows, NULL};
+static const struct loom_command *const tables[] = {commands, NULL};
 
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(LOOM_CLUSTER, U32, "ceiling", struct settings, ceiling, "1000000", 1, 4e9,
-                      "No tally grows beyond this."),
+    LOOM_OPTION_FLAGS(LOOM_OPTION_CLUSTER_WIDE, U32, "ceiling", struct settings, ceiling, "1000000", 1, 4e9,
+                      "The maximum sum of a tally. It must be the same on all nodes of a cluster."),
     LOOM_OPTION_END,
 };
 
@@ -119,4 +145,4 @@ static const struct loom_command_ops ops = {
 };
 
 LOOM_PLUGIN("You", "1.0", "Apache-2.0",
-            LOOM_OFFER_COMMANDS("tally", "counters with a ceiling, to wait for", &ops))
+            LOOM_PROVIDES_COMMANDS("tally", "Counters with an upper limit that clients can block on.", &ops))

@@ -1,48 +1,119 @@
-/* loomcache/discovery.h - say who the peers are.  The plugin proposes; the cluster decides.
+/* This header is the API for discovery plugins, which find the other nodes (peers) of a cluster.
+ * The plugin only reports candidates. The cluster decides on membership.
  *
- * One instance per node, on the control thread.  Answers arrive whenever they arrive, as whole
- * sets, never as deltas.  A peer is known by its name (a node id, a stable DNS name); addresses
- * are looked up again at each connection and are never an identity.
- */
+ * The plugin may report at any time. It always reports the complete set of peers, never a
+ * difference. A peer is identified by its name, which is a node id or a stable DNS name. The host
+ * resolves addresses again for each connection, and never uses an address as an identity.
+ *
+ * Thread: a node has one instance, and all functions run on the control thread (see plugin.h). */
 #ifndef LOOMCACHE_DISCOVERY_H
 #define LOOMCACHE_DISCOVERY_H
 
 #include <loomcache/loop.h>
 
+/* LOOM_KIND_DISCOVERY is the kind id of discovery plugins. */
 #define LOOM_KIND_DISCOVERY "loom.discovery/1"
 
-/* Peers of one set may share a name: several addresses behind one DNS name.  Then the name says
- * where to ask and not who is there; who it is, a node says itself when it is connected to. */
+/* This struct describes one peer. Several peers in a set may have the same name, for example when
+ * one DNS name has several addresses. Such a name then only specifies where to connect, and each
+ * node reports its own identity in the handshake. */
 struct loom_peer {
     uint32_t struct_size;
-    uint16_t port;         /* for clients; 0: the default, 7654 */
-    uint16_t cluster_port; /* for nodes; 0: the client port + 10000 */
-    const char *name;      /* identity: node id or stable DNS name; never an address found by DNS */
-    const char *host;      /* where to connect: a name, or an address */
+    uint16_t port;         /* The peer's client port. 0 means the default, 7654. */
+    uint16_t cluster_port; /* The peer's cluster bus port. 0 means the client port + 10000. */
+
+    /* The peer's identity: a node id or a stable DNS name. Never use an address that a DNS lookup
+     * returned. */
+    const char *name;
+    const char *host; /* The host name or IP address to connect to. */
+
+    /* The availability zone and the machine of the peer. Each is NULL or empty if unknown. They
+     * apply to the node whose node.id is `name`, which may be this node, unless that node sets
+     * node.zone or node.machine. The host replaces characters other than [A-Za-z0-9._-], and
+     * shortens a value of more than 63 bytes. See also LOOM_HINT_LOCATIONS. */
+    const char *zone, *machine;
     /* --- 1.0 --- */
 };
 
-#define LOOM_PEER(name_, host_, port_) {(uint32_t)sizeof(struct loom_peer), port_, 0, name_, host_}
+/* LOOM_PEER() initializes a struct loom_peer with the client port port_ and the default cluster bus
+ * port. It does not copy the strings. */
+#define LOOM_PEER(name_, host_, port_)                                                             \
+    {(uint32_t)sizeof(struct loom_peer), port_, 0, name_, host_, NULL, NULL}
 
-/* How a plugin answers.  The host copies what it is given. */
+/* A plugin that reports zones or machines sets LOOM_HINT_LOCATIONS in `hints`. A member that the
+ * plugin does not list, for example before its first lookup, then keeps its zone and machine. An
+ * empty node does not bootstrap a replicated cluster until such a plugin has listed a node. */
+#define LOOM_HINT_LOCATIONS 1u
+
+/* This struct describes the nodes that an orchestrator is meant to run, whether or not they are
+ * running now. Their node ids are `prefix` followed by a decimal number from `first` to
+ * first + count - 1. A StatefulSet named "cache" with three replicas is {"cache-", 0, 3}.
+ *
+ * A node with this prefix and another number has been scaled away, and the cluster removes it once
+ * it stops. Nodes with other names are never affected. A count of 0 means that the whole cluster is
+ * stopped, and removes no node. */
+struct loom_scale {
+    uint32_t struct_size;
+    uint32_t first, count;
+    const char *prefix;
+    /* --- 1.0 --- */
+};
+
+/* LOOM_SCALE() initializes a struct loom_scale. It does not copy the prefix. */
+#define LOOM_SCALE(prefix_, first_, count_)                                                        \
+    {(uint32_t)sizeof(struct loom_scale), first_, count_, prefix_}
+
+/* The plugin reports its results through this struct. The host copies all arguments before a
+ * function returns.
+ * Ownership: the host owns the struct, which is valid until fini() returns. */
 struct loom_discovery_sink {
     uint32_t struct_size;
-    /* [control] The whole set.  An empty set is an answer too. */
-    void (*found)(void *to, const struct loom_peer *all, size_t n);
-    /* [control] No answer this time; the last good set stays in force. */
-    void (*failed)(void *to, int code, const char *sentence);
-    void *to;
+
+    /* [control] set_peers() replaces the set of peers with the n elements of `peers`. An empty set
+     * is a valid result, and means that there are no peers. The host uses at most 1024 peers. */
+    void (*set_peers)(void *ctx, const struct loom_peer *peers, size_t n);
+
+    /* [control] failed() reports that a lookup failed. The host logs a warning and keeps the last
+     * set of peers. `code` is a LOOM_E_* code. `message` is the error message; if it is NULL or
+     * empty, the host logs the standard text of the code. */
+    void (*failed)(void *ctx, int code, const char *message);
+    /* The plugin passes this pointer as the first argument of every function. */
+    void *ctx;
+
+    /* [control] set_scale() reports which nodes are meant to run. Calling it is optional. A plugin
+     * that calls it must do so soon after init(), and again after each refresh(), even if nothing
+     * has changed. Report only what the orchestrator has just answered, never a cached value, and
+     * report nothing if it does not answer. One report may answer all calls of refresh() that
+     * arrived while its lookup was in progress. */
+    void (*set_scale)(void *ctx, const struct loom_scale *scale);
     /* --- 1.0 --- */
 };
 
+/* This is the function table of a discovery plugin. `self` is the instance (see LOOM_OPS_HEAD). */
 struct loom_discovery_ops {
     LOOM_OPS_HEAD;
-    /* May call the sink before it returns, or later. */
+
+    /* [init] init() starts the discovery. It may call the sink before it returns, or later from a
+     * callback of the event loop (loop.h). `host` and `sink` are valid until fini() returns.
+     * Returns: 0, or a negative LOOM_E_* code (see host->set_error()). fini() is not called after a
+     * failure, so init() must undo its own work. */
     int (*init)(void *self, const struct loom_host *host, const struct loom_discovery_sink *sink);
+
+    /* [init] fini() is optional. It releases the resources of the instance, and stops any threads
+     * that the plugin has started. The host cancels the remaining timers and watches. */
     void (*fini)(void *self);
-    void (*refresh)(void *self); /* optional: a peer was lost, look again soon */
+
+    /* [control] refresh() is optional. It asks the plugin to repeat its lookup now, and must not
+     * block. The host calls it only after the plugin has called set_scale(): when this node begins
+     * to stop, every 2 s while a member is unreachable or stopping, and otherwise every 30 s. A
+     * plugin must therefore also repeat its lookup from a timer. */
+    void (*refresh)(void *self);
     /* --- 1.0 --- */
 };
-#define LOOM_OFFER_DISCOVERY(name, about, ops) LOOM_OFFER(LOOM_KIND_DISCOVERY, name, about, ops)
+
+/* LOOM_PROVIDES_DISCOVERY() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
+ * loom_discovery_ops. */
+#define LOOM_PROVIDES_DISCOVERY(name, description, ops)                                            \
+    LOOM_PROVIDES(LOOM_KIND_DISCOVERY, name, description, ops)
 
 #endif

@@ -1,119 +1,227 @@
-/* loomcache/eviction.h - decide which entries leave first.
+/* This header is the API for eviction policies, which choose the entries to evict when the node
+ * reaches its memory or item limit.
  *
- * One instance per partition; every function runs with that partition's lock held ([owner]).
+ * Thread: each partition has its own instance. Every function is a [locked] function (see
+ * plugin.h): it runs on any thread, but never concurrently for one partition, because the
+ * partition's lock is held.
  *
- * The hit path is data, not code: .touch says what the core writes into the entry on a hit, so
- * a hit costs no call and no cache line beyond the entry's own.  LOOM_TOUCH_CALL asks for a call.
+ * A cache hit normally does not call the policy. The field `touch` of the function table specifies
+ * how the host marks the entry on a hit, so a hit accesses no cache line outside the entry. A
+ * policy that needs a call for each hit selects LOOM_TOUCH_CALL.
  *
- *   inserted(e) -> [hits] -> evict() gives e -> removed(e, LOOM_EVICTED) or restored(e)
- *                        \-> removed(e, LOOM_DELETED | LOOM_EXPIRED | LOOM_CLEARED)
+ * The life cycle of an entry is:
  *
- * evict() takes one entry out of the policy's order and hands it to the core: it is then claimed,
- * perhaps for long (a replicated victim leaves when its log entry is applied).  A read may leave
- * its mark in touch or stamp, but nothing else than removed(LOOM_EVICTED) or restored() is called
- * for it.  For all other reasons removed() takes the entry out of the order itself.
+ *   inserted(e) -> [hits] -> evict() returns e -> removed(e, LOOM_REMOVAL_EVICTED) or restored(e)
+ *                        \-> removed(e, LOOM_REMOVAL_DELETED, _EXPIRED or _CLEARED)
  *
- * An overwrite keeps the entry's place and is a hit; moved() comes first if the address changed.  A
- * GET that misses and the SET after it are one access: missed(), inserted().
+ * evict() unlinks one entry from the policy's data structures and returns it. The entry is then
+ * "claimed". The host may claim several entries before it removes or restores them. A read may
+ * still update `touch` or the timestamp of a claimed entry, but the only callbacks for it are
+ * removed(LOOM_REMOVAL_EVICTED), restored() and size_changed(). For every other reason of removal,
+ * removed() must unlink the entry itself.
  *
- * A policy need not have all entries of its partition.  As `volatile-NAME` it has those with an
- * expiry.  And policies are swapped on a running node: the core asks the old one for victims and
- * inserts them into the new one, while both serve.  So evict() must work at any time, not only when
- * the partition is full; and inserted() may come for an entry that is long there.
+ * Overwriting a key counts as a hit, and the entry keeps its position in the policy. If the entry's
+ * address changes, moved() is called first. A GET that misses and the following SET are one access,
+ * which the policy sees as missed() and then inserted().
  *
- * The core checks what evict() gives.  An entry that is not the policy's, or is claimed already, is
- * refused, counted and logged; after 100 of them the policy is not called any more, and the core
- * draws victims at random.
- */
+ * In a cluster, the leader's policy also receives the hits and misses of reads that followers
+ * serve. Those of READONLY connections arrive with a delay, and are sampled under high load.
+ *
+ * A policy does not necessarily manage all entries of its partition. When it is configured as
+ * `volatile-NAME`, it manages only entries with an expiry. An operator can also swap the policy on
+ * a running node. The host then takes victims from the old policy and inserts them into the new
+ * one, while both are in use. evict() must therefore work at any time, not only when the partition
+ * is full, and inserted() may be called for an old entry.
+ *
+ * The host validates the result of evict(). It rejects and counts an entry that the policy does not
+ * manage or that is already claimed, and logs the first one. After 100 such faults, the host stops
+ * calling the instance and evicts random entries. */
 #ifndef LOOMCACHE_EVICTION_H
 #define LOOMCACHE_EVICTION_H
 
 #include <loomcache/entry.h>
 
+/* LOOM_KIND_EVICTION is the kind id of eviction policies. */
 #define LOOM_KIND_EVICTION "loom.eviction/1"
 
+/* This enum specifies the action of the host on a cache hit. */
 enum loom_touch_kind {
-    LOOM_TOUCH_NONE = 0, /* FIFO, random: a hit is of no interest */
-    LOOM_TOUCH_COUNT,    /* touch & LOOM_TOUCH_COUNT_MASK rises by one, up to max: SIEVE, S3-FIFO */
-    LOOM_TOUCH_STAMP,    /* word.mark.stamp = *env->clock: sampled LRU */
-    LOOM_TOUCH_CALL      /* accessed() at once: exact LRU, LFU */
-};
-enum loom_removal {
-    LOOM_EVICTED = 1, /* was claimed through evict() */
-    LOOM_EXPIRED,
-    LOOM_DELETED,
-    LOOM_CLEARED /* FLUSHALL, or the instance is going away: nothing to remember */
+    LOOM_TOUCH_NONE = 0, /* The policy ignores hits. Examples are FIFO and random eviction. */
+
+    /* The host increments touch & LOOM_TOUCH_COUNT_MASK, up to touch.max. Examples are SIEVE and
+     * S3-FIFO. */
+    LOOM_TOUCH_COUNT,
+    /* The host sets policy.mark.last_access to *env->clock, as for sampled LRU. */
+    LOOM_TOUCH_TIMESTAMP,
+    LOOM_TOUCH_CALL /* The host calls accessed() immediately, as for exact LRU and LFU. */
 };
 
-/* hints: evict() draws among the residents, so a swap takes them as they lie in the index. */
+/* This enum is the reason that is passed to removed(). */
+enum loom_removal {
+    LOOM_REMOVAL_EVICTED = 1, /* The entry was claimed through evict(), and is already unlinked. */
+    LOOM_REMOVAL_EXPIRED,
+    LOOM_REMOVAL_DELETED,
+
+    /* The entry is removed by FLUSHALL, or because the instance is being replaced. The policy
+     * should not record it in any history. */
+    LOOM_REMOVAL_CLEARED
+};
+
+/* This bit in `hints` declares that the policy keeps no order, because evict() samples the entries.
+ * A policy swap then transfers the entries in the order of the key index, without calling
+ * evict(). */
 #define LOOM_HINT_UNORDERED 1u
-/* hints: the order depends on the expiry: an entry that gets another is removed and inserted. */
+
+/* This bit in `hints` declares that the eviction order depends on the expiry. When the expiry of an
+ * entry changes, the host removes the entry from the policy and inserts it again. */
 #define LOOM_HINT_BY_EXPIRY 2u
 
-/* What a policy knows about its partition.  Valid and kept up to date until fini() returns. */
+/* This struct gives a policy information about its partition. The functions take the `host` that
+ * was passed to init(), and may be called from any callback of the policy.
+ * Ownership: the host owns the struct, and keeps it valid and up to date until fini() returns. */
 struct loom_eviction_env {
     uint32_t struct_size;
     uint32_t reserved;
+
+    /* The address range of the partition's entries, for loom_entry_at() and the list functions. */
     struct loom_space space;
-    const uint32_t *clock;      /* counts the partition's accesses; wraps */
-    const uint64_t *n_items;    /* the policy's entries, claimed ones included */
-    const uint64_t *used_bytes; /* what the limit counts for the whole partition */
-    uint64_t capacity_bytes;    /* the partition's share, from which it may drift; 0: unlimited */
-    uint64_t capacity_items;    /* likewise */
-    /* Up to n of the policy's entries drawn at random, not claimed, perhaps the same one twice. */
+    /* A logical clock that counts the partition's accesses. It wraps around. */
+    const uint32_t *clock;
+    const uint64_t *n_items; /* The number of the policy's entries, including claimed entries. */
+    /* The bytes of the whole partition that count against the memory limit. */
+    const uint64_t *used_bytes;
+
+    /* The partition's equal share of the memory limit in bytes, or 0 if there is no limit. The
+     * limit applies to the whole node, so a partition may use more or less than its share. */
+    uint64_t capacity_bytes;
+    /* The partition's share of the item limit, or 0 if there is no limit. */
+    uint64_t capacity_items;
+
+    /* sample() stores up to n randomly chosen entries of the policy in ret[], and returns their
+     * number. None of them is claimed, but an entry may appear twice. The result may be less than
+     * n, or 0. The cost is O(n), but up to a few thousand entries are scanned if the policy manages
+     * only a small part of the partition. */
     size_t (*sample)(const struct loom_host *host, loom_entry **ret, size_t n);
-    /* The hash of an entry's key; costs as much. */
+
+    /* hash() returns the hash of the entry's key, which is the value that the callbacks receive as
+     * `hash`. It computes the hash on each call, in time proportional to the key's length. */
     uint64_t (*hash)(const struct loom_host *host, const loom_entry *e);
-    /* What the memory limit counts for an entry: its size class, and a large value or an object
-     * that lies elsewhere.  Weigh sizes by this, never by loom_entry_bytes(). */
-    uint64_t (*charged)(const struct loom_host *host, const loom_entry *e);
+
+    /* memory_usage() returns the bytes that the entry counts against the memory limit: its
+     * allocation size class, plus a large value or an object that is stored elsewhere. A size-aware
+     * policy must use this function instead of loom_entry_bytes(). */
+    uint64_t (*memory_usage)(const struct loom_host *host, const loom_entry *e);
     /* --- 1.0 --- */
 };
 
-/* What room is wanted for: evict() is asked until there is enough.  bytes and items are both 0 in
- * a swap, and only then. */
-struct loom_room {
+/* This struct is the argument of evict(), and describes why space is needed. The host calls evict()
+ * repeatedly until enough space is free. `bytes` and `items` are both 0 during a policy swap, and
+ * only then. */
+struct loom_evict_request {
     uint32_t struct_size;
-    bool refusable; /* the newcomer itself may be the victim; never on a node with a log */
-    /* The answer: keep what there is; return NULL with it.  The newcomer is inserted, serves its
-     * own command or transaction, and is then removed, as LOOM_DELETED. */
-    bool refuse;
-    uint64_t bytes, items;   /* still lacking in this partition */
-    uint64_t newcomer_hash;  /* of its key; 0: not for a new key */
-    uint64_t newcomer_bytes; /* what it will be charged, as far as that is known */
+
+    /* If true, the policy may reject the new key instead of choosing a victim. It is always false
+     * on a node with a write-ahead log. */
+    bool may_reject;
+
+    /* To reject the new key, evict() sets this field and returns NULL. The host then inserts the
+     * new entry, keeps it until the end of its command or transaction, and removes it with the
+     * reason LOOM_REMOVAL_DELETED. */
+    bool reject;
+    /* The bytes and the entries that must still be freed in this partition. */
+    uint64_t bytes, items;
+    uint64_t new_hash; /* The hash of the new key, or 0 if the space is not for a new key. */
+
+    /* The bytes that the new entry will count against the memory limit, as far as they are
+     * known. */
+    uint64_t new_bytes;
     /* --- 1.0 --- */
 };
 
+/* This is the function table of an eviction policy. In all callbacks, `self` is the instance (see
+ * LOOM_OPS_HEAD), and `hash` is the hash of the key. A pointer to an entry stays valid until the
+ * host calls removed() or moved() for that entry, or cleared(). */
 struct loom_eviction_ops {
     LOOM_OPS_HEAD;
     struct {
-        uint8_t kind; /* enum loom_touch_kind */
-        uint8_t max;  /* LOOM_TOUCH_COUNT: 1 to 15 */
+        uint8_t kind; /* A value of enum loom_touch_kind. */
+        uint8_t max;  /* For LOOM_TOUCH_COUNT: the maximum hit count, from 1 to 15. */
     } touch;
+
+    /* init() sets up the instance for one partition. `host` and `env` are valid until fini()
+     * returns.
+     * Returns: 0, or a negative LOOM_E_* code (see host->set_error()). fini() is not called after a
+     * failure, so init() must undo its own work. */
     int (*init)(void *self, const struct loom_host *host, const struct loom_eviction_env *env);
-    void (*fini)(void *self); /* entries may still exist; they are not touched again */
-    void (*inserted)(void *self, loom_entry *e, uint64_t hash); /* word and touch are 0 */
-    /* e is readable until this returns. */
+
+    /* fini() is optional. It frees the memory of the instance. Entries may still exist, but the
+     * host does not call removed() for them, and fini() must not access them. */
+    void (*fini)(void *self);
+
+    /* inserted() adds the entry e to the policy. e->policy and e->touch are 0. The function cannot
+     * fail. */
+    void (*inserted)(void *self, loom_entry *e, uint64_t hash);
+
+    /* removed() notifies the policy that e is removed for the reason `why`. Unless the reason is
+     * LOOM_REMOVAL_EVICTED, the policy must unlink e. The entry is readable until the function
+     * returns. */
     void (*removed)(void *self, loom_entry *e, uint64_t hash, enum loom_removal why);
 
-    /* Optional from here on. */
-    /* The next victim.  Without evict(): nothing is ever evicted, writes get -OOM.  NULL although
-     * there are entries: the core draws one itself and counts loomcache_evict_fallback_total.  Look
-     * at a bounded number of entries, a few thousand: the lock is held. */
-    loom_entry *(*evict)(void *self, struct loom_room *room);
-    void (*restored)(void *self, loom_entry *e); /* not evicted after all; needed with evict() */
-    void (*accessed)(void *self, loom_entry *e, uint64_t hash); /* LOOM_TOUCH_CALL only */
-    void (*missed)(void *self, uint64_t hash);                  /* a read found nothing: sketches */
-    /* An entry has a new address; word and touch came along, from is unreadable.  Needed if entries
-     * or the instance refer to entries. */
+    /* The remaining callbacks are optional. */
+    /* evict() chooses the next victim, unlinks it and returns it. `request` describes the space
+     * that is needed. If the policy has no evict(), nothing is evicted, and writes at the limit
+     * fail with -OOM.
+     * Returns: one of the policy's entries that is not claimed, or NULL. If the result is NULL and
+     * request->reject is not set, the host evicts a random entry and increments
+     * loomcache_evict_fallback_total.
+     * Cost: examine at most a few thousand entries, because the partition's lock is held. */
+    loom_entry *(*evict)(void *self, struct loom_evict_request *request);
+
+    /* restored() returns a claimed entry that was not evicted after all. The policy must link it
+     * again. This callback is required if evict() is set. */
+    void (*restored)(void *self, loom_entry *e);
+
+    /* accessed() reports a hit on an entry that is not claimed. It is called only with
+     * LOOM_TOUCH_CALL, and is required then. It must not allocate memory. */
+    void (*accessed)(void *self, loom_entry *e, uint64_t hash);
+
+    /* missed() reports that a read did not find the key with this hash. A policy can use it to
+     * update a frequency sketch. */
+    void (*missed)(void *self, uint64_t hash);
+
+    /* moved() reports that an entry has moved from the reference `from` to the address `to`. The
+     * host has copied `policy` and `touch`, and the old address must not be read. This callback is
+     * required if the instance or the policy words refer to entries. See loom_list_moved(). */
     void (*moved)(void *self, loom_ref from, loom_entry *to);
-    /* All are gone at once, claimed ones too; NULL: removed() for each. */
+
+    /* cleared() reports that all entries have been removed, including claimed entries. If it is
+     * NULL, the host calls removed() for each entry instead. */
     void (*cleared)(void *self);
-    void (*resized)(void *self); /* env->capacity_* have changed */
-    /* For loomcache-check: is your state sound?  n_resident: without claimed ones.  O(n). */
+
+    /* capacity_changed() reports that env->capacity_bytes or env->capacity_items has changed. */
+    void (*capacity_changed)(void *self);
+
+    /* verify() returns true if the policy's data structures are consistent. It is called by
+     * loomcache-check and may take O(n) time. n_resident is the number of the policy's entries that
+     * are not claimed. */
     bool (*verify)(void *self, size_t n_resident);
+
+    /* size_changed() reports that env->memory_usage(e) has changed. `before` is its previous
+     * result. The entry may be claimed, and its value must not be read. If the entry has also
+     * moved, moved() is called first. A sum of memory_usage() that a policy updates in inserted(),
+     * size_changed() and removed() is always exact. */
+    void (*size_changed)(void *self, loom_entry *e, uint64_t before);
+
+    /* missed_late() reports a miss that preceded inserted(e), but that a follower reported only
+     * afterwards. The entry is not claimed. If this callback is NULL, the host calls missed()
+     * instead. Only a policy that relies on the order of missed() and inserted() needs it. */
+    void (*missed_late)(void *self, loom_entry *e, uint64_t hash);
     /* --- 1.0 --- */
 };
-#define LOOM_OFFER_EVICTION(name, about, ops) LOOM_OFFER(LOOM_KIND_EVICTION, name, about, ops)
+
+/* LOOM_PROVIDES_EVICTION() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
+ * loom_eviction_ops. */
+#define LOOM_PROVIDES_EVICTION(name, description, ops)                                             \
+    LOOM_PROVIDES(LOOM_KIND_EVICTION, name, description, ops)
 
 #endif

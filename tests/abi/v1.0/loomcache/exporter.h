@@ -1,48 +1,82 @@
-/* loomcache/exporter.h - turn one consistent sample of the metrics into a monitor's format.
+/* This header is the API for exporters, which convert a consistent sample of the node's metrics to
+ * the format of a monitoring system.
  *
- * One instance per node, on the control thread.  A pull exporter serves a port with loom_http and
- * renders when asked; a push exporter sets a timer with loom_loop and sends.  Both ask for a sample
- * when they need one: the host gathers it then, and only then.
- */
+ * A pull exporter serves a page with the HTTP extension (http.h) and renders it for each request. A
+ * push exporter sends the metrics from a timer of the loop extension (loop.h). Both call collect()
+ * when they need the metrics. The host collects metrics only during that call.
+ *
+ * Thread: a node has one instance, and all functions run on the control thread (see plugin.h). */
 #ifndef LOOMCACHE_EXPORTER_H
 #define LOOMCACHE_EXPORTER_H
 
 #include <loomcache/http.h>
 #include <loomcache/loop.h>
 
+/* LOOM_KIND_EXPORTER is the kind id of exporters. */
 #define LOOM_KIND_EXPORTER "loom.exporter/1"
 
-enum loom_metric_kind { LOOM_COUNTER = 1, LOOM_GAUGE, LOOM_HISTOGRAM };
+/* These are the types of metrics. They have the same meaning as in Prometheus. */
+enum loom_metric_kind { LOOM_METRIC_COUNTER = 1, LOOM_METRIC_GAUGE, LOOM_METRIC_HISTOGRAM };
 
-/* One series.  Series of one name stand next to each other, and share help, unit and kind. */
+/* This struct holds one time series. Series with the same name are adjacent in a sample, and have
+ * the same help text, unit and kind. */
 struct loom_metric {
     uint32_t struct_size;
-    uint32_t kind;           /* enum loom_metric_kind */
-    const char *name;        /* loomcache_commands_total: [a-z0-9_]+, counters end in _total */
-    const char *help;        /* one sentence */
-    const char *labels;      /* rendered: policy="sieve",partition="3"; "" when there are none */
-    double value;            /* counter, gauge; a histogram's sum */
-    uint64_t count;          /* histogram: observations */
-    const double *bounds;    /* histogram: n_buckets upper bounds, ascending */
-    const uint64_t *buckets; /* histogram: observations up to each bound, cumulative */
+    uint32_t kind; /* A value of enum loom_metric_kind. */
+
+    /* The name, such as "loomcache_commands_total". It consists of [a-z0-9_], and the name of a
+     * counter ends in "_total". */
+    const char *name;
+    const char *help; /* A one-sentence description. */
+
+    /* The labels in Prometheus syntax without braces, such as policy="sieve",partition="3". The
+     * string is empty if the series has no labels. */
+    const char *labels;
+    double value;   /* The value of a counter or gauge, or the sum of a histogram's observations. */
+    uint64_t count; /* For a histogram: the number of observations. */
+    const double *bounds; /* For a histogram: n_buckets upper bounds in ascending order. */
+    /* For a histogram: the cumulative number of observations up to each bound. */
+    const uint64_t *buckets;
     size_t n_buckets;
     /* --- 1.0 --- */
 };
 
-/* The metrics as they are now.  Borrowed: good until sample() is called again or fini(). */
-struct loom_metrics_source {
+/* An exporter reads the node's metrics through this struct.
+ * Ownership: the host owns the struct, which is valid until fini() returns. */
+struct loom_metrics {
     uint32_t struct_size;
-    const struct loom_metric *const *(*sample)(void *from, size_t *ret_n); /* [control] */
-    void *from;
+
+    /* [control] collect() collects the current values of all metrics. It returns an array of
+     * pointers to the series, and stores their number in *ret_n.
+     * Ownership: the array and all data that it points to are borrowed. They are valid until the
+     * next call of collect(), or until fini(). Copy any data that are needed after the current
+     * callback.
+     * Cost: every call collects all metrics, so call it once per request or push. */
+    const struct loom_metric *const *(*collect)(void *ctx, size_t *ret_n);
+    /* The exporter passes this pointer as the first argument of collect(). */
+    void *ctx;
     /* --- 1.0 --- */
 };
 
+/* This is the function table of an exporter. `self` is the instance (see LOOM_OPS_HEAD). */
 struct loom_exporter_ops {
     LOOM_OPS_HEAD;
-    int (*init)(void *self, const struct loom_host *host, const struct loom_metrics_source *source);
+
+    /* [init] init() starts the exporter, typically by registering an HTTP page or a timer. `host`
+     * and `source` are valid until fini() returns.
+     * Returns: 0, or a negative LOOM_E_* code (see host->set_error()). fini() is not called after a
+     * failure, so init() must undo its own work. */
+    int (*init)(void *self, const struct loom_host *host, const struct loom_metrics *source);
+
+    /* [init] fini() is optional. It releases the resources of the instance. The host removes the
+     * remaining HTTP pages, timers and watches. */
     void (*fini)(void *self);
     /* --- 1.0 --- */
 };
-#define LOOM_OFFER_EXPORTER(name, about, ops) LOOM_OFFER(LOOM_KIND_EXPORTER, name, about, ops)
+
+/* LOOM_PROVIDES_EXPORTER() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
+ * loom_exporter_ops. */
+#define LOOM_PROVIDES_EXPORTER(name, description, ops)                                             \
+    LOOM_PROVIDES(LOOM_KIND_EXPORTER, name, description, ops)
 
 #endif

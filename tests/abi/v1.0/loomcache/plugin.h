@@ -1,26 +1,34 @@
-/* loomcache/plugin.h - what every plugin shares: entry function, host, options, errors.  ABI 1.
+/* This header defines the parts of plugin ABI 1 that all kinds of plugins share: the entry
+ * function, the host interface, options and error codes. "The host" is the LoomCache process that
+ * loads the plugin.
  *
- * A plugin is a shared object with one exported function, loom_plugin_entry().  It returns a static
- * list of offers; each has a kind ("loom.eviction/1"), a name that operators write into the INI
- * file, and a table of functions.  One object may offer several things, of several kinds.
+ * A plugin is a shared object that exports one function, loom_plugin_entry(). The function returns
+ * a static list of descriptors. A descriptor defines one implementation that the file provides. It
+ * has a kind (such as "loom.eviction/1"), a name that operators write in the INI file, and a table
+ * of functions. One file may contain several descriptors, also of different kinds.
  *
- * Versions
- *   - The kind carries the major.  A kind without "draft" in its id never changes incompatibly.
- *   - A struct that begins with struct_size grows at its end only, below the line "1.0".  The
- *     side that allocates it sets struct_size; the other neither reads nor writes beyond.  Fields
- *     below that line are read through LOOM_HAS().
- *   - An array of such structs is walked by LOOM_NEXT(), and ends with a row of zeros.
- *   - `needs` and flags must be understood: a host that does not know one refuses the plugin.
- *     Unknown `hints` are ignored.  New error codes may appear: any negative one is a failure.
+ * Versions:
+ * - The id of a kind contains its major version. A kind never changes incompatibly.
+ * - A struct that begins with struct_size grows only at its end. The marker comment "1.0" follows
+ *   the last field of ABI 1.0. Test a field that a later version adds with LOOM_HAS().
+ * - The side that allocates such a struct sets struct_size. The other side never reads or writes
+ *   beyond that size.
+ * - An array of such structs is traversed with LOOM_NEXT(), and ends with a zeroed element.
+ * - The host refuses a plugin that sets an unknown flag or an unknown bit in required_features. It
+ *   ignores unknown bits in `hints`.
+ * - Later versions may add error codes. Treat every negative return value as a failure.
  *
- * Threads.  Each function carries a tag:
- *   [init]        once, before or after everything else of this instance
- *   [owner]       the locks of the partitions concerned are held: never lock, block or sleep
- *   [control]     the control thread, shared by all that is node-wide: never block
- *   [any-thread]  anywhere, at any time
+ * Threads. These tags specify where a function is called, or may be called:
+ *   [init]        During the creation or destruction of an instance, while no other function of
+ *                 that instance runs.
+ *   [locked]      On any thread that holds the locks of the partitions concerned. A partition is
+ *                 one separately locked part of the keyspace. Never lock, block or sleep.
+ *   [control]     On the control thread, which all node-wide work shares. Never block.
+ *   [any-thread]  On any thread, at any time.
  *
- * Nothing may be thrown, and no longjmp() may pass, across a call.  Objects are never unloaded.
- */
+ * Neither an exception nor longjmp() may cross a call between the host and a plugin. The host never
+ * unloads a shared object, so the plugin's static data stay valid until the process exits. Unless a
+ * comment states otherwise, a pointer argument is valid only until the call returns. */
 #ifndef LOOMCACHE_PLUGIN_H
 #define LOOMCACHE_PLUGIN_H
 
@@ -28,202 +36,330 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define LOOM_ABI 100u /* major * 100 + minor: for messages.  Decisions go by LOOM_HAS() */
+/* LOOM_ABI is the ABI version of these headers, as major * 1000 + minor. Use it in messages only.
+ * To detect a feature, use LOOM_HAS(). */
+#define LOOM_ABI 1000u
 
 #ifdef __cplusplus
+/* LOOM_STATIC_ASSERT and LOOM_C_LINKAGE let the same declarations compile as C and as C++. */
 #define LOOM_STATIC_ASSERT static_assert
 #define LOOM_C_LINKAGE extern "C"
 #else
 #define LOOM_STATIC_ASSERT _Static_assert
 #define LOOM_C_LINKAGE
 #endif
+
+/* LOOM_EXPORT makes a symbol visible outside the shared object, even with -fvisibility=hidden. */
 #define LOOM_EXPORT __attribute__((visibility("default")))
-#define LOOM_PRINTF(at, first) __attribute__((format(printf, at, first)))
+
+/* LOOM_PRINTF() makes the compiler check a printf() format. `index` is the position of the format
+ * parameter, and `first` is the position of the first variadic argument. Both count from 1. */
+#define LOOM_PRINTF(index, first) __attribute__((format(printf, index, first)))
 
 LOOM_STATIC_ASSERT(sizeof(void *) == 8 && sizeof(size_t) == 8, "64-bit machines only");
 
-/* LOOM_HAS - is this field there, and set, in a struct built against whatever header? */
+/* LOOM_HAS() is true if the struct at p is large enough to contain `field`, and the field is
+ * neither 0 nor NULL. The struct must begin with struct_size, and may have been compiled with any
+ * version of these headers. The macro evaluates p more than once. */
 #define LOOM_HAS(p, field)                                                                         \
     ((p)->struct_size >= offsetof(__typeof__(*(p)), field) + sizeof((p)->field) && (p)->field)
-/* LOOM_NEXT - the row after this one, in a table that the other side has made: never row + 1. */
+
+/* LOOM_NEXT() returns the element after `row` in an array of structs that begin with struct_size.
+ * Use it instead of row + 1 for an array that the other side has allocated, because the element
+ * size may differ between versions. The macro evaluates `row` more than once. */
 #define LOOM_NEXT(row) ((__typeof__(row))(const void *)((const char *)(row) + (row)->struct_size))
 
-/* Errors are negative; 0 is success; counts are >= 0. */
+/* LOOM_ERROR_MAP() lists the error codes as X(name, code, text). Each name becomes an enumerator
+ * such as LOOM_E_NOMEM. Errors are negative. A function returns 0, or a count that is not negative,
+ * on success. */
 #define LOOM_ERROR_MAP(X)                                                                          \
     X(NOMEM, -1, "out of memory")                                                                  \
     X(CONFIG, -2, "configuration not acceptable")                                                  \
-    X(UNSUPPORTED, -3, "not offered by this host or backend")                                      \
+    X(UNSUPPORTED, -3, "not supported")                                                            \
     X(NOSPACE, -4, "over the memory limit and nothing may be evicted")                             \
     X(IO, -5, "read or write failed")                                                              \
-    X(CORRUPT, -6, "stored bytes fail their check")                                                \
+    X(CORRUPT, -6, "corrupt data")                                                                 \
     X(BUSY, -7, "try again after the next event")                                                  \
     X(INVALID, -8, "malformed input")                                                              \
     X(LIMIT, -9, "a limit was reached")                                                            \
-    X(TIMEOUT, -10, "took longer than it was given")                                               \
-    X(CANCELLED, -11, "given up before it was done")                                               \
-    X(STATE, -12, "not possible in the present state")
+    X(TIMEOUT, -10, "timed out")                                                                   \
+    X(CANCELLED, -11, "canceled")                                                                  \
+    X(STATE, -12, "not possible in the present state")                                             \
+    X(DENIED, -13, "permission denied")
 enum loom_error {
 #define X(name, code, text) LOOM_E_##name = code,
     LOOM_ERROR_MAP(X)
 #undef X
 };
 
-/* ---- options: one row per INI key ------------------------------------------------------------ */
+/* A slice refers to `len` bytes that it does not own. They are not NUL-terminated. */
+struct __attribute__((may_alias)) loom_slice {
+    const char *data;
+    size_t len;
+};
 
-/* The host parses [kind.name] into the instance, checks units, range and choice, and reports a bad
- * key by file and line.  `loomcache --describe`, PLUGIN INFO and CONFIG GET show them. */
-enum loom_option_type {
-    LOOM_OPT_U32 = 1, /* uint32_t: a plain count                       "16"    */
-    LOOM_OPT_SIZE,    /* uint64_t: bytes, with KiB MiB GiB or k m g    "64MiB" */
-    LOOM_OPT_MS,      /* uint32_t: a time, with ms s min h d           "250ms" */
-    LOOM_OPT_BOOL,    /* bool: true false yes no on off 1 0                    */
-    LOOM_OPT_STR,     /* const char *: good until changed() or fini() returns  */
-    LOOM_OPT_FLOAT,   /* double                                        "0.9"   */
-    LOOM_OPT_CHOICE   /* uint32_t: the place in choices                "xml"   */
-};
-enum loom_option_flag {
-    LOOM_REQUIRED = 1, /* the start is refused without it; its preset is an example */
-    LOOM_SECRET = 2,   /* never shown, never in an error; wiped after fini() */
-    LOOM_LIVE = 4,     /* CONFIG SET and SIGHUP may change it: check(), then changed() */
-    LOOM_CLUSTER = 8   /* of commands, whose results depend on it: a node that differs is refused */
-};
-struct loom_option {
+/* A writer receives the output of a callback, such as an encoded object or an HTTP page. It is
+ * valid only during that call. */
+struct loom_writer {
     uint32_t struct_size;
-    uint16_t type;  /* enum loom_option_type */
-    uint16_t flags; /* enum loom_option_flag */
-    const char *key;
-    const char *preset;         /* spelled as a user would: "64MiB", "250ms", "" */
-    const char *help;           /* one sentence */
-    uint64_t offset;            /* of the field in the instance */
-    double min, max;            /* inclusive, in the field's unit; min == max: any */
-    const char *const *choices; /* LOOM_OPT_CHOICE: ends with NULL */
+
+    /* write() appends a copy of `len` bytes to the output. It returns no error, because the writer
+     * records a failure itself, and the host then discards the whole output. */
+    void (*write)(struct loom_writer *writer, const void *data, size_t len);
     /* --- 1.0 --- */
 };
-#define LOOM_OPTION_FLAGS(flags_, T, key_, s, field, preset_, min_, max_, help_)                   \
+
+/* ---- options: one definition per INI key ---------------------------------------------------- */
+
+/* These are the types of options. The host parses the INI section [kind.name] into the fields of
+ * the plugin's instance. It checks units, ranges and choices, and reports an invalid key with its
+ * file and line. `loomcache --describe`, PLUGIN INFO and CONFIG GET show the options. Each comment
+ * below begins with the C type that the field must have. */
+enum loom_option_type {
+    LOOM_OPT_U32 = 1, /* uint32_t: a count without a unit, such as "16". */
+    LOOM_OPT_SIZE,    /* uint64_t: bytes, written with KiB, MiB, GiB or k, m, g: "64MiB". */
+    LOOM_OPT_MS,      /* uint32_t: milliseconds, written with ms, s, min, h or d: "250ms". */
+    LOOM_OPT_BOOL,    /* bool: written as true, false, yes, no, on, off, 1 or 0. */
+
+    /* const char *: a string of at most 4095 bytes that the host owns. It is valid until fini()
+     * returns, or until option_changed() returns after the option has received a new value. */
+    LOOM_OPT_STR,
+    LOOM_OPT_FLOAT, /* double: a decimal number, such as "0.9". */
+    LOOM_OPT_CHOICE /* uint32_t: the index of the configured word in `choices`. */
+};
+enum loom_option_flag {
+    /* The node refuses to start unless the option is set. Its default value is only an example. */
+    LOOM_OPTION_REQUIRED = 1,
+    /* The value is never displayed or included in an error. It is wiped after fini(). */
+    LOOM_OPTION_SECRET = 2,
+
+    /* CONFIG SET and SIGHUP may change the option at run time. The host calls validate_options(),
+     * and then option_changed(). Command plugins and storage backends cannot use this flag. */
+    LOOM_OPTION_LIVE = 4,
+
+    /* The results of commands depend on the option, so a cluster refuses a node that has a
+     * different value. Only command plugins can use this flag. */
+    LOOM_OPTION_CLUSTER_WIDE = 8
+};
+
+/* This struct defines one option. Create it with one of the LOOM_OPTION macros below. A plugin may
+ * have up to 64 options. All strings must be static. */
+struct loom_option {
+    uint32_t struct_size;
+    uint16_t type;  /* A value of enum loom_option_type. */
+    uint16_t flags; /* Bits of enum loom_option_flag. */
+    /* The key in the INI file: 1 to 47 characters of [a-z0-9_]. */
+    const char *key;
+    /* The default value as a user would write it: "64MiB", "250ms", "". */
+    const char *default_value;
+    const char *help; /* A one-sentence description for the operator. It must not be NULL. */
+    uint64_t offset;  /* The byte offset of the option's field in the instance. */
+
+    /* The inclusive range of valid values, in the unit of the field. For LOOM_OPT_STR, it is the
+     * range of the length in bytes. If min equals max, the range is not checked. */
+    double min, max;
+    const char *const *choices; /* For LOOM_OPT_CHOICE: up to 64 valid words, followed by NULL. */
+    /* --- 1.0 --- */
+};
+
+/* LOOM_OPTION_FLAGS() initializes a struct loom_option. T is the type without its prefix LOOM_OPT_,
+ * for example U32. `s` is the type of the instance, and `field` is the member of it that receives
+ * the value. The other parameters initialize the members of the same names. */
+#define LOOM_OPTION_FLAGS(flags_, T, key_, s, field, default_, min_, max_, help_)                  \
     {(uint32_t)sizeof(struct loom_option),                                                         \
      LOOM_OPT_##T,                                                                                 \
      flags_,                                                                                       \
      key_,                                                                                         \
-     preset_,                                                                                      \
+     default_,                                                                                     \
      help_,                                                                                        \
      offsetof(s, field),                                                                           \
      min_,                                                                                         \
      max_,                                                                                         \
      NULL}
-#define LOOM_OPTION(T, key_, s, field, preset_, min_, max_, help_)                                 \
-    LOOM_OPTION_FLAGS(0, T, key_, s, field, preset_, min_, max_, help_)
-#define LOOM_OPTION_CHOICE(flags_, key_, s, field, preset_, choices_, help_)                       \
+
+/* LOOM_OPTION() is LOOM_OPTION_FLAGS() without flags. */
+#define LOOM_OPTION(T, key_, s, field, default_, min_, max_, help_)                                \
+    LOOM_OPTION_FLAGS(0, T, key_, s, field, default_, min_, max_, help_)
+
+/* LOOM_OPTION_CHOICE() defines an option that accepts one of the words in choices_, an array that
+ * ends with NULL. The uint32_t `field` receives the index of the word. */
+#define LOOM_OPTION_CHOICE(flags_, key_, s, field, default_, choices_, help_)                      \
     {(uint32_t)sizeof(struct loom_option),                                                         \
      LOOM_OPT_CHOICE,                                                                              \
      flags_,                                                                                       \
      key_,                                                                                         \
-     preset_,                                                                                      \
+     default_,                                                                                     \
      help_,                                                                                        \
      offsetof(s, field),                                                                           \
      0,                                                                                            \
      0,                                                                                            \
      choices_}
+
+/* LOOM_OPTION_END must be the last element of an array of options. */
 #define LOOM_OPTION_END {0, 0, 0, NULL, NULL, NULL, 0, 0, 0, NULL}
 
 /* ---- the host -------------------------------------------------------------------------------- */
 
 enum loom_log_level { LOOM_LOG_DEBUG = 0, LOOM_LOG_INFO, LOOM_LOG_WARN, LOOM_LOG_ERROR };
+
+/* LOOM_NODE_WIDE is the value of loom_host.partition for an instance that serves the whole node. */
 #define LOOM_NODE_WIDE UINT32_MAX
 
-/* Valid from check() or init() until fini() has returned; never freed by a plugin. */
+/* This struct provides the host's services to one plugin instance. Pass the struct itself as the
+ * first argument of each function.
+ * Ownership: the host owns it. It is valid from validate_options() or init() until fini() has
+ * returned. */
 struct loom_host {
     uint32_t struct_size;
-    uint32_t partition;     /* index of the partition, or LOOM_NODE_WIDE */
-    const char *version;    /* "LoomCache 1.2.0": for messages */
-    const uint64_t *now_ms; /* [owner] [control] Unix time, read once per loop turn */
+    uint32_t partition;  /* The index of the instance's partition, or LOOM_NODE_WIDE. */
+    const char *version; /* The host's version, for messages: "LoomCache 1.2.0". */
 
-    /* [any-thread] A line in the node's log, with the plugin's name; rate-limited. */
+    /* [locked] [control] Points to the current Unix time in milliseconds. The host updates it about
+     * once per event-loop iteration, so reading it costs no system call. */
+    const uint64_t *now_ms;
+
+    /* [any-thread] log() writes one line, formatted as by printf(), to the node's diagnostic log.
+     * The host adds the plugin's name and truncates the text to 1023 bytes. Each level is
+     * rate-limited, so lines may be dropped. */
     void (*log)(const struct loom_host *host, enum loom_log_level level, const char *format, ...)
         LOOM_PRINTF(3, 4);
-    /* [init] Why check() or init() is about to return an error: a sentence for the operator.  key:
-     * the option to blame, whose file and line are put in front; or NULL.  Returns code. */
-    int (*fail)(const struct loom_host *host, int code, const char *key, const char *format, ...)
-        LOOM_PRINTF(4, 5);
 
-    /* [init] [owner] [control] Zeroed memory, charged to the plugin.  NULL when memory is short: go
-     * on without, or return LOOM_E_NOMEM.  A hit must not allocate. */
-    void *(*alloc)(const struct loom_host *host, size_t bytes);
-    void (*free)(const struct loom_host *host, void *at, size_t bytes);
-    /* [owner] [control] Memory obtained elsewhere (mmap), so that limit and metrics count it. */
-    void (*charge)(const struct loom_host *host, int64_t bytes);
+    /* [init] set_error() records the error message for the operator when validate_options() or
+     * init() is about to return the error `code`. The message is formatted as by printf(), and its
+     * first 400 bytes are shown. `key` names the option that caused the error, or is NULL. The host
+     * puts the file and line of that option before the message.
+     * Returns: `code`, so that the caller can write `return host->set_error(...)`. */
+    int (*set_error)(const struct loom_host *host, int code, const char *key, const char *format,
+                     ...) LOOM_PRINTF(4, 5);
 
-    /* [init] Metrics of the plugin's own, loomcache_plugin_<plugin>_<name>, a counter's with
-     * _total; instances add up.  Write with loom_count() and loom_set(), which also take NULL: that
-     * is what comes when the host keeps no more. */
+    /* [init] [locked] [control] alloc() allocates `size` bytes of zeroed memory and accounts it to
+     * the instance. The memory of an eviction policy counts against the node's memory limit. Do not
+     * allocate while handling a cache hit.
+     * Ownership: the plugin must release the memory with free() before fini() returns.
+     * Returns: NULL if memory is exhausted. Continue without the memory, or return LOOM_E_NOMEM. */
+    void *(*alloc)(const struct loom_host *host, size_t size);
+
+    /* [init] [locked] [control] free() releases memory that alloc() returned. `size` must be the
+     * size that was passed to alloc(). `data` may be NULL. */
+    void (*free)(const struct loom_host *host, void *data, size_t size);
+
+    /* [locked] [control] account_memory() accounts memory that the plugin obtained elsewhere, for
+     * example from mmap(), so that the memory limit and the metrics include it. Pass a negative
+     * number of bytes when that memory is released. */
+    void (*account_memory)(const struct loom_host *host, int64_t size);
+
+    /* [init] counter() registers the metric loomcache_plugin_<plugin>_<name>_total, and gauge()
+     * registers loomcache_plugin_<plugin>_<name>. `name` has 1 to 47 characters of [a-z0-9_], and
+     * `help` is a one-sentence description. The host copies both, and exports the sum over all
+     * instances of the plugin. Registering a name again returns the same pointer.
+     * Returns: a pointer to the value, which starts at 0 and is valid until fini() returns. The
+     * result is NULL if the name is invalid, the instance already has 32 metrics, or memory is
+     * exhausted. Update the value with loom_counter_add() and loom_gauge_set(), which accept
+     * NULL. */
     uint64_t *(*counter)(const struct loom_host *host, const char *name, const char *help);
     uint64_t *(*gauge)(const struct loom_host *host, const char *name, const char *help);
 
-    /* [init] More services by id ("loom.loop/1"); NULL when this host has none such. */
+    /* [init] extension() looks up an additional service by its id, such as LOOM_EXT_LOOP (loop.h)
+     * or LOOM_EXT_HTTP (http.h).
+     * Returns: the service's static table of functions, or NULL if the host does not provide that
+     * service to this instance. */
     const void *(*extension)(const struct loom_host *host, const char *id);
     /* --- 1.0 --- */
 };
 
-/* For values that one lock or one thread writes, and any thread reads. */
-static inline void loom_set(uint64_t *gauge, uint64_t value)
+/* loom_gauge_set() stores `value` in a metric, and does nothing if the pointer is NULL. Any thread
+ * may read the metric concurrently. */
+static inline void loom_gauge_set(uint64_t *gauge, uint64_t value)
 {
     if (gauge != NULL) __atomic_store_n(gauge, value, __ATOMIC_RELAXED);
 }
-static inline void loom_count(uint64_t *counter, uint64_t n)
+
+/* loom_counter_add() adds n to a metric, and does nothing if the pointer is NULL. The addition is
+ * not atomic: one thread, or the holder of one lock, must do all writes to a given metric. */
+static inline void loom_counter_add(uint64_t *counter, uint64_t n)
 {
-    if (counter != NULL) loom_set(counter, __atomic_load_n(counter, __ATOMIC_RELAXED) + n);
+    if (counter != NULL) loom_gauge_set(counter, __atomic_load_n(counter, __ATOMIC_RELAXED) + n);
 }
 
-/* ---- offers ---------------------------------------------------------------------------------- */
+/* ---- descriptors ----------------------------------------------------------------------------- */
 
-/* Every kind's table begins with these fields; all but the first may be 0.
+/* LOOM_OPS_HEAD declares the fields with which the function table of every kind begins. All fields
+ * except struct_size may be 0.
  *
- *   struct_size    sizeof the table
- *   instance_size  of `self`, which the host allocates zeroed, with the options filled in
- *   needs          what the host must understand; there is nothing yet
- *   hints          what it may ignore: LOOM_HINT_* of the kind
- *   options        ends with LOOM_OPTION_END
- *   check()        [any-thread] Are these settings good together?  Asked before init(), by
- *                  --check-config and by CONFIG SET: refuse here whatever you can know here, and
- *                  change nothing.  self holds the options and zeros.
- *   changed()      Lock or thread as for the kind's other functions.  The field of a LOOM_LIVE
- *                  option has its new value.
- */
+ *   struct_size         The size of the whole table in bytes.
+ *   instance_size       The size of the instance in bytes, at most 16 MiB. The host allocates the
+ *                       instance zeroed, stores the option values in it, and passes it as `self`.
+ *                       The host frees it after fini(), or after init() has failed.
+ *   required_features   Bits for features that the host must support. None is defined yet.
+ *   hints               LOOM_HINT_* bits of the kind, which the host may ignore.
+ *   options             A static array of options that ends with LOOM_OPTION_END.
+ *   validate_options()  [any-thread] Validates the combination of option values. It is called
+ *                       before init(), by --check-config and by CONFIG SET. `self` contains the
+ *                       option values and is otherwise zeroed. The function must have no side
+ *                       effects, and should detect every error that it can. It returns 0, or the
+ *                       result of host->set_error().
+ *   option_changed()    Notifies the plugin that the field of the LOOM_OPTION_LIVE option `option`
+ *                       now has a new value. It runs on the same thread, or under the same lock, as
+ *                       the other functions of the kind.
+ *   reserved            Reserved for later versions. Leave it zeroed. */
 #define LOOM_OPS_HEAD                                                                              \
-    uint32_t struct_size, instance_size, needs, hints;                                             \
+    uint32_t struct_size, instance_size, required_features, hints;                                 \
     const struct loom_option *options;                                                             \
-    int (*check)(const void *self, const struct loom_host *host);                                  \
-    void (*changed)(void *self, const struct loom_option *option);                                 \
-    void *spare[2]
+    int (*validate_options)(const void *self, const struct loom_host *host);                       \
+    void (*option_changed)(void *self, const struct loom_option *option);                          \
+    void *reserved[2]
 
-struct loom_offer {
+/* A descriptor defines one implementation that a plugin file provides. All pointers must be
+ * static. */
+struct loom_descriptor {
     uint64_t struct_size;
-    const char *kind;  /* LOOM_KIND_EVICTION ... */
-    const char *name;  /* what the INI names: policy = sieve; [a-z0-9_]+ */
-    const char *about; /* one sentence */
-    const void *ops;   /* struct loom_<kind>_ops, static */
+    const char *kind; /* The id of the kind, such as LOOM_KIND_EVICTION. */
+    /* The name in the INI file, as in "policy = sieve": 1 to 47 characters of [a-z0-9_]. */
+    const char *name;
+    const char *description; /* A one-sentence description. It may be NULL. */
+    const void *ops;         /* The function table of the kind, a struct loom_<kind>_ops. */
     /* --- 1.0 --- */
 };
-#define LOOM_OFFER(kind_, name_, about_, ops_)                                                     \
-    {sizeof(struct loom_offer), kind_, name_, about_, ops_}
 
+/* LOOM_PROVIDES() initializes a struct loom_descriptor. The header of each kind has a shorter form,
+ * such as LOOM_PROVIDES_EVICTION(). */
+#define LOOM_PROVIDES(kind_, name_, description_, ops_)                                            \
+    {sizeof(struct loom_descriptor), kind_, name_, description_, ops_}
+
+/* This struct describes a plugin file. LOOM_PLUGIN() defines it. All pointers must be static. */
 struct loom_plugin {
     uint32_t struct_size;
-    uint32_t abi; /* LOOM_ABI of the headers that it was built with */
+    uint32_t abi; /* The LOOM_ABI of the headers that the plugin was compiled with. */
+    /* These strings are only displayed. Each may be NULL. */
     const char *vendor, *version, *license;
-    const struct loom_offer *offers; /* ends with a row of zeros */
+    /* 1 to 64 descriptors, followed by a zeroed element. */
+    const struct loom_descriptor *descriptors;
     /* --- 1.0 --- */
 };
 
-/* The one exported symbol.  A function, since dlsym() promises functions only. */
+/* loom_plugin_entry() is the only symbol that a plugin exports. It is a function because dlsym() is
+ * only guaranteed to find functions. The host calls it after loading the file, on any thread, and
+ * possibly more than once.
+ * Returns: a pointer to a static struct. If it returns NULL, the host refuses the file. */
 LOOM_C_LINKAGE LOOM_EXPORT const struct loom_plugin *loom_plugin_entry(void);
+
+/* LOOM_PLUGIN_ENTRY is the name of the entry function, for dlsym(). */
 #define LOOM_PLUGIN_ENTRY "loom_plugin_entry"
 
+/* LOOM_PLUGIN() defines loom_plugin_entry(). Use it once per plugin, at file scope and without a
+ * semicolon. The first three arguments are string literals. The remaining arguments are the
+ * descriptors, each written with a LOOM_PROVIDES macro. */
 #define LOOM_PLUGIN(vendor_, version_, license_, ...)                                              \
     LOOM_C_LINKAGE LOOM_EXPORT const struct loom_plugin *loom_plugin_entry(void)                   \
     {                                                                                              \
-        static const struct loom_offer offers[] = {__VA_ARGS__, {0, NULL, NULL, NULL, NULL}};      \
-        static const struct loom_plugin plugin = {                                                 \
-            (uint32_t)sizeof(struct loom_plugin), LOOM_ABI, vendor_, version_, license_, offers};  \
+        static const struct loom_descriptor descriptors[] = {__VA_ARGS__,                          \
+                                                             {0, NULL, NULL, NULL, NULL}};         \
+        static const struct loom_plugin plugin = {(uint32_t)sizeof(struct loom_plugin),            \
+                                                  LOOM_ABI,                                        \
+                                                  vendor_,                                         \
+                                                  version_,                                        \
+                                                  license_,                                        \
+                                                  descriptors};                                    \
         return &plugin;                                                                            \
     }
 

@@ -111,15 +111,11 @@ static void run_damage(struct loom_call *call)
 
 void type_damage_elements(struct fixture *f, const struct loom_type *type, unsigned n, const char *const *lines)
 {
-    static const struct loom_command defs[] = {{"damage",
-                                                run_damage,
-                                                2,
-                                                0,
-                                                {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
-                                                "1.0.0",
-                                                "key",
-                                                "Damage a collection.",
-                                                LOOM_ACL_DEFAULT},
+    static const struct loom_command defs[] = {{.name = "damage",
+                                                .run = run_damage,
+                                                .arity = 2,
+                                                .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
+                                                .summary = "Damages a collection."},
                                                {0}};
     static const struct loom_command *const tables[] = {defs, NULL};
     static const struct loom_command_ops ops = {.struct_size = sizeof ops, LOOM_COMMANDS(tables), .group = "test"};

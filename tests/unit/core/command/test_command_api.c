@@ -148,7 +148,7 @@ static void run_regret(struct loom_call *c)
 }
 
 static const struct loom_command defs[] = {
-    {.name = "add", .run = run_add, .arity = 3, .flags = LOOM_CMD_GROWS, .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}},
+    {.name = "add", .run = run_add, .arity = 3, .growth = LOOM_GROWTH_BY_ARGS, .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}},
     {.name = "show", .run = run_show, .arity = 2, .keys = {LOOM_KEY(LOOM_KEY_READ, 1)}},
     {.name = "take", .run = run_take, .arity = 2, .flags = LOOM_CMD_BLOCKING, .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}},
     {.name = "end", .run = run_end, .arity = 3, .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)}},

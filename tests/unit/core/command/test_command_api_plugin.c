@@ -5,7 +5,7 @@
 #include "core/plugin/host.h"
 #include "core/plugin/registry.h"
 
-#define DIGEST_OF_ABI_1_2 0xf1fc4434u /* of plain_def(), as a host of ABI 1.2 computes it */
+#define PLAIN_DIGEST 0xbefb4d8u /* Every 1.x release must compute this digest for plain_def(). */
 
 static struct error error;
 
@@ -48,29 +48,27 @@ static void expect_refusal(struct loom_command def, const char *reason)
     cr_expect_not_null(strstr(error.text, reason), "%s", error.text);
 }
 
-Test(command_api_plugin, an_old_plugin_keeps_its_digest)
+Test(command_api_plugin, a_definition_has_all_fields_of_the_first_abi)
 {
-    cr_expect_eq(digest_with((struct loom_acl){0}, COMMAND_API_DEF_BYTES_1_0), DIGEST_OF_ABI_1_2);
+    cr_expect_eq(register_def(plain_def(), offsetof(struct loom_command, acl)), LOOM_E_CONFIG);
+    cr_expect_eq(digest_with((struct loom_acl){0}, COMMAND_API_DEF_BYTES_1_0), PLAIN_DIGEST);
 }
 
-Test(command_api_plugin, acl_defaults_keep_the_digest)
-{
-    cr_expect_eq(digest_of((struct loom_acl){0}), DIGEST_OF_ABI_1_2);
-}
+Test(command_api_plugin, acl_defaults_keep_the_digest) { cr_expect_eq(digest_of((struct loom_acl){0}), PLAIN_DIGEST); }
 
 Test(command_api_plugin, categories_change_the_digest)
 {
-    cr_expect_neq(digest_of((struct loom_acl){.categories = LOOM_CATEGORY_ADMIN}), DIGEST_OF_ABI_1_2);
+    cr_expect_neq(digest_of((struct loom_acl){.categories = LOOM_CATEGORY_ADMIN}), PLAIN_DIGEST);
 }
 
 Test(command_api_plugin, key_usage_changes_the_digest)
 {
-    cr_expect_neq(digest_of((struct loom_acl){.other_keys = LOOM_PERM_WRITE}), DIGEST_OF_ABI_1_2);
+    cr_expect_neq(digest_of((struct loom_acl){.other_keys = LOOM_PERM_WRITE}), PLAIN_DIGEST);
 }
 
 Test(command_api_plugin, read_write_options_change_the_digest)
 {
-    cr_expect_neq(digest_of((struct loom_acl){.read_write_options = "get"}), DIGEST_OF_ABI_1_2);
+    cr_expect_neq(digest_of((struct loom_acl){.read_write_options = "get"}), PLAIN_DIGEST);
 }
 
 Test(command_api_plugin, invalid_acl_declarations_are_refused)
@@ -88,14 +86,22 @@ Test(command_api_plugin, invalid_acl_declarations_are_refused)
     expect_refusal(def, "but the command has no keys");
 }
 
-Test(command_api_plugin, reserving_needs_a_plain_command_that_grows)
+Test(command_api_plugin, growth_must_suit_the_command)
 {
     struct loom_command def = plain_def();
 
-    def.flags = LOOM_CMD_RESERVES;
-    expect_refusal(def, "LOOM_CMD_RESERVES requires");
-    def.flags |= LOOM_CMD_GROWS | LOOM_CMD_BLOCKING;
-    expect_refusal(def, "LOOM_CMD_RESERVES requires");
+    def.growth = LOOM_GROWTH_DECLARED + 1;
+    expect_refusal(def, "must be a value of enum loom_growth");
+    def.growth = LOOM_GROWTH_DECLARED;
+    def.flags = LOOM_CMD_BLOCKING;
+    expect_refusal(def, "LOOM_GROWTH_DECLARED cannot be combined");
+    def.growth = LOOM_GROWTH_MEASURED;
+    def.flags = 0;
+    expect_refusal(def, "LOOM_GROWTH_MEASURED requires");
+    def.keys[0].access = LOOM_KEY_READ;
+    expect_refusal(def, "requires a key that the command writes");
+    def.keys[1] = (struct loom_key_spec)LOOM_KEYS(LOOM_KEY_OVERWRITE, 2, -1);
+    cr_expect_eq(register_def(def, sizeof def), 0, "%s", error.text);
 }
 
 Test(command_api_plugin, only_a_later_group_of_keys_may_be_empty)

@@ -55,7 +55,7 @@ void kit_start(struct http_kit *kit)
     cr_assert_eq(httpd_open(&kit->settings, &kit->httpd, &error), 0, "%s", error.text);
 }
 
-void kit_serve(struct http_kit *kit, const char *path, int (*body)(void *arg, const struct loom_sink *out), void *arg)
+void kit_serve(struct http_kit *kit, const char *path, int (*body)(void *arg, struct loom_writer *out), void *arg)
 {
     struct error error = {0};
     struct httpd_route route = {.bind = "127.0.0.1",

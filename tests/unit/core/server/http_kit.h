@@ -19,7 +19,7 @@ struct http_kit {
 void kit_open(struct http_kit *kit);
 void kit_start(struct http_kit *kit);
 /* kit_serve - path on 127.0.0.1; must succeed. */
-void kit_serve(struct http_kit *kit, const char *path, int (*body)(void *arg, const struct loom_sink *out), void *arg);
+void kit_serve(struct http_kit *kit, const char *path, int (*body)(void *arg, struct loom_writer *out), void *arg);
 /* kit_close - everything must be gone: handles, memory. */
 void kit_close(struct http_kit *kit);
 /* kit_turn - the loop, and wait for it or fd (-1: none) a moment. */

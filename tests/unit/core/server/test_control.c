@@ -55,14 +55,15 @@ static void fire(void *arg)
     world.n_fired++;
 }
 
-static int page(void *arg, const struct loom_sink *out)
+static int page(void *arg, struct loom_writer *out)
 {
     struct toy *toy = arg;
     char text[64];
     size_t n;
 
     toy->source->collect(toy->source->ctx, &n);
-    return out->write(out->to, text, (size_t)sprintf(text, "%s %zu", toy->name, n)) ? 500 : 200;
+    out->write(out, text, (size_t)sprintf(text, "%s %zu", toy->name, n));
+    return 200;
 }
 
 static int start_exporter(struct toy *toy, const struct loom_host *host, const struct loom_metrics *source,
@@ -477,25 +478,22 @@ Test(health, gives_reasons_while_it_serves)
     cr_assert_not_null(strstr(body(), "all 7 client connections"), "%s", body());
 }
 
-static int write_nothing(void *to, const void *at, size_t bytes)
-{
-    (void)to, (void)at, (void)bytes;
-    return LOOM_E_NOMEM;
-}
+static char rendered[HEALTH_BODY_BYTES];
 
-static int write_text(void *to, const void *at, size_t bytes)
+static void write_text(struct loom_writer *writer, const void *data, size_t len)
 {
-    cr_assert_lt(bytes, (size_t)HEALTH_BODY_BYTES);
-    memcpy(to, at, bytes);
-    ((char *)to)[bytes] = '\0';
-    return 0;
+    (void)writer;
+    cr_assert_lt(len, sizeof rendered);
+    memcpy(rendered, data, len);
+    rendered[len] = '\0';
 }
 
 Test(health, renders_any_node_name_into_its_bound)
 {
-    static char name[4000], text[HEALTH_BODY_BYTES];
+    static char name[4000];
+    const char *text = rendered;
     const char *saved = kit.server.config->node.id;
-    const struct loom_sink out = {write_text, text}, closed = {write_nothing, NULL};
+    struct loom_writer out = {sizeof out, write_text};
 
     memset(name, '\x01', sizeof name - 1);
     name[0] = '"';
@@ -504,7 +502,6 @@ Test(health, renders_any_node_name_into_its_bound)
     cr_assert_eq(health_render(&kit.server, slice_of("/livez", 6), &out), 200);
     cr_assert_not_null(strstr(text, "\"node\":\"\\\"\\\\\\u0001"), "%s", text);
     cr_assert_eq(text[strlen(text) - 2], '}', "%s", text);
-    cr_assert_eq(health_render(&kit.server, slice_of("/livez", 6), &closed), LOOM_E_NOMEM);
     kit.server.config->node.id = saved;
 }
 

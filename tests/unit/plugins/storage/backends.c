@@ -99,7 +99,7 @@ void backend_begin_warm(void)
 
 void backend_end(void)
 {
-    t.ops->fini(t.instance->self);
+    if (t.ops->fini != NULL) t.ops->fini(t.instance->self);
     plugin_instance_destroy(t.instance);
 }
 

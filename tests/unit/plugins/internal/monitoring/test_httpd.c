@@ -13,11 +13,12 @@
 static struct http_kit kit;
 static struct http_client client;
 
-static int say_text(void *arg, const struct loom_sink *out)
+static int say_text(void *arg, struct loom_writer *out)
 {
     const char *text = arg;
 
-    return out->write(out->to, text, strlen(text)) == 0 ? 200 : 500;
+    out->write(out, text, strlen(text));
+    return 200;
 }
 
 static void open_kit(void)
@@ -109,29 +110,27 @@ Test(httpd, refuses_what_is_no_get)
 
 /* ---- bodies --------------------------------------------------------------------------------- */
 
-static int say_much(void *arg, const struct loom_sink *out)
+static int say_much(void *arg, struct loom_writer *out)
 {
     static const char block[1000] = {'x'};
     size_t n = *(size_t *)arg;
-    int rc = 0;
 
-    while (n > 0 && rc == 0) {
+    while (n > 0) {
         size_t piece = n < sizeof block ? n : sizeof block;
-        rc = out->write(out->to, block, piece);
+        out->write(out, block, piece);
         n -= piece;
     }
-    if (rc != 0) cr_assert_eq(out->write(out->to, "x", 1), rc, "once and for all");
     return 200; /* whatever write() said: the host must know by itself */
 }
 
-static int fail_to_say(void *arg, const struct loom_sink *out)
+static int fail_to_say(void *arg, struct loom_writer *out)
 {
     (void)arg;
-    out->write(out->to, "half a truth", 12);
+    out->write(out, "half a truth", 12);
     return LOOM_E_NOMEM;
 }
 
-static int stopping(void *arg, const struct loom_sink *out)
+static int stopping(void *arg, struct loom_writer *out)
 {
     (void)arg, (void)out;
     return 503;

@@ -30,7 +30,7 @@ static void abandon(struct httpd_exchange *exchange)
     n_abandoned++;
 }
 
-static int answer_probe(void *arg, const struct loom_sink *out)
+static int answer_probe(void *arg, struct loom_writer *out)
 {
     (void)arg, (void)out;
     return 200;

@@ -17,11 +17,12 @@
 static struct http_kit kit;
 static struct http_client client;
 
-static int say_text(void *arg, const struct loom_sink *out)
+static int say_text(void *arg, struct loom_writer *out)
 {
     const char *text = arg;
 
-    return out->write(out->to, text, strlen(text)) == 0 ? 200 : 500;
+    out->write(out, text, strlen(text));
+    return 200;
 }
 
 static void open_kit(void) { kit_open(&kit); }
@@ -92,14 +93,13 @@ Test(httpd_limits, a_connection_without_a_request_is_closed_without_a_word)
     cr_assert_eq(stats().timeouts, 0u);
 }
 
-static int say_much(void *arg, const struct loom_sink *out)
+static int say_much(void *arg, struct loom_writer *out)
 {
     static const char block[1 << 16] = {'x'};
-    int rc = 0;
 
     (void)arg;
-    for (int i = 0; i < 255 && rc == 0; i++) rc = out->write(out->to, block, sizeof block);
-    return rc == 0 ? 200 : rc;
+    for (int i = 0; i < 255; i++) out->write(out, block, sizeof block);
+    return 200;
 }
 
 Test(httpd_limits, a_reader_that_does_not_read_is_cut)
@@ -245,7 +245,7 @@ Test(httpd_limits, the_slowest_makes_way)
     for (int i = 0; i < MANY; i++) client_end(&many[i]);
 }
 
-static int say_counted(void *arg, const struct loom_sink *out)
+static int say_counted(void *arg, struct loom_writer *out)
 {
     ++*(int *)arg;
     return say_text("a", out);

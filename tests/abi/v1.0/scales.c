@@ -18,13 +18,11 @@ static int init(void *self, const struct loom_host *host, const struct loom_evic
     return 0;
 }
 
-static void fini(void *self) { (void)self; }
-
 static void reweighed(void *self, loom_entry *e, uint64_t before)
 {
     struct scales *s = self;
 
-    loom_count(s->bytes, s->env->charged(s->host, e) - before);
+    loom_counter_add(s->bytes, s->env->memory_usage(s->host, e) - before);
 }
 
 static void inserted(void *self, loom_entry *e, uint64_t hash)
@@ -38,13 +36,13 @@ static void removed(void *self, loom_entry *e, uint64_t hash, enum loom_removal 
     struct scales *s = self;
 
     (void)hash, (void)why;
-    loom_count(s->bytes, 0 - s->env->charged(s->host, e));
+    loom_counter_add(s->bytes, 0 - s->env->memory_usage(s->host, e));
 }
 
 static void missed(void *self, uint64_t hash)
 {
     (void)hash;
-    loom_count(((struct scales *)self)->n_misses, 1);
+    loom_counter_add(((struct scales *)self)->n_misses, 1);
 }
 
 static void missed_late(void *self, loom_entry *e, uint64_t hash)
@@ -53,7 +51,7 @@ static void missed_late(void *self, loom_entry *e, uint64_t hash)
     missed(self, hash);
 }
 
-static loom_entry *evict(void *self, struct loom_room *room)
+static loom_entry *evict(void *self, struct loom_evict_request *room)
 {
     struct scales *s = self;
     loom_entry *e;
@@ -69,14 +67,13 @@ static const struct loom_eviction_ops ops = {
     .instance_size = sizeof(struct scales),
     .hints = LOOM_HINT_UNORDERED,
     .init = init,
-    .fini = fini,
     .inserted = inserted,
     .removed = removed,
     .evict = evict,
     .restored = restored,
     .missed = missed,
-    .reweighed = reweighed,
+    .size_changed = reweighed,
     .missed_late = missed_late,
 };
 
-LOOM_PLUGIN("LoomCache", "1.0", "Apache-2.0", LOOM_OFFER_EVICTION("scales", "Sums the sizes of its entries.", &ops))
+LOOM_PLUGIN("LoomCache", "1.0", "Apache-2.0", LOOM_PROVIDES_EVICTION("scales", "Sums the sizes of its entries.", &ops))

@@ -1,5 +1,7 @@
-/* A storage backend of your own: a file per value, named after its place.  That is all it takes:
- * without sync() and recover() a node begins empty, and no label has to be kept. */
+/* This example storage backend stores each value in a file of its own. The file is named after the
+ * value's place, which is the id that the backend assigns to it. The backend has no sync() and
+ * recover(), so a node always starts empty. The backend can therefore ignore the label of a value,
+ * which only identifies its key after a restart. */
 #define _POSIX_C_SOURCE 200809L
 #include <loomcache/storage.h>
 
@@ -15,9 +17,10 @@
 
 #define PATH_BYTES 4096
 
-/* One instance per node.  Its functions have threads of their own, and may block. */
+/* This struct is the plugin's instance. A node has one. The backend's functions run on dedicated
+ * threads and may block. */
 struct backend {
-    const char *dir; /* option */
+    const char *dir; /* The host sets this option. */
     int lock_fd;
     uint64_t last_place;
 };
@@ -28,14 +31,14 @@ static const char *path_of(const struct backend *b, uint64_t place, char ret[PAT
     return ret;
 }
 
-static void put(void *self, struct loom_io *const *all, size_t n)
+static void put(void *self, struct loom_storage_io *const *all, size_t n)
 {
     struct backend *b = self;
     char path[PATH_BYTES];
 
     for (size_t i = 0; i < n; i++) {
-        struct loom_io *io = all[i];
-        FILE *file = fopen(path_of(b, io->place = ++b->last_place, path), "wxe");
+        struct loom_storage_io *io = all[i];
+        FILE *file = fopen(path_of(b, io->location = ++b->last_place, path), "wxe");
         bool is_whole =
             file != NULL && fwrite(io->value, 1, io->value_bytes, file) == io->value_bytes;
 
@@ -45,14 +48,15 @@ static void put(void *self, struct loom_io *const *all, size_t n)
     }
 }
 
-/* On several threads at once, beside the others: it reads nothing that they change. */
-static void get(void *self, struct loom_io *const *all, size_t n)
+/* get() runs on several threads, concurrently with put() and drop(). It needs no lock, because it
+ * reads no state that they modify. */
+static void get(void *self, struct loom_storage_io *const *all, size_t n)
 {
     char path[PATH_BYTES];
 
     for (size_t i = 0; i < n; i++) {
-        struct loom_io *io = all[i];
-        FILE *file = fopen(path_of(self, io->place, path), "re");
+        struct loom_storage_io *io = all[i];
+        FILE *file = fopen(path_of(self, io->location, path), "re");
 
         if (file == NULL || fread(io->value, 1, io->value_bytes, file) != io->value_bytes)
             io->result = LOOM_E_IO;
@@ -60,14 +64,15 @@ static void get(void *self, struct loom_io *const *all, size_t n)
     }
 }
 
-static void drop(void *self, struct loom_io *const *all, size_t n)
+static void drop(void *self, struct loom_storage_io *const *all, size_t n)
 {
     char path[PATH_BYTES];
 
-    for (size_t i = 0; i < n; i++) unlink(path_of(self, all[i]->place, path));
+    for (size_t i = 0; i < n; i++) unlink(path_of(self, all[i]->location, path));
 }
 
-/* Whole blocks, an inode and a name. */
+/* charge() estimates the disk usage of a value: whole 4 KiB blocks, plus 512 bytes for the inode
+ * and the directory entry. */
 static uint64_t charge(const void *self, uint32_t label_bytes, uint32_t value_bytes)
 {
     (void)self, (void)label_bytes;
@@ -90,7 +95,7 @@ static int check(const void *self, const struct loom_host *host)
     const char *dir = ((const struct backend *)self)->dir;
 
     if (*dir != '\0' && strlen(dir) < PATH_BYTES - 64 && strpbrk(dir, "*?[\\") == NULL) return 0;
-    return host->fail(host, LOOM_E_CONFIG, "dir", "expected a path without any of * ? [ \\");
+    return host->set_error(host, LOOM_E_CONFIG, "dir", "expected a path without any of * ? [ \\");
 }
 
 static int init(void *self, const struct loom_host *host, const struct loom_storage_env *env)
@@ -98,15 +103,17 @@ static int init(void *self, const struct loom_host *host, const struct loom_stor
     struct backend *b = self;
 
     b->lock_fd = -1;
-    if (env->capacity_bytes == 0) return 0; /* --describe */
+    /* The host only collects metric names (--describe). */
+    if (env->capacity_bytes == 0) return 0;
     if ((mkdir(b->dir, 0700) != 0 && errno != EEXIST) ||
         (b->lock_fd = open(b->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC)) < 0)
-        return host->fail(host, LOOM_E_IO, "dir", "%s", strerror(errno));
+        return host->set_error(host, LOOM_E_IO, "dir", "%s", strerror(errno));
     if (flock(b->lock_fd, LOCK_EX | LOCK_NB) != 0) {
         close(b->lock_fd);
-        return host->fail(host, LOOM_E_BUSY, "dir", "another node uses it");
+        return host->set_error(host, LOOM_E_BUSY, "dir",
+                               "cannot lock the directory: another node is using it");
     }
-    remove_values(b); /* of a node that has crashed */
+    remove_values(b); /* A node that crashed may have left files. */
     return 0;
 }
 
@@ -120,8 +127,8 @@ static void fini(void *self)
 }
 
 static const struct loom_option options[] = {
-    LOOM_OPTION_FLAGS(LOOM_REQUIRED, STR, "dir", struct backend, dir, "values", 0, 0,
-                      "The directory of the files; it is made if it is missing."),
+    LOOM_OPTION_FLAGS(LOOM_OPTION_REQUIRED, STR, "dir", struct backend, dir, "values", 0, 0,
+                      "The directory for the value files. It is created if it does not exist."),
     LOOM_OPTION_END,
 };
 
@@ -129,13 +136,14 @@ static const struct loom_storage_ops ops = {
     .struct_size = sizeof ops,
     .instance_size = sizeof(struct backend),
     .options = options,
-    .check = check,
+    .validate_options = check,
     .init = init,
     .fini = fini,
     .put = put,
     .get = get,
-    .drop = drop,
-    .charge = charge,
+    .remove = drop,
+    .stored_size = charge,
 };
 
-LOOM_PLUGIN("You", "1.0", "Apache-2.0", LOOM_OFFER_STORAGE("folder", "a file per value", &ops))
+LOOM_PLUGIN("You", "1.0", "Apache-2.0",
+            LOOM_PROVIDES_STORAGE("perfile", "Stores each value in a file.", &ops))

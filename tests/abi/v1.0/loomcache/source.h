@@ -1,19 +1,18 @@
-/* This header is the API for sources, which connect the keys with one prefix to a database. It
- * exists since ABI 1.7.
+/* This header is the API for sources, which connect the keys with one prefix to a database.
  *
  * A source only reads and writes rows. The host decides when to do so. It combines concurrent
  * misses, forms batches, retries, and keeps the writes that the database has not accepted yet. In a
  * cluster, one node at a time loads a key, and the leader of the key's Raft group stores it.
  *
  * Each section [source.NAME] of the INI file creates one instance, and contains the options of that
- * instance. No option can be LOOM_LIVE. These keys belong to the host, so an option cannot use
- * them: plugin, prefix, database, ttl, refresh_after, absent_ttl, stale_for, timeout, threads,
+ * instance. No option can be LOOM_OPTION_LIVE. These keys belong to the host, so an option cannot
+ * use them: plugin, prefix, database, ttl, refresh_after, absent_ttl, stale_for, timeout, threads,
  * batch_max, value_max, write, delete_rows, backlog_max and dead_letter.
  *
  * Threads. In addition to the tags in plugin.h, this header uses:
  *   [worker]  On one of several threads of the host, which run concurrently and hold no lock. The
  *             function may block. It may call the host's log(), but not alloc(), free() or
- *             charge(). */
+ *             account_memory(). */
 #ifndef LOOMCACHE_SOURCE_H
 #define LOOMCACHE_SOURCE_H
 
@@ -39,7 +38,7 @@ struct loom_source_row {
     /* In store(), the version orders the writes of one key: a later write has a greater version,
      * also after a restart or a failover. It is between 1 and INT64_MAX. In load(), it is 0. */
     uint64_t version;
-    /* --- 1.7 --- */
+    /* --- 1.0 --- */
 };
 
 /* This struct describes one call of load() or store(). The host owns it, and it is valid during the
@@ -57,7 +56,7 @@ struct loom_source_batch {
     /* [worker] found() reports the value of rows[index] in load(), and copies it. ttl_ms is the
      * time to live of the key, or 0 for the section's `ttl`. If the value is larger than
      * value_max_bytes or memory is exhausted, the host fails the row. */
-    void (*found)(struct loom_source_batch *batch, uint32_t index, const void *value, size_t bytes,
+    void (*found)(struct loom_source_batch *batch, uint32_t index, const void *value, size_t len,
                   uint64_t ttl_ms);
 
     /* [worker] failed() reports that rows[index] could not be loaded or stored. The index
@@ -72,7 +71,7 @@ struct loom_source_batch {
      * replies, so it must not contain a secret. */
     void (*failed)(struct loom_source_batch *batch, uint32_t index, int code, const char *format,
                    ...) LOOM_PRINTF(4, 5);
-    /* --- 1.7 --- */
+    /* --- 1.0 --- */
 };
 
 /* LOOM_SOURCE_ALL_ROWS is an index for failed(). */
@@ -86,7 +85,7 @@ struct loom_source_env {
     bool deletes;             /* True if store() may receive rows whose value is NULL. */
     const char *name;         /* The NAME of the section [source.NAME]. */
     uint64_t value_max_bytes; /* The largest value that found() accepts. */
-    /* --- 1.7 --- */
+    /* --- 1.0 --- */
 };
 
 /* This is the function table of a source. `self` is the instance (see LOOM_OPS_HEAD), which all
@@ -116,17 +115,18 @@ struct loom_source_ops {
 
     /* [init] init() prepares the instance. It must not connect, because a node must be able to
      * start while the database is down, and because --check-config also calls it.
-     * Returns: 0, or a negative LOOM_E_* code (see host->fail()). fini() is not called after a
+     * Returns: 0, or a negative LOOM_E_* code (see host->set_error()). fini() is not called after a
      * failure. */
     int (*init)(void *self, const struct loom_host *host, const struct loom_source_env *env);
 
     /* [init] fini() releases the instance after all worker threads have ended. */
     void (*fini)(void *self);
-    /* --- 1.7 --- */
+    /* --- 1.0 --- */
 };
 
-/* LOOM_OFFER_SOURCE() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
+/* LOOM_PROVIDES_SOURCE() is an argument of LOOM_PLUGIN(). `ops` points to a static struct
  * loom_source_ops. */
-#define LOOM_OFFER_SOURCE(name, about, ops) LOOM_OFFER(LOOM_KIND_SOURCE, name, about, ops)
+#define LOOM_PROVIDES_SOURCE(name, description, ops)                                               \
+    LOOM_PROVIDES(LOOM_KIND_SOURCE, name, description, ops)
 
 #endif

@@ -32,13 +32,13 @@ static void encode(const void *object, uint64_t *cursor, struct loom_writer *to)
     *cursor = 0;
 }
 
-static int decode(void *object, struct loom_heap *heap, struct loom_span piece)
+static int decode(void *object, struct loom_heap *heap, struct loom_slice piece)
 {
     uint64_t at_ms;
 
-    if (piece.bytes % 8 != 0) return LOOM_E_CORRUPT;
-    for (size_t at = piece.bytes; at > 0; at -= 8) {
-        memcpy(&at_ms, piece.at + at - 8, 8);
+    if (piece.len % 8 != 0) return LOOM_E_CORRUPT;
+    for (size_t at = piece.len; at > 0; at -= 8) {
+        memcpy(&at_ms, piece.data + at - 8, 8);
         if (!add(object, heap, at_ms)) return LOOM_E_NOMEM;
     }
     return 0;
@@ -104,21 +104,23 @@ static const struct loom_type type = {.struct_size = sizeof type,
 static void run_add(struct loom_call *c)
 {
     struct loom_object object;
-    struct loom_held held;
+    struct loom_value held;
     int64_t ms;
 
-    if (loom_to_int(c, c->argv[2], &ms) || loom_look(c, 0, &type, &held)) return;
-    if (held.object != NULL ? loom_change(c, 0, &object) : loom_create(c, &type, &object)) return;
-    struct alarms *all = object.at;
+    if (loom_parse_int(c, c->argv[2], &ms) || loom_value_get(c, 0, &type, &held)) return;
+    if (held.object != NULL ? loom_object_modify(c, 0, &object) : loom_object_new(c, &type, &object)) return;
+    struct alarms *all = object.data;
 
     if (!add(all, object.heap, c->now_ms + (ms > 0 ? (uint32_t)ms : 0) + 1)) {
         loom_reply_nomem(c);
         return;
     }
-    if ((held.object == NULL && loom_adopt(c, 0, object, 0) != 0) || loom_end_at(c, 0, all->last_ms) != 0) return;
+    if ((held.object == NULL && loom_object_store(c, 0, object, 0) != 0) ||
+        loom_object_set_last_expiry(c, 0, all->last_ms) != 0)
+        return;
     /* A command removes at most one expired element, and leaves the others to the host. */
     if (next_expiry_ms(all) <= c->now_ms && remove_expired(all, object.heap, c->now_ms, 1) == 0)
-        loom_note_expired(c, 0, 1);
+        loom_object_report_expired(c, 0, 1);
     loom_reply_int(c, (int64_t)(all->n - count_expired(all, c->now_ms)));
 }
 
@@ -126,7 +128,7 @@ static const struct loom_command commands[] = {
     {.name = "alarms.add",
      .run = run_add,
      .arity = 3,
-     .flags = LOOM_CMD_GROWS,
+     .growth = LOOM_GROWTH_BY_ARGS,
      .keys = {LOOM_KEY(LOOM_KEY_UPDATE, 1)},
      .summary = "Adds an element that expires."},
     {0},
@@ -134,4 +136,4 @@ static const struct loom_command commands[] = {
 static const struct loom_command *const tables[] = {commands, NULL};
 static const struct loom_command_ops ops = {.struct_size = sizeof ops, LOOM_COMMANDS(tables), .type = &type};
 
-LOOM_PLUGIN("LoomCache", "1.0", "Apache-2.0", LOOM_OFFER_COMMANDS("alarms", "Sorted times that expire.", &ops))
+LOOM_PLUGIN("LoomCache", "1.0", "Apache-2.0", LOOM_PROVIDES_COMMANDS("alarms", "Sorted times that expire.", &ops))

@@ -1,16 +1,15 @@
 /* This header is the API for commands that call other commands, and for scripting languages that
- * EVAL and FUNCTION use. It is part of loom.command/1 since ABI 1.1. The bundled Lua plugin uses
- * it.
+ * EVAL and FUNCTION use. It is part of loom.command/1. The bundled Lua plugin uses it.
  *
- * Here, a "script" is either the function of a command with LOOM_CMD_CALLS, or code that a language
- * executes. A script accesses data only through call->script, and call->n_keys is 0. The declared
- * keys of the command select the Raft group, and determine whether the script is a write. All
- * partitions of that group are locked, and the script may use any key in them. Each command that it
- * calls is checked against the ACL permissions of the client's user.
+ * Here, a "script" is either the function of a command with LOOM_CMD_SCRIPT, or code that a
+ * language executes. A script accesses data only through call->script, and call->n_keys is 0. The
+ * declared keys of the command select the Raft group, and determine whether the script is a write.
+ * All partitions of that group are locked, and the script may use any key in them. Each command
+ * that it calls is checked against the ACL permissions of the client's user.
  *
  * A script runs once, on the node that executes the client's command, and only its effects are
  * logged. It need not be deterministic. A script that may run for long must poll the host about
- * every 10 to 20 ms, by calling go_on() or loom_spend().
+ * every 10 to 20 ms, by calling poll().
  *
  * Errors: any function here that returns int may return LOOM_E_CANCELLED. It means that the script
  * has exceeded a limit, was killed, or ran out of memory. The host writes the error reply and rolls
@@ -20,26 +19,19 @@
 
 #include <loomcache/command.h>
 
-/* A step corresponds to one instruction of an interpreter, or about 5 ns. Before ABI 1.4, a script
- * was limited to LOOM_SCRIPT_STEPS steps. Steps now only determine how often loom_spend() polls. */
-#define LOOM_SCRIPT_STEPS 100000000
-
-/* Parsing, encoding or copying LOOM_SCRIPT_STEP_BYTES bytes counts as one step. */
-#define LOOM_SCRIPT_STEP_BYTES 4
-
 /* LOOM_SCRIPT_ARGS is the maximum number of arguments of a command that a script calls. */
 #define LOOM_SCRIPT_ARGS 16384
 
-/* This struct holds one value of a reply, as parsed by take(). The elements of an array, a set or a
- * map are the values that follow it. */
-struct loom_element {
+/* This struct holds one value of a reply, as parsed by next_item(). The elements of an array, a set
+ * or a map are the values that follow it. */
+struct loom_reply_item {
     enum loom_reply kind;
 
     /* The value of an integer, 0 or 1 for a boolean, the number of elements of an array or set, the
      * number of pairs of a map, or -1 for a RESP2 null. */
     int64_t n;
     /* The text, for the kinds that have one. It points into the reply, and is followed by a CR. */
-    struct loom_span text;
+    struct loom_slice text;
 };
 
 /* This struct is the host's interface for a running script.
@@ -50,14 +42,11 @@ struct loom_script {
     /* True if ACL rules may deny some commands or keys to the script's user. */
     bool is_restricted;
 
-    /* These fields are the state of loom_spend(). A script must not write them directly. */
-    int64_t steps_left, steps_due;
-
     /* [any-thread] This heap is for data that are kept between calls, such as compiled code. It
-     * stays valid until the process exits. Its disown() is NULL. */
+     * stays valid until the process exits. Its unaccount() is NULL. */
     struct loom_heap *heap;
 
-    /* run() executes the command argv[0] with argc arguments, including the name. `resp3` selects
+    /* call() executes the command argv[0] with argc arguments, including the name. `resp3` selects
      * the protocol version of the reply. A blocking command does not wait, but times out
      * immediately.
      * Returns:
@@ -65,33 +54,33 @@ struct loom_script {
      * - LOOM_E_INVALID if a script cannot run this command, or LOOM_E_DENIED if the user lacks a
      *   permission. *ret is then a NUL-terminated error message, and the script may continue.
      * - LOOM_E_CANCELLED if the script must return.
-     * Ownership: *ret is borrowed until the next run() has returned, so it may supply arguments for
-     * that call. */
-    int (*run)(struct loom_script *, uint32_t argc, const struct loom_span *argv, bool resp3,
-               struct loom_span *ret);
+     * Ownership: *ret is borrowed until the next call() has returned, so it may supply arguments
+     * for that call. */
+    int (*call)(struct loom_script *, uint32_t argc, const struct loom_slice *argv, bool resp3,
+                struct loom_slice *ret);
 
-    /* take() parses the next value of a reply from run() into *ret, and advances *reply past it.
-     * For an aggregate, it consumes only the header. *reply must contain another value. */
-    void (*take)(struct loom_span *reply, struct loom_element *ret);
+    /* next_item() parses the next value of a reply from call() into *ret, and advances *reply past
+     * it. For an aggregate, it consumes only the header. *reply must contain another value. */
+    void (*next_item)(struct loom_slice *reply, struct loom_reply_item *ret);
 
-    /* pass() consumes the next value of *reply, including all nested elements, and writes it to the
-     * client's reply in the client's protocol version. */
-    void (*pass)(struct loom_script *, struct loom_span *reply);
+    /* forward_reply() consumes the next value of *reply, including all nested elements, and writes
+     * it to the client's reply in the client's protocol version. */
+    void (*forward_reply)(struct loom_script *, struct loom_slice *reply);
 
-    /* knows() returns true if a command with this name exists. The comparison ignores case. */
-    bool (*knows)(struct loom_script *, struct loom_span command);
+    /* command_exists() returns true if a command with this name exists. The comparison ignores
+     * case. */
+    bool (*command_exists)(struct loom_script *, struct loom_slice command);
 
-    /* may_run() checks the command in argv against the user's ACL permissions, without running it.
-     * It returns 1 if the command is permitted, and 0 if it is denied or is not a valid command. */
-    int (*may_run)(struct loom_script *, uint32_t argc, const struct loom_span *argv);
+    /* acl_check() checks the command in argv against the user's ACL permissions, without running
+     * it. It returns 1 if the command is permitted, and 0 if it is denied or is not a valid
+     * command. */
+    int (*acl_check)(struct loom_script *, uint32_t argc, const struct loom_slice *argv);
 
-    /* go_on() polls the host, which checks for SCRIPT KILL and the timeout, and may send -BUSY
-     * replies to other clients. Before ABI 1.4, only loom_spend() may call it.
-     * Returns: 0, or LOOM_E_CANCELLED if the script must return. */
-    int (*go_on)(struct loom_script *);
-
-    /* count_from() has no effect since ABI 1.4, because there is no limit of steps to reset. */
-    void (*count_from)(struct loom_script *, int64_t n_steps);
+    /* poll() polls the host, which checks for SCRIPT KILL and the timeout, and may send -BUSY
+     * replies to other clients.
+     * Returns: 0, or LOOM_E_CANCELLED if the script must return.
+     * Cost: about as much as reading the clock. */
+    int (*poll)(struct loom_script *);
 
     /* seed() restarts the sequence of loom_random() from the given seed. */
     void (*seed)(struct loom_script *, uint64_t seed);
@@ -99,7 +88,6 @@ struct loom_script {
     /* log() writes the NUL-terminated `line` to the diagnostic log of the node that runs the
      * script. */
     void (*log)(struct loom_script *, enum loom_log_level level, const char *line);
-    /* --- 1.1 --- */
 
     /* The number of bytes that the script may allocate for its own variables. The host derives it
      * from the node's memory limit, and the language enforces it. */
@@ -108,18 +96,8 @@ struct loom_script {
     /* roll_back() undoes the script's writes so far and drops its messages, unless it has made a
      * change without undo. A language calls it when it aborts a script for a limit of its own. */
     void (*roll_back)(struct loom_script *);
-    /* --- 1.4 --- */
+    /* --- 1.0 --- */
 };
-
-/* loom_spend() counts n_steps steps of the script's own work, and calls go_on() when that is due.
- * It suits a script that has no timer.
- * Returns: 0, or LOOM_E_CANCELLED if the script must return.
- * Cost: a subtraction and a comparison, and a call into the host every 250,000 steps. */
-static inline int loom_spend(struct loom_script *script, uint64_t n_steps)
-{
-    script->steps_left -= n_steps <= LOOM_SCRIPT_STEPS ? (int64_t)n_steps : LOOM_SCRIPT_STEPS + 1;
-    return script->steps_left < script->steps_due ? script->go_on(script) : 0;
-}
 
 /* ---- languages ------------------------------------------------------------------------------- */
 
@@ -141,28 +119,28 @@ enum loom_function_flag {
  * first line ("#!name flags=...").
  * Ownership: the struct and all data that it points to are valid until run() or compile()
  * returns. */
-struct loom_source {
+struct loom_script_code {
     uint32_t struct_size;
     bool is_library; /* True for a library (FUNCTION LOAD, FCALL), false for an EVAL script. */
-    struct loom_span text; /* The complete source text, including the first line. */
+    struct loom_slice text; /* The complete source text, including the first line. */
     /* The source text from the end of the first line onward, so that line numbers are unchanged. */
-    struct loom_span code;
+    struct loom_slice code;
     uint64_t hash; /* A hash of `text`, for looking up code that was compiled before. */
 
     /* For a library: the name of the function that run() must call, in lowercase. */
-    struct loom_span function;
+    struct loom_slice function;
     /* The key names and the other arguments that the client passed (KEYS and ARGV in Lua). */
     uint32_t n_keys, n_args;
-    const struct loom_span *keys, *args;
+    const struct loom_slice *keys, *args;
 
     /* add_function() registers one function of a library. Only compile() may call it, with the
-     * `call` and `source` that it received. description.at may be NULL, and `flags` are bits of
+     * `call` and `source` that it received. description.data may be NULL, and `flags` are bits of
      * enum loom_function_flag. The host copies the name and the description.
      * Returns: 0, or a negative LOOM_E_* code after writing an error reply. It fails if the name is
      * invalid or already used, a flag is unknown, or there is not enough memory. */
-    int (*add_function)(struct loom_call *call, const struct loom_source *source,
-                        struct loom_span name, struct loom_span description, uint32_t flags);
-    /* --- 1.1 --- */
+    int (*add_function)(struct loom_call *call, const struct loom_script_code *source,
+                        struct loom_slice name, struct loom_slice description, uint32_t flags);
+    /* --- 1.0 --- */
 };
 
 /* This is the function table of a scripting language. It must be static. The host implements EVAL,
@@ -178,13 +156,13 @@ struct loom_language {
      * one reply.
      * Returns: false if the code does not compile, in which case the reply is that error. It
      * returns true otherwise, even if the script fails at run time. */
-    bool (*run)(struct loom_call *call, const struct loom_source *source);
+    bool (*run)(struct loom_call *call, const struct loom_script_code *source);
 
     /* compile() checks the source, and calls source->add_function() for each function of a library.
      * It must not run commands.
      * Returns: true on success, without writing a reply. It returns false after writing an error
      * reply. */
-    bool (*compile)(struct loom_call *call, const struct loom_source *source);
+    bool (*compile)(struct loom_call *call, const struct loom_script_code *source);
 
     /* [any-thread] cached_bytes() is optional. It returns the size of the language's cache of
      * compiled code in bytes. `self` is the plugin's instance. */
@@ -193,7 +171,7 @@ struct loom_language {
     /* [any-thread] drop_cache() is optional. It frees all cached code that no running script
      * uses. */
     void (*drop_cache)(const void *self);
-    /* --- 1.1 --- */
+    /* --- 1.0 --- */
 };
 
 #endif
